@@ -182,6 +182,18 @@ uint64_t read_lease_await(struct core *core, struct read_lease_wait *wait)
 	return due_ms == UINT64_MAX ? 0 : due_ms;
 }
 
+bool read_lease_is_awaited(struct core *core, const struct remote_length *lengths, size_t count)
+{
+	for (size_t i = 0; i < count; i++) {
+		const struct segment *segment = core_segment(core, &lengths[i].segment);
+		for (unsigned at = 0; segment && at < MEMBERS_MAX; at++)
+			if (holds_lease(core, &core->peers[at]) &&
+			    segment->at[at].match < lengths[i].length)
+				return true;
+	}
+	return false;
+}
+
 /* A new leader counts from the last message of its predecessor, which may have heard NODE until then. */
 bool read_lease_is_silent(struct core *core, uint32_t node)
 {

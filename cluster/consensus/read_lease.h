@@ -54,6 +54,8 @@ struct read_lease_wait {
  * Otherwise call again after each reply of a follower, and by the returned time.
  */
 uint64_t read_lease_await(struct core *core, struct read_lease_wait *wait);
+/* A hint, which changes nothing: whether a holder has not acknowledged LENGTHS yet. */
+bool read_lease_is_awaited(struct core *core, const struct remote_length *lengths, size_t count);
 
 /* On the leader: whether NODE is no member, or has been silent for so long that it loses its locks. */
 bool read_lease_is_silent(struct core *core, uint32_t node);

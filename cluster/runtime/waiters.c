@@ -1,6 +1,8 @@
 /* Decides which quorum waits are over. */
 #include "cluster/runtime/waiters.h"
 
+#include "cluster/consensus/read_lease.h"
+
 bool cluster_accepts_writes(const struct cluster *cluster)
 {
 	return cluster->core.phase == CORE_LEADER && cluster->attached &&
@@ -29,12 +31,19 @@ bool waiter_is_over(struct cluster *cluster, struct waiter *waiter)
 	       cluster->barrier_stopped || waiter_is_committed(cluster, waiter);
 }
 
+static bool is_worth_waking(struct cluster *cluster, struct waiter *waiter)
+{
+	return waiter_is_over(cluster, waiter) &&
+	       !(waiter->awaits_readers &&
+		 read_lease_is_awaited(&cluster->core, waiter->lengths, waiter->count));
+}
+
 static struct sleeper *take(struct cluster *cluster, bool all)
 {
 	struct sleeper *woken = NULL;
 
 	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next) {
-		if (!waiter->woken && (all || waiter_is_over(cluster, waiter))) {
+		if (!waiter->woken && (all || is_worth_waking(cluster, waiter))) {
 			waiter->woken = true;
 			sleepers_add(&woken, &waiter->sleeper);
 		}

@@ -13,7 +13,8 @@ struct waiter {
 	uint64_t term;
 	const struct remote_caller *caller;
 	struct sleeper sleeper;
-	bool woken; /* another thread has committed to waking it */
+	bool awaits_readers; /* in this sleep, a quorum alone does not wake it */
+	bool woken;          /* another thread has committed to waking it */
 	struct waiter *next;
 };
 

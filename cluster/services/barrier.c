@@ -9,7 +9,11 @@
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"
 
-enum { ASK_CALLER_MS = 1000 };
+enum {
+	ASK_CALLER_MS = 1000,
+	/* For so long, one sleep covers the quorum and the holders of leases. Then a lag is timed. */
+	AWAIT_READERS_MS = 10,
+};
 
 static struct cluster *cluster_of(struct remote_keeper *keeper)
 {
@@ -118,10 +122,13 @@ static void leave(struct cluster *cluster, struct waiter *waiter)
 /* Releases LOCK while it sleeps. */
 static void sleep_a_while(struct cluster *cluster, struct waiter *waiter)
 {
+	const unsigned wait_ms = waiter->awaits_readers ? AWAIT_READERS_MS : ASK_CALLER_MS;
+
 	waiter->woken = false;
 	mutex_unlock(&cluster->lock);
-	bool woken = sleeper_sleep_for(&waiter->sleeper, ASK_CALLER_MS);
+	bool woken = sleeper_sleep_for(&waiter->sleeper, wait_ms);
 	mutex_lock(&cluster->lock);
+	waiter->awaits_readers = false;
 	/* A waker is already under way, without the lock. WAITER must outlive that call. */
 	if (waiter->woken && !woken)
 		sleeper_sleep(&waiter->sleeper);
@@ -134,6 +141,7 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 	waiter->term = cluster->core.state.term;
 	if (waiter_is_over(cluster, waiter))
 		return outcome(cluster, waiter, err);
+	waiter->awaits_readers = cluster->core.reads.enabled && waiter->count > 0;
 	sleeper_init(&waiter->sleeper);
 	waiter->next = cluster->waiters;
 	cluster->waiters = waiter;

@@ -18,6 +18,13 @@ bool refresh_has_lease(const struct fs *fs)
 	return fs_sharing_of(fs->options.cluster)->has_lease(fs->options.cluster->arg);
 }
 
+uint64_t refresh_arrivals(const struct fs *fs)
+{
+	const struct fs_cluster *cluster = fs->options.cluster;
+
+	return cluster ? fs_sharing_of(cluster)->arrivals(cluster->arg) : 0;
+}
+
 static int await_lease(struct fs *fs, const struct remote_caller *caller)
 {
 	const struct fs_cluster *cluster = fs->options.cluster;
@@ -42,8 +49,7 @@ static int await_lease(struct fs *fs, const struct remote_caller *caller)
 static int replay(struct fs *fs, struct fs_request *request, struct reterr *err)
 {
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
-	const uint64_t arrivals =
-		fs_sharing_of(fs->options.cluster)->arrivals(fs->options.cluster->arg);
+	const uint64_t arrivals = refresh_arrivals(fs);
 
 	/* Without metadata, the view itself fails the request. */
 	if (!fs_follows(fs) || arrivals == atomic_load(&fs->replayed) ||

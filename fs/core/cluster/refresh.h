@@ -5,6 +5,8 @@
 #include "fs/core/view.h"
 
 bool refresh_has_lease(const struct fs *fs);
+/* Read it before a replay, and store it in fs.replayed afterwards. Any mount. */
+uint64_t refresh_arrivals(const struct fs *fs);
 /* Replays all that has arrived. Both functions block REQUEST if they must. */
 MUST_CHECK int refresh_replay(struct fs_request *request);
 /* Waits for a read lease first. -EINTR; -ECANCELED: the role is ending. */
