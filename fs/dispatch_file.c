@@ -117,7 +117,10 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 		return;
 
 	request.writeback = info->writepage;
-	int r = dispatch_may_write(&request, view);
+	/* Like a buffer, a mapped page is still sent after a return to writers=leader. */
+	const bool was_accepted = info->writepage && fs_follows(request.fs) &&
+				  !fs_is_shared(request.fs) && fs_sends_updates(request.fs, id);
+	int r = was_accepted ? 0 : dispatch_may_write(&request, view);
 	if (r == 0 && offset < 0)
 		r = -EINVAL;
 	if (r == 0)

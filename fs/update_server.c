@@ -21,13 +21,21 @@ struct admission {
 	const struct remote_caller *caller;
 };
 
+/* Whether a follower may need UPDATE to store a write that it has already accepted. */
+static bool completes_write(const struct update *update)
+{
+	const enum update_kind kind = update->kind;
+
+	return kind == UPDATE_WRITE || (kind == UPDATE_SET && update->data.size > 0) ||
+	       kind == UPDATE_REGISTER || kind == UPDATE_SYNC;
+}
+
 /* A mount without a client keeps writes and locks to itself, so no other mount may write beside it. */
 static int admit(void *arg, const struct update *update, struct reterr *err)
 {
 	const struct admission *admission = arg;
 
-	(void)update;
-	if (!admission->is_own && !fs_is_shared(admission->fs))
+	if (!admission->is_own && !fs_is_shared(admission->fs) && !completes_write(update))
 		return reterr_set(err, -EROFS,
 				  "only the leader changes files, with writers=leader");
 	if (!admission->fs->client)

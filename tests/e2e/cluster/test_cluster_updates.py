@@ -379,6 +379,29 @@ def test_a_removed_member_fails_instead_of_waiting():
         error_of(os.close, file)
 
 
+def test_accepted_writes_outlast_a_return_to_one_writer():
+    with cluster_of(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "log", b"")
+        write(leader / "mapped", bytes(4096))
+        with open(follower / "log", "wb", buffering=0) as log, open(follower / "mapped", "r+b") as file, \
+                mmap.mmap(file.fileno(), 4096) as mapping, ThreadPoolExecutor(1) as pool:
+            def write_until_refused():
+                accepted, deadline = 0, time.monotonic() + PATIENCE
+                while time.monotonic() < deadline and not error_of(log.write, b"x"):
+                    accepted += 1
+                    let_time_pass(0.002, "between two writes, so that they share a buffer")
+                return accepted
+            writing = pool.submit(write_until_refused)
+            with subprocess.Popen(["sh", "-c", 'read go; "$0" config set "$1" writers=leader', cluster.program, leader],
+                                  stdin=subprocess.PIPE) as switch:
+                mapping[:5] = b"dirty"  # after the fork, whose close would write it back
+                switch.stdin.close()
+            accepted = writing.result(PATIENCE)
+            mapping.flush()
+        check_eq((len(read(leader / "log")), read(leader / "mapped")[:5]), (accepted, b"dirty"), "the accepted writes")
+
+
 def test_a_buffered_write_arrives_by_itself_and_before_a_stop():
     with cluster_of(count=2, patient=True) as cluster:
         leader, follower = cluster.members
