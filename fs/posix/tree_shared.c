@@ -209,9 +209,9 @@ int tree_shared_write(struct fs_request *request, uint64_t handle, int flags, st
 		return update_file(request, &update, NULL);
 	const bool syncs = fs_writes_synchronously(request->fs, flags);
 	const bool is_urgent = appends || flags & O_DIRECT || syncs;
-	int r = is_urgent ? buffers_flush(request, handle)
+	int r = is_urgent ? buffers_bypass(request, handle)
 			  : buffers_write(request, handle, &update);
-	if (r < 0 || (!is_urgent && r != BUFFERS_BYPASSED))
+	if (r != BUFFERS_BYPASSED)
 		return r;
 	r = client_update(request, &update, NULL);
 	return r == 0 && syncs ? bucket_sync_wait(request) : r;

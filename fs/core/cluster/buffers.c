@@ -52,7 +52,8 @@ struct buffer {
 struct writer {
 	struct hash_link link;
 	uint64_t inode;
-	int error; /* of a buffer that was lost since its last write or fsync */
+	int error;    /* of a buffer that was lost since its last fsync */
+	bool is_told; /* a write has returned that */
 };
 
 struct buffers {
@@ -128,8 +129,11 @@ static void fail_writers(struct buffers *buffers, uint64_t inode, int error)
 {
 	mutex_assert_held(&buffers->lock);
 	for (struct hash_link *link = hash_table_find(&buffers->writers, &inode, sizeof(inode));
-	     link; link = hash_table_find_next(link))
-		HASH_ENTRY(link, struct writer, link)->error = error;
+	     link; link = hash_table_find_next(link)) {
+		struct writer *writer = HASH_ENTRY(link, struct writer, link);
+		writer->error = error;
+		writer->is_told = false;
+	}
 }
 
 /* ---- Under the lock -------------------------------------------------------------------------- */
@@ -256,6 +260,17 @@ static int flush_and_tell(struct fs_request *request, struct writer *writer)
 	return r;
 }
 
+/* A program takes the error of a write for that of this write alone, so its fsync gets it again. */
+static int flush_for_write(struct fs_request *request, struct writer *writer)
+{
+	const int r = flush(request, NULL);
+
+	if (r < 0 || !writer || writer->is_told)
+		return r;
+	writer->is_told = true;
+	return writer->error;
+}
+
 static bool extends(const struct buffer *buffer, const struct update *write)
 {
 	return buffer->state == BUFFER_FILLING &&
@@ -330,11 +345,19 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 
 	mutex_lock(&buffers->lock);
 	struct buffer *buffer = find(buffers, write->inode);
-	if (buffer && writer_of(writer)->error == 0 && extends(buffer, write) &&
+	const bool has_news = writer_of(writer)->error != 0 && !writer_of(writer)->is_told;
+	if (buffer && !has_news && extends(buffer, write) &&
 	    buf_append(&buffer->data, write->data.data, write->data.size) == 0)
 		return unlock_with(request, 0);
-	const int r = flush_and_tell(request, writer_of(writer));
+	const int r = flush_for_write(request, writer_of(writer));
 	return unlock_with(request, r < 0 ? r : begin(request->fs, write));
+}
+
+int buffers_bypass(struct fs_request *request, uint64_t writer)
+{
+	mutex_lock(&request->fs->buffers->lock);
+	const int r = flush_for_write(request, writer_of(writer));
+	return unlock_with(request, r < 0 ? r : BUFFERS_BYPASSED);
 }
 
 int buffers_carry(struct fs_request *request, const struct update *set)

@@ -4,8 +4,8 @@
  * a second. Buffers last as long as the mount, and keep their bytes until the leader has replied.
  *
  * A write that fails after it was buffered is reported to .ctl/errors, and to each *writer*: an open
- * file of its inode. It fails their closes, and their next write or fsync. A close leaves the error
- * in place, since a child that exits closes its parent's files. The file is also marked as
+ * file of its inode. It fails their next write, and each close until an fsync has failed too. A close
+ * leaves the error in place, since a child that exits closes its parent's files. The file is also marked as
  * incomplete (incomplete.h).
  *
  * Functions that take a request may block it, and fail with -ECANCELED or -EINTR as client_update() does.
@@ -32,6 +32,8 @@ void buffers_remove_writer(struct buffers *buffers, uint64_t writer); /* accepts
 /* Copies the UPDATE_WRITE, or returns BUFFERS_BYPASSED once all earlier writes to its file are sent. */
 MUST_CHECK int buffers_write(struct fs_request *request, uint64_t writer,
 			     const struct update *write);
+/* The same for a write that must not be buffered. */
+MUST_CHECK int buffers_bypass(struct fs_request *request, uint64_t writer);
 /* Sends the UPDATE_SET together with the buffer of its file, or returns BUFFERS_BYPASSED. */
 MUST_CHECK int buffers_carry(struct fs_request *request, const struct update *set);
 

@@ -428,6 +428,8 @@ def test_a_buffered_write_that_fails_is_reported_once():
         check_eq(read(member / "file"), b"", "what a reader gets")
         check_eq([error_of(os.fsync, file), error_of(os.fsync, file)], ["EDQUOT", None], "two fsyncs")
         os.write(file, random_bytes(400 << 10))
+        read(member / "file")  # sends it
+        check_eq([error_of(os.write, file, b"x") for _ in range(2)], ["EDQUOT", None], "two later writes")
         check_eq(error_of(os.close, file), "EDQUOT", "the close")
         inode = os.stat(member / "file").st_ino
         check(f"409600 bytes that were written to inode {inode} " in read_text(member / ".ctl/errors"), "the report")
