@@ -70,9 +70,14 @@ static struct setting setting_of(const struct fs *fs, const struct stat *attr, i
 		int theirs;
 		unsigned ours;
 	} pairs[] = {
-		{FUSE_SET_ATTR_MODE, SET_MODE},   {FUSE_SET_ATTR_UID, SET_UID},
-		{FUSE_SET_ATTR_GID, SET_GID},     {FUSE_SET_ATTR_SIZE, SET_SIZE},
-		{FUSE_SET_ATTR_ATIME, SET_ATIME}, {FUSE_SET_ATTR_MTIME, SET_MTIME},
+		{FUSE_SET_ATTR_MODE, SET_MODE},
+		{FUSE_SET_ATTR_UID, SET_UID},
+		{FUSE_SET_ATTR_GID, SET_GID},
+		{FUSE_SET_ATTR_SIZE, SET_SIZE},
+		{FUSE_SET_ATTR_ATIME, SET_ATIME},
+		{FUSE_SET_ATTR_MTIME, SET_MTIME},
+		{FUSE_SET_ATTR_ATIME_NOW, SET_ATIME_NOW},
+		{FUSE_SET_ATTR_MTIME_NOW, SET_MTIME_NOW},
 	};
 	struct setting setting = {.attr = *attr};
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++) {

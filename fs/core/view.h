@@ -159,6 +159,8 @@ enum set_flags {
 	SET_SIZE = 1 << 3,
 	SET_ATIME = 1 << 4,
 	SET_MTIME = 1 << 5,
+	SET_ATIME_NOW = 1 << 6, /* with SET_ATIME: the caller has asked for the current time */
+	SET_MTIME_NOW = 1 << 7,
 };
 
 struct setting {

@@ -220,6 +220,9 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 	(void)handle;
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
+	if (tree_node_is_shared(request))
+		set |= (setting->valid & SET_ATIME_NOW ? UPDATE_ATIME_NOW : 0U) |
+		       (setting->valid & SET_MTIME_NOW ? UPDATE_MTIME_NOW : 0U);
 	/* Linux clears the set-id bits on chown, and on truncation by an unprivileged caller. */
 	if (setting->valid & (SET_UID | SET_GID) ||
 	    (setting->valid & SET_SIZE && !caller_keeps_setid(request)))

@@ -152,10 +152,15 @@ MUST_CHECK static int set(struct tree *tree, const struct update *update,
 			  const struct receipt *receipt)
 {
 	const unsigned done = receipt->progress > 0 ? TREE_SET_SIZE : 0;
-	struct tree_attr attr;
+	const unsigned flags = update->flags & ~(done | UPDATE_ATIME_NOW | UPDATE_MTIME_NOW);
+	const int64_t now_ns = tree_now_ns(tree);
+	struct tree_attr attr = update->attr;
 
-	return tree_set(tree, update->inode, (update->flags & ~done) | SET_COMPLETES, &update->attr,
-			&attr);
+	if (update->flags & UPDATE_ATIME_NOW)
+		attr.atime_ns = now_ns;
+	if (update->flags & UPDATE_MTIME_NOW)
+		attr.mtime_ns = now_ns;
+	return tree_set(tree, update->inode, flags | SET_COMPLETES, &attr, &attr);
 }
 
 /* The caller ends RECEIPT. */

@@ -51,6 +51,9 @@ enum update_kind {
 	UPDATE_KINDS,
 };
 
+/* Further FLAGS of UPDATE_SET: that time comes from the leader's clock, as those of writes do. */
+enum { UPDATE_ATIME_NOW = 1 << 8, UPDATE_MTIME_NOW = 1 << 9 };
+
 /*
  * Unused fields are zero. Names and DATA are borrowed. An UPDATE_SET with DATA is two updates: an
  * UPDATE_WRITE with the previous sequence number, and then, unless that fails, the rest.

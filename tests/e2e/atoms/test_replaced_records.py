@@ -1,13 +1,12 @@
 """The count of replaced records in `status`, and the property collect_atoms."""
-import glob
 import json
 import os
 
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, Store, append, errors_text, let_time_pass, protofs, publish, put, random_bytes, read, stats, wait_error, wait_for,
-                 write)
+from lib import (MIB, Store, append, errors_text, hour_ahead, let_time_pass, protofs, publish, put, random_bytes, read, stats,
+                 wait_error, wait_for, write)
 
 RECORDS, LINKS = ".protofs/atoms/by-name", ".protofs/atoms/in"
 HEADER = 9  # of an atom
@@ -46,9 +45,7 @@ def wait_run(mnt):
 @pytest.fixture
 def later():
     """The environment of a daemon for which the grace period is over."""
-    for library in glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1"):
-        return {"LD_PRELOAD": library, "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
-    pytest.skip("not installed: faketime")
+    return hour_ahead()
 
 
 @pytest.mark.short

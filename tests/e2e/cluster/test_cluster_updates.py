@@ -13,8 +13,8 @@ import pytest
 
 from cloud_lib import faulty
 from cluster_lib import FAST_ELECTIONS, Cluster, picture
-from lib import (MIB, PATIENCE, check, check_eq, let_time_pass, protofs, random_bytes, read, read_text, run, temporary_dir,
-                 wait_blocked, wait_for, write)
+from lib import (MIB, PATIENCE, check, check_eq, hour_ahead, let_time_pass, protofs, random_bytes, read, read_text, run,
+                 temporary_dir, wait_blocked, wait_for, write)
 from round_trips import SLOW, held
 from run_lib import Supervisor
 from writers_lib import COORDINATORS, check_each_change, frozen, shared
@@ -338,6 +338,18 @@ def test_a_member_that_joins_can_write_at_once():
         cluster.options = ()
         write(cluster.add_follower() / "file", b"data")
         check_eq(read(cluster.leader() / "file"), b"data", "the file")
+
+
+@pytest.mark.unsanitized("its runtime and libfaketime both want to be loaded first")
+def test_touch_uses_the_clock_of_the_leader():
+    with cluster_of(count=1, patient=True) as cluster:
+        cluster.daemon = {"env": hour_ahead()}
+        follower = cluster.add_follower()
+        write(follower / "stamp", b"")
+        os.utime(follower / "stamp")
+        write(follower / "source", b"newer")
+        stamp, source = os.stat(follower / "stamp"), os.stat(follower / "source")
+        check(max(stamp.st_atime_ns, stamp.st_mtime_ns) <= source.st_mtime_ns, "a later write is not older than the touch")
 
 
 def test_a_mount_keeps_the_mode_with_which_it_began():

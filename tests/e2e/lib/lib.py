@@ -12,6 +12,7 @@ import contextlib
 import ctypes
 import errno
 import functools
+import glob
 import json
 import os
 import random
@@ -247,6 +248,14 @@ def need(*programs):
     missing = [p for p in programs if not have(p)]
     if missing:
         skip(f"not installed: {', '.join(missing)}")
+
+
+def hour_ahead() -> dict[str, str]:
+    """The environment of a daemon whose wall clock is an hour ahead."""
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    if not libraries:
+        skip("not installed: faketime")
+    return {"LD_PRELOAD": libraries[0], "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
 
 
 def is_root():
