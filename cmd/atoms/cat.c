@@ -171,6 +171,7 @@ static int print_from_origin(struct cat *cat)
 		r = print_records(cat, records);
 	if (r < 0)
 		return r;
+	(void)fflush(stdout); /* the notes follow the records. The exit reports a failure */
 	export_source_conclude(&source);
 	if (cat->from.origin.at_ns && source.time_ns)
 		log_warning("this is the state of %s", utc_format(source.time_ns, time));
