@@ -195,16 +195,16 @@ static void conds_init(struct block_cache *cache)
 	cond_init_monotonic(&cache->work);
 }
 
+/* If the remote is ENCODED, the codec holds a second buffer for each fetch. */
 static unsigned count_buffers(uint64_t block_size, bool encoded)
 {
 	const uint64_t share = memory_available() / CACHE_MEMORY_PART / (encoded ? 2 : 1);
 	const uint64_t size = share > 0 && share < CACHE_BUFFERS_SIZE ? share : CACHE_BUFFERS_SIZE;
 	const uint64_t count = block_size ? size / block_size : 0;
-	const unsigned most = encoded ? CACHE_BUFFERS_MAX_ENCODED : CACHE_BUFFERS_MAX;
 
 	if (count < CACHE_BUFFERS_MIN)
 		return CACHE_BUFFERS_MIN;
-	return count < most ? (unsigned)count : most;
+	return count < CACHE_BUFFERS_MAX ? (unsigned)count : CACHE_BUFFERS_MAX;
 }
 
 /* The buffers grow to less than half of the cache, so that prefetches do not evict each other. */

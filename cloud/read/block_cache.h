@@ -27,11 +27,14 @@
 enum {
 	CACHE_FETCHES_MIN = 8,      /* where the limit on concurrent fetches starts */
 	CACHE_THREADS_MAX = 10,     /* workers, which prefetch and write to disk */
-	CACHE_DISK_WRITERS_MAX = 2, /* workers that may write while fetches are queued */
+	CACHE_DISK_WRITERS_MAX = 2, /* more only for needed blocks, while no fetch is queued */
 	CACHE_BUFFERS_MIN = 4,
+	/*
+	 * A stream's read-ahead must fit beside the blocks that are being read and written. Otherwise
+	 * it spills to the disk, and the stream waits for that.
+	 */
 	CACHE_BUFFERS_MAX = 16,
-	CACHE_BUFFERS_MAX_ENCODED = 9, /* the codec holds a second buffer for each fetch */
-	CACHE_BUFFERS_ASKED = 2,       /* buffers reserved for demand reads */
+	CACHE_BUFFERS_ASKED = 2, /* buffers reserved for demand reads */
 	CACHE_PARKED_MS = 2000,
 	CACHE_QUEUE_MAX = 256,
 	CACHE_QUEUE_AHEAD_MAX = 192, /* the rest is for urgent fetches */

@@ -6,8 +6,9 @@
  * a small read takes one beyond the limit.
  *
  * Readers do not wait for the cache's disk: a large block is parked in memory while a worker writes
- * it. If buffers run out, blocks that were read in full are dropped unwritten. Failing that,
- * the thread that needs a buffer writes one out itself.
+ * it. A write occupies its buffer, so few blocks at a time are written at their first read. If buffers
+ * run out, blocks that were read in full are dropped unwritten. Failing that, the thread that needs a
+ * buffer writes one out itself.
  */
 #include <errno.h>
 #include <signal.h>
@@ -24,8 +25,11 @@
 
 enum { IDLE_BUFFERS = 2 }; /* kept while no buffer is in use */
 
+/* Which parked fetches to write. Each includes the one before. */
+enum keep { KEEP_NEEDED, KEEP_WORTH, KEEP_ALL };
+
 static bool unpark(struct block_cache *cache);
-static bool keep_parked(struct block_cache *cache, bool all);
+static bool keep_parked(struct block_cache *cache, enum keep which);
 
 /* ---- Buffers ---- */
 
@@ -45,7 +49,7 @@ static void *buffer_take(struct block_cache *cache, struct fetch *fetch)
 {
 	while (cache->idle_count == 0 && cache->buffers_used >= cache_buffers_limit(cache) &&
 	       !cache->stopped && !fetch->extra) {
-		if (unpark(cache) || keep_parked(cache, true))
+		if (unpark(cache) || keep_parked(cache, KEEP_ALL))
 			continue;
 		fetch->extra = may_exceed_buffers(cache, fetch);
 		if (!fetch->extra)
@@ -180,23 +184,21 @@ static void park(struct block_cache *cache, struct fetch *fetch)
 	cache_wake(cache); /* a worker must release it later */
 }
 
-static struct fetch *find_unkept(const struct block_cache *cache, bool all)
+static struct fetch *find_unkept(const struct block_cache *cache, enum keep which)
 {
 	for (unsigned i = 0; i < cache->parked_count; i++) {
 		struct fetch *fetch = cache->parked[i];
-		if (fetch->unwritten && (all || cache_is_worth(cache, fetch)))
+		if (fetch->unwritten && (which == KEEP_ALL || cache_is_needed(cache, fetch) ||
+					 (which == KEEP_WORTH && cache_is_worth(cache, fetch))))
 			return fetch;
 	}
 	return NULL;
 }
 
-/*
- * Writes the oldest unwritten parked fetch to disk; with ALL, whatever the admission policy says.
- * Temporarily releases the lock.
- */
-static bool keep_parked(struct block_cache *cache, bool all)
+/* Writes the oldest such fetch to disk; false if there is none. Temporarily releases the lock. */
+static bool keep_parked(struct block_cache *cache, enum keep which)
 {
-	struct fetch *fetch = find_unkept(cache, all);
+	struct fetch *fetch = find_unkept(cache, which);
 	if (!fetch)
 		return false;
 	fetch->unwritten = false;
@@ -366,13 +368,15 @@ static void prefetch(struct block_cache *cache)
 static void work_once(struct block_cache *cache)
 {
 	uint64_t unpark_ms = cache->parked_count ? cache->parked_ms + CACHE_PARKED_MS : UINT64_MAX;
-	if ((cache->disk_writers < CACHE_DISK_WRITERS_MAX || cache->queue_count == 0) &&
-	    keep_parked(cache, false))
+	const bool few_write = cache->disk_writers < CACHE_DISK_WRITERS_MAX;
+
+	if ((few_write || cache->queue_count == 0) &&
+	    keep_parked(cache, few_write ? KEEP_WORTH : KEEP_NEEDED))
 		return;
 	if (may_prefetch(cache)) {
 		prefetch(cache);
 	} else if (unpark_ms <= clock_now_ms()) {
-		if (!unpark(cache) && !keep_parked(cache, true))
+		if (!unpark(cache) && !keep_parked(cache, KEEP_ALL))
 			cache->parked_ms = clock_now_ms(); /* all are in use */
 	} else {
 		wait_for_work(cache, unpark_ms);
@@ -409,7 +413,7 @@ void cache_wake(struct block_cache *cache)
 
 void cache_write_parked(struct block_cache *cache)
 {
-	while (keep_parked(cache, false))
+	while (keep_parked(cache, KEEP_WORTH))
 		;
 	for (unsigned i = 0; i < cache->parked_count; i++)
 		cache->parked[i]->unwritten = false;

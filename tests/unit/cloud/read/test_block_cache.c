@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "cloud/read/block_cache.h"
+#include "cloud/read/reader.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/faulty_store.h"
 #include "tests/lib/temp_dir.h"
@@ -1091,6 +1092,11 @@ START_TEST(a_reader_does_not_wait_for_the_disk)
 	for (unsigned i = 0; i < 30; i++)
 		check_large(i);
 	wait_for(a_write_is_pending);
+	/* Each write occupies a buffer, which read-ahead would have to wait for. */
+	wait_until_others_block();
+	mutex_lock(&cache->lock);
+	ck_assert_uint_le(cache->disk_writers, CACHE_DISK_WRITERS_MAX);
+	mutex_unlock(&cache->lock);
 	ck_assert_uint_eq(gets(), 30);
 	ck_assert_uint_eq(status_now().blocks, 0);
 	ck_assert(!no_write_is_pending());
@@ -1107,6 +1113,27 @@ START_TEST(a_reader_does_not_wait_for_the_disk)
 	wait_for(no_write_is_pending);
 	check_large(0);
 	ck_assert_uint_eq(status_now().damaged, 0);
+}
+END_TEST
+
+static void report_encoded(struct block_store *unused, struct block_store_status *ret)
+{
+	(void)unused;
+	*ret = (struct block_store_status){.encoded = true};
+}
+
+/* A window overlaps a block at each end, and the short last block of a segment. */
+START_TEST(the_read_ahead_of_a_compressed_bucket_fits_in_memory)
+{
+	const struct block_store_ops ops = {.status = report_encoded};
+	struct block_store encoded = {.ops = &ops};
+	const struct block_cache_options options = {.dir = dir, .server = "1", .block_size = LARGE};
+
+	ck_assert_int_eq(block_cache_open(&options, &encoded, NULL, &cache), 0);
+	ck_assert_uint_ge(cache_buffers_limit(cache),
+			  READER_AHEAD_DEFAULT + 3 + CACHE_DISK_WRITERS_MAX);
+	block_cache_close(cache);
+	cache = NULL;
 }
 END_TEST
 
@@ -1225,6 +1252,7 @@ int main(void)
 	tcase_add_test(tcase, any_number_is_kept);
 	tcase_add_test(tcase, a_scan_larger_than_the_cache);
 	tcase_add_test(tcase, a_reader_does_not_wait_for_the_disk);
+	tcase_add_test(tcase, the_read_ahead_of_a_compressed_bucket_fits_in_memory);
 	tcase_add_test(tcase, large_blocks_under_races);
 	tcase_add_test(tcase, stop_ends_every_wait);
 	tcase_add_test(tcase, without_memory);
