@@ -238,6 +238,7 @@ struct engine {
 	struct catalogue *catalogue;
 	struct root_log *root_log;
 	struct pool *pool;
+	struct recent *recent;
 	struct page_cache *cache;
 
 	/* Atomic. */

@@ -146,6 +146,7 @@ static void destroy(struct engine *e)
 	reserve_done(&e->reserve);
 	disk_usage_done(&e->usage);
 	page_cache_free(e->cache);
+	recent_free(e->recent);
 	pool_free(e->pool);
 	current_segments_done(&e->current);
 	rwlock_done(&e->quota.lock);
@@ -184,7 +185,8 @@ static int engine_new(struct disk *disk, const struct engine_options *options, s
 	e->clock = o->clock ? o->clock : clock_system();
 	e->opened.time_ns = e->clock->wall_ns(e->clock);
 	init_locks(e);
-	if (pool_new(&e->pool) < 0 || page_cache_new(o->cache_size_max, &e->cache) < 0) {
+	if (pool_new(&e->pool) < 0 || recent_new(e->pool, e->clock, &e->recent) < 0 ||
+	    page_cache_new(o->cache_size_max, &e->cache) < 0) {
 		destroy(e);
 		return -ENOMEM;
 	}
@@ -563,6 +565,7 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 	change_log_stats(e, ret);
 	engine_root_range(e, &ret->roots_first, &ret->roots_last);
 	page_cache_stats(e->cache, &ret->cache_hits, &ret->cache_misses, &ret->cache_bytes);
+	ret->cache_bytes += recent_bytes(e->recent);
 	if (e->disk->ops->space(e->disk, &space) == 0) {
 		ret->disk_total = space.total;
 		ret->disk_available = space.available;

@@ -109,6 +109,8 @@ int open_part_open(struct disk *disk, struct pool *pool, const struct open_part_
 	struct open_part *open_part = open_part_new(disk, pool, origin->geometry, segment, start);
 	if (!open_part)
 		return -ENOMEM;
+	open_part->number = origin->number;
+	open_part->recent = origin->recent;
 	open_part->epoch = origin->epoch;
 	open_part->window = origin->window;
 	/* The tree has few open parts. Clients may have many, each with millions of atoms. */
@@ -462,9 +464,24 @@ void open_part_reserved(struct open_part *open_part, const struct open_part_rese
 
 /* ---- Bytes in ------------------------------------------------------------------------------- */
 
+static bool keeps_recent(const struct open_part *open_part)
+{
+	return open_part->recent && recent_is_enabled(open_part->recent);
+}
+
+/* Checksums a whole page in the chunks. */
+static struct hash page_sum(const struct open_part *open_part, uint64_t page)
+{
+	const uint64_t at = page * PART_PAGE_SIZE - open_part->chunk_base;
+
+	return hash_of(open_part->chunks[at / POOL_CHUNK_SIZE] + at % POOL_CHUNK_SIZE,
+		       PART_PAGE_SIZE);
+}
+
 void open_part_accept(struct open_part *open_part, const void *data, size_t size)
 {
 	const uint8_t *from = data;
+	uint64_t page = open_part->accepted / PART_PAGE_SIZE;
 
 	while (size) {
 		uint64_t at = open_part->accepted - open_part->chunk_base;
@@ -477,6 +494,8 @@ void open_part_accept(struct open_part *open_part, const void *data, size_t size
 		from += piece;
 		size -= piece;
 	}
+	for (; page < open_part->accepted / PART_PAGE_SIZE && keeps_recent(open_part); page++)
+		open_part->filled[page % OPEN_PART_PAGES_MAX] = page_sum(open_part, page);
 }
 
 void open_part_note_frame(struct open_part *open_part, uint64_t offset, uint64_t size)
@@ -488,6 +507,8 @@ void open_part_note_frame(struct open_part *open_part, uint64_t offset, uint64_t
 		open_part->first[page] = (uint32_t)(offset + INDEX_BIAS - open_part->start);
 	frame_sizes_add(&open_part->frames, offset, size);
 }
+
+/* ---- Bytes out ------------------------------------------------------------------------------ */
 
 uint64_t open_part_memory_start(const struct open_part *open_part)
 {
@@ -518,6 +539,50 @@ void open_part_copy(const struct open_part *open_part, void *data, size_t size, 
 	}
 }
 
+/*
+ * A commit checksums its pages after their write. A bit that flipped in between is in that checksum,
+ * but not on the disk. So a buffer can replace the disk only if it had that checksum before its write.
+ */
+static bool was_written_intact(const struct open_part *open_part, uint64_t page)
+{
+	return hash_equal(&open_part->filled[page % OPEN_PART_PAGES_MAX],
+			  &open_part->sums->pages[page]);
+}
+
+bool open_part_memory_is_intact(const struct open_part *open_part, size_t size, uint64_t offset)
+{
+	const uint64_t end = min_u64(offset + size, open_part->buffered);
+
+	for (uint64_t page = offset / PART_PAGE_SIZE; page * PART_PAGE_SIZE < end; page++) {
+		const struct hash sum = page_sum(open_part, page);
+		if (!hash_equal(&sum, &open_part->sums->pages[page]) ||
+		    !was_written_intact(open_part, page))
+			return false;
+	}
+	return true;
+}
+
+void open_part_retire_chunk(struct open_part *open_part)
+{
+	struct recent_chunk chunk = {.segment = open_part->number,
+				     .start = open_part->start + open_part->chunk_base,
+				     .data = open_part->chunks[0]};
+
+	for (uint64_t page = open_part->chunk_base / PART_PAGE_SIZE;
+	     chunk.page_count < RECENT_CHUNK_PAGES && page < open_part->buffered / PART_PAGE_SIZE &&
+	     was_written_intact(open_part, page);
+	     page++)
+		chunk.sums[chunk.page_count++] = open_part->sums->pages[page];
+	if (chunk.page_count > 0)
+		recent_add(open_part->recent, &chunk);
+	else
+		pool_give(open_part->pool, chunk.data);
+	open_part->chunk_base += POOL_CHUNK_SIZE;
+	open_part->chunk_count--;
+	memmove(open_part->chunks, open_part->chunks + 1,
+		open_part->chunk_count * sizeof(open_part->chunks[0]));
+}
+
 void open_part_shrink(struct open_part *open_part)
 {
 	size_t size = (size_t)(open_part->accepted - open_part->buffered);
@@ -529,7 +594,8 @@ void open_part_shrink(struct open_part *open_part)
 	if (!tail)
 		return; /* the chunks stay: no harm */
 	open_part_copy(open_part, tail, size, open_part->buffered);
-	give_chunks(open_part);
+	while (open_part->chunk_count > 0)
+		open_part_retire_chunk(open_part);
 	open_part->tail = tail;
 }
 

@@ -34,12 +34,14 @@
 #include "engine/part/frame_sizes.h"
 #include "engine/part/intent.h"
 #include "engine/part/pool.h"
+#include "engine/part/recent.h"
 
 enum {
 	OPEN_PART_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
 	OPEN_PART_UNPLACED_MAX = 3 << 20, /* bytes that wait for a checkpoint */
 	OPEN_PART_CHUNKS_MAX =
 		(OPEN_PART_PENDING_MAX + OPEN_PART_UNPLACED_MAX) / POOL_CHUNK_SIZE + 3,
+	OPEN_PART_PAGES_MAX = OPEN_PART_CHUNKS_MAX * RECENT_CHUNK_PAGES, /* in its chunks */
 	/* Bounds of the preallocation window, which grows with the part. */
 	OPEN_PART_WINDOW_MIN = 64 << 10,
 	OPEN_PART_WINDOW = 16 << 20,
@@ -73,11 +75,13 @@ struct open_part_zeros {
 struct open_part {
 	struct disk *disk;
 	struct pool *pool;
+	struct recent *recent; /* NULL if it was recovered */
 	struct disk_file *file;
 	struct part_geometry geometry;
 	uint64_t window; /* the largest preallocation */
 	struct uuid segment;
-	uint64_t start; /* stream offset of physical 0 */
+	uint32_t number; /* of the segment */
+	uint64_t start;  /* stream offset of physical 0 */
 	uint64_t tag;
 	uint32_t epoch;
 	struct segment_ranges
@@ -117,6 +121,8 @@ struct open_part {
 	struct part_checksums
 		*sums; /* of the durable bytes; advanced by the committer, see checksums.h */
 	struct frame_sizes frames; /* of the accepted bytes */
+	/* While RECENT is enabled: the checksum of each page as it became full, by page modulo the size. */
+	struct hash filled[OPEN_PART_PAGES_MAX];
 
 	/* Of the one commit in flight. */
 	struct iovec iov[OPEN_PART_CHUNKS_MAX + 3]; /* all its blocks */
@@ -143,6 +149,8 @@ struct open_part {
 struct open_part_origin {
 	const struct part_geometry *geometry;
 	const struct uuid *segment;
+	uint32_t number; /* of the segment */
+	struct recent *recent;
 	uint64_t start;
 	uint32_t epoch;
 	const void *head; /* see part_checksums_new */
@@ -208,6 +216,10 @@ void open_part_note_frame(struct open_part *open_part, uint64_t offset, uint64_t
 uint64_t open_part_memory_start(const struct open_part *open_part);
 /* Segment locked: copies bytes [offset, offset + size) from memory; they must lie in [open_part_memory_start, accepted). */
 void open_part_copy(const struct open_part *open_part, void *data, size_t size, uint64_t offset);
+/* Segment locked: whether the pages of that range that lie below BUFFERED match their checksums. */
+bool open_part_memory_is_intact(const struct open_part *open_part, size_t size, uint64_t offset);
+/* Segment locked: gives up the first chunk. Its pages below BUFFERED go to RECENT. */
+void open_part_retire_chunk(struct open_part *open_part);
 /*
  * Segment locked: frees the chunks, and keeps a copy from BUFFERED on, when the part is idle or ended, or memory is
  * short. No effect while bytes are pending, or during a checkpoint.

@@ -220,8 +220,8 @@ void open_part_commit_checksum(struct open_part *open_part)
 }
 
 /*
- * Replication and followers read freshly committed bytes, which a direct write leaves uncached. So
- * the last durable chunk is kept while the pool has plenty.
+ * A follower's replay and other readers want freshly committed bytes, which a direct write leaves
+ * uncached. So the last durable chunk is kept while the pool has plenty.
  */
 static bool first_chunk_can_go(const struct open_part *open_part)
 {
@@ -236,7 +236,6 @@ static bool first_chunk_can_go(const struct open_part *open_part)
 static void note_placed(struct open_part *open_part, uint64_t to, uint32_t entries)
 {
 	const uint64_t buffered = to - to % PART_PAGE_SIZE, old_start = slots_start(open_part);
-	unsigned unneeded = 0;
 
 	open_part->placed = to;
 	open_part->placed_entries = entries;
@@ -250,13 +249,8 @@ static void note_placed(struct open_part *open_part, uint64_t to, uint32_t entri
 		memmove(open_part->tail, open_part->tail + (buffered - open_part->buffered),
 			(size_t)(open_part->durable - buffered));
 	open_part->buffered = buffered;
-	while (unneeded < open_part->chunk_count && first_chunk_can_go(open_part)) {
-		pool_give(open_part->pool, open_part->chunks[unneeded++]);
-		open_part->chunk_base += POOL_CHUNK_SIZE;
-	}
-	open_part->chunk_count -= unneeded;
-	memmove(open_part->chunks, open_part->chunks + unneeded,
-		open_part->chunk_count * sizeof(open_part->chunks[0]));
+	while (open_part->chunk_count > 0 && first_chunk_can_go(open_part))
+		open_part_retire_chunk(open_part);
 }
 
 void open_part_commit_done(struct open_part *open_part)

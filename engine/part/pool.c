@@ -23,8 +23,8 @@ struct pool {
 int pool_new(struct pool **ret)
 {
 	struct pool *pool = calloc(1, sizeof(*pool));
-	if (!pool ||
-	    huge_buffers_new(POOL_CHUNK_SIZE, POOL_CHUNKS_MAX, PLAIN_CHUNKS, &pool->chunks) < 0) {
+	if (!pool || huge_buffers_new(POOL_CHUNK_SIZE, POOL_CHUNKS_MAX + POOL_DETACHED_MAX,
+				      PLAIN_CHUNKS, &pool->chunks) < 0) {
 		free(pool);
 		return -ENOMEM;
 	}
@@ -80,7 +80,17 @@ void pool_give(struct pool *pool, uint8_t *chunk)
 {
 	if (!chunk)
 		return;
+	pool_give_detached(pool, chunk);
+	pool_detach(pool);
+}
+
+void pool_give_detached(struct pool *pool, uint8_t *chunk)
+{
 	huge_buffers_give(pool->chunks, chunk);
+}
+
+void pool_detach(struct pool *pool)
+{
 	mutex_lock(&pool->lock);
 	invariant(pool->in_use > 0);
 	pool->in_use--;

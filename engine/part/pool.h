@@ -11,7 +11,8 @@
 
 enum {
 	POOL_CHUNK_SIZE = 256 << 10,
-	POOL_CHUNKS_MAX = 96, /* 24 MiB */
+	POOL_CHUNKS_MAX = 96,    /* 24 MiB */
+	POOL_DETACHED_MAX = 256, /* 64 MiB more, for recent.h */
 };
 
 struct pool;
@@ -26,6 +27,9 @@ MUST_CHECK int pool_take(struct pool *pool, uint8_t **ret);
 /* Ignores the limit; for moving bytes out of a poisoned part. -ENOMEM. */
 MUST_CHECK int pool_take_reserve(struct pool *pool, uint8_t **ret);
 void pool_give(struct pool *pool, uint8_t *chunk);
+/* The two halves of pool_give(), in any order: a chunk stops counting, and its memory is reused. */
+void pool_detach(struct pool *pool);
+void pool_give_detached(struct pool *pool, uint8_t *chunk); /* takes no lock */
 /* Waits until a chunk comes back, at most TIMEOUT_MS. */
 void pool_wait(struct pool *pool, unsigned timeout_ms);
 /* Gives the memory of free chunks back to the system. */

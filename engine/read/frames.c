@@ -13,11 +13,12 @@
 #include "base/model/root_history.h"
 #include "engine/core.h"
 #include "engine/follow.h"
+#include "engine/ship.h"
 
 enum { WALK_WINDOW = 4096, BOUNDARIES_AT_ONCE = 128 };
 
 /* A lookup does not fetch the remote's index, so that cached atoms stay readable in an outage. */
-enum walk_purpose { WALK_LOOKUP, WALK_LIST };
+enum walk_purpose { WALK_LOOKUP, WALK_LIST, WALK_LIST_RECENT };
 
 /* Reads frame headers one after the other, through a window of the stream. */
 struct walk {
@@ -43,9 +44,10 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 	    offset + ENGINE_FRAME_HEADER_SIZE > walk->window_at + walk->window_size) {
 		/* The window ends with the block of the header, so that no further one is read. */
 		const size_t rest = WALK_WINDOW - (size_t)(offset % WALK_WINDOW);
+		const unsigned flags = walk->purpose == WALK_LIST_RECENT ? ENGINE_READ_RECENT : 0U;
 		int r = engine_read(walk->e, walk->segment, walk->window,
-				    rest < ENGINE_FRAME_HEADER_SIZE ? WALK_WINDOW : rest, offset, 0,
-				    &walk->window_size, NULL);
+				    rest < ENGINE_FRAME_HEADER_SIZE ? WALK_WINDOW : rest, offset,
+				    flags, &walk->window_size, NULL);
 		if (r == -EBADMSG) /* perhaps only the read-ahead reached a corrupt chunk */
 			r = engine_read(walk->e, walk->segment, walk->window,
 					ENGINE_FRAME_HEADER_SIZE, offset, 0, &walk->window_size,
@@ -229,7 +231,7 @@ static int unindexed_frames(struct walk *walk, uint64_t from, struct engine_fram
 	segment_lock(segment);
 	const uint64_t length = segment->length;
 	struct remote_frames wanted = {segment->uuid, segment->created_ns, length, from,
-				       .may_fetch = walk->purpose == WALK_LIST};
+				       .may_fetch = walk->purpose != WALK_LOOKUP};
 	segment_unlock(segment);
 	if (from >= length || count == 0)
 		return 0;
@@ -356,14 +358,26 @@ static int whole_frames(struct engine *e, struct engine_segment *segment, enum w
 	return 0;
 }
 
-int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
-		  struct engine_frame *frames, size_t count, size_t *ret)
+static int live_frames(struct engine *e, struct engine_segment *segment, enum walk_purpose purpose,
+		       uint64_t from, struct engine_frame *frames, size_t count, size_t *ret)
 {
-	const int r = whole_frames(e, segment, WALK_LIST, from, frames, count, ret);
+	const int r = whole_frames(e, segment, purpose, from, frames, count, ret);
 
 	return compacted_of(segment)
 		       ? compacted_frames(compacted_of(segment), from, frames, count, ret)
 		       : r;
+}
+
+int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
+		  struct engine_frame *frames, size_t count, size_t *ret)
+{
+	return live_frames(e, segment, WALK_LIST, from, frames, count, ret);
+}
+
+int engine_recent_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
+			 struct engine_frame *frames, size_t count, size_t *ret)
+{
+	return live_frames(e, segment, WALK_LIST_RECENT, from, frames, count, ret);
 }
 
 static bool segment_is_damaged(struct engine_segment *segment)

@@ -1,7 +1,8 @@
 /*
- * The read path. Recent bytes come from the write buffer; all others are read in 64 KiB pages and
+ * The read path. The last bytes come from the write buffer; all others are read in 64 KiB pages and
  * verified against their checksums. Small reads use the page cache, and runs of whole pages go
- * straight to the caller. An isolated small read takes only its 4 KiB blocks.
+ * straight to the caller. An isolated small read takes only its 4 KiB blocks. The uploader and
+ * replication first try the buffers of recent commits (ship.h).
  *
  * A corrupt page is fetched from a copy and rewritten. If either fails, it is recorded (damage.h).
  */
@@ -16,6 +17,7 @@
 #include "engine/prefetch.h"
 #include "engine/remote/inherited_parts.h"
 #include "engine/retention.h"
+#include "engine/ship.h"
 #include "engine/tier.h"
 
 /*
@@ -465,13 +467,15 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 		.segment = segment, .part = part, .readable = end - part->start, .flags = flags};
 	if (!part->open_part)
 		return 0;
+	const size_t piece = end - offset < size ? (size_t)(end - offset) : size;
 	if (at < (flags & ENGINE_READ_DISK ? part->open_part->buffered
-					   : open_part_memory_start(part->open_part))) {
+					   : open_part_memory_start(part->open_part)) ||
+	    (flags & ENGINE_READ_RECENT && at < part->open_part->buffered &&
+	     !open_part_memory_is_intact(part->open_part, piece, at))) {
 		/* Whole pages only: the last one is still in memory. */
 		source->readable = part->open_part->buffered;
 		return 0;
 	}
-	size_t piece = end - offset < size ? (size_t)(end - offset) : size;
 	open_part_copy(part->open_part, data, piece, at);
 	part_unref(part);
 	*ret_copied = piece;
@@ -640,10 +644,19 @@ static int read_once(struct engine *e, struct engine_segment *segment, uint64_t 
 	piece = size;
 	if (piece > source.part->start + source.readable - offset)
 		piece = (size_t)(source.part->start + source.readable - offset);
-	r = read_located(e, &source, offset, data, piece, err);
+	if (flags & ENGINE_READ_RECENT && source.part->location == ENGINE_LOCAL)
+		*ret = recent_read(e->recent, engine_segment_number(segment), offset, data, piece);
+	if (*ret == 0) {
+		r = read_located(e, &source, offset, data, piece, err);
+		*ret = piece;
+	}
 	part_unref(source.part);
-	*ret = piece;
 	return r;
+}
+
+bool engine_is_recent(struct engine_segment *segment, uint64_t offset)
+{
+	return recent_has(segment_engine(segment)->recent, engine_segment_number(segment), offset);
 }
 
 /* The end of a segment truncated by corruption is an error, so that a copy cannot look complete. */

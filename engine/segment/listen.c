@@ -2,7 +2,11 @@
  * Change notifications for the uploader and for replication. Callbacks run without a lock;
  * unregistering waits for those in progress.
  */
+#include "base/os/memory.h"
 #include "engine/core.h"
+
+/* Recent commits take at most this fraction of the available memory. */
+enum { RECENT_MEMORY_PART = 8 };
 
 void listeners_init(struct listeners *listeners)
 {
@@ -16,8 +20,18 @@ void listeners_done(struct listeners *listeners)
 	mutex_done(&listeners->lock);
 }
 
+/* The listeners of a writer read what it commits. */
+static uint64_t recent_size_max(const struct engine *e)
+{
+	if (e->options.member == ENGINE_FOLLOWER)
+		return 0;
+	const uint64_t available = memory_available();
+	return available > 0 ? available / RECENT_MEMORY_PART : UINT64_MAX;
+}
+
 void engine_listen_as(struct engine *e, enum engine_listener who, engine_changed_fn *fn, void *arg)
 {
+	const uint64_t size_max = recent_size_max(e);
 	bool any = false;
 
 	mutex_lock(&e->listeners.lock);
@@ -25,6 +39,7 @@ void engine_listen_as(struct engine *e, enum engine_listener who, engine_changed
 	for (size_t i = 0; i < ENGINE_LISTENERS; i++)
 		any |= e->listeners.slots[i].fn != NULL;
 	atomic_store(&e->listeners.any, any);
+	recent_set_limit(e->recent, any ? size_max : 0);
 	while (e->listeners.calls > 0)
 		cond_wait(&e->listeners.idle, &e->listeners.lock);
 	mutex_unlock(&e->listeners.lock);

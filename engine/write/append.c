@@ -99,6 +99,8 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 		r = segment_record(segment, CATALOGUE_OPEN, err);
 	const struct open_part_origin origin = {.geometry = &e->geometry,
 						.segment = &segment->uuid,
+						.number = engine_segment_number(segment),
+						.recent = e->recent,
 						.start = start,
 						.epoch = epoch,
 						.head = head,

@@ -6,7 +6,8 @@
  *   writer   pre-zeroes space for small commits and roots, and writes back data ahead of large
  *            commits, so that writes overlap flushes; checkpoints intent logs
  *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes;
- *            checkpoints idle intent logs; copies the newest root; sheds evicted segments
+ *            checkpoints idle intent logs; copies the newest root; sheds evicted segments;
+ *            frees the buffers of old commits
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -363,6 +364,7 @@ static void *sealer_main(void *arg)
 	while (!e->background.stop) {
 		mutex_unlock(&e->background.lock);
 		const bool any_open = segment_open_count(e) > 0;
+		const bool ticks = recent_expire(e->recent) || any_open;
 		if (any_open && !engine_is_read_only(e))
 			seal_round(e);
 		if (!engine_is_read_only(e) && shed_step(e))
@@ -375,7 +377,7 @@ static void *sealer_main(void *arg)
 		}
 		mutex_lock(&e->background.lock);
 		if (!e->background.stop && !e->background.seal_now)
-			sleep_locked(e, &e->background.sealer_wake, any_open ? SEALER_TICK_MS : 0);
+			sleep_locked(e, &e->background.sealer_wake, ticks ? SEALER_TICK_MS : 0);
 		e->background.seal_now = false;
 	}
 	mutex_unlock(&e->background.lock);

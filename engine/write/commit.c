@@ -320,6 +320,8 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 		return r;
 	const struct open_part_origin origin = {.geometry = &e->geometry,
 						.segment = &segment->uuid,
+						.number = engine_segment_number(segment),
+						.recent = e->recent,
 						.start = start,
 						.epoch = epoch,
 						.head = head,

@@ -119,7 +119,8 @@ struct segment_source_ops {
 
 	/*
 	 * Reads verified bytes; short only at the end of the segment. Only bytes below DURABLE are
-	 * stable. -ENOENT the segment was removed.
+	 * stable. Recent ones may come from memory, so only READ_OWN tests the disk. -ENOENT the
+	 * segment was removed.
 	 */
 	int (*read)(struct segment_source *source, const struct uuid *segment, void *data,
 		    size_t size, uint64_t offset, size_t *ret, struct reterr *err);
@@ -177,7 +178,7 @@ struct segment_source_ops {
 	/* Makes the store permanently read-only for REASON. */
 	void (*fence)(struct segment_source *source, const struct reterr *reason);
 
-	/* Like READ, without falling back to other copies on corruption. For replication. */
+	/* Like READ, from the disk, and without falling back to other copies on corruption. */
 	int (*read_own)(struct segment_source *source, const struct uuid *segment, void *data,
 			size_t size, uint64_t offset, size_t *ret, struct reterr *err);
 

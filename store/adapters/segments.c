@@ -16,6 +16,7 @@
 #include "engine/pace.h"
 #include "engine/resident.h"
 #include "engine/retention.h"
+#include "engine/ship.h"
 #include "engine/tier.h"
 
 enum { SUMS_BATCH = 64, SMALL_FILES_PART = 4 };
@@ -224,12 +225,20 @@ static bool is_bulk_read(struct segment_source *source, size_t size)
 	       engine_barrier_block_size(engine_of(source)) == 0;
 }
 
+static bool is_recent(struct engine *e, const struct uuid *uuid, uint64_t offset)
+{
+	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
+	return segment && engine_is_recent(segment, offset);
+}
+
 static int source_read(struct segment_source *source, const struct uuid *uuid, void *data,
 		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
-	if (is_bulk_read(source, size))
-		engine_pace(engine_of(source), size);
-	return read_segment(engine_of(source), uuid, data, size, offset, 0, ret, err);
+	struct engine *e = engine_of(source);
+
+	if (is_bulk_read(source, size) && !is_recent(e, uuid, offset))
+		engine_pace(e, size);
+	return read_segment(e, uuid, data, size, offset, ENGINE_READ_RECENT, ret, err);
 }
 
 static int source_read_own(struct segment_source *source, const struct uuid *uuid, void *data,
@@ -296,7 +305,7 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 
 	if (!segment)
 		return -ENOENT;
-	int r = engine_frames(e, segment, from, &frame, 1, &count);
+	int r = engine_recent_frames(e, segment, from, &frame, 1, &count);
 	if (r < 0)
 		return r;
 	uint64_t begin = frame.offset;
@@ -326,7 +335,8 @@ static size_t source_boundaries(struct segment_source *source, const struct uuid
 
 	if (!segment || !engine_is_indexable(segment) ||
 	    engine_bytes_in(segment, ENGINE_ABSENT) > 0 ||
-	    engine_frames(e, segment, from, frames, count <= BATCH ? count - 1 : BATCH, &n) < 0 ||
+	    engine_recent_frames(e, segment, from, frames, count <= BATCH ? count - 1 : BATCH, &n) <
+		    0 ||
 	    n == 0 || engine_segment_find_readable(e, uuid) != segment /* compacted meanwhile */)
 		return 0;
 	for (size_t i = 0; i < n; i++)

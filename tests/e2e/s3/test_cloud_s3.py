@@ -350,7 +350,8 @@ def test_a_server_that_hangs_takes_no_memory():
         for _ in range(200):
             append(name, b"y" * MIB)
         grown = mnt.daemon.memory()[1] - before
-        check(SANITIZED or grown < 64 * MIB, f"{grown >> 20} MiB of memory for 200 MiB that cannot leave")
+        # Half of that is the fixed share of recent commits, which a working server would fill too.
+        check(SANITIZED or grown < 128 * MIB, f"{grown >> 20} MiB of memory for 200 MiB that cannot leave")
         check(cloud_of(mnt)["bytes_behind"] >= 200 * MIB, "what is behind")
         for fault in hangs:
             fault.times = 0

@@ -11,6 +11,11 @@ START_TEST(a_failed_allocation_does_not_count_against_the_limit)
 	struct pool *pool;
 
 	ck_assert_int_eq(pool_new(&pool), 0);
+	/* With these, the pool's mapping is used up. */
+	for (size_t i = 0; i < POOL_DETACHED_MAX; i++) {
+		ck_assert_int_eq(pool_take(pool, &extra), 0);
+		pool_detach(pool);
+	}
 	for (size_t i = 0; i < ARRAY_SIZE(chunks); i++)
 		ck_assert_int_eq(pool_take(pool, &chunks[i]), 0);
 	ck_assert_int_eq(pool_take(pool, &extra), -EAGAIN);

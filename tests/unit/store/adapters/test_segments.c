@@ -342,6 +342,20 @@ START_TEST(long_reads_are_paced_unless_commits_wait_for_them)
 }
 END_TEST
 
+START_TEST(reads_from_memory_are_not_paced)
+{
+	static uint8_t bytes[1 << 20];
+	const struct iovec iov = {bytes, sizeof(bytes)};
+	atomic_uint changes = 0;
+
+	source.source.ops->listen(&source.source, count_change, &changes);
+	ck_assert_int_eq(engine_segment_append(engine, create(1), &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_sync(engine, NULL), 0);
+	ck_assert_uint_eq(paced_read(&source.source, 1 << 20), 0);
+	source.source.ops->listen(&source.source, NULL, NULL);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("store_segments");
@@ -353,6 +367,7 @@ int main(void)
 	tcase_add_loop_test(tests, a_follower_matches_the_model, 0, 4);
 	tcase_add_test(tests, both_listeners_are_notified);
 	tcase_add_test(tests, long_reads_are_paced_unless_commits_wait_for_them);
+	tcase_add_test(tests, reads_from_memory_are_not_paced);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
