@@ -7,6 +7,7 @@ The mutations are the tables of the *.toml files in this folder:
     fault = "what goes wrong"
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
     case = "order"                      # optional for a unit test; an end-to-end case without its "test_", perhaps with its [ID]
+    hangs = true                        # optional: the end-to-end case fails by waiting in vain, so its waits are shortened
     [[NAME.edits]]
     file = "engine/write/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
@@ -35,6 +36,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
 TIMEOUT_S = 900
+HANG_PATIENCE_S = 20
 STRING_OR_COMMENT = re.compile(r"""("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|/\*.*?\*/""", re.S)
 # A failed case, in the words of check's TAP log, pytest or tests/system. A case that timed out has detected nothing.
 FAILED_CASE = re.compile(r"^(not ok \d+ - (?!.*Test timeout expired)|FAILED \S+::|FAIL  seed ).*\n", re.M)
@@ -51,6 +53,7 @@ class Mutation:
     test: str
     edits: list[dict[str, str]]
     case: str = ""
+    hangs: bool = False
 
     @property
     def mounts(self) -> bool:
@@ -99,7 +102,7 @@ class Mutation:
             if self.mounts:
                 return first_failure(["/usr/bin/python3", "-B", "-m", "pytest", f"{TOP}/tests/{self.test}::test_{self.case}"], scratch,
                                      {"PROTOFS": program, "PROTOFS_BUILD": str(build), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-                                      "PROTOFS_TEST_DEFERRED": ""})
+                                      "PROTOFS_TEST_DEFERRED": ""} | ({"TEST_PATIENCE": str(HANG_PATIENCE_S)} if self.hangs else {}))
             env = {"CK_TAP_LOG_FILE_NAME": "-", "CK_DEFAULT_TIMEOUT": "30", "CK_TIMEOUT_MULTIPLIER": "30", "TMPDIR": scratch,
                    "PROTOFS_TEST_LONG": "1"}
             return first_failure([program], scratch, env | ({"CK_RUN_CASE": self.case} if self.case else {}))
