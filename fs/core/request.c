@@ -1,6 +1,4 @@
-/*
- * The services that view.h offers to operations: blocking, caller identity, dispatch tables.
- */
+/* The services that view.h offers to operations: blocking, caller identity, dispatch tables. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
