@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "base/thread/periodic.h"
 #include "engine/engine.h"
-#include "fs/core/cluster/client.h"
 #include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
@@ -36,10 +35,8 @@ static uint64_t follow(void *arg)
 	const bool done = update(fs);
 	/* Use at most half of one CPU. */
 	const uint64_t wait_ms = done ? clock_now_ms() - start_ms : RETRY_MS;
-	/* This mount's own updates are replayed while they are flushed, and not after their reply. */
-	const uint64_t least_ms = client_awaits_reply(fs->client) ? 0 : PAUSE_MIN_MS;
 
-	(void)periodic_sleep(fs->follower, wait_ms > least_ms ? wait_ms : least_ms);
+	(void)periodic_sleep(fs->follower, wait_ms > PAUSE_MIN_MS ? wait_ms : PAUSE_MIN_MS);
 	return done ? follow_grace_renew(&fs->grace, fs->engine, removals) : 0;
 }
 

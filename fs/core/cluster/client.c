@@ -65,7 +65,6 @@ struct client {
 	atomic_bool is_stopped;
 	bool resumes;
 	_Atomic(uint64_t) updates;
-	atomic_uint exchanges; /* in progress */
 };
 
 /* One call of the client. */
@@ -160,13 +159,11 @@ static int exchange(struct sending *self, const struct update *update, uint64_t 
 	int r = update_encode(update, &bytes);
 	/* On the leader this thread runs the update, which may hold the writes of other callers. */
 	waiting_shield(true);
-	self->client->exchanges++;
 	while (r == 0 && fs_sharing_of(cluster)->send_update(cluster->arg, buf_slice(&bytes),
 							     &caller, &reply) < 0)
 		r = pause_after_loss(self, &report_ms);
 	if (r == 0 && reply.position != 0)
 		r = refresh_until(self->fs, reply.position, &caller, self->err);
-	self->client->exchanges--;
 	waiting_shield(false);
 	if (r < 0)
 		return is_unanswered(r) && check_wanted(self) < 0 ? check_wanted(self) : r;
@@ -498,11 +495,6 @@ uint64_t client_registration(struct client *client)
 uint64_t client_count_updates(const struct client *client)
 {
 	return atomic_load(&client->updates);
-}
-
-bool client_awaits_reply(const struct client *client)
-{
-	return client && atomic_load(&client->exchanges) > 0;
 }
 
 void client_stop(struct client *client, bool resumes)

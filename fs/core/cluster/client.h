@@ -47,8 +47,6 @@ bool client_resumes(const struct fs_request *request, enum update_kind kind);
 uint64_t client_registration(struct client *client);
 /* Since the mount began. One that is resent in the same role counts once. Takes no lock. */
 uint64_t client_count_updates(const struct client *client);
-/* Whether an update is in flight. Takes no lock. CLIENT may be NULL. */
-bool client_awaits_reply(const struct client *client);
 
 /* ---- Roles ----------------------------------------------------------------------------------- */
 
