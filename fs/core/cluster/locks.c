@@ -134,8 +134,10 @@ static int publish(struct fs *fs, struct fs_request *request, struct locked_file
 		return r;
 	struct update update = {
 		.kind = UPDATE_LOCKS, .inode = file->inode, .data = buf_slice(&summary)};
+	const bool releases = was_stale || file->is_undrained ||
+			      !lock_set_covers_all(locks, &file->locks);
 	file->is_stale = false;
-	r = drain(fs, request, file);
+	r = releases ? drain(fs, request, file) : 0;
 	if (r == 0) {
 		mutex_unlock(&fs->locks->lock);
 		r = request ? client_update(request, &update, NULL)

@@ -1,6 +1,7 @@
 """With writers=any, a mount sends its changes to the leader: each takes effect once, whoever leads meanwhile."""
 import contextlib
 import errno
+import fcntl
 import mmap
 import os
 import stat
@@ -272,6 +273,12 @@ def test_what_a_workload_sends():
         check(40 <= cost(untar) < 50, "a small file takes two updates, unless its write has waited for half a second")
         check_eq(cost(lambda: [read(follower / f"d/{n}") for n in range(20)]), 0, "the updates of reads")
         check_eq(cost(commit), 20, "those of appends with fsync")
+        with open(follower / "journal", "wb", buffering=0) as journal:
+            def lock_between_writes():
+                for byte in range(20):
+                    journal.write(b"page")
+                    fcntl.lockf(journal, fcntl.LOCK_EX, 1, byte)
+            check(20 <= cost(lock_between_writes) < 40, "taking a lock sends no buffer")
         with open(follower / "draft", "wb", buffering=0) as draft:
             draft.write(b"unsynced")
             os.rename(follower / "d/1", follower / "done")
