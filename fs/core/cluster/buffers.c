@@ -23,6 +23,7 @@
 #include "base/hash_table.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/incomplete.h"
+#include "fs/core/cluster/spare_buf.h"
 #include "fs/core/core.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
@@ -63,6 +64,7 @@ struct buffers {
 	uint64_t serial_last;
 	struct hash_table writers; /* by inode */
 	struct buffer of[BUFFERS_MAX];
+	struct buf spare;
 };
 
 int buffers_new(struct buffers **ret)
@@ -83,6 +85,7 @@ void buffers_free(struct buffers *buffers)
 		return;
 	for (size_t i = 0; i < BUFFERS_MAX; i++)
 		buf_done(&buffers->of[i].data);
+	buf_done(&buffers->spare);
 	hash_table_free_all(&buffers->writers, offsetof(struct writer, link));
 	pthread_cond_destroy(&buffers->sent);
 	mutex_done(&buffers->lock);
@@ -154,7 +157,7 @@ static void set_state(struct buffers *buffers, struct buffer *buffer, enum buffe
 	if (state == BUFFER_FREE)
 		buffers->used--;
 	if (!has_data(buffer))
-		buf_done(&buffer->data);
+		spare_buf_put(&buffers->spare, &buffer->data);
 }
 
 static struct buffer *find(struct buffers *buffers, uint64_t inode)
@@ -303,10 +306,12 @@ static int begin(struct fs *fs, const struct update *write)
 		return BUFFERS_BYPASSED;
 	*buffer = (struct buffer){.serial = ++buffers->serial_last,
 				  .update = *write,
-				  .data = {.max = UPDATE_DATA_MAX},
+				  .data = spare_buf_take(&buffers->spare, UPDATE_DATA_MAX),
 				  .since_ms = clock_now_ms()};
-	if (buf_append(&buffer->data, write->data.data, write->data.size) < 0)
+	if (buf_append(&buffer->data, write->data.data, write->data.size) < 0) {
+		buf_done(&buffer->data);
 		return BUFFERS_BYPASSED;
+	}
 	(void)snprintf(buffer->program, sizeof(buffer->program), "%s",
 		       write->program ? write->program : "");
 	buffer->update.program = buffer->program;

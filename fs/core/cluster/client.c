@@ -21,6 +21,7 @@
 #include "base/thread/waiting.h"
 #include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/refresh.h"
+#include "fs/core/cluster/spare_buf.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/sharing.h"
@@ -65,6 +66,7 @@ struct client {
 	atomic_bool is_stopped;
 	bool resumes;
 	_Atomic(uint64_t) updates;
+	struct buf spare; /* for an encoded update */
 };
 
 /* One call of the client. */
@@ -95,6 +97,7 @@ void client_free(struct client *client)
 		next = parked->next;
 		free(parked);
 	}
+	buf_done(&client->spare);
 	pthread_cond_destroy(&client->changed);
 	mutex_done(&client->lock);
 	free(client);
@@ -146,20 +149,20 @@ static int pause_after_loss(const struct sending *self, uint64_t *report_ms)
 	return check_wanted(self);
 }
 
-/* No lock held. */
-static int exchange(struct sending *self, const struct update *update, uint64_t *ret)
+/* No lock held. BYTES is empty. */
+static int send_until_answered(struct sending *self, const struct update *update, struct buf *bytes,
+			       uint64_t *ret)
 {
 	const struct fs_cluster *cluster = self->fs->options.cluster;
 	const struct remote_caller caller = {.gone = is_unwanted, .arg = self};
-	CLEANUP(buf_done) struct buf bytes = {.max = UPDATE_SIZE_MAX};
 	uint64_t report_ms = clock_now_ms() + REPORT_AFTER_MS;
 	struct update_reply reply = {0};
 
 	self->client->updates++;
-	int r = update_encode(update, &bytes);
+	int r = update_encode(update, bytes);
 	/* On the leader this thread runs the update, which may hold the writes of other callers. */
 	waiting_shield(true);
-	while (r == 0 && fs_sharing_of(cluster)->send_update(cluster->arg, buf_slice(&bytes),
+	while (r == 0 && fs_sharing_of(cluster)->send_update(cluster->arg, buf_slice(bytes),
 							     &caller, &reply) < 0)
 		r = pause_after_loss(self, &report_ms);
 	if (r == 0 && reply.position != 0)
@@ -175,17 +178,27 @@ static int exchange(struct sending *self, const struct update *update, uint64_t 
 
 /* ---- Under the lock, which is released during an exchange ------------------------------------ */
 
+static int exchange(struct sending *self, const struct update *update, uint64_t *ret)
+{
+	struct client *client = self->client;
+	struct buf bytes = spare_buf_take(&client->spare, UPDATE_SIZE_MAX);
+
+	mutex_unlock(&client->lock);
+	const int r = send_until_answered(self, update, &bytes, ret);
+	mutex_lock(&client->lock);
+	spare_buf_put(&client->spare, &bytes);
+	return r;
+}
+
 static int request_registration(struct sending *self, uint64_t *ret)
 {
 	struct client *client = self->client;
 	int r;
 
 	client->is_registering = true;
-	do {
-		mutex_unlock(&client->lock);
+	do
 		r = exchange(self, &(struct update){.kind = UPDATE_REGISTER}, ret);
-		mutex_lock(&client->lock);
-	} while (r == -EBUSY && (r = await_change(self, RESEND_MS)) == 0);
+	while (r == -EBUSY && (r = await_change(self, RESEND_MS)) == 0);
 	client->is_registering = false;
 	(void)pthread_cond_broadcast(&client->changed);
 	return r;
@@ -231,9 +244,7 @@ static int fence(struct sending *self, uint32_t slot)
 
 	quietly.err = NULL; /* any reply will do */
 	set_state(client, slot, SLOT_FENCING);
-	mutex_unlock(&client->lock);
 	const int r = exchange(&quietly, &nothing, &unused);
-	mutex_lock(&client->lock);
 	const bool failed = is_unanswered(r) || r == -ENOMEM;
 	set_state(client, slot, failed ? SLOT_ABANDONED : SLOT_FREE);
 	return failed ? r : 0;
@@ -307,9 +318,7 @@ static int run(struct sending *self, struct update *update, uint64_t *ret)
 		if (r < 0)
 			return r;
 		client->slots[update->slot].request = self->request;
-		mutex_unlock(&client->lock);
 		r = exchange(self, update, ret);
-		mutex_lock(&client->lock);
 		if (is_unanswered(r))
 			return r;
 		if (r == -ERR_UNREGISTERED && update->registration == client->registration)
