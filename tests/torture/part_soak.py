@@ -28,6 +28,7 @@ subprocess._USE_VFORK = False
 
 CLIENTS = (Writer, Writer, Writer, Publisher, SmallWriter, SmallWriter, AtomWriter, Reader, Reader)
 DISK_MAX = 64 * MIB
+CACHES_MAX = (8 + 64) * MIB  # verified pages, and recent commits
 
 # Allowed growth of each series over the second half: a fraction of its mean, and an absolute amount that is always accepted. The
 # engine keeps 128 sealed parts open and the S3 client its connections, which a short run has not all used yet.
@@ -45,6 +46,7 @@ class Soak:
         self.world = World(f"soak {report.seed}")
         self.world.may_fill = True
         self.samples = []
+        self.cache_peaks: dict[int, int] = {}  # by the daemon's pid
         self.begin = time.monotonic()
         self.clock = WallClock(os.path.join(store.base, "clock"))
         self.mount = lib.Mount(store, "upload_interval=500ms", "segment_size=8M", f"disk_max={DISK_MAX}",
@@ -113,6 +115,10 @@ class Soak:
             memory, descriptors, threads = self.mount.daemon.memory()[0], len(os.listdir(f"/proc/{pid}/fd")), self.mount.daemon.threads()
         except (OSError, ValueError, Failure):
             return
+        # The engine's caches have fixed limits, and fill again after each restart.
+        self.cache_peaks[pid] = max(self.cache_peaks.get(pid, 0), now["cache_bytes"])
+        check(self.cache_peaks[pid] <= CACHES_MAX, f"the engine's caches take {self.cache_peaks[pid]} bytes")
+        memory -= self.cache_peaks[pid]
         when = time.monotonic()
         counters = {"at": when, "requests": sum(cloud["requests"].values()), "bytes": now["bytes_appended"]}
         latencies, self.world.latencies = sorted(self.world.latencies), []
