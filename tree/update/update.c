@@ -24,13 +24,15 @@ int tree_replicate(struct tree *tree, struct remote_keeper *majority,
 	return log_replicate(tree->log, majority, caller, err);
 }
 
+/* Adopted transactions wait for the next ordinary one, so no follower can reach them yet. */
 uint64_t tree_position(struct tree *tree)
 {
-	if (!tree->options.follows)
-		return log_last_seq(tree->log);
-	waiting_lock(&tree->log->follow_lock);
-	const uint64_t seq = tree->log->seq;
-	mutex_unlock(&tree->log->follow_lock);
+	struct mutex *lock = tree->options.follows ? &tree->log->follow_lock : &tree->log->lock;
+
+	waiting_lock(lock);
+	const uint64_t seq =
+		tree->log->seq - (tree->options.follows ? 0 : tree->log->adopted_count);
+	mutex_unlock(lock);
 	return seq;
 }
 

@@ -260,6 +260,18 @@ START_TEST(a_copy_can_come_from_a_snapshot)
 }
 END_TEST
 
+/* A follower waits until it has replayed the position of a reply. */
+START_TEST(the_position_omits_what_is_not_logged_yet)
+{
+	const uint64_t before = tree_position(tree);
+
+	OK(tree_set_space_xattr(tree, "user.deferred", slice_of_text("value"), true));
+	ck_assert_uint_eq(tree_position(tree), before);
+	OK(send_new(NODE, appending("next")));
+	ck_assert_uint_eq(tree_position(tree), before + 2);
+}
+END_TEST
+
 START_TEST(slots_are_independent)
 {
 	struct update updates[UPDATE_SLOTS];
@@ -629,6 +641,7 @@ int main(void)
 	tcase_add_test(tcase, a_late_update_does_not_pass_a_later_one);
 	tcase_add_loop_test(tcase, a_write_travels_with_a_change_of_attributes, 0, 2);
 	tcase_add_test(tcase, a_copy_can_come_from_a_snapshot);
+	tcase_add_test(tcase, the_position_omits_what_is_not_logged_yet);
 	tcase_add_test(tcase, slots_are_independent);
 	tcase_add_test(tcase, a_write_that_cannot_be_logged_leaves_nothing);
 	tcase_add_test(tcase, a_shielded_thread_writes_although_its_caller_has_left);
