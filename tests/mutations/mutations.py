@@ -8,6 +8,7 @@ The mutations are the tables of the *.toml files in this folder:
     test = "unit/engine/test_roots"     # or "e2e/atoms/test_roots.py"
     case = "order"                      # optional for a unit test; an end-to-end case without its "test_", perhaps with its [ID]
     hangs = true                        # optional: the end-to-end case fails by waiting in vain, so its waits are shortened
+    races = true                        # optional: the case depends on a race, so it runs until it fails, up to five times
     [[NAME.edits]]
     file = "engine/write/roots.c"
     old = 'if (a && b)'                 # occurs exactly once, ignoring white space and comments
@@ -37,6 +38,7 @@ HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
 TIMEOUT_S = 900
 HANG_PATIENCE_S = 20
+RACE_RUNS = 5
 STRING_OR_COMMENT = re.compile(r"""("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|/\*.*?\*/""", re.S)
 # A failed case, in the words of check's TAP log, pytest or tests/system. A case that timed out has detected nothing.
 FAILED_CASE = re.compile(r"^(not ok \d+ - (?!.*Test timeout expired)|FAILED \S+::|FAIL  seed ).*\n", re.M)
@@ -54,6 +56,7 @@ class Mutation:
     edits: list[dict[str, str]]
     case: str = ""
     hangs: bool = False
+    races: bool = False
 
     @property
     def mounts(self) -> bool:
@@ -96,6 +99,12 @@ class Mutation:
 
     def run(self, build: Path) -> str:
         """Returns the failure by which the test detects this mutation, or raises Undetected."""
+        for _ in range(RACE_RUNS - 1 if self.races else 0):
+            with contextlib.suppress(Undetected):
+                return self.run_once(build)
+        return self.run_once(build)
+
+    def run_once(self, build: Path) -> str:
         self.validate()
         with tempfile.TemporaryDirectory(prefix="protofs-mutant-", ignore_cleanup_errors=True) as scratch:
             program = str(self.build(build, Path(scratch)))

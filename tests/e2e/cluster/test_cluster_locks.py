@@ -154,7 +154,7 @@ def test_a_waiter_gets_the_lock_or_a_signal():
         try:
             with opened(follower / "file") as fd, opened(leader / "file") as observer:
                 for step in range(60):
-                    signal.setitimer(signal.ITIMER_REAL, 0.00005 * (1 + step))
+                    signal.setitimer(signal.ITIMER_REAL, 0.00005 * 1.2 ** step)
                     granted = LIBC.fcntl(fd, fcntl.F_OFD_SETLKW, FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)) == 0
                     signal.setitimer(signal.ITIMER_REAL, 0)
                     with opened(follower / "file") as neighbour:

@@ -105,7 +105,7 @@ def test_a_delta_that_overtakes_its_block_counts_only_with_it() -> None:
             mnt.kill9()
         check(done.exception() is not None, "the commit succeeded without its block")
         server.clear()
-        protofs("fsck", store.url, env=store.env)
+        protofs("fsck", store.url, "--at", "now", env=store.env)  # without a time, a URL stands for a local store
         with store.clone() as clone, clone.mount() as copy:
             check(not os.path.exists(copy / "large") or read(copy / "large") == b"", "a clone has bytes of the file")
         mnt.start()
