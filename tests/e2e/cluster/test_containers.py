@@ -129,6 +129,7 @@ def test_the_container_of_the_guide_is_replaced_during_an_outage():
     version = protofs("version").out.split()[1]
     with project() as engine:
         remote = f"{engine.base}/remote"
+        os.mkdir(remote)
 
         def start_container():
             engine.docker("run", "--volume", f"{remote}:/remote", *start[1:])
