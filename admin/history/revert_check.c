@@ -34,7 +34,7 @@ struct check {
 	size_t obstacles;
 	struct reterr first;
 	char refused[PATH_MAX]; /* the last directory that has been named as an obstacle */
-	struct remark unknown_users, forced, split, shared, other_owner;
+	struct remark unknown_users, other_members, forced, split, shared, other_owner;
 };
 
 static void remark(struct remark *remark, const char *path)
@@ -107,8 +107,9 @@ static enum use use_of_record(const struct revert *revert, const char *path)
 	return USE_WRITE;
 }
 
-static enum use use_of(const struct revert *revert, const char *path)
+static enum use use_of(struct check *check, const char *path)
 {
+	const struct revert *revert = check->revert;
 	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
 	char whole[PATH_MAX], member[16];
 
@@ -117,8 +118,11 @@ static enum use use_of(const struct revert *revert, const char *path)
 		      O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 	if (fd < 0) /* EWOULDBLOCK: another program holds a write lease */
 		return errno == ENOENT ? USE_NONE : errno == EWOULDBLOCK ? USE_WRITE : USE_UNKNOWN;
-	if (fgetxattr(fd, XATTR_USED_BY, member, sizeof(member)) > 0 && member[0] != '0')
+	const bool is_shared = fgetxattr(fd, XATTR_USED_BY, member, sizeof(member)) > 0;
+	if (is_shared && member[0] != '0')
 		return USE_ELSEWHERE;
+	if (is_shared)
+		remark(&check->other_members, path);
 	if (fcntl(fd, F_SETLEASE, F_WRLCK) == 0)
 		return USE_NONE;
 	if (errno == EAGAIN)
@@ -141,7 +145,7 @@ static void check_use(struct check *check, const struct inventory_entry *file, b
 	if (!S_ISREG(file->attr.mode))
 		return;
 	const enum use use = inventory_is_record(file->path) ? use_of_record(revert, file->path)
-							     : use_of(revert, file->path);
+							     : use_of(check, file->path);
 	if (use == USE_UNKNOWN)
 		remark(&check->unknown_users, file->path);
 	if (use == USE_NONE || use == USE_UNKNOWN || (use == USE_READ && !rewrites)) {
@@ -385,6 +389,8 @@ int revert_check(struct revert *revert)
 	     "in use; a program that has it open keeps the replaced file, so restart that");
 	warn(&check, &check.unknown_users,
 	     "this user cannot tell whether a program is writing to it; restart any such program");
+	warn(&check, &check.other_members,
+	     "if a program on another member is writing to it, restart that program");
 	warn(&check, &check.shared, "its other hard links change too");
 	warn(&check, &check.split,
 	     "returns as a separate file, and no longer shares its other hard links");

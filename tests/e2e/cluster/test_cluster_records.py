@@ -237,6 +237,8 @@ def test_revert_spares_a_file_that_another_member_uses(pair, flags):
     check("in use on another member" in refusal.err and refusal.code != 0, f"the revert is refused: {refusal.err}")
     wait_for(lambda: protofs("revert", follower / name, "--snapshot", name, ok=None).code == 0, "the revert after the close")
     check_eq(read(leader / name), b"old", "the file")
+    write(leader / name, b"newer")
+    check("on another member" in protofs("revert", follower / name, "--snapshot", name).err, "the warning of plain writers")
 
 
 def test_a_branch_excludes_one_on_another_member(pair):
