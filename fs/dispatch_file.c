@@ -192,6 +192,7 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 		reply_error(&request, -ECANCELED);
 		return;
 	}
+	open_table_confirm(fs, info->fh);
 	(void)open_table_remove(fs, &info->fh);
 	if (!has_begun)
 		return;

@@ -4,6 +4,7 @@
 #include "base/thread/periodic.h"
 #include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
+#include "fs/core/cluster/cached_pages.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/incomplete.h"
 #include "fs/core/cluster/lock_table.h"
@@ -41,6 +42,8 @@ int writers_begin_role(struct fs *fs, bool is_first)
 			r = lock_table_new(&fs->locks);
 		if (r == 0)
 			r = moves_new(&fs->moves);
+		if (r == 0)
+			r = cached_pages_new(&fs->cached_pages);
 		if (r == 0)
 			r = notifier_new(&fs->notifier);
 		if (r == 0)
@@ -110,6 +113,8 @@ void writers_end_role(struct fs *fs)
 bool writers_resume(struct fs *fs)
 {
 	lock_table_stop(fs->locks, false);
+	if (fs->cached_pages)
+		cached_pages_next_role(fs->cached_pages);
 	notifier_stop(fs->notifier, false);
 	return fs->client && client_resume(fs->client);
 }
@@ -121,6 +126,7 @@ void writers_free(struct fs *fs)
 	bucket_sync_free(fs->bucket_sync);
 	incomplete_free(fs->incomplete);
 	notifier_free(fs->notifier);
+	cached_pages_free(fs->cached_pages);
 	moves_free(fs->moves);
 	lock_table_free(fs->locks);
 	buffers_free(fs->buffers);

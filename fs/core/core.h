@@ -31,6 +31,7 @@ struct buffers;
 struct client;
 struct incomplete;
 struct moves;
+struct cached_pages;
 struct notifier;
 struct error_ring;
 struct flock_table;
@@ -90,15 +91,16 @@ struct fs {
 	struct mount_flags *mount_flags;
 	struct bulk bulk;
 	struct readdir_cache *readdir_cache;
-	struct flock_table *flocks;      /* NULL outside of clusters: the kernel keeps the locks */
-	struct lock_table *locks;        /* NULL unless the mount began with writers=any */
-	struct handle_list *opens;       /* the open-file table; NULL if the role cannot change */
-	struct client *client;           /* NULL unless the mount began with writers=any */
-	struct buffers *buffers;         /* likewise */
-	struct moves *moves;             /* likewise */
-	struct notifier *notifier;       /* likewise */
-	struct incomplete *incomplete;   /* likewise */
-	struct bucket_sync *bucket_sync; /* likewise */
+	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
+	struct lock_table *locks;   /* NULL unless the mount began with writers=any */
+	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
+	struct client *client;      /* NULL unless the mount began with writers=any */
+	struct buffers *buffers;    /* likewise */
+	struct moves *moves;        /* likewise */
+	struct cached_pages *cached_pages; /* likewise */
+	struct notifier *notifier;         /* likewise */
+	struct incomplete *incomplete;     /* likewise */
+	struct bucket_sync *bucket_sync;   /* likewise */
 	struct meter meter;
 	struct syncers syncers;
 	struct change_times change_times;

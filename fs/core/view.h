@@ -143,6 +143,7 @@ struct opened {
 	bool keep_cache; /* the page cache is still valid */
 	bool cache_readdir; /* the kernel may cache the listing; see readdir_cache.h if it can change */
 	bool flushless;     /* the kernel need not send FLUSH when the file is closed */
+	uint64_t ticket; /* with writers=any, takes the place of KEEP_CACHE (cached_pages.h); or 0 */
 };
 
 /* Whether open(2) with FLAGS may change the file. O_TRUNC does, also with O_RDONLY. */

@@ -6,9 +6,11 @@
 
 #include "fs/core/caller.h"
 #include "fs/core/cluster/buffers.h"
+#include "fs/core/cluster/cached_pages.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
+#include "tree/update/update.h"
 
 /* Whether the kernel's page cache is still valid. */
 static bool keeps_cache(const struct fs_request *request)
@@ -47,6 +49,9 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 		tree_node_settle_holes(request);
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
+	if (r == 0 && !open_changes(flags) && ret->keep_cache && tree_node_is_shared(request))
+		ret->ticket = cached_pages_ticket(request->fs->cached_pages, request->id,
+						  tree_version(tree_of(request), inode));
 	return r < 0 ? r : tree_node_open_shared(request, request->id, flags, ret);
 }
 

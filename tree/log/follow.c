@@ -65,6 +65,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	feed_before_swap(&log->feed, log->index, fresh->index);
 	rwlock_wrlock(&log->apply_lock);
 	index_swap(log->index, fresh->index);
+	log->swaps++;
 	log->uuid = fresh->uuid;
 	log->seq = fresh->seq;
 	log_set_totals(log, log_totals(fresh));

@@ -18,6 +18,8 @@ enum tree_state {
 	TREE_UNREACHABLE, /* the log is on a remote that did not respond */
 };
 
+enum { LOG_CHANGE_SLOTS = 1 << 14 };
+
 struct tree_log {
 	/* Immutable once the tree is open: */
 	struct tree_log *present; /* itself; in a snapshot, the log of the live tree */
@@ -38,6 +40,8 @@ struct tree_log {
 	struct mutex census_lock; /* protects CENSUS; a leaf */
 	struct census_record census;
 	struct candidates candidates;
+	/* For tree_version(). Each counts after the index has changed. Objects share the slots. */
+	atomic_uint swaps, changes[LOG_CHANGE_SLOTS];
 	struct feed feed;
 
 	struct mutex follow_lock;   /* serializes log_follow() */

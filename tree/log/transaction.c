@@ -124,6 +124,8 @@ int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t se
 					 pointer_make(segment, offset));
 	}
 	const int r = index_insert(log->index, buf_slice(items), count, seq);
+	for (rest = buf_slice(items); rest.size > 0 && item_take(&rest, &item) == 0;)
+		log->changes[item.key.object % LOG_CHANGE_SLOTS]++;
 	if (changes_feed)
 		feed_wake(&log->feed);
 	return r;

@@ -123,6 +123,8 @@ MUST_CHECK int tree_replicate(struct tree *tree, struct remote_keeper *majority,
 
 /* The sequence number of the last transaction, also on a follower. */
 uint64_t tree_position(struct tree *tree);
+/* Differs after each transaction that changes INODE, and after some others. Only for this open tree. */
+uint64_t tree_version(const struct tree *tree, uint64_t inode);
 /* The number of the snapshot that TREE shows, or 0 for the present. */
 uint64_t tree_snapshot_shown(const struct tree *tree);
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/core/cluster/cached_pages.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
@@ -20,6 +21,7 @@ enum open_state {
 struct open_file {
 	struct handle_link link; /* first */
 	uint64_t id, handle;
+	uint64_t ticket;         /* as in struct opened */
 	struct open_id *open_id; /* or NULL */
 	int flags;
 	enum open_state state;
@@ -36,19 +38,21 @@ static struct open_file *file_of(uint64_t handle)
 	return (struct open_file *)(uintptr_t)handle;
 }
 
-int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
+int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket, uint64_t *handle)
 {
 	if (!fs->opens)
 		return 0;
 	struct open_file *file = malloc(sizeof(*file));
 	if (!file)
 		return -ENOMEM;
-	*file = (struct open_file){.id = id, .handle = *handle, .flags = flags};
+	*file = (struct open_file){.id = id, .handle = *handle, .ticket = ticket, .flags = flags};
 	int r = flags & O_DIRECTORY ? 0 : revoked_open(&fs->revoked, id, &file->open_id);
 	if (r < 0) {
 		free(file);
 		return r;
 	}
+	if (fs->cached_pages && open_changes(flags))
+		cached_pages_add_writer(fs->cached_pages, id);
 	handle_list_add(fs->opens, &file->link);
 	*handle = (uintptr_t)file;
 	return 0;
@@ -88,6 +92,13 @@ bool open_table_reads_zeros(const struct fs *fs, uint64_t handle)
 	return fs->opens && file_of(handle)->is_wal_index;
 }
 
+void open_table_confirm(struct fs *fs, uint64_t handle)
+{
+	if (fs->cached_pages && file_of(handle)->ticket != 0)
+		cached_pages_confirm(fs->cached_pages, file_of(handle)->id,
+				     file_of(handle)->ticket);
+}
+
 bool open_table_remove(struct fs *fs, uint64_t *handle)
 {
 	if (!fs->opens)
@@ -97,6 +108,8 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 
 	if (fs->locks)
 		locks_forget_handle(fs, file->id, *handle);
+	if (fs->cached_pages && open_changes(file->flags))
+		cached_pages_remove_writer(fs->cached_pages, file->id);
 	*handle = file->handle;
 	revoked_close(&fs->revoked, file->open_id);
 	handle_list_drop(fs->opens, &file->link);

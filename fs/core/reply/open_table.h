@@ -23,7 +23,8 @@ void open_table_free_file(struct handle_link *link);
  * Records that node ID was opened with FLAGS, and replaces the view's HANDLE by the kernel's.
  * A directory has O_DIRECTORY. Fails as revoked_open() does.
  */
-MUST_CHECK int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);
+MUST_CHECK int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket,
+			      uint64_t *handle);
 
 /* The next three functions replace the kernel's HANDLE by the view's. */
 
@@ -36,6 +37,9 @@ MUST_CHECK int open_table_change(const struct fs *fs, uint64_t *handle, struct r
  * nothing to release.
  */
 bool open_table_remove(struct fs *fs, uint64_t *handle);
+
+/* Call at the RELEASE of the kernel's HANDLE, which shows that its open has dropped the stale pages. */
+void open_table_confirm(struct fs *fs, uint64_t handle);
 
 /* Whether the kernel's HANDLE was opened for a change. False without a table. */
 bool open_table_is_writer(const struct fs *fs, uint64_t handle);

@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "engine/resident.h"
 #include "fs/core/caller.h"
+#include "fs/core/cluster/cached_pages.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/errors.h"
@@ -289,12 +290,14 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 	*ret = (struct protocol_open){
 		.handle = opened->handle,
 		.direct_io = opened->direct_io,
-		.keep_cache = opened->keep_cache && keeps,
+		.keep_cache = opened->ticket ? cached_pages_are_current(request->fs->cached_pages,
+									id, opened->ticket)
+					     : opened->keep_cache && keeps,
 		.cache_readdir = opened->cache_readdir && keeps,
 		.flushless = opened->flushless &&
 			     !(open_changes(flags) && fs_is_shared(request->fs)),
 	};
-	int r = open_table_add(request->fs, id, flags, &ret->handle);
+	int r = open_table_add(request->fs, id, flags, opened->ticket, &ret->handle);
 	if (r == 0 && request->fs->locks)
 		r = prepare_for_locks(request, id, flags, ret);
 	if (r < 0) {

@@ -1,5 +1,7 @@
 """The setting writers=any: no member shows a file as it was before a change that has returned."""
 import contextlib
+import ctypes
+import mmap
 import os
 import stat
 import subprocess
@@ -27,6 +29,23 @@ def test_followers_are_never_stale(etcd):
                 os.fsync(log.fileno())
                 let_time_pass(0.04, "the kernel's timeout for the attributes of an open file")
                 check_eq(tail.read(), b"line\n", "what an open file shows after an fsync")
+
+
+def test_an_open_keeps_the_pages_only_of_an_unchanged_file():
+    def is_cached(path):
+        resident = ctypes.c_ubyte()
+        with open(path, "rb") as file, mmap.mmap(file.fileno(), 1, flags=mmap.MAP_PRIVATE) as mapping:
+            check_eq(ctypes.CDLL(None).mincore(ctypes.byref(ctypes.c_char.from_buffer(mapping)), ctypes.c_size_t(1),
+                                               ctypes.byref(resident)), 0, "mincore")
+        return resident.value & 1
+
+    with Cluster(2, "writers=any", patient=True) as cluster:
+        for writer, reader in cluster.members, reversed(cluster.members):
+            for data in b"a", b"b", b"c":
+                write(writer / "file", data, os.O_WRONLY | os.O_CREAT)
+                os.utime(writer / "file", ns=(1, 2))  # so the kernel notices no change
+                check_eq(read(reader / "file"), data, "the file")
+                wait_for(lambda: read(reader / "file") and is_cached(reader / "file"), "an open keeps the page")
 
 
 def test_nor_during_garbage_collection():
