@@ -1,7 +1,7 @@
 cmake_minimum_required(VERSION 3.22...3.25)
 
 project(protofs
-	VERSION 0.7.0
+	VERSION 0.8.0
 	DESCRIPTION "FUSE filesystem over a log of immutable atoms"
 	LANGUAGES C)
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from .provider import BlockProvider
     from .storage import Storage
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 __all__ = ["BlockProvider", "Change", "CloudObject", "CursorError", "Mount", "ProtofsError", "Storage", "changes", "objects"]
 
 

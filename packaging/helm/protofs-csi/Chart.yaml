@@ -2,7 +2,7 @@ apiVersion: v2
 name: protofs-csi
 description: Volumes on the node's own disk, with a copy in S3, that follow their pod to any node
 type: application
-version: 0.7.0
-appVersion: 0.7.0
+version: 0.8.0
+appVersion: 0.8.0
 kubeVersion: ">=1.30.0-0" # for ValidatingAdmissionPolicy
 keywords: [csi, storage, s3]
