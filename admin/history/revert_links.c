@@ -4,6 +4,7 @@
  * - Nothing changes, if they still are the names of one file that differs only in its links elsewhere.
  * - The present file with the same inode is kept, if it is unchanged or has links outside the subject.
  *   Missing names become links to it. If it has changed, it is rewritten in place.
+ *   That does not apply if it already stands for another past file, by the first rule.
  * - Otherwise all of them get one new copy.
  */
 #include <errno.h>
@@ -106,6 +107,29 @@ static struct inventory_entry *same_names(const struct linking *linking, struct 
 										       : NULL;
 }
 
+/* Returns 1 if FILE needs no change, and RET: the present file that it is. */
+MUST_CHECK static int is_in_place(const struct linking *linking, struct names file,
+				  struct inventory_entry **ret)
+{
+	*ret = same_names(linking, file);
+	const int r = *ret ? is_modified(linking, *ret, file.items[0].entry) : 1;
+
+	return r < 0 ? r : !r;
+}
+
+/* Returns 1 if some past file is in place as NOW. */
+MUST_CHECK static int is_taken(const struct linking *linking, const struct inventory_entry *now)
+{
+	const struct inventory_entry *then =
+		inventory_find(&linking->comparison->to->files, now->path);
+	struct inventory_entry *same;
+
+	if (!then || !is_linkable(then))
+		return 0;
+	const struct names file = names_of(&linking->then, then->attr.inode);
+	return file.count > 0 ? is_in_place(linking, file, &same) : 0;
+}
+
 /* Gives each name of FILE a change like MODEL. With the option MISSING, only those that have one. */
 MUST_CHECK static int change_all(struct linking *linking, struct names file,
 				 struct revert_change model)
@@ -145,13 +169,16 @@ static bool may_rewrite(const struct linking *linking, const struct inventory_en
 /* FILE has the past names of one inode. */
 MUST_CHECK static int plan_file(struct linking *linking, struct names file)
 {
-	struct inventory_entry *then = file.items[0].entry, *now = same_names(linking, file);
+	struct inventory_entry *then = file.items[0].entry, *now;
 	const struct names successor = names_of(&linking->now, then->attr.inode);
 
-	int r = now ? is_modified(linking, now, then) : 1;
-	if (r <= 0)
+	int r = is_in_place(linking, file, &now);
+	if (r != 0)
 		return r < 0 ? r : change_all(linking, file, (struct revert_change){.kept = now});
-	now = successor.count > 0 ? successor.items[0].entry : NULL;
+	r = successor.count > 0 ? is_taken(linking, successor.items[0].entry) : 0;
+	if (r < 0)
+		return r;
+	now = successor.count > 0 && r == 0 ? successor.items[0].entry : NULL;
 	/* An earlier revert has given the file another inode. A missing name can share that. */
 	for (size_t i = 0; !now && linking->revert->options.missing && i < file.count; i++) {
 		now = now_at(linking, &file.items[i]);

@@ -379,6 +379,15 @@ def test_a_missing_link_shares_the_file_of_an_earlier_revert(mnt):
     assert revert(mnt, "d", "-s", "s", "--missing") == ["+ d/g"] and os.path.samefile(mnt / "d/f", mnt / "d/g")
 
 
+@pytest.mark.parametrize("first", ["echo 1 >d/a", "echo 2 >d/a"])
+def test_a_linked_file_that_replaced_its_like_is_not_claimed_twice(mnt, first):
+    shell(f"mkdir d; {first}; echo 1 >d/b; touch -d @5 d/?; mkdir .protofs/snap/s", cwd=mnt)
+    before = describe(mnt / "d")
+    shell("mv d/a d/b; cat .protofs/snap/s/d/b >d/b; touch -d @5 d/b; ln d/b outside", cwd=mnt)
+    revert(mnt, "d", "-s", "s")
+    assert describe(mnt / "d") == before and revert(mnt, "d", "-s", "s") == []
+
+
 def test_a_split_of_links_is_reported(mnt):
     shell("echo good >f; ln f g; mkdir .protofs/snap/good; rm f", cwd=mnt)
     assert "no longer shares" in protofs("revert", mnt / "f").err and revert(mnt, "f", "-s", "good") == []
