@@ -100,6 +100,7 @@ class Machine:
         self.role = Role.BLANK
         self.can_follow = True  # until the bucket loses the history that the store has seen
         self.only_here: dict[str, bytes] = {}  # synced files that no other store may have
+        self.said_while_waiting = ""  # by mounts that found the bucket held, since it was last the owner
         self.is_started = False
         os.mkdir(self.home)
         os.mkdir(self.mnt)

@@ -223,9 +223,10 @@ class World:
     def check_kept(self, machine: Machine) -> None:
         """A mount that replaces a store must keep and name it, if it has the only copy of a file."""
         files = {path: data for path, data in machine.only_here.items() if self.contents.readable().get(path) != data}
-        machine.only_here = {}
+        said = machine.said_while_waiting + machine.said()
+        machine.only_here, machine.said_while_waiting = {}, ""
         if files:
-            stores = [store for store in machine.stores() if store != machine.store and f"{store}'" in machine.said()]
+            stores = [store for store in machine.stores() if store != machine.store and f"{store}'" in said]
             check_eq(len(stores), 1, f"the stores that {machine.name} has set aside and named, for {sorted(files)}")
             check(not os.path.exists(f"{stores[0]}/cloud.complete"), f"health keeps silent about {sorted(files)}")
             reader = self.visitor()

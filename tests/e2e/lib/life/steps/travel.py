@@ -30,6 +30,7 @@ def check_waits(world: World, machine: Machine) -> None:
     world.start(machine, "--claim-timeout=0", *first_flags(machine), by_url=True)
     machine.wait_refused(HELD)
     check_in(world.owner.host, machine.said(), f"what {machine.name} says")
+    machine.said_while_waiting += machine.said()
 
 
 def restart(world: World, how: str) -> None:
