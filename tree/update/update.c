@@ -24,12 +24,12 @@ int tree_replicate(struct tree *tree, struct remote_keeper *majority,
 	return log_replicate(tree->log, majority, caller, err);
 }
 
-/* Adopted transactions wait for the next ordinary one, so no follower can reach them yet. */
 uint64_t tree_version(const struct tree *tree, uint64_t inode)
 {
 	return (uint64_t)tree->log->swaps << 32 | tree->log->changes[inode % LOG_CHANGE_SLOTS];
 }
 
+/* Adopted transactions wait for the next ordinary one, so no follower can reach them yet. */
 uint64_t tree_position(struct tree *tree)
 {
 	struct mutex *lock = tree->options.follows ? &tree->log->follow_lock : &tree->log->lock;
