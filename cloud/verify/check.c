@@ -58,6 +58,7 @@ struct check {
 	uint64_t listed;          /* bytes that the remote must hold */
 	bool ended;               /* ... and nothing follows */
 	bool removed;             /* the manifests say that it is gone */
+	bool dropped;             /* the owner has removed it, perhaps after its last manifest */
 	uint64_t block_end;       /* of the last block */
 	bool behind;              /* not all of it is uploaded yet */
 	struct segment_range bad; /* spans its unrepaired objects */
@@ -146,6 +147,14 @@ static uint64_t blocks_end(const struct check *c, bool final)
 	return c->segment.durable - (final ? 0 : c->segment.durable % c->v.walk.block_size);
 }
 
+static int explain_dropped(struct reterr *why)
+{
+	return reterr_set(
+		why, -ENODATA,
+		"this store has removed the segment since its last upload. "
+		"Mount it and run `protofs flush`, so that the bucket no longer needs it");
+}
+
 /* Reads the bytes for KEY, which has FAULT or else is missing, if they may be uploaded. */
 static int read_copy(struct check *c, const struct block_key *key, enum verify_fault fault,
 		     struct segment_range *range, struct reterr *why)
@@ -161,7 +170,8 @@ static int read_copy(struct check *c, const struct block_key *key, enum verify_f
 	if (!(c->here || backup_stands_in(c)) ||
 	    !verify_range(&c->v.walk, blocks_end(c, c->segment.final), key, range) ||
 	    range->to > c->segment.durable)
-		return reterr_set(why, -ENODATA, "its data is not on this disk");
+		return c->dropped ? explain_dropped(why)
+				  : reterr_set(why, -ENODATA, "its data is not on this disk");
 	if (said && c->options->owner && !upload_lost_any(&c->lost_ranges, &key->segment))
 		listed = said->segment;
 	const bool local = is_local(c, range->from, range->to);
@@ -312,6 +322,8 @@ static void pass_missing(struct check *c, uint64_t to)
 		if (!rest && came(c, text, position, end))
 			continue;
 		const uint64_t fixed = can_be_put ? repair(c, &key, FAULT_NONE, &why) : 0;
+		if (!can_be_put && c->dropped)
+			(void)explain_dropped(&why);
 		reported += reported < MISSING_REPORTED_MAX;
 		report_missing(c, text, from, end, fixed > 0, &why);
 		progress(c, end - from);
@@ -487,6 +499,7 @@ static void enter(struct check *c, const struct uuid *uuid)
 	const bool superseded = c->options->flushed && known && !c->here;
 	if (superseded)
 		c->listed = 0;
+	c->dropped = c->owns && known && !c->here;
 	c->removed = superseded || manifest_chain_is_gone(&c->chain, uuid);
 	c->outdated = c->removed && c->here && c->options->clone;
 	c->result.outdated += c->outdated;

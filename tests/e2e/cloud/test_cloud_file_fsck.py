@@ -140,6 +140,24 @@ def test_fsck_cloud_tells_what_is_nowhere():
         check_eq(store.cloud.manifests(), [], "manifests after that")
 
 
+@pytest.mark.parametrize("fault", [os.unlink, lambda path: flip(path, 100)], ids=["missing", "corrupt"])
+def test_damage_in_a_segment_that_was_removed_after_the_last_upload_has_a_remedy(fault):
+    segment = new_uuid()
+    with clouded() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", frame(random_bytes(BLOCK)))
+            flush(mnt)
+        with store.mount("noprotect", "upload=no") as mnt:
+            os.unlink(mnt / f"space/{segment}")
+        protofs("config", "set", store, "upload=yes")
+        fault(f"{store.cloud.dir}/wal/{segment}/{0:020}")
+        for how in (), ("--repair",):
+            check_in("Mount it and run `protofs flush`", store.fsck("--cloud", "--deep", *how, ok=1).err, "the advice")
+        with store.mount() as mnt:
+            protofs("flush", mnt)
+        store.fsck("--cloud", "--deep")
+
+
 def test_a_repair_does_not_displace_the_last_copy_from_the_cache():
     large, small = (f"{digit * 8}-0000-4000-8000-000000000000" for digit in "0f")  # in the order of the check
     data = frame(b"the last copy")
