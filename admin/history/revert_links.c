@@ -166,24 +166,35 @@ static bool may_rewrite(const struct linking *linking, const struct inventory_en
 	       has_other_links(linking, now);
 }
 
-/* FILE has the past names of one inode. */
-MUST_CHECK static int plan_file(struct linking *linking, struct names file)
+/* Returns RET: the present file that FILE has become, or NULL. */
+MUST_CHECK static int find_successor(const struct linking *linking, struct names file,
+				     struct inventory_entry **ret)
 {
-	struct inventory_entry *then = file.items[0].entry, *now;
-	const struct names successor = names_of(&linking->now, then->attr.inode);
+	const struct names same = names_of(&linking->now, file.items[0].inode);
+	struct inventory_entry *now = same.count > 0 ? same.items[0].entry : NULL;
 
-	int r = is_in_place(linking, file, &now);
-	if (r != 0)
-		return r < 0 ? r : change_all(linking, file, (struct revert_change){.kept = now});
-	r = successor.count > 0 ? is_taken(linking, successor.items[0].entry) : 0;
-	if (r < 0)
-		return r;
-	now = successor.count > 0 && r == 0 ? successor.items[0].entry : NULL;
+	const int r = now ? is_taken(linking, now) : 0;
+	now = r == 0 ? now : NULL;
 	/* An earlier revert has given the file another inode. A missing name can share that. */
 	for (size_t i = 0; !now && linking->revert->options.missing && i < file.count; i++) {
 		now = now_at(linking, &file.items[i]);
 		now = now && is_linkable(now) ? now : NULL;
 	}
+	*ret = now;
+	return r < 0 ? r : 0;
+}
+
+/* FILE has the past names of one inode. */
+MUST_CHECK static int plan_file(struct linking *linking, struct names file)
+{
+	struct inventory_entry *then = file.items[0].entry, *now;
+
+	int r = is_in_place(linking, file, &now);
+	if (r != 0)
+		return r < 0 ? r : change_all(linking, file, (struct revert_change){.kept = now});
+	r = find_successor(linking, file, &now);
+	if (r < 0)
+		return r;
 	if (now && (now->attr.links > 1 || then->attr.links > 1) &&
 	    (geteuid() == 0 || now->attr.uid == geteuid())) {
 		r = is_modified(linking, now, then);
