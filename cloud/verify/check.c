@@ -152,7 +152,7 @@ static int explain_dropped(struct reterr *why)
 	return reterr_set(
 		why, -ENODATA,
 		"this store has removed the segment since its last upload. "
-		"Mount it and run `protofs flush`, so that the bucket no longer needs it");
+		"Mount it for writing and run `protofs flush`, so that the bucket no longer needs it");
 }
 
 /* Reads the bytes for KEY, which has FAULT or else is missing, if they may be uploaded. */

@@ -152,7 +152,7 @@ def test_damage_in_a_segment_that_was_removed_after_the_last_upload_has_a_remedy
         protofs("config", "set", store, "upload=yes")
         fault(f"{store.cloud.dir}/wal/{segment}/{0:020}")
         for how in (), ("--repair",):
-            check_in("Mount it and run `protofs flush`", store.fsck("--cloud", "--deep", *how, ok=1).err, "the advice")
+            check_in("Mount it for writing and run `protofs flush`", store.fsck("--cloud", "--deep", *how, ok=1).err, "the advice")
         with store.mount() as mnt:
             protofs("flush", mnt)
         store.fsck("--cloud", "--deep")
