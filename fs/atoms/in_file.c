@@ -317,7 +317,10 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	return r;
 }
 
-/* Without new contents, no later close would pass the owner and the times on to the link. */
+/*
+ * Without new contents, no later close would pass the owner and the times on to the link. A file that
+ * was released meanwhile no longer knows its name. After ESTALE, the kernel looks that up again.
+ */
 static int update_link(struct fs_request *request, struct staging_file *file,
 		       const struct setting *setting)
 {
@@ -326,7 +329,9 @@ static int update_link(struct fs_request *request, struct staging_file *file,
 	int r = 0;
 
 	waiting_lock(&file->content_lock);
-	if (file->settled == file->changes && in_draft_name(request->fs, file, name) == 0)
+	if (in_draft_name(request->fs, file, name) < 0)
+		r = staging_file_is_open(file) ? 0 : -ESTALE;
+	else if (file->settled == file->changes)
 		r = in_find(request, name, &link);
 	mutex_unlock(&file->content_lock);
 	return r == 0 && S_ISLNK(link.attr.st_mode) ? record_set_link(request, link.id, setting)

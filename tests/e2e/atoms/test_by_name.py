@@ -126,6 +126,16 @@ def test_a_repeated_rsync_stores_nothing(portable, tmp_path):
     assert (records(portable), atom_count(portable)) == (want, len(want))
 
 
+def test_a_time_that_is_set_during_the_release_of_an_empty_file_stays(mnt):
+    names = [at(mnt, str(n)) for n in range(300)]
+    for time in 1000, 2000:  # of new records, and of replaced ones
+        for name in names:
+            write(name, b"")
+            os.utime(name, (time, time))
+        wait_released(mnt)
+        assert {os.stat(name).st_mtime for name in names} == {time}
+
+
 def test_mv_takes_the_contents_along(mnt):
     run(["mv", at(mnt, "a.json"), mnt / "atoms/in/"], ok=1)
     run(["mv", mnt / "atoms/in/a.json", at(mnt)], ok=1)
