@@ -36,6 +36,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	request->req = req;
 	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
+	request->wait.has_grace = false;
 	request->reply_lost = request->uncommitted = false;
 	request->progress = (struct request_progress){0};
 	request_observe_waits(request);

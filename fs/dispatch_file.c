@@ -150,6 +150,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	if (!(commits && node_kind(id) == NODE_TREE ? dispatch_begin_change : dispatch_begin_open)(
 		    &request, req, id, info, &view))
 		return;
+	request.wait.has_grace = fs->locks != NULL;
 	int r = view->flush ? view->flush(&request, info->fh) : 0;
 	if (r == 0 && commits && fs_sends_updates(fs, id))
 		r = buffers_close(&request, info->fh);

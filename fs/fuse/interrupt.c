@@ -19,6 +19,7 @@ struct interrupt_watch {
 	struct mutex lock;            /* a leaf; held while /proc is read */
 	struct interrupt_wait *first; /* lock */
 	pthread_cond_t removed;       /* signalled when an answered wait leaves the list */
+	atomic_uint_least64_t grace_resumes_ms;
 };
 
 int interrupt_watch_new(const struct interrupt_watch_options *options, struct interrupt_watch **ret)
@@ -48,6 +49,17 @@ static bool interrupt_move(struct interrupt_wait *wait, enum interrupt_state fro
 	return atomic_compare_exchange_strong(&wait->state, &from, to);
 }
 
+static bool is_in_grace(const struct interrupt_wait *wait, uint64_t waited_ms)
+{
+	const uint64_t now_ms = clock_now_ms();
+
+	if (!wait->has_grace || now_ms < wait->watch->grace_resumes_ms)
+		return false;
+	if (waited_ms >= INTERRUPT_GRACE_MS)
+		wait->watch->grace_resumes_ms = now_ms + INTERRUPT_GRACE_PAUSE_MS;
+	return waited_ms < INTERRUPT_GRACE_MS;
+}
+
 /* Whether to interrupt WAIT, whose caller was signalled WAITED_MS ago. */
 static bool should_interrupt(const struct interrupt_wait *wait, uint64_t waited_ms)
 {
@@ -59,7 +71,7 @@ static bool should_interrupt(const struct interrupt_wait *wait, uint64_t waited_
 	case PROCESS_CANCELLED:
 		return wait->mode == INTERRUPT_CANCELLABLE;
 	case PROCESS_DIES:
-		return true;
+		return !is_in_grace(wait, waited_ms);
 	case PROCESS_UNSEEN:
 		break;
 	}

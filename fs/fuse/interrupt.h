@@ -8,6 +8,9 @@
  * The kernel reports only the first signal of a request. So a caller who survives it is watched from then on, since a
  * later signal may kill it.
  *
+ * The kernel also reports the signal that killed a process for each close of its exit. Such a request can have a grace
+ * period, so that the close takes effect before the parent learns of the exit.
+ *
  * Two threads may want to answer a request: the one that runs the operation, and the one that sees the signal. interrupt_take_reply()
  * decides. The loser must not touch the request, which no longer exists.
  */
@@ -37,6 +40,9 @@ enum interrupt_mode {
 
 enum {
 	INTERRUPT_UNSEEN_MS = 30000,
+	INTERRUPT_GRACE_MS = 1000,
+	/* After one has expired there is none for this long, since the process may have many files. */
+	INTERRUPT_GRACE_PAUSE_MS = 10000,
 	INTERRUPT_POLL_MS = 200, /* how often interrupt_poll() is to be called */
 };
 
@@ -75,6 +81,7 @@ struct interrupt_wait {
 	struct interrupt_watch *watch;
 	enum interrupt_mode mode;
 	pid_t caller;
+	bool has_grace; /* may be set before interrupt_arm */
 	_Atomic enum interrupt_state state;
 	atomic_bool signalled; /* the caller survived a signal, and is watched */
 

@@ -29,6 +29,7 @@ from writers_lib import COORDINATORS, frozen, wait_shared
 
 LIBC = ctypes.CDLL(None)
 FLOCK = struct.Struct("hhqqi4x")
+GRACE_S = 0.99  # for which the exit of a killed process waits for the leader
 DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-lmdb, whatever runs this test
 
 
@@ -120,7 +121,9 @@ def test_what_releases_a_lock():
                 holder.stdout.readline()
                 check_eq(obstacle(there, command=fcntl.F_GETLK), (fcntl.F_RDLCK, 0, 0, holder.pid), "the lock on its own member")
                 check(not set_range(here, fcntl.F_WRLCK), "the lock of a process")
-            check(set_range(here, fcntl.F_WRLCK), "the lock of a process that was killed is free")
+                killed = time.monotonic()
+            check(set_range(here, fcntl.F_WRLCK) or time.monotonic() - killed >= GRACE_S, "the lock of a killed process is free")
+            wait_for(lambda: set_range(here, fcntl.F_WRLCK), "that lock to be free on a busy machine")
             check(is_free(follower / "file"), "flock is independent of fcntl")
 
             for byte in range(1, 2 * 126, 2):
@@ -131,6 +134,22 @@ def test_what_releases_a_lock():
         protofs("snapshot", "create", leader, "one")
         with opened(leader / ".protofs/snap/one/file") as first, opened(leader / ".protofs/snap/one/file") as second:
             check(set_range(first, fcntl.F_RDLCK) and obstacle(second), "the locks of a view work within a member")
+
+
+def test_the_exit_of_a_killed_holder_waits_for_its_unlock_but_not_for_long():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        write(leader / "file", b"")
+        with python("import fcntl, sys; fcntl.lockf(f := open(sys.argv[1]), fcntl.LOCK_SH); print(); input()",
+                    follower / "file") as holder:
+            holder.stdout.readline()
+            with frozen(leader):
+                killed = time.monotonic()
+                holder.kill()
+                holder.wait(PATIENCE)
+                check(time.monotonic() - killed >= GRACE_S, "the exit has waited for the leader")
+        with opened(leader / "file") as observer:
+            wait_for(lambda: not obstacle(observer), "the lock to be free")
 
 
 def test_a_waiter_gets_the_lock_or_a_signal():
