@@ -272,8 +272,11 @@ uint64_t usage_tolerance(const struct collector *gc, uint64_t live);
 /* The allocated and promised bytes of a read-only tree. Lags and fails as usage_get() does. */
 MUST_CHECK int usage_allocated(struct collector *gc, uint64_t *ret);
 
-/* layout.c. Both require gc.lock. The first adds the live bytes of the victims, with their file order. */
-MUST_CHECK int layout_spans(struct collector *gc, struct span_set *spans);
+/*
+ * layout.c. Both require gc.lock. The first fills the empty SPANS with the live bytes of the victims, and their
+ * file order. If it CUTS, the pages that only snapshots see get spans of their own, up to twice COUNT_MAX more.
+ */
+MUST_CHECK int layout_spans(struct collector *gc, bool cuts, struct span_set *spans);
 /* After a census of SEGMENTS, which are sorted by number, and while no victim is marked. */
 MUST_CHECK int layout_find_fixable(struct collector *gc, struct candidate *segments, size_t count);
 

@@ -2,19 +2,24 @@
  * The order in which the collector stores data, and which segments are out of that order.
  *
  * File order is by inode and offset. Extents that overlap form one span, which stays whole and takes the
- * place of its first user, so nothing is stored twice. What only snapshots see comes last.
+ * place of its first user, so nothing is stored twice. What only snapshots see comes last. A
+ * defragmentation also cuts that out of the spans, or overwritten pages would stay inside a file.
  *
  *   span.order:   | 1 bit: only snapshots | 25 bits: the rank of the extent map | 6 bits: the page |
  */
 #include <stdlib.h>
 
+#include "base/compare.h"
 #include "tree/gc/collector.h"
 
 enum { RANKS = 1 << 25 };
 
+#define ONLY_SNAPSHOTS ((uint32_t)RANKS * CHUNK_PAGES)
+
 struct layout_scan {
 	struct collector *gc;
 	struct span_set *spans;
+	struct span_set *present; /* also gets the extents of the present; may be NULL */
 	uint64_t items;
 	uint32_t rank; /* of the maps that point into a victim; a wrap-around only costs order */
 };
@@ -24,7 +29,8 @@ static int add_extents(void *arg, const struct item *item, bool present)
 	struct layout_scan *scan = arg;
 	struct extent_map map;
 	const unsigned count = item_map(item, &map) ? map.count : 0;
-	const uint32_t rank = scan->rank, order = (present ? rank : RANKS + rank) * CHUNK_PAGES;
+	const uint32_t rank = scan->rank,
+		       order = rank * CHUNK_PAGES + (present ? 0 : ONLY_SNAPSHOTS);
 	int r = ++scan->items % PAUSE_ITEMS == 0 ? gc_keep_up(scan->gc) : 0;
 
 	for (unsigned i = 0; r == 0 && i < count; i++) {
@@ -35,15 +41,54 @@ static int add_extents(void *arg, const struct item *item, bool present)
 			continue;
 		r = span_set_add(scan->spans, extent->pointer, extent_stored(extent),
 				 order + extent->first);
+		if (r == 0 && present && scan->present)
+			r = span_set_add(scan->present, extent->pointer, extent_stored(extent),
+					 order + extent->first);
 		scan->rank = (rank + 1) % RANKS;
 	}
 	return r;
 }
 
-int layout_spans(struct collector *gc, struct span_set *spans)
+/* Adds the pieces of WHOLE to OUT: the pages that PRESENT has, and those between. Advances NEXT in PRESENT. */
+MUST_CHECK static int cut_span(const struct span *whole, const struct span_set *present,
+			       size_t *next, struct span_set *out)
 {
-	return index_retained(gc->index, add_extents,
-			      &(struct layout_scan){.gc = gc, .spans = spans});
+	const uint64_t end = whole->pointer + whole->size;
+	uint64_t at = whole->pointer;
+	int r = 0;
+
+	if (present->end && end > present->end)
+		return span_set_add(out, at, whole->size, whole->order);
+	for (; r == 0 && *next < present->count && present->spans[*next].pointer < end; ++*next) {
+		const struct span *used = &present->spans[*next];
+		const uint64_t from = max_u64(used->pointer, at);
+		/* A snapshot may have the rest of a page that was truncated. */
+		const uint64_t pages = (used->size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+		const uint64_t to = min_u64(max_u64(used->pointer + pages * PAGE_SIZE_, from), end);
+		r = span_set_add(out, at, from - at, whole->order | ONLY_SNAPSHOTS);
+		if (r == 0)
+			r = span_set_add(out, from, to - from, used->order);
+		at = to;
+	}
+	return r < 0 ? r : span_set_add(out, at, end - at, whole->order | ONLY_SNAPSHOTS);
+}
+
+int layout_spans(struct collector *gc, bool cuts, struct span_set *spans)
+{
+	CLEANUP(span_set_done) struct span_set present = *spans;
+	CLEANUP(span_set_done) struct span_set whole = *spans;
+	struct layout_scan scan = {
+		.gc = gc, .spans = cuts ? &whole : spans, .present = cuts ? &present : NULL};
+
+	int r = index_retained(gc->index, add_extents, &scan);
+	if (r < 0 || !cuts)
+		return r;
+	(void)span_set_merge(&whole);
+	(void)span_set_merge(&present);
+	*spans = (struct span_set){.begin = whole.begin, .end = whole.end};
+	for (size_t i = 0, next = 0; r == 0 && i < whole.count; i++)
+		r = cut_span(&whole.spans[i], &present, &next, spans);
+	return r;
 }
 
 /* ---- Scattered segments ---------------------------------------------------------------------- */
@@ -107,7 +152,7 @@ int layout_find_fixable(struct collector *gc, struct candidate *segments, size_t
 	}
 	for (uint64_t begin = 0; r == 0 && more; more = begin != 0) {
 		struct span_set set = {.count_max = SPANS_MAX, .begin = begin};
-		r = layout_spans(gc, &set);
+		r = layout_spans(gc, true, &set);
 		if (r == 0)
 			mark_scattered(&set, segments, count);
 		begin = set.end;

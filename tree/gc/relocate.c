@@ -387,7 +387,10 @@ int relocation_new(struct collector *gc, const struct goal *goal, struct relocat
 	relocation->goal = *goal;
 	relocation->paced = atomic_load(&gc->copied);
 	relocation->spans.count_max = SPANS_MAX;
-	int r = layout_spans(gc, &relocation->spans);
+	/* Cuts lengthen the extent maps of the snapshots, and so need spare space. */
+	const bool cuts = goal->defragments && free_space_for(gc, USE_GROWTH) / 2 >=
+						       (int64_t)atomic_load(&gc->step_left);
+	int r = layout_spans(gc, cuts, &relocation->spans);
 	if (r == 0)
 		r = copy_spans(relocation);
 	const int ended = data_end_survivors(gc->log, &relocation->survivors);
@@ -411,15 +414,26 @@ void relocation_free(struct relocation *relocation)
 
 /* ---- Relocating one item --------------------------------------------------------------------- */
 
-/* Returns the pointer of a copy of all of EXTENT, or 0. */
-static uint64_t copy_of(const struct relocation *relocation, const struct extent *extent)
+/* Appends EXTENT to MAP, as one extent for each copy that has some of it. Returns false if any part has none. */
+static bool append_copies(const struct relocation *relocation, const struct extent *extent,
+			  struct extent_map *map)
 {
-	const struct span *span = span_set_find(&relocation->spans, extent->pointer);
-
-	if (!span || extent->pointer + extent_stored(extent) > span->pointer + span->size)
-		return 0;
-	const uint64_t copy = relocation->copies[span - relocation->spans.spans];
-	return copy ? copy + (extent->pointer - span->pointer) : 0;
+	for (unsigned done = 0; done < extent->pages;) {
+		struct extent part = extent_part(extent, done, extent->pages - done);
+		const struct span *span = span_set_find(&relocation->spans, part.pointer);
+		const uint64_t copy = span ? relocation->copies[span - relocation->spans.spans] : 0;
+		if (!copy)
+			return false;
+		const uint64_t skipped = part.pointer - span->pointer, size = span->size - skipped;
+		if (size < extent_stored(&part) && size % PAGE_SIZE_ != 0)
+			return false;
+		if (size < extent_stored(&part))
+			part = extent_part(&part, 0, (unsigned)(size / PAGE_SIZE_));
+		part.pointer = copy + skipped;
+		map->extents[map->count++] = part;
+		done += part.pages;
+	}
+	return true;
 }
 
 /* Joins the extents that relocation has made adjacent. */
@@ -442,15 +456,19 @@ static void coalesce(struct extent_map *map)
 
 void relocate_item(const struct relocation *relocation, struct item *item, uint8_t *value)
 {
-	struct extent_map map;
-	const unsigned count = item_map(item, &map) ? map.count : 0;
+	struct extent_map old, map;
+	const unsigned count = item_map(item, &old) ? old.count : 0;
 	bool any = false;
 
+	map.count = 0;
 	for (unsigned i = 0; i < count; i++) {
-		const uint64_t copy = copy_of(relocation, &map.extents[i]);
-		if (copy)
-			map.extents[i].pointer = copy;
-		any = any || copy;
+		const unsigned before = map.count;
+		if (append_copies(relocation, &old.extents[i], &map)) {
+			any = true;
+		} else {
+			map.count = before;
+			map.extents[map.count++] = old.extents[i];
+		}
 	}
 	if (!any)
 		return;

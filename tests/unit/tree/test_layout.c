@@ -274,6 +274,42 @@ START_TEST(shared_data_is_stored_once)
 }
 END_TEST
 
+/* In the second round, the file ends inside a page of which the snapshots have more. */
+START_TEST(snapshots_leave_no_gaps_in_a_file)
+{
+	enum { SNAPSHOTS = 3 };
+	static struct model models[SNAPSHOTS];
+	struct tree_snapshot snapshots[SNAPSHOTS];
+	struct tree *past;
+
+	make_scattered(SMALL, 4096);
+	OK(tree_collect_all(tree));
+	for (unsigned i = 0; i < SNAPSHOTS; i++) {
+		models[i] = file;
+		OK(tree_snapshot_make(tree, (char[]){(char)('a' + i), '\0'}, &snapshots[i]));
+		write_pages(&file, i, 8);
+	}
+	if (_i == 1) {
+		file.pages -= MIB_PAGES;
+		struct tree_attr attr = {.size = (file.pages + 3ULL) * PAGE + 100};
+		OK(tree_set(tree, file.inode, TREE_SET_SIZE, &(struct tree_attr){.size = attr.size},
+			    &attr));
+	}
+	ck_assert_uint_eq(collect_all(),
+			  SMALL + SNAPSHOTS * SMALL / 8 - (_i ? MIB_PAGES / 8 - 1 : 0));
+	ck_assert_uint_eq(count_fragments(), 1);
+	ck_assert_uint_eq(collect_all(), 0);
+	store_close();
+	store_open();
+	check_contents(tree, &file);
+	for (unsigned i = 0; i < SNAPSHOTS; i++) {
+		OK(tree_snapshot_open(tree, &snapshots[i], &past));
+		check_contents(past, &models[i]);
+		OK(tree_close(past, NULL));
+	}
+}
+END_TEST
+
 static unsigned commits;
 
 static void *commit_a_page(void *arg)
@@ -307,6 +343,7 @@ int main(void)
 	tcase_add_test(tests, further_passes_merge_the_steps_of_a_small_disk);
 	tcase_add_test(tests, a_full_disk_leaves_a_file_scattered);
 	tcase_add_loop_test(tests, shared_data_is_stored_once, 0, 2);
+	tcase_add_loop_test(tests, snapshots_leave_no_gaps_in_a_file, 0, 2);
 	tcase_add_test(tests, collect_all_ends_beside_commits);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
