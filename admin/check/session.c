@@ -175,12 +175,29 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
+/* The tree's segments are left out: its own check finds those that it lacks. */
+static const struct uuid *on_next_uploaded(void *arg, size_t *cursor)
+{
+	const struct fsck_session *session = arg;
+	const struct fsck_journal *journal = &session->copies.journal;
+	const enum store_role role = session->copies.description.role;
+
+	if (role != STORE_OWNER && role != STORE_RELEASED) /* the journal may be stale */
+		return NULL;
+	while (*cursor < journal->count) {
+		const struct uuid *segment = &journal->segments[(*cursor)++].segment;
+		if (!uuid_is_ordered(segment))
+			return segment;
+	}
+	return NULL;
+}
+
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
 	struct fsck_session *session = arg;
 	const char *outcome = session->options->mode == FSCK_REPAIR ? " (repaired)" : " (dry run)";
 
-	/* The repair has kept bytes that it could not verify. */
+	/* The repair has kept bytes that it could not verify, or forgotten a segment. */
 	if (fixed && finding->code == -ENODATA) {
 		session->kept_unverified = true;
 		log_error("'%s': data loss: possibly, in %s", session->options->store,
@@ -249,6 +266,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->known = on_known;
 	options->required = on_required;
 	options->list_remote = on_list_remote;
+	options->next_uploaded = on_next_uploaded;
 	options->find_root = fsck_roots_find;
 	options->arg = session;
 	progress_begin("checking", 0);

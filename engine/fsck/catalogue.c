@@ -338,12 +338,56 @@ static int restore_record(struct fsck *f, const struct engine_inherited *remote,
 	return 0;
 }
 
+/* Without a record or files, an uploaded segment may have been removed, or else lost with the catalogue. */
+static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr *err)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct reterr finding;
+
+	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
+		return 0;
+	int r = part_list_has_dir(f->disk, uuid);
+	if (r > 0)
+		r = part_list_has_bytes(f->disk, &f->geometry, uuid);
+	if (r != 0) /* the repair adopts it */
+		return r < 0 ? r : 0;
+	(void)uuid_format(uuid, text);
+	if (!f->options.allow_data_loss)
+		return reterr_set(
+			err, -EBADMSG,
+			"its catalogue is lost, and only its bucket has segment %s: make a new clone. "
+			"If you had removed that segment, add --allow-data-loss",
+			text);
+	(void)reterr_set(&finding, -ENODATA,
+			 "segment %s: only the bucket has it, and the next mount removes it there",
+			 text);
+	if (f->options.found)
+		f->options.found(f->options.arg, &finding, true);
+	return 0;
+}
+
+static int check_all_uploaded(struct fsck *f, struct reterr *err)
+{
+	const struct uuid *uuid;
+	size_t cursor = 0;
+	int r = 0;
+
+	while (r == 0 && f->options.next_uploaded &&
+	       (uuid = f->options.next_uploaded(f->options.arg, &cursor)))
+		r = check_uploaded(f, uuid, err);
+	return r;
+}
+
 int fsck_restore_inherited(struct fsck *f, struct reterr *err)
 {
 	struct engine_inherited *remote = NULL;
 	size_t count = 0;
 
-	if (!f->options.repair || !f->options.list_remote || !may_lack_inherited(f))
+	if (!f->options.repair || !f->catalogue_damaged || f->catalogue_mirrored)
+		return 0;
+	if (!inherits(f))
+		return check_all_uploaded(f, err);
+	if (!f->options.list_remote)
 		return 0;
 	uint32_t number_last = last_number(f);
 	int r = f->options.list_remote(f->options.arg, &remote, &count, err);

@@ -179,6 +179,15 @@ static int stop_listing(void *arg, const char *name, bool is_dir)
 	return -EEXIST;
 }
 
+int part_list_has_dir(struct disk *disk, const struct uuid *segment)
+{
+	char path[DISK_PATH_MAX];
+
+	part_dir(PART_DATA, segment, path);
+	const int r = disk_list(disk, path, stop_listing, NULL);
+	return r == 0 || r == -EEXIST ? 1 : r == -ENOENT ? 0 : r;
+}
+
 int part_dirs_create(struct disk *disk, struct reterr *err)
 {
 	static const char *const dirs[] = {"segments", "sealed", "staging"};

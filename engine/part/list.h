@@ -67,6 +67,8 @@ static inline bool part_list_goes_on(const struct part_list *list, uint64_t leng
  */
 typedef int segment_dir_fn(void *arg, const struct uuid *segment);
 MUST_CHECK int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg);
+/* Returns 1 if that would list SEGMENT, and otherwise 0 or an error. */
+MUST_CHECK int part_list_has_dir(struct disk *disk, const struct uuid *segment);
 
 /*
  * Durably creates those of segments/, sealed/ and staging/ that are missing. That hides no loss:

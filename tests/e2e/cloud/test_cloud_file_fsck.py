@@ -158,6 +158,24 @@ def test_damage_in_a_segment_that_was_removed_after_the_last_upload_has_a_remedy
         store.fsck("--cloud", "--deep")
 
 
+def test_a_segment_that_was_lost_with_the_catalogue_is_not_taken_for_removed():
+    lost, kept, data = new_uuid(), new_uuid(), frame(random_bytes(BLOCK))
+    with clouded() as store:
+        with store.mount() as mnt:
+            for segment in lost, kept:
+                append(mnt / f"space/{segment}", data)
+            flush(mnt)
+        shutil.rmtree(store / f"segments/{lost}")
+        for copy in "catalogue", "catalogue.mirror":
+            os.unlink(store / copy)
+        for _ in range(2):
+            check_in(f"only its bucket has segment {lost}: make a new clone", store.fsck("--repair", ok=1).err, "the refusal")
+        with cloned(store) as other, other.mount() as mnt:
+            check_eq(read(mnt / f"space/{lost}"), data, "the segment in a clone")
+        done = store.fsck("--repair", "--allow-data-loss", ok=3)
+        check_eq((done.err.count("only the bucket has it"), lost in done.err), (1, True), "the report")
+
+
 def test_a_repair_does_not_displace_the_last_copy_from_the_cache():
     large, small = (f"{digit * 8}-0000-4000-8000-000000000000" for digit in "0f")  # in the order of the check
     data = frame(b"the last copy")
