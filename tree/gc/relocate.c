@@ -387,9 +387,9 @@ int relocation_new(struct collector *gc, const struct goal *goal, struct relocat
 	relocation->goal = *goal;
 	relocation->paced = atomic_load(&gc->copied);
 	relocation->spans.count_max = SPANS_MAX;
-	/* Cuts lengthen the extent maps of the snapshots, and so need spare space. */
-	const bool cuts = goal->defragments && free_space_for(gc, USE_GROWTH) / 2 >=
-						       (int64_t)atomic_load(&gc->step_left);
+	/* Cuts lengthen the extent maps of the snapshots. A step that sorts leaves twice this space. */
+	const bool cuts = goal->defragments && free_space_for(gc, USE_GROWTH) >=
+						       (int64_t)atomic_load(&gc->step_left) / 2;
 	int r = layout_spans(gc, cuts, &relocation->spans);
 	if (r == 0)
 		r = copy_spans(relocation);
@@ -414,26 +414,30 @@ void relocation_free(struct relocation *relocation)
 
 /* ---- Relocating one item --------------------------------------------------------------------- */
 
-/* Appends EXTENT to MAP, as one extent for each copy that has some of it. Returns false if any part has none. */
-static bool append_copies(const struct relocation *relocation, const struct extent *extent,
-			  struct extent_map *map)
+/*
+ * Appends EXTENT to MAP, split into one extent for each span. Returns whether any has a copy. Each moves
+ * for all of its users or for none, so a step that ends early leaves shared bytes shared.
+ */
+static bool append_relocated(const struct relocation *relocation, const struct extent *extent,
+			     struct extent_map *map)
 {
+	bool any = false;
+
 	for (unsigned done = 0; done < extent->pages;) {
 		struct extent part = extent_part(extent, done, extent->pages - done);
 		const struct span *span = span_set_find(&relocation->spans, part.pointer);
-		const uint64_t copy = span ? relocation->copies[span - relocation->spans.spans] : 0;
-		if (!copy)
-			return false;
-		const uint64_t skipped = part.pointer - span->pointer, size = span->size - skipped;
-		if (size < extent_stored(&part) && size % PAGE_SIZE_ != 0)
-			return false;
-		if (size < extent_stored(&part))
+		const uint64_t size = span ? span->pointer + span->size - part.pointer : 0;
+		if (size > 0 && size < extent_stored(&part) && size % PAGE_SIZE_ == 0)
 			part = extent_part(&part, 0, (unsigned)(size / PAGE_SIZE_));
-		part.pointer = copy + skipped;
+		const uint64_t copy = span ? relocation->copies[span - relocation->spans.spans] : 0;
+		if (copy && size >= extent_stored(&part)) {
+			part.pointer = copy + (part.pointer - span->pointer);
+			any = true;
+		}
 		map->extents[map->count++] = part;
 		done += part.pages;
 	}
-	return true;
+	return any;
 }
 
 /* Joins the extents that relocation has made adjacent. */
@@ -461,15 +465,8 @@ void relocate_item(const struct relocation *relocation, struct item *item, uint8
 	bool any = false;
 
 	map.count = 0;
-	for (unsigned i = 0; i < count; i++) {
-		const unsigned before = map.count;
-		if (append_copies(relocation, &old.extents[i], &map)) {
-			any = true;
-		} else {
-			map.count = before;
-			map.extents[map.count++] = old.extents[i];
-		}
-	}
+	for (unsigned i = 0; i < count; i++)
+		any |= append_relocated(relocation, &old.extents[i], &map);
 	if (!any)
 		return;
 	coalesce(&map);

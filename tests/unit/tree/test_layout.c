@@ -310,6 +310,48 @@ START_TEST(snapshots_leave_no_gaps_in_a_file)
 }
 END_TEST
 
+/* One snapshot has the file in order, and an eighth of it is overwritten. */
+static void make_overwritten(uint64_t disk_mib, struct tree_snapshot *ret, struct model *ret_model)
+{
+	make_scattered(LARGE, disk_mib);
+	OK(tree_collect_all(tree));
+	*ret_model = file;
+	OK(tree_snapshot_make(tree, "before", ret));
+	write_pages(&file, 0, 8);
+}
+
+START_TEST(a_step_that_ends_early_leaves_shared_data_shared)
+{
+	static struct model before;
+	struct tree_snapshot snapshot;
+	struct tree_usage usage;
+	struct tree *past;
+
+	make_overwritten(4096, &snapshot, &before);
+	tree->gc->share_size = 1; /* as at an unmount: it copies one window */
+	ck_assert_uint_lt(collect_all(), LARGE);
+	tree->gc->share_size = 0;
+	OK(tree_usage(tree, &usage));
+	ck_assert_uint_lt(usage.live, (LARGE + LARGE / 8) * PAGE + MIB / 4);
+	check_contents(tree, &file);
+	OK(tree_snapshot_open(tree, &snapshot, &past));
+	check_contents(past, &before);
+	OK(tree_close(past, NULL));
+}
+END_TEST
+
+START_TEST(a_step_of_half_the_spare_space_closes_the_gaps)
+{
+	static struct model before;
+	struct tree_snapshot snapshot;
+
+	make_overwritten(96, &snapshot, &before);
+	OK(tree_collect_all(tree));
+	ck_assert_uint_lt(count_fragments(), LARGE / 100);
+	check_contents(tree, &file);
+}
+END_TEST
+
 static unsigned commits;
 
 static void *commit_a_page(void *arg)
@@ -344,6 +386,8 @@ int main(void)
 	tcase_add_test(tests, a_full_disk_leaves_a_file_scattered);
 	tcase_add_loop_test(tests, shared_data_is_stored_once, 0, 2);
 	tcase_add_loop_test(tests, snapshots_leave_no_gaps_in_a_file, 0, 2);
+	tcase_add_test(tests, a_step_that_ends_early_leaves_shared_data_shared);
+	tcase_add_test(tests, a_step_of_half_the_spare_space_closes_the_gaps);
 	tcase_add_test(tests, collect_all_ends_beside_commits);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
