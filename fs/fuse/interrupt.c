@@ -104,14 +104,13 @@ static void watch_remove(struct interrupt_wait *wait)
 
 bool interrupt_poll(struct interrupt_watch *watch)
 {
-	uint64_t now = clock_now_ms();
 	struct interrupt_wait *next;
 	bool any = false;
 
 	mutex_lock(&watch->lock);
 	for (struct interrupt_wait *wait = watch->first; wait; wait = next) {
 		next = wait->next;
-		if (!should_interrupt(wait, now - wait->signalled_ms) ||
+		if (!should_interrupt(wait, clock_now_ms() - wait->signalled_ms) ||
 		    !interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 			continue;
 		/* WAIT stays valid: interrupt_take_reply() blocks until it has left the list. */
