@@ -904,6 +904,7 @@ struct engine_fsck_options {
 			 * Optional, with REPAIR. Returns the next client segment that the store has
 			 * uploaded, or NULL. *CURSOR starts as 0. If the catalogue is lost, forgetting
 			 * one takes ALLOW_DATA_LOSS, since the uploader would remove it from the remote.
+			 * That finding has the code -EIDRM.
 			 */
 			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor);
 			/*

@@ -198,8 +198,9 @@ static void on_found(void *arg, const struct reterr *finding, bool fixed)
 	const char *outcome = session->options->mode == FSCK_REPAIR ? " (repaired)" : " (dry run)";
 
 	/* The repair has kept bytes that it could not verify, or forgotten a segment. */
-	if (fixed && finding->code == -ENODATA) {
-		session->kept_unverified = true;
+	if (fixed && (finding->code == -ENODATA || finding->code == -EIDRM)) {
+		session->kept_unverified |= finding->code == -ENODATA;
+		session->lost_data |= finding->code == -EIDRM;
 		log_error("'%s': data loss: possibly, in %s", session->options->store,
 			  finding->text);
 		return;

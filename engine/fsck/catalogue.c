@@ -358,7 +358,7 @@ static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr
 			"its catalogue is lost, and only its bucket has segment %s: make a new clone. "
 			"If you had removed that segment, add --allow-data-loss",
 			text);
-	(void)reterr_set(&finding, -ENODATA,
+	(void)reterr_set(&finding, -EIDRM,
 			 "segment %s: only the bucket has it, and the next mount removes it there",
 			 text);
 	if (f->options.found)

@@ -174,6 +174,7 @@ def test_a_segment_that_was_lost_with_the_catalogue_is_not_taken_for_removed():
             check_eq(read(mnt / f"space/{lost}"), data, "the segment in a clone")
         done = store.fsck("--repair", "--allow-data-loss", ok=3)
         check_eq((done.err.count("only the bucket has it"), lost in done.err), (1, True), "the report")
+        check_in("data was lost", done.err, "the verdict")
 
 
 def test_a_repair_does_not_displace_the_last_copy_from_the_cache():
