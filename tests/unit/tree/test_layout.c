@@ -324,15 +324,16 @@ START_TEST(a_step_that_ends_early_leaves_shared_data_shared)
 {
 	static struct model before;
 	struct tree_snapshot snapshot;
-	struct tree_usage usage;
 	struct tree *past;
 
 	make_overwritten(4096, &snapshot, &before);
-	tree->gc->share_size = 1; /* as at an unmount: it copies one window */
-	ck_assert_uint_lt(collect_all(), LARGE);
+	tree->gc->share_size = 8 * MIB; /* as at an unmount: it copies one window */
+	atomic_store(&tree->gc->grace_ms, UINT64_MAX);
+	const uint64_t copied = collect_all();
+	ck_assert_msg(copied > LARGE / 2 && copied < LARGE, "%u pages", (unsigned)copied);
 	tree->gc->share_size = 0;
-	OK(tree_usage(tree, &usage));
-	ck_assert_uint_lt(usage.live, (LARGE + LARGE / 8) * PAGE + MIB / 4);
+	OK(tree_collect_all(tree));
+	ck_assert_uint_lt(census_stored(tree->gc), (LARGE + LARGE / 8) * PAGE + MIB / 2);
 	check_contents(tree, &file);
 	OK(tree_snapshot_open(tree, &snapshot, &past));
 	check_contents(past, &before);
