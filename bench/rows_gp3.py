@@ -187,7 +187,7 @@ class Bulk:
     name: str
     what: str
     goal: float
-    size_mib: int  # such that the disk transfers 512 MiB
+    size_mib: int
     prepare: Callable[[Work], None]
     run: Callable[[Work], None]
     has_bucket: bool = False
