@@ -653,8 +653,13 @@ static void op_commit_one(struct model *model)
 
 static void op_sweep(struct model *model)
 {
-	tell(model, "sweep", 0, 0, 0);
-	CHECK(model, tree_collect(model->tree, true) == 0);
+	const bool all = draw(model, 2) == 0;
+
+	tell(model, "sweep", all, 0, 0);
+	for (int i = DIRECTORIES; all && i < NODES; i++) /* it would write them back in any order */
+		if (model->nodes[i].used)
+			sync_node(model, i);
+	CHECK(model, (all ? tree_collect_all(model->tree) : tree_collect(model->tree, true)) == 0);
 }
 
 static void op_checkpoint(struct model *model)
@@ -849,7 +854,7 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 	sim_disk_cut_after(after->disk, seed * 31 % OPERATIONS);
 	if (seed % 3 == 0)
 		(void)!tree_checkpoint(after->tree, true);
-	(void)!tree_collect(after->tree, true);
+	(void)!(seed / 3 % 2 ? tree_collect_all(after->tree) : tree_collect(after->tree, true));
 	(void)!tree_close(after->tree, NULL);
 	(void)!engine_close(after->engine, NULL);
 	struct disk *crashed = sim_disk_crash(after->disk, seed);
