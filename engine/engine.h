@@ -901,19 +901,19 @@ struct engine_fsck_options {
 			int (*list_remote)(void *arg, struct engine_inherited **ret,
 					   size_t *ret_count, struct reterr *err);
 			/*
-			 * Optional, with REPAIR. Returns the next client segment that the store has
-			 * uploaded, or NULL. *CURSOR starts as 0. If the catalogue is lost, forgetting
-			 * one takes ALLOW_DATA_LOSS, since the uploader would remove it from the remote.
-			 * That finding has the code -EIDRM.
-			 */
-			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor);
-			/*
 			 * Optional, with REPAIR. Finds a root that the root log has lost, in a copy that also
 			 * has its root LATER. -ENOENT there is none; -EALREADY likewise, but a root batch of the
 			 * store has it. Any other error stops the repair.
 			 */
 			int (*find_root)(void *arg, uint64_t seq, const struct engine_root *later,
 					 struct engine_root *ret, struct reterr *err);
+			/*
+			 * Optional, with REPAIR. Returns the next client segment that the store has
+			 * uploaded, or NULL. *CURSOR starts as 0. If the catalogue is lost, forgetting
+			 * one takes ALLOW_DATA_LOSS, since the uploader would remove it from the remote.
+			 * That finding has the code -EIDRM.
+			 */
+			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor);
 		};
 	};
 };
