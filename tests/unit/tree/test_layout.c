@@ -142,6 +142,15 @@ static void check_contents(struct tree *in, const struct model *model)
 		check_range(in, model, i, MIB_PAGES);
 }
 
+static void check_snapshot(const struct tree_snapshot *snapshot, const struct model *model)
+{
+	struct tree *past;
+
+	OK(tree_snapshot_open(tree, snapshot, &past));
+	check_contents(past, model);
+	OK(tree_close(past, NULL));
+}
+
 static unsigned count_fragments(void)
 {
 	struct tree_extents extents;
@@ -247,7 +256,6 @@ END_TEST
 START_TEST(shared_data_is_stored_once)
 {
 	struct tree_snapshot snapshot;
-	struct tree *past;
 
 	make_scattered(SMALL, 4096);
 	if (_i == 1)
@@ -268,9 +276,7 @@ START_TEST(shared_data_is_stored_once)
 	ck_assert_uint_eq(collect_all(), 0);
 	check_contents(tree, &file);
 	check_contents(tree, &clone);
-	OK(tree_snapshot_open(tree, &snapshot, &past));
-	check_contents(past, &before);
-	OK(tree_close(past, NULL));
+	check_snapshot(&snapshot, &before);
 }
 END_TEST
 
@@ -280,7 +286,6 @@ START_TEST(snapshots_leave_no_gaps_in_a_file)
 	enum { SNAPSHOTS = 3 };
 	static struct model models[SNAPSHOTS];
 	struct tree_snapshot snapshots[SNAPSHOTS];
-	struct tree *past;
 
 	make_scattered(SMALL, 4096);
 	OK(tree_collect_all(tree));
@@ -302,11 +307,8 @@ START_TEST(snapshots_leave_no_gaps_in_a_file)
 	store_close();
 	store_open();
 	check_contents(tree, &file);
-	for (unsigned i = 0; i < SNAPSHOTS; i++) {
-		OK(tree_snapshot_open(tree, &snapshots[i], &past));
-		check_contents(past, &models[i]);
-		OK(tree_close(past, NULL));
-	}
+	for (unsigned i = 0; i < SNAPSHOTS; i++)
+		check_snapshot(&snapshots[i], &models[i]);
 }
 END_TEST
 
@@ -324,7 +326,6 @@ START_TEST(a_step_that_ends_early_leaves_shared_data_shared)
 {
 	static struct model before;
 	struct tree_snapshot snapshot;
-	struct tree *past;
 
 	make_overwritten(4096, &snapshot, &before);
 	tree->gc->share_size = 8 * MIB; /* as at an unmount: it copies one window */
@@ -335,9 +336,7 @@ START_TEST(a_step_that_ends_early_leaves_shared_data_shared)
 	OK(tree_collect_all(tree));
 	ck_assert_uint_lt(census_stored(tree->gc), (LARGE + LARGE / 8) * PAGE + MIB / 2);
 	check_contents(tree, &file);
-	OK(tree_snapshot_open(tree, &snapshot, &past));
-	check_contents(past, &before);
-	OK(tree_close(past, NULL));
+	check_snapshot(&snapshot, &before);
 }
 END_TEST
 
