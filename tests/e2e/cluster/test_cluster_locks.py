@@ -152,6 +152,33 @@ def test_the_exit_of_a_killed_holder_waits_for_its_unlock_but_not_for_long():
             wait_for(lambda: not obstacle(observer), "the lock to be free")
 
 
+def test_the_exit_of_a_killed_process_does_not_wait_for_each_of_its_files():
+    count = 20
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        with python("import fcntl, sys\nfiles = [open(name, 'w') for name in sys.argv[1:]]\n"
+                    "for f in files: fcntl.lockf(f, fcntl.LOCK_EX)\nprint(); input()",
+                    *(follower / f"file{n}" for n in range(count))) as holder:
+            holder.stdout.readline()
+            with frozen(leader):
+                holder.kill()
+                holder.wait(count * GRACE_S)
+        for n in range(count):
+            with opened(leader / f"file{n}") as observer:
+                wait_for(lambda: not obstacle(observer), "the lock to be free")
+
+
+def test_the_writes_of_a_killed_process_arrive_before_it_exits():
+    with shared(count=2, patient=True) as cluster:
+        leader, follower = cluster.members
+        for n in range(20):
+            with python("import os, sys; os.write(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), b'data'); print(); input()",
+                        follower / f"file{n}") as writer:
+                writer.stdout.readline()
+                killed = time.monotonic()
+            check(read(leader / f"file{n}") == b"data" or time.monotonic() - killed >= GRACE_S, "the data is on the leader")
+
+
 def test_a_waiter_gets_the_lock_or_a_signal():
     with shared(count=2, patient=True) as cluster:
         leader, follower = cluster.members
