@@ -540,13 +540,19 @@ uint64_t uploader_holds(struct uploader *uploader, const struct source_segment *
 /* The durability barrier for durability=cloud. It lives as long as the uploader. */
 struct remote_keeper *uploader_keeper(struct uploader *uploader);
 
+struct upload_witnessed {
+	struct uuid uuid;
+	uint64_t length;
+	uint8_t class; /* as in a manifest */
+};
+
 /*
- * Calls FN for each segment with the LENGTH that the journal proves was once durable in SOURCE.
+ * Calls FN for each segment with the length that the journal proves was once durable in SOURCE.
  * Segments whose upload has stopped are skipped, as is everything if the store is fenced. Sends no
  * request and changes nothing. RET_ROOT (may be NULL) is the newest uploaded root; seq 0: none.
  * -EBADMSG the journal is corrupt, after FN saw its valid prefix; or FN's negative return.
  */
-typedef int upload_witness_fn(void *arg, const struct uuid *segment, uint64_t length);
+typedef int upload_witness_fn(void *arg, const struct upload_witnessed *segment);
 MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *store,
 			      uint64_t block_size, upload_witness_fn *fn, void *arg,
 			      struct source_root *ret_root, struct reterr *err);

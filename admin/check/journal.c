@@ -8,28 +8,26 @@
 
 #include "base/array.h"
 #include "base/compare.h"
-#include "cloud/cloud.h"
 #include "store/adapters/journal.h"
 #include "store/adapters/segments.h"
 #include "store/store.h"
 
-static int note(void *arg, const struct uuid *segment, uint64_t length)
+static int note(void *arg, const struct upload_witnessed *segment)
 {
 	struct fsck_journal *journal = arg;
 
-	return ARRAY_APPEND(journal, segments,
-			    (struct fsck_journal_segment){.segment = *segment, .length = length});
+	return ARRAY_APPEND(journal, segments, *segment);
 }
 
 /* Sorts, and keeps the greatest length of each segment: an in-flight manifest can repeat one. */
 static void merge(struct fsck_journal *journal)
 {
-	struct fsck_journal_segment *all = journal->segments;
+	struct upload_witnessed *all = journal->segments;
 	size_t kept = 0;
 
 	SORT(all, journal->count, compare_uuids);
 	for (size_t i = 0; i < journal->count; i++) {
-		if (kept == 0 || !uuid_equal(&all[kept - 1].segment, &all[i].segment))
+		if (kept == 0 || !uuid_equal(&all[kept - 1].uuid, &all[i].uuid))
 			all[kept++] = all[i];
 		else if (all[kept - 1].length < all[i].length)
 			all[kept - 1].length = all[i].length;
@@ -69,7 +67,7 @@ void fsck_journal_done(struct fsck_journal *journal)
 
 uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uuid *segment)
 {
-	const struct fsck_journal_segment *found =
+	const struct upload_witnessed *found =
 		SEARCH(segment, journal->segments, journal->count, compare_uuids);
 	return found ? found->length : 0;
 }

@@ -8,16 +8,14 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
+#include "cloud/cloud.h"
 #include "engine/engine.h"
 
 struct disk;
 struct store_description;
 
 struct fsck_journal {
-	struct fsck_journal_segment {
-		struct uuid segment;
-		uint64_t length;
-	} * segments; /* by UUID */
+	struct upload_witnessed *segments; /* by UUID */
 	size_t count, capacity;
 	struct engine_root root; /* the newest one that an owner has uploaded; seq 0 if unknown */
 };

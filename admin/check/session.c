@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include <protofs/segment_source.h>
+
 #include "admin/check/backup.h"
 #include "admin/check/cloud.h"
 #include "admin/check/roots.h"
@@ -185,9 +187,9 @@ static const struct uuid *on_next_uploaded(void *arg, size_t *cursor)
 	if (role != STORE_OWNER && role != STORE_RELEASED) /* the journal may be stale */
 		return NULL;
 	while (*cursor < journal->count) {
-		const struct uuid *segment = &journal->segments[(*cursor)++].segment;
-		if (!uuid_is_ordered(segment))
-			return segment;
+		const struct upload_witnessed *segment = &journal->segments[(*cursor)++];
+		if (segment->class < SOURCE_CLASS_TREE_LOG)
+			return &segment->uuid;
 	}
 	return NULL;
 }

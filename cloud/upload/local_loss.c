@@ -26,14 +26,15 @@ static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, voi
 	for (size_t i = 0; i < plan->table.count && r == 0; i++) {
 		const struct upload_segment *s = &plan->table.segments[i];
 		if (!s->lost && s->gone == GONE_NOT && known_length(s) > 0)
-			r = fn(arg, &s->uuid, known_length(s));
+			r = fn(arg, &(struct upload_witnessed){s->uuid, known_length(s), s->class});
 	}
 	/* A manifest in flight may list blocks that are not journaled yet. */
 	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
 		const struct manifest_segment *entry = &plan->draft.manifest.segments[i];
 		const struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
 		if (!entry->gone && (!s || (!s->lost && entry->length > known_length(s))))
-			r = fn(arg, &entry->uuid, entry->length);
+			r = fn(arg, &(struct upload_witnessed){entry->uuid, entry->length,
+							       entry->class});
 	}
 	return r < 0 ? r : 0;
 }

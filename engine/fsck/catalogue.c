@@ -300,7 +300,8 @@ static int is_ahead_of_remote(struct fsck *f, const struct engine_inherited *rem
 		return r;
 	const struct fsck_segment local = {.record.uuid = remote->uuid,
 					   .length = last->start + size};
-	if (size > f->geometry.data_size || local.length > remote->length)
+	if (size > f->geometry.data_size || local.length > remote->length ||
+	    (last->table && last->start >= remote->length))
 		return 1;
 	return engine_class_is_tree(remote->class) ? 0 : fsck_copy_differs(f, &local);
 }
@@ -338,6 +339,24 @@ static int restore_record(struct fsck *f, const struct engine_inherited *remote,
 	return 0;
 }
 
+int fsck_restore_inherited(struct fsck *f, struct reterr *err)
+{
+	struct engine_inherited *remote = NULL;
+	size_t count = 0;
+
+	if (!f->options.repair || !f->options.list_remote || !may_lack_inherited(f))
+		return 0;
+	uint32_t number_last = last_number(f);
+	int r = f->options.list_remote(f->options.arg, &remote, &count, err);
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = restore_record(f, &remote[i], &number_last);
+	free(remote);
+	sort(f);
+	return r;
+}
+
+/* ---- Lost records of uploaded segments ------------------------------------------------------- */
+
 /* Without a record or files, an uploaded segment may have been removed, or else lost with the catalogue. */
 static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr *err)
 {
@@ -359,42 +378,24 @@ static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr
 			"If you had removed that segment, add --allow-data-loss",
 			text);
 	(void)reterr_set(&finding, -EIDRM,
-			 "segment %s: only the bucket has it, and the next mount removes it there",
+			 "segment %s: only the bucket has it, and the next upload removes it there",
 			 text);
 	if (f->options.found)
 		f->options.found(f->options.arg, &finding, true);
 	return 0;
 }
 
-static int check_all_uploaded(struct fsck *f, struct reterr *err)
+int fsck_check_uploaded(struct fsck *f, struct reterr *err)
 {
 	const struct uuid *uuid;
 	size_t cursor = 0;
 	int r = 0;
 
-	while (r == 0 && f->options.next_uploaded &&
-	       (uuid = f->options.next_uploaded(f->options.arg, &cursor)))
+	if (!f->options.repair || !f->options.next_uploaded || !f->catalogue_damaged ||
+	    f->catalogue_mirrored)
+		return 0;
+	while (r == 0 && (uuid = f->options.next_uploaded(f->options.arg, &cursor)))
 		r = check_uploaded(f, uuid, err);
-	return r;
-}
-
-int fsck_restore_inherited(struct fsck *f, struct reterr *err)
-{
-	struct engine_inherited *remote = NULL;
-	size_t count = 0;
-
-	if (!f->options.repair || !f->catalogue_damaged || f->catalogue_mirrored)
-		return 0;
-	if (!inherits(f))
-		return check_all_uploaded(f, err);
-	if (!f->options.list_remote)
-		return 0;
-	uint32_t number_last = last_number(f);
-	int r = f->options.list_remote(f->options.arg, &remote, &count, err);
-	for (size_t i = 0; r == 0 && i < count; i++)
-		r = restore_record(f, &remote[i], &number_last);
-	free(remote);
-	sort(f);
 	return r;
 }
 

@@ -80,6 +80,8 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 	r = fsck_check_catalogue(f);
 	if (r == 0)
 		r = fsck_restore_inherited(f, &why);
+	if (r == 0)
+		r = fsck_check_uploaded(f, &why);
 	for (size_t i = 0; i < f->segment_count && r == 0; i++)
 		r = fsck_check_segment(f, &f->segments[i]);
 	if (r == 0)

@@ -113,8 +113,10 @@ MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
 MUST_CHECK int fsck_check_catalogue(struct fsck *f);
 struct fsck_segment *fsck_find_segment(struct fsck *f,
 				       const struct uuid *uuid); /* NULL if unknown or removed */
-/* In a repair: adds the segments that only the option `list_remote` still knows, or checks `next_uploaded`. */
+/* In a repair: adds the segments that only the option `list_remote` still knows. */
 MUST_CHECK int fsck_restore_inherited(struct fsck *f, struct reterr *err);
+/* After that. -EBADMSG the repair would forget one of `next_uploaded`, and may not lose data. */
+MUST_CHECK int fsck_check_uploaded(struct fsck *f, struct reterr *err);
 /* Reads a corrupt catalogue again. -EAGAIN it is readable now, so the findings are void. */
 MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
 MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);

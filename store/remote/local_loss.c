@@ -25,11 +25,15 @@ struct restoring {
 };
 
 /* The engine reports a failure. Continue, so that every short segment is restored or marked. */
-static int restore(void *arg, const struct uuid *segment, uint64_t length)
+static void restore(struct restoring *restoring, const struct uuid *segment, uint64_t length)
 {
-	struct restoring *restoring = arg;
 	if (engine_restore_tail(restoring->engine, segment, length, NULL) < 0)
 		restoring->all = false;
+}
+
+static int restore_witnessed(void *arg, const struct upload_witnessed *segment)
+{
+	restore(arg, &segment->uuid, segment->length);
 	return 0;
 }
 
@@ -214,8 +218,8 @@ static int restore_manifest(struct restoring *restoring, const struct manifest_c
 	if (lack != LACKS_GARBAGE)
 		return 0;
 	for (size_t i = 0; tails && i < chain->count; i++)
-		(void)restore(restoring, &chain->segments[i].segment.uuid,
-			      chain->segments[i].segment.length);
+		restore(restoring, &chain->segments[i].segment.uuid,
+			chain->segments[i].segment.length);
 	const struct root_copies copies = {.own = {*root, chain->newest.history}};
 	return engine_history_check_root(engine, root, NULL) < 0
 		       ? 0
@@ -259,8 +263,8 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
 	const int truncated = cloud ? learn_lengths(engine, &source.source, cloud, err) : 0;
 	if (truncated < 0)
 		return truncated;
-	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore, &restoring,
-			       &root, err);
+	int r = upload_witness(&source.source, &stats.store, stats.block_size, restore_witnessed,
+			       &restoring, &root, err);
 	if (cloud && (journal != WITNESS_JOURNAL_KEPT || truncated || r == -EBADMSG))
 		ask_bucket(&restoring, cloud, journal == WITNESS_JOURNAL_LOST_IN_FSCK);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)

@@ -1,4 +1,5 @@
 """A store whose bucket is a directory: fsck, scrub, ls and restore."""
+import contextlib
 import errno
 import json
 import os
@@ -158,23 +159,53 @@ def test_damage_in_a_segment_that_was_removed_after_the_last_upload_has_a_remedy
         store.fsck("--cloud", "--deep")
 
 
-def test_a_segment_that_was_lost_with_the_catalogue_is_not_taken_for_removed():
-    lost, kept, data = new_uuid(), new_uuid(), frame(random_bytes(BLOCK))
-    with clouded() as store:
+def lose_catalogue(store):
+    for copy in "catalogue", "catalogue.mirror":
+        os.unlink(store / copy)
+
+
+@pytest.mark.parametrize("version", "47")
+@pytest.mark.parametrize("owner", ["first", "second", "detached"])
+def test_a_segment_that_was_lost_with_the_catalogue_is_not_taken_for_removed(version, owner):
+    lost, kept, data = f"01900000-0000-{version}000-8000-000000000000", new_uuid(), frame(random_bytes(BLOCK))
+    with clouded() as first, contextlib.ExitStack() as stack:
+        with first.mount() as mnt:
+            write(mnt / "file", b"data")
+            flush(mnt)
+        store = stack.enter_context(cloned(first, "--take-over")) if owner == "second" else first
         with store.mount() as mnt:
             for segment in lost, kept:
                 append(mnt / f"space/{segment}", data)
             flush(mnt)
+        with store.mount("upload=no") as mnt:  # the checksum tables of this tail outlive it
+            append(mnt / f"space/{lost}", 3 * data)
+        if owner == "detached":
+            write(store / "cloud.conf", b"# none\n")
         shutil.rmtree(store / f"segments/{lost}")
-        for copy in "catalogue", "catalogue.mirror":
-            os.unlink(store / copy)
+        lose_catalogue(store)
         for _ in range(2):
             check_in(f"only its bucket has segment {lost}: make a new clone", store.fsck("--repair", ok=1).err, "the refusal")
-        with cloned(store) as other, other.mount() as mnt:
+        with cloned(first) as other, other.mount() as mnt:
             check_eq(read(mnt / f"space/{lost}"), data, "the segment in a clone")
         done = store.fsck("--repair", "--allow-data-loss", ok=3)
         check_eq((done.err.count("only the bucket has it"), lost in done.err), (1, True), "the report")
-        check_in("data was lost", done.err, "the verdict")
+
+
+def test_segments_that_the_tree_has_removed_since_the_last_upload_do_not_stop_a_repair():
+    with clouded() as store:
+        with store.mount() as mnt:
+            write(mnt / "file", random_bytes(MIB))
+            flush(mnt)
+        uploaded = set(os.listdir(f"{store.cloud.dir}/wal"))
+        with store.mount("upload=no") as mnt:
+            write(mnt / "file", b"new")
+            protofs("gc", "--all", mnt)
+        check(uploaded - set(os.listdir(store / "segments")), "no uploaded segment was removed")
+        lose_catalogue(store)
+        shutil.rmtree(store.cloud.dir)
+        store.fsck("--repair")
+        with store.mount("upload=no") as mnt:
+            check_eq(read(mnt / "file"), b"new", "the file")
 
 
 def test_a_repair_does_not_displace_the_last_copy_from_the_cache():

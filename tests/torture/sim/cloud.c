@@ -132,9 +132,10 @@ static bool was_removed(const struct sim_cloud *cloud, const struct uuid *uuid)
 }
 
 /* Rule 1. */
-static int check_witness(void *arg, const struct uuid *uuid, uint64_t length)
+static int check_witness(void *arg, const struct upload_witnessed *known)
 {
 	struct sim_cloud *cloud = arg;
+	const struct uuid *uuid = &known->uuid;
 	struct engine_segment *segment = engine_segment_find(cloud->engine, uuid);
 	struct engine_segment_info info = {0};
 	char text[UUID_TEXT_LENGTH + 1];
@@ -143,10 +144,10 @@ static int check_witness(void *arg, const struct uuid *uuid, uint64_t length)
 		return 0;
 	if (segment)
 		engine_segment_info(cloud->engine, segment, &info);
-	if (info.durable < length)
+	if (info.durable < known->length)
 		model_problem(cloud->model,
 			      "segment %s: the uploader knew %llu durable bytes, %llu are there",
-			      uuid_format(uuid, text), (unsigned long long)length,
+			      uuid_format(uuid, text), (unsigned long long)known->length,
 			      (unsigned long long)info.durable);
 	return 0;
 }

@@ -97,12 +97,12 @@ struct told {
 	uint64_t lengths[8];
 };
 
-static int tell(void *arg, const struct uuid *segment, uint64_t length)
+static int tell(void *arg, const struct upload_witnessed *segment)
 {
 	struct told *told = arg;
 	ck_assert_uint_lt(told->count, 8);
-	told->uuids[told->count] = *segment;
-	told->lengths[told->count++] = length;
+	told->uuids[told->count] = segment->uuid;
+	told->lengths[told->count++] = segment->length;
 	return 0;
 }
 
