@@ -839,7 +839,7 @@ struct engine_fsck_options {
 	 * them.
 	 */
 	bool keep_root;
-	/* Called for each problem. FIXED: it was repaired. */
+	/* Called for each problem. FIXED: it was repaired; with -EIDRM, by forgetting a segment. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
 	/* Optional. Called for each range that is corrupt or missing, and not restored. */
 	void (*damaged)(void *arg, const struct uuid *segment, uint64_t from, uint64_t to);
@@ -911,7 +911,6 @@ struct engine_fsck_options {
 			 * Optional, with REPAIR. Returns the next client segment that the store has
 			 * uploaded, or NULL. *CURSOR starts as 0. If the catalogue is lost, forgetting
 			 * one takes ALLOW_DATA_LOSS, since the uploader would remove it from the remote.
-			 * That finding has the code -EIDRM.
 			 */
 			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor);
 		};

@@ -361,7 +361,6 @@ int fsck_restore_inherited(struct fsck *f, struct reterr *err)
 static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding;
 
 	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
 		return 0;
@@ -370,18 +369,13 @@ static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr
 		r = part_list_has_bytes(f->disk, &f->geometry, uuid);
 	if (r != 0) /* the repair adopts it */
 		return r < 0 ? r : 0;
-	(void)uuid_format(uuid, text);
 	if (!f->options.allow_data_loss)
 		return reterr_set(
 			err, -EBADMSG,
 			"its catalogue is lost, and only its bucket has segment %s: make a new clone. "
 			"If you had removed that segment, add --allow-data-loss",
-			text);
-	(void)reterr_set(&finding, -EIDRM,
-			 "segment %s: only the bucket has it, and the next upload removes it there",
-			 text);
-	if (f->options.found)
-		f->options.found(f->options.arg, &finding, true);
+			uuid_format(uuid, text));
+	fsck_forgotten(f, uuid, "only the bucket has it, and the next upload removes it there");
 	return 0;
 }
 
@@ -495,6 +489,19 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 	return 0;
 }
 
+/* After the adoption: tables without a record are of a lost segment, or of an interrupted removal. */
+static int report_orphaned_tables(void *arg, const struct uuid *uuid)
+{
+	struct fsck *f = arg;
+
+	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
+		return 0;
+	const int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
+	if (r > 0)
+		fsck_forgotten(f, uuid, "only its checksums are left on this disk");
+	return r < 0 ? r : 0;
+}
+
 static void report_half_imports(struct fsck *f)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -553,6 +560,8 @@ int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
 	if (f->catalogue_damaged) {
 		r = part_list_segments(f->disk, adopt_unknown, &unknown);
 		sort(f);
+		if (r == 0)
+			r = part_list_sealed(f->disk, report_orphaned_tables, f);
 	}
 	if (r == 0 && (f->catalogue_damaged || f->catalogue_changed))
 		r = rebuild_catalogue(f, err);

@@ -217,6 +217,8 @@ void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Reports that the rebuilt catalogue lacks SEGMENT: a fixed finding with the code -EIDRM. */
+void fsck_forgotten(struct fsck *f, const struct uuid *segment, const char *what);
 /* Passes RANGE, which may be empty, to the option `unverified`. */
 void fsck_unverified_range(struct fsck *f, const struct segment_range *range);
 /* Reports BYTES of PART as unverified: a finding with the code -ENODATA, fixed if loss is allowed. */

@@ -164,11 +164,21 @@ static int visit_segment(void *arg, const char *name, bool is_dir)
 	return is_dir && uuid_parse(name, &uuid) == 0 ? dirs->fn(dirs->arg, &uuid) : 0;
 }
 
-int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg)
+static int list_segments(struct disk *disk, const char *parent, segment_dir_fn *fn, void *arg)
 {
 	struct segment_dirs dirs = {.fn = fn, .arg = arg};
-	int r = disk_list(disk, "segments", visit_segment, &dirs);
+	int r = disk_list(disk, parent, visit_segment, &dirs);
 	return r == -ENOENT ? 0 : r;
+}
+
+int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg)
+{
+	return list_segments(disk, "segments", fn, arg);
+}
+
+int part_list_sealed(struct disk *disk, segment_dir_fn *fn, void *arg)
+{
+	return list_segments(disk, "sealed", fn, arg);
 }
 
 static int stop_listing(void *arg, const char *name, bool is_dir)

@@ -69,6 +69,8 @@ typedef int segment_dir_fn(void *arg, const struct uuid *segment);
 MUST_CHECK int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg);
 /* Returns 1 if that would list SEGMENT, and otherwise 0 or an error. */
 MUST_CHECK int part_list_has_dir(struct disk *disk, const struct uuid *segment);
+/* Like part_list_segments(), for the directories of checksum tables. */
+MUST_CHECK int part_list_sealed(struct disk *disk, segment_dir_fn *fn, void *arg);
 
 /*
  * Durably creates those of segments/, sealed/ and staging/ that are missing. That hides no loss:

@@ -12,7 +12,8 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json, tear, uploaded_tail
-from lib import MIB, Pointer, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, stats, wait_for, write, xxh3
+from lib import (MIB, Pointer, Store, append, check, check_eq, check_in, frame, new_uuid, protofs, random_bytes, read, refused, stats,
+                 wait_for, write, xxh3)
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -187,6 +188,21 @@ def test_a_repaired_catalogue_brings_back_no_collected_segment(tmp_path):
         repair = store.fsck("--repair")
         check("restores it from its mirror" in repair.err and "adopted" not in repair.err, repair.err)
         contents.go_on(store, uploads=False)
+
+
+def test_a_segment_that_was_lost_with_the_catalogue_is_reported():
+    lost, kept, data = new_uuid(), new_uuid(), frame(random_bytes(1000))
+    with Store() as store:
+        with store.mount() as mnt:
+            for segment in lost, kept:
+                append(mnt / f"space/{segment}", data)
+        shutil.rmtree(store / f"segments/{lost}")
+        for path in glob.glob(store / "catalogue*"):
+            os.unlink(path)
+        check_in(f"segment {lost}: only its checksums are left", store.fsck("--repair", ok=3).err, "the report")
+        store.fsck("--deep")
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{kept}"), data, "the other segment")
 
 
 def test_a_bucket_without_manifests_is_not_called_unused(tmp_path):
