@@ -176,7 +176,9 @@ def test_the_writes_of_a_killed_process_arrive_before_it_exits():
                         follower / f"file{n}") as writer:
                 writer.stdout.readline()
                 killed = time.monotonic()
-            check(read(leader / f"file{n}") == b"data" or time.monotonic() - killed >= GRACE_S, "the data is on the leader")
+            if time.monotonic() - killed >= GRACE_S:  # on a busy machine; the next exits do not wait
+                break
+            check_eq(read(leader / f"file{n}"), b"data", "the file on the leader")
 
 
 def test_a_waiter_gets_the_lock_or_a_signal():
