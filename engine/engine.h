@@ -839,7 +839,7 @@ struct engine_fsck_options {
 	 * them.
 	 */
 	bool keep_root;
-	/* Called for each problem. FIXED: it was repaired; with -EIDRM, by forgetting a segment. */
+	/* Called for each problem. FIXED: it was repaired; with -EIDRM, by forgetting lost bytes. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
 	/* Optional. Called for each range that is corrupt or missing, and not restored. */
 	void (*damaged)(void *arg, const struct uuid *segment, uint64_t from, uint64_t to);
@@ -908,11 +908,13 @@ struct engine_fsck_options {
 			int (*find_root)(void *arg, uint64_t seq, const struct engine_root *later,
 					 struct engine_root *ret, struct reterr *err);
 			/*
-			 * Optional, with REPAIR. Returns the next client segment that the store has
+			 * Optional, with REPAIR. Returns the next segment that the store has
 			 * uploaded, or NULL. *CURSOR starts as 0. If the catalogue is lost, forgetting
 			 * one takes ALLOW_DATA_LOSS, since the uploader would remove it from the remote.
+			 * RET_OF_TREE: the file tree manages it, and may have removed it.
 			 */
-			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor);
+			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor,
+							    bool *ret_of_tree);
 		};
 	};
 };

@@ -177,8 +177,7 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
-/* The tree's segments are left out: its own check finds those that it lacks. */
-static const struct uuid *on_next_uploaded(void *arg, size_t *cursor)
+static const struct uuid *on_next_uploaded(void *arg, size_t *cursor, bool *ret_of_tree)
 {
 	const struct fsck_session *session = arg;
 	const struct fsck_journal *journal = &session->copies.journal;
@@ -186,12 +185,13 @@ static const struct uuid *on_next_uploaded(void *arg, size_t *cursor)
 
 	if (role != STORE_OWNER && role != STORE_RELEASED) /* the journal may be stale */
 		return NULL;
-	while (*cursor < journal->count) {
-		const struct upload_witnessed *segment = &journal->segments[(*cursor)++];
-		if (segment->class < SOURCE_CLASS_TREE_LOG)
-			return &segment->uuid;
-	}
-	return NULL;
+	if (*cursor == journal->count)
+		return NULL;
+	const struct upload_witnessed *segment = &journal->segments[(*cursor)++];
+	/* A restore imports the tree's segments, which keep their UUIDs. */
+	*ret_of_tree = segment->class >= SOURCE_CLASS_TREE_LOG ||
+		       (segment->class >= ENGINE_CLASS_RESTORED && uuid_is_ordered(&segment->uuid));
+	return &segment->uuid;
 }
 
 static void on_found(void *arg, const struct reterr *finding, bool fixed)

@@ -14,6 +14,7 @@
 #include "base/compare.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/list.h"
+#include "engine/part/sealed.h"
 
 /* ---- The check ------------------------------------------------------------------------------ */
 
@@ -48,6 +49,7 @@ static void sort(struct fsck *f)
 	if (f->removed_count)
 		qsort(f->removed, f->removed_count, sizeof(*f->removed), compare_uuids);
 	f->segment_sorted = f->segment_count;
+	f->removed_sorted = f->removed_count;
 }
 
 struct fsck_segment *fsck_find_segment(struct fsck *f, const struct uuid *uuid)
@@ -59,9 +61,9 @@ struct fsck_segment *fsck_find_segment(struct fsck *f, const struct uuid *uuid)
 
 static const struct catalogue_record *find_removed(const struct fsck *f, const struct uuid *uuid)
 {
-	return f->removed_count ? bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed),
-					  compare_uuids)
-				: NULL;
+	return f->removed_sorted ? bsearch(uuid, f->removed, f->removed_sorted, sizeof(*f->removed),
+					   compare_uuids)
+				 : NULL;
 }
 
 /* Lost records at the end look like a torn tail, but the files of their segments remain. */
@@ -300,8 +302,7 @@ static int is_ahead_of_remote(struct fsck *f, const struct engine_inherited *rem
 		return r;
 	const struct fsck_segment local = {.record.uuid = remote->uuid,
 					   .length = last->start + size};
-	if (size > f->geometry.data_size || local.length > remote->length ||
-	    (last->table && last->start >= remote->length))
+	if (size > f->geometry.data_size || local.length > remote->length)
 		return 1;
 	return engine_class_is_tree(remote->class) ? 0 : fsck_copy_differs(f, &local);
 }
@@ -317,7 +318,9 @@ static int restore_record(struct fsck *f, const struct engine_inherited *remote,
 		segment->record.length = segment->record.frames_next = remote->length;
 	if (segment || find_removed(f, &remote->uuid))
 		return 0;
-	int r = is_ahead_of_remote(f, remote);
+	int r = part_list_has_dir(f->disk, &remote->uuid); /* or else nothing is adopted */
+	if (r > 0)
+		r = is_ahead_of_remote(f, remote);
 	if (r == 0)
 		r = add_segment(f, &segment);
 	if (r != 0)
@@ -357,16 +360,22 @@ int fsck_restore_inherited(struct fsck *f, struct reterr *err)
 
 /* ---- Lost records of uploaded segments ------------------------------------------------------- */
 
-/* Without a record or files, an uploaded segment may have been removed, or else lost with the catalogue. */
-static int check_uploaded(struct fsck *f, const struct uuid *uuid, struct reterr *err)
+/*
+ * Without a record or files, an uploaded segment may have been removed, or else lost with the catalogue.
+ * The tree removes its own all the time, so one that IS_OF_TREE counts as lost only if its tables are left.
+ */
+static int check_uploaded(struct fsck *f, const struct uuid *uuid, bool is_of_tree,
+			  struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
 	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
 		return 0;
-	int r = part_list_has_dir(f->disk, uuid);
+	int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
+	if (r == 0 && is_of_tree)
+		return 0;
 	if (r > 0)
-		r = part_list_has_bytes(f->disk, &f->geometry, uuid);
+		r = part_list_has_dir(f->disk, uuid);
 	if (r != 0) /* the repair adopts it */
 		return r < 0 ? r : 0;
 	if (!f->options.allow_data_loss)
@@ -383,13 +392,14 @@ int fsck_check_uploaded(struct fsck *f, struct reterr *err)
 {
 	const struct uuid *uuid;
 	size_t cursor = 0;
+	bool is_of_tree;
 	int r = 0;
 
 	if (!f->options.repair || !f->options.next_uploaded || !f->catalogue_damaged ||
 	    f->catalogue_mirrored)
 		return 0;
-	while (r == 0 && (uuid = f->options.next_uploaded(f->options.arg, &cursor)))
-		r = check_uploaded(f, uuid, err);
+	while (r == 0 && (uuid = f->options.next_uploaded(f->options.arg, &cursor, &is_of_tree)))
+		r = check_uploaded(f, uuid, is_of_tree, err);
 	return r;
 }
 
@@ -489,17 +499,50 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 	return 0;
 }
 
-/* After the adoption: tables without a record are of a lost segment, or of an interrupted removal. */
+/* The stream offset that the checksum tables of a segment reach; 0 if it has none. */
+static int tables_end(struct fsck *f, const struct uuid *uuid, uint64_t *ret)
+{
+	CLEANUP(part_list_done) struct part_list list = {0};
+	uint64_t length;
+
+	*ret = 0;
+	const int r = part_list_load(f->disk, uuid, &list);
+	if (r < 0 || list.count == 0)
+		return r;
+	const uint64_t start = list.items[list.count - 1].start;
+	*ret = start + (sealed_peek_length(f->disk, uuid, start, &length) == 0 ? length : 1);
+	return 0;
+}
+
+/*
+ * Tables without a segment's directory are left by its loss, or by an interrupted removal. Those without
+ * a record are deleted at the next open, so that a new segment with that UUID does not trust them.
+ */
 static int report_orphaned_tables(void *arg, const struct uuid *uuid)
 {
-	struct fsck *f = arg;
+	struct unknown *unknown = arg;
+	struct fsck *f = unknown->f;
+	const struct fsck_segment *segment = fsck_find_segment(f, uuid);
+	uint64_t end;
 
-	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
+	if (segment ? !(segment->record.flags & CATALOGUE_INHERITED) : !!find_removed(f, uuid))
 		return 0;
-	const int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
-	if (r > 0)
-		fsck_forgotten(f, uuid, "only its checksums are left on this disk");
-	return r < 0 ? r : 0;
+	int r = part_list_has_dir(f->disk, uuid);
+	if (r == 0)
+		r = tables_end(f, uuid, &end);
+	if (r != 0 || end <= (segment ? segment->record.length : 0))
+		return r < 0 ? r : 0;
+	if (segment) {
+		fsck_forgotten(f, uuid, "only checksums are left of what the bucket lacks");
+		return 0;
+	}
+	fsck_forgotten(f, uuid, "only checksums are left of it on this disk");
+	return add_removed(f, &(struct catalogue_record){.uuid = *uuid,
+							 .number = ++unknown->number_last,
+							 .node = f->superblock.node,
+							 .epoch = 1,
+							 .class = ENGINE_CLASS_FOREIGN,
+							 .state = CATALOGUE_REMOVED});
 }
 
 static void report_half_imports(struct fsck *f)
@@ -560,8 +603,8 @@ int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
 	if (f->catalogue_damaged) {
 		r = part_list_segments(f->disk, adopt_unknown, &unknown);
 		sort(f);
-		if (r == 0)
-			r = part_list_sealed(f->disk, report_orphaned_tables, f);
+		if (r == 0 && !f->catalogue_mirrored)
+			r = part_list_sealed(f->disk, report_orphaned_tables, &unknown);
 	}
 	if (r == 0 && (f->catalogue_damaged || f->catalogue_changed))
 		r = rebuild_catalogue(f, err);

@@ -59,8 +59,8 @@ struct fsck {
 	bool damage_changed;
 	struct fsck_segment *segments; /* sorted by UUID up to SEGMENT_SORTED; adopted ones follow */
 	size_t segment_count, segment_capacity, segment_sorted;
-	struct catalogue_record *removed; /* segments whose files may be left, by UUID */
-	size_t removed_count, removed_capacity;
+	struct catalogue_record *removed; /* segments whose files may be left, sorted likewise */
+	size_t removed_count, removed_capacity, removed_sorted;
 	bool catalogue_damaged;
 	bool catalogue_unsound;  /* the catalogue file itself is corrupt */
 	bool catalogue_mirrored; /* its mirror has what it has lost */
@@ -217,7 +217,7 @@ void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
-/* Reports that the rebuilt catalogue lacks SEGMENT: a fixed finding with the code -EIDRM. */
+/* Reports that the rebuilt catalogue lacks bytes of SEGMENT: a fixed finding with the code -EIDRM. */
 void fsck_forgotten(struct fsck *f, const struct uuid *segment, const char *what);
 /* Passes RANGE, which may be empty, to the option `unverified`. */
 void fsck_unverified_range(struct fsck *f, const struct segment_range *range);

@@ -1,5 +1,4 @@
 """A store whose bucket is a directory: fsck, scrub, ls and restore."""
-import contextlib
 import errno
 import json
 import os
@@ -165,30 +164,58 @@ def lose_catalogue(store):
 
 
 @pytest.mark.parametrize("version", "47")
-@pytest.mark.parametrize("owner", ["first", "second", "detached"])
-def test_a_segment_that_was_lost_with_the_catalogue_is_not_taken_for_removed(version, owner):
+@pytest.mark.parametrize("detached", [False, True], ids=["attached", "detached"])
+def test_a_segment_that_was_lost_with_the_catalogue_is_not_taken_for_removed(version, detached):
     lost, kept, data = f"01900000-0000-{version}000-8000-000000000000", new_uuid(), frame(random_bytes(BLOCK))
-    with clouded() as first, contextlib.ExitStack() as stack:
-        with first.mount() as mnt:
-            write(mnt / "file", b"data")
-            flush(mnt)
-        store = stack.enter_context(cloned(first, "--take-over")) if owner == "second" else first
+    with clouded() as store:
         with store.mount() as mnt:
             for segment in lost, kept:
                 append(mnt / f"space/{segment}", data)
             flush(mnt)
-        with store.mount("upload=no") as mnt:  # the checksum tables of this tail outlive it
-            append(mnt / f"space/{lost}", 3 * data)
-        if owner == "detached":
+        if detached:
             write(store / "cloud.conf", b"# none\n")
-        shutil.rmtree(store / f"segments/{lost}")
+        for parent in "segments", "sealed":
+            shutil.rmtree(store / f"{parent}/{lost}")
         lose_catalogue(store)
         for _ in range(2):
             check_in(f"only its bucket has segment {lost}: make a new clone", store.fsck("--repair", ok=1).err, "the refusal")
-        with cloned(first) as other, other.mount() as mnt:
+        with cloned(store) as other, other.mount() as mnt:
             check_eq(read(mnt / f"space/{lost}"), data, "the segment in a clone")
         done = store.fsck("--repair", "--allow-data-loss", ok=3)
         check_eq((done.err.count("only the bucket has it"), lost in done.err), (1, True), "the report")
+
+
+def test_file_data_that_was_lost_with_the_catalogue_is_not_taken_for_collected():
+    with clouded() as store:
+        with store.mount() as mnt:
+            write(mnt / "file", random_bytes(MIB), sync=True)
+            flush(mnt)
+        lost = max(os.scandir(store / "segments"), key=lambda segment: sum(part.stat().st_size for part in os.scandir(segment)))
+        shutil.rmtree(lost)
+        lose_catalogue(store)
+        check_in(f"only its bucket has segment {lost.name}", store.fsck("--repair", ok=1).err, "the refusal")
+
+
+@pytest.mark.parametrize("tail", [0, 100, 3 * BLOCK])
+def test_a_second_owner_keeps_what_the_bucket_has_of_a_lost_segment(tail):
+    lost, data = new_uuid(), frame(random_bytes(1000))
+    with clouded() as first:
+        with first.mount() as mnt:
+            write(mnt / "file", b"data")
+            flush(mnt)
+        with cloned(first, "--take-over") as store:
+            with store.mount() as mnt:
+                append(mnt / f"space/{lost}", data)
+                flush(mnt)
+                protofs("config", "set", mnt, "upload=no")
+                if tail:
+                    append(mnt / f"space/{lost}", frame(random_bytes(tail)))
+            shutil.rmtree(store / f"segments/{lost}")
+            lose_catalogue(store)
+            done = store.fsck("--repair", ok=3 if tail else 0)
+            check_eq(f"segment {lost}: only checksums are left of what the bucket lacks" in done.err, tail > 0, "the report")
+            with store.mount() as mnt:
+                check_eq(read(mnt / f"space/{lost}"), data, "the segment")
 
 
 def test_segments_that_the_tree_has_removed_since_the_last_upload_do_not_stop_a_repair():

@@ -199,10 +199,11 @@ def test_a_segment_that_was_lost_with_the_catalogue_is_reported():
         shutil.rmtree(store / f"segments/{lost}")
         for path in glob.glob(store / "catalogue*"):
             os.unlink(path)
-        check_in(f"segment {lost}: only its checksums are left", store.fsck("--repair", ok=3).err, "the report")
+        check_in(f"segment {lost}: only checksums are left of it", store.fsck("--repair", ok=3).err, "the report")
         store.fsck("--deep")
         with store.mount() as mnt:
             check_eq(read(mnt / f"space/{kept}"), data, "the other segment")
+        check(not os.path.exists(store / f"sealed/{lost}"), "its checksums are still there")
 
 
 def test_a_bucket_without_manifests_is_not_called_unused(tmp_path):
