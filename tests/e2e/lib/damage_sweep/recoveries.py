@@ -23,10 +23,13 @@ class Repair(Scenario):
         copies = [*(["--cloud"] if self.has_bucket else []), *(["--from", self.backup] if self.has_backup else [])]
         with unchanged("the dry run", self.store, self.bucket, self.backup):
             dry = self.protofs("fsck", "--deep", LOSSY, *copies, self.store, ok=(0, 1))
-        if self.target == "bucket" and "has removed the segment since its last upload" in dry.err:
+        repair = ("fsck", "--deep", "--repair", LOSSY, *copies, self.store)
+        done = self.protofs(*repair, ok=(0, REPAIRED_WITH_LOSS, *([1] if self.target == "bucket" else [])))
+        if done.code == 1:
+            check_in("has removed the segment since its last upload", done.err, "why the repair fails")
             with self.mounted(self.store) as top:
                 self.protofs("flush", top)
-        done = self.protofs("fsck", "--deep", "--repair", LOSSY, *copies, self.store, ok=(0, REPAIRED_WITH_LOSS))
+            done = self.protofs(*repair, ok=(0, REPAIRED_WITH_LOSS))
         check(dry.code != 0 or done.code == 0, "the dry run succeeds, but the repair loses data")
         return Report(done.code == REPAIRED_WITH_LOSS, dry.out + dry.err, done.out + done.err)
 
