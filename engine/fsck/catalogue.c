@@ -14,7 +14,6 @@
 #include "base/compare.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/list.h"
-#include "engine/part/sealed.h"
 
 /* ---- The check ------------------------------------------------------------------------------ */
 
@@ -42,7 +41,7 @@ _Static_assert(offsetof(struct fsck_segment, record.uuid) == 0 &&
 		       offsetof(struct catalogue_record, uuid) == 0,
 	       "what is sorted by UUID begins with it");
 
-static void sort(struct fsck *f)
+void fsck_sort_records(struct fsck *f)
 {
 	if (f->segment_count)
 		qsort(f->segments, f->segment_count, sizeof(*f->segments), compare_uuids);
@@ -66,13 +65,28 @@ static const struct catalogue_record *find_removed(const struct fsck *f, const s
 				 : NULL;
 }
 
+bool fsck_has_record(struct fsck *f, const struct uuid *uuid)
+{
+	return fsck_find_segment(f, uuid) || find_removed(f, uuid);
+}
+
+int fsck_record_removal(struct fsck *f, const struct uuid *uuid)
+{
+	return add_removed(f, &(struct catalogue_record){.uuid = *uuid,
+							 .number = ++f->number_last,
+							 .node = f->superblock.node,
+							 .epoch = 1,
+							 .class = ENGINE_CLASS_FOREIGN,
+							 .state = CATALOGUE_REMOVED});
+}
+
 /* Lost records at the end look like a torn tail, but the files of their segments remain. */
 static int check_known(void *arg, const struct uuid *uuid)
 {
 	struct fsck *f = arg;
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
+	if (fsck_has_record(f, uuid))
 		return 0;
 	int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
 	if (r <= 0)
@@ -88,6 +102,8 @@ static int collect_record(void *arg, const struct catalogue_record *record)
 	struct fsck *f = arg;
 	struct fsck_segment *segment;
 
+	if (record->number > f->number_last)
+		f->number_last = record->number;
 	if (record->state != CATALOGUE_OPEN && record->state != CATALOGUE_SEALED)
 		return add_removed(f, record);
 	int r = add_segment(f, &segment);
@@ -198,11 +214,11 @@ int fsck_check_catalogue(struct fsck *f)
 	if (r == -EBADMSG || r == -ENOENT) {
 		f->catalogue_damaged = f->catalogue_unsound = true;
 		drop_superseded(f);
-		sort(f);
+		fsck_sort_records(f);
 		fsck_found(f, &finding);
 		return 0;
 	}
-	sort(f);
+	fsck_sort_records(f);
 	if (r == 0)
 		r = check_classes(f);
 	return r < 0 ? r : part_list_segments(f->disk, check_known, f);
@@ -269,19 +285,6 @@ static bool may_lack_inherited(const struct fsck *f)
 	return f->catalogue_damaged && !f->catalogue_mirrored && inherits(f);
 }
 
-static uint32_t last_number(const struct fsck *f)
-{
-	uint32_t last = 0;
-
-	for (size_t i = 0; i < f->segment_count; i++)
-		if (f->segments[i].record.number > last)
-			last = f->segments[i].record.number;
-	for (size_t i = 0; i < f->removed_count; i++)
-		if (f->removed[i].number > last)
-			last = f->removed[i].number;
-	return last;
-}
-
 /*
  * Returns 1 if this disk may have bytes of the segment that the remote lacks: an open part, a longer
  * segment, or a new one with the same UUID. The repair then adopts its files.
@@ -307,8 +310,7 @@ static int is_ahead_of_remote(struct fsck *f, const struct engine_inherited *rem
 	return engine_class_is_tree(remote->class) ? 0 : fsck_copy_differs(f, &local);
 }
 
-static int restore_record(struct fsck *f, const struct engine_inherited *remote,
-			  uint32_t *number_last)
+static int restore_record(struct fsck *f, const struct engine_inherited *remote)
 {
 	struct fsck_segment *segment = fsck_find_segment(f, &remote->uuid);
 
@@ -328,7 +330,7 @@ static int restore_record(struct fsck *f, const struct engine_inherited *remote,
 	const uint64_t unknown_ns = f->superblock.created_ns;
 	segment->record = (struct catalogue_record){
 		.uuid = remote->uuid,
-		.number = ++*number_last,
+		.number = ++f->number_last,
 		.node = remote->node,
 		.epoch = remote->epoch,
 		.class = (uint8_t)remote->class,
@@ -349,57 +351,11 @@ int fsck_restore_inherited(struct fsck *f, struct reterr *err)
 
 	if (!f->options.repair || !f->options.list_remote || !may_lack_inherited(f))
 		return 0;
-	uint32_t number_last = last_number(f);
 	int r = f->options.list_remote(f->options.arg, &remote, &count, err);
 	for (size_t i = 0; r == 0 && i < count; i++)
-		r = restore_record(f, &remote[i], &number_last);
+		r = restore_record(f, &remote[i]);
 	free(remote);
-	sort(f);
-	return r;
-}
-
-/* ---- Lost records of uploaded segments ------------------------------------------------------- */
-
-/*
- * Without a record or files, an uploaded segment may have been removed, or else lost with the catalogue.
- * The tree removes its own all the time, so one that IS_OF_TREE counts as lost only if its tables are left.
- */
-static int check_uploaded(struct fsck *f, const struct uuid *uuid, bool is_of_tree,
-			  struct reterr *err)
-{
-	char text[UUID_TEXT_LENGTH + 1];
-
-	if (fsck_find_segment(f, uuid) || find_removed(f, uuid))
-		return 0;
-	int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
-	if (r == 0 && is_of_tree)
-		return 0;
-	if (r > 0)
-		r = part_list_has_dir(f->disk, uuid);
-	if (r != 0) /* the repair adopts it */
-		return r < 0 ? r : 0;
-	if (!f->options.allow_data_loss)
-		return reterr_set(
-			err, -EBADMSG,
-			"its catalogue is lost, and only its bucket has segment %s: make a new clone. "
-			"If you had removed that segment, add --allow-data-loss",
-			uuid_format(uuid, text));
-	fsck_forgotten(f, uuid, "only the bucket has it, and the next upload removes it there");
-	return 0;
-}
-
-int fsck_check_uploaded(struct fsck *f, struct reterr *err)
-{
-	const struct uuid *uuid;
-	size_t cursor = 0;
-	bool is_of_tree;
-	int r = 0;
-
-	if (!f->options.repair || !f->options.next_uploaded || !f->catalogue_damaged ||
-	    f->catalogue_mirrored)
-		return 0;
-	while (r == 0 && (uuid = f->options.next_uploaded(f->options.arg, &cursor, &is_of_tree)))
-		r = check_uploaded(f, uuid, is_of_tree, err);
+	fsck_sort_records(f);
 	return r;
 }
 
@@ -425,11 +381,6 @@ int fsck_confirm_catalogue(struct fsck *f)
 	catalogue_close(catalogue);
 	return r == -EBADMSG || r == -ENOENT ? 0 : r;
 }
-
-struct unknown {
-	struct fsck *f;
-	uint32_t number_last;
-};
 
 /*
  * Whether the UUID of the REMOVED segment may have been reused, and that record lost. If a point pinned
@@ -471,8 +422,7 @@ static const char *describe_class(enum engine_class class)
 /* Adds a record for a segment directory that has none. Called once per directory. */
 static int adopt_unknown(void *arg, const struct uuid *uuid)
 {
-	struct unknown *unknown = arg;
-	struct fsck *f = unknown->f;
+	struct fsck *f = arg;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct fsck_segment *segment;
 
@@ -488,7 +438,7 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 	if (r < 0)
 		return r;
 	segment->record = (struct catalogue_record){.uuid = *uuid,
-						    .number = ++unknown->number_last,
+						    .number = ++f->number_last,
 						    .node = f->superblock.node,
 						    .epoch = 1,
 						    .state = CATALOGUE_OPEN};
@@ -497,52 +447,6 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 		   removed ? "intact, although it is recorded as removed" : "without a record",
 		   describe_class((enum engine_class) class));
 	return 0;
-}
-
-/* The stream offset that the checksum tables of a segment reach; 0 if it has none. */
-static int tables_end(struct fsck *f, const struct uuid *uuid, uint64_t *ret)
-{
-	CLEANUP(part_list_done) struct part_list list = {0};
-	uint64_t length;
-
-	*ret = 0;
-	const int r = part_list_load(f->disk, uuid, &list);
-	if (r < 0 || list.count == 0)
-		return r;
-	const uint64_t start = list.items[list.count - 1].start;
-	*ret = start + (sealed_peek_length(f->disk, uuid, start, &length) == 0 ? length : 1);
-	return 0;
-}
-
-/*
- * Tables without a segment's directory are left by its loss, or by an interrupted removal. Those without
- * a record are deleted at the next open, so that a new segment with that UUID does not trust them.
- */
-static int report_orphaned_tables(void *arg, const struct uuid *uuid)
-{
-	struct unknown *unknown = arg;
-	struct fsck *f = unknown->f;
-	const struct fsck_segment *segment = fsck_find_segment(f, uuid);
-	uint64_t end;
-
-	if (segment ? !(segment->record.flags & CATALOGUE_INHERITED) : !!find_removed(f, uuid))
-		return 0;
-	int r = part_list_has_dir(f->disk, uuid);
-	if (r == 0)
-		r = tables_end(f, uuid, &end);
-	if (r != 0 || end <= (segment ? segment->record.length : 0))
-		return r < 0 ? r : 0;
-	if (segment) {
-		fsck_forgotten(f, uuid, "only checksums are left of what the bucket lacks");
-		return 0;
-	}
-	fsck_forgotten(f, uuid, "only checksums are left of it on this disk");
-	return add_removed(f, &(struct catalogue_record){.uuid = *uuid,
-							 .number = ++unknown->number_last,
-							 .node = f->superblock.node,
-							 .epoch = 1,
-							 .class = ENGINE_CLASS_FOREIGN,
-							 .state = CATALOGUE_REMOVED});
 }
 
 static void report_half_imports(struct fsck *f)
@@ -597,14 +501,11 @@ static int rebuild_catalogue(struct fsck *f, struct reterr *err)
 
 int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
 {
-	struct unknown unknown = {.f = f, .number_last = last_number(f)};
 	int r = 0;
 
 	if (f->catalogue_damaged) {
-		r = part_list_segments(f->disk, adopt_unknown, &unknown);
-		sort(f);
-		if (r == 0 && !f->catalogue_mirrored)
-			r = part_list_sealed(f->disk, report_orphaned_tables, &unknown);
+		r = part_list_segments(f->disk, adopt_unknown, f);
+		fsck_sort_records(f);
 	}
 	if (r == 0 && (f->catalogue_damaged || f->catalogue_changed))
 		r = rebuild_catalogue(f, err);

@@ -81,7 +81,7 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 	if (r == 0)
 		r = fsck_restore_inherited(f, &why);
 	if (r == 0)
-		r = fsck_check_uploaded(f, &why);
+		r = fsck_forget_uploaded(f, &why);
 	for (size_t i = 0; i < f->segment_count && r == 0; i++)
 		r = fsck_check_segment(f, &f->segments[i]);
 	if (r == 0)
@@ -180,7 +180,9 @@ static int fsck_repair(struct fsck *f, struct reterr *err)
 	if (r == 0)
 		r = fsck_confirm_catalogue(f);
 	if (r == 0 && f->catalogue_damaged) {
-		r = fsck_repair_catalogue(f, err);
+		r = fsck_forget_orphaned_tables(f);
+		if (r == 0)
+			r = fsck_repair_catalogue(f, err);
 		if (r == 0)
 			r = check_again(f, err);
 	}

@@ -61,6 +61,7 @@ struct fsck {
 	size_t segment_count, segment_capacity, segment_sorted;
 	struct catalogue_record *removed; /* segments whose files may be left, sorted likewise */
 	size_t removed_count, removed_capacity, removed_sorted;
+	uint32_t number_last; /* the highest number of any record */
 	bool catalogue_damaged;
 	bool catalogue_unsound;  /* the catalogue file itself is corrupt */
 	bool catalogue_mirrored; /* its mirror has what it has lost */
@@ -107,16 +108,28 @@ MUST_CHECK int fsck_repair_root_log(struct fsck *f, struct reterr *err);
 /* After the segments are repaired: falls back to the newest root whose data exists. */
 MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
 
+/* ---- forgotten.c ----------------------------------------------------------------------------- */
+
+/*
+ * After fsck_restore_inherited(): forgets those of `next_uploaded` that this disk has lost.
+ * -EBADMSG there is one, and the repair may not lose data.
+ */
+MUST_CHECK int fsck_forget_uploaded(struct fsck *f, struct reterr *err);
+/* Before the catalogue is rebuilt: forgets the bytes of which only checksum tables are left. */
+MUST_CHECK int fsck_forget_orphaned_tables(struct fsck *f);
+
 /* ---- catalogue.c ----------------------------------------------------------------------------- */
 
 /* Checks the catalogue, and fills F->segments. */
 MUST_CHECK int fsck_check_catalogue(struct fsck *f);
 struct fsck_segment *fsck_find_segment(struct fsck *f,
 				       const struct uuid *uuid); /* NULL if unknown or removed */
+bool fsck_has_record(struct fsck *f, const struct uuid *uuid);   /* also of a removed segment */
+/* For a segment without a record. Lookups find the new one after fsck_sort_records(). */
+MUST_CHECK int fsck_record_removal(struct fsck *f, const struct uuid *uuid);
+void fsck_sort_records(struct fsck *f);
 /* In a repair: adds the segments that only the option `list_remote` still knows. */
 MUST_CHECK int fsck_restore_inherited(struct fsck *f, struct reterr *err);
-/* After that. -EBADMSG the repair would forget one of `next_uploaded`, and may not lose data. */
-MUST_CHECK int fsck_check_uploaded(struct fsck *f, struct reterr *err);
 /* Reads a corrupt catalogue again. -EAGAIN it is readable now, so the findings are void. */
 MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
 MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
@@ -217,8 +230,6 @@ void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
-/* Reports that the rebuilt catalogue lacks bytes of SEGMENT: a fixed finding with the code -EIDRM. */
-void fsck_forgotten(struct fsck *f, const struct uuid *segment, const char *what);
 /* Passes RANGE, which may be empty, to the option `unverified`. */
 void fsck_unverified_range(struct fsck *f, const struct segment_range *range);
 /* Reports BYTES of PART as unverified: a finding with the code -ENODATA, fixed if loss is allowed. */

@@ -52,16 +52,6 @@ void fsck_fixed(struct fsck *f, const char *format, ...)
 		f->options.found(f->options.arg, &finding, true);
 }
 
-void fsck_forgotten(struct fsck *f, const struct uuid *segment, const char *what)
-{
-	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding = {0};
-
-	(void)reterr_set(&finding, -EIDRM, "segment %s: %s", uuid_format(segment, text), what);
-	if (f->options.found)
-		f->options.found(f->options.arg, &finding, true);
-}
-
 void fsck_unverified_range(struct fsck *f, const struct segment_range *range)
 {
 	if (f->options.unverified && f->pass == FSCK_PASS_CHECK && range->from < range->to)

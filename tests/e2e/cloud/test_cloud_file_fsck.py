@@ -1,5 +1,6 @@
 """A store whose bucket is a directory: fsck, scrub, ls and restore."""
 import errno
+import glob
 import json
 import os
 import re
@@ -194,10 +195,18 @@ def test_file_data_that_was_lost_with_the_catalogue_is_not_taken_for_collected()
         shutil.rmtree(lost)
         lose_catalogue(store)
         check_in(f"only its bucket has segment {lost.name}", store.fsck("--repair", ok=1).err, "the refusal")
+        done = store.fsck("--repair", "--allow-data-loss", ok=3)
+        check_eq(done.err.count(f"segment {lost.name}: only"), 1, "the number of its reports")
 
 
-@pytest.mark.parametrize("tail", [0, 100, 3 * BLOCK])
-def test_a_second_owner_keeps_what_the_bucket_has_of_a_lost_segment(tail):
+def zero_header(path):
+    write(path, bytes(64) + read(path)[64:])
+
+
+@pytest.mark.parametrize("tail, harm_table", [(0, None), (100, None), (3 * BLOCK, None), (100, zero_header),
+                                              (100, lambda path: os.truncate(path, 0))],
+                         ids=["whole", "short-tail", "long-tail", "zeroed-table", "empty-table"])
+def test_a_second_owner_keeps_what_the_bucket_has_of_a_lost_segment(tail, harm_table):
     lost, data = new_uuid(), frame(random_bytes(1000))
     with clouded() as first:
         with first.mount() as mnt:
@@ -211,6 +220,8 @@ def test_a_second_owner_keeps_what_the_bucket_has_of_a_lost_segment(tail):
                 if tail:
                     append(mnt / f"space/{lost}", frame(random_bytes(tail)))
             shutil.rmtree(store / f"segments/{lost}")
+            if harm_table:
+                harm_table(max(glob.glob(store / f"sealed/{lost}/*.table")))
             lose_catalogue(store)
             done = store.fsck("--repair", ok=3 if tail else 0)
             check_eq(f"segment {lost}: only checksums are left of what the bucket lacks" in done.err, tail > 0, "the report")
