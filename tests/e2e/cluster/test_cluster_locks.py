@@ -168,17 +168,20 @@ def test_the_exit_of_a_killed_process_does_not_wait_for_each_of_its_files():
                 wait_for(lambda: not obstacle(observer), "the lock to be free")
 
 
-def test_the_writes_of_a_killed_process_arrive_before_it_exits():
+def test_the_exit_of_a_killed_writer_waits_for_its_buffered_writes():
     with shared(count=2, patient=True) as cluster:
         leader, follower = cluster.members
-        for n in range(20):
-            with python("import os, sys; os.write(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), b'data'); print(); input()",
-                        follower / f"file{n}") as writer:
+        with python("import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT); print(); input()\n"
+                    "os.write(fd, b'data'); print(); input()", follower / "file") as writer:
+            writer.stdout.readline()
+            with frozen(leader):
+                print(file=writer.stdin, flush=True)
                 writer.stdout.readline()
                 killed = time.monotonic()
-            if time.monotonic() - killed >= GRACE_S:  # on a busy machine; the next exits do not wait
-                break
-            check_eq(read(leader / f"file{n}"), b"data", "the file on the leader")
+                writer.kill()
+                writer.wait(PATIENCE)
+                check(time.monotonic() - killed >= GRACE_S, "the exit has waited for the leader")
+        wait_for(lambda: read(leader / "file") == b"data", "the data on the leader")
 
 
 def test_a_waiter_gets_the_lock_or_a_signal():
