@@ -23,11 +23,17 @@ static void report_loss(struct fsck *f, const struct uuid *segment, const char *
 		f->options.found(f->options.arg, &finding, true);
 }
 
-/* The next open then deletes its tables, which a new segment with that UUID would trust. */
+/*
+ * The next open then deletes its tables, which a new segment with that UUID would trust. A directory
+ * of corrupt parts may still hold data, so it stays.
+ */
 static int forget(struct fsck *f, const struct uuid *segment, const char *what)
 {
+	const int has_dir = part_list_has_dir(f->disk, segment);
+	if (has_dir < 0)
+		return has_dir;
 	report_loss(f, segment, what);
-	return fsck_record_removal(f, segment);
+	return has_dir ? 0 : fsck_record_removal(f, segment);
 }
 
 /* ---- Uploaded segments ----------------------------------------------------------------------- */

@@ -200,7 +200,22 @@ def test_file_data_that_was_lost_with_the_catalogue_is_not_taken_for_collected()
 
 
 def zero_header(path):
-    write(path, bytes(64) + read(path)[64:])
+    write(path, bytes(4096) + read(path)[4096:])
+
+
+def test_the_corrupt_parts_of_a_forgotten_segment_stay():
+    lost = new_uuid()
+    with clouded() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{lost}", frame(random_bytes(3 * BLOCK)))
+            flush(mnt)
+        parts = sorted(glob.glob(store / f"segments/{lost}/*"))
+        zero_header(parts[0])
+        shutil.rmtree(store / f"sealed/{lost}")
+        lose_catalogue(store)
+        check_in(f"segment {lost}: only the bucket has it", store.fsck("--repair", "--allow-data-loss", ok=3).err, "the report")
+        with store.mount():
+            check_eq(sorted(glob.glob(store / f"segments/{lost}/*")), parts, "its parts")
 
 
 @pytest.mark.parametrize("tail, harm_table", [(0, None), (100, None), (3 * BLOCK, None), (100, zero_header),
