@@ -7,6 +7,7 @@
 
 #include "base/array.h"
 #include "base/compare.h"
+#include "base/slice.h"
 #include "engine/part/class.h"
 #include "engine/part/scan.h"
 
@@ -217,30 +218,53 @@ int part_dirs_create(struct disk *disk, struct reterr *err)
 	return 0;
 }
 
+/*
+ * An open part gets its full size before any data. So a shorter file with a byte other than zero is
+ * a sealed part, or has lost its commit tables. part_scan() looks only at one sector of it.
+ */
+static int is_short_with_data(struct disk_file *file, const struct part_geometry *geometry)
+{
+	uint8_t block[DISK_BLOCK_SIZE];
+	uint64_t size;
+	size_t got;
+
+	int r = disk_size(file, &size);
+	if (r < 0 || size >= part_table_offset(geometry, PART_TABLE_COPIES))
+		return r;
+	for (uint64_t at = 0; r == 0 && at < size; at += sizeof(block)) {
+		r = disk_read_around(file, block, sizeof(block), at, &got, NULL);
+		if (r == 0)
+			r = !slice_is_zero((struct slice){block, got});
+	}
+	return r;
+}
+
+static int part_has_bytes(struct disk *disk, const struct part_geometry *geometry,
+			  const struct uuid *segment, uint64_t start)
+{
+	struct part_scan scan = {
+		.geometry = *geometry, .segment = *segment, .start = start, .limit = UINT64_MAX};
+
+	int r = part_file_open(disk, PART_DATA, segment, start, DISK_READ, &scan.file);
+	if (r == 0)
+		r = part_scan(&scan);
+	if (r == 0)
+		r = scan.length > 0 || scan.damaged ? 1 : is_short_with_data(scan.file, geometry);
+	disk_close(scan.file);
+	return r;
+}
+
 int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 			const struct uuid *segment)
 {
-	struct part_list list;
-	bool tables = false;
+	CLEANUP(part_list_done) struct part_list list = {0};
 
 	int r = part_list_load(disk, segment, &list);
-	if (r < 0)
-		return r;
-	for (size_t i = 0; i < list.count; i++)
-		tables |= list.items[i].table;
-	uint64_t start = list.count ? list.items[0].start : 0;
-	bool parts = list.count > 0;
-	part_list_done(&list);
-	if (tables || !parts)
-		return tables;
-
-	struct part_scan scan = {
-		.geometry = *geometry, .segment = *segment, .start = start, .limit = UINT64_MAX};
-	r = part_file_open(disk, PART_DATA, segment, start, DISK_READ, &scan.file);
-	if (r == 0)
-		r = part_scan(&scan);
-	disk_close(scan.file);
-	return r < 0 ? r : scan.length > 0 || scan.damaged;
+	for (size_t i = 0; r == 0 && i < list.count; i++)
+		r = list.items[i].table;
+	for (size_t i = 0; r == 0 && i < list.count; i++)
+		r = part_has_bytes(disk, geometry, segment, list.items[i].start);
+	return r;
 }
 
 int part_list_class(struct disk *disk, const struct uuid *segment)

@@ -1,4 +1,5 @@
 """A store whose bucket is a directory: fsck, scrub, ls and restore."""
+import contextlib
 import errno
 import glob
 import json
@@ -203,19 +204,37 @@ def zero_header(path):
     write(path, bytes(4096) + read(path)[4096:])
 
 
-def test_the_corrupt_parts_of_a_forgotten_segment_stay():
-    lost = new_uuid()
+@contextlib.contextmanager
+def parts_without_tables(segment, data):
+    """An uploaded segment has lost its record and its checksum tables. Yields the store and the paths of the parts."""
     with clouded() as store:
         with store.mount() as mnt:
-            append(mnt / f"space/{lost}", frame(random_bytes(3 * BLOCK)))
+            append(mnt / f"space/{segment}", data)
             flush(mnt)
-        parts = sorted(glob.glob(store / f"segments/{lost}/*"))
-        zero_header(parts[0])
-        shutil.rmtree(store / f"sealed/{lost}")
+        shutil.rmtree(store / f"sealed/{segment}")
         lose_catalogue(store)
-        check_in(f"segment {lost}: only the bucket has it", store.fsck("--repair", "--allow-data-loss", ok=3).err, "the report")
+        yield store, sorted(glob.glob(store / f"segments/{segment}/*"))
+
+
+@pytest.mark.parametrize("blocks, harm", [(3, zero_header), (3, lambda path: flip(path, BLOCK)),
+                                          (70, lambda path: os.truncate(path, 0))], ids=["zeroed", "flipped", "empty"])
+def test_an_adopted_segment_is_repaired_from_the_bucket(blocks, harm):
+    segment, data = new_uuid(), frame(random_bytes(blocks * BLOCK))
+    with parts_without_tables(segment, data) as (store, parts):
+        harm(parts[0])
+        check_in(f"segment {segment}: found without a record, adopted", store.fsck("--repair").err, "the report")
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+
+
+def test_the_part_of_a_forgotten_segment_stays():
+    segment = new_uuid()
+    with parts_without_tables(segment, frame(random_bytes(BLOCK))) as (store, [part]):
+        os.truncate(part, 128 * BLOCK)  # like an open part whose commit tables are zeroed
+        done = store.fsck("--repair", "--allow-data-loss", ok=3)
+        check_in(f"segment {segment}: only the bucket has it", done.err, "the report")
         with store.mount():
-            check_eq(sorted(glob.glob(store / f"segments/{lost}/*")), parts, "its parts")
+            check(os.path.exists(part), "the part is deleted")
 
 
 @pytest.mark.parametrize("tail, harm_table", [(0, None), (100, None), (3 * BLOCK, None), (100, zero_header),

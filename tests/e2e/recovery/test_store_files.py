@@ -206,6 +206,21 @@ def test_a_segment_that_was_lost_with_the_catalogue_is_reported():
         check(not os.path.exists(store / f"sealed/{lost}"), "its checksums are still there")
 
 
+def test_an_adopted_segment_without_checksums_is_not_called_intact():
+    segment, data = new_uuid(), frame(random_bytes(1000))
+    with Store() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", data)
+        shutil.rmtree(store / f"sealed/{segment}")
+        for path in glob.glob(store / "catalogue*"):
+            os.unlink(path)
+        for _ in range(2):
+            check_in("could not be verified", store.fsck("--repair", ok=1).err, "the refusal")
+        store.fsck("--repair", "--allow-data-loss", ok=3)
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+
+
 def test_a_bucket_without_manifests_is_not_called_unused(tmp_path):
     with clouded() as store:
         Contents().go_on(store)
