@@ -359,28 +359,7 @@ int fsck_restore_inherited(struct fsck *f, struct reterr *err)
 	return r;
 }
 
-/* ---- The repair ----------------------------------------------------------------------------- */
-
-static int ignore_record(void *arg, const struct catalogue_record *record)
-{
-	(void)arg;
-	(void)record;
-	return 0;
-}
-
-int fsck_confirm_catalogue(struct fsck *f)
-{
-	struct catalogue *catalogue = NULL;
-
-	if (!f->catalogue_unsound)
-		return 0;
-	int r = catalogue_open(f->disk, &f->superblock.store, true, ignore_record, NULL, NULL,
-			       &catalogue);
-	if (r == 0 && !catalogue_was_restored(catalogue))
-		r = -EAGAIN;
-	catalogue_close(catalogue);
-	return r == -EBADMSG || r == -ENOENT ? 0 : r;
-}
+/* ---- Files without a record ------------------------------------------------------------------ */
 
 /*
  * Whether the UUID of the REMOVED segment may have been reused, and that record lost. If a point pinned
@@ -410,20 +389,10 @@ static int uuid_was_reused(struct fsck *f, const struct catalogue_record *remove
 		       : part_list_has_bytes(f->disk, &f->geometry, uuid);
 }
 
-static const char *describe_class(enum engine_class class)
-{
-	if (engine_class_is_tree(class))
-		return "a segment of the file tree";
-	if (class == ENGINE_CLASS_RESTORED)
-		return "an imported segment";
-	return class == ENGINE_CLASS_META ? "a segment of auxiliary files" : "a client segment";
-}
-
 /* Adds a record for a segment directory that has none. Called once per directory. */
 static int adopt_unknown(void *arg, const struct uuid *uuid)
 {
 	struct fsck *f = arg;
-	char text[UUID_TEXT_LENGTH + 1];
 	struct fsck_segment *segment;
 
 	if (fsck_find_segment(f, uuid))
@@ -443,24 +412,69 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 						    .epoch = 1,
 						    .state = CATALOGUE_OPEN};
 	set_class(&segment->record, (enum engine_class) class);
-	fsck_fixed(f, "segment %s: found %s, adopted as %s", uuid_format(uuid, text),
-		   removed ? "intact, although it is recorded as removed" : "without a record",
-		   describe_class((enum engine_class) class));
+	segment->adopted = true;
 	return 0;
 }
 
-static void report_half_imports(struct fsck *f)
+int fsck_adopt_segments(struct fsck *f)
 {
+	if (!f->options.repair || !f->catalogue_damaged)
+		return 0;
+	const int r = part_list_segments(f->disk, adopt_unknown, f);
+	fsck_sort_records(f);
+	return r;
+}
+
+/* ---- The repair ----------------------------------------------------------------------------- */
+
+static int ignore_record(void *arg, const struct catalogue_record *record)
+{
+	(void)arg;
+	(void)record;
+	return 0;
+}
+
+int fsck_confirm_catalogue(struct fsck *f)
+{
+	struct catalogue *catalogue = NULL;
+
+	if (!f->catalogue_unsound)
+		return 0;
+	int r = catalogue_open(f->disk, &f->superblock.store, true, ignore_record, NULL, NULL,
+			       &catalogue);
+	if (r == 0 && !catalogue_was_restored(catalogue))
+		r = -EAGAIN;
+	catalogue_close(catalogue);
+	return r == -EBADMSG || r == -ENOENT ? 0 : r;
+}
+
+static const char *describe_class(enum engine_class class)
+{
+	if (engine_class_is_tree(class))
+		return "a segment of the file tree";
+	if (class == ENGINE_CLASS_RESTORED)
+		return "an imported segment";
+	return class == ENGINE_CLASS_META ? "a segment of auxiliary files" : "a client segment";
+}
+
+static void report_new_record(struct fsck *f, const struct fsck_segment *segment)
+{
+	const struct catalogue_record *record = &segment->record;
 	char text[UUID_TEXT_LENGTH + 1];
 
-	for (size_t i = 0; i < f->segment_count; i++)
-		if (f->segments[i].half_import)
-			fsck_fixed(f,
-				   "segment %s: keeping %" PRIu64
-				   " bytes; its import may have been interrupted: compare it with "
-				   "its source",
-				   uuid_format(&f->segments[i].record.uuid, text),
-				   f->segments[i].length);
+	uuid_format(&record->uuid, text);
+	if (segment->adopted)
+		fsck_fixed(f, "segment %s: found %s, adopted as %s", text,
+			   find_removed(f, &record->uuid)
+				   ? "intact, although it is recorded as removed"
+				   : "without a record",
+			   describe_class((enum engine_class)record->class));
+	if (segment->half_import)
+		fsck_fixed(
+			f,
+			"segment %s: keeping %" PRIu64
+			" bytes; its import may have been interrupted: compare it with its source",
+			text, segment->length);
 }
 
 /* Without the remote's list, no later check can detect that an inherited segment is missing. */
@@ -501,19 +515,15 @@ static int rebuild_catalogue(struct fsck *f, struct reterr *err)
 
 int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
 {
-	int r = 0;
-
-	if (f->catalogue_damaged) {
-		r = part_list_segments(f->disk, adopt_unknown, f);
-		fsck_sort_records(f);
-	}
-	if (r == 0 && (f->catalogue_damaged || f->catalogue_changed))
-		r = rebuild_catalogue(f, err);
-	if (r == 0 && f->catalogue_damaged) {
-		fsck_fixed(f, "catalogue: rebuilt with %zu segments", f->segment_count);
-		report_inherited(f);
-	}
-	if (r == 0)
-		report_half_imports(f);
-	return r;
+	if (!f->catalogue_damaged && !f->catalogue_changed)
+		return 0;
+	const int r = rebuild_catalogue(f, err);
+	if (r < 0 || !f->catalogue_damaged)
+		return r;
+	for (size_t i = 0; i < f->segment_count; i++)
+		report_new_record(f, &f->segments[i]);
+	fsck_fixed(f, "catalogue: rebuilt with %zu segments", f->segment_count);
+	report_inherited(f);
+	f->catalogue_damaged = false;
+	return 0;
 }

@@ -82,6 +82,8 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 		r = fsck_restore_inherited(f, &why);
 	if (r == 0)
 		r = fsck_forget_uploaded(f, &why);
+	if (r == 0)
+		r = fsck_adopt_segments(f);
 	for (size_t i = 0; i < f->segment_count && r == 0; i++)
 		r = fsck_check_segment(f, &f->segments[i]);
 	if (r == 0)
@@ -173,39 +175,16 @@ static int check_again(struct fsck *f, struct reterr *err)
 	return r;
 }
 
-/* The check has not seen the segments that this adopts, so they get theirs now, with the copies. */
-static int rebuild_and_check_adopted(struct fsck *f, struct reterr *err)
-{
-	int r = fsck_forget_orphaned_tables(f);
-	const uint32_t known_last = f->number_last;
-
-	if (r == 0)
-		r = fsck_repair_catalogue(f, err);
-	if (r == 0)
-		r = check_again(f, err);
-	for (size_t i = 0; i < f->segment_count && r == 0; i++) {
-		struct fsck_segment *segment = &f->segments[i];
-
-		if (segment->record.number <= known_last)
-			continue;
-		*segment = (struct fsck_segment){.record = segment->record};
-		r = fsck_check_segment(f, segment);
-	}
-	if (f->unreachable.code)
-		return refuse_unreachable(f, err);
-	return r < 0 ? r : fsck_save_damage(f, err);
-}
-
 static int fsck_repair(struct fsck *f, struct reterr *err)
 {
 	int r = repair_superblock(f, err);
 
 	if (r == 0)
 		r = fsck_confirm_catalogue(f);
+	if (r == 0)
+		r = fsck_forget_orphaned_tables(f);
 	if (r == 0 && f->catalogue_damaged)
-		r = rebuild_and_check_adopted(f, err);
-	if (r == 0 && f->result.segments_undecided)
-		return 0;
+		r = fsck_repair_catalogue(f, err);
 	if (r == 0)
 		r = fsck_repair_root_log(f, err);
 	for (size_t i = 0; i < f->segment_count && r == 0; i++)

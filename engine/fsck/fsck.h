@@ -39,6 +39,7 @@ struct fsck_segment {
 	uint64_t torn_end;   /* of the commit that they belong to, if it has an entry */
 	uint64_t needed;     /* a length that is proved to have been durable */
 	bool filled;         /* has new parts that the catalogue does not know yet */
+	bool adopted;        /* it had no record, so its state is unknown */
 	bool half_import;    /* the last surviving record shows an unfinished import */
 };
 
@@ -57,7 +58,7 @@ struct fsck {
 	enum fsck_pass pass;
 	struct damage_file damage;
 	bool damage_changed;
-	struct fsck_segment *segments; /* sorted by UUID up to SEGMENT_SORTED; adopted ones follow */
+	struct fsck_segment *segments; /* sorted by UUID up to SEGMENT_SORTED; new ones follow */
 	size_t segment_count, segment_capacity, segment_sorted;
 	struct catalogue_record *removed; /* segments whose files may be left, sorted likewise */
 	size_t removed_count, removed_capacity, removed_sorted;
@@ -130,8 +131,11 @@ MUST_CHECK int fsck_record_removal(struct fsck *f, const struct uuid *uuid);
 void fsck_sort_records(struct fsck *f);
 /* In a repair: adds the segments that only the option `list_remote` still knows. */
 MUST_CHECK int fsck_restore_inherited(struct fsck *f, struct reterr *err);
+/* In a repair: adds the segments that have files but no record, so that the check covers them. */
+MUST_CHECK int fsck_adopt_segments(struct fsck *f);
 /* Reads a corrupt catalogue again. -EAGAIN it is readable now, so the findings are void. */
 MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
+/* Rewrites the catalogue from F's records, if it is damaged or they have changed. */
 MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
 /* Reopens the record of SEGMENT if it may be stale. LIST holds its parts, or is NULL if unknown. */
 void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,

@@ -273,29 +273,6 @@ static int survey(struct untabled *u)
 	return r;
 }
 
-/* A copy that differs from an intact chunk is of another segment with this UUID. */
-static int probe_copies(struct untabled *u)
-{
-	const struct sealed_header *h = &u->part.header;
-	uint32_t intact = h->page_count, doubtful = 0;
-
-	for (uint32_t i = h->page_count; i-- > 0;)
-		if (u->pages[i].verdict == PAGE_INTACT)
-			intact = i;
-		else
-			doubtful++;
-	u->check.trusts_copies = true;
-	if (doubtful == 0 || intact == h->page_count)
-		return 0;
-	const struct segment_range chunk = fsck_chunk(h, intact);
-	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, NULL);
-	if (r <= 0)
-		return r;
-	r = read_local(u, &chunk);
-	u->check.trusts_copies = memcmp(u->local, u->check.data, chunk.to - chunk.from) == 0;
-	return r;
-}
-
 /* Fetches as much of the chunk as the copies have, and sets RET_END to where that ends. */
 static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
 {
@@ -309,6 +286,68 @@ static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
 	}
 	*ret_end = r > 0 ? range.to : range.from;
 	return r < 0 ? r : 0;
+}
+
+/*
+ * Corruption spares some sectors. So a copy that differs in all that are not zeroed may be of another
+ * segment with this UUID. The tree never reuses one.
+ */
+static int probe_without_checksums(struct untabled *u)
+{
+	struct chunk_check *check = &u->check;
+	bool differs = false;
+
+	if (engine_class_is_tree((enum engine_class)check->segment->record.class))
+		return 0;
+	for (uint32_t i = 0; i < u->part.header.page_count; i++) {
+		uint64_t end;
+
+		check->chunk = fsck_chunk(&u->part.header, i);
+		const int r = fetch_prefix(u, &end);
+		u->copies_ended = false;
+		if (r < 0)
+			return r;
+		if (end == check->chunk.from)
+			break;
+		if (read_local(u, &check->chunk) < 0)
+			continue; /* the survey has found it corrupt */
+		for (size_t at = 0; at < end - check->chunk.from; at += DISK_SECTOR_SIZE) {
+			const size_t size = min_u64(end - check->chunk.from - at, DISK_SECTOR_SIZE);
+
+			if (slice_is_zero((struct slice){u->local + at, size}))
+				continue;
+			if (memcmp(u->local + at, check->data + at, size) == 0)
+				return 0;
+			differs = true;
+		}
+	}
+	check->trusts_copies = !differs;
+	return 0;
+}
+
+/* A copy that differs from an intact chunk is of another segment with this UUID. */
+static int probe_copies(struct untabled *u)
+{
+	const struct sealed_header *h = &u->part.header;
+	uint32_t intact = h->page_count, doubtful = 0;
+
+	for (uint32_t i = h->page_count; i-- > 0;)
+		if (u->pages[i].verdict == PAGE_INTACT)
+			intact = i;
+		else
+			doubtful++;
+	u->check.trusts_copies = true;
+	if (doubtful == 0)
+		return 0;
+	if (intact == h->page_count)
+		return probe_without_checksums(u);
+	const struct segment_range chunk = fsck_chunk(h, intact);
+	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, NULL);
+	if (r <= 0)
+		return r;
+	r = read_local(u, &chunk);
+	u->check.trusts_copies = memcmp(u->local, u->check.data, chunk.to - chunk.from) == 0;
+	return r;
 }
 
 /* Compares a chunk that no checksum covers with the copies, and prefers their bytes. */

@@ -114,7 +114,8 @@ static int pass_zeros(struct fsck *f, struct fsck_segment *segment, const struct
 		fsck_need(segment, part->start + *size + 1); /* the cut is within a frame */
 	if (known > part->start + end)
 		end = known - part->start;
-	if ((exact || known > part->start) && end < *size)
+	/* An adopted segment may have been sealed, and then its zeros are data. */
+	if ((exact || (known > part->start && !segment->adopted)) && end < *size)
 		*size = end;
 	return 0;
 }

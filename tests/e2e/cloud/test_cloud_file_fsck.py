@@ -227,6 +227,22 @@ def test_an_adopted_segment_is_repaired_from_the_bucket(blocks, harm):
             check_eq(read(mnt / f"space/{segment}"), data, "the segment")
 
 
+def test_an_adopted_segment_keeps_its_trailing_zeros():
+    segment, uploaded, zeros = new_uuid(), frame(random_bytes(1000)), frame(bytes(1000))
+    with clouded() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", uploaded + zeros[:100])
+            flush(mnt)
+            protofs("config", "set", mnt, "upload=no")
+            append(mnt / f"space/{segment}", zeros[100:])
+        shutil.rmtree(store / f"sealed/{segment}")
+        lose_catalogue(store)
+        check_in("could not be verified", store.fsck("--repair", ok=1).err, "the refusal")
+        store.fsck("--repair", "--allow-data-loss", ok=3)
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), uploaded + zeros, "the segment")
+
+
 def test_the_part_of_a_forgotten_segment_stays():
     segment = new_uuid()
     with parts_without_tables(segment, frame(random_bytes(BLOCK))) as (store, [part]):

@@ -216,9 +216,27 @@ def test_an_adopted_segment_without_checksums_is_not_called_intact():
             os.unlink(path)
         for _ in range(2):
             check_in("could not be verified", store.fsck("--repair", ok=1).err, "the refusal")
+        check(not os.path.exists(store / "catalogue"), "a refused repair has written the catalogue")
         store.fsck("--repair", "--allow-data-loss", ok=3)
         with store.mount() as mnt:
             check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+
+
+def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path):
+    segment, old, new = new_uuid(), frame(random_bytes(5000)), frame(random_bytes(5000))
+    with Store() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", old)
+            protofs("backup", mnt, tmp_path / "backup")
+            os.unlink(mnt / f"space/{segment}")
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", new)
+        shutil.rmtree(store / f"sealed/{segment}")
+        repair = ("--repair", "--from", tmp_path / "backup")
+        check_in("could not be verified", store.fsck(*repair, ok=1).err, "the refusal")
+        store.fsck(*repair, "--allow-data-loss", ok=3)
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), new, "the segment")
 
 
 def test_a_bucket_without_manifests_is_not_called_unused(tmp_path):
