@@ -288,9 +288,22 @@ static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
 	return r < 0 ? r : 0;
 }
 
+static bool was_uploaded(const struct fsck *f, const struct uuid *segment)
+{
+	const struct uuid *uuid;
+	size_t cursor = 0;
+	bool is_of_tree;
+
+	while (f->options.next_uploaded &&
+	       (uuid = f->options.next_uploaded(f->options.arg, &cursor, &is_of_tree)))
+		if (uuid_equal(uuid, segment))
+			return true;
+	return false;
+}
+
 /*
- * Corruption spares some sectors. So a copy that differs in all that are not zeroed may be of another
- * segment with this UUID. The tree never reuses one.
+ * Most corruption spares some sectors. So a copy that differs in all that are not zeroed may be of another
+ * segment with this UUID. But the tree never reuses one, and an uploaded one cannot be reused.
  */
 static int probe_without_checksums(struct untabled *u)
 {
@@ -321,7 +334,7 @@ static int probe_without_checksums(struct untabled *u)
 			differs = true;
 		}
 	}
-	check->trusts_copies = !differs;
+	check->trusts_copies = !differs || was_uploaded(check->f, &u->part.header.segment);
 	return 0;
 }
 

@@ -227,6 +227,15 @@ def test_an_adopted_segment_is_repaired_from_the_bucket(blocks, harm):
             check_eq(read(mnt / f"space/{segment}"), data, "the segment")
 
 
+def test_a_part_that_is_corrupt_throughout_is_repaired_from_the_bucket():
+    segment, data = new_uuid(), frame(random_bytes(100))
+    with parts_without_tables(segment, data) as (store, [part]):
+        flip(part, 50)
+        store.fsck("--repair")
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+
+
 def test_an_adopted_segment_keeps_its_trailing_zeros():
     segment, uploaded, zeros = new_uuid(), frame(random_bytes(1000)), frame(bytes(1000))
     with clouded() as store:
