@@ -151,7 +151,8 @@ def test_the_oldest_give_way(writer):
         save_versions(mnt, 8, 8)
         before = taken(mnt)
         WRITERS[writer](mnt)
-        left = [name for name in before if name in taken(mnt)]
+        after = taken(mnt)  # listed once, because the daemon may still be deleting
+        left = [name for name in before if name in after]
         assert left and left == before[-len(left):] and taken(mnt, "mine")
 
 
