@@ -3,7 +3,6 @@
 #define PROTOFS_BASE_LOCK_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

@@ -2,11 +2,6 @@
 #include "base/sleeper.h"
 
 #include <errno.h>
-#ifdef __has_feature
-#if __has_feature(thread_sanitizer) && !defined(__SANITIZE_THREAD__)
-#define __SANITIZE_THREAD__ 1 /* as gcc defines it */
-#endif
-#endif
 #ifdef __SANITIZE_THREAD__
 #include <sanitizer/tsan_interface.h>
 #endif

@@ -8,7 +8,6 @@
 #ifndef PROTOFS_CLOUD_CLOUD_H
 #define PROTOFS_CLOUD_CLOUD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 #ifndef PROTOFS_CLUSTER_CLUSTER_H
 #define PROTOFS_CLUSTER_CLUSTER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <protofs/remote.h>

@@ -10,7 +10,6 @@
 #define PROTOFS_CLUSTER_LINK_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>

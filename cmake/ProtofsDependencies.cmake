@@ -28,10 +28,10 @@ endmacro()
 function(protofs_header_version ret header major minor)
 	set(probe "${CMAKE_BINARY_DIR}/CMakeFiles/${ret}")
 	set(CMAKE_TRY_COMPILE_TARGET_TYPE STATIC_LIBRARY)
-	file(WRITE "${probe}.c" "#include <${header}>\n"
+	string(CONCAT source "#include <${header}>\n"
 		"#define DIGITS(n) '0' + (n) / 10, '0' + (n) % 10\n"
 		"const char version[] = {'v', '=', DIGITS(${major}), '.', DIGITS(${minor}), 0};\n")
-	try_compile(compiled "${CMAKE_BINARY_DIR}" "${probe}.c"
+	try_compile(compiled SOURCE_FROM_VAR version.c source
 		COMPILE_DEFINITIONS -fno-lto COPY_FILE "${probe}.a")
 	set(${ret} "" PARENT_SCOPE)
 	if(compiled)
@@ -42,9 +42,9 @@ function(protofs_header_version ret header major minor)
 endfunction()
 
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
-	protofs_require(gcc 11 "${CMAKE_C_COMPILER_VERSION}" gcc gcc)
+	protofs_require(gcc 16 "${CMAKE_C_COMPILER_VERSION}" gcc gcc)
 elseif(CMAKE_C_COMPILER_ID STREQUAL "Clang")
-	protofs_require(clang 14 "${CMAKE_C_COMPILER_VERSION}" clang clang)
+	protofs_require(clang 22 "${CMAKE_C_COMPILER_VERSION}" clang-22 clang)
 endif()
 
 protofs_header_version(glibc_version features.h __GLIBC__ __GLIBC_MINOR__)
@@ -59,12 +59,9 @@ find_package(PkgConfig REQUIRED)
 find_package(CURL)
 find_package(OpenSSL)
 find_package(EXPAT)
-if(NOT CURL_VERSION_STRING)	# found through its own CMake package
-	set(CURL_VERSION_STRING "${CURL_VERSION}")
-endif()
-protofs_require(libcurl 7.74 "${CURL_VERSION_STRING}" libcurl4-openssl-dev libcurl-devel)
-protofs_require(OpenSSL 3.0 "${OPENSSL_VERSION}" libssl-dev openssl-devel)
-protofs_require(Expat 2.2.10 "${EXPAT_VERSION_STRING}" libexpat1-dev expat-devel)
+protofs_require(libcurl 7.74 "${CURL_VERSION}" libcurl4-openssl-dev libcurl-devel)
+protofs_require(OpenSSL 3.0 "${OpenSSL_VERSION}" libssl-dev openssl-devel)
+protofs_require(Expat 2.2.10 "${EXPAT_VERSION}" libexpat1-dev expat-devel)
 protofs_require_module(xxHash 0.8.0 XXHASH libxxhash libxxhash-dev xxhash-devel)
 protofs_require_module(zstd 1.4.8 ZSTD libzstd libzstd-dev libzstd-devel)
 protofs_require_module(liburing 0.7 URING liburing liburing-dev liburing-devel)
@@ -96,8 +93,4 @@ endif()
 
 if(protofs_unmet)
 	message(FATAL_ERROR "docs/internals/dependencies.md lists the minimum versions.")
-endif()
-
-if(URING_VERSION VERSION_LESS 2.2)	# its headers may use a keyword that C17 lacks
-	target_compile_definitions(PkgConfig::URING INTERFACE typeof=__typeof__)
 endif()

@@ -2,7 +2,7 @@
 #   protofs_warnings  the warning flags
 #   protofs_options   all of it; every target of ours links this one
 
-set(CMAKE_C_STANDARD 17)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
@@ -23,11 +23,6 @@ target_compile_options(protofs_warnings INTERFACE
 	-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion -Wcast-qual
 	-Wmissing-prototypes -Wvla -Wundef -Wformat=2 -Wswitch-enum
 	$<$<BOOL:${PROTOFS_WERROR}>:-Werror>)
-
-# gcc 11 checks the size of the wrong argument if a function returns a struct.
-if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 12)
-	target_compile_options(protofs_warnings INTERFACE -Wno-stringop-overflow -Wno-stringop-overread)
-endif()
 
 add_library(protofs_options INTERFACE)
 target_link_libraries(protofs_options INTERFACE protofs_warnings Threads::Threads)

@@ -8,7 +8,6 @@
 #ifndef PROTOFS_CODEC_MSGPACK_READER_H
 #define PROTOFS_CODEC_MSGPACK_READER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

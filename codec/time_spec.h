@@ -17,7 +17,6 @@
 #ifndef PROTOFS_CODEC_TIME_SPEC_H
 #define PROTOFS_CODEC_TIME_SPEC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -2,7 +2,6 @@
 #include "codec/atom_tree.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 
 #include "base/hash.h"
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CSI_CONFIG_H
 #define PROTOFS_CSI_CONFIG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { CSI_NAME_MAX = 63 };

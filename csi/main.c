@@ -237,7 +237,7 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		config->hang_timeout_ms = parse_seconds(state, arg, 1, DAY_S);
 		return 0;
 	case KEY_KEEP_RELEASED:
-		config->keep_released_ms = parse_seconds(state, arg, 0, 365.0 * DAY_S);
+		config->keep_released_ms = parse_seconds(state, arg, 0, 365 * DAY_S);
 		return 0;
 	case KEY_VOLUME_POD:
 		config->volume_pod = parse_path(state, arg);

@@ -96,7 +96,7 @@ static void show_member(const struct cluster_member_status *from, struct member_
 		.heard_ms = from->heard_ms,
 		.delay_ms = from->delay_ms,
 	};
-	_Static_assert(sizeof(ret->address) >= sizeof(from->member.address), "an address");
+	static_assert(sizeof(ret->address) >= sizeof(from->member.address), "an address");
 	(void)snprintf(ret->address, sizeof(ret->address), "%s", from->member.address);
 }
 
@@ -127,7 +127,7 @@ static void show_status(void *arg, struct members_status *ret)
 	const struct self *self = arg;
 	struct cluster_status status;
 
-	_Static_assert((int)MEMBERS_SHOWN_MAX >= (int)MEMBERS_MAX, "members");
+	static_assert((int)MEMBERS_SHOWN_MAX >= (int)MEMBERS_MAX, "members");
 	cluster_status(self->cluster, &status);
 	*ret = (struct members_status){
 		/* A newly elected leader must first reopen its engine. */

@@ -3,7 +3,6 @@
 #define PROTOFS_DAEMON_SERVE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

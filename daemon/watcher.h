@@ -6,8 +6,6 @@
 #ifndef PROTOFS_DAEMON_WATCHER_H
 #define PROTOFS_DAEMON_WATCHER_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 
 struct options;

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_ENGINE_BUDGET_H
 #define PROTOFS_ENGINE_BUDGET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The free space that a store which evicts offers. A bucket has no size to report. */

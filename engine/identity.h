@@ -2,8 +2,6 @@
 #ifndef PROTOFS_ENGINE_IDENTITY_H
 #define PROTOFS_ENGINE_IDENTITY_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -22,7 +22,7 @@ enum {
 	CHUNK_BLOCKS_MAX = 3 * TREE_EXTENTS_MAX,
 };
 
-_Static_assert((int)WARM_BLOCKS_MAX >= (int)CHUNK_BLOCKS_MAX, "one chunk fits into a reply");
+static_assert((int)WARM_BLOCKS_MAX >= (int)CHUNK_BLOCKS_MAX, "one chunk fits into a reply");
 
 struct block_listing {
 	struct engine *engine;

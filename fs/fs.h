@@ -11,7 +11,6 @@
 #ifndef PROTOFS_FS_FS_H
 #define PROTOFS_FS_FS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

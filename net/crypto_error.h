@@ -3,7 +3,6 @@
 #define PROTOFS_NET_CRYPTO_ERROR_H
 
 #include <errno.h>
-#include <stdbool.h>
 
 #include "base/attr.h"
 

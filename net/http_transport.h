@@ -7,7 +7,6 @@
 #ifndef PROTOFS_NET_HTTP_TRANSPORT_H
 #define PROTOFS_NET_HTTP_TRANSPORT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

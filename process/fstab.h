@@ -2,8 +2,6 @@
 #ifndef PROTOFS_PROCESS_FSTAB_H
 #define PROTOFS_PROCESS_FSTAB_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -2,8 +2,6 @@
 #ifndef PROTOFS_PROCESS_JSON_READER_H
 #define PROTOFS_PROCESS_JSON_READER_H
 
-#include <stdbool.h>
-
 #include <yajl/yajl_tree.h>
 
 #include "base/attr.h"

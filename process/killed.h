@@ -6,7 +6,6 @@
 #ifndef PROTOFS_PROCESS_KILLED_H
 #define PROTOFS_PROCESS_KILLED_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/attr.h"

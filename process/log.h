@@ -7,8 +7,6 @@
 #ifndef PROTOFS_PROCESS_LOG_H
 #define PROTOFS_PROCESS_LOG_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -5,7 +5,6 @@
 #define PROTOFS_PROCESS_MOUNTINFO_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/types.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_PROCESS_PROC_SELF_H
 #define PROTOFS_PROCESS_PROC_SELF_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* The id of this process in /proc, or 0 if it has none. */

@@ -71,7 +71,7 @@ static void draw(uint64_t at_ms)
 			part = 1;
 		char hashes[BAR_WIDTH_MAX + 1];
 		for (int i = 0; i < BAR_WIDTH_MAX; i++)
-			hashes[i] = (double)i < part * BAR_WIDTH_MAX ? '#' : '.';
+			hashes[i] = (double)i < part * (double)BAR_WIDTH_MAX ? '#' : '.';
 		hashes[BAR_WIDTH_MAX] = '\0';
 		(void)snprintf(line, sizeof(line), "%s %3.0f %% %s %s of %s, %s/s", bar.what,
 			       part * 100, hashes, done, total, speed);

@@ -9,7 +9,6 @@
 #define PROTOFS_PROCESS_STORE_LINK_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/attr.h"

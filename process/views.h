@@ -3,7 +3,6 @@
 #define PROTOFS_PROCESS_VIEWS_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "base/attr.h"
 #include "process/json_reader.h"

@@ -80,7 +80,7 @@ reports_planted() {
 }
 
 lint_planted() {
-	local file=tests/lint/planted.c flags=(-I. -D_GNU_SOURCE -std=c17 -Wall -Werror)
+	local file=tests/lint/planted.c flags=(-I. -D_GNU_SOURCE -std=c23 -Wall -Werror)
 	# A compiler error would keep the analyzer from running, so the compiler's warnings get a run of their own.
 	reports_planted tidy "${tidy[@]}" "$tidy_model" "$file" -- "${flags[@]}" -w &&
 		reports_planted clang "${tidy[@]}" '--checks=-clang-analyzer-*' "$file" -- "${flags[@]}" &&

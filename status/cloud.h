@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STATUS_CLOUD_H
 #define PROTOFS_STATUS_CLOUD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <protofs/block_store.h>

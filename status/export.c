@@ -43,7 +43,7 @@ int export_hear(struct export_record *record, const char *report, uint64_t now_m
 	char state[16] = "";
 	int end = 0;
 
-	_Static_assert(EXPORT_ADDRESS_SIZE == 64 && EXPORT_PATH_SIZE == 256, "the widths below");
+	static_assert(EXPORT_ADDRESS_SIZE == 64 && EXPORT_PATH_SIZE == 256, "the widths below");
 	if (sscanf(report, PREFIX "%15s %63s %255[^\n]%n", state, status.address, status.path,
 		   &end) != 3 ||
 	    report[end] != '\0' || status.path[0] != '/' || !export_is_printable(report))

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_STATUS_EXPORT_H
 #define PROTOFS_STATUS_EXPORT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

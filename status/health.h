@@ -5,8 +5,6 @@
 #ifndef PROTOFS_STATUS_HEALTH_H
 #define PROTOFS_STATUS_HEALTH_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"

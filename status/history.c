@@ -46,7 +46,8 @@ bool status_days_left(const struct engine_stats *stats, const struct status_grow
 {
 	if (growth->interval_ms == 0 || growth->bytes == 0 || stats->disk_total == 0)
 		return false;
-	double bytes_per_day = (double)growth->bytes / (double)growth->interval_ms * MS_PER_DAY;
+	double bytes_per_day =
+		(double)growth->bytes / (double)growth->interval_ms * (double)MS_PER_DAY;
 	*ret_days = (double)stats->disk_available / bytes_per_day;
 	return true;
 }

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STATUS_USAGE_H
 #define PROTOFS_STATUS_USAGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -5,8 +5,6 @@
 #ifndef PROTOFS_STORE_SET_ASIDE_H
 #define PROTOFS_STORE_SET_ASIDE_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STORE_STORE_H
 #define PROTOFS_STORE_STORE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

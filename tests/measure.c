@@ -25,13 +25,13 @@ static double children_cpu_s(void)
 	       (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
-static _Noreturn void give_up(const char *what)
+[[noreturn]] static void give_up(const char *what)
 {
 	perror(what);
 	_exit(CANNOT_RUN);
 }
 
-static _Noreturn void execute(char **words)
+[[noreturn]] static void execute(char **words)
 {
 	for (; words[1] && strchr(*words, '=') && **words != '/'; words++) {
 		if (putenv(*words) != 0)

@@ -87,7 +87,7 @@ int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset, struct tree
 	struct fetches fetches;
 	int r;
 
-	_Static_assert((int)TREE_EXTENTS_MAX == (int)CHUNK_PAGES, "an extent for each page");
+	static_assert((int)TREE_EXTENTS_MAX == (int)CHUNK_PAGES, "an extent for each page");
 	fetches_begin(&fetches);
 	do
 		r = index_extent_map(tree->index, inode, chunk, &map);

@@ -14,7 +14,6 @@
 #ifndef PROTOFS_TREE_TREE_H
 #define PROTOFS_TREE_TREE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -27,7 +27,6 @@
 #define PROTOFS_ADMIN_BACKUP_BACKUP_DIR_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

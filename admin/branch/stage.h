@@ -6,8 +6,6 @@
 #ifndef PROTOFS_ADMIN_BRANCH_STAGE_H
 #define PROTOFS_ADMIN_BRANCH_STAGE_H
 
-#include <stdbool.h>
-
 #include "base/reterr.h"
 
 #define STAGE_PREFIX ".protofs-branch-"

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_CHECK_CLOUD_H
 #define PROTOFS_ADMIN_CHECK_CLOUD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

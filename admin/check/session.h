@@ -12,8 +12,6 @@
 #ifndef PROTOFS_ADMIN_CHECK_SESSION_H
 #define PROTOFS_ADMIN_CHECK_SESSION_H
 
-#include <stdbool.h>
-
 #include "admin/check/copies.h"
 #include "admin/check/files.h"
 #include "admin/check/newest_root.h"

@@ -43,8 +43,8 @@ static const struct {
 	{FUNCTION(write_set_options)},
 };
 
-_Static_assert(ARRAY_SIZE(functions) * sizeof(void *) == sizeof(libarchive),
-	       "a function is not listed");
+static_assert(ARRAY_SIZE(functions) * sizeof(void *) == sizeof(libarchive),
+	      "a function is not listed");
 
 int libarchive_load(struct reterr *err)
 {

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_EXPORT_PARTIAL_H
 #define PROTOFS_ADMIN_EXPORT_PARTIAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

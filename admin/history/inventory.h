@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_HISTORY_INVENTORY_H
 #define PROTOFS_ADMIN_HISTORY_INVENTORY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/attr.h"

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_ADMIN_NFS_HANG_H
 #define PROTOFS_ADMIN_NFS_HANG_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* A process has the highest activity of its threads. */

@@ -3,7 +3,6 @@
 #define PROTOFS_ADMIN_NFS_NETWORK_H
 
 #include <arpa/inet.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"

@@ -13,7 +13,7 @@
 #include "process/run/run_table.h"
 #include "process/run/supervisor.h"
 
-_Static_assert(RUN_SHORT_MS > HANG_BUSY_LOOKS * RUN_PRESENT_MS, "repeated hangs cause a handover");
+static_assert(RUN_SHORT_MS > HANG_BUSY_LOOKS * RUN_PRESENT_MS, "repeated hangs cause a handover");
 
 struct server {
 	struct ganesha *ganesha;

@@ -9,7 +9,6 @@
 #ifndef PROTOFS_ADMIN_RESTORE_RESTORE_FROM_H
 #define PROTOFS_ADMIN_RESTORE_RESTORE_FROM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_TARGET_CACHE_H
 #define PROTOFS_ADMIN_TARGET_CACHE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "fs/cache/ioctl.h"

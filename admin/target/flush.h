@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_TARGET_FLUSH_H
 #define PROTOFS_ADMIN_TARGET_FLUSH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_TARGET_INPUT_H
 #define PROTOFS_ADMIN_TARGET_INPUT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ADMIN_TARGET_SEGMENTS_H
 #define PROTOFS_ADMIN_TARGET_SEGMENTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

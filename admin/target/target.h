@@ -8,7 +8,6 @@
 #ifndef PROTOFS_ADMIN_TARGET_TARGET_H
 #define PROTOFS_ADMIN_TARGET_TARGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef PROTOFS_BASE_MODEL_BACKEND_H
 #define PROTOFS_BASE_MODEL_BACKEND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The backends that use the network, for help texts and messages. */

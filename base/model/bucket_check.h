@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_MODEL_BUCKET_CHECK_H
 #define PROTOFS_BASE_MODEL_BUCKET_CHECK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/reterr.h"

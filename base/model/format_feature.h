@@ -11,7 +11,6 @@
 #ifndef PROTOFS_BASE_MODEL_FORMAT_FEATURE_H
 #define PROTOFS_BASE_MODEL_FORMAT_FEATURE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

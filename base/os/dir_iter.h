@@ -13,7 +13,6 @@
 #define PROTOFS_BASE_OS_DIR_ITER_H
 
 #include <dirent.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "base/attr.h"

@@ -2,7 +2,6 @@
 #include "base/os/memory.h"
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_OS_PROC_LOCKS_H
 #define PROTOFS_BASE_OS_PROC_LOCKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_TEXT_HOST_PORT_H
 #define PROTOFS_BASE_TEXT_HOST_PORT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef PROTOFS_BASE_TEXT_JSON_WRITER_H
 #define PROTOFS_BASE_TEXT_JSON_WRITER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_TEXT_UTF8_H
 #define PROTOFS_BASE_TEXT_UTF8_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

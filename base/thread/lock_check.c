@@ -10,7 +10,7 @@
 /* The engine locks all segments on a page of memory, which may have 64 KiB. */
 enum { HELD_LOCKS_MAX = 128 };
 
-static _Thread_local struct {
+static thread_local struct {
 	struct lock_id *items[HELD_LOCKS_MAX];
 	size_t count;
 } held;

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_BASE_THREAD_PERIODIC_H
 #define PROTOFS_BASE_THREAD_PERIODIC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -7,9 +7,9 @@
 enum { PATIENCE_MS = 20 };
 
 /* Per thread, because a wait lies many layers below the request that causes it. */
-static _Thread_local const struct waiting_observer *current;
-static _Thread_local void *current_arg;
-static _Thread_local bool is_shielded;
+static thread_local const struct waiting_observer *current;
+static thread_local void *current_arg;
+static thread_local bool is_shielded;
 
 void waiting_observe(const struct waiting_observer *observer, void *arg)
 {

@@ -6,8 +6,6 @@
 #ifndef PROTOFS_BASE_THREAD_WAITING_H
 #define PROTOFS_BASE_THREAD_WAITING_H
 
-#include <stdbool.h>
-
 #include "base/lock.h"
 
 /* The functions run in the observed thread, which may hold locks. They must not block. */

@@ -13,7 +13,6 @@
 #ifndef PROTOFS_BENCH_PROGRAMS_CLIENT_H
 #define PROTOFS_BENCH_PROGRAMS_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #ifndef PROTOFS_BENCH_PROGRAMS_RAW_H
 #define PROTOFS_BENCH_PROGRAMS_RAW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

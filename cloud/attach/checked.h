@@ -8,8 +8,6 @@
 #ifndef PROTOFS_CLOUD_ATTACH_CHECKED_H
 #define PROTOFS_CLOUD_ATTACH_CHECKED_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -15,7 +15,7 @@ enum {
 	BYTES_MAX = (CHUNK_SUMS_SIZE - 1) / 4 * 3,
 };
 
-_Static_assert(1 + CHUNKS_MAX * SUM_SIZE <= BYTES_MAX, "the text holds every checksum");
+static_assert(1 + CHUNKS_MAX * SUM_SIZE <= BYTES_MAX, "the text holds every checksum");
 
 static uint8_t shift_of(uint64_t size)
 {

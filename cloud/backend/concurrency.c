@@ -57,7 +57,7 @@ static unsigned ceiling_of(const struct concurrency *c, uint64_t available)
 
 static bool pays_off(unsigned fewer, double fewer_rate, unsigned more, double more_rate)
 {
-	return more_rate > fewer_rate * (1 + (double)(more - fewer) / fewer / GAIN_PART);
+	return more_rate > fewer_rate * (1 + (double)(more - fewer) / fewer / (double)GAIN_PART);
 }
 
 /* Returns whether the tried limit stays. */

@@ -19,7 +19,6 @@
 #define PROTOFS_CLOUD_BACKEND_CONCURRENCY_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/lock.h"

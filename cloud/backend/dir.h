@@ -3,7 +3,6 @@
 #define PROTOFS_CLOUD_BACKEND_DIR_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include <protofs/block_store.h>
 

@@ -5,8 +5,6 @@
 #ifndef PROTOFS_CLOUD_BACKEND_DIR_REMOVE_H
 #define PROTOFS_CLOUD_BACKEND_DIR_REMOVE_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -32,7 +32,7 @@ struct limiting {
 	bool stopped;
 };
 
-static _Thread_local const atomic_bool *thread_urgent;
+static thread_local const atomic_bool *thread_urgent;
 
 void limiting_yield(const atomic_bool *urgent)
 {

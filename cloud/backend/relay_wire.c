@@ -15,9 +15,9 @@
 #include "cloud/backend/relay.h"
 
 enum { AT_HASH = 48, AT_ETAG = 64, AT_SUMS = 136, AT_TEXT = 400, ERRNO_MAX = 4095 };
-_Static_assert(AT_ETAG + BLOCK_ETAG_SIZE <= AT_SUMS && AT_SUMS + CHUNK_SUMS_SIZE <= AT_TEXT &&
-		       AT_TEXT + RETERR_TEXT_SIZE <= RELAY_HEADER_SIZE,
-	       "the fields of the header overlap");
+static_assert(AT_ETAG + BLOCK_ETAG_SIZE <= AT_SUMS && AT_SUMS + CHUNK_SUMS_SIZE <= AT_TEXT &&
+		      AT_TEXT + RETERR_TEXT_SIZE <= RELAY_HEADER_SIZE,
+	      "the fields of the header overlap");
 
 enum {
 	FLAG_ANSWERED = 1 << 0,

@@ -45,11 +45,11 @@ enum {
 	DELTA_REMAINDER = 61,
 };
 
-_Static_assert(OBJECT_CHUNK_SIZE == 1 << CHUNK_SHIFT, "the prefix states the chunk size");
-_Static_assert(BLOCK_STORE_SIZE_MAX / BLOCK_UNIT * 2 <= BLOCK_MODULUS, "each size has a remainder");
-_Static_assert(OBJECT_PREFIX_SIZE + AT_SIZES + 4 * OBJECT_CHUNKS_MAX + CIPHER_TAG_SIZE <=
-		       OBJECT_START_SIZE,
-	       "one request fetches any header");
+static_assert(OBJECT_CHUNK_SIZE == 1 << CHUNK_SHIFT, "the prefix states the chunk size");
+static_assert(BLOCK_STORE_SIZE_MAX / BLOCK_UNIT * 2 <= BLOCK_MODULUS, "each size has a remainder");
+static_assert(OBJECT_PREFIX_SIZE + AT_SIZES + 4 * OBJECT_CHUNKS_MAX + CIPHER_TAG_SIZE <=
+		      OBJECT_START_SIZE,
+	      "one request fetches any header");
 
 struct object_coder {
 	const struct codec_options *options;

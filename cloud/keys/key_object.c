@@ -53,8 +53,8 @@ enum {
 enum { SALT_SIZE = 32, TAG_SIZE = 16, NONCE_SIZE = 12, WRAPPING_KEY_SIZE = 32 };
 enum { SCRYPT_R = 8, SCRYPT_P = 1, FLAG_COMPRESS = 1 };
 
-_Static_assert((int)MASTER_KEY_SIZE == (int)CODEC_KEY_SIZE, "the codec takes the master key");
-_Static_assert((int)KEY_ID_SIZE == (int)CODEC_KEY_ID_SIZE, "the codec derives the key ID");
+static_assert((int)MASTER_KEY_SIZE == (int)CODEC_KEY_SIZE, "the codec takes the master key");
+static_assert((int)KEY_ID_SIZE == (int)CODEC_KEY_ID_SIZE, "the codec derives the key ID");
 
 static const uint8_t magic[AT_ID] = {'P', 'F', 'S', 'K', 'E', 'Y', '0', '1'};
 

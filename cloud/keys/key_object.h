@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLOUD_KEYS_KEY_OBJECT_H
 #define PROTOFS_CLOUD_KEYS_KEY_OBJECT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

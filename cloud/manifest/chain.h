@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLOUD_MANIFEST_CHAIN_H
 #define PROTOFS_CLOUD_MANIFEST_CHAIN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

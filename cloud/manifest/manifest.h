@@ -21,7 +21,6 @@
 #ifndef PROTOFS_CLOUD_MANIFEST_MANIFEST_H
 #define PROTOFS_CLOUD_MANIFEST_MANIFEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -100,7 +100,7 @@ enum member {
 	MEMBER_UNKNOWN,
 };
 
-_Static_assert(MEMBER_UNKNOWN <= 64, "struct parse has a bit for each member");
+static_assert(MEMBER_UNKNOWN <= 64, "struct parse has a bit for each member");
 
 struct member_rule {
 	const char *name;

@@ -1,5 +1,4 @@
 /* The list of checks, and the verdicts that follow from their results. */
-#include <assert.h>
 #include <stdio.h>
 
 #include "cloud/probe/checks.h"

@@ -284,7 +284,7 @@ int cache_file_extend(int fd, struct cache_header *header, const struct cache_pi
 
 static int write_object(int fd, struct cache_header *header, const struct cache_piece *piece)
 {
-	_Alignas(DISK_UNIT) uint8_t bytes[CACHE_FILE_HEADER_SIZE];
+	alignas(DISK_UNIT) uint8_t bytes[CACHE_FILE_HEADER_SIZE];
 	const bool direct = piece->size >= CACHE_FILE_DIRECT_MIN &&
 			    piece->size == header->file.head.size &&
 			    round_to_disk(piece->size) <= piece->capacity &&

@@ -28,7 +28,6 @@
 #ifndef PROTOFS_CLOUD_READ_BLOCK_CACHE_FILE_H
 #define PROTOFS_CLOUD_READ_BLOCK_CACHE_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,6 @@
 #ifndef PROTOFS_CLOUD_READ_BLOCK_CACHE_TABLE_H
 #define PROTOFS_CLOUD_READ_BLOCK_CACHE_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #ifndef PROTOFS_CLOUD_S3_CHECKSUM_H
 #define PROTOFS_CLOUD_S3_CHECKSUM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { S3_CRC_TEXT_SIZE = 9 }; /* 8 characters of Base64 and a NUL */

@@ -6,7 +6,6 @@
 #define PROTOFS_CLOUD_S3_CREDENTIALS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

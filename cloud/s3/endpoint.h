@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CLOUD_S3_ENDPOINT_H
 #define PROTOFS_CLOUD_S3_ENDPOINT_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"

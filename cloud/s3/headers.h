@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLOUD_S3_HEADERS_H
 #define PROTOFS_CLOUD_S3_HEADERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

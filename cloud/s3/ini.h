@@ -14,7 +14,6 @@
 #ifndef PROTOFS_CLOUD_S3_INI_H
 #define PROTOFS_CLOUD_S3_INI_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/attr.h"

@@ -8,7 +8,6 @@
 #ifndef PROTOFS_CLOUD_S3_SIGV4_H
 #define PROTOFS_CLOUD_S3_SIGV4_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

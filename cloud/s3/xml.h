@@ -6,7 +6,6 @@
 #ifndef PROTOFS_CLOUD_S3_XML_H
 #define PROTOFS_CLOUD_S3_XML_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

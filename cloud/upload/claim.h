@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_CLAIM_H
 #define PROTOFS_CLOUD_UPLOAD_CLAIM_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

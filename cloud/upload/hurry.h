@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_HURRY_H
 #define PROTOFS_CLOUD_UPLOAD_HURRY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -10,7 +10,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_INDEXER_H
 #define PROTOFS_CLOUD_UPLOAD_INDEXER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

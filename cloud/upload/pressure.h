@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PRESSURE_H
 #define PROTOFS_CLOUD_UPLOAD_PRESSURE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct reterr;

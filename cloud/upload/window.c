@@ -1,8 +1,6 @@
 /* Measures the upload of blocks, and sizes the window; see window.h. */
 #include "cloud/upload/window.h"
 
-#include <stdbool.h>
-
 enum {
 	RATE_INITIAL = 2 << 20,
 	CONTENDED_MS = 10000,

@@ -6,7 +6,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_CONTROL_H
 #define PROTOFS_CLUSTER_ADMIN_CONTROL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

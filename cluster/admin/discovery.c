@@ -25,8 +25,8 @@ enum {
 	ANSWER_SIZE = AT_PROOF + SECRET_PROOF_SIZE,
 };
 
-_Static_assert((int)SECRET_PROOF_SIZE == (int)JOIN_SECRET_SIZE, "a proof replaces a join token");
-_Static_assert(AT_FINGERPRINT + CA_FINGERPRINT_SIZE == AT_INCARNATION, "the layout above");
+static_assert((int)SECRET_PROOF_SIZE == (int)JOIN_SECRET_SIZE, "a proof replaces a join token");
+static_assert(AT_FINGERPRINT + CA_FINGERPRINT_SIZE == AT_INCARNATION, "the layout above");
 
 static struct slice store_of(const struct control_request *request)
 {

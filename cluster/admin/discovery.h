@@ -5,8 +5,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_DISCOVERY_H
 #define PROTOFS_CLUSTER_ADMIN_DISCOVERY_H
 
-#include <stdbool.h>
-
 #include "cluster/admin/control_message.h"
 #include "cluster/admin/secret.h"
 

@@ -17,7 +17,7 @@
 
 enum { RETIRED_SIZE_MAX = 8 << 10 };
 
-_Static_assert((int)CA_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
+static_assert((int)CA_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
 
 void membership_done(struct membership *membership)
 {

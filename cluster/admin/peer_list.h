@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_PEER_LIST_H
 #define PROTOFS_CLUSTER_ADMIN_PEER_LIST_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"

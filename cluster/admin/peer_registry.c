@@ -15,7 +15,7 @@
 
 enum { CALL_MS = 2000, RENEW_MS = 1000, RETRY_MS = 300 };
 
-_Static_assert(ETCD_VALUE_SIZE >= MEMBERS_MAX * (MEMBER_ADDRESS_MAX + 1), "a full list fits");
+static_assert(ETCD_VALUE_SIZE >= MEMBERS_MAX * (MEMBER_ADDRESS_MAX + 1), "a full list fits");
 
 struct peer_registry {
 	struct uuid name;

@@ -13,8 +13,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_ROTATION_H
 #define PROTOFS_CLUSTER_ADMIN_ROTATION_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"

@@ -6,7 +6,6 @@
 #define PROTOFS_CLUSTER_CONSENSUS_COMMIT_RECORD_H
 
 #include <protofs/segment_source.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLUSTER_CONSENSUS_CONFIG_H
 #define PROTOFS_CLUSTER_CONSENSUS_CONFIG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -29,7 +29,6 @@
 #include <protofs/remote.h>
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

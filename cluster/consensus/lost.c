@@ -8,7 +8,7 @@
 #include <inttypes.h>
 
 enum { TAIL_SIZE_MAX = 4 + SEGMENT_RANGES_MAX * SEGMENT_RANGE_ENCODED_SIZE };
-_Static_assert((size_t)TAIL_SIZE_MAX <= (size_t)CORE_CHUNK_MAX, "all ranges fit into one message");
+static_assert((size_t)TAIL_SIZE_MAX <= (size_t)CORE_CHUNK_MAX, "all ranges fit into one message");
 
 /* The lost ranges from SEGMENT->length on. */
 static int list_ahead(struct segment_source *source, const struct source_segment *segment,

@@ -6,7 +6,6 @@
 #define PROTOFS_CLUSTER_CONSENSUS_MESSAGE_H
 
 #include <protofs/segment_source.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

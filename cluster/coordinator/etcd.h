@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLUSTER_COORDINATOR_ETCD_H
 #define PROTOFS_CLUSTER_COORDINATOR_ETCD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -11,9 +11,8 @@
 /* No cluster gets this far. A greater term in etcd would exhaust the members' own counters. */
 #define TERM_MAX ((uint64_t)1 << 48)
 
-_Static_assert(sizeof("4294967295 learner \n") + MEMBER_ADDRESS_MAX <=
-		       ETCD_VALUE_SIZE / MEMBERS_MAX,
-	       "every configuration fits into a value");
+static_assert(sizeof("4294967295 learner \n") + MEMBER_ADDRESS_MAX <= ETCD_VALUE_SIZE / MEMBERS_MAX,
+	      "every configuration fits into a value");
 
 /* ---- Writing --------------------------------------------------------------------------------- */
 

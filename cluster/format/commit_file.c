@@ -24,7 +24,7 @@
 #include "base/lock.h"
 
 enum { FILE_SIZE = 512, BORN_AT = 24, SIZE_AT = 32, RECORD_AT = 36, HASH_AT = 496, MODE = 0600 };
-_Static_assert(RECORD_AT + COMMIT_RECORD_SIZE_MAX <= HASH_AT, "the record fits");
+static_assert(RECORD_AT + COMMIT_RECORD_SIZE_MAX <= HASH_AT, "the record fits");
 
 static const char magic[8] = {'p', 'f', 'c', 'o', 'm', 'm', 'i', 't'};
 

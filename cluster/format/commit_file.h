@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CLUSTER_FORMAT_COMMIT_FILE_H
 #define PROTOFS_CLUSTER_FORMAT_COMMIT_FILE_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/commit_record.h"

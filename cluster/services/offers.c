@@ -9,7 +9,7 @@
 /* The monitor repeats an offer more often than this. */
 enum { OFFER_VALID_MS = 7000 };
 
-_Static_assert((int)CLUSTER_LEASE_MARGIN_MS == (int)PROMISE_MARGIN_MS, "the margin");
+static_assert((int)CLUSTER_LEASE_MARGIN_MS == (int)PROMISE_MARGIN_MS, "the margin");
 
 /* Under LOCK. NULL if NODE is no member. After a membership change, the slot may hold another's. */
 static struct offer *slot_of(struct cluster *cluster, uint32_t node)

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLUSTER_TRANSPORT_ADDRESS_H
 #define PROTOFS_CLUSTER_TRANSPORT_ADDRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

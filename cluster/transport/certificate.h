@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLUSTER_TRANSPORT_CERTIFICATE_H
 #define PROTOFS_CLUSTER_TRANSPORT_CERTIFICATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <openssl/evp.h>

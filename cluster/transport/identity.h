@@ -14,7 +14,6 @@
 #ifndef PROTOFS_CLUSTER_TRANSPORT_IDENTITY_H
 #define PROTOFS_CLUSTER_TRANSPORT_IDENTITY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

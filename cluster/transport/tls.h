@@ -3,7 +3,6 @@
 #define PROTOFS_CLUSTER_TRANSPORT_TLS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <openssl/bio.h>

@@ -3,7 +3,6 @@
 #define PROTOFS_CMD_CLUSTER_ETCD_ARGS_H
 
 #include <argp.h>
-#include <stdbool.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"

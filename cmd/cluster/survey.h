@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CMD_CLUSTER_SURVEY_H
 #define PROTOFS_CMD_CLUSTER_SURVEY_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/cluster.h"

@@ -6,7 +6,6 @@
 #define PROTOFS_CMD_COMMON_ARGS_H
 
 #include <argp.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "cmd/common/command.h"

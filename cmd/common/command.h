@@ -8,7 +8,6 @@
 #define PROTOFS_CMD_COMMON_COMMAND_H
 
 #include <argp.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "store/config/value.h"

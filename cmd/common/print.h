@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CMD_COMMON_PRINT_H
 #define PROTOFS_CMD_COMMON_PRINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/text/json_writer.h"

@@ -111,7 +111,7 @@ static int measure(struct bench *bench, struct reterr *err)
 				return reterr_set(err, r, "%s: %s", methods[method].name,
 						  strerror(-r));
 			bench->samples[method][bench->counts[method]++] =
-				(double)(clock_now_us() - before_us) / BATCH;
+				(double)(clock_now_us() - before_us) / (double)BATCH;
 		}
 	} while (clock_now_ms() - start_ms < bench->duration_ms &&
 		 bench->counts[METHOD_RAW] < SAMPLES_MAX);

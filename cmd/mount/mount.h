@@ -3,7 +3,6 @@
 #define PROTOFS_CMD_MOUNT_MOUNT_H
 
 #include <argp.h>
-#include <stdbool.h>
 
 #include "base/model/layout.h"
 #include "cluster/admin/expected.h"

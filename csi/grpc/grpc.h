@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CSI_GRPC_GRPC_H
 #define PROTOFS_CSI_GRPC_GRPC_H
 
-#include <stdbool.h>
-
 #include <protobuf-c/protobuf-c.h>
 
 #include "base/attr.h"

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CSI_NODE_BIND_H
 #define PROTOFS_CSI_NODE_BIND_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 

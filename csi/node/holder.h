@@ -9,8 +9,6 @@
 #ifndef PROTOFS_CSI_NODE_HOLDER_H
 #define PROTOFS_CSI_NODE_HOLDER_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 
 enum { HOLDER_TEXT_SIZE = 64, HOLDER_NODE_LENGTH = 43, HOLDER_UID_LENGTH = 8 };

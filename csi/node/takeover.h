@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CSI_NODE_TAKEOVER_H
 #define PROTOFS_CSI_NODE_TAKEOVER_H
 
-#include <stdbool.h>
-
 /* Each fact is true only if it is proven. */
 struct takeover_facts {
 	bool answered;       /* the API has answered every question */

@@ -17,9 +17,8 @@ enum {
 	UNPROMISED_MS = 20, /* between renewals while the leader has no promise */
 };
 
-_Static_assert((int)RUN_OFFER_SIZE == (int)CLUSTER_OFFER_SIZE, "an offer");
-_Static_assert(RUN_LEASE_SLACK_MS + RUN_LEASE_KILL_MS <= (int)CLUSTER_LEASE_MARGIN_MS,
-	       "the margin");
+static_assert((int)RUN_OFFER_SIZE == (int)CLUSTER_OFFER_SIZE, "an offer");
+static_assert(RUN_LEASE_SLACK_MS + RUN_LEASE_KILL_MS <= (int)CLUSTER_LEASE_MARGIN_MS, "the margin");
 
 static void publish_offer(const struct placement *self, bool takes_part)
 {

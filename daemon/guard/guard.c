@@ -6,7 +6,6 @@
 #include <limits.h>
 #include <linux/fs.h>
 #include <linux/mount.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>

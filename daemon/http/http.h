@@ -10,8 +10,6 @@
 #ifndef PROTOFS_DAEMON_HTTP_HTTP_H
 #define PROTOFS_DAEMON_HTTP_HTTP_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

@@ -12,25 +12,25 @@
 #include "status/health.h"
 #include "status/status.h"
 
-/* ---- Embedded files: CMakeLists.txt lists the bytes of each ----------------------------------- */
+/* ---- Embedded files -------------------------------------------------------------------------- */
 
 static const unsigned char index_html[] = {
-#include "index.html.bytes"
+#embed "page/index.html"
 };
 static const unsigned char page_css[] = {
-#include "page.css.bytes"
+#embed "page/page.css"
 };
 static const unsigned char page_js[] = {
-#include "page.js.bytes"
+#embed "page/page.js"
 };
 static const unsigned char chart_js[] = {
-#include "chart.js.bytes"
+#embed "page/chart.js"
 };
 static const unsigned char text_js[] = {
-#include "text.js.bytes"
+#embed "page/text.js"
 };
 static const unsigned char icon_svg[] = {
-#include "icon.svg.bytes"
+#embed "page/icon.svg"
 };
 
 static const struct page_asset assets[] = {

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_DAEMON_STATE_NOTIFY_H
 #define PROTOFS_DAEMON_STATE_NOTIFY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

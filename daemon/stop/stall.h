@@ -5,7 +5,6 @@
 #ifndef PROTOFS_DAEMON_STOP_STALL_H
 #define PROTOFS_DAEMON_STOP_STALL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct block_store_status;

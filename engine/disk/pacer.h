@@ -14,7 +14,6 @@
 #ifndef PROTOFS_ENGINE_DISK_PACER_H
 #define PROTOFS_ENGINE_DISK_PACER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

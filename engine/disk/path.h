@@ -2,8 +2,6 @@
 #ifndef PROTOFS_ENGINE_DISK_PATH_H
 #define PROTOFS_ENGINE_DISK_PATH_H
 
-#include <stdbool.h>
-
 #include "engine/disk.h"
 
 /* Every store has this file, so reading it tests whether the device responds at all. */

@@ -18,7 +18,6 @@
 #define PROTOFS_ENGINE_DISK_POSIX_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include <protofs/clock.h>
 

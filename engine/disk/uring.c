@@ -118,7 +118,7 @@ static void prepare(struct io_uring_sqe *sqe, const struct disk_ring_op *op)
 		/* The types of offset and flags differ between versions of liburing. */
 		io_uring_prep_writev(sqe, op->fd, op->iov, (unsigned)op->iov_count, 0);
 		sqe->off = op->offset;
-		sqe->rw_flags = (__typeof__(sqe->rw_flags))op->flags;
+		sqe->rw_flags = (typeof(sqe->rw_flags))op->flags;
 	} else {
 		io_uring_prep_fsync(sqe, op->fd, IORING_FSYNC_DATASYNC);
 	}

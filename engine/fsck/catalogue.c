@@ -37,9 +37,9 @@ static int add_removed(struct fsck *f, const struct catalogue_record *record)
 	return r;
 }
 
-_Static_assert(offsetof(struct fsck_segment, record.uuid) == 0 &&
-		       offsetof(struct catalogue_record, uuid) == 0,
-	       "what is sorted by UUID begins with it");
+static_assert(offsetof(struct fsck_segment, record.uuid) == 0 &&
+		      offsetof(struct catalogue_record, uuid) == 0,
+	      "what is sorted by UUID begins with it");
 
 void fsck_sort_records(struct fsck *f)
 {

@@ -5,8 +5,6 @@
 #ifndef PROTOFS_ENGINE_FSCK_FSCK_H
 #define PROTOFS_ENGINE_FSCK_FSCK_H
 
-#include <stdbool.h>
-
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/meta/catalogue.h"

@@ -6,8 +6,8 @@
 #include "engine/core.h"
 #include "engine/damage.h"
 
-_Static_assert((int)ROOT_ENTRY_PAYLOAD_MAX == (int)ENGINE_ROOT_PAYLOAD_MAX,
-	       "a record holds any root");
+static_assert((int)ROOT_ENTRY_PAYLOAD_MAX == (int)ENGINE_ROOT_PAYLOAD_MAX,
+	      "a record holds any root");
 
 struct loaded_batch {
 	uint64_t end;                       /* root_batch_end() of its roots */

@@ -7,7 +7,6 @@
 #ifndef PROTOFS_ENGINE_META_CATALOGUE_H
 #define PROTOFS_ENGINE_META_CATALOGUE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 #ifndef PROTOFS_ENGINE_META_CATALOGUE_FORMAT_H
 #define PROTOFS_ENGINE_META_CATALOGUE_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

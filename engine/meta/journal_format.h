@@ -5,7 +5,6 @@
 #ifndef PROTOFS_ENGINE_META_JOURNAL_FORMAT_H
 #define PROTOFS_ENGINE_META_JOURNAL_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

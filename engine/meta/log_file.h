@@ -22,7 +22,6 @@
 #define PROTOFS_ENGINE_META_LOG_FILE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_ENGINE_META_SUPERBLOCK_H
 #define PROTOFS_ENGINE_META_SUPERBLOCK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -22,7 +22,6 @@
 #ifndef PROTOFS_ENGINE_PART_FORMAT_H
 #define PROTOFS_ENGINE_PART_FORMAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/hash.h"

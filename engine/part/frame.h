@@ -11,7 +11,6 @@
 #ifndef PROTOFS_ENGINE_PART_FRAME_H
 #define PROTOFS_ENGINE_PART_FRAME_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"

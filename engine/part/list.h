@@ -2,7 +2,6 @@
 #ifndef PROTOFS_ENGINE_PART_LIST_H
 #define PROTOFS_ENGINE_PART_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

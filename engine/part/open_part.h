@@ -25,8 +25,6 @@
 #ifndef PROTOFS_ENGINE_PART_OPEN_PART_H
 #define PROTOFS_ENGINE_PART_OPEN_PART_H
 
-#include <stdbool.h>
-
 #include "base/segment_ranges.h"
 #include "engine/disk.h"
 #include "engine/engine.h"

@@ -12,7 +12,7 @@ enum { MEAN_COMMITS = 16, SLICE_MAX = INTENT_CELLS / 2 * INTENT_CELL_SIZE_MAX };
 /* One slice of zeros for all: never written to. */
 static const uint8_t *zeros(void)
 {
-	static _Alignas(DISK_BLOCK_SIZE)
+	static alignas(DISK_BLOCK_SIZE)
 		uint8_t slice[OPEN_PART_TABLE_WINDOW]; /* .bss, not .rodata */
 	return slice;
 }

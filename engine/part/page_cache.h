@@ -7,7 +7,6 @@
 #ifndef PROTOFS_ENGINE_PART_PAGE_CACHE_H
 #define PROTOFS_ENGINE_PART_PAGE_CACHE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

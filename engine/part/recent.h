@@ -16,7 +16,6 @@
 #define PROTOFS_ENGINE_PART_RECENT_H
 
 #include <protofs/clock.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/hash.h"

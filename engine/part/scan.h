@@ -2,8 +2,6 @@
 #ifndef PROTOFS_ENGINE_PART_SCAN_H
 #define PROTOFS_ENGINE_PART_SCAN_H
 
-#include <stdbool.h>
-
 #include "engine/disk.h"
 #include "engine/part/intent.h"
 

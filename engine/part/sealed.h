@@ -38,7 +38,6 @@
 #ifndef PROTOFS_ENGINE_PART_SEALED_H
 #define PROTOFS_ENGINE_PART_SEALED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/hash.h"

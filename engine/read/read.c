@@ -26,7 +26,7 @@
  */
 enum { READ_AROUND_SIZE = 256 << 10, READ_AROUND_REMOTE_SIZE = 2 * PART_PAGE_SIZE };
 
-_Static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports the page size");
+static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports the page size");
 
 /* The durable bytes of one part, while they are being read. */
 struct source {

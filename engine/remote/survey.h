@@ -3,7 +3,6 @@
 #define PROTOFS_ENGINE_REMOTE_SURVEY_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct engine;
 struct part;

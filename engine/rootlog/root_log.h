@@ -9,7 +9,6 @@
 #ifndef PROTOFS_ENGINE_ROOTLOG_ROOT_LOG_H
 #define PROTOFS_ENGINE_ROOTLOG_ROOT_LOG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

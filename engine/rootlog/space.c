@@ -18,7 +18,7 @@
 enum { ZEROS_SIZE = 64 << 10 };
 
 /* Not const, so that it goes into .bss. */
-static _Alignas(DISK_BLOCK_SIZE) uint8_t zeros[ZEROS_SIZE];
+static alignas(DISK_BLOCK_SIZE) uint8_t zeros[ZEROS_SIZE];
 
 int root_log_write_zeros(struct disk_file *file, uint64_t from, uint64_t to)
 {

@@ -4,7 +4,7 @@
 #include "engine/meta/catalogue_table.h"
 #include "engine/meta/superblock.h"
 
-_Static_assert(ENGINE_NUMBER_MAX == CATALOGUE_NUMBER_MAX, "the catalogue stores every number");
+static_assert(ENGINE_NUMBER_MAX == CATALOGUE_NUMBER_MAX, "the catalogue stores every number");
 
 static int add_record(void *table, const struct catalogue_record *record)
 {

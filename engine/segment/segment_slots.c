@@ -5,11 +5,6 @@
 #include "engine/age.h"
 #include "engine/core.h"
 
-#ifdef __has_feature
-#if __has_feature(address_sanitizer) && !defined(__SANITIZE_ADDRESS__)
-#define __SANITIZE_ADDRESS__ 1 /* as gcc defines it */
-#endif
-#endif
 #ifdef __SANITIZE_ADDRESS__
 /* LeakSanitizer does not search mapped memory for pointers. Its header may not be installed. */
 void __lsan_register_root_region(const void *start, size_t size);
@@ -33,9 +28,9 @@ struct slot_arena {
 	atomic_uint_least64_t sets[SLOT_SETS][ARENA_WORDS];
 };
 
-_Static_assert(SLOT_SIZE <= SLOT_PAGE_SIZE / SLOTS_PER_PAGE, "lower SLOTS_PER_PAGE");
-_Static_assert(ENGINE_NUMBER_MAX / ARENA_SLOTS < SLOT_ARENAS, "raise SLOT_ARENAS");
-_Static_assert(SEGMENT_REMOVED == 0 && LOADED_FRAMES == 0 && USAGE_FORGOTTEN == 0, "rule 2");
+static_assert(SLOT_SIZE <= SLOT_PAGE_SIZE / SLOTS_PER_PAGE, "lower SLOTS_PER_PAGE");
+static_assert(ENGINE_NUMBER_MAX / ARENA_SLOTS < SLOT_ARENAS, "raise SLOT_ARENAS");
+static_assert(SEGMENT_REMOVED == 0 && LOADED_FRAMES == 0 && USAGE_FORGOTTEN == 0, "rule 2");
 
 /* ---- Addresses ------------------------------------------------------------------------------ */
 

@@ -62,7 +62,6 @@
 #ifndef PROTOFS_ENGINE_SEGMENT_SEGMENT_STATE_H
 #define PROTOFS_ENGINE_SEGMENT_SEGMENT_STATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/sleeper.h"

@@ -152,7 +152,7 @@ int engine_copy_inherited(struct engine *e, const struct engine_copied *segments
 {
 	struct engine_inherited inherited[ENGINE_COPY_INHERITED_MAX];
 
-	_Static_assert((int)ENGINE_COPY_INHERITED_MAX <= (int)CATALOGUE_GROUP_MAX, "one flush");
+	static_assert((int)ENGINE_COPY_INHERITED_MAX <= (int)CATALOGUE_GROUP_MAX, "one flush");
 	invariant(count > 0 && count <= ENGINE_COPY_INHERITED_MAX);
 	int r = check_follower(e, err);
 	for (size_t i = 0; r == 0 && i < count; i++) {

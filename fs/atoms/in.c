@@ -10,7 +10,6 @@
  * entry follows renames while the file is open, since another write replaces the link. The kernel
  * caches a stored name only once that entry is gone.
  */
-#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

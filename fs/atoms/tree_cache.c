@@ -2,7 +2,6 @@
 #include "fs/atoms/tree_cache.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdlib.h>
 

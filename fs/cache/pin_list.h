@@ -5,8 +5,6 @@
 #ifndef PROTOFS_FS_CACHE_PIN_LIST_H
 #define PROTOFS_FS_CACHE_PIN_LIST_H
 
-#include <stdbool.h>
-
 #include "base/buf.h"
 
 /* Initializes RET, which is empty after an error. -ENOENT: there is no file; -EBADMSG. */

@@ -96,8 +96,8 @@ void copy_share_name(struct fs_request *request, const struct capture *capture, 
 	    captured_lacks_atom(request, capture->lease, &atom))
 		return;
 	*entry = slot.link;
-	entry->entry_timeout *= CACHED_DAYS;
-	entry->attr_timeout *= CACHED_DAYS;
+	entry->entry_timeout *= (double)CACHED_DAYS;
+	entry->attr_timeout *= (double)CACHED_DAYS;
 }
 
 static int links_lookup(struct fs_request *request, const char *name, struct entry *ret)

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_FS_CORE_BULK_H
 #define PROTOFS_FS_CORE_BULK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
 #include <sys/types.h>

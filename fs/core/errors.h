@@ -2,7 +2,6 @@
 #ifndef PROTOFS_FS_CORE_ERRORS_H
 #define PROTOFS_FS_CORE_ERRORS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

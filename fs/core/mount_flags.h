@@ -5,7 +5,6 @@
 #ifndef PROTOFS_FS_CORE_MOUNT_FLAGS_H
 #define PROTOFS_FS_CORE_MOUNT_FLAGS_H
 
-#include <stdbool.h>
 #include <sys/mount.h>
 #include <sys/types.h>
 

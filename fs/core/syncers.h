@@ -14,7 +14,6 @@
 #define PROTOFS_FS_CORE_SYNCERS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -15,7 +15,6 @@
 #define PROTOFS_FS_CORE_VIEW_H
 
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>

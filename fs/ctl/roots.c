@@ -9,7 +9,7 @@
 #include "codec/root_json.h"
 #include "engine/engine.h"
 
-_Static_assert((int)CTL_ROOTS_LINE_SIZE >= (int)ROOT_TEXT_MAX, "a line holds any root");
+static_assert((int)CTL_ROOTS_LINE_SIZE >= (int)ROOT_TEXT_MAX, "a line holds any root");
 
 /* The handle is the number of the first line's root, so that pruning does not shift offsets. */
 int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)

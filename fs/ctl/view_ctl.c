@@ -358,7 +358,7 @@ static enum node_fixed id_of(size_t index)
 	return (enum node_fixed)(NODE_FIXED_FREE + index);
 }
 
-_Static_assert(NODE_FIXED_FREE + ARRAY_SIZE(ctl_files) < NODE_VIEWS, "each file has a node id");
+static_assert(NODE_FIXED_FREE + ARRAY_SIZE(ctl_files) < NODE_VIEWS, "each file has a node id");
 
 /* The unlisted .ctl/call follows the listed files. */
 static enum node_fixed call_node(void)

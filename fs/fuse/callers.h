@@ -9,7 +9,6 @@
 #define PROTOFS_FS_FUSE_CALLERS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 /* For this many requests after the last sign, callers count as concurrent. */
 enum { CALLERS_MEMORY = 256 };

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_FS_FUSE_CONNECTION_H
 #define PROTOFS_FS_FUSE_CONNECTION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fs/fuse/version.h"

@@ -18,7 +18,6 @@
 #define PROTOFS_FS_FUSE_INTERRUPT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_FS_FUSE_PROCESS_H
 #define PROTOFS_FS_FUSE_PROCESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -104,7 +104,7 @@ int protocol_reply_create(fuse_req_t req, const struct fuse_entry_param *entry,
 			  const struct protocol_open *file)
 {
 	const struct fuse_open_out opened = open_out_of(file);
-	_Alignas(struct fuse_direntplus) char reply[sizeof(struct fuse_direntplus)];
+	alignas(struct fuse_direntplus) char reply[sizeof(struct fuse_direntplus)];
 
 	/* This reply begins like an entry of READDIRPLUS, which libfuse can encode. */
 	const size_t size = fuse_add_direntry_plus(req, reply, sizeof(reply), "", entry, 0);

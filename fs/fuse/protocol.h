@@ -11,7 +11,6 @@
 #ifndef PROTOFS_FS_FUSE_PROTOCOL_H
 #define PROTOFS_FS_FUSE_PROTOCOL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 #include <sys/types.h>

@@ -11,7 +11,6 @@
 #define PROTOFS_FS_FUSE_SPIN_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { SPIN_PAUSE_MIN_NS = 10000000, SPIN_PAUSE_MAX_NS = 1000000000 };

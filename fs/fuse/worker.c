@@ -23,7 +23,7 @@ enum {
 };
 
 /* libfuse passes no per-thread context to operations. */
-static _Thread_local struct worker *worker_self;
+static thread_local struct worker *worker_self;
 
 struct worker *worker_current(void)
 {

@@ -16,7 +16,6 @@
 #ifndef PROTOFS_FS_FUSE_WORKER_POOL_H
 #define PROTOFS_FS_FUSE_WORKER_POOL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

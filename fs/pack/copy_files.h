@@ -5,7 +5,6 @@
 #ifndef PROTOFS_FS_PACK_COPY_FILES_H
 #define PROTOFS_FS_PACK_COPY_FILES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

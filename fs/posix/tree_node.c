@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdckdint.h>
 #include <sys/mount.h>
 
 #include "base/hash.h"
@@ -38,8 +39,7 @@ static int64_t ns_of(const struct timespec *time)
 {
 	int64_t ns;
 
-	if (__builtin_mul_overflow(time->tv_sec, 1000000000, &ns) ||
-	    __builtin_add_overflow(ns, time->tv_nsec, &ns))
+	if (ckd_mul(&ns, time->tv_sec, 1000000000) || ckd_add(&ns, ns, time->tv_nsec))
 		return time->tv_sec < 0 ? INT64_MIN : INT64_MAX;
 	return ns;
 }

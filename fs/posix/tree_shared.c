@@ -13,8 +13,8 @@
 #include "fs/fuse/load.h"
 #include "fs/posix/tree_node.h"
 
-_Static_assert((int)FS_SCRATCH_SIZE <= (int)UPDATE_DATA_MAX, "a write is one update");
-_Static_assert((int)LOAD_NAME_SIZE <= (int)UPDATE_PROGRAM_SIZE, "the name of a program");
+static_assert((int)FS_SCRATCH_SIZE <= (int)UPDATE_DATA_MAX, "a write is one update");
+static_assert((int)LOAD_NAME_SIZE <= (int)UPDATE_PROGRAM_SIZE, "the name of a program");
 
 /* The leader cannot repeat the kernel's check if the ids are mapped. */
 static uint32_t uid_for_sticky_bit(const struct fs_request *request)

@@ -1,7 +1,6 @@
 /* Places the views in the mount according to the store's layout, and decides when they are listed. */
 #include "fs/posix/view_top.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 
 enum { FIELDS = 16, FIELDS_SIZE = FIELDS * 8, FILE_SIZE = FIELDS_SIZE + sizeof(struct hash) };
 
-_Static_assert(sizeof(struct scrub_record) == FIELDS_SIZE, "the record is a stored format");
+static_assert(sizeof(struct scrub_record) == FIELDS_SIZE, "the record is a stored format");
 
 int scrub_record_load(const char *store, struct scrub_record *ret)
 {

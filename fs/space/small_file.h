@@ -18,7 +18,6 @@
 #ifndef PROTOFS_FS_SPACE_SMALL_FILE_H
 #define PROTOFS_FS_SPACE_SMALL_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

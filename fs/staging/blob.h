@@ -8,7 +8,6 @@
 #ifndef PROTOFS_FS_STAGING_BLOB_H
 #define PROTOFS_FS_STAGING_BLOB_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,6 @@
 #define PROTOFS_PROCESS_RUN_REAPER_H
 
 #include <pwd.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "base/attr.h"

@@ -14,7 +14,6 @@
 #define PROTOFS_PROCESS_RUN_RUN_LEASE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_PROCESS_RUN_RUN_ORDER_H
 #define PROTOFS_PROCESS_RUN_RUN_ORDER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum run_order {

@@ -22,7 +22,6 @@
 #ifndef PROTOFS_PROCESS_RUN_RUN_TABLE_H
 #define PROTOFS_PROCESS_RUN_RUN_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #define PROTOFS_PROCESS_RUN_SUPERVISOR_H
 
 #include <pwd.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

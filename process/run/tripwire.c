@@ -46,7 +46,7 @@ struct envelope {
 	struct msghdr message;
 	struct iovec data;
 	struct uuid secret;
-	_Alignas(struct cmsghdr) char control[CMSG_LEN(sizeof(int))];
+	alignas(struct cmsghdr) char control[CMSG_LEN(sizeof(int))];
 };
 
 static void envelope_init(struct envelope *self)

@@ -17,8 +17,6 @@
 #ifndef PROTOFS_PROCESS_RUN_TRIPWIRE_H
 #define PROTOFS_PROCESS_RUN_TRIPWIRE_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/slice.h"
 

@@ -67,7 +67,8 @@ build_revision() {
 	mkdir -p -- "$dir"
 	checkout_git archive "$commit" | tar -x -C "$dir" || return
 	say "Building $1"
-	(cd -- "$dir" && cmake --preset dev --log-level=WARNING >/dev/null && cmake --build --preset dev --target "${@:2}" >&2) || return
+	(cd -- "$dir" && cmake --preset dev --log-level=WARNING -DPROTOFS_WERROR=OFF >/dev/null &&
+		cmake --build --preset dev --target "${@:2}" >&2) || return
 	echo "$dir"
 }
 

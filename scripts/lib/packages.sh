@@ -6,7 +6,7 @@
 
 # @NAME includes another group.
 declare -A installed_groups=(
-	[build]="build-essential cmake ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev libzstd-dev check
+	[build]="build-essential ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev libzstd-dev check
 		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev libarchive-dev scdoc
 		libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler python3 ca-certificates"
 	[python]="python3-msgpack"
@@ -19,7 +19,8 @@ declare -A installed_groups=(
 	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng gnuplot-nox"
 	[full]="@torture @containers @swift @azurite @haproxy @nfs @samba @systemd @promtool zsh fish chromium abigail-tools"
-	[fuzz]="clang libclang-rt-dev lld llvm"
+	[clang]="clang-22"
+	[fuzz]="@clang libclang-rt-22-dev lld-22 llvm-22"
 	[lint]="clang-format clang-tidy-19 cppcheck git shellcheck flake8 mypy jq python3-yaml python3-cryptography python3-zstandard"
 	[bench]="@postgres @fuse-examples git rsync fio"
 	[rclone]="rclone"
@@ -160,6 +161,7 @@ need() {
 	for group in $(expand "$@" | sed -nE 's/^@(ceph|containerd|etcd|swift|postgres|haproxy|nfs|samba|systemd|promtool)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
+	[[ $(expand "$@") != *@build* ]] || need_toolchain
 	[[ $(expand "$@") != *@azurite* ]] || need_azurite
 	# Slim images install packages without /usr/share/doc.
 	if [[ $(expand "$@") == *@fuse-examples* && ! -e /usr/share/doc/libfuse3-dev/examples/passthrough_ll.c ]]; then

@@ -87,9 +87,10 @@ package_portable() {
 
 	[[ $root != *[[:space:]]* ]] || die "libmicrohttpd cannot be built in a path with spaces: move the checkout, or use ./dev package deb"
 	need build rpm
+	[[ $machine == "$(uname -m)" ]] || need clang
 	command -v "$triplet-gcc" >/dev/null || apt_install install "gcc-${triplet/_/-}"
 	mapfile -t headers < <(expand build | grep '^lib.*-dev$' | sort -u)
-	debian_unpack "$sysroot" bookworm "$architecture" libc6-dev "${headers[@]}"
+	debian_unpack "$sysroot" bookworm "$architecture" libc6-dev libgcc-12-dev "${headers[@]}"
 	make_bundle
 	make_curl_stub
 	build_portable

@@ -36,9 +36,9 @@ static void describe_root(const struct engine_root *root, struct source_root *re
 		.node = root->node,
 		.payload_size = root->payload_size,
 	};
-	_Static_assert((int)CLOUD_CLASS_FOREIGN == (int)ENGINE_CLASS_FOREIGN,
-		       "the class of a client");
-	_Static_assert(sizeof(ret->payload) == sizeof(root->payload), "the payload of a root");
+	static_assert((int)CLOUD_CLASS_FOREIGN == (int)ENGINE_CLASS_FOREIGN,
+		      "the class of a client");
+	static_assert(sizeof(ret->payload) == sizeof(root->payload), "the payload of a root");
 	memcpy(ret->payload, root->payload, root->payload_size);
 }
 
@@ -119,7 +119,7 @@ static uint64_t uploadable_length(const struct engine_segment_info *info)
 	return info->durable;
 }
 
-_Static_assert((int)SOURCE_CLASS_TREE_LOG == (int)ENGINE_CLASS_TREE_LOG, "the class of the log");
+static_assert((int)SOURCE_CLASS_TREE_LOG == (int)ENGINE_CLASS_TREE_LOG, "the class of the log");
 
 static uint8_t class_of(const struct engine_segment_info *info)
 {
@@ -364,7 +364,7 @@ static void source_listen(struct segment_source *source, segment_source_changed_
 /* ---- The journal ---------------------------------------------------------------------------- */
 
 enum { RECORD_MAX = SOURCE_RECORD_MAX };
-_Static_assert(RECORD_MAX == ENGINE_JOURNAL_RECORD_MAX, "records of the journal");
+static_assert(RECORD_MAX == ENGINE_JOURNAL_RECORD_MAX, "records of the journal");
 
 static int source_journal_load(struct segment_source *source, segment_source_record_fn *fn,
 			       void *arg, struct reterr *err)

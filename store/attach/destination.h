@@ -8,7 +8,6 @@
 #define PROTOFS_STORE_ATTACH_DESTINATION_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "base/attr.h"
 #include "base/os/file_owner.h"

@@ -5,8 +5,6 @@
 #ifndef PROTOFS_STORE_CONFIG_CLOUD_URL_H
 #define PROTOFS_STORE_CONFIG_CLOUD_URL_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 

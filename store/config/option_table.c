@@ -383,8 +383,8 @@ const struct option_row option_table[] = {
 };
 /* clang-format on */
 
-_Static_assert(sizeof(option_table) <= OPTION_ROWS_MAX * sizeof(*option_table),
-	       "raise OPTION_ROWS_MAX");
+static_assert(sizeof(option_table) <= OPTION_ROWS_MAX * sizeof(*option_table),
+	      "raise OPTION_ROWS_MAX");
 
 static int fold(char c)
 {

@@ -6,7 +6,6 @@
 #ifndef PROTOFS_STORE_CONFIG_OPTION_TABLE_H
 #define PROTOFS_STORE_CONFIG_OPTION_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_STORE_CONFIG_OPTIONS_H
 #define PROTOFS_STORE_CONFIG_OPTIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -7,7 +7,6 @@
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,8 +5,6 @@
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_COPY_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_COPY_H
 
-#include <stdbool.h>
-
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"

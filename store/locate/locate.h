@@ -3,7 +3,6 @@
 #define PROTOFS_STORE_LOCATE_LOCATE_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_STORE_REMOTE_CHECKSUMS_H
 #define PROTOFS_STORE_REMOTE_CHECKSUMS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/hash.h"

@@ -254,7 +254,7 @@ static void take_values(struct properties *p, const struct property_set *values)
 	apply(p);
 }
 
-static int unreachable(struct reterr *err)
+static int refuse_unfetched(struct reterr *err)
 {
 	return reterr_set(err, -EIO,
 			  "the settings are stored with the metadata, which cannot be fetched from "
@@ -270,7 +270,7 @@ static int read_tree(struct tree *tree, struct property_set *ret, struct reterr 
 	int r = tree_getxattr(tree, TREE_SPACE, ATTRIBUTE, &text);
 	if (tree_log_is_unreachable(tree) ||
 	    (r < 0 && r != -ENODATA && r != -EBADMSG && tree_may_wait_for_cloud(tree)))
-		return unreachable(err);
+		return refuse_unfetched(err);
 	struct slice rest = buf_slice(&text);
 	if (r == 0)
 		r = property_set_take(&rest, ret);
@@ -534,7 +534,7 @@ int properties_publish(struct properties *p, struct engine *engine, struct reter
 
 int properties_check_known(struct properties *p, struct reterr *err)
 {
-	return atomic_load(&p->known) ? 0 : unreachable(err);
+	return atomic_load(&p->known) ? 0 : refuse_unfetched(err);
 }
 
 /* ---- struct fs_properties -------------------------------------------------------------------- */

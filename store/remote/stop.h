@@ -2,8 +2,6 @@
 #ifndef PROTOFS_STORE_REMOTE_STOP_H
 #define PROTOFS_STORE_REMOTE_STOP_H
 
-#include <stdbool.h>
-
 struct store_cloud;
 struct uploader;
 

@@ -19,7 +19,8 @@ uint64_t throttle_rate(uint64_t backlog, uint64_t backlog_max)
 
 	if (backlog_max < BACKLOG_MIN || left >= band)
 		return THROTTLE_OPEN;
-	const double rate = (double)left / SMOOTHING_S * (double)band / (double)(band - left);
+	const double rate =
+		(double)left / (double)SMOOTHING_S * (double)band / (double)(band - left);
 	return rate > UINT32_MAX ? THROTTLE_OPEN : RATE_MIN + (uint64_t)rate;
 }
 

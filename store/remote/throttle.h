@@ -12,7 +12,6 @@
 #ifndef PROTOFS_STORE_REMOTE_THROTTLE_H
 #define PROTOFS_STORE_REMOTE_THROTTLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define THROTTLE_OPEN UINT64_MAX /* as a rate */

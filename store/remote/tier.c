@@ -103,7 +103,7 @@ static int inherit(struct segment_sink *sink, const struct source_segment *segme
 	struct engine_copied copied[SINK_INHERIT_MAX];
 	uint64_t lengths[SINK_INHERIT_MAX];
 
-	_Static_assert((int)SINK_INHERIT_MAX <= (int)ENGINE_COPY_INHERITED_MAX, "one call");
+	static_assert((int)SINK_INHERIT_MAX <= (int)ENGINE_COPY_INHERITED_MAX, "one call");
 	invariant(count > 0 && count <= SINK_INHERIT_MAX);
 	for (size_t i = 0; i < count; i++) {
 		copied[i] = store_segments_copied(&segments[i]);

@@ -47,7 +47,7 @@ resolves() {
 	local header=$1
 	shift
 	printf '#if !__has_include("%s")\n#error out of reach\n#endif\n' "$header" >"$scratch/try.c"
-	"$compiler" -std=c17 -fsyntax-only "$@" "$scratch/try.c" 2>/dev/null
+	"$compiler" -std=c23 -fsyntax-only "$@" "$scratch/try.c" 2>/dev/null
 }
 
 failed=0

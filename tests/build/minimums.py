@@ -29,7 +29,7 @@ def test_the_stated_minimums_are_the_checked_ones():
     check_eq(checked, stated(), "minimum versions")
     presets = json.loads(source("CMakePresets.json"))
     check_eq("{major}.{minor}".format(**presets["cmakeMinimumRequired"]), checked["CMake"], "the presets' minimum")
-    check_eq(presets["version"], 3, "the newest format of presets that this CMake reads")
+    check_eq(presets["version"], 12, "the newest format of presets that this CMake reads")
 
 
 def test_the_program_needs_no_newer_glibc():

@@ -1,8 +1,8 @@
 /* Linked with --wrap=_exit: forked children end with _exit(), which would discard their counts. */
 
 void __gcov_dump(void);
-_Noreturn void __real__exit(int status);
-_Noreturn void __wrap__exit(int status);
+[[noreturn]] void __real__exit(int status);
+[[noreturn]] void __wrap__exit(int status);
 
 void __wrap__exit(int status)
 {

@@ -4,7 +4,6 @@
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/invariant.h"

@@ -27,7 +27,7 @@ char *__wrap_strndup(const char *text, size_t size_max);
 
 static _Atomic uint64_t countdown; /* 0: off */
 static atomic_bool failed;
-static _Thread_local unsigned paused;
+static thread_local unsigned paused;
 
 /* Simulations free and allocate whole disks thousands of times. Returning that memory to the kernel doubles their run time. */
 __attribute__((constructor)) static void keep_freed_memory(void)

@@ -20,7 +20,6 @@
 #ifndef PROTOFS_TESTS_LIB_FAULT_ALLOC_H
 #define PROTOFS_TESTS_LIB_FAULT_ALLOC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 bool fault_alloc_available(void);

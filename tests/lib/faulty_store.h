@@ -9,7 +9,6 @@
 #define PROTOFS_TESTS_LIB_FAULTY_STORE_H
 
 #include <protofs/block_store.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -2,8 +2,6 @@
 #ifndef PROTOFS_TESTS_LIB_FSCK_TOLD_H
 #define PROTOFS_TESTS_LIB_FSCK_TOLD_H
 
-#include <stdbool.h>
-
 #include "engine/disk.h"
 #include "engine/engine.h"
 

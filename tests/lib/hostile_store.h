@@ -9,7 +9,6 @@
 
 #include <protofs/block_store.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

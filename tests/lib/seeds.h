@@ -5,7 +5,6 @@
 #ifndef PROTOFS_TESTS_LIB_SEEDS_H
 #define PROTOFS_TESTS_LIB_SEEDS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct seeds {

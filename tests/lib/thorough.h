@@ -5,14 +5,9 @@
 #ifndef PROTOFS_TESTS_LIB_THOROUGH_H
 #define PROTOFS_TESTS_LIB_THOROUGH_H
 
-#if defined(__has_feature) /* clang's way to tell */
-#if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
+#if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
 #define THOROUGH 0
-#endif
-#elif defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
-#define THOROUGH 0
-#endif
-#ifndef THOROUGH
+#else
 #define THOROUGH 1
 #endif
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_TESTS_SYSTEM_MODEL_H
 #define PROTOFS_TESTS_SYSTEM_MODEL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tree/tree.h"

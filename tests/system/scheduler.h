@@ -5,7 +5,6 @@
 #ifndef PROTOFS_TESTS_SYSTEM_SCHEDULER_H
 #define PROTOFS_TESTS_SYSTEM_SCHEDULER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"
@@ -39,7 +38,7 @@ void io_await(uint64_t count, uint64_t max_ms);
 
 void trace(const char *format, ...) PRINTF_LIKE(1, 2);
 /* Reports a finding with its seed, and exits. */
-_Noreturn void finding(const char *format, ...) PRINTF_LIKE(1, 2);
+[[noreturn]] void finding(const char *format, ...) PRINTF_LIKE(1, 2);
 /* A negative R is a finding. ERR may be NULL. */
 void require(int r, const char *what, const struct reterr *err);
 

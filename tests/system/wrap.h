@@ -3,7 +3,7 @@
 #define PROTOFS_TESTS_SYSTEM_WRAP_H
 
 #define WRAP(name, ...)                                                                            \
-	extern __typeof__(name) __real_##name, __wrap_##name;                                      \
+	extern typeof(name) __real_##name, __wrap_##name;                                          \
 	int __wrap_##name(__VA_ARGS__)
 
 #endif

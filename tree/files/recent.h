@@ -8,8 +8,6 @@
 #ifndef PROTOFS_TREE_FILES_RECENT_H
 #define PROTOFS_TREE_FILES_RECENT_H
 
-#include <stdbool.h>
-
 #include "base/lock.h"
 #include "tree/lsm/extent_map.h"
 

@@ -5,8 +5,6 @@
 #ifndef PROTOFS_TREE_GC_REFERENCES_H
 #define PROTOFS_TREE_GC_REFERENCES_H
 
-#include <stdbool.h>
-
 #include "tree/lsm/extent_map.h"
 
 enum { REFERENCE_SHARED = 0 }; /* the owner of an extent that has several */

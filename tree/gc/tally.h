@@ -9,8 +9,6 @@
 #ifndef PROTOFS_TREE_GC_TALLY_H
 #define PROTOFS_TREE_GC_TALLY_H
 
-#include <stdbool.h>
-
 #include "base/hash_table.h"
 #include "tree/lsm/extent_map.h"
 

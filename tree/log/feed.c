@@ -33,7 +33,7 @@ enum {
 	SLOTS_MAX = 4, /* a rename frees two slots, and fills two */
 };
 
-_Static_assert(2 * SLOTS_MAX <= 1 << FEED_INDEX_BITS, "each slot can lose a name, and gain one");
+static_assert(2 * SLOTS_MAX <= 1 << FEED_INDEX_BITS, "each slot can lose a name, and gain one");
 
 void feed_init(struct feed *feed)
 {

@@ -7,7 +7,7 @@
 
 enum { SLOT_BITS = 8 };
 
-static _Thread_local struct receipt *pending;
+static thread_local struct receipt *pending;
 
 static struct key key_of_slot(uint32_t node, uint32_t slot)
 {

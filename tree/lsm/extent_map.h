@@ -9,7 +9,6 @@
 #ifndef PROTOFS_TREE_LSM_EXTENT_MAP_H
 #define PROTOFS_TREE_LSM_EXTENT_MAP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

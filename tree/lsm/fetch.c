@@ -23,7 +23,7 @@ struct fetched {
 };
 
 /* The thread's loop, or NULL. Every lookup of the index would otherwise have to pass it on. */
-static _Thread_local struct fetches *current;
+static thread_local struct fetches *current;
 
 MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segment, void *data,
 				   size_t size, uint64_t offset, unsigned flags)

@@ -27,7 +27,6 @@
 #ifndef PROTOFS_TREE_LSM_ITEM_H
 #define PROTOFS_TREE_LSM_ITEM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

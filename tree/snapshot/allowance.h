@@ -12,7 +12,6 @@
 #ifndef PROTOFS_TREE_SNAPSHOT_ALLOWANCE_H
 #define PROTOFS_TREE_SNAPSHOT_ALLOWANCE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -19,7 +19,7 @@
 #include "tree/core.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-_Static_assert(RUNS_MAX_WITH_USAGE < RUNS_MAX, "a checkpoint leaves room for the run of step 2");
+static_assert(RUNS_MAX_WITH_USAGE < RUNS_MAX, "a checkpoint leaves room for the run of step 2");
 
 struct rollback {
 	struct tree *tree;

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_TREE_UPDATE_LOCK_SET_H
 #define PROTOFS_TREE_UPDATE_LOCK_SET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

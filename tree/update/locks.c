@@ -6,7 +6,7 @@
 #include "base/model/errors.h"
 #include "tree/update/registration.h"
 
-_Static_assert((TREE_LOCKS_MAX * LOCK_ENCODED_SIZE) <= ITEM_VALUE_MAX, "one item per file");
+static_assert((TREE_LOCKS_MAX * LOCK_ENCODED_SIZE) <= ITEM_VALUE_MAX, "one item per file");
 
 static struct key locks_key(uint64_t inode)
 {

@@ -3,7 +3,6 @@
 #define PROTOFS_CLOUD_UPLOAD_EXEC_EXEC_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <protofs/block_store.h>

@@ -10,7 +10,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_BACKOFF_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_BACKOFF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_CARRY_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_CARRY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

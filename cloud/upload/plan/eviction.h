@@ -11,7 +11,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_EVICTION_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_EVICTION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_PLAN_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_PLAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_REMOVE_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_REMOVE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_ROUND_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_ROUND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

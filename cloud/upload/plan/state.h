@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_STATE_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_STATE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

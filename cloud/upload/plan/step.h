@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_STEP_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_STEP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -15,7 +15,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_TABLE_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

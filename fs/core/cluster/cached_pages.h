@@ -11,7 +11,6 @@
 #ifndef PROTOFS_FS_CORE_CLUSTER_CACHED_PAGES_H
 #define PROTOFS_FS_CORE_CLUSTER_CACHED_PAGES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -7,7 +7,6 @@
 #ifndef PROTOFS_FS_CORE_FILES_ATOM_MEMO_H
 #define PROTOFS_FS_CORE_FILES_ATOM_MEMO_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

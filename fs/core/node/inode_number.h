@@ -19,7 +19,6 @@
 #ifndef PROTOFS_FS_CORE_NODE_INODE_NUMBER_H
 #define PROTOFS_FS_CORE_NODE_INODE_NUMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns 0 for a node in a snapshot, whose id does not determine its number. */

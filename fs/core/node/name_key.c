@@ -1,7 +1,6 @@
 /* Builds and splits the keys of names, and the node ids of their directories. */
 #include "fs/core/node/name_key.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

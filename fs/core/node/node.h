@@ -27,7 +27,6 @@
 #define PROTOFS_FS_CORE_NODE_NODE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

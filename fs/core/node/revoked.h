@@ -24,7 +24,6 @@
 #define PROTOFS_FS_CORE_NODE_REVOKED_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

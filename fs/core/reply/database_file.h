@@ -2,7 +2,6 @@
 #ifndef PROTOFS_FS_CORE_REPLY_DATABASE_FILE_H
 #define PROTOFS_FS_CORE_REPLY_DATABASE_FILE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

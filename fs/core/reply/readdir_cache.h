@@ -37,7 +37,6 @@
 #ifndef PROTOFS_FS_CORE_REPLY_READDIR_CACHE_H
 #define PROTOFS_FS_CORE_REPLY_READDIR_CACHE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -46,4 +46,4 @@ def test_each_command_installs_only_what_it_uses():
     build = installed_by("build")
     check_eq(installed_by("run"), build, "./dev run")
     check_eq(installed_by("bench", "tree") - build, {"git", "rsync", "fio", "tzdata"}, "./dev bench tree")
-    check_eq(installed_by("test") & {"chromium", "clang", "user-mode-linux", "fio"}, set(), "large packages of ./dev test")
+    check_eq(installed_by("test") & {"chromium", "clang-22", "user-mode-linux", "fio"}, set(), "large packages of ./dev test")

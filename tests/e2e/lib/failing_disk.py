@@ -34,7 +34,7 @@ def failfs_binary():
     need("cc", "pkg-config")
     path = os.path.join(tempfile.gettempdir(), f"failfs-{os.getpid()}")
     if not os.path.exists(path):
-        shell(f"cc -std=c17 -D_GNU_SOURCE -O1 $(pkg-config --cflags fuse3) {HERE}/failfs.c -o {path} "
+        shell(f"cc -std=c23 -D_GNU_SOURCE -O1 $(pkg-config --cflags fuse3) {HERE}/failfs.c -o {path} "
               "$(pkg-config --libs fuse3)")
         atexit.register(os.unlink, path)
     return path

@@ -454,7 +454,7 @@ class Azurite(Server):
     """Microsoft's emulator of Azure Blob Storage. ACCESS_KEY is the account."""
 
     name = group = "azurite"
-    programs = ("bin/node", "node_modules/.bin/azurite-blob")
+    programs = ("node", "node_modules/.bin/azurite-blob")
     conditional = True
     access_key, secret_key, url_start = "account", "Secret+/" * 10 + "AAAAAA==", "az://account/"
 

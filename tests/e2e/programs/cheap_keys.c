@@ -6,7 +6,7 @@
 
 #include "cloud/keys/key_object.h"
 
-__typeof__(key_object_wrap) __real_key_object_wrap, __wrap_key_object_wrap;
+typeof(key_object_wrap) __real_key_object_wrap, __wrap_key_object_wrap;
 
 int __wrap_key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
 			   bool compress, struct key_object *ret)

@@ -20,7 +20,6 @@
 #include <fcntl.h>
 #include <fuse3/fuse.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

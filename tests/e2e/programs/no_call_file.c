@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#define NEXT(name) ((__typeof__(&(name)))(uintptr_t)dlsym(RTLD_NEXT, #name))
+#define NEXT(name) ((typeof(&(name)))(uintptr_t)dlsym(RTLD_NEXT, #name))
 
 /* With _FORTIFY_SOURCE, a call without a mode comes here. */
 int fortified_openat(int at, const char *path, int flags) __asm__("__openat64_2");

@@ -40,7 +40,7 @@ union next {
 };
 
 /* The INIT that this thread has yet to answer. */
-static _Thread_local struct short_init pending;
+static thread_local struct short_init pending;
 
 int fuse_session_custom_io(void);
 int fuse_session_custom_io_317(void);

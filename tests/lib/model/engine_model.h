@@ -17,7 +17,6 @@
 #ifndef PROTOFS_TESTS_LIB_MODEL_ENGINE_MODEL_H
 #define PROTOFS_TESTS_LIB_MODEL_ENGINE_MODEL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/attr.h"

@@ -9,7 +9,6 @@
 
 #include <protofs/remote.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "engine/engine.h"

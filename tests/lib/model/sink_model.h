@@ -13,7 +13,6 @@
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 
 #include <protofs/segment_source.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { SOURCE_MODEL_SEGMENTS_MAX = 256, SOURCE_MODEL_ROOTS_MAX = 512 };

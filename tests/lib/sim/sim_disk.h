@@ -20,7 +20,6 @@
 #ifndef PROTOFS_TESTS_LIB_SIM_SIM_DISK_H
 #define PROTOFS_TESTS_LIB_SIM_SIM_DISK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

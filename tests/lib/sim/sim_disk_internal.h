@@ -13,7 +13,6 @@
 #define PROTOFS_TESTS_LIB_SIM_SIM_DISK_INTERNAL_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_TESTS_LIB_SIM_SIM_IMAGE_H
 #define PROTOFS_TESTS_LIB_SIM_SIM_IMAGE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

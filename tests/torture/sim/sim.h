@@ -9,7 +9,6 @@
 #ifndef PROTOFS_TESTS_TORTURE_SIM_SIM_H
 #define PROTOFS_TESTS_TORTURE_SIM_SIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tests/lib/model/engine_model.h"

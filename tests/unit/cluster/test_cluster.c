@@ -711,7 +711,7 @@ END_TEST
 static bool lets_reply(void *arg)
 {
 	struct mount *mount = arg;
-	static _Thread_local unsigned calls;
+	static thread_local unsigned calls;
 
 	if (++calls > 4)
 		atomic_store(&mount->may_reply, true);

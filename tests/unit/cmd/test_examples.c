@@ -16,8 +16,7 @@ enum { EXIT_PARSED = 42 };
 error_t argp_parse(const struct argp *argp, int argc, char **argv, unsigned flags, int *index,
 		   void *input)
 {
-	__typeof__(&argp_parse) parse =
-		(__typeof__(&argp_parse))(uintptr_t)dlsym(RTLD_NEXT, "argp_parse");
+	typeof(&argp_parse) parse = (typeof(&argp_parse))(uintptr_t)dlsym(RTLD_NEXT, "argp_parse");
 
 	_exit(parse(argp, argc, argv, flags, index, input) == 0 ? EXIT_PARSED : EXIT_FAILURE);
 }

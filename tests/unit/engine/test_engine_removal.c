@@ -80,7 +80,7 @@ static int hooked_mkdir(struct disk *d, const char *path)
 	return atomic_load(&no_directories) ? -ENOSPC : memory_ops->mkdir(d, path);
 }
 
-static _Thread_local bool publishing;
+static thread_local bool publishing;
 
 static int hooked_commit(struct disk *d, struct disk_job *jobs, size_t count)
 {

@@ -10,7 +10,7 @@
 static struct disk *disk;
 static const struct disk_ops *plain_ops;
 static struct disk_ops counting_ops;
-static _Thread_local uint64_t bytes_read;
+static thread_local uint64_t bytes_read;
 static struct engine *e;
 
 static int counting_read(struct disk_file *file, void *data, size_t size, uint64_t offset,

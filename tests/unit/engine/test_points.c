@@ -66,7 +66,7 @@ static void crash(void)
 }
 
 /* Hooks into the disk, for the thread that sets them. */
-static _Thread_local void (*before_read)(void), (*after_refusal)(void);
+static thread_local void (*before_read)(void), (*after_refusal)(void);
 static const struct disk_ops *plain;
 
 static int hooked_read(struct disk_file *file, void *data, size_t size, uint64_t offset,

@@ -227,7 +227,7 @@ static int on_body(void *arg, const void *data, size_t size)
 	return reply->enough_at > 0 && reply->body.size >= (size_t)reply->enough_at;
 }
 
-static _Thread_local struct reterr details; /* of the last request */
+static thread_local struct reterr details; /* of the last request */
 
 static int ask_with(const char *method, const void *data, size_t size, struct reply *reply)
 {

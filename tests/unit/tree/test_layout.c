@@ -33,8 +33,8 @@ static struct announced {
 	const struct disk_file *file;
 	uint64_t from, to;
 } announced[LARGE];
-static _Thread_local unsigned announced_count, unannounced_reads;
-static _Thread_local void *(*during_long_read)(void *);
+static thread_local unsigned announced_count, unannounced_reads;
+static thread_local void *(*during_long_read)(void *);
 
 static void hooked_read_ahead(struct disk_file *part, uint64_t offset, uint64_t size)
 {

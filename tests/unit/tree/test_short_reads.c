@@ -16,7 +16,7 @@ enum { PAGE = 4096, PAGES = 6144, STRIDE = 2377, CACHE_SIZE = 8 << 20, FEW_PAGES
 static struct disk *disk;
 static const struct disk_ops *plain_ops;
 static struct disk_ops counting_ops;
-static _Thread_local uint64_t bytes_read;
+static thread_local uint64_t bytes_read;
 static struct engine *engine;
 static struct tree *tree;
 static uint64_t inode;

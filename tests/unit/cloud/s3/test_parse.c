@@ -86,7 +86,8 @@ START_TEST(malformed_lines)
 	/* Half of an ETag would be another one. */
 	char line[400] = "ETag: ";
 	memset(line + 6, 'a', 80);
-	ck_assert_str_eq(headers_of(line).etag, "");
+	h = headers_of(line);
+	ck_assert_str_eq(h.etag, "");
 	memset(line + 6, 'a', 390);
 	s3_headers_line(&h, line, 396);
 	s3_headers_line(&h, "ETag: a\0b", 9);

@@ -233,7 +233,7 @@ START_TEST(test_behind)
 END_TEST
 
 static const struct segment_source_ops *model_ops;
-static _Thread_local bool adds_a_segment;
+static thread_local bool adds_a_segment;
 
 /* Before this thread gets its answer, the log gets bytes, and the planner finds them. */
 static bool next_after_the_planner(struct segment_source *from, uint32_t after,

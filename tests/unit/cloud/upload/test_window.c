@@ -1,6 +1,5 @@
 /* The upload window keeps the uplink busy, and holds little more than that needs. */
 #include <check.h>
-#include <stdbool.h>
 #include <stdlib.h>
 
 #include "base/attr.h"

@@ -24,9 +24,9 @@
 
 enum { BLOCK = 65536, INTERVAL_MS = 5000, KEEP_MS = 120000, WATCHED_MAX = 16384 };
 
-static uint64_t now_ms __attribute__((unused));
+[[maybe_unused]] static uint64_t now_ms;
 /* Writers have durability=cloud, so their manifests carry small deltas. */
-static bool synchronous __attribute__((unused));
+[[maybe_unused]] static bool synchronous;
 
 static inline uint64_t next_random(uint64_t *state)
 {

@@ -1,6 +1,5 @@
 /* The pacer, between a simulated committer, simulated bulk work and a simulated disk. */
 #include <check.h>
-#include <stdbool.h>
 #include <sys/param.h>
 
 #include "base/attr.h"

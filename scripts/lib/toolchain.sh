@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# GCC 16, CMake 4.4 and Node.js 26. A machine that has older ones, such as a Debian container, gets them from conda-forge.
+
+# is_at_least MINIMUM COMMAND...: whether the first version that COMMAND prints is that new
+is_at_least() {
+	local found
+	found=$("${@:2}" 2>/dev/null | grep -oE -m 1 '[0-9]+(\.[0-9]+)*') || return
+	printf '%s\n' "$1" "${found%%$'\n'*}" | sort -C -V
+}
+
+# need_toolchain: makes cc, gcc and cmake new enough, for the rest of this run
+need_toolchain() {
+	local dir=$root/build/servers/toolchain machine platform name
+	! { is_at_least 16 cc -dumpversion && is_at_least 4.4 cmake --version; } || return 0
+	[[ -d $dir ]] || command -v micromamba >/dev/null ||
+		die "protofs needs GCC 16 and CMake 4.4. Install them, or install micromamba, which ./dev then uses to fetch them"
+	machine=$(uname -m)
+	platform=linux-${machine/x86_64/64}
+	need_conda toolchain "gcc_impl_$platform=16" cmake=4.4
+	if [[ ! -x $dir/tools/gcc ]]; then
+		mkdir -p -- "$dir/tools"
+		ln -sf ../bin/{cmake,cpack,ctest} "$dir/tools"
+		ln -sf "../bin/$machine-conda-linux-gnu-gcov" "$dir/tools/gcov"
+		for name in cc gcc; do
+			# It builds against the machine's libraries, not against its own sysroot.
+			cat >"$dir/tools/$name" <<-SCRIPT
+				#!/bin/sh
+				exec "\${0%/*}/../bin/$machine-conda-linux-gnu-gcc" --sysroot=/ "\$@" -B/usr/lib/$machine-linux-gnu \\
+					-idirafter /usr/include/$machine-linux-gnu -Wl,-rpath-link,/usr/lib/$machine-linux-gnu
+			SCRIPT
+			chmod +x "$dir/tools/$name"
+		done
+	fi
+	PATH=$dir/tools:$PATH
+}
+
+# need_azurite: Microsoft's emulator of Azure Blob Storage, from npm
+need_azurite() {
+	local dir=$root/build/servers/azurite pinned=$root/scripts/lib/azurite PATH=$PATH
+	[[ ! -x $dir/node ]] || ! cmp -s "$pinned/package-lock.json" "$dir/installed" || return 0
+	if ! is_at_least 26 node --version; then
+		if ! command -v micromamba >/dev/null; then
+			say "Azurite needs Node.js 26, or micromamba to fetch it: its tests will be skipped"
+			return
+		fi
+		need_conda node nodejs=26
+		PATH=$root/build/servers/node/bin:$PATH
+	fi
+	mkdir -p -- "$dir"
+	cp -- "$pinned"/package*.json "$dir"
+	ln -sf -- "$(command -v node)" "$dir/node"
+	# Node.js ignores the system's certificates unless it is told.
+	NODE_EXTRA_CA_CERTS=${NODE_EXTRA_CA_CERTS-/etc/ssl/certs/ca-certificates.crt} \
+		env -C "$dir" npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
+		die "cannot install Azurite"
+	cp -- "$pinned/package-lock.json" "$dir/installed"
+}
