@@ -43,8 +43,9 @@ void copy_piece_entry(struct fs_request *request, const struct piece_source *sou
 	*ret = (struct entry){
 		.id = node_make(NODE_PIECE, info->number, piece_key(source, piece)),
 		.entry_timeout = PIECE_TIMEOUT_S,
-		.attr_timeout = piece->type == PIECE_PACK ? (double)FS_NEVER
-							  : PIECE_TIMEOUT_S, /* it names losses */
+		.attr_timeout = piece->type == PIECE_PACK
+					? FS_NEVER
+					: (double)PIECE_TIMEOUT_S, /* it names losses */
 		.generation = load_le32(info->uuid.bytes),
 	};
 	attr_file(request->fs, &ret->attr, ret->id,
