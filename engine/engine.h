@@ -915,6 +915,11 @@ struct engine_fsck_options {
 			 */
 			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor,
 							    bool *ret_of_tree);
+			/*
+			 * Optional, with REPAIR. Whether a copy may hold an older segment with this
+			 * UUID. Copies then replace only bytes whose checksum they match.
+			 */
+			bool (*may_be_reused)(void *arg, const struct uuid *segment);
 		};
 	};
 };

@@ -177,6 +177,13 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
+static bool on_may_be_reused(void *arg, const struct uuid *segment)
+{
+	struct fsck_session *session = arg;
+
+	return fsck_copies_may_be_older(&session->copies, segment);
+}
+
 static const struct uuid *on_next_uploaded(void *arg, size_t *cursor, bool *ret_of_tree)
 {
 	const struct fsck_session *session = arg;
@@ -270,6 +277,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->required = on_required;
 	options->list_remote = on_list_remote;
 	options->next_uploaded = on_next_uploaded;
+	options->may_be_reused = on_may_be_reused;
 	options->find_root = fsck_roots_find;
 	options->arg = session;
 	progress_begin("checking", 0);

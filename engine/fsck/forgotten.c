@@ -1,6 +1,7 @@
 /*
- * Finds the segments whose directories were lost along with both copies of the catalogue. A repair
- * would forget them silently, so it looks for their traces: the upload journal, and checksum tables.
+ * Finds the segments whose files were lost along with both copies of the catalogue. A repair would
+ * forget them silently, so it looks for their traces: the upload journal, backups, checksum tables,
+ * and parts without a commit.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -80,7 +81,7 @@ int fsck_forget_uploaded(struct fsck *f, struct reterr *err)
 	return r;
 }
 
-/* ---- Orphaned tables ------------------------------------------------------------------------- */
+/* ---- Orphaned files -------------------------------------------------------------------------- */
 
 /* Returns 1 if the segment's tables reach beyond LENGTH, or if the last one cannot tell. */
 static int tables_may_exceed(struct fsck *f, const struct uuid *uuid, uint64_t length)
@@ -120,11 +121,47 @@ static int forget_if_orphaned(void *arg, const struct uuid *uuid)
 	return 0;
 }
 
-int fsck_forget_orphaned_tables(struct fsck *f)
+/* Returns 1 if the data area of one of the segment's parts is not blank. */
+static int has_written_part(struct fsck *f, const struct uuid *uuid)
+{
+	CLEANUP(part_list_done) struct part_list list = {0};
+	uint64_t end = 0;
+
+	int r = part_list_load(f->disk, uuid, &list);
+	for (size_t i = 0; r == 0 && end == 0 && i < list.count; i++) {
+		struct disk_file *file = NULL;
+
+		r = part_file_open(f->disk, PART_DATA, uuid, list.items[i].start, DISK_READ, &file);
+		if (r == 0)
+			r = part_file_nonzero_end(file, f->geometry.data_size, &end);
+		disk_close(file);
+	}
+	return r < 0 ? r : end > 0;
+}
+
+/* A directory that was not adopted has no commit: its first append was torn, or it has lost them. */
+static int report_if_uncommitted(void *arg, const struct uuid *uuid)
+{
+	struct fsck *f = arg;
+
+	if (fsck_has_record(f, uuid))
+		return 0;
+	const int r = has_written_part(f, uuid);
+	if (r > 0)
+		report_loss(f, uuid,
+			    "its files have data but no valid commit, and stay in segments/");
+	else if (r == 0 && fsck_known_length(f, uuid) > 0)
+		report_loss(f, uuid, "its directory has no data, although a copy has");
+	return r < 0 ? r : 0;
+}
+
+int fsck_forget_orphans(struct fsck *f)
 {
 	if (!may_lack_records(f))
 		return 0;
-	const int r = part_list_sealed(f->disk, forget_if_orphaned, f);
+	int r = part_list_segments(f->disk, report_if_uncommitted, f);
+	if (r == 0)
+		r = part_list_sealed(f->disk, forget_if_orphaned, f);
 	fsck_sort_records(f);
 	return r;
 }

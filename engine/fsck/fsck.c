@@ -182,7 +182,7 @@ static int fsck_repair(struct fsck *f, struct reterr *err)
 	if (r == 0)
 		r = fsck_confirm_catalogue(f);
 	if (r == 0)
-		r = fsck_forget_orphaned_tables(f);
+		r = fsck_forget_orphans(f);
 	if (r == 0 && f->catalogue_damaged)
 		r = fsck_repair_catalogue(f, err);
 	if (r == 0)

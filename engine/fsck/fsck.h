@@ -114,8 +114,8 @@ MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
  * -EBADMSG there is one, and the repair may not lose data.
  */
 MUST_CHECK int fsck_forget_uploaded(struct fsck *f, struct reterr *err);
-/* Before the catalogue is rebuilt: forgets the bytes of which only checksum tables are left. */
-MUST_CHECK int fsck_forget_orphaned_tables(struct fsck *f);
+/* Before the catalogue is rebuilt: reports the segments of which only unusable files are left. */
+MUST_CHECK int fsck_forget_orphans(struct fsck *f);
 
 /* ---- catalogue.c ----------------------------------------------------------------------------- */
 

@@ -26,6 +26,7 @@ struct chunk_check {
 	struct hash wanted;
 	bool local;
 	bool trusts_copies; /* WANTED may be damaged: a copy that verifies itself need not match it */
+	bool may_be_reused; /* a copy may be of an older segment: it can confirm bytes, but not replace them */
 };
 
 static int read_chunk(struct chunk_check *check)
@@ -151,12 +152,28 @@ static int restore_chunk(struct chunk_check *check)
 	return record_chunk(check);
 }
 
+/* Whether DATA, which a copy has supplied, matches the checksum or this disk. */
+static bool is_confirmed(struct chunk_check *check)
+{
+	const size_t size = (size_t)(check->chunk.to - check->chunk.from);
+	const struct hash copy = hash_of(check->data, size);
+
+	if (hash_equal(&copy, &check->wanted))
+		return true;
+	if (read_chunk(check) < 0)
+		return false;
+	const struct hash local = hash_of(check->data, size);
+	return hash_equal(&copy, &local);
+}
+
 /* Restores a corrupt local chunk from a copy, or else records it. */
 static int repair_chunk(struct chunk_check *check)
 {
 	struct fsck *f = check->f;
 
-	const int found = fetch_chunk(check);
+	int found = fetch_chunk(check);
+	if (found > 0 && check->may_be_reused)
+		found = is_confirmed(check);
 	if (found < 0 && f->options.allow_data_loss)
 		return found;
 	f->unreachable = (struct reterr){0}; /* the chunk is left as it is */
@@ -237,6 +254,7 @@ struct untabled {
 	uint8_t *local;      /* a chunk as this disk has it */
 	uint64_t known;      /* fsck_known_length() */
 	bool copies_ended;   /* they lack a chunk beyond KNOWN */
+	bool copy_differs;   /* in a chunk that it may not replace */
 	uint64_t unverified; /* bytes that neither a checksum nor a copy covers */
 };
 
@@ -273,6 +291,29 @@ static int survey(struct untabled *u)
 	return r;
 }
 
+/* A copy that differs from an intact chunk is of another segment with this UUID. */
+static int probe_copies(struct untabled *u)
+{
+	const struct sealed_header *h = &u->part.header;
+	uint32_t intact = h->page_count, doubtful = 0;
+
+	for (uint32_t i = h->page_count; i-- > 0;)
+		if (u->pages[i].verdict == PAGE_INTACT)
+			intact = i;
+		else
+			doubtful++;
+	u->check.trusts_copies = true;
+	if (doubtful == 0 || intact == h->page_count)
+		return 0;
+	const struct segment_range chunk = fsck_chunk(h, intact);
+	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, NULL);
+	if (r <= 0)
+		return r;
+	r = read_local(u, &chunk);
+	u->check.trusts_copies = memcmp(u->local, u->check.data, chunk.to - chunk.from) == 0;
+	return r;
+}
+
 /* Fetches as much of the chunk as the copies have, and sets RET_END to where that ends. */
 static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
 {
@@ -288,81 +329,6 @@ static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
 	return r < 0 ? r : 0;
 }
 
-static bool was_uploaded(const struct fsck *f, const struct uuid *segment)
-{
-	const struct uuid *uuid;
-	size_t cursor = 0;
-	bool is_of_tree;
-
-	while (f->options.next_uploaded &&
-	       (uuid = f->options.next_uploaded(f->options.arg, &cursor, &is_of_tree)))
-		if (uuid_equal(uuid, segment))
-			return true;
-	return false;
-}
-
-/*
- * Most corruption spares some sectors. So a copy that differs in all that are not zeroed may be of another
- * segment with this UUID. But the tree never reuses one, and an uploaded one cannot be reused.
- */
-static int probe_without_checksums(struct untabled *u)
-{
-	struct chunk_check *check = &u->check;
-	bool differs = false;
-
-	if (engine_class_is_tree((enum engine_class)check->segment->record.class))
-		return 0;
-	for (uint32_t i = 0; i < u->part.header.page_count; i++) {
-		uint64_t end;
-
-		check->chunk = fsck_chunk(&u->part.header, i);
-		const int r = fetch_prefix(u, &end);
-		u->copies_ended = false;
-		if (r < 0)
-			return r;
-		if (end == check->chunk.from)
-			break;
-		if (read_local(u, &check->chunk) < 0)
-			continue; /* the survey has found it corrupt */
-		for (size_t at = 0; at < end - check->chunk.from; at += DISK_SECTOR_SIZE) {
-			const size_t size = min_u64(end - check->chunk.from - at, DISK_SECTOR_SIZE);
-
-			if (slice_is_zero((struct slice){u->local + at, size}))
-				continue;
-			if (memcmp(u->local + at, check->data + at, size) == 0)
-				return 0;
-			differs = true;
-		}
-	}
-	check->trusts_copies = !differs || was_uploaded(check->f, &u->part.header.segment);
-	return 0;
-}
-
-/* A copy that differs from an intact chunk is of another segment with this UUID. */
-static int probe_copies(struct untabled *u)
-{
-	const struct sealed_header *h = &u->part.header;
-	uint32_t intact = h->page_count, doubtful = 0;
-
-	for (uint32_t i = h->page_count; i-- > 0;)
-		if (u->pages[i].verdict == PAGE_INTACT)
-			intact = i;
-		else
-			doubtful++;
-	u->check.trusts_copies = true;
-	if (doubtful == 0)
-		return 0;
-	if (intact == h->page_count)
-		return probe_without_checksums(u);
-	const struct segment_range chunk = fsck_chunk(h, intact);
-	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, NULL);
-	if (r <= 0)
-		return r;
-	r = read_local(u, &chunk);
-	u->check.trusts_copies = memcmp(u->local, u->check.data, chunk.to - chunk.from) == 0;
-	return r;
-}
-
 /* Compares a chunk that no checksum covers with the copies, and prefers their bytes. */
 static int compare_chunk(struct untabled *u)
 {
@@ -375,6 +341,10 @@ static int compare_chunk(struct untabled *u)
 		r = read_local(u, chunk);
 	if (r < 0)
 		return r;
+	if (check->may_be_reused && memcmp(check->data, u->local, end - chunk->from) != 0) {
+		u->copy_differs = true;
+		end = chunk->from;
+	}
 	const size_t fetched = (size_t)(end - chunk->from), rest = (size_t)(chunk->to - end);
 	u->unverified += rest;
 	fsck_unverified_range(check->f, &(struct segment_range){chunk->segment, end, chunk->to});
@@ -423,13 +393,35 @@ static int check_untabled_chunk(struct untabled *u, const struct remains_page *p
 	return r;
 }
 
+/* The tree never reuses a UUID. */
+static bool may_be_reused(const struct fsck *f, const struct catalogue_record *record)
+{
+	return !engine_class_is_tree((enum engine_class)record->class) &&
+	       f->options.may_be_reused && f->options.may_be_reused(f->options.arg, &record->uuid);
+}
+
+static void report_differing_copy(struct fsck *f, const struct segment_range *part)
+{
+	char path[DISK_PATH_MAX];
+
+	part_path(PART_DATA, &part->segment, part->from, path);
+	fsck_damage(
+		f,
+		"%s: a copy differs, but may be of an older segment with this UUID. If the copy is right, move this file out of the store, and repeat the repair",
+		path);
+}
+
 /* Verifies RANGE, a part, by the checksums that remain, and then by the copies. */
 static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 			  const struct segment_range *range)
 {
 	const uint64_t length = range->to - range->from;
 	struct untabled u = {
-		.check = {.f = f, .segment = segment, .sealed = &u.part, .local = true},
+		.check = {.f = f,
+			  .segment = segment,
+			  .sealed = &u.part,
+			  .local = true,
+			  .may_be_reused = may_be_reused(f, &segment->record)},
 		.part.header = {.segment = range->segment,
 				.start = range->from,
 				.length = length,
@@ -454,6 +446,8 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 		u.check.chunk = fsck_chunk(&u.part.header, i);
 		r = check_untabled_chunk(&u, &u.pages[i]);
 	}
+	if (r == 0 && u.copy_differs)
+		report_differing_copy(f, range);
 	if (r == 0 && u.unverified > 0) {
 		fsck_unverified(f, range, u.unverified);
 		segment->undecided |= !f->options.allow_data_loss;

@@ -66,7 +66,7 @@ void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t 
 	(void)reterr_set(&finding, -ENODATA,
 			 "segment %s: %" PRIu64 " bytes of the part at byte %" PRIu64
 			 " could not be verified and are kept unchanged: they have neither a "
-			 "checksum nor a copy",
+			 "checksum nor a matching copy",
 			 uuid_format(&part->segment, text), bytes, part->from);
 	if (f->options.found && f->pass == FSCK_PASS_CHECK)
 		f->options.found(f->options.arg, &finding, f->options.allow_data_loss);

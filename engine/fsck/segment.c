@@ -42,26 +42,6 @@ static bool can_refetch(const struct fsck *f, const struct part_found *found)
 	return found->data || !found->has_marker || f->options.copies_verified > 0;
 }
 
-/* Sets RET to the offset after the last nonzero byte of FILE, which has SIZE bytes. */
-static int find_last_nonzero(struct disk_file *file, uint64_t size, uint64_t *ret)
-{
-	uint8_t block[DISK_BLOCK_SIZE];
-
-	*ret = 0;
-	for (uint64_t at = 0; at < size; at = disk_next_data(file, at + sizeof(block))) {
-		size_t got;
-		int r = disk_read_around(file, block, sizeof(block), at, &got, NULL);
-		if (r < 0)
-			return r;
-		if (slice_is_zero((struct slice){block, got}))
-			continue;
-		while (block[got - 1] == 0)
-			got--;
-		*ret = at + got;
-	}
-	return 0;
-}
-
 /* The tree writes no empty frames, so the first one is where preallocated zeros begin. */
 static int end_of_tree_frames(struct fsck *f, const struct uuid *segment, uint64_t start,
 			      struct disk_file *file, uint64_t *end)
@@ -105,7 +85,7 @@ static int pass_zeros(struct fsck *f, struct fsck_segment *segment, const struct
 	if (segment->record.class == ENGINE_CLASS_TREE_LOG &&
 	    intent_has_records(&f->geometry, part->file, part_tag(&part->segment, part->start)))
 		*size = intent_start(&f->geometry);
-	int r = find_last_nonzero(part->file, *size, &end);
+	int r = part_file_nonzero_end(part->file, *size, &end);
 	if (r < 0)
 		return r;
 	const bool exact = is_tree && end_of_tree_frames(f, &part->segment, part->start, part->file,

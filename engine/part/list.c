@@ -218,25 +218,37 @@ int part_dirs_create(struct disk *disk, struct reterr *err)
 	return 0;
 }
 
+int part_file_nonzero_end(struct disk_file *file, uint64_t size, uint64_t *ret)
+{
+	uint8_t block[DISK_BLOCK_SIZE];
+
+	*ret = 0;
+	for (uint64_t at = 0; at < size; at = disk_next_data(file, at + sizeof(block))) {
+		size_t got;
+		int r = disk_read_around(file, block, sizeof(block), at, &got, NULL);
+		if (r < 0)
+			return r;
+		if (slice_is_zero((struct slice){block, got}))
+			continue;
+		while (block[got - 1] == 0)
+			got--;
+		*ret = at + got;
+	}
+	return 0;
+}
+
 /*
  * An open part gets its full size before any data. So a shorter file with a byte other than zero is
  * a sealed part, or has lost its commit tables. part_scan() looks only at one sector of it.
  */
 static int is_short_with_data(struct disk_file *file, const struct part_geometry *geometry)
 {
-	uint8_t block[DISK_BLOCK_SIZE];
-	uint64_t size;
-	size_t got;
+	uint64_t size, end = 0;
 
 	int r = disk_size(file, &size);
-	if (r < 0 || size >= part_table_offset(geometry, PART_TABLE_COPIES))
-		return r;
-	for (uint64_t at = 0; r == 0 && at < size; at += sizeof(block)) {
-		r = disk_read_around(file, block, sizeof(block), at, &got, NULL);
-		if (r == 0)
-			r = !slice_is_zero((struct slice){block, got});
-	}
-	return r;
+	if (r == 0 && size < part_table_offset(geometry, PART_TABLE_COPIES))
+		r = part_file_nonzero_end(file, size, &end);
+	return r < 0 ? r : end > 0;
 }
 
 static int part_has_bytes(struct disk *disk, const struct part_geometry *geometry,

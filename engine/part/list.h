@@ -40,6 +40,8 @@ MUST_CHECK int part_file_open(struct disk *disk, enum part_file which, const str
 /* The size of the file with the part's bytes. -ENOENT there is none; the disk's errors. */
 MUST_CHECK int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start,
 			      uint64_t *ret);
+/* The offset after the last nonzero byte among the first SIZE of FILE. An unreadable one counts. */
+MUST_CHECK int part_file_nonzero_end(struct disk_file *file, uint64_t size, uint64_t *ret);
 
 /* Reads local parts without verification. Short at a gap or an evicted part. */
 MUST_CHECK int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset,

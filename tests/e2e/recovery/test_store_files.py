@@ -12,8 +12,8 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json, tear, uploaded_tail
-from lib import (MIB, Pointer, Store, append, check, check_eq, check_in, frame, new_uuid, protofs, random_bytes, read, refused, stats,
-                 wait_for, write, xxh3)
+from lib import (MIB, Pointer, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, random_bytes, read, refused,
+                 stats, wait_for, write, xxh3)
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -222,8 +222,11 @@ def test_an_adopted_segment_without_checksums_is_not_called_intact():
             check_eq(read(mnt / f"space/{segment}"), data, "the segment")
 
 
-def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path):
-    segment, old, new = new_uuid(), frame(random_bytes(5000)), frame(random_bytes(5000))
+@pytest.mark.parametrize("shared", [0, 2000, 200_000])
+@pytest.mark.parametrize("lost", ["*", "*.table"])
+def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path, shared, lost):
+    segment, start = new_uuid(), random_bytes(shared)
+    old, new = (frame(start + random_bytes(5000)) for _ in range(2))
     with Store() as store:
         with store.mount() as mnt:
             append(mnt / f"space/{segment}", old)
@@ -231,12 +234,48 @@ def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path
             os.unlink(mnt / f"space/{segment}")
         with store.mount() as mnt:
             append(mnt / f"space/{segment}", new)
-        shutil.rmtree(store / f"sealed/{segment}")
+        for path in glob.glob(store / f"sealed/{segment}/{lost}"):
+            os.unlink(path)
         repair = ("--repair", "--from", tmp_path / "backup")
-        check_in("could not be verified", store.fsck(*repair, ok=1).err, "the refusal")
+        check_in("a copy differs, but may be of an older segment", store.fsck(*repair, ok=1).err, "the refusal")
         store.fsck(*repair, "--allow-data-loss", ok=3)
         with store.mount() as mnt:
             check_eq(read(mnt / f"space/{segment}"), new, "the segment")
+
+
+def test_a_backup_replaces_a_doubtful_part_that_is_moved_away(tmp_path):
+    segment, data = new_uuid(), frame(random_bytes(5000))
+    with Store() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", data)
+            protofs("backup", mnt, tmp_path / "backup")
+        part, = glob.glob(store / f"segments/{segment}/*")
+        flip(part, 100)
+        shutil.rmtree(store / f"sealed/{segment}")
+        repair = ("--repair", "--from", tmp_path / "backup")
+        check_in(f"{os.path.relpath(part, store.dir)}: a copy differs", store.fsck(*repair, ok=1).err, "the refusal")
+        shutil.move(part, tmp_path)
+        store.fsck(*repair)
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+
+
+@pytest.mark.parametrize("has_data", [True, False], ids=["uncommitted", "empty"])
+def test_a_segment_that_has_lost_its_commits_with_the_catalogue_is_reported(tmp_path, has_data):
+    segment = new_uuid()
+    with Store("--block-size", "64K") as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", frame(random_bytes(5000)))
+            protofs("backup", mnt, tmp_path / "backup")
+        part, = glob.glob(store / f"segments/{segment}/*")
+        os.truncate(part, 8 * MIB if has_data else 0)  # the longer one is like an open part whose commit tables are zeroed
+        shutil.rmtree(store / f"sealed/{segment}")
+        for path in glob.glob(store / "catalogue*"):
+            os.unlink(path)
+        done = store.fsck("--repair", *([] if has_data else ["--from", tmp_path / "backup"]), ok=3)
+        check_in(f"segment {segment}: its {'files have data but' if has_data else 'directory has no data'}", done.err, "the report")
+        with store.mount():
+            check(os.path.exists(part), "the part is deleted")
 
 
 def test_a_bucket_without_manifests_is_not_called_unused(tmp_path):
