@@ -916,10 +916,13 @@ struct engine_fsck_options {
 			const struct uuid *(*next_uploaded)(void *arg, size_t *cursor,
 							    bool *ret_of_tree);
 			/*
-			 * Optional, with REPAIR. Whether a copy may hold an older segment with this
-			 * UUID. Copies then replace only bytes whose checksum they match.
+			 * How many of the COPIES_VERIFIED are backups, which come first. A backup may
+			 * hold an older segment with the same UUID, so it replaces only bytes whose
+			 * checksum it matches, and does not extend a sealed segment.
 			 */
-			bool (*may_be_reused)(void *arg, const struct uuid *segment);
+			size_t backup_count;
+			/* With BACKUP_COUNT. Like KNOWN, but without what only a backup has. */
+			uint64_t (*uploaded)(void *arg, const struct uuid *segment);
 		};
 	};
 };

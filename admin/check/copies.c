@@ -74,13 +74,6 @@ uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segmen
 	return there > saved ? there : saved;
 }
 
-/* The UUID of an uploaded segment cannot be reused, but a backup may predate the upload. */
-bool fsck_copies_may_be_older(struct fsck_copies *copies, const struct uuid *segment)
-{
-	return fsck_journal_length(&copies->journal, segment) == 0 ||
-	       (copies->backup && fsck_backup_length(copies->backup, segment) > 0);
-}
-
 static int find_own_point(struct fsck_copies *copies, const struct store *store,
 			  struct restore_point *ret, struct reterr *err)
 {

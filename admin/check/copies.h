@@ -43,8 +43,6 @@ void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
 /* The length that SEGMENT once had; 0 if unknown. */
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment);
-/* Whether a copy may hold a removed segment whose UUID the store has reused for SEGMENT. */
-bool fsck_copies_may_be_older(struct fsck_copies *copies, const struct uuid *segment);
 
 /*
  * Lists the segments that the store on DISK, in directory PATH, has in its bucket. The caller frees

@@ -177,11 +177,11 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 		store_why(&why, r));
 }
 
-static bool on_may_be_reused(void *arg, const struct uuid *segment)
+static uint64_t on_uploaded(void *arg, const struct uuid *segment)
 {
-	struct fsck_session *session = arg;
+	const struct fsck_session *session = arg;
 
-	return fsck_copies_may_be_older(&session->copies, segment);
+	return fsck_journal_length(&session->copies.journal, segment);
 }
 
 static const struct uuid *on_next_uploaded(void *arg, size_t *cursor, bool *ret_of_tree)
@@ -273,11 +273,12 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->copies = session->copies.readers;
 	options->copy_count = session->copies.count;
 	options->copies_verified = session->copies.verified;
+	options->backup_count = session->copies.backup ? 1 : 0;
 	options->known = on_known;
+	options->uploaded = on_uploaded;
 	options->required = on_required;
 	options->list_remote = on_list_remote;
 	options->next_uploaded = on_next_uploaded;
-	options->may_be_reused = on_may_be_reused;
 	options->find_root = fsck_roots_find;
 	options->arg = session;
 	progress_begin("checking", 0);

@@ -66,6 +66,27 @@ int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t 
 		&why);
 }
 
+bool fsck_backup_may_be_older(const struct fsck *f, const struct fsck_segment *segment)
+{
+	/* The tree never reuses a UUID. */
+	return f->options.backup_count > 0 &&
+	       !engine_class_is_tree((enum engine_class)segment->record.class);
+}
+
+int fsck_read_bucket(struct fsck *f, const struct segment_range *range, uint8_t *data)
+{
+	struct fetch copies = copies_of(f, &range->segment, NULL);
+	struct reterr why = {0};
+
+	if (copies.count <= f->options.backup_count)
+		return 0;
+	copies.copies += f->options.backup_count;
+	copies.count -= f->options.backup_count;
+	return fetched(
+		f, fetch_bytes(&copies, data, (size_t)(range->to - range->from), range->from, &why),
+		&why);
+}
+
 struct stream {
 	fsck_bytes_fn *fn;
 	void *arg;

@@ -168,6 +168,10 @@ uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment);
 /* Returns 1, or 0 if no copy has RANGE. CHECKSUM may be NULL. */
 MUST_CHECK int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
 				const struct hash *checksum);
+/* Whether a backup may hold a removed segment whose UUID SEGMENT has reused. A bucket never does. */
+bool fsck_backup_may_be_older(const struct fsck *f, const struct fsck_segment *segment);
+/* Like fsck_read_copies() without a checksum, but leaves the backups out. */
+MUST_CHECK int fsck_read_bucket(struct fsck *f, const struct segment_range *range, uint8_t *data);
 /* Passes RANGE to FN, as far as the copies have it. */
 typedef int fsck_bytes_fn(void *arg, const void *data, size_t size);
 MUST_CHECK int fsck_stream_copies(struct fsck *f, const struct segment_range *range,

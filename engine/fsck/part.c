@@ -26,7 +26,7 @@ struct chunk_check {
 	struct hash wanted;
 	bool local;
 	bool trusts_copies; /* WANTED may be damaged: a copy that verifies itself need not match it */
-	bool may_be_reused; /* a copy may be of an older segment: it can confirm bytes, but not replace them */
+	bool backup_differs; /* in a chunk that it may not replace */
 };
 
 static int read_chunk(struct chunk_check *check)
@@ -152,18 +152,34 @@ static int restore_chunk(struct chunk_check *check)
 	return record_chunk(check);
 }
 
-/* Whether DATA, which a copy has supplied, matches the checksum or this disk. */
+/* Whether DATA, which a copy has supplied, matches a checksum that remains, or this disk. */
 static bool is_confirmed(struct chunk_check *check)
 {
 	const size_t size = (size_t)(check->chunk.to - check->chunk.from);
+	const uint64_t page = (check->chunk.from - check->sealed->header.start) / PART_PAGE_SIZE;
 	const struct hash copy = hash_of(check->data, size);
+	struct block_votes votes;
 
 	if (hash_equal(&copy, &check->wanted))
+		return true;
+	if (size == PART_PAGE_SIZE &&
+	    block_votes_load(check->sealed->blocks, page, check->data, &votes) &&
+	    block_votes_for(&votes, &copy))
 		return true;
 	if (read_chunk(check) < 0)
 		return false;
 	const struct hash local = hash_of(check->data, size);
 	return hash_equal(&copy, &local);
+}
+
+/* Replaces DATA, which may be of an older segment, with the bucket's. Results as for fetch_chunk(). */
+static int fetch_from_bucket(struct chunk_check *check, uint64_t end)
+{
+	const struct segment_range range = {check->chunk.segment, check->chunk.from, end};
+	const int found = fsck_read_bucket(check->f, &range, check->data);
+
+	check->backup_differs |= found == 0;
+	return found;
 }
 
 /* Restores a corrupt local chunk from a copy, or else records it. */
@@ -172,8 +188,9 @@ static int repair_chunk(struct chunk_check *check)
 	struct fsck *f = check->f;
 
 	int found = fetch_chunk(check);
-	if (found > 0 && check->may_be_reused)
-		found = is_confirmed(check);
+	if (found > 0 && check->trusts_copies && fsck_backup_may_be_older(f, check->segment) &&
+	    !is_confirmed(check))
+		found = fetch_from_bucket(check, check->chunk.to);
 	if (found < 0 && f->options.allow_data_loss)
 		return found;
 	f->unreachable = (struct reterr){0}; /* the chunk is left as it is */
@@ -254,7 +271,6 @@ struct untabled {
 	uint8_t *local;      /* a chunk as this disk has it */
 	uint64_t known;      /* fsck_known_length() */
 	bool copies_ended;   /* they lack a chunk beyond KNOWN */
-	bool copy_differs;   /* in a chunk that it may not replace */
 	uint64_t unverified; /* bytes that neither a checksum nor a copy covers */
 };
 
@@ -341,9 +357,12 @@ static int compare_chunk(struct untabled *u)
 		r = read_local(u, chunk);
 	if (r < 0)
 		return r;
-	if (check->may_be_reused && memcmp(check->data, u->local, end - chunk->from) != 0) {
-		u->copy_differs = true;
-		end = chunk->from;
+	if (fsck_backup_may_be_older(check->f, check->segment) &&
+	    memcmp(check->data, u->local, end - chunk->from) != 0) {
+		r = fetch_from_bucket(check, end);
+		if (r < 0)
+			return r;
+		end = r ? end : chunk->from;
 	}
 	const size_t fetched = (size_t)(end - chunk->from), rest = (size_t)(chunk->to - end);
 	u->unverified += rest;
@@ -393,21 +412,14 @@ static int check_untabled_chunk(struct untabled *u, const struct remains_page *p
 	return r;
 }
 
-/* The tree never reuses a UUID. */
-static bool may_be_reused(const struct fsck *f, const struct catalogue_record *record)
-{
-	return !engine_class_is_tree((enum engine_class)record->class) &&
-	       f->options.may_be_reused && f->options.may_be_reused(f->options.arg, &record->uuid);
-}
-
-static void report_differing_copy(struct fsck *f, const struct segment_range *part)
+static void report_differing_backup(struct fsck *f, const struct segment_range *part)
 {
 	char path[DISK_PATH_MAX];
 
 	part_path(PART_DATA, &part->segment, part->from, path);
 	fsck_damage(
 		f,
-		"%s: a copy differs, but may be of an older segment with this UUID. If the copy is right, move this file out of the store, and repeat the repair",
+		"%s: the backup differs, but may be of an older segment with this UUID. If the backup is right, move this file out of the store, and repeat the repair",
 		path);
 }
 
@@ -417,11 +429,7 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 {
 	const uint64_t length = range->to - range->from;
 	struct untabled u = {
-		.check = {.f = f,
-			  .segment = segment,
-			  .sealed = &u.part,
-			  .local = true,
-			  .may_be_reused = may_be_reused(f, &segment->record)},
+		.check = {.f = f, .segment = segment, .sealed = &u.part, .local = true},
 		.part.header = {.segment = range->segment,
 				.start = range->from,
 				.length = length,
@@ -446,8 +454,8 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 		u.check.chunk = fsck_chunk(&u.part.header, i);
 		r = check_untabled_chunk(&u, &u.pages[i]);
 	}
-	if (r == 0 && u.copy_differs)
-		report_differing_copy(f, range);
+	if (r == 0 && u.check.backup_differs)
+		report_differing_backup(f, range);
 	if (r == 0 && u.unverified > 0) {
 		fsck_unverified(f, range, u.unverified);
 		segment->undecided |= !f->options.allow_data_loss;

@@ -281,7 +281,10 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 {
 	struct catalogue_record *record = &segment->record;
 	const bool sealed_state = record->state == CATALOGUE_SEALED;
-	const uint64_t known = fsck_known_length(f, &record->uuid);
+	const bool has_exact_length = sealed_state && !f->catalogue_damaged && !f->catalogue_torn;
+	const uint64_t known = has_exact_length && fsck_backup_may_be_older(f, segment)
+				       ? f->options.uploaded(f->options.arg, &record->uuid)
+				       : fsck_known_length(f, &record->uuid);
 	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
 	const uint64_t begun = record->length + (!sealed_state && record->flags & CATALOGUE_BEGUN);
 	const uint64_t recorded = !sealed_state && record->durable > begun ? record->durable

@@ -237,10 +237,41 @@ def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path
         for path in glob.glob(store / f"sealed/{segment}/{lost}"):
             os.unlink(path)
         repair = ("--repair", "--from", tmp_path / "backup")
-        check_in("a copy differs, but may be of an older segment", store.fsck(*repair, ok=1).err, "the refusal")
+        check_in("the backup differs, but may be of an older segment", store.fsck(*repair, ok=1).err, "the refusal")
         store.fsck(*repair, "--allow-data-loss", ok=3)
         with store.mount() as mnt:
             check_eq(read(mnt / f"space/{segment}"), new, "the segment")
+
+
+def test_a_backup_does_not_extend_a_segment_that_has_reused_its_uuid(tmp_path):
+    segment, data = new_uuid(), frame(random_bytes(5000))
+    with Store() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", data + frame(b"removed"))
+            protofs("backup", mnt, tmp_path / "backup")
+            os.unlink(mnt / f"space/{segment}")
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", data)
+        store.fsck("--repair", "--from", tmp_path / "backup")
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+
+
+@pytest.mark.parametrize("witness", ["bucket", "block checksums"])
+def test_a_backup_does_not_stop_the_repair_of_a_part_without_a_table(tmp_path, witness):
+    segment, data = new_uuid(), frame(random_bytes(2 * MIB))  # a small part has no block checksums
+    with clouded() if witness == "bucket" else Store() as store:
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", data)
+            protofs("backup", mnt, tmp_path / "backup")
+            if witness == "bucket":
+                protofs("flush", mnt)
+        flip(*glob.glob(store / f"segments/{segment}/*"), 100)
+        for path in glob.glob(store / f"sealed/{segment}/{'*' if witness == 'bucket' else '*.table'}"):
+            os.unlink(path)
+        store.fsck("--repair", "--allow-data-loss", "--from", tmp_path / "backup")
+        with store.mount() as mnt:
+            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
 
 
 def test_a_backup_replaces_a_doubtful_part_that_is_moved_away(tmp_path):
@@ -253,7 +284,7 @@ def test_a_backup_replaces_a_doubtful_part_that_is_moved_away(tmp_path):
         flip(part, 100)
         shutil.rmtree(store / f"sealed/{segment}")
         repair = ("--repair", "--from", tmp_path / "backup")
-        check_in(f"{os.path.relpath(part, store.dir)}: a copy differs", store.fsck(*repair, ok=1).err, "the refusal")
+        check_in(f"{os.path.relpath(part, store.dir)}: the backup differs", store.fsck(*repair, ok=1).err, "the refusal")
         shutil.move(part, tmp_path)
         store.fsck(*repair)
         with store.mount() as mnt:
