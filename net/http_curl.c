@@ -458,7 +458,7 @@ static int curl_perform(struct http_transport *base, const struct http_request *
 
 	invariant(request->header_count <= HTTP_HEADERS_MAX);
 	int r = make_headers(request, exchange.asks, &headers);
-	if (r == 0)
+	if (r >= 0)
 		r = http_pool_take(&curl->pool, &connection);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));

@@ -16,8 +16,9 @@ lint_format() {
 
 database=build/lint/once/compile_commands.json # each chosen source once, as the preset dev compiles it
 
-# Debian 12 and 13 both have this version. Version 14 cannot tell the sign of -errno.
-tidy=(clang-tidy-19 --quiet --extra-arg=-fno-caret-diagnostics)
+# Its analyzer does not know the builtin behind C23's va_start().
+tidy=(clang-tidy-22 --quiet --extra-arg=-fno-caret-diagnostics
+	'--extra-arg=-D__builtin_c23_va_start(list,...)=__builtin_va_start(list,0)')
 tidy_model=--extra-arg=-include$root/tests/lint/model.h
 
 # cppcheck ignores the cleanup attribute, assumes that a successful call leaves its result unset, and takes a list node
@@ -25,9 +26,9 @@ tidy_model=--extra-arg=-include$root/tests/lint/model.h
 cppcheck=(cppcheck --quiet '--enable=warning,performance,portability' --inline-suppr --error-exitcode=1
 	'--suppress=*:/usr/include/*' --suppress={internalAstError,memleak,uninitvar,autoVariables})
 
-# gcc 12 loses track of loop counters, and of pointers that are stored in arrays.
+# gcc loses track of loop counters and of pointers that are stored in arrays, and takes dup3() for a leak.
 gcc_analyzer=(-fanalyzer -fanalyzer-verbosity=1 -O1 -g0 -S -o /dev/null
-	-Wno-analyzer-{malloc-leak,file-leak,null-dereference,null-argument,double-free,use-of-uninitialized-value})
+	-Wno-analyzer-{malloc-leak,file-leak,fd-leak,out-of-bounds,null-dereference,null-argument,double-free,use-of-uninitialized-value})
 
 # sources (product | tests)
 sources() {

@@ -82,6 +82,14 @@ static int report_missing(const struct location *location, struct reterr *err)
 		block_key_of_block(location->segment, location->position, key), location->offset);
 }
 
+static struct tail *known_tail(struct cloud_reader *reader, const struct location *location,
+			       size_t size, bool may_be_cached)
+{
+	struct tail *tail = tail_find(reader, location);
+
+	return !tail && may_be_cached ? tail_cached(reader, location, size) : tail;
+}
+
 /* Reads within one block. The read is short only at the end of the uploaded bytes. */
 static int read_location(struct cloud_reader *reader, const struct location *location, void *data,
 			 size_t size, size_t *ret, struct reterr *err)
@@ -92,9 +100,7 @@ static int read_location(struct cloud_reader *reader, const struct location *loc
 		r = reader_stopped(reader, err);
 		if (r < 0)
 			return r;
-		struct tail *tail = tail_find(reader, location);
-		if (!tail && round == 0)
-			tail = tail_cached(reader, location, size);
+		struct tail *tail = known_tail(reader, location, size, round == 0);
 		bool fresh = !tail, there = false;
 		if (!tail) {
 			r = read_block(reader, location, data, size, &there, ret, err);

@@ -202,9 +202,11 @@ void segment_await_commit(struct engine_segment *segment, uint64_t length)
 	sleeper_done(&waiter.sleeper);
 	segment_lock(segment);
 	/* A sleeping waiter may hold a latch that this thread needs. */
+	/* NOLINTBEGIN(clang-analyzer-core.StackAddressEscape): its waker has dequeued WAITER */
 	if (waiter.leads && !segment_latched(segment, SEGMENT_COMMITTING) &&
 	    !can_commit(segment, length))
 		wake_commit_queue(segment);
+	/* NOLINTEND(clang-analyzer-core.StackAddressEscape) */
 }
 
 struct sleeper *segment_end_commit(struct engine_segment *segment)
