@@ -182,7 +182,9 @@ set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
-set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+foreach(component PROTOFS PYTHON)	# not ENGINE, whose triggers would become executable
+	set(CPACK_DEBIAN_${component}_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+endforeach()
 
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_NAME protofs)
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_SECTION admin)
@@ -199,7 +201,8 @@ to peers and to S3. It stores files, snapshots and records.")
 # The package and all its files are named after the SONAME, so that two can be installed together.
 set(CPACK_DEBIAN_ENGINE_PACKAGE_NAME libprotofs-engine${PROTOFS_SOVERSION})
 set(CPACK_DEBIAN_ENGINE_PACKAGE_SECTION libs)
-set(CPACK_DEBIAN_ENGINE_PACKAGE_CONTROL_EXTRA "${CMAKE_SOURCE_DIR}/packaging/engine/triggers")
+configure_file(packaging/engine/triggers triggers COPYONLY NO_SOURCE_PERMISSIONS)
+set(CPACK_DEBIAN_ENGINE_PACKAGE_CONTROL_EXTRA "${CMAKE_BINARY_DIR}/triggers")
 set(CPACK_DEBIAN_ENGINE_DEBUGINFO_PACKAGE ON)
 set(CPACK_COMPONENT_ENGINE_DESCRIPTION "Log of immutable atoms with one root pointer: library")
 

@@ -36,7 +36,7 @@ target_compile_options(protofs_options INTERFACE
 	-fdata-sections
 	-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=
 	$<$<NOT:$<CONFIG:Debug>>:-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=>)
-target_link_options(protofs_options INTERFACE -Wl,--gc-sections -Wl,--as-needed)
+target_link_options(protofs_options INTERFACE -Wl,--gc-sections -Wl,--as-needed -Wl,--build-id)
 
 if(PROTOFS_LINE_TABLES_ONLY)
 	target_compile_options(protofs_options INTERFACE -g1)

@@ -12,8 +12,13 @@
 
 ARG BASE=debian:bookworm-slim
 
+FROM mambaorg/micromamba:2 AS micromamba
+
 FROM $BASE AS build
 WORKDIR /src
+# Debian's GCC and CMake are too old, so ./dev fetches them from conda-forge.
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
+ENV PATH=/src/build/servers/toolchain/tools:$PATH
 # The tools first, so that a change of the sources does not install them again.
 COPY dev ./
 COPY scripts/lib scripts/lib

@@ -25,7 +25,7 @@ main() {
 		as_root=(sudo)
 	fi
 	say "Installing to ${DESTDIR-}$prefix"
-	"${as_root[@]}" cmake --install build/release --prefix "$prefix" --strip >&2
+	"${as_root[@]}" "$(command -v cmake)" --install build/release --prefix "$prefix" --strip >&2
 
 	[[ -z ${DESTDIR-} ]] || return 0
 	link_mount_helpers "$prefix" "${as_root[@]}"

@@ -30,7 +30,7 @@ jobs:
           fetch-depth: 0 # the analyzers need to know what has changed
           persist-credentials: false
 
-      # ./dev lint takes Helm from conda-forge.
+      # ./dev takes GCC, CMake, Node.js and Helm from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba

@@ -62,9 +62,14 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      # ./dev takes GCC and CMake from conda-forge.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
       - name: Build
         run: >
           docker run --rm --env DEBFULLNAME --env DEBEMAIL --volume "$PWD:/src" --workdir /src
+          --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro"
           debian:${{ matrix.debian }} ./dev package ${{ matrix.kinds }}
       - name: Name each deb after its Debian release
         run: |

@@ -51,7 +51,8 @@ def instructions(dockerfile, stage):
         name, _, arguments = line.partition(" ")
         if name == "FROM":
             base, _, alias = arguments.partition(" AS ")
-            check(base == "$BASE" or base in stages, f"{dockerfile} needs the image {base}")
+            is_build_tool = alias == "micromamba"
+            check(base == "$BASE" or base in stages or is_build_tool, f"{dockerfile} needs the image {base}")
             current = stages[alias] = list(stages.get(base, ()))
         elif name.isupper():
             current.append((name, arguments))
