@@ -64,7 +64,7 @@ make_curl_stub() {
 # The program keeps its symbol table, so that a backtrace names functions without a debug package.
 build_portable() {
 	say "Building for $machine"
-	cmake --preset release -B "$work/build" --log-level=WARNING --no-warn-unused-cli -DPROTOFS_CSI=OFF --toolchain "$root/cmake/ProtofsToolchain.cmake" \
+	cmake --preset release -B "$work/build" --log-level=WARNING -Wno-unused-cli -DPROTOFS_CSI=OFF --toolchain "$root/cmake/ProtofsToolchain.cmake" \
 		-DPROTOFS_MACHINE="$machine" -DCMAKE_SYSROOT="$sysroot" -DPROTOFS_BUNDLE="$bundle" -DCURL_LIBRARY="$work/libcurl.so" \
 		-DCMAKE_C_FLAGS="${flags[*]}" -DCMAKE_C_FLAGS_RELWITHDEBINFO='-O2 -DNDEBUG' -DBUILD_TESTING=OFF >/dev/null
 	GLIBC_TUNABLES=$huge_pages cmake --build "$work/build" --target protofs man >&2
