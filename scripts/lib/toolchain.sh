@@ -18,6 +18,7 @@ need_toolchain() {
 	platform=linux-${machine/x86_64/64}
 	need_conda toolchain "gcc_impl_$platform=16" cmake=4.4
 	if [[ ! -x $dir/tools/gcc ]]; then
+		rm -f -- "$dir"/lib/gcc/*/*/specs # it makes programs load conda-forge's libraries
 		mkdir -p -- "$dir/tools"
 		ln -sf ../bin/{cmake,cpack,ctest} "$dir/tools"
 		ln -sf "../bin/$machine-conda-linux-gnu-gcov" "$dir/tools/gcov"
