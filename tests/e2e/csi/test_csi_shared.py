@@ -10,7 +10,7 @@ import pytest
 import cluster_lib
 from csi_lib import PROTOFS_CSI, Driver, capability
 from kubelet import Cluster, Pod
-from lib import mounted_below, next_number, read, run, wait_for, write
+from lib import detach, mounted_below, next_number, read, run, wait_for, write
 
 pytestmark = pytest.mark.root("to bind mounts")
 MANY, READERS = 5, 3
@@ -23,6 +23,7 @@ class Rig(Cluster):
     def __init__(self):
         super().__init__()
         self.members = self.enter_context(cluster_lib.Cluster(3, "writers=any", "allow_other", "private_views"))
+        self.callback(self.detach_pods)
         self.nodes = [self.shared_node(member) for member in (self.members.leader(), *self.members.followers())]
         self.controller = self.enter_context(Driver(self.base, "controller", shared=self.nodes[-1].member))
 
@@ -32,6 +33,11 @@ class Rig(Cluster):
                       "--check-interval=0.1", name=name, env=self.api.environment, shared=member)
         node.name, node.root, node.member = name, f"{self.base}/{name}-root", member
         return self.enter_context(node)
+
+    def detach_pods(self):
+        """A member keeps running after its unmount while a pod has a bind mount of it."""
+        for path in mounted_below(self.base):
+            detach(path)
 
     def volume(self, create=True):
         name = f"pvc-{next_number()}"
