@@ -103,9 +103,9 @@ def guarded_suite(request, private_mounts):
     """No suite hangs, and none leaves a mount or a server behind."""
     seconds = max([lib.TIMEOUT, *(mark.args[0] for mark in request.node.iter_markers("time_limit"))])
     timer = lib.watchdog(seconds, request.config.stash[UNCAPTURED_STDERR])
-    yield
-    lib.clean_up()
-    timer.cancel()
+    # After a yield, this would precede the teardown of a module's fixture that its last case does not use, and hide its errors.
+    request.node.addfinalizer(timer.cancel)
+    request.node.addfinalizer(lib.clean_up)
 
 
 @pytest.fixture(autouse=True)
