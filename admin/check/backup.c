@@ -5,7 +5,12 @@
 #include <stdlib.h>
 
 #include "admin/restore/restore_from.h"
+#include "base/array.h"
+#include "base/compare.h"
+#include "base/text/utc.h"
 #include "engine/engine.h"
+#include "engine/meta/catalogue.h"
+#include "process/log.h"
 #include "store/store.h"
 
 struct reader {
@@ -13,12 +18,76 @@ struct reader {
 	struct fsck_backup *backup;
 };
 
+/* A UUID whose segments in the store and in the backup were created at different times. */
+struct reuse {
+	struct uuid segment;
+	uint64_t created_ns; /* in the backup */
+	bool is_reported;
+};
+
 struct fsck_backup {
 	struct reader verified, raw;
 	struct restore_from *from;
 	struct reterr error;         /* see fsck_backup_error() */
 	struct segment_range listed; /* the segment that was last looked up in the list */
+	struct {
+		struct reuse *items; /* by UUID */
+		size_t count, capacity;
+	} reuses;
 };
+
+/* ---- Reused UUIDs --------------------------------------------------------------------------- */
+
+static int note_if_reused(void *arg, const struct catalogue_record *record)
+{
+	struct fsck_backup *backup = arg;
+	const uint64_t created_ns =
+		point_details_times(&backup->from->details, &record->uuid).created_ns;
+
+	if (record->state == CATALOGUE_REMOVED || record->created_ns == 0 || created_ns == 0 ||
+	    created_ns == record->created_ns)
+		return 0;
+	return ARRAY_APPEND(&backup->reuses, items,
+			    (struct reuse){.segment = record->uuid, .created_ns = created_ns});
+}
+
+int fsck_backup_find_reuses(struct fsck_backup *backup, struct disk *disk, const struct uuid *store,
+			    struct reterr *err)
+{
+	struct catalogue *catalogue = NULL;
+	struct reterr why = {0};
+
+	const int r = catalogue_open(disk, store, true, note_if_reused, backup, &why, &catalogue);
+	catalogue_close(catalogue);
+	SORT(backup->reuses.items, backup->reuses.count, compare_uuids);
+	if (r == 0 || r == -EBADMSG || r == -ENOENT) /* the check reports a damaged catalogue */
+		return 0;
+	return reterr_set(err, r, "%s", store_why(&why, r));
+}
+
+static struct reuse *find_reuse(const struct fsck_backup *backup, const struct uuid *segment)
+{
+	return SEARCH(segment, backup->reuses.items, backup->reuses.count, compare_uuids);
+}
+
+static int check_not_reused(struct fsck_backup *backup, const struct uuid *segment,
+			    struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
+	struct reuse *reuse = find_reuse(backup, segment);
+
+	if (!reuse)
+		return 0;
+	if (!reuse->is_reported)
+		log_warning(
+			"segment %s: the backup has another segment with this UUID, created at %s, "
+			"and supplies only bytes that match the store's checksums. If the store's "
+			"segment is a copy of it, copy that segment and its .sum into an empty "
+			"directory, and name that with --from",
+			uuid_format(segment, uuid), utc_format(reuse->created_ns, time));
+	reuse->is_reported = true;
+	return reterr_set(err, -ENOENT, "the backup has another segment with this UUID");
+}
 
 /* ---- Lengths -------------------------------------------------------------------------------- */
 
@@ -54,6 +123,8 @@ uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segme
 	struct restore_coverage coverage = {0};
 	struct reterr why = {0};
 
+	if (find_reuse(backup, segment))
+		return 0;
 	const int r = find_coverage(backup, segment, &coverage, &why);
 	if (r < 0)
 		(void)reterr_set(&backup->error, r, "the backup cannot be read: %s",
@@ -101,6 +172,8 @@ static int read_verified(struct remote_reader *reader, const struct uuid *segmen
 	struct segment_range range = {*segment, offset, offset + size};
 
 	int r = keep_verifiable(backup, &range, err);
+	if (r == 0)
+		r = check_not_reused(backup, segment, err);
 	if (r == 0)
 		r = restore_from_read_intact(backup->from, &range, data, &size, err);
 	if (r < 0)
@@ -186,5 +259,6 @@ void fsck_backup_close(struct fsck_backup *backup)
 	if (!backup)
 		return;
 	backup->from->ops->close(backup->from);
+	free(backup->reuses.items);
 	free(backup);
 }

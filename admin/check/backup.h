@@ -15,6 +15,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
+struct disk;
 struct engine_root;
 struct fsck_backup;
 struct root_history;
@@ -23,6 +24,13 @@ struct store_description;
 /* Errors as restore_from_backup(). */
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
 void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
+
+/*
+ * Compares the times of creation with the catalogue of STORE. If they differ, the UUID was reused,
+ * and only the raw reader supplies that segment. Call it once, before any read.
+ */
+MUST_CHECK int fsck_backup_find_reuses(struct fsck_backup *backup, struct disk *disk,
+				       const struct uuid *store, struct reterr *err);
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* NULL: it has none */
@@ -35,7 +43,7 @@ MUST_CHECK int fsck_backup_roots(struct fsck_backup *backup, const char *path,
 				 const struct store_description *store, struct engine_root *ret,
 				 const struct root_history **ret_history, struct reterr *err);
 
-/* The number of bytes of SEGMENT that the backup's checksums cover. */
+/* The number of bytes of SEGMENT that the backup's checksums cover; 0 if its UUID was reused. */
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment);
 /* Fails if fsck_backup_length() has returned 0 because of an I/O error. */
 MUST_CHECK int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err);

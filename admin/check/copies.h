@@ -29,7 +29,6 @@ struct fsck_copies {
 	struct fsck_journal journal;
 	struct fsck_backup *backup;
 	struct store_cloud *cloud;
-	/* of CLOUD */
 };
 
 /*

@@ -13,12 +13,13 @@ from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json, tear, uploaded_tail
 from lib import (MIB, Pointer, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, random_bytes, read, refused,
-                 stats, wait_for, write, xxh3)
+                 run, stats, wait_for, write, xxh3)
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
           "empty": lambda path: os.truncate(path, 0),
           "missing": os.unlink}
+ANOTHER_SEGMENT = "the backup has another segment with this UUID"
 SOURCE = Path(__file__).parents[3] / "store/files.c"
 Row = collections.namedtuple("Row", "name kind fields")
 TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', SOURCE.read_text())]
@@ -218,43 +219,132 @@ def test_an_adopted_segment_without_checksums_is_not_called_intact():
             check_in("could not be verified", store.fsck("--repair", ok=1).err, "the refusal")
         check(not os.path.exists(store / "catalogue"), "a refused repair has written the catalogue")
         store.fsck("--repair", "--allow-data-loss", ok=3)
-        with store.mount() as mnt:
-            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+        check_segment(store, segment, data)
+
+
+def backed_up(store, backup, data, remove=False):
+    """Creates a client's segment with DATA, makes BACKUP, and returns the segment's UUID."""
+    segment = new_uuid()
+    with store.mount() as mnt:
+        append(mnt / f"space/{segment}", data)
+        protofs("backup", mnt, backup)
+        if remove:
+            os.unlink(mnt / f"space/{segment}")
+    return segment
+
+
+def reused(store, backup, old, new):
+    """Returns a UUID whose segment has OLD in BACKUP, and NEW in STORE."""
+    segment = backed_up(store, backup, old, remove=True)
+    with store.mount() as mnt:
+        append(mnt / f"space/{segment}", new)
+    return segment
+
+
+def without_times(backup, segment):
+    """A directory with only the segment and its checksums, which does not record when the segment was created."""
+    bare = backup.with_name("bare")
+    bare.mkdir()
+    for path in backup.glob(f"wal/{segment}*"):
+        shutil.copy(path, bare)
+    return bare
+
+
+def lose_with_checksums(store, segment):
+    for directory in "segments", "sealed":
+        shutil.rmtree(store / f"{directory}/{segment}")
+
+
+def check_segment(store, segment, data):
+    with store.mount() as mnt:
+        check_eq(read(mnt / f"space/{segment}"), data, "the segment")
 
 
 @pytest.mark.parametrize("shared", [0, 2000, 200_000])
 @pytest.mark.parametrize("lost", ["*", "*.table"])
 def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path, shared, lost):
-    segment, start = new_uuid(), random_bytes(shared)
+    backup, start = tmp_path / "backup", random_bytes(shared)
     old, new = (frame(start + random_bytes(5000)) for _ in range(2))
     with Store() as store:
-        with store.mount() as mnt:
-            append(mnt / f"space/{segment}", old)
-            protofs("backup", mnt, tmp_path / "backup")
-            os.unlink(mnt / f"space/{segment}")
-        with store.mount() as mnt:
-            append(mnt / f"space/{segment}", new)
+        segment = reused(store, backup, old, new)
         for path in glob.glob(store / f"sealed/{segment}/{lost}"):
             os.unlink(path)
-        repair = ("--repair", "--from", tmp_path / "backup")
+        check_in(ANOTHER_SEGMENT, store.fsck("--repair", "--from", backup, ok=1).err, "the refusal")
+        repair = ("--repair", "--from", without_times(backup, segment))
         check_in("the backup differs, but may be of an older segment", store.fsck(*repair, ok=1).err, "the refusal")
         store.fsck(*repair, "--allow-data-loss", ok=3)
-        with store.mount() as mnt:
-            check_eq(read(mnt / f"space/{segment}"), new, "the segment")
+        check_segment(store, segment, new)
 
 
-def test_a_backup_does_not_extend_a_segment_that_has_reused_its_uuid(tmp_path):
-    segment, data = new_uuid(), frame(random_bytes(5000))
+@pytest.mark.parametrize("has_times", [True, False])
+def test_a_backup_does_not_extend_a_segment_that_has_reused_its_uuid(tmp_path, has_times):
+    backup, data = tmp_path / "backup", frame(random_bytes(5000))
     with Store() as store:
+        segment = reused(store, backup, data + frame(b"removed"), data)
+        store.fsck("--repair", "--from", backup if has_times else without_times(backup, segment))
+        check_segment(store, segment, data)
+
+
+def test_a_backup_does_not_extend_a_crashed_segment_that_has_reused_its_uuid(tmp_path):
+    backup, data = tmp_path / "backup", frame(random_bytes(5000))
+    with Store() as store:
+        segment = backed_up(store, backup, data + frame(b"removed"), remove=True)
         with store.mount() as mnt:
-            append(mnt / f"space/{segment}", data + frame(b"removed"))
-            protofs("backup", mnt, tmp_path / "backup")
+            write(mnt / f"space/{segment}", data, sync=True)
+            mnt.kill9()
+        store.fsck("--repair", "--from", backup)
+        check_segment(store, segment, data)
+
+
+@pytest.mark.parametrize("copy", ["backup", "cp"])
+def test_a_backup_does_not_replace_a_lost_segment_that_has_reused_its_uuid(tmp_path, copy):
+    old, new = (frame(random_bytes(5000)) for _ in range(2))
+    with Store() as store:
+        segment = backed_up(store, tmp_path / "backup", old)
+        with store.mount() as mnt:
+            run(["cp", "-r", mnt, tmp_path / "cp"])
             os.unlink(mnt / f"space/{segment}")
-        with store.mount() as mnt:
-            append(mnt / f"space/{segment}", data)
+            append(mnt / f"space/{segment}", new)
+        lose_with_checksums(store, segment)
+        refusal = store.fsck("--repair", "--from", tmp_path / copy, ok=1).err
+        check_eq(refusal.count(f"segment {segment}: {ANOTHER_SEGMENT}"), 1, "the number of warnings")
+        store.fsck("--repair", "--from", tmp_path / copy, "--allow-data-loss", ok=3)
+        with store.mount() as mnt, pytest.raises(OSError, match="Input/output"):
+            read(mnt / f"space/{segment}")
+
+
+def test_the_bucket_restores_a_lost_segment_whose_uuid_a_backup_has_too(tmp_path):
+    old, new = (frame(random_bytes(5000)) for _ in range(2))
+    with Store() as store:
+        segment = reused(store, tmp_path / "backup", old, new)
+        with store.mount(f"cloud=file://{tmp_path}/bucket") as mnt:
+            protofs("flush", mnt)
+        lose_with_checksums(store, segment)
         store.fsck("--repair", "--from", tmp_path / "backup")
-        with store.mount() as mnt:
-            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+        check_segment(store, segment, new)
+
+
+@pytest.mark.parametrize("has_checksums", [True, False])
+def test_a_backup_restores_a_segment_that_was_copied_back_from_it(tmp_path, has_checksums):
+    backup, data = tmp_path / "backup", frame(random_bytes(5000))
+    with Store() as store:
+        segment = reused(store, backup, data, data)
+        shutil.rmtree(store / f"segments/{segment}")
+        if not has_checksums:
+            shutil.rmtree(store / f"sealed/{segment}")
+            check_in("copy that segment and its .sum", store.fsck("--repair", "--from", backup, ok=1).err, "the advice")
+        store.fsck("--repair", "--from", backup if has_checksums else without_times(backup, segment))
+        check_segment(store, segment, data)
+
+
+def test_a_backup_restores_a_lost_segment_of_a_store_that_was_restored_from_it(tmp_path):
+    backup, data = tmp_path / "backup", frame(random_bytes(5000))
+    with Store() as store, Store(init=False) as restored:
+        segment = backed_up(store, backup, data)
+        protofs("restore", backup, restored)
+        lose_with_checksums(restored, segment)
+        restored.fsck("--repair", "--from", backup)
+        check_segment(restored, segment, data)
 
 
 @pytest.mark.parametrize("witness", ["bucket", "block checksums"])
@@ -270,16 +360,13 @@ def test_a_backup_does_not_stop_the_repair_of_a_part_without_a_table(tmp_path, w
         for path in glob.glob(store / f"sealed/{segment}/{'*' if witness == 'bucket' else '*.table'}"):
             os.unlink(path)
         store.fsck("--repair", "--allow-data-loss", "--from", tmp_path / "backup")
-        with store.mount() as mnt:
-            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+        check_segment(store, segment, data)
 
 
 def test_a_backup_replaces_a_doubtful_part_that_is_moved_away(tmp_path):
-    segment, data = new_uuid(), frame(random_bytes(5000))
+    data = frame(random_bytes(5000))
     with Store() as store:
-        with store.mount() as mnt:
-            append(mnt / f"space/{segment}", data)
-            protofs("backup", mnt, tmp_path / "backup")
+        segment = backed_up(store, tmp_path / "backup", data)
         part, = glob.glob(store / f"segments/{segment}/*")
         flip(part, 100)
         shutil.rmtree(store / f"sealed/{segment}")
@@ -287,17 +374,13 @@ def test_a_backup_replaces_a_doubtful_part_that_is_moved_away(tmp_path):
         check_in(f"{os.path.relpath(part, store.dir)}: the backup differs", store.fsck(*repair, ok=1).err, "the refusal")
         shutil.move(part, tmp_path)
         store.fsck(*repair)
-        with store.mount() as mnt:
-            check_eq(read(mnt / f"space/{segment}"), data, "the segment")
+        check_segment(store, segment, data)
 
 
 @pytest.mark.parametrize("has_data", [True, False], ids=["uncommitted", "empty"])
 def test_a_segment_that_has_lost_its_commits_with_the_catalogue_is_reported(tmp_path, has_data):
-    segment = new_uuid()
     with Store("--block-size", "64K") as store:
-        with store.mount() as mnt:
-            append(mnt / f"space/{segment}", frame(random_bytes(5000)))
-            protofs("backup", mnt, tmp_path / "backup")
+        segment = backed_up(store, tmp_path / "backup", frame(random_bytes(5000)))
         part, = glob.glob(store / f"segments/{segment}/*")
         os.truncate(part, 8 * MIB if has_data else 0)  # the longer one is like an open part whose commit tables are zeroed
         shutil.rmtree(store / f"sealed/{segment}")
