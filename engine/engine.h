@@ -921,7 +921,7 @@ struct engine_fsck_options {
 			 * checksum it matches, and does not extend a sealed segment.
 			 */
 			size_t backup_count;
-			/* With BACKUP_COUNT. Like KNOWN, but without what only a backup has. */
+			/* Optional, with BACKUP_COUNT. Like KNOWN, without what only a backup has. */
 			uint64_t (*uploaded)(void *arg, const struct uuid *segment);
 		};
 	};

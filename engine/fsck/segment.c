@@ -276,15 +276,24 @@ static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_
 				segment->record.created_ns);
 }
 
+/* A backup that is longer than a sealed segment may have an older one with its UUID. */
+static uint64_t known_length(const struct fsck *f, const struct fsck_segment *segment)
+{
+	const struct catalogue_record *record = &segment->record;
+	const bool has_exact_length =
+		record->state == CATALOGUE_SEALED && !f->catalogue_damaged && !f->catalogue_torn;
+
+	if (!has_exact_length || !fsck_backup_may_be_older(f, segment))
+		return fsck_known_length(f, &record->uuid);
+	return f->options.uploaded ? f->options.uploaded(f->options.arg, &record->uuid) : 0;
+}
+
 /* Compares the length with the catalogue, and with what the caller knows and requires. */
 static int check_length(struct fsck *f, struct fsck_segment *segment)
 {
 	struct catalogue_record *record = &segment->record;
 	const bool sealed_state = record->state == CATALOGUE_SEALED;
-	const bool has_exact_length = sealed_state && !f->catalogue_damaged && !f->catalogue_torn;
-	const uint64_t known = has_exact_length && fsck_backup_may_be_older(f, segment)
-				       ? f->options.uploaded(f->options.arg, &record->uuid)
-				       : fsck_known_length(f, &record->uuid);
+	const uint64_t known = known_length(f, segment);
 	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
 	const uint64_t begun = record->length + (!sealed_state && record->flags & CATALOGUE_BEGUN);
 	const uint64_t recorded = !sealed_state && record->durable > begun ? record->durable

@@ -417,6 +417,23 @@ START_TEST(a_copy_that_diverges_from_the_segment_is_not_used)
 }
 END_TEST
 
+START_TEST(a_backup_needs_no_callbacks)
+{
+	struct remote_reader *const copies[] = {&model.reader};
+	const struct engine_fsck_options options = {.repair = true,
+						    .copies = copies,
+						    .copy_count = 1,
+						    .copies_verified = 1,
+						    .backup_count = 1};
+	struct engine_fsck_result result;
+
+	fill(false);
+	last_is_gone();
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	assert_whole("a backup");
+}
+END_TEST
+
 /* ---- A bad table without a copy -------------------------------------------------------------- */
 
 static bool unverified;
@@ -542,6 +559,7 @@ int main(void)
 	tcase_add_loop_test(tcase, nothing_is_discarded_while_the_copy_is_unreachable, 0, cases);
 	tcase_add_test(tcase, data_without_a_copy_is_discarded);
 	tcase_add_test(tcase, a_copy_that_diverges_from_the_segment_is_not_used);
+	tcase_add_test(tcase, a_backup_needs_no_callbacks);
 	tcase_add_loop_test(tcase, the_remains_of_a_table_verify_its_part, 0, 3);
 	tcase_add_test(tcase, bytes_that_nothing_verifies_are_kept_and_reported);
 	tcase_add_test(tcase, an_interrupted_repair_of_a_table_loses_nothing_more);
