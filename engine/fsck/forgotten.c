@@ -140,7 +140,7 @@ static int has_written_part(struct fsck *f, const struct uuid *uuid)
 }
 
 /* A directory that was not adopted has no commit: its first append was torn, or it has lost them. */
-static int report_if_uncommitted(void *arg, const struct uuid *uuid)
+static int report_if_not_adopted(void *arg, const struct uuid *uuid)
 {
 	struct fsck *f = arg;
 
@@ -159,7 +159,7 @@ int fsck_forget_orphans(struct fsck *f)
 {
 	if (!may_lack_records(f))
 		return 0;
-	int r = part_list_segments(f->disk, report_if_uncommitted, f);
+	int r = part_list_segments(f->disk, report_if_not_adopted, f);
 	if (r == 0)
 		r = part_list_sealed(f->disk, forget_if_orphaned, f);
 	fsck_sort_records(f);
