@@ -142,6 +142,28 @@ unpack() {
 	apt_install satisfy "$(<"$dir/depends")"
 }
 
+# need_azurite: Microsoft's emulator of Azure Blob Storage, from npm
+need_azurite() {
+	local dir=$root/build/servers/azurite pinned=$root/scripts/lib/azurite PATH=$PATH
+	[[ ! -x $dir/node ]] || ! cmp -s "$pinned/package-lock.json" "$dir/installed" || return 0
+	if ! is_at_least 26 node --version; then
+		if ! command -v micromamba >/dev/null; then
+			say "Azurite needs Node.js 26, or micromamba to fetch it: its tests will be skipped"
+			return
+		fi
+		need_conda node nodejs=26
+		PATH=$root/build/servers/node/bin:$PATH
+	fi
+	mkdir -p -- "$dir"
+	cp -- "$pinned"/package*.json "$dir"
+	ln -sf -- "$(command -v node)" "$dir/node"
+	# Node.js ignores the system's certificates unless it is told.
+	NODE_EXTRA_CA_CERTS=${NODE_EXTRA_CA_CERTS-/etc/ssl/certs/ca-certificates.crt} \
+		env -C "$dir" npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
+		die "cannot install Azurite"
+	cp -- "$pinned/package-lock.json" "$dir/installed"
+}
+
 # need GROUP...: obtains whatever is missing of these groups
 need() {
 	local group packages
