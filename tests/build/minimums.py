@@ -2,7 +2,10 @@
 import json
 import os
 import re
+import shutil
 from pathlib import Path
+
+import pytest
 
 from lib import PROTOFS, check, check_eq, check_in, run, temporary_dir
 
@@ -51,3 +54,17 @@ def test_cmake_names_all_that_is_old_or_missing():
         said = " ".join(run(["cmake", "-G", "Ninja", "-S", TOP, "-B", f"{top}/build"], env=env, ok=1).err.split())
     check_in("needs libfuse 3.10 or later, but found 3.9.4", said, "an old library")
     check_in("which was not found. Install libyajl-dev", said, "a missing library")
+
+
+@pytest.mark.parametrize("gcc, cmake, is_enough", [("16", "4.4.0", True), ("100.1.0", "4.10.2", True), ("9.5.0", "4.4.0", False),
+                                                   ("16.1.0", "4.3.9", False), ("16.1.0", None, False)])
+def test_dev_names_a_toolchain_that_is_too_old(tmp_path, gcc, cmake, is_enough):
+    for name, output in ("cc", gcc), ("cmake", cmake and f"cmake version {cmake}"):
+        if output:
+            (tmp_path / name).write_text(f"#!/bin/sh\necho {output}\n")
+            (tmp_path / name).chmod(0o755)
+    for name in "grep", "sort":
+        (tmp_path / name).symlink_to(shutil.which(name))
+    script = 'source "$0/common.sh" && source "$0/toolchain.sh" && root=$1 PATH=$1 && need_toolchain'
+    said = run(["bash", "-c", script, f"{TOP}/scripts/lib", tmp_path], ok=0 if is_enough else 1).err
+    check_eq("install micromamba" in said, not is_enough, f"whether it gives advice in {said!r}")
