@@ -271,6 +271,17 @@ static int lose_holes(struct backup_reader *reader, const struct copy *copy)
 	return r < 0 || may_be_new ? r : segment_ranges_add_all(&reader->from->accepted, &holes);
 }
 
+/*
+ * A longer .sum vouches for the bytes, but not for the point's length. In a plain copy, a file and its
+ * .sum may also be left from an older segment with the same UUID.
+ */
+static bool contradicts_point(const struct backup_dir *dir, const struct copy *copy)
+{
+	if (copy->point != POINT_DIFFERS || copy->sums.lost.count > 0)
+		return false;
+	return dir->made ? copy->sums.length > copy->length : copy->sums.length >= copy->length;
+}
+
 /* Records what is known before any MiB is read. */
 static int record_damage(struct backup_reader *reader, const struct copy *copy,
 			 const struct reterr *fault)
@@ -286,9 +297,7 @@ static int record_damage(struct backup_reader *reader, const struct copy *copy,
 	else if (fault->code && !copy->open_error)
 		restore_from_flaw(from, RESTORE_FLAW_LOSS, "%s, so the segment cannot be verified",
 				  fault->text);
-	/* A longer .sum vouches for the bytes, but not for the point's length. */
-	if (copy->point == POINT_DIFFERS && copy->sums.length > copy->length &&
-	    copy->sums.lost.count == 0)
+	if (contradicts_point(reader->dir, copy))
 		restore_from_flaw(from, RESTORE_FLAW_LOSS,
 				  "segment %s: it does not match the recovery point", copy->name);
 	if (copy->point == POINT_DIFFERS)
