@@ -4,13 +4,9 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "admin/check/reuse.h"
 #include "admin/restore/restore_from.h"
-#include "base/array.h"
-#include "base/compare.h"
-#include "base/text/utc.h"
 #include "engine/engine.h"
-#include "engine/meta/catalogue.h"
-#include "process/log.h"
 #include "store/store.h"
 
 struct reader {
@@ -18,76 +14,13 @@ struct reader {
 	struct fsck_backup *backup;
 };
 
-/* A UUID whose segments in the store and in the backup were created at different times. */
-struct reuse {
-	struct uuid segment;
-	uint64_t created_ns; /* in the backup */
-	bool is_reported;
-};
-
 struct fsck_backup {
 	struct reader verified, raw;
 	struct restore_from *from;
 	struct reterr error;         /* see fsck_backup_error() */
 	struct segment_range listed; /* the segment that was last looked up in the list */
-	struct {
-		struct reuse *items; /* by UUID */
-		size_t count, capacity;
-	} reuses;
+	struct fsck_reuses reuses;
 };
-
-/* ---- Reused UUIDs --------------------------------------------------------------------------- */
-
-static int note_if_reused(void *arg, const struct catalogue_record *record)
-{
-	struct fsck_backup *backup = arg;
-	const uint64_t created_ns =
-		point_details_times(&backup->from->details, &record->uuid).created_ns;
-
-	if (record->state == CATALOGUE_REMOVED || record->created_ns == 0 || created_ns == 0 ||
-	    created_ns == record->created_ns)
-		return 0;
-	return ARRAY_APPEND(&backup->reuses, items,
-			    (struct reuse){.segment = record->uuid, .created_ns = created_ns});
-}
-
-int fsck_backup_find_reuses(struct fsck_backup *backup, struct disk *disk, const struct uuid *store,
-			    struct reterr *err)
-{
-	struct catalogue *catalogue = NULL;
-	struct reterr why = {0};
-
-	const int r = catalogue_open(disk, store, true, note_if_reused, backup, &why, &catalogue);
-	catalogue_close(catalogue);
-	SORT(backup->reuses.items, backup->reuses.count, compare_uuids);
-	if (r == 0 || r == -EBADMSG || r == -ENOENT) /* the check reports a damaged catalogue */
-		return 0;
-	return reterr_set(err, r, "%s", store_why(&why, r));
-}
-
-static struct reuse *find_reuse(const struct fsck_backup *backup, const struct uuid *segment)
-{
-	return SEARCH(segment, backup->reuses.items, backup->reuses.count, compare_uuids);
-}
-
-static int check_not_reused(struct fsck_backup *backup, const struct uuid *segment,
-			    struct reterr *err)
-{
-	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
-	struct reuse *reuse = find_reuse(backup, segment);
-
-	if (!reuse)
-		return 0;
-	if (!reuse->is_reported)
-		log_warning(
-			"segment %s: the backup has another segment with this UUID, created at %s, "
-			"and supplies only bytes that match the store's checksums. If the store's "
-			"segment is a copy of it, copy that segment and its .sum into an empty "
-			"directory, and name that with --from",
-			uuid_format(segment, uuid), utc_format(reuse->created_ns, time));
-	reuse->is_reported = true;
-	return reterr_set(err, -ENOENT, "the backup has another segment with this UUID");
-}
 
 /* ---- Lengths -------------------------------------------------------------------------------- */
 
@@ -123,7 +56,7 @@ uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segme
 	struct restore_coverage coverage = {0};
 	struct reterr why = {0};
 
-	if (find_reuse(backup, segment))
+	if (fsck_reuses_find(&backup->reuses, segment))
 		return 0;
 	const int r = find_coverage(backup, segment, &coverage, &why);
 	if (r < 0)
@@ -163,6 +96,17 @@ static int keep_verifiable(struct fsck_backup *backup, struct segment_range *ran
 	if (range->to > coverage.verified)
 		range->to = coverage.verified;
 	return 0;
+}
+
+static int check_not_reused(struct fsck_backup *backup, const struct uuid *segment,
+			    struct reterr *err)
+{
+	struct fsck_reuse *reuse = fsck_reuses_find(&backup->reuses, segment);
+
+	if (!reuse)
+		return 0;
+	fsck_reuse_report(reuse);
+	return reterr_set(err, -ENOENT, "the backup may have an older segment with this UUID");
 }
 
 static int read_verified(struct remote_reader *reader, const struct uuid *segment, void *data,
@@ -254,11 +198,17 @@ int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *
 	return 0;
 }
 
+int fsck_backup_find_reuses(struct fsck_backup *backup, const char *path, struct disk *disk,
+			    const struct uuid *store, struct reterr *err)
+{
+	return fsck_reuses_load(disk, store, path, &backup->reuses, err);
+}
+
 void fsck_backup_close(struct fsck_backup *backup)
 {
 	if (!backup)
 		return;
 	backup->from->ops->close(backup->from);
-	free(backup->reuses.items);
+	fsck_reuses_done(&backup->reuses);
 	free(backup);
 }

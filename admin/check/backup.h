@@ -25,12 +25,10 @@ struct store_description;
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
 void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
 
-/*
- * Compares the times of creation with the catalogue of STORE. If they differ, the UUID was reused,
- * and only the raw reader supplies that segment. Call it once, before any read.
- */
-MUST_CHECK int fsck_backup_find_reuses(struct fsck_backup *backup, struct disk *disk,
-				       const struct uuid *store, struct reterr *err);
+/* Call it before any read. Only the raw reader then supplies a segment whose UUID STORE has reused. */
+MUST_CHECK int fsck_backup_find_reuses(struct fsck_backup *backup, const char *path,
+				       struct disk *disk, const struct uuid *store,
+				       struct reterr *err);
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* NULL: it has none */

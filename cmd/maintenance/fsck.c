@@ -285,9 +285,9 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 		log_error(
 			"'%s': the repair has stopped, and has given up nothing: a part without a valid "
 			"checksum table has unverified or missing bytes. Repeat it with `--from DIR` if "
-			"you have a backup. Otherwise `--allow-data-loss` keeps the unverified bytes "
+			"you have %s backup. Otherwise `--allow-data-loss` keeps the unverified bytes "
 			"as they are, and gives up the missing ones",
-			fsck->options.store);
+			fsck->options.store, fsck->options.from ? "another" : "a");
 	else if (result->pages_damaged)
 		log_error("'%s': corrupt bytes in a sealed part can only be repaired from a copy: "
 			  "`protofs fsck --deep --repair` reads them from the bucket, or from a "

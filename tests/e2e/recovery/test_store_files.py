@@ -19,7 +19,7 @@ FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.base
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
           "empty": lambda path: os.truncate(path, 0),
           "missing": os.unlink}
-ANOTHER_SEGMENT = "the backup has another segment with this UUID"
+OLDER_SEGMENT = "the backup records an older segment with this UUID"
 SOURCE = Path(__file__).parents[3] / "store/files.c"
 Row = collections.namedtuple("Row", "name kind fields")
 TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', SOURCE.read_text())]
@@ -269,7 +269,7 @@ def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path
         segment = reused(store, backup, old, new)
         for path in glob.glob(store / f"sealed/{segment}/{lost}"):
             os.unlink(path)
-        check_in(ANOTHER_SEGMENT, store.fsck("--repair", "--from", backup, ok=1).err, "the refusal")
+        check_in(OLDER_SEGMENT, store.fsck("--repair", "--from", backup, ok=1).err, "the refusal")
         repair = ("--repair", "--from", without_times(backup, segment))
         check_in("the backup differs, but may be of an older segment", store.fsck(*repair, ok=1).err, "the refusal")
         store.fsck(*repair, "--allow-data-loss", ok=3)
@@ -307,10 +307,49 @@ def test_a_backup_does_not_replace_a_lost_segment_that_has_reused_its_uuid(tmp_p
             append(mnt / f"space/{segment}", new)
         lose_with_checksums(store, segment)
         refusal = store.fsck("--repair", "--from", tmp_path / copy, ok=1).err
-        check_eq(refusal.count(f"segment {segment}: {ANOTHER_SEGMENT}"), 1, "the number of warnings")
+        check_eq(refusal.count(f"segment {segment}: {OLDER_SEGMENT}"), 1, "the number of warnings")
         store.fsck("--repair", "--from", tmp_path / copy, "--allow-data-loss", ok=3)
         with store.mount() as mnt, pytest.raises(OSError, match="Input/output"):
             read(mnt / f"space/{segment}")
+
+
+@pytest.mark.parametrize("update", ["after the removal", "only the point file"])
+def test_a_file_that_an_updated_copy_has_kept_does_not_replace_a_lost_segment(tmp_path, update):
+    segment, copy = new_uuid(), tmp_path / "copy"
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / f"space/{segment}", frame(random_bytes(5000)), sync=True)
+            run(["cp", "-rT", mnt / "wal", copy])
+            os.unlink(mnt / f"space/{segment}")
+        with store.mount() as mnt:
+            if update == "after the removal":
+                run(["cp", "-rT", mnt / "wal", copy])
+            write(mnt / f"space/{segment}", frame(random_bytes(5000)), sync=True)
+        with store.mount() as mnt:
+            if update == "only the point file":
+                run(["cp", *glob.glob(mnt / "wal/.point-*"), copy])
+                refused("restore", copy, tmp_path / "restored", says=["does not match the recovery point"])
+        lose_with_checksums(store, segment)
+        check_in(OLDER_SEGMENT, store.fsck("-q", "--repair", "--from", copy, ok=1).err, "the refusal")
+
+
+def test_the_record_of_a_predecessor_does_not_rule_out_a_current_backup(tmp_path):
+    backup, data = tmp_path / "backup", frame(random_bytes(5000))
+    with Store() as store:
+        segment = backed_up(store, tmp_path / "earlier", frame(random_bytes(5000)), remove=True)
+        with store.mount() as mnt:
+            append(mnt / f"space/{segment}", data)
+            protofs("backup", mnt, backup)
+        for path in glob.glob(store / "catalogue*"):
+            records = bytearray(read(path))
+            removals = [at for at in range(4096, len(records), 128) if records[at + 29] in (3, 4)]  # see formats.md
+            check(removals, "the catalogue has no record of a removal")
+            for at in removals:
+                records[at:at + 128] = bytes(128)
+            write(path, records)
+        lose_with_checksums(store, segment)
+        store.fsck("--repair", "--from", backup)
+        check_segment(store, segment, data)
 
 
 def test_the_bucket_restores_a_lost_segment_whose_uuid_a_backup_has_too(tmp_path):
@@ -332,16 +371,21 @@ def test_a_backup_restores_a_segment_that_was_copied_back_from_it(tmp_path, has_
         shutil.rmtree(store / f"segments/{segment}")
         if not has_checksums:
             shutil.rmtree(store / f"sealed/{segment}")
-            check_in("copy that segment and its .sum", store.fsck("--repair", "--from", backup, ok=1).err, "the advice")
+            check_in("`cp BACKUP/wal/* DIR`", store.fsck("--repair", "--from", backup, ok=1).err, "the advice")
         store.fsck("--repair", "--from", backup if has_checksums else without_times(backup, segment))
         check_segment(store, segment, data)
 
 
-def test_a_backup_restores_a_lost_segment_of_a_store_that_was_restored_from_it(tmp_path):
+@pytest.mark.parametrize("imported", [False, True], ids=["restore", "import"])
+def test_a_backup_restores_a_lost_segment_of_a_store_that_was_restored_from_it(tmp_path, imported):
     backup, data = tmp_path / "backup", frame(random_bytes(5000))
-    with Store() as store, Store(init=False) as restored:
+    with Store() as store, Store(init=imported) as restored:
         segment = backed_up(store, backup, data)
-        protofs("restore", backup, restored)
+        if imported:
+            with restored.mount() as mnt:
+                run(["cp", *backup.glob(f"wal/{segment}*"), mnt / "wal/in"])
+        else:
+            protofs("restore", backup, restored)
         lose_with_checksums(restored, segment)
         restored.fsck("--repair", "--from", backup)
         check_segment(restored, segment, data)
