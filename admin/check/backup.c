@@ -201,7 +201,7 @@ int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *
 int fsck_backup_find_reuses(struct fsck_backup *backup, const char *path, struct disk *disk,
 			    const struct uuid *store, struct reterr *err)
 {
-	return fsck_reuses_load(disk, store, path, &backup->reuses, err);
+	return fsck_reuses_load(disk, store, backup->from, path, &backup->reuses, err);
 }
 
 void fsck_backup_close(struct fsck_backup *backup)

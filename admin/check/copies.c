@@ -47,9 +47,6 @@ int fsck_copies_open(struct store *store, bool repair, const char *backup, struc
 	if (ret->backup)
 		ret->readers[ret->count++] = fsck_backup_verified(ret->backup);
 	r = store_describe(store, &ret->description, err);
-	if (r == 0 && ret->backup)
-		r = fsck_backup_find_reuses(ret->backup, backup, store->disk,
-					    &ret->description.uuid, err);
 	if (r == 0 && ret->description.in_cloud)
 		r = fsck_journal_load(store->disk, &ret->description, &ret->journal, err);
 	/* A store of version 0.5.0 that has lost its journal does not know that it has uploaded. */

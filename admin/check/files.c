@@ -274,6 +274,7 @@ void fsck_advise_member(const char *store)
 {
 	log_error(
 		"'%s' is a member of a cluster, and the others have its data: remove this member with "
-		"`protofs cluster remove`, and let an empty store join",
+		"`protofs cluster remove`, and let an empty store join. If it is the only member, "
+		"`protofs restore` a backup or the bucket",
 		store);
 }

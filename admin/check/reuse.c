@@ -38,55 +38,79 @@ static int list_client_segments(struct disk *disk, const struct uuid *store,
 	return reterr_set(err, r, "%s", store_why(&why, r));
 }
 
+struct comparison {
+	struct fsck_reuses *reuses; /* sorted; a damaged catalogue may repeat a UUID */
+	const struct restore_from *from;
+};
+
 /* A later time in the backup proves nothing: a damaged catalogue can keep the record of a predecessor. */
-static void compare_times(struct fsck_reuses *reuses, const struct point_details *details)
+static int compare_segment(void *arg, const struct uuid *segment, uint64_t size)
 {
-	for (size_t i = 0; i < reuses->count; i++) {
-		struct fsck_reuse *reuse = &reuses->items[i];
-		const uint64_t ns = point_details_times(details, &reuse->segment).created_ns;
-		if (ns != 0 && ns < reuse->created_ns)
-			reuse->older_ns = ns;
-	}
+	const struct comparison *c = arg;
+	struct fsck_reuse *items = c->reuses->items;
+	const size_t count = c->reuses->count;
+	const uint64_t created_ns = point_details_times(&c->from->details, segment).created_ns;
+	const uint64_t existed_ns = created_ns ? created_ns : c->from->time_ns;
+
+	for (size_t i = array_lower_bound(items, count, sizeof(*items), segment, compare_uuids);
+	     size > 0 && i < count && uuid_equal(&items[i].segment, segment); i++)
+		if (existed_ns < items[i].created_ns)
+			items[i].older_ns = existed_ns;
+	return 0;
 }
 
-/*
- * A plain copy may keep a file from any of its recovery points, so all are compared. The walk ends
- * at a point that has no details or is damaged.
- */
-static int compare_points(struct fsck_reuses *reuses, const char *path, struct reterr *err)
+static int compare_point(struct fsck_reuses *reuses, struct restore_from *from, struct reterr *err)
 {
-	struct restore_options options = {.for_repair = true};
+	struct comparison comparison = {reuses, from};
 
-	for (bool goes_on = reuses->count > 0; goes_on;) {
+	return from->time_ns ? from->ops->list(from, compare_segment, &comparison, err) : 0;
+}
+
+/* The time at which to look for the point before that of FROM, or 0 if it has no details. */
+static uint64_t time_before(const struct restore_from *from)
+{
+	return from->details.block_size && from->time_ns ? from->time_ns - 1 : 0;
+}
+
+/* A copy of wal/ may keep a file from any of its points. The walk ends at a damaged one. */
+static int compare_earlier_points(struct fsck_reuses *reuses, const char *path, uint64_t at_ns,
+				  struct reterr *err)
+{
+	int r = 0;
+
+	while (r == 0 && at_ns != 0) {
+		const struct restore_options options = {.for_repair = true, .at_ns = at_ns};
 		struct restore_from *from;
 		struct reterr why = {0};
 
-		const int r = restore_from_backup(path, &options, &why, &from);
+		r = restore_from_backup(path, &options, &why, &from);
 		if (r == -ERANGE || r == -EBADMSG)
 			return 0;
 		if (r < 0)
 			return reterr_set(err, r, "'%.200s': %s", path, store_why(&why, r));
-		compare_times(reuses, &from->details);
-		goes_on = from->details.block_size != 0 && from->time_ns > 1;
-		options.at_ns = from->time_ns - 1;
+		r = compare_point(reuses, from, err);
+		at_ns = time_before(from);
 		from->ops->close(from);
 	}
-	return 0;
+	return r;
 }
 
-int fsck_reuses_load(struct disk *disk, const struct uuid *store, const char *path,
-		     struct fsck_reuses *ret, struct reterr *err)
+int fsck_reuses_load(struct disk *disk, const struct uuid *store, struct restore_from *backup,
+		     const char *path, struct fsck_reuses *ret, struct reterr *err)
 {
 	size_t kept = 0;
 
 	int r = list_client_segments(disk, store, ret, err);
+	if (r < 0 || ret->count == 0)
+		return r;
+	SORT(ret->items, ret->count, compare_uuids);
+	r = compare_point(ret, backup, err);
 	if (r == 0)
-		r = compare_points(ret, path, err);
+		r = compare_earlier_points(ret, path, time_before(backup), err);
 	for (size_t i = 0; i < ret->count; i++)
 		if (ret->items[i].older_ns != 0)
 			ret->items[kept++] = ret->items[i];
 	ret->count = kept;
-	SORT(ret->items, ret->count, compare_uuids);
 	return r;
 }
 
@@ -103,13 +127,15 @@ struct fsck_reuse *fsck_reuses_find(const struct fsck_reuses *reuses, const stru
 
 void fsck_reuse_report(struct fsck_reuse *reuse)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
+	char uuid[UUID_TEXT_LENGTH + 1], older[UTC_TEXT_SIZE], created[UTC_TEXT_SIZE];
 
 	if (!reuse->is_reported)
 		log_error(
-			"segment %s: the backup records an older segment with this UUID, created at %s, "
-			"so only bytes that match the store's checksums are taken from it. If you know "
-			"that it has the right bytes, run `cp BACKUP/wal/* DIR`, and use --from DIR",
-			uuid_format(&reuse->segment, uuid), utc_format(reuse->older_ns, time));
+			"segment %s: the backup records an older segment with this UUID: that one existed "
+			"at %s, and the store's was created at %s. The repair takes only bytes that match "
+			"the store's checksums. If both have the same bytes, as after the backup was "
+			"copied back, add --trust-backup",
+			uuid_format(&reuse->segment, uuid), utc_format(reuse->older_ns, older),
+			utc_format(reuse->created_ns, created));
 	reuse->is_reported = true;
 }

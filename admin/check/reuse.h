@@ -13,11 +13,12 @@
 #include "base/uuid.h"
 
 struct disk;
+struct restore_from;
 
 struct fsck_reuse {
 	struct uuid segment;
 	uint64_t created_ns; /* in the store */
-	uint64_t older_ns;   /* in the backup */
+	uint64_t older_ns;   /* when the backup's segment existed */
 	bool is_reported;
 };
 
@@ -27,10 +28,11 @@ struct fsck_reuses {
 };
 
 /*
- * Compares the catalogue of STORE, on DISK, with the backup in directory PATH. RET must be zeroed, and
- * needs fsck_reuses_done() even after an error.
+ * Compares the catalogue of STORE, on DISK, with BACKUP, which is in directory PATH. RET must be
+ * zeroed, and needs fsck_reuses_done() even after an error.
  */
-MUST_CHECK int fsck_reuses_load(struct disk *disk, const struct uuid *store, const char *path,
+MUST_CHECK int fsck_reuses_load(struct disk *disk, const struct uuid *store,
+				struct restore_from *backup, const char *path,
 				struct fsck_reuses *ret, struct reterr *err);
 void fsck_reuses_done(struct fsck_reuses *reuses);
 

@@ -107,6 +107,10 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	if (r == 0)
 		r = fsck_copies_open(&session->store, options->mode != FSCK_CHECK, options->from,
 				     &session->copies, err);
+	if (r == 0 && options->from && !options->trusts_backup)
+		r = fsck_backup_find_reuses(session->copies.backup, options->from,
+					    session->store.disk, &session->copies.description.uuid,
+					    err);
 	if (r < 0)
 		fsck_session_end(session);
 	return r;

@@ -43,8 +43,9 @@ struct fsck_session_options {
 	bool hides_fixed; /* do not log what is repaired without loss */
 	bool refill;      /* an empty bucket is the right one */
 	enum fsck_mode mode;
-	unsigned allowed; /* enum fsck_loss */
-	const char *from; /* a backup; NULL: none */
+	unsigned allowed;   /* enum fsck_loss */
+	const char *from;   /* a backup; NULL: none */
+	bool trusts_backup; /* no UUID was reused since FROM was made */
 };
 
 struct fsck_session {

@@ -48,6 +48,9 @@ static const struct command_option fsck_options[] = {
 	{"from", 'f', "DIR", 0,
 	 "With --repair or --allow-data-loss: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
 	 FIELD(fsck, options.from)},
+	{"trust-backup", 0, NULL, 0,
+	 "With --from: confirm that the backup has the store's segments, although it is older than they are",
+	 FIELD(fsck, options.trusts_backup)},
 	{"allow-data-loss", 0, NULL, 0,
 	 "List the files whose bytes no copy has. With --repair, give up those bytes for good; with --cloud, also those that the bucket has lost",
 	 FIELD(fsck, allow_loss)},
@@ -83,6 +86,8 @@ static void check_arguments(struct argp_state *state)
 		options->mode = fsck->repair ? FSCK_REPAIR : FSCK_DRY_RUN;
 	if (options->from && options->mode == FSCK_CHECK)
 		argp_error(state, "--from requires --repair, or --allow-data-loss for a dry run");
+	if (options->trusts_backup && !options->from)
+		argp_error(state, "--trust-backup requires --from");
 	if (options->allowed == FSCK_LOSS_LOCAL && !fsck->repair)
 		argp_error(state, "--accept requires --repair");
 	if (options->allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))

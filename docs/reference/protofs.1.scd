@@ -639,6 +639,11 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 *--claim*
 	With *--repair*, claim the bucket of a released store, and release it afterwards. *--cloud* and *--allow-data-loss* imply it.
 
+*--trust-backup*
+	With *--from*: confirm that the backup has the store's segments, although
+	it is older than they are, as after it was copied back into a mount.
+	Without this, the repair assumes that a client has reused their UUIDs.
+
 *--attach-bucket*
 	With *--cloud --repair*, confirm that the empty bucket is the right one, and upload everything again. Run it on the last
 	machine that had the filesystem mounted: an empty bucket cannot tell whether there was a later owner.

@@ -333,6 +333,29 @@ def test_a_file_that_an_updated_copy_has_kept_does_not_replace_a_lost_segment(tm
         check_in(OLDER_SEGMENT, store.fsck("-q", "--repair", "--from", copy, ok=1).err, "the refusal")
 
 
+@pytest.mark.parametrize("history", ["unchanged", "copied back", "reused"])
+def test_a_portable_copy_restores_a_lost_segment_unless_its_uuid_was_reused(tmp_path, history):
+    segment, data = new_uuid(), frame(random_bytes(5000))
+    with Store("--portable") as store, Store("--portable") as other:
+        with store.mount() as mnt:
+            write(mnt / f".protofs/space/{segment}", data, sync=True)
+            run(["cp", "-aT", mnt, tmp_path / "copy"])
+            if history == "reused":
+                os.unlink(mnt / f".protofs/space/{segment}")
+                write(mnt / f".protofs/space/{segment}", frame(random_bytes(5000)))
+        if history == "copied back":
+            store = other
+            with store.mount() as mnt:
+                run(["cp", "-aT", tmp_path / "copy", mnt])
+        lose_with_checksums(store, segment)
+        repair = ("--repair", "--from", tmp_path / "copy")
+        if history != "unchanged":
+            check_in(OLDER_SEGMENT, store.fsck(*repair, ok=1).err, "the refusal")
+        if history != "reused":
+            store.fsck(*repair, *(["--trust-backup"] if history == "copied back" else []))
+            check_segment(store, segment, data)
+
+
 def test_the_record_of_a_predecessor_does_not_rule_out_a_current_backup(tmp_path):
     backup, data = tmp_path / "backup", frame(random_bytes(5000))
     with Store() as store:
@@ -371,8 +394,8 @@ def test_a_backup_restores_a_segment_that_was_copied_back_from_it(tmp_path, has_
         shutil.rmtree(store / f"segments/{segment}")
         if not has_checksums:
             shutil.rmtree(store / f"sealed/{segment}")
-            check_in("`cp BACKUP/wal/* DIR`", store.fsck("--repair", "--from", backup, ok=1).err, "the advice")
-        store.fsck("--repair", "--from", backup if has_checksums else without_times(backup, segment))
+            check_in("--trust-backup", store.fsck("--repair", "--from", backup, ok=1).err, "the advice")
+        store.fsck("--repair", "--from", backup, *([] if has_checksums else ["--trust-backup"]))
         check_segment(store, segment, data)
 
 
