@@ -280,8 +280,8 @@ static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_
 static uint64_t known_length(const struct fsck *f, const struct fsck_segment *segment)
 {
 	const struct catalogue_record *record = &segment->record;
-	const bool has_exact_length =
-		record->state == CATALOGUE_SEALED && !f->catalogue_damaged && !f->catalogue_torn;
+	const bool has_exact_length = record->state == CATALOGUE_SEALED && !f->catalogue_damaged &&
+				      !f->catalogue_torn;
 
 	if (!has_exact_length || !fsck_backup_may_be_older(f, segment))
 		return fsck_known_length(f, &record->uuid);
