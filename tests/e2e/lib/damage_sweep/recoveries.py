@@ -30,6 +30,9 @@ class Repair(Scenario):
             with self.mounted(self.store) as top:
                 self.protofs("flush", top)
             done = self.protofs(*repair, ok=(0, REPAIRED_WITH_LOSS))
+        if fault.path == "journal" and "older copy of the store" in done.err:  # only the journal knew of a collected segment
+            self.store = self.scratch / "successor"
+            self.protofs("clone", self.url, self.store, "--take-over", *self.key)
         check(dry.code != 0 or done.code == 0, "the dry run succeeds, but the repair loses data")
         return Report(done.code == REPAIRED_WITH_LOSS, dry.out + dry.err, done.out + done.err)
 

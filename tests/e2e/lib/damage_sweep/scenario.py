@@ -68,6 +68,7 @@ class Scenario(abc.ABC):
         """Follows the manual, which leaves a writable filesystem in the store."""
 
     def reset(self) -> None:
+        self.store = self.base / "store"  # a recovery may have continued in a clone
         for directory in self.directories:
             _refill(directory, directory.with_suffix(".intact"))
 
