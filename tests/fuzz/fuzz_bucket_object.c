@@ -24,7 +24,7 @@ static int decode(struct object_coder *coder, size_t size)
 	if (r == 0 && header.size <= sizeof(plain))
 		r = object_decode(coder, NAME, &header, stored, size, plain, NULL);
 	invariant(r == 0 || r == -EBADMSG || r == -ENOKEY || r == -EKEYREJECTED ||
-		  r == -ERR_WRONG_ENCODING || r == -EPROTONOSUPPORT);
+		  r == -ERR_WRONG_ENCODING || r == -EPROTONOSUPPORT || r == -ERR_DESTROYED);
 	return r;
 }
 
