@@ -68,6 +68,7 @@ struct revert {
 	struct moment present, past;
 	bool undoes_revert; /* PAST is what an earlier revert of these paths has replaced */
 	struct revert_changes changes;
+	const char *doubt; /* why the user must confirm the changes, or nullptr */
 	bool to_directory; /* the option TO names one, which receives the copies */
 
 	enum { REVERT_UNSAVED, REVERT_IN_SNAPSHOT, REVERT_BESIDE } saved; /* what was replaced */

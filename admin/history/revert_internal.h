@@ -53,8 +53,11 @@ MUST_CHECK int revert_database_of(struct comparison *comparison, const char *pat
 				  char ret[static PATH_MAX]);
 /* Adds the files that belong to the named ones in STATE to the subject. Returns 1 if it has grown. */
 MUST_CHECK int revert_add_databases(struct revert *revert, struct moment *state);
-/* Whether CHANGE is of an implied side file, and makes no difference to the rows. */
-bool revert_holds_no_rows(const struct revert *revert, const struct revert_change *change);
+/* Whether CHANGE, which leads to PAST, is of a database and makes no difference to its rows. */
+bool revert_holds_no_rows(struct revert *revert, struct moment *past,
+			  const struct revert_change *change);
+/* Whether CHANGE alters what is left of a database that has a write-ahead log in either state. */
+bool revert_meets_log(const struct revert *revert, const struct revert_change *change);
 
 /* ---- revert_transient.c ---------------------------------------------------------------------- */
 
@@ -66,7 +69,7 @@ bool revert_is_transient(const struct revert *revert, const struct moment *past,
 /* Whether the name of PATH is that of such a file. */
 bool revert_may_be_transient(const struct revert *revert, const char *path);
 /* Whether the CHANGES that lead to PAST would bring back none of the user's work. */
-bool revert_is_only_bookkeeping(const struct revert *revert, const struct moment *past,
+bool revert_is_only_bookkeeping(struct revert *revert, struct moment *past,
 				const struct revert_changes *changes);
 
 /* ---- revert_note.c --------------------------------------------------------------------------- */

@@ -439,6 +439,75 @@ static void warn_of_covered(const struct revert *revert)
 	}
 }
 
+/* Names the missing paths that do not return, except those within such a path, or an excluded one. */
+static void warn_of_omitted(const struct revert *revert)
+{
+	const struct inventory *present = &revert->present.files;
+	char parent[PATH_MAX], shown[SUBJECT_SHOWN_SIZE];
+
+	for (size_t i = 0; i < revert->past.files.count; i++) {
+		const struct inventory_entry *then = &revert->past.files.entries[i];
+		if (then->cover || inventory_find(present, then->path) ||
+		    revert_changes_find(&revert->changes, then->path))
+			continue;
+		(void)snprintf(parent, sizeof(parent), "%.*s",
+			       (int)inventory_parent_length(then->path), then->path);
+		const struct inventory_entry *above = inventory_find(present, parent);
+		if (above ? above->cover
+			  : inventory_find(&revert->past.files, parent) &&
+				    !revert_changes_find(&revert->changes, parent))
+			continue;
+		log_warning(
+			"leaving out '%s', which %s",
+			subject_show(revert->subject, then->path, shown),
+			revert_is_transient(revert, &revert->past, then)
+				? "looks like a lock or temporary file: name it to bring it back"
+				: "cannot return without a change to another path");
+	}
+}
+
+static bool has_directory(const struct moment *state, const char *path)
+{
+	const struct inventory_entry *entry = inventory_find(&state->files, path);
+
+	return entry && S_ISDIR(entry->attr.mode);
+}
+
+MUST_CHECK static int find_doubt(const struct revert *revert, struct comparison *comparison,
+				 const struct revert_change *change, const char **ret)
+{
+	const char *named = subject_find(revert->subject, change->path)->path;
+	const bool in_directory = has_directory(&revert->present, named) ||
+				  has_directory(&revert->past, named);
+
+	if (in_directory && (change->change != '+' || change->rewrites))
+		*ret = "that may also undo other work in the directory";
+	else if (revert_meets_log(revert, change))
+		*ret = "a database with a -wal is not saved at each commit, so that may undo more than the last one";
+	if (*ret || change->change != 'M')
+		return 0;
+	const int r = comparison_of_entries(comparison, change->now, change->then);
+	if (r > 0 && r & (DIFFERS_IN_MODE | DIFFERS_IN_OWNER | DIFFERS_IN_XATTRS))
+		*ret = "nothing is saved before a change of attributes, so that may also undo earlier work";
+	return r < 0 ? r : 0;
+}
+
+/* If the user has not chosen the state, it is only the last one saved before the mistake. */
+MUST_CHECK static int find_doubts(struct revert *revert)
+{
+	CLEANUP(comparison_done)
+	struct comparison comparison = {
+		.subject = revert->subject, .from = &revert->present, .to = &revert->past};
+	const struct revert_options *options = &revert->options;
+	int r = 0;
+
+	if (options->at_ns || options->snapshot || options->to || options->missing)
+		return 0;
+	for (size_t i = 0; r == 0 && !revert->doubt && i < revert->changes.count; i++)
+		r = find_doubt(revert, &comparison, &revert->changes.items[i], &revert->doubt);
+	return r;
+}
+
 int revert_plan(struct revert *revert)
 {
 	const char *to = revert->options.to;
@@ -465,7 +534,9 @@ int revert_plan(struct revert *revert)
 	if (r < 0)
 		return r;
 	warn_of_covered(revert);
-	return find_subtrees(revert);
+	warn_of_omitted(revert);
+	r = find_doubts(revert);
+	return r < 0 ? r : find_subtrees(revert);
 }
 
 void revert_done(struct revert *revert)

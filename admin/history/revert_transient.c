@@ -6,6 +6,7 @@
 #include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "admin/history/revert_internal.h"
 
@@ -19,15 +20,21 @@ enum kind {
 	KIND_DRAFT,     /* may be such a file, if it has been renamed */
 };
 
-static const struct {
-	const char *pattern; /* for the whole path if it has a slash, and else for the name */
+struct pattern {
+	const char *text;
 	enum kind kind;
-} patterns[] = {
-	/* git */
-	{"*.git/*.lock", KIND_SESSION},
-	{"*.git/index", KIND_CACHE},
-	{"*.git/*_HEAD", KIND_CACHE},
-	{"*.git/logs/*", KIND_CACHE},
+};
+
+/* For a path within a git directory. A bare one may also contain work trees. */
+static const struct pattern git_patterns[] = {
+	{"refs/*.lock", KIND_SESSION},    {"reftable/*.lock", KIND_SESSION},
+	{"objects/*.lock", KIND_SESSION}, {"info/*.lock", KIND_SESSION},
+	{"logs/*.lock", KIND_SESSION},    {"logs/*", KIND_CACHE},
+	{"*.lock", KIND_SESSION},         {"index", KIND_CACHE},
+	{"*_HEAD", KIND_CACHE},
+};
+
+static const struct pattern name_patterns[] = {
 	/* vim, Emacs and LibreOffice */
 	{".*.sw[p-x]", KIND_SESSION},
 	{".*.swpx", KIND_SESSION},
@@ -44,6 +51,39 @@ static const struct {
 	{"*_tmp_*", KIND_DRAFT},
 };
 
+/* The first LENGTH bytes of PATH are a directory with its slash, or nothing for the top. */
+static bool has_entry(const struct revert *revert, const char *path, int length, const char *name)
+{
+	char entry[PATH_MAX], whole[PATH_MAX];
+
+	return snprintf(entry, sizeof(entry), "%.*s%s", length, path, name) < PATH_MAX &&
+	       access(moment_path(revert->subject, &revert->present, entry, whole), F_OK) == 0;
+}
+
+/* See gitrepository-layout(5). That of a linked work tree shares the objects and refs of another. */
+static bool is_git_directory(const struct revert *revert, const char *path, int length)
+{
+	return has_entry(revert, path, length, "HEAD") &&
+	       ((has_entry(revert, path, length, "objects") &&
+		 has_entry(revert, path, length, "refs")) ||
+		has_entry(revert, path, length, "commondir"));
+}
+
+static enum kind kind_in_git(const struct revert *revert, const char *path)
+{
+	for (const char *rest = path;; rest++) {
+		for (size_t i = 0; i < ARRAY_SIZE(git_patterns); i++) {
+			const char *text = git_patterns[i].text;
+			if (fnmatch(text, rest, strchr(text, '/') ? 0 : FNM_PATHNAME) == 0 &&
+			    is_git_directory(revert, path, (int)(rest - path)))
+				return git_patterns[i].kind;
+		}
+		rest = strchr(rest, '/');
+		if (!rest)
+			return KIND_ORDINARY;
+	}
+}
+
 static enum kind kind_of(const struct revert *revert, const char *path)
 {
 	const size_t parent = inventory_parent_length(path);
@@ -53,11 +93,11 @@ static enum kind kind_of(const struct revert *revert, const char *path)
 	if (inventory_is_record(path) ||
 	    strcmp(subject_find(revert->subject, path)->path, path) == 0)
 		return KIND_ORDINARY;
-	for (size_t i = 0; i < ARRAY_SIZE(patterns); i++)
-		if (fnmatch(patterns[i].pattern, strchr(patterns[i].pattern, '/') ? path : name,
-			    0) == 0)
-			return patterns[i].kind;
-	return KIND_ORDINARY;
+	const enum kind in_git = kind_in_git(revert, path);
+	for (size_t i = 0; in_git == KIND_ORDINARY && i < ARRAY_SIZE(name_patterns); i++)
+		if (fnmatch(name_patterns[i].text, name, 0) == 0)
+			return name_patterns[i].kind;
+	return in_git;
 }
 
 bool revert_was_renamed(const struct revert *revert, const struct inventory_entry *then)
@@ -98,13 +138,13 @@ bool revert_is_transient(const struct revert *revert, const struct moment *past,
 	       has_its_directory(revert, then->path);
 }
 
-bool revert_is_only_bookkeeping(const struct revert *revert, const struct moment *past,
+bool revert_is_only_bookkeeping(struct revert *revert, struct moment *past,
 				const struct revert_changes *changes)
 {
 	for (size_t i = 0; i < changes->count; i++) {
 		const struct revert_change *change = &changes->items[i];
 		const enum kind kind = kind_of(revert, change->path);
-		if (!revert_holds_no_rows(revert, change) &&
+		if (!revert_holds_no_rows(revert, past, change) &&
 		    !(moment_is_automatic(past) &&
 		      (kind == KIND_SESSION || (kind == KIND_CACHE && change->change != '+'))))
 			return false;

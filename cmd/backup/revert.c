@@ -6,8 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/array.h"
+#include "base/text/utc.h"
 #include "cmd/backup/versions.h"
 #include "cmd/common/args.h"
 #include "cmd/common/at_args.h"
@@ -30,7 +32,7 @@ struct revert_args {
 	} excluded;
 	struct revert_options options;
 	const char *at_name; /* a snapshot that --at has named */
-	bool no_records, dry_run, json;
+	bool no_records, dry_run, json, yes;
 };
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
@@ -238,6 +240,44 @@ MUST_CHECK static int plan(const struct revert_args *args, struct revert *revert
 	return r < 0 ? r : revert_check(revert);
 }
 
+/* Lists what the user stands to lose, in a form that fits on a screen. */
+static void print_losses(const struct revert *revert)
+{
+	constexpr size_t SHOWN_MAX = 20;
+	char shown[SUBJECT_SHOWN_SIZE];
+	size_t count = 0;
+
+	for (size_t i = 0; i < revert->changes.count; i++) {
+		const struct revert_change *change = &revert->changes.items[i];
+		if (change->change != '+' && count++ < SHOWN_MAX)
+			log_error("would %s '%s'", change->change == '-' ? "delete" : "change",
+				  revert_show(revert, change->path, shown));
+	}
+	if (count > SHOWN_MAX)
+		log_error("and %zu more, which --dry-run lists", count - SHOWN_MAX);
+}
+
+MUST_CHECK static int confirm(const struct revert *revert)
+{
+	char time[UTC_TEXT_SIZE], answer[16] = "";
+
+	(void)utc_format((uint64_t)revert->past.time_ns, time);
+	print_losses(revert);
+	if (!isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
+		return reterr_set(
+			revert->err, -ECANCELED,
+			"it would go back to %s; %s. Nothing was changed. Add --yes to do it, "
+			"--missing to bring back only what is gone, or --at TIME to choose a state from `protofs history`",
+			time, revert->doubt);
+	(void)fprintf(stderr, "This goes back to %s; %s.\nGo on? [y/N] ", time, revert->doubt);
+	if (fgets(answer, sizeof(answer), stdin) &&
+	    (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0))
+		return 0;
+	return reterr_set(
+		revert->err, -ECANCELED,
+		"nothing was changed. --missing brings back only what is gone, and --at TIME chooses a state");
+}
+
 static int revert_main(int argc, char **argv)
 {
 	CLEANUP(settings_done) struct settings settings = {0};
@@ -253,6 +293,8 @@ static int revert_main(int argc, char **argv)
 	int r = open_subject(&args, &subject, &failed_path, &err);
 	if (r == 0)
 		r = plan(&args, &revert);
+	if (r == 0 && revert.doubt && !args.dry_run && !args.yes)
+		r = confirm(&revert);
 	if (r == 0 && !args.dry_run)
 		r = revert_apply(&revert, interrupt_catch());
 	if (r == -EINTR)
@@ -278,6 +320,8 @@ static const struct command_option revert_options[] = {
 	{"to", 0, "DEST", 0, "Write to the new path DEST, and leave PATH as it is",
 	 FIELD(revert_args, options.to)},
 	{"dry-run", 'n', NULL, 0, "Only list what would change", FIELD(revert_args, dry_run)},
+	{"yes", 'y', NULL, 0, "Do not ask before changes that may undo other work",
+	 FIELD(revert_args, yes)},
 	{"touch", 0, NULL, 0, "Give the files that return the current time, so that make sees them",
 	 FIELD(revert_args, options.touch)},
 	{"force", 0, NULL, 0, "Also replace files that a program has open for writing",
@@ -298,7 +342,8 @@ const struct command command_revert = {
 	.usage = "PATH...",
 	.doc = "Return each PATH, in a mount, to its previous version, also after its deletion. All "
 	       "come from one state, in a snapshot or in the bucket.\v"
-	       "A directory also loses the files that were added since. The current state is first "
+	       "A directory also loses the changes that were made since. Unless you have chosen the state, "
+	       "revert asks before that, and a script needs --yes. The current state is first "
 	       "saved as a snapshot, so that another revert can undo this one. If a file is open for "
 	       "writing, or something else is in the way, nothing changes. `protofs history "
 	       "PATH` lists the versions.",
@@ -307,7 +352,7 @@ const struct command command_revert = {
 		     "revert /srv/data/site --missing --exclude node_modules",
 		     "revert /srv/data/atoms/by-name/ada.json --to /tmp/ada.json"},
 	.options = revert_options,
-	.common = "at snapshot earlier missing exclude to dry-run",
+	.common = "at snapshot earlier missing exclude to dry-run yes",
 	.parser = parse_revert,
 	.check = check_revert,
 	.run = revert_main,

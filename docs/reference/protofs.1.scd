@@ -777,6 +777,9 @@ Returns each _PATH_ in a mount, a file, record or directory, to one saved state.
 of the same paths, it undoes that. Prints the changes, and the time of the state. A directory also loses the files that were added since.
 An SQLite database returns with its log or journal. If anything is in the way, such as a file that is open for writing, nothing changes.
 
+Without *--at*, *--snapshot*, *--missing* or *--to*, it asks before it deletes or changes anything in a directory, changes a file's mode, owner or
+extended attributes, or changes a database that has a _-wal_. Without a terminal, it fails instead.
+
 If a _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
 kept with that suffix. With *undo=yes*, that snapshot is taken for deleted paths too, and expires and gives way like the other undo snapshots.
 
@@ -804,6 +807,9 @@ The mountpoint of a portable filesystem includes its records. The root stays as 
 
 *-n*, *--dry-run*
 	Only list the changes and the obstacles.
+
+*-y*, *--yes*
+	Do not ask.
 
 *--touch*
 	Give the files that return the current time. With their old times, *make*(1) takes its outputs for up to date.

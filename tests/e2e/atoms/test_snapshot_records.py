@@ -115,7 +115,7 @@ def test_a_follower_shows_them_and_the_leader_reverts_them():
         check_monday(follower, root)
         assert "monday" in protofs("history", follower / f"{RECORDS}/ada.json").out
         assert "follower" in protofs("revert", follower / f"{RECORDS}/ada.json", ok=1).err
-        protofs("revert", leader / RECORDS)
+        protofs("revert", "--yes", leader / RECORDS)
         assert contents(leader / RECORDS) == MONDAY
 
 

@@ -282,6 +282,6 @@ def test_a_revert_saves_an_undo_snapshot(undo):
     with Store("--recommended", "--undo", undo) as store, store.mount() as mnt:
         protofs("snapshot", "create", mnt, "empty")
         write(mnt / "file", b"")
-        saved = json.loads(protofs("revert", mnt, "--json").out)["saved"]
+        saved = json.loads(protofs("revert", mnt, "--yes", "--json").out)["saved"]
         expires = {one["name"]: one["undo"] for one in json.loads(protofs("snapshot", "list", mnt, "--json").out)}
         assert (expires["empty"], expires[saved]) == (False, undo == "yes")

@@ -23,7 +23,7 @@ def sizes(path, *args, **kwargs):
 
 
 def revert(path, *args, **kwargs):
-    return json.loads(protofs("revert", path, "--json", *args, **kwargs).out)
+    return json.loads(protofs("revert", path, "--json", "--yes", *args, **kwargs).out)
 
 
 def now():
@@ -216,7 +216,7 @@ def test_a_failed_or_killed_copy_changes_nothing():
     with Store() as store, store.mount() as mnt:
         shell("mkdir d; echo 1 >d/a; echo 2 >d/b; mkdir snap/s; echo 3 | tee d/a d/b d/c", cwd=mnt)
         for fault in "signal=KILL", "signal=TERM", "error=ENOSPC":
-            run(["strace", "-o/dev/null", f"--inject=copy_file_range:{fault}:when=2", PROTOFS, "revert", mnt / "d"], ok=(-9, -15, 1),
+            run(["strace", "-o/dev/null", f"--inject=copy_file_range:{fault}:when=2", PROTOFS, "revert", "-y", mnt / "d"], ok=(-9, -15, 1),
                 env=os.environ | {"ASAN_OPTIONS": "detect_leaks=0"})
             assert [read(mnt / f"d/{name}") for name in "abc"] == [b"3\n"] * 3 and os.listdir(mnt / "snap") == ["s"]
             assert len(os.listdir(mnt / "d")) == 3 + (fault == "signal=KILL")
@@ -244,7 +244,7 @@ def test_another_user_gets_only_what_the_snapshots_allow(both):
     shell("mkdir -p home/d/fixed; echo 4 >home/d/fixed/f; chmod 555 home/d/fixed; chown -R nobody: home/d; mkdir snap/t", cwd=both)
     before = describe(both / "home/d/fixed")
     shell("rm -r home/d/fixed; mkdir home/d/new; touch home/d/new/f", cwd=both)
-    suffix = json.loads(as_nobody("revert", "home/d", "--json").out)["saved_suffix"]
+    suffix = json.loads(as_nobody("revert", "home/d", "--yes", "--json").out)["saved_suffix"]
     assert describe(both / "home/d/fixed") == before and sorted(os.listdir(both / "home/d")) == ["fixed", f"new.{suffix}"]
 
 

@@ -39,6 +39,10 @@ def owner():
 
 def revert(mnt, *args):
     """Returns the changes as they are printed."""
+    return unasked(mnt, "--yes", *args)
+
+
+def unasked(mnt, *args):
     return re.findall(r"^[-+M] .*", protofs("revert", *args, cwd=mnt).out, re.M)
 
 
@@ -201,7 +205,7 @@ def test_a_revert_of_the_same_paths_undoes_the_last(created, paths):
     name = paths[0] if paths != ["d"] else "d/f"
     shell(f"mkdir d; touch d/g; echo good >{name}; mkdir .protofs/snap/s; echo bad >{name}", cwd=created)
     for text in "good", "bad", "good":
-        done = protofs("revert", *paths, cwd=created)
+        done = protofs("revert", "--yes", *paths, cwd=created)
         assert texts(created, name) == [text]
     assert "has undone the last revert" in done.err
 
@@ -237,6 +241,78 @@ def test_times_need_not_rise(tmp_path):
         assert [version["size"] for version in versions] == [1, 400, 2, 3]
         revert(mnt, "file", "--at=36 hours ago")
         assert read(mnt / "file") == bytes(2)
+
+
+# ---- Questions -----------------------------------------------------------------------------------
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("path, mistake, says", [
+    ("d", "rm d/a; echo 1 >d/new", "would delete 'd/new'"),
+    ("d", "rm d/a; echo 2 >>d/b", "would change 'd/b'"),
+    (".", f"rm d/a; echo 1 >{RECORDS}/new", "would delete"),
+    ("d/a", "echo 2 >>d/a; chmod 777 d/a", "attributes"),
+    ("d/a", "echo 2 >>d/a; setfattr -n user.a d/a", "attributes"),
+])
+def test_a_script_must_confirm_what_may_undo_other_work(mnt, path, mistake, says):
+    shell(f"mkdir d; echo 1 | tee d/a d/b; mkdir .protofs/snap/s; {mistake}", cwd=mnt)
+    before, saved = describe(mnt / "d"), snapshots(mnt)
+    refused("revert", path, cwd=mnt, says=[says, "--yes", "--missing", "--at"])
+    planned = unasked(mnt, path, "--dry-run")
+    assert describe(mnt / "d") == before and snapshots(mnt) == saved
+    assert unasked(mnt, path, "--snapshot=s") == planned
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("path, mistake", [("d/a", "rm d/a"), ("d/a", "echo 2 >d/a"),
+                                           ("d", "rm d/a"), ("d", "rm d/link"), ("d", "rm -rf d")])
+def test_a_plain_mistake_needs_no_confirmation(mnt, path, mistake):
+    shell("mkdir d; echo 1 | tee d/a d/b; ln d/b d/link", cwd=mnt)
+    abandon(mnt / "d/db", "pragma journal_mode=wal", "create table t(v)")
+    before = describe(mnt / "d")
+    shell(f"mkdir .protofs/snap/s; {mistake}", cwd=mnt)
+    assert unasked(mnt, path) and describe(mnt / "d") == before
+
+
+@pytest.mark.parametrize("answer, left", [("y\n", ["a"]), ("n\n", ["new"]), ("\n", ["new"]), ("\4", ["new"])])
+def test_a_terminal_is_asked(mnt, answer, left):
+    shell("mkdir d; touch d/a; mkdir .protofs/snap/s; rm d/a; touch d/new", cwd=mnt)
+    master, terminal = os.openpty()
+    with open(master, "r+b", 0) as screen, open(terminal, "r+b", 0):
+        screen.write(answer.encode())
+        done = subprocess.run([PROTOFS, "revert", "d"], cwd=mnt, stdin=terminal, stderr=terminal, stdout=subprocess.DEVNULL)
+        shown = b""
+        while b"[y/N]" not in shown:
+            shown += screen.read(4096)
+    assert b"would delete 'd/new'" in shown and os.listdir(mnt / "d") == left and done.returncode == (left != ["a"])
+
+
+def test_a_database_with_a_log_needs_confirmation(mnt):
+    abandon(mnt / "db", "pragma journal_mode=wal", "create table t(v)", FILL)
+    save(mnt, "good")
+    abandon(mnt / "db", FILL)
+    refused("revert", "db", cwd=mnt, says=["-wal", "--yes"])
+    assert rows(mnt / "db") == 1000
+
+
+@pytest.mark.parametrize("path", ["d/db", "d"])
+def test_a_checkpoint_is_no_version(mnt, path):
+    os.mkdir(mnt / "d")
+    run(["sqlite3", mnt / "d/db", "pragma journal_mode=wal", "create table t(v)", FILL])
+    save(mnt, "good")
+    abandon(mnt / "d/db", "delete from t")
+    save(mnt, "before-the-checkpoint")
+    assert rows(mnt / "d/db") == 0
+    assert revert(mnt, path) == ["M d/db"] and rows(mnt / "d/db") == 500
+
+
+def test_only_the_locks_of_a_real_git_directory_are_left_out_and_named(created):
+    locks, others = ["p.git/index.lock", "p.git/refs/heads/main.lock"], ["fake.git/index.lock", "p.git/main/Cargo.lock"]
+    shell(f"git init -q --bare d/p.git; cd d; mkdir p.git/main fake.git; touch {' '.join(locks + others)}", cwd=created)
+    let_time_pass(1.1, "the files to be a second old")
+    shell(f"rm {' '.join(others + locks)}", cwd=created / "d")
+    done = protofs("revert", "d", cwd=created)
+    assert re.findall(r"^\+ d/(.*)", done.out, re.M) == others and re.findall("leaving out 'd/(.*?)'", done.err) == locks
 
 
 # ---- Many paths, and options ---------------------------------------------------------------------
@@ -298,7 +374,7 @@ def test_a_nested_mount_is_skipped(mnt, command):
     shell("mkdir -p d/old elsewhere; echo 1 >d/f; mkdir .protofs/snap/s; echo 2 >d/f; mkdir -p d/new/below;"
           f"{command} d/old; {command} d/new/below; echo mine | tee d/old/f d/new/below/f", cwd=mnt)
     try:
-        done = protofs("revert", "d", cwd=mnt)
+        done = protofs("revert", "--yes", "d", cwd=mnt)
         assert done.err.count("another mount") == 2 and texts(mnt, "d/f", "d/old/f", "d/new/below/f") == ["1", "mine", "mine"]
     finally:
         run(["umount", mnt / "d/old", mnt / "d/new/below"])
@@ -366,7 +442,7 @@ def test_links_outside_change_too(mnt):
     shell("mkdir x y; echo good >x/f; ln x/f x/g; ln x/f y/f; mkdir .protofs/snap/good; echo bad >x/f; rm x/g", cwd=mnt)
     with open(mnt / "y/f"):
         refused("revert", mnt / "x", says=["rewritten in place"])
-    assert "other hard links" in protofs("revert", mnt / "x").err
+    assert "other hard links" in protofs("revert", "--yes", mnt / "x").err
     assert texts(mnt, "y/f") == ["good"] and os.stat(mnt / "y/f").st_nlink == 3
     os.unlink(mnt / "y/f")
     assert revert(mnt, "x", "-s", "good") == []
@@ -424,7 +500,7 @@ def test_writers_are_named_before_anything_changes(mnt, use):
             for option in [], ["--dry-run"]:
                 refused("revert", "d", *option, cwd=mnt, says=["'d/b' is open for writing", "'d/c' is open", "2 obstacles"])
         assert texts(mnt, "d/a") == ["2"] and snapshots(mnt) == ["s"]
-        assert "in use" in protofs("revert", "d", "--force", cwd=mnt).err and texts(mnt, "d/a", "d/b") == ["1", "1"]
+        assert "in use" in protofs("revert", "d", "--yes", "--force", cwd=mnt).err and texts(mnt, "d/a", "d/b") == ["1", "1"]
         writer.stdin.write(b"\n")
 
 
@@ -452,7 +528,7 @@ def test_read_only_directories_of_the_user_are_no_obstacle(owner):
     owner.shell("chmod -R u+w p; rm -r p/old; mkdir -p p/new/deep; echo 2 | tee p/new/deep/f p/both/f; chmod -R a-w p")
     after = describe(owner.mnt / "p")
     for wanted in before, after:
-        owner.protofs("revert", "p")
+        owner.protofs("revert", "--yes", "p")
         assert describe(owner.mnt / "p") == wanted
     owner.shell("chmod 600 p/both")
     assert "chmod -R u+rX" in owner.protofs("revert", "p", ok=1).err
@@ -484,7 +560,7 @@ def test_a_group_that_cannot_return_passes_on_no_access():
 def test_what_a_killed_revert_has_left_does_not_stop_the_next(mnt):
     need("strace")
     shell("mkdir d .protofs/snap/empty d/sub; echo 1 >d/sub/f; mkdir .protofs/snap/s; echo 2 >d/sub/f", cwd=mnt)
-    Tester(mnt).kill_at(("copy_file_range", 1), "revert", "d/sub")
+    Tester(mnt).kill_at(("copy_file_range", 1), "revert", "--yes", "d/sub")
     wait_for(lambda: len(os.listdir(mnt / "d/sub")) == 2, "the staging directory")
     revert(mnt, "d", "-s", "empty")
     assert os.listdir(mnt / "d") == []
