@@ -245,9 +245,10 @@ static int start_http(struct serve *serve, bool first, struct reterr *err)
 {
 	const bool is_public = serve->options->http_public;
 
+	const uid_t owner = serve->options->uid.set ? serve->options->uid.id : getuid();
 	int r = is_public || serve->timeline ? 0 : timeline_new(&serve->timeline);
 	if (r == 0)
-		r = http_start(serve->options->http, is_public, serve->fs, serve->timeline,
+		r = http_start(serve->options->http, is_public, owner, serve->fs, serve->timeline,
 			       &serve->http, err);
 	if (r == 0 || first)
 		return r;

@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "cluster/transport/address.h"
 #include "daemon/http/page.h"
+#include "daemon/http/peer.h"
 #include "daemon/http/timeline.h"
 #include "fs/fs.h"
 #include "status/health.h"
@@ -20,6 +21,7 @@ struct http {
 	struct fs *fs;
 	struct timeline *timeline;                       /* borrowed; NULL if IS_PUBLIC */
 	bool is_public;                                  /* other machines may connect */
+	uid_t owner;                                     /* of the mount */
 	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one per listening socket */
 };
 
@@ -32,15 +34,25 @@ static int make_metrics(const struct http *http, struct buf *out)
 	return r < 0 ? r : MHD_HTTP_OK;
 }
 
-static int make_health(const struct http *http, struct buf *out)
+static int describe_health(const struct http *http, bool causes, struct buf *out)
 {
 	struct health health;
 
 	fs_health(http->fs, &health);
-	int r = health_as_text(&health, !http->is_public, out);
+	int r = health_as_text(&health, causes, out);
 	if (r < 0)
 		return r;
 	return health.state == HEALTH_FAILED ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK;
+}
+
+static int make_health(const struct http *http, struct buf *out)
+{
+	return describe_health(http, true, out);
+}
+
+static int make_health_summary(const struct http *http, struct buf *out)
+{
+	return describe_health(http, false, out);
 }
 
 static int make_verdict(bool holds, const char *text, struct buf *out)
@@ -73,14 +85,16 @@ static int make_page_data(const struct http *http, struct buf *out)
 	return r < 0 ? r : MHD_HTTP_OK;
 }
 
+/* A private page can name files. A request gets the first page of its path that its user may see. */
 static const struct page {
 	const char *path;
 	const char *type;
 	int (*make)(const struct http *http, struct buf *out);
-	bool is_private; /* it can name files, so remote access needs an authenticating proxy */
+	bool is_private;
 } pages[] = {
 	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", make_metrics, false},
-	{"/healthz", "text/plain; charset=utf-8", make_health, false},
+	{"/healthz", "text/plain; charset=utf-8", make_health, true},
+	{"/healthz", "text/plain; charset=utf-8", make_health_summary, false},
 	{"/leader", "text/plain; charset=utf-8", make_leader, false},
 	{"/readyz", "text/plain; charset=utf-8", make_ready, false},
 	{"/", "text/html; charset=utf-8", make_page, true},
@@ -130,12 +144,29 @@ static bool has_literal_host(struct MHD_Connection *connection)
 	       strcmp(host, "localhost") == 0 || strncmp(host, "localhost:", 10) == 0;
 }
 
+/* Returns why CONNECTION may not see private pages, or nullptr. */
+static const char *why_denied(const struct http *http, struct MHD_Connection *connection)
+{
+	uid_t user;
+
+	if (http->is_public)
+		return "http_public serves only /healthz, /readyz, /leader and /metrics";
+	const union MHD_ConnectionInfo *info =
+		MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD);
+	if (!info || peer_user(info->connect_fd, &user) < 0)
+		return "the status page names files, and the kernel does not tell who is asking: use `protofs status`";
+	if (user != 0 && user != http->owner && user != geteuid())
+		return "the status page names files, so only root and the owner of the mount (-o uid=USER) can see it";
+	return nullptr;
+}
+
 static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, const char *url,
 			      const char *method, const char *version, const char *upload,
 			      size_t *upload_size, void **state)
 {
 	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
 	const struct http *http = arg;
+	const char *denial = nullptr;
 
 	(void)version;
 	(void)upload;
@@ -149,15 +180,16 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {
 		if (strcmp(url, pages[i].path) != 0)
 			continue;
-		if (http->is_public && pages[i].is_private)
-			return refuse(
-				connection, MHD_HTTP_FORBIDDEN,
-				"http_public serves only /healthz, /readyz, /leader and /metrics");
+		denial = pages[i].is_private ? why_denied(http, connection) : nullptr;
+		if (denial)
+			continue;
 		int status = pages[i].make(http, &text);
 		return status < 0 ? refuse(connection, MHD_HTTP_INTERNAL_SERVER_ERROR,
 					   strerror(-status))
 				  : reply(connection, status, pages[i].type, &text);
 	}
+	if (denial)
+		return refuse(connection, MHD_HTTP_FORBIDDEN, denial);
 	const struct page_asset *asset = http->is_public ? NULL : page_asset(url);
 	if (!asset)
 		return refuse(connection, MHD_HTTP_NOT_FOUND,
@@ -207,8 +239,8 @@ int http_check_address(const char *address, bool is_public, struct reterr *err)
 	return 0;
 }
 
-int http_start(const char *address, bool is_public, struct fs *fs, struct timeline *timeline,
-	       struct http **ret, struct reterr *err)
+int http_start(const char *address, bool is_public, uid_t owner, struct fs *fs,
+	       struct timeline *timeline, struct http **ret, struct reterr *err)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
 	sigset_t all, before;
@@ -222,6 +254,7 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct timeli
 	http->fs = fs;
 	http->timeline = timeline;
 	http->is_public = is_public;
+	http->owner = owner;
 	int count = address_listen(address, sockets, err);
 	if (count < 0) {
 		free(http);

@@ -6,9 +6,13 @@
  *    /readyz    200 if fs_is_ready(), else 503
  *    /leader    200 if fs_leads(), else 503
  *    /          the status page (page.h), with its files and /page.json
+ *
+ * The page and the causes in /healthz can name files. Only root, the daemon's user and the mount's owner get them.
  */
 #ifndef PROTOFS_DAEMON_HTTP_HTTP_H
 #define PROTOFS_DAEMON_HTTP_HTTP_H
+
+#include <sys/types.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
@@ -25,7 +29,7 @@ MUST_CHECK int http_check_address(const char *address, bool is_public, struct re
  * records into TIMELINE, which is NULL if IS_PUBLIC, since there is no page then. The errors are
  * those of http_check_address() and address_listen().
  */
-MUST_CHECK int http_start(const char *address, bool is_public, struct fs *fs,
+MUST_CHECK int http_start(const char *address, bool is_public, uid_t owner, struct fs *fs,
 			  struct timeline *timeline, struct http **ret, struct reterr *err);
 /* Accepts NULL. On return no server thread uses the filesystem. */
 void http_stop(struct http *http);

@@ -306,7 +306,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Log to _FILE_, which is reopened after *logrotate* renames or removes it.
 
 *http*=_HOST:PORT_, *http_public*
-	Serve _/metrics_, _/healthz_, _/readyz_, _/leader_ and a status page on a loopback address.
+	Serve _/metrics_, _/healthz_, _/readyz_, _/leader_ and a status page on a loopback address. Only root and the mount's owner get the page.
 	*http_public* allows any _HOST_, or \* for all. There is no password or TLS, and the status page is off, since errors name files.
 
 *size*=_SIZE_, *cache_size*=_SIZE_

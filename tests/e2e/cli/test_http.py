@@ -14,7 +14,7 @@ from browser import browser
 from cloud_lib import faulty
 from cluster_lib import Cluster, free_port, listening
 from lib import (CHECKOUT, MIB, PATIENCE, Store, append, check, check_eq, check_errno, check_in, is_mounted, need, pause, protofs,
-                 put, random_bytes, read, read_text, wait_for, write)
+                 put, random_bytes, read, read_text, run, wait_for, write)
 
 
 @contextlib.contextmanager
@@ -32,6 +32,13 @@ def asked(store, *options):
         ask.url = f"http://127.0.0.1:{port}/"
         ask.port = port
         yield mnt, ask
+
+
+def ask_as(uid, port, path):
+    """Returns the status and the text."""
+    script = f'exec 3<>/dev/tcp/127.0.0.1/{port}; printf "GET {path} HTTP/1.0\\r\\n\\r\\n" >&3; cat <&3'
+    head, _, text = run(["bash", "-ec", script], user=uid, cwd="/").out.replace("\r", "").partition("\n\n")
+    return int(head.split()[1]), text
 
 
 @pytest.mark.short
@@ -89,6 +96,31 @@ def test_what_is_wrong_is_503():
             check_eq(code, 503, f"a store that has lost a file: {text}")
             check_in("protofs fsck", text, "what to do")
             check_in("protofs fsck", ask("/")[2], "the page")
+
+
+@pytest.mark.root("to act as another user")
+def test_only_root_and_the_owner_see_names():
+    owner, other = 4242, 4243
+    with Store("--recommended") as store, asked(store, f"uid={owner}") as (mnt, ask):
+        os.mkdir(mnt / ".protofs/snap/secret-snapshot")
+        with contextlib.suppress(OSError):
+            write(mnt / ".protofs/atoms/in/secret.json", b"{")
+        for path in "/", "/page.json":
+            assert "secret" in ask(path)[2] and "secret" in ask_as(owner, ask.port, path)[1]
+            assert ask_as(other, ask.port, path)[0] == 403
+        for path in "/metrics", "/healthz", "/leader", "/readyz", "/page.js":
+            code, text = ask_as(other, ask.port, path)
+            assert code == 200 and "secret" not in text
+
+
+@pytest.mark.root("to act as another user")
+def test_another_user_gets_the_health_without_its_causes():
+    with Store() as store:
+        pointer = put(store, random_bytes(MIB))
+        os.unlink(store.parts(pointer.segment)[0])
+        with asked(store) as (_, ask):
+            code, text = ask_as(4243, ask.port, "/healthz")
+            assert code == 503 and text.startswith("failed: ") and "(" not in text and "(" in ask("/healthz")[2]
 
 
 def test_a_member_is_ill_without_a_leader():
