@@ -315,7 +315,7 @@ static bool is_copied_acl(const struct fs_request *request, const struct view *v
 {
 	return (view->within == NODE_COPY || view == request->fs->incoming ||
 		request->id == NODE_VIEWS) &&
-	       (strcmp(name, ACL_ACCESS) == 0 || strcmp(name, ACL_DEFAULT) == 0);
+	       acl_is_name(name);
 }
 
 /* For a view that stores no ACLs: one that a mode can express acts as chmod(2). */

@@ -10,6 +10,7 @@
 #include "engine/portable.h"
 #include "fs/atoms/name_update.h"
 #include "fs/core/core.h"
+#include "fs/posix/acl_guard.h"
 #include "fs/sharing.h"
 #include "tree/update/locks.h"
 
@@ -42,7 +43,7 @@ static int admit(void *arg, const struct update *update, struct reterr *err)
 		return reterr_set(err, -EROFS,
 				  "the leader was mounted before writers=any was set: mount it "
 				  "again, so that the other members can change files");
-	return 0;
+	return acl_guard_admit(admission->fs, update, err);
 }
 
 /* With writers=leader again, a follower can no longer release its locks. */

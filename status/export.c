@@ -43,6 +43,11 @@ int export_hear(struct export_record *record, const char *report, uint64_t now_m
 	char state[16] = "";
 	int end = 0;
 
+	const bool ignores_acls = strcmp(report, EXPORT_IGNORES_ACLS) == 0;
+	if (ignores_acls || strcmp(report, EXPORT_ENFORCES_ACLS) == 0) {
+		record->status.ignores_acls = ignores_acls && record->status.state != EXPORT_NONE;
+		return 0;
+	}
 	static_assert(EXPORT_ADDRESS_SIZE == 64 && EXPORT_PATH_SIZE == 256, "the widths below");
 	if (sscanf(report, PREFIX "%15s %63s %255[^\n]%n", state, status.address, status.path,
 		   &end) != 3 ||
@@ -50,6 +55,8 @@ int export_hear(struct export_record *record, const char *report, uint64_t now_m
 		return -EINVAL;
 	for (status.state = 0; status.state < EXPORT_STATES; status.state++) {
 		if (strcmp(state, state_names[status.state]) == 0) {
+			status.ignores_acls = record->status.ignores_acls &&
+					      status.state != EXPORT_NONE;
 			*record = (struct export_record){.status = status, .heard_ms = now_ms};
 			return 0;
 		}

@@ -1,6 +1,7 @@
 /*
  * The NFS export of a mount. `protofs nfs` reports it to the daemon once a second, as
- * "export:STATE ADDRESS PATH". No I/O, and time is an input.
+ * "export:STATE ADDRESS PATH". Before each server starts, it reports the state "starting", and then
+ * one of the two EXPORT_*_ACLS. No I/O, and time is an input.
  */
 #ifndef PROTOFS_STATUS_EXPORT_H
 #define PROTOFS_STATUS_EXPORT_H
@@ -11,6 +12,9 @@
 #include "base/buf.h"
 
 struct json_writer;
+
+#define EXPORT_IGNORES_ACLS "export:ignores-acls"
+#define EXPORT_ENFORCES_ACLS "export:enforces-acls"
 
 enum {
 	EXPORT_ADDRESS_SIZE = 64,
@@ -32,6 +36,7 @@ struct export_status {
 	enum export_state state;
 	char address[EXPORT_ADDRESS_SIZE];
 	char path[EXPORT_PATH_SIZE]; /* as clients name it */
+	bool ignores_acls; /* the last server that was started here does, until EXPORT_NONE */
 };
 
 /* What a daemon has heard last. Zeroed: nothing. */

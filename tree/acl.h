@@ -5,11 +5,21 @@
 #ifndef PROTOFS_TREE_ACL_H
 #define PROTOFS_TREE_ACL_H
 
+#include <string.h>
+
 #include "base/buf.h"
 #include "base/slice.h"
 
 #define ACL_ACCESS "system.posix_acl_access"
 #define ACL_DEFAULT "system.posix_acl_default"
+
+/* Of an ACL with only the three entries of a mode. */
+static constexpr size_t ACL_MINIMAL_SIZE = 28;
+
+static inline bool acl_is_name(const char *name)
+{
+	return strcmp(name, ACL_ACCESS) == 0 || strcmp(name, ACL_DEFAULT) == 0;
+}
 
 /* Copies ACL's permissions into MODE. Returns 1 if a mode cannot express it, 0, or -EINVAL. */
 MUST_CHECK int acl_to_mode(struct slice acl, uint32_t *mode);

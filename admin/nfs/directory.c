@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/fd.h"
@@ -17,6 +18,7 @@
 #include "base/os/dir_iter.h"
 #include "process/mountinfo.h"
 #include "process/views.h"
+#include "tree/acl.h"
 
 union handle {
 	struct file_handle head;
@@ -182,6 +184,40 @@ int nfs_directory_check(const struct nfs_directory *directory, struct reterr *er
 		return reterr_set(err, -ELOOP, "it has been replaced by a symbolic link");
 	const int r = check_mount(directory->mountpoint, err);
 	return r < 0 ? r : check_handles(path, err);
+}
+
+static enum dir_walk_step find_acl(void *arg, const struct dir_walk_entry *entry)
+{
+	static const char *const names[] = {ACL_ACCESS, ACL_DEFAULT};
+	const size_t count = S_ISDIR(entry->st.st_mode) ? 2 : !S_ISLNK(entry->st.st_mode);
+	struct reterr *found = arg;
+	int error = abs(entry->error);
+
+	for (size_t i = 0; error == 0 && i < count; i++) {
+		const ssize_t size = lgetxattr(entry->path, names[i], nullptr, 0);
+		if (size > (ssize_t)ACL_MINIMAL_SIZE) {
+			(void)reterr_set(
+				found, -ENOTSUP,
+				"'%.200s' has an ACL, which this version of Ganesha would ignore: install "
+				"version 6 or later, or replace the ACLs by modes (`getfacl -Rs` lists them)",
+				entry->path);
+			return DIR_WALK_STOP;
+		}
+		error = size < 0 && errno != ENODATA && errno != ENOTSUP ? errno : 0;
+	}
+	if (error == 0 || error == ENOENT)
+		return DIR_WALK_CONTINUE;
+	(void)reterr_set(found, -error, "cannot search '%.200s' for ACLs: %s", entry->path,
+			 strerror(error));
+	return DIR_WALK_STOP;
+}
+
+int nfs_directory_check_no_acl(const struct nfs_directory *directory, struct reterr *err)
+{
+	struct reterr found = {};
+
+	dir_walk(directory->path, find_acl, &found);
+	return found.code ? reterr_set(err, found.code, "%s", found.text) : 0;
 }
 
 /*

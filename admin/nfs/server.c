@@ -2,6 +2,7 @@
 #include "admin/nfs/ganesha.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <string.h>
 
@@ -12,6 +13,7 @@
 #include "process/log.h"
 #include "process/run/run_table.h"
 #include "process/run/supervisor.h"
+#include "process/views.h"
 
 static_assert(RUN_SHORT_MS > HANG_BUSY_LOOKS * RUN_PRESENT_MS, "repeated hangs cause a handover");
 
@@ -32,12 +34,44 @@ int nfs_server_check(const struct nfs_export *export, struct reterr *err)
 	return r < 0 ? r : nfs_address_check(&export->address, err);
 }
 
+static int tell_daemon(const struct server *self, const char *report)
+{
+	CLEANUP(fd_close) int views = views_open(self->export->directory.mountpoint, nullptr);
+	if (views < 0)
+		return views;
+	CLEANUP(fd_close) int fd = openat(views, ".ctl/supervisors", O_WRONLY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd_write(fd, report, strlen(report));
+}
+
+/* The daemon refuses new ACLs before the search begins. It may have accepted some until now. */
+static int exclude_acls(const struct server *self, struct reterr *err)
+{
+	const bool ignores = self->ganesha->major < GANESHA_ACL_MAJOR;
+	struct export_status status = self->status;
+
+	status.state = EXPORT_STARTING;
+	int r = tell_daemon(self, export_as_report(&status, (char[EXPORT_REPORT_SIZE]){}));
+	if (r == 0)
+		r = tell_daemon(self, ignores ? EXPORT_IGNORES_ACLS : EXPORT_ENFORCES_ACLS);
+	if (!ignores)
+		return 0;
+	if (r == -EINVAL)
+		log_warning(
+			"the mount's daemon is too old to refuse new ACLs, which this version of Ganesha ignores: mount it again");
+	else if (r < 0)
+		return reterr_set(err, r, "cannot make its mount refuse new ACLs: %s",
+				  strerror(-r));
+	return nfs_directory_check_no_acl(&self->export->directory, err);
+}
+
 static bool prepare(void *arg)
 {
 	const struct server *self = arg;
 	struct reterr err;
 
 	int r = nfs_server_check(self->export, &err);
+	if (r == 0)
+		r = exclude_acls(self, &err);
 	if (r == 0)
 		r = nfs_directory_prepare(&self->export->directory, &err);
 	if (r == 0)

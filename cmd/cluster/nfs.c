@@ -162,6 +162,8 @@ static int nfs_main(int argc, char **argv)
 		r = ganesha_find(&ganesha, &err);
 	if (r == 0 && !args.print_config)
 		r = nfs_server_check(&args.export, &err);
+	if (r == 0 && !args.print_config && ganesha.major < GANESHA_ACL_MAJOR)
+		r = nfs_directory_check_no_acl(&args.export.directory, &err);
 	if (r == 0 && !args.print_config && chdir("/") < 0) /* or it may keep the mount busy */
 		r = reterr_set(&err, -errno, "cannot change to /: %s", strerror(errno));
 	if (r < 0) {
@@ -171,10 +173,6 @@ static int nfs_main(int argc, char **argv)
 		ganesha_print_config(&ganesha, &args.export, stdout);
 	} else {
 		warn_if_unwritable(&args.export);
-		if (ganesha.major < GANESHA_ACL_MAJOR)
-			log_warning(
-				"Ganesha %u ignores ACLs, and checks only modes: if the files have ACLs, use version %d",
-				ganesha.major, GANESHA_ACL_MAJOR);
 		print_mount_command(&args.export);
 		code = nfs_server_run(&ganesha, &args.export);
 	}

@@ -1008,6 +1008,7 @@ then, or if _COMMAND_ exits with 0 by itself. It is 1 if _COMMAND_ cannot be exe
 Serves _DIR_, a directory below the top of a mount, over NFS 4.1 and 4.2, and prints the clients' mount command. It runs
 *ganesha.nfsd* from PATH as *run --kill-before-error --name nfs* would. Start it as root, on a single store or on every member.
 The mount needs *allow_other* and *dirsync*, and must not have *fence_programs*. The recovery state is in _MNT/.nfs-state_.
+Ganesha before version 6 ignores ACLs. With it, _DIR_ must contain none, and the filesystem refuses new ones.
 A server that does not answer for 15 seconds, and does not wait for the filesystem, is killed and counts as failed.
 The unit *protofs-nfs@*_NAME_ reads DIRECTORY and OPTIONS from _/etc/protofs/nfs/NAME.conf_.
 

@@ -10,6 +10,7 @@
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/acl_guard.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
@@ -266,9 +267,15 @@ int tree_node_link(struct fs_request *request, uint64_t id, const char *name, st
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_auxiliary(id))
 		return -EXDEV;
-	int r = tree_node_is_shared(request) ? tree_shared_link(request, inode_of(id), name, &attr)
-					     : tree_link(tree_of(request), inode_of(id),
-							 inode_of(request->id), name, &attr);
+	const struct update update = {
+		.kind = UPDATE_LINK, .inode = inode_of(request->id), .other = inode_of(id)};
+	int r = tree_node_is_shared(request) ? 0
+					     : acl_guard_admit(request->fs, &update, &request->err);
+	if (r < 0)
+		return r;
+	r = tree_node_is_shared(request)
+		    ? tree_shared_link(request, inode_of(id), name, &attr)
+		    : tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
 	listing_changed(request, request->id);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
@@ -380,7 +387,15 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 	int r = 0;
 	/* A cluster caches no listing. A rename that is served again may find its name gone. */
 	if (directory != request->id && !tree_node_is_shared(request)) {
-		r = find_subdirectory(request, request->id, from, &moved[0]);
+		const struct update update = {.kind = UPDATE_RENAME,
+					      .inode = inode_of(request->id),
+					      .name = from,
+					      .other = inode_of(directory),
+					      .other_name = to,
+					      .flags = flags};
+		r = acl_guard_admit(request->fs, &update, &request->err);
+		if (r == 0)
+			r = find_subdirectory(request, request->id, from, &moved[0]);
 		if (r == 0 && flags & RENAME_EXCHANGE)
 			r = find_subdirectory(request, directory, to, &moved[1]);
 	}

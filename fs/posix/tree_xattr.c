@@ -6,6 +6,7 @@
 #include "fs/core/caller.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/files/xattr.h"
+#include "fs/posix/acl_guard.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
@@ -70,6 +71,10 @@ int tree_node_setxattr(struct fs_request *request, const char *name, const void 
 	if (tree_node_is_shared(request))
 		return tree_shared_xattr(request, UPDATE_SETXATTR, name,
 					 (struct slice){value, size}, flags);
+	const struct update update = {.kind = UPDATE_SETXATTR, .name = name, .data = {value, size}};
+	const int r = acl_guard_admit(request->fs, &update, &request->err);
+	if (r < 0)
+		return r;
 	return tree_node_changed(request, tree_setxattr(tree_of(request), inode_of(request->id),
 							name, value, size, flags));
 }

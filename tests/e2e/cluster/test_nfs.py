@@ -13,7 +13,7 @@ import unpacked
 from cluster_lib import Cluster
 from lan import Lan
 from lib import (CHECKOUT, MIB, PATIENCE, PROTOFS, Store, acl, append, check, check_eq, check_errno, check_in, pause, protofs,
-                 read, read_text, refused, run, stats, temporary_dir, wait_for, write)
+                 read, read_text, refused, run, shell, stats, temporary_dir, wait_for, write)
 from nfs_lib import CLIENTS, MOUNT_OPTIONS, USER, Client, Export, export_state, make_shared, program, server_environment
 from run_lib import Supervisor, reasons
 
@@ -192,16 +192,81 @@ def test_the_export_follows_its_path(mnt):
         protofs("umount", "--lazy", mnt, timeout=PATIENCE)
 
 
-def test_it_warns_if_and_only_if_acls_are_ignored(mnt):
-    for name, value in ("denied", acl(6, 4, 4, 4, [(USER, 0)])), ("masked", acl(6, 0, 6, 0, [(5, 6)])):
+ACCESS, DEFAULT = "system.posix_acl_access", "system.posix_acl_default"
+DENYING = acl(6, 4, 4, 4, [(USER, 0)])
+
+
+def ignores_acls():
+    said = run([program("ganesha.nfsd"), "-v"], env={**os.environ, **server_environment()}).out
+    return int(re.search(r"V(\d+)", said)[1]) < 6
+
+
+def test_acls_are_enforced_or_refused(mnt):
+    for name, value in ("denied", DENYING), ("masked", acl(6, 0, 6, 0, [(5, 6)])):
         write(mnt / f"shared/{name}", b"secret")
         os.chown(mnt / f"shared/{name}", 0, USER)
-        os.setxattr(mnt / f"shared/{name}", "system.posix_acl_access", value)
-    with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT) as export:
+        os.setxattr(mnt / f"shared/{name}", ACCESS, value)
+    if ignores_acls():
+        os.unlink(mnt / "shared/denied")
+        nfs_refused(mnt / "shared", says="shared/masked' has an ACL")
+        os.unlink(mnt / "shared/masked")
+        os.makedirs(mnt / "shared/deep/directory")
+        os.setxattr(mnt / "shared/deep/directory", DEFAULT, DENYING)
+        nfs_refused(mnt / "shared", says="deep/directory' has an ACL")
+        return
+    with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT):
         wait_state(mnt, "serving")
         client.mount(SOURCE)
         said = client.sh("cat /run/nfs/denied /run/nfs/masked", ok=None)
-        check_eq(said.count("Permission denied"), 0 if "ignores ACLs" in export.output() else 2, f"the refusals in {said!r}")
+        check_eq(said.count("Permission denied"), 2, f"the refusals in {said!r}")
+
+
+def check_no_acl_enters(leader, mnt):
+    """LEADER exports a directory, which is changed through MNT."""
+    error = errno.ENOTSUP if ignores_acls() else None
+
+    def attempt(function, *args):
+        try:
+            return function(*args)
+        except OSError as failure:
+            return failure.errno
+
+    shell("mkdir -p shared/sub outside/deep plain/deep; touch shared/f outside/deep/f plain/deep/f", cwd=mnt)
+    os.setxattr(mnt / "outside/deep/f", ACCESS, DENYING)
+    with Export(leader / "shared") as export:
+        wait_state(leader, "serving")
+        os.rename(mnt / "plain", mnt / "shared/sub/plain")
+        os.link(mnt / "outside/deep/f", mnt / "link")
+        run(["cp", "-a", mnt / "shared/sub", mnt / "shared/copy"])  # sets each mode as an ACL
+        assert attempt(os.setxattr, mnt / "shared/f", ACCESS, DENYING) == error
+        assert attempt(os.setxattr, mnt / "shared/sub", DEFAULT, DENYING) == error
+        assert attempt(os.link, mnt / "link", mnt / "shared/sub/link") == error
+        assert attempt(os.rename, mnt / "link", mnt / "shared/moved") == error
+        assert attempt(os.rename, mnt / "outside", mnt / "shared/sub/outside") == error
+        export.terminate()
+    os.setxattr(mnt / "shared/f", ACCESS, DENYING)
+
+
+def test_no_ignored_acl_enters_an_export(mnt):
+    check_no_acl_enters(mnt, mnt)
+
+
+def test_no_ignored_acl_enters_through_another_member():
+    with Cluster(2, MOUNT_OPTIONS, "writers=any") as cluster:
+        leader = cluster.leader()
+        check_no_acl_enters(leader, cluster.followers()[0])
+
+
+def test_each_start_of_the_server_searches_for_acls(mnt):
+    os.setxattr(make_shared(mnt, "other"), DEFAULT, DENYING)
+    with Export(mnt / "shared") as export:
+        wait_state(mnt, "serving")
+        os.rename(mnt / "other", mnt / "shared")
+        if ignores_acls():
+            export.wait_says("has an ACL")
+            check_eq(listeners(), [], "the listening sockets")
+            os.removexattr(mnt / "shared", DEFAULT)
+        wait_state(mnt, "serving")
 
 
 def test_a_later_mount_without_dirsync_is_not_served(mnt):
