@@ -365,7 +365,7 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,
 		.atime_flags = options->atime_flags,
-		.private_views = options->private_views,
+		.private_views = options->private_views != OPTION_NO,
 		.idmap = options->idmap,
 		.force_owner = options->force_owner,
 		.debug = options->debug,

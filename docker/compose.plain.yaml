@@ -25,7 +25,7 @@ x-member: &member
     - --secret-file=/run/secrets/secret
     - --recover=${PROTOFS_RECOVER:-}
     - -o
-    - allow_other,private_views,http=*:9100,http_public
+    - allow_other,http=*:9100,http_public
   depends_on:
     setup: {condition: service_completed_successfully}
   devices: [/dev/fuse]

@@ -37,7 +37,7 @@ x-member: &member
     - --endpoint=http://s3:7480
     - --credentials=/run/s3/credentials
     - -o
-    - allow_other,private_views,http=*:9100,http_public,stop_timeout=4min
+    - allow_other,http=*:9100,http_public,stop_timeout=4min
   environment:
     PROTOFS_S3_ALLOW_HTTP: "1"  # only within the network of this file
   depends_on:

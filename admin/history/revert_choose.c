@@ -458,7 +458,7 @@ int revert_choose(struct revert *revert)
 			     .fn = take_step,
 			     .arg = &choice}};
 
-	int r = timeline_open(&choice.timeline);
+	int r = timeline_open(&choice.timeline, revert->err);
 	if (r == 0)
 		r = choose(&choice);
 	timeline_close(&choice.timeline);

@@ -130,13 +130,17 @@ MUST_CHECK static int add_state(struct timeline *timeline, enum moment_source so
 	return ARRAY_APPEND(timeline, states, state);
 }
 
-/* Unlike `snapshot list`, snap/ is open to other users. It lists the oldest first. */
-int timeline_open(struct timeline *timeline)
+/* Unlike `snapshot list`, snap/ can be open to other users. It lists the oldest first. */
+int timeline_open(struct timeline *timeline, struct reterr *err)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	struct stat st;
 
 	int r = dir_iter_open(target_mount_of(timeline->subject->target)->top, "snap", &it);
+	if (r == -EACCES)
+		return reterr_set(
+			err, r,
+			"the snapshots are closed to this user: run this as root or the mount's owner, who can also open them with -o private_views=no");
 	while (dir_iter_next(&it, &r)) {
 		if (fstatat(it.fd, it.name, &st, 0) < 0)
 			r = errno == ENOENT || errno == ESTALE ? 0 : -errno;

@@ -26,7 +26,7 @@ struct timeline {
 
 /* All return -errno on failure. If the bucket fails, they log that and go on with the snapshots. */
 
-MUST_CHECK int timeline_open(struct timeline *timeline);
+MUST_CHECK int timeline_open(struct timeline *timeline, struct reterr *err);
 void timeline_close(struct timeline *timeline);
 static inline struct moment *timeline_present(const struct timeline *timeline)
 {

@@ -165,8 +165,7 @@ static int check_mount(const char *mountpoint, struct reterr *err)
 	if (mount.allow_other && commits)
 		return check_no_fence(views, err);
 	return reterr_set(
-		err, -EINVAL,
-		"%s. Unmount '%s', and mount it with -o allow_other,private_views,dirsync",
+		err, -EINVAL, "%s. Unmount '%s', and mount it with -o allow_other,dirsync",
 		commits ? "without allow_other, the clients' users have no access"
 			: "without dirsync, a crash would undo changes that clients take for durable",
 		mountpoint);

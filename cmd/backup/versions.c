@@ -233,7 +233,7 @@ int versions_list(struct subject *subject, const struct versions_options *option
 
 	int r = subject_imply_records(subject);
 	if (r >= 0)
-		r = timeline_open(&timeline);
+		r = timeline_open(&timeline, err);
 	if (r < 0)
 		return timeline_explain(r, err);
 	print_begin(&versions.print);

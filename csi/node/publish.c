@@ -81,15 +81,14 @@ static int start_daemon(struct publish *p, const char *claim_from)
 		(void)snprintf(metrics, sizeof(metrics), ",http=*:%u,http_public",
 			       p->a->config->metrics_port);
 	/* A stop leaves a long upload to `protofs release`, before it could be taken for a hang. */
-	(void)snprintf(
-		options, sizeof(options),
-		"free_min=%" PRIu64
-		",%s%sallow_other,private_views,repair,reconfigure,durability=%s,stop_timeout=%" PRIu64
-		"ms,claim,claim_timeout=0%s%s%s%s",
-		free_min, order->access.options, *order->access.options ? "," : "",
-		order->attributes.durability, p->a->config->hang_timeout_ms / 2, metrics,
-		order->attributes.create ? "" : ",no_create", *claim_from ? ",claim_from=" : "",
-		claim_from);
+	(void)snprintf(options, sizeof(options),
+		       "free_min=%" PRIu64
+		       ",%s%sallow_other,repair,reconfigure,durability=%s,stop_timeout=%" PRIu64
+		       "ms,claim,claim_timeout=0%s%s%s%s",
+		       free_min, order->access.options, *order->access.options ? "," : "",
+		       order->attributes.durability, p->a->config->hang_timeout_ms / 2, metrics,
+		       order->attributes.create ? "" : ",no_create",
+		       *claim_from ? ",claim_from=" : "", claim_from);
 	return attachment_start(p->a, TASK_SERVING, command, &p->err);
 }
 

@@ -251,8 +251,9 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Show every file as the mount's owner's, and check permissions accordingly. The stored owners stay. A value also sets *uid* and *gid*.
 	It cannot be combined with *suid* or *dev*.
 
-*private_views*
-	Close atoms, roots, segments, _space/_ and snapshots to other users.
+*private_views*=*yes*|*no*
+	Close records, atoms, roots, segments, _space/_ and snapshots to the other users of *allow_other* (default yes). With *no*, they can read
+	all records, and earlier versions by the modes of that time.
 
 *snapshot_interval*=_AGE_, *snapshot_keep*=_AGE_
 	Take a snapshot in each interval in which something has changed; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day

@@ -280,17 +280,11 @@ static const struct {
 	enum node_fixed id;
 } children[] = {{".log", NODE_COPY_LOG}, {"atoms", NODE_COPY_ATOMS}, {"space", NODE_COPY_SPACE}};
 
-/* It is as private as each view whose data it shows. */
 static int data_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	static const enum node_fixed shown[] = {NODE_COPY, NODE_SPACE, NODE_WAL, NODE_ATOMS,
-						NODE_ROOTS};
-	mode_t mode = DIRECTORY_MODE;
-
 	(void)handle;
-	for (size_t i = 0; i < ARRAY_SIZE(shown); i++)
-		mode = view_access_mode(request, shown[i], mode);
-	directory_entry(request, request->id, mode, ret);
+	directory_entry(request, request->id, view_access_mode(request, NODE_COPY, DIRECTORY_MODE),
+			ret);
 	return 0;
 }
 

@@ -39,6 +39,9 @@ mode_t view_access_mode(struct fs_request *request, enum node_fixed id, mode_t m
 {
 	const struct fs_options *options = fs_options(request->fs);
 
+	/* It has the data of all users, and its mode is what protects that in a copy. */
+	if (id == NODE_COPY)
+		return mode & ~(mode_t)DENIABLE;
 	if (!options->allow_other)
 		return mode;
 	const int denied = options->private_views && id != NODE_VIEWS ? DENIABLE
@@ -52,7 +55,7 @@ bool view_access_is_chmod(const struct fs_request *request, const struct setting
 
 	return (setting->valid & SET_MODE) && fs_options(request->fs)->allow_other &&
 	       (id == NODE_SPACE || id == NODE_WAL || id == NODE_ATOMS || id == NODE_ROOTS ||
-		id == NODE_SNAPS || id == NODE_VIEWS || id == NODE_COPY);
+		id == NODE_SNAPS || id == NODE_VIEWS);
 }
 
 int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret)
@@ -87,7 +90,7 @@ int view_access_ignore(struct fs_request *request, enum node_fixed within,
 		return 0;
 	return reterr_set(
 		&request->err, -EPERM,
-		"segments, atoms and roots keep the mode %o, and allow_other lets other users "
-		"read them: close the views with chmod or the option private_views",
+		"segments, atoms and roots keep the mode %o, and private_views=no lets other users "
+		"read them: close the views with chmod, or mount without that option",
 		(unsigned)shown & 0777);
 }

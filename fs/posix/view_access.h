@@ -1,9 +1,9 @@
 /*
  * Other users' access to space/, wal/, atoms/, roots/, snap/ and .protofs/ on a mount with allow_other.
  *
- * The kernel enforces the modes of these directories. chmod(2) can remove permissions of the group
- * and of others, and restore them, but grants nothing beyond the default. The option private_views
- * removes them all, except from .protofs/.
+ * The kernel enforces the modes of these directories. By default only .protofs/ is open. With
+ * private_views=no, chmod(2) can remove permissions of the group and of others, and restore them, but
+ * grants nothing beyond 0755. .protofs/data is always closed, even without allow_other.
  */
 #ifndef PROTOFS_FS_POSIX_VIEW_ACCESS_H
 #define PROTOFS_FS_POSIX_VIEW_ACCESS_H

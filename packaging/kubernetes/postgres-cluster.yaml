@@ -68,7 +68,7 @@ spec:
             - --listen=*:7420
             - --secret-file=/etc/protofs/secret
             - -o
-            - allow_other,private_views,http=*:9100,http_public
+            - allow_other,http=*:9100,http_public
           ports: [{name: metrics, containerPort: 9100}]
           readinessProbe:
             httpGet: {path: /readyz, port: 9100}

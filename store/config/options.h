@@ -21,7 +21,7 @@ struct options {
 	bool fence_root;
 	bool fence_programs;
 	bool allow_other;
-	bool private_views; /* only the owner may enter the views */
+	enum option_answer private_views; /* only the owner may enter the views; unset: yes */
 	bool idmap;
 	bool force_owner; /* all files show UID and GID */
 	bool auto_unmount;

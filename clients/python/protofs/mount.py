@@ -67,7 +67,7 @@ class Mount:
         if code in DAEMON_ENDED:
             return _ENDED.format(path=self.path)
         if code == errno.EACCES:
-            return "only the user who mounted it may use it, unless it is mounted with -o allow_other"
+            return "only the user who mounted it may use it, unless it is mounted with -o allow_other,private_views=no"
         if code != errno.ENODEV:
             return "name the directory that a store is mounted on"
         if os.path.exists(os.path.join(self.path, "superblock")):

@@ -628,7 +628,7 @@ def full_inboxes_block_nothing_else(mnt):
 
 
 def test_the_directory():
-    with Store() as store, store.mount("allow_other") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         st = os.stat(mnt / "atoms/in")
         check_eq(oct(stat.S_IMODE(st.st_mode)), oct(0o1733), "mode")
         check_errno(errno.EPERM, "mkdir", os.mkdir, mnt / "atoms/in/d")

@@ -350,11 +350,11 @@ def test_followers_read_records_and_a_failover_keeps_them():
 
 @pytest.mark.root("to act as another user")
 def test_a_failure_or_an_unlink_in_the_copy_concerns_no_other_user():
-    with Store("--portable") as store, store.mount("allow_other") as mnt:
+    with Store("--portable") as store, store.mount("allow_other,private_views=no,uid=5") as mnt:
         os.chmod(store.base, 0o755)
         os.chmod(mnt / "atoms/in", 0o777)
         write(mnt / "space/auxiliary", OLD)
         os.unlink(mnt / ".protofs/data/space/auxiliary")
-        assert run(["cat", mnt / ".protofs/data/space/auxiliary"], user=65534).out == OLD.decode()
+        assert run(["cat", mnt / ".protofs/data/space/auxiliary"], user=5).out == OLD.decode()
         run(["ln", "-s", "no-atom", mnt / "atoms/in/link"], user=65534, ok=1)
         assert "target of a symlink" in errors_text(mnt) and read(mnt / ".ctl/last-error") == b""

@@ -205,7 +205,7 @@ def test_a_name_belongs_to_its_writer():
     def as_nobody(script, **options):
         run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", script], cwd=mnt / "atoms/in", **options)
 
-    with Store("--portable") as store, store.mount("allow_other") as mnt:
+    with Store("--portable") as store, store.mount("allow_other,private_views=no") as mnt:
         add(mnt, "root", b"x")
         as_nobody("echo x > nobody")
         mnt.remount()

@@ -348,13 +348,14 @@ def test_deleting_in_the_copy_view_deletes_nothing(mnt):
 
 @pytest.mark.root("to act as another user")
 def test_a_directory_has_its_mode_in_each_view_and_only_the_owner_restores():
-    with Store("--portable", "--layout", "records") as store, store.mount("allow_other") as mnt:
+    with Store("--portable", "--layout", "records") as store, store.mount("allow_other,private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         run(["sh", "-c", "mkdir -m 700 own && echo x > own/record"], cwd=mnt / RECORDS, user=65534)
         protofs("snapshot", "create", mnt, "s")
-        for view in RECORDS, LINKS, COPIED, f".protofs/snap/s/{RECORDS}", f".protofs/snap/s/{LINKS}":
+        for view in RECORDS, LINKS, f".protofs/snap/s/{RECORDS}", f".protofs/snap/s/{LINKS}":
             assert run(["cat", mnt / f"{view}/own/record"], user=65534).out == "x\n"
             assert "Permission denied" in run(["cat", mnt / f"{view}/own/record"], user=1, ok=1).err
+        assert mode_of(mnt / f"{COPIED}/own") == 0o700
         for command in ["ln", "-s", f"../../{new_uuid()}/0", "link"], ["mkdir", "new"], ["mv", "record", "moved"], ["chmod", "777", "."]:
             assert "Permission denied" in run(command, cwd=mnt / f"{COPIED}/own", user=65534, ok=1).err
         assert records(mnt) == {"own": None, "own/record": b"x\n"}

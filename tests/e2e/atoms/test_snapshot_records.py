@@ -96,7 +96,7 @@ def test_commands_that_leave_records_out_say_so():
 
 @pytest.mark.root("to act as another user")
 def test_a_closed_view_is_closed_in_snapshots_too():
-    with Store("--portable") as store, store.mount("allow_other") as mnt:
+    with Store("--portable") as store, store.mount("allow_other,private_views=no") as mnt:
         run(["chmod", "755", store.base, mnt])
         make_monday(mnt)
         for view, path in ("atoms", f"{RECORDS}/same"), ("roots", ROOT):

@@ -168,7 +168,7 @@ def test_modes_are_as_documented():
 def test_other_users_come_in_with_allow_other_only():
     with Store() as store:
         os.chmod(store.base, 0o755)
-        for options, want in (((), errno.EACCES), (("allow_other",), None)):
+        for options, want in (((), errno.EACCES), (("allow_other",), errno.EACCES), (("allow_other", "private_views=no"), None)):
             with store.mount(*options) as mnt:
                 write(mnt / "space/public", b"x", mode=0o644)
                 write(mnt / "space/private", b"x", mode=0o600)
@@ -182,14 +182,14 @@ def test_other_users_come_in_with_allow_other_only():
 def test_small_files_are_as_private_elsewhere():
     """Their segment shows them, too, in wal/ and atoms/, and a restored one still does."""
     with Store() as store, Store(init=False) as restored:
-        with store.mount("allow_other") as mnt:
+        with store.mount("allow_other,private_views=no") as mnt:
             write(mnt / "space/private", b"secret", mode=0o600)
             pointer = put(mnt, b"for all")
             (segment,) = set(n for n in os.listdir(mnt / "wal") if len(n) == 36) - {pointer.segment}
             check_private(store, mnt, segment, pointer)
             protofs("backup", mnt, f"{store.base}/backup")
         protofs("restore", f"{store.base}/backup", restored.dir)
-        with restored.mount("allow_other") as mnt:
+        with restored.mount("allow_other,private_views=no") as mnt:
             check_private(restored, mnt, segment, pointer)
 
 

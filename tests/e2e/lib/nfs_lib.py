@@ -12,7 +12,7 @@ import unpacked
 from lib import PATIENCE, check, die_with_parent, read, run, skip, stats, temporary_dir, wait_for
 from run_lib import Supervisor, signal_all
 
-MOUNT_OPTIONS = "allow_other,private_views,dirsync"
+MOUNT_OPTIONS = "allow_other,dirsync"
 CLIENTS = "10.77.1.0/24"
 USER = 1000
 

@@ -49,7 +49,7 @@ class Tester:
     @contextlib.contextmanager
     def guest(cls, *init_args, options=(), **daemon):
         """Another user of root's mount, who may take no snapshots."""
-        with Store(*init_args) as store, store.mount("allow_other", *options, **daemon) as mnt:
+        with Store(*init_args) as store, store.mount("allow_other", "private_views=no", *options, **daemon) as mnt:
             os.chmod(store.base, 0o755)
             os.chmod(mnt, 0o755)
             yield cls(mnt, NOBODY)

@@ -192,7 +192,9 @@ def test_the_owner_closes_views_to_other_users():
         with store.mount("allow_other,private_views") as mnt:
             check_eq(open_views(mnt), [], "with private_views")
             mnt.remount("allow_other")
-            check_eq(open_views(mnt), DATA_VIEWS, "by default")
+            check_eq(open_views(mnt), [], "by default")
+            mnt.remount("allow_other,private_views=no")
+            check_eq(open_views(mnt), DATA_VIEWS, "with private_views=no")
             for name in DATA_VIEWS:
                 os.chmod(mnt / name, 0o700)
             check_eq(open_views(mnt), [], "after chmod")

@@ -31,7 +31,7 @@ def mode_of(path):
 
 @needs_root
 def test_a_container_stores_its_own_ids():
-    with Store("--portable") as store, store.mount(*IDMAP) as mnt:
+    with Store("--portable") as store, store.mount(*IDMAP, "private_views=no") as mnt:
         run(contained(mnt, "mkdir d; echo a > d/f; ln -s f d/l; mkfifo d/p; chown 5:6 d/f; chmod 1777 d"))
         run(contained(mnt, "echo b > d/g; echo 1 > atoms/by-name/a.json; echo 2 >> atoms/by-name/a.json", user=7))
         for script in "echo c > d/f", "rm -f d/f", "cat .ctl/status":
@@ -92,7 +92,7 @@ def test_with_idmap_the_commands_serve_the_owner_and_nobody_else():
 
 @needs_root
 def test_with_idmap_only_the_owner_stores_records_in_bulk():
-    with Store("--portable") as store, store.mount(*IDMAP, "uid=5", "gid=6") as mnt:
+    with Store("--portable") as store, store.mount(*IDMAP, "uid=5", "gid=6", "private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         put = [shutil.copy(PROTOFS, store.base), "put", mnt, "--lines", "--key=id"]
         run(put, input='{"id": 1}\n', **NOBODY | {"user": 5, "group": 7})

@@ -60,7 +60,9 @@ def samba(mnt, state):
 
 
 def test_a_client_writes_and_reads_previous_versions():
-    with Store("--layout", "files") as store, store.mount("allow_other") as mnt:
+    with Store("--layout", "files") as store, store.mount("allow_other,private_views=no") as mnt:
+        for view in "atoms", "wal", "space", "roots":
+            os.chmod(mnt / f".protofs/{view}", 0o700)
         os.chmod(store.base, 0o755)
         os.mkdir(mnt / "home")
         os.chown(mnt / "home", pwd.getpwnam(USER).pw_uid, -1)

@@ -5,13 +5,14 @@ import json
 import mmap
 import os
 import re
+import shutil
 
 import pytest
 
 from cloud_lib import set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import (MIB, Pointer, Store, append, check_errno, errors_text, frame, is_root, need, new_uuid, protofs, random_bytes,
+from lib import (MIB, PROTOFS, Pointer, Store, append, check_errno, errors_text, frame, is_root, need, new_uuid, protofs, random_bytes,
                  read, read_text, run, temporary_dir, wait_for, write)
 
 # Without capabilities, modes restrict root like any other owner.
@@ -79,7 +80,7 @@ def test_owners_modes_and_times_are_ignored(layout):
 @pytest.mark.root("to mount with allow_other")
 @each_layout
 def test_a_chmod_that_would_not_exclude_other_users_fails(layout):
-    with Store("--layout", layout) as store, store.mount("allow_other") as mnt:
+    with Store("--layout", layout) as store, store.mount("allow_other,private_views=no") as mnt:
         pointer = add_records(mnt, "ada")
         paths = [f".protofs/{path}" for path in
                  (f"atoms/{pointer}", f"wal/{pointer.segment}", f"space/{pointer.segment}", "roots/1")]
@@ -96,6 +97,32 @@ def test_a_chmod_that_would_not_exclude_other_users_fails(layout):
         run(["chmod", "-R", "o-rwx", mnt])
         os.chmod(mnt, 0o755)
         assert readable() == []
+
+
+@pytest.mark.root("to act as another user")
+@pytest.mark.parametrize("options", [(), ("allow_other",), ("allow_other", "private_views=no")])
+def test_records_are_private_in_a_copy(options):
+    with Store("--recommended") as store, store.mount(*options) as mnt:
+        os.chmod(store.base, 0o755)
+        write(mnt / "public", b"text")
+        write(mnt / ".protofs/atoms/by-name/key", b"text")
+        os.chmod(mnt / ".protofs/data", 0o755)
+        run(["cp", "-a", mnt, f"{store.base}/copy"])
+        assert run(["grep", "-rsl", "text", "copy"], ok=None, cwd=store.base, user=65534).out.split() == ["copy/public"]
+
+
+@pytest.mark.root("to act as another user")
+def test_other_users_get_neither_earlier_versions_nor_records():
+    with Store("--recommended") as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        for path in "public", "closed", ".protofs/atoms/by-name/key":
+            write(mnt / path, b"text")
+        os.mkdir(mnt / ".protofs/snap/s")
+        os.chmod(mnt / "closed", 0o600)
+        seen = run(["grep", "-rsl", "text", ".", ".protofs/snap/s", ".protofs/atoms/by-name"], ok=None, cwd=mnt, user=65534).out
+        assert seen.split() == ["./public"]
+        for command in "history", "revert":
+            assert "private_views=no" in run([shutil.copy(PROTOFS, store.base), command, "public"], ok=1, cwd=mnt, user=65534).err
 
 
 @pytest.mark.short

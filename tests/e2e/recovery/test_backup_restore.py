@@ -248,7 +248,7 @@ def test_what_was_copied_in_just_before_is_in_the_backup():
 @pytest.mark.root("to become another user")
 def test_another_users_backup_includes_uncommitted_bytes():
     """By another user, who cannot write to .ctl/sync: listing wal/ commits, so nothing is left out."""
-    with Store() as store, store.mount("flush_interval=1h,allow_other") as mnt:
+    with Store() as store, store.mount("flush_interval=1h,allow_other,private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         os.mkdir(f"{store.base}/theirs")
         os.chown(f"{store.base}/theirs", 65534, 65534)
@@ -433,7 +433,7 @@ def test_the_documented_recipe_while_segments_grow():
 def test_the_documented_recipe_for_an_ordinary_user():
     """Runs twice, because the first run creates files that the user may not write. The store has no root yet."""
     need("rsync")
-    with Store() as store, store.mount("allow_other") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         steps = documented_recipe(store, mnt)
         os.chmod(store.base, 0o755)
         os.chown(f"{store.base}/DIR", 65534, 65534)
@@ -738,7 +738,7 @@ def test_a_directory_holds_one_filesystem():
 
 @pytest.mark.root("to become another user")
 def test_another_user_backs_up_what_is_readable():
-    with Store() as store, store.mount("allow_other") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         pointer = put(mnt, b"for all")
         publish(mnt, pointer)
@@ -755,7 +755,7 @@ def test_another_user_backs_up_what_is_readable():
 @pytest.mark.root("to become another user")
 def test_another_users_backup_reports_what_is_unreadable():
     """Only their owner may read auxiliary files, in wal/ too. Another user's backup lacks them, and is reported as incomplete."""
-    with Store() as store, store.mount("allow_other") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         write(mnt / "space/private", b"secret", mode=0o600)
         (segment,) = segments_in(mnt / "wal")

@@ -227,7 +227,7 @@ def test_another_user_gets_only_what_the_snapshots_allow(both):
     def as_nobody(*args, ok=0):
         return run([program, *args], user="nobody", cwd=both, ok=ok)
 
-    both.remount("allow_other")
+    both.remount("allow_other,private_views=no")
     program = shutil.copy(PROTOFS, both / "..")
     shell("chmod 755 . ..; mkdir -m700 closed; echo 1 >closed/secret; mkdir home; echo 2 >home/own; (umask 77; echo 3 >home/private);"
           "chown nobody home home/own; mkdir snap/s; rm closed/secret home/private; chmod 755 closed; echo 22 >home/own", cwd=both)
