@@ -16,7 +16,6 @@ static const struct lock_rule rules[] = {
 
 	/* fs: those that serialize the changes of one object, and then its tables */
 	{"fs.pack_import", .hold = LOCK_MAY_REPLICATE},
-	{"fs.wal_in.import", .hold = LOCK_MAY_REPLICATE},
 	/* nested: a staged segment, then its .sum */
 	{"fs.staging.content", .hold = LOCK_MAY_REPLICATE, NEST_UNCHECKED},
 	{"fs.atoms_in", .hold = LOCK_MAY_REPLICATE},

@@ -144,10 +144,10 @@ def new_root(point):
 
 
 def publish(point, text):
-    temporary = f"{point}/space/space_root.{os.getpid()}.tmp"
+    temporary = f"{point}/.protofs/space/space_root.{os.getpid()}.tmp"
     with open(temporary, "wb", buffering=0) as file:
         file.write(text)
-    os.rename(temporary, f"{point}/space/space_root")
+    os.rename(temporary, f"{point}/.protofs/space/space_root")
 
 
 def publish_for(point, seconds, in_turns):

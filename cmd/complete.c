@@ -110,6 +110,8 @@ static void offer_assignment(struct completion *c, const struct option_row *row)
 	char name[FLAG_NAME_SIZE + 1];
 	struct completion value = {.word = c->word};
 
+	if (row->traits & TRAIT_RETIRED)
+		return;
 	(void)snprintf(name, sizeof(name), "%s%s", row->name, row->argument ? "=" : "");
 	value.kept = c->kept + (int)strlen(name);
 	if (row->argument && strncmp(c->word + c->kept, name, strlen(name)) == 0)

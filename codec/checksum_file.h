@@ -1,5 +1,5 @@
 /*
- * `.sum` files: what wal/<uuid>.sum holds and what wal/in/ checks a copied segment against.
+ * `.sum` files: what wal/<uuid>.sum holds, and what a restore checks a copied segment against.
  *
  * A text of one line for each MiB of the segment, in order and without gaps, the last one for what
  * remains:

@@ -802,7 +802,7 @@ int member_run(struct serve *serve)
 	cluster_close(self.cluster);
 	peer_registry_close(self.registry);
 	if (code == EXIT_CODE_DONE)
-		lock_owner_closed(serve->store, &self.backlog, serve->dropped_names);
+		lock_owner_closed(serve->store, &self.backlog);
 	(void)store_end(&self.store, 0, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;

@@ -311,7 +311,6 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 					 ", role: %s)",
 					 serve->store, serve->mountpoint, role_name(serve, engine));
 	r = fs_run(fs, &err);
-	serve->dropped_names = fs_volatile_names(fs);
 	if (r < 0)
 		log_error("'%s' has stopped: %s", serve->mountpoint, store_why(&err, r));
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
@@ -355,7 +354,6 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
 		.read_only = options->read_only,
 		.encrypted = options->settings.format.encrypted,
-		.make_portable = options->portable == OPTION_YES,
 		.noprotect = options->noprotect,
 		.properties = properties_fs(store->properties),
 		.settings_missing = store_is_memory(serve->store) ? NULL

@@ -45,7 +45,6 @@ struct serve {
 	const struct fs_cluster *cluster;     /* NULL for a standalone store */
 	struct placement *placement;          /* likewise */
 	struct final_upload upload;
-	uint64_t dropped_names; /* fs_volatile_names() at the end of the last role */
 };
 
 /* Call once, before any thread starts. Blocks the stop signals. Returns the exit code. */

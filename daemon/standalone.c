@@ -221,7 +221,7 @@ static int finish(struct standalone *self, int code)
 		final_release(&serve->upload, &obstacle, serve->options->claim_given == OPTION_YES,
 			      &backlog);
 	if (!store_is_memory(serve->store))
-		lock_owner_closed(serve->store, &backlog, serve->dropped_names);
+		lock_owner_closed(serve->store, &backlog);
 	return backlog.unreleased ? EXIT_CODE_FAILED : code;
 }
 

@@ -17,7 +17,6 @@ x-member: &member
   command:
     - cluster
     - start
-    - --recommended
     - /var/lib/protofs/store
     - /srv/data
     - --peers=a:7420,b:7420,c:7420

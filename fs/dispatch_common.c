@@ -11,7 +11,6 @@
 #include "fs/core/cluster/change.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/node/name_key.h"
-#include "fs/core/portable.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
 #include "fs/fuse/worker_pool.h"
@@ -103,8 +102,7 @@ static bool is_own_change(const struct fs *fs, uint64_t id)
 {
 	if (node_kind(id) == NODE_TREE)
 		return !fs_sends_updates(fs, id) && node_is_auxiliary(id);
-	return id == NODE_SPACE || node_kind(id) == NODE_SEGMENT ||
-	       (id == NODE_ATOMS_IN && !fs_is_portable(fs));
+	return id == NODE_SPACE || node_kind(id) == NODE_SEGMENT;
 }
 
 int dispatch_may_write(struct fs_request *request, const struct view *view)
@@ -185,7 +183,7 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 	const bool in_tree = node_kind(id) == NODE_TREE;
 	const bool has_names = id == NODE_TOP || id == NODE_SPACE || id == NODE_COPY_NAMES ||
 			       id == NODE_COPY_SPACE || node_kind(id) == NODE_NESTED ||
-			       ((id == NODE_ATOMS_IN || id == NODE_BY_NAME) && fs_is_portable(fs));
+			       id == NODE_ATOMS_IN || id == NODE_BY_NAME;
 
 	/* The other views commit their changes themselves, or keep nothing. */
 	if (r < 0 || !(in_tree || has_names) || !commits_each_change(fs, id) ||

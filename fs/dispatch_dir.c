@@ -49,15 +49,11 @@ static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 		return NODE_COPY;
 	case NODE_COPY_NAMES:
 		return NODE_COPY_ATOMS;
-	case NODE_WAL_IN:
-		return NODE_WAL;
 	case NODE_ATOMS_IN:
 	case NODE_BY_NAME:
 		return NODE_ATOMS;
 	case NODE_ROOTS_BY_TIME:
 		return NODE_ROOTS;
-	case NODE_WAL_IN_COPIED:
-		return 0;
 	case NODE_TOP:
 	case NODE_VIEWS:
 		return NODE_TOP;

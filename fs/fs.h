@@ -105,7 +105,6 @@ struct fs_cluster {
 };
 
 enum { FS_PROPERTIES_TEXT_MAX = 1024 };
-#define FS_MAKE_PORTABLE "portable=yes" /* for fs_properties.change */
 
 struct fs_schedule {
 	int64_t interval_ms; /* 0: no snapshots are made or deleted automatically */
@@ -131,7 +130,6 @@ struct fs_properties {
 	 */
 	int (*require)(void *arg, struct tree *tree, uint64_t features, struct reterr *err);
 	struct fs_schedule (*schedule)(void *arg);
-	bool (*is_portable)(void *arg);
 	enum layout (*layout)(void *arg);
 	void *arg;
 };
@@ -164,7 +162,6 @@ struct fs_options {
 
 	bool read_only;      /* every path answers EROFS to changes */
 	bool encrypted;      /* the store encrypts its bucket, or would if it had one */
-	bool make_portable;  /* the first role that can write sets that property */
 	bool noprotect;      /* segments that a kept root may need can be unlinked */
 	bool fence_programs; /* fences processes after a step-down; see dispatch.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
@@ -263,9 +260,6 @@ void fs_health(struct fs *fs, struct health *ret);
 /* The stored owner, group and mode of the top directory. */
 struct stat;
 MUST_CHECK int fs_top_owner(struct fs *fs, struct stat *ret);
-
-/* How many names in atoms/in end with this role, since the filesystem is not portable. Likewise. */
-uint64_t fs_volatile_names(struct fs *fs);
 
 /* Samples the counters of status/activity.h. Likewise. */
 struct activity;

@@ -15,7 +15,6 @@
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/notifier.h"
-#include "fs/core/portable.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/fusermount.h"
@@ -278,7 +277,7 @@ int fs_run(struct fs *fs, struct reterr *err)
 		 * This saves a request for each use of an atom's name, but a cached symlink keeps its
 		 * access time. After a change of role, the number of a root can have another target.
 		 */
-		.caches_symlinks = fs_is_portable(fs) && !fs->opens,
+		.caches_symlinks = !fs->opens,
 		.read_ahead_size = read_ahead_size(fs),
 		.write_size_max = FS_SCRATCH_SIZE,
 		/*

@@ -37,8 +37,8 @@ start_s3() {
 # upload_again MOUNTPOINT: a leader that finds its bucket empty waits for confirmation before it uploads
 upload_again() {
 	local deadline=$((SECONDS + 60))
-	until grep -qw idle "$1/.ctl/upload" || { echo 1 >"$1/.ctl/attach-bucket"; } 2>/dev/null; do
-		((SECONDS < deadline)) || die "the leader does not upload: see $1/.ctl/upload"
+	until grep -qw idle "$1/.protofs/.ctl/upload" || { echo 1 >"$1/.protofs/.ctl/attach-bucket"; } 2>/dev/null; do
+		((SECONDS < deadline)) || die "the leader does not upload: see $1/.protofs/.ctl/upload"
 		sleep 0.2
 	done
 }
@@ -78,7 +78,7 @@ mount_members() {
 leader_of() {
 	local n
 	for n in "${cluster_members[@]}"; do
-		if grep -qs '^cluster .* writes' "$1/$n.mnt/.ctl/status"; then
+		if grep -qs '^cluster .* writes' "$1/$n.mnt/.protofs/.ctl/status"; then
 			printf '%s\n' "$n"
 			return
 		fi
@@ -93,8 +93,8 @@ what_to_try() {
 	[[ ! -d $2/s3 ]] || upload="
 
 The leader uploads to the S3 server at $(s3_value "$2" AWS_ENDPOINT_URL), whose bucket is in memory. Wait for the upload, and look at it:
-  echo 1 > $d/$leader.mnt/.ctl/flush
-  cat $d/$leader.mnt/.ctl/upload"
+  echo 1 > $d/$leader.mnt/.protofs/.ctl/flush
+  cat $d/$leader.mnt/.protofs/.ctl/upload"
 	other=$((leader % 3 + 1))
 	[[ ! -e $2/any ]] || everywhere="
 

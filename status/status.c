@@ -205,13 +205,6 @@ MUST_CHECK static int text_usage(const struct status_report *report, struct buf 
 			       "%s\ngarbage    %s\n",
 			       usage->files, text_size(usage->live, a), usage->snapshots, held,
 			       text_size(usage->garbage + report->dead_atom_bytes, b));
-	if (r == 0 && report->portable)
-		r = buf_append_text(out, "portable   yes\n");
-	if (r == 0 && report->volatile_names > 0)
-		r = buf_printf(out,
-			       "names      %" PRIu64 " in .protofs/atoms/in, lost at the unmount; "
-			       "`protofs config set MNT portable=yes` keeps them\n",
-			       report->volatile_names);
 	if (r == 0 && report->quota.limit > 0)
 		r = buf_printf(out, "quota      %s used of %s\n", text_size(report->quota.used, a),
 			       text_size(report->quota.limit, b));
@@ -370,7 +363,6 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_name_uint(&w, "oldest_snapshot_seconds", report->oldest_snapshot_ns / 1000000000);
 	json_name_bool(&w, "portable", report->portable);
 	json_name_string(&w, "records_directory", report->records_directory);
-	json_name_uint(&w, "volatile_names", report->volatile_names);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);
 	undo_as_json(&report->undo, &w);

@@ -48,17 +48,17 @@ struct status_report {
 	enum status_role role;
 	struct engine_stats stats;
 	struct status_growth growth;
-	bool portable;                 /* the filesystem has that property */
-	bool disk_full;                /* writes or commits fail with ENOSPC */
-	bool disk_max_auto;            /* eviction keeps the disk from filling up */
-	bool fenced;                   /* a program of an earlier role or daemon still exists */
-	bool read_from_peers;          /* other members had to supply data that is corrupt here */
-	bool metadata_remote;          /* a writer has some metadata only in the cloud */
-	bool pins_incomplete;          /* some pinned files may need the bucket */
-	bool metadata_large;           /* it takes more than its share of disk_max */
-	bool store_missing;            /* the directory of a mounted store is gone */
-	bool settings_missing;         /* it has no bucket because its cloud.conf is gone */
-	bool restore_incomplete;       /* `restore` has lost data, which is not acknowledged */
+	bool portable;           /* it has been opened for writing since 0.9.0, or was made so */
+	bool disk_full;          /* writes or commits fail with ENOSPC */
+	bool disk_max_auto;      /* eviction keeps the disk from filling up */
+	bool fenced;             /* a program of an earlier role or daemon still exists */
+	bool read_from_peers;    /* other members had to supply data that is corrupt here */
+	bool metadata_remote;    /* a writer has some metadata only in the cloud */
+	bool pins_incomplete;    /* some pinned files may need the bucket */
+	bool metadata_large;     /* it takes more than its share of disk_max */
+	bool store_missing;      /* the directory of a mounted store is gone */
+	bool settings_missing;   /* it has no bucket because its cloud.conf is gone */
+	bool restore_incomplete; /* `restore` has lost data, which is not acknowledged */
 	struct reterr copy_incomplete; /* what a copy into .protofs/data lacks; code 0: nothing */
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */
@@ -76,11 +76,9 @@ struct status_report {
 	struct cloud_status cloud;
 	struct members_status members;
 	struct locks_status locks;
-	const char *
-		records_directory; /* relative to the mountpoint; NULL unless mounted and portable */
-	uint64_t volatile_names;   /* in atoms/in, which end with the mount */
-	uint64_t pinned_bytes;     /* of removed segments that a copy in progress still reads */
-	bool has_usage;            /* whether the next two fields are valid */
+	const char *records_directory; /* relative to the mountpoint; NULL unless mounted */
+	uint64_t pinned_bytes;         /* of removed segments that a copy in progress still reads */
+	bool has_usage;                /* whether the next two fields are valid */
 	struct tree_usage usage;
 	uint64_t atom_bytes;
 	uint64_t dead_atom_bytes;    /* of those, by the last `protofs gc --atoms` */

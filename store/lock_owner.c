@@ -29,7 +29,7 @@ enum {
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
 		  unreleased_line[] = "unreleased\n", kept_line[] = "kept\n",
-		  stopping_word[] = "stopping ", names_word[] = "names ", cause_word[] = "cause ";
+		  stopping_word[] = "stopping ", cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
@@ -109,9 +109,6 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	ret->backlog.fenced = after(text, fenced_line) != NULL;
 	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
 	ret->backlog.keeps_claim = after(text, kept_line) != NULL;
-	const char *names = after(text, names_word);
-	if (names)
-		(void)!decimal_take_digits(&names, &ret->dropped_names);
 	(void)parse_progress(text, &ret->progress);
 	return 0;
 }
@@ -220,22 +217,18 @@ void lock_owner_stopping(const char *path, const struct stop_progress *progress)
 	write_state(path, text);
 }
 
-void lock_owner_closed(const char *path, const struct backlog *backlog, uint64_t dropped_names)
+void lock_owner_closed(const char *path, const struct backlog *backlog)
 {
 	char text[LOCK_SIZE];
 
-	(void)snprintf(text, sizeof(text), "%s%s%s%s%s%s", closed_line, backlog->size,
-		       *backlog->size || backlog->unreleased || backlog->keeps_claim ||
-				       backlog->fenced || dropped_names
-			       ? "\n"
-			       : "",
-		       backlog->fenced ? fenced_line : "",
-		       backlog->unreleased ? unreleased_line : "",
-		       backlog->keeps_claim ? kept_line : "");
-	size_t used = strlen(text);
-	if (dropped_names > 0)
-		used += (size_t)snprintf(text + used, sizeof(text) - used, "%s%" PRIu64 "\n",
-					 names_word, dropped_names);
+	(void)snprintf(
+		text, sizeof(text), "%s%s%s%s%s%s", closed_line, backlog->size,
+		*backlog->size || backlog->unreleased || backlog->keeps_claim || backlog->fenced
+			? "\n"
+			: "",
+		backlog->fenced ? fenced_line : "", backlog->unreleased ? unreleased_line : "",
+		backlog->keeps_claim ? kept_line : "");
+	const size_t used = strlen(text);
 	if (*backlog->cause)
 		(void)snprintf(text + used, sizeof(text) - used, "%s%.*s\n", cause_word,
 			       (int)strcspn(backlog->cause, "\n"), backlog->cause);

@@ -39,7 +39,6 @@ struct lock_owner {
 	bool held;                     /* a process holds the lock now */
 	bool closed;                   /* PID has closed the store, and all of it is durable */
 	struct backlog backlog;        /* if CLOSED */
-	uint64_t dropped_names;        /* likewise: of atoms/in, which were not stored */
 	struct stop_progress progress; /* otherwise; zero if no upload has begun */
 };
 
@@ -65,6 +64,6 @@ const char *lock_owner_progress_text(const struct stop_progress *progress,
 /* Records the progress of the upload at a stop. The caller holds the lock. */
 void lock_owner_stopping(const char *path, const struct stop_progress *progress);
 /* Records a clean close. The caller holds the lock. */
-void lock_owner_closed(const char *path, const struct backlog *backlog, uint64_t dropped_names);
+void lock_owner_closed(const char *path, const struct backlog *backlog);
 
 #endif

@@ -137,7 +137,6 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 		.in_cloud = journal || superblock.compat & SUPERBLOCK_COMPAT_UPLOADS ||
 			    superblock.incompat & FEATURE_REMOTE,
 		.moved = moved,
-		.portable = superblock.incompat & FEATURE_PORTABLE,
 		.features = superblock.incompat,
 		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
 	};

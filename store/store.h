@@ -37,9 +37,8 @@ struct store_description {
 	uint64_t block_size;
 	uint32_t node;
 	enum store_role role;
-	bool in_cloud; /* it has data in a bucket, or may have */
-	bool moved;    /* it was copied or moved to this directory, disk or machine */
-	bool portable;
+	bool in_cloud;     /* it has data in a bucket, or may have */
+	bool moved;        /* it was copied or moved to this directory, disk or machine */
 	uint64_t features; /* as in base/model/format_feature.h */
 	bool fixed;        /* a clone of a chosen state, which it must keep */
 	bool lost_journal; /* an OWNER that had an upload journal, and has none now */

@@ -100,8 +100,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		return r;
 	if (r < 0)
 		turn_read_only(tree, r, why.code ? why.text : "its log cannot be read");
-	if (tree->log->restored || tree->options.assume_data ||
-	    engine_check_writable(tree->engine, NULL) < 0)
+	if (tree->options.assume_data || engine_check_writable(tree->engine, NULL) < 0)
 		tree->log->read_only = true;
 	if (tree->log->read_only)
 		return 0;
@@ -222,62 +221,6 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	}
 	*ret = tree;
 	return 0;
-}
-
-int tree_open_restored(struct tree *tree, struct tree **ret)
-{
-	const struct tree_options options = {.uid = tree->options.uid, .gid = tree->options.gid};
-	struct tree *restored;
-
-	int r = tree_blank(tree->engine, &options, &restored);
-	if (r < 0)
-		return r;
-	restored->log->restored = true;
-	r = tree_fill(restored);
-	if (r < 0) {
-		tree_free(restored);
-		return r;
-	}
-	/* After tree_replace(), imported files must not reuse the number of an open file. */
-	mutex_lock(&tree->log->lock);
-	if (restored->log->inode_last < tree->log->inode_last)
-		restored->log->inode_last = tree->log->inode_last;
-	mutex_unlock(&tree->log->lock);
-	*ret = restored;
-	return 0;
-}
-
-/* Requires gc.lock and log.lock. */
-static void take_restored(struct tree *tree, struct tree *restored)
-{
-	const struct buf adopted = tree->log->adopted;
-
-	log_swap(tree->log, restored->log);
-	segments_retire(tree->index, restored->index);
-	tree->log->adopted = restored->log->adopted;
-	tree->log->adopted_count = restored->log->adopted_count;
-	restored->log->adopted = adopted;
-	atomic_store(&tree->index->memtable_size, atomic_load(&restored->index->memtable_size));
-	atomic_store(&tree->log->replay_size, atomic_load(&restored->log->replay_size));
-	atomic_store(&tree->log->garbage, atomic_load(&restored->log->garbage));
-	log_note_ended(tree->log, 1);
-	(void)gc_count_live(tree->gc);
-}
-
-int tree_replace(struct tree *tree, struct tree *restored)
-{
-	mutex_lock(&tree->gc->lock);
-	mutex_lock(&tree->log->lock);
-	bool busy = tree->log->read_only || tree_has_own_log(tree) || files_size(tree->files) > 0;
-	bool same = !busy && uuid_equal(&tree->log->uuid, &restored->log->uuid) &&
-		    tree->log->seq == restored->log->seq && tree->log->adopted_count == 0;
-	if (!busy && !same)
-		take_restored(tree, restored);
-	mutex_unlock(&tree->log->lock);
-	if (!busy && !same)
-		promises_recount(tree->gc, false);
-	mutex_unlock(&tree->gc->lock);
-	return busy ? -EBUSY : 0;
 }
 
 /* ---- Syncing and closing --------------------------------------------------------------------- */

@@ -122,14 +122,6 @@ enum tree_residence tree_residence(struct tree *tree);
 /* False until the store's first transaction. Until then the tree reflects restored segments. */
 bool tree_has_own_log(const struct tree *tree);
 
-/* Opens a second, read-only tree from the restored segments alone. It reports no events. */
-MUST_CHECK int tree_open_restored(struct tree *tree, struct tree **ret);
-/*
- * Moves the state of RESTORED into TREE. The caller then closes RESTORED and invalidates its
- * caches. -EBUSY: TREE has its own log, or dirty pages.
- */
-MUST_CHECK int tree_replace(struct tree *tree, struct tree *restored);
-
 /* ---- Importing the auxiliary files of version 0.1.0 ------------------------------------------ */
 
 /* Whether the import is known to be complete. Always true on a follower: the leader imports. */
@@ -485,12 +477,8 @@ MUST_CHECK int tree_getxattr(struct tree *tree, uint64_t inode, const char *name
 MUST_CHECK int tree_setxattr(struct tree *tree, uint64_t inode, const char *name, const void *value,
 			     size_t size, int flags);
 MUST_CHECK int tree_removexattr(struct tree *tree, uint64_t inode, const char *name);
-/*
- * Sets an attribute of TREE_SPACE, of up to 1 KiB, without completing tree_adopt(). If DEFERRED,
- * logging waits for the next transaction.
- */
-MUST_CHECK int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value,
-				    bool deferred);
+/* Sets an attribute of TREE_SPACE, of up to 1 KiB, without completing tree_adopt(). */
+MUST_CHECK int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value);
 /* Appends each name with its NUL. */
 MUST_CHECK int tree_listxattr(struct tree *tree, uint64_t inode, struct buf *ret);
 

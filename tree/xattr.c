@@ -305,8 +305,7 @@ int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 	return r;
 }
 
-MUST_CHECK static int set_space_once(struct tree *tree, const char *name, struct slice value,
-				     bool deferred)
+MUST_CHECK static int set_space_once(struct tree *tree, const char *name, struct slice value)
 {
 	struct inode unchanged = {0};
 	struct transaction txn;
@@ -314,11 +313,10 @@ MUST_CHECK static int set_space_once(struct tree *tree, const char *name, struct
 	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	txn.adopts = deferred;
 	return txn_end(&txn, xattr_put(&txn, TREE_SPACE, &unchanged, name, value));
 }
 
-int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value, bool deferred)
+int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value)
 {
 	struct fetches fetches;
 	int r;
@@ -327,7 +325,7 @@ int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value
 		return -E2BIG;
 	fetches_begin(&fetches);
 	do
-		r = set_space_once(tree, name, value, deferred);
+		r = set_space_once(tree, name, value);
 	while (fetches_retry(&fetches, &r));
 	return r;
 }

@@ -13,14 +13,6 @@
 
 enum { REFUSAL_RECENT_S = 600 };
 
-static bool has_records(const struct subject *subject)
-{
-	for (size_t i = 0; i < subject->count; i++)
-		if (inventory_is_record(subject->paths[i].path))
-			return true;
-	return false;
-}
-
 /* Writes RET only if the status has a reason. An older daemon's has none. */
 static void advise_by_status(const struct subject *subject, char ret[static TIMELINE_ADVICE_SIZE])
 {
@@ -68,8 +60,6 @@ const char *timeline_advice(const struct timeline *timeline, char ret[static TIM
 
 	if (advice)
 		return advice;
-	if (has_records(subject) && target_snapshot_omits_names(subject->target))
-		return "; records keep their names only after `protofs config set MNT portable=yes`";
 	if (!target_snapshot_has_undo(subject->target))
 		advice = "; `protofs config set MNT undo=yes` takes snapshots from now on";
 	else

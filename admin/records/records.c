@@ -8,7 +8,6 @@
 #include "admin/records/internal.h"
 #include "base/compare.h"
 #include "codec/render.h"
-#include "engine/portable.h"
 #include "tree/records/nested.h"
 
 /* Of the names that are sorted at once: on all levels together, and at least on each. */
@@ -49,8 +48,6 @@ int records_open(struct target *target, struct reterr *err, struct records **ret
 		return records_in_mount.enter(*ret, NULL, NULL, &(*ret)->top);
 	}
 	struct engine *engine = target_direct_store(target)->engine;
-	if (!engine_is_portable(engine))
-		return reterr_set(err, -EPERM, BATCH_NOT_PORTABLE);
 	r = records_open_tree(engine, tree, err, ret);
 	if (r == 0)
 		(*ret)->target = target;

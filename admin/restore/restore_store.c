@@ -160,7 +160,6 @@ int restore_store(struct restore_from *from, const char *path, struct settings *
 		.layout = from->layout,
 		.overrides_layout = from->overrides_layout,
 		.undo = from->recommended,
-		.portable = settings->cloud && is_copy,
 		.lineage = &unfinished,
 		.inherit = settings->cloud && !is_copy ? copy_properties_early : NULL,
 		.fill = fill,

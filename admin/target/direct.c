@@ -20,7 +20,6 @@
 #include "engine/history.h"
 #include "engine/locate.h"
 #include "engine/meta/superblock.h"
-#include "engine/portable.h"
 #include "fs/collect/name_damage.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
@@ -596,7 +595,7 @@ static int direct_resolve(struct target *target, const char *name, struct engine
 	struct tree *tree = NULL;
 	struct tree_attr attr;
 
-	if (!engine_is_portable(direct_of(target)->engine) || strlen(name) >= NESTED_PATH_SIZE)
+	if (strlen(name) >= NESTED_PATH_SIZE)
 		return -ENOENT;
 	int r = target_direct_tree(target, &tree, err);
 	if (r < 0)

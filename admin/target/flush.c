@@ -156,14 +156,6 @@ int flush_mount(const char *mountpoint, enum flush_mode mode)
 	return flush_opened(&flush);
 }
 
-uint64_t flush_volatile_names(const char *mountpoint)
-{
-	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
-	CLEANUP(json_free) yajl_val stats = read_stats(top);
-
-	return json_get_uint(stats, "volatile_names");
-}
-
 bool flush_backlog(const char *mountpoint, uint64_t *ret_bytes)
 {
 	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);

@@ -10,8 +10,6 @@ enum flush_mode { FLUSH_ONLY, FLUSH_FOR_UNMOUNT /* includes the checkpoint of th
 
 /* Shows progress, logs any failure, and returns an exit code. A signal ends only the wait. */
 MUST_CHECK int flush_mount(const char *mountpoint, enum flush_mode mode);
-/* How many names in atoms/in an unmount would drop, which no flush saves; 0 if that is unknown. */
-uint64_t flush_volatile_names(const char *mountpoint);
 /* How much a flush would upload. Returns false if the daemon cannot be asked. */
 bool flush_backlog(const char *mountpoint, uint64_t *ret_bytes);
 

@@ -141,11 +141,6 @@ bool target_snapshot_has_undo(struct target *target)
 	return features_of(target).undo;
 }
 
-bool target_snapshot_omits_names(struct target *target)
-{
-	return features_of(target).has_volatile_names;
-}
-
 struct lost_names {
 	struct engine *engine;
 	uint64_t count;

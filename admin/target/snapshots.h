@@ -25,8 +25,6 @@ MUST_CHECK int target_snapshot_select(struct target *target, const char *name, s
 
 MUST_CHECK int target_snapshot_create(struct target *target, const char *name, struct reterr *err);
 MUST_CHECK int target_snapshot_delete(struct target *target, const char *name, struct reterr *err);
-/* Whether TARGET is a mount with names in atoms/in that no snapshot holds, since it is not portable. */
-bool target_snapshot_omits_names(struct target *target);
 /* Whether the filesystem is known to be portable. */
 bool target_snapshot_holds_names(struct target *target);
 /* Whether the filesystem is known to have undo=yes. */

@@ -127,8 +127,7 @@ const struct command command_backup = {
 	.usage = "WHERE DIR",
 	.doc = "Back up a store, mounted or not, into the directory DIR. An existing"
 	       " backup there is updated incrementally.\vAll data is verified, and "
-	       "new data is read back. Restore it with `protofs restore`, or by "
-	       "copying it into .protofs/wal/in of a mount.",
+	       "new data is read back. Restore it with `protofs restore`.",
 	.examples = {"backup /srv/data /backup/data", "backup /srv/data /backup/data --verify"},
 	.options = backup_options,
 	.arguments = FIELD(backup, slots[0]),

@@ -198,7 +198,6 @@ static int create(struct clone *clone, struct reterr *err)
 					    .block_size = clone->point.block_size,
 					    .node = clone->node,
 					    .layout = layout_of(&clone->point.owner),
-					    .portable = clone->point.policy.portable,
 					    .features = clone->point.policy.features,
 					    .lineage = &clone->point.lineage,
 					    .fill = fill,

@@ -181,8 +181,6 @@ static void advise_new_key(const struct restore *restore)
 
 static int restore_all(struct restore *restore, struct reterr *err)
 {
-	struct store_description description;
-
 	if (restore->recommended && !restore->from->files_dir)
 		return reterr_set(
 			err, -EINVAL,
@@ -204,9 +202,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 				  &restore->result, err);
 	if (r < 0)
 		return r;
-	if (restore->result.has_atoms && !restore->result.has_root &&
-	    store_describe_at(restore->slots[1], &description, NULL) == 0 &&
-	    (!description.portable || restore->from->unlisted))
+	if (restore->result.has_atoms && !restore->result.has_root && restore->from->unlisted)
 		log_warning(
 			"'%s' holds no root, so '%s' has none yet: publish one with `protofs root "
 			"set`",

@@ -105,9 +105,6 @@ static int run_create(struct target *target, const struct snapshot_args *args, s
 	const char *name = args->name_count ? args->names[0] : target_snapshot_name("", generated);
 
 	int r = target_snapshot_create(target, name, err);
-	if (r == 0 && target_snapshot_omits_names(target))
-		log_warning(
-			"the snapshot lacks the records, whose names this filesystem does not store: use `protofs config set MNT portable=yes`");
 	if (r == 0 && args->json) {
 		struct json_writer w = json_line_begin(stdout);
 		print_json_name(&w, "name", name);

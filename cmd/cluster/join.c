@@ -34,7 +34,8 @@ struct joining {
 	bool mounted; /* by an earlier run of the same command */
 	bool leave;   /* --leave: abandon the previous cluster */
 	bool moved;   /* STORE was a member already, and has a new address */
-	bool portable, has_layout, recommended;
+	bool has_layout;
+	bool retired; /* an option without an effect was given */
 	enum layout layout;
 	struct own_ca own_ca;
 	struct etcd_settings etcd; /* of a new cluster */
@@ -96,13 +97,10 @@ void cluster_warn_of_loopback(const struct identity *identity)
 /* -EEXIST there is a store already. */
 static int create_new(struct joining *joining, struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings none = {.format.compressed = joining->recommended};
+	CLEANUP(settings_done) struct settings none = {.format.compressed = true};
 	const struct store_recipe recipe = {.settings = &none,
-					    .layout = joining->recommended && !joining->has_layout
-							      ? LAYOUT_RECORDS
-							      : joining->layout,
-					    .portable = joining->portable || joining->recommended,
-					    .undo = joining->recommended,
+					    .layout = joining->layout,
+					    .undo = true,
 					    .membership = &joining->membership};
 	struct uuid uuid;
 	CLEANUP(destination_close) struct destination to = {0};
@@ -164,19 +162,14 @@ static int check_choices(const struct joining *joining, const struct store *stor
 			 struct reterr *err)
 {
 	struct property_file saved = {0};
-	int r = 0;
 
 	property_file_load(joining->directory, &saved);
 	if (joining->has_layout &&
 	    property_set_layout(&saved.values, layout_of(&store->opened.uuid)) != joining->layout)
-		r = reterr_set(err, -EINVAL,
-			       "it has a different layout, which `protofs config set` can change");
-	if (r == 0 && joining->portable && !store->opened.portable)
-		r = reterr_set(
+		return reterr_set(
 			err, -EINVAL,
-			"it exists, and is not portable: first run `protofs config set %.300s portable=yes`",
-			joining->slots[0]);
-	return r;
+			"it has a different layout, which `protofs config set` can change");
+	return 0;
 }
 
 static int create_of_existing(struct joining *joining, struct reterr *err)
@@ -202,7 +195,7 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 
 static int create_main(int argc, char **argv)
 {
-	struct joining joining = {0};
+	struct joining joining = {.layout = LAYOUT_RECORDS};
 	struct reterr err = {0};
 	CLEANUP(location_done) struct location at = {0};
 
@@ -239,8 +232,8 @@ static int create_main(int argc, char **argv)
 static const struct command_option create_options[] = {
 	ADDRESS_OPTIONS,
 	LAYOUT_OPTION,
-	{.name = "portable", .field = FIELD(joining, portable)},
-	{.name = "recommended", .field = FIELD(joining, recommended)},
+	{.name = "portable", .field = FIELD(joining, retired)},
+	{.name = "recommended", .field = FIELD(joining, retired)},
 	ETCD_OPTIONS,
 	{"leave", 0, NULL, 0,
 	 "Leave a cluster whose other members are permanently lost, and keep the "
@@ -259,7 +252,7 @@ const struct command command_cluster_create = {
 	       "cluster move`.",
 	.examples = {"cluster create /srv/store --listen a.example.com:7420"},
 	.options = create_options,
-	.common = "listen address recommended layout portable",
+	.common = "listen address layout",
 	.arguments = FIELD(joining, slots[0]),
 	.parser = parse_create,
 	.run = create_main,

@@ -527,8 +527,7 @@ const struct command command_cluster_start = {
 		      "        --etcd https://etcd:2379 --secret-file /etc/protofs/secret")},
 	.options = start_options,
 	.rows = ROWS_ALL,
-	.common =
-		"peers etcd secret-file address listen recover recommended writers cloud allow-other",
+	.common = "peers etcd secret-file address listen recover writers cloud allow-other",
 	.hidden = "ro read-only key-path size store node",
 	.parser = parse_start,
 	.run = start_main,

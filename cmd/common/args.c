@@ -133,7 +133,7 @@ static void print_property(const struct option_row *row, FILE *out)
 	enum { INDENT = 28, WIDTH = 78 };
 	char help[FLAG_HELP_SIZE], *rest = help;
 
-	(void)snprintf(help, sizeof(help), "%s (default: %s)", row->help, row->fallback);
+	(void)snprintf(help, sizeof(help), "%s (default: %s)", row->help, option_default(row));
 	int column = fprintf(out, "  %s=%s", row->name,
 			     row->argument                ? row->argument
 			     : row->traits & TRAIT_ALWAYS ? "always|no"
@@ -154,7 +154,7 @@ static void print_properties(FILE *out)
 {
 	(void)fputs("Settings of the filesystem:\n", out);
 	for (const struct option_row *row = option_table; row->name; row++)
-		if (row->scope == SCOPE_FILESYSTEM)
+		if (row->scope == SCOPE_FILESYSTEM && !(row->traits & TRAIT_RETIRED))
 			print_property(row, out);
 	(void)fputc('\n', out);
 }

@@ -77,11 +77,13 @@ static void add_option(struct flags *flags, const struct command *command,
 {
 	const struct option_row *row = option.name && !option.doc ? option_find(option.name) : NULL;
 
-	if (row) {
+	if (row && row->traits & TRAIT_RETIRED) {
+		option.flags |= OPTION_HIDDEN;
+	} else if (row) {
 		char *help = flags->helps[row - option_table];
 		if (row->fallback)
 			(void)snprintf(help, FLAG_HELP_SIZE, "%s (default: %s)", row->help,
-				       row->fallback);
+				       option_default(row));
 		option.doc = row->fallback ? help : row->help;
 		option.arg = row->argument;
 		if (row->traits & TRAIT_ALWAYS) {

@@ -92,8 +92,7 @@ static int ask_and_generate(const char *file, struct passphrase *secret,
 static int create(const struct key_args *args, struct settings *settings, struct passphrase *secret,
 		  struct reterr *err)
 {
-	settings->format.compressed = args->has_compression ? args->compress
-							    : args->encrypt || args->recommended;
+	settings->format.compressed = !args->has_compression || args->compress;
 	if (!args->encrypt)
 		return refuse_key_path(settings, err);
 	if (settings->key_path && access(settings->key_path, F_OK) == 0)

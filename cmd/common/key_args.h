@@ -25,7 +25,6 @@ struct key_args {
 	const char *file;
 	bool has_encrypt; /* --encrypt itself was given */
 	bool has_compression, compress;
-	bool recommended; /* a new bucket is compressed by default, even without a key */
 };
 
 /* Returns whether KEY is one of KEY_OPTIONS. An invalid value is a usage error. */

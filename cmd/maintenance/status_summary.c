@@ -49,9 +49,6 @@ static void print_health(yajl_val status)
 		(void)printf("role       %s, member %" PRIu64 "\n",
 			     json_has_text(cluster, "role", "writer") ? "leader" : "follower",
 			     json_get_uint(cluster, "node"));
-	if (json_get_uint(status, "volatile_names") > 0)
-		(void)puts(
-			"names      those in .protofs/atoms/in are lost at the unmount, unless portable=yes");
 	if (json_get_uint(status, "errors") > 0)
 		(void)printf("errors     %" PRIu64 " (see .protofs/.ctl/errors)\n",
 			     json_get_uint(status, "errors"));
@@ -133,8 +130,6 @@ static void print_records(yajl_val status, const char *mountpoint)
 {
 	const uint64_t unnamed = json_get_uint(status, "unnamed_atom_bytes");
 
-	if (!json_is_true(status, "portable"))
-		return;
 	if (mountpoint && knows(status, "records_directory"))
 		(void)printf("records    in %s/%s", mountpoint,
 			     json_get_text(status, "records_directory"));

@@ -44,7 +44,8 @@ static struct row row_of(const char *name, const char *value, const char *source
 	if (!option || !option_is_stored(option))
 		return (struct row){name, value, source, ""};
 	if (!*value || strcmp(source, "default") != 0)
-		return (struct row){name, value, source, option->fallback};
+		return (struct row){name, value, source,
+				    *value ? option_default(option) : option->fallback};
 	/* In JSON, the empty value says that cloud.conf has none. */
 	return (struct row){name, option->scope == SCOPE_MACHINE ? "" : value, source, value};
 }
@@ -74,6 +75,8 @@ static int refuse(const char *name, struct reterr *err)
 {
 	const struct option_row *option = option_find(name);
 
+	if (option && option->traits & TRAIT_RETIRED)
+		return reterr_set(err, -EINVAL, "%s is no setting: it always holds", option->name);
 	if (option && option_is_stored(option))
 		return reterr_set(
 			err, -EINVAL,
@@ -306,7 +309,7 @@ const struct command command_config = {
 	       "apply at once, and are stored with it. Those of this machine, such as endpoint, are "
 	       "saved in cloud.conf, and `protofs init --help-all` describes them; of these, only upload, the two bandwidths and the size of disk_max change on a "
 	       "mount. `none` or an empty VALUE restores "
-	       "the default; portable=yes is permanent.",
+	       "the default, or turns undo off.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
 	.options = config_options,

@@ -1,4 +1,4 @@
-/* protofs init and protofs create: two sets of defaults for a new filesystem. */
+/* protofs init and protofs create: make a filesystem. Only create can mount it. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -29,12 +29,10 @@ static int make_store(void *arg, struct reterr *err)
 	CLEANUP(destination_close) struct destination to = {0};
 
 	recipe.awaits_bucket = true;
-	if (!settings->cloud &&
-	    (mount->keys.encrypt || (mount->keys.compress && !mount->keys.recommended)))
-		return reterr_set(
-			err, -EINVAL,
-			"only a bucket is encrypted or compressed, not the local store: specify "
-			"one with --cloud URL");
+	if (!settings->cloud && mount->keys.encrypt)
+		return reterr_set(err, -EINVAL,
+				  "only a bucket is encrypted, not the local store: specify "
+				  "one with --cloud URL");
 	if (settings->cloud)
 		cloud_url_warn_of_escapes(settings->cloud);
 	int r = store_create_check(&recipe, err);
@@ -94,16 +92,15 @@ static const struct command_option init_options[] = {
 
 const struct command command_init = {
 	.name = "init",
-	.summary = "create an empty store, with plain defaults",
+	.summary = "create a filesystem without mounting it",
 	.usage = "STORE",
-	.doc = "Create a store in the directory STORE, which must be empty or missing.\v"
+	.doc = "Create a filesystem in the directory STORE, which must be empty or missing. It has the defaults of `protofs create`.\v"
 	       "The block size cannot be changed later. Bucket options are saved in "
 	       "STORE/cloud.conf, and mount options override them.",
 	.examples = {"init /srv/store", "init /srv/store --cloud s3://bucket/data --encrypt"},
 	.options = init_options,
 	.rows = ROWS_STORE,
-	.common =
-		"cloud endpoint credentials encrypt disk-max recommended layout portable block-size",
+	.common = "cloud endpoint credentials encrypt disk-max layout block-size",
 	.parser = parse_init,
 	.run = init_main,
 };
@@ -269,7 +266,6 @@ static int create_main(int argc, char **argv)
 	struct reterr err = {0};
 
 	options_init(&mount.options);
-	mount.options.recommended = true;
 	args_parse(&command_create, argc, argv, &mount);
 	const int r = create(&mount, &err);
 	if (r == -EALREADY) {
@@ -309,9 +305,7 @@ const struct command command_create = {
 	       "directory and mount the filesystem there.\v"
 	       "URL is " BUCKET_URL_FORMS
 	       " or file:///DIR. Records keep their names, any copy of the mount is a "
-	       "backup, and `protofs revert` brings back what was deleted, truncated or replaced. The options are those of init and "
-	       "mount, but these are the defaults: --portable --layout records --compression zstd --undo yes. "
-	       "An existing filesystem adopts all but the compression by `protofs config set WHERE portable=yes layout=records undo=yes`.",
+	       "backup, and `protofs revert` brings back what was deleted, truncated or replaced. The options are those of init and mount.",
 	.examples = {"create /srv/store /srv/data", "create s3://bucket/data /srv/data --encrypt",
 		     "create s3://bucket/data /srv/data --claim=always"},
 	.options = create_options,

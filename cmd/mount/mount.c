@@ -77,11 +77,10 @@ static const char *option_of(int key)
 
 void mount_end_options(struct mount *mount, struct argp_state *state)
 {
-	mount->keys.recommended = mount->options.recommended;
 	mount->options.claim = mount->options.claim_given == OPTION_YES;
 	if (mount->options.layout)
 		mount->layout = layout_argument(state, mount->options.layout);
-	else if (mount->options.recommended && !mount->has_layout)
+	else if (!mount->has_layout)
 		mount->layout = LAYOUT_RECORDS;
 }
 
@@ -93,11 +92,8 @@ struct store_recipe mount_recipe(struct mount *mount)
 				     .block_size = options->block_size,
 				     .node = (uint32_t)options->node,
 				     .layout = mount->layout,
-				     .portable = options->portable == OPTION_UNSET
-							 ? options->recommended
-							 : options->portable == OPTION_YES,
 				     .claims = options->claim_given == OPTION_ALWAYS,
-				     .undo = options->recommended};
+				     .undo = true};
 }
 
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
@@ -185,9 +181,8 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 		return mount_url_locate(mount, err);
 	int r = mountinfo_resolve(given, &mount->store);
 	if (r == -ENOENT)
-		return reterr_set(
-			err, r,
-			"no such directory; create a store with `protofs create` or `protofs init`");
+		return reterr_set(err, r,
+				  "no such directory; create a store with `protofs create`");
 	return r;
 }
 
@@ -207,6 +202,10 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 	const bool is_member = mount->found.role == STORE_MEMBER;
 
 	int r = store_resolve_settings(mount->store, settings, err);
+	if (store_is_memory(mount->store)) {
+		const struct store_recipe recipe = mount_recipe(mount);
+		store_recipe_properties(&recipe, &settings->saved.values);
+	}
 	if (r == 0)
 		r = settings_check_pause(
 			settings,
@@ -242,8 +241,6 @@ static int check_permanent(const struct mount *mount, struct reterr *err)
 	if (store_is_memory(mount->store) && (mount->options.block_size || mount->options.node))
 		return reterr_set(err, -EINVAL,
 				  "options block_size and node do not apply to a mem: store");
-	if (store_is_memory(mount->store) && mount->layout != LAYOUT_STANDARD)
-		return reterr_set(err, -EINVAL, "a mem: store always has the layout standard");
 	if (uuid_is_zero(&mount->found.uuid))
 		return 0;
 	if (mount->options.layout && !has_layout(mount))
@@ -262,9 +259,6 @@ static int check_permanent(const struct mount *mount, struct reterr *err)
 				  "the store exists, and is node %" PRIu32
 				  ". Mount it without that option",
 				  mount->found.node);
-	if (mount->options.portable == OPTION_NO && mount->found.portable)
-		return reterr_set(err, -EINVAL,
-				  "portable cannot be turned off: mount it without that option");
 	return 0;
 }
 
@@ -277,13 +271,6 @@ static void warn(const struct mount *mount)
 
 	mount_boot_warn(mount);
 	mount_unused_warn(mount);
-	if (mount->options.recommended && knows_properties(mount) &&
-	    !uuid_is_zero(&mount->found.uuid) && !settings->saved.values.of[PROPERTY_UNDO].stamp &&
-	    !settings->options.of[PROPERTY_UNDO].stamp)
-		log_warning(
-			"option recommended applies only to a new filesystem. This one adopts all but the compression by "
-			"`protofs config set %s portable=yes layout=records undo=yes`",
-			mount->store);
 	settings_warn(settings, mount->found.role == STORE_MEMBER);
 	if (!mount->options.read_only && !store_role_follows(mount->found.role) &&
 	    settings_check_uploads(settings, mount->store, &paused) < 0)
@@ -293,20 +280,6 @@ static void warn(const struct mount *mount)
 			"'%s' had a bucket, but none is configured now, so nothing is uploaded; "
 			"set `cloud = URL` in its " SETTINGS_FILE ", or pass --cloud URL",
 			mount->store);
-}
-
-/* This mount will be refused, and the unmount that the refusal advises would drop the names. */
-static void warn_of_names(const struct mount *mount)
-{
-	CLEANUP(mountinfo_done) struct mountinfo other = {0};
-
-	if (mount->options.portable == OPTION_YES && mount->store &&
-	    !store_is_memory(mount->store) && mountinfo_of(mount->store, &other) == 0 &&
-	    !locate_is_dead(&other) && !mount->found.portable)
-		log_warning(
-			"an unmount drops the names in .protofs/atoms/in. To make the mounted filesystem "
-			"portable, run `protofs config set '%s' portable=yes`",
-			other.mountpoint);
 }
 
 int mount_find_mountpoint(struct mount *mount, struct reterr *err)
@@ -496,7 +469,6 @@ int mount_run(struct mount *mount)
 		r = mount_claim_await(mount, mount_claim_try, &err);
 	else if (r == 0 && mount->options.take_over)
 		r = mount_claim_prepare_take_over(mount, &err);
-	warn_of_names(mount);
 	if (r == -EALREADY)
 		return EXIT_CODE_DONE;
 	if (r < 0) {
@@ -621,7 +593,7 @@ const struct command command_mount = {
 	.options = mount_options,
 	.rows = ROWS_ALL,
 	.common =
-		"foreground ro read-only allow-other store endpoint credentials encrypt disk-max portable durability claim take-over",
+		"foreground ro read-only allow-other store endpoint credentials encrypt disk-max  durability claim take-over",
 	.parser = parse_mount,
 	.run = mount_main,
 };

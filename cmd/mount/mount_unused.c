@@ -78,8 +78,6 @@ static void warn_of_mount(const struct mount *mount)
 	if (options->read_only || options->follow) {
 		warn_of_need(options, NEEDS_WRITER, "on a read-only mount");
 		warn(options, NAMES("strictatime"), "on a read-only mount");
-		if (!mount->found.portable)
-			warn(options, NAMES("portable"), "on a read-only mount");
 	}
 	if (!options->allow_other)
 		warn(options, NAMES("private_views"), "without allow_other");

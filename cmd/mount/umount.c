@@ -22,7 +22,6 @@
 enum {
 	WAIT_DEFAULT_MS = 60000,
 	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
-	NAMES_GRACE_MS = 5000,
 	POLL_MIN_MS = 1,
 	POLL_MAX_MS = 50,
 };
@@ -130,12 +129,6 @@ static int report_closed(const struct umount *umount, const char *store,
 {
 	const char *cause = daemon->backlog.cause, *label = *cause ? ". The cause: " : "";
 
-	if (daemon->dropped_names > 0)
-		log_warning("the unmount has dropped the names in .protofs/atoms/in (%" PRIu64
-			    "), because "
-			    "the filesystem is not portable. Their atoms remain. To keep future "
-			    "names, run `protofs config set '%s' portable=yes`",
-			    daemon->dropped_names, store);
 	if (!daemon->closed && daemon->progress.durable) {
 		log_error(
 			"'%s' is unmounted, but its daemon was killed or has failed during the final upload. "
@@ -248,28 +241,12 @@ static void warn_of_backlog(const char *store)
 			    store, store);
 }
 
-/* A question or a refusal would break scripts, so a user at a terminal gets time to interrupt. */
-static void warn_of_names(const char *mountpoint)
-{
-	const uint64_t count = isatty(STDERR_FILENO) ? flush_volatile_names(mountpoint) : 0;
-
-	if (count == 0)
-		return;
-	log_warning("in %d seconds, the unmount drops the names in .protofs/atoms/in (%" PRIu64
-		    "). To keep them, "
-		    "press Ctrl-C, and run `protofs config set '%s' portable=yes`",
-		    NAMES_GRACE_MS / 1000, count, mountpoint);
-	clock_sleep_ms(NAMES_GRACE_MS);
-}
-
 static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
 	bool dead = locate_is_dead(mount);
 	pid_t daemon = dead ? 0 : daemon_of(mount->source);
 	struct reterr why = {0};
 
-	if (!dead && !store_is_memory(mount->source))
-		warn_of_names(mount->mountpoint);
 	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);
 	if (r == -EBUSY)
 		log_error(

@@ -71,7 +71,6 @@ static int parse_creation(struct job *job, struct creation *creation)
 			"the class has a serviceAccount and no Secret, so the controller needs its own identity: run it with --pod-identity");
 	(void)snprintf(settings->durability, sizeof(settings->durability), "%s",
 		       parameters->durability);
-	settings->recommended = parameters->recommended;
 	r = volume_from_name(call, job->config, parameters->url, request->name, &job->volume);
 	if (r == 0)
 		r = check_capabilities(job, request->volume_capabilities,

@@ -113,7 +113,6 @@ int job_create(const struct job *job, const struct job_settings *settings)
 		job->store,
 		"--cloud",
 		job->volume.url,
-		settings->recommended ? "--recommended" : "--layout=files",
 		"--durability",
 		settings->durability,
 		settings->quota ? "--quota" : NULL,

@@ -24,7 +24,6 @@ struct job {
 struct job_settings {
 	uint64_t quota; /* 0: none */
 	char durability[16];
-	bool recommended; /* only for job_create() */
 };
 
 /* Lets protofs check mount options. The job need not have begun. INVALID_ARGUMENT. */

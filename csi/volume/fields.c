@@ -111,10 +111,10 @@ static int parse_create(struct grpc_call *call, Csi__Entry *const *entries, size
 int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 		      struct parameters *ret)
 {
+	/* "recommended" has no effect. Kubernetes cannot remove a parameter from a class. */
 	static const char *const known[] = {"url", "durability", "recommended", "serviceAccount",
 					    NULL};
 	const char *unknown = unknown_key(entries, count, known);
-	const char *recommended = fields_find(entries, count, "recommended");
 	const char *url = fields_find(entries, count, "url");
 	const char *durability = fields_find(entries, count, "durability");
 	const char *account = fields_find(entries, count, "serviceAccount");
@@ -122,10 +122,8 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 	if (unknown)
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
-			"unknown parameter '%.100s'; a StorageClass has url, durability, recommended and serviceAccount",
+			"unknown parameter '%.100s'; a StorageClass has url, durability and serviceAccount",
 			unknown);
-	if (recommended && strcmp(recommended, "true") != 0 && strcmp(recommended, "false") != 0)
-		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "recommended must be true or false");
 	if (!url)
 		return grpc_fail(
 			call, GRPC_INVALID_ARGUMENT,
@@ -134,11 +132,8 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 	if (r == 0)
 		r = check_account(call, account);
 	if (r == 0)
-		*ret = (struct parameters){.url = url,
-					   .recommended = recommended &&
-							  strcmp(recommended, "true") == 0,
-					   .durability = durability,
-					   .service_account = account};
+		*ret = (struct parameters){
+			.url = url, .durability = durability, .service_account = account};
 	return r;
 }
 

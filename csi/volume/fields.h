@@ -18,7 +18,6 @@ struct parameters {
 	const char *url;
 	const char *durability;      /* "local" or "cloud" */
 	const char *service_account; /* of the daemon's pod; a valid name, or NULL */
-	bool recommended;
 };
 
 /* A PersistentVolume's volumeAttributes */

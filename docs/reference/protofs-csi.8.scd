@@ -128,9 +128,6 @@ An unknown parameter, attribute, key or mount option is an error. The controller
 *durability*
 	Required. With *local*, a dead node loses the writes that it has not uploaded. With *cloud*, fsync waits for the bucket.
 
-*recommended*
-	With *true*, a new volume gets the defaults of *protofs create*. A copy keeps the settings of its source.
-
 *serviceAccount*
 	The service account of the volumes' daemons, in the driver's namespace. They use its identity as with *--pod-identity*, so the class
 	needs no keys. The controller uses the identity of its own pod, and needs that option.

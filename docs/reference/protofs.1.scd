@@ -107,10 +107,10 @@ seconds.
 ## create
 
 Creates a filesystem in the directory _STORE_, as *init* does, or in a bucket, as the first *mount* of a _URL_ does. Given _MNT_, it makes
-that directory and mounts the filesystem. It takes the options of both commands, with other defaults:
-*--portable --layout records --compression zstd --undo yes*. If the filesystem exists, it changes nothing, prints the command that mounts it, and exits with 1.
+that directory and mounts the filesystem. It takes the options of both commands. If the filesystem exists, it changes nothing, prints the command that mounts it, and exits with 1.
 
-An existing filesystem adopts all but the compression by *protofs config set* _WHERE_ *portable=yes layout=records undo=yes*.
+Every command that makes a filesystem has the same defaults: *--layout records --compression zstd --undo yes*.
+The options *recommended* and *portable* are accepted, and have no effect.
 
 ## init
 
@@ -123,14 +123,8 @@ such a line, which ends with *# unless in environment*. *clone* and the cluster 
 	The unit of upload: a multiple of 64K up to 64M (default 5M). It cannot be changed later.
 
 *-L*, *--layout* standard|files|records
-	With *files*, only the name _.protofs_ is reserved in the top directory. With *records*, so is _atoms_, a symbolic link to
-	_.protofs/atoms_. Also for *mount*, *cluster create* and *restore*. *config set* changes the layout later.
-
-*--recommended*
-	Use the defaults of *create*. Also for *mount*, *cluster create* and *cluster start*.
-
-*--portable*
-	Set the property *portable*; see *mount*. Also for a new store of *cluster create*.
+	With *files*, only the name _.protofs_ is reserved in the top directory. With *records*, the default, so is _atoms_, a symbolic link to
+	_.protofs/atoms_. With *standard*, so are all views. Also for *mount*, *cluster create* and *restore*. *config set* changes the layout later.
 
 *-n*, *--node* _N_
 	The node number recorded in roots (default 1).
@@ -162,9 +156,6 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *encrypt*, *key_file*=_FILE_, *compression*=zstd|none, *--ask-passphrase*
 	For the first mount of a _URL_, as for *init* and *clone*. Later mounts ask for nothing, and fail if the store differs.
-
-*recommended*
-	If this mount creates the filesystem, use the defaults of *create*. An existing filesystem is mounted as it is.
 
 *layout*=standard|files|records, *-L*, *block_size*=_SIZE_, *-b*
 	For the mount of a _URL_ that creates the filesystem, as for *init*. Any other mount fails if the filesystem differs.
@@ -261,19 +252,19 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Snapshots made by users are never deleted. Whatever the date, a snapshot ages at most 24 times as fast as time passes, plus a day for each mount.
 
 *undo*=yes|no, *undo_keep*=_AGE_
-	Take a snapshot _undo-TIME_ every five minutes in which something has changed, and at an unmount. These are thinned
+	With *yes*, which a new filesystem has, take a snapshot _undo-TIME_ every five minutes in which something has changed, and at an unmount. These are thinned
 	likewise, up to the age *undo_keep* (default 7d). Also take one before a file or record is deleted, truncated or replaced, if it
 	was written at least a second earlier. That one stays until a mount has run for a day or 640 newer ones exist, and at most
 	for *undo_keep*. All are uploaded. They
 	never make a write fail: when space is short, they are deleted, and those before deletions may be suspended. *status* shows both.
 
 *changes_keep*=_AGE_|off
-	Keep the changes of records this long, for *cat --all --follow* (default off). It needs *portable*, and versions before 0.8.0
+	Keep the changes of records this long, for *cat --all --follow* (default off). Versions before 0.8.0
 	then refuse the filesystem. *off* deletes the changes.
 
 *collect_atoms*=yes|no
 	Run *gc --atoms --compact* in the mount, at most hourly, once replaced records and dead atoms exceed 64 MiB and a quarter of all
-	atoms (default no). *status* shows both. It needs *portable* and *undo*=yes, and keeps what snapshots, roots and the change feed
+	atoms (default no). *status* shows both. It needs *undo*=yes, and keeps what snapshots, roots and the change feed
 	need. An atom whose pointer is stored only elsewhere is deleted.
 
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
@@ -283,10 +274,6 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *quota*=_SIZE_
 	Limit the data of files and atoms: at least 1M (default: none). Growth beyond it fails with EDQUOT; overwrites and deletions
 	pass. Snapshots, metadata and garbage do not count. *df*(1) shows the quota as the size.
-
-*portable*
-	Store the names in _atoms/in_, and list only the files and _.protofs/data_, so that any tool can copy the mount out and back.
-	This sets a property that cannot be turned off.
 
 *auto_unmount*
 	Unmount at once if the daemon dies.
@@ -374,9 +361,6 @@ Mounts store access times as with *lazytime*. An option that cannot have an effe
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
 bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
-Warns if names in _atoms/in_ were dropped, because the filesystem is not *portable*. At a terminal, it warns beforehand
-too, and waits five seconds for Ctrl-C.
-
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
 
@@ -455,7 +439,7 @@ from *create*. A further line gives the reasons of a health that is not *ok*. *-
 *--watch* repeats the output every second, or _N_ times.
 *-v* also lists every file that is known to be damaged, in the present and in each snapshot; in JSON, as _damage_.
 
-The line _records_ has the directory of a portable filesystem's records, and estimates the space of replaced ones. In JSON they are
+The line _records_ has the directory of the records, and estimates the space of replaced ones. In JSON they are
 _records_directory_, relative to the mountpoint, and _unnamed_atom_bytes_.
 
 The line _bucket_ has the bytes that are live in the bucket, the history that only *bucket_keep* retains, and the upload of the last
@@ -477,12 +461,12 @@ counted only while *stats* runs, for up to a minute of each interval. In JSON, _
 # SETTINGS
 
 *durability*, *upload_interval*, *bucket_keep*, *snapshot_interval*, *snapshot_keep*, *run_handover*, *writers*, *quota*, *scrub_interval*, *scrub_bucket*,
-*portable*, *layout*, *undo*, *undo_keep*, *changes_keep*, *collect_atoms*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
+*layout*, *undo*, *undo_keep*, *changes_keep*, *collect_atoms*, *claim*, *sse*, *sse_kms_key* and *storage_class* are
 _properties_: they are stored with the filesystem, and hold after a remount, failover, take-over, clone, restore or rollback.
 
-The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *portable* and *layout*. So *init* and *clone* also take
+The options of a command that creates a store set them, and so does a line of _cloud.conf_, except for *layout*. So *init* and *clone* also take
 *--quota*, *--undo*, *--undo-keep*, *--changes-keep*, *--collect-atoms*, *--snapshot-interval*, *--snapshot-keep*, *--scrub-interval*, *--scrub-bucket*, *--writers* and *--run-handover*. Other mount options override them for
-that mount. Of those, a longer retention is also stored, as are *portable* and the first *writers*, *sse*, *sse_kms_key* or *storage_class*.
+that mount. Of those, a longer retention is also stored, as is the first *writers*, *sse*, *sse_kms_key* or *storage_class*.
 Only *config set* shortens a stored *bucket_keep*, *changes_keep*, *snapshot_keep* or *undo_keep*: a shorter option or line is ignored, with a warning.
 
 *none* and *off* restore the default of any setting, unless they are among its values or could be a name, as for *profile* and *log*.
@@ -523,8 +507,8 @@ Stores each _FILE_ ('-' is standard input) as an atom, and prints its pointer on
 JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order mark.
 
 *--lines*
-	Read JSON Lines, by default from standard input, and store each line as a record in _atoms/by-name_. The filesystem must be
-	portable. A bad line ends the run: the message has its number, and counts the records before it, which are durable.
+	Read JSON Lines, by default from standard input, and store each line as a record in _atoms/by-name_.
+	A bad line ends the run: the message has its number, and counts the records before it, which are durable.
 
 *--key* _FIELD_
 	Name each record _VALUE_.json, after the string or number in this top-level field. It replaces a record of that name, unless
@@ -543,7 +527,7 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 ## cat [-j|--json | -F|--frame] [--all [--names | --exact] [-f|--follow] [--after CURSOR]] [--snapshot NAME] [--at TIME]
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
-Give its pointer, or its _NAME_, which is a path below _atoms/in_. An unmounted store has names only if it is portable.
+Give its pointer, or its _NAME_, which is a path below _atoms/in_.
 If _WHERE_ is a path in a snapshot, the names are those of that snapshot. For a _NAME_ or *--all*, _WHERE_ can also be a backup or
 a bucket's URL, which is read as by *export*, and takes its options for keys and connections.
 
@@ -601,7 +585,7 @@ A segment whose damaged bytes a file or snapshot still needs always stays, and i
 elsewhere protect nothing. A missing atom stops the run, but maps that may be plain data are only counted, as _ignored_.
 If clients may be running, that root must be ten minutes old; *--force* declares instead that no open transaction began before it.
 
-In a portable filesystem, each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as
+Each name in _atoms/in_ protects atoms as a root does, and names without an atom are counted as
 _dangling_. Without a root, all segments that no name reaches are removed. That needs *--force* if one of them is less than ten
 minutes old, or comes from a client or a restore. With a root, segments of later records stay for ten minutes, or until *--force*.
 
@@ -688,7 +672,7 @@ Creates a verified store from a backup, a plain copy of a mount, a ProtoBase dir
 only when it is complete. Restored segments are read-only. If a file cannot be restored, the
 command names it and fails.
 
-In a file copy of a portable mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
+In a file copy of a mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
 ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
 A file copy has no settings. *--recommended* gives it those of *create*, which is the default if it has records and their layout.
@@ -784,7 +768,7 @@ extended attributes, or changes a database that has a _-wal_. Without a terminal
 If a _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
 kept with that suffix. With *undo=yes*, that snapshot is taken for deleted paths too, and expires and gives way like the other undo snapshots.
 
-The mountpoint of a portable filesystem includes its records. The root stays as it is.
+The mountpoint includes the records. The root stays as it is.
 
 *--at* _TIME_
 	Use the newest saved state that is not after _TIME_.
@@ -1140,7 +1124,7 @@ the bucket, not to the local store or a backup, and cannot be changed later. Oth
 	At a terminal, an encrypted bucket asks without this option too, but then a bucket that is not encrypted is not refused.
 
 *--compression* zstd|none
-	Compress what is uploaded (default: zstd with *--encrypt*, otherwise none). A clone inherits it.
+	Compress what is uploaded (default zstd). A clone inherits it.
 
 *--no-encrypt*
 	For *restore*: the new store uploads uncompressed plaintext, although the original encrypted its bucket.
@@ -1168,23 +1152,22 @@ Prints the versions of protofs, its libraries and the kernel.
 
 # THE MOUNT
 
-The top directory holds your files. The views below are always in _.protofs/_, unless an older store has a file of that name, and
-with the standard layout also at the top. All but _snap/_ and _.ctl/_ are listed once the store has an atom, a root or a file in _space/_, so
-*cp -a* or *rsync -a* of the mount is a backup that *restore* accepts. A portable filesystem lists only _.protofs/data_ instead,
-and such a backup can also be copied back into a new mount.
+The top directory holds your files. The views below are always in _.protofs/_, and
+with the standard layout also at the top. None is listed. Once the store has an atom, a root or a file in _space/_, the top lists _.protofs/data_ instead, so
+*cp -a* or *rsync -a* of the mount is a backup. *restore* accepts it, and it can be copied back into a new mount.
 
 |[ _snap/_
 :< snapshots of all files: *mkdir* takes one, *rmdir* deletes it
 |  _space/_
 :  ProtoBase's directory: client segments, _space_root_, its lock, auxiliary files
 |  _wal/_
-:  every segment and its _.sum_ file, as of the recovery point that a listing pins; segments copied into _wal/in/_ are imported
+:  every segment and its _.sum_ file, as of the recovery point that a listing pins
 |  _atoms/<uuid>/<offset>_
 :  an atom; also with _.json_, _.frame_ or _.d_
 |  _atoms/by-name/_
-:  the named records as regular files, which any tool can read and replace; with directories if *portable*, and then cached by the kernel outside clusters and replicas; not listed
+:  the named records as regular files, which any tool can read and replace, in directories; cached by the kernel outside clusters and replicas; not listed
 |  _atoms/in/_
-:  a file written here becomes an atom on close, and its name a link: until unmount, or for good if *portable*
+:  a file written here becomes an atom on close, and its name a link to it
 |  _roots/_
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
@@ -1212,7 +1195,7 @@ These files in _.ctl/_ take commands:
 |  _prune_
 :  "keep _N_", or the oldest root to keep
 |  _allow-data-loss_ (also _accept_)
-:  reading lists pending decisions; a UUID imports that segment of _wal/in/_ without checksums; "space" discards unreadable changes to auxiliary files of
+:  reading lists pending decisions;  "space" discards unreadable changes to auxiliary files of
    0.1.0; "cloud" confirms that an empty bucket is the right one; "copy" completes a partly restored _.protofs/data_, whose missing atoms then
    read as EIO; "discard-copy" keeps only what is restored so far; "restore" accepts what *protofs restore* has lost, so that health is no longer degraded
 

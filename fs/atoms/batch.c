@@ -17,9 +17,9 @@
 #include "fs/core/caller.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/refresh.h"
+#include "fs/core/features.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/node/inode_number.h"
-#include "fs/core/portable.h"
 #include "fs/posix/tree_node.h"
 
 const char *batch_name_problem(const char *name)
@@ -316,8 +316,6 @@ static int check_put(struct fs_request *request)
 	if (!caller_is_owner(request))
 		return reterr_set(&request->err, -EACCES,
 				  "only root and the owner of the mount can store records in bulk");
-	if (!fs_is_portable(request->fs))
-		return reterr_set(&request->err, -EPERM, BATCH_NOT_PORTABLE);
 	if (request->id != NODE_BY_NAME)
 		return -EINVAL;
 	return fs_mount_flags(request->fs) & MS_RDONLY ? -EROFS : in_allow(request, "*.json");

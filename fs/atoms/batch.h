@@ -42,9 +42,6 @@ struct batch_call {
 /* Fills in the items, given their names. */
 #define BATCH_GET _IOWR(0xb7, 0x75, struct batch_call)
 
-#define BATCH_NOT_PORTABLE                                                                         \
-	"only a portable filesystem keeps the names of records: set portable=yes with `protofs config set`"
-
 /* Why BATCH_PUT refuses NAME, or NULL if it does not. */
 const char *batch_name_problem(const char *name);
 /* The same for each name in PATH, which is relative to atoms/by-name. */

@@ -1,9 +1,9 @@
 /*
  * atoms/in/: a file that is written here becomes an atom, and its name a symlink to that atom.
  *
- *   staged file (in_file.c) --close--> link in memory (in_link.c)
- *         |                                  | the filesystem becomes portable
- *         +--close, if portable--> stored name (names.c)
+ *   staged file (in_file.c) --close--> stored name (names.c)
+ *         |
+ *         +--close of a transient name (in.h)--> link in memory (in_link.c)
  *
  * The first two are in a staging directory, and shadow a stored name. A name is stored before its
  * staged entry is hidden, and readers look in the opposite order, so they need no lock. The hidden
@@ -20,7 +20,6 @@
 #include "fs/core/cluster/change.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/locks.h"
-#include "fs/core/portable.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "tree/snapshot/undo.h"
@@ -107,8 +106,7 @@ static enum view_tree_verdict filter_stored(struct fs *fs, const char *name)
 
 bool in_may_cache(const struct fs_request *request)
 {
-	return request->fs->options.role == FS_ROLE_STANDALONE && fs_is_portable(request->fs) &&
-	       !tree_node_may_be_replaced(request);
+	return request->fs->options.role == FS_ROLE_STANDALONE;
 }
 
 static int in_opendir(struct fs_request *request, struct opened *ret)
@@ -149,7 +147,7 @@ int in_allow(struct fs_request *request, const char *name)
 	char path[NESTED_PATH_SIZE];
 	struct tree_attr attr;
 
-	if (!in_name_is_durable(request->fs, name))
+	if (!in_name_is_durable(name))
 		return 0;
 	if (tree_is_damaged(tree_of(request)))
 		return reterr_set(
@@ -233,7 +231,7 @@ static int in_unlink(struct fs_request *request, const char *name)
 	int r = names_lookup(request, name, &entry);
 	if (r == 0 || client_resumes(request, UPDATE_UNLINK))
 		r = names_unlink(request, name);
-	/* A follower may have a link from before the filesystem became portable. */
+	/* A follower may have a transient name. */
 	if ((r == 0 || r == -ENOENT || (r == -EROFS && fs_follows(request->fs))) &&
 	    staging_unlink(request, name) == 0)
 		r = 0;
@@ -271,10 +269,6 @@ static int in_symlink(struct fs_request *request, const char *name, const char *
 	struct named_atom atom = {
 		.uid = request->uid, .gid = request->gid, .mtime_ns = clock_wall_ns()};
 
-	if (!fs_is_portable(request->fs))
-		return reterr_set(
-			&request->err, -EPERM,
-			".protofs/atoms/in: only a portable filesystem accepts symbolic links");
 	request_block_unrepeatable(request);
 	int r = find_atom(request, target, &atom);
 	if (r == 0)
@@ -289,46 +283,21 @@ static int in_mkdir(struct fs_request *request, const char *name, mode_t mode, s
 	return names_mkdir(request, name, mode, false, ret);
 }
 
-static int store_link(void *arg, const char *name, struct node *node)
-{
-	struct fs_request *request = arg;
-	struct named_atom atom;
-
-	if (!in_link_describe(node, &atom) || !in_name_is_durable(request->fs, name))
-		return 0;
-	int r = names_put(request, name, &atom);
-	if (r < 0 && r != -ENOENT) /* the name of a collected atom is dropped */
-		return r;
-	staging_hide(in_of(request->fs)->staging, name);
-	return 0;
-}
-
-/* Durably stores the links that are in memory, once the filesystem has become portable. */
-static int store_links(struct fs_request *request)
-{
-	if (!fs_is_portable(request->fs) || fs_only_reads(request->fs))
-		return 0;
-	in_lock(request->fs);
-	int r = staging_each(in_of(request->fs)->staging, store_link, request);
-	in_unlock(request->fs);
-	return r < 0 ? r : names_commit(request);
-}
-
 static int in_fsyncdir(struct fs_request *request)
 {
 	const struct fs *fs = request->fs;
 	const bool follows = fs->options.role == FS_ROLE_FOLLOWER;
 
 	/* Only the links in memory can have atoms that are not durable. */
-	if (fs->client && fs_is_portable(fs) && staging_count_done(in_of(fs)->staging) == 0)
+	if (fs->client && staging_count_done(in_of(fs)->staging) == 0)
 		return 0;
 	/* The names that this member accepted as the leader may be lost. */
-	if (follows && !fs->client && fs->had_role[FS_ROLE_LEADER] && fs_is_portable(fs))
+	if (follows && !fs->client && fs->had_role[FS_ROLE_LEADER])
 		return request_check_leader(request);
 	if (fs->options.read_only && !follows)
 		return 0;
 	request_block(request);
-	int r = store_links(request);
+	const int r = names_commit(request);
 	return r < 0 ? r : change_commit(request, NULL, 0);
 }
 
@@ -372,11 +341,6 @@ const struct view view_in = {
 	.rename = in_rename,
 	.any_member = true,
 };
-
-uint64_t fs_volatile_names(struct fs *fs)
-{
-	return fs_is_portable(fs) ? 0 : staging_count_done(in_of(fs)->staging);
-}
 
 /* ---- The module ----------------------------------------------------------------------------- */
 
@@ -512,4 +476,4 @@ const struct module module_atoms_in = {.start = module_atoms_in_start,
 				       .stop = module_atoms_in_stop,
 				       .suspend = module_atoms_in_suspend,
 				       .changed = module_atoms_in_changed,
-				       .sync = store_links};
+				       .sync = names_commit};

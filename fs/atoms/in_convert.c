@@ -15,7 +15,7 @@
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/portable.h"
+#include "fs/core/features.h"
 #include "fs/posix/tree_node.h"
 
 /* The payload of an atom. */
@@ -148,7 +148,7 @@ MUST_CHECK static int choose_atom(struct payload *payload, const char *from, con
 	const bool reused = reuse && in_reuse(request, to, &content, ret);
 	if (!reused && content.format == present)
 		return 0;
-	if (in_name_is_durable(request->fs, from) || in_name_is_durable(request->fs, to))
+	if (in_name_is_durable(from) || in_name_is_durable(to))
 		r = names_check_writer(request);
 	if (r == 0 && !reused)
 		r = in_append(request, &content, ret);
@@ -176,7 +176,7 @@ MUST_CHECK static int convert(struct fs_request *request, const char *from, cons
 	r = choose_atom(&payload, from, to, reuse, &copy);
 	if (r <= 0 || pointer_equal(&copy, &atom.pointer))
 		return r < 0 ? r : 0;
-	if (!(names_are_sent(request) && in_name_is_durable(request->fs, from)))
+	if (!(names_are_sent(request) && in_name_is_durable(from)))
 		r = commit_like(request, &payload, &copy);
 	if (r < 0)
 		return r;

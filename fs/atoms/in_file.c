@@ -33,7 +33,7 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/portable.h"
+#include "fs/core/features.h"
 #include "fs/space/space.h"
 
 static struct named_atom atom_of(struct staging_file *file)
@@ -128,7 +128,7 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 		return 0;
 	const bool stays_file = !file->regular && in_name_is_temporary(name, final) &&
 				staging_file_shown(file);
-	const bool is_durable = in_name_is_durable(request->fs, name);
+	const bool is_durable = in_name_is_durable(name);
 	int r = 0;
 	if (file->is_draft)
 		r = is_durable ? names_replace(request, name, &atom, file->expected)
@@ -205,7 +205,6 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 		return r;
 	file->base = (struct staging_base){true, file->pointer, file->content.size};
 	file->is_overwritten = false;
-	in_name_warn(request->fs, name);
 	file->has_pointer = true;
 	file->settled = file->changes;
 	return 0;
@@ -395,7 +394,7 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	char name[STAGING_NAME_SIZE];
 	const bool is_durable = names_are_sent(request) &&
 				in_draft_name(request->fs, file, name) == 0 &&
-				in_name_is_durable(request->fs, name);
+				in_name_is_durable(name);
 	r = end_settle(request, file, r);
 	if (r < 0 || !has_pointer || is_durable)
 		return r;

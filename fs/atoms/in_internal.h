@@ -19,7 +19,6 @@ struct atoms_in {
 	 * content_lock, and is held across calls of the tree.
 	 */
 	struct mutex lock;
-	atomic_bool has_warned; /* of names that are not stored */
 	struct aliases *in_aliases, *copy_aliases, *by_name_aliases;
 
 	_Atomic(struct node *) recent[RECORDS_RECENT]; /* each holds a reference */
@@ -95,10 +94,7 @@ MUST_CHECK int in_name_check(const struct fs *fs, const char *name, uint64_t siz
 			     engine_source_fn *read, void *arg, uint8_t fallback,
 			     struct reterr *why);
 /* Whether a link of this name belongs in the tree rather than in memory. */
-bool in_name_is_durable(const struct fs *fs, const char *name);
-
-/* Call when NAME has become a link. Logs a warning for the first name that is not stored. */
-void in_name_warn(struct fs *fs, const char *name);
+bool in_name_is_durable(const char *name);
 
 /* ---- Links in memory (in_link.c) ------------------------------------------------------------ */
 

@@ -9,7 +9,6 @@
 #include "codec/render.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
-#include "fs/core/portable.h"
 
 uint64_t in_name_hash(const char *name)
 {
@@ -68,29 +67,8 @@ int in_name_check(const struct fs *fs, const char *name, uint64_t size, engine_s
 			  cause.text[0] ? cause.text : strerror(-r));
 }
 
-/* No key in a directory begins so. */
-static bool is_transient(const char *name)
+/* No key in a directory begins like a transient name. */
+bool in_name_is_durable(const char *name)
 {
-	return strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0;
-}
-
-bool in_name_is_durable(const struct fs *fs, const char *name)
-{
-	return fs_is_portable(fs) && !is_transient(name);
-}
-
-void in_name_warn(struct fs *fs, const char *name)
-{
-	const struct fs_options *options = fs_options(fs);
-	struct reterr warning = {0}; /* not an error, so not in .ctl/errors */
-
-	if (fs_is_portable(fs) || is_transient(name) || !options->log ||
-	    atomic_exchange(&in_of(fs)->has_warned, true))
-		return;
-	(void)snprintf(
-		warning.text, sizeof(warning.text),
-		"the names in .protofs/atoms/in last only until the unmount. To keep them, run "
-		"`protofs config set '%.300s' portable=yes`",
-		options->mountpoint);
-	options->log(options->log_arg, &warning);
+	return strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) != 0;
 }

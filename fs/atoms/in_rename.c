@@ -9,7 +9,6 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/atoms/name_update.h"
 #include "fs/core/cluster/client.h"
-#include "fs/core/portable.h"
 
 struct rename {
 	const char *from, *to;
@@ -34,7 +33,7 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 	struct entry shadowed = {0};
 	const bool links = rename->has_atom &&
 			   !(rename->file && in_name_is_temporary(rename->to, final));
-	const bool stores = rename->has_atom && in_name_is_durable(request->fs, rename->to);
+	const bool stores = rename->has_atom && in_name_is_durable(rename->to);
 	const uint64_t expected = rename->flags & RENAME_NOREPLACE ? NAME_UPDATE_ABSENT
 								   : NAME_UPDATE_ANY;
 
@@ -65,7 +64,7 @@ MUST_CHECK static int rename_locked(struct fs_request *request, struct rename *r
 {
 	struct staging *dir = in_of(request->fs)->staging;
 
-	if (rename->flags & RENAME_EXCHANGE && fs_is_portable(request->fs) &&
+	if (rename->flags & RENAME_EXCHANGE &&
 	    (staging_presence(dir, rename->from) == STAGING_SHOWN ||
 	     staging_presence(dir, rename->to) == STAGING_SHOWN))
 		return reterr_set(

@@ -24,7 +24,7 @@ enum { CHUNK_SIZE = 32 << 10 };
 
 static bool is_shared(const struct fs_request *request, const char *name)
 {
-	return names_are_sent(request) && in_name_is_durable(request->fs, name);
+	return names_are_sent(request) && in_name_is_durable(name);
 }
 
 /* ---- Claims ---------------------------------------------------------------------------------- */

@@ -10,7 +10,7 @@
 #include "fs/atoms/name_update.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
-#include "fs/core/portable.h"
+#include "fs/core/features.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
@@ -68,8 +68,6 @@ int names_directory_getattr(struct fs_request *request, const uint64_t *handle, 
 
 int names_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	if (!fs_is_portable(request->fs))
-		return -ENOENT;
 	const uint64_t id = enter(request, name_key_directory(name));
 	int r = leave(request, id, view_tree.lookup(request, name_key_leaf(name), ret));
 	if (r == 0 && tree_is_nested(node_tree_inode(ret->id)))
@@ -104,8 +102,6 @@ int names_resolve(struct fs_request *request, const char *name, struct engine_po
 int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 	       view_tree_filter_fn *filter, struct listing *listing)
 {
-	if (!fs_is_portable(request->fs))
-		return 0;
 	const uint64_t id = enter(request, node_names_directory(request->id));
 	return leave(request, id,
 		     view_tree_list_filtered(request, base, offset, filter, node_top(id), listing));
@@ -113,7 +109,7 @@ int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 
 uint64_t names_modified_ns(struct fs_request *request)
 {
-	return fs_is_portable(request->fs) ? view_tree_ctime(request, TREE_NAMES) : 0;
+	return view_tree_ctime(request, TREE_NAMES);
 }
 
 /* ---- Changing ------------------------------------------------------------------------------- */
@@ -435,10 +431,6 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 {
 	struct tree_attr made = {0};
 
-	if (!fs_is_portable(request->fs))
-		return reterr_set(&request->err, -EPERM,
-				  "only a portable filesystem has directories of records: set "
-				  "portable=yes with `protofs config set`");
 	request_block_unrepeatable(request);
 	int r = names_are_sent(request) ? names_check_writer(request)
 					: fs_require_features(request, FEATURE_STRUCTURED);
@@ -521,7 +513,7 @@ int names_commit(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
 
-	if (!fs_is_portable(request->fs) || fs_only_reads(request->fs))
+	if (fs_only_reads(request->fs))
 		return 0;
 	return tree_sync(tree_of(request), TREE_TOP, &caller, &request->err);
 }

@@ -1,10 +1,10 @@
 /*
- * The stored names of a portable filesystem: symlinks to ../<uuid>/<offset> in a hidden directory of
+ * The stored names of records: symlinks to ../<uuid>/<offset> in a hidden directory of
  * the tree. Each depends on its atom (tree/dependency.h), and keeps it from `gc --atoms`.
  *
  * They can lie in directories (tree/records/nested.h). Each NAME here is a key (fs/core/node/name_key.h).
  *
- * A filesystem that is not portable has none. The functions that change names may block. With
+ *  The functions that change names may block. With
  * writers=any they send updates, and can fail as client_update(). Otherwise they return -EROFS on a follower.
  */
 #ifndef PROTOFS_FS_ATOMS_NAMES_H

@@ -27,7 +27,6 @@
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
 #include "fs/core/files/xattr.h"
-#include "fs/core/portable.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_access.h"
 
@@ -153,10 +152,7 @@ static int refuse_write(struct fs_request *request)
 	return reterr_set(
 		&request->err, -EROFS,
 		"atoms are immutable: to write to a name in .protofs/atoms/in again, remove the "
-		"name first, or write to it in .protofs/atoms/by-name%s",
-		fs_is_portable(request->fs)
-			? ""
-			: ". To bring back a copy of a mount, use `protofs restore`");
+		"name first, or write to it in .protofs/atoms/by-name");
 }
 
 /* A tool that copies a private file into atoms/in sets its mode after the close, and must not fail. */

@@ -77,7 +77,7 @@ struct call_prune {
 
 struct call_features {
 	uint64_t portable, undo;
-	uint64_t has_volatile_names; /* atoms/in has names that no snapshot holds */
+	uint64_t reserved;
 };
 
 struct call_bucket {
@@ -146,7 +146,6 @@ struct call_host {
 	/* With writers=any: has the leader create or delete a snapshot. Otherwise returns 1. */
 	int (*send_snapshot)(const struct call_site *site, enum call_id id, const char *name,
 			     bool undo);
-	uint64_t (*volatile_names)(const struct call_site *site);
 };
 
 struct call_site {

@@ -9,6 +9,7 @@
 #include "base/thread/periodic.h"
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
+#include "engine/portable.h"
 #include "fs/call/changes.h"
 #include "fs/call/wire.h"
 #include "fs/scrub/scrubber.h"
@@ -241,10 +242,8 @@ static int features(const struct call_site *site, struct call *call)
 		r = properties->reconcile(properties->arg, tree, false, call->err);
 	if (r < 0)
 		return r;
-	params->portable = properties && properties->is_portable(properties->arg);
+	params->portable = engine_is_portable(site->engine);
 	params->undo = has_undo(site);
-	params->has_volatile_names = site->host->volatile_names &&
-				     site->host->volatile_names(site) > 0;
 	return 0;
 }
 

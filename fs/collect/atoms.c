@@ -12,7 +12,6 @@
 #include "base/compare.h"
 #include "base/model/root_history.h"
 #include "engine/part/class.h"
-#include "engine/portable.h"
 #include "fs/collect/mark.h"
 #include "fs/collect/naming.h"
 #include "protofs/remote.h"
@@ -53,11 +52,7 @@ static int watch_names(struct collection *run, struct reterr *err)
 static int commit_unlinks(struct collection *run, struct reterr *err)
 {
 	const struct remote_caller caller = {.gone = run->cancelled, .arg = run->arg};
-	struct engine_root held;
 
-	if (!engine_is_portable(run->engine) &&
-	    (tree_is_damaged(run->tree) || tree_snapshot_root(run->tree, &held) == -ENOENT))
-		return 0;
 	int r = tree_drop_held_back(run->tree);
 	if (r == 0)
 		r = tree_sync(run->tree, TREE_NAMES, run->cancelled ? &caller : NULL, NULL);
@@ -85,8 +80,6 @@ int collect_unless_named(struct collection *run, struct engine_segment *segment,
 {
 	CLEANUP(marks_done) struct marks marks = {.run = run};
 
-	if (!engine_is_portable(run->engine))
-		return removal(run->engine, segment);
 	int r = watch_names(run, err);
 	if (r < 0)
 		return r;
@@ -129,10 +122,9 @@ static bool may_hold_files(struct engine *e, struct engine_segment *segment,
 		class_by_first_frame(&info->uuid, header) != ENGINE_CLASS_FOREIGN);
 }
 
-static bool is_of_records(const struct sweep *sweep, const struct engine_segment_info *info)
+static bool is_of_records(const struct engine_segment_info *info)
 {
-	return engine_is_portable(sweep->run->engine) &&
-	       (info->class == ENGINE_CLASS_LOG || class_is_marked_log(&info->uuid));
+	return info->class == ENGINE_CLASS_LOG || class_is_marked_log(&info->uuid);
 }
 
 /* Whether the segment may hold atoms that a client has yet to publish. */
@@ -157,9 +149,9 @@ static bool is_in_use(const struct sweep *sweep, const struct uuid *uuid)
 		return false;
 	if (written_ns >= sweep->began_ns)
 		return true;
-	if (oldest->seq == 0 && !(options->compact && is_of_records(sweep, &info)))
+	if (oldest->seq == 0 && !(options->compact && is_of_records(&info)))
 		return false; /* check_rootless() decides */
-	if (is_of_records(sweep, &info))
+	if (is_of_records(&info))
 		return recent && !options->force;
 	return recent || !(options->force && options->compact);
 }
@@ -208,20 +200,18 @@ static bool is_worth_compacting(const struct sweep *sweep, const struct victim *
 static int consider(struct sweep *sweep, struct victim *victim)
 {
 	struct collection *run = sweep->run;
-	/* Otherwise nothing tells which atoms are needed. */
-	const bool is_traced = sweep->oldest.seq > 0 || engine_is_portable(run->engine);
 
 	int r = measure(sweep, victim);
 	if (r < 0 || victim->dead == 0)
 		return r;
-	run->result.garbage_bytes += is_traced ? victim->dead : 0;
+	run->result.garbage_bytes += victim->dead;
 	if (victim->marked && !is_worth_compacting(sweep, victim))
 		return 0;
 	if (victim->marked && !run->options.compact) {
 		run->result.compactable_bytes += victim->info.writers == 0 ? gain_of(victim) : 0;
 		return 0;
 	}
-	if (!is_traced || is_in_use(sweep, &victim->info.uuid)) {
+	if (is_in_use(sweep, &victim->info.uuid)) {
 		defer(sweep, victim);
 		return 0;
 	}
@@ -271,7 +261,7 @@ static int check_rootless(const struct sweep *sweep)
 {
 	for (size_t i = 0; i < sweep->count; i++) {
 		const struct engine_segment_info *info = &sweep->victims[i].info;
-		if (sweep->run->options.compact && is_of_records(sweep, info))
+		if (sweep->run->options.compact && is_of_records(info))
 			continue; /* is_in_use() has deferred the recent ones */
 		if (info->class != ENGINE_CLASS_LOG ||
 		    info->modified_ns + GRACE_NS > sweep->began_ns)

@@ -12,7 +12,7 @@
 
 static int collect_files(struct collection *run)
 {
-	/* Without a log of its own, the store may still be being restored, or have the format of 0.1.0. */
+	/* A restored store stays as it is until its first change. */
 	const bool postpones = !tree_has_own_log(run->tree);
 	const bool dry_run = run->options.dry_run || postpones;
 	struct tree_progress before, after;

@@ -17,7 +17,6 @@
 #include "codec/atom_pointers.h"
 #include "codec/format_check.h"
 #include "codec/text.h"
-#include "engine/portable.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "tree/records/feed.h"
@@ -509,9 +508,7 @@ int marks_scan_names(struct marks *marks, struct reterr *err)
 	struct name_trace trace = {marks, &why};
 
 	/* A damaged tree shows an older state, which lacks the newest names. */
-	int r = engine_is_portable(run->engine) ? -EIO : 0;
-	if (!tree_is_damaged(run->tree))
-		r = name_scan(run->tree, trace_name, &trace);
+	int r = tree_is_damaged(run->tree) ? -EIO : name_scan(run->tree, trace_name, &trace);
 	const uint64_t present = live_bytes(marks);
 	/* Snapshots come second, because one may take over a name that the first scan then misses. */
 	if (r == 0)

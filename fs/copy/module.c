@@ -4,7 +4,6 @@
 
 #include "fs/copy/copy.h"
 #include "fs/copy/state.h"
-#include "fs/core/portable.h"
 #include "fs/pack/record.h"
 #include "fs/posix/tree_node.h"
 #include "fs/space/space.h"
@@ -13,7 +12,9 @@ int copy_begin_change(struct fs_request *request)
 {
 	request_block_unrepeatable(request);
 	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
-	const int r = fs_make_portable(request);
+	int r = request_check_leader(request);
+	if (r == 0)
+		r = engine_check_writable(request->engine, &request->err);
 	return r < 0 ? r : import_prepare(copy_state_of(request)->import, tree_of(request));
 }
 
@@ -123,7 +124,7 @@ static void resume(struct fs *fs, struct tree *tree, struct copy_state *copy)
 		return;
 	int r = restore_mark_load(tree);
 	atomic_store(&copy->restore_incomplete, r > 0);
-	if (r >= 0 && fs_is_portable(fs))
+	if (r >= 0)
 		r = import_resume(copy->import, tree, engine_check_writable(fs->engine, NULL) == 0);
 	if (r >= 0)
 		return;

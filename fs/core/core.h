@@ -70,7 +70,6 @@ struct fs {
 
 	struct tree *placeholder;     /* the role began with this empty tree (reload.c), or NULL */
 	atomic_bool lacks_properties; /* they were unreachable; reload.c retries */
-	atomic_bool tree_replaced;    /* a restore has replaced the tree during this mount */
 	struct unlinked unlinked;
 	struct mappings mappings;
 	int drain_error; /* result of mappings_drain() */

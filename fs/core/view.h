@@ -389,7 +389,6 @@ enum fs_module {
 	FS_MODULE_SNAP,
 	FS_MODULE_SPACE,
 	FS_MODULE_WAL,
-	FS_MODULE_WAL_IN,
 	FS_MODULE_ATOMS,
 	FS_MODULE_ATOMS_IN,
 	FS_MODULE_VALUES,
@@ -430,8 +429,8 @@ struct module {
 
 /* fs/modules.c lists them. */
 extern const struct module module_top, module_tree, module_snap, module_space, module_wal,
-	module_wal_in, module_atoms, module_atoms_in, module_values, module_roots, module_copy,
-	module_cache, module_ctl, module_auto_gc;
+	module_atoms, module_atoms_in, module_values, module_roots, module_copy, module_cache,
+	module_ctl, module_auto_gc;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 
@@ -443,7 +442,7 @@ void fs_set_subtype(struct fs *fs, enum node_subtype subtype, const struct view 
 void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view);
 
 /*
- * Fills RET with a cacheable entry for node ID of another view. For example, wal/ looks up wal/in
+ * Fills RET with a cacheable entry for node ID of another view. For example, atoms/ looks up atoms/in
  * this way.
  */
 MUST_CHECK int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret);

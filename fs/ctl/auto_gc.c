@@ -14,7 +14,6 @@
 #include "engine/compact.h"
 #include "fs/call/call.h"
 #include "fs/core/core.h"
-#include "fs/core/portable.h"
 #include "fs/ctl/files.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
@@ -45,7 +44,7 @@ static bool is_allowed(struct fs *fs, struct tree *tree)
 	const struct fs_schedule schedule = properties->schedule(properties->arg);
 	struct tree_undo_status undo;
 
-	if (!schedule.collect_atoms || !schedule.undo || !fs_is_portable(fs))
+	if (!schedule.collect_atoms || !schedule.undo)
 		return false;
 	tree_undo_status(tree, &undo);
 	return undo.rescues == TREE_RESCUES_ON && tree_has_own_log(tree) &&

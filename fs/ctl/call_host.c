@@ -9,7 +9,6 @@
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
-#include "fs/core/portable.h"
 #include "fs/core/run_host.h"
 #include "fs/ctl/files.h"
 #include "fs/ctl/scrub.h"
@@ -54,8 +53,6 @@ static int configured(const struct call_site *site, int r, enum layout before, s
 	if (r > 0) /* only settings of this machine, which must not wait for the upload */
 		return 0;
 	scrubber_wake(ctl_scrubber_of(fs_of(site)));
-	if (r == 0)
-		r = fs_store_names(site->arg);
 	if (r == 0) /* a higher durability also covers the earlier writes */
 		r = ctl_sync_all(site->arg);
 	if (r == 0 && site->cloud)
@@ -118,11 +115,6 @@ static int send_snapshot(const struct call_site *site, enum call_id id, const ch
 	return r < 0 ? r : bucket_sync_wait(request);
 }
 
-static uint64_t volatile_names(const struct call_site *site)
-{
-	return fs_volatile_names(fs_of(site));
-}
-
 const struct call_host ctl_call_host = {
 	.tree = tree,
 	.collect = collect,
@@ -133,5 +125,4 @@ const struct call_host ctl_call_host = {
 	.write_back = write_back,
 	.snapshot_changed = snapshot_changed,
 	.send_snapshot = send_snapshot,
-	.volatile_names = volatile_names,
 };

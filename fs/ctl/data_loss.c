@@ -7,13 +7,11 @@
 #include "base/model/errors.h"
 #include "fs/copy/copy.h"
 #include "fs/space/space.h"
-#include "fs/wal/in.h"
 #include "status/cloud.h"
 
 int data_loss_list(struct fs_request *request, struct buf *out)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	const size_t staged = wal_in_count(request->fs);
 	struct cloud_status status = {0};
 	struct reterr copy;
 	int r = 0;
@@ -38,18 +36,12 @@ int data_loss_list(struct fs_request *request, struct buf *out)
 		r = buf_append_text(
 			out,
 			"restore: go on without the data that `protofs restore` could not bring back\n");
-	if (r == 0 && staged > 0)
-		r = buf_printf(out,
-			       "UUID: import that segment without checksums, although it may be "
-			       "incomplete; files waiting in .protofs/wal/in/: %zu\n",
-			       staged);
 	return r;
 }
 
 int data_loss_allow(struct fs_request *request, const char *text)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct uuid uuid;
 
 	if (strcmp(text, "space") == 0)
 		return space_accept_loss(request);
@@ -61,5 +53,5 @@ int data_loss_allow(struct fs_request *request, const char *text)
 		return copy_acknowledge_restore(request);
 	if (strcmp(text, "cloud") == 0 && cloud)
 		return cloud->accept_empty(cloud->arg, &request->err);
-	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;
+	return -EINVAL;
 }

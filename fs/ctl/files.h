@@ -22,7 +22,7 @@ void ctl_report(struct fs *fs, struct status_report *ret);
 
 /* Appends a line for each kind of pending decision: what to write, a colon, and the consequence. */
 MUST_CHECK int data_loss_list(struct fs_request *request, struct buf *out);
-/* Takes the decision that TEXT names: "space", "cloud", or the UUID of a segment in wal/in/. */
+/* Takes the decision that TEXT names: one that data_loss_list() lists. */
 MUST_CHECK int data_loss_allow(struct fs_request *request, const char *text);
 
 /* gc.c serves .ctl/gc: a write runs a collection, and a read describes the running or the last one. */

@@ -8,11 +8,11 @@
 #include "engine/damage.h"
 #include "engine/resident.h"
 #include "fs/cache/retainer.h"
+#include "engine/portable.h"
 #include "fs/copy/copy.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
-#include "fs/core/portable.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
@@ -73,9 +73,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.now_ns = clock_wall_ns(),
 		.version = PROTOFS_VERSION,
 		.role = role_of(options),
-		.portable = fs_is_portable(fs),
-		.records_directory = fs_is_portable(fs) ? records_directory(fs) : NULL,
-		.volatile_names = fs_volatile_names(fs),
+		.portable = engine_is_portable(engine),
+		.records_directory = records_directory(fs),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.disk_max_auto = engine_limit_is_auto(engine),
 		.fenced = fs_is_fenced(fs),

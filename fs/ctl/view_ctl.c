@@ -308,8 +308,7 @@ struct ctl_file {
 
 static const struct view view_ctl_roots, view_ctl_run;
 
-#define LOSS_COMMANDS                                                                              \
-	"the UUID of a segment in .protofs/wal/in/, or space, cloud, restore, copy or discard-copy"
+#define LOSS_COMMANDS "space, cloud, restore, copy or discard-copy"
 
 static const struct ctl_file ctl_files[] = {
 	{.name = "status", .make = make_status},

@@ -74,7 +74,7 @@ static int marks_save(struct tree *tree, const struct marks *marks)
 	store_le64(value + 1, marks->features);
 	return tree_set_space_xattr(
 		tree, mark_attribute,
-		(struct slice){.data = value, .size = marks->features ? MARKS_SIZE : 1}, false);
+		(struct slice){.data = value, .size = marks->features ? MARKS_SIZE : 1});
 }
 
 int restore_mark_load(struct tree *tree)

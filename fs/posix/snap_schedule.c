@@ -131,7 +131,7 @@ static bool may_write(const struct snap_schedule *schedule, const struct plan *p
 {
 	struct tree *tree = tree_of(schedule);
 
-	/* The first transaction would end a restore through wal/in/. A fenced store reports itself. */
+	/* A restored store keeps its snapshots until its first change. A fenced store reports itself. */
 	return tree_has_own_log(tree) &&
 	       engine_check_writable(schedule->fs->engine, NULL) != -EROFS &&
 	       (!plan->policy.undo || (tree_undo_is_allowed(tree) && !tree_is_damaged(tree)));

@@ -50,9 +50,7 @@ int tree_node_lookup(struct fs_request *request, const char *name, struct entry 
 		return reserved < 0 ? reserved : fs_entry_of(request, (uint64_t)reserved, ret);
 	int r = tree_lookup(tree_for_metadata(request), inode_of(request->id), name, &attr);
 	if (r == -ENOENT) {
-		*ret = (struct entry){.entry_timeout = tree_node_may_be_replaced(request)
-							       ? FS_NEVER
-							       : FS_FOREVER};
+		*ret = (struct entry){.entry_timeout = FS_FOREVER};
 		return 0;
 	}
 	if (r == 0)
@@ -68,8 +66,7 @@ int tree_node_lookup(struct fs_request *request, const char *name, struct entry 
  */
 static bool may_cache_listing(const struct fs_request *request)
 {
-	return request->fs->options.role == FS_ROLE_STANDALONE && request->id != NODE_TOP &&
-	       !tree_node_may_be_replaced(request);
+	return request->fs->options.role == FS_ROLE_STANDALONE && request->id != NODE_TOP;
 }
 
 int tree_node_opendir(struct fs_request *request, struct opened *ret)

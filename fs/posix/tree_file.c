@@ -15,8 +15,7 @@
 /* Whether the kernel's page cache is still valid. */
 static bool keeps_cache(const struct fs_request *request)
 {
-	return !atomic_load(&request->fs->tree_replaced) &&
-	       !atomic_load(&request->fs->revoked.has_aliases);
+	return !atomic_load(&request->fs->revoked.has_aliases);
 }
 
 int tree_node_open(struct fs_request *request, int flags, struct opened *ret)

@@ -29,11 +29,6 @@ uint64_t tree_node_id(const struct fs_request *request, uint64_t inode)
 	return revoked_current_id(&request->fs->revoked, id);
 }
 
-bool tree_node_may_be_replaced(const struct fs_request *request)
-{
-	return !request->fs->options.read_only && !tree_has_own_log(tree_of(request));
-}
-
 /* Clamps TIME to the range that an inode can store: the years 1677 to 2262. */
 static int64_t ns_of(const struct timespec *time)
 {
@@ -90,10 +85,6 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	}
 	if (attr->inode == TREE_TOP && request->fs->placeholder)
 		ret->attr_timeout = FS_BRIEFLY;
-	if (tree_node_may_be_replaced(request)) {
-		ret->entry_timeout = FS_NEVER;
-		ret->attr_timeout = FS_BRIEFLY;
-	}
 	/* An auxiliary symlink is the name of an atom, and has an owner. */
 	if (!node_is_auxiliary(ret->id) || S_ISLNK(attr->mode))
 		return;

@@ -32,10 +32,6 @@ static inline bool tree_node_is_shared(const struct fs_request *request)
 
 /* The node id of INODE. It inherits NODE_AUXILIARY from the node of REQUEST. */
 uint64_t tree_node_id(const struct fs_request *request, uint64_t inode);
-/*
- * Until the tree is first modified, a restore through wal/in/ can replace it unknown to the kernel.
- */
-bool tree_node_may_be_replaced(const struct fs_request *request);
 void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
 		     struct entry *ret);
 /*

@@ -8,9 +8,7 @@
 
 #include "engine/changes.h"
 #include "engine/engine.h"
-#include "fs/core/change_time.h"
 #include "fs/core/files/segment_file.h"
-#include "fs/core/portable.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_gitignore.h"
 #include "tree/hidden.h"
@@ -24,8 +22,7 @@ static const struct {
 	{"roots", NODE_ROOTS}, {".ctl", NODE_CTL}, {"snap", NODE_SNAPS},
 };
 
-/* .ctl and snap are unlisted: copying them back would run commands and make snapshots. */
-enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 2 };
+enum { VIEWS = ARRAY_SIZE(views) };
 enum { NODE_ATOMS_LINK = (int)NODE_VIEW_LINKS + VIEWS }; /* in the top directory */
 static_assert(NODE_ATOMS_LINK < (int)NODE_COPY, "each symlink needs a fixed node id");
 
@@ -89,21 +86,6 @@ static int view_entry(struct fs_request *request, size_t index, struct entry *re
 			   holds_links(request) ? NODE_VIEW_LINKS + index : views[index].id, ret);
 }
 
-static int list_views(struct fs_request *request, uint64_t offset, struct listing *listing,
-		      bool *ret_full)
-{
-	const size_t count = holds_links(request) ? VIEWS : VIEWS_LISTED;
-
-	for (uint64_t i = offset; i < count && !*ret_full; i++) {
-		struct entry entry;
-		int r = view_entry(request, i, &entry);
-		if (r < 0)
-			return r;
-		*ret_full = !listing_add(listing, views[i].name, &entry, i + 1);
-	}
-	return 0;
-}
-
 /* ---- The top directory ---------------------------------------------------------------------- */
 
 /* A version that did not reserve NAME may have given it to a file, which keeps it. */
@@ -145,7 +127,7 @@ static int has_hidden_files(const struct fs *fs)
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 
 	int r = tree_has_entries(tree, TREE_SPACE);
-	return r == 0 && fs_is_portable(fs) ? tree_has_entries(tree, TREE_NAMES) : r;
+	return r == 0 ? tree_has_entries(tree, TREE_NAMES) : r;
 }
 
 /* Since when the engine has a root, or a segment other than those that store the files. 0: it has none. */
@@ -203,11 +185,6 @@ void top_set_time(const struct fs *fs, struct entry *entry)
 		attr_advance_time(&entry->attr, top->listed_ns);
 }
 
-static bool top_lists_views(const struct fs *fs)
-{
-	return top_layout(fs) == LAYOUT_STANDARD && !fs_is_portable(fs);
-}
-
 int top_list(struct fs_request *request, uint64_t offset, struct listing *listing, bool *ret_full)
 {
 	struct top *top = top_of(request->fs);
@@ -227,8 +204,9 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 		top->listed_ns = 0;
 		return 0;
 	}
-	if (top_lists_views(request->fs))
-		return list_views(request, offset, listing, ret_full);
+	r = top_find(request, LAYOUT_DIRECTORY);
+	if (r <= 0)
+		return r;
 	r = fs_entry_of(request, NODE_VIEWS, &entry);
 	if (r == 0 && offset == 0)
 		*ret_full = !listing_add(listing, LAYOUT_DIRECTORY, &entry, 1);
@@ -237,9 +215,7 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 
 unsigned top_count(const struct fs *fs)
 {
-	if (!atomic_load(&top_of(fs)->listed))
-		return 0;
-	return top_lists_views(fs) ? VIEWS_LISTED : 1;
+	return atomic_load(&top_of(fs)->listed);
 }
 
 int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
@@ -263,12 +239,7 @@ static int views_getattr(struct fs_request *request, const uint64_t *handle, str
 {
 	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
-		       view_access_mode(request, NODE_VIEWS, 0755),
-		       fs_is_portable(request->fs) ? 1
-		       : holds_links(request)      ? 0
-						   : VIEWS_LISTED);
-	const uint64_t portable = fs_is_portable(request->fs);
-	attr_set_time(&ret->attr, change_time_of(request->fs, NODE_VIEWS, 0, &portable, 1));
+		       view_access_mode(request, NODE_VIEWS, 0755), 1);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
@@ -286,14 +257,11 @@ static int views_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 			 struct listing *listing)
 {
 	struct entry entry;
-	bool full = false;
 
 	(void)handle;
-	if (!fs_is_portable(request->fs))
-		return list_views(request, offset, listing, &full);
 	int r = fs_entry_of(request, NODE_COPY, &entry);
-	if (r == 0 && offset <= VIEWS)
-		(void)!listing_add(listing, copy_name, &entry, VIEWS + 1);
+	if (r == 0 && offset == 0)
+		(void)!listing_add(listing, copy_name, &entry, 1);
 	return r;
 }
 

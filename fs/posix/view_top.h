@@ -4,15 +4,15 @@
  *                      LAYOUT_STANDARD                     LAYOUT_FILES
  *   top directory      the views, and .protofs             .protofs
  *   .protofs/          a symlink to each view              the views
- *   listed at the top  the views                           .protofs
  *
- * LAYOUT_RECORDS is LAYOUT_FILES with an unlisted symlink atoms in the top directory.
+ * LAYOUT_RECORDS is LAYOUT_FILES with a symlink atoms in the top directory.
  *
- * On a portable filesystem, the top lists .protofs in every layout, and that lists only data/.
+ * The views of LAYOUT_STANDARD are directories, not symlinks: `rsync -a --delete MNT/wal DIR` would
+ * replace its backup by a link.
  *
- * Reserved names can always be looked up. They are listed while the store has an atom, a root or a
- * file in space/, so that a recursive copy of the mount includes that data. snap/ is never listed
- * as a directory: a copy would repeat every file once per snapshot.
+ * Reserved names can always be looked up, but only .protofs and its data/ are listed, so that a
+ * recursive copy of the mount has each atom once, and nothing that was deleted. They are listed while
+ * the store has an atom, a root or a file in space/.
  */
 #ifndef PROTOFS_FS_POSIX_VIEW_TOP_H
 #define PROTOFS_FS_POSIX_VIEW_TOP_H

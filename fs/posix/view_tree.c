@@ -13,7 +13,6 @@
 
 #include "engine/engine.h"
 #include "fs/core/cluster/buffers.h"
-#include "fs/core/portable.h"
 #include "fs/posix/tree_node.h"
 #include "status/members.h"
 
@@ -113,22 +112,6 @@ void view_tree_reconcile(struct fs *fs, struct tree *tree)
 			     properties->reconcile(properties->arg, tree, may_write(fs), NULL) < 0);
 }
 
-/* A refusal fails a standalone mount. A member only reports it, since its cluster needs a leader. */
-static int apply_option_portable(struct fs *fs, struct tree *tree, struct reterr *err)
-{
-	const struct fs_properties *properties = fs->options.properties;
-	struct reterr why = {0};
-
-	if (!fs->options.make_portable || fs_is_portable(fs) || !may_write(fs))
-		return 0;
-	int r = properties->change(properties->arg, tree, FS_MAKE_PORTABLE, &why);
-	if (r < 0 && !fs->options.cluster)
-		return reterr_set(err, r, "%s", why.text);
-	if (r < 0)
-		fs_report(fs, &why);
-	return 0;
-}
-
 static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	struct tree *tree;
@@ -140,7 +123,7 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
 	*ret_state = tree;
-	return apply_option_portable(fs, tree, err);
+	return 0;
 }
 
 int view_tree_flush(struct fs *fs)
@@ -157,10 +140,7 @@ int view_tree_collect(struct fs *fs)
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 
 	int r = tree_flush(tree);
-	/*
-	 * Without a log, a restore may be in progress, or the store is in the format of 0.1.0 and
-	 * must stay so.
-	 */
+	/* A restored store stays as it is until its first change. */
 	return r < 0 || !tree_has_own_log(tree) ? r : tree_collect(tree, true);
 }
 

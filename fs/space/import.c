@@ -27,7 +27,6 @@ struct source {
 struct import {
 	struct space *space;
 	struct tree *tree; /* receives the files */
-	bool restored;     /* read only restored segments */
 	struct source *sources;
 	size_t count, capacity;
 	struct small_table table;
@@ -136,8 +135,6 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 
 	engine_segment_info(import->space->engine, segment, &info);
 	if (!info.small_files || (info.frames_end == 0 && info.state != ENGINE_SEGMENT_DAMAGED))
-		return 0;
-	if (import->restored && info.class != ENGINE_CLASS_RESTORED)
 		return 0;
 	int r = read_change(import, segment, 0, &change, &content, NULL);
 	/* Only a clone's inherited segment can lack a frame at offset 0. */
@@ -267,13 +264,6 @@ int space_import(struct space *space, struct reterr *err)
 bool space_is_unreachable(const struct space *space)
 {
 	return atomic_load(&space->import) == SPACE_UNREACHABLE;
-}
-
-int space_import_restored(struct space *space, struct tree *restored, struct reterr *err)
-{
-	struct import import = {.space = space, .tree = restored, .restored = true};
-
-	return tree_has_space(restored) ? 0 : run(&import, false, err);
 }
 
 int space_import_check(struct fs_request *request)

@@ -71,7 +71,7 @@ struct space {
 	atomic_ullong changes;
 	atomic_ullong durable;
 	_Atomic enum space_import import;
-	struct mutex importing; /* serializes imports and restores; taken before LOCK */
+	struct mutex importing; /* serializes imports; taken before LOCK */
 
 	struct mutex lock; /* leaf lock; protects the fields below */
 	struct space_text *texts;
@@ -249,9 +249,6 @@ MUST_CHECK int space_commit_files(struct fs_request *request);
  * errors.
  */
 MUST_CHECK int space_import(struct space *space, struct reterr *err);
-/* The same for a tree of tree_open_restored(). */
-MUST_CHECK int space_import_restored(struct space *space, struct tree *restored,
-				     struct reterr *err);
 /* Whether the import still waits for the remote. */
 bool space_is_unreachable(const struct space *space);
 /* -EIO if the import is incomplete, and the loss has not been accepted. */
@@ -261,12 +258,5 @@ MUST_CHECK int space_import_check(struct fs_request *request);
  * and may have them.
  */
 MUST_CHECK int space_accept_loss(struct fs_request *request);
-
-/* ---- restore.c ------------------------------------------------------------------------------- */
-/*
- * As engine_import(), then makes the segment's files visible. A failure of that is only reported.
- */
-MUST_CHECK int space_restore(struct fs_request *request, const struct uuid *uuid,
-			     struct engine_stage *stage, uint8_t first_format);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * The content of a file that is being written in atoms/in or wal/in. Small contents stay in memory,
+ * The content of a file that is being written in a staging directory. Small contents stay in memory,
  * and larger ones spill to a scratch file of the store (engine_stage).
  *
  * Not thread-safe. A zeroed blob with ENGINE and SIZE_MAX set is empty. Errors are those of the

@@ -1,6 +1,6 @@
 /*
- * A staging directory holds files until they are converted: to atoms in atoms/in, to segments in
- * wal/in. This module manages names and contents. The files' view converts them, in its flush,
+ * A staging directory holds files until they are converted: to atoms in atoms/in, to pieces
+ * of a copy in .protofs/data. This module manages names and contents. The files' view converts them, in its flush,
  * fsync and release operations.
  *
  * A name refers first to a struct staging_file, and later to the node of the result. The file keeps
@@ -8,8 +8,7 @@
  * If the result is kept elsewhere, the name is hidden instead, and disappears at the last close.
  *
  * Lock order: a file's content_lock, then the directory's lock. content_lock is held across engine
- * calls, so call request_block() first, or use waiting_lock(). Only wal/in takes two: the segment's,
- * then its .sum's.
+ * calls, so call request_block() first, or use waiting_lock(). 
  */
 #ifndef PROTOFS_FS_STAGING_STAGING_H
 #define PROTOFS_FS_STAGING_STAGING_H
@@ -82,7 +81,7 @@ struct staging_file {
 	bool is_draft;                   /* immutable, as is ORIGIN */
 	struct staging_origin origin;
 
-	/* Protects the fields up to ENTERED. */
+	/* Protects the fields up to WAS_EMPTIED. */
 	struct mutex content_lock;
 	struct blob content;
 	bool unloaded;    /* a draft has not yet copied its origin into CONTENT */
@@ -99,7 +98,6 @@ struct staging_file {
 	uint64_t expected;   /* atoms/in: the link that the content is about to replace */
 	bool is_overwritten; /* since BASE was set, it has had a change other than an append */
 	bool was_emptied;
-	bool entered; /* wal/in: the content became a segment */
 
 	/* The directory's lock protects the remaining fields. */
 	struct staging_name *name;

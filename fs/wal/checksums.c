@@ -74,7 +74,7 @@ static struct checksum_text *sums_find(struct wal_checksums *sums, uint32_t numb
 }
 
 /*
- * The number of bytes that the checksums cover. wal/in does not accept an empty .sum, so a segment
+ * The number of bytes that the checksums cover. An empty .sum would verify nothing, so a segment
  * without a durable byte is committed first.
  */
 static uint64_t covered(struct fs_request *request, const struct engine_segment_info *info)

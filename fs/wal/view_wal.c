@@ -104,7 +104,7 @@ static void wal_entry(struct fs_request *request, const struct engine_segment_in
 		ret->entry_timeout = ret->attr_timeout = FS_NEVER;
 }
 
-int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_subtype *ret_subtype)
+static int parse_name(const char *name, struct uuid *ret_uuid, enum node_subtype *ret_subtype)
 {
 	if (uuid_take(&name, ret_uuid) < 0 || (*name && strcmp(name, wal_sum_suffix) != 0))
 		return -ENOENT;
@@ -119,13 +119,11 @@ static int wal_lookup(struct fs_request *request, const char *name, struct entry
 	struct uuid uuid;
 	uint64_t time_ns;
 
-	if (strcmp(name, "in") == 0)
-		return fs_entry_of(request, NODE_WAL_IN, ret);
 	if (point_file_parse_name(name, &time_ns)) {
 		const uint64_t id = leases_lookup(wal_leases(request), request, time_ns);
 		return id ? fs_entry_of(request, id, ret) : -ENOENT;
 	}
-	if (wal_name_parse(name, &uuid, &subtype) < 0)
+	if (parse_name(name, &uuid, &subtype) < 0)
 		return -ENOENT;
 	const struct engine_segment *segment = engine_segment_find_readable(request->engine, &uuid);
 	if (!segment || !leases_segment(wal_leases(request), engine_segment_number(segment), &info))
@@ -140,7 +138,7 @@ static int wal_getattr(struct fs_request *request, const uint64_t *handle, struc
 {
 	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
-		       view_access_mode(request, NODE_WAL, 0755), 1);
+		       view_access_mode(request, NODE_WAL, 0755), 0);
 	leases_set_time(wal_leases(request), request, ret);
 	return 0;
 }
@@ -255,19 +253,13 @@ static void wal_releasedir(struct fs_request *request, uint64_t handle)
 	leases_releasedir(wal_leases(request), handle);
 }
 
-/* Readdir offsets: 1 after the point file, 2 after "in", 2n + 1 after segment n, 2n + 2 after its .sum. */
+/* Readdir offsets: 1 after the point file,  2n + 1 after segment n, 2n + 2 after its .sum. */
 static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		       struct listing *listing)
 {
 	struct engine_segment_info info;
-	struct entry entry;
 
 	int r = offset == 0 ? begin_listing(request, handle, listing) : 0;
-	if (r == 0 && offset < 2) {
-		r = fs_entry_of(request, NODE_WAL_IN, &entry);
-		if (r == 0)
-			r = !listing_add(listing, "in", &entry, 2);
-	}
 	uint32_t after = offset < 2 ? 0 : (uint32_t)(offset / 2 - 1);
 	while (r == 0 && wal_next(request, handle, after, &info)) {
 		r = !wal_list_segment(request, &info, offset <= (uint64_t)info.number * 2, listing);

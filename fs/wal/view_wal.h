@@ -1,4 +1,4 @@
-/* What the views of wal/ and wal/in/ use of each other. */
+/* What the views of wal/ use of each other. */
 #ifndef PROTOFS_FS_WAL_VIEW_WAL_H
 #define PROTOFS_FS_WAL_VIEW_WAL_H
 
@@ -10,10 +10,6 @@ struct wal_checksums;
 
 /* Serves wal/<uuid>. */
 extern const struct view view_wal_file;
-
-/* Parses "<uuid>" (NODE_SUBTYPE_WAL) or "<uuid>.sum" (NODE_SUBTYPE_SUM). -ENOENT otherwise. */
-MUST_CHECK int wal_name_parse(const char *name, struct uuid *ret_uuid,
-			      enum node_subtype *ret_subtype);
 
 /* checksums.c serves wal/<uuid>.sum: the checksums of a segment's durable bytes, as of the open. */
 
@@ -30,19 +26,5 @@ extern const struct view view_wal_sum;
 
 /* Serves a struct leased_point. */
 extern const struct view view_wal_point;
-
-/*
- * entered.c: unlisted names in wal/in/ that copying tools need in order to finish:
- *
- *   <uuid>, <uuid>.sum   an existing segment. Many tools set mode and times by name after the close
- *                        that imported it. These calls succeed and have no effect
- *   in/                  an empty directory, which a recursive copy of wal/ contains
- */
-
-/* -ENOENT if NAME is none of them. */
-MUST_CHECK int wal_entered_lookup(struct fs_request *request, const char *name, struct entry *ret);
-
-/* Registers their views. */
-void wal_entered_start(struct fs *fs);
 
 #endif

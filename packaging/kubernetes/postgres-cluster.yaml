@@ -60,7 +60,6 @@ spec:
           args:
             - cluster
             - start
-            - --recommended
             - /var/lib/protofs/store
             - /srv/$(NAMESPACE)
             - --peers=db-0.db-members:7420,db-1.db-members:7420,db-2.db-members:7420

@@ -81,12 +81,12 @@ static int mark_features(const struct store_recipe *recipe, struct disk *disk, s
 {
 	const struct bucket_format *bucket = &recipe->settings->format;
 	const uint64_t features = (bucket->compressed ? FEATURE_COMPRESSED : 0) |
-				  (bucket->encrypted ? FEATURE_ENCRYPTED : 0) |
-				  (recipe->portable ? FEATURE_PORTABLE : 0) | recipe->features;
+				  (bucket->encrypted ? FEATURE_ENCRYPTED : 0) | FEATURE_PORTABLE |
+				  recipe->features;
 	struct superblock superblock;
 
 	const int r = superblock_read(disk, &superblock, err);
-	if (r < 0 || !features)
+	if (r < 0)
 		return r;
 	superblock.incompat |= features;
 	memcpy(superblock.key_id, bucket->id.bytes, sizeof(superblock.key_id));
@@ -115,18 +115,24 @@ static int format(const struct store_recipe *recipe, const struct destination *t
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 
-static int save_properties(const struct store_recipe *recipe, const char *path, struct reterr *err)
+void store_recipe_properties(const struct store_recipe *recipe, struct property_set *set)
 {
-	struct settings settings = *recipe->settings; /* borrows the strings */
-	struct property *of = settings.options.of;
+	struct property *of = set->of;
 	const uint64_t now_ms = clock_wall_ns() / 1000000;
 
 	if (recipe->layout == LAYOUT_RECORDS || recipe->overrides_layout)
 		property_change(&of[PROPERTY_LAYOUT], layout_name(recipe->layout), now_ms);
-	if (recipe->undo && !of[PROPERTY_UNDO].stamp)
+	if (recipe->undo && !recipe->settings->options.of[PROPERTY_UNDO].stamp)
 		property_change(&of[PROPERTY_UNDO], "yes", now_ms);
 	if (recipe->claims)
 		property_change(&of[PROPERTY_CLAIM], "always", now_ms);
+}
+
+static int save_properties(const struct store_recipe *recipe, const char *path, struct reterr *err)
+{
+	struct settings settings = *recipe->settings; /* borrows the strings */
+
+	store_recipe_properties(recipe, &settings.options);
 	return settings_save_properties(path, &settings, err);
 }
 

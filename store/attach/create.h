@@ -25,8 +25,7 @@ struct store_recipe {
 	uint64_t block_size;
 	uint32_t node;
 	enum layout layout;
-	bool overrides_layout; /* LAYOUT also replaces one that the contents store */
-	bool portable;
+	bool overrides_layout;               /* LAYOUT also replaces one that the contents store */
 	uint64_t features;                   /* further format features, which a clone inherits */
 	bool claims;                         /* it gets the property claim=always */
 	bool undo;                           /* unless SETTINGS decide that */
@@ -40,6 +39,8 @@ struct store_recipe {
 
 /* -EINVAL the store could not be mounted. For a command that wants to know before it prompts. */
 MUST_CHECK int store_create_check(const struct store_recipe *recipe, struct reterr *err);
+/* Adds to SET the properties that RECIPE demands besides the options of its settings. */
+void store_recipe_properties(const struct store_recipe *recipe, struct property_set *set);
 /* After a failure, the caller closes or keeps TO. */
 MUST_CHECK int store_create(const struct store_recipe *recipe, struct destination *to,
 			    struct reterr *err);

@@ -66,9 +66,7 @@ int destination_check(const char *name, struct reterr *err)
 	char bare[PATH_MAX + 1];
 
 	if (store_is_memory(name))
-		return reterr_set(
-			err, -EINVAL,
-			"a mem: store is not persistent; mount it and copy into .protofs/wal/in");
+		return reterr_set(err, -EINVAL, "a mem: store is not persistent: name a directory");
 	(void)snprintf(bare, sizeof(bare), "%.*s", bare_length(name), name);
 	int r = check_name(bare, err);
 	if (r < 0 && r != -ENOENT)

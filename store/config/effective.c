@@ -159,7 +159,8 @@ int effective_describe(const struct settings *settings, const struct property_se
 	int r = 0;
 
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
-		r = describe_property(settings, values, is_member, id, out);
+		if (!(option_of_property(id)->traits & TRAIT_RETIRED))
+			r = describe_property(settings, values, is_member, id, out);
 	if (r == 0)
 		r = buf_printf(out, "encryption\t%s\tfixed\ncompression\t%s\tfixed\n",
 			       settings->format.encrypted ? "on" : "off",

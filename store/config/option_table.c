@@ -167,10 +167,9 @@ const struct option_row option_table[] = {
 	{"scrub_bucket", FILESYSTEM(PROPERTY_SCRUB_BUCKET), ANSWER("yes|no"), .fallback = "no",
 	 .traits = NEEDS_WRITER,
 	 HELP(SCRUB, "The background scrub also downloads and verifies the bucket")},
-	{"portable", FILESYSTEM(PROPERTY_PORTABLE),
-	 ANSWER(NULL), .field = offsetof(struct options, portable), .fallback = "no",
-	 .traits = TRAIT_PERMANENT,
-	 HELP(RECORDS, "Make any copy of the mount a backup. Without this, records lose their names at unmount. Cannot be undone")},
+	{"portable", FILESYSTEM(PROPERTY_PORTABLE), ANSWER(NULL),
+	 .field = offsetof(struct options, portable), .fallback = "yes",
+	 .traits = TRAIT_PERMANENT | TRAIT_RETIRED},
 	{"sse", FILESYSTEM(PROPERTY_SSE), CHOICE("AES256|aws:kms|aws:kms:dsse"), .fallback = "none",
 	 .traits = TRAIT_STICKY | TRAIT_MIRRORED | NEEDS_S3,
 	 HELP(ENCRYPTION, "Server-side encryption, instead of the bucket's own setting")},
@@ -182,9 +181,10 @@ const struct option_row option_table[] = {
 	 HELP(BUCKET, "Storage class of full blocks instead of the bucket's, such as STANDARD_IA")},
 	{"layout", FILESYSTEM(PROPERTY_LAYOUT), TEXT("standard|files|records"),
 	 .field = offsetof(struct options, layout), .check = check_layout, .fallback = "standard",
+	 .initial = "records",
 	 .traits = TRAIT_PERMANENT,
 	 HELP(RECORDS, "What the top directory reserves besides .protofs: all views (standard), nothing (files), or atoms (records)")},
-	{"undo", FILESYSTEM(PROPERTY_UNDO), ANSWER("yes|no"), .fallback = "no",
+	{"undo", FILESYSTEM(PROPERTY_UNDO), ANSWER("yes|no"), .fallback = "no", .initial = "yes",
 	 .traits = NEEDS_WRITER,
 	 HELP(SNAPSHOTS, "Take snapshots every five minutes, and before a file that is a second old is deleted, truncated or replaced. They give way when space is short")},
 	{"undo_keep", FILESYSTEM(PROPERTY_UNDO_KEEP), AGE, .fallback = "7d",
@@ -280,10 +280,9 @@ const struct option_row option_table[] = {
 	{"encrypt", CREATION(encrypt), FLAG, .alias = "encryption",
 	 HELP(ENCRYPTION, "Encrypt the bucket; asks for a passphrase unless --key-file is given")},
 	{"compression", CREATION(compression), CHOICE("zstd|none"),
-	 .fallback = "zstd with --encrypt, else none", .traits = TRAIT_LITERAL,
+	 .fallback = "zstd", .traits = TRAIT_LITERAL,
 	 HELP(ENCRYPTION, "Compress what is uploaded")},
-	{"recommended", CREATION(recommended), FLAG,
-	 HELP(UNATTENDED, "Give a new filesystem the defaults of `protofs create`")},
+	{"recommended", CREATION(recommended), FLAG, .traits = TRAIT_RETIRED},
 	{"block_size", CREATION(block_size), SIZE(ENGINE_BLOCK_SIZE_MIN, ENGINE_BLOCK_SIZE_MAX),
 	 .check = check_block_size, .fallback = "5M",
 	 HELP(UPLOAD, "Size of a new filesystem's uploaded blocks: a multiple of 64K, up to 64M")},
@@ -413,6 +412,11 @@ const struct option_row *option_of_property(enum property_id id)
 	for (; row->scope != SCOPE_FILESYSTEM || row->property != id; row++)
 		invariant(row->name);
 	return row;
+}
+
+const char *option_default(const struct option_row *option)
+{
+	return option->initial ? option->initial : option->fallback;
 }
 
 bool option_is_stored(const struct option_row *option)

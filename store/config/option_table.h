@@ -69,8 +69,9 @@ enum option_trait {
 	NEEDS_CLUSTER = 1 << 13,
 	NEEDS_WRITER = 1 << 14,
 
-	TRAIT_SPARSE = 1 << 20, /* its default gets no line, which earlier versions would refuse */
-	TRAIT_ALWAYS = 1 << 21, /* an answer that may also be `always`, even after its flag */
+	TRAIT_SPARSE = 1 << 20,  /* its default gets no line, which earlier versions would refuse */
+	TRAIT_ALWAYS = 1 << 21,  /* an answer that may also be `always`, even after its flag */
+	TRAIT_RETIRED = 1 << 22, /* asks for what always holds: accepted, and shown nowhere */
 };
 
 /* The headings of the help, in their order. */
@@ -133,6 +134,7 @@ struct option_row {
 	unsigned traits;
 	/* The default; NULL for a plain switch. One word, if `config get` shows it. */
 	const char *fallback;
+	const char *initial; /* what a new filesystem stores instead of that; or NULL */
 	const char *help;
 	const char *alias; /* another name, with '-' between words; or NULL */
 
@@ -160,6 +162,8 @@ extern const struct option_row option_table[];
 /* Ignores case, and treats '-' as '_'. NULL if there is no such setting. */
 const struct option_row *option_find(const char *name);
 const struct option_row *option_of_property(enum property_id id);
+/* What a new filesystem has, unless it is told otherwise. NULL for a plain switch. */
+const char *option_default(const struct option_row *option);
 /* Whether `config set` can change it. */
 bool option_is_stored(const struct option_row *option);
 /* Whether struct settings holds its value, so that it can be a line of cloud.conf. */

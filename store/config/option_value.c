@@ -262,6 +262,10 @@ int option_set(const struct option_row *option, void *record, const char *value,
 		return r;
 	case OPTION_ANSWER:
 		r = read_answer(option, value, &answer, err);
+		if (r == 0 && !answer && option->traits & TRAIT_RETIRED)
+			return reterr_set(err, -EINVAL,
+					  "%s cannot be turned off: remove that option",
+					  option->name);
 		if (r == 0)
 			*(enum option_answer *)field = answer ? OPTION_YES : OPTION_NO;
 		return r;

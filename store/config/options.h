@@ -55,7 +55,8 @@ struct options {
 	bool http_public;
 	/* For a store that the mount creates; the strings are owned. */
 	char *store; /* NULL: in the state directory */
-	bool encrypt, recommended;
+	bool encrypt;
+	bool recommended; /* unused, as is PORTABLE */
 	char *key_file, *compression, *layout;
 	uint64_t block_size, node;
 	struct settings settings; /* those of the machine and the filesystem */

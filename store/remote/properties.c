@@ -33,12 +33,11 @@ struct properties {
 	struct fs_properties fs;
 	const struct settings *settings;
 	char *store; /* NULL: the file is not written */
-	bool is_member, follows;
+	bool is_member, follows, is_writable;
 	atomic_bool known; /* no copy has newer values */
 	_Atomic(enum option_durability) durability;
 	_Atomic uint64_t features; /* those that mark the tree */
-	atomic_bool portable;
-	atomic_bool shared; /* writers=any is in force */
+	atomic_bool shared;        /* writers=any is in force */
 	_Atomic(enum layout) layout;
 	enum layout initial_layout; /* that of the UUID */
 	struct engine *opened;      /* for its superblock */
@@ -74,11 +73,6 @@ static struct property_set values_now(struct properties *p)
 enum option_durability properties_durability(struct properties *p)
 {
 	return atomic_load(&p->durability);
-}
-
-static bool properties_portable(struct properties *p)
-{
-	return atomic_load(&p->portable);
 }
 
 bool properties_run_handover(struct properties *p)
@@ -126,7 +120,6 @@ static void apply(struct properties *p)
 	if (p->engine)
 		engine_set_keeper(p->engine, barrier_for(p, level));
 	atomic_store(&p->durability, level);
-	atomic_store(&p->portable, policy.portable);
 	apply_writers(p);
 	atomic_store(&p->layout, property_set_layout(&p->values, p->initial_layout));
 }
@@ -195,13 +188,16 @@ void properties_attach_limits(struct properties *p, properties_limits_fn *change
 void properties_attach_superblock(struct properties *p, struct engine *engine)
 {
 	struct engine_stats stats;
+	struct reterr why = {};
 
 	engine_stats(engine, &stats);
 	defaults_set_node(&p->defaults, stats.node);
 	p->opened = engine;
 	atomic_store(&p->features, engine_features(engine) & format_features_marked());
 	p->initial_layout = layout_of(&stats.store);
-	if (engine_is_portable(engine) && !property_set_is_portable(&p->values))
+	if (p->is_writable && engine_require_features(engine, FEATURE_PORTABLE, &why) < 0)
+		log_warning("%s", why.text); /* reconcile() tries again */
+	if (p->is_writable || engine_is_portable(engine))
 		p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
 	apply(p);
 }
@@ -284,12 +280,12 @@ enum layout properties_layout_in(struct tree *tree, enum layout initial)
 	return read_tree(tree, &stored, NULL) < 0 ? initial : property_set_layout(&stored, initial);
 }
 
-static int write_tree(struct tree *tree, const struct property_set *values, bool deferred)
+static int write_tree(struct tree *tree, const struct property_set *values)
 {
 	CLEANUP(buf_done) struct buf text = {.max = PROPERTY_TEXT_MAX};
 
 	int r = property_set_print(values, &text);
-	return r < 0 ? r : tree_set_space_xattr(tree, ATTRIBUTE, buf_slice(&text), deferred);
+	return r < 0 ? r : tree_set_space_xattr(tree, ATTRIBUTE, buf_slice(&text));
 }
 
 /*
@@ -354,28 +350,23 @@ static void keep_writers(struct properties *p, struct property_set *values,
 	values->of[PROPERTY_WRITERS] = stored->of[PROPERTY_WRITERS];
 }
 
-/* Whether VALUES have a change that STORED lack. */
-static bool has_change(const struct property_set *values, const struct property_set *stored)
+/* Before version 0.3.0, a user's file could take the name under which a copy finds the atoms. */
+static void free_reserved_name(struct tree *tree)
 {
-	for (size_t i = 0; i < PROPERTY_COUNT; i++)
-		if (values->of[i].stamp > PROPERTY_UNDATED &&
-		    values->of[i].stamp > stored->of[i].stamp)
-			return true;
-	return false;
-}
+	static const char renamed[] = LAYOUT_DIRECTORY ".renamed";
+	struct tree_attr attr;
 
-/*
- * The first transaction would end a restore through wal/in/. But followers and replicas must learn
- * of `portable` and `writers` at once.
- */
-static bool may_defer(const struct properties *p, struct tree *tree,
-		      const struct property_set *values, const struct property_set *stored)
-{
-	if (p->cluster && property_set_is_shared(values) && !property_set_is_shared(stored))
-		return false;
-	if (property_set_is_portable(values) && !property_set_is_portable(stored))
-		return false;
-	return !tree_has_own_log(tree) || !has_change(values, stored);
+	if (tree_lookup(tree, TREE_TOP, LAYOUT_DIRECTORY, &attr) < 0)
+		return;
+	const int r =
+		tree_rename(tree, TREE_TOP, LAYOUT_DIRECTORY, TREE_TOP, renamed, RENAME_NOREPLACE);
+	if (r == 0)
+		log_warning("the name " LAYOUT_DIRECTORY " is reserved, so your file is now %s",
+			    renamed);
+	else
+		log_warning("rename your file " LAYOUT_DIRECTORY
+			    ", or copies of the mount lack the atoms. It cannot become %s: %s",
+			    renamed, strerror(-r));
 }
 
 /* A follower, a replica or a file copy receives the tree, but not the superblock of its origin. */
@@ -416,10 +407,6 @@ static int apply_feed(struct properties *p, struct tree *tree, const struct prop
 	const uint64_t keep_ms = property_ms(
 		PROPERTY_CHANGES_KEEP, effective_value(p->settings, values, PROPERTY_CHANGES_KEEP));
 
-	if (keep_ms && !property_set_is_portable(values))
-		return reterr_set(
-			err, -EINVAL,
-			"changes_keep needs portable=yes, without which records have no stored names");
 	/* An older version would change records without adding to the feed. */
 	int r = keep_ms ? require_locked(p, tree, FEATURE_STRUCTURED, err) : 0;
 	if (r < 0)
@@ -459,8 +446,10 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		apply_quota(p, tree);
 	if ((is_news || writes) && save_file(p, &why) < 0)
 		log_info("%s", why.text);
+	if (writes && !property_set_is_portable(&stored))
+		free_reserved_name(tree);
 	if (writes && !property_set_equal(&values, &stored))
-		r = write_tree(tree, &values, may_defer(p, tree, &values, &stored));
+		r = write_tree(tree, &values);
 	if (writes && !tree_is_damaged(tree) && apply_feed(p, tree, &values, &why) < 0 &&
 	    why.code != -EROFS)
 		log_warning("%s", why.text);
@@ -527,7 +516,7 @@ int properties_publish(struct properties *p, struct engine *engine, struct reter
 	if (r == 0)
 		property_set_merge(&values, &stored);
 	if (r == 0 && !property_set_equal(&values, &stored))
-		r = write_tree(tree, &values, false);
+		r = write_tree(tree, &values);
 	const int closed = tree_close(tree, r < 0 ? NULL : err);
 	return r < 0 ? r : closed;
 }
@@ -581,33 +570,6 @@ static int check_retentions(const struct properties *p, const struct settings *g
 	return 0;
 }
 
-/* Validates a change of `portable`, and removes it from CHANGES if it changes nothing. */
-static int check_portable(struct properties *p, struct tree *tree, struct property_set *changes,
-			  struct reterr *err)
-{
-	struct property *change = &changes->of[PROPERTY_PORTABLE];
-	struct tree_attr attr;
-
-	if (property_set_is_portable(changes) == properties_portable(p))
-		*change = (struct property){0};
-	if (change->stamp == PROPERTY_ABSENT)
-		return 0;
-	if (properties_portable(p))
-		return reterr_set(
-			err, -EINVAL,
-			"portable cannot be turned off: the names in .protofs/atoms/in would be "
-			"lost. Copy your files into a new filesystem instead");
-	int r = tree_lookup(tree, TREE_TOP, LAYOUT_DIRECTORY, &attr);
-	if (r == 0)
-		return reterr_set(
-			err, -EEXIST,
-			"portable needs the name " LAYOUT_DIRECTORY
-			" in the top directory, but one of your files has it: rename that file first");
-	if (r != -ENOENT)
-		return reterr_set(err, r, "the top directory cannot be read: %s", strerror(-r));
-	return p->majority ? cluster_barrier_check_features(p->majority, FEATURE_PORTABLE, err) : 0;
-}
-
 static int check_layout(struct properties *p, struct tree *tree, const struct property_set *changes,
 			struct reterr *err)
 {
@@ -624,7 +586,7 @@ static int check_layout(struct properties *p, struct tree *tree, const struct pr
 	return r < 0 ? reterr_set(err, r, "the top directory cannot be read: %s", strerror(-r)) : 0;
 }
 
-/* The atoms are listed under another name now, so the top directory has changed. */
+/* The top directory has other reserved names now. */
 static int touch_top(struct properties *p, struct tree *tree)
 {
 	struct tree_attr attr = {.mtime_ns = tree_now_ns(tree)};
@@ -652,12 +614,11 @@ static int change_locked(struct properties *p, struct tree *tree,
 		r = check_writers(p, &values, &p->values, err);
 	if (r == 0)
 		r = save_superblock(p, &values, err);
-	if (r == 0 &&
-	    (changes->of[PROPERTY_CHANGES_KEEP].stamp || property_set_is_portable(changes)))
+	if (r == 0 && changes->of[PROPERTY_CHANGES_KEEP].stamp)
 		r = apply_feed(p, tree, &values, err);
 	if (r < 0)
 		return r;
-	r = write_tree(tree, &values, false);
+	r = write_tree(tree, &values);
 	if (r < 0)
 		return reterr_set(err, r, "the settings cannot be stored: %s", strerror(-r));
 	p->has_changed = true;
@@ -677,6 +638,7 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 	if (r == 0 && settings_first_given(&given, SCOPE_MACHINE))
 		return change_machine(p, &given, err);
 	struct property_set changes = given.options;
+	changes.of[PROPERTY_PORTABLE] = (struct property){};
 	if (r == 0)
 		r = reconcile(p, tree, false, err);
 	if (r < 0)
@@ -684,12 +646,10 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 	mutex_lock(&p->changing);
 	r = check_retentions(p, &given, err);
 	if (r == 0)
-		r = check_portable(p, tree, &changes, err);
-	if (r == 0)
 		r = check_layout(p, tree, &changes, err);
 	if (r == 0)
 		r = change_locked(p, tree, &changes, err);
-	if (r == 0 && (property_set_is_portable(&changes) || changes.of[PROPERTY_LAYOUT].stamp))
+	if (r == 0 && changes.of[PROPERTY_LAYOUT].stamp)
 		r = touch_top(p, tree);
 	mutex_unlock(&p->changing);
 	for (enum property_id id = 0; r == 0 && id < PROPERTY_COUNT; id++)
@@ -749,11 +709,6 @@ static struct fs_schedule schedule(void *arg)
 	};
 }
 
-static bool is_portable(void *arg)
-{
-	return properties_portable(arg);
-}
-
 bool properties_is_shared(struct properties *p)
 {
 	return atomic_load(&p->shared);
@@ -798,7 +753,6 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 				       .change = change,
 				       .require = require,
 				       .schedule = schedule,
-				       .is_portable = is_portable,
 				       .layout = current_layout,
 				       .arg = p};
 	p->settings = settings;
@@ -806,6 +760,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 	p->store = path;
 	p->is_member = is_member;
 	p->follows = options->member == ENGINE_FOLLOWER;
+	p->is_writable = !options->read_only && !p->follows;
 	if (store) /* an earlier role may have written it since SETTINGS were loaded */
 		property_file_load(store, &p->file);
 	p->values = settings->saved.values;

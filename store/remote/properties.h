@@ -5,7 +5,9 @@
  *    STORE/properties           is read before the tree opens (config/property_file.h)
  *    each manifest              has those of the upload, for a filesystem that has no tree yet
  *
- * The property `portable` is also a feature bit of the superblock, which is set before the others.
+ * Users do not see the property `portable`. It marks a filesystem that stores the names of its records,
+ * which versions before 0.9.0 do only if they find it. The first writable open sets it, beginning with
+ * its feature bit in the superblock.
  *
  * This object merges the copies, and applies the result to the uploader and to fsync. Only a
  * standalone owner can trust its file. Every other store reads the tree before it uploads.
@@ -40,7 +42,7 @@ MUST_CHECK int properties_learn(struct properties *properties, struct engine *en
 /* The same for a clone that is about to take over from an owner with POLICY. */
 MUST_CHECK int properties_inherit(struct properties *properties, struct engine *engine,
 				  const struct cloud_policy *policy, struct reterr *err);
-/* Writes the values into the tree, which is closed: a mount defers that until its first change. */
+/* Writes the values into the tree, which is closed. The store may never have been mounted. */
 MUST_CHECK int properties_publish(struct properties *properties, struct engine *engine,
 				  struct reterr *err);
 /* -EIO the values are not known, so nothing is uploaded. */

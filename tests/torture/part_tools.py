@@ -29,7 +29,7 @@ os.environ.setdefault("PROTOFS", str(part.protofs()))
 sys.dont_write_bytecode = True
 
 import lib  # noqa: E402
-from backup_lib import backup_root, copy_in, segments_in  # noqa: E402
+from backup_lib import backup_root, restored_copy, segments_in  # noqa: E402
 from lib import (MIB, Pointer, Store, append, check, check_eq, fail, frame, new_uuid, protofs, put, read,  # noqa: E402
                  run, short, wait_for)
 
@@ -121,10 +121,10 @@ def fio_appends_and_verifies(work):
     with Store() as store, store.mount() as mnt:
         for sums, flush in (("crc32c", "--fdatasync=8"), ("sha256", "--fsync=5"), ("xxhash", "--end_fsync=1")):
             name = new_uuid()
-            fio(work, "append", f"--filename={mnt}/space/{name}", "--rw=write", "--bsrange=512-128k", f"--size={size}m",
+            fio(work, "append", f"--filename={mnt}/.protofs/space/{name}", "--rw=write", "--bsrange=512-128k", f"--size={size}m",
                 f"--verify={sums}", "--do_verify=1", "--create_on_open=1", flush)
             for engine, options in (("psync", []), ("libaio", ["--iodepth=8"]), ("io_uring", ["--iodepth=4"])):
-                fio(work, engine, "--readonly", f"--filename={mnt}/wal/{name}", "--rw=read", "--bsrange=512-128k",
+                fio(work, engine, "--readonly", f"--filename={mnt}/.protofs/wal/{name}", "--rw=read", "--bsrange=512-128k",
                     f"--size={size}m", f"--verify={sums}", f"--ioengine={engine}", *options)
                 work.done()
             data = read(mnt / f"space/{name}")
@@ -156,7 +156,7 @@ def fio_at_random_in_small_files(work):
 @tool("fio")
 def fio_reads_at_random_while_it_grows(work):
     with Store() as store, store.mount() as mnt, Appender(mnt, work.rng.random()) as client:
-        for job in fio(work, "readers", "--readonly", f"--filename={mnt}/wal/{client.name_of}", "--rw=randread", "--bs=3k",
+        for job in fio(work, "readers", "--readonly", f"--filename={mnt}/.protofs/wal/{client.name_of}", "--rw=randread", "--bs=3k",
                        "--blockalign=1", "--size=48k", "--numjobs=4", "--time_based", f"--runtime={work.scale}"):
             check(job["read"]["total_ios"] > 0, "fio read nothing")
             work.done()
@@ -245,9 +245,7 @@ def back_up_and_restore(work, save, check_all, bring_back, fix_up=None):
                 fix_up(f"{target}/wal/{name}", whole, least)
             prefix_of(read(f"{target}/wal/{name}"), whole, least if growing else len(whole), f"the restored segment {name}")
             work.done()
-        shutil.rmtree(f"{target}/wal/in", ignore_errors=True)
-        with Store() as other, other.mount() as again:
-            copy_in(target, again, "sums first")
+        with restored_copy(target) as other, other.mount() as again:
             check_restored(target, again)
             again.kill9()
             again.start()
@@ -293,7 +291,7 @@ def borg(work):
         def save(dirs):
             archives.append(f"{repository}::{len(archives)}")
             # Exit code 1 is the warning that a file grew while it was read.
-            run(["borg", "create", "--exclude", "*/wal/in", archives[-1], *dirs], env=env, ok=(0, 1))
+            run(["borg", "create",  archives[-1], *dirs], env=env, ok=(0, 1))
 
         def bring_back(target, root, wal):
             os.mkdir(f"{base}/out")
@@ -444,7 +442,7 @@ def immutable_files_stay_intact(work):
             ["fallocate", "-p", "-o", "0", "-l", "4096", segment], ["fallocate", "-c", "-o", "0", "-l", "4096", segment],
             ["tee", atom], ["rm", "-f", atom], ["sed", "-i", "s/a/b/", atom], ["truncate", "-s", "1", atom],
             ["rm", "-rf", mnt / "wal"], ["rm", "-rf", mnt / "atoms"], ["rm", "-rf", mnt / "roots"],
-            ["rsync", "-a", "--delete", f"{store.base}/empty/", f"{mnt}/wal/"], ["setfattr", "-n", "user.x", "-v", "y", segment],
+            ["rsync", "-a", "--delete", f"{store.base}/empty/", f"{mnt}/.protofs/wal/"], ["setfattr", "-n", "user.x", "-v", "y", segment],
         ]
         os.mkdir(f"{store.base}/empty")
         kept = {n: read(mnt / f"wal/{n}") for n in segments_in(mnt / "wal")}

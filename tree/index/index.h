@@ -228,8 +228,6 @@ void segment_detach(struct tree_index *index, struct tree_segment *segment);
 uint32_t segments_count(struct tree_index *index); /* exceeds every segment number */
 /* Under gc.lock, while no plan of a collection exists. */
 void segments_free_retired(struct tree_index *index);
-/* Under gc.lock and log.lock: retires all segments of OLD. */
-void segments_retire(struct tree_index *index, struct tree_index *old);
 /* Enters the attached segments of FROM into INDEX, which no other thread knows yet. */
 MUST_CHECK int segments_copy(struct tree_index *index, struct tree_index *from);
 void segments_free(struct tree_index *index);

@@ -232,16 +232,6 @@ void segments_free(struct tree_index *index)
 	segments_free_retired(index);
 }
 
-void segments_retire(struct tree_index *index, struct tree_index *old)
-{
-	for (size_t i = 0; i < old->attached_count; i++) {
-		struct tree_segment *segment = old->attached[i];
-		segment->next_retired = index->retired;
-		index->retired = segment;
-	}
-	old->segment_count = old->attached_count = 0;
-}
-
 int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data, size_t size)
 {
 	struct engine_segment *engine = segment_of_pointer(index, pointer, NULL);

@@ -79,7 +79,7 @@ MUST_CHECK static int header_among(struct tree_log *log, bool restored, bool ski
 MUST_CHECK static int header_below(struct tree_log *log, bool skips, const struct uuid *below,
 				   struct log_header *ret, struct reterr *err)
 {
-	int r = log->restored ? 0 : header_among(log, false, skips, below, ret, err);
+	int r = header_among(log, false, skips, below, ret, err);
 	return r == 0 ? header_among(log, true, skips, below, ret, err) : r;
 }
 
@@ -173,7 +173,7 @@ int headers_check_none(struct tree_log *log, struct reterr *err)
 	struct engine_segment *segment;
 	struct reterr event = {0};
 
-	if (log->restored || log->options->member)
+	if (log->options->member)
 		return 0;
 	while ((segment = engine_segment_next(log->engine, info.number))) {
 		engine_segment_info(log->engine, segment, &info);
@@ -205,7 +205,7 @@ void headers_note_newest(struct tree_log *log)
 	for (uint32_t number = 0; (segment = engine_segment_next(log->engine, number));
 	     number = engine_segment_number(segment)) {
 		engine_segment_info(log->engine, segment, &info);
-		if (may_be_log(&info, false) && !log->restored)
+		if (may_be_log(&info, false))
 			atomic_store(&log->owned, true);
 		if ((may_be_log(&info, false) || may_be_log(&info, true)) &&
 		    memcmp(&info.uuid, &log->index->uuid_last, sizeof(info.uuid)) > 0)

@@ -26,7 +26,6 @@ struct tree_log {
 	struct tree_index *index; /* owned */
 	struct engine *engine;
 	const struct tree_options *options;
-	bool restored;      /* replay only segments that were restored from a backup */
 	bool passed_damage; /* replay has applied extents beyond the end of a damaged segment */
 	enum tree_state state;
 	bool read_only;

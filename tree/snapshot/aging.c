@@ -35,7 +35,7 @@ int64_t tree_aging_now_ns(struct tree *tree)
 	struct aging *aging = &tree->aging;
 	struct tree_snapshot newest;
 
-	/* The clock starts with the first stamp, which a restore through wal/in/ may yet bring. */
+	/* The clock starts with the first stamp. */
 	const bool resumes = !atomic_load(&aging->runs);
 	if (resumes && !snapshot_newest_scheduled(tree->index, &newest))
 		return tree_wall_ns(tree);

@@ -74,7 +74,7 @@ int tree_undo_save_status(struct tree *tree)
 	tree_undo_load_status(tree, &status);
 	store_le64(value, (uint64_t)status.dropped_ns);
 	store_le64(value + 8, (uint64_t)status.dropped_until_ns);
-	return tree_set_space_xattr(tree, attribute, (struct slice){value, sizeof(value)}, false);
+	return tree_set_space_xattr(tree, attribute, (struct slice){value, sizeof(value)});
 }
 
 /* ---- The shares ------------------------------------------------------------------------------ */

@@ -114,7 +114,6 @@ static bool has_line(const struct buf *text, const char *start)
 static int features(struct target *target, struct call *call)
 {
 	CLEANUP(buf_done) struct buf config = {.max = TREE_REPORT_MAX};
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	struct call_features *params = call->params;
 	const int top = target_mount_of(target)->top;
 
@@ -123,8 +122,6 @@ static int features(struct target *target, struct call *call)
 		return legacy_explain(target, r, call);
 	params->portable = has_line(&config, "portable\tyes\t");
 	params->undo = has_line(&config, "undo\tyes\t");
-	r = dir_iter_open(top, "atoms/in", &it);
-	params->has_volatile_names = has_line(&config, "portable\tno\t") && dir_iter_next(&it, &r);
 	return 0;
 }
 

@@ -23,10 +23,10 @@ provider.SEGMENT_SIZE = provider.SEGMENT_SIZE_MAX = 1  # a segment for each atom
 
 
 def remove_all(mountpoint, leader):
-    for name in os.listdir(f"{leader}/space"):
+    for name in os.listdir(f"{leader}/.protofs/space"):
         with contextlib.suppress(OSError):
-            os.unlink(f"{leader}/space/{name}")
-            while name != "space_root.lock" and os.path.exists(f"{mountpoint}/space/{name}"):
+            os.unlink(f"{leader}/.protofs/space/{name}")
+            while name != "space_root.lock" and os.path.exists(f"{mountpoint}/.protofs/space/{name}"):
                 time.sleep(0.01)  # sleeps: between polls
 
 

@@ -53,14 +53,12 @@ enum node_kind {
 
 /* The files that one segment appears as. */
 enum node_subtype {
-	NODE_SUBTYPE_SPACE = 0,       /* space/<uuid> */
-	NODE_SUBTYPE_WAL = 1,         /* wal/<uuid> */
-	NODE_SUBTYPE_SUM = 2,         /* wal/<uuid>.sum */
-	NODE_SUBTYPE_ATOMS = 3,       /* the directory atoms/<uuid>/ */
-	NODE_SUBTYPE_ENTERED = 4,     /* wal/in/<uuid>, once it is a segment */
-	NODE_SUBTYPE_ENTERED_SUM = 5, /* wal/in/<uuid>.sum then */
-	NODE_SUBTYPE_COPY_LOG = 6,    /* .protofs/data/.log/<uuid>/ */
-	NODE_SUBTYPE_COPY_ATOMS = 7,  /* .protofs/data/atoms/<uuid>/ */
+	NODE_SUBTYPE_SPACE = 0,      /* space/<uuid> */
+	NODE_SUBTYPE_WAL = 1,        /* wal/<uuid> */
+	NODE_SUBTYPE_SUM = 2,        /* wal/<uuid>.sum */
+	NODE_SUBTYPE_ATOMS = 3,      /* the directory atoms/<uuid>/ */
+	NODE_SUBTYPE_COPY_LOG = 6,   /* .protofs/data/.log/<uuid>/ */
+	NODE_SUBTYPE_COPY_ATOMS = 7, /* .protofs/data/atoms/<uuid>/ */
 	/*
 	 * From here up: the values in atoms/<uuid>/<offset>.d/. An atom has fewer values than its
 	 * frame has bytes, so the frame's offset plus the value's index (atom_tree.h) is unique in
@@ -86,9 +84,7 @@ enum node_fixed {
 	NODE_TOP = 1,
 	NODE_SPACE,
 	NODE_WAL,
-	NODE_WAL_IN,
-	NODE_WAL_IN_COPIED, /* wal/in/in/ */
-	NODE_ATOMS,
+	NODE_ATOMS = 6, /* file handles hold these numbers */
 	NODE_ATOMS_IN,
 	NODE_ROOTS,
 	NODE_ROOTS_BY_TIME,

@@ -12,7 +12,6 @@ image:
 #   protofs:
 #     url: s3://my-bucket/volumes   # or gs:// or az://. Each volume is a prefix below it
 #     durability: local             # required. A dead node loses its last writes with local, and none with cloud.
-#     recommended: true             # new volumes get the defaults of `protofs create`: compression and undo snapshots
 #     secret: protofs               # in the driver's namespace
 #     serviceAccount: volumes       # also there. Its cloud identity replaces the Secret's keys; the Secret is then optional.
 #     reclaimPolicy: Delete         # or Retain

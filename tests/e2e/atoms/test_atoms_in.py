@@ -612,12 +612,11 @@ def full_inboxes_block_nothing_else(mnt):
     """Publishing a root by name and by a client's rename, auxiliary files, segments."""
     pointer = put(mnt, b"1")
 
-    def fill(directory, name_of):
+    def fill():
         for i in range(200_000):
-            os.close(os.open(mnt / f"{directory}/{name_of(i)}", os.O_WRONLY | os.O_CREAT))
-    for directory, name_of in (("atoms/in", "unfinished-{}".format), ("wal/in", lambda i: new_uuid())):
-        check_errno(errno.ENOSPC, f"more files than there may be in {directory}", fill, directory, name_of)
-    check_eq(errors_text(mnt).count("names is reached: remove some"), 2, "reasons in .ctl/errors")
+            os.close(os.open(mnt / f"atoms/in/unfinished-{i}", os.O_WRONLY | os.O_CREAT))
+    check_errno(errno.ENOSPC, "more files than there may be", fill)
+    check_in("names is reached: remove some", errors_text(mnt), "the reason")
     protofs("root", mnt, "set", pointer)
     publish(mnt, pointer)
     write(mnt / "space/small", b"x")

@@ -41,7 +41,7 @@ def check_acknowledged(chain, log):
 
 def check_views(mnt, chain):
     """The same history through wal/, atoms/ and roots/."""
-    check_eq(pdb.walk(f"{mnt}/wal", start=chain[0][2]), chain, "the chain through wal/")
+    check_eq(pdb.walk(f"{mnt}/.protofs/wal", start=chain[0][2]), chain, "the chain through wal/")
     # Atoms: the payload alone, for each root atom and what it refers to.
     for _, _, (segment, offset) in chain:
         payload = read(f"{mnt}/atoms/{segment}/{offset}")
@@ -54,18 +54,18 @@ def check_views(mnt, chain):
             if format == JSON:
                 check_eq(json.loads(read(f"{mnt}/atoms/{name}/{at}.json")), json.loads(atom), "the JSON of an atom")
     # Roots: dense, and in the order of the chain.
-    seqs = sorted(int(n) for n in os.listdir(f"{mnt}/roots") if n.isdigit())
+    seqs = sorted(int(n) for n in os.listdir(f"{mnt}/.protofs/roots") if n.isdigit())
     check_eq(seqs, list(range(1, len(chain) + 1)), "the roots' numbers")
     for seq, (_, _, pointer) in zip(seqs, reversed(chain)):
-        root = json.loads(read(f"{mnt}/roots/{seq}"))
+        root = json.loads(read(f"{mnt}/.protofs/roots/{seq}"))
         check_eq((root["transaction_id"], root["offset"]), tuple(pointer), f"roots/{seq}")
         check_eq(root["seq"], seq, f"seq of roots/{seq}")
-    check_eq(json.loads(read(f"{mnt}/roots/current"))["seq"], seqs[-1], "roots/current")
-    check_eq(os.readlink(f"{mnt}/roots/current"), str(seqs[-1]), "where roots/current points")
+    check_eq(json.loads(read(f"{mnt}/.protofs/roots/current"))["seq"], seqs[-1], "roots/current")
+    check_eq(os.readlink(f"{mnt}/.protofs/roots/current"), str(seqs[-1]), "where roots/current points")
 
 
 def check_space_names(mnt):
-    for name in os.listdir(f"{mnt}/space"):
+    for name in os.listdir(f"{mnt}/.protofs/space"):
         check(re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|space_root|space_root\.lock", name),
               f"space/ lists {name}")
 

@@ -50,7 +50,7 @@ class Data:
             payload = random_bytes(150).hex().encode()
             (self.dead if i % 5 < 3 else self.live)[Pointer(segment, len(stream))] = payload
             stream += frame(payload)
-        append(f"{mnt}/space/{segment}", stream + json_frame([str(pointer) for pointer in self.live if pointer.segment == segment]))
+        append(f"{mnt}/.protofs/space/{segment}", stream + json_frame([str(pointer) for pointer in self.live if pointer.segment == segment]))
         self.root = Pointer(segment, len(stream))
         publish(mnt, self.root)
 
@@ -61,10 +61,10 @@ class Data:
         return self
 
     def check(self, mnt, freed=True):
-        assert Pointer.of_json(read_text(f"{mnt}/space/space_root")) == self.root
+        assert Pointer.of_json(read_text(f"{mnt}/.protofs/space/space_root")) == self.root
         for name, pointer in self.records.items():
             assert read(f"{mnt}/atoms/in/{name}") == read(f"{mnt}/atoms/by-name/{name}") == self.live[pointer]
-        streams = {segment: read(f"{mnt}/space/{segment}") for segment in {pointer.segment for pointer in self.live}}
+        streams = {segment: read(f"{mnt}/.protofs/space/{segment}") for segment in {pointer.segment for pointer in self.live}}
         for pointer, payload in self.live.items():
             assert read(f"{mnt}/atoms/{pointer}") == payload
             assert streams[pointer.segment].startswith(frame(payload), pointer.offset)

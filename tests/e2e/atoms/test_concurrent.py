@@ -125,7 +125,7 @@ def test_many_writers_each_with_fsync_and_readers():
         done = spawn.Event()
 
         def writer(me):
-            fd = os.open(f"{mnt}/space/{names[me]}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+            fd = os.open(f"{mnt}/.protofs/space/{names[me]}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
             for n in range(count):
                 os.write(fd, record(me, n, (n * 37) % 5000))
                 os.fsync(fd)
@@ -137,7 +137,7 @@ def test_many_writers_each_with_fsync_and_readers():
                 me = random.randrange(writers)
                 before = acks[me].value
                 with contextlib.suppress(FileNotFoundError):
-                    frames, _ = parse_frames(read(f"{mnt}/space/{names[me]}"))
+                    frames, _ = parse_frames(read(f"{mnt}/.protofs/space/{names[me]}"))
                     for n, one in enumerate(frames):
                         check_eq(check_record(one.payload), (me, n), "a record")
                     check(len(frames) >= before, f"a reader saw {len(frames)} of {before} fsynced records")
@@ -149,7 +149,7 @@ def test_many_writers_each_with_fsync_and_readers():
         mnt.kill9()
         mnt.start()
         for me in range(writers):
-            frames, _ = parse_frames(read(f"{mnt}/wal/{names[me]}"))
+            frames, _ = parse_frames(read(f"{mnt}/.protofs/wal/{names[me]}"))
             check_eq([check_record(f.payload) for f in frames], [(me, n) for n in range(count)], "all records")
 
 
@@ -158,13 +158,13 @@ def test_group_commit_serves_many_waiters():
     with Store() as store, store.mount() as mnt:
         def writer(name):
             for _ in range(100):
-                fd = os.open(f"{mnt}/space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+                fd = os.open(f"{mnt}/.protofs/space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
                 os.write(fd, frame(b"x" * 500))
                 os.fsync(fd)
                 os.close(fd)
         name = new_uuid()
         join(in_processes(*(lambda: writer(name) for _ in range(8))))
-        frames, _ = parse_frames(read(f"{mnt}/space/{name}"))
+        frames, _ = parse_frames(read(f"{mnt}/.protofs/space/{name}"))
         check_eq(len(frames), 800, "records in the one file")
 
 
@@ -201,7 +201,7 @@ def test_readers_follow_the_root():
 
         def publisher():
             name = new_uuid()
-            fd = os.open(f"{mnt}/space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+            fd = os.open(f"{mnt}/.protofs/space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
             at = 0
             for n in range(count):
                 data = json_frame({"n": n, "fill": "x" * (n * 91 % 3000)})
@@ -222,7 +222,7 @@ def test_readers_follow_the_root():
                 check(n >= last, f"{path} went back from {last} to {n}")
                 last = n
 
-        join(in_processes(publisher, lambda: reader(f"{mnt}/space/space_root"), lambda: reader(f"{mnt}/roots/current")))
+        join(in_processes(publisher, lambda: reader(f"{mnt}/.protofs/space/space_root"), lambda: reader(f"{mnt}/.protofs/roots/current")))
         check_eq(len([n for n in os.listdir(mnt / "roots") if n.isdigit()]), count, "roots")
 
 
@@ -238,10 +238,10 @@ def test_processes_race_for_the_root():
 
         def racer(me):
             for n in range(count):
-                name = f"{mnt}/roots/new-{me}"
+                name = f"{mnt}/.protofs/roots/new-{me}"
                 os.symlink(f"../atoms/{pointers[n % 2]}", name)
                 try:
-                    os.rename(name, f"{mnt}/roots/current")
+                    os.rename(name, f"{mnt}/.protofs/roots/current")
                     counter = wins
                 except OSError as error:
                     check_eq(error.errno, errno.EBUSY, "errno of a lost race")

@@ -527,7 +527,7 @@ def test_a_root_that_is_no_pointer_is_refused():
         publish(mnt, good)
         write(mnt / "space/text", b"no root")
         for tool in ("cp", "mv"):
-            said = shell(f"LC_ALL=C {tool} {mnt}/space/text {mnt}/space/space_root", ok=1).err
+            said = shell(f"LC_ALL=C {tool} {mnt}/.protofs/space/text {mnt}/.protofs/space/space_root", ok=1).err
             check_in("Operation not supported", said, f"what {tool} says")
         check_in("invalid root: it is not JSON", read(mnt / ".ctl/errors").decode(), ".ctl/errors")
         bad = {

@@ -136,7 +136,7 @@ def roots(space, r, until):
 
 
 def small_files_of(mnt):
-    return {name: (read(f"{mnt}/space/{name}"), os.stat(f"{mnt}/space/{name}").st_mode)
+    return {name: (read(f"{mnt}/.protofs/space/{name}"), os.stat(f"{mnt}/.protofs/space/{name}").st_mode)
             for name in os.listdir(mnt / "space") if name.startswith("file")}
 
 

@@ -269,33 +269,17 @@ def test_names_in_atoms_that_are_none():
             check_errno(errno.ENOENT, f"roots/{name}", os.stat, mnt / f"roots/{name}")
 
 
-def test_names_in_wal_in_that_are_no_uuid():
-    """Copying tools use names of their own and rename: such names are staged, and never enter wal/."""
-    with Store() as store, store.mount() as mnt:
-        for name in ("x", "x.sum", uuid.uuid4().hex, f"{uuid.uuid4()}.txt", str(uuid.uuid4()).upper(), ".hidden",
-                     f"{uuid.uuid4()}.sum.sum"):
-            with contextlib.suppress(OSError):
-                write(mnt / f"wal/in/{name}", b"x")
-        check_eq(os.listdir(mnt / "wal"), ["in"], "names in wal/")
-        for text in (b"", b"x", b"\0" * 36, str(uuid.uuid4()).encode(), b"y" * 100_000):
-            check_errno((errno.EINVAL, errno.ENOENT, errno.EFBIG, errno.E2BIG), f"accept of {short(text, 50)}", write,
-                        mnt / ".ctl/accept", text or b"\n", os.O_WRONLY)
-        mnt.umount()
-        check_eq(store.segments(), [], "segments on the disk")
-
-
 def test_sums_that_are_malformed():
-    with Store() as store, store.mount() as mnt:
+    with temporary_dir() as base:
         data = b"".join(frame(random_bytes(1000)) for _ in range(5))
         cases = [b"garbage\n", b"0 10\n", b"0 5045 zz\n", b"\0" * 100, b"-1 5045 " + b"0" * 32 + b"\n",
                  b"0 99999999999999999999999 " + b"0" * 32 + b"\n", b"0 5045 " + b"0" * 32 + b"\n", b"x" * 2_000_000]
         for text in cases:
             name = new_uuid()
-            write(mnt / f"wal/in/{name}", data)
-            with contextlib.suppress(OSError):  # it may be refused at once
-                write(mnt / f"wal/in/{name}.sum", text)
-            wait_for(lambda: name in errors_text(mnt), f".ctl/errors to name the segment with sums {short(text, 60)}")
-            check(not os.path.exists(mnt / f"wal/{name}"), f"a segment with sums {short(text, 60)} entered")
+            os.mkdir(copy := f"{base}/{name}")
+            write(f"{copy}/{name}", data)
+            write(f"{copy}/{name}.sum", text)
+            refused("restore", copy, f"{base}/store", says=[name])
 
 
 # ---- What the mount refuses ----
@@ -314,8 +298,7 @@ def test_errors_say_why():
         for want, why, refused_calls in [
                 (errno.EFBIG, "1 MiB", [lambda: write(mnt / "space/space_root.2.tmp", bytes(2 * MIB)),
                                         lambda: os.truncate(mnt / "space/space_root.2.tmp", 2 * MIB)]),
-                (errno.EPERM, "directories", [lambda: os.mkdir(mnt / "space/d"), lambda: os.mkdir(mnt / "wal/in/d")]),
-                (errno.EPERM, "only a portable", [lambda: os.mkdir(mnt / "atoms/in/d")] * 2),
+                (errno.EPERM, "directories", [lambda: os.mkdir(mnt / "space/d")] * 2),
                 (errno.EROFS, "remove the name", [overwrite, overwrite]),
                 (errno.EPERM, "noprotect", [lambda s=s: os.unlink(mnt / f"space/{s}") for s in segments])]:
             before = errors_text(mnt).splitlines()

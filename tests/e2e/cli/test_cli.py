@@ -536,15 +536,15 @@ def test_restore_of_a_plain_copy():
         append(mnt / f"space/{name}", data)
         publish(mnt, Pointer(name, 0))
         os.makedirs(f"{base}/copy/roots")
-        shell(f"cp -L {mnt}/roots/current {base}/copy/roots/ && cp {mnt}/wal/*.sum {base}/copy/ &&"
-              f" mkdir {base}/copy/wal && mv {base}/copy/*.sum {base}/copy/wal/ && cp -f {mnt}/wal/*-* {base}/copy/wal/")
+        shell(f"cp -L {mnt}/.protofs/roots/current {base}/copy/roots/ && cp {mnt}/.protofs/wal/*.sum {base}/copy/ &&"
+              f" mkdir {base}/copy/wal && mv {base}/copy/*.sum {base}/copy/wal/ && cp -f {mnt}/.protofs/wal/*-* {base}/copy/wal/")
         protofs("restore", f"{base}/copy", f"{base}/one")
         check_eq(protofs("cat", f"{base}/one", f"{name}/0", "--frame", text=False).out, data[:20_009], "the first atom")
         os.mkdir(f"{base}/flat")
-        shell(f"cp -L {mnt}/roots/current {mnt}/wal/{name} {mnt}/wal/{name}.sum {base}/flat/")
+        shell(f"cp -L {mnt}/.protofs/roots/current {mnt}/.protofs/wal/{name} {mnt}/.protofs/wal/{name}.sum {base}/flat/")
         protofs("restore", f"{base}/flat", f"{base}/two")
         check_eq(Pointer.of_json(json.dumps(root(f"{base}/two"))), Pointer(name, 0), "the root of a flat copy")
-        shell(f"cp -r {mnt}/space {base}/space")
+        shell(f"cp -r {mnt}/.protofs/space {base}/space")
         refused("restore", f"{base}/space", f"{base}/three", says=[name, "--allow-data-loss"])
         check(not os.path.exists(f"{base}/three"), "a refused restore has left a store")
         check(not os.path.exists(f"{base}/three.partial"), "a refused restore leaves its directory")
@@ -560,7 +560,7 @@ def test_restore_of_a_space_directory_names_its_small_files():
         append(mnt / f"space/{name}", frame(b"data"))
         for small in ("config", "notes.txt"):
             write(mnt / f"space/{small}", b"wanted")
-        shell(f"cp -r {mnt}/space {base}/space && cp {mnt}/wal/{name}.sum {base}/space/")
+        shell(f"cp -r {mnt}/.protofs/space {base}/space && cp {mnt}/.protofs/wal/{name}.sum {base}/space/")
         refused("restore", f"{base}/space", f"{base}/new", says=["'config'", "'notes.txt'", "--allow-data-loss"])
         check_eq(os.listdir(base), ["space"], "what the refused restore has left")
         check_in("'config'", protofs("restore", f"{base}/space", f"{base}/new", "--accept").err, "the warning")
@@ -703,7 +703,7 @@ def test_mount_and_umount_again_and_again():
             background(store, mountpoint)
             try:
                 check(is_mounted(mountpoint), "not mounted when mount returns")
-                append(f"{mountpoint}/space/{new_uuid()}", frame(b"x" * 1000), sync=False)
+                append(f"{mountpoint}/.protofs/space/{new_uuid()}", frame(b"x" * 1000), sync=False)
             finally:
                 # By the mountpoint and by the store's directory.
                 protofs("umount", store if n % 2 else mountpoint)
@@ -718,7 +718,7 @@ def test_mount_waits_for_a_daemon_that_is_closing():
         os.mkdir(mountpoint)
         for _ in range(5):
             background(store, mountpoint)
-            append(f"{mountpoint}/space/{new_uuid()}", random_bytes(4 * MIB), sync=False)
+            append(f"{mountpoint}/.protofs/space/{new_uuid()}", random_bytes(4 * MIB), sync=False)
             run(["fusermount3", "-u", mountpoint])
         background(store, mountpoint)
         protofs("umount", mountpoint)
@@ -811,7 +811,7 @@ def test_umount_that_cannot_wait():
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
         background(store, mountpoint)
-        holder = os.open(f"{mountpoint}/space", os.O_RDONLY)
+        holder = os.open(f"{mountpoint}/.protofs/space", os.O_RDONLY)
         try:
             refused("umount", mountpoint, says=["busy", "fuser"])
             # Detached, but served until the last close: umount says that the store is still held.
@@ -828,7 +828,7 @@ def test_umount_says_when_the_daemon_did_not_end_well():
         os.mkdir(mountpoint)
         background(store, mountpoint)
         daemon = daemon_pid(mountpoint)
-        holder = os.open(f"{mountpoint}/space", os.O_RDONLY)
+        holder = os.open(f"{mountpoint}/.protofs/space", os.O_RDONLY)
         try:
             umount = subprocess.Popen([PROTOFS, "umount", "--lazy", mountpoint], stderr=subprocess.PIPE, text=True)
             wait_for(lambda: not is_mounted(mountpoint), "the mount to go")

@@ -322,12 +322,3 @@ def test_settings_survive_a_failover():
         write(leader / "f", random_bytes(2 * BLOCK), sync=True)
         check_stored(leader, "the next leader", **ALL)
         check_headers(server, since, "aws:kms", "STANDARD_IA")
-
-
-def test_the_settings_of_init_do_not_end_a_restore_through_the_mount():
-    with Store() as old, old.mount() as source, with_bucket("--bucket-keep", "2d") as store, store.mount() as mnt:
-        write(source / "f", b"restored")
-        change(source, snapshot_keep="9d")
-        shell(f"cp {source}/wal/????????-????-????-????-????????????* {mnt}/wal/in/")
-        check_eq(read(mnt / "f"), b"restored", "the file")
-        check_stored(mnt, "both", bucket_keep="2d", snapshot_keep="9d")

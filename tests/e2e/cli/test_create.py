@@ -1,16 +1,17 @@
-"""`protofs create`, the option recommended, and how an existing filesystem adopts their defaults."""
+"""Every command that makes a filesystem makes what `protofs create` makes."""
 import json
 import os
+import re
 import shutil
 import subprocess
 
 import pytest
 
 from cluster_lib import free_port, listening
-from lib import PROTOFS, Store, die_with_parent, protofs, read, refused, run, wait_for, write
+from lib import CHECKOUT, PROTOFS, Store, die_with_parent, is_read_only, protofs, read, read_text, refused, run, wait_for, write
 from protobase_lib import Clients, names
 
-DEFAULTS = {"portable": "yes", "layout": "records", "undo": "yes", "compression": "zstd"}
+DEFAULTS = { "layout": "records", "undo": "yes", "compression": "zstd"}
 FREED = [".ctl", "roots", "snap", "space", "wal"]
 
 
@@ -55,7 +56,7 @@ def test_one_command_creates_and_mounts(new, by_url):
     assert choices(mnt) == DEFAULTS
     check_moved_in(mnt)
     protofs("snapshot", "create", mnt, "mine")
-    shutil.rmtree(f"{mnt}/snap")
+    shutil.rmtree(f"{mnt}/.protofs/snap")
     assert "mine" in os.listdir(f"{mnt}/.protofs/snap")
     protofs("umount", mnt)
 
@@ -74,36 +75,93 @@ def test_a_refusal_leaves_nothing(new):
 
 
 def test_a_restored_file_copy_has_the_defaults_again(new):
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         move_in(mnt)
         run(["cp", "-aT", mnt, f"{new.base}/copy"])
     protofs("restore", f"{new.base}/copy", new)
     assert choices(new) == DEFAULTS
 
 
-def test_a_copy_without_records_needs_recommended(new):
-    with Store("--recommended") as store, store.mount() as mnt:
+def test_a_copy_without_records_has_the_defaults(new):
+    with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"")
         run(["cp", "-aT", mnt, copy := f"{new.base}/copy"])
-    assert "--recommended" in protofs("restore", copy, f"{new.base}/plain").out
-    assert "--recommended" not in protofs("restore", copy, new, "--recommended").out
+    protofs("restore", copy, new)
     assert choices(new) == DEFAULTS
 
 
-@pytest.mark.parametrize("command", ["init", "create"])
-def test_a_mount_warns_if_recommended_comes_too_late(new, command):
-    protofs(command, new)
-    os.mkdir(mnt := f"{new.base}/mnt")
-    said = protofs("mount", new, mnt, "--recommended").err
-    protofs("umount", mnt)
-    assert ("undo=yes" in said) == (command == "init")
-    if command == "init":
-        refused("mount", new, mnt, "--layout=records", code=2, says=["layout=records"])
-
-
 def test_options_override_the_defaults(new):
-    protofs("create", new, "--layout=standard", "--compression=none", "-o", "portable=no,undo=no")
-    assert choices(new) == {"portable": "no", "layout": "standard", "undo": "no", "compression": "none"}
+    protofs("create", new, "--layout=standard", "--compression=none", "-o", "undo=no")
+    assert choices(new) == {"layout": "standard", "undo": "no", "compression": "none"}
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("retired", [[], ["--recommended", "--portable"]], ids=["plain", "with retired options"])
+@pytest.mark.parametrize("how", ["init", "mount URL", "cluster create"])
+def test_every_command_makes_a_filesystem_that_keeps_records(new, how, retired):
+    os.mkdir(point := f"{new.base}/point")
+    protofs(*{"init": ["init", new],
+              "mount URL": ["mount", f"file://{new.base}/bucket", point, "--store", new],
+              "cluster create": ["cluster", "create", new, *listening()]}[how], *retired)
+    if how == "mount URL":
+        protofs("umount", point)
+    with new.mount(flags=retired) as mnt:
+        wait_for(lambda: not is_read_only(mnt), "a leader")
+        move_in(mnt)
+        mnt.kill9()
+        mnt.start()
+        check_moved_in(mnt)
+        assert choices(mnt) == DEFAULTS and "recommended" not in mnt.output()
+
+
+def test_a_store_in_memory_has_the_defaults(new):
+    os.mkdir(mnt := f"{new.base}/mnt")
+    protofs("mount", "mem:", mnt)
+    move_in(mnt)
+    assert choices(mnt) == DEFAULTS | {"compression": "none"}
+    protofs("umount", mnt)
+
+
+def test_portable_is_no_setting():
+    with Store() as store, store.mount("portable", "recommended") as mnt:
+        protofs("config", "set", mnt, "portable=yes")
+        refused("config", "set", mnt, "portable=no", code=2, says=["cannot be turned off"])
+        refused("config", "get", mnt, "portable", code=2, says=["no setting"])
+        shown = protofs("config", "get", mnt).out + "".join(protofs(command, "--help-all").out for command in ("config", "init", "mount"))
+        assert "portable" not in shown and "recommended" not in shown
+
+
+def test_the_manual_and_the_help_state_the_real_defaults():
+    with Store() as store:
+        real = {name: row["value"] for name, row in json.loads(protofs("config", "get", store, "--json").out).items()}
+    guide = {}
+    for names, defaults in re.findall(r"^\| (`\w+`(?:, `\w+`)*) \| ([^|]+) \| [^|]+ \|$", read_text(f"{CHECKOUT}/docs/guide/settings.md"), re.M):
+        names, defaults = re.findall(r"\w+", names), defaults.partition(";")[0].replace("`", "").split(", ")
+        guide |= zip(names, defaults * len(names) if len(defaults) == 1 else defaults, strict=True)
+    help_text = " ".join(protofs("config", "--help").out.partition("Settings of the filesystem:")[2].split())
+    properties = dict(re.findall(r"(\w+)=\S+ .*?\(default: (\S+)\)", help_text))
+    assert len(properties) > 15 and guide == properties == {name: real[name] or "none" for name in properties}
+
+
+def test_a_mount_by_url_takes_the_choices_of_init(new):
+    base = new.base
+    url, mnt = f"file://{base}/bucket", f"{base}/mnt"
+    os.mkdir(mnt)
+    refused("mount", url, mnt, "--store", f"{base}/a", "-o", "layout=flat", code=2, says=["standard or files"])
+    refused("mount", "mem:", mnt, "--block-size", "1M", code=2, says=["mem:"])
+    refused("mount", url, mnt, "--store", f"{base}/a", "-b", "100K", code=2, says=["multiple of 64K"])
+    for store, node, args in (("a", 7, ["--layout", "files", "--block-size", "1M", "-n", "7"]),
+                              ("a", 7, ["-o", "layout=files,block_size=1M,node=7"]),
+                              ("b", 8, ["--take-over", "--node", "8"])):
+        protofs("mount", url, mnt, "--store", f"{base}/{store}", *args)
+        assert not os.path.lexists(f"{mnt}/atoms")
+        status = protofs("status", mnt).out
+        assert f", node {node}\n" in status and "blocks of 1.0 MiB\n" in status
+        protofs("umount", mnt)
+    for option, says in ("block_size=2M", "block size is 1.0 MiB"), ("node=7", "is node 8"):
+        refused("mount", url, mnt, "--store", f"{base}/b", "-o", option, code=2, says=[says])
+    for store in ("b", "c"):
+        refused("mount", url, mnt, "--store", f"{base}/{store}", "--layout", "standard", code=2, says=["layout is not standard"])
 
 
 def test_another_machine_mounts_it_first(new):
@@ -115,17 +173,8 @@ def test_another_machine_mounts_it_first(new):
     protofs("umount", mnt)
 
 
-def test_recommended_affects_only_a_new_filesystem(new):
-    os.mkdir(mnt := f"{new.base}/mnt")
-    protofs("mount", f"file://{new.base}/bucket", mnt, "--store", new, "-o", "recommended")
-    protofs("umount", mnt)
-    assert choices(new) == DEFAULTS
-    with Store() as old, old.mount("recommended") as mounted:
-        assert not choices(mounted).items() & DEFAULTS.items()
-
-
-def test_members_have_the_recommended_defaults(new):
-    protofs("cluster", "create", new, "--recommended", *listening())
+def test_members_have_the_defaults(new):
+    protofs("cluster", "create", new, *listening())
     with new.mount() as leader, Store(init=False) as second:
         token = wait_for(lambda: protofs("cluster", "invite", "-q", leader, ok=None).out.strip(), "a join token")
         move_in(leader)
@@ -136,9 +185,10 @@ def test_members_have_the_recommended_defaults(new):
             assert choices(leader) == choices(follower) == DEFAULTS
 
 
-def test_cluster_start_takes_recommended(new):
+@pytest.mark.parametrize("retired", [[], ["--recommended"]], ids=["plain", "recommended"])
+def test_cluster_start_has_the_defaults(new, retired):
     write(f"{new.base}/secret", os.urandom(32).hex().encode(), mode=0o600)
-    command = [PROTOFS, "cluster", "start", new, "mnt", "--recommended", "--peers", f"127.0.0.1:{free_port()}", "--secret-file", "secret"]
+    command = [PROTOFS, "cluster", "start", new, "mnt", *retired, "--peers", f"127.0.0.1:{free_port()}", "--secret-file", "secret"]
     with subprocess.Popen(command, cwd=new.base, preexec_fn=die_with_parent) as process:
         try:
             wait_for(lambda: os.path.exists(f"{new.base}/mnt/atoms/in"), "the member's mount")
@@ -149,9 +199,9 @@ def test_cluster_start_takes_recommended(new):
 
 def test_an_adopted_layout_applies_at_once_and_survives_every_copy(new):
     url = f"file://{new.base}/bucket"
-    with Store("--cloud", url) as store, store.mount() as mnt:
-        assert all(os.path.isdir(mnt / name) and os.path.isdir(mnt / f".protofs/{name}") for name in [*FREED, "atoms"])
-        protofs("config", "set", mnt, "portable=yes", "layout=records", "undo=yes")
+    with Store("--cloud", url, "--layout=standard") as store, store.mount() as mnt:
+        assert all(os.path.isdir(f"{mnt}/{name}") and os.path.isdir(mnt / f".protofs/{name}") for name in [*FREED, "atoms"])
+        protofs("config", "set", mnt, "layout=records")
         move_in(mnt)
         refused("config", "set", mnt, "layout=standard", says=["needs the name space"])
         mnt.remount("layout=records")
@@ -165,12 +215,12 @@ def test_an_adopted_layout_applies_at_once_and_survives_every_copy(new):
                 with copy.mount() as there:
                     check_moved_in(there)
         Clients(store, mnt)
-        assert names("ls", mnt).out == "db/\n" and os.listdir(mnt / "space") == ["file"]
+        assert names("ls", mnt).out == "db/\n" and os.listdir(f"{mnt}/space") == ["file"]
     protofs("restore", url, new, "--layout", "files")
     with new.mount() as mnt:
         os.mkdir(mnt / "atoms")
         refused("config", "set", mnt, "layout=records", says=["needs the name atoms"])
         for name in *FREED, "atoms":
-            shutil.rmtree(mnt / name)
+            shutil.rmtree(f"{mnt}/{name}")
         protofs("config", "set", mnt, "layout=standard")
-        assert os.path.samefile(mnt / "wal", mnt / ".protofs/wal") and "health" in protofs("status", mnt).out
+        assert os.path.samefile(f"{mnt}/wal", mnt / ".protofs/wal") and "health" in protofs("status", mnt).out

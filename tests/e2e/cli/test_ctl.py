@@ -69,8 +69,8 @@ def test_texts():
         check_eq(read_text(mnt / ".ctl/errors"), "", "errors of a healthy store")
         if have("jq"):
             check_eq(run(["jq", "-r", ".store", mnt / ".ctl/stats.json"]).out.strip(), value["store"], "jq")
-        check_in(value["store"], shell(f"cat {mnt}/.ctl/status").out, "cat")
-        check_in(value["store"], shell(f"grep store {mnt}/.ctl/status").out, "grep")
+        check_in(value["store"], shell(f"cat {mnt}/.protofs/.ctl/status").out, "cat")
+        check_in(value["store"], shell(f"grep store {mnt}/.protofs/.ctl/status").out, "grep")
         with temporary_dir() as tmp:
             run(["cp", mnt / ".ctl/status", f"{tmp}/status"])
             check_in(value["store"], read_text(f"{tmp}/status"), "cp")
@@ -124,7 +124,7 @@ def test_sync_makes_durable():
         data = frame(b"waits")
         append(mnt / f"space/{segment}", data, sync=False)
         check(stats(mnt)["bytes_pending"] >= len(data), "pending before sync")
-        shell(f"echo 1 > {mnt}/.ctl/sync")
+        shell(f"echo 1 > {mnt}/.protofs/.ctl/sync")
         check_eq(stats(mnt)["bytes_pending"], 0, "pending after sync")
         mnt.kill9()
         mnt.start()
@@ -205,9 +205,8 @@ def test_what_is_refused_has_a_reason():
 def test_only_the_owner():
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
-        for path in (".ctl/status", "wal/in"):
-            got = run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "ls", mnt / path], ok=None)
-            check(got.code != 0 and "Permission denied" in got.err, f"{path}: {got}")
+        got = run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "ls", mnt / ".ctl/status"], ok=None)
+        check(got.code != 0 and "Permission denied" in got.err, f"{got}")
 
 
 def test_the_program_prints_the_same():

@@ -95,7 +95,6 @@ def test_a_read_only_mount_writes_nothing():
             "chmod": lambda: os.chmod(mnt / "space/small", 0o600),
             "a root": lambda: publish(mnt, pointer),
             "atoms/in": lambda: write(mnt / "atoms/in/x", b"x"),
-            "wal/in": lambda: write(mnt / f"wal/in/{new_uuid()}", b"x"),
             "roots": lambda: os.symlink("1", mnt / "roots/new"),
         }
         for what, function in writes.items():
@@ -152,7 +151,7 @@ def test_modes_are_as_documented():
         append(mnt / f"space/{name}", frame(b"x"))
         os.close(os.open(mnt / "space/space_root.lock", os.O_CREAT | os.O_RDWR, 0o777))
         want = {"space": 0o755, f"space/{name}": 0o644, "space/space_root": 0o644, "space/space_root.lock": 0o644,
-                f"wal/{name}": 0o644, f"wal/{name}.sum": 0o644, "wal/in": 0o700, f"atoms/{pointer}": 0o644,
+                f"wal/{name}": 0o644, f"wal/{name}.sum": 0o644,  f"atoms/{pointer}": 0o644,
                 "atoms/in": 0o1733, "roots/1": 0o644, ".ctl": 0o700}
         for path, mode in want.items():
             check_eq(oct(stat.S_IMODE(os.stat(mnt / path).st_mode)), oct(mode), f"mode of {path}")
@@ -451,8 +450,8 @@ def test_a_shells_limits_do_not_rule_the_daemon():
         unprivileged = "setpriv --bounding-set=-sys_resource" if os.geteuid() == 0 else ""
         run(["bash", "-c", f'ulimit -f 100; exec {unprivileged} "{PROTOFS}" mount {store} {mnt}'])
         try:
-            check_errno(errno.EFBIG, "a file that cannot be recorded", write, f"{mnt}/space/x", b"x")
-            os.listdir(f"{mnt}/wal")
+            check_errno(errno.EFBIG, "a file that cannot be recorded", write, f"{mnt}/.protofs/space/x", b"x")
+            os.listdir(f"{mnt}/.protofs/wal")
         finally:
             protofs("umount", mnt)
         check_in("ulimit", shell(f"ulimit -f 100; exec {unprivileged} {PROTOFS} put {store} /etc/hostname",

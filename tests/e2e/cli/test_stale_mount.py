@@ -48,7 +48,7 @@ def test_in_the_background():
             for fd in (0, 1, 2):
                 check_eq(os.readlink(f"/proc/{pid}/fd/{fd}"), "/dev/null", f"descriptor {fd} of the daemon")
             name = new_uuid()
-            append(f"{mountpoint}/space/{name}", frame(b"x"), sync=False)
+            append(f"{mountpoint}/.protofs/space/{name}", frame(b"x"), sync=False)
             protofs("umount", mountpoint)
             check(not is_mounted(mountpoint), "mounted after umount")
             check(not os.path.exists(f"/proc/{watcher}"), "the daemon has not reaped its watcher")
@@ -222,7 +222,7 @@ def test_a_daemon_that_was_unmounted_lazily_leaves_the_next_mount_alone():
         os.mkdir(mountpoint)
         start_background(store, mountpoint)
         first = daemon_pid(mountpoint)
-        fd = os.open(f"{mountpoint}/space", os.O_RDONLY)
+        fd = os.open(f"{mountpoint}/.protofs/space", os.O_RDONLY)
         try:
             protofs("umount", mountpoint, "--lazy", "--wait", "0")
             start_background(other, mountpoint)

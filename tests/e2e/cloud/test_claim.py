@@ -382,7 +382,7 @@ def test_a_released_store_resumes_unchanged(site):
     for option in "--claim", "--claim", "--follow", "--claim", "--take-over":
         a.mount(option)
         if option != "--follow":
-            with open(f"{a.mnt}/space/11111111-1111-4111-8111-111111111111", "ab") as segment:
+            with open(f"{a.mnt}/.protofs/space/11111111-1111-4111-8111-111111111111", "ab") as segment:
                 segment.write(frame)
         a.stop()
     a.run("fsck", "--cloud", "--deep", a.store)

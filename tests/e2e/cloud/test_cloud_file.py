@@ -108,7 +108,7 @@ def test_umount_flush_leaves_nothing_behind():
         mnt = os.path.join(store.base, "m")
         try:
             pointer = put(mnt, random_bytes(7 * BLOCK + 5))
-            data = read(f"{mnt}/wal/{pointer.segment}")
+            data = read(f"{mnt}/.protofs/wal/{pointer.segment}")
         finally:
             done = protofs("umount", mnt, "--flush", "-v")
         check_in("in its bucket", done.err, "what umount --flush -v says")
@@ -155,7 +155,7 @@ def test_umount_flush_ends_when_something_can_never_be_there():
         store.cloud, name = Cloud(store.base), new_uuid()
         with store.mount() as mnt:
             append(mnt / f"space/{name}", frame(random_bytes(30 * 65536)), sync=True)
-            write(f"{mnt}/.ctl/seal", b"1")
+            write(f"{mnt}/.protofs/.ctl/seal", b"1")
         part, = (f for f in os.listdir(f"{store.dir}/segments/{name}") if re.fullmatch(r"\d+", f))
         flip(f"{store.dir}/segments/{name}/{part}", 10 * 65536)
         mnt = make_dir(store, "m")
@@ -163,7 +163,7 @@ def test_umount_flush_ends_when_something_can_never_be_there():
         pointer = put(mnt, b"it is no one else's trouble")
         done = protofs("umount", mnt, "--flush", ok=1)
         check_in(name, done.err, "what umount --flush says")
-        check_eq(store.cloud.assemble(pointer.segment), read(f"{mnt}/wal/{pointer.segment}"), "another segment")
+        check_eq(store.cloud.assemble(pointer.segment), read(f"{mnt}/.protofs/wal/{pointer.segment}"), "another segment")
         protofs("umount", mnt)
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from cloud_lib import cloud_of, flush, upload_text, wal
 from file_bucket import cloned, clouded, durable, fill
-from lib import (LISTED_VIEWS, Pointer, append, check, check_eq, check_errno, check_in, frame, is_read_only,
+from lib import (Pointer, append, check, check_eq, check_errno, check_in, frame, is_read_only,
                  new_uuid, parse_frames, protofs, random_bytes, read, refused, run, stats, write)
 
 
@@ -45,7 +45,7 @@ def test_a_name_lookup_in_a_clone_fetches_nothing():
             def received():
                 return re.search(r"(\S+ \S+) received", upload_text(there))[1]
             run(["find", there, "-path", "*/atoms/*", "-prune", "-o", "-name", "nothing", "-size", "+1"])
-            run(["ls", "-l", there, *(there / view for view in LISTED_VIEWS)])
+            run(["ls", "-l", there, *(there / view for view in ("atoms", "roots", "space", "wal"))])
             check_eq(received(), "0 B", "what find and ls fetched")
             check_in(segment, os.listdir(there / "atoms"), "where the segment can be found")
             offsets = sorted(int(n) for n in os.listdir(there / f"atoms/{segment}"))

@@ -31,13 +31,13 @@ def test_a_repaired_journal_makes_no_stranger_of_the_store():
         with store.mount() as mnt:
             for _ in range(5):
                 put(mnt, random_bytes(1000))
-                write(f"{mnt}/.ctl/flush", b"1")
+                write(f"{mnt}/.protofs/.ctl/flush", b"1")
         flip(path, (records := journal_records(path))[len(records) // 2] + 45)
         store.fsck(ok=1)
         store.fsck("--repair")
         with store.mount() as mnt:
             put(mnt, b"it goes on")
-            write(f"{mnt}/.ctl/flush", b"1")
+            write(f"{mnt}/.protofs/.ctl/flush", b"1")
             check(not is_read_only(mnt), "the store is taken for another owner")
 
 
@@ -385,7 +385,7 @@ def test_a_lost_manifest_is_uploaded_again():
             with cloned(store) as other, other.mount() as there:
                 check_eq({k: v for k, v in wal(there).items() if v}, {k: v for k, v in segments.items() if v},
                          "the segments of a clone after the repair")
-                check_in(pointer.segment, read_text(f"{there}/roots/current"), "its root")
+                check_in(pointer.segment, read_text(f"{there}/.protofs/roots/current"), "its root")
 
 
 @pytest.mark.short

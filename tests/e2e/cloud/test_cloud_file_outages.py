@@ -159,7 +159,7 @@ def test_new_data_is_backed_up_while_the_cloud_is_unreachable():
                     refused("backup", where, target, says=[evicted, "bucket", "mounted?"])
                     check_in(b"the only copy", read(f"{target}/wal/{pointer.segment}"), f"the new segment in {target}")
                 check_eq(read(f"{half}/roots/current"), before, "the root of a backup that lacks a segment")
-                check(not os.path.exists(f"{fresh}/roots/current"), "half a backup has a root")
+                check(not os.path.exists(f"{fresh}/.protofs/roots/current"), "half a backup has a root")
         with Store(base=store.base, init=False) as other:
             protofs("restore", whole, other.dir)
             check_eq(protofs("cat", other, str(pointer)).out, "the only copy", "the restored atom")

@@ -384,28 +384,8 @@ def test_of_a_lost_tail_all_comes_back_that_the_cloud_has():
         check_hole(mnt / f"space/{name}", data, there)
 
 
-def test_a_segment_that_is_copied_in_again_is_no_loss():
-    with clouded() as store, store.mount() as mnt:
-        name, _ = uploaded_tail(store, mnt)
-        mnt.start()
-        append(mnt / f"space/{name}", frame(random_bytes(10 * MIB)), sync=True)
-        flush(mnt)
-        files = {suffix: read(mnt / f"wal/{name}{suffix}") for suffix in (".sum", "")}
-        os.unlink(mnt / f"space/{name}")
-        flush(mnt)
-        for suffix, data in files.items():
-            write(mnt / f"wal/in/{name}{suffix}", data)
-        check_eq(read(mnt / f"wal/{name}"), files[""], "the segment that came back")
-        flush(mnt)
-        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
-        check_eq(store.cloud.assemble(name), files[""], "the segment in the bucket")
-
-
 def test_other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
     name = new_uuid()
-    with Store() as fork, fork.mount() as mnt:
-        append(mnt / f"space/{name}", frame(random_bytes(3 * BLOCK)), sync=True)
-        files = {suffix: read(mnt / f"wal/{name}{suffix}") for suffix in (".sum", "")}
     with clouded() as store, store.mount() as mnt:
         append(mnt / f"space/{name}", frame(random_bytes(2 * BLOCK)), sync=True)
         flush(mnt)
@@ -415,8 +395,7 @@ def test_other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
         mnt.start()  # its number is free again, and the remote is checked before any upload
         put(mnt, b"x")
         wait_for(lambda: "mounted?" in upload_text(mnt), "the trouble, after which the journal waits")
-        for suffix, data in files.items():
-            write(mnt / f"wal/in/{name}{suffix}", data)
+        append(mnt / f"space/{name}", frame(random_bytes(3 * BLOCK)), sync=True)
         mnt.kill9()
         os.rename(f"{store.base}/away", store.cloud.dir)
         mnt.start()

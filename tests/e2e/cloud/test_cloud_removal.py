@@ -19,7 +19,7 @@ SIZE = 5 * BLOCK + 100
 def segment_of(mnt):
     """A segment that no root needs."""
     uuid = new_uuid()
-    append(f"{mnt}/space/{uuid}", frame(random_bytes(SIZE)))
+    append(f"{mnt}/.protofs/space/{uuid}", frame(random_bytes(SIZE)))
     return uuid
 
 
@@ -39,17 +39,17 @@ def test_a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
     with temporary_dir() as bucket, store_in(f"file://{bucket}/b") as store:
         with store.mount(QUICK, "bucket_keep=1h") as mnt:
             goes, stays = segment_of(mnt), segment_of(mnt)
-            before = read(f"{mnt}/wal/{goes}")
+            before = read(f"{mnt}/.protofs/wal/{goes}")
             flush(mnt)
             with Store(init=False) as old:
                 protofs("clone", f"file://{bucket}/b", old.dir)
-                os.unlink(f"{mnt}/space/{goes}")
+                os.unlink(f"{mnt}/.protofs/space/{goes}")
                 wait_for(is_removed(mnt), "a manifest without the segment")
                 check_in("to be deleted there", upload_text(mnt), ".ctl/upload")
                 check_in("to be deleted there", protofs("status", mnt).out, "status")
                 check(cloud_of(mnt)["bytes_removed"] >= SIZE, "bytes that wait for their deletion")
                 with old.mount() as there:
-                    check_eq(read(f"{there}/wal/{goes}"), before, "the removed segment in an older clone")
+                    check_eq(read(f"{there}/.protofs/wal/{goes}"), before, "the removed segment in an older clone")
                 with Store(init=False) as new:
                     protofs("clone", f"file://{bucket}/b", new.dir)
                     with new.mount() as there:
@@ -62,7 +62,7 @@ def test_a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
                 shutil.rmtree(f"{old.dir}/cloud_page_cache")
                 with old.mount() as there:
                     try:
-                        read(f"{there}/wal/{goes}")
+                        read(f"{there}/.protofs/wal/{goes}")
                         fail("the clone reads what was deleted")
                     except OSError as e:
                         check_eq(e.errno, errno.EIO, "the error of a clone that is too old")
@@ -78,7 +78,7 @@ def test_a_bucket_deletes_many_objects_in_one_request():
         names = [segment_of(mnt) for _ in range(3)]
         flush(mnt)
         for name in names[:2]:
-            os.unlink(f"{mnt}/space/{name}")
+            os.unlink(f"{mnt}/.protofs/space/{name}")
         wait_for(lambda: not any(name in key for name in names[:2] for key in store.objects()), "the deletion")
         check(any(names[2] in key for key in store.objects()), "a segment that was not removed has gone")
         check(cloud_of(mnt)["requests"]["delete"] < 2 * (SIZE // BLOCK), "a request for each object")
@@ -90,7 +90,7 @@ def test_a_bucket_that_refuses_deletes_is_reported_once():
         name = segment_of(mnt)
         flush(mnt)
         server.fault("status", method="DELETE", times=None, status=403, code="AccessDenied")
-        os.unlink(f"{mnt}/space/{name}")
+        os.unlink(f"{mnt}/.protofs/space/{name}")
         wait_for(lambda: "cannot delete removed segments" in read_text(mnt.logs[-1]), "a message about it")
         put(mnt, b"uploading goes on")
         flush(mnt)
@@ -109,7 +109,7 @@ def test_the_upload_completes_states_while_collections_outrun_it():
                 versions.append(random_bytes(1 << 20))
                 write(f"{mnt}/new", versions[-1])
                 os.rename(f"{mnt}/new", f"{mnt}/file")
-                write(f"{mnt}/.ctl/sweep", b"1")
+                write(f"{mnt}/.protofs/.ctl/sweep", b"1")
                 newest = sorted(glob.glob(f"{bucket}/b/roots/*"))[-1:]
                 return newest and json.loads(read(newest[0])).get("point_time", 0) > began
 

@@ -85,7 +85,7 @@ def test_a_store_that_does_not_evict_names_the_option():
         check_errno(errno.ENOSPC, "a copy", copy_in, f"{mnt}/file", 24)
         with contextlib.suppress(OSError):
             copy_in(f"{base}/disk/other", 24)
-        for path in f"{mnt}/.ctl/errors", f"{mnt}/.ctl/status", f"{base}/log":
+        for path in f"{mnt}/.protofs/.ctl/errors", f"{mnt}/.protofs/.ctl/status", f"{base}/log":
             check_in("disk_max=auto", read_text(path), path)
         os.unlink(f"{base}/disk/other")
 

@@ -158,7 +158,7 @@ def sqlite_is_consistent(owner, replica, mode):
             catch_up(replica, owner)
             check_eq(reader.execute(total).fetchall(), [(300,)], "a query while the owner commits")
     with temporary_dir() as local:
-        shell(f"cp {replica}/snap/{mode}-midway/{name}* {local} && chmod u+w {local}/*")
+        shell(f"cp {replica}/.protofs/snap/{mode}-midway/{name}* {local} && chmod u+w {local}/*")
         with connect(f"{local}/{name}") as copy:
             check_eq(copy.execute(total).fetchall(), [(600,)], "a copy from a snapshot within a transaction")
     as_in_the_guide(take.replace("report", "report-closed"), owner)

@@ -36,7 +36,7 @@ class Writer:
     def burst(self, mnt, seconds):
         """Writes until the time is over, once at least if there is any. What was fsynced is remembered."""
         start = time.monotonic()
-        path = f"{mnt}/space/{self.segment}"
+        path = f"{mnt}/.protofs/space/{self.segment}"
         while seconds > 0:
             kind = rng.random()
             if kind < 0.6:

@@ -52,7 +52,7 @@ class Peer:
         return wait_for(lambda: re.search(r"`(--recover) (\S+)`", self.said()), f"{self.log} advises a recovery").groups()
 
     def differs_from_options(self):
-        return '{reason="cluster_mismatch"} 1' in read_text(f"{self.mnt}/.ctl/metrics")
+        return '{reason="cluster_mismatch"} 1' in read_text(f"{self.mnt}/.protofs/.ctl/metrics")
 
     def stop(self):
         with prompt("SIGTERM"):
@@ -108,7 +108,7 @@ class Peers(contextlib.ExitStack):
     def write(self, name):
         def writes(peer):
             with contextlib.suppress(OSError):
-                write(f"{peer.mnt}/.ctl/../{name}", b"hi\n", sync=True)
+                write(f"{peer.mnt}/.protofs/.ctl/../{name}", b"hi\n", sync=True)
                 return True
             return False
         wait_for(lambda: any(map(writes, self.all)), f"a member writes {name}")
@@ -219,7 +219,7 @@ def test_a_blank_peer_is_not_taken_for_a_member_with_another_ca():
         check_in("world-readable", b.said(), "the log of a peer with a public secret")
         check("world-readable" not in a.said(), "a warning of a private secret")
         text = wait_for(lambda: (out := protofs("cluster", "status", a.mnt).out).count("is blank") and out, "status shows it")
-        check("renew" not in text + read_text(f"{a.mnt}/.ctl/errors"), f"wrong advice: {text}")
+        check("renew" not in text + read_text(f"{a.mnt}/.protofs/.ctl/errors"), f"wrong advice: {text}")
 
 
 def test_wait_waits_for_the_mount_and_a_moved_member_warns_of_its_options():
@@ -456,7 +456,7 @@ def test_a_sole_voter_that_returns_after_a_forced_promotion_is_fenced():
         wait_for(lambda: protofs("cluster", "promote", b.store, "--force", ok=None).code == 0, "the follower is forced")
         for _ in range(2):
             a.start()
-            wait_for(lambda: a.state() and "FENCED" in read_text(f"{a.mnt}/.ctl/upload"), "the former leader is fenced")
+            wait_for(lambda: a.state() and "FENCED" in read_text(f"{a.mnt}/.protofs/.ctl/upload"), "the former leader is fenced")
             check_errno(errno.EROFS, "a write", write, f"{a.mnt}/refused", b"x")
             a.stop()
         write(f"{b.mnt}/later", b"x", sync=True)

@@ -1,9 +1,10 @@
-"""What tests of backups share: taking the root, putting copies of segments into a fresh mount, comparing."""
+"""What tests of backups share: taking the root, restoring copies of segments, comparing."""
+import contextlib
 import json
 import os
 
 import protodb_client as pdb
-from lib import Pointer, check_eq, protofs, read, run, temporary_dir, wait_for, write
+from lib import Pointer, Store, check_eq, protofs, read, run, temporary_dir, wait_for, write
 
 
 def backup_root(mnt, target):
@@ -17,22 +18,19 @@ def segments_in(directory):
     return sorted(n for n in os.listdir(directory) if len(n) == 36 and os.path.getsize(f"{directory}/{n}"))
 
 
-def copy_in(target, mnt, order):
-    """Copies a backup into wal/in/, with the .sum files first or last."""
-    data = segments_in(f"{target}/wal")
-    sums = sorted(n for n in os.listdir(f"{target}/wal") if n.endswith(".sum") and n.removesuffix(".sum") in data)
-    for name in {"sums first": sums + data, "sums last": data + sums}[order]:
-        run(["cp", f"{target}/wal/{name}", f"{mnt}/wal/in/{name}"])
-    # A segment created after the .sum files were copied: no root of the backup needs it, but it is accepted.
-    for name in set(data) - {name.removesuffix(".sum") for name in sums}:
-        write(f"{mnt}/.ctl/accept", name.encode(), os.O_WRONLY)
-    wait_for(lambda: set(data) <= set(segments_in(f"{mnt}/wal")), "the copied segments to appear in wal/")
+@contextlib.contextmanager
+def restored_copy(target):
+    """A store of the segments in TARGET/wal. One that was begun after the .sum files were copied has none, and no root needs it."""
+    unverified = any(not os.path.exists(f"{target}/wal/{name}.sum") for name in segments_in(f"{target}/wal"))
+    with Store(init=False) as store:
+        protofs("restore", f"{target}/wal", store, *["--allow-data-loss"] * unverified)
+        yield store
 
 
 def check_restored(target, mnt):
     """Byte-identical, and the root is the backed-up one, whole."""
     for name in segments_in(f"{target}/wal"):
-        check_eq(read(f"{mnt}/wal/{name}"), read(f"{target}/wal/{name}"), f"the restored segment {name}")
+        check_eq(read(f"{mnt}/.protofs/wal/{name}"), read(f"{target}/wal/{name}"), f"the restored segment {name}")
     want = Pointer.of_json(read(f"{target}/root"))
     protofs("root", mnt, "set", str(want))
     check_eq(Pointer.of_json(read(mnt / "roots/current")), want, "roots/current")

@@ -64,11 +64,11 @@ def cloud_of(mnt):
 
 
 def upload_text(mnt):
-    return read_text(f"{mnt}/.ctl/upload")
+    return read_text(f"{mnt}/.protofs/.ctl/upload")
 
 
 def flush(mnt):
-    write(f"{mnt}/.ctl/flush", b"1", flags=os.O_WRONLY)
+    write(f"{mnt}/.protofs/.ctl/flush", b"1", flags=os.O_WRONLY)
 
 
 def settle(mnt):
@@ -90,7 +90,7 @@ def set_root(mnt, pointer):
 
 
 def wal(mnt):
-    return {n: read(f"{mnt}/wal/{n}") for n in os.listdir(f"{mnt}/wal") if len(n) == 36}
+    return {n: read(f"{mnt}/.protofs/wal/{n}") for n in os.listdir(f"{mnt}/.protofs/wal") if len(n) == 36}
 
 
 # ---- What is up there ----------------------------------------------------------------------------

@@ -10,7 +10,7 @@ import sys
 import threading
 
 from etcd_server import Etcd
-from lib import (LISTED_VIEWS, MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq, file_names, let_time_pass, open_files,
+from lib import ( MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq,  let_time_pass, open_files,
                  protofs, read, read_text, remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
 
 # Most cases rely on their leader, so it must outlast a stall of a busy machine. Torture and benchmarks keep the default.
@@ -123,7 +123,7 @@ class Member:
 
     def in_mount(self, name):
         """A path for threads that write while the member may be killed: it leads nowhere in the bare directory below the mount."""
-        return self.mount / f".ctl/../{name}"
+        return self.mount / f".protofs/../{name}"
 
     def on_its_machine(self):
         return self.cluster.network.inside(self) if self.cluster.network else contextlib.nullcontext()
@@ -376,8 +376,8 @@ def picture(top):
     found = {}
     try:
         for where, directories, files in os.walk(top, onerror=_raise):
-            if LISTED_VIEWS <= set(directories):  # the views differ between members
-                directories[:] = set(directories) & set(file_names(where))
+            if where == os.fspath(top) and ".protofs" in directories:  # it differs between members
+                directories.remove(".protofs")
             for name in directories + files:
                 path = os.path.join(where, name)
                 attr = os.lstat(path)

@@ -71,6 +71,7 @@ PROMPT = 25.0
 MIB = 1 << 20
 RAW, JSON, MSGPACK = 0, 1, 2
 FUSE_TYPE = "fuse.protofs"
+VIEWS = {".ctl", "atoms", "roots", "snap", "space", "wal"}
 STRACE = ("strace", "-qq", "-E", "LSAN_OPTIONS=detect_leaks=0")  # LeakSanitizer needs ptrace itself
 
 
@@ -557,8 +558,14 @@ def watcher_pid(mnt):
     return wait_for(lambda: [pid for pid, name in mount_processes(mnt) if name == "protofs-watcher"], "the watcher")[0]
 
 
+def below_mount(mountpoint, name):
+    """The path of NAME in a mount. A name that begins with a view, such as "space/root", is taken from .protofs."""
+    is_view = str(name).partition("/")[0] in VIEWS - {"atoms"}  # which has a link at the top
+    return os.path.join(mountpoint, *[".protofs"] * is_view, str(name))
+
+
 class Mount:
-    """A mounted store. Use store.mount(...) as a context manager; str() and / give paths.
+    """A mounted store. Use store.mount(...) as a context manager; str() gives its path, and / is below_mount().
 
     umount(), kill9() and remount() may be called any number of times inside the block.
     """
@@ -580,7 +587,7 @@ class Mount:
         return self.path
 
     def __truediv__(self, name):
-        return os.path.join(self.path, str(name))
+        return below_mount(self.path, name)
 
     def __enter__(self):
         self.start()
@@ -871,17 +878,14 @@ def close_dead(fd):
         os.close(fd)
 
 
-LISTED_VIEWS = {"atoms", "roots", "space", "wal"}
-
-
 def file_names(mnt):
-    """The names in the top directory, without the views."""
-    return sorted(set(os.listdir(mnt)) - LISTED_VIEWS - {".ctl"})  # versions before 0.5.0 list .ctl
+    """The names in the top directory, without .protofs."""
+    return sorted(set(os.listdir(mnt)) - {".protofs"})
 
 
 def small_names(mnt):
     """The names of the auxiliary files in space/."""
-    return sorted(n for n in os.listdir(f"{mnt}/space") if len(n) != 36 and n not in ("space_root", "space_root.lock"))
+    return sorted(n for n in os.listdir(f"{mnt}/.protofs/space") if len(n) != 36 and n not in ("space_root", "space_root.lock"))
 
 
 def write_all(fd, data):
@@ -897,10 +901,10 @@ def append(path, data, sync=True):
 def publish(mnt, pointer, name=None):
     """Publishes a root as ProtoDB does, through space/space_root."""
     text = pointer if isinstance(pointer, bytes) else pointer.json()
-    tmp = f"{mnt}/space/{name or f'space_root.{uuid.uuid4()}.{uuid.uuid4().hex}.tmp'}"
+    tmp = f"{mnt}/.protofs/space/{name or f'space_root.{uuid.uuid4()}.{uuid.uuid4().hex}.tmp'}"
     write(tmp, text, sync=True)
-    os.rename(tmp, f"{mnt}/space/space_root")
-    fd = os.open(f"{mnt}/space", os.O_RDONLY | os.O_DIRECTORY)
+    os.rename(tmp, f"{mnt}/.protofs/space/space_root")
+    fd = os.open(f"{mnt}/.protofs/space", os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(fd)
     finally:
@@ -955,25 +959,22 @@ def words(size):
 
 def errors_text(mnt):
     """What .ctl/errors says now."""
-    return read_text(f"{mnt}/.ctl/errors")
+    return read_text(f"{mnt}/.protofs/.ctl/errors")
 
 
 def wait_error(mnt, text):
     """Waits until .ctl/errors has TEXT. A background thread reports an event later than its effects show."""
-    wait_for(lambda: text in errors_text(mnt), f"{text!r} in {mnt}/.ctl/errors")
+    wait_for(lambda: text in errors_text(mnt), f"{text!r} in {mnt}/.protofs/.ctl/errors")
 
 
 def wait_durable(mnt, segment, size):
     """Waits until SIZE bytes of SEGMENT are durable, without requesting a sync."""
-    wait_for(lambda: os.getxattr(f"{mnt}/wal/{segment}", "user.protofs.durable").startswith(b"local=%d " % size),
+    wait_for(lambda: os.getxattr(f"{mnt}/.protofs/wal/{segment}", "user.protofs.durable").startswith(b"local=%d " % size),
              f"{size} durable bytes of {segment}")
 
 
 def stats(mnt):
-    try:
-        return json.loads(read_text(f"{mnt}/.ctl/stats.json"))
-    except FileNotFoundError:  # only the standard layout has .ctl at the top
-        return json.loads(read_text(f"{mnt}/.protofs/.ctl/stats.json"))
+    return json.loads(read_text(f"{mnt}/.protofs/.ctl/stats.json"))
 
 
 def flat(value, prefix=""):

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from cluster_lib import listening
-from lib import (CHECKOUT, LISTED_VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, frame, need, new_uuid,
+from lib import (CHECKOUT,  Pointer, Store, append, check, check_eq, check_errno, check_in, frame, need, new_uuid,
                  protofs, publish, put, read, read_text, refused, run, shell, temporary_dir, wait_for, write)
 from protobase_lib import Clients, names
 
@@ -15,23 +15,23 @@ RESERVED = [".ctl", *DATA_VIEWS]
 
 def fill_home(mnt):
     for name in RESERVED:
-        os.makedirs(mnt / f"{name}/below")
-        write(mnt / f"{name}/below/file", name.encode(), sync=True)
+        os.makedirs(f"{mnt}/{name}/below")
+        write(f"{mnt}/{name}/below/file", name.encode(), sync=True)
 
 
 def check_home(mnt):
-    check_eq([read_text(mnt / f"{name}/below/file") for name in RESERVED], RESERVED, "the user's own directories")
+    check_eq([read_text(f"{mnt}/{name}/below/file") for name in RESERVED], RESERVED, "the user's own directories")
 
 
-def mount_of(path):
+def mount_of(path, *options):
     """Mounts the store at PATH, which a command has created."""
     store = Store(init=False)
     store.base, store.dir = os.path.dirname(path), path
-    return store.mount()
+    return store.mount(*options)
 
 
 @pytest.mark.short
-def test_views_are_listed_as_soon_as_they_hold_data():
+def test_the_copy_is_listed_as_soon_as_the_views_hold_data():
     for add in (lambda mnt: put(mnt, b"atom"), lambda mnt: write(mnt / "space/notes", b""),
                 lambda mnt: append(mnt / f"space/{new_uuid()}", frame(b"atom"))):
         with Store() as store, store.mount() as mnt:
@@ -39,8 +39,8 @@ def test_views_are_listed_as_soon_as_they_hold_data():
             check_eq(os.listdir(mnt), ["file"], "with files alone")
             add(mnt)
             for when in ("at once", "after a remount"):
-                check_eq(sorted(os.listdir(mnt)), sorted([*LISTED_VIEWS, "file"]), when)
-                check_eq(os.stat(mnt).st_nlink, 2 + len(LISTED_VIEWS), f"links {when}")
+                check_eq(sorted(os.listdir(mnt)), [".protofs", "file"], when)
+                check_eq(os.stat(mnt).st_nlink, 3, f"links {when}")
                 mnt.remount()
 
 
@@ -78,29 +78,26 @@ def test_a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
 
 @pytest.mark.short
 def test_the_standard_layout_has_all_views_below_one_name_too():
-    with Store() as store, store.mount() as mnt:
-        check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views")
+    with Store("--layout=standard") as store, store.mount() as mnt:
+        check_eq(os.listdir(mnt / ".protofs"), ["data"], "what is listed")
         for name in RESERVED:
-            check(os.path.samefile(mnt / name, mnt / f".protofs/{name}"), f".protofs/{name} is another directory")
+            check(os.path.samefile(f"{mnt}/{name}", mnt / f".protofs/{name}"), f".protofs/{name} is another directory")
         check_errno(errno.EBUSY, "rmdir", os.rmdir, mnt / ".protofs")
         check_errno(errno.EBUSY, "rename", os.rename, mnt / ".protofs", mnt / "other")
 
 
 @pytest.mark.root("to change the archive's top directory, which root owns")
-def test_a_file_that_an_earlier_version_named_protofs_keeps_its_name():
+def test_a_file_that_an_earlier_version_named_protofs_is_renamed():
     """The archive is a backup by the previous release, after `echo mine > MNT/.protofs`."""
     with temporary_dir() as base:
         run(["tar", "-C", base, "-xf", f"{CHECKOUT}/tests/e2e/posix/own-protofs-file.tar.xz"])
         refused("restore", "--layout", "files", f"{base}/backup", f"{base}/store", says=["--layout standard"])
         protofs("restore", f"{base}/backup", f"{base}/store")
-        os.mkdir(f"{base}/refused")
-        refused("mount", f"{base}/store", f"{base}/refused", "--portable", says=["rename that file"])
-        with mount_of(f"{base}/store") as mnt:
-            refused("config", "set", mnt, "portable=yes", says=["rename that file"])
+        with mount_of(f"{base}/store", "ro") as mnt:
             check_eq((os.listdir(mnt), read(mnt / ".protofs")), ([".protofs"], b"mine\n"), "the user's file")
-            protofs("status", mnt)
-            os.rename(mnt / ".protofs", mnt / "moved")
-            check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views, once the name is free")
+        with mount_of(f"{base}/store") as mnt:
+            check_eq((read(mnt / ".protofs.renamed"), os.listdir(mnt / ".protofs")), (b"mine\n", ["data"]), "the file, and the views")
+            check_in(".protofs.renamed", mnt.output(), "the log")
 
 
 def test_the_files_layout_survives_backup_clone_and_take_over():
@@ -152,7 +149,7 @@ def test_followers_have_the_layout_of_their_cluster():
             fill_home(leader)
             protofs("cluster", "join", f"{base}/second", token, *listening())
             with mount_of(f"{base}/second") as follower:
-                last = follower / "wal/below/file"
+                last = f"{follower}/wal/below/file"
                 wait_for(lambda: os.path.exists(last) and read(last), "the last file")
                 check_home(follower)
 
@@ -163,7 +160,7 @@ def test_the_python_package_finds_the_views_of_the_files_layout():
         Clients(store, mnt)
         for where in (mnt, mnt / ".protofs/space"):
             check_eq(names("ls", where).out, "db/\n", f"the databases at {where}")
-        check_eq(os.listdir(mnt / "space"), ["below"], "the user's space/")
+        check_eq(os.listdir(f"{mnt}/space"), ["below"], "the user's space/")
 
 
 def test_snapshots_keep_the_files_of_space():

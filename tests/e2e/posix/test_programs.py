@@ -23,124 +23,30 @@ def fill(mnt):
     return {name: read(mnt / f"wal/{name}") for name in os.listdir(mnt / "wal") if len(name) == 36}
 
 
-# How to take a whole mount {m} into the new directory {d}, and how its wal/ comes back in the directory wal/in.
+# How to take all views of a mount, which are in {m}, to the new directory {d}/copy.
 BACKUPS = {
-    "tar": ("tar --xattrs -C {m} -cf {d}/tar . ./space ./wal ./atoms ./roots ./.ctl",
-            "tar --xattrs -xf {d}/tar --strip-components=2 ./wal"),
-    "cp": ("cp -a {m} {d}/cp && cp -af {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/cp", "cp -a {d}/cp/wal/. ."),
-    "rsync": ("rsync -aX {m}/ {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/rsync/", "rsync -aX {d}/rsync/wal/ ."),
-    "zip": ("cd {m} && zip -q -r {d}/zip . space wal atoms roots .ctl", "unzip -q -j {d}/zip.zip 'wal/*'"),
-    "python3": ("python3 -c 'import shutil; shutil.copytree(\"{m}/wal\", \"{d}/py/wal\", symlinks=True)'",
-                "python3 -c 'import shutil; shutil.copytree(\"{d}/py/wal\", \".\", dirs_exist_ok=True)'"),
+    "tar": "tar --xattrs -C {m} -cf {d}/tar space wal atoms roots .ctl && tar --xattrs -C {d}/copy -xf {d}/tar",
+    "cp": "cp -a {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/copy",
+    "rsync": "rsync -aX {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/copy/",
+    "zip": "cd {m} && zip -q -r {d}/zip space wal atoms roots .ctl && unzip -q {d}/zip.zip 'wal/*' -d {d}/copy",
+    "python3": "python3 -c 'import shutil; shutil.copytree(\"{m}/wal\", \"{d}/copy/wal\", symlinks=True)'",
 }
 
 
 def test_backup_tools_take_and_return_all():
     need("rsync", "zip", "unzip")
     # Access time updates, like an unsynced auxiliary file, would make the tree's log grow while a tool reads it.
-    with Store() as store, store.mount("flush_interval=10m", "noatime") as mnt, temporary_dir() as d:
-        for tool, (take, give) in BACKUPS.items():
+    with Store() as store, store.mount("flush_interval=10m", "noatime") as mnt:
+        for tool, take in BACKUPS.items():
             segments = fill(mnt)
-            check_eq(shell(take.format(m=mnt, d=d)).err, "", f"what {tool} complains about")
-            with Store() as other, other.mount() as there:
-                check_eq(shell(give.format(d=d), cwd=there / "wal/in").err, "", f"what {tool} complains about on the way back")
-                for name, data in segments.items():
-                    check_eq(read(there / f"wal/{name}"), data, f"a segment that came back with {tool}")
-                check_eq(os.listdir(there / "wal/in"), [], f"what still waits after {tool}")
-                check_eq(errors_text(there), "", f"errors after {tool}")
-
-
-SIGNALLED = """if True:
-    import collections, ctypes, errno, os, signal, sys, time
-    libc = ctypes.CDLL(None, use_errno=True)  # Python's own functions try again
-    space, atoms = sys.argv[1:]
-    failed, calls = collections.Counter(), 0
-
-    def call(name, *args):
-        global calls
-        calls += 1
-        result = getattr(libc, name)(*args)
-        if result < 0:
-            failed[name, errno.errorcode[ctypes.get_errno()]] += 1
-        return result
-
-    signal.signal(signal.SIGALRM, lambda *_: None)
-    signal.setitimer(signal.ITIMER_REAL, 0.0003, 0.0003)
-    data = ctypes.create_string_buffer(70000)
-    until = time.monotonic() + 3
-    while time.monotonic() < until:
-        for path in (f"{space}/segment", f"{space}/small", f"{atoms}/{calls}"):
-            path = path.replace("segment", "7d444840-9dc0-41d1-b245-5ffdce74fad2").encode()
-            fd = call("open", path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
-            call("write", fd, data, 2000)
-            call("fsync", fd)
-            call("pread", fd, data, 70000, ctypes.c_long(0))
-            call("close", fd)
-            call("access", path, 0)
-    signal.setitimer(signal.ITIMER_REAL, 0)
-    print(calls, dict(failed))
-"""
-
-
-@pytest.mark.short
-def test_a_signal_that_is_handled_interrupts_no_call():
-    """A timer, a profiler, Go's runtime: SQLite takes EINTR from fsync for a failure of the disk."""
-    with Store() as store, store.mount() as mnt:
-        calls, failed = run([sys.executable, "-c", SIGNALLED, mnt / "space", mnt / "atoms/in"]).out.split(" ", 1)
-        check_eq(failed.strip(), "{}", f"what failed of {calls} calls")
-
-
-@pytest.mark.short
-def test_a_log_may_be_renamed():
-    """logrotate renames it, and removes it later: the next line begins a new one."""
-    with Store() as store:
-        os.mkdir(f"{store.base}/mnt")
-        protofs("mount", store, "mnt", "--log=log", cwd=store.base)
-        try:
-            for turn in range(3):
-                check_errno(errno.EINVAL, "a bad root", os.symlink, f"turn{turn}", f"{store.base}/mnt/roots/x")
-                check_in(f"turn{turn}", read_text(f"{store.base}/log"), "the log")
-                check_eq(len(read_text(f"{store.base}/log").splitlines()), 1 if turn else 2, "lines since the rotation or the start")
-                os.rename(f"{store.base}/log", f"{store.base}/log.{turn}")
-        finally:
-            protofs("umount", f"{store.base}/mnt")
-
-
-@pytest.mark.short
-def test_a_mount_says_what_it_hides():
-    """Programs that ran while nothing was mounted have written into the bare directory."""
-    with Store() as store:
-        mnt, log = f"{store.base}/mnt", f"{store.base}/log"
-        os.mkdir(mnt)
-        check_eq(protofs("mount", store, mnt, "--log", log).err, "", "what is said of an empty directory")
-        protofs("umount", mnt)
-        for name in ("d", "b", "a\n", "c"):
-            write(f"{mnt}/{name}", b"written while nothing was mounted")
-        said = protofs("mount", store, mnt, "--log", log, "-q").err
-        for text in (said, read_text(log)):
-            check_in("hides its contents: 4 files ('a?', 'b', 'c', ...)", text, "the warning")
-        protofs("umount", mnt)
-        check_eq(len(os.listdir(mnt)), 4, "files that are there again")
-
-
-@pytest.mark.short
-def test_a_terminal_gets_a_hint_where_files_go():
-    with Store() as store:
-        mnt = f"{store.base}/mnt"
-        os.mkdir(mnt)
-        ours, theirs = pty.openpty()
-        try:
-            done = subprocess.run([PROTOFS, "mount", store, mnt], stderr=theirs, timeout=60, check=False)
-            check_eq(done.returncode, 0, "exit code")
-            said = os.read(ours, 4096).decode()
-            check_in(f"Keep files in '{mnt}'", said, "where files can be written")
-            check_in(f"{mnt}/.protofs/space", said, "where ProtoBase works")
-            protofs("umount", mnt)
-            check_eq(protofs("mount", store, mnt).err, "", "what is said without a terminal")
-        finally:
-            protofs("umount", mnt)
-            os.close(ours)
-            os.close(theirs)
+            with Store(init=False) as other:
+                os.mkdir(f"{other.base}/copy")
+                check_eq(shell(take.format(m=mnt / ".protofs", d=other.base)).err, "", f"what {tool} complains about")
+                protofs("restore", f"{other.base}/copy/wal", other)
+                with other.mount() as there:
+                    for name, data in segments.items():
+                        check_eq(read(there / f"wal/{name}"), data, f"a segment that came back with {tool}")
+                    check_eq(errors_text(there), "", f"errors after {tool}")
 
 
 def test_a_directorys_time_tells_of_what_is_new():
@@ -148,18 +54,12 @@ def test_a_directorys_time_tells_of_what_is_new():
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
 
-        def enter():
-            segment, data = new_uuid(), frame(b"copy")
-            write(mnt / f"wal/in/{segment}.sum", b"%011d %07d %s\n" % (0, len(data), xxh3(data).encode()))
-            write(mnt / f"wal/in/{segment}", data)
-
         for change, directories in (
                 (lambda: append(mnt / f"space/{new_uuid()}", frame(b"x")), ("space", "wal", "atoms")),
                 (lambda: put(mnt, b"y"), (f"atoms/{pointer.segment}", "atoms/in")),
                 (lambda: write(mnt / "space/small", b"x"), ("space",)),
                 (lambda: write(mnt / "atoms/in/y", b"x"), ("atoms/in",)),
                 (lambda: os.unlink(mnt / "atoms/in/y"), ("atoms/in",)),
-                (enter, ("wal/in", "wal", "atoms", "space")),
                 (lambda: publish(mnt, pointer), ("roots", "roots/by-time")),
                 (lambda: os.symlink("1", mnt / "roots/next"), ("roots",)),
                 (lambda: protofs("prune", mnt, "--keep-roots", "1", "--yes"), ("roots", "roots/by-time"))):

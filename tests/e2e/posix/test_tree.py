@@ -378,43 +378,21 @@ def files_with_a_past(store, target):
                 os.unlink(mnt / f"space/brief{round_ - 1}")
             want = {name: read(mnt / name) for name in file_names(mnt)}
     with store.mount() as mnt:
-        shutil.copytree(mnt / "wal", target, ignore=shutil.ignore_patterns("in"))
+        shutil.copytree(mnt / "wal", target)
     return want, {"settings": b"round 2", "brief2": b"brief"}
 
 
-def copy_in_and_look(target, mnt, order):
-    """The kernel learns of every state on the way."""
-    for name in order(name for name in os.listdir(target) if len(name) == 36):
-        run(["cp", f"{target}/{name}", f"{target}/{name}.sum", mnt / "wal/in"])
-        os.path.exists(mnt / "large2")
-        found = ({name: read(mnt / name) for name in file_names(mnt)},
-                 {name: read(mnt / f"space/{name}") for name in small_names(mnt)})
-    return found
-
-
-def test_files_of_a_backup_appear_while_it_is_copied_in():
-    with Store() as store:
+def test_files_are_restored_from_a_copy_of_their_segments():
+    with Store() as store, Store(init=False) as other:
         want = files_with_a_past(store, f"{store.base}/wal")
-        for order in (sorted, lambda names: sorted(names, reverse=True)):
-            with Store() as other, other.mount() as mnt:
-                check_eq(copy_in_and_look(f"{store.base}/wal", mnt, order), want, "files and auxiliary files")
-                append(mnt / "text", b", and more")
-                mnt.kill9()
-                mnt.start()
-                check_eq((read(mnt / "text"), read(mnt / "large0")), (b"round 2, and more", want[0]["large0"]), "later")
-
-
-def test_a_store_with_files_takes_only_the_small_files_of_a_backup():
-    with Store() as store, Store() as other, other.mount() as mnt:
-        _, small = files_with_a_past(store, f"{store.base}/wal")
-        write(mnt / "own", b"own")
-        write(mnt / "space/own", b"own")
-        want = ({"own": b"own"}, small | {"own": b"own"})
-        check_eq(copy_in_and_look(f"{store.base}/wal", mnt, sorted), want, "files and auxiliary files")
-        check_in("Restore them into a new store", errors_text(mnt), ".ctl/errors")
-        mnt.kill9()
-        mnt.start()
-        check_eq({name: read(mnt / f"space/{name}") for name in small_names(mnt)}, want[1], "after kill -9")
+        protofs("restore", f"{store.base}/wal", other)
+        with other.mount() as mnt:
+            found = ({name: read(mnt / name) for name in file_names(mnt)}, {name: read(mnt / f"space/{name}") for name in small_names(mnt)})
+            check_eq(found, want, "files and auxiliary files")
+            append(mnt / "text", b", and more")
+            mnt.kill9()
+            mnt.start()
+            check_eq((read(mnt / "text"), read(mnt / "large0")), (b"round 2, and more", want[0]["large0"]), "later")
 
 
 @pytest.mark.root("to mount a small disk")

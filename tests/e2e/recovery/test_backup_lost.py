@@ -82,11 +82,6 @@ def test_a_plain_copy_carries_lost_ranges(scene, copy):
     point = json.loads(read(*glob.glob(f"{copy}/.point-*")))
     check_eq(point["checksums"][point["segments"].index(scene.segment)], "-" * 32, "what makes older versions read the .sum")
     check_eq(lost_by_restore(copy), HIT, "the lost files")
-    with Store() as other, other.mount() as mnt:
-        shell(f"cp {copy}/*-*-*-*-* {mnt}/wal/in/")
-        mnt.kill9()
-        mnt.start()
-        check_eq(unreadable(mnt), HIT, "the lost files, through wal/in/")
     flip(sums, 12, 1)
     check_eq(lost_by_restore(copy, "--allow-data-loss"), HIT, "the lost files, with a corrupt .sum")
 

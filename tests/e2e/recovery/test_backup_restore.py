@@ -1,4 +1,4 @@
-"""Backup by copying files while a client writes, and restore by copying them into a fresh mount."""
+"""Backup by copying files while a client writes, and the restore of such copies."""
 import contextlib
 import ctypes
 import errno
@@ -16,10 +16,10 @@ import time
 import pytest
 
 import protodb_client as pdb
-from backup_lib import backup_root, check_restored, copy_in, forget_checksums, segments_in
+from backup_lib import backup_root, check_restored, forget_checksums, restored_copy, segments_in
 from lib import (CHECKOUT, HERE, MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in,
                  die_with_parent, errors_text, flip, frame, need, new_uuid, parse_frames, protofs, publish, put,
-                 random_bytes, read, read_text, rng, run, shell, short, wait_blocked, wait_for, write)
+                 random_bytes, read, read_text, refused, rng, run, shell, short, wait_blocked, wait_for, write)
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 
@@ -42,15 +42,15 @@ def copy_with_cp(mnt, target):
     """The order matters: root, .sum files, segments. Segments only grow, so the copy has what the root needs."""
     backup_root(mnt, target)
     os.makedirs(f"{target}/wal", exist_ok=True)
-    shell(f"cp {mnt}/wal/*.sum {target}/wal/")
-    shell(f"for f in {mnt}/wal/*; do case $f in *.sum) ;; */in) ;; *) cp $f {target}/wal/ ;; esac; done")
+    shell(f"cp {mnt}/.protofs/wal/*.sum {target}/wal/")
+    shell(f"for f in {mnt}/.protofs/wal/*; do case $f in *.sum) ;;  *) cp $f {target}/wal/ ;; esac; done")
 
 
 def copy_with_rsync(mnt, target, *flags):
     backup_root(mnt, target)
     os.makedirs(f"{target}/wal", exist_ok=True)
-    run(["rsync", "-a", "--include=*.sum", "--exclude=*", f"{mnt}/wal/", f"{target}/wal/"])
-    run(["rsync", "-a", *flags, "--exclude=*.sum", "--exclude=/in", f"{mnt}/wal/", f"{target}/wal/"])
+    run(["rsync", "-a", "--include=*.sum", "--exclude=*", f"{mnt}/.protofs/wal/", f"{target}/wal/"])
+    run(["rsync", "-a", *flags, "--exclude=*.sum",  f"{mnt}/.protofs/wal/", f"{target}/wal/"])
 
 
 def up_to(log, chain):
@@ -58,13 +58,12 @@ def up_to(log, chain):
     check_eq([n for _, n, _ in chain], list(range(len(chain)))[::-1], "the commits of the chain")
 
 
-def restore_and_check(target, order="sums first", options=()):
-    with Store() as store, store.mount(*options) as mnt:
-        copy_in(target, mnt, order)
+def restore_and_check(target):
+    with restored_copy(target) as store, store.mount() as mnt:
         chain = check_restored(target, mnt)
         up_to(None, chain)
         # A restored segment is read-only.
-        name = segments_in(f"{mnt}/wal")[0]
+        name = segments_in(f"{mnt}/.protofs/wal")[0]
         if os.path.exists(mnt / f"space/{name}"):
             check_errno((errno.EROFS, errno.EPERM, errno.EACCES), "append to a restored segment", append,
                         mnt / f"space/{name}", frame(b"x"))
@@ -89,7 +88,6 @@ def test_cp_while_a_client_writes():
             copy_with_cp(mnt, target)
         chain = restore_and_check(target)
         check(len(chain) >= before, f"{len(chain)} commits were restored, {before} were acknowledged before the backup")
-        restore_and_check(target, "sums last")
         print(f"      {len(chain)} commits restored of {len(pdb.acknowledged(log))} that the client made")
 
 
@@ -124,20 +122,6 @@ def test_rsync_append_is_incremental():
         print(f"      commits in the backups: {lengths}")
 
 
-def test_rsync_into_wal_in():
-    need("rsync")
-    with Store() as store, store.mount() as mnt:
-        log, target = f"{store.base}/ack", f"{store.base}/backup"
-        with writing_client(mnt, log):
-            copy_with_rsync(mnt, target)
-        with Store() as other, other.mount() as again:
-            # --inplace: wal/in/ takes no temporary names.
-            run(["rsync", "--inplace", "-r", f"{target}/wal/", again / "wal/in/"], ok=(0, 23, 24))
-            names = segments_in(f"{target}/wal")
-            wait_for(lambda: set(names) <= set(segments_in(again / "wal")), "the segments")
-            check_restored(target, again)
-
-
 def test_damage_in_the_copy_is_detected():
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
@@ -147,26 +131,18 @@ def test_damage_in_the_copy_is_detected():
         publish(mnt, Pointer(name, 0))
         copy_with_cp(mnt, target)
         for spot in (0, 9, MIB - 1, MIB, 2 * MIB + 17, len(data) - 1):
-            with Store() as other, other.mount() as again:
-                copy = f"{target}/wal/{name}"
-                os.chmod(copy, 0o644)
-                flip(copy, spot)
-                for file in (f"{name}.sum", name):
-                    with contextlib.suppress(OSError):  # the last close may say it already
-                        shutil.copyfile(f"{target}/wal/{file}", again / f"wal/in/{file}")
-                text = wait_for(lambda: errors_text(again).strip(), "a line in .ctl/errors")
-                check_in(name, text, ".ctl/errors names the segment")
-                check(not os.path.exists(again / f"wal/{name}"), f"byte {spot} is flipped, and the segment entered")
-                flip(copy, spot)
-                # A good copy may follow a bad one.
-                shutil.copyfile(f"{target}/wal/{name}", again / f"wal/in/{name}")
-                wait_for(lambda: os.path.exists(again / f"wal/{name}"), "the good copy")
-                check_eq(read(again / f"wal/{name}"), data, "the good copy")
+            copy = f"{target}/wal/{name}"
+            os.chmod(copy, 0o644)
+            flip(copy, spot)
+            refused("restore", f"{target}/wal", f"{store.base}/new", says=[name])
+            flip(copy, spot)
+        with restored_copy(target) as other, other.mount() as again:
+            check_eq(read(again / f"wal/{name}"), data, "the good copy")
 
 
 @pytest.mark.short
 def test_a_torn_end_of_the_copy_is_kept():
-    """A copy that is shorter or longer than its .sum file is imported with the bytes that the checksums verify."""
+    """A copy that is shorter than its .sum file is restored only on request, with the bytes that it has."""
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         data = b"".join(frame(random_bytes(30_000)) for _ in range(100))
@@ -178,27 +154,14 @@ def test_a_torn_end_of_the_copy_is_kept():
         check_eq((int(offset), int(length)), (0, MIB), "the first line of the .sum")
         check(re.fullmatch(r"[0-9a-f]{32}", digest), f"{digest} is no XXH3-128 in hex")
         for cut in (len(data) - 5, MIB, 2 * MIB + 12345):
-            with Store() as other, other.mount() as again:
-                write(again / f"wal/in/{name}", data[:cut])
-                write(again / f"wal/in/{name}.sum", sums)
-                wait_for(lambda: os.path.exists(again / f"wal/{name}"), f"a copy cut at {cut}")
-                check_eq(read(again / f"wal/{name}"), data[:cut], f"the copy that was cut at {cut}")
-
-
-@pytest.mark.short
-def test_without_sums_it_enters_when_accepted():
-    with Store() as store, store.mount() as mnt:
-        name, data = new_uuid(), b"".join(frame(random_bytes(1000)) for _ in range(30))
-        write(mnt / f"wal/in/{name}", data)
-        wait_blocked(mnt)  # the kernel does not wait for the RELEASE
-        check(not os.path.exists(mnt / f"wal/{name}"), "a segment without .sum entered by itself")
-        write(mnt / ".ctl/accept", name.encode() + b"\n", os.O_WRONLY)
-        wait_for(lambda: os.path.exists(mnt / f"wal/{name}"), "the accepted segment")
-        check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment")
-        check_errno(errno.EEXIST, "copy in a segment that is there", write, mnt / f"wal/in/{name}", data)
-        mnt.kill9()
-        mnt.start()
-        check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment after kill -9")
+            with Store(init=False) as other:
+                os.mkdir(copy := f"{other.base}/copy")
+                write(f"{copy}/{name}", data[:cut])
+                write(f"{copy}/{name}.sum", sums)
+                refused("restore", copy, other, says=[name])
+                protofs("restore", copy, other, "--allow-data-loss")
+                with other.mount() as again, open(again / f"wal/{name}", "rb") as segment:
+                    check_eq(segment.read(cut // MIB * MIB), data[:cut // MIB * MIB], f"the copy that was cut at {cut}")
 
 
 def test_backup_and_restore_subcommands():
@@ -449,7 +412,6 @@ def test_the_documented_recipe_for_an_ordinary_user():
 
 
 def test_ordinary_files_come_back_by_copy():
-    """As docs/reference/backups.md says: at the next mount of a store that has none of its own."""
     need("rsync")
     with Store() as store, store.mount() as mnt:
         os.mkdir(mnt / "notes")
@@ -457,10 +419,10 @@ def test_ordinary_files_come_back_by_copy():
         publish(mnt, put(mnt, b"an atom"))
         for step in documented_recipe(store, mnt):
             shell(step, cwd=store.base)
-        with Store() as other, other.mount() as there:
-            shell(f"cp {store.base}/DIR/*-*-*-*-* {there}/wal/in/")
-            there.remount()
-            check_eq(read(there / "notes/today"), b"hi\n", "the file")
+        with Store(init=False) as other:
+            protofs("restore", f"{store.base}/DIR", other)
+            with other.mount() as there:
+                check_eq(read(there / "notes/today"), b"hi\n", "the file")
 
 
 IN_ACCESS, IN_MODIFY = 1, 2
@@ -570,11 +532,10 @@ def test_a_record_that_is_replaced_during_a_plain_copy_of_wal(tmp_path):
         listed = glob.glob(mnt / "wal/*-*-*-*-*")
         write(mnt / "atoms/by-name/record", b"new", sync=True)
         run(["cp", *listed, tmp_path])
-    with Store() as other, other.mount() as mnt:
-        run(["cp", *tmp_path.iterdir(), mnt / "wal/in"])
-        protofs("config", "set", mnt, "portable=yes")
-        mnt.remount()
-        check_eq(read(mnt / "atoms/by-name/record"), b"old", "the record")
+    with Store(init=False) as other:
+        protofs("restore", tmp_path, other, "--allow-data-loss")
+        with other.mount() as mnt:
+            check_eq(read(mnt / "atoms/by-name/record"), b"old", "the record")
 
 
 def test_an_interrupted_backup_still_is_the_older_one():
@@ -700,10 +661,10 @@ def test_a_segment_that_the_store_knows_is_damaged():
                 check_in(name, done.err, "backup names the segment")
                 check_eq(read(f"{directory}/wal/{other}"), frame(b"whole"), "the other segment is copied")
         check_eq(read(f"{target}/wal/{name}"), b"".join(pieces[:10]), "the older copy, which holds more")
-        saved = read(f"{fresh}/wal/{name}")
+        saved = read(f"{fresh}/.protofs/wal/{name}")
         check_eq(saved, b"".join(pieces)[:len(saved)], "what is left of the segment")
         check(40_000 < len(saved) <= 50_000, f"{len(saved)} bytes are left of the segment")
-        check(not os.path.exists(f"{fresh}/roots/current"), "a backup of half a segment has a root")
+        check(not os.path.exists(f"{fresh}/.protofs/roots/current"), "a backup of half a segment has a root")
         check_eq(restored_segment(target, name), pieces[0][9:], "the older backup")
         mnt.umount(code=None)
 
@@ -777,7 +738,7 @@ def test_the_text_of_the_root_comes_back():
         publish(mnt, text)
         protofs("backup", mnt, f"{store.base}/mounted")
         os.makedirs(f"{store.base}/space")
-        shell(f"cp {mnt}/space/space_root {mnt}/wal/*-* {store.base}/space/")
+        shell(f"cp {mnt}/.protofs/space/space_root {mnt}/.protofs/wal/*-* {store.base}/space/")
         mnt.umount()
         protofs("backup", store, f"{store.base}/direct")
         for name in ("mounted", "direct", "space"):

@@ -14,13 +14,12 @@ import struct
 
 import pytest
 
-from lib import (CHECKOUT, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, frame, is_read_only, new_uuid,
-                 protofs, put, read, remove_tree, run, small_names, temporary_dir, wait_for, write, xxh3)
+from lib import (CHECKOUT, VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, file_names, frame, is_read_only,
+                 new_uuid, protofs, put, read, remove_tree, run, small_names, stats, temporary_dir, wait_for, write, xxh3)
 from stored.store import LOGGED, is_only_in_intent_log
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
 ORIGINALS = []  # a directory for each archive
-UUID_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.sum)?$")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -72,17 +71,17 @@ def check_contents(mnt, want, roots=True):
     for pointer in want.get("freed", ()):
         check_errno(errno.ENOENT, "an atom that compaction has freed", read, f"{mnt}/atoms/{pointer}")
     for segment, stream in want["segments"].items():
-        check_sum(f"{mnt}/wal/{segment}", stream)
+        check_sum(f"{mnt}/.protofs/wal/{segment}", stream)
     for name, file in want.get("ordinary", {}).items():
         check_sum(f"{mnt}/{name}", file)
     for name, note in want.get("xattrs", {}).items():
         check_eq(os.getxattr(f"{mnt}/{name}", "user.note").decode(), note, f"the attribute of {name}")
-    files = {name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}
+    files = {name: read(f"{mnt}/.protofs/space/{name}") for name in small_names(mnt)}
     check_eq(files, {name: base64.b64decode(text) for name, text in want["files"].items()}, "the auxiliary files")
     newest = list(want["roots"].values())[-1]
-    check_eq(str(Pointer.of_json(read(f"{mnt}/roots/current"))), newest, "roots/current")
+    check_eq(str(Pointer.of_json(read(f"{mnt}/.protofs/roots/current"))), newest, "roots/current")
     if roots:
-        found = {name: str(Pointer.of_json(read(f"{mnt}/roots/{name}"))) for name in os.listdir(f"{mnt}/roots")
+        found = {name: str(Pointer.of_json(read(f"{mnt}/.protofs/roots/{name}"))) for name in os.listdir(f"{mnt}/.protofs/roots")
                  if name.isdigit()}
         check_eq(found, want["roots"], "the roots")
 
@@ -91,21 +90,21 @@ def check_writable(mnt):
     """Atoms, roots, auxiliary files and client segments all accept writes."""
     pointer = put(mnt, b"written by a later version")
     protofs("root", mnt, "set", pointer)
-    write(f"{mnt}/space/settings", b"colour = green\n", sync=True)
-    append(f"{mnt}/space/{new_uuid()}", frame(b"new"))
+    write(f"{mnt}/.protofs/space/settings", b"colour = green\n", sync=True)
+    append(f"{mnt}/.protofs/space/{new_uuid()}", frame(b"new"))
     mnt.remount()
     check_eq(read(f"{mnt}/atoms/{pointer}"), b"written by a later version", "the new atom")
-    check_eq(read(f"{mnt}/space/settings"), b"colour = green\n", "the auxiliary file that was changed")
-    check_eq(Pointer.of_json(read(f"{mnt}/roots/current")), pointer, "the new root")
+    check_eq(read(f"{mnt}/.protofs/space/settings"), b"colour = green\n", "the auxiliary file that was changed")
+    check_eq(Pointer.of_json(read(f"{mnt}/.protofs/roots/current")), pointer, "the new root")
 
 
 def appended(mnt, want):
     """A client segment accepts appends where the earlier version stopped."""
     for segment, stream in want["segments"].items():
-        path = f"{mnt}/space/{segment}"
+        path = f"{mnt}/.protofs/space/{segment}"
         if os.path.exists(path) and os.stat(path).st_mode & 0o200:
             append(path, frame(b"more"))
-            check_eq(read(f"{mnt}/wal/{segment}")[stream["size"]:], frame(b"more"), "what was appended")
+            check_eq(read(f"{mnt}/.protofs/wal/{segment}")[stream["size"]:], frame(b"more"), "what was appended")
             return
     fail("no segment can be appended to")
 
@@ -150,7 +149,7 @@ def test_version_7_has_left_a_compaction_an_intent_log_and_undo_snapshots():
             check(set() < expected[name]["undo"].keys() <= listed, f"{name} has no undo snapshot")
         with Store(init=False, at=f"{copy}/stopped") as store, store.mount() as mnt:  # with undo=no, it never expires
             for snapshot, files in expected["stopped"]["undo"].items():
-                check_sum(f"{mnt}/snap/{snapshot}/undone", files["undone"])
+                check_sum(f"{mnt}/.protofs/snap/{snapshot}/undone", files["undone"])
 
 
 def test_a_backup_is_restored():
@@ -163,33 +162,64 @@ def test_a_backup_is_restored():
                     check_writable(mnt)
 
 
-def test_a_backup_is_copied_into_a_mount():
-    """Its files are there at once, whether the store has files of its own or not."""
-    with unpacked("backup") as places:
-        for (top, expected), own in itertools.product(places, (False, True)):
-            with Store() as store, store.mount() as mnt:
-                want = {name: base64.b64decode(text) for name, text in expected["stopped"]["files"].items()}
-                if own:
-                    want["own"] = b"was here before"
-                    write(f"{mnt}/space/own", want["own"])
-                segments = [path for path in glob.glob(f"{top}/backup/**", recursive=True) if UUID_TEXT.search(path)]
-                run(["cp", *filter(os.path.isfile, segments), f"{mnt}/wal/in/"])
-                for when in ("at once", "after a remount"):
-                    check_eq({name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}, want, when)
-                    mnt.remount()
+@pytest.mark.short
+def test_a_read_only_mount_leaves_the_store_to_the_earlier_version():
+    with unpacked("stopped", "stopped.cloud") as places:
+        for top, expected in places:
+            with Store(init=False, at=f"{top}/stopped") as store:
+                before = store.segments(), read(store / "superblock")
+                with store.mount("ro") as mnt:
+                    check_contents(mnt, expected["stopped"])
+                check_eq((store.segments(), read(store / "superblock")), before, "the segments and the superblock")
+
+
+def properties(where):
+    rows = json.loads(protofs("config", "get", where, "--json").out)
+    return {name: (row["value"], row["source"]) for name, row in rows.items()}
 
 
 @pytest.mark.short
-def test_reading_leaves_the_store_to_the_earlier_version():
+def test_the_first_writable_mount_stores_the_names_of_records_and_changes_no_property():
     with unpacked("stopped", "stopped.cloud") as places:
         for top, expected in places:
-            if expected["stopped"].get("ordinary"):
-                continue  # reading them sets their access times
             with Store(init=False, at=f"{top}/stopped") as store:
-                before = store.segments()
+                before = properties(store)
                 with store.mount("take_over") as mnt:
+                    write(mnt / "atoms/by-name/ada.json", b"{}", sync=True)
+                    mnt.kill9()
+                    mnt.start()
+                    check_eq(read(mnt / "atoms/by-name/ada.json"), b"{}", "the record")
                     check_contents(mnt, expected["stopped"])
-                check_eq(store.segments(), before, "the segments")
+                    check_eq(properties(mnt), before, "the settings")
+                    check(os.path.isdir(f"{mnt}/space") and not os.path.islink(f"{mnt}/wal"), "the views have left the top")
+                    check_eq(VIEWS & set(os.listdir(mnt)), set(), "views that a copy would take")
+                    protofs("flush", mnt)
+            check(newest_manifest(f"{top}/stopped.cloud")["portable"], "an earlier version would not store names after a take-over")
+
+
+def newest_manifest(bucket):
+    return json.loads(read(f"{bucket}/roots/{max(name for name in os.listdir(f'{bucket}/roots') if name.isdigit())}"))
+
+
+@pytest.mark.parametrize("tool", ["cp -aT {} {}", "rsync -a {}/ {}", "rsync -a --delete {}/ {}"])
+def test_a_nightly_copy_that_is_updated_across_the_upgrade_is_restored(tool):
+    with unpacked("stopped", "stopped.cloud") as places:
+        top, expected = places[-1]
+        with Store(init=False, at=f"{top}/stopped") as store, Store(init=False) as restored:
+            copy = f"{top}/copy"
+            with store.mount("ro") as mnt:  # the earlier version listed these views, and not .protofs
+                check(not stats(mnt)["portable"], "the archive needs no upgrade")
+                run(["rsync", "-a", "--exclude=/.protofs", f"{mnt}/", *(f"{mnt}/{view}" for view in ("atoms", "roots", "space", "wal")), copy])
+            with store.mount("take_over") as mnt:
+                write(mnt / "atoms/by-name/ada.json", b"{}")
+                write(mnt / "newer", b"than the log in the copy")
+                run(tool.format(mnt, copy).split())
+                files = file_names(mnt)
+            protofs("restore", copy, restored)
+            with restored.mount() as mnt:
+                check_eq((file_names(mnt), read(mnt / "atoms/by-name/ada.json")), (files, b"{}"), "the files and the record")
+                for pointer, atom in expected["stopped"]["atoms"].items():
+                    check_sum(mnt / f"atoms/{pointer}", atom)
 
 
 def test_a_bucket_is_cloned():

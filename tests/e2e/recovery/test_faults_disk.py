@@ -124,7 +124,7 @@ def test_umount_says_that_the_last_commit_failed():
         os.mkdir(mountpoint)
         protofs("mount", store, mountpoint, "-o", "flush_interval=1h")
         try:
-            append(f"{mountpoint}/space/{new_uuid()}", frame(random_bytes(3000)), sync=False)
+            append(f"{mountpoint}/.protofs/space/{new_uuid()}", frame(random_bytes(3000)), sync=False)
             disk.fail(WRITE)
         finally:
             done = protofs("umount", mountpoint, ok=None)

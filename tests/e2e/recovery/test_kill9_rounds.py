@@ -37,7 +37,7 @@ class Stream:
         self.acknowledged = 0
 
     def check(self, mnt, final=False):
-        path = f"{mnt}/space/{self.name}"
+        path = f"{mnt}/.protofs/space/{self.name}"
         if not os.path.exists(path):
             check(self.acknowledged == 0, f"segment {self.name} is lost: {self.acknowledged} bytes were acknowledged")
             self.sent.clear()
@@ -47,7 +47,7 @@ class Stream:
               f"segment {self.name}: {len(got)} bytes are left of {self.acknowledged} acknowledged ones")
         check_eq(got, bytes(self.sent[:len(got)]), f"the bytes of segment {self.name}")
         if final:
-            check_eq(read(f"{mnt}/wal/{self.name}"), got, f"wal/{self.name}")
+            check_eq(read(f"{mnt}/.protofs/wal/{self.name}"), got, f"wal/{self.name}")
         # What survived is now durable: the next round appends after it.
         del self.sent[len(got):]
         self.acknowledged = len(got)
@@ -92,7 +92,7 @@ class Writers:
 
     def write_foreign(self, r):
         stream = self.foreign
-        fd = os.open(f"{self.mnt}/space/{stream.name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+        fd = os.open(f"{self.mnt}/.protofs/space/{stream.name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
         try:
             while True:
                 data = self.some_frame(r)
@@ -105,7 +105,7 @@ class Writers:
 
     def write_batch(self, r):
         stream = self.batch
-        fd = os.open(f"{self.mnt}/space/{stream.name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+        fd = os.open(f"{self.mnt}/.protofs/space/{stream.name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
         try:
             while True:
                 for _ in range(r.randrange(1, 20)):

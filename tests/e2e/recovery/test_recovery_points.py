@@ -79,7 +79,7 @@ def test_rsync_of_a_mount_during_collections():
 
 
 def test_cp_of_the_view_during_collections():
-    copies_restore("cp -af {mnt}/wal/. {copy}/")
+    copies_restore("cp -af {mnt}/.protofs/wal/. {copy}/")
 
 
 def test_backup_during_collections():
@@ -158,9 +158,9 @@ def test_a_restore_names_the_file_that_it_cannot_bring_back():
 def test_an_interrupted_copy_names_the_point_before():
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         write(mnt / "file", version(1))
-        shell(f"cp -a {mnt}/wal/. {copy}")
+        shell(f"cp -a {mnt}/.protofs/wal/. {copy}")
         write(mnt / "file", version(2))
-        shell(f"cp -a {mnt}/wal/.point-* {copy}")
+        shell(f"cp -a {mnt}/.protofs/wal/.point-* {copy}")
         at = re.search(r"--at (\S+) restores", protofs("restore", copy, f"{store.base}/new", ok=1).err)
         check(at, "no earlier point is suggested")
         with restored(copy, "--at", at[1]) as new:
@@ -169,14 +169,14 @@ def test_an_interrupted_copy_names_the_point_before():
 
 def test_a_store_that_has_lost_data_does_not_replace_its_backup():
     """It lacks the segments of its checkpoint, and no repair has accepted that."""
-    with Store() as store, Store() as lacking:
+    with Store() as store, Store(init=False) as lacking:
         backup, data = f"{store.base}/backup", random_bytes(MIB)
         with store.mount() as mnt:
             write(mnt / "thesis", data)
             collect(mnt)
         protofs("backup", store, backup)
-        with lacking.mount() as mnt:
-            shell(f"cp {backup}/wal/{max(segments_in(f'{backup}/wal'))}* {mnt}/wal/in/")
+        shell(f"mkdir part && cp {backup}/wal/{max(segments_in(f'{backup}/wal'))}* part", cwd=store.base)
+        protofs("restore", f"{store.base}/part", lacking, "--allow-data-loss")
         refused("backup", lacking, backup, says=["keeps its previous state"])
         with restored(backup) as new:
             check_eq(read(new / "thesis"), data, "the file")
@@ -252,7 +252,7 @@ def test_a_stale_point_file_is_reported():
     """The shell's * does not match the point file."""
     with Store() as store, store.mount() as mnt, temporary_dir() as copy:
         write(mnt / "file", b"old")
-        shell(f"cp -a {mnt}/wal/. {copy} && touch -d yesterday {copy}/.point-*")
+        shell(f"cp -a {mnt}/.protofs/wal/. {copy} && touch -d yesterday {copy}/.point-*")
         write(mnt / "file", b"new")
-        shell(f"cp -af {mnt}/wal/* {copy}")
+        shell(f"cp -af {mnt}/.protofs/wal/* {copy}")
         check_in("much newer", protofs("restore", copy, f"{store.base}/new").err, "the warning")

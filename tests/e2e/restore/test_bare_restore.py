@@ -19,9 +19,9 @@ def fill(mnt):
     """Segments of clients and atoms of ours, a root, an auxiliary file. Returns the pointer of the root and its payload."""
     segment = new_uuid()
     for size in (10, 3 * BLOCK, 100, BLOCK, 7):
-        append(f"{mnt}/space/{segment}", frame(random_bytes(size)))
-    append(f"{mnt}/space/{new_uuid()}", frame(random_bytes(5 * BLOCK - 9)))  # ends where a block does
-    write(f"{mnt}/space/notes.txt", b"a small file", sync=True)
+        append(f"{mnt}/.protofs/space/{segment}", frame(random_bytes(size)))
+    append(f"{mnt}/.protofs/space/{new_uuid()}", frame(random_bytes(5 * BLOCK - 9)))  # ends where a block does
+    write(f"{mnt}/.protofs/space/notes.txt", b"a small file", sync=True)
     payload = random_bytes(2 * BLOCK + 1)
     pointer = put(mnt, payload)
     publish(mnt, pointer)
@@ -35,7 +35,7 @@ def uploaded(store, env=None):
     found = fill(mount)
     wait_for(lambda: cloud_of(mount)["bytes_behind"] == 0, "the tails are uploaded as deltas")
     settle(mount)
-    append(f"{mount}/space/{new_uuid()}", frame(b"the last one"))
+    append(f"{mount}/.protofs/space/{new_uuid()}", frame(b"the last one"))
     protofs("umount", mount, "--flush")
     mount.daemon.wait()
     mount.ended()
@@ -50,13 +50,12 @@ def check_restored(store, directory, pointer, payload):
     with open(os.path.join(directory, "manifest.json")) as file:
         root = json.load(file)["root"]
     check_eq((root["transaction_id"], root["offset"]), tuple(pointer), "the root of the newest manifest")
-    with Store() as fresh, fresh.mount() as mnt:
-        for uuid in store.segments():
-            shutil.copy(os.path.join(directory, uuid), f"{mnt}/wal/in/{uuid}")
-            write(f"{mnt}/.ctl/accept", uuid.encode() + b"\n", flags=os.O_WRONLY)
-        protofs("root", mnt, "set", pointer)
-        check_eq(read(f"{mnt}/atoms/{pointer}"), payload, "the atom of the root")
-        check_eq(read(f"{mnt}/space/notes.txt"), b"a small file", "an auxiliary file")
+    with Store(init=False) as fresh:
+        protofs("restore", directory, fresh, "--allow-data-loss")  # it has no .sum files
+        with fresh.mount() as mnt:
+            protofs("root", mnt, "set", pointer)
+            check_eq(read(mnt / f"atoms/{pointer}"), payload, "the atom of the root")
+            check_eq(read(mnt / "space/notes.txt"), b"a small file", "an auxiliary file")
 
 
 @pytest.mark.short

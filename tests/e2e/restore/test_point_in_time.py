@@ -153,7 +153,7 @@ def test_backups_and_copies_have_times():
         for data in (b"first", b"second"):
             write(mnt / "file", data)
             protofs("backup", mnt, backup)
-            run(["cp", "-af", f"{mnt}/wal/.", copy])
+            run(["cp", "-af", f"{mnt}/.protofs/wal/.", copy])
             times.append(now())
         check_eq([file_at("restore", copy, when) for when in times], [b"first", b"second"], "the points of a copy")
         check_eq(file_at("restore", backup, times[1]), b"second", "the backup")

@@ -30,7 +30,7 @@ def fill(mnt, size=5 * BLOCK + 3):
     """Atoms, a client's segment, a root, all uploaded; the segments as they are then, and the root's atom."""
     for n in (10, BLOCK, size):
         pointer = put(mnt, random_bytes(n))
-    append(f"{mnt}/space/{new_uuid()}", frame(random_bytes(3 * BLOCK)))
+    append(f"{mnt}/.protofs/space/{new_uuid()}", frame(random_bytes(3 * BLOCK)))
     set_root(mnt, pointer)
     settle(mnt)
     return wal(mnt), pointer
@@ -140,7 +140,7 @@ def reports_outage(cloud):
 
 def longest_commit(mnt, seconds):
     """Writes and commits for so long; what the slowest of them took."""
-    name, slowest, end = f"{mnt}/space/{new_uuid()}", 0.0, time.monotonic() + seconds
+    name, slowest, end = f"{mnt}/.protofs/space/{new_uuid()}", 0.0, time.monotonic() + seconds
     while time.monotonic() < end:
         start = time.monotonic()
         append(name, frame(random_bytes(10_000)), sync=True)
@@ -155,7 +155,7 @@ def check_no_secret(store, mount, *secrets):
     """Not in the store, the log, or what the mount says of itself."""
     texts = {"the log": mount.output(), "the command line": " ".join(mount.daemon.command) if mount.daemon else ""}
     for name in ("status", "stats.json", "metrics", "errors", "upload"):
-        texts[name] = read_text(f"{mount}/.ctl/{name}")
+        texts[name] = read_text(f"{mount}/.protofs/.ctl/{name}")
     with open(f"/proc/{mount.pid}/cmdline", "rb") as file:
         texts["cmdline"] = file.read().decode()
     for secret in secrets:
@@ -342,7 +342,7 @@ def test_a_server_that_hangs_takes_no_memory():
         flush(mnt)
         hangs = [server.fault("stall", at=0, seconds=600, times=None, method="PUT"), server.fault("hang", seconds=600, times=None)]
         before = mnt.daemon.memory()[1]
-        name = f"{mnt}/space/{new_uuid()}"
+        name = f"{mnt}/.protofs/space/{new_uuid()}"
         append(name, b"y" * MIB)  # the rest may take longer than a request's timeout
         wait_for(state_is(mnt, "waiting"), "a report of a server that hangs")
         check_eq(cloud_of(mnt)["failures"], 0, "requests that had failed by then")
@@ -373,7 +373,7 @@ def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
         mnt.umount()
         with store.clone("--take-over", "--download=no") as other, other.mount() as there:
             hang = server.fault("hang", seconds=600, times=None, method="GET")
-            path = f"{there}/wal/{pointer.segment}"
+            path = f"{there}/.protofs/wal/{pointer.segment}"
             readers = [subprocess.Popen(["dd", f"if={path}", "of=/dev/null", "bs=1M", "count=1", f"skip={n}", "iflag=direct"],
                                         stderr=subprocess.DEVNULL) for n in range(40)]
             wait_hanging(there, hang, readers)
@@ -415,7 +415,7 @@ def test_a_process_waiting_for_a_server_that_hangs_can_be_killed():
                 # Without O_DIRECT the kernel itself waits for the page, and these two signals do not interrupt that wait.
                 deaf = signals[0] in (signal.SIGTSTP, signal.SIGQUIT)
                 for flag in (os.O_DIRECT,) if deaf else (os.O_DIRECT, 0):
-                    reader = subprocess.Popen([sys.executable, "-c", script, f"{there}/wal/{pointer.segment}", str(5 * n), str(flag)],
+                    reader = subprocess.Popen([sys.executable, "-c", script, f"{there}/.protofs/wal/{pointer.segment}", str(5 * n), str(flag)],
                                               stdout=subprocess.PIPE)
                     readers.append((reader, signals))
             for reader, _ in readers:
@@ -444,7 +444,7 @@ def test_auxiliary_files_on_a_server_that_hangs_block_nothing_else():
         mnt.umount()
         with store.clone() as other, other.mount("cache_max=1M") as there:
             hang = server.fault("hang", seconds=600, times=None, method="GET")
-            readers = [subprocess.Popen(["dd", f"if={there}/space/f{n}", "of=/dev/null", "bs=1M", "iflag=direct"],
+            readers = [subprocess.Popen(["dd", f"if={there}/.protofs/space/f{n}", "of=/dev/null", "bs=1M", "iflag=direct"],
                                         stderr=subprocess.DEVNULL) for n in range(16)]
             wait_hanging(there, hang, readers)
             check(sum(r.poll() is None for r in readers) > 8, "the files were not read from the server")

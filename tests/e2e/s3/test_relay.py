@@ -153,7 +153,7 @@ def test_other_users_get_nothing(tmp_path):
         as_nobody = ["setpriv", "--reuid=nobody", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"]
         run([*as_nobody, "cat", mnt / ".ctl/status"])
         assert "Permission denied" in run([*as_nobody, "cat", mnt / ".ctl/bucket-1,4,0,10,0,roots:,"], ok=1, env={"PATH": os.defpath}).err
-        run([*as_nobody, "dd", "iflag=noatime", f"if={mnt}/.ctl/bucket-1,4,0,10,0,roots:,"], ok=1)
+        run([*as_nobody, "dd", "iflag=noatime", f"if={mnt}/.protofs/.ctl/bucket-1,4,0,10,0,roots:,"], ok=1)
 
 
 @pytest.mark.root("to mount with allow_other")

@@ -69,7 +69,7 @@ class Worker:
         self.made = 0
 
     def path(self, name):
-        return f"{self.mnt}/space/{real(name)}"
+        return f"{self.mnt}/.protofs/space/{real(name)}"
 
     def close_all(self):
         for fd in [*self.slots.values(), self.lock_fd]:
@@ -171,14 +171,14 @@ class Worker:
         os.mknod(self.path(name), 0o644)
 
     def do_fsync_dir(self):
-        fd = os.open(f"{self.mnt}/space", os.O_RDONLY | os.O_DIRECTORY)
+        fd = os.open(f"{self.mnt}/.protofs/space", os.O_RDONLY | os.O_DIRECTORY)
         try:
             os.fsync(fd)
         finally:
             os.close(fd)
 
     def do_list(self):
-        return [n for n in os.listdir(f"{self.mnt}/space") if not n.startswith(HIDDEN)]
+        return [n for n in os.listdir(f"{self.mnt}/.protofs/space") if not n.startswith(HIDDEN)]
 
     def do_refused(self, what, name, segment):
         """Operations that are mostly refused. Only an empty file that replaces the lock changes anything."""
@@ -204,17 +204,17 @@ class Worker:
         elif what == "chmod segment":
             os.chmod(segment_path, 0o600)
         elif what == "write wal":
-            os.close(os.open(f"{self.mnt}/wal/{UUIDS[segment]}", os.O_WRONLY))
+            os.close(os.open(f"{self.mnt}/.protofs/wal/{UUIDS[segment]}", os.O_WRONLY))
         elif what == "exchange":
             rename_with(path, segment_path, RENAME_EXCHANGE)
 
     # ---- Segments, atoms and roots, in their other views ----
 
     def do_wal(self, segment):
-        return read_all(f"{self.mnt}/wal/{UUIDS[segment]}")
+        return read_all(f"{self.mnt}/.protofs/wal/{UUIDS[segment]}")
 
     def do_sum(self, segment):
-        text = read_all(f"{self.mnt}/wal/{UUIDS[segment]}.sum")
+        text = read_all(f"{self.mnt}/.protofs/wal/{UUIDS[segment]}.sum")
         return sums_fit(text, self.do_wal(segment), self.hash_of)
 
     def do_durable(self, segment):
@@ -258,26 +258,26 @@ class Worker:
 
     def kept_roots(self):
         kept = {}
-        for name in os.listdir(f"{self.mnt}/roots"):
+        for name in os.listdir(f"{self.mnt}/.protofs/roots"):
             if name.isdigit():
-                value = json.loads(read_all(f"{self.mnt}/roots/{name}"))
+                value = json.loads(read_all(f"{self.mnt}/.protofs/roots/{name}"))
                 kept[value["seq"] if value["seq"] == int(name) else name] = (value["transaction_id"], value["offset"])
         return kept
 
     def current_root(self):
         try:
-            return int(os.readlink(f"{self.mnt}/roots/current"))
+            return int(os.readlink(f"{self.mnt}/.protofs/roots/current"))
         except FileNotFoundError:
             return None
 
     def do_link(self, name, target):
-        os.symlink(f"../atoms/{target[0]}/{target[1]}", f"{self.mnt}/roots/{name}")
+        os.symlink(f"../atoms/{target[0]}/{target[1]}", f"{self.mnt}/.protofs/roots/{name}")
 
     def do_link_back(self, name, target):
-        os.symlink(str(target), f"{self.mnt}/roots/{name}")
+        os.symlink(str(target), f"{self.mnt}/.protofs/roots/{name}")
 
     def do_move_link(self, name):
-        os.rename(f"{self.mnt}/roots/{name}", f"{self.mnt}/roots/current")
+        os.rename(f"{self.mnt}/.protofs/roots/{name}", f"{self.mnt}/.protofs/roots/current")
 
     def do_in(self, data, how):
         """An atom through atoms/in: s synced, m written in two pieces, r renamed before it is looked at."""

@@ -160,7 +160,7 @@ class Judge:
         self.roots()
 
     def segments(self):
-        for name in os.listdir(f"{self.mnt}/space"):
+        for name in os.listdir(f"{self.mnt}/.protofs/space"):
             need(not name.startswith("space_root.") or name == "space_root.lock", f"{name} has outlived the daemon")
             if len(name) == 36:
                 self.segment(name)
@@ -169,7 +169,7 @@ class Judge:
             need(got >= length, f"segment {name}: {got} bytes are left of {length} that were acknowledged")
 
     def segment(self, name):
-        got = content(f"{self.mnt}/space/{name}")
+        got = content(f"{self.mnt}/.protofs/space/{name}")
         # Longer than any segment of this run, rounded so that it is made once.
         want = self.sent.segments.get(name)
         if want is None:
@@ -181,7 +181,7 @@ class Judge:
 
     def files(self):
         for name, tried in self.sent.versions.items():
-            got, least = content(f"{self.mnt}/space/{name}"), self.promised.files.get(name, 0)
+            got, least = content(f"{self.mnt}/.protofs/space/{name}"), self.promised.files.get(name, 0)
             if not got:
                 need(got is None, f"{name} is empty")
                 removed = [v for v in tried if v % 7 == REMOVED and v >= least]
@@ -202,14 +202,14 @@ class Judge:
 
     def roots(self):
         there, newest = set(), None
-        for name in sorted(filter(str.isdigit, os.listdir(f"{self.mnt}/roots")), key=int):
-            root = json.loads(content(f"{self.mnt}/roots/{name}"))
+        for name in sorted(filter(str.isdigit, os.listdir(f"{self.mnt}/.protofs/roots")), key=int):
+            root = json.loads(content(f"{self.mnt}/.protofs/roots/{name}"))
             newest = root["transaction_id"], root["offset"]
             self.root(name, *newest)
             there.add(newest)
         for n, uuid, offset in self.promised.roots:
             need((uuid, offset) in there, f"root {n} at {uuid}/{offset} is lost")
-        current = content(f"{self.mnt}/space/space_root")
+        current = content(f"{self.mnt}/.protofs/space/space_root")
         if newest:
             current = json.loads(current)
             need((current["transaction_id"], current["offset"]) == newest, f"space_root is {current}, not {newest}")
@@ -233,13 +233,13 @@ class Judge:
         """The store must accept a new segment and a root after recovery."""
         name = lib.new_uuid()
         payload = b"after the cut"
-        with open(f"{self.mnt}/space/{name}", "ab", buffering=0) as file:
+        with open(f"{self.mnt}/.protofs/space/{name}", "ab", buffering=0) as file:
             file.write(HEADER.pack(len(payload), 0) + payload)
             os.fsync(file.fileno())
-        temporary = f"{self.mnt}/space/space_root.1.{name.replace('-', '')}.tmp"
+        temporary = f"{self.mnt}/.protofs/space/space_root.1.{name.replace('-', '')}.tmp"
         with open(temporary, "w", encoding="utf-8") as file:
             file.write(json.dumps({"transaction_id": name, "offset": 0}))
-        os.rename(temporary, f"{self.mnt}/space/space_root")
+        os.rename(temporary, f"{self.mnt}/.protofs/space/space_root")
         need(content(f"{self.mnt}/atoms/{name}/0") == payload, "what was written after the cut is not there")
 
 

@@ -217,7 +217,7 @@ class Client(threading.Thread):
     @staticmethod
     def reasons(mnt):
         try:
-            return "\n" + read_text(f"{mnt}/.ctl/errors")[-1000:]
+            return "\n" + read_text(f"{mnt}/.protofs/.ctl/errors")[-1000:]
         except OSError:
             return ""
 
@@ -240,7 +240,7 @@ class Writer(Client):
             self.stream = Stream(self.rng)
             self.world.streams[self.stream.uuid] = self.stream
         if self.fd is None:
-            self.fd = os.open(f"{mnt}/space/{self.stream.uuid}", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
+            self.fd = os.open(f"{mnt}/.protofs/space/{self.stream.uuid}", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
         return self.fd
 
     def close(self):
@@ -269,7 +269,7 @@ class Writer(Client):
         self.close()
         if self.stream is None:
             return
-        stream, path = self.stream, f"{mnt}/space/{self.stream.uuid}"
+        stream, path = self.stream, f"{mnt}/.protofs/space/{self.stream.uuid}"
         try:
             fd = os.open(path, os.O_WRONLY | os.O_APPEND)
         except FileNotFoundError:
@@ -297,7 +297,7 @@ class Publisher(Writer):
     def step(self, mnt):
         world = self.world
         # Use one descriptor for the whole publication, since a path could lead into the next mount.
-        space = os.open(f"{mnt}/space", os.O_RDONLY | os.O_DIRECTORY)
+        space = os.open(f"{mnt}/.protofs/space", os.O_RDONLY | os.O_DIRECTORY)
         try:
             fd = self.stream_fd(mnt)
             for _ in range(self.rng.randrange(1, 4)):
@@ -336,7 +336,7 @@ class Publisher(Writer):
 
 def current_root(mnt):
     try:
-        return Pointer.of_json(read(f"{mnt}/space/space_root"))
+        return Pointer.of_json(read(f"{mnt}/.protofs/space/space_root"))
     except FileNotFoundError:
         return None
 
@@ -357,7 +357,7 @@ class SmallWriter(Client):
         known = self.world.files.setdefault(name, SmallFile())
         data = content(self.rng.getrandbits(20), 0, self.rng.choice((0, 20, 2000, 20_000)))
         known.maybe = data
-        space = f"{mnt}/space"
+        space = f"{mnt}/.protofs/space"
         write(f"{space}/{name}.new", data, sync=True)
         os.rename(f"{space}/{name}.new", f"{space}/{name}")
         fd = os.open(space, os.O_RDONLY | os.O_DIRECTORY)
@@ -368,7 +368,7 @@ class SmallWriter(Client):
         known.acked, known.maybe = data, None
 
     def look(self, mnt):
-        fd = os.open(f"{mnt}/space", os.O_RDONLY | os.O_DIRECTORY)
+        fd = os.open(f"{mnt}/.protofs/space", os.O_RDONLY | os.O_DIRECTORY)
         try:
             os.fsync(fd)
         finally:
@@ -380,7 +380,7 @@ class SmallWriter(Client):
 
 def check_small(mnt, name, known):
     try:
-        now = read(f"{mnt}/space/{name}")
+        now = read(f"{mnt}/.protofs/space/{name}")
     except FileNotFoundError:
         now = None
     check(now in (known.acked, known.maybe) or (now is None and known.acked is None),
@@ -438,21 +438,21 @@ class Reader(Client):
             oldest = world.roots_acked - 1
             now = current_root(mnt)
             check(now in world.roots[oldest:], f"the root is {now}, older than {world.roots[oldest]}")
-            read_text(f"{mnt}/roots/current")
+            read_text(f"{mnt}/.protofs/roots/current")
         elif kind == 6 and stream and stream.acked:
             acked, generation = stream.acked, world.generation
-            text = os.getxattr(f"{mnt}/wal/{stream.uuid}", "user.protofs.durable").decode()
+            text = os.getxattr(f"{mnt}/.protofs/wal/{stream.uuid}", "user.protofs.durable").decode()
             local = int(dict(item.split("=") for item in text.split())["local"])
             check(local >= acked or generation != world.generation, f"{text} of {stream.uuid}, {acked} acknowledged")
         else:
-            os.listdir(f"{mnt}/wal")
-            json.loads(read_text(f"{mnt}/.ctl/stats.json"))
+            os.listdir(f"{mnt}/.protofs/wal")
+            json.loads(read_text(f"{mnt}/.protofs/.ctl/stats.json"))
 
     def read_range(self, mnt, stream):
         end = stream.acked
         start = self.rng.randrange(end)
         size = min(end - start, self.rng.choice((1, 1000, 65_536, MIB)))
-        fd = os.open(f"{mnt}/wal/{stream.uuid}", os.O_RDONLY)
+        fd = os.open(f"{mnt}/.protofs/wal/{stream.uuid}", os.O_RDONLY)
         try:
             data = os.pread(fd, size, start)
         finally:
@@ -465,7 +465,7 @@ class Reader(Client):
 
 def check_stream(mnt, stream, exact=True):
     """Verifies the whole segment. EXACT: this mount acknowledged it."""
-    path = f"{mnt}/wal/{stream.uuid}"
+    path = f"{mnt}/.protofs/wal/{stream.uuid}"
     if not os.path.exists(path):
         check(stream.acked == 0 or not exact, f"{stream.uuid} is not there, {stream.acked} bytes were acknowledged")
         return 0
@@ -500,7 +500,7 @@ def check_everything(mnt, world):
 
 def check_sums(mnt, stream):
     """Verifies wal/<uuid>.sum against the segment."""
-    for line in read_text(f"{mnt}/wal/{stream.uuid}.sum").splitlines():
+    for line in read_text(f"{mnt}/.protofs/wal/{stream.uuid}.sum").splitlines():
         words = line.split()
         if len(words) == 3 and words[0].isdigit():
             start, size = int(words[0]), int(words[1])

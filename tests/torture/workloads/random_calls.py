@@ -7,7 +7,7 @@ import random
 import lib
 from lib import Store, append, check, check_eq, frame, json_frame, new_uuid, protofs, put, read
 
-VIEWS = ("space", "space", "space", "wal", "wal/in", "wal/in", "atoms", "atoms/in", "atoms/in", "roots", "roots", "roots/by-time",
+VIEWS = ("space", "space", "space", "wal",  "atoms", "atoms/in", "atoms/in", "roots", "roots", "roots/by-time",
          ".ctl", "")
 # No call may fail with these: they mean that the daemon died, or that an internal error leaked.
 NEVER = {errno.ENOTCONN, errno.ECONNABORTED, errno.EFAULT, errno.EINTR, errno.ETIMEDOUT, errno.EBADMSG}

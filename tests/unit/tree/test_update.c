@@ -265,7 +265,7 @@ START_TEST(the_position_omits_what_is_not_logged_yet)
 {
 	const uint64_t before = tree_position(tree);
 
-	OK(tree_set_space_xattr(tree, "user.deferred", slice_of_text("value"), true));
+	OK(tree_adopt(tree, nullptr, 0));
 	ck_assert_uint_eq(tree_position(tree), before);
 	OK(send_new(NODE, appending("next")));
 	ck_assert_uint_eq(tree_position(tree), before + 2);

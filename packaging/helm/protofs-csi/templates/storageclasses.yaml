@@ -1,5 +1,6 @@
 {{- range $name, $class := .Values.storageClasses }}
 {{- $parameters := pick $class "url" "durability" "serviceAccount" }}
+{{- /* It has no effect, but the parameters of an existing class cannot change. */}}
 {{- if $class.recommended }}
 {{- $_ := set $parameters "recommended" "true" }}
 {{- end }}

@@ -4,7 +4,7 @@ import json
 import os
 from dataclasses import dataclass, field
 
-from lib import HEADER, LISTED_VIEWS, Pointer, check, check_eq, read
+from lib import HEADER,  Pointer, check, check_eq, read
 
 Files = dict[str, bytes]  # by path
 
@@ -24,7 +24,7 @@ def read_or_none(path: str) -> bytes | None:
 
 def paths_below(top: str, folder: str = "") -> list[str]:
     with os.scandir(f"{top}/{folder}") as entries:
-        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name not in LISTED_VIEWS | {".protofs"}]
+        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name != ".protofs"]
     return [path for name, is_folder in found for path in (paths_below(top, f"{name}/") if is_folder else [name])]
 
 

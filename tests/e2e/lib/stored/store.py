@@ -180,14 +180,8 @@ def fill(contents):
     contents.append(space, dull(1, PART - 1000))
     contents.set_root(contents.append(space, dull(2, 2000)))
 
-    # A removed segment, and one restored through wal/in.
     removed = new_uuid()
     append(f"{mnt}/space/{removed}", frame(b"nobody needs this"))
-    restored, data = new_uuid(), frame(dull(3, 3000))
-    write(f"{mnt}/wal/in/{restored}", data)
-    write(f"{mnt}/.ctl/accept", restored.encode(), os.O_WRONLY)
-    wait_for(lambda: os.path.exists(f"{mnt}/wal/{restored}"), "the segment that was copied in")
-    contents.segments[restored] = data
     os.unlink(f"{mnt}/space/{removed}")
 
 

@@ -1,4 +1,4 @@
-"""The property `portable`: how it is set, where it travels, and what gc, backup, restore and export do with names."""
+"""What gc, backup, restore and export do with the names of records."""
 import concurrent.futures
 import errno
 import json
@@ -28,100 +28,12 @@ def names(mnt, name=""):
     return mnt / f".protofs/atoms/in/{name}"
 
 
-def is_portable(where):
-    return json.loads(protofs("status", "--json", where, ok=None).out)["portable"]
-
-
 def excludes_older_versions(store):
     return bool(read(f"{store}/superblock")[32] & 128)
 
 
 def gc(where, *args):
     return json.loads(protofs("gc", where, "--atoms", "--json", *args).out)
-
-
-# ---- Setting it ----
-
-@pytest.mark.parametrize("how", ["init", "cluster create", "option", "config of a store", "config of a mount"])
-def test_it_is_set_for_good(how):
-    creates = how in ("init", "cluster create")
-    with Store(init=not creates) as store:
-        if creates:
-            protofs(*how.split(), "--portable", store, *(listening() if how == "cluster create" else ()))
-        else:
-            protofs("config", "set", store, "portable=no")
-            refused("cluster", "create", "--portable", store, code=2, says=["config set"])
-        assert is_portable(store) == excludes_older_versions(store) == creates
-        if how == "config of a store":
-            protofs("config", "set", store, "portable=yes")
-        with store.mount(*(["portable"] if how == "option" else [])) as mnt:
-            if how == "config of a mount":
-                protofs("config", "set", mnt, "portable=yes")
-            assert is_portable(mnt) and excludes_older_versions(store)
-            wait_for(lambda: not is_read_only(mnt), "a leader")
-            write(names(mnt, "ada.json"), ADA, sync=True)
-            for off in ("portable=no", "portable="):
-                refused("config", "set", mnt, off, code=2, says=["cannot be turned off"])
-            mnt.kill9()
-            refused("mount", store, mnt, "-o", "portable=no", code=2, says=["cannot be turned off"])
-            mnt.remount("ro")
-            assert read(names(mnt, "ada.json")) == ADA
-            assert protofs("config", "get", mnt, "portable").out.split()[3:] == ["portable", "yes", "filesystem"]
-            assert "portable   yes\n" in read_text(mnt / ".ctl/status")
-
-
-def test_it_travels_with_the_bucket():
-    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket", "--upload-interval", "100ms") as store:
-        with store.mount() as mnt:
-            write(mnt / "file", b"")
-            protofs("flush", mnt)
-            protofs("clone", f"file://{base}/bucket", f"{base}/replica")
-            with mount_of(f"{base}/replica", "follow", "portable") as replica:
-                assert not is_portable(replica) and "portable has no effect" in replica.output()
-                protofs("config", "set", mnt, "portable=yes")
-                write(names(mnt, "ada.json"), ADA)
-                protofs("flush", mnt)
-                wait_for(lambda: os.path.exists(names(replica, "ada.json")), "the name on the replica")
-        manifests = sorted(name for name in os.listdir(f"{base}/bucket/roots") if name.isdigit())
-        assert [json.loads(read(f"{base}/bucket/roots/{manifests[i]}"))["version"] for i in (0, -1)] == [1, 4]
-        protofs("clone", f"file://{base}/bucket", f"{base}/clone")
-        protofs("restore", f"file://{base}/bucket", f"{base}/restored")
-        for name, *options in (["clone"], ["restored"], ["replica", "take_over"]):
-            assert excludes_older_versions(f"{base}/{name}")
-            with mount_of(f"{base}/{name}", *options) as mnt:
-                assert is_portable(mnt) and read(names(mnt, "ada.json")) == ADA
-
-
-@pytest.mark.short
-def test_it_reaches_every_member():
-    with Cluster(2, patient=True) as cluster:
-        protofs("config", "set", cluster.leader(), "portable=yes")
-        cluster.add()
-        for member in cluster.members:
-            wait_for(lambda: stats(member)["portable"], f"the property on {member.name}")
-            assert excludes_older_versions(member.store)
-
-
-def test_a_mount_by_url_takes_the_choices_of_init():
-    with temporary_dir() as base:
-        url, mnt = f"file://{base}/bucket", f"{base}/mnt"
-        os.mkdir(mnt)
-        refused("mount", url, mnt, "--store", f"{base}/a", "-o", "layout=flat", code=2, says=["standard or files"])
-        refused("mount", "mem:", mnt, "--layout", "files", code=2, says=["mem:"])
-        refused("mount", "mem:", mnt, "--block-size", "1M", code=2, says=["mem:"])
-        refused("mount", url, mnt, "--store", f"{base}/a", "-b", "100K", code=2, says=["multiple of 64K"])
-        for store, node, args in (("a", 7, ["--portable", "--layout", "files", "--block-size", "1M", "-n", "7"]),
-                                  ("a", 7, ["-o", "portable,layout=files,block_size=1M,node=7"]),
-                                  ("b", 8, ["--take-over", "--node", "8"])):
-            protofs("mount", url, mnt, "--store", f"{base}/{store}", *args)
-            assert is_portable(mnt) and not os.path.exists(f"{mnt}/wal")
-            status = protofs("status", mnt).out
-            assert f", node {node}\n" in status and "blocks of 1.0 MiB\n" in status
-            protofs("umount", mnt)
-        for option, says in ("block_size=2M", "block size is 1.0 MiB"), ("node=7", "is node 8"):
-            refused("mount", url, mnt, "--store", f"{base}/b", "-o", option, code=2, says=[says])
-        for store in ("b", "c"):
-            refused("mount", url, mnt, "--store", f"{base}/{store}", "--layout", "standard", code=2, says=["layout is not standard"])
 
 
 @pytest.mark.short
@@ -224,29 +136,25 @@ def test_backup_restore_and_export_keep_names(layout):
             assert [archive.extractfile(member).read() for member in archive if member.isfile()] == [ADA]
 
 
-@pytest.mark.parametrize("stale", [False, True])
 @pytest.mark.parametrize("layout", ["standard", "files"])
-def test_restore_takes_the_portable_state_of_a_file_copy(layout, stale):
+def test_restore_takes_a_file_copy(layout):
     with Store("--layout", layout) as store:
         copy, new = f"{store.base}/Ada's copy", f"{store.base}/new store"
         file = "space" if layout == "files" else "file"
         with store.mount() as mnt:
             pointer = put(mnt, b"root")
             protofs("root", mnt, "set", str(pointer))
-            if stale:
-                run(["cp", "-aT", mnt, copy])
-            protofs("config", "set", mnt, "portable=yes")
             write(names(mnt, "ada.json"), ADA)
-            write(mnt / file, b"newest")
+            write(f"{mnt}/{file}", b"newest")
             run(["cp", "-aT", mnt, copy])
         for args in ["history", copy], ["backup", store, copy]:
             assert "file copy of a portable mount" in protofs(*args, ok=(1, 2)).err
         refused("restore", f"{copy}/.protofs/data", f"{copy}/new", says=["inside the copy"])
-        assert ("may be outdated" in protofs("restore", copy, new).err) == stale
+        protofs("restore", copy, new)
         assert excludes_older_versions(new)
         with mount_of(new) as mnt:
             assert sorted(os.listdir(mnt)) == [".protofs", file]
-            assert read(mnt / file) == b"newest" and read(names(mnt, "ada.json")) == ADA
+            assert read(f"{mnt}/{file}") == b"newest" and read(names(mnt, "ada.json")) == ADA
             assert Pointer.of_json(read_text(mnt / ".protofs/space/space_root")) == pointer
 
 
@@ -288,39 +196,3 @@ def test_a_record_with_a_mistake_keeps_what_it_points_to(text, encoding):
         protofs("gc", store, "--atoms", "--force")
         assert protofs("cat", store, leaf).out == "leaf"
         refused("cat", store, garbage)
-
-
-def test_umount_at_a_terminal_warns_before_it_drops_names():
-    with Store() as store, store.mount() as mnt:
-        write(names(mnt, "a"), ADA)
-        master, terminal = pty.openpty()
-        # The open file keeps the mount, however late the signal comes.
-        with open(master) as screen, open(mnt / "file", "w"), subprocess.Popen([PROTOFS, "umount", mnt], stderr=terminal) as umount:
-            os.close(terminal)
-            assert "drops the names in .protofs/atoms/in (1)" in screen.readline()
-            umount.terminate()
-
-
-def test_names_that_are_not_stored_draw_warnings():
-    advice = "portable=yes"
-    with Store() as store, store.mount() as mnt:
-        put(mnt, b"no name")
-        assert advice not in protofs("status", mnt).out + mnt.output()
-        for name in "a", "b":
-            write(names(mnt, name), ADA)
-        assert mnt.output().count(advice) == 1 and errors_text(mnt) == ""
-        assert advice in protofs("status", mnt).out and stats(mnt)["volatile_names"] == 2
-        assert advice in protofs("mount", store, mnt, "--portable", ok=1).err
-        run(["cp", "-aT", mnt, f"{store.base}/copy"])
-        assert "but not the names in .protofs/atoms/in" in protofs("fsck", f"{store.base}/copy").err
-        said = protofs("umount", mnt, "--lazy").err
-        assert "dropped the names in .protofs/atoms/in (2)" in said and advice in said and "bucket" not in said
-        mnt.daemon.wait()
-        mnt.ended()
-
-        mnt.start()
-        write(names(mnt, "kept"), ADA)
-        protofs("config", "set", mnt, advice)
-        assert advice not in protofs("status", mnt).out + protofs("umount", mnt, "--lazy").err
-        mnt.daemon.wait()
-        mnt.ended()
