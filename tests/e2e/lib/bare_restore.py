@@ -11,14 +11,18 @@ The rule is short. Below wal/<uuid>/ lie blocks, <position>, and deltas, <positi
 [position+from, position+to) of the segment. A segment is what they cover from 0 on without a gap; where two hold the same
 bytes they are equal. Below roots/ lie manifests, JSON, numbered from 1 without a gap. The deltas that the
 newest one carries stand in for missing objects. The ranges that it lists as lost have no valid bytes, whatever the
-objects hold; a restore names them and fails, after writing each segment up to its first gap.
+objects hold; a restore names them and fails, after writing each segment up to its first gap. In a compressed bucket, each object
+lies in the envelope of docs/internals/bucket-format.md.
 """
 import base64
 import json
 import os
 import re
+import struct
 import sys
 from collections import namedtuple
+
+import zstandard
 
 import s3_wire
 
@@ -30,6 +34,25 @@ Piece = namedtuple("Piece", "start end key")  # an object that holds these bytes
 
 class RestoreError(Exception):
     pass
+
+
+def is_compressed(data):
+    return data.startswith(b'{"version":3}\n\0')
+
+
+def plaintext(data):
+    """The contents of an object of a plain or a compressed bucket. Verifies no checksum."""
+    if not is_compressed(data):
+        return data
+    prefix, tag, chunk_size = 72, 16, 128 << 10
+    count = int.from_bytes(data[64:68], "little")
+    size, *stored_sizes = struct.unpack_from(f"<Q28x{count}I", data, prefix)
+    plain, at = bytearray(), prefix + 36 + 4 * count + tag
+    for stored in stored_sizes:
+        chunk, expected = data[at:at + stored], min(chunk_size, size - len(plain))
+        plain += chunk if stored == expected else zstandard.ZstdDecompressor().decompress(chunk, max_output_size=expected)
+        at += stored + tag
+    return bytes(plain)
 
 
 # ---- Where it comes from -------------------------------------------------------------------------
@@ -79,13 +102,16 @@ class Place:
         self.segments, self.manifests, self.others = {}, [], []
         listing = dict(source.list())
         newest = max(filter(MANIFEST.fullmatch, listing), default=None)
-        head = json.loads(source.get(newest)) if newest else {}
+        stored = bytes(source.get(newest)) if newest else b"{}"
+        head = json.loads(plaintext(stored))
         carried, self.lost = head.get("carried", ()), head.get("lost", ())
         self.stand_ins = {delta["key"]: base64.b64decode(delta["bytes"]) for delta in carried if delta["key"] not in listing}
         listing.update((key, len(data)) for key, data in self.stand_ins.items())
         for key, size in listing.items():
             if found := KEY.fullmatch(key):
                 uuid, position, start, end = found[1], int(found[2]), int(found[3] or 0), found[4]
+                if is_compressed(stored):
+                    size = len(self.get(key)) if end is None else int(end) - start
                 if end is not None and size != int(end) - start:
                     raise RestoreError(f"{key} has {size} bytes")
                 self.segments.setdefault(uuid, []).append(Piece(position + start, position + start + size, key))
@@ -98,10 +124,10 @@ class Place:
         self.manifests.sort()
 
     def get(self, key):
-        return self.stand_ins.get(key) or self.source.get(key)
+        return self.stand_ins.get(key) or plaintext(bytes(self.source.get(key)))
 
     def manifest(self, number):
-        return json.loads(self.source.get(f"roots/{number:020d}"))
+        return json.loads(self.get(f"roots/{number:020d}"))
 
     def length(self, uuid):
         """The length of the segment's gap-free prefix."""

@@ -162,7 +162,7 @@ def check_chain(source):
     """Each manifest contains the checksum of its predecessor."""
     remote, before = bare_restore.Place(source), None
     for number in remote.manifests:
-        data = source.get(f"roots/{number:020d}")
+        data = remote.get(f"roots/{number:020d}")
         value = json.loads(data)
         check_eq(value["n"], number, "number of a manifest")
         if before is not None:

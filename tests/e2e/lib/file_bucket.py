@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 
+from bare_restore import plaintext
 from cloud_lib import BLOCK, cloud_of, flush, set_root, settle, wal
 from lib import Store, append, check, check_eq, fail, flip, frame, new_uuid, protofs, put, random_bytes, read, skip, wait_for, write
 
@@ -27,6 +28,10 @@ class Cloud:
     def manifests(self):
         return [k for k in self.keys() if k.startswith("roots/")]
 
+    def manifest(self, key=None):
+        """The newest one, unless KEY names another."""
+        return json.loads(plaintext(read(os.path.join(self.dir, key or self.manifests()[-1]))))
+
     def segments(self):
         wal = os.path.join(self.dir, "wal")
         return sorted(os.listdir(wal)) if os.path.isdir(wal) else []
@@ -37,7 +42,7 @@ class Cloud:
         for _ in range(100):
             names = sorted(os.listdir(folder))
             with contextlib.suppress(FileNotFoundError):
-                return [(name, read(os.path.join(folder, name))) for name in names]
+                return [(name, plaintext(read(os.path.join(folder, name)))) for name in names]
         fail(f"the objects of {segment} keep vanishing")
 
     def assemble(self, segment):
