@@ -350,6 +350,22 @@ static void keep_writers(struct properties *p, struct property_set *values,
 	values->of[PROPERTY_WRITERS] = stored->of[PROPERTY_WRITERS];
 }
 
+/*
+ * Whether VALUES must replace STORED in the tree now. A new owner inherits undated values from the
+ * manifests, which go on carrying them. A transaction for those alone would prevent a take-back.
+ */
+static bool must_store(const struct properties *p, const struct property_set *values,
+		       const struct property_set *stored)
+{
+	if (p->is_member || !property_set_is_portable(stored))
+		return !property_set_equal(values, stored);
+	for (size_t i = 0; i < PROPERTY_COUNT; i++)
+		if (values->of[i].stamp > PROPERTY_UNDATED &&
+		    values->of[i].stamp > stored->of[i].stamp)
+			return true;
+	return false;
+}
+
 /* Before version 0.3.0, a user's file could take the name under which a copy finds the atoms. */
 static void free_reserved_name(struct tree *tree)
 {
@@ -448,7 +464,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		log_info("%s", why.text);
 	if (writes && !property_set_is_portable(&stored))
 		free_reserved_name(tree);
-	if (writes && !property_set_equal(&values, &stored))
+	if (writes && must_store(p, &values, &stored))
 		r = write_tree(tree, &values);
 	if (writes && !tree_is_damaged(tree) && apply_feed(p, tree, &values, &why) < 0 &&
 	    why.code != -EROFS)
