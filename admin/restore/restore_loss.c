@@ -15,6 +15,7 @@
 #include "process/log.h"
 #include "store/remote/properties.h"
 #include "store/store.h"
+#include "tree/layout.h"
 #include "tree/loss.h"
 #include "tree/owners.h"
 
@@ -125,6 +126,11 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 {
 	if (tree_log_is_unreachable(tree))
 		return reterr_set(err, -EIO, "%s", store_why(&naming->loss, -EIO));
+	const struct restore_from *from = naming->from;
+	const enum layout layout =
+		from->overrides_layout ? from->layout : properties_layout_in(tree, from->layout);
+
+	tree_set_layout(tree, layout);
 	int r = tree_describe_loss(tree, log_change, NULL);
 	if (r >= 0)
 		r = name_owners(naming, e, tree);
@@ -135,10 +141,7 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 	if (tree_is_damaged(tree))
 		return -EBADMSG;
 	naming->is_partial = restore_loss_is_partial(tree);
-	const enum layout layout = naming->from->layout;
-	return top_check_layout(
-		tree, naming->from->overrides_layout ? layout : properties_layout_in(tree, layout),
-		err);
+	return top_check_layout(tree, layout, err);
 }
 
 int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr *why)
