@@ -6,9 +6,11 @@ import json
 import os
 import re
 import shutil
+import sys
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import BLOCK, QUICK, cloud_of, flush, set_root, settle, upload_text, wal
 from file_bucket import Cloud, check_bucket, cloned, clouded, fill, tear, uploaded_tail
 from lib import (CHECKOUT, MIB, Pointer, Store, append, check, check_eq, check_errno, check_in, flip, frame, is_read_only,
@@ -114,8 +116,8 @@ def test_fsck_cloud_looks_for_what_the_store_has():
         append(mnt / f"space/{name}", frame(random_bytes(2000)))
         mnt.umount()
         done = store.fsck("--cloud", "--deep")  # data that awaits upload is not a problem
-        # Two segments of atoms, and the two runs and two log headers of the last checkpoint.
-        check_in("of 6 segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
+        # Two segments of atoms, the log with the undo snapshot of the unmount, and the two runs and two log headers of the last checkpoint.
+        check_in("of 7 segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
         check_in("cloud: clean", done.out, "fsck --cloud before the upload")
         empty_bucket(store)
         for how in ("--deep", "--json"):
@@ -494,7 +496,7 @@ def test_ls_cloud_shows_the_objects():
             found = json.loads(protofs("ls", where, "cloud", "--json").out)
             check_eq(sorted(o["key"] for o in found), store.cloud.keys(), f"the keys that ls {where} cloud lists")
             for entry in found:
-                check_eq(entry["size"], os.stat(os.path.join(store.cloud.dir, entry["key"])).st_size, entry["key"])
+                check_eq(entry["size"], len(plaintext(read(os.path.join(store.cloud.dir, entry["key"])))), entry["key"])
                 check_eq((entry["cached"], entry["cache_path"]), (False, None), entry["key"])
                 check(entry["last_modified"], f"{entry['key']} has no time")
         check_in(store.cloud.keys()[0], protofs("ls", store, "cloud").out, "ls as text")
@@ -529,7 +531,7 @@ def test_a_bucket_directory_is_restored():
 def check_second_block_lost(mnt, name, data):
     """wal/ serves copies, so it has zeros for lost bytes."""
     check_eq(read(mnt / f"wal/{name}"), data[:BLOCK] + bytes(BLOCK) + data[2 * BLOCK:], "the bytes around the hole")
-    check_in(f"'wal/{name}', from byte {BLOCK} to byte {2 * BLOCK - 1}", read_text(mnt / ".ctl/lost"), ".ctl/lost")
+    check_in(f"'.protofs/wal/{name}', from byte {BLOCK} to byte {2 * BLOCK - 1}", read_text(mnt / ".ctl/lost"), ".ctl/lost")
 
 
 def test_a_bucket_that_has_lost_an_object_gives_back_the_rest():
@@ -590,13 +592,16 @@ def test_the_manual_restores_by_hand():
         append(mnt / f"space/{new_uuid()}", frame(b"x" * 100))
         settle(mnt)
         want = {n: d for n, d in wal(mnt).items() if d}
-        run(["bash", "-euc", script, "restore-segments", store.cloud.dir, f"{store.base}/out"])
+        refusal = run(["bash", "-euc", script, "restore-segments", store.cloud.dir, f"{store.base}/out"], ok=1).err
+        check_in("run decrypt_bucket.py first", refusal, "what the script says of a compressed bucket")
+        run([sys.executable, os.path.join(CHECKOUT, "scripts/decrypt_bucket.py"), store.cloud.dir, plain := f"{store.base}/plain"])
+        run(["bash", "-euc", script, "restore-segments", plain, f"{store.base}/out"])
         got = {n: read(f"{store.base}/out/{n}") for n in os.listdir(f"{store.base}/out")}
         check_eq(got, want, "the segments")
         # A gap is named, never filled; all else is there, also for `restore`, which needs no root.
         name = pointer.segment
-        os.unlink(f"{store.cloud.dir}/wal/{name}/{BLOCK:020}")
-        done = run(["bash", "-euc", script, "restore-segments", store.cloud.dir, f"{store.base}/out"])
+        os.unlink(f"{plain}/wal/{name}/{BLOCK:020}")
+        done = run(["bash", "-euc", script, "restore-segments", plain, f"{store.base}/out"])
         check_in(f"{name} ends at byte {BLOCK}: ", done.err, "what the script says of a gap")
         want[name] = want[name][:BLOCK]
         got = {n: read(f"{store.base}/out/{n}") for n in os.listdir(f"{store.base}/out")}

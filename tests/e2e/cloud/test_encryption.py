@@ -19,7 +19,8 @@ from pathlib import Path
 
 import pytest
 
-from cloud_lib import BLOCK, PREFIX, cloud_of, flush
+from cloud_lib import BLOCK, PREFIX, cloud_of, flush, settle
+from file_bucket import clouded
 from lib import (MIB, PATIENCE, PROTOFS, Store, check, check_eq, check_in, flat, flip, protofs, random_bytes, read, read_text,
                  refused, run, stats, temporary_dir, wait_for, words, write)
 from s3_lib import clean_environment, new_bucket, rgw
@@ -386,7 +387,7 @@ def secrets_sent(server, *init_args):
             write(mnt / "big", b"".join(known["block"] + random_bytes(BLOCK) for _ in range(4)), sync=True)
             os.mkdir(mnt / f"snap/{name['snapshot']}")
             protofs("flush", mnt)
-        if init_args:
+        if "--key-file" in init_args:
             key = recovery_key(store).strip().removeprefix("protofs-key-")
             known |= {"passphrase": PASSPHRASE.encode(), "key": bytes.fromhex(key), "key as text": key.encode()}
             protofs("key", "passwd", store, "--key-file", "-", env=env, input=PASSPHRASE)
@@ -399,7 +400,7 @@ def secrets_sent(server, *init_args):
 
 
 def test_no_request_to_a_real_server_shows_a_name_a_byte_or_a_key():
-    found, known = secrets_sent(rgw())
+    found, known = secrets_sent(rgw(), "--compression", "none")
     check_eq(found, known, "what the search finds in the requests of a plain bucket")
     for compression in ("none", "zstd"):
         check_eq(secrets_sent(rgw(), "--key-file", "-", "--compression", compression)[0], set(), "what was sent in the clear")
@@ -411,6 +412,7 @@ def test_the_independent_script_decrypts_a_bucket(real_key_cost):
         upload(store, data)
         script = [sys.executable, TOP / "scripts/decrypt_bucket.py", store.bucket]
         check_in("wrong", run([*script, plain, "-"], input="another passphrase", ok=1).err, "what the script says")
+        check_in("add SECRET_FILE", run([*script, plain], ok=1).err, "what the script says without a secret")
         run([*script, plain, store.secret])
         run([*script, f"{plain}2", store / "cloud.key"])
         run([*script, f"{plain}3", "-"], input=" " + recovery_key(store).upper())
@@ -420,16 +422,34 @@ def test_the_independent_script_decrypts_a_bucket(real_key_cost):
             check_eq(read(mnt / "file"), data, "the file in the decrypted bucket")
 
 
+def test_the_independent_script_reads_a_bucket_that_is_only_compressed():
+    with clouded(block="1M") as store, Store(init=False) as restored:
+        data, plain = words(300_000) + random_bytes(300_000), f"{store.base}/plain"
+        with store.mount() as mnt:
+            write(mnt / "file", data, sync=True)
+            settle(mnt)
+        script = [sys.executable, TOP / "scripts/decrypt_bucket.py", store.cloud.dir]
+        check_in("not an encrypted bucket", run([*script, plain, "-"], input=PASSPHRASE, ok=1).err, "what the script says to a secret")
+        run([*script, plain])
+        check_in("can be read as it is", run([*script[:2], plain, f"{plain}2"], ok=1).err, "what the script says of a plain bucket")
+        protofs("restore", plain, restored.dir)
+        with restored.mount() as mnt:
+            check_eq(read(mnt / "file"), data, "the file in the decompressed bucket")
+        key = max(store.cloud.keys(), key=lambda key: os.path.getsize(f"{store.cloud.dir}/{key}"))
+        flip(f"{store.cloud.dir}/{key}", os.path.getsize(f"{store.cloud.dir}/{key}") - 20_000)  # in a raw chunk, which zstd never sees
+        check_in(f"{key}: it is corrupt", run([*script, f"{plain}3"], ok=1).err, "what the script says of damage")
+
+
 def test_sqlite_commits_are_compressed():
     with Store(init=False) as store:
         protofs("init", store.dir, "--cloud", f"file://{store.base}/bucket", "--key-file", secret_file(store.base, PASSPHRASE))
         with store.mount("upload_interval=1h") as mnt, contextlib.closing(sqlite3.connect(mnt / "db", isolation_level=None)) as db:
             db.executescript("pragma journal_mode=wal; pragma synchronous=full;"
                              "create table t(id integer primary key, name text, body text); create index by_name on t(name)")
-            for _ in range(3000):
+            for _ in range(1000):
                 db.execute("insert into t(name, body) values (?, ?)", (random_bytes(8).hex(), words(400)))
             flush(mnt)
             plain = cloud_of(mnt)["bytes_uploaded"]  # the segments themselves may have been collected by now
         stored = sum(map(len, contents(f"{store.base}/bucket").values()))
     print(f"      {stored / MIB:.1f} MiB in the bucket for {plain / MIB:.1f} MiB")
-    check(plain > 30 * MIB and stored <= 12 * MIB, f"{stored} bytes in the bucket for {plain}")
+    check(plain > 10 * MIB and stored <= 4 * MIB, f"{stored} bytes in the bucket for {plain}")
