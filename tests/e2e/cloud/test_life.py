@@ -27,42 +27,42 @@ TAKE_OVERS = [
     " misdirect_owner rolled_back, misdirect_new_store, take_back_older_bucket",
 ]
 CLAIMS = [
-    "claim lazy portable: seize b backed_up, use_deposed_store, move a release, use_released_store, stop_in_outage c,"
+    "claim lazy no_undo: seize b backed_up, use_deposed_store, move a release, use_released_store, stop_in_outage c,"
     " stop_for_two_waiters, lose_disk b",
-    "claim cloud: kill_in_claim b released, kill_in_stop release, lose_race c holds, misdirect_released_store unreachable,"
-    " create_stranger raced, seize a running",
+    "claim cloud standard uncompressed: kill_in_claim b released, kill_in_stop release, lose_race c holds,"
+    " misdirect_released_store unreachable, create_stranger raced, seize a running",
 ]
 REPAIRS_AND_RESTORES = [
-    "portable encrypted: undelete record snapshot, undelete file bucket, revert_to_snapshot",
-    "claim portable: gc compact, move b release, gc compact, try_restore cp, restore backup, export bucket",
-    "claim created portable quota: write, root rollback, snapshot, roll_back_snapshot, gc files, rewrite_record sed, exceed_quota,"
+    "encrypted no_undo standard: undelete record snapshot, undelete file bucket, revert_to_snapshot",
+    "claim no_undo standard uncompressed: gc compact, move b release, gc compact, try_restore cp, restore backup, export bucket",
+    "claim quota: write, root rollback, snapshot, roll_back_snapshot, gc files, rewrite_record sed, exceed_quota,"
     " replace_record shell, replace_record lines, restart umount, kill_during snapshot umount, try_restore cp, copy_back rsync",
     "claim encrypted: move b signal, damage_store data_and_table stopped, damage_bucket manifest missing stopped, lose_bucket stopped,"
     " move a signal, roll_back_bucket move stopped, move b signal, damage_both nothing, export bucket",
-    "claim: damage_bucket newest_manifest corrupt crashed, damage_store part crashed, lose_roots files away unreachable",
+    "claim uncompressed: damage_bucket newest_manifest corrupt crashed, damage_store part crashed, lose_roots files away unreachable",
     "claim lazy: stop_for_two_waiters, roll_back_bucket move crashed",
     "claim evicting small_blocks: lose_bucket running, heal_bucket, return_with_last_copy, restore backup, evict gc",
-    "small_blocks: return_with_last_copy #50",
+    "no_undo small_blocks uncompressed: return_with_last_copy #50",
     "encrypted evicting small_blocks: evict_by_path, pin evicted crashed",
 ]
 CLUSTERS_AND_PRUNING = [
     "cluster cloud: gc compact, promote, misdirect_cluster unreachable, force_both_members",
-    "cluster encrypted quota: recover_cluster, take_over_cluster",
+    "cluster encrypted no_undo quota standard: recover_cluster, take_over_cluster",
     "short_retention: pause_while_pruning committing, pause_while_pruning claiming",
 ]
 SHARED = [
     "cluster shared: write, snapshot, promote, gc compact, misdirect_cluster unreachable, force_both_members",
-    "cluster cloud encrypted feed portable quota shared: exceed_quota, recover_cluster, write, take_over_cluster",
+    "cluster cloud encrypted feed quota shared: exceed_quota, recover_cluster, write, take_over_cluster",
 ]
 LAPTOPS = [
     "claim lazy: travel b offline returns, travel c paused seized",
-    "claim cloud created encrypted portable: travel c offline seized, travel b paused returns",
+    "claim cloud encrypted: travel c offline seized, travel b paused returns",
     "lazy: pause_upload umount, pause_upload crash",
 ]
 FEEDS = [
-    "claim feed portable: roll_back_records, move b release, kill_during gc mount, gc compact, restore backup, roll_back_records",
-    "feed lazy portable: follow b, replace_record shell, seize c running, gc all, roll_back_bucket move crashed",
-    "cluster feed portable: replace_record lines, promote, recover_cluster, take_over_cluster",
+    "claim feed: roll_back_records, move b release, kill_during gc mount, gc compact, restore backup, roll_back_records",
+    "feed lazy no_undo standard: follow b, replace_record shell, seize c running, gc all, roll_back_bucket move crashed",
+    "cluster feed: replace_record lines, promote, recover_cluster, take_over_cluster",
 ]
 FULL_DISKS = ["claim small_disk: fill_disk running, move b signal, fill_disk crashing"]
 
@@ -104,7 +104,7 @@ def test_a_printed_plan_can_be_repeated():
 
 
 def test_shrinking_keeps_only_what_the_failure_needs():
-    plan = Plan.parse("claim lazy portable quota: write, move b release #4, snapshot, exceed_quota, gc all, write, restart umount")
+    plan = Plan.parse("claim lazy no_undo quota: write, move b release #4, snapshot, exceed_quota, gc all, write, restart umount")
     shrunk = plan.shrink(lambda plan: "lazy" in plan.traits and {"move", "gc"} <= {step.name for step in plan.steps})
     assert str(shrunk) == "claim lazy: move b release #4, gc all, restart umount"
 

@@ -2,9 +2,10 @@
 import errno
 import json
 import os
+from collections.abc import Container
 from dataclasses import dataclass, field
 
-from lib import HEADER,  Pointer, check, check_eq, read
+from lib import HEADER, VIEWS, Pointer, check, check_eq, read
 
 Files = dict[str, bytes]  # by path
 
@@ -22,14 +23,14 @@ def read_or_none(path: str) -> bytes | None:
         return None
 
 
-def paths_below(top: str, folder: str = "") -> list[str]:
+def paths_below(top: str, folder: str = "", views: Container[str] = (".protofs",)) -> list[str]:
     with os.scandir(f"{top}/{folder}") as entries:
-        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name != ".protofs"]
+        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name not in views]
     return [path for name, is_folder in found for path in (paths_below(top, f"{name}/") if is_folder else [name])]
 
 
-def check_paths(top: str, files: Files) -> None:
-    found = set(paths_below(top))
+def check_paths(top: str, files: Files, views: Container[str] = (".protofs",)) -> None:
+    found = set(paths_below(top, views=views))
     check(found == set(files), f"{top} lacks {sorted(set(files) - found)}, and should not have {sorted(found - set(files))}")
 
 
@@ -71,7 +72,7 @@ class Contents:
     files: Files = field(default_factory=dict)
     snapshots: dict[str, Files] = field(default_factory=dict)
     atoms: dict[Pointer, bytes] = field(default_factory=dict)  # JSON records; each may point to an earlier one
-    names: dict[str, Pointer] = field(default_factory=dict)  # by path; only those that a portable filesystem stores
+    names: dict[str, Pointer] = field(default_factory=dict)  # by path
     roots: dict[int, bytes] = field(default_factory=dict)  # the files of roots/, with pointer and time
     settings: dict[str, str] = field(default_factory=dict)
 
@@ -93,20 +94,22 @@ class Contents:
 
     def check_mount(self, mnt: str) -> None:
         check_files(mnt, self.files)
-        named = [name for name in os.listdir(f"{views_of(mnt)}/snap") if not (name.startswith("undo-") and "undo" in self.settings)]
+        named = [name for name in os.listdir(f"{views_of(mnt)}/snap") if not name.startswith("undo-") or self.settings["undo"] == "no"]
         check_eq(sorted(named), sorted(self.snapshots), f"the snapshots of {mnt}")
         for name, files in self.snapshots.items():
             check_files(f"{views_of(mnt)}/snap/{name}", files)
         check_bytes(f"{mnt}/atoms", {str(pointer): record for pointer, record in self.atoms.items()})
-        if self.settings["portable"] == "yes":
-            found = {name: pointer_of(mnt, name) for name in paths_below(f"{mnt}/atoms/by-name")}
-            check_eq(found, self.names, f"the names of {mnt}")
-            check_bytes(f"{mnt}/atoms/by-name", {name: self.atoms[pointer] for name, pointer in self.names.items()})
+        found = {name: pointer_of(mnt, name) for name in paths_below(f"{mnt}/atoms/by-name")}
+        check_eq(found, self.names, f"the names of {mnt}")
+        check_bytes(f"{mnt}/atoms/by-name", {name: self.atoms[pointer] for name, pointer in self.names.items()})
         self._check_newest_root(views_of(mnt))
 
     def check_export(self, top: str) -> None:
-        check_files(top, self.readable() | {path: self.files[path] for path in self.lost() if os.path.exists(f"{top}/{path}")})
-        top += "/.protofs" * ("layout" in self.settings)
+        files = self.readable() | {path: self.files[path] for path in self.lost() if os.path.exists(f"{top}/{path}")}
+        is_standard = self.settings["layout"] == "standard"
+        check_paths(top, files, VIEWS if is_standard else (".protofs",))
+        check_bytes(top, files)
+        top += "" if is_standard else "/.protofs"
         for pointer, record in self.atoms.items():
             check_eq(read(f"{top}/space/{pointer.segment}")[pointer.offset + HEADER.size:][:len(record)], record, f"the atom {pointer}")
         check_bytes(f"{top}/atoms/in", {name: self.atoms[pointer] for name, pointer in self.names.items()})

@@ -254,7 +254,7 @@ class Machine:
         return bool(is_mounted(self.mnt))
 
     def status(self) -> Any:
-        return stats(self.views)
+        return stats(self.mnt)
 
     @property
     def views(self) -> str:

@@ -1,7 +1,7 @@
 """
 The plan of a life. As text, it has the traits of the configuration, a colon, and the steps with their arguments:
 
-    claim portable: write #7, move b umount, lose_bucket stopped
+    claim lazy: write #7, move b umount, lose_bucket stopped
 
 The optional number seeds the small choices within a step, such as the file to overwrite.
 """
@@ -15,21 +15,22 @@ LENGTH = 8
 # Each trait, and the share of lives that draw it.
 TRAITS = {
     "claim": 0.55,           # every mount has --claim; otherwise machines take over
-    "portable": 0.5,
-    "created": 0.3,          # the defaults of `protofs create`, which replaces `init`; implies portable
+    "no_undo": 0.3,          # these three each turn a default off
+    "uncompressed": 0.3,
+    "standard": 0.3,         # the layout
     "encrypted": 0.25,
     "cloud": 0.4,            # durability=cloud
     "lazy": 0.5,             # uploads only on request, so that a crash leaves a backlog
     "quota": 0.25,
     "short_retention": 0.25,
-    "small_blocks": 0.3,     # and compression; `init` creates the filesystem, instead of a mount by URL
+    "small_blocks": 0.3,     # `create` makes the filesystem, instead of a mount by URL
     "evicting": 0.15,        # implies small blocks
     "small_disk": 0.2,       # each machine has a tmpfs, which needs root
     "cluster": 0.06,
     "s3": 0.15,              # on a mock server; otherwise the bucket is a directory
     "ceph": 0,               # with s3: on a real server
     "azurite": 0,            # with s3: on Azure's emulator
-    "feed": 0.7,             # with portable: changes_keep, and readers that mirror the records
+    "feed": 0.7,             # changes_keep, and readers that mirror the records
     "shared": 0.5,           # with cluster: writers=any, and the follower changes the files too
 }
 NOT_IN_A_CLUSTER = {"claim", "small_blocks", "evicting", "small_disk"}
@@ -98,10 +99,6 @@ class Plan:
         traits = frozenset(trait for trait, share in TRAITS.items() if rng.random() < share).union(given).difference(excluded)
         if "evicting" in traits:
             traits |= {"small_blocks"}
-        if "created" in traits:
-            traits |= {"portable"}
-        if "portable" not in traits:
-            traits -= {"feed"}
         if "cluster" in traits:
             traits -= NOT_IN_A_CLUSTER
         else:
@@ -126,8 +123,6 @@ class Plan:
         possible = set(TRAITS) - (NOT_IN_A_CLUSTER if "cluster" in self.traits else {"shared"})
         if "small_blocks" not in self.traits:
             possible.discard("evicting")
-        if "portable" not in self.traits:
-            possible -= {"created", "feed"}
         return sorted(self.traits - possible) + [str(one) for one in self.steps if not one.fits(self.traits)]
 
     def simplifications(self) -> Iterator["Plan"]:

@@ -29,6 +29,8 @@ MACHINES = "a b c"
 SIZES = (30, 5000, 150_000)  # the largest is not embedded in the log
 SMALL_BLOCK = 64 << 10
 DISK_MAX = 16 * MIB
+NOT_DEFAULT = {"no_undo": ("undo", "no"), "uncompressed": ("compression", "none"), "standard": ("layout", "standard")}  # by trait
+DEFAULTS = {"undo": "yes", "compression": "zstd", "layout": "records"}  # never passed as flags
 SECRET = "confidential"  # in every name and record, so that plaintext in a bucket shows
 
 
@@ -54,7 +56,7 @@ class PendingWrite:
     def __init__(self, world: "World", machine: Machine) -> None:
         self.machine, self.path, self.data = machine, world.new_name(SECRET), world.new_bytes(500)
         write(source := f"{world.site.base}/{self.path}", self.data)
-        top = f"{machine.mnt}/{'.protofs' if 'created' in world.traits else '.ctl'}/.."  # fails if unmounted
+        top = f"{machine.mnt}/{'.ctl' if 'standard' in world.traits else '.protofs'}/.."  # fails if unmounted
         command = ["dd", f"if={source}", f"of={top}/{self.path}", "bs=4k", "conv=fsync"]
         world.site.record(machine.name, *command)
         self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
@@ -121,19 +123,17 @@ class World:
         return {"durability": "cloud" if "cloud" in self.traits else "quorum" if self.cluster else "local",
                 "upload_interval": "1h" if "lazy" in self.traits else "100ms",
                 "bucket_keep": "1s" if "short_retention" in self.traits else "2d",
-                "portable": "yes" if "portable" in self.traits else "no",
-                **({"layout": "records", "undo": "yes", "compression": "zstd"} if "created" in self.traits else {}),
+                **DEFAULTS,
+                **dict(setting for trait, setting in NOT_DEFAULT.items() if trait in self.traits),
                 **({"changes_keep": "7d"} if "feed" in self.traits else {}),
                 **({"writers": "any"} if "shared" in self.traits else {}),
-                **({"quota": "64M"} if "quota" in self.traits else {}),
-                **({"compression": "zstd"} if "small_blocks" in self.traits else {})}
+                **({"quota": "64M"} if "quota" in self.traits else {})}
 
     def encryption_flags(self) -> list[str]:
         return ["--encrypt", "--key-file", self.passphrase] if "encrypted" in self.traits else []
 
     def block_flags(self) -> list[str]:
-        small = [f"--block-size={SMALL_BLOCK}", "--compression=zstd"] * ("small_blocks" in self.traits)
-        return small + ["--recommended"] * ("created" in self.traits)
+        return [f"--block-size={SMALL_BLOCK}"] * ("small_blocks" in self.traits) + ["--compression=none"] * ("uncompressed" in self.traits)
 
     def format_flags(self) -> list[str]:
         return self.block_flags() + self.encryption_flags()
@@ -143,14 +143,13 @@ class World:
 
     def creation_flags(self) -> list[str]:
         flags = [f"--{name.replace('_', '-')}={value}" for name, value in self.initial_settings().items()
-                 if name not in ("portable", "compression", "layout", "undo")]
-        return flags + ["--portable"] * ("portable" in self.traits and "created" not in self.traits) + self.format_flags()
+                 if name != "compression" and value != DEFAULTS.get(name)]
+        return flags + self.format_flags()
 
     def create(self) -> None:
         self.contents, self.key_flags, self.open_segment = Contents(settings=self.initial_settings()), [], None
         if "small_blocks" in self.traits:
-            command = "create" if "created" in self.traits else "init"
-            self.owner.run(command, self.owner.store, "--cloud", self.site.url, *self.creation_flags())
+            self.owner.run("create", self.owner.store, "--cloud", self.site.url, *self.creation_flags())
             self.mount_owner()
         else:
             self.mount_owner(*self.creation_flags())
@@ -289,8 +288,7 @@ class World:
     def store_record(self) -> Pointer:
         """It may replace an earlier record of the same name."""
         record, number, folder = self.new_record(), self.random.randrange(4), f"{self.owner.mnt}/atoms/in"
-        depth = max(number - 1, 0) if self.contents.settings["portable"] == "yes" else 0
-        name = f"{SECRET}/" * depth + f"{SECRET}{number}.json"
+        name = f"{SECRET}/" * max(number - 1, 0) + f"{SECRET}{number}.json"
         os.makedirs(os.path.dirname(f"{folder}/{name}"), exist_ok=True)
         write(f"{folder}/new.json", record)
         os.rename(f"{folder}/new.json", f"{folder}/{name}")
@@ -309,8 +307,7 @@ class World:
         pointer: Pointer = pointer_of(self.owner.mnt, name)
         self.site.note(f"{self.owner.name} stores atoms/in/{name} as {pointer}")
         self.contents.atoms[pointer] = record
-        if self.contents.settings["portable"] == "yes":
-            self.contents.names[name] = pointer
+        self.contents.names[name] = pointer
         return pointer
 
     def commit(self) -> None:
@@ -321,7 +318,7 @@ class World:
         self.site.note(f"{self.owner.name} appends space/{pointer}, and publishes it")
         append(path, frame(record, JSON))
         self.contents.atoms[pointer] = record
-        publish(self.owner.views, pointer)
+        publish(self.owner.mnt, pointer)
         self.expect_root(pointer)
 
     def expect_root(self, pointer: Pointer) -> None:

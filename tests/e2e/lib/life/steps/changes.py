@@ -59,7 +59,7 @@ def rewrite_record(world: World, tool: str) -> None:
     gc(world, "atoms")
 
 
-@step(2, {"shell": "", "lines": "portable"})
+@step(2, "shell lines")
 def replace_record(world: World, tool: str) -> None:
     """Writes a record of atoms/by-name with other contents, and then with the same."""
     key, mnt = f"{SECRET}{world.random.randrange(4)}", world.owner.mnt

@@ -1,4 +1,4 @@
-"""Steps that read a copy of the filesystem: the continued backup, the bucket, or a portable copy by cp or rsync."""
+"""Steps that read a copy of the filesystem: the continued backup, the bucket, or a file copy by cp or rsync."""
 import contextlib
 import os
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from ..plan import step
 from ..world import World
 
 TOOLS = {"cp": ["cp", "-aT"], "rsync": ["rsync", "-aHAX", "-@-1", "--delete"]}
-SOURCES = {"backup": "", "bucket": "", "cp": "portable", "rsync": "portable"}
+SOURCES = "backup bucket cp rsync"
 
 
 def locate(world: World, source: str) -> list[str]:
@@ -42,7 +42,7 @@ def readable(world: World, source: str) -> Iterator[list[str]]:
 
 
 def check_restored(world: World, source: str, machine: Machine) -> Contents:
-    """A portable copy has no snapshots, and only the newest root, which gets a new number."""
+    """A file copy has no snapshots, and only the newest root, which gets a new number."""
     contents = world.contents
     if source in TOOLS:
         contents = replace(contents, snapshots={}, roots=roots_of(machine.mnt))
@@ -68,7 +68,7 @@ def try_restore(world: World, source: str) -> None:
     visitor.stop()
 
 
-@step(3, SOURCES | {"store": ""})
+@step(3, f"{SOURCES} store")
 def export(world: World, source: str) -> None:
     with readable(world, source) as where:
         done = world.owner.run("export", *where, "--to", top := world.new_path("export"), ok=(0, FAILED))
@@ -113,9 +113,9 @@ def restore(world: World, source: str) -> None:
     world.work()
 
 
-@step(1.5, "cp rsync", needs="portable -cluster")
+@step(1.5, "cp rsync", needs="-cluster")
 def copy_back(world: World, tool: str) -> None:
-    """All but a portable copy is lost. The tool copies that into a new filesystem, which continues the backup."""
+    """All but a file copy is lost. The tool copies that into a new filesystem, which continues the backup."""
     (path,), contents = locate(world, tool), world.contents
     lose_all_but(world, [])
     world.owner = world.machines["b" if "small_blocks" in world.traits else "a"]

@@ -163,7 +163,7 @@ def prepare_bucket(world: World, kind: str) -> object:
         # A history with fewer roots or manifests would pass for a rollback.
         pointer = put(visitor.mnt, b"other")
         while max(roots_of(visitor.mnt), default=0) < max(world.contents.roots):
-            publish(visitor.views, pointer)
+            publish(visitor.mnt, pointer)
         while world.bucket.manifests()[-1] < newest + 10:
             write(f"{visitor.mnt}/other", b"other", sync=True)
         visitor.stop()

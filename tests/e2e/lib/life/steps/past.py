@@ -19,7 +19,7 @@ def ask(world: World, command: str, path: str, *flags: str) -> Any:
 def delete_snapshots(world: World, *names: str | None) -> None:
     for name in filter(None, names):
         done = world.owner.run("snapshot", "delete", world.owner.mnt, name, ok=(0, 1))
-        gave_way = "created" in world.traits and "no snapshot 'before-revert-" in done.err
+        gave_way = "no_undo" not in world.traits and "no snapshot 'before-revert-" in done.err
         check(done.code == 0 or gave_way, done.err)
 
 
@@ -58,7 +58,7 @@ def roll_back_records(world: World) -> None:
     world.store_record()
 
 
-@step(3, {"file": "", "record": "portable"}, {"snapshot": "", "bucket": "-short_retention"})
+@step(3, "file record", {"snapshot": "", "bucket": "-short_retention"})
 def undelete(world: World, kind: str, source: str) -> None:
     """Two versions outlast their deletion and a collection. The second revert is undone."""
     owner, name, temporary = world.owner, f"{world.new_name(SECRET)}.json", []
@@ -80,7 +80,7 @@ def undelete(world: World, kind: str, source: str) -> None:
     for when, data in ([], versions[1]), (["--at", found[1]["time"]], versions[0]), ([], versions[1]):
         temporary.append(ask(world, "revert", path, *when, *flags)["saved"])
         check_eq(lib.read(f"{owner.mnt}/{path}"), data, f"{path} after a revert")
-    if "undo" in world.contents.settings:  # then the undeletion has taken a snapshot too, which saves no version
+    if "no_undo" not in world.traits:  # then the undeletion has taken a snapshot too, which saves no version
         temporary += [one for one in os.listdir(f"{views_of(owner.mnt)}/snap") if one.startswith("before-revert-") and one not in temporary]
     delete_snapshots(world, *temporary)
     if kind == "file":
