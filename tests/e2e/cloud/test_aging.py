@@ -39,7 +39,7 @@ def test_files_that_never_change_are_copied_once():
 
 @pytest.mark.parametrize("kind", ["local", "bucket"])
 def test_short_mounts_collect_their_garbage(kind):
-    with clouded(block="5M") if kind == "bucket" else Store() as store:
+    with clouded("--undo=no", block="5M") if kind == "bucket" else Store("--undo=no") as store:
         for night in range(10):
             with store.mount() as mnt:
                 write(mnt / f"report{night}", DATA[night:200_000], sync=True)

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import QUICK, cloud_of, faulty, flush, settle
 from file_bucket import cloned, clouded
 from lib import MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, read, run, stats, temporary_dir, wait_for, write
@@ -88,7 +89,7 @@ def test_the_index_grows_with_its_segment_and_leaves_with_it():
 
 def test_a_bad_index_only_costs_a_download_and_a_new_owner_rebuilds_a_missing_one():
     segment = new_uuid()
-    with clouded() as store, clouded() as other:
+    with clouded("--compression=none") as store, clouded("--compression=none") as other:
         for each, sizes in (store, SMALL), (other, SMALL[::-1]):
             with each.mount() as mnt:
                 append_atoms(mnt, segment, sizes)
@@ -165,7 +166,7 @@ def test_an_index_is_used_only_on_its_timeline(pruned, tmp_path):
                 commit(mnt)
             append_atoms(mnt, segment, SMALL)
             flush_index(store, mnt, segment)
-            origin = int.from_bytes(read(index_of(store, segment)[-1])[40:48], "little")
+            origin = int.from_bytes(plaintext(read(index_of(store, segment)[-1]))[40:48], "little")
             if pruned:
                 commit_until_pruned(store, mnt, origin)
         with cloned(store) as clone, clone.mount() as there:

@@ -294,7 +294,7 @@ def test_a_pin_replaces_torn_cache_files():
 
 
 def test_an_explicit_gc_announces_its_download():
-    with clouded() as store, store.mount("disk_max=1G") as mnt:
+    with clouded("--undo=no") as store, store.mount("disk_max=1G") as mnt:
         for name in "abcd":
             write(mnt / name, DATA, sync=True)
         mnt.remount()

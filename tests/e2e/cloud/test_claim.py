@@ -11,6 +11,7 @@ import threading
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import drain, flush
 from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_errno, check_in, detach, die_with_parent, is_mounted, protofs,
                  read, read_text, refused, temporary_dir, wait_for, write)
@@ -165,7 +166,8 @@ def test_one_of_two_claimants_wins(site, bucket):
     winner.stop()
     loser.await_mount()
     loser.has("file")
-    check_eq(a.litter() + b.litter(), [], "stores that were set aside")
+    # Two stores with one identity: that of the loser holds the settings, and so is not empty.
+    check_eq((len(winner.litter()), len(loser.litter())), (0, int("copied" in bucket)), "stores that were set aside")
 
 
 @pytest.mark.parametrize("arrives", [False, True])
@@ -366,7 +368,7 @@ def objects(server, folder=""):
 
 
 def data_object(server):
-    return next(key for key in objects(server, "wal/") if DATA[:100000] in server.buckets["bucket"][key].data)
+    return next(key for key in objects(server, "wal/") if DATA[:100000] in plaintext(bytes(server.buckets["bucket"][key].data)))
 
 
 def session(machine, name, data=None):
@@ -541,7 +543,7 @@ def test_an_outdated_store_repairs_the_objects_of_its_successor_from_a_backup(si
     bucket[key].data = intact[::-1]
     a.run(*repair, ok=1)
     a.run(*repair, "--from", backup)
-    check_eq(bucket.pop(key).data, intact, "the replaced object")
+    check_eq(plaintext(bucket.pop(key).data), plaintext(intact), "the replaced object")
     a.run(*repair, "--from", backup)
     a.mount("--claim", "--claim-timeout=0")
     check_eq(read(f"{a.mnt}/data"), DATA, "the data")

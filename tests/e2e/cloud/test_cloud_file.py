@@ -39,13 +39,14 @@ def test_what_is_written_is_uploaded():
         check_in("protofs_cloud_bytes_behind 0", metrics, "metrics")
         check_in("cloud      file://", protofs("status", mnt).out, "protofs status")
         mnt.umount()
-        check_in(f"cloud      {store.cloud.url}, unmounted\n", protofs("status", store).out, "status without a mount")
+        check_in(f"cloud      {store.cloud.url}, unmounted, compressed\n", protofs("status", store).out, "status without a mount")
         check_eq(json.loads(protofs("status", store, "--json").out)["cloud"]["state"], "unmounted", "the same as JSON")
 
 
 @pytest.mark.short
 def test_nothing_to_upload_means_no_request():
-    with clouded() as store, store.mount() as mnt:
+    """A snapshot that falls due would be something to upload."""
+    with clouded("--undo=no") as store, store.mount() as mnt:
         set_root(mnt, put(mnt, b"x" * 1000))
         flush(mnt)
         wait_for(lambda: cloud_of(mnt)["state"] == "idle", "an idle uploader")

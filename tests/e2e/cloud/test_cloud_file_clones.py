@@ -44,9 +44,12 @@ def test_a_name_lookup_in_a_clone_fetches_nothing():
         with cloned(store) as other, other.mount() as there:
             def received():
                 return re.search(r"(\S+ \S+) received", upload_text(there))[1]
-            run(["find", there, "-path", "*/atoms/*", "-prune", "-o", "-name", "nothing", "-size", "+1"])
+            os.listdir(there)
+            metadata = received()
+            check(metadata.endswith(" B"), f"the top directory has cost {metadata}")
+            run(["find", there, there / ".protofs", "-path", "*/atoms/*", "-prune", "-o", "-name", "nothing", "-size", "+1"])
             run(["ls", "-l", there, *(there / view for view in ("atoms", "roots", "space", "wal"))])
-            check_eq(received(), "0 B", "what find and ls fetched")
+            check_eq(received(), metadata, "what find and ls fetched")
             check_in(segment, os.listdir(there / "atoms"), "where the segment can be found")
             offsets = sorted(int(n) for n in os.listdir(there / f"atoms/{segment}"))
             check_eq(offsets, [f.offset for f in parse_frames(data)[0]], "the atoms")

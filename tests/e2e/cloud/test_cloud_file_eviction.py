@@ -85,7 +85,7 @@ def test_the_tables_of_old_evicted_data_leave_the_disk():
 
 
 def test_a_segment_that_was_copied_without_metadata_keeps_its_tables():
-    with clouded() as store:
+    with clouded("--compression=none") as store:
         need_shedding(store.base)
         for name, parts in ("copied", 1), ("uploaded", 90):
             with store.mount() as mnt, open(mnt / name, "wb", buffering=0) as file:

@@ -27,7 +27,7 @@ def check_waits(mnt, *waiters):
 def test_a_bare_mountpoint_is_not_mistaken_for_the_remote():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
-        keys = store.cloud.keys()
+        keys = [key for key in store.cloud.keys() if "+" not in key or name in key]  # a block replaces the deltas of the log
         nas = f"{store.base}/nas"
         os.rename(store.cloud.dir, nas)
         for empty in (False, True):  # the mountpoint lies above the directory, or is it

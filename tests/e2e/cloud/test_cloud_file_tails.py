@@ -7,8 +7,8 @@ import shutil
 import pytest
 
 from cloud_lib import BLOCK, cloud_of, flush, set_root, upload_text
-from file_bucket import check_bucket, cloned, clouded, fill, put_json, tear, uploaded_tail
-from lib import (MIB, Store, append, check, check_eq, check_errno, check_hole, check_in, flip, frame, new_uuid, protofs, put,
+from file_bucket import check_bucket, cloned, clouded, fill, hidden, put_json, tear, uploaded_tail
+from lib import (append, check, check_eq, check_errno, check_hole, check_in, flip, frame, new_uuid, protofs, put,
                  random_bytes, read, read_text, refused, stats, wait_for, write)
 
 
@@ -306,7 +306,7 @@ def test_fsck_brings_a_lost_tail_back_or_gives_it_up():
         mnt.start()
         check_eq(stats(mnt)["read_only"], True, "whether the store is read-only")
         mnt.umount(code=None)
-        check_in(f"data loss: 'wal/{name}'", store.fsck("--repair", ok=3).err, "what fsck --repair says")
+        check_in(f"data loss: '.protofs/wal/{name}'", store.fsck("--repair", ok=3).err, "what fsck --repair says")
         protofs("fsck", store.dir, "--deep")
 
         # The segment and its upload continue after the lost bytes.
@@ -384,20 +384,18 @@ def test_of_a_lost_tail_all_comes_back_that_the_cloud_has():
         check_hole(mnt / f"space/{name}", data, there)
 
 
-def test_other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
+def test_a_name_that_the_cloud_knows_is_refused_during_an_outage():
     name = new_uuid()
     with clouded() as store, store.mount() as mnt:
         append(mnt / f"space/{name}", frame(random_bytes(2 * BLOCK)), sync=True)
         flush(mnt)
         os.unlink(mnt / f"space/{name}")
         mnt.umount()
-        os.rename(store.cloud.dir, f"{store.base}/away")
-        mnt.start()  # its number is free again, and the remote is checked before any upload
-        put(mnt, b"x")
-        wait_for(lambda: "mounted?" in upload_text(mnt), "the trouble, after which the journal waits")
-        append(mnt / f"space/{name}", frame(random_bytes(3 * BLOCK)), sync=True)
-        mnt.kill9()
-        os.rename(f"{store.base}/away", store.cloud.dir)
+        with hidden(store.cloud.dir):
+            mnt.start()  # its number is free again, and the remote is checked before any upload
+            put(mnt, b"x")
+            wait_for(lambda: "mounted?" in upload_text(mnt), "the trouble, after which the journal waits")
+            check_errno(errno.EEXIST, "other bytes under that name", append, mnt / f"space/{name}", frame(b"other"))
+            mnt.kill9()
         mnt.start()
-        check_errno(errno.EROFS, "waiting for the cloud", flush, mnt)
-        check_in("local data differs", upload_text(mnt), ".ctl/upload")
+        flush(mnt)

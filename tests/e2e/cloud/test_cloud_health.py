@@ -145,7 +145,7 @@ def test_umount_and_status_report_what_the_cloud_lacks():
         mnt.daemon.wait()
         mnt.ended()
         check(BLOCK <= status(store)["cloud"]["bytes_behind"] < MIB, f"the backlog: {status(store)}")
-        check_in("unmounted, behind by", protofs("status", store).out, "protofs status")
+        check_in("unmounted, compressed, behind by", protofs("status", store).out, "protofs status")
         check_eq(reasons(store), ["cloud_incomplete"], "the reasons")
         server.clear()
         mnt.start()

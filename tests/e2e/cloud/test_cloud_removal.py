@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, upload_text, wal
 from lib import (Store, append, check, check_eq, check_in, fail, frame, new_uuid, protofs, put, random_bytes, read, read_text,
                  temporary_dir, wait_for, write)
@@ -111,7 +112,7 @@ def test_the_upload_completes_states_while_collections_outrun_it():
                 os.rename(f"{mnt}/new", f"{mnt}/file")
                 write(f"{mnt}/.protofs/.ctl/sweep", b"1")
                 newest = sorted(glob.glob(f"{bucket}/b/roots/*"))[-1:]
-                return newest and json.loads(read(newest[0])).get("point_time", 0) > began
+                return newest and json.loads(plaintext(read(newest[0]))).get("point_time", 0) > began
 
             began = 0
             overwrite_until_a_point()

@@ -12,6 +12,9 @@ from s3_fault_server import FaultServer
 from s3_lib import rgw
 
 CHUNK = 256 << 10
+HEADER = 4096  # what is fetched of a compressed object to find its chunks
+PLAIN = "--compression=none"
+each_format = pytest.mark.parametrize("flags", [(), (PLAIN,)], ids=["compressed", "plain"])
 BIG_BLOCK = 5 * MIB
 DATA = random_bytes(13 * MIB)
 # Far apart, so that they do not look sequential. The last is in the segment's incomplete block.
@@ -29,9 +32,9 @@ def uploaded(server, *init_args):
 
 
 @contextlib.contextmanager
-def cloned(change=lambda thing: None):
+def cloned(*init_args, change=lambda thing: None):
     """A server and a mounted clone. CHANGE is applied to each large object first."""
-    with FaultServer() as server, uploaded(server) as store:
+    with FaultServer() as server, uploaded(server, *init_args) as store:
         for thing in large_objects(server):
             change(thing)
         with store.clone() as other, other.mount() as mnt:
@@ -63,16 +66,19 @@ def cost(mnt, offset):
     return after["requests"]["get"] - before["requests"]["get"], after["bytes_received"] - before["bytes_received"]
 
 
-def check_cheap(mnt):
+def check_cheap(mnt, flags=()):
     for offset in PLACES[:2]:
-        check_eq(cost(mnt, offset), (1, CHUNK), f"the cost of a read at {offset}")
+        gets, size = cost(mnt, offset)
+        check((gets, size) == (1, CHUNK) if flags else gets == 2 and CHUNK < size < CHUNK + 4 * HEADER,
+              f"a read at {offset} has cost {gets} GETs of {size} bytes")
     check(0 < cost(mnt, PLACES[2])[1] <= 2 * CHUNK, "a read in the last block is expensive")
 
 
 @pytest.mark.short
-def test_a_small_read_costs_one_chunk_which_stays_cached():
-    with cloned() as (server, mnt):
-        check_cheap(mnt)
+@each_format
+def test_a_small_read_costs_one_chunk_which_stays_cached(flags):
+    with cloned(*flags) as (server, mnt):
+        check_cheap(mnt, flags)
         mnt.remount()
         for offset in PLACES:
             check_eq(cost(mnt, offset), (0, 0), "the cost of a cached read")
@@ -97,53 +103,54 @@ def test_a_small_read_of_an_encrypted_bucket_costs_a_header_and_a_chunk():
                 check_eq(read(mnt / "file"), DATA, "the warmed file without the bucket")
 
 
-def test_a_sequential_reader_gets_the_last_block_in_few_requests():
-    with cloned() as (server, mnt), open(mnt / "file", "rb", buffering=0) as file:
+@each_format
+def test_a_sequential_reader_gets_the_last_block_in_few_requests(flags):
+    with cloned(*flags) as (server, mnt), open(mnt / "file", "rb", buffering=0) as file:
         mark = server.mark()
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)  # the kernel's read-ahead arrives in any order
         check_eq(b"".join(iter(lambda: file.read(CHUNK // 4), b"")), DATA, "the file")
         sizes = [seen.sent for seen in server.log("GET", since=mark) if seen.status != 404]
-        check(len(sizes) <= 10 and sum(sizes) <= len(DATA) + CHUNK, f"GETs of {sizes} bytes")
+        headers = sizes.count(HEADER)
+        check(headers <= 3 and len(sizes) - headers <= 10 and sum(sizes) <= len(DATA) + (1 if flags else 3) * CHUNK,
+              f"GETs of {sizes} bytes")
 
 
 def test_many_reads_fetch_the_block():
     with cloned() as (server, mnt):
-        costs = [cost(mnt, n * CHUNK + 8192)[1] for n in (1, 17, 3, 15, 5, 13, 7, 11, 9)]
-        check_eq(costs, [CHUNK] * 6 + [BIG_BLOCK, 0, 0], "the bytes that each read fetched")
+        costs = [cost(mnt, n * CHUNK + 8192)[1] / CHUNK for n in (1, 17, 3, 15, 5, 13, 7, 11, 9)]
+        check_eq([round(one, 1) for one in costs], [1] * 6 + [BIG_BLOCK // CHUNK, 0, 0], "the chunks that each read fetched")
 
 
 @pytest.mark.short
 def test_a_clone_fetches_whole_blocks_where_chunks_have_no_checksums():
-    with cloned(strip) as (server, mnt):
+    with cloned(PLAIN, change=strip) as (server, mnt):
         check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost of the first read")
         check_eq(cost(mnt, PLACES[1]), (1, BIG_BLOCK), "the cost of the next")
 
 
 def test_a_damaged_chunk_is_never_served():
-    for change in (damage, lambda thing: (strip(thing), damage(thing))):
-        with cloned(change) as (server, mnt):
+    for flags, change in ((), damage), ((PLAIN,), damage), ((PLAIN,), lambda thing: (strip(thing), damage(thing))):
+        with cloned(*flags, change=change) as (server, mnt):
             for offset in PLACES:
                 check_errno((errno.EIO, errno.EBADMSG), "a damaged read", cost, mnt, offset)
-    with cloned() as (server, mnt):
+    with cloned(PLAIN) as (server, mnt):
         server.fault("corrupt", at=10000, method="GET", key="*/wal/*")
         check_eq(cost(mnt, PLACES[0]), (2, CHUNK + BIG_BLOCK), "the cost after damage in transit")
 
 
 def test_the_owner_verifies_chunks_of_old_objects_with_its_own_checksums():
-    with FaultServer(share=True) as server, S3Store(server, "--block-size", str(MIB), "--disk-max", "256M") as store:
+    with FaultServer(share=True) as server, S3Store(server, PLAIN, "--block-size", str(MIB), "--disk-max", "256M") as store:
         with store.mount() as mnt:
             write(mnt / "file", DATA, sync=True)
             write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
-            for n in range(19):
-                write(mnt / f"filler{n}", DATA, sync=True)
-                flush(mnt)
+            protofs("cache", "evict", mnt / "file")
             wait_for(lambda: stats(mnt)["bytes_remote"] >= len(DATA), "the file to be evicted")
             mnt.remount()
             settle(mnt)
             for thing in server.buckets["bucket"].values():
                 thing.headers.pop("x-amz-meta-chunks", None)
             check(0 < cost(mnt, PLACES[0])[1] <= 2 * CHUNK, "a read is expensive")
-            for _, thing in sorted(server.buckets["bucket"].items()):  # oldest first: the fillers have the same bytes
+            for _, thing in sorted(server.buckets["bucket"].items()):
                 if len(thing.data) == MIB and DATA[PLACES[1]:PLACES[1] + 64] in thing.data:
                     intact = thing.data
                     damage(thing)
@@ -178,7 +185,7 @@ def test_warmed_files_are_read_without_a_request():
 
 
 def test_warm_names_what_it_cannot_fetch():
-    with cloned(damage) as (server, mnt):
+    with cloned(change=damage) as (server, mnt):
         refused("warm", mnt, says=[mnt / "file", "corrupt"])
         refused("warm", mnt / "none", says=["none", "No such file"])
         refused("warm", mnt.store.base, says=["not in a protofs mount"])

@@ -11,6 +11,7 @@ from lib import MIB, check, check_eq, protofs, random_bytes, read, temporary_dir
 from s3_fault_server import FaultServer
 
 CHUNK = 256 << 10
+HEADER = 4096
 DATA = random_bytes(17 * MIB)
 PIECES = [5, 0, 7, 2, 4, 1, 6, 3]  # the order in which the MiBs of a file are written
 FILES = ({f"photos/{n}": DATA[n:n + 500_000] for n in range(8)} | {f"source/{n}": DATA[n:n + 30_000] for n in range(300)}
@@ -42,7 +43,10 @@ def bucket():
 
 @contextlib.contextmanager
 def costing(bucket, gets_max, bytes_max):
-    """A new clone, whose downloads must stay within these bounds."""
+    """
+    A new clone, whose downloads must stay within these bounds. On top, the first read in each compressed block may cost
+    a request for its header, and a wrong guess of two chunks.
+    """
     server, store = bucket
     with store.clone() as clone, clone.mount() as mnt:
         for name in FILES:
@@ -50,6 +54,8 @@ def costing(bucket, gets_max, bytes_max):
         mark = server.mark()
         yield mnt
     gets, size = server.count("GET", since=mark), server.sent("GET", since=mark)
+    blocks = len({seen.key for seen in server.log("GET", since=mark) if seen.sent == HEADER})
+    gets_max, bytes_max = gets_max + 2 * blocks, bytes_max + blocks * (HEADER + 2 * CHUNK)
     check(0 < gets <= gets_max and size <= bytes_max, f"{gets} GETs of {size} bytes, where {gets_max} and {bytes_max} are allowed")
 
 

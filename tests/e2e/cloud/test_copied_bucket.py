@@ -13,19 +13,20 @@ DATA = random_bytes(12 * MIB)
 
 
 @contextlib.contextmanager
-def copied_bucket():
-    """Yields the path of the copy, and that of the first block of the file in it."""
-    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
+def copied_bucket(compression="none"):
+    """Yields the path of the copy, and that of the first block of the file in it. Only plain objects need their metadata."""
+    with temporary_dir() as there, Store(f"--compression={compression}", "--cloud", f"file://{there}/bucket") as store:
         with store.mount("stop_timeout=1min") as mnt:
             write(mnt / "file", DATA, sync=True)
             settle(mnt)
         run(["cp", "-r", f"{there}/bucket", f"{there}/copy"])
-        yield f"{there}/copy", min(path for path in glob.glob(f"{there}/copy/wal/*/*") if os.path.getsize(path) == 5 * MIB)
+        yield f"{there}/copy", min(path for path in glob.glob(f"{there}/copy/wal/*/*") if os.path.getsize(path) >= 5 * MIB)
 
 
 @pytest.mark.short
-def test_an_intact_copy_is_read_and_passes():
-    with copied_bucket() as (copy, _), Store(init=False) as clone:
+@pytest.mark.parametrize("compression", ["zstd", "none"])
+def test_an_intact_copy_is_read_and_passes(compression):
+    with copied_bucket(compression) as (copy, _), Store(init=False) as clone:
         check_eq(protofs("clone", f"file://{copy}", clone, "--take-over").err, "", "warnings")
         clone.fsck("--cloud", "--deep")
         with clone.mount() as mnt:

@@ -142,7 +142,7 @@ def test_an_interruption_at_each_deletion(tmp_path, kind):
     write(tmp_path / "key", b"a long passphrase", mode=0o600)
     (tmp_path / "mnt").mkdir()
     key = ["--key-file", tmp_path / "key"] * (kind == "encrypted")
-    with uploaded(*key, *["--compression", "zstd"] * (kind == "compressed")) as (server, store):
+    with uploaded(*key, *["--compression=none"] * (kind == "plain")) as (server, store):
         key = key and ["--key-file", store / "cloud.key"]  # spares scrypt
         whole = dict(server.buckets[store.bucket])
         for done in 3, 4, 5:  # after the three probes: the manifests, the rest, and the tombstone

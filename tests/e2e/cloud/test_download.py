@@ -9,6 +9,7 @@ import threading
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import BLOCK, cloud_of, faulty, flush, settle
 from file_bucket import cloned, clouded, make_dir, small_filesystem
 from lib import (MIB, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, put, random_bytes, read,
@@ -113,7 +114,7 @@ def test_it_has_as_many_requests_in_flight_as_transfers_allows():
 
 
 def test_it_leaves_room_and_undoes_no_eviction():
-    with clouded() as first:
+    with clouded("--undo=no") as first:
         data = upload(first, 14 * MIB)
         with cloned(first, "--take-over", "--disk-max", "20M") as second:
             with second.mount() as mnt:
@@ -164,10 +165,10 @@ def test_disk_and_bucket_repair_each_other():
             with second.mount() as mnt:
                 check_eq(read(mnt / "large"), data, "the file, with a corrupt table")
                 wait_for(lambda: cloud_of(mnt)["download_bytes"] > 0, "another download")
-            intact = read(block)
+            intact = plaintext(read(block))
             os.unlink(block)
             second.fsck("--cloud", "--repair")
-            check_eq(read(block), intact, "the bucket's block")
+            check_eq(plaintext(read(block)), intact, "the bucket's block")
             with offline(second, first.cloud.dir) as mnt:
                 check_eq(read(mnt / "large"), data, "the file")
 

@@ -107,7 +107,7 @@ def test_small_files_are_evicted_but_not_their_names():
 
 
 def test_it_may_outgrow_disk_max():
-    with temporary_dir() as base, Store("--block-size", str(BLOCK), "--cloud", f"file://{base}/bucket") as store:
+    with temporary_dir() as base, Store("--undo=no", "--block-size", str(BLOCK), "--cloud", f"file://{base}/bucket") as store:
         with store.mount(QUICK, LIMIT) as mnt:
             names = small_files(mnt, 400)
             wait_for(lambda: stats(mnt)["disk_used_bytes"] <= 16 * MIB, "the eviction of small files")

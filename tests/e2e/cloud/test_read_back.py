@@ -26,12 +26,12 @@ def small_files(mnt: Mount) -> None:
 
 
 def records(mnt: Mount) -> None:
-    protofs("config", mnt, "set", "portable=yes")
     protofs("put", mnt, "--lines", input="".join(json.dumps(DATA[at:at + 4096].hex()) + "\n" for at in range(0, SIZE // 2, 4096)))
 
 
 def collection(mnt: Mount) -> None:
     """Copies the half of a segment that is still in use."""
+    protofs("config", "set", mnt, "undo=no")
     large_file(mnt)
     os.truncate(mnt / "large", SIZE // 2)
     protofs("gc", mnt)

@@ -13,8 +13,8 @@ import pytest
 
 import s3_fault_server
 from cloud_lib import BLOCK, PREFIX, QUICK, S3Store, check_uploaded, cloud_of, faulty, flush, flush_and_stop, set_root
-from lib import (CHECKOUT, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, file_names, flip,
-                 frame, need, new_uuid, pause, protofs, put, random_bytes, read, read_text, refused, remove_tree, shell, stats,
+from lib import (CHECKOUT, LONG, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, file_names,
+                 flip, frame, need, new_uuid, pause, protofs, put, random_bytes, read, read_text, refused, remove_tree, shell, stats,
                  temporary_dir, wait_for, write)
 from guide_policy import grant_as_in_the_guide
 from s3_lib import rgw
@@ -230,7 +230,7 @@ def test_a_mount_during_an_outage_needs_its_metadata_cached():
 
 
 def test_a_paused_a_stopped_and_a_frozen_clone_outlive_bucket_keep():
-    with faulty("--bucket-keep", "1s") as (server, store), store.mount() as owner:
+    with faulty("--undo=no", "--bucket-keep", "1s") as (server, store), store.mount() as owner:
         kept = random_bytes(2 * BLOCK)
         write(owner / "kept", kept)
         write(owner / "junk", random_bytes(20 * BLOCK))
@@ -321,12 +321,12 @@ def test_a_clone_of_an_earlier_state_never_moves():
         flush(owner)
 
 
-def test_twenty_replicas_follow_through_collections():
-    with S3Store(rgw()) as store, store.mount("upload_interval=500ms") as owner, contextlib.ExitStack() as stack:
+def test_many_replicas_follow_through_collections():
+    with S3Store(rgw(), "--undo=no") as store, store.mount("upload_interval=500ms") as owner, contextlib.ExitStack() as stack:
         kept = random_bytes(3 * BLOCK)
         write(owner / "kept", kept)
         flush(owner)
-        replicas = [stack.enter_context(replica_of(store)) for _ in range(20)]
+        replicas = [stack.enter_context(replica_of(store)) for _ in range(20 if LONG else 5)]
         held = [stack.enter_context(open(replica / "kept", "rb", 0)) for replica in replicas]
         for turn in range(5):
             changing = random_bytes(BLOCK)

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import flush
 from cluster_lib import Cluster
 from lib import Store, flip, protofs, publish, put, read, refused, stats, wait_for, write
@@ -24,7 +25,7 @@ def roots(where):
 
 
 def state(mnt):
-    segments = sorted(set(os.listdir(mnt / "atoms")) - {"in"})
+    segments = sorted(set(os.listdir(mnt / "atoms")) - {"in", "by-name"})
     times = {path: os.stat(mnt / path).st_mtime_ns for name in segments for path in (f"space/{name}", f"atoms/{name}/0")}
     return roots(mnt), times, stats(mnt)["block_size"], protofs("config", "get", mnt, "compression").out
 
@@ -44,7 +45,7 @@ def url(tmp_path):
 
 @pytest.mark.parametrize("count", [pytest.param(5, marks=pytest.mark.short), BATCH + 50])
 def test_every_copy_has_the_state(url, tmp_path, count):
-    with Store("--cloud", url, "-b", "128K", "--compression", "zstd") as store:
+    with Store("--cloud", url, "-b", "128K") as store:
         with store.mount() as mnt:
             add_roots(mnt, count)
             flush(mnt)
@@ -54,7 +55,7 @@ def test_every_copy_has_the_state(url, tmp_path, count):
             expected = state(mnt)
             assert (len(expected[0]), len(expected[1]), len(batches(mnt))) == (count, 2, count // BATCH)
             protofs("backup", mnt, tmp_path / "online")
-            shutil.copytree(mnt / "wal", tmp_path / "plain/wal", ignore=shutil.ignore_patterns("in"))
+            shutil.copytree(mnt / "wal", tmp_path / "plain/wal")
         protofs("backup", store, tmp_path / "offline")
     for command, source, *options in (("restore", tmp_path / "online"), ("restore", tmp_path / "offline"), ("restore", tmp_path / "plain"),
                                       ("restore", url), ("restore", tmp_path / "online", "--cloud", f"{url}2"), ("clone", f"{url}2"),
@@ -110,7 +111,7 @@ def test_merged_manifests_and_an_offline_prune(url, tmp_path):
             flush(mnt)
         protofs("clone", url, tmp_path / "clone")
         assert roots(tmp_path / "clone") == roots(store)
-    listing = [path for path in tmp_path.glob("bucket/roots/*") if b"earlier_roots" in path.read_bytes()]
+    listing = [path for path in tmp_path.glob("bucket/roots/*") if b"earlier_roots" in plaintext(path.read_bytes())]
     assert 0 < len(listing) < 10
 
 

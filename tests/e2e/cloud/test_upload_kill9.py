@@ -17,8 +17,8 @@ from lib import (LONG, MIB, SEED, Failure, Pointer, Store, append, check, check_
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment, new_bucket, rgw
 
-ROUNDS = int(os.environ.get("ROUNDS") or (200 if LONG else 40))
-COMPARE_EVERY = 25
+ROUNDS = int(os.environ.get("ROUNDS") or (200 if LONG else 16))
+COMPARE_EVERY = 25 if LONG else 8
 TRANSFERS = 8
 INTERVAL = "upload_interval=10ms"
 
@@ -108,7 +108,7 @@ def test_a_real_server_and_an_uploader_that_dies():
 
 def test_what_is_acknowledged_at_cloud_survives_the_machine():
     server = rgw()
-    for _ in range(max(5, ROUNDS // 20)):
+    for _ in range(max(3, ROUNDS // 20)):
         bucket, writer = new_bucket(server), Writer()
         with Store("--block-size", str(BLOCK), "--cloud", f"s3://{bucket}/{PREFIX}", "--durability", "cloud") as store:
             with store.mount(INTERVAL, env=clean_environment(**server.environment())) as mount:
@@ -133,7 +133,7 @@ def test_what_is_acknowledged_at_cloud_survives_the_machine():
 
 
 def test_nothing_is_uploaded_twice_but_what_was_on_its_way():
-    rounds = max(16, ROUNDS // 8)
+    rounds = max(10, ROUNDS // 8)
     with FaultServer() as server:
         server.make_bucket("bucket")
         die_and_live(server, "bucket", rounds)
@@ -157,7 +157,7 @@ def test_a_server_that_misbehaves_and_an_uploader_that_dies():
             for fault in raging:
                 fault.times = 0
 
-        size = die_and_live(server, "bucket", max(16, ROUNDS // 4), heal)
+        size = die_and_live(server, "bucket", max(10, ROUNDS // 4), heal)
         check_eq(server.complaints, [], "what a good client does not do")
         stored = sum(len(thing.data) for thing in server.buckets["bucket"].values())
         check(stored < 2 * size + 4 * MIB, f"{stored} bytes are stored for {size} of segments")

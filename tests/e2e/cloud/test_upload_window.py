@@ -7,15 +7,15 @@ from cloud_lib import faulty
 from lib import MIB, PATIENCE, check, random_bytes, write
 from round_trips import SEGMENTS, SLOW, held
 
-PIECE = random_bytes(64 << 10)
+PIECE = 64 << 10
 
 
 def copy(server, mnt, size, name_of=lambda number: "large"):
     """Returns by how many bytes the copy was ahead of the bucket at most."""
     lead = 0
-    for number in range(size // len(PIECE)):
-        write(mnt / name_of(number), PIECE, flags=os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-        lead = max(lead, number * len(PIECE) - server.received("PUT", SEGMENTS))
+    for number in range(size // PIECE):
+        write(mnt / name_of(number), random_bytes(PIECE), flags=os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+        lead = max(lead, number * PIECE - server.received("PUT", SEGMENTS))
     return lead
 
 

@@ -4,6 +4,7 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+from bare_restore import plaintext
 from cloud_lib import PREFIX
 from lib import PATIENCE, check, check_eq, wait_for
 
@@ -26,7 +27,7 @@ def held(server, commit, **which):
 
 def newest(store):
     objects = store.objects()
-    return json.loads(objects[max(key for key in objects if "/roots/" in key)])
+    return json.loads(plaintext(objects[max(key for key in objects if "/roots/" in key)]))
 
 
 def check_one_round_trip(server, commit, check_kind, timeout=PATIENCE):

@@ -201,7 +201,7 @@ class Life:
         write(mnt / SAMPLE, b"x", os.O_WRONLY, sync=True)
         check_eq(self._timed("snapshot-diff", "snapshot", "diff", mnt, "before").split()[1:], [SAMPLE], "the difference")
         listed = json.loads(self._timed("snapshot-list", "snapshot", "list", mnt, "--json"))
-        check_eq([one["name"] for one in listed], ["before"], "the snapshots")
+        check_eq([one["name"] for one in listed if not one["name"].startswith("undo-")], ["before"], "the snapshots")
         self._flush()
         for name, *args in ("snapshot-delete", "snapshot", "delete", mnt, "before"), ("branch", "branch", mnt / "d2", mnt / "branch"):
             with self.task(name, settle=True):
