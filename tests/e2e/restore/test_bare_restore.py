@@ -1,7 +1,6 @@
 """A bucket can be restored without protofs: list, get and cat rebuild every segment, and a new store imports them."""
 import json
 import os
-import shutil
 import sys
 
 import pytest
@@ -72,7 +71,7 @@ def test_a_directory_gives_everything_back():
 
 
 def test_cat_alone_gives_back_what_has_no_deltas():
-    with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
+    with temporary_dir() as remote, Store("--compression=none", "--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         pointer, _ = uploaded(store)
         whole = b"".join(read(path) for path in store.parts(pointer.segment))
         # Ours has ended: its last block is there, short, and its deltas are gone.
@@ -92,7 +91,7 @@ def test_a_bucket_gives_everything_back():
 
 @pytest.mark.short
 def test_the_comparison_finds_what_is_wrong():
-    with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
+    with temporary_dir() as remote, Store("--compression=none", "--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         uploaded(store)
         source = bare_restore.Directory(remote)
         check_eq(bare_restore.compare(source, store.dir), [], "problems")

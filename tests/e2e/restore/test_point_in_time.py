@@ -63,7 +63,7 @@ def test_every_uploaded_state_comes_back():
 
 @pytest.mark.short
 def test_the_range_begins_after_deleted_segments():
-    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+    with temporary_dir() as base, Store("--undo=no", "--cloud", f"file://{base}/bucket") as store:
         bucket = f"{base}/bucket"
         with store.mount() as mnt:
             put(mnt, b"a state without files stays whole")
@@ -164,9 +164,11 @@ def test_backups_and_copies_have_times():
 
 
 @pytest.mark.short
-def test_a_filesystem_that_was_never_written_has_no_history(tmp_path):
+def test_a_bucket_with_only_its_claim_has_no_history(tmp_path):
     protofs("init", tmp_path / "store", "--cloud", f"file://{tmp_path}/bucket")
     protofs("release", tmp_path / "store")
+    for later in sorted(tmp_path.glob("bucket/roots/0*"))[1:]:
+        later.unlink()
     refused("history", tmp_path / "bucket", says=["no recovery point yet"])
 
 

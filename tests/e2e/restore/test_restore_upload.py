@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import faulty, flush
 from lib import MIB, Store, append, flip, frame, new_uuid, protofs, random_bytes, read, refused, run, temporary_dir, write
 
@@ -16,14 +17,14 @@ DISK_MAX = 16 * MIB
 
 @pytest.fixture(scope="module")
 def originals():
-    with temporary_dir() as base, Store("--portable", "--block-size", "64K") as store:
+    with temporary_dir() as base, Store("--block-size", "64K") as store:
         with store.mount() as mnt:
             protofs("config", "set", mnt, "bucket_keep=3d")
             for name, data in FILES.items():
                 write(mnt / name, data)
             protofs("root", mnt, "set", os.readlink(mnt / "atoms/in/record"))
             protofs("backup", mnt, f"{base}/small")
-            run(["cp", "-aT", mnt, f"{base}/portable"])
+            run(["cp", "-aT", mnt, f"{base}/copy"])
             for name, data in SEGMENTS.items():
                 append(mnt / name, data)
             protofs("backup", mnt, f"{base}/large")
@@ -44,7 +45,7 @@ def differing(top, expected):
 def test_data_is_evicted_on_the_way(originals, new):
     protofs("restore", originals / "large", new.dir, "--cloud", new.url, "--disk-max", DISK_MAX)
     assert sum(path.stat().st_size for path in Path(new.dir).glob("segments/*/*")) < DISK_MAX + 5 * MIB
-    *earlier, last = (json.loads(read(path)) for path in sorted(Path(new.base).glob("bucket/roots/0*")))
+    *earlier, last = (json.loads(plaintext(read(path))) for path in sorted(Path(new.base).glob("bucket/roots/0*")))
     assert ({manifest["state"] for manifest in earlier}, last["state"]) == ({"restoring"}, "stopped")
     assert json.loads(protofs("fsck", f"{new.base}/bucket", "--json").out)["root"]
     assert len(set(protofs("history", new.url).out.split()[1::2])) == 1  # no partial state is a recovery point
@@ -56,7 +57,7 @@ def test_data_is_evicted_on_the_way(originals, new):
     new.fsck("--cloud", "--deep")
 
 
-@pytest.mark.parametrize("kind", ["small", "portable"])
+@pytest.mark.parametrize("kind", ["small", "copy"])
 def test_an_encrypted_bucket_is_copied_to_another(originals, new, kind):
     write(f"{new.base}/passphrase", b"a long passphrase", mode=0o600)
     key = "--key-file", f"{new.base}/passphrase"

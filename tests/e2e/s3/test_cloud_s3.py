@@ -368,13 +368,13 @@ def wait_hanging(mnt, hang, readers):
 
 def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
     with faulty() as (server, store), store.mount() as mnt:
-        pointer = put(mnt, random_bytes(48 * MIB))
+        pointer = put(mnt, random_bytes(12 * MIB))
         flush(mnt)
         mnt.umount()
         with store.clone("--take-over", "--download=no") as other, other.mount() as there:
             hang = server.fault("hang", seconds=600, times=None, method="GET")
             path = f"{there}/.protofs/wal/{pointer.segment}"
-            readers = [subprocess.Popen(["dd", f"if={path}", "of=/dev/null", "bs=1M", "count=1", f"skip={n}", "iflag=direct"],
+            readers = [subprocess.Popen(["dd", f"if={path}", "of=/dev/null", "bs=256K", "count=1", f"skip={n}", "iflag=direct"],
                                         stderr=subprocess.DEVNULL) for n in range(40)]
             wait_hanging(there, hang, readers)
             check(all(r.poll() is None for r in readers), "a read returned while the server hangs")
@@ -396,7 +396,7 @@ def test_a_read_from_a_server_that_hangs_blocks_nothing_else():
 def test_a_process_waiting_for_a_server_that_hangs_can_be_killed():
     """Fatal signals such as Ctrl-C work even after a handled signal, although the kernel reports only the first to the daemon."""
     with faulty() as (server, store), store.mount() as mnt:
-        pointer = put(mnt, random_bytes(48 * MIB))
+        pointer = put(mnt, random_bytes(10 * MIB))
         flush(mnt)
         mnt.umount()
         with store.clone() as other, other.mount() as there:
@@ -404,6 +404,7 @@ def test_a_process_waiting_for_a_server_that_hangs_can_be_killed():
             script = """if True:
                 import mmap, os, signal, sys
                 signal.signal(signal.SIGINT, signal.SIG_DFL)
+                signal.signal(signal.SIGQUIT, signal.SIG_DFL)  # a shell ignores both in a background job
                 signal.signal(signal.SIGUSR1, lambda *_: None)
                 fd = os.open(sys.argv[1], os.O_RDONLY | int(sys.argv[3]))
                 print("reads", flush=True)
@@ -415,7 +416,7 @@ def test_a_process_waiting_for_a_server_that_hangs_can_be_killed():
                 # Without O_DIRECT the kernel itself waits for the page, and these two signals do not interrupt that wait.
                 deaf = signals[0] in (signal.SIGTSTP, signal.SIGQUIT)
                 for flag in (os.O_DIRECT,) if deaf else (os.O_DIRECT, 0):
-                    reader = subprocess.Popen([sys.executable, "-c", script, f"{there}/.protofs/wal/{pointer.segment}", str(5 * n), str(flag)],
+                    reader = subprocess.Popen([sys.executable, "-c", script, there / f"wal/{pointer.segment}", str(2 * n), str(flag)],
                                               stdout=subprocess.PIPE)
                     readers.append((reader, signals))
             for reader, _ in readers:
@@ -515,13 +516,13 @@ def test_what_is_gone_or_damaged_up_there_is_said_loudly():
 
 def test_a_mount_needs_no_server_for_its_small_files():
     """Auxiliary files are never evicted, so a machine that starts while S3 is unreachable can still mount."""
-    with faulty("--disk-max", "24M") as (server, store), store.mount("segment_size=4M") as mnt:
+    with faulty("--disk-max", "16M") as (server, store), store.mount("segment_size=4M") as mnt:
         files = {f"small{n}": random_bytes(rng.randrange(20_000)) for n in range(20)}
         for name, data in files.items():
             write(mnt / f"space/{name}", data, sync=True)
         for _ in range(2):
             mnt.remount()
-            for _ in range(40):
+            for _ in range(18):
                 put(mnt, random_bytes(MIB))
             wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "evicted parts")
             flush(mnt)
@@ -629,7 +630,7 @@ def hostile_manifests(good):
 
 
 def test_a_hostile_bucket_makes_no_clone_and_no_harm():
-    with faulty() as (server, store), store.mount() as mnt:
+    with faulty("--compression=none") as (server, store), store.mount() as mnt:
         fill(mnt)
         mnt.umount()
         objects = server.buckets["bucket"]

@@ -32,13 +32,14 @@ def test_no_request_of_a_carried_commit_waits_for_100_continue():
 
 
 @pytest.mark.short
-def test_a_commit_takes_one_round_trip():
-    with owned() as (server, store, mnt):
+@pytest.mark.parametrize("compression, check_kind", [("zstd", "GET"), ("none", "HEAD")])
+def test_a_commit_takes_one_round_trip(compression, check_kind):
+    with owned("--compression", compression) as (server, store, mnt):
         for commit in (lambda: append(mnt / "file", b"3" * 4096), lambda: write(mnt / "new", b"4", sync=True),
                        lambda: put(mnt, b"an atom")):
-            check_one_round_trip(server, commit, "HEAD")
+            check_one_round_trip(server, commit, check_kind)
             for delta in newest(store)["carried"]:
-                check_eq(base64.b64decode(delta["bytes"]), store.objects()[f"{PREFIX}/{delta['key']}"], "a delta")
+                check_eq(base64.b64decode(delta["bytes"]), bare_restore.plaintext(store.objects()[f"{PREFIX}/{delta['key']}"]), "a delta")
         check_uploaded(store, mnt)
 
 
@@ -46,7 +47,7 @@ def test_a_commit_takes_one_round_trip():
 def test_an_encrypted_commit_takes_one_round_trip_and_is_not_compressed():
     with temporary_dir() as base:
         write(f"{base}/secret", b"correct horse battery staple", mode=0o600)
-        with owned("--key-file", f"{base}/secret", "--compression", "zstd") as (server, _, mnt):
+        with owned("--key-file", f"{base}/secret") as (server, _, mnt):
             mark = server.mark()
             check_one_round_trip(server, lambda: append(mnt / "file", b"3" * 8192), "GET")
             check(server.received("PUT", MANIFESTS, since=mark) > 8192, "the manifest's size tells what was written")
@@ -58,7 +59,7 @@ def test_other_stores_carry_nothing():
         for _ in range(3):
             write(mnt / "file", b"data", sync=True)
             flush(mnt)
-        check(not any(b"carried" in data for data in store.objects().values()), "a manifest carries deltas")
+        check(not any(b"carried" in bare_restore.plaintext(data) for data in store.objects().values()), "a manifest carries deltas")
 
 
 def test_a_manifest_whose_deltas_never_arrive_is_complete():
