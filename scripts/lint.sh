@@ -3,6 +3,8 @@
 
 jobs=$(nproc)
 
+source scripts/lib/change.sh
+
 lint_format() {
 	find . -path ./build -prune -o -name '*.[ch]' -print0 |
 		xargs -0 -r clang-format --dry-run -Werror
@@ -122,29 +124,21 @@ lint_includes() {
 		ctest --test-dir build/lint --output-on-failure -R '^build\.layering$' >&2
 }
 
-# Without a BASE, the change is what the upstream branch lacks. A checkout that cannot tell takes its last six hours.
-default_base() {
-	local base
-	base=$(checkout_git merge-base HEAD '@{upstream}') && [[ $base != $(checkout_git rev-parse HEAD) ]] ||
-		base=$(checkout_git rev-list -1 --before=$(($(checkout_git log -1 --format=%ct) - 6 * 3600)) HEAD)
-	echo "$base"
-}
-
-# sampled_sources BASE: the changed sources, those that include a changed header, and an eighth of all. Fails if the
+# sampled_sources BASE: the changed sources, those that include a changed header, and a sixteenth of all. Fails if the
 # change is unknown, or concerns the analyzers themselves.
 sampled_sources() {
 	local changed
-	changed=$(checkout_git diff --name-only "$1" -- && checkout_git ls-files --others --exclude-standard) || return
+	changed=$(changed_files "$1") || return
 	! grep -qE '(^|/)\.clang-tidy$|^tests/lint/model\.h$' <<<"$changed" || return
 	echo "$changed"
 	checkout_git grep -lF -f <(sed -nE 's|^(include/)?(.*\.h)$|\2|p' <<<"$changed") -- '*.c' || true
-	checkout_git ls-files '*.c' | sample 8
+	checkout_git ls-files '*.c' | sample 16
 }
 
 # choose_sources [--sample [BASE]]: writes the database
 choose_sources() {
 	local chosen=build/lint/once/chosen
-	if (($# > 0)) && choose_seed && sampled_sources "${2:-$(default_base)}" >"$chosen"; then
+	if (($# > 0)) && choose_seed && sampled_sources "${2-}" >"$chosen"; then
 		jq --arg root "$root/" --rawfile chosen "$chosen" '($chosen | split("\n") | INDEX(.)) as $set
 			| unique_by(.file) | map(select($set[.file | ltrimstr($root)]))' build/lint/compile_commands.json >"$database"
 		say "SEED=$SEED: analyzing $(jq length "$database") sources"

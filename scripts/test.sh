@@ -4,14 +4,16 @@
 
 jobs=$(nproc)
 
+source scripts/lib/change.sh
 source scripts/lib/fuzz.sh
 
 outcomes=()                       # arguments for tests/report.py
 deferred=$root/build/dev/deferred # see tests/e2e/lib/deferred.py
+changed=$root/build/dev/changed   # see tests/torture/part_mutation.py
 mounting='^(e2e\.|torture\.|build\.interfaces)'
 
 # --sample runs one in so many. Of the end-to-end suites it takes cases, and of the others whole suites.
-declare -A one_in=([build]=3 [torture]=4 [release/e2e]=24 [asan/unit]=12 [asan/e2e]=24 [asan/fuzz]=6 [tsan/unit]=4 [tsan/e2e]=8)
+declare -A one_in=([build]=2 [other]=3 [mutants]=8  [torture]=4 [release/e2e]=24 [asan/unit]=12 [asan/e2e]=24 [asan/fuzz]=6 [tsan/unit]=4 [tsan/e2e]=8)
 threaded='^threads$' # the label of the suites for ThreadSanitizer
 
 # suites PRESET CTEST-ARGUMENT...: the names of the selected suites
@@ -89,18 +91,20 @@ test_rest() {
 	mapfile -t names < <(find "$deferred" -type f ! -name '*.next' -printf '%f\n')
 	((${#names[@]} > 0)) || outcomes+=("passed:nothing was left")
 	try_build dev all || return 0
-	run_deferred "${names[@]}"
+	changed_files "${BASE-}" >"$changed" || one_in[mutants]=1
+	CHANGED_FILES=$changed MUTANTS_ONE_IN=${one_in[mutants]} run_deferred "${names[@]}"
 }
 
-# A build costs as much as its sample, so the others take turns beside AddressSanitizer's.
+# A build costs as much as its sample, so the presets take turns. AddressSanitizer has every second one.
 sampled_presets() {
-	printf '%s\n' dev release tsan | sample "${one_in[build]}"
-	echo asan
+	local others
+	others=$(printf '%s\n' dev release tsan | SEED=$((SEED / one_in[build])) sample "${one_in[other]}" | xargs)
+	printf '%s\n' "$others" asan | sample "${one_in[build]}" | xargs -n 1
 }
 
 # sampled PRESET: the suites that --sample runs on that build. SEED has chosen the build, and its quotient chooses these.
 sampled() {
-	local SEED=$((SEED / one_in[build])) label=.
+	local SEED=$((SEED / one_in[build] / one_in[other])) label=.
 	[[ $1 != tsan ]] || label=$threaded
 	case $1 in
 	dev) suites dev -L '^torture$' -E '^torture\.mutation$' | sample "${one_in[torture]}" ;;

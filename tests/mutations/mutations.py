@@ -62,6 +62,10 @@ class Mutation:
     def mounts(self) -> bool:
         return self.test.endswith(".py")
 
+    @property
+    def test_file(self) -> str:
+        return f"tests/{self.test}" if self.mounts else f"tests/{self.test}.c"
+
     def sources(self) -> dict[str, str]:
         """Returns the text of each edited file."""
         texts: dict[str, str] = {}
@@ -76,7 +80,7 @@ class Mutation:
 
     def validate(self) -> None:
         self.sources()
-        test = TOP / "tests" / (self.test if self.mounts else f"{self.test}.c")
+        test = TOP / self.test_file
         case = self.case.partition("[")[0]
         if not test.exists() or not re.search(rf"def test_{case}\(" if self.mounts else rf"\b{case}\b", test.read_text()):
             raise Undetected(f"there is no test {self.test} {self.case}")
@@ -119,6 +123,12 @@ class Mutation:
 
 def load() -> list[Mutation]:
     return [Mutation(name, **table) for path in sorted(HERE.glob("*.toml")) for name, table in tomllib.loads(path.read_text()).items()]
+
+
+def choose(mutations: list[Mutation], changed: set[str], one_in: int, seed: int) -> list[Mutation]:
+    """Those whose source or test has CHANGED, and one in ONE_IN of all. So many consecutive seeds choose each mutation."""
+    return [mutation for number, mutation in enumerate(mutations)
+            if (number + seed) % one_in == 0 or changed & {mutation.test_file, *(edit["file"] for edit in mutation.edits)}]
 
 
 @functools.cache

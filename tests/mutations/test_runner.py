@@ -17,6 +17,13 @@ class Runner(unittest.TestCase):
         self.assertGreater(len(mutations.load()), 100)
         self.assertEqual(mutations.main([]), 0)
 
+    def test_a_sample_has_what_has_changed_and_loses_no_mutation(self):
+        every = mutations.load()
+        for file in every[0].test_file, every[0].edits[0]["file"]:
+            self.assertIn(every[0], mutations.choose(every, {file}, 8, 1))
+        samples = [mutation.name for seed in range(8) for mutation in mutations.choose(every, set(), 8, seed)]
+        self.assertCountEqual(samples, [mutation.name for mutation in every])
+
     def test_a_failed_case_is_a_detection(self):
         self.assertEqual(verdict("echo 'not ok 2 - x: Assertion'; exec sleep 1000"), "not ok 2 - x: Assertion")
 
