@@ -227,7 +227,8 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Only the holder of _space/space_root.lock_ may publish a root through _space/_. It must share the daemon's PID namespace.
 
 *noprotect*
-	Allow the removal of segments that a retained root may need.
+	Allow the removal of segments that a retained root may need. A segment
+	that a record or a snapshot needs still stays.
 
 *uid*=_USER_, *gid*=_GROUP_
 	The owner of _space_, _wal_, _atoms_, _roots_ and _.ctl_ (default: the mounting user).

@@ -476,7 +476,7 @@ static int remove_unneeded(struct fs_request *request, struct engine_segment *se
 	if (r > 0)
 		return reterr_set(
 			&request->err, -EPERM,
-			"a name in .protofs/atoms/in needs this segment: remove the name first, and the snapshots that hold it");
+			"a snapshot or a name in .protofs/atoms/in needs this segment: remove the name, and the snapshots whose records or root reach it");
 	if (r == -EPERM)
 		return reterr_set(
 			&request->err, r,
