@@ -66,16 +66,21 @@ class Bench:
         mounts.run(self.protofs, self.create_command(), store, *options,
                    env=(self.mount_env or os.environ) | {"XDG_STATE_HOME": str(store.parent)})
 
+    def init(self, store: Path, *options: str | Path, env: dict[str, str] | None = None) -> None:
+        """A store for the rows of the engine and of atoms, which measure neither undo snapshots nor compression."""
+        plain = ["--compression=none"] if "--cloud" in options else []
+        mounts.run(self.protofs, "init", store, "--undo=no", *plain, *options, env=env)
+
     @contextlib.contextmanager
     def store(self, fill=None, flags=()):
-        """A new store from `init`, mounted: (mountpoint, its directory, the daemon's pid)."""
+        """A new store from init(), mounted: (mountpoint, its directory, the daemon's pid)."""
         with mounts.scratch(self.dir) as top:
             where, mountpoint = top / "store", top / "mnt"
             if fill:
                 where.mkdir()
                 fill(where)
             else:
-                mounts.run(self.protofs, "init", where)
+                self.init(where)
             with self.mount(where, mountpoint, *flags) as pid:
                 yield mountpoint, where, pid
 
@@ -177,7 +182,7 @@ def opening(b):
 
 def against_disk(b, verb, what, limit):
     with b.store() as (mnt, _, _), mounts.scratch(b.dir) as plain:
-        rates, _ = b.program("bench_mount", verb, "--ours", mnt / "space", "--base", plain)
+        rates, _ = b.program("bench_mount", verb, "--ours", mnt / ".protofs/space", "--base", plain)
     name = "mount-" + verb
     return [report.ratio(name, what, rates[name], "mount", ["ext4"], limit)]
 
@@ -186,7 +191,7 @@ def hot(b):
     """Pinned to one CPU, because placement dominates: 4 us if client and daemon share a CPU, 50 us or more if another CPU must be
     woken. The scheduler's choice is equally random for every FUSE file system. The "-free" rows are not pinned."""
     with b.store() as (mnt, _, pid):
-        segment = mounts.run(b.bin / "bench_mount", "atoms", "--ours", mnt / "space", "--count",
+        segment = mounts.run(b.bin / "bench_mount", "atoms", "--ours", mnt / ".protofs/space", "--count",
                              HOT_ATOMS, "--size", 4096).strip()
         where = mnt / "atoms" / segment
         null = ["--files", HOT_ATOMS, "--size", 4096]
@@ -212,8 +217,8 @@ def hot_rows(b, mnt, where, state, null_args, pinned=False):
 
 def seal(mnt, segment):
     """Returns when all parts of SEGMENT are sealed: until then the sealer reads it, too."""
-    (mnt / ".ctl" / "seal").write_text("1\n")
-    path = mnt / "wal" / segment
+    (mnt / ".protofs/.ctl" / "seal").write_text("1\n")
+    path = mnt / ".protofs/wal" / segment
     mounts.wait_for(lambda: os.getxattr(path, "user.protofs.state") == b"sealed", "sealing", 120)
 
 
@@ -224,11 +229,11 @@ def stream(b):
     with b.store() as (mnt, where, _), mounts.scratch(b.dir) as plain:
         null_size = ["--size", rounds * 128 * MIB]
         with b.null(mnt, *null_size, "--direct") as null:
-            rates, _ = b.program("bench_stream", "write", "--ours", mnt / "space" / segment,
+            rates, _ = b.program("bench_stream", "write", "--ours", mnt / ".protofs/space" / segment,
                                  "--base", null / "0", "--dir", plain, rounds=rounds)
         seal(mnt, segment)
         with b.null(mnt, *null_size, "--timeout", DAY_S) as null:
-            more, _ = b.program("bench_stream", "read", "--ours", mnt / "wal" / segment,
+            more, _ = b.program("bench_stream", "read", "--ours", mnt / ".protofs/wal" / segment,
                                 "--base", null / "0", "--dir", plain, "--store", where,
                                 rounds=rounds)
     note = "1 MiB calls, the slower of nullfs and O_DIRECT"
@@ -276,7 +281,7 @@ def memory(b):
     b.need(size + GIB)
     with b.store() as (mnt, _, pid):
         fresh = mounts.memory_mib(pid, "VmRSS")
-        mounts.run(b.bin / "bench_stream", "through", "--ours", mnt / "space" / str(uuid.uuid4()),
+        mounts.run(b.bin / "bench_stream", "through", "--ours", mnt / ".protofs/space" / str(uuid.uuid4()),
                    "--size", size, timeout_s=1800)
         high = mounts.memory_mib(pid, "VmHWM")
         time.sleep(3)
@@ -293,7 +298,7 @@ def start(b):
     with mounts.scratch(b.dir) as top:
         where, point = top / "store", top / "mnt"
         point.mkdir()
-        mounts.run(b.protofs, "init", where)
+        b.init(where)
         for _ in range(b.pick(5, 10, 20)):
             begin = time.monotonic()
             mounts.run(b.protofs, "mount", where, point)

@@ -68,7 +68,7 @@ class Segment:
 
     def __init__(self, mnt):
         self.name = str(uuid.uuid4())
-        self.path = mnt / "space" / self.name
+        self.path = mnt / ".protofs/space" / self.name
 
     def write(self, size):
         with open(self.path, "ab", buffering=0) as file:
@@ -87,7 +87,7 @@ def filled(b, sizes, *init):
     b.need(sum(sizes))
     with mounts.scratch(b.dir) as top:
         where, mountpoint = top / "store", top / "mnt"
-        mounts.run(b.protofs, "init", *init, where, env=anonymous())
+        b.init(where, *init, env=anonymous())
         with b.mount(where, mountpoint):
             names = []
             for size in sizes:
@@ -108,7 +108,7 @@ def mounted(b, server, where, *options):
 
 def stats(point):
     """What the mount says of its cloud."""
-    return json.loads((point / ".ctl" / "stats.json").read_text(encoding="utf-8"))["cloud"]
+    return json.loads((point / ".protofs/.ctl" / "stats.json").read_text(encoding="utf-8"))["cloud"]
 
 
 def await_upload(point, timeout_s=600):
@@ -209,7 +209,7 @@ def read_clone(b, server, top, segment, where_from):
     mounts.run(b.protofs, "clone", where_from, store, env=environment(server))
     with mounted(b, server, store) as (point, _):
         start, moved = time.monotonic(), 0
-        with open(point / "wal" / segment, "rb", buffering=0) as file:
+        with open(point / ".protofs/wal" / segment, "rb", buffering=0) as file:
             while n := file.readinto(CALL):
                 moved += n
         seconds = time.monotonic() - start
@@ -258,7 +258,7 @@ def commit_turns(b, server, point, pid, plain, file, batch_ms, sides, rates):
                 sides[side][len(sides[side])] = rate
 
 
-COMMITS = "space/" + str(uuid.uuid4())
+COMMITS = ".protofs/space/" + str(uuid.uuid4())
 
 
 def commit_rate(b, point, batch_ms):
@@ -296,7 +296,7 @@ def amplified(b, server, where, write, *options):
 def amplification_of_stream(b):
     size = b.pick(256, 512, 2048) * MIB
     with counting_server(share=True) as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--cloud", url("stream"), top / "store", env=anonymous())
+        b.init(top / "store", "--cloud", url("stream"), env=anonymous())
         value = amplified(b, server, top / "store", lambda point: Segment(point).write(size))
     return report.figure("cloud-amplify", f"bytes uploaded for each written, {size >> 20} MiB at full speed", "ratio", [value], 1.05)
 
@@ -305,7 +305,7 @@ def amplification_of_commits(b):
     def write(point):
         commit_rate(b, point, b.pick(6_000, 20_000, 60_000))
     with counting_server() as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--cloud", url("commits"), top / "store", env=anonymous())
+        b.init(top / "store", "--cloud", url("commits"), env=anonymous())
         value = amplified(b, server, top / "store", write)
     return report.figure("cloud-amplify-commits", "the same, commits of 4 KiB one after the other, an interval of 5 s", "ratio",
                          [value])
@@ -325,7 +325,7 @@ def amplification_of_trickle(b):
             os.fsync(fd)
         os.close(fd)
     with counting_server() as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--block-size", block, "--cloud", url("trickle"), top / "store", env=anonymous())
+        b.init(top / "store", "--block-size", block, "--cloud", url("trickle"), env=anonymous())
         value = amplified(b, server, top / "store", write, f"upload_interval={5000 // speed}ms")
     return report.figure("cloud-amplify-trickle", f"the same, a trickle of 5 KiB an interval over two blocks of {block >> 20} MiB",
                          "ratio", [value], 2.1)
@@ -334,7 +334,7 @@ def amplification_of_trickle(b):
 def idle(b):
     seconds = b.pick(10, 60, 60)
     with counting_server() as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--cloud", url("idle"), top / "store", env=anonymous())
+        b.init(top / "store", "--cloud", url("idle"), env=anonymous())
         with mounted(b, server, top / "store", "upload_interval=100ms") as (point, _):
             Segment(point).write(MIB)
             await_upload(point)
@@ -374,7 +374,7 @@ def memory(b):
     with counting_server() as server, mounts.scratch(b.dir) as top:
         server.fault("stall", at=0, seconds=3600, times=None, method="PUT")
         server.fault("hang", seconds=3600, times=None)
-        mounts.run(b.protofs, "init", "--cloud", url("memory"), top / "store", env=anonymous())
+        b.init(top / "store", "--cloud", url("memory"), env=anonymous())
         with mounted(b, server, top / "store", "upload_interval=100ms") as (point, pid):
             Segment(point).write(size)
             time.sleep(2)
@@ -389,14 +389,15 @@ def round_trip(b, server, name, size, secret):
     """Writes and uploads SIZE bytes, and reads them on a clone: the rate in MiB/s and the daemon's peak memory, for each."""
     fixed = f"transfers={6 if secret else 8}"  # the goal for memory applies to the initial number
     with mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", top / "store", "--cloud", url(name), *secret, env=environment(server))
+        b.init(top / "store", "--cloud", url(name), *secret, env=environment(server))
         with mounted(b, server, top / "store", fixed) as (point, pid):
             start, segment = time.monotonic(), Segment(point)
             segment.write(size)
             mounts.run(b.protofs, "flush", point)
             written = size / MIB / (time.monotonic() - start), mounts.memory_mib(pid, "VmHWM")
         mounts.run(b.protofs, "clone", url(name), top / "clone", *secret, env=environment(server))
-        with mounted(b, server, top / "clone", fixed) as (point, pid), open(point / "wal" / segment.name, "rb", buffering=0) as file:
+        with (mounted(b, server, top / "clone", fixed) as (point, pid),
+              open(point / ".protofs/wal" / segment.name, "rb", buffering=0) as file):
             start = time.monotonic()
             while file.readinto(CALL):
                 pass

@@ -59,17 +59,17 @@ def join(b, top, number, members, flags: Sequence[str] = ()):
 
 
 @contextlib.contextmanager
-def cluster(b, count, *settings, flags: Sequence[str] = (), followers_dir: Path | None = None):
+def cluster(b, count, *settings, flags: Sequence[str] = ("--undo=no",), followers_dir: Path | None = None):
     """
-    COUNT members that are in sync. The first one is the leader. Given SETTINGS, its store comes from `protofs create`.
-    FLAGS are for `protofs cluster create`.
+    COUNT members that are in sync. The first one is the leader. Its store comes from `protofs create` with SETTINGS,
+    or without any from `protofs cluster create` with FLAGS.
     """
     with mounts.scratch(b.dir) as top, mounts.scratch(followers_dir or b.dir) as elsewhere, contextlib.ExitStack() as mounted:
         members: list[Member] = []
         if settings:
             b.create(top / "store0", *settings)
         for number in range(count):
-            where, point = join(b, elsewhere if members else top, number, members, flags)
+            where, point = join(b, elsewhere if members else top, number, members, () if settings else flags)
             members.append(Member(where, point, mounted.enter_context(b.mount(where, point))))
         mounts.wait_for(lambda: is_in_sync(members[0].point, count), "members that are in sync", START_TIMEOUT_S)
         yield members
@@ -139,7 +139,7 @@ def append(path, data):
 def new_root(point):
     """The text of a root whose atom is durable."""
     name = uuid.uuid4()
-    append(point / f"space/{name}", struct.pack("<QB", 1, 0) + b"x")
+    append(point / f".protofs/space/{name}", struct.pack("<QB", 1, 0) + b"x")
     return json.dumps({"transaction_id": str(name), "offset": 0}).encode()
 
 
@@ -153,7 +153,7 @@ def publish(point, text):
 def publish_for(point, seconds, in_turns):
     """Publications a second."""
     text, count, end = new_root(point), 0, time.monotonic() + seconds
-    with open(point / "space/space_root.lock", "rb") as lock:
+    with open(point / ".protofs/space/space_root.lock", "rb") as lock:
         while time.monotonic() < end:
             fcntl.flock(lock, fcntl.LOCK_EX)
             publish(point, text)
@@ -170,7 +170,7 @@ def visible_ms(members, texts):
         publish(members[0].point, text)
         begin = time.monotonic()
         for other in members[1:]:
-            while (other.point / "space/space_root").read_bytes() != text:
+            while (other.point / ".protofs/space/space_root").read_bytes() != text:
                 pass
         times.append(1000 * (time.monotonic() - begin))
     return times
@@ -224,7 +224,7 @@ def pages(b):
     """Every member has every byte, so a page of another member's segment is read from the own disk."""
     size, chance, results = 256 * MIB, random.Random(1), []
     with cluster(b, 3) as members:
-        name = f"space/{uuid.uuid4()}"
+        name = f".protofs/space/{uuid.uuid4()}"
         stream(members[1].point / name, size)
         mounts.wait_for(lambda: (members[2].point / name).stat().st_size == size, "the copy", START_TIMEOUT_S)
         with open(members[2].point / name, "rb", buffering=0) as file:
@@ -264,7 +264,7 @@ def fill_once(b, top, members, number, commits):
         def is_full():
             return is_in_sync(writer, len(members) + 1)
         if commits:
-            rate = commits_until(writer / f"space/{uuid.uuid4()}", is_full)
+            rate = commits_until(writer / f".protofs/space/{uuid.uuid4()}", is_full)
         else:
             mounts.wait_for(is_full, "the new member", 10 * START_TIMEOUT_S, 0.02)
             rate = 1 / (time.monotonic() - begin)
@@ -279,17 +279,17 @@ def fill(b):
     sides: dict[str, dict[int, float]] = {"member": {}, "rsync": {}, "meanwhile": {}, "without": {}}
     with (cluster(b, 1) as members, mounts.scratch(b.dir) as top, mounts.scratch(ANOTHER_DISK) as elsewhere,
           rsync_server(top, members[0].store / "segments") as url):
-        stream(members[0].point / f"space/{uuid.uuid4()}", size)
+        stream(members[0].point / f".protofs/space/{uuid.uuid4()}", size)
         for n in range(b.pick(3, 5, 9)):
             # The file of an open part is mostly a hole, which rsync would copy and a member does not.
-            (members[0].point / ".ctl/seal").write_text("1", encoding="utf-8")
+            (members[0].point / ".protofs/.ctl/seal").write_text("1", encoding="utf-8")
             sides["member"][n] = fill_once(b, top, members, 2 * n, False)
             begin = time.monotonic()
             mounts.run("rsync", "-r", "--fsync", url, top / "copy")
             sides["rsync"][n] = 1 / (time.monotonic() - begin)
             mounts.run("rm", "-r", top / "copy")
             sides["meanwhile"][n] = fill_once(b, elsewhere, members, 2 * n + 1, True)
-            sides["without"][n] = commits_for(members[0].point / f"space/{uuid.uuid4()}", 1)
+            sides["without"][n] = commits_for(members[0].point / f".protofs/space/{uuid.uuid4()}", 1)
     return [report.ratio("fill", f"a new member copies {size // MIB} MiB", {k: sides[k] for k in ("member", "rsync")},
                          "member", ["rsync"], 0.8),
             report.ratio("fill-fsync", "append 4 KiB + fsync meanwhile", {k: sides[k] for k in ("meanwhile", "without")},
@@ -302,7 +302,7 @@ def hung(b):
     with cluster(b, 3) as members:
         os.kill(members[2].pid, signal.SIGSTOP)
         try:
-            stream(members[0].point / f"space/{uuid.uuid4()}", size)
+            stream(members[0].point / f".protofs/space/{uuid.uuid4()}", size)
             memory = mounts.memory_mib(members[0].pid, "VmHWM")
         finally:
             os.kill(members[2].pid, signal.SIGCONT)

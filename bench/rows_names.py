@@ -1,4 +1,4 @@
-"""Named atoms on a portable filesystem, against the same records as ordinary files of that mount."""
+"""Named atoms against the same records as ordinary files of that mount."""
 
 import os
 import statistics
@@ -58,7 +58,7 @@ def json_lines(b: Bench, count: int) -> Iterator[report.Result]:
         where, mnt, source = top / "store", top / "mnt", top / "lines"
         with source.open("wb") as file:
             file.writelines(b'{"id": %9d, "text": "%270s"}\n' % (i, b"hay") for i in range(count))
-        mounts.run(b.protofs, "init", where, "--portable")
+        b.init(where)
         for verb, *options in ("put", "--lines", str(source)), ("cat", "--all"):
             what = f"{count:,} records of 300 bytes: {verb} {options[0]}"
             with b.mount(where, mnt) as pid:
@@ -76,7 +76,7 @@ def names(b: Bench) -> Iterator[report.Result]:
     b.need(3000 * count)
     with mounts.scratch(b.dir) as top:
         where, mnt = top / "store", top / "mnt"
-        mounts.run(b.protofs, "init", where, "--portable")
+        b.init(where)
         with b.mount(where, mnt) as pid:
             (mnt / FILES).mkdir()
             written = turns.take(turns.Plan(count // batch, count // batch, 0),

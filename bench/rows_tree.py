@@ -153,12 +153,12 @@ def many(b):
     b.need(1000 * count)
     with mounts.scratch(b.dir) as top:
         where, point, cloud = top / "store", top / "mnt", f"file://{top}/bucket"
-        mounts.run(b.protofs, "init", where, "--cloud", cloud)
+        b.init(where, "--cloud", cloud)
         mounts.run(b.bin / "bench_tree", where, count)
         with b.mount(where, point) as pid:
             for _ in range(count // 100):
                 (point / f"d{chance.randrange(count // 1000)}/f{chance.randrange(1000)}").stat()
-            (point / ".ctl/flush").write_text("1", encoding="ascii")
+            (point / ".protofs/.ctl/flush").write_text("1", encoding="ascii")
             memory = mounts.memory_mib(pid, "VmHWM")
         mount_s, clone_s = [], []
         for number in range(5):

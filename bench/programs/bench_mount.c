@@ -1,17 +1,18 @@
 /*
  * bench_mount: small operations through a mount, against the file system below and the null one.
  *
- *   bench_mount append --ours MNT/space --base DIR     append 4 KiB + fsync
+ *   bench_mount append --ours TOP/space --base DIR     append 4 KiB + fsync
  *   bench_mount committers --ours MNT --base MNT --threads N
  *                                                      the same by N threads, a file each, on a cluster and on a store alone
- *   bench_mount commits --ours MNT/space/UUID          the same on the mount alone, in that segment
- *   bench_mount publish --ours MNT/space --base DIR    ProtoDB's whole publish sequence
+ *   bench_mount commits --ours TOP/space/UUID          the same on the mount alone, in that segment
+ *   bench_mount publish --ours TOP/space --base DIR    ProtoDB's whole publish sequence
  *   bench_mount publish-pages ...                      the same, reading the root's segment each time
  *   bench_mount write-publish ...                      the same, each with an atom appended before
- *   bench_mount hot --ours MNT/atoms/UUID --base NULL  open + read + close, read, stat of atoms read before
- *   bench_mount atoms --ours MNT/space --count N --size BYTES
+ *   bench_mount hot --ours TOP/atoms/UUID --base NULL  open + read + close, read, stat of atoms read before
+ *   bench_mount atoms --ours TOP/space --count N --size BYTES
  *                                  appends N atoms to a new segment, fsyncs it and prints its name
  *
+ * TOP is the directory .protofs of a mount.
  * One client, one thread. Both sides run the same code on different paths.
  */
 #include <dirent.h>

@@ -1,11 +1,12 @@
 /*
  * bench_stream: large sequential transfers through a mount, in calls of 1 MiB.
  *
- *   bench_stream write --ours MNT/space/UUID --base NULL/0 --dir DIR    write; the mount, the null file
+ *   bench_stream write --ours TOP/space/UUID --base NULL/0 --dir DIR    write; the mount, the null file
  *                                system, and O_DIRECT to a new file in DIR
- *   bench_stream read --ours MNT/wal/UUID --base NULL/0 --dir DIR --store STORE   cold read of the same
- *   bench_stream through --ours MNT/space/UUID --size BYTES      write them and read them again
+ *   bench_stream read --ours TOP/wal/UUID --base NULL/0 --dir DIR --store STORE   cold read of the same
+ *   bench_stream through --ours TOP/space/UUID --size BYTES      write them and read them again
  *
+ * TOP is the directory .protofs of a mount.
  * A batch is 128 MiB, --rounds of them follow each other in one file; 8 are 1 GiB. Each written batch ends
  * with an fsync. Before a read nothing of the files, nor of the store beneath the mount, is cached.
  */
