@@ -68,8 +68,7 @@ class Bench:
 
     def init(self, store: Path, *options: str | Path, env: dict[str, str] | None = None) -> None:
         """A store for the rows of the engine and of atoms, which measure neither undo snapshots nor compression."""
-        plain = ["--compression=none"] if "--cloud" in options else []
-        mounts.run(self.protofs, "init", store, "--undo=no", *plain, *options, env=env)
+        mounts.run(self.protofs, "init", store, "--undo=no", "--compression=none", *options, env=env)
 
     @contextlib.contextmanager
     def store(self, fill=None, flags=()):

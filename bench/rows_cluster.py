@@ -13,7 +13,6 @@ import subprocess
 import time
 import uuid
 from collections import namedtuple
-from collections.abc import Sequence
 from pathlib import Path
 
 import mounts
@@ -47,29 +46,28 @@ def is_in_sync(mountpoint, count):
 Member = namedtuple("Member", "store point pid")
 
 
-def join(b, top, number, members, flags: Sequence[str] = ()):
-    """Makes the store of another member, or with FLAGS that of the first. Returns it, and its mountpoint."""
+def join(b, top, number, members):
+    """Makes the store of another member, or founds the cluster with the first. Returns it, and its mountpoint."""
     where = top / f"store{number}"
     if members:
         word = mounts.run(b.protofs, "cluster", "invite", "-q", members[0].point).strip()
         mounts.run(b.protofs, "cluster", "join", where, word, "--listen", free_address(), env=b.mount_env)
     else:
-        mounts.run(b.protofs, "cluster", "create", where, "--listen", free_address(), *flags, env=b.mount_env)
+        mounts.run(b.protofs, "cluster", "create", where, "--listen", free_address(), env=b.mount_env)
     return where, top / f"mnt{number}"
 
 
 @contextlib.contextmanager
-def cluster(b, count, *settings, flags: Sequence[str] = ("--undo=no",), followers_dir: Path | None = None):
-    """
-    COUNT members that are in sync. The first one is the leader. Its store comes from `protofs create` with SETTINGS,
-    or without any from `protofs cluster create` with FLAGS.
-    """
+def cluster(b, count, *settings, followers_dir: Path | None = None):
+    """COUNT members that are in sync. The first one is the leader. Given SETTINGS, its store comes from `protofs create`."""
     with mounts.scratch(b.dir) as top, mounts.scratch(followers_dir or b.dir) as elsewhere, contextlib.ExitStack() as mounted:
         members: list[Member] = []
         if settings:
             b.create(top / "store0", *settings)
+        else:
+            b.init(top / "store0", env=b.mount_env)
         for number in range(count):
-            where, point = join(b, elsewhere if members else top, number, members, () if settings else flags)
+            where, point = join(b, elsewhere if members else top, number, members)
             members.append(Member(where, point, mounted.enter_context(b.mount(where, point))))
         mounts.wait_for(lambda: is_in_sync(members[0].point, count), "members that are in sync", START_TIMEOUT_S)
         yield members

@@ -104,7 +104,7 @@ def write_with_bucket(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
 
 
 def write_on_leader(disk: model_disk.Disk, size_mib: int, b: Bench) -> Timing:
-    with rows_cluster.cluster(b, 3, flags=(), followers_dir=b.bucket_dir) as (leader, *_):
+    with rows_cluster.cluster(b, 3, "--undo=yes", followers_dir=b.bucket_dir) as (leader, *_):
         return copy_in(disk, Side(leader.point), size_mib)
 
 
