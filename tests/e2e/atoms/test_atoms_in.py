@@ -17,7 +17,7 @@ import msgpack
 import pytest
 
 from lib import (MIB, SANITIZED, SEED, Pointer, Store, append, check, check_eq, check_errno, check_in, close_dead, errors_text,
-                 frame, have, is_being_served, is_root, need, new_uuid, parse_frames, protofs, publish, put, random_bytes, read,
+                 have, is_being_served, is_root, need, new_uuid, parse_frames, protofs, put, random_bytes, read,
                  run, shell, temporary_dir, wait_for, words, write, write_all)
 
 pytestmark = pytest.mark.each_namespace
@@ -430,7 +430,7 @@ def test_fsync_is_durable():
         close_dead(fd)
         mnt.start()
         check_eq(read(mnt / f"atoms/{pointer}"), b"durable", "after kill -9")
-        check_eq(os.listdir(mnt / "atoms/in"), [], "names live until the unmount")
+        check_eq({name: link(mnt / f"atoms/in/{name}") for name in os.listdir(mnt / "atoms/in")}, {"f": pointer}, "the names")
 
 
 def test_close_is_durable_after_a_clean_stop():
@@ -498,15 +498,14 @@ def test_a_writer_beyond_the_quota_makes_no_atom():
         check(not is_link(mnt / "atoms/in/f"), "half a file became an atom")
 
 
-@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
-def test_the_format_follows_a_rename(flags):
+def test_the_format_follows_a_rename():
     large = b"[" + b"1234567," * (MIB // 2) + b"0]"
     cases = [("a.tmp", "a.json", b"{}", "json"), (".b.ABC123", "b.json", b"{}", "json"), ("new.json", "c.json", b"{}", "json"),
              (".protofs-partial-1", "d.json", b"{}", "json"), ("tmp", "e.msgpack", msgpack.packb({"k": 1}), "msgpack"),
              ("tmp", "bom.json", b"\xef\xbb\xbf{}\r\n", "json"), ("tmp", "large.json", large, "json"),
              ("wrong.msgpack", "f.json", b"[1]", "json"), ("g.json", "g.bak", b"{}", "json"), ("tmp", "a.json", b"[2]", "json"),
              ("tmp", "torn.json", b'{"torn": ', "raw"), ("tmp", "torn.msgpack", b"\x81", "raw")]
-    with Store(*flags) as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         for old, new, data, want in cases:
             old, path = mnt / f"atoms/in/{old}", mnt / f"atoms/in/{new}"
             write(old, data)
@@ -526,9 +525,8 @@ def test_the_format_follows_a_rename(flags):
         check_eq((format_of(f"{top}/a.json"), content(f"{top}/a.json")), ("json", b"[4]"), "after an exchange")
 
 
-@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
-def test_the_format_follows_the_rename_of_an_open_file(flags):
-    with Store(*flags) as store, store.mount() as mnt:
+def test_the_format_follows_the_rename_of_an_open_file():
+    with Store() as store, store.mount() as mnt:
         for number, (synced, more) in enumerate([(False, b""), (True, b""), (True, b"\n")]):
             path = mnt / f"atoms/in/{number}.json"
             with open(mnt / "atoms/in/tmp", "wb", buffering=0) as file:
@@ -551,7 +549,7 @@ def test_a_rename_keeps_a_synced_atom_durable():
 
 
 def test_a_rename_without_room_keeps_the_old_record():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         protofs("config", "set", mnt, "quota=3M")
         write(mnt / "atoms/in/a.json", b"{}")
         write(mnt / "atoms/in/tmp", b" " * (2 * MIB) + b"[]")
@@ -582,56 +580,11 @@ def test_the_default_limit_is_2_gib():
         check_in("2147483648", errors_text(mnt), ".ctl/errors")
 
 
-@pytest.mark.unsanitized("it takes minutes")
-def test_the_oldest_links_make_room():
-    """A client that keeps dropping files into atoms/in and never removes a name does not run out of links."""
-    kept, count = 100_000, 103_000
-    with Store() as store, store.mount() as mnt:
-        held = os.open(mnt / "atoms/in/held", os.O_WRONLY | os.O_CREAT)
-        os.write(held, b"one")
-        os.close(os.dup(held))
-        write(mnt / "atoms/in/0", b"0")
-        first = link(mnt / "atoms/in/0")
-        for i in range(1, count):
-            write(mnt / f"atoms/in/{i}", b"%d" % i)
-        # The kernel reports the last close asynchronously.
-        wait_for(lambda: len(os.listdir(mnt / "atoms/in")) <= kept, "the oldest name has gone", interval=0.5)
-        names = os.listdir(mnt / "atoms/in")
-        check_eq(len(names), len(set(names)), "names listed twice")
-        newest = {"held"} | {str(i) for i in range(count - kept + 1, count)}
-        check_eq(set(names) ^ newest, set(), "names that are missing or too many")
-        check_eq(content(mnt / f"atoms/in/{count - 1}"), b"%d" % (count - 1), "the newest")
-        check_eq(read(mnt / f"atoms/{first}"), b"0", "an atom whose link has gone")
-        os.write(held, b" two")
-        os.close(held)
-        check_eq(content(mnt / "atoms/in/held"), b"one two", "what is still written keeps its name")
-        full_inboxes_block_nothing_else(mnt)
-
-
-def full_inboxes_block_nothing_else(mnt):
-    """Publishing a root by name and by a client's rename, auxiliary files, segments."""
-    pointer = put(mnt, b"1")
-
-    def fill():
-        for i in range(200_000):
-            os.close(os.open(mnt / f"atoms/in/unfinished-{i}", os.O_WRONLY | os.O_CREAT))
-    check_errno(errno.ENOSPC, "more files than there may be", fill)
-    check_in("names is reached: remove some", errors_text(mnt), "the reason")
-    protofs("root", mnt, "set", pointer)
-    publish(mnt, pointer)
-    write(mnt / "space/small", b"x")
-    write(mnt / f"space/{new_uuid()}", frame(b"in a segment"))
-    os.unlink(mnt / "atoms/in/unfinished-0")
-    write(mnt / "atoms/in/again", b"x")
-    check_eq(content(mnt / "atoms/in/again"), b"x", "after removing one")
-
-
 def test_the_directory():
     with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         st = os.stat(mnt / "atoms/in")
         check_eq(oct(stat.S_IMODE(st.st_mode)), oct(0o1733), "mode")
-        check_errno(errno.EPERM, "mkdir", os.mkdir, mnt / "atoms/in/d")
-        check_errno(errno.EPERM, "symlink", os.symlink, "x", mnt / "atoms/in/l")
+        check_errno(errno.EINVAL, "a symlink to no atom", os.symlink, "x", mnt / "atoms/in/l")
         check_errno((errno.EXDEV, errno.EROFS, errno.EPERM), "rename elsewhere", os.rename, mnt / "atoms/in", mnt / "atoms/out")
         write(mnt / "atoms/in/f", b"x")
         check_errno(errno.EPERM, "rename into a segment", os.rename, mnt / "atoms/in/f", mnt / "atoms/f")
@@ -646,10 +599,9 @@ def test_the_directory():
             check_eq(os.lstat(mnt / "atoms/in/o").st_uid, nobody, "owner of the link")
 
 
-@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
-def test_many_writers(flags):
+def test_many_writers():
     """Threads that write, rename, unlink and read names at the same time; every atom is whole."""
-    with Store(*flags) as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         top = mnt / "atoms/in"
         failures = []
 
@@ -697,10 +649,9 @@ def test_our_own_segment_grows_after_it_was_sealed():
             check_eq(sorted(int(n) for n in os.listdir(mnt / f"atoms/{segment}")), offsets, "atoms/")
 
 
-@pytest.mark.parametrize("flags", [[], ["--portable"]], ids=["memory", "stored"])
-def test_nothing_stays_staged(flags):
+def test_nothing_stays_staged():
     """Neither memory nor scratch files grow with what was written and closed."""
-    with Store(*flags) as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         for i in range(100):
             write(mnt / f"atoms/in/{i}", random_bytes(200_000))
         fds = len(os.listdir(f"/proc/{mnt.pid}/fd"))

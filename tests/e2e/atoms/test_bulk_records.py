@@ -26,13 +26,13 @@ def start_put(where, *args):
 
 @pytest.fixture(params=["mounted", "unmounted"])
 def where(request):
-    with Store("--portable") as store, store.mount() if request.param == "mounted" else nullcontext(store) as target:
+    with Store() as store, store.mount() if request.param == "mounted" else nullcontext(store) as target:
         yield target
 
 
 @pytest.fixture
 def mnt():
-    with Store("--portable") as store, store.mount("flush_interval=600000") as mounted:
+    with Store() as store, store.mount("flush_interval=600000") as mounted:
         yield mounted
 
 
@@ -77,20 +77,10 @@ def test_the_quota_ends_an_import(where):
     assert f"line {count + 1} " in done.err and protofs("cat", where, "--all").out == lines(count, 4000) != ""
 
 
-def test_lines_need_names_that_last():
-    with Store() as store:
-        refused("put", store, "--lines", input="1\n", says=["portable=yes"])
-        refused("cat", store, "--all", says=["portable=yes"])
-        with store.mount() as mnt:
-            refused("put", mnt, "--lines", input="1\n", says=["portable=yes"])
-            write(mnt / "atoms/by-name/a.json", b"1")
-            assert protofs("cat", mnt, "--all").out == protofs("cat", mnt, mnt / "atoms/by-name/a.json").out + "\n" == "1\n"
-
-
 def test_each_record_is_one_line_or_an_error():
     records = {"a.json": b'{\n"a": 1\n}', "b.json": b"\xef\xbb\xbf[]", "c.msgpack": msgpack.packb({"c": 1}), "d": b"raw", "e": b"",
                "large": bytes(17 * MIB)}
-    with Store("--portable") as store:
+    with Store() as store:
         with store.mount() as mnt:
             os.symlink(f"../{new_uuid()}/0", mnt / ".protofs/data/atoms/in/dangling")
             for name, data in records.items():
@@ -101,7 +91,7 @@ def test_each_record_is_one_line_or_an_error():
 
 
 def test_a_corrupt_record_is_never_printed():
-    with Store("--portable") as store:
+    with Store() as store:
         segment, offset = protofs("put", store, "--lines", "--key=id", input=lines(1000)).out.split()[500].split("/")
         flip(store.parts(segment)[0], int(offset) + 100)
         with store.mount() as mnt:
@@ -126,7 +116,7 @@ def test_put_shares_its_commits(tmp_path):
     files = [tmp_path / f"{n}.json" for n in range(200)]
     for path in files:
         write(path, b"{}")
-    with Store("--portable", f"--cloud=file://{tmp_path}/bucket") as store, store.mount("durability=cloud") as mnt:
+    with Store(f"--cloud=file://{tmp_path}/bucket") as store, store.mount("durability=cloud") as mnt:
         assert len(set(protofs("put", mnt, *files).out.split())) == len(files)
         protofs("put", mnt, "--lines", input=lines(1000))
         assert len(os.listdir(tmp_path / "bucket/roots")) < 50
@@ -137,7 +127,6 @@ def test_a_failover_leaves_no_printed_pointer_without_its_atom(tmp_path):
     os.mkfifo(tmp_path / "second")
     with Cluster(3, patient=True) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
-        protofs("config", "set", leader, "portable=yes")
         protofs("put", leader, "--lines", input=lines(100))
         refused("put", followers[0], "--lines", input="1\n", says=["0 records were stored"])
         with start_put(followers[0], tmp_path / "first", tmp_path / "second") as put:

@@ -18,17 +18,17 @@ pytestmark = pytest.mark.each_namespace
 OLD, NEW = b'{"name": "ada"}\n', b'{"name": "grace"}\n'
 
 
-@pytest.fixture(params=[["--portable"], []], ids=["portable", "volatile"])
-def mnt(request):
-    with Store(*request.param) as store, store.mount() as mounted:
+@pytest.fixture
+def mnt():
+    with Store() as store, store.mount() as mounted:
         write(mounted / "atoms/in/a.json", OLD)
         assert read(mounted / "atoms/in/a.json") == OLD  # the kernel has cached the link
         yield mounted
 
 
 @pytest.fixture
-def portable():
-    with Store("--portable") as store, store.mount("flush_interval=600000") as mounted:
+def empty():
+    with Store() as store, store.mount("flush_interval=600000") as mounted:
         yield mounted
 
 
@@ -113,17 +113,17 @@ def test_the_name_moves_at_the_close_and_a_reader_keeps_the_old_record(mnt):
         assert (mapped[:], reader.read(), os.fstat(reader.fileno()).st_size) == (OLD, OLD, len(OLD))
 
 
-def test_a_repeated_rsync_stores_nothing(portable, tmp_path):
+def test_a_repeated_rsync_stores_nothing(empty, tmp_path):
     want = {"a.json": OLD, "empty": b"", "invalid.json": b"{", ".env.backup": b"x", ".b.json": NEW}
     for name, data in want.items():
         write(tmp_path / name, data)
         os.utime(tmp_path / name, (10**9, 10**9))
-    run(["rsync", "-a", f"{tmp_path}/", at(portable)])
-    wait_released(portable)
-    portable.remount()
-    assert ">f" not in run(["rsync", "-ai", f"{tmp_path}/", at(portable)]).out
-    run(["rsync", "-a", "--ignore-times", f"{tmp_path}/", at(portable)])
-    assert (records(portable), atom_count(portable)) == (want, len(want))
+    run(["rsync", "-a", f"{tmp_path}/", at(empty)])
+    wait_released(empty)
+    empty.remount()
+    assert ">f" not in run(["rsync", "-ai", f"{tmp_path}/", at(empty)]).out
+    run(["rsync", "-a", "--ignore-times", f"{tmp_path}/", at(empty)])
+    assert (records(empty), atom_count(empty)) == (want, len(want))
 
 
 def test_a_time_that_is_set_during_the_release_of_an_empty_file_stays(mnt):
@@ -224,13 +224,13 @@ SHARED_WRITES = {
 
 
 @pytest.mark.parametrize("exists", [False, True], ids=["new", "existing"])
-def test_a_killed_writer_costs_no_other_its_writes(portable, exists):
+def test_a_killed_writer_costs_no_other_its_writes(empty, exists):
     for name, (script, want) in SHARED_WRITES.items():
         if exists:
-            write(at(portable, name), b"old ")
-        subprocess.run(["bash", "-c", script.replace("log", f'"{name}"') + "; true"], cwd=at(portable))
+            write(at(empty, name), b"old ")
+        subprocess.run(["bash", "-c", script.replace("log", f'"{name}"') + "; true"], cwd=at(empty))
         words = ["old"] * (exists or "old" in script) + want.split()
-        wait_for(lambda: os.path.islink(portable / f"atoms/in/{name}") and read(at(portable, name)).decode().split() == words, name)
+        wait_for(lambda: os.path.islink(empty / f"atoms/in/{name}") and read(at(empty, name)).decode().split() == words, name)
 
 
 @pytest.mark.parametrize("exists", [False, True], ids=["new", "existing"])
@@ -269,7 +269,7 @@ REPLACEMENTS = {
 def test_an_appender_loses_its_name_to_a_new_link(state):
     """As after a rename over an ordinary file, it keeps writing to a file without a name."""
     want = b'{"id":"log"}'
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         log = mnt / ".protofs/atoms/by-name/log.json"
         for name in "log.json", "want.json":
             write(mnt / f".protofs/atoms/by-name/{name}", want)
@@ -290,54 +290,53 @@ def test_an_appender_loses_its_name_to_a_new_link(state):
             write(log, want)
 
 
-def test_a_failed_write_leaves_the_old_record(portable):
-    write(at(portable, "a"), OLD)
-    protofs("config", "set", portable, "quota=1M")
-    assert "quota" in shell("head -c 3M /dev/zero > a", cwd=at(portable), ok=1).err
-    wait_released(portable)
-    assert records(portable) == {"a": OLD}
+def test_a_failed_write_leaves_the_old_record(empty):
+    write(at(empty, "a"), OLD)
+    protofs("config", "set", empty, "quota=1M")
+    assert "quota" in shell("head -c 3M /dev/zero > a", cwd=at(empty), ok=1).err
+    wait_released(empty)
+    assert records(empty) == {"a": OLD}
 
 
 @pytest.mark.short
-def test_a_crash_leaves_the_old_record_or_the_new_one(portable):
+def test_a_crash_leaves_the_old_record_or_the_new_one(empty):
     for name in "synced", "closed", "open":
-        write(at(portable, name), OLD)
-    fd = os.open(at(portable, "open"), os.O_WRONLY | os.O_TRUNC)
+        write(at(empty, name), OLD)
+    fd = os.open(at(empty, "open"), os.O_WRONLY | os.O_TRUNC)
     os.write(fd, NEW)
-    write(at(portable, "synced"), NEW, sync=True)
-    write(at(portable, "empty"), b"", sync=True)
-    write(at(portable, "closed"), NEW)
-    portable.kill9()
+    write(at(empty, "synced"), NEW, sync=True)
+    write(at(empty, "empty"), b"", sync=True)
+    write(at(empty, "closed"), NEW)
+    empty.kill9()
     close_dead(fd)
-    portable.start()
-    assert records(portable) in [{"synced": NEW, "closed": either, "open": OLD, "empty": b""} for either in (OLD, NEW)]
+    empty.start()
+    assert records(empty) in [{"synced": NEW, "closed": either, "open": OLD, "empty": b""} for either in (OLD, NEW)]
 
 
-def test_an_empty_record_survives_gc_and_a_copy(portable, tmp_path):
+def test_an_empty_record_survives_gc_and_a_copy(empty, tmp_path):
     want = {"a": OLD, "empty.json": b""}
     for name, data in want.items():
-        write(at(portable, name), data, sync=True)
-    portable.remount()
-    protofs("gc", portable, "--atoms", "--force")
-    run(["rsync", "-a", f"{portable}/", tmp_path])
-    with Store("--portable") as store, store.mount() as other:
+        write(at(empty, name), data, sync=True)
+    empty.remount()
+    protofs("gc", empty, "--atoms", "--force")
+    run(["rsync", "-a", f"{empty}/", tmp_path])
+    with Store() as store, store.mount() as other:
         run(["rsync", "-a", f"{tmp_path}/", other])
         assert records(other) == want
 
 
-def test_a_record_without_its_atom_fails_until_it_is_replaced(portable):
-    os.symlink(f"../{new_uuid()}/0", portable / ".protofs/data/atoms/in/a")
-    assert "Input/output error" in run(["tar", "c", "-C", at(portable), "."], ok=2).err
-    check_errno(errno.EIO, "an append", append, at(portable, "a"), NEW)
-    assert "missing or corrupt" in errors_text(portable)
-    write(at(portable, "a"), NEW)
-    assert records(portable) == {"a": NEW}
+def test_a_record_without_its_atom_fails_until_it_is_replaced(empty):
+    os.symlink(f"../{new_uuid()}/0", empty / ".protofs/data/atoms/in/a")
+    assert "Input/output error" in run(["tar", "c", "-C", at(empty), "."], ok=2).err
+    check_errno(errno.EIO, "an append", append, at(empty, "a"), NEW)
+    assert "missing or corrupt" in errors_text(empty)
+    write(at(empty, "a"), NEW)
+    assert records(empty) == {"a": NEW}
 
 
 def test_followers_read_records_and_a_failover_keeps_them():
     with Cluster(3, patient=True) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        protofs("config", "set", leader, "portable=yes")
         for data in OLD, NEW:
             write(at(leader, "a.json"), data, sync=True)
             wait_for(lambda: contents(at(follower)) == {"a.json": data}, "the record on a follower")
@@ -350,7 +349,7 @@ def test_followers_read_records_and_a_failover_keeps_them():
 
 @pytest.mark.root("to act as another user")
 def test_a_failure_or_an_unlink_in_the_copy_concerns_no_other_user():
-    with Store("--portable") as store, store.mount("allow_other,private_views=no,uid=5") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no,uid=5") as mnt:
         os.chmod(store.base, 0o755)
         os.chmod(mnt / "atoms/in", 0o777)
         write(mnt / "space/auxiliary", OLD)

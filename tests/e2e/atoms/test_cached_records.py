@@ -25,7 +25,7 @@ def where(request):
 
 @pytest.fixture
 def mnt():
-    with Store("--portable") as store, store.mount() as mounted:
+    with Store() as store, store.mount() as mounted:
         os.makedirs(mounted / f"{RECORDS}/d/e")
         yield mounted
 
@@ -179,7 +179,7 @@ def test_removals_through_both_directories_do_not_wait_for_each_other(mnt):
 
 
 def test_a_rollback_and_a_replica_show_the_present(where):
-    with temporary_dir() as top, Store("--portable", "--cloud", f"file://{top}/b") as store, Store(init=False) as clone:
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/b") as store, Store(init=False) as clone:
         with store.mount() as mnt:
             os.makedirs(mnt / f"{RECORDS}/d/e")
             write(mnt / f"{RECORDS}/{where}c", C)
@@ -199,7 +199,6 @@ def test_a_rollback_and_a_replica_show_the_present(where):
 def test_with_writers_any_no_member_is_stale():
     with Cluster(3, "writers=any", patient=True) as cluster:
         leader = cluster.leader()
-        protofs("config", "set", leader, "portable=yes")
         os.mkdir(leader / f"{RECORDS}/d")
         with ExitStack() as stack:  # a path walk would refresh a member before it reaches the directory
             opened = {where: [os.open(member / f"{RECORDS}/{where}", os.O_PATH) for member in (leader, *cluster.followers())]

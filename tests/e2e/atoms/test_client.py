@@ -302,10 +302,12 @@ def test_a_publication_makes_few_requests():
 
 def test_sessions_that_write_nothing_cost_nothing():
     with Store() as store, store.mount() as mnt:
+        mnt.remount()
+        before = store.segments()  # of the file tree
         for _ in range(50):
             pdb.Client(mnt / "space", "seed").close()
         mnt.umount()
-        check_eq(store.segments(), [], "segments on the disk")
+        check_eq(store.segments(), before, "segments on the disk")
         mnt.start()
         check_eq([n for n in os.listdir(mnt / "space") if len(n) == 36], [], "segments in space/")
 

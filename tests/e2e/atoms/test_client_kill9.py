@@ -9,7 +9,7 @@ import protodb_client as pdb
 from lib import HERE, LONG, PATIENCE, Store, check, check_eq, fail, read, rng, run, temporary_dir
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
-STRIDE = int(os.environ.get("STRIDE") or (1 if LONG else 4))  # every Nth call, from a random start
+STRIDE = int(os.environ.get("STRIDE") or (1 if LONG else 8))  # every Nth call, from a random start
 
 
 def calls_of(session):

@@ -5,13 +5,14 @@ import json
 import os
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
 from cloud_lib import flush
 from cluster_lib import Cluster
-from lib import (Pointer, Store, append, check_errno, check_in, flip, frame, json_frame, new_uuid, pause, protofs, publish, random_bytes,
-                 read, read_text, refused, rng, run, stats, wait_for, write)
+from lib import (LONG, Pointer, Store, append, check_errno, check_in, flip, frame, json_frame, new_uuid, pause, protofs, publish,
+                 random_bytes, read, read_text, refused, rng, run, sample, stats, wait_for, write)
 from protobase_lib import Clients, Model
 
 
@@ -50,7 +51,8 @@ class Data:
             payload = random_bytes(150).hex().encode()
             (self.dead if i % 5 < 3 else self.live)[Pointer(segment, len(stream))] = payload
             stream += frame(payload)
-        append(f"{mnt}/.protofs/space/{segment}", stream + json_frame([str(pointer) for pointer in self.live if pointer.segment == segment]))
+        root = json_frame([str(pointer) for pointer in self.live if pointer.segment == segment])
+        append(f"{mnt}/.protofs/space/{segment}", stream + root)
         self.root = Pointer(segment, len(stream))
         publish(mnt, self.root)
 
@@ -82,7 +84,7 @@ class Data:
 
 @pytest.mark.short
 def test_dead_atoms_are_counted_and_then_erased():
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             data = Data().fill(mnt)
             data.check(mnt, freed=False)
@@ -113,7 +115,7 @@ def test_dead_atoms_are_counted_and_then_erased():
 
 
 def test_a_snapshot_keeps_its_records():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         data = Data().fill(mnt)
         kept = {name: data.live[pointer] for name, pointer in data.records.items()}
         protofs("snapshot", "create", mnt, "before")
@@ -135,11 +137,11 @@ def copy_back(how, copy, mnt):
         run(["cp", "-P", f"{copy}/{path}", mnt / path])
 
 
-@pytest.mark.parametrize("back", ["restore", "cp -a", "rsync -a", "shuffled"])
-@pytest.mark.parametrize("tool", ["rsync -aX --delete", "cp -af"])
+@pytest.mark.parametrize("tool, back", [(tool, back) for back in ("restore", "cp -a", "rsync -a", "shuffled")
+                                        for tool in sample(["rsync -aX --delete", "cp -af"], 2 if LONG else 1, back)])
 def test_a_nightly_file_copy_is_restored(tool, back):
     """cp keeps the files of earlier nights: a shorter original, and two remnants."""
-    with Store("--portable") as store, Store("--portable", init=back != "restore") as other:
+    with Store("--undo=no") as store, Store("--undo=no", init=back != "restore") as other:
         copy, exact = f"{store.base}/copy", "--delete" in tool
         with store.mount() as mnt:
             data = Data().fill(mnt)
@@ -171,7 +173,7 @@ def test_a_nightly_file_copy_is_restored(tool, back):
 
 
 def test_a_copy_that_began_before_the_compaction_is_whole():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         data, top = Data().fill(mnt), mnt / ".protofs/data"
         os.listdir(top)
         compact(mnt, "--all")
@@ -185,7 +187,7 @@ def test_a_copy_that_began_before_the_compaction_is_whole():
 @pytest.mark.parametrize("how", ["backup", "mount", "space", "export"])
 def test_a_database_is_restored_from(how):
     is_plain = how in ("space", "export")
-    with Store() as store, Store(init=is_plain) as other:
+    with Store("--undo=no") as store, Store(init=is_plain) as other:
         copy, data = f"{store.base}/copy", Data()
         with store.mount() as mnt:
             data.add_database(mnt)
@@ -196,7 +198,7 @@ def test_a_database_is_restored_from(how):
                 protofs("backup", mnt, copy)
                 assert "compacted" in json.loads(read_text(f"{copy}/roots/current"))["segments"], "0.6.0 refuses this word"
             elif how != "export":
-                run(["rsync", "-aX", f"{mnt}/", copy])
+                run(["rsync", "-aX", mnt / "space/" if how == "space" else f"{mnt}/", copy])
         if how == "export":
             protofs("export", store, "--to", copy)
         assert not data.traces(copy)
@@ -204,7 +206,8 @@ def test_a_database_is_restored_from(how):
             protofs("restore", copy, other)
         with other.mount() as mnt:
             if is_plain:
-                run(["cp", f"{copy}/space/{data.root.segment}", f"{copy}/space/space_root", mnt / "space"])
+                space = next(Path(copy).rglob("space_root")).parent
+                run(["cp", f"{space}/{data.root.segment}", f"{space}/space_root", mnt / "space"])
             data.check(mnt)
             mnt.remount()
             data.check(mnt)
@@ -213,9 +216,9 @@ def test_a_database_is_restored_from(how):
         assert read(other / "superblock")[33] & 1, "0.6.0 refuses this feature bit"
 
 
-@pytest.mark.parametrize("durability", ["local", "cloud"])
+@pytest.mark.parametrize("durability", sample(["local", "cloud"], 2 if LONG else 1, "durability"))
 def test_evicted_atoms_are_compacted_and_leave_the_bucket(durability):
-    with Store("--portable", "--block-size=64K") as store, Store(init=False) as clone, Store(init=False) as restored:
+    with Store("--undo=no", "--compression=none", "--block-size=64K") as store, Store(init=False) as clone, Store(init=False) as restored:
         bucket = f"{store.base}/bucket"
         with store.mount(f"cloud=file://{bucket}", "disk_max=16M", f"durability={durability}", "bucket_keep=1s") as mnt:
             data = Data().fill(mnt, 120, 200_000)
@@ -241,7 +244,7 @@ def test_evicted_atoms_are_compacted_and_leave_the_bucket(durability):
 
 
 def test_damage_in_a_remnant_names_its_records():
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             data = Data().fill(mnt, 20, 100_000)
             compact(mnt)
@@ -262,7 +265,7 @@ def test_damage_in_a_remnant_names_its_records():
 
 
 def test_the_loss_of_a_whole_remnant_names_its_records():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         data, copy = Data().fill(mnt, 6), f"{store.base}/copy"
         compact(mnt)
         run(["cp", "-a", mnt, copy])
@@ -271,7 +274,7 @@ def test_the_loss_of_a_whole_remnant_names_its_records():
 
 
 def test_a_pointer_into_a_remnant_keeps_it():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         data = Data()
         data.add_records(mnt, 8)
         data.delete_half(mnt)
@@ -287,7 +290,7 @@ def test_a_pointer_into_a_remnant_keeps_it():
 
 @pytest.mark.parametrize("obstacle", [None, "bucket", "another copy"])
 def test_an_earlier_copy_brings_back_a_freed_record_or_fails(obstacle):
-    with Store("--portable") as store, store.mount(*[f"cloud=file://{store.base}/bucket"] * (obstacle == "bucket")) as mnt:
+    with Store("--undo=no") as store, store.mount(*[f"cloud=file://{store.base}/bucket"] * (obstacle == "bucket")) as mnt:
         data, copy = Data(), f"{store.base}/copy"
         data.add_records(mnt, 3)
         name, pointer = next(iter(data.records.items()))
@@ -334,7 +337,7 @@ def read_during_collections(owner, reader, pid, deliver):
 
 def test_a_replica_fails_no_read_while_it_catches_up(tmp_path):
     url = f"file://{tmp_path}/bucket"
-    with Store("--portable", "--cloud", url, "--upload-interval", "100ms") as store, store.mount() as owner, Store(init=False) as clone:
+    with Store("--undo=no", "--cloud", url, "--upload-interval", "100ms") as store, store.mount() as owner, Store(init=False) as clone:
         flush(owner)
         protofs("clone", url, clone)
         with clone.mount("follow") as replica:
@@ -342,17 +345,15 @@ def test_a_replica_fails_no_read_while_it_catches_up(tmp_path):
 
 
 def test_a_follower_fails_no_read_while_it_catches_up():
-    with Cluster(3, patient=True) as cluster:
+    with Cluster(3, "undo=no", patient=True) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        protofs("config", "set", leader, "portable=yes")
         read_during_collections(leader, follower, follower.mount.pid, lambda: run(["sync", leader]))
 
 
 def test_a_cluster_compacts_beside_its_clients():
-    with Cluster(3) as cluster:
+    with Cluster(3, "undo=no") as cluster:
         leader = cluster.leader()
         follower, absent = cluster.followers()
-        protofs("config", "set", leader, "portable=yes")
         model = Model(f"{leader.store.base}/expected", rng.getrandbits(32))
         model.run(follower, 30)
         absent.kill9()
@@ -369,15 +370,15 @@ def test_a_cluster_compacts_beside_its_clients():
 
 
 def test_an_aged_database_shrinks_to_its_reachable_bytes():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         clients = Clients(store, mnt)
         for _ in range(3):
             protofs("prune", mnt, "--keep-roots=1", "--yes")
             clients.start()
             try:
-                clients.wait_for_commits(20)
+                clients.wait_for_commits(20 if LONG else 8)
                 compact(mnt)
-                clients.wait_for_commits(20)
+                clients.wait_for_commits(20 if LONG else 8)
             finally:
                 clients.kill9()
         mnt.remount()

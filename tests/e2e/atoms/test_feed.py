@@ -21,7 +21,7 @@ sys.path.insert(0, f"{CHECKOUT}/clients/python")
 from protofs import CursorError, ProtofsError, changes  # noqa: E402
 
 REFUSED = 6
-FEED = "--portable", "--changes-keep=7d"
+FEED = "--changes-keep=7d"
 
 
 def path(mnt, name=""):
@@ -72,7 +72,7 @@ class Follower(subprocess.Popen):
 
 @pytest.fixture
 def mnt():
-    with Store(*FEED) as store, store.mount() as mount:
+    with Store(FEED) as store, store.mount() as mount:
         yield mount
 
 
@@ -119,7 +119,7 @@ def test_a_revert_shows_only_the_restored_records(mnt):
 
 
 def test_it_waits_for_a_copy_that_brings_the_name_first(mnt):
-    with Store("--portable") as other, other.mount() as source:
+    with Store() as other, other.mount() as source:
         save(source, "a.json", 1)
         run(["cp", "-r", f"{source}/.protofs/data", copy := f"{mnt.store.base}/copy"])
     with Follower(mnt) as follower:
@@ -131,7 +131,7 @@ def test_it_waits_for_a_copy_that_brings_the_name_first(mnt):
 
 
 def test_a_cursor_outlasts_kills_compactions_and_backups():
-    with Store(*FEED) as store:
+    with Store(FEED) as store:
         with store.mount() as mnt:
             cursor = now(mnt)
             protofs("put", mnt, "--lines", "--key", "id", input="".join(f'{{"id":{n},"pad":"{"x" * 700}"}}\n' for n in range(3000)))
@@ -158,7 +158,7 @@ def test_a_cursor_outlasts_kills_compactions_and_backups():
 
 @pytest.mark.short
 def test_a_rollback_refuses_just_the_cursors_that_it_undoes():
-    with Store(*FEED) as store:
+    with Store(FEED) as store:
         with store.mount() as mnt:
             early = now(mnt)
             save(mnt, "a.json", 1)
@@ -175,7 +175,7 @@ def test_a_rollback_refuses_just_the_cursors_that_it_undoes():
 
 
 def test_a_number_that_recurs_in_another_history_is_refused():
-    with Store(*FEED) as store:
+    with Store(FEED) as store:
         refused("cat", store, "--all", "--after=now", says=["mount the store once"])
         protofs("put", store, "--lines", input="0\n")
         shutil.copytree(store, twin := f"{store.base}/twin")
@@ -214,7 +214,7 @@ def test_turning_it_off_ends_every_cursor(mnt):
 
 @pytest.mark.parametrize("command", [("gc", "--all"), ("config", "set", "changes_keep=off")], ids=["gc", "off"])
 def test_no_deleted_name_stays_in_the_store_or_in_later_snapshots(command):
-    with Store(*FEED) as store:
+    with Store("--undo=no", FEED) as store:
         with store.mount() as mnt:
             save(mnt, "confidential.json", 1)
             os.unlink(path(mnt, "confidential.json"))
@@ -226,7 +226,7 @@ def test_no_deleted_name_stays_in_the_store_or_in_later_snapshots(command):
 
 
 def test_garbage_collection_keeps_the_versions_in_the_feed():
-    with Store(*FEED) as store:
+    with Store("--undo=no", FEED) as store:
         cursor = None
         for value in 1, 2:
             with store.mount() as mnt:
@@ -244,8 +244,7 @@ def test_misuse_is_explained(mnt):
     refused("cat", mnt, "--all", "--follow", "--snapshot", "one", code=2)
     refused("cat", mnt / "snap/one", "--all", "--follow", says=["snapshot"])
     with Store() as plain:
-        refused("config", "set", plain, "changes_keep=1d", code=(1, 2), says=["portable=yes"])
-        protofs("config", "set", plain, "changes_keep=1d", "portable=yes")
+        protofs("config", "set", plain, "changes_keep=1d")
         refused("cat", plain, "--all", "--follow", says=["needs a mount"])
         check_refused(plain, now(mnt), "start again")
 
@@ -271,7 +270,7 @@ def test_a_change_arrives_promptly_and_waiting_is_free(mnt):
 
 
 def test_a_replica_has_the_cursors_of_its_owner():
-    with Store(*FEED) as store:
+    with Store(FEED) as store:
         os.mkdir(bucket := f"{store.base}/bucket")
         with store.mount(f"cloud=file://{bucket}", "upload_interval=100ms") as mnt, Store(init=False) as clone:
             start = now(mnt)
@@ -290,7 +289,7 @@ def test_a_replica_has_the_cursors_of_its_owner():
 
 def test_a_rollback_during_the_first_pass_on_a_replica_is_noticed():
     """The feed is then as before the pass, but the pass may have shown what was undone."""
-    with Store(*FEED) as store, Store(init=False) as clone, contextlib.ExitStack() as stack:
+    with Store(FEED) as store, Store(init=False) as clone, contextlib.ExitStack() as stack:
         os.mkdir(bucket := f"{store.base}/bucket")
         options = f"cloud=file://{bucket}", "upload_interval=100ms"
         with store.mount(*options) as mnt:
@@ -315,7 +314,7 @@ def test_a_rollback_during_the_first_pass_on_a_replica_is_noticed():
 def test_readers_on_all_members_continue_across_a_failover():
     with Cluster(3) as cluster, contextlib.ExitStack() as stack:
         old = cluster.leader()
-        protofs("config", "set", old, "portable=yes", "changes_keep=1d")
+        protofs("config", "set", old, "changes_keep=1d")
         for member in cluster.followers():
             wait_for(lambda: protofs("cat", member, "--all", "--after=now", ok=None).code == 0, "the follower has the feed")
         readers = [stack.enter_context(Follower(member)) for member in (old, *cluster.followers())]
@@ -350,7 +349,7 @@ def test_a_skipped_record_is_reported(mnt, capsys, tmp_path):
     write(path(mnt, "huge"), bytes(16 * MIB + 1))
     save(mnt, "next.json", 1)
     lines = refused("cat", mnt, "--all", "--after", cursor, says=["'huge'"]).out
-    with Store("--portable") as mirror:
+    with Store() as mirror:
         (tmp_path / "cursor").write_text(cursor)
         put = "put", mirror, "--lines", "--names", "--save-cursor", tmp_path / "cursor"
         refused(*put, input=lines, says=["could not read 'huge'"])
@@ -413,7 +412,7 @@ def test_the_guide_mirrors_into_a_second_filesystem(mnt, follow):
         save(mnt, "a", "a file where a directory was")
         os.mkdir(path(mnt, "new"))
 
-    with Store("--portable") as other, other.mount() as mirror:
+    with Store() as other, other.mount() as mirror:
         cursor = f"{mirror}/cursor"
         for change in first, second, lambda: None:
             change()
@@ -434,7 +433,7 @@ def test_an_interrupted_mirror_resumes_only_if_nothing_is_missing(mnt, tmp_path)
         refused(*put, input="\n".join([*(line for line in lines if '"name"' in line), json.dumps(failing)]))
         return read_text(tmp_path / "cursor").strip()
 
-    with Store("--portable") as mirror:
+    with Store() as mirror:
         put = "put", mirror, "--lines", "--names", "--save-cursor", tmp_path / "cursor"
         save(mnt, "kept.json", 1)
         check_refused(mnt, interrupt_first_pass(), "first pass")
@@ -463,7 +462,7 @@ def test_a_mirror_can_repeat_changes_that_it_has_applied(mnt):
     shutil.rmtree(path(mnt, "d"))
     save(mnt, "d", 4)
     lines = protofs("cat", mnt, "--all", "--exact", "--after", cursor).out
-    with Store("--portable") as other, other.mount() as mirror:
+    with Store() as other, other.mount() as mirror:
         for _ in range(2):
             protofs("put", mirror, "--lines", "--names", "--save-cursor", f"{other.base}/cursor", input=lines)
             run(["diff", "-r", path(mnt), path(mirror)])

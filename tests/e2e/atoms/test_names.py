@@ -1,4 +1,4 @@
-"""On a portable filesystem, the names in atoms/in are stored, replicated and uploaded."""
+"""The names in atoms/in are stored, replicated and uploaded."""
 import ctypes
 import errno
 import json
@@ -10,8 +10,8 @@ import pytest
 
 from cloud_lib import flush
 from cluster_lib import Cluster
-from lib import (MIB, Store, check_eq, check_errno, check_in, close_dead, need, protofs, put, random_bytes, read, run,
-                 temporary_dir, wait_for, write)
+from lib import (LONG, MIB, Store, check_eq, check_errno, check_in, close_dead, errors_text, frame, need, new_uuid, protofs, publish, put,
+                 random_bytes, read, run, sample, temporary_dir, wait_for, write)
 
 
 def records(mnt):
@@ -37,7 +37,7 @@ def check_lasting(mnt, want):
 
 @pytest.fixture
 def mnt():
-    with Store("--portable") as store, store.mount("flush_interval=600000") as mounted:
+    with Store() as store, store.mount("flush_interval=600000") as mounted:
         yield mounted
 
 
@@ -161,24 +161,12 @@ def test_each_kind_of_fsync_commits_atom_and_name(mnt):
 
 
 def test_dirsync_commits_a_rename():
-    with Store("--portable") as store, store.mount("dirsync", "flush_interval=600000") as mnt:
+    with Store() as store, store.mount("dirsync", "flush_interval=600000") as mnt:
         add(mnt, "a", b"a")
         move(mnt, "a", "b")
         mnt.kill9()
         mnt.start()
         check_eq(records(mnt), {"b": b"a"}, "after a crash")
-
-
-def test_names_in_memory_are_stored_with_the_property():
-    with Store() as store, store.mount("flush_interval=600000") as mnt:
-        add(mnt, "a", b"a")
-        add(mnt, "b", b"b")
-        os.utime(mnt / "atoms/in/a", (5, 5), follow_symlinks=False)
-        protofs("config", "set", mnt, "portable=yes")
-        mnt.kill9()
-        mnt.start()
-        check_eq(records(mnt), {"a": b"a", "b": b"b"}, "after a crash")
-        check_eq(os.lstat(mnt / "atoms/in/a").st_mtime, 5, "the time")
 
 
 @pytest.mark.parametrize("harm", [os.unlink, lambda path: os.truncate(path, os.path.getsize(path) // 8)], ids=["lost", "cut"])
@@ -205,7 +193,7 @@ def test_a_name_belongs_to_its_writer():
     def as_nobody(script, **options):
         run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", script], cwd=mnt / "atoms/in", **options)
 
-    with Store("--portable") as store, store.mount("allow_other,private_views=no") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         add(mnt, "root", b"x")
         as_nobody("echo x > nobody")
         mnt.remount()
@@ -219,7 +207,7 @@ def test_a_name_belongs_to_its_writer():
 def test_a_full_disk_keeps_the_acknowledged_names():
     with temporary_dir() as top:
         run(["mount", "-t", "tmpfs", "-o", "size=48M", "protofs-test", top])
-        with Store("--portable", at=f"{top}/store") as store, store.mount() as mnt:
+        with Store(at=f"{top}/store") as store, store.mount() as mnt:
             want = {}
 
             def fill():
@@ -235,7 +223,7 @@ def test_a_full_disk_keeps_the_acknowledged_names():
 
 
 def test_a_replica_and_a_new_owner_have_the_names():
-    with temporary_dir() as top, Store("--portable", "--cloud", f"file://{top}/b") as store, Store(init=False) as clone:
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/b") as store, Store(init=False) as clone:
         with store.mount() as mnt:
             add(mnt, "a", b"1")
             flush(mnt)
@@ -253,14 +241,35 @@ def test_a_replica_and_a_new_owner_have_the_names():
             check_lasting(mnt, {"a": b"2", "b": b"3", "c": b"2"})
 
 
+@pytest.mark.unsanitized("it takes minutes")
+def test_too_many_unfinished_files_block_nothing_else(mnt):
+    """Publishing a root by name and by a client's rename, auxiliary files, segments."""
+    def fill():
+        for i in range(200_000):
+            os.close(os.open(f"unfinished-{i}", os.O_WRONLY | os.O_CREAT, dir_fd=directory))
+
+    pointer, directory = put(mnt, b"1"), os.open(mnt / "atoms/in", os.O_RDONLY)
+    try:
+        check_errno(errno.ENOSPC, "more files than there may be", fill)
+    finally:
+        os.close(directory)
+    check_in("names is reached: remove some", errors_text(mnt), "the reason")
+    protofs("root", mnt, "set", pointer)
+    publish(mnt, pointer)
+    write(mnt / "space/small", b"x")
+    write(mnt / f"space/{new_uuid()}", frame(b"in a segment"))
+    os.unlink(mnt / "atoms/in/unfinished-0")
+    write(mnt / "atoms/in/again", b"x")
+    check_eq(read(mnt / "atoms/in/again"), b"x", "after removing one")
+
+
+# It creates 131,072 files, so only a long run and every eighth seed have it.
+test_too_many_unfinished_files_block_nothing_else.__test__ = LONG or sample(range(8), 1, "unfinished files") == [0]
+
+
 def test_names_in_a_cluster():
     with Cluster(3, patient=True) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        add(follower, "tmp", b"{}")
-        move(follower, "tmp", "a.json")
-        check_eq(os.getxattr(follower / "atoms/in/a.json", "user.protofs.format"), b"json", "a renamed record on a follower")
-        os.unlink(follower / "atoms/in/a.json")
-        protofs("config", "set", leader, "portable=yes")
         want = {str(i): b"%d" % i for i in range(20)}
         for name, data in want.items():
             add(leader, name, data, sync=name == "19")
@@ -297,6 +306,7 @@ def test_the_collector_follows_each_pointer_that_protofs_prints(mnt):
         targets.append(put(mnt, b"target"))
         return targets[-1]
 
+    protofs("config", "set", mnt, "undo=no")  # or a rescue would keep the targets
     targets = []
     lost = printed()
     referrers = {

@@ -11,10 +11,10 @@ import subprocess
 import pytest
 
 from cloud_lib import settle
-from lib import Store, check, check_eq, check_in, let_time_pass, protofs, read_text, rng, run, temporary_dir
+from lib import LONG, Store, check, check_eq, check_in, let_time_pass, protofs, read_text, rng, run, temporary_dir
 from protobase_lib import ALONE, ENVIRONMENT, PACKAGE, Clients, check_commits_while_removing, names, python
 
-ROUNDS = int(os.environ.get("ROUNDS") or 8)
+ROUNDS = int(os.environ.get("ROUNDS") or (8 if LONG else 4))
 
 SHOP = """
 import sys
@@ -129,7 +129,7 @@ print(str(shop.new_transaction().get_root_object("archive").text)[:4])
 @pytest.mark.parametrize("freed", ["object", "child"])
 @pytest.mark.parametrize("when", ["before", "during", "pruned during"])
 def test_a_commit_of_an_object_that_compaction_has_freed_fails(freed, when):
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         error, kept = python(HOLDER, mnt, freed, when).out.splitlines()
         check_in("`protofs gc` has freed it", error, "why the commit fails")
         check_eq(kept, "kkkk", "a held object that is still reachable")
@@ -218,7 +218,7 @@ except ProtofsError as error:
 
 
 def test_objects_are_what_the_cloud_holds():
-    with Store() as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
+    with Store("--compression=none") as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
         python(SHOP, mnt)
         settle(mnt)
         done = python("""

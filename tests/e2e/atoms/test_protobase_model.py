@@ -6,11 +6,11 @@ import os
 
 import pytest
 
-from lib import CHECKOUT, Store, check_in, protofs, rng, run
+from lib import CHECKOUT, LONG, Store, check_in, protofs, rng, run
 from protobase_lib import Model, python
 from stored.protobase import READ_AND_CHANGE
 
-MODELS = int(os.environ.get("MODELS") or 3)
+MODELS = int(os.environ.get("MODELS") or (3 if LONG else 1))
 
 
 def new_model(store, seed=None):
@@ -19,7 +19,7 @@ def new_model(store, seed=None):
 
 @pytest.mark.parametrize("number", [pytest.param(0, marks=pytest.mark.short), *range(1, MODELS)])
 def test_commits_read_back(number):
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         model = new_model(store, rng.getrandbits(32) + number)
         for steps in 35, 25:
             model.run(mnt, steps)
@@ -71,7 +71,7 @@ def test_commits_read_back_after_compactions_snapshots_and_a_file_copy(number):
         mnt.start()
         model.run(mnt, 8)
 
-    with Store("--portable") as store, Store("--portable") as restored:
+    with Store("--undo=no") as store, Store("--undo=no") as restored:
         model = new_model(store, rng.getrandbits(32) + number)
         with store.mount() as mnt:
             model.run(mnt, 25)

@@ -60,7 +60,7 @@ def collect(where):
 
 @pytest.fixture(name="mnt")
 def filled():
-    with Store("--portable", "--layout", "records") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / f"{RECORDS}/top.json", b"garbage, so that the segment is compacted")
         fill(mnt / RECORDS)
         os.chmod(mnt / f"{RECORDS}/a/b", 0o750)
@@ -80,12 +80,6 @@ def test_records_in_directories_survive_a_kill_and_a_collection(mnt):
                for view in (RECORDS, LINKS, COPIED) for entry in os.scandir(mnt / f"{view}/a"))
     mnt.umount()
     protofs("fsck", mnt.store)
-
-
-def test_only_a_portable_filesystem_has_directories():
-    with Store() as store, store.mount() as mnt:
-        check_errno(errno.EPERM, "mkdir", os.mkdir, mnt / "atoms/by-name/a")
-        assert "portable=yes" in errors_text(mnt)
 
 
 @pytest.mark.parametrize("view", [RECORDS, LINKS])
@@ -143,7 +137,7 @@ def test_the_limits_of_names_and_the_paths_in_messages(mnt):
     collect(mnt)
     assert records(mnt)["d/" * 64 + "deep"] == b"deep"
     write(mnt / f"{RECORDS}/a/b/bad.json", b"{")
-    assert "atoms/in/a/b/bad.json is a raw atom" in errors_text(mnt / ".protofs")
+    assert "atoms/in/a/b/bad.json is a raw atom" in errors_text(mnt)
 
 
 def batch_get(directory, name):
@@ -217,7 +211,7 @@ def test_a_mirror_follows_moves_and_reverts(mnt):
     protofs("config", "set", mnt, "changes_keep=1d")
     fill(mnt / RECORDS, {"large": b"x" * 100000})
     protofs("snapshot", "create", mnt, "s")
-    with Store("--portable", "--layout", "records") as store, store.mount() as mirror:
+    with Store() as store, store.mount() as mirror:
         def check_mirror(after):
             shell(f"{PROTOFS} cat {mnt} --all --exact --after {after} | "
                   f"{PROTOFS} put {mirror} --lines --names --save-cursor {store.base}/cursor")
@@ -240,13 +234,14 @@ def test_a_purge_leaves_no_path(mnt):
     protofs("gc", mnt, "--all")
     assert traces()
     shutil.rmtree(mnt / f"{RECORDS}/SECRET")
+    protofs("snapshot", "delete", mnt, *os.listdir(mnt / "snap"))  # the rescues, as the guide says
     collect(mnt)
     wait_for(lambda: not traces(), "the removal of the old segments")
     assert records(mnt) == TREE
 
 
 def test_no_command_stages_its_copy_among_the_records():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         fill(mnt, {"files": None, "files/file": b"x"})
         protofs("snapshot", "create", mnt, "s")
         refused("branch", mnt / "files", mnt / "atoms/by-name/copy", says=["among the records"])
@@ -270,7 +265,7 @@ def test_only_a_rollback_with_atoms_reverts_directories(mnt):
 
 
 def test_a_recovery_point_brings_a_directory_back(tmp_path):
-    with Store("--portable", "--cloud", f"file://{tmp_path}/bucket") as store, store.mount() as mnt:
+    with Store("--cloud", f"file://{tmp_path}/bucket") as store, store.mount() as mnt:
         fill(mnt / RECORDS)
         os.chmod(mnt / f"{RECORDS}/a", 0o750)
         protofs("flush", mnt)
@@ -291,7 +286,7 @@ def test_a_copy_of_the_mount_comes_back(mnt, tmp_path, tool):
     os.mkdir(copy := tmp_path / "copy")
     shell(f"S={mnt} D={copy}; {COPIERS[tool]}")
     assert contents(copy / COPIED) == TREE
-    with Store("--layout", "records") as store, store.mount() as back:
+    with Store() as store, store.mount() as back:
         for _ in range(2):
             shell(f"S={copy} D={back}; {COPIERS[tool]}")
             collect(back)
@@ -313,7 +308,7 @@ def test_a_restore_checks_the_paths_of_a_copy(mnt, tmp_path):
 
 
 def test_a_restore_closes_the_gates_for_directories_that_the_point_predates(tmp_path):
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / f"{RECORDS}/record", b"record")
         run(["cp", "-a", mnt, copy := tmp_path / "copy"])
     os.mkdir(copy / f"{COPIED}/later")
@@ -323,7 +318,7 @@ def test_a_restore_closes_the_gates_for_directories_that_the_point_predates(tmp_
 
 
 def test_a_copy_needs_no_point_until_a_directory_has_a_record(tmp_path):
-    with Store("--portable", "--layout", "records") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         fill(mnt / RECORDS, empty := {"a": None, "a/b": None})
         run(["cp", "-a", mnt, copy := tmp_path / "copy"])
     with Store(init=False) as store:
@@ -348,7 +343,7 @@ def test_deleting_in_the_copy_view_deletes_nothing(mnt):
 
 @pytest.mark.root("to act as another user")
 def test_a_directory_has_its_mode_in_each_view_and_only_the_owner_restores():
-    with Store("--portable", "--layout", "records") as store, store.mount("allow_other,private_views=no") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         run(["sh", "-c", "mkdir -m 700 own && echo x > own/record"], cwd=mnt / RECORDS, user=65534)
         protofs("snapshot", "create", mnt, "s")
@@ -375,7 +370,6 @@ def test_a_backup_is_exported_and_restored(mnt, tmp_path):
 def test_a_follower_shows_directories():
     with Cluster(3) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        protofs("config", "set", leader, "portable=yes")
         fill(leader / RECORDS)
         run(["sync", leader / RECORDS])
         wait_for(lambda: contents(follower / RECORDS) == TREE, "the records on a follower")
@@ -387,7 +381,7 @@ def test_a_follower_shows_directories():
 
 def test_a_replica_follows_directories_and_closes_its_gates(tmp_path):
     url = f"file://{tmp_path}/bucket"
-    with Store("--portable", "--cloud", url) as store, store.mount("upload_interval=100ms") as mnt, Store(init=False) as cache:
+    with Store("--cloud", url) as store, store.mount("upload_interval=100ms") as mnt, Store(init=False) as cache:
         write(mnt / f"{RECORDS}/top.json", b"0")
         protofs("flush", mnt)
         os.mkdir(replica := tmp_path / "replica")
@@ -416,7 +410,6 @@ if PREVIOUS:
                 member.start()
                 cluster.wait_in_sync()
 
-            protofs("config", "set", cluster.leader(), "portable=yes")
             first, second, last = cluster.members
             restart(first, PROTOFS)
             restart(second, PROTOFS)

@@ -30,7 +30,7 @@ RECORDS = {
 
 @pytest.fixture(params=["mounted", "unmounted"])
 def where(request):
-    with Store("--portable") as store, store.mount() if request.param == "mounted" else nullcontext(store) as target:
+    with Store() as store, store.mount() if request.param == "mounted" else nullcontext(store) as target:
         yield target
 
 
@@ -55,7 +55,7 @@ def contents(top):
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_a_round_trip_keeps_names_bytes_and_formats(mounted):
-    with Store("--portable") as first, first.mount() as source, Store("--portable") as second:
+    with Store() as first, first.mount() as source, Store() as second:
         top = records_of(source)
         os.makedirs(top + b"/a/b")
         os.mkdir(top + b"/unused")
@@ -93,7 +93,7 @@ def test_into_fills_a_directory(where):
 
 
 def test_a_directory_of_records_does_not_stand_for_the_filesystem():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         orders = f"{mnt}/atoms/by-name/orders"
         protofs("put", mnt, "--lines", "--key=id", "--into", orders, input='{"id":1}\n')
         protofs("snapshot", "create", mnt, "s")
@@ -151,7 +151,7 @@ def test_the_saved_cursor_never_passes_a_line_that_failed(where, tmp_path):
     (["--names"], '{"name":"x.json","base64":"%s"}' % base64.b64encode(b"{").decode(), "line 1"),
 ], ids=range(16))
 def test_refused_input_is_explained(args, text, message):
-    with Store("--portable") as store:
+    with Store() as store:
         refused("put", store, "--lines", *args, input=text, says=[message])
         assert protofs("cat", store, "--all", "--exact").out == ""
 
@@ -170,7 +170,7 @@ def test_every_source_has_its_past(tmp_path):
         assert json.loads(protofs("cat", *source, "d/1.json", "--json").out) == state["d/1.json"]["value"]
         refused("cat", *source, "d/none.json", says=["d/none.json"])
 
-    with Store("--portable", "--cloud", url) as store:
+    with Store("--cloud", url) as store:
         with store.mount() as mnt:
             protofs("put", mnt, "--lines", "--key=id", "--into=d", input=text_of({"id": 1, "v": "old"}, {"id": 2}))
             old = exact(mnt)

@@ -50,7 +50,7 @@ def later():
 
 @pytest.mark.short
 def test_status_counts_each_atom_that_loses_its_name():
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             os.mkdir(at(mnt, "d"))
             for name, size in ("a", 1), ("b", 10), ("d/c", 100), ("e", 1000), ("kept", 7):
@@ -77,7 +77,7 @@ def test_status_counts_each_atom_that_loses_its_name():
 
 @pytest.mark.parametrize("layout", ["standard", "files", "records"])
 def test_status_names_the_directory(layout):
-    with Store("--portable", "--layout", layout) as store:
+    with Store("--layout", layout) as store:
         with store.mount() as mnt:
             write(at(mnt, "a"), b"1")
             path = mnt / stats(mnt)["records_directory"]
@@ -87,7 +87,7 @@ def test_status_names_the_directory(layout):
 
 
 def test_what_a_snapshot_holds_stays_counted():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         write(at(mnt, "a"), b"1" * 1000)
         protofs("snapshot", "create", mnt, "s")
         os.unlink(at(mnt, "a"))
@@ -97,7 +97,7 @@ def test_what_a_snapshot_holds_stays_counted():
 
 @pytest.mark.unsanitized("its runtime and libfaketime both want to be loaded first")
 def test_the_property_frees_only_what_nothing_needs(later):
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             dead = churn(mnt)
             os.makedirs(at(mnt, "a/b"))
@@ -123,7 +123,7 @@ def test_the_property_frees_only_what_nothing_needs(later):
 
 @pytest.mark.unsanitized("its runtime and libfaketime both want to be loaded first")
 def test_an_open_record_and_the_undo_snapshots_outlast_a_run(later):
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             dead = churn(mnt)
             write(at(mnt, "open"), b"old")
@@ -136,7 +136,7 @@ def test_an_open_record_and_the_undo_snapshots_outlast_a_run(later):
 
 @pytest.mark.unsanitized("its runtime and libfaketime both want to be loaded first")
 def test_a_failure_is_reported(later):
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             dead = churn(mnt)
             publish(mnt, put(mnt, b'{"transaction_id": "00000000-0000-4000-8000-000000000001", "offset": 0}', "json"))
@@ -146,7 +146,7 @@ def test_a_failure_is_reported(later):
 
 
 def test_it_waits_for_enough_garbage_and_for_undo_and_never_forces():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         first = churn(mnt, 60)
         protofs("config", "set", mnt, *AUTOMATIC)
         let_time_pass(1.5, "the collector polls each second")
@@ -163,7 +163,7 @@ def test_it_waits_for_enough_garbage_and_for_undo_and_never_forces():
 def test_only_the_leader_collects():
     with Cluster(3, patient=True) as cluster:
         leader = cluster.leader()
-        protofs("config", "set", leader, "portable=yes", *AUTOMATIC)
+        protofs("config", "set", leader, *AUTOMATIC)
         churn(leader)
         wait_run(leader)
         assert all(last_run(follower) == b"" for follower in cluster.followers())

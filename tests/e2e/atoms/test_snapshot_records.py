@@ -48,7 +48,7 @@ def check_monday(mnt, root):
 @pytest.mark.parametrize("layout", ["standard", "files", "records"])
 def test_a_snapshot_has_the_records_and_the_root(layout, tmp_path):
     changes = [f"- {RECORDS}/ada.json", f"M {RECORDS}/changed", f"+ {RECORDS}/new.json", f"M {ROOT}"]
-    with Store("--portable", "--layout", layout) as store:
+    with Store("--undo=no", "--layout", layout) as store:
         with store.mount() as mnt:
             root = make_monday(mnt)
             assert protofs("snapshot", "diff", mnt, "monday").out == ""
@@ -68,7 +68,7 @@ def test_a_snapshot_has_the_records_and_the_root(layout, tmp_path):
 
 @pytest.mark.short
 def test_only_a_rollback_with_atoms_reverts_them():
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             protofs("snapshot", "create", mnt, "empty")
             old = make_monday(mnt)
@@ -85,18 +85,9 @@ def test_only_a_rollback_with_atoms_reverts_them():
                 assert contents(mnt / RECORDS) == records and Pointer.of_json(read(mnt / ROOT)) == Pointer.of_json(root)
 
 
-def test_commands_that_leave_records_out_say_so():
-    with Store() as store, store.mount() as mnt:
-        assert protofs("snapshot", "create", mnt).err == protofs("branch", mnt, mnt / "a").err == ""
-        write(mnt / f"{RECORDS}/record", b"x")
-        assert "portable=yes" in protofs("snapshot", "create", mnt).err
-        protofs("root", "set", mnt, "record")
-        assert "left out" in protofs("branch", mnt, mnt / "b").err
-
-
 @pytest.mark.root("to act as another user")
 def test_a_closed_view_is_closed_in_snapshots_too():
-    with Store("--portable") as store, store.mount("allow_other,private_views=no") as mnt:
+    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
         run(["chmod", "755", store.base, mnt])
         make_monday(mnt)
         for view, path in ("atoms", f"{RECORDS}/same"), ("roots", ROOT):
@@ -106,9 +97,8 @@ def test_a_closed_view_is_closed_in_snapshots_too():
 
 
 def test_a_follower_shows_them_and_the_leader_reverts_them():
-    with Cluster(3) as cluster:
+    with Cluster(3, "undo=no") as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        protofs("config", "set", leader, "portable=yes")
         root = make_monday(leader)
         change_and_collect(leader)
         wait_for(lambda: os.path.exists(follower / f"{RECORDS}/new.json"), "the changes on a follower")
@@ -120,7 +110,7 @@ def test_a_follower_shows_them_and_the_leader_reverts_them():
 
 
 def test_a_revert_of_the_top_has_the_records_and_warns_of_the_root():
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         make_monday(mnt)
         change_and_collect(mnt)
         assert "root has changed" in protofs("revert", mnt, "--snapshot", "monday").err

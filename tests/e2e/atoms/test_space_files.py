@@ -304,7 +304,7 @@ def test_o_sync_writes_are_durable():
 
 
 def test_a_segment_that_a_root_needs_stays():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         space = mnt / "space"
         free = new_uuid()
         append(f"{space}/{free}", frame(b"nobody needs it"))
@@ -358,7 +358,7 @@ def test_restored_small_files_do_not_go_with_their_segment():
 
 def test_a_segment_that_was_removed_and_made_again():
     """Roots of its first life say nothing about its second one, which is shorter."""
-    with Store() as store, store.mount("noprotect") as mnt:
+    with Store("--undo=no") as store, store.mount("noprotect") as mnt:
         name = new_uuid()
         first, second = frame(b"first"), frame(b"second, where the root points")
         append(mnt / f"space/{name}", first + second)

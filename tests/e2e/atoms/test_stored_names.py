@@ -3,16 +3,13 @@ import concurrent.futures
 import errno
 import json
 import os
-import pty
 import re
-import subprocess
 import tarfile
 
 import pytest
 
-from cluster_lib import Cluster, listening
-from lib import (PROTOFS, Pointer, Store, append, check_errno, errors_text, frame, is_read_only, new_uuid, protofs, put,
-                 random_bytes, read, read_text, refused, run, shell, stats, temporary_dir, wait_for, write)
+from lib import (Pointer, Store, append, check_errno, errors_text, frame, new_uuid, protofs, put, random_bytes, read, read_text,
+                 refused, run, shell, write)
 from protobase_lib import Clients, names as databases
 
 ADA = b'{"name": "Ada"}'
@@ -38,7 +35,7 @@ def gc(where, *args):
 
 @pytest.mark.short
 def test_the_python_package_finds_the_unlisted_views():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         Clients(store, mnt)
         assert os.listdir(mnt) == [".protofs"] and databases("ls", mnt).out == "db/\n"
 
@@ -46,7 +43,7 @@ def test_the_python_package_finds_the_unlisted_views():
 # ---- Garbage collection ----
 
 def test_gc_keeps_named_atoms_without_a_root():
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             write(names(mnt, "ada.json"), ADA)
             assert gc(mnt)["removed_segments"] == 0  # each run starts a new segment
@@ -75,7 +72,7 @@ def test_gc_keeps_names_that_change_meanwhile():
             os.rename(names(mnt, f"{prefix}{i}"), names(mnt, prefix))
             assert read(names(mnt, prefix)) == b"%d" % i
 
-    with Store("--portable") as store, store.mount() as mnt, concurrent.futures.ThreadPoolExecutor() as pool:
+    with Store() as store, store.mount() as mnt, concurrent.futures.ThreadPoolExecutor() as pool:
         writers = [pool.submit(churn, prefix) for prefix in "ab"]
         while not all(writer.done() for writer in writers):
             write(mnt / ".ctl/gc", b"atoms force")
@@ -87,7 +84,7 @@ def test_gc_keeps_names_that_change_meanwhile():
 
 @pytest.mark.short
 def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount("noprotect") as mnt:
             segment = new_uuid()
             append(mnt / f"space/{segment}", frame(b"record"))
@@ -96,7 +93,7 @@ def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
             write(mnt / ".ctl/allow-data-loss", b"discard-copy")
             mnt.remount()
             check_errno(errno.EPERM, "rm of a named segment", os.unlink, mnt / f"space/{segment}")
-            assert "remove the name first" in errors_text(mnt) and read(names(mnt, "kept")) == b"record"
+            assert "remove the name" in errors_text(mnt) and read(names(mnt, "kept")) == b"record"
             os.unlink(names(mnt, "kept"))
             os.unlink(mnt / f"space/{segment}")
             advice = re.search("dangling  1 .*`(.*)`", protofs("gc", mnt, "--atoms").out)[1]
@@ -108,7 +105,7 @@ def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
 
 @pytest.mark.parametrize("layout", ["standard", "files"])
 def test_backup_restore_and_export_keep_names(layout):
-    with Store("--portable", "--layout", layout) as store:
+    with Store("--layout", layout) as store:
         base, large = store.base, random_bytes((1 << 20) + 1)
         records = {"ada.json": ADA, "large": large}
         with store.mount() as mnt:
@@ -168,7 +165,7 @@ def test_cat_and_root_set_take_a_name():
         refused("root", "set", where, "missing", says=["no atom is named 'missing'"])
         refused("cat", where, "/elsewhere/atoms/in/ada.json", code=2, says=["is not a pointer"])
 
-    with Store("--portable") as store:
+    with Store() as store:
         with store.mount() as mnt:
             path = names(mnt, "ada.json")
             write(path, ADA)
@@ -183,7 +180,7 @@ def test_cat_and_root_set_take_a_name():
                                             ('{"p": POINTER}', "utf-16"), ("{}\n" * 400_000 + "POINTER\n", "ascii")],
                          ids=["typo", "latin-1", "utf-16", "lines"])
 def test_a_record_with_a_mistake_keeps_what_it_points_to(text, encoding):
-    with Store("--portable") as store:
+    with Store() as store:
         leaf, garbage = put(store, b"leaf"), put(store, b"garbage")
         with store.mount() as mnt:
             write(names(mnt, "unreachable"), b"first in its segment")

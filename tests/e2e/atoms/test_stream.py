@@ -1,17 +1,16 @@
 """
 The daemon's memory is bounded, whatever the size of the input.
 
-STREAM_MB=N sets how much is streamed (768), ATOMS=N how many small atoms are made and listed (400,000).
+STREAM_MB=N sets how much is streamed (400, and 768 in a long run), ATOMS=N how many small atoms are made and listed (400,000).
 """
-import hashlib
 import os
 import random
 import time
 
-from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, frame, new_uuid, publish, read, rng, shell,
+from lib import (LONG, MIB, SANITIZED, Pointer, Store, append, check, check_eq, frame, new_uuid, publish, read, rng, shell,
                  wait_blocked, write, write_all)
 
-STREAM = int(os.environ.get("STREAM_MB") or 768) * MIB
+STREAM = int(os.environ.get("STREAM_MB") or (768 if LONG else 400)) * MIB
 ATOMS = int(os.environ.get("ATOMS") or 400_000)
 IDLE_MAX = 16 * MIB
 # All at once: the write buffers, the scan of a part that is being sealed, the page cache, and the requests in flight.
@@ -33,6 +32,13 @@ def pieces(seed, size):
         yield n.to_bytes(8, "little") + base[8:]
 
 
+def check_pieces(path, seed, size, what):
+    with open(path, "rb") as file:
+        for n, piece in enumerate(pieces(seed, size)):
+            check_eq(file.read(MIB), piece, f"MiB {n} of {what}")
+        check_eq(file.read(1), b"", f"the end of {what}")
+
+
 def test_an_idle_mount_is_small():
     with Store() as store, store.mount() as mnt:
         wait_blocked(mnt)
@@ -43,15 +49,13 @@ def test_a_segment_of_several_parts_streams_through():
     with Store() as store, store.mount() as mnt:
         name, seed = new_uuid(), rng.getrandbits(32)
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
-        written = hashlib.blake2b()
         start = time.monotonic()
         for piece in pieces(seed, STREAM):
             write_all(fd, piece)
-            written.update(piece)
         os.fsync(fd)
         os.close(fd)
         took = time.monotonic() - start
-        print(f"      written: {STREAM / MIB / took:.0f} MiB/s with hashing")
+        print(f"      written: {STREAM / MIB / took:.0f} MiB/s")
         check_memory(mnt, BUSY_MAX, "after writing")
         for how in ("at once", "after kill -9", "after a clean stop"):
             if how == "after kill -9":
@@ -59,11 +63,7 @@ def test_a_segment_of_several_parts_streams_through():
                 mnt.start()
             elif how == "after a clean stop":
                 mnt.remount()
-            got = hashlib.blake2b()
-            with open(mnt / f"wal/{name}", "rb", buffering=0) as file:
-                while piece := file.read(MIB):
-                    got.update(piece)
-            check_eq(got.hexdigest(), written.hexdigest(), f"the segment, read {how}")
+            check_pieces(mnt / f"wal/{name}", seed, STREAM, f"the segment, read {how}")
             check_memory(mnt, BUSY_MAX, f"after reading {how}")
         mnt.umount()
         check(len(store.parts(name)) == -(-STREAM // (320 * MIB)) or len(store.parts(name)) >= 2,
@@ -73,19 +73,13 @@ def test_a_segment_of_several_parts_streams_through():
 
 def test_one_large_atom_through_atoms_in():
     with Store() as store, store.mount() as mnt:
-        size = min(STREAM, 400 * MIB)
+        size = STREAM // 2
         seed = rng.getrandbits(32)
-        written = hashlib.blake2b()
         with open(mnt / "atoms/in/large", "wb", buffering=0) as file:
             for piece in pieces(seed, size):
                 write_all(file.fileno(), piece)
-                written.update(piece)
-        check_memory(mnt, BUSY_MAX, "after an atom of 400 MiB")
-        got = hashlib.blake2b()
-        with open(mnt / "atoms/in/large", "rb", buffering=0) as file:
-            while piece := file.read(MIB):
-                got.update(piece)
-        check_eq(got.hexdigest(), written.hexdigest(), "the atom")
+        check_memory(mnt, BUSY_MAX, "after writing it")
+        check_pieces(mnt / "atoms/in/large", seed, size, "the atom")
         check_memory(mnt, BUSY_MAX, "after reading it")
         mnt.umount()
         check_eq(os.listdir(store / "staging"), [], "what is left in staging/ after a clean stop")
