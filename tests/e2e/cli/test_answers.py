@@ -46,13 +46,13 @@ def test_a_terminal_gets_a_summary_that_accounts_for_all_space():
             write(mnt / "video", random_bytes(2 * MIB))
             protofs("flush", mnt)
             shown = wait_for(lambda: (lines := status_at_terminal(mnt))["upload"] == "everything is uploaded" and lines, "the upload")
-            assert list(shown) == ["health", "upload", "space", "local", "disk", "bucket", "last 24 h", "go back", "daemon"]
+            assert list(shown) == ["health", "upload", "space", "local", "records", "disk", "bucket", "last 24 h", "go back", "daemon"]
             assert shown["space"].startswith("Files 2.0 MiB, Snapshots 3.0 MiB") and shown["bucket"].startswith(url)
             assert re.fullmatch(r"to 20\S+ \S+ by snapshot; up to 1d by History", shown["go back"])
             assert shown["daemon"] == protofs("version").out.split()[1]
             piped = lines_of(protofs("status", mnt).out)
             assert {*lines_of(read_text(mnt / ".ctl/status")), *shown} - {"scrub"} <= piped.keys() & status_at_terminal(mnt, "--all").keys()
-            assert piped["snapshots"] == "1 (3.0 MiB of that)"
+            assert piped["snapshots"] == f"{len(os.listdir(mnt / 'snap'))} (3.0 MiB of that)"
         shown = status_at_terminal(store)
         total, *rest = sizes(shown["local"])
         assert total == pytest.approx(int(run(["du", "-sB1", store]).out.split()[0]), rel=0.02)

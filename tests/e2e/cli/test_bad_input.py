@@ -1,6 +1,6 @@
 """Bad input and wrong use: a clear message with the name of the thing and what to do, and nothing lost."""
-import contextlib
 import errno
+import glob
 import json
 import os
 import struct
@@ -9,9 +9,9 @@ import uuid
 
 import pytest
 
-from lib import (JSON, MIB, MSGPACK, RAW, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 errors_text, fail, flip, frame, is_mounted, new_uuid, parse_frames, protofs, publish, put, random_bytes, read,
-                 short, temporary_dir, wait_for, write, xxh3)
+from lib import (JSON, MIB, MSGPACK, RAW, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text,
+                 fail, flip, frame, is_mounted, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, short,
+                 temporary_dir, write, xxh3)
 
 
 def refused(*args, code=1, says=()):
@@ -348,7 +348,8 @@ def test_json_and_msgpack_are_checked_by_put():
             protofs("umount", mnt)
         refused("put", store, "--format", "xml", f"{store.base}/file", code=2)
         refused("put", store, f"{store.base}/none", says=[f"{store.base}/none"])
-        check_eq(protofs("ls", store, "segments").out.count("\n"), 1, "segments after one atom that was not refused")
+        with store.mount() as mnt:
+            check_eq(glob.glob("*-*-*/*", root_dir=mnt / "atoms"), [pointer], "atoms after one that was not refused")
 
 
 # ---- The clock ----

@@ -13,8 +13,8 @@ import pytest
 
 import s3_servers
 import unpacked
-from lib import (CHECKOUT, FUSE_TYPE, PROTOFS, Store, check, check_eq, check_in, have, is_root, mounted_below, need,
-                 read_text, run, temporary_dir, wait_for, write)
+from lib import (CHECKOUT, FUSE_TYPE, LONG, PROTOFS, Store, check, check_eq, check_in, have, is_root, mounted_below, need,
+                 read_text, run, sample, temporary_dir, wait_for, write)
 
 COMMITS = ["append", "append-8", "append-16", "create", "sqlite", "sqlite-reused", "sqlite-journal"]
 TREE = [f"tree-{name}" for name in (*COMMITS, "untar", "clone", "small-16", "grep", "status", "list", "busy-append", "busy-untar",
@@ -316,7 +316,8 @@ def test_a_follower_that_writes_is_compared_with_a_single_writer():
 
 def test_files_are_measured_with_the_defaults_of_create_if_the_program_has_it():
     with temporary_dir() as base:
-        write(f"{base}/old", f'#!/bin/sh\ncase $1 in --help) exit;; create) exit 2; esac\nexec {PROTOFS} "$@"\n'.encode(), mode=0o755)
+        old = f'#!/bin/sh\ncase $1 in --help) exit;; create) exit 2;; init) set -- "$@" --undo=no; esac\nexec {PROTOFS} "$@"\n'
+        write(f"{base}/old", old.encode(), mode=0o755)
         check_eq(evaluate(f"""
             import sys, mounts, run, sides
             sys.argv[1:], found = ["--dir", {base!r}, "--beside-protofs", "old={base}/old"], []
@@ -436,3 +437,19 @@ def test_a_passage_is_published_whole_or_not_at_all():
         win, loss, *_ = (bar.attrib for bar in ElementTree.parse(f"{base}/docs/speed.svg").findall("{*}rect[@class='s0']"))
         check_eq(win["width"], loss["width"], "the bars of twice and half the speed")
         check(abs(float(loss["x"]) + float(loss["width"]) - float(win["x"])) < 0.2, f"the bars do not meet: {loss}, {win}")
+
+
+# Each of these runs a group of rows. A long run has all of them.
+GROUPS = [test_the_scale_rows_cover_each_goal, test_the_file_rows_run_beside_another_filesystem_and_leave_it_as_it_was,
+          test_fio_runs_beside_another_protofs, test_pgbench_runs_in_a_directory_that_is_closed_to_other_users,
+          test_pgbench_takes_turns_and_its_requests_are_traced_if_possible, test_a_side_that_fails_is_named_and_the_others_are_measured,
+          test_a_soak_run_saves_its_samples_as_they_come_and_cleans_up_when_it_is_ended,
+          test_both_kinds_of_ext4_are_told_apart_and_the_loop_device_is_removed,
+          test_a_users_mount_and_device_writes_are_measured_on_modelled_disks,
+          test_the_modelled_disk_is_measured_with_a_bucket_and_a_cluster,
+          test_a_follower_that_writes_is_compared_with_a_single_writer, test_commits_are_measured_with_and_without_a_bucket,
+          test_a_distant_bucket_is_measured_in_bare_requests, test_bulk_transfers_are_measured_in_both_directions,
+          test_cold_reads_are_measured_beside_rclone]
+for group in GROUPS:
+    group.__test__ = LONG or group in sample(GROUPS, 4, "groups")
+del group

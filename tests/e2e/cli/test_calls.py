@@ -51,7 +51,7 @@ ROWS = {
     "snapshot-freed": lambda s: s.json("snapshot", "delete", ..., "--dry-run", "one", "three"),
     "snapshot-delete": lambda s: (s.json("snapshot", "delete", ..., "one"), s.error("snapshot", "delete", ..., "one"), s.snapshots()),
     "config-set": lambda s: (s.run("config", "set", ..., "snapshot_keep=3d", "snapshot_interval=1d").code,
-                             s.error("config", "set", ..., "portable=no")),
+                             s.error("config", "set", ..., "undo=maybe")),
     "config-get": lambda s: s.run("config", "get", ..., "snapshot_keep").out,
     "features": lambda s: s.run("snapshot", "create", ..., "four").err,
     "prune": lambda s: [s.json("prune", ..., "--keep-roots", "1", *yes) for yes in ([], ["--yes"], [])],
@@ -74,9 +74,9 @@ def environment(way):
 
 
 def results(way):
-    with Store() as store:
+    with Store("--undo=no") as store:
         os.mkdir(f"{store.base}/bucket")
-        with store.mount(f"cloud=file://{store.base}/bucket", "portable=yes") as mnt:
+        with store.mount(f"cloud=file://{store.base}/bucket") as mnt:
             write(mnt / "big", b"x" * MIB)
             os.mkdir(mnt / "snap/one")
             os.rename(mnt / "big", mnt / "small")

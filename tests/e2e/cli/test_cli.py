@@ -39,6 +39,11 @@ def ls(where, *what):
     return json.loads(protofs("ls", where, *what, "--json").out)
 
 
+def segments_of_atoms(where):
+    """How many there are. Those of the file tree have UUIDs of version 7."""
+    return sum(entry["segment"][14] != "7" for entry in ls(where, "segments"))
+
+
 def root(where):
     return json.loads(protofs("root", where, "show", "--json").out)
 
@@ -118,7 +123,7 @@ def test_standard_descriptors_may_be_closed():
                 os.mkdir(f"{store.base}/{name}")
             closed(which, "mount", store, f"{store.base}/m")
             pointer = put(f"{store.base}/m", b"x")
-            write(f"{store.base}/m/space/x", b"x")
+            write(f"{store.base}/m/.protofs/space/x", b"x")
             refused("mount", store, f"{store.base}/second", says=["in use by process", "unmount it first\n"])
             closed(which, "umount", f"{store.base}/m")
             check_eq(protofs("cat", store, str(pointer)).out, "x", f"an atom of a mount with {which}")
@@ -692,7 +697,7 @@ def test_a_held_store_that_is_not_mounted_here():
                 os.kill(pid, signal.SIGTERM)
             holder.wait(PATIENCE)
             holder.stdout.close()
-        check_eq(len(ls(store, "segments")), 1, "segments afterwards")
+        check_eq(segments_of_atoms(store), 1, "segments afterwards")
 
 
 def test_mount_and_umount_again_and_again():
@@ -708,7 +713,7 @@ def test_mount_and_umount_again_and_again():
                 # By the mountpoint and by the store's directory.
                 protofs("umount", store if n % 2 else mountpoint)
             check(not is_mounted(mountpoint), "mounted when umount returns")
-            check_eq(len(ls(store, "segments")), n + 1, "segments when umount has returned")
+            check_eq(segments_of_atoms(store), n + 1, "segments when umount has returned")
 
 
 def test_mount_waits_for_a_daemon_that_is_closing():
@@ -733,7 +738,7 @@ def test_mountpoints_that_cannot_be():
             code = 2 if says in ("hide", "inside the store") else 1
             refused("mount", store, mountpoint, code=code, says=[store.dir, says])
             refused("mount", store, mountpoint, "-f", code=code, says=[store.dir, says])
-        refused("mount", f"{base}/none", store.base, says=["protofs init"])
+        refused("mount", f"{base}/none", store.base, says=["protofs create"])
         refused("mount", base, f"{store.base}/outer", says=[base, "not a store"])
         refused("mount", store, f"{store.base}/outer", "-o", "size=1G", code=2, says=["mem:"])
         refused("umount", base, says=["no store is mounted there"])
@@ -773,7 +778,7 @@ def test_as_mount_fuse3_calls_it():
             finally:
                 protofs("umount", mountpoint)
         refused("no-such-store", mountpoint, code=2, says=["unknown command 'no-such-store'"])
-        refused(f"{store.base}/none", mountpoint, says=["protofs init"])
+        refused(f"{store.base}/none", mountpoint, says=["protofs create"])
 
 
 def test_a_log_file():
@@ -933,20 +938,22 @@ def test_every_path_to_the_disk_can_be_forced():
 
 def test_progress_is_for_terminals():
     """On a terminal a bar comes and goes; elsewhere nothing is printed."""
+    need("strace")
     with Store() as store, temporary_dir() as base:
         put(store, random_bytes(MIB))
         check_eq(protofs("scrub", store).err, "", "stderr of scrub without a terminal")
         with open(f"{base}/large", "wb") as large:
-            large.truncate(1536 * MIB)  # a bar appears after 0.3 s: no disk is that fast
+            large.truncate(8 * MIB)
+        # A bar appears after 0.3 s.
+        slow = f"{' '.join(STRACE)} -o /dev/null -P {base}/large -e inject=read,pread64:delay_enter=200ms:when=1..4 {PROTOFS}"
         terminal = ["script", "-qec"]
         if run([*terminal, "true", "/dev/null"], ok=None).code != 0:
             pytest.skip("no pseudo-terminals here: is /dev/pts mounted?")
-        out = run([*terminal, f"{PROTOFS} put {store} {base}/large", "/dev/null"], text=False).out
+        out = run([*terminal, f"{slow} put {store} {base}/large", "/dev/null"], text=False).out
         check_in(b"\r\x1b[K", out, "a bar on a terminal")
         check(re.search(rb"\d+ % [#.]+", out), f"a bar on a terminal: {out[:300]!r}")
         check(re.fullmatch(rb"[0-9a-f]{8}-[0-9a-f-]{27}/0\s*", out.split(b"\x1b[K")[-1]), f"the end: {out[-200:]!r}")
-        os.truncate(f"{base}/large", 512 * MIB)
-        out = run([*terminal, f"{PROTOFS} put -q {store} {base}/large", "/dev/null"], text=False).out
+        out = run([*terminal, f"{slow} put -q {store} {base}/large", "/dev/null"], text=False).out
         check(b"\x1b" not in out, "a bar under -q")
 
 

@@ -58,7 +58,6 @@ def test_the_plain_help_fits_two_screens():
         text = protofs("help", *name.split()).out
         assert text.count("\n") <= 60 and "--help-all" in text, name
     assert helps()["mount"].split("\n\n")[1] in protofs("mount", "--help").out
-    assert "--recommended" in protofs("cluster", "start", "--help").out
 
 
 def test_mount_has_every_option_of_init():

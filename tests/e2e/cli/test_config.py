@@ -7,10 +7,11 @@ import time
 
 import pytest
 
+from bare_restore import plaintext
 from cloud_lib import BLOCK, QUICK, cloud_of, faulty, flush, flush_and_stop
 from cluster_lib import Cluster
 from lib import (Store, append, check, check_eq, check_in, frame, new_uuid, protofs, put, random_bytes, read, read_text, refused,
-                 shell, temporary_dir, wait_for, write)
+                 temporary_dir, wait_for, write)
 
 ALL = {"durability": "cloud", "upload_interval": "70ms", "bucket_keep": "14d", "snapshot_interval": "3650d",
        "snapshot_keep": "90d", "sse": "aws:kms", "sse_kms_key": "alias/a#b", "storage_class": "STANDARD_IA"}
@@ -71,7 +72,7 @@ def test_each_retention_in_minutes_is_warned_of():
 def test_get_shows_values_and_sources():
     with with_bucket("--bucket-keep", "48h", "--transfers", "3") as store, store.mount(QUICK, "bandwidth=9M") as mnt:
         want = {"durability": ("local", "default"), "upload_interval": ("50ms", "option"), "bucket_keep": ("2d", "filesystem"),
-                "sse": ("", "default"), "encryption": ("off", "fixed"), "compression": ("none", "fixed"),
+                "sse": ("", "default"), "encryption": ("off", "fixed"), "compression": ("zstd", "fixed"),
                 "transfers": ("3", "cloud.conf"), "bandwidth": ("9M", "option")}
         check_eq(get(mnt, *want), want, "the settings")
         check_eq(protofs("config", "get", store, "Bucket-Keep", "sse").out.split(),
@@ -129,8 +130,8 @@ def test_settings_survive_a_crash_a_rollback_a_restore_and_a_take_over():
                 check_stored(mnt, "a restored store", **ALL)
         protofs("clone", store.url, f"{top}/early", "--take-over")
         check_stored(f"{top}/early", "an older clone that took over", **ALL)
-        with open(max(glob.glob(f"{store.bucket}/roots/0*"))) as newest:
-            check_eq(json.load(newest)["keep_ms"], 14 * 86400000, "its uploader's retention")
+        newest = plaintext(read(max(glob.glob(f"{store.bucket}/roots/0*"))))
+        check_eq(json.loads(newest)["keep_ms"], 14 * 86400000, "its uploader's retention")
 
 
 def test_an_edited_line_applies_and_a_stale_one_does_not():
@@ -245,7 +246,7 @@ def test_no_start_shortens_a_retention():
         check_start(store, warns=False)
         protofs("clone", store.url, clone, *(f"--{option}" for option in short))
         check_start(clone, "take_over")
-        kept = {json.loads(read(path)).get("keep_ms") for path in glob.glob(f"{store.bucket}/roots/0*")}
+        kept = {json.loads(plaintext(read(path))).get("keep_ms") for path in glob.glob(f"{store.bucket}/roots/0*")}
         check_eq(kept, {30 * 86400000}, "the retention in all manifests")
 
 

@@ -11,7 +11,7 @@ from cluster_lib import free_port, listening
 from lib import CHECKOUT, PROTOFS, Store, die_with_parent, is_read_only, protofs, read, read_text, refused, run, wait_for, write
 from protobase_lib import Clients, names
 
-DEFAULTS = { "layout": "records", "undo": "yes", "compression": "zstd"}
+DEFAULTS = {"layout": "records", "undo": "yes", "compression": "zstd"}
 FREED = [".ctl", "roots", "snap", "space", "wal"]
 
 
@@ -56,7 +56,7 @@ def test_one_command_creates_and_mounts(new, by_url):
     assert choices(mnt) == DEFAULTS
     check_moved_in(mnt)
     protofs("snapshot", "create", mnt, "mine")
-    shutil.rmtree(f"{mnt}/.protofs/snap")
+    shutil.rmtree(f"{mnt}/snap")
     assert "mine" in os.listdir(f"{mnt}/.protofs/snap")
     protofs("umount", mnt)
 
@@ -135,9 +135,10 @@ def test_the_manual_and_the_help_state_the_real_defaults():
     with Store() as store:
         real = {name: row["value"] for name, row in json.loads(protofs("config", "get", store, "--json").out).items()}
     guide = {}
-    for names, defaults in re.findall(r"^\| (`\w+`(?:, `\w+`)*) \| ([^|]+) \| [^|]+ \|$", read_text(f"{CHECKOUT}/docs/guide/settings.md"), re.M):
-        names, defaults = re.findall(r"\w+", names), defaults.partition(";")[0].replace("`", "").split(", ")
-        guide |= zip(names, defaults * len(names) if len(defaults) == 1 else defaults, strict=True)
+    page = read_text(f"{CHECKOUT}/docs/guide/settings.md")
+    for keys, defaults in re.findall(r"^\| (`\w+`(?:, `\w+`)*) \| ([^|]+) \| [^|]+ \|$", page, re.M):
+        keys, defaults = re.findall(r"\w+", keys), defaults.partition(";")[0].replace("`", "").split(", ")
+        guide |= zip(keys, defaults * len(keys) if len(defaults) == 1 else defaults, strict=True)
     help_text = " ".join(protofs("config", "--help").out.partition("Settings of the filesystem:")[2].split())
     properties = dict(re.findall(r"(\w+)=\S+ .*?\(default: (\S+)\)", help_text))
     assert len(properties) > 15 and guide == properties == {name: real[name] or "none" for name in properties}

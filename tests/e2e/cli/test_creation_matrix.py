@@ -14,11 +14,11 @@ COMMANDS = "init", "mount a new URL", "mount a used URL", "clone", "restore", "c
 VALUES = {"durability": "cloud", "upload_interval": "2s", "bucket_keep": "3d", "snapshot_interval": "2h", "snapshot_keep": "40d",
           "run_handover": "no", "quota": "2G", "scrub_interval": "5d", "scrub_bucket": "yes", "sse": "aws:kms", "sse_kms_key": "key",
           "storage_class": "STANDARD_IA", "transfers": "3", "bandwidth": "90M", "download_bandwidth": "80M", "disk_max": "1G",
-          "undo": "yes", "undo_keep": "9d", "collect_atoms": "yes", "writers": "any",
+          "undo": "no", "changes_keep": "3d", "undo_keep": "9d", "collect_atoms": "yes", "writers": "any",
           "cache_max": "70M", "free_min": "2M", "download": "no", "proxy_bypass": "127.0.0.1", "profile": "team", "server_id": "seven"}
-# The format is the bucket's, and the feed needs portable. The last two would send requests to other servers.
+# The format is the bucket's. The last two would send requests to other servers.
 NOT_GIVEN = {"claim", "upload",  # test_laptop.py: not every command can use them
-             "cloud", "encryption", "compression", "key_path", "portable", "changes_keep", "layout", "virtual_host", "instance_role"}
+             "cloud", "encryption", "compression", "key_path", "layout", "virtual_host", "instance_role"}
 UNMOUNTABLE = {"--disk-max=16M --cache-max=8M": "disk_max", "--sse=AES256 --sse-kms-key=key": "sse_kms_key", "--key-path=key": "key_path",
                "--durability=quorum": "needs peers"}
 

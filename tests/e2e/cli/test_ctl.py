@@ -109,7 +109,7 @@ def test_a_snapshot_at_open():
         with open(mnt / ".ctl/stats.json", "rb", buffering=0) as file:
             before = json.loads(file.read(1 << 16))
             for i in range(10):
-                write(mnt / f"atoms/in/{i}", b"x")
+                append(mnt / f"space/{new_uuid()}", frame(b"x"))
             file.seek(0)
             check_eq(json.loads(file.read(1 << 16)), before, "the text of an open file")
             file.seek(0)
@@ -134,6 +134,7 @@ def test_sync_makes_durable():
 def test_seal_ends_parts():
     with Store() as store, store.mount() as mnt:
         segment = new_uuid()
+        command(mnt, "seal", b"1")  # the file tree has begun a part
         append(mnt / f"space/{segment}", frame(b"one"))
         check_eq(stats(mnt)["open_parts"], 1, "open parts")
         command(mnt, "seal", b"1\n")
@@ -152,8 +153,7 @@ def test_commands_that_are_none():
                 check_errno(errno.EINVAL, f"{data[:20]!r} to {name}", command, mnt, name, data)
         check_errno(errno.EINVAL, "1 to accept", command, mnt, "accept", b"1")
         check_errno(errno.EINVAL, "a UUID to sync", command, mnt, "sync", new_uuid().encode())
-        check_errno(errno.ENOENT, "no such copy", command, mnt, "accept", new_uuid().encode())
-        check_errno(errno.ENOENT, "the same in capitals", command, mnt, "accept", new_uuid().upper().encode())
+        check_errno(errno.EINVAL, "a UUID to accept", command, mnt, "accept", new_uuid().encode())
         for name in COMMANDS:
             check_in(f".ctl/{name} accepts only ", errors_text(mnt), "what it takes")
         for data in (b"1", b"1\n", b" 1 \n", b"\t1\r\n"):

@@ -66,7 +66,7 @@ def check_collection(where):
 def test_files_are_collected_mounted_or_not():
     data = random_bytes(MIB)
     for layout, mounted in ((), True), (("--layout", "files"), True), ((), False):
-        with Store(*layout) as store:
+        with Store("--undo=no", *layout) as store:
             check_eq(gc(store, "--atoms")["freed_bytes"], 0, "an empty store")
             with store.mount() as mnt:
                 write(mnt / "stays", data, sync=True)
@@ -97,11 +97,11 @@ def test_status_and_df_count_files():
 
 
 def test_only_unreachable_atoms_go():
-    with Store() as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             write(mnt / "file", b"data", sync=True)
             unused = put(mnt, b"never published")
-            check_eq(gc(mnt, "--atoms")["removed_segments"], 0, "without a root")
+            refused("gc", mnt, "--atoms", says=["there is no root", "--force"])
             dead, live = history(mnt)
             check_eq(gc(mnt, "--atoms", "--force")["removed_segments"], 1, "with all roots")
             check_errno(errno.ENOENT, "the unused atom", read, mnt / f"atoms/{unused}")
@@ -111,7 +111,7 @@ def test_only_unreachable_atoms_go():
             check_eq(gc(mnt, "--atoms", "--dry-run")["removed_segments"], 2, "the estimate")
             check_eq(segments(mnt), dead | live, "the segments before")
             done = gc(mnt, "--atoms", "--force")
-            check_eq((done["removed_bytes"], done["reachable_atoms"]), (2018, 3), "the result")
+            check_eq((done["removed_bytes"], done["reachable_atoms"]), (2018 + len(frame(b"new")), 3), "the result")
             for view in "space", "wal", "atoms":
                 check_eq({s for s in dead | live if os.path.exists(mnt / f"{view}/{s}")}, live, f"{view}/")
             missing = Pointer(new_uuid(), 0)
@@ -126,7 +126,7 @@ def test_only_unreachable_atoms_go():
 
 
 def test_one_long_running_client_leaves_collectable_segments():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         protobase.python("""
 import sys
 from protofs import Storage
@@ -140,7 +140,7 @@ with Storage(sys.argv[1]) as storage:
 
 
 def test_the_bucket_follows_an_unmounted_collection():
-    with temporary_dir() as bucket, Store("--cloud", f"file://{bucket}/b") as store:
+    with temporary_dir() as bucket, Store("--undo=no", "--cloud", f"file://{bucket}/b") as store:
         with store.mount(QUICK) as mnt:
             dead, live = history(mnt)
             write(mnt / "file", b"data", sync=True)
@@ -158,7 +158,7 @@ def test_the_bucket_follows_an_unmounted_collection():
 
 
 def test_members_follow_the_leaders_collection():
-    with Cluster() as cluster:
+    with Cluster(3, "undo=no") as cluster:
         leader, (follower, absent) = cluster.leader(), cluster.followers()
         absent.kill9()
         dead, live = history(follower)
@@ -184,7 +184,8 @@ def holders(needle, *directories):
 @pytest.mark.parametrize("mounted", [True, False])
 def test_all_purges_a_file_from_store_and_bucket(mounted):
     kept = random_bytes(5 * MIB)
-    with temporary_dir() as bucket, Store("--block-size", "64K", "--cloud", f"file://{bucket}/b") as store:
+    with temporary_dir() as bucket, Store("--undo=no", "--compression=none", "--block-size", "64K",
+                                          "--cloud", f"file://{bucket}/b") as store:
         with store.mount(QUICK, "bucket_keep=1s") as mnt:
             write(mnt / "kept", kept, sync=True)
             write(mnt / "PURGED-moved", b"PURGED 9\n", sync=True)  # as long as a frame header
@@ -222,7 +223,7 @@ def test_all_purges_a_file_from_store_and_bucket(mounted):
 
 def test_a_corrupt_segment_goes_with_its_last_damaged_file():
     kept, hit = random_bytes(5 * MIB), random_bytes(MIB // 4)
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         write(mnt / "kept", kept, sync=True)
         write(mnt / "hit", hit, sync=True)
         os.mkdir(mnt / "snap/one")
@@ -243,7 +244,7 @@ def test_a_corrupt_segment_goes_with_its_last_damaged_file():
 
 @pytest.mark.parametrize("repairs", [False, True])
 def test_a_map_that_points_into_a_lost_segment_stops_the_run(repairs):
-    with Store() as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             leaf = atom(mnt, frame(b"leaf"))
             middle = atom(mnt, json_frame(link(leaf)))

@@ -101,7 +101,7 @@ def test_what_is_wrong_is_503():
 @pytest.mark.root("to act as another user")
 def test_only_root_and_the_owner_see_names():
     owner, other = 4242, 4243
-    with Store("--recommended") as store, asked(store, f"uid={owner}") as (mnt, ask):
+    with Store() as store, asked(store, f"uid={owner}") as (mnt, ask):
         os.mkdir(mnt / ".protofs/snap/secret-snapshot")
         with contextlib.suppress(OSError):
             write(mnt / ".protofs/atoms/in/secret.json", b"{")

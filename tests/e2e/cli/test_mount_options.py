@@ -265,10 +265,10 @@ def test_a_store_in_memory():
         daemon = Daemon("mem:", f"{base}/mnt", ["size=64M"], log=log)
         try:
             name = new_uuid()
-            append(f"{base}/mnt/space/{name}", frame(b"x" * 100_000))
+            append(f"{base}/mnt/.protofs/space/{name}", frame(b"x" * 100_000))
             publish(f"{base}/mnt", Pointer(name, 0))
-            check_eq(read(f"{base}/mnt/space/{name}"), frame(b"x" * 100_000), "a segment in memory")
-            fd = os.open(f"{base}/mnt/space/{name}", os.O_RDWR | os.O_APPEND)
+            check_eq(read(f"{base}/mnt/.protofs/space/{name}"), frame(b"x" * 100_000), "a segment in memory")
+            fd = os.open(f"{base}/mnt/.protofs/space/{name}", os.O_RDWR | os.O_APPEND)
 
             def fill():
                 for _ in range(100):
@@ -276,7 +276,7 @@ def test_a_store_in_memory():
                     os.fsync(fd)
             check_errno(errno.ENOSPC, "100 MiB into 64", fill)
             os.close(fd)
-            check_eq(read(f"{base}/mnt/space/{name}")[:9], frame(b"x" * 100_000)[:9], "the segment in a full memory")
+            check_eq(read(f"{base}/mnt/.protofs/space/{name}")[:9], frame(b"x" * 100_000)[:9], "the segment in a full memory")
             os.kill(daemon.pid, signal.SIGTERM)
             check_eq(daemon.wait(), 0, "exit code")
         finally:
@@ -501,7 +501,7 @@ def test_starts_in_time_and_small():
 def test_capabilities_do_not_depend_on_libfuse(kernel):
     bits = {"ASYNC_READ": 0, "ATOMIC_O_TRUNC": 3, "EXPORT_SUPPORT": 4, "BIG_WRITES": 5, "DONT_MASK": 6,
             "DO_READDIRPLUS": 13, "READDIRPLUS_AUTO": 14, "PARALLEL_DIROPS": 18, "POSIX_ACL": 20, "MAX_PAGES": 22,
-            "HANDLE_KILLPRIV_V2": 28}
+            "CACHE_SYMLINKS": 23, "HANDLE_KILLPRIV_V2": 28}
     with Store() as store, temporary_dir() as scratch:
         env = kernel | preloading("other_fuse") | {"INIT_FLAGS": f"{scratch}/flags"}
         with store.mount(env=env) as mnt:

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from lib import SEED, check, check_eq, check_in, need_root, protofs, read, refused, run, temporary_dir, write
+from lib import LONG, SEED, check, check_eq, check_in, need_root, protofs, read, refused, run, sample, temporary_dir, write
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
 
@@ -27,6 +27,7 @@ class Machine:
 
 EITHER_WAY = ("status URL", "ls URL", "ls URL cloud", "root URL log", "snapshot list URL", "scrub URL", "gc URL",
               "backup URL backup", "prune URL --keep-roots 1", "key export URL")
+MOUNTED_NAMES, STORE_NAMES = ["mnt", "mnt/docs", "mnt/docs/file", "bound"], ["STORE", "S3://bucket/data/"]
 MOUNTED = ("flush URL", "stats URL 100ms 1", "umount URL --flush")
 UNMOUNTED = ("fsck URL", "snapshot rollback URL first", "cluster create URL --listen 127.0.0.1:0")
 
@@ -74,7 +75,8 @@ def check_name(m, name, then):
     run(["rm", "-r", f"{m.base}/out"])
 
 
-@pytest.mark.parametrize("name", ["mnt", "mnt/docs", "mnt/docs/file", "bound", "STORE", "S3://bucket/data/"])
+@pytest.mark.parametrize("name", MOUNTED_NAMES + STORE_NAMES if LONG else [*sample(MOUNTED_NAMES, 2, "mounted"),
+                                                                           *sample(STORE_NAMES, 1, "store")])
 def test_every_name_leads_to_the_filesystem(m, name):
     name = m.store if name == "STORE" else name
     then = json.loads(m.run("history URL --json"))["newest"]

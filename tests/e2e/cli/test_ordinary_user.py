@@ -21,7 +21,7 @@ mkdir mnt
 "$2" mount store mnt
 echo '{"a": 1}' > mnt/atoms/in/x
 [ "$(cat mnt/atoms/in/x)" = '{"a": 1}' ]
-[ "$(stat -c %u mnt/wal)" = "$(id -u)" ]
+[ "$(stat -c %u mnt/.protofs/wal)" = "$(id -u)" ]
 pointer=$("$2" put mnt "$2")
 "$2" cat mnt "$pointer" | cmp - "$2"
 

@@ -32,7 +32,7 @@ def test_no_message_or_guide_expects_a_view_at_the_top():
     assert [text for text in texts if ONLY_AFTER_INIT.search(text)] == []
 
 
-@pytest.mark.parametrize("flags", [[], ["--recommended"], ["--layout", "files"]], ids=["init", "create", "files"])
+@pytest.mark.parametrize("flags", [[], ["--layout", "standard"], ["--layout", "files"]], ids=["records", "standard", "files"])
 def test_the_greeting_names_a_directory_that_exists(flags):
     with Store(*flags) as store:
         mnt = f"{store.base}/mnt"

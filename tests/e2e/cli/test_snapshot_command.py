@@ -48,7 +48,7 @@ def test_mounted_and_unmounted_stores_answer_alike():
             refused("snapshot", action, where, name, says=["no snapshot"])
 
     for layout in ("standard", "files"):
-        with Store("--layout", layout) as store:
+        with Store("--undo=no", "--layout", layout) as store:
             with store.mount() as mnt:
                 os.mkdir(mnt / "dir")
                 for name, data in {"big": random_bytes(MIB), "dir/text": b"old", "same": b"same", "kind": b""}.items():
@@ -74,7 +74,7 @@ def test_wrong_use_is_refused():
 
 
 def test_a_rollback_reaches_the_bucket_and_can_be_undone():
-    with Store() as store:
+    with Store("--undo=no") as store:
         url = f"file://{store.base}/bucket"
         os.mkdir(f"{store.base}/bucket")
         with store.mount(f"cloud={url}") as mnt:
@@ -101,7 +101,7 @@ def test_a_rollback_reaches_the_bucket_and_can_be_undone():
 @pytest.mark.short
 def test_a_copy_from_a_snapshot_shares_data_and_holes():
     data = random_bytes(MIB)
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         with open(mnt / "file", "wb") as file:
             os.pwrite(file.fileno(), data, 4 * MIB)
         snapshot("create", mnt, "s")

@@ -23,14 +23,14 @@ FAIL = ["umount PATH", "cache pin PATH", "cache evict PATH", "branch PATH MNT/ne
 ELSEWHERE = {"history", "revert", "nfs", "run", "version"}  # see test_going_back.py, test_nfs.py and test_cluster_run.py
 
 
-@pytest.fixture(params=["create", "init"])
+@pytest.fixture(params=["records", "standard"])
 def mnt(request, tmp_path, monkeypatch):
-    """In the layouts of both commands, with a snapshot that differs from the present."""
+    """In two layouts, with a snapshot that differs from the present."""
     monkeypatch.chdir(tmp_path)
     write("atom", b"{}\n")
     os.mkdir("empty")
     with Store(init=False) as store:
-        protofs(request.param, store, "--cloud", f"file://{store.base}/bucket", *["--portable"] * (request.param == "init"))
+        protofs("init", store, "--cloud", f"file://{store.base}/bucket", "--layout", request.param)
         with store.mount() as mounted:
             os.mkdir(mounted / "docs")
             for name in "docs/file", ".protofs/atoms/by-name/r.json":
@@ -95,5 +95,5 @@ def test_a_directory_of_the_user_is_no_snapshot():
     with Store(init=False) as store:
         protofs("create", store)
         with store.mount() as mounted:
-            os.makedirs(mounted / "snap/monday")
-            protofs("snapshot", "list", mounted / "snap/monday")
+            os.makedirs(f"{mounted}/snap/monday")
+            protofs("snapshot", "list", f"{mounted}/snap/monday")

@@ -144,7 +144,7 @@ def test_it_ends_with_the_mount():
 
 @pytest.mark.short
 def test_the_space_is_divided_among_files_snapshots_and_atoms():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         def mebibytes():
             now = stats(mnt)
             return [now[f"{kind}_bytes"] // MIB for kind in ("live", "snapshot", "garbage", "atom")]
