@@ -16,7 +16,7 @@ import pytest
 
 import unpacked
 from cluster_lib import Cluster, wait_same
-from lib import (CHECKOUT, MIB, PROTOFS, STRACE, Store, acl, append, file_names, is_root, let_time_pass, need, open_files,
+from lib import (CHECKOUT, LONG, MIB, PROTOFS, STRACE, Store, acl, append, file_names, is_root, let_time_pass, need, open_files,
                  protofs, random_bytes, read, read_text, refused, rng, run, shell, skip, stats, temporary_dir, wait_for,
                  wait_released, write, xxh3)
 from run_lib import family, signal_all
@@ -47,8 +47,13 @@ def make_source(top):
     return describe(top)
 
 
+def snapshots(mnt):
+    """Without those that the mount takes by itself."""
+    return [name for name in os.listdir(mnt / "snap") if not name.startswith("undo-")]
+
+
 def check_only(mnt, *names):
-    assert (file_names(mnt), os.listdir(mnt / ".protofs/snap")) == (sorted(names), [])
+    assert (file_names(mnt), snapshots(mnt)) == (sorted(names), [])
 
 
 def injected(call, effect, *args, trace="/dev/null"):
@@ -108,7 +113,7 @@ def test_a_huge_sparse_file_stays_sparse():
 
 def test_data_is_shared_and_outlives_the_source():
     data = random_bytes(16 * MIB)
-    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store, store.mount() as mnt:
+    with temporary_dir() as base, Store("--undo=no", "--cloud", f"file://{base}/bucket") as store, store.mount() as mnt:
         os.mkdir(mnt / "a")
         write(mnt / "a/file", data)
         write(mnt / "garbage", data * 2, sync=True)
@@ -144,7 +149,7 @@ def test_a_branch_shows_one_instant():
 
         writer = pool.submit(keep_counting)
         try:
-            for attempt in range(20):
+            for attempt in range(20 if LONG else 6):
                 protofs("branch", mnt / "a", mnt / attempt)
                 found = {n: int(data) for n in range(count) if (data := read(mnt / f"{attempt}/{n}"))}
                 assert found == {n: number for number, n in enumerate(order[:max(found.values(), default=0)], 1)}
@@ -170,7 +175,7 @@ def test_from_a_snapshot_and_into_the_source():
         for name in "moved", "link/a":
             refused("branch", mnt / name, mnt / "c", "-s", "monday", says=["no such directory"])
         refused("branch", mnt / "snap/monday/old", mnt / "c", says=["--snapshot NAME"])
-        assert os.listdir(mnt / "snap") == ["monday"]
+        assert snapshots(mnt) == ["monday"]
 
 
 def test_links_that_lead_out_are_reported():
@@ -199,7 +204,8 @@ def test_refusals_leave_nothing():
         shell(f"for i in $(seq 17); do mkdir {'d' * 250} && cd {'d' * 250}; done", cwd=mnt / "a")
         for *args, says in (("a", "empty", "exists"), ("a", "atoms", "exists"), ("missing", "b", "No such file"),
                             ("a/twin", "b", "Not a directory"), ("a", "missing/b", "parent"), ("a", "../b", "same mount"),
-                            ("..", "b", "not in a protofs mount"), ("a", "snap/b", "snapshots"), ("a", "wal/b", "in .protofs"),
+                            ("..", "b", "not in a protofs mount"), ("a", ".protofs/snap/b", "snapshots"),
+                            ("a", ".protofs/wal/b", "in .protofs"),
                             ("a", "b" * 256, "too long"), ("a", "b", "too long"), ("a", "b", "-s", "none", "no snapshot 'none'")):
             refused("branch", *args, says=[says], cwd=mnt)
         refused("branch", "", "b", code=2, cwd=mnt)

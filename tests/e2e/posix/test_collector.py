@@ -22,7 +22,7 @@ def stored(mnt):
 
 
 def test_an_idle_mount_collects_garbage():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         write(mnt / "stays", kept := random_bytes(MIB), sync=True)
         write(mnt / "goes", bytes(50 * MIB), sync=True)
         os.unlink(mnt / "goes")
@@ -33,7 +33,7 @@ def test_an_idle_mount_collects_garbage():
 @pytest.mark.short
 def test_restored_segments_are_collected_but_not_those_of_clients():
     client = "01900000-0000-7000-8000-000000000001"  # ordered by time, like the UUIDs of the tree
-    with Store() as store, Store(init=False) as other:
+    with Store("--undo=no") as store, Store(init=False) as other:
         with store.mount() as mnt:
             append(mnt / f"space/{client}", frame(b"atom"))
             write(mnt / "stays", kept := random_bytes(MIB), sync=True)
@@ -52,7 +52,7 @@ def test_restored_segments_are_collected_but_not_those_of_clients():
 def test_inherited_segments_are_collected_and_downloaded_once():
     """The pages lie in random order, and the cache holds a fraction of them."""
     data = random_bytes(4 * MIB)
-    with temporary_dir() as bucket, Store("--cloud", f"file://{bucket}", "--block-size", "64K") as store:
+    with temporary_dir() as bucket, Store("--undo=no", "--compression=none", "--cloud", f"file://{bucket}", "--block-size", "64K") as store:
         with store.mount() as mnt:
             with open(mnt / "stays", "wb", buffering=0) as file:
                 for count, at in enumerate(random.Random(1).sample(range(0, len(data), PAGE), len(data) // PAGE), 1):

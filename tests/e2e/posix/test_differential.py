@@ -7,9 +7,9 @@ import shutil
 
 import lmdb
 
-from lib import MIB, SEED, Store, let_time_pass, need, read, shell, write, xxh3
+from lib import LONG, MIB, SEED, Store, let_time_pass, need, read, shell, write, xxh3
 
-SIZE = 4 * MIB
+SIZE = (4 if LONG else 1) * MIB
 GIT = "git --git-dir={scratch}/git -c user.name=test -c user.email=test@localhost"
 
 # Each updates {copy} from {live}. The first group skips holes, and the second skips files by their times.
@@ -70,10 +70,10 @@ def contents(top):
 def test_tools_copy_the_same_as_from_the_filesystem_below():
     need("unison", "rsync", "git")
     tools = FULL | INCREMENTAL
-    with Store("--portable") as store, store.mount() as mnt, contextlib.ExitStack() as stack:
+    with Store() as store, store.mount() as mnt, contextlib.ExitStack() as stack:
         sides = {"protofs": str(mnt), "below": f"{store.base}/plain"}
         loads = {(tool, side): Workload(f"{top}/{tool}", stack) for tool in tools for side, top in sides.items()}
-        for number in range(3):
+        for number in range(3 if LONG else 2):
             for (tool, _), load in loads.items():
                 load.change(number)
                 if tool in INCREMENTAL:

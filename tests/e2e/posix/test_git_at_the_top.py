@@ -5,12 +5,12 @@ import pytest
 
 from lib import Store, need, protofs, read, run, write
 
-LAYOUTS = {"create": ["--recommended"], "init": [], "portable": ["--portable"], "files": ["--layout", "files"]}
+LAYOUTS = "records", "standard", "files"
 
 
 @pytest.fixture(params=LAYOUTS)
 def mnt(request):
-    with Store(*LAYOUTS[request.param]) as store, store.mount() as mounted:
+    with Store("--layout", request.param) as store, store.mount() as mounted:
         write(mounted / ".protofs/atoms/by-name/ada.json", b'{"name": "ada"}')
         write(mounted / ".protofs/space/notes", b"auxiliary")
         yield mounted

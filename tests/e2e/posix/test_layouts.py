@@ -80,8 +80,12 @@ def test_a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
 def test_the_standard_layout_has_all_views_below_one_name_too():
     with Store("--layout=standard") as store, store.mount() as mnt:
         check_eq(os.listdir(mnt / ".protofs"), ["data"], "what is listed")
+        os.mkdir(mnt / "mine")
         for name in RESERVED:
             check(os.path.samefile(f"{mnt}/{name}", mnt / f".protofs/{name}"), f".protofs/{name} is another directory")
+            check_errno(errno.EEXIST, f"mkdir {name}", os.mkdir, f"{mnt}/{name}")
+            check_errno(errno.EBUSY, f"rmdir {name}", os.rmdir, f"{mnt}/{name}")
+            check_errno(errno.EBUSY, f"mv mine {name}", os.rename, mnt / "mine", f"{mnt}/{name}")
         check_errno(errno.EBUSY, "rmdir", os.rmdir, mnt / ".protofs")
         check_errno(errno.EBUSY, "rename", os.rename, mnt / ".protofs", mnt / "other")
 
@@ -131,8 +135,8 @@ def test_restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
             check_home(restored)
 
 
-def test_a_portable_copy_records_its_layout():
-    with Store("--layout", "files", "--portable") as store, store.mount() as mnt:
+def test_a_copy_records_its_layout():
+    with Store("--layout", "files") as store, store.mount() as mnt:
         write(mnt / ".protofs/atoms/in/record", b"data")
         run(["cp", "-aT", mnt, f"{store.base}/copy"])
         protofs("restore", f"{store.base}/copy", f"{store.base}/new")
@@ -164,7 +168,7 @@ def test_the_python_package_finds_the_views_of_the_files_layout():
 
 
 def test_snapshots_keep_the_files_of_space():
-    with Store() as store, store.mount() as mnt:
+    with Store("--layout=standard", "--undo=no") as store, store.mount() as mnt:
         write(mnt / "file", b"")
         os.mkdir(mnt / "snap/before")
         write(mnt / "space/plan", b"plan")
@@ -180,7 +184,7 @@ def test_snapshots_keep_the_files_of_space():
 def open_views(mnt):
     """The views that another user can list."""
     return [name for name in DATA_VIEWS
-            if run(["ls", name], ok=None, cwd=mnt, user=65534, group=65534, extra_groups=[]).code == 0]
+            if run(["ls", f".protofs/{name}"], ok=None, cwd=mnt, user=65534, group=65534, extra_groups=[]).code == 0]
 
 
 @pytest.mark.root("to act as another user")

@@ -31,7 +31,7 @@ def mode_of(path):
 
 @needs_root
 def test_a_container_stores_its_own_ids():
-    with Store("--portable") as store, store.mount(*IDMAP, "private_views=no") as mnt:
+    with Store() as store, store.mount(*IDMAP, "private_views=no") as mnt:
         run(contained(mnt, "mkdir d; echo a > d/f; ln -s f d/l; mkfifo d/p; chown 5:6 d/f; chmod 1777 d"))
         run(contained(mnt, "echo b > d/g; echo 1 > atoms/by-name/a.json; echo 2 >> atoms/by-name/a.json", user=7))
         for script in "echo c > d/f", "rm -f d/f", "cat .ctl/status":
@@ -74,7 +74,7 @@ def test_an_acl_clears_the_set_gid_bit_only_outside_the_group():
 @needs_root
 def test_with_idmap_the_commands_serve_the_owner_and_nobody_else():
     lines = "".join(f'{{"id": {i}}}\n' for i in range(3))
-    with clouded("--portable") as store, store.mount(*IDMAP, "private_views") as mnt:
+    with clouded() as store, store.mount(*IDMAP, "private_views") as mnt:
         write(mnt / "file", b"old")
         protofs("put", mnt, "--lines", "--key=id", input=lines)
         assert sorted(protofs("cat", mnt, "--all").out.splitlines(True)) == lines.splitlines(True)
@@ -92,7 +92,7 @@ def test_with_idmap_the_commands_serve_the_owner_and_nobody_else():
 
 @needs_root
 def test_with_idmap_only_the_owner_stores_records_in_bulk():
-    with Store("--portable") as store, store.mount(*IDMAP, "uid=5", "gid=6", "private_views=no") as mnt:
+    with Store() as store, store.mount(*IDMAP, "uid=5", "gid=6", "private_views=no") as mnt:
         os.chmod(store.base, 0o755)
         put = [shutil.copy(PROTOFS, store.base), "put", mnt, "--lines", "--key=id"]
         run(put, input='{"id": 1}\n', **NOBODY | {"user": 5, "group": 7})
@@ -106,7 +106,7 @@ def test_with_idmap_only_the_owner_stores_records_in_bulk():
 
 @needs_root
 def test_with_idmap_a_caller_in_another_pid_namespace_is_unknown():
-    with Store("--portable") as store, store.mount(*IDMAP, wrapper=OWN_PID_NAMESPACE) as mnt:
+    with Store() as store, store.mount(*IDMAP, wrapper=OWN_PID_NAMESPACE) as mnt:
         assert "PID namespace" in protofs("put", mnt, "--lines", "--key=id", input='{"id": 1}\n', ok=1).err
         for text in b'{"id":1}', b'{"id":2}':
             write(mnt / "atoms/by-name/a.json", text)
@@ -154,14 +154,16 @@ def test_the_mounting_user_is_the_default_owner():
 @needs_root
 def test_one_owner_is_shown_and_none_is_changed():
     paths = "d", "d/f", "d/l", "atoms/by-name/a.json", "snap/s/d/f", "snap/s/.protofs/atoms/by-name/a.json"
-    with Store("--portable") as store, store.mount("allow_other") as mnt:
+    with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
-        shell("umask 77; mkdir d; echo a > d/f; ln -s f d/l; echo 1 > atoms/by-name/a.json; chown -hR 1:2 d; mkdir snap/s", cwd=mnt)
+        shell("umask 77; mkdir d; echo a > d/f; ln -s f d/l; echo 1 > atoms/by-name/a.json; chown -hR 1:2 d; mkdir .protofs/snap/s",
+              cwd=mnt)
         stored = [owner_of(mnt / path) for path in paths]
         mnt.remount("allow_other", "force_owner=65534:65534")
         assert set(run(["find", mnt / "d", mnt / "snap", mnt / "atoms/by-name", "-printf", "%U:%G\n"]).out.split()) == {"65534:65534"}
         assert run(["stat", "-c", "%u %W", mnt / "d/f"]).out.startswith("65534 ")
-        script = f"cd {mnt}; echo b >> d/f; chmod 640 d/f; chown -hR 65534:65534 d atoms/by-name/a.json; cat snap/s/d/f d/f; touch new"
+        script = (f"cd {mnt}; echo b >> d/f; chmod 640 d/f; chown -hR 65534:65534 d atoms/by-name/a.json; "
+                  "cat .protofs/snap/s/d/f d/f; touch new")
         assert run(["sh", "-ec", script], **NOBODY).out == "a\na\nb\n"
         run(["cat", mnt / "d/f"], ok=1, **NOBODY | {"user": 1, "group": 2})
         for ids in (1, -1), (-1, 2):

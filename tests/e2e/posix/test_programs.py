@@ -1,16 +1,11 @@
 """What ordinary programs do to a mount: backup tools take all of it, signals come, logs are rotated."""
-import errno
 import os
-import pty
-import subprocess
-import sys
 import time
 
 import pytest
 
-from lib import (MIB, PROTOFS, Store, append, check, check_eq, check_errno, check_in, errors_text, frame, handle_of, need,
-                 new_uuid, open_handle, protofs, publish, put, random_bytes, read, read_text, run, shell, temporary_dir, wait_for,
-                 write, xxh3)
+from lib import (MIB, Store, append, check, check_eq, errors_text, frame, handle_of, need, new_uuid, open_handle, protofs, publish,
+                 put, random_bytes, read, run, shell, temporary_dir, wait_for, write)
 
 
 def fill(mnt):
@@ -109,7 +104,7 @@ def test_file_handles_outlive_the_daemon():
         write(mnt / "a/deep/file", b"y")
         names = ("a/deep/directory", "a/deep/file", f"atoms/{pointer}",
                  f"atoms/{pointer}.frame", f"atoms/{pointer.segment}", f"wal/{segment}", f"wal/{segment}.sum",
-                 f"space/{segment}", "space/small", "roots/1", "roots/by-time", "wal/in", "atoms", "space")
+                 f"space/{segment}", "space/small", "roots/1", "roots/by-time", ".protofs/atoms", "space")
         handles = {name: handle_of(mnt / name) for name in names}
         mnt.remount()
         write(mnt / "space/other", b"must not be taken for it", sync=True)

@@ -11,7 +11,7 @@ import pytest
 from cloud_lib import faulty
 from cluster_lib import Cluster
 from file_bucket import small_filesystem
-from lib import (MIB, Store, errors_text, let_time_pass, prompt, protofs, random_bytes, read, read_text, run, shell, stats,
+from lib import (LONG, MIB, Store, errors_text, let_time_pass, prompt, protofs, random_bytes, read, read_text, run, shell, stats,
                  temporary_dir, wait_blocked, wait_error, wait_for, wait_released, write)
 
 ALLOWANCE = 16
@@ -46,7 +46,7 @@ def use_temporary_files(mnt, count):
 @pytest.mark.short
 @pytest.mark.parametrize("name", [name for name in MISTAKES if name != "moved-away"])
 def test_a_mistake_can_be_reverted_at_once(name):
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / name, b'"work"')
         shell(MISTAKES[name].format(mnt / name))
         protofs("revert", mnt / name)
@@ -55,7 +55,7 @@ def test_a_mistake_can_be_reverted_at_once(name):
 
 def test_work_that_is_a_second_old_needs_no_allowance():
     with contextlib.ExitStack() as stack:
-        mounts = {name: stack.enter_context(stack.enter_context(Store("--recommended")).mount()) for name in MISTAKES}
+        mounts = {name: stack.enter_context(stack.enter_context(Store()).mount()) for name in MISTAKES}
         for name, mnt in mounts.items():
             use_temporary_files(mnt, 2 * ALLOWANCE)
             write(mnt / name, b'"work"')
@@ -66,9 +66,9 @@ def test_work_that_is_a_second_old_needs_no_allowance():
 
 
 def test_one_program_cannot_use_up_the_allowance_of_another():
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         use_temporary_files(mnt, 10 * ALLOWANCE)
-        assert stats(mnt / ".protofs")["rescues_refused_seconds"] > 0
+        assert stats(mnt)["rescues_refused_seconds"] > 0
         assert "under a second old" in protofs("revert", mnt / "never", ok=1).err
         write(mnt / "file", b"work")
         run(["rm", mnt / "file"])
@@ -76,7 +76,7 @@ def test_one_program_cannot_use_up_the_allowance_of_another():
 
 
 def test_a_file_that_is_rewritten_and_then_truncated_returns_whole():
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"the old contents")
         write(mnt / "large", bytes(8 * MIB) + b"old")
         let_time_pass(1.1, "for the work to be a second old")
@@ -93,13 +93,13 @@ def test_a_file_that_is_rewritten_and_then_truncated_returns_whole():
 
 
 def test_they_follow_the_property():
-    with Store("--recommended", "--undo=no") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         for undo, state in ("no", "off"), ("yes", "on"), ("no", "off"):
             protofs("config", "set", mnt, f"undo={undo}")
             data = random_bytes(10)
             write(mnt / "file", data)
             os.unlink(mnt / "file")
-            assert (data in versions(mnt, "file"), stats(mnt / ".protofs")["rescues"]) == (undo == "yes", state)
+            assert (data in versions(mnt, "file"), stats(mnt)["rescues"]) == (undo == "yes", state)
 
 
 def commit(journal):
@@ -113,9 +113,9 @@ def commit(journal):
 
 @pytest.mark.parametrize("load", [use_temporary_files, commit("delete"), commit("truncate")], ids=["files", "delete", "truncate"])
 def test_temporary_files_and_journals_cause_few(load):
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         stalls = 0
-        for _ in range(40):
+        for _ in range(40 if LONG else 8):
             began = time.monotonic()
             load(mnt, 50)
             stalls += int(2 * (time.monotonic() - began))  # on a busy machine, a file can become a second old
@@ -124,13 +124,13 @@ def test_temporary_files_and_journals_cause_few(load):
 
 def test_a_deletion_waits_for_no_stalled_bucket():
     answer = threading.Event()
-    with faulty("--recommended", "--block-size=64K", "--disk-max=32M", "--compression=none") as (server, store), store.mount() as mnt:
+    with faulty("--block-size=64K", "--disk-max=32M", "--compression=none") as (server, store), store.mount() as mnt:
         protofs("flush", mnt)
         server.fault("hold", method="PUT", times=None, until=answer)
         write(mnt / "work", b"work")
         with subprocess.Popen(["dd", "if=/dev/urandom", f"of={mnt / 'large'}", "bs=1M", "count=64", "status=none"]) as writer:
             try:
-                wait_for(lambda: os.path.exists(mnt / "large") and stats(mnt / ".protofs")["disk_used_bytes"] > 24 * MIB, "disk_max")
+                wait_for(lambda: os.path.exists(mnt / "large") and stats(mnt)["disk_used_bytes"] > 24 * MIB, "disk_max")
                 let_time_pass(1, "for the work to be a second old")
                 wait_blocked(mnt, writer.pid)
                 with prompt("a deletion at disk_max"):
@@ -149,7 +149,7 @@ def test_a_failover_that_keeps_a_deletion_keeps_its_rescue():
         write(leader / "later", b"", sync=True)
         leader.kill9()
         successor = cluster.leader()
-        wait_for(lambda: stats(successor / ".protofs")["rescues"] == "on", "the new leader to take rescues")
+        wait_for(lambda: stats(successor)["rescues"] == "on", "the new leader to take rescues")
         protofs("revert", successor / "file")
         assert read(successor / "file") == b"work"
         write(successor / "next", b"more")
@@ -159,25 +159,24 @@ def test_a_failover_that_keeps_a_deletion_keeps_its_rescue():
 
 @pytest.mark.root("for a small disk")
 def test_the_status_tells_of_deletions_for_space_and_of_a_suspension():
-    with temporary_dir() as disk, small_filesystem(disk, 96 * MIB), Store("--recommended", at=f"{disk}/store") as store:
+    with temporary_dir() as disk, small_filesystem(disk, 96 * MIB), Store(at=f"{disk}/store") as store:
         with store.mount() as mnt:
-            views = mnt / ".protofs"
-            assert stats(views)["undo_deleted_seconds"] == 0 and errors_text(views) == ""
+            assert stats(mnt)["undo_deleted_seconds"] == 0 and errors_text(mnt) == ""
 
             def is_suspended():
                 write(mnt / "large", random_bytes(8 * MIB))
-                return stats(views)["rescues"] == "suspended"
+                return stats(mnt)["rescues"] == "suspended"
             wait_for(is_suspended, "a suspension", interval=1)
-            wait_error(views, "undo snapshots were deleted to free space")
-            text = read_text(f"{views}/.ctl/status")
+            wait_error(mnt, "undo snapshots were deleted to free space")
+            text = read_text(mnt / ".ctl/status")
             assert "\nrescues    SUSPENDED for " in text and "were deleted to free space" in text
             mnt.remount()
-            assert stats(views)["rescues"] == "on" and stats(views)["undo_deleted_seconds"] > 0
+            assert stats(mnt)["rescues"] == "on" and stats(mnt)["undo_deleted_seconds"] > 0
         store.fsck()
 
 
 def test_a_deleted_file_that_was_open_during_a_snapshot_can_be_purged():
-    with Store("--recommended") as store:
+    with Store() as store:
         with store.mount() as mnt:
             write(mnt / "secret", b"the-secret-text", sync=True)
             with open(mnt / "secret", "rb"):
@@ -193,7 +192,7 @@ def test_a_deleted_file_that_was_open_during_a_snapshot_can_be_purged():
 @pytest.mark.root("for a small disk")
 @pytest.mark.parametrize("left_mib", [0, 20, 24, 28, 32])
 def test_a_revert_on_a_full_disk_never_costs_its_source(left_mib):
-    with temporary_dir() as disk, small_filesystem(disk, 200 * MIB), Store("--recommended", at=f"{disk}/store") as store:
+    with temporary_dir() as disk, small_filesystem(disk, 200 * MIB), Store(at=f"{disk}/store") as store:
         with store.mount() as mnt:
             write(mnt / "work", b"work")
             os.unlink(mnt / "work")
@@ -212,7 +211,7 @@ def test_a_revert_on_a_full_disk_never_costs_its_source(left_mib):
 
 
 def test_a_revert_that_exceeds_the_quota_says_what_to_do():
-    with Store("--recommended", "--quota=20M") as store, store.mount() as mnt:
+    with Store("--quota=20M") as store, store.mount() as mnt:
         write(mnt / "file", random_bytes(12 * MIB))
         protofs("snapshot", "create", mnt, "before")
         write(mnt / "file", random_bytes(12 * MIB))

@@ -60,7 +60,7 @@ def samba(mnt, state):
 
 
 def test_a_client_writes_and_reads_previous_versions():
-    with Store("--layout", "files") as store, store.mount("allow_other,private_views=no") as mnt:
+    with Store("--undo=no", "--layout", "files") as store, store.mount("allow_other,private_views=no") as mnt:
         for view in "atoms", "wal", "space", "roots":
             os.chmod(mnt / f".protofs/{view}", 0o700)
         os.chmod(store.base, 0o755)

@@ -23,7 +23,7 @@ def test_files_come_back():
         os.mkdir(mnt / "snap/tuesday")
 
         def check_monday():
-            check_eq(sorted(os.listdir(mnt / "snap")), ["monday", "tuesday"], "snap/")
+            check_eq(sorted(name for name in os.listdir(mnt / "snap") if not name.startswith("undo-")), ["monday", "tuesday"], "snap/")
             check_eq(sorted(os.listdir(mnt / "snap/monday")), ["link", "notes.txt", "photos"], "the top directory of monday")
             for name, data in old.items():
                 check(read(mnt / f"snap/monday/{name}") == data, f"{name} is as it was on monday")

@@ -6,7 +6,7 @@ import sqlite3
 
 import pytest
 
-from lib import MIB, Store, check_errno, close_dead, errors_text, preloading, random_bytes, read, run, shell, temporary_dir, write
+from lib import MIB, Store, check_errno, close_dead, errors_text, preloading, random_bytes, protofs, read, run, shell, temporary_dir, write
 
 pytestmark = pytest.mark.each_namespace
 
@@ -39,8 +39,14 @@ def crash(mnt):
 
 @pytest.fixture
 def mnt():
-    with Store("--portable") as store, store.mount(NO_FLUSHER) as mounted:
+    with Store() as store, store.mount(NO_FLUSHER) as mounted:
         yield mounted
+
+
+@pytest.fixture
+def without_undo(mnt):
+    """A rescue, as before the removal of a journal, writes back all files."""
+    protofs("config", "set", mnt, "undo=no")
 
 
 @pytest.mark.short
@@ -73,7 +79,7 @@ def test_a_sync_of_the_mountpoint_covers_everything(mnt):
     assert [read(mnt / name) for name in ("open", "mapped", "atoms/in/record", "space/auxiliary")] == [b"new"] * 4
 
 
-def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt):
+def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt, without_undo):
     os.mkdir(mnt / "below")
     unpack(mnt / "tree")
     for name in "db", "below/db":
@@ -85,7 +91,7 @@ def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt):
 
 
 @pytest.mark.sees_callers("to recognize the thread of SQLite")
-def test_neither_does_that_of_sqlite_without_fdatasync(mnt):
+def test_neither_does_that_of_sqlite_without_fdatasync(mnt, without_undo):
     database = sqlite3.connect(mnt / "db", isolation_level=None)
     database.executescript("create table t (x); begin; insert into t values (1)")
     journal = read(mnt / "db-journal")
@@ -140,7 +146,7 @@ def imitating_syncfs(store):
 
 
 def test_syncfs_covers_files_and_records():
-    with Store("--portable") as store, store.mount(NO_FLUSHER, env=imitating_syncfs(store)) as mnt:
+    with Store() as store, store.mount(NO_FLUSHER, env=imitating_syncfs(store)) as mnt:
         unpack(mnt / "tree")
         write(mnt / "atoms/in/record", b"new")
         sync_directory(mnt / "tree", os.fdatasync)

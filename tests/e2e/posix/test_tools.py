@@ -1,6 +1,6 @@
 """The tools that people have, over every view, with real files: JSON, MessagePack, text and binaries.
 
-SIZE_MB=N sets how much is put in (100).
+SIZE_MB=N sets how much is put in (24, and 100 in a long run).
 """
 import errno
 import hashlib
@@ -16,13 +16,12 @@ import time
 import msgpack
 import pytest
 
-from lib import (MIB, SANITIZED, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, have, json_frame,
+from lib import (LONG, MIB, SANITIZED, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, have, json_frame,
                  msgpack_frame, need, new_uuid, parse_frames, protofs, publish, read, read_text, rng, run, shell, temporary_dir,
                  write, xxh3)
 
-SIZE = int(os.environ.get("SIZE_MB") or 100) * MIB
+SIZE = int(os.environ.get("SIZE_MB") or (100 if LONG else 24)) * MIB
 
-# Names that the top directory resolves but does not list.
 VIEWS = ("atoms", "roots", "space", "wal", ".ctl")
 
 
@@ -141,25 +140,25 @@ def test_jq(it):
 
 
 def test_find_and_ls(it):
-    out = run(["find", it.mnt, "-not", "-type", "d"])
+    out = run(["find", *(it.mnt / f".protofs/{view}" for view in VIEWS), "-not", "-type", "d"])
     check_eq(out.err, "", "what find complains about")
     paths = out.out.split("\n")
     atoms = [p for p in paths if re.search(r"/atoms/[0-9a-f-]{36}/\d+$", p)]
     want = len(it.files) + 2 * len(it.documents) + 2 * len(it.documents)
     check(len(atoms) >= want, f"find lists {len(atoms)} atoms of {want}")
     check(not [p for p in paths if p.endswith((".frame", ".json")) and "/atoms/" in p], "renderings are listed")
-    large = run(["find", it.mnt / "atoms", "-type", "f", "-size", "+1000k"]).out.split()
+    large = run(["find", it.mnt / "atoms/", "-type", "f", "-size", "+1000k"]).out.split()
     check_eq(len(large), len([f for f in it.files if os.path.getsize(f) > 1000 * 1024]), "find -size +1000k")
-    out = run(["ls", "-lR", it.mnt])
+    out = run(["ls", "-lR", it.mnt, *(it.mnt / f".protofs/{view}" for view in VIEWS)])
     check_eq(out.err, "", "what ls -lR complains about")
 
 
 def test_every_file_of_every_view(it):
     """What stat says, what read gives and what readdir lists agree; everything can be read to its end."""
     counted = {}
-    walks = [os.walk(it.mnt / view, onerror=lambda e: fail(f"walk: {e}")) for view in VIEWS]
+    walks = [os.walk(it.mnt / f".protofs/{view}", onerror=lambda e: fail(f"walk: {e}")) for view in VIEWS]
     for folder, folders, names in itertools.chain(*walks):
-        view = os.path.relpath(folder, it.mnt.path).split("/")[0]
+        view = os.path.relpath(folder, it.mnt / ".protofs").split("/")[0]
         for name in names if len(names) < 2000 else names[::9]:
             path = os.path.join(folder, name)
             info = os.stat(path)
@@ -189,21 +188,19 @@ def test_copies_by_cp_and_diff(it):
 def test_rsync_twice(it):
     need("rsync")
     with temporary_dir() as out:
-        run(["rsync", "-a", "--exclude=/in", it.mnt.path + "/wal/", f"{out}/"])
+        run(["rsync", "-a", it.mnt / "wal/", f"{out}/"])
         for name in os.listdir(it.mnt / "wal"):
-            if name != "in":
-                run(["cmp", it.mnt / f"wal/{name}", f"{out}/{name}"])
-        again = run(["rsync", "-ai", "--exclude=/in", it.mnt.path + "/wal/", f"{out}/"]).out
+            run(["cmp", it.mnt / f"wal/{name}", f"{out}/{name}"])
+        again = run(["rsync", "-ai", it.mnt / "wal/", f"{out}/"]).out
         check_eq([line for line in again.split("\n") if line.startswith(">f")], [], "files that rsync sends again")
 
 
 def test_tar_and_back(it):
     with temporary_dir() as out:
-        out_text = shell(f"set -o pipefail; tar -C {it.mnt} --exclude=in -cf - wal roots | tar -C {out} -xf -")
+        out_text = shell(f"set -o pipefail; tar -C {it.mnt}/.protofs -cf - wal roots | tar -C {out} -xf -")
         check(not re.search("shrank|changed|Cannot", out_text.err), f"tar says: {out_text.err}")
         for name in os.listdir(it.mnt / "wal"):
-            if name != "in":
-                run(["cmp", it.mnt / f"wal/{name}", f"{out}/wal/{name}"])
+            run(["cmp", it.mnt / f"wal/{name}", f"{out}/wal/{name}"])
         check_eq(os.readlink(f"{out}/roots/current"), os.readlink(it.mnt / "roots/current"), "the symlink in the archive")
         check_eq(read(f"{out}/roots/3"), read(it.mnt / "roots/3"), "a root in the archive")
 
@@ -335,7 +332,7 @@ def test_root_copies_files_of_others():
             for directory in ("space", "atoms/in"):
                 if not have(way):
                     continue
-                shell(script.format(source, f"{mnt}/{directory}/"))
+                shell(script.format(source, mnt / f"{directory}/"))
                 check_eq(read(mnt / f"{directory}/doc.txt"), b"of another user", f"{way} into {directory}")
                 if directory == "space":
                     info = os.stat(mnt / "space/doc.txt")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from lib import (MIB, PROTOFS, STRACE, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, fail, file_names,
+from lib import (LONG, MIB, PROTOFS, STRACE, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, fail, file_names,
                  is_root, need, protofs, random_bytes, read, read_text, run, shell, short, small_names, stats, temporary_dir,
                  wait_for, wait_released, words, write)
 
@@ -40,10 +40,10 @@ def test_the_first_thing_that_people_do():
         check_eq(os.listdir(mnt), [], "an empty mount")
         shell(f"echo hi > {mnt}/hello.txt && mkdir {mnt}/photos && cat {mnt}/hello.txt")
         check_eq(os.listdir(mnt / "space"), ["space_root.lock"], "space/ is found without being listed")
-        for name in ("space", "wal", "atoms", "roots", ".ctl"):
+        for name in ".protofs", "atoms":
             check_errno(errno.EEXIST, f"mkdir {name}", os.mkdir, mnt / name)
-            check_errno(errno.EBUSY, f"rmdir {name}", os.rmdir, mnt / name)
-            check_errno(errno.EBUSY, f"mv photos {name}", os.rename, mnt / "photos", mnt / name)
+            check_errno((errno.EBUSY, errno.ENOTDIR), f"rmdir {name}", os.rmdir, mnt / name)
+            check_errno((errno.EBUSY, errno.ENOTDIR), f"mv photos {name}", os.rename, mnt / "photos", mnt / name)
         mnt.remount()
         check_eq(sorted(os.listdir(mnt)), ["hello.txt", "photos"], "after a remount")
         check_eq(read(mnt / "hello.txt"), b"hi\n", "the file")
@@ -247,7 +247,7 @@ def test_what_few_programs_ask_for():
             os.chdir("/")
         attr = os.lstat(mnt / "named")
         check(stat.S_ISCHR(attr.st_mode) and attr.st_rdev == 0, f"a whiteout: {attr}")
-        data = random_bytes(60 * MIB + 5)
+        data = random_bytes(12 * MIB + 5)
         write(mnt / "a", data)
         for name in "bcdef":
             run(["cp", "--reflink=auto", mnt / "a", mnt / name])
@@ -258,7 +258,7 @@ def test_what_few_programs_ask_for():
         check(read(mnt / "a") == read(mnt / "f") == data, "a copy")
         check(read(mnt / "b") == b"other" + data[5:], "a copy that was changed")
         mnt.umount()
-        check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 250, "five copies take no space")
+        check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 50, "five copies take no space")
 
 
 def test_what_is_removed_stays_while_it_is_used():
@@ -315,7 +315,7 @@ def test_an_overlay_on_a_mount():
 def test_a_database_survives_kill_9():
     """SQLite, whose commits are fsyncs: all that it acknowledged is there, whatever is killed when."""
     with Store() as store, store.mount() as mnt:
-        for round_ in range(4):
+        for round_ in range(4 if LONG else 2):
             with contextlib.closing(sqlite3.connect(mnt / "data.db")) as database:
                 # The commit is the removal of the journal, which only this level syncs: so it is on every filesystem.
                 database.execute("pragma synchronous = extra")
@@ -353,9 +353,9 @@ def test_deleted_files_give_their_space_back():
             return int(run(["du", "-sm", store.dir], ok=(0, 1)).out.split()[0])
         return sys.maxsize
 
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         write(mnt / "stays", random_bytes(MIB), sync=True)
-        for _ in range(2):
+        for _ in range(2 if LONG else 1):
             write(mnt / "goes", random_bytes(120 * MIB), sync=True)
             os.unlink(mnt / "goes")
         wait_for(lambda: kept() < 70, "little more than what is needed", interval=0.5)
@@ -471,7 +471,7 @@ def write_and_crash(store, name, content):
 
 
 def test_fsck_tells_of_a_log_that_lacks_a_piece():
-    with Store() as store:
+    with Store("--undo=no") as store:
         for name in "abc":
             write_and_crash(store, name, b"x")
         middle = store.segments()[1]
@@ -483,7 +483,7 @@ def test_fsck_tells_of_a_log_that_lacks_a_piece():
 
 
 def test_a_repair_says_when_files_go_back():
-    with Store() as store:
+    with Store("--undo=no") as store:
         for content in (b"old", b"new"):
             write_and_crash(store, "file", content)
         os.truncate(store.parts(store.segments()[-1])[0], 0)
@@ -494,7 +494,7 @@ def test_a_repair_says_when_files_go_back():
 
 def test_a_damaged_head_does_not_hide_all_files():
     for damaged, shown in enumerate(("", "a", "ab")):
-        with Store() as store:
+        with Store("--undo=no") as store:
             for name in "abc":
                 write_and_crash(store, name, name.encode())
             protofs("backup", store, backup := f"{store.base}/backup")
@@ -536,7 +536,7 @@ def rot(path, offset):
 
 
 def test_rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
-    with Store() as store:
+    with Store("--undo=no") as store:
         files = {f"f{n}": random_bytes(MIB) for n in range(8)}
         with store.mount() as mnt:
             for name, content in files.items():
@@ -583,7 +583,7 @@ def files_in(mnt):
 
 
 def test_rot_in_the_log_of_an_unmounted_store_takes_no_name():
-    with Store() as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             write(mnt / "small", b"its bytes are in the log")
             write(mnt / "large", large := random_bytes(MIB))
@@ -594,14 +594,14 @@ def test_rot_in_the_log_of_an_unmounted_store_takes_no_name():
 
 
 def test_an_unmount_makes_no_checkpoint_if_nothing_has_changed():
-    with Store() as store:
+    with Store("--undo=no") as store:
         write_and_crash(store, "file", b"x")
         check_eq(len(store.segments()), 1, "segments after a mount that has changed nothing")
 
 
 def test_a_repair_that_accepts_the_loss_makes_the_files_writable_again():
     for damaged, shown in enumerate(("", "a", "ab")):
-        with Store() as store, temporary_dir() as there:
+        with Store("--undo=no") as store, temporary_dir() as there:
             for name in "abc":
                 write_and_crash(store, name, name.encode())
             protofs("backup", store, f"{there}/backup")
@@ -624,7 +624,7 @@ def test_a_repair_that_accepts_the_loss_makes_the_files_writable_again():
 
 
 def test_an_accepted_loss_reaches_the_cloud():
-    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
+    with temporary_dir() as there, Store("--undo=no", "--cloud", f"file://{there}/bucket") as store:
         with store.mount() as mnt:
             write(mnt / "a", b"a")
             write(mnt / ".ctl/flush", b"1")
@@ -660,7 +660,7 @@ def copies_of(store):
 
 
 def test_a_checkpoint_proves_that_the_last_commit_of_data_was_not_torn():
-    with Store("--block-size", "64K") as store:
+    with Store("--undo=no", "--block-size", "64K") as store:
         files = {"small": b"in the log", "whole": random_bytes(MIB), "cut": random_bytes(MIB)}
         with store.mount() as mnt:
             for name, content in files.items():
@@ -701,7 +701,7 @@ def test_fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
 
 
 def test_umount_with_flush_waits_for_garbage_collection():
-    with Store() as store, temporary_dir() as there:
+    with Store("--undo=no") as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / "stays", b"x")
             write(mnt / "goes", random_bytes(100 * MIB), sync=True)
@@ -713,11 +713,11 @@ def test_umount_with_flush_waits_for_garbage_collection():
 
 
 def test_the_cloud_and_a_backup_have_them():
-    with Store() as store, temporary_dir() as name:
+    with Store("--undo=no") as store, temporary_dir() as name:
         there = Path(name)
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / "hello.txt", b"hi\n")
-            run(["cp", "-a", Path(__file__).parent.parent, mnt / "tests"])
+            run(["cp", "-a", Path(__file__).parent, mnt / "tests"])
             # Garbage collection writes the metadata as a sorted run, so a mount no longer reads the log before it.
             write(mnt / "goes", random_bytes(100 * MIB), sync=True)
             os.unlink(mnt / "goes")

@@ -24,7 +24,7 @@ def newest(mnt):
 
 @contextlib.contextmanager
 def on_small_disk(mib=96):
-    with temporary_dir() as disk, small_filesystem(disk, mib * MIB), Store("--recommended", at=f"{disk}/store") as store:
+    with temporary_dir() as disk, small_filesystem(disk, mib * MIB), Store(at=f"{disk}/store") as store:
         with store.mount() as mnt:
             yield mnt
         store.fsck()
@@ -45,7 +45,7 @@ def age(mnt, days):
 
 @pytest.mark.short
 def test_an_unmount_takes_one_after_each_kind_of_change():
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         pointer = put(mnt, b"atom")
         mnt.remount()
         assert taken(mnt) == []
@@ -78,7 +78,7 @@ def test_the_last_one_is_uploaded(flags):
 
 
 def test_they_follow_the_clock_beside_a_users_schedule():
-    with Store("--recommended", "--snapshot-interval=1h") as store:
+    with Store("--snapshot-interval=1h") as store:
         clock = WallClock(f"{store.base}/clock")
         with store.mount(env=clock.env) as mnt:
             def change_at(seconds):
@@ -98,7 +98,7 @@ def test_they_follow_the_clock_beside_a_users_schedule():
 
 
 def test_undo_keep_ends_them_unless_they_are_read():
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / "file", b"old")
         names = []
         for _ in range(3):
@@ -113,7 +113,7 @@ def test_undo_keep_ends_them_unless_they_are_read():
 
 
 def test_a_retention_without_effect_is_named():
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         assert "undo_keep" in protofs("config", "set", mnt, "snapshot_keep=90d").err
         assert protofs("config", "set", mnt, "snapshot_keep=80d", "snapshot_interval=1h", "undo_keep=30d").err == ""
         assert "undo_keep has no effect" in protofs("config", "set", mnt, "undo=no", "undo_keep=20d").err
@@ -124,7 +124,8 @@ def test_a_retention_without_effect_is_named():
 def test_a_users_schedule_rests():
     with Store() as store, store.mount("snapshot_interval=1s") as mnt:
         os.mkdir(mnt / "made")
-        before = wait_for(lambda: taken(mnt, "auto"), "a snapshot")
+        wait_for(lambda: any(os.path.exists(mnt / f"snap/{name}/made") for name in taken(mnt, "auto")), "a snapshot")
+        before = taken(mnt, "auto")
         let_time_pass(2, "for snapshots that must not be taken")
         assert taken(mnt, "auto") == before
 
@@ -149,7 +150,7 @@ def test_the_oldest_give_way(writer):
         write(mnt / "kept", b"kept")
         protofs("snapshot", "create", mnt, "mine")
         save_versions(mnt, 8, 8)
-        before = taken(mnt)
+        before = [name for name in taken(mnt) if "." not in name]  # rescues, which a slow writer causes, are another series
         WRITERS[writer](mnt)
         after = taken(mnt)  # listed once, because the daemon may still be deleting
         left = [name for name in before if name in after]
@@ -165,38 +166,38 @@ def test_a_file_that_fills_most_of_the_disk_can_be_overwritten():
 
 
 def test_a_deletion_beyond_their_share_can_be_undone():
-    with Store("--recommended", "--quota=8M") as store, store.mount() as mnt:
+    with Store("--quota=8M") as store, store.mount() as mnt:
         save_versions(mnt, 2, 7)
         data = read(mnt / "file")
         before = taken(mnt)
         os.unlink(mnt / "file")
         mnt.remount()
         mnt.remount()
-        assert stats(mnt / ".protofs")["snapshot_bytes"] > 8 * MIB and set(before) < set(taken(mnt))
+        assert stats(mnt)["snapshot_bytes"] > 8 * MIB and set(before) < set(taken(mnt))
         assert read(mnt / f".protofs/snap/{before[-1]}/file") == data
 
 
 def test_they_give_way_at_disk_max_while_uploads_fail():
-    with faulty("--recommended", "--block-size=64K", "--disk-max=48M") as (server, store), store.mount() as mnt:
+    with faulty("--block-size=64K", "--disk-max=48M") as (server, store), store.mount() as mnt:
         protofs("flush", mnt)
         server.fault("status", method="PUT", times=None, status=403, code="AccessDenied")
         save_versions(mnt, 12, 6)
 
 
 def test_they_keep_their_share_of_a_quota():
-    with Store("--recommended", "--quota=8M") as store:
+    with Store("--quota=8M") as store:
         clock = WallClock(f"{store.base}/clock")
         with store.mount(env=clock.env) as mnt:
             protofs("snapshot", "create", mnt, "mine")
             save_versions(mnt, 6, 3)
             clock.set(2 * 86400)
             age(mnt, 2)
-            wait_for(lambda: stats(mnt / ".protofs")["snapshot_bytes"] <= 8 * MIB, "the oldest to go")
+            wait_for(lambda: stats(mnt)["snapshot_bytes"] <= 8 * MIB, "the oldest to go")
             assert len(taken(mnt)) >= 2 and taken(mnt, "mine")
 
 
 def test_deleted_records_leave_the_quota():
-    with Store("--recommended", "--quota=8M") as store, store.mount() as mnt:
+    with Store("--quota=8M") as store, store.mount() as mnt:
         write(mnt / "file", b"")
         mnt.remount()
         earlier = taken(mnt)[0]
@@ -240,7 +241,7 @@ def test_a_dry_run_tells_what_snapshots_free_together():
             assert freed == sum(size << 18 for file, size in sizes.items() if set(file) <= set(names)), names
         refused("snapshot", "delete", "-n", where, "a", "typo", says=["there is no snapshot 'typo'"])
 
-    with Store() as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             write(mnt / "present", random_bytes(MIB))
             for name in "abcd":
@@ -260,7 +261,7 @@ def test_sizes_include_the_records_that_nothing_else_names():
         listed = json.loads(protofs("snapshot", "list", where, "--json").out)
         return [one["exclusive_bytes"] // MIB for one in listed], protofs("snapshot", "delete", "-n", where, "a", "b").out
 
-    with Store("--portable") as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             names = mnt / "atoms/in"
             for name, mib in ("only-a", 1), ("both", 2), ("renamed", 1), ("aliased", 1):
@@ -279,7 +280,7 @@ def test_sizes_include_the_records_that_nothing_else_names():
 
 @pytest.mark.parametrize("undo", ["yes", "no"])
 def test_a_revert_saves_an_undo_snapshot(undo):
-    with Store("--recommended", "--undo", undo) as store, store.mount() as mnt:
+    with Store("--undo", undo) as store, store.mount() as mnt:
         protofs("snapshot", "create", mnt, "empty")
         write(mnt / "file", b"")
         saved = json.loads(protofs("revert", mnt, "--yes", "--json").out)["saved"]

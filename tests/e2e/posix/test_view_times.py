@@ -11,7 +11,7 @@ def survey(mnt):
     """The time and the names of each directory. Another process lists them, since a listing binds its process to one state."""
     let_time_pass(0.05, "the kernel caches the attributes of the views for 20 ms")
     found = {}
-    lines = shell(r"find . .protofs atoms roots space wal snap -ignore_readdir_race -printf '%y %T@ %p\n'", cwd=mnt).out
+    lines = shell(r"find . .protofs .protofs/{atoms,roots,space,wal,snap} -ignore_readdir_race -printf '%y %T@ %p\n'", cwd=mnt).out
     for kind, time, path in map(str.split, lines.splitlines()):
         if kind == "d":
             found[path] = time, set()
@@ -27,7 +27,6 @@ def test_a_new_listing_has_a_new_time():
             "a file": lambda: write(mnt / "file", b"1"),
             "the first atom": lambda: put(mnt, b"atom"),
             "a write": lambda: append(mnt / "file", b"2", sync=False),
-            "becoming portable": lambda: protofs("config", "set", mnt, "portable=yes"),
             "a record": lambda: write(mnt / "atoms/in/a", b"a"),
             "a rename": lambda: os.rename(mnt / "atoms/in/a", mnt / "atoms/in/b"),
             "the first root": lambda: protofs("root", "set", mnt, "b"),
@@ -58,7 +57,7 @@ def test_the_times_stay_while_a_process_copies():
     def times_for_others():
         return set(shell("stat -c %.9Y . atoms/in", cwd=mnt / ".protofs/data").out.split())
 
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/a", b"a")
         opened = []
         for path in "", "atoms", "atoms/in":
@@ -79,7 +78,7 @@ def test_unison_mirrors_every_record():
         let_time_pass(idle, "Unison skips only a directory whose time is not recent")
         shell(f"HOME={scratch} unison {mnt} {scratch}/copy -force {mnt} -batch -times -ui text")
 
-    with temporary_dir() as scratch, Store("--portable") as store, store.mount() as mnt:
+    with temporary_dir() as scratch, Store() as store, store.mount() as mnt:
         write(mnt / "file", b"x")
         mirror()
         for first in 0, 5:

@@ -18,7 +18,7 @@ from lib import (MIB, PROTOFS, Pointer, Store, append, check_errno, errors_text,
 # Without capabilities, modes restrict root like any other owner.
 AS_USER = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.geteuid() == 0 else []
 
-each_layout = pytest.mark.parametrize("layout", ["standard", "files"])
+each_layout = pytest.mark.parametrize("layout", ["standard", "files", "records"])
 
 
 def add_records(mnt, name):
@@ -73,7 +73,7 @@ def test_owners_modes_and_times_are_ignored(layout):
         run(["chown", "-R", f"{owner}:{os.getegid()}", mnt])
         assert attributes() == before
         assert os.stat(mnt / "file").st_uid == owner
-        assert errors_text(mnt / ".protofs") == ""
+        assert errors_text(mnt) == ""
         check_errno(errno.EROFS, "chmod in a snapshot", os.chmod, mnt / ".protofs/snap/before/file", 0o600)
 
 
@@ -91,7 +91,7 @@ def test_a_chmod_that_would_not_exclude_other_users_fails(layout):
 
         for path in paths:
             check_errno(errno.EPERM, path, os.chmod, mnt / path, 0o600)
-        assert "private_views" in errors_text(mnt / ".protofs")
+        assert "private_views" in errors_text(mnt)
         os.chmod(mnt / ".protofs/atoms/in/ada.json", 0o600)  # as shutil.copy2 does after the close
         assert readable() == paths
         run(["chmod", "-R", "o-rwx", mnt])
@@ -102,7 +102,7 @@ def test_a_chmod_that_would_not_exclude_other_users_fails(layout):
 @pytest.mark.root("to act as another user")
 @pytest.mark.parametrize("options", [(), ("allow_other",), ("allow_other", "private_views=no")])
 def test_records_are_private_in_a_copy(options):
-    with Store("--recommended") as store, store.mount(*options) as mnt:
+    with Store() as store, store.mount(*options) as mnt:
         os.chmod(store.base, 0o755)
         write(mnt / "public", b"text")
         write(mnt / ".protofs/atoms/by-name/key", b"text")
@@ -113,7 +113,7 @@ def test_records_are_private_in_a_copy(options):
 
 @pytest.mark.root("to act as another user")
 def test_other_users_get_neither_earlier_versions_nor_records():
-    with Store("--recommended") as store, store.mount("allow_other") as mnt:
+    with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         for path in "public", "closed", ".protofs/atoms/by-name/key":
             write(mnt / path, b"text")
@@ -132,9 +132,9 @@ def test_copying_back_names_restore(layout):
         pointer = add_records(mnt, "ada")
         for path in (f"wal/{new_uuid()}", f"wal/{pointer.segment}", f"wal/{pointer.segment}.sum", "atoms/new",
                      f"atoms/{pointer.segment}/77", f"atoms/{pointer}", "roots/1"):
-            known = len(errors_text(mnt / ".protofs"))
+            known = len(errors_text(mnt))
             assert "Read-only" in run([*AS_USER, "cp", mnt / "file", mnt / f".protofs/{path}"], ok=None).err
-            assert "`protofs restore`" in errors_text(mnt / ".protofs")[known:], path
+            assert ("immutable" if path == f"atoms/{pointer}" else "`protofs restore`") in errors_text(mnt)[known:], path
 
 
 def test_rsync_of_extended_attributes_into_the_top_directory():
@@ -160,7 +160,7 @@ def requests_answered(mnt):
 
 
 def test_cached_symlinks_follow_every_change():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         for name in ("ada", "bob", "a longer name"):
             pointer = add_records(mnt, name)
             os.rename(mnt / f"atoms/in/{name}.json", mnt / "atoms/in/last.json")
