@@ -1,5 +1,6 @@
 """What tests of backups share: taking the root, restoring copies of segments, comparing."""
 import contextlib
+import glob
 import json
 import os
 
@@ -28,9 +29,12 @@ def restored_copy(target):
 
 
 def check_restored(target, mnt):
-    """Byte-identical, and the root is the backed-up one, whole."""
+    """Byte-identical up to the newest point file, if there is one, and the root is the backed-up one, whole."""
+    points = sorted(glob.glob(f"{target}/wal/.point-*"))
+    point = json.loads(read(points[-1]).splitlines()[0]) if points else {"segments": [], "lengths": []}
+    lengths = dict(zip(point["segments"], point["lengths"]))
     for name in segments_in(f"{target}/wal"):
-        check_eq(read(f"{mnt}/.protofs/wal/{name}"), read(f"{target}/wal/{name}"), f"the restored segment {name}")
+        check_eq(read(f"{mnt}/.protofs/wal/{name}"), read(f"{target}/wal/{name}")[:lengths.get(name)], f"the restored segment {name}")
     want = Pointer.of_json(read(f"{target}/root"))
     protofs("root", mnt, "set", str(want))
     check_eq(Pointer.of_json(read(mnt / "roots/current")), want, "roots/current")

@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 from lib import (MIB, PROTOFS, STRACE, Pointer, Store, append, check_eq, check_errno, check_in, flip, frame, need, new_uuid, protofs,
-                 publish, put, random_bytes, read, refused, run, shell, temporary_dir, write)
+                 publish, put, random_bytes, read, refused, run, temporary_dir, write)
 
 FILES = {f"f{n}": random_bytes(750_000) for n in range(5)}
 HIT = {"f1", "f2"}  # they have bytes in the second MiB

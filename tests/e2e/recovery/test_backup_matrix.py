@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from backup_lib import forget_checksums
-from lib import MIB, PROTOFS, STRACE, Store, flip, need, protofs, random_bytes, read, refused, run, temporary_dir, write
+from lib import LONG, MIB, PROTOFS, STRACE, Store, flip, need, protofs, random_bytes, read, refused, run, sample, temporary_dir, write
 
 FILES = {f"f{n}": random_bytes(750_000) for n in range(4)}  # f1 and f2 have bytes in the second MiB of their segment
 RECORDS = {f"atoms/in/r{n}": random_bytes(600_000) for n in range(4)}  # r0 and r1 have bytes in the first MiB of theirs
@@ -20,7 +20,7 @@ CONTENTS = FILES | RECORDS
 @pytest.fixture(scope="module")
 def originals():
     """A directory with the store, and one backup of each kind."""
-    with temporary_dir() as base, Store("--portable", "--cloud", f"file://{base}/bucket", "--block-size", "1M") as store:
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket", "--block-size", "1M") as store:
         with store.mount("upload_interval=1h") as mnt:
             for name, data in CONTENTS.items():
                 write(mnt / name, data, sync=True)
@@ -115,8 +115,15 @@ MATRIX = [
     Row("portable", "remove index", "incomplete", "r0 r1 r2 r3"),
     Row("portable", "remove point", "incomplete"),
 ]
+
+
+def kinds_of(row):
+    kinds = row.kinds.split()
+    return kinds if LONG or not row.damage else sample(kinds, 1, f"{row.kinds} {row.damage}")
+
+
 CELLS = [pytest.param(kind, row, id=f"{kind}-{row.damage or 'intact'}", marks=[pytest.mark.short] * (row.damage == "alter sum"))
-         for row in MATRIX for kind in row.kinds.split()]
+         for row in MATRIX for kind in kinds_of(row)]
 
 
 def damaged_copy(original, damage, copy):
@@ -132,13 +139,20 @@ def damaged_copy(original, damage, copy):
 # ---- What the commands say and bring back ----
 
 def named(label, done):
-    return set(re.findall(rf"{label} '(?:atoms/in/)?([fr]\d)'", done.err))
+    return set(re.findall(rf"{label} '(?:(?:\.protofs/)?atoms/in/)?([fr]\d)'", done.err))
+
+
+def exported_in(top):
+    views = top / ".protofs" if (top / ".protofs").exists() else top  # only its point file records the layout of a copy
+    paths = {name: (views if name in RECORDS else top) / name for name in CONTENTS}
+    return {name: read(path) for name, path in paths.items() if path.exists()}
 
 
 def absent_from(top):
     """What is there must be right."""
-    assert not [name for name, data in CONTENTS.items() if (top / name).exists() and read(top / name) != data]
-    return {os.path.basename(name) for name in CONTENTS if not (top / name).exists()}
+    found = exported_in(top)
+    assert not [name for name, data in found.items() if data != CONTENTS[name]]
+    return {os.path.basename(name) for name in CONTENTS if name not in found}
 
 
 def unreadable_in(store):
@@ -197,8 +211,7 @@ def test_the_commands_agree_on_damaged_metadata(originals, scratch, fault):
     assert not json.loads(protofs("restore", copy, scratch / "new", "--allow-data-loss", "--json").out)["complete"]
     protofs("export", copy, "--to", scratch / "files", ok=1)
     protofs("export", scratch / "new", "--to", scratch / "restored")
-    exported, restored = ({name: read(top / name) for name in CONTENTS if (top / name).exists()}
-                          for top in (scratch / "files", scratch / "restored"))
+    exported, restored = exported_in(scratch / "files"), exported_in(scratch / "restored")
     assert exported == restored != CONTENTS
     assert all(CONTENTS[name].startswith(data) for name, data in restored.items())  # the log may end before a file was written
 
@@ -282,7 +295,9 @@ def test_atoms_outlive_all_metadata(originals, scratch):
 
 
 def test_files_beside_space_are_not_dropped_silently(originals, scratch):
-    protofs("export", originals / "backup", "space", "f0", "--to", scratch / "copy")
+    protofs("export", originals / "backup", ".protofs/space", "f0", "--to", scratch / "copy")
+    os.rename(scratch / "copy/.protofs/space", scratch / "copy/space")  # as the standard layout exports it
+    os.rmdir(scratch / "copy/.protofs")
     done = protofs("restore", scratch / "copy", scratch / "new", "--allow-data-loss")
     assert "such as 'f0', are left out" in done.err
     assert done.out.startswith("1 segment, ")

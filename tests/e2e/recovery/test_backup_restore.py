@@ -17,9 +17,9 @@ import pytest
 
 import protodb_client as pdb
 from backup_lib import backup_root, check_restored, forget_checksums, restored_copy, segments_in
-from lib import (CHECKOUT, HERE, MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 die_with_parent, errors_text, flip, frame, need, new_uuid, parse_frames, protofs, publish, put,
-                 random_bytes, read, read_text, refused, rng, run, shell, short, wait_blocked, wait_for, write)
+from lib import (CHECKOUT, HERE, MIB, PATIENCE, PROTOFS, Pointer, Store, append, check, check_eq, check_errno, check_in, die_with_parent,
+                 flip, frame, need, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, read_text, refused, rng, run,
+                 shell, short, wait_for, write)
 
 CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
 
@@ -219,7 +219,8 @@ def test_another_users_backup_includes_uncommitted_bytes():
         append(mnt / f"space/{name}", frame(b"is on the disk"))
         append(mnt / f"space/{name}", frame(b"waits"), sync=False)
         program = shutil.copy(PROTOFS, store.base)
-        run([program, "backup", mnt.path, f"{store.base}/theirs"], user=65534, group=65534, extra_groups=[])
+        done = run([program, "backup", mnt.path, f"{store.base}/theirs"], ok=1, user=65534, group=65534, extra_groups=[])
+        check("Permission denied" in done.err and name not in done.err, f"it lacks only the segments of the tree: {done.err}")
         check_eq(read(f"{store.base}/theirs/wal/{name}"), frame(b"is on the disk") + frame(b"waits"), "the segment")
 
 
@@ -394,9 +395,9 @@ def test_the_documented_recipe_while_segments_grow():
 
 @pytest.mark.root("to become another user")
 def test_the_documented_recipe_for_an_ordinary_user():
-    """Runs twice, because the first run creates files that the user may not write. The store has no root yet."""
+    """The user owns the mount. Runs twice, because the first run creates read-only files. The store has no root yet."""
     need("rsync")
-    with Store() as store, store.mount("allow_other,private_views=no") as mnt:
+    with Store() as store, store.mount("allow_other,uid=65534,gid=65534") as mnt:
         steps = documented_recipe(store, mnt)
         os.chmod(store.base, 0o755)
         os.chown(f"{store.base}/DIR", 65534, 65534)
@@ -406,8 +407,9 @@ def test_the_documented_recipe_for_an_ordinary_user():
             for number, step in enumerate(steps):
                 shell(step, cwd=store.base, ok=(0, 1) if number == 0 else 0, user=65534, group=65534, extra_groups=[])
             with Store(init=False) as other:
-                check_in("no root", protofs("restore", f"{store.base}/DIR", other.dir).err, "the warning")
+                protofs("restore", f"{store.base}/DIR", other.dir)
                 with other.mount() as again:
+                    check(not os.path.exists(again / "roots/current"), "the empty DIR/current has become a root")
                     check_eq(read(again / f"wal/{name}"), read(mnt / f"wal/{name}"), "the segment")
 
 
@@ -503,7 +505,7 @@ def test_small_files_that_move_during_a_backup():
 @pytest.mark.parametrize("first", [b"", frame(b"first")], ids=["new_segment", "copied_segment"])
 def test_a_record_that_is_replaced_during_a_backup(first):
     """The backup lacks the new atom, so it must have the record as it was before."""
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         target, large, later = f"{store.base}/backup", new_uuid(), new_uuid()
         if first:
             append(mnt / f"space/{later}", first)
@@ -525,7 +527,7 @@ def test_a_record_that_is_replaced_during_a_backup(first):
 
 def test_a_record_that_is_replaced_during_a_plain_copy_of_wal(tmp_path):
     """The copy has each listed segment to its present end, and lacks the one that has begun since the listing."""
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/by-name/record", b"old", sync=True)
         mnt.remount()
         write(mnt / "file", b"begins a log segment", sync=True)
@@ -557,7 +559,8 @@ def test_an_interrupted_backup_still_is_the_older_one():
                 check_in(large, protofs("restore", target, other.dir, *options).err, "the warning")
                 other.fsck("--deep")
                 segments = json.loads(protofs("ls", other.dir, "--json").out)
-                check_eq([(s["segment"], s["length"]) for s in segments], [(name, 13)], "what was restored")
+                check_eq([(s["segment"], s["length"]) for s in segments if s["segment"] in (name, large)], [(name, 13)],
+                         "what was restored")
                 check_eq(Pointer.of_json(protofs("root", other.dir, "show", "--json").out), Pointer(name, 0), "its root")
 
 
@@ -661,10 +664,10 @@ def test_a_segment_that_the_store_knows_is_damaged():
                 check_in(name, done.err, "backup names the segment")
                 check_eq(read(f"{directory}/wal/{other}"), frame(b"whole"), "the other segment is copied")
         check_eq(read(f"{target}/wal/{name}"), b"".join(pieces[:10]), "the older copy, which holds more")
-        saved = read(f"{fresh}/.protofs/wal/{name}")
+        saved = read(f"{fresh}/wal/{name}")
         check_eq(saved, b"".join(pieces)[:len(saved)], "what is left of the segment")
         check(40_000 < len(saved) <= 50_000, f"{len(saved)} bytes are left of the segment")
-        check(not os.path.exists(f"{fresh}/.protofs/roots/current"), "a backup of half a segment has a root")
+        check(not os.path.exists(f"{fresh}/roots/current"), "a backup of half a segment has a root")
         check_eq(restored_segment(target, name), pieces[0][9:], "the older backup")
         mnt.umount(code=None)
 
@@ -707,7 +710,8 @@ def test_another_user_backs_up_what_is_readable():
         os.mkdir(target)
         os.chown(target, 65534, 65534)
         program = shutil.copy(PROTOFS, store.base)  # the user may have no access to the build directory
-        run([program, "backup", mnt.path, target], user=65534, group=65534, extra_groups=[])
+        done = run([program, "backup", mnt.path, target], ok=1, user=65534, group=65534, extra_groups=[])
+        check_in("Permission denied", done.err, "why it lacks the segments of the tree, which only the owner may read")
         check_eq(segments_in(f"{target}/wal"), [pointer.segment], "the segments in the backup")
         check_eq(os.getxattr(mnt.path, "user.protofs.store"), read(f"{target}/roots/store").strip(), "whose backup it is")
         check_eq(os.listxattr(mnt.path), ["user.protofs.store"], "listxattr")

@@ -1,4 +1,4 @@
-"""cp, rsync, tar, restic, borg and rclone copy a portable filesystem out and back, with the commands of the guide."""
+"""cp, rsync, tar, restic, borg and rclone copy a filesystem out and back, with the commands of the guide."""
 import contextlib
 import errno
 import itertools
@@ -14,8 +14,8 @@ import pytest
 from backup_tools import GUIDE, Tool
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import (MIB, Store, append, check_eq, die_with_parent, frame, new_uuid, protofs, random_bytes, read, small_names, stats,
-                 wait_for, words, write, xxh3)
+from lib import (LONG, MIB, Store, append, check_eq, die_with_parent, frame, new_uuid, protofs, random_bytes, read, sample, small_names,
+                 stats, wait_for, words, write, xxh3)
 from protobase_lib import ENVIRONMENT
 
 
@@ -104,7 +104,7 @@ def contents(mnt):
                 found.attributes[name] = attr.st_mode, attr.st_nlink, {key: os.getxattr(path, key) for key in os.listxattr(path)}
             else:
                 found.files[name] = os.readlink(path) if stat.S_ISLNK(attr.st_mode) else "a directory"
-    for name in small_names(views):
+    for name in small_names(mnt):
         found.auxiliary[name] = read(f"{views}/space/{name}")
     for link in os.scandir(f"{views}/atoms/in"):
         found.names[link.name] = os.readlink(link), os.lstat(link).st_mtime_ns, xxh3(read(link))
@@ -115,7 +115,7 @@ def contents(mnt):
 
 
 def check_restored(tool, mnt, want):
-    health = stats(mnt / ".protofs")["health"]
+    health = stats(mnt)["health"]
     check_eq(health["state"], "ok", f"health after a restore with {tool.name}: {health}")
     for part, got, wanted in zip(Contents._fields, contents(mnt), want):
         if (tool.name, part) != ("rclone", "attributes"):
@@ -131,11 +131,15 @@ def restored(tool, *init):
 
 
 class Nights:
-    """All tools back up SOURCE, which shows what the writer does, perhaps with a delay. INIT is for the restored stores."""
+    """Tools back up SOURCE, which shows what the writer does, perhaps with a delay. INIT is for the restored stores.
 
-    def __init__(self, base, *init):
+    With DRAW, which names the sample, they are rsync and one other, unless PROTOFS_TEST_LONG is set.
+    """
+
+    def __init__(self, base, *init, draw=None):
         check_eq(list(GUIDE), ["cp", "rsync", "tar", "restic", "borg", "rclone"], "the tools of the guide")
-        self.tools = [Tool(name, base) for name in GUIDE]
+        names = ["rsync", *sample(sorted(GUIDE.keys() - {"rsync"}), 1, draw)] if draw and not LONG else GUIDE
+        self.tools = [Tool(name, base) for name in names]
         self.init = init
         self.writer = Writer()
         self.saved = None
@@ -193,12 +197,12 @@ class Nights:
 
 
 def test_three_nights_of_an_owner():
-    with Store("--portable") as store, store.mount() as mnt:
-        Nights(store.base, "--portable").all_three(mnt, mnt)
+    with Store() as store, store.mount() as mnt:
+        Nights(store.base, draw="owner").all_three(mnt, mnt)
 
 
 def test_three_nights_with_a_take_over():
-    with clouded("--portable", "--layout", "files") as store:
+    with clouded("--layout", "files") as store:
         nights = Nights(store.base, "--layout", "files")
         with store.mount() as old:
             with nights.writer.on(old):
@@ -214,16 +218,16 @@ def test_three_nights_with_a_take_over():
 
 
 def test_three_nights_of_a_follower():
-    with Store("--portable") as store, Cluster(2, first_at=store.dir, patient=True) as cluster:
-        Nights(store.base).all_three(*cluster.members)
+    with Cluster(2, patient=True) as cluster:
+        Nights(cluster.base, draw="follower").all_three(*cluster.members)
 
 
 def test_three_nights_of_a_replica():
-    with clouded("--portable") as store, store.mount() as owner:
+    with clouded() as store, store.mount() as owner:
         write(owner / "journal", b"")
         protofs("flush", owner)
         with cloned(store) as clone, clone.mount("follow") as replica:
-            Nights(store.base, "--layout", "files").all_three(owner, replica)
+            Nights(store.base, "--layout", "files", draw="replica").all_three(owner, replica)
 
 
 def restore_again(tool, mnt):
@@ -237,7 +241,7 @@ def restore_again(tool, mnt):
 @pytest.mark.parametrize("name", GUIDE)
 def test_a_restore_can_be_repeated_and_backed_up_again(name):
     writer = Writer()
-    with Store("--portable") as store:
+    with Store() as store:
         tool = Tool(name, store.base)
         with store.mount() as mnt, writer.on(mnt):
             append(mnt / f"space/{new_uuid()}", frame(random_bytes(5 * MIB)))  # two packs, and several of restic's blobs
@@ -261,7 +265,7 @@ def test_a_restore_can_be_repeated_and_backed_up_again(name):
 @pytest.mark.parametrize("layout", [(), ("--layout", "files")], ids=["default", "files"])
 def test_a_copy_holds_only_live_data(layout):
     rsync = "rsync -aHAX --delete --itemize-changes --exclude /excluded MNT/ DIR"
-    with Store("--portable", *layout) as store, store.mount() as mnt:
+    with Store(*layout) as store, store.mount() as mnt:
         with Writer().on(mnt) as writer:
             for name in "deleted", "excluded", "overwritten":
                 write(mnt / name, b"a secret " * 20_000, sync=True)
@@ -286,7 +290,7 @@ def test_a_copy_holds_only_live_data(layout):
 
 @pytest.mark.parametrize("command", ["cp -aT MNT DIR", "rsync -a -@-1 MNT/ DIR"], ids=["cp", "rsync"])
 def test_a_copy_that_never_deletes_restores_its_newest_state(command):
-    with Store("--portable") as store, store.mount() as mnt, Writer().on(mnt) as writer, Store(init=False) as other:
+    with Store() as store, store.mount() as mnt, Writer().on(mnt) as writer, Store(init=False) as other:
         tool = Tool(command.split()[0], store.base)
         for _ in range(3):
             writer.change_records()

@@ -66,7 +66,7 @@ def test_stray_files(base):
             os.makedirs(f"{directory}/@eaDir", exist_ok=True)
     backup = base / "backup"
     backup.mkdir()
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/record", b"{}")
         run(["cp", "-a", mnt, base / "copy"])
         litter()

@@ -59,7 +59,7 @@ class Files:
 @pytest.mark.parametrize("source", ["bucket", "encoded bucket", "backup"])
 def test_a_copy_restores_what_no_checksum_covers(source, tmp_path):
     write(tmp_path / "key", b"a passphrase", mode=0o600)
-    encoding = ["--compress=zstd", "--key-file", tmp_path / "key"] if source == "encoded bucket" else []
+    encoding = ["--key-file", tmp_path / "key"] if source == "encoded bucket" else ["--compression=none"]
     with Store() if source == "backup" else clouded(*encoding) as store:
         files = Files(store)
         options = ["--from", f"{store.base}/backup"] if source == "backup" else []
@@ -216,7 +216,7 @@ def test_a_downloaded_part_without_its_table_replaces_a_lost_object(fault):
 
 
 def test_a_clone_reads_the_intact_chunks_of_a_corrupt_delta():
-    with clouded(block="5M") as first:
+    with clouded("--compression=none", block="5M") as first:
         files = Files(first)
         flip(files.object_of(first, "file0"), 1000)
         with cloned(first) as store, store.mount() as mnt:
@@ -302,7 +302,7 @@ def test_a_scrub_gives_corrupt_data_no_new_checksum():
 
 
 def test_an_object_without_a_checksum_is_no_substitute_for_a_table():
-    with clouded() as store:
+    with clouded("--compression=none") as store:
         files = Files(store)
         files.spoil_table()
         wanted = files.content["file3"][MIB // 8:][:32]

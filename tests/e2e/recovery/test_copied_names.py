@@ -16,19 +16,19 @@ NAMES, SPACE = f"{DATA}/atoms/in", f"{DATA}/space"
 
 @contextlib.contextmanager
 def alone():
-    with Store("--portable") as store, store.mount("flush_interval=600s") as mounted:
+    with Store() as store, store.mount("flush_interval=600s") as mounted:
         yield mounted, mounted
 
 
 @contextlib.contextmanager
 def with_follower():
-    with Store("--portable") as store, Cluster(2, first_at=store.dir, patient=True) as cluster:
+    with Store() as store, Cluster(2, first_at=store.dir, patient=True) as cluster:
         yield cluster.members
 
 
 @contextlib.contextmanager
 def with_replica():
-    with clouded("--portable") as store, store.mount() as owner:
+    with clouded() as store, store.mount() as owner:
         flush(owner)
         with cloned(store) as clone, clone.mount("follow") as replica:
             yield owner, replica

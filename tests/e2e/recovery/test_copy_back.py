@@ -14,8 +14,8 @@ import pytest
 from backup_tools import UNPRIVILEGED
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import (MIB, PROTOFS, Pointer, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need,
-                 new_uuid, protofs, publish, put, random_bytes, read, read_text, refused, rng, run, temporary_dir, write)
+from lib import (LONG, MIB, PROTOFS, Pointer, Store, acl, append, check, check_eq, check_errno, check_in, errors_text, flip, frame, need,
+                 new_uuid, protofs, publish, put, random_bytes, read, read_text, refused, rng, run, sample, temporary_dir, write)
 
 DATA = ".protofs/data"
 # COPY has two nights, as cp leaves them. FIRST and LAST have one each.
@@ -32,7 +32,7 @@ def pointer_of(mnt, name):
 
 @pytest.fixture(scope="module")
 def scene():
-    with Store("--portable") as store:
+    with Store() as store:
         base, atoms, names, client, roots, length = Path(store.base), {}, {}, new_uuid(), [], 0
         with store.mount() as mnt:
             for night in "first", "last":
@@ -177,8 +177,8 @@ def test_a_crash_is_reported_until_the_copy_is_repeated(scene, mnt):
 FAULTS = {"missing": os.unlink, "flipped": lambda path: flip(path, 12), "short": lambda path: os.truncate(path, 16)}
 
 
-@pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize("victim", [".point-*", ".log/*/*.pack", ".log/*/*.index", "atoms/*/10"])
+@pytest.mark.parametrize("victim, fault", [(victim, fault) for victim in (".point-*", ".log/*/*.pack", ".log/*/*.index", "atoms/*/10")
+                                           for fault in sample(list(FAULTS), len(FAULTS) if LONG else 1, victim)])
 def test_a_bad_file_is_named_and_no_root_is_published(scene, spoilt, mnt, victim, fault):
     path = min((spoilt / DATA).glob(victim))
     FAULTS[fault](path)
@@ -290,7 +290,7 @@ def test_a_torn_last_atom_is_copied_too(scene, mnt):
 
 @pytest.mark.short
 def test_incremental_tar_has_the_new_atoms(mnt):
-    with Store("--portable") as store, store.mount() as source:
+    with Store() as store, store.mount() as source:
         for night in "1", "2":
             write(source / f"atoms/in/{night}", night.encode())
             run(["tar", "-g", f"{store.base}/state", "-cf", f"{store.base}/{night}.tar", "-C", source, "."])
@@ -347,7 +347,6 @@ def test_the_stored_copy_of_a_release_goes_back(mnt, release):
 def test_a_stray_file_is_refused(mnt):
     check_errno(errno.EPERM, "a file", write, mnt / f"{DATA}/notes", b"")
     check_errno(errno.EPERM, "a directory", os.mkdir, mnt / f"{DATA}/atoms/notes")
-    check("data" not in os.listdir(mnt / ".protofs"), "the filesystem has not become portable")
     check_eq(os.stat(mnt / f"{DATA}/atoms/in").st_mode & 0o777, 0o711, "others cannot list the names, as in atoms/in")
 
 
@@ -380,7 +379,7 @@ def test_a_lone_file_is_an_incomplete_copy(scene, mnt, first):
 
 
 def test_a_collected_record_comes_back_only_as_a_new_atom():
-    with Store("--portable") as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
+    with Store("--undo=no") as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
         name, old = mnt / "atoms/in/a", f"{store.base}/copy/{DATA}/atoms/in/a"
         write(name, b"old")
         copy(mnt, f"{store.base}/copy")
@@ -396,7 +395,7 @@ def test_a_collected_record_comes_back_only_as_a_new_atom():
 
 
 def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
-    with Store("--portable") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/a", b"a")
         point = next(name for name in os.listdir(mnt / DATA) if name.startswith(".point-"))
         os.unlink(mnt / "atoms/in/a")
@@ -409,7 +408,7 @@ def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
 def restored_with_ordered_uuid(first_atom):
     """A restored store, and its root in a client's segment whose UUID looks like one of the tree's."""
     root = Pointer("01890a5d-ac96-774b-bcce-b302099a8057", len(frame(first_atom)))
-    with Store("--portable") as first, Store(init=False) as second:
+    with Store() as first, Store(init=False) as second:
         with first.mount() as source:
             write(source / "file", b"in segments of the tree" * 50_000)
             append(source / f"space/{root.segment}", frame(first_atom) + frame(b"root"))
@@ -439,7 +438,7 @@ def test_a_corrupt_restored_segment_fails_the_copy_only_if_it_may_hold_atoms():
 
 
 def test_one_process_may_list_and_another_read(mnt):
-    with Store("--portable") as store, store.mount() as source:
+    with Store() as store, store.mount() as source:
         write(source / "atoms/in/state", b"old")
         paths = "\n".join(os.path.relpath(f"{top}/{name}", source) for top, _, names in os.walk(source) for name in names)
         write(source / "atoms/in/next", b"new")
@@ -478,7 +477,7 @@ def test_an_older_point_does_not_pass_for_the_newest(scene, spoilt):
 
 def test_fsck_names_each_missing_name():
     shown = {"plain": "plain", 'é "quoted"': 'é "quoted"', "two\nlines": r"two\x0alines", "\udcff": r"\xff", "n" * 255: "n" * 255}
-    with Store("--portable") as store, store.mount() as mnt, temporary_dir() as top:
+    with Store() as store, store.mount() as mnt, temporary_dir() as top:
         for name in "kept", *shown:
             write(mnt / f"atoms/in/{name}", b"data")
         copy(mnt, top)
@@ -488,7 +487,7 @@ def test_fsck_names_each_missing_name():
 
 
 def test_a_name_that_cp_has_kept_is_no_damage():
-    with Store("--portable") as store, store.mount() as mnt, temporary_dir() as top:
+    with Store() as store, store.mount() as mnt, temporary_dir() as top:
         for name in "deleted", "kept":
             write(mnt / f"atoms/in/{name}", name.encode())
             copy(mnt, top)

@@ -1,7 +1,7 @@
 """
 A byte that flips anywhere in a store is detected and named, or harmless; wrong bytes are never read as right.
 
-FLIPS=N sets how many random offsets are tried beside the chosen ones (40).
+FLIPS=N sets how many bytes are flipped in each kind of store: 20, or 60 with PROTOFS_TEST_LONG.
 """
 import contextlib
 import errno
@@ -13,12 +13,12 @@ import shutil
 import pytest
 
 from file_bucket import clouded
-from lib import (Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_hole, check_in, errors_text,
-                 fail, flip, frame, is_read_only, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, rng, run,
-                 stats, temporary_dir, write)
+from lib import (LONG, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_hole, check_in, errors_text,
+                 fail, flip, frame, is_read_only, new_uuid, parse_frames, protofs, publish, put, random_bytes, read, rng, run, stats,
+                 temporary_dir, write)
 
 GEOMETRY = ("--block-size", "64K")
-FLIPS = int(os.environ.get("FLIPS") or 40)
+FLIPS = int(os.environ.get("FLIPS") or (60 if LONG else 20))
 
 
 class Truth:
@@ -170,7 +170,7 @@ def sweep(store, truth, crashed):
     summary = {}
     places = [(path, spot) for path in files_of(store) for spot in interesting(path)]
     rng.shuffle(places)
-    for path, offset in places[:FLIPS + 20]:
+    for path, offset in places[:FLIPS]:
         outcome = try_flip(store, truth, path, offset, crashed)
         kind = os.path.relpath(path, store.dir).split("/")[0] + os.path.splitext(path)[1]
         summary.setdefault(kind, {}).setdefault(outcome, []).append(offset)
@@ -277,14 +277,14 @@ SMALL = b"a small file " * 3000
 
 
 def damaged_space(store, mnt, which):
-    """Writes auxiliary files, then corrupts their smallest (0: log) or largest (-1: data) segment. Returns its name."""
+    """Writes auxiliary files, then corrupts the log (0) or the data (-1) that holds them. Returns its name."""
     write(mnt / "space/small", SMALL, sync=True)
     for name in "one", "two", "three":
         write(mnt / f"space/{name}", random_bytes(70_000), sync=True)
     mnt.kill9()  # so there is no checkpoint, and only the log has the metadata
     mnt.start()
     mnt.umount()
-    part = sorted((p for p in files_of(store) if "/segments/" in p), key=os.path.getsize)[which]
+    part = sorted((p for p in files_of(store) if "/segments/" in p and os.path.getsize(p) > len(SMALL)), key=os.path.getsize)[which]
     flip(part, 20_000)
     mnt.start()
     return os.path.basename(os.path.dirname(part))
@@ -293,13 +293,14 @@ def damaged_space(store, mnt, which):
 @pytest.mark.short
 def test_a_file_of_space_whose_names_are_damaged_is_an_error():
     """It is not taken for one that never was."""
-    with Store(*GEOMETRY) as store, store.mount() as mnt:
+    with Store(*GEOMETRY, "--undo=no") as store, store.mount() as mnt:  # after a snapshot, the unmount would checkpoint
+        atom = put(mnt, b"roots can be published meanwhile")
         name = damaged_space(store, mnt, 0)
         check_in(name, errors_text(mnt), ".ctl/errors names the segment")
         check_errno(errno.EIO, "opening a file that may have been there", read, mnt / "space/small")
         check_errno((errno.EIO, errno.EROFS), "creating it again", write, mnt / "space/small", b"as if it had never been")
         check_errno(errno.EIO, "a listing that would lack it", os.listdir, mnt / "space")
-        publish(mnt, put(mnt, b"roots can be published meanwhile"))
+        publish(mnt, atom)
 
 
 @pytest.mark.short

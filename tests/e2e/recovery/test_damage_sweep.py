@@ -1,8 +1,8 @@
 """
 A fault costs only the files that it hits. See lib/damage_sweep/ for the rules.
 
-By default, each scenario tries its listed faults, and DRAWN others that SEED chooses. SWEEP=REGEX tries all whose names match,
-and so SWEEP=. all of them.
+By default, each scenario tries its listed faults. Those without any, and a sample of the others, also try one that SEED chooses.
+With DRAWN=N, each scenario draws N. SWEEP=REGEX tries all whose names match, and so SWEEP=. all of them.
 """
 import contextlib
 import os
@@ -13,12 +13,13 @@ import pytest
 
 from damage_sweep import intent, recoveries
 from damage_sweep.member import ClusterMember
-from lib import Failure, check, sample, temporary_dir
+from lib import LONG, Failure, check, sample, temporary_dir
 
 SWEEP = os.environ.get("SWEEP")
 pytestmark = [pytest.mark.time_limit(24 * 3600)] if SWEEP else []
 
 DRAWN = int(os.environ.get("DRAWN") or 1)
+DRAWS_FOR_ALL = LONG or "DRAWN" in os.environ
 LISTED = {
     recoveries.StoppedStore: ["catalogue:missing", "segments/run0/0:cut", "segments/log0/0:eio"],
     recoveries.CrashedStore: ["segments/data2/0:sector", "segments/log4/0:sector"],
@@ -55,7 +56,7 @@ def test_a_fault_costs_only_what_it_hits(kind):
         faults = {fault.name: fault for fault in scenario.faults()}
         names = [name for name in faults if re.search(SWEEP or f"^({'|'.join(LISTED[kind])})$", name)]
         check(SWEEP or len(names) >= len(LISTED[kind]), f"of the listed faults, only {names} exist")
-        if not SWEEP:
+        if not SWEEP and (DRAWS_FOR_ALL or not names or kind in sample(list(LISTED), 6, "scenarios")):
             names += sample(sorted(set(faults) - set(names)), DRAWN, kind.__name__)
         if not names:
             pytest.skip("no fault matches SWEEP")

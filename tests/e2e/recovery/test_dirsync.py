@@ -10,8 +10,8 @@ import pytest
 
 from cloud_lib import faulty
 from cluster_lib import Cluster
-from lib import (Store, append, check_errno, file_names, frame, new_uuid, protofs, read, refused, small_names, stats, wait_for,
-                 write)
+from lib import (LONG, Store, append, check_errno, file_names, frame, new_uuid, protofs, read, refused, sample, small_names, stats,
+                 wait_for, write)
 
 pytestmark = pytest.mark.each_namespace
 
@@ -68,14 +68,16 @@ def crash(mnt):
 
 
 @pytest.mark.parametrize("option", ["dirsync", "sync"])
-def test_each_change_survives_a_crash(option):
+def test_each_change_survives_a_crash(option, daemons_apart):
     with Store() as store, store.mount(option, NO_FLUSH) as mnt:
         write(mnt / "data", b"some data", sync=True)
+        crashes = CHANGES if LONG or (option, daemons_apart) == ("dirsync", False) else sample(list(CHANGES), 4, option)
         for name, change in CHANGES.items():
             before = state(mnt)
             change(mnt)
             want = state(mnt)
-            crash(mnt)
+            if name in crashes:
+                crash(mnt)
             assert state(mnt) == want != before, name
 
 

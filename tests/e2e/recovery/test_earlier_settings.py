@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from lib import CHECKOUT, Store, check_eq, is_read_only, protofs, read, temporary_dir, wait_for, write
+from lib import CHECKOUT, LONG, Store, check_eq, is_read_only, protofs, read, sample, temporary_dir, wait_for, write
 from stored.cluster import FILES, StoredCluster, make_original, unpack
 from stored.settings import INDEXED, KINDS, UNSENT, VERSIONS, key_flags
 
@@ -15,7 +15,10 @@ STORES = os.path.join(CHECKOUT, "tests/e2e/stores")
 UPLOADED = {"file": VERSIONS[1], "snap/0/file": VERSIONS[0]}
 NEW = b"written by a later version\n"
 
-pytestmark = pytest.mark.parametrize("release", [3, 4, 5, 6, 7])
+
+def releases(purpose):
+    """The oldest and the newest, and by default only one of those between them."""
+    return pytest.mark.parametrize("release", [3, *sample([4, 5, 6], 3 if LONG else 1, purpose), 7])
 
 
 @contextlib.contextmanager
@@ -52,6 +55,7 @@ def write_and_upload(top, mnt):
 
 
 @pytest.mark.short
+@pytest.mark.parametrize("release", [3, 4, 5, 6, 7])
 def test_the_owner_goes_on_and_its_clone_follows(release):
     with filesystems(release) as tops:
         for top in tops:
@@ -64,6 +68,7 @@ def test_the_owner_goes_on_and_its_clone_follows(release):
                 check_files(mnt, UPLOADED | {"unsent": UNSENT})
 
 
+@releases("clone")
 def test_the_clone_takes_over_and_the_history_stays(release):
     with filesystems(release) as tops:
         for top in tops:
@@ -79,6 +84,7 @@ def test_the_clone_takes_over_and_the_history_stays(release):
                     check_files(mnt, {"file": data})
 
 
+@releases("machine")
 def test_a_new_machine_has_only_the_bucket_or_the_backup(release):
     with filesystems(release) as tops:
         for top in tops:
@@ -97,6 +103,7 @@ def test_a_new_machine_has_only_the_bucket_or_the_backup(release):
                 check_files(mnt, UPLOADED | {"new": NEW})
 
 
+@releases("cluster")
 def test_a_cluster_keeps_its_bucket(release):
     with StoredCluster(f"{STORES}/clusters/{release}-bucket.tar.xz") as cluster:
         for member in reversed(cluster.members):

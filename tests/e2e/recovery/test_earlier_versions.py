@@ -9,13 +9,13 @@ import glob
 import itertools
 import json
 import os
-import re
 import struct
 
 import pytest
 
-from lib import (CHECKOUT, VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, file_names, frame, is_read_only,
-                 new_uuid, protofs, put, read, remove_tree, run, small_names, stats, temporary_dir, wait_for, write, xxh3)
+from lib import (CHECKOUT, LONG, VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, file_names, frame,
+                 is_read_only, new_uuid, protofs, put, read, remove_tree, run, sample, small_names, stats, temporary_dir, wait_for, write,
+                 xxh3)
 from stored.store import LOGGED, is_only_in_intent_log
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
@@ -42,13 +42,18 @@ def avoid_recorded_inode(store):
         os.rename(f"{store}.new", store)
 
 
+def some(purpose):
+    """The oldest archive, the newest, and one other. With PROTOFS_TEST_LONG, all."""
+    return ORIGINALS if LONG else [ORIGINALS[0], *sample(ORIGINALS[1:-1], 1, purpose), ORIGINALS[-1]]
+
+
 @contextlib.contextmanager
-def unpacked(*names):
+def unpacked(*names, of=ORIGINALS):
     """NAMES of each archive: the directory that they were unpacked into, and what must be there."""
     check(ARCHIVES, "no store of an earlier version is here")
     with contextlib.ExitStack() as stack:
         places = []
-        for original in ORIGINALS:
+        for original in of:
             top = stack.enter_context(temporary_dir())
             run(["cp", "-a", "expected.json", *names, top], cwd=original)
             for superblock in glob.glob(f"{top}/*/superblock"):
@@ -164,7 +169,7 @@ def test_a_backup_is_restored():
 
 @pytest.mark.short
 def test_a_read_only_mount_leaves_the_store_to_the_earlier_version():
-    with unpacked("stopped", "stopped.cloud") as places:
+    with unpacked("stopped", "stopped.cloud", of=some("read-only")) as places:
         for top, expected in places:
             with Store(init=False, at=f"{top}/stopped") as store:
                 before = store.segments(), read(store / "superblock")
@@ -180,7 +185,7 @@ def properties(where):
 
 @pytest.mark.short
 def test_the_first_writable_mount_stores_the_names_of_records_and_changes_no_property():
-    with unpacked("stopped", "stopped.cloud") as places:
+    with unpacked("stopped", "stopped.cloud", of=some("first mount")) as places:
         for top, expected in places:
             with Store(init=False, at=f"{top}/stopped") as store:
                 before = properties(store)
@@ -203,13 +208,13 @@ def newest_manifest(bucket):
 
 @pytest.mark.parametrize("tool", ["cp -aT {} {}", "rsync -a {}/ {}", "rsync -a --delete {}/ {}"])
 def test_a_nightly_copy_that_is_updated_across_the_upgrade_is_restored(tool):
-    with unpacked("stopped", "stopped.cloud") as places:
-        top, expected = places[-1]
+    with unpacked("stopped", "stopped.cloud", of=ORIGINALS[-1:]) as ((top, expected),):
         with Store(init=False, at=f"{top}/stopped") as store, Store(init=False) as restored:
             copy = f"{top}/copy"
             with store.mount("ro") as mnt:  # the earlier version listed these views, and not .protofs
                 check(not stats(mnt)["portable"], "the archive needs no upgrade")
-                run(["rsync", "-a", "--exclude=/.protofs", f"{mnt}/", *(f"{mnt}/{view}" for view in ("atoms", "roots", "space", "wal")), copy])
+                views = [f"{mnt}/{view}" for view in ("atoms", "roots", "space", "wal")]
+                run(["rsync", "-a", "--exclude=/.protofs", f"{mnt}/", *views, copy])
             with store.mount("take_over") as mnt:
                 write(mnt / "atoms/by-name/ada.json", b"{}")
                 write(mnt / "newer", b"than the log in the copy")
@@ -235,7 +240,7 @@ def test_a_bucket_is_cloned():
 
 
 def test_a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
-    with unpacked("stopped.cloud") as places:
+    with unpacked("stopped.cloud", of=some("without a bucket")) as places:
         for top, expected in places:
             bucket = f"{top}/stopped.cloud"
             with Store(init=False) as store:
@@ -250,7 +255,7 @@ def test_a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
 
 def test_a_store_a_bucket_and_a_backup_are_exported():
     sources = {"killed": "killed", "stopped.cloud": "stopped", "backup": "stopped"}
-    with unpacked(*sources, "killed.cloud") as places:
+    with unpacked(*sources, "killed.cloud", of=some("export")) as places:
         for (top, expected), (source, name) in itertools.product(places, sources.items()):
             want, out = expected[name], f"{top}/{source}.out"
             done = protofs("export", f"{top}/{source}", "--to", out, ok=(0, 1))

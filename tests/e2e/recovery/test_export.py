@@ -142,7 +142,7 @@ def test_everything_is_preserved(site, out, kind, via):
 
 
 def test_everything_in_a_portable_copy_is_preserved(out):
-    with Store("--portable") as store, Store(init=False) as new:
+    with Store() as store, Store(init=False) as new:
         copy = f"{store.base}/copy"
         with store.mount() as mnt:
             expected = fill_with_everything(mnt)
@@ -165,7 +165,7 @@ def test_a_mode_without_its_acl_allows_no_more(site, out):
 @pytest.mark.short
 @pytest.mark.parametrize("kind", SOURCES)
 def test_a_snapshot(site, out, kind):
-    refused("export", getattr(site, kind), "--snapshot", "friday", "--to", out, says=["friday", "monday"])
+    refused("export", getattr(site, kind), "--snapshot", "friday", "--to", out, says=["no snapshot 'friday'; the newest is '"])
     export(getattr(site, kind), "--snapshot", "monday", to=out)
     assert contents(out) == {"docs/a": b"monday"}
 
@@ -226,7 +226,7 @@ def test_atoms_become_a_protobase_directory(out, layout, space):
 
 def test_atoms_go_back_into_a_mount(out):
     record = "atoms/in/a.json"
-    with Store("--portable") as store, store.mount() as mnt, Store("--portable") as other, other.mount() as new:
+    with Store() as store, store.mount() as mnt, Store() as other, other.mount() as new:
         write(mnt / record, b'{"n": 1}')
         write(mnt / "file", b"old")
         old = put(mnt, random_bytes(200_000))

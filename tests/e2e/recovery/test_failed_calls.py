@@ -149,7 +149,7 @@ def test_restore(base, source):
                 with new.mount("ro") as mnt:
                     check_eq({name: read(mnt / name) for name in FILES}, FILES, "the files")
                     check(os.path.exists(mnt / ".protofs/roots/current"), "the root is missing")
-                    check(not os.path.exists(mnt / "wal"), "the layout is forgotten")
+                    check(not os.path.lexists(mnt / "atoms"), "the layout is forgotten")
     fail_each_call(base, trial)
 
 

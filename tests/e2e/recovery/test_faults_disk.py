@@ -13,9 +13,9 @@ import tempfile
 import pytest
 
 from failing_disk import FLUSH, READ, WRITE, FailingDisk, as_root, forget_pages
-from lib import (MIB, STRACE, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in,
-                 errors_text, fail, file_names, frame, is_read_only, need, new_uuid, next_number, open_files, protofs, publish,
-                 put, random_bytes, read, read_text, rng, run, stats, temporary_dir, wait_for, write)
+from lib import (LONG, MIB, STRACE, Failure, MountFailed, Pointer, Store, append, check, check_eq, check_errno, check_in, errors_text,
+                 fail, file_names, frame, is_read_only, need, new_uuid, next_number, open_files, protofs, publish, put, random_bytes,
+                 read, read_text, rng, run, sample, stats, temporary_dir, wait_for, write)
 
 PATHS = ("io_uring", "threads", "buffered")
 GEOMETRY = ("--block-size", "64K")  # parts of 4 MiB: their space fits a small disk
@@ -133,7 +133,7 @@ def test_umount_says_that_the_last_commit_failed():
 
 
 def each_path(function, operation):
-    for path in PATHS:
+    for path in PATHS if LONG else sample(PATHS, 2, f"{function.__name__} {operation}"):
         function(path, operation)
         print(f"      {path}: ok")
 
@@ -173,7 +173,7 @@ def test_every_nth_write_of_a_session_fails_once():
     """Whichever write or flush of a whole session fails: acknowledged bytes and roots are there."""
     operations = [(WRITE, n) for n in range(0, 60, 7)] + [(FLUSH, n) for n in range(0, 40, 5)]
     with FailingDisk() as disk:
-        for operation, skip_count in operations:
+        for operation, skip_count in operations if LONG else sample(operations, 7, "failures"):
             with Store(*GEOMETRY, at=f"{disk.path}/store{next_number()}") as store:
                 session_with_failure(disk, store, operation, skip_count)
             shutil.rmtree(store.dir)
@@ -436,7 +436,8 @@ def test_no_space_at_each_step():
     """Runs every step with varying free space: each succeeds or fails with ENOSPC, and what succeeded persists."""
     as_root()
     outcomes = []
-    for free_kib in (0, 4, 16, 64, 200, 500, 1000, 2000, 4000, 9000, 16_000):
+    sizes = 4, 16, 64, 200, 500, 1000, 2000, 4000, 9000, 16_000
+    for free_kib in 0, *(sizes if LONG else sample(sizes, 4, "free space")):
         with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store:
             store_mount = store.mount()
             try:

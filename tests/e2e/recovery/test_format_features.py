@@ -12,11 +12,12 @@ import struct
 
 import pytest
 
+from bare_restore import plaintext
 from lib import (CHECKOUT, MIB, Pointer, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, publish, put,
                  random_bytes, read, read_text, remove_tree, run, wait_for, write)
 
 Release = collections.namedtuple("Release", "name bits manifests words protocol")
-PREVIOUS = Release("0.7.0", bits=0x13ff, manifests={1, 2, 4, 5}, words={"portable", "compacted"}, protocol=6)
+PREVIOUS = Release("0.8.0", bits=0xb3ff, manifests={1, 2, 4, 5, 6}, words={"portable", "compacted", "structured"}, protocol=7)
 PROGRAM = os.environ.get("PROTOFS_PREVIOUS")
 
 SOURCE = f"{CHECKOUT}/base/model/format_feature"
@@ -77,33 +78,29 @@ def commit_often(mnt):
         write(mnt / "counter", b"%d" % number, sync=True)
 
 
-def make_portable(mnt):
-    protofs("config", "set", mnt, "portable=yes")
+def publish_root(mnt):
     publish(mnt, put(mnt, DATA))
 
 
 def nest_record(mnt):
-    protofs("config", "set", mnt, "portable=yes")
     os.mkdir(mnt / "atoms/by-name/directory")
     write(mnt / "atoms/by-name/directory/record", DATA, sync=True)
 
 
 def take_undo_snapshot(mnt):
-    protofs("config", "set", mnt, "undo=yes")
     write(mnt / "changed", DATA, sync=True)
     mnt.remount()
     check_in("undo", protofs("snapshot", "list", mnt).out, "the snapshots")
 
 
 def take_rescue(mnt):
-    protofs("config", "set", mnt, "undo=yes")
     write(mnt / "deleted", DATA)
     os.unlink(mnt / "deleted")
     protofs("revert", mnt / "deleted")
 
 
 def drop_undo_snapshot(mnt):
-    protofs("config", "set", mnt, "portable=yes", "quota=2M")
+    protofs("config", "set", mnt, "quota=2M")
     take_undo_snapshot(mnt)
     for _ in range(3):
         write(mnt / "atoms/in/record", random_bytes(3 * MIB // 2), sync=True)
@@ -119,13 +116,13 @@ MAKERS = {
     "tree": [nothing],
     "xattrs": [lambda mnt: os.setxattr(mnt / "file", "user.long", bytes(2000))],
     "runs": [lambda mnt: protofs("gc", mnt, "--all")],
-    "compressed": [nothing, "--compression", "zstd"],
+    "compressed": [nothing],
     "encrypted": [nothing, "--encrypt"],
     "lost": [lose_range],
-    "portable": [make_portable],
+    "portable": [publish_root],
     "compacted": [compact],
     "intent": [commit_often],
-    "layout": [lambda mnt: protofs("config", "set", mnt, "layout=files")],
+    "layout": [lambda mnt: protofs("config", "set", mnt, "layout=files"), "--layout", "standard"],
     "structured": [nest_record],
     "retention stamps": [take_undo_snapshot],
     "rescue snapshots": [take_rescue],
@@ -162,8 +159,8 @@ def check_store(row, store):
 
 def check_bucket(row, store, key):
     """A manifest lists only changes, and a reader needs the whole chain. So the highest version counts."""
-    manifests = [] if row.name in ("compressed", "encrypted") else glob.glob(f"{store.base}/bucket/roots/" + "[0-9]" * 20)
-    version = max((json.loads(read(path))["version"] for path in manifests), default=1)
+    manifests = [] if row.name == "encrypted" else glob.glob(f"{store.base}/bucket/roots/" + "[0-9]" * 20)
+    version = max((json.loads(plaintext(read(path)))["version"] for path in manifests), default=1)
     check(version >= row.version, f"the manifest has version {version}")
     check_path("the bucket", row, row.version, version not in PREVIOUS.manifests,
                "clone", f"file://{store.base}/bucket", f"{store.base}/clone", *key)
@@ -199,6 +196,7 @@ def test_the_previous_release_meets_the_gates_of(row):
             mnt.kill9()  # a clean shutdown would clear the bit of the intent log
         is_marked = any(re.search(rb"protofs\.restore_incomplete[\0\1]" + re.escape(struct.pack("<Q", row.bit)), read(part))
                         for part in parts_of(store) if row.marks_tree)
-        check_path("a copied tree", row, row.marks_tree, is_marked)
+        check_eq(is_marked, row.marks_tree, "whether the tree is marked")
+        check_path("a copied tree", row, row.marks_tree, is_marked and bool(row.bit & ~PREVIOUS.bits))
         check_path("the cluster", row, row.protocol, row.protocol > PREVIOUS.protocol)
         check_store(row, store)

@@ -45,8 +45,8 @@ def take_snapshot(mnt):
 
 @pytest.fixture
 def both(tmp_path):
-    """A mount whose bucket gets a recovery point only at a flush."""
-    with Store("--portable", "--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
+    """A mount whose bucket gets a recovery point only at a flush. It has only the snapshots that a case takes."""
+    with Store("--undo=no", "--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
         write(mnt / "first", b"")
         protofs("flush", mnt)
         yield mnt
@@ -60,7 +60,7 @@ def mnt(request):
         mnt.source, mnt.save = "bucket", lambda: protofs("flush", mnt)
         yield mnt
         return
-    with Store("--portable", "--layout=records") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         mnt.source, mnt.save = "snapshot", lambda: take_snapshot(mnt)
         yield mnt
 
@@ -213,8 +213,8 @@ def test_the_cost_follows_the_versions_and_not_the_recovery_points():
 
 def test_a_failed_or_killed_copy_changes_nothing():
     need("strace")
-    with Store() as store, store.mount() as mnt:
-        shell("mkdir d; echo 1 >d/a; echo 2 >d/b; mkdir snap/s; echo 3 | tee d/a d/b d/c", cwd=mnt)
+    with Store("--undo=no") as store, store.mount() as mnt:
+        shell("mkdir d; echo 1 >d/a; echo 2 >d/b; mkdir .protofs/snap/s; echo 3 | tee d/a d/b d/c", cwd=mnt)
         for fault in "signal=KILL", "signal=TERM", "error=ENOSPC":
             run(["strace", "-o/dev/null", f"--inject=copy_file_range:{fault}:when=2", PROTOFS, "revert", "-y", mnt / "d"], ok=(-9, -15, 1),
                 env=os.environ | {"ASAN_OPTIONS": "detect_leaks=0"})
@@ -230,7 +230,7 @@ def test_another_user_gets_only_what_the_snapshots_allow(both):
     both.remount("allow_other,private_views=no")
     program = shutil.copy(PROTOFS, both / "..")
     shell("chmod 755 . ..; mkdir -m700 closed; echo 1 >closed/secret; mkdir home; echo 2 >home/own; (umask 77; echo 3 >home/private);"
-          "chown nobody home home/own; mkdir snap/s; rm closed/secret home/private; chmod 755 closed; echo 22 >home/own", cwd=both)
+          "chown nobody home home/own; mkdir .protofs/snap/s; rm closed/secret home/private; chmod 755 closed; echo 22 >home/own", cwd=both)
     protofs("flush", both)
     write(both / "home/own", b"now")
     assert as_nobody("history", ".").out.splitlines()[1:] == ["M ./home/own", "- ./home/private"]
@@ -241,7 +241,7 @@ def test_another_user_gets_only_what_the_snapshots_allow(both):
     as_nobody("revert", "home/own")
     assert [read(path) for path in sorted(glob.glob(both / "home/own*"))] == [b"2\n", b"now"]
 
-    shell("mkdir -p home/d/fixed; echo 4 >home/d/fixed/f; chmod 555 home/d/fixed; chown -R nobody: home/d; mkdir snap/t", cwd=both)
+    shell("mkdir -p home/d/fixed; echo 4 >home/d/fixed/f; chmod 555 home/d/fixed; chown -R nobody: home/d; mkdir .protofs/snap/t", cwd=both)
     before = describe(both / "home/d/fixed")
     shell("rm -r home/d/fixed; mkdir home/d/new; touch home/d/new/f", cwd=both)
     suffix = json.loads(as_nobody("revert", "home/d", "--yes", "--json").out)["saved_suffix"]
@@ -250,7 +250,7 @@ def test_another_user_gets_only_what_the_snapshots_allow(both):
 
 @pytest.mark.short
 def test_wrong_use_is_explained(tmp_path):
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         write(mnt / "file", b"")
         refused("revert", mnt / "file", says=["no earlier version", "undo=yes"])
         refused("history", mnt / "missing", says=["does not exist"])
@@ -258,7 +258,7 @@ def test_wrong_use_is_explained(tmp_path):
         refused("revert", tmp_path, says=["not in a protofs mount"])
         refused("revert", mnt / "snap/s/file", says=["name the original"])
         refused("revert", mnt / "file", "-s", "none", says=["no snapshot 'none'"])
-    with Store("--undo=yes") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         refused("revert", mnt / "file", says=["no snapshot yet"])
     for args in [""], ["a", "--to="], ["a", "--at=now", "-sb"]:
         refused("revert", *args, code=2)

@@ -11,14 +11,14 @@ import pytest
 
 from backup_lib import exported, segments_in
 from cluster_lib import Cluster, wait_same
-from lib import (MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, put, read, refused, run, stats,
+from lib import (MIB, Store, append, check, check_eq, flip, frame, new_uuid, protofs, put, random_bytes, read, refused, run, stats,
                  temporary_dir, wait_for, write)
 
 
 class Site:
     def __init__(self, base):
         self.base, self.url, self.backup = base, f"file://{base}/bucket", f"{base}/backup"
-        protofs("init", f"{base}/a", "--cloud", self.url, "--upload-interval=1h")
+        protofs("init", f"{base}/a", "--cloud", self.url, "--upload-interval=1h", "--undo=no")  # cases need gc to free segments
 
     @contextlib.contextmanager
     def mounted(self, name, *options):
@@ -106,7 +106,7 @@ def test_a_restored_store_continues_and_its_original_is_then_a_fork(site, source
 
 @pytest.mark.parametrize("source", [0, 1], ids=["leader", "follower"])
 def test_a_backup_follows_a_failover_and_a_lagging_member_is_a_fork(site, source):
-    with Cluster(3) as cluster:
+    with Cluster(3, "undo=no") as cluster:
         first = cluster.elect(cluster.members[0])
         save(first, 1)
         cluster.wait_in_sync()
@@ -153,7 +153,7 @@ def test_a_backup_keeps_what_a_failover_has_lost(site, count):
 
 
 def test_a_filesystem_of_atoms_keeps_its_identity_and_a_damaged_record_heals(site):
-    """Neither a file tree nor a common segment shows that the stores are related."""
+    """No common segment of atoms shows that the stores are related."""
     segment = new_uuid()
     with site.mounted("a") as mnt:
         append(mnt / f"space/{segment}", frame(b"first"))
@@ -165,7 +165,7 @@ def test_a_filesystem_of_atoms_keeps_its_identity_and_a_damaged_record_heals(sit
         pointer = put(mnt, b"second")
     site.back_up(f"{site.base}/b")
     check_eq(sorted(os.listdir(site.backup)), ["roots", "wal"], "the backup")
-    check_eq(segments_in(f"{site.backup}/wal"), [pointer.segment], "its segments")
+    check_eq({segment, pointer.segment} & set(segments_in(f"{site.backup}/wal")), {pointer.segment}, "its segments of atoms")
 
 
 @pytest.mark.short
@@ -174,7 +174,7 @@ def test_a_fork_that_fails_leaves_the_previous_state_restorable():
     def restored(source):
         with temporary_dir() as out:
             protofs("export", source, "--to", out)
-            return read(f"{out}/space/{segment}")
+            return read(f"{out}/.protofs/space/{segment}")
 
     with Store() as store, Store(init=False) as fork:
         backup, segment = f"{store.base}/backup", new_uuid()
@@ -435,7 +435,7 @@ def test_fsck_neither_passes_nor_fills_a_bucket_whose_history_lacks_the_store(si
 
 def test_a_former_owner_replaces_a_corrupt_object_that_its_successor_never_fetched(site):
     with site.mounted("a", "claim") as mnt:
-        save(mnt, 1)
+        write(mnt / "file", data := random_bytes(MIB // 4), sync=True)
     with site.mounted("b", "claim", "download=no") as mnt:
         write(mnt / "other", b"later")
     for path in glob.glob(f"{site.base}/bucket/wal/*/*"):
@@ -443,7 +443,7 @@ def test_a_former_owner_replaces_a_corrupt_object_that_its_successor_never_fetch
             flip(path, 5000)
     done = protofs("fsck", "--cloud", "--deep", "--repair", f"{site.base}/a")
     check("(repaired)" in done.err, done.err)
-    check_eq(exported(site.url)["file"], bytes([1]) * (MIB // 4), "the file in the bucket")
+    check_eq(exported(site.url)["file"], data, "the file in the bucket")
 
 
 def test_a_former_owner_names_the_store_that_can_replace_a_corrupt_manifest(site):

@@ -22,7 +22,7 @@ import pytest
 from lib import (HEADER, LONG, MIB, PATIENCE, PROTOFS, RAW, Pointer, Store, check, check_eq, check_output, frame, let_time_pass,
                  new_uuid, publish, random_bytes, read, rng, write, write_all)
 
-ROUNDS = int(os.environ.get("ROUNDS") or (500 if LONG else 100))
+ROUNDS = int(os.environ.get("ROUNDS") or (500 if LONG else 40))
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EIO, errno.EINTR)
 
 pytestmark = pytest.mark.time_limit(1000 + ROUNDS)

@@ -12,7 +12,8 @@ import pytest
 
 from cloud_lib import faulty, flush, set_root
 from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, put_json
-from lib import PROTOFS, STRACE, Store, check, check_eq, check_in, flip, need, protofs, publish, read, refused, run, stats, wait_for, write
+from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, flip, need, protofs, publish, read, refused, run, sample, stats,
+                 wait_for, write)
 
 
 def roots_of(target):
@@ -88,10 +89,11 @@ def test_the_bucket_restores_a_whole_root_log(count, options):
         store.fsck("--deep", "--cloud")
 
 
-@pytest.mark.parametrize("call", ["fsync", "fdatasync"])
-@pytest.mark.parametrize("options", [[], ["claim"]], ids=["owner", "released"])
-def test_a_killed_repair_loses_no_root(options, call):
+@pytest.mark.parametrize("role, call", [(role, call) for call in ("fsync", "fdatasync")
+                                        for role in sample(["owner", "released"], 2 if LONG else 1, call)])
+def test_a_killed_repair_loses_no_root(role, call):
     need("strace")
+    options = ["claim"] if role == "released" else []
     with clouded() as store:
         roots = add_roots(store, 3, *options)
         for count in itertools.count(1):
@@ -174,8 +176,8 @@ def test_no_abandoned_root_fills_a_gap(abandoned, fault, tmp_path):
         check_eq(roots_of(store), [root for root in roots if root["seq"] == 2], "the roots")
 
 
-@pytest.mark.parametrize("loss", ["directory", "file"])
-@pytest.mark.parametrize("role", ["owner", "released", "returned", "clone", "deposed", "fenced"])
+@pytest.mark.parametrize("role, loss", [(role, loss) for role in ("owner", "released", "returned", "clone", "deposed", "fenced")
+                                        for loss in sample(["directory", "file"], 2 if LONG else 1, role)])
 def test_each_role_gets_its_own_roots_back_after_an_outage(role, loss):
     """In the last four roles, the bucket has a later root than the store."""
     options = ["claim"] if role in ("released", "returned") else []
@@ -323,8 +325,8 @@ def test_an_automatic_repair_gives_up_no_earlier_root():
         check(not glob.glob(store / "rootlog/0*"), "the mount has changed the root log")
 
 
-@pytest.mark.parametrize("fault", JOURNAL_FAULTS)
-@pytest.mark.parametrize("loss", ["directory", "unnoticed"])
+@pytest.mark.parametrize("loss, fault", [(loss, fault) for fault in JOURNAL_FAULTS
+                                         for loss in sample(["directory", "unnoticed"], 2 if LONG else 1, fault)])
 def test_the_journal_is_lost_too(loss, fault):
     with clouded() as store:
         add_roots(store, 1)

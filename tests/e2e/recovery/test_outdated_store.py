@@ -1,6 +1,7 @@
 """A store that was rolled back or deposed never replaces the bucket's newer state, even if its upload journal is damaged."""
 import errno
 import glob
+import itertools
 import os
 import signal
 
@@ -8,7 +9,7 @@ import pytest
 
 from cloud_lib import cloud_of, flush, set_root, settle
 from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, make_dir, put_json
-from lib import check_eq, check_errno, check_in, flip, protofs, read, refused, run, stats, wait_for, write
+from lib import LONG, check_eq, check_errno, check_in, flip, protofs, read, refused, run, sample, stats, wait_for, write
 
 
 def roll_back(store, snapshot):
@@ -44,8 +45,12 @@ def outdate(store, later, snapshot):
     return common
 
 
-@pytest.mark.parametrize("fault", JOURNAL_FAULTS)
-@pytest.mark.parametrize("later", ["file", "atom", "atom_and_root"])
+def with_faults(cases, faults=("missing", "corrupt")):
+    """Each of CASES with one of FAULTS, or under PROTOFS_TEST_LONG with each."""
+    return [(*case, fault) for case in cases for fault in sample(list(faults), len(faults) if LONG else 1, repr(case))]
+
+
+@pytest.mark.parametrize("later, fault", with_faults([("file",), ("atom",), ("atom_and_root",)], JOURNAL_FAULTS))
 def test_it_stays_fenced_without_its_journal(later, fault, tmp_path):
     with clouded() as store:
         outdate(store, later, tmp_path)
@@ -58,9 +63,7 @@ def test_it_stays_fenced_without_its_journal(later, fault, tmp_path):
         check_eq(store.cloud.manifests(), manifests, "the manifests")
 
 
-@pytest.mark.parametrize("fault", ["missing", "corrupt"])
-@pytest.mark.parametrize("pruned", [False, True], ids=["kept", "pruned"])
-@pytest.mark.parametrize("when", ["before_the_damage", "after_the_repair"])
+@pytest.mark.parametrize("when, pruned, fault", with_faults(itertools.product(["before_the_damage", "after_the_repair"], [False, True])))
 def test_roots_of_its_own_do_not_make_it_current(when, pruned, fault, tmp_path):
     def fork():
         for _ in range(2):
@@ -148,8 +151,7 @@ def test_it_brings_no_collected_atom_back(how, tmp_path):
         check_eq(store.cloud.manifests(), manifests, "the manifests")
 
 
-@pytest.mark.parametrize("fault", ["missing", "corrupt"])
-@pytest.mark.parametrize("past", ["current", "rolled_back", "deposed", "ahead"])
+@pytest.mark.parametrize("past, fault", with_faults([("current",), ("rolled_back",), ("deposed",), ("ahead",)]))
 def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
     with clouded() as store:
         save_atom(store)

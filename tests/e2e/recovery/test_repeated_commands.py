@@ -71,7 +71,7 @@ def check_files(base, where="store"):
 
 
 def test_init():
-    for base in repeated("init", "store", "--cloud", "file://BASE/bucket", "--compression", "zstd", "--quota", "1G", "--portable"):
+    for base in repeated("init", "store", "--cloud", "file://BASE/bucket",  "--quota", "1G"):
         check_in("1G", protofs("config", "get", "store", "quota", cwd=base).out, "the quota")
         protofs("fsck", "store", cwd=base)
 
@@ -94,7 +94,7 @@ def test_an_unfinished_store_does_not_open_and_only_its_own_files_are_deleted(tm
 
 
 def test_cluster_create():
-    for base in repeated("cluster", "create", "store", "--portable"):
+    for base in repeated("cluster", "create", "store"):
         protofs("fsck", "store", cwd=base)
 
 

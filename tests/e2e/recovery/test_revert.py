@@ -20,20 +20,20 @@ RECORDS = "atoms/by-name"
 @pytest.fixture
 def mnt():
     """It has only the snapshots that a case takes."""
-    with Store("--portable", "--layout=records") as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         yield mnt
 
 
 @pytest.fixture
 def created():
     """As `protofs create` makes it."""
-    with Store("--recommended") as store, store.mount() as mnt:
+    with Store() as store, store.mount() as mnt:
         yield mnt
 
 
 @pytest.fixture
 def owner():
-    with Tester.ordinary("--portable") as owner:
+    with Tester.ordinary("--undo=no") as owner:
         yield owner
 
 
@@ -77,7 +77,7 @@ def test_a_repeated_revert_finds_nothing_to_do(mnt):
 
 
 def test_a_repeated_revert_from_the_bucket_finds_nothing_to_do(tmp_path):
-    with Store("--portable", "--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
+    with Store("--undo=no", "--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
         shell(f"echo 1 >a; echo 1 >b; echo 1 >{RECORDS}/r.json", cwd=mnt)
         protofs("flush", mnt)
         shell(f"echo 2 >a; echo 2 >{RECORDS}/r.json", cwd=mnt)
@@ -231,7 +231,7 @@ def test_a_narrower_revert_does_not_repeat_the_mistake(mnt):
 
 def test_times_need_not_rise(tmp_path):
     clock = WallClock(f"{tmp_path}/clock")
-    with Store() as store, store.mount(env=clock.env) as mnt:
+    with Store("--undo=no") as store, store.mount(env=clock.env) as mnt:
         for days in 3, 2, 400, 1:
             clock.set(-days * 86400)
             write(mnt / "file", bytes(days))
@@ -523,7 +523,7 @@ def test_a_writer_that_starts_during_the_copy_is_found(mnt, tmp_path):
 
 
 def test_read_only_directories_of_the_user_are_no_obstacle(owner):
-    owner.shell("mkdir -p p/old p/both; echo 1 | tee p/old/f p/both/f; chmod 555 p/* p; mkdir snap/s")
+    owner.shell("mkdir -p p/old p/both; echo 1 | tee p/old/f p/both/f; chmod 555 p/* p; mkdir .protofs/snap/s")
     before = describe(owner.mnt / "p")
     owner.shell("chmod -R u+w p; rm -r p/old; mkdir -p p/new/deep; echo 2 | tee p/new/deep/f p/both/f; chmod -R a-w p")
     after = describe(owner.mnt / "p")
@@ -536,10 +536,10 @@ def test_read_only_directories_of_the_user_are_no_obstacle(owner):
 
 @pytest.mark.root("to act as another user")
 def test_what_another_user_may_not_change_is_named():
-    with Tester.guest() as guest:
+    with Tester.guest("--undo=no") as guest:
         mnt = guest.mnt
         shell("mkdir -p home/{theirs,sticky,mode}; echo 1 | tee home/{own,theirs/f,sticky/f}; chown nobody: home home/own;"
-              "chmod 1777 home/sticky; mkdir snap/s; echo 2 | tee home/{own,theirs/f,sticky/f}; chmod 775 home/mode", cwd=mnt)
+              "chmod 1777 home/sticky; mkdir .protofs/snap/s; echo 2 | tee home/{own,theirs/f,sticky/f}; chmod 775 home/mode", cwd=mnt)
         before = describe(mnt / "home")
         said = guest.protofs("revert", "home", ok=1).err
         assert all(f"'home/{name}'" in said for name in ("theirs", "sticky/f", "mode")) and describe(mnt / "home") == before
@@ -550,8 +550,8 @@ def test_what_another_user_may_not_change_is_named():
 
 @pytest.mark.root("to act as another user")
 def test_a_group_that_cannot_return_passes_on_no_access():
-    with Tester.guest() as guest:
-        shell("mkdir home; echo 1 >home/f; chmod 640 home/f; chown nobody:0 home home/f; mkdir snap/s; rm home/f", cwd=guest.mnt)
+    with Tester.guest("--undo=no") as guest:
+        shell("mkdir home; echo 1 >home/f; chmod 640 home/f; chown nobody:0 home home/f; mkdir .protofs/snap/s; rm home/f", cwd=guest.mnt)
         assert "only root can keep" in guest.protofs("revert", "home/f").err
         st = os.stat(guest.mnt / "home/f")
         assert (st.st_gid, stat.S_IMODE(st.st_mode)) == (NOBODY, 0o600)

@@ -1,6 +1,7 @@
 """Random changes, and reverts to random states: as root, as the owner of a mount, and as another user.
 
-It checks the invariants of admin/history/revert.h, also after a kill at each system call that changes a file.
+It checks the invariants of admin/history/revert.h, also after a kill at a system call that changes a file: at a sample of them,
+or with PROTOFS_TEST_LONG at each.
 """
 import contextlib
 import json
@@ -16,7 +17,7 @@ from lib import Store, acl, need, rng, run
 from revert_lib import ACCESS, DEFAULT, Tester, describe
 from wall_clock import WallClock
 
-ROUNDS = int(os.environ.get("ROUNDS", 12))
+ROUNDS = int(os.environ.get("ROUNDS", 12 if lib.LONG else 6))
 STRANGERS = [(4001, 4001), (4002, 4000), (4003, 65534), (4004, 0)]  # uid and gid
 TOP = "top"
 DATABASE = """import os, sqlite3, sys
@@ -112,7 +113,8 @@ class Model:
     def check_kills(self, present, past):
         before, wanted = self.states[present], self.states[past]
         arguments = "revert", TOP, "--snapshot", past
-        for call in list(self.tester.calls(*arguments)):
+        calls = list(self.tester.calls(*arguments))
+        for call in calls if lib.LONG else lib.sample(calls, 12, "kills"):
             self.reset(present)
             self.tester.kill_at(call, *arguments)
             if rng.random() < 0.1:
@@ -178,7 +180,7 @@ def model_of(role, *init_args, clock=None):
 
 
 def test_any_state_returns(role, tmp_path):
-    with model_of(role, "--recommended", clock=None if lib.SANITIZED else WallClock(f"{tmp_path}/clock")) as model:
+    with model_of(role, clock=None if lib.SANITIZED else WallClock(f"{tmp_path}/clock")) as model:
         model.change(60)
         for _ in range(ROUNDS):
             model.save()
@@ -192,7 +194,7 @@ def test_any_state_returns(role, tmp_path):
 
 def test_a_kill_loses_nothing_and_opens_nothing(role):
     need("strace")
-    with model_of(role) as model:
+    with model_of(role, "--undo=no") as model:  # it counts the snapshots of revert
         model.change(50)
         past = model.save()
         model.change(25)

@@ -37,7 +37,8 @@ def reasons(where):
 
 
 def damaged(where):
-    return sorted(line.split(", from byte")[0] for line in status(where, "-v")["damage"])
+    """Without the snapshots for undo, which depend on timing."""
+    return sorted(line.split(", from byte")[0] for line in status(where, "-v")["damage"] if "snap/undo-" not in line)
 
 
 def await_status(mnt, what, condition):
@@ -46,7 +47,7 @@ def await_status(mnt, what, condition):
 
 @pytest.mark.parametrize("layout, views", [("standard", ""), ("files", ".protofs/")])
 def test_damage_degrades_health_until_its_files_are_gone(layout, views):
-    with Store("--layout", layout) as store, store.mount() as mnt:
+    with Store("--undo=no", "--layout", layout) as store, store.mount() as mnt:
         content = random_bytes(MIB)
         write(mnt / "odd\nname", content, sync=True)
         write(mnt / "intact", random_bytes(MIB))
@@ -82,7 +83,7 @@ def test_a_scrub_of_an_unmounted_store_is_remembered():
             for name in links[1:]:
                 os.link(mnt / links[0], mnt / name)
         flipped = [corrupt(store / "segments", content) for content in (atom, auxiliary, linked)]
-        paths = sorted([*links, "space/auxiliary", f"wal/{pointer.segment}"])
+        paths = sorted([*links, ".protofs/space/auxiliary", f".protofs/wal/{pointer.segment}"])
         refused("scrub", store, says=paths)
         with store.mount("ro") as mnt:
             check_eq((reasons(mnt), stats(mnt)["scrub_corrupt_bytes"]), (["corrupt"], 3 * CHUNK), "what a mount knows")
@@ -96,7 +97,7 @@ def test_a_scrub_of_an_unmounted_store_is_remembered():
 
 
 def test_an_accepted_loss_is_listed_but_is_no_problem():
-    with Store() as store:
+    with Store("--undo=no") as store:
         with store.mount() as mnt:
             write(mnt / "file", content := random_bytes(MIB))
         corrupt(store / "segments", content)

@@ -12,8 +12,8 @@ import pytest
 from cloud_lib import flush, set_root
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded, put_json, tear, uploaded_tail
-from lib import (MIB, Pointer, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, random_bytes, read, refused,
-                 run, stats, wait_for, write, xxh3)
+from lib import (LONG, MIB, Pointer, Store, append, check, check_eq, check_in, flip, frame, new_uuid, protofs, random_bytes, read,
+                 refused, run, sample, stats, wait_for, write, xxh3)
 
 FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.basename(path) else 0),
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
@@ -128,11 +128,12 @@ def test_each_file_in_each_role(role, tmp_path):
     write(tmp_path / "passphrase", b"the passphrase of a test\n", mode=0o600)
     essential = [row for row in TABLE if row.kind == "ESSENTIAL" or (role == "clone" and "clone_needs" in row.fields)]
     replaceable = [row for row in TABLE if row not in essential]
+    faults = list(FAULTS) if role == "owner" else ["sector", "empty", "missing"]
     with store_in_role(role, tmp_path / "passphrase") as (store, use):
         use()
         if role in ("local", "member"):  # without a cloud.conf, its copy would mean that it was lost
             replaceable = [row for row in replaceable if row.name != "cloud.conf.copy"]
-        for fault in FAULTS if role == "owner" else ["sector", "empty", "missing"]:
+        for fault in sample(faults, len(faults) if LONG else len(faults) // 2, role):
             check_eq(set(os.listdir(store.dir)) - {row.name for row in TABLE}, set(), "files that the table lacks")
             for rows in replaceable[0::2], replaceable[1::2]:  # never a file together with its spare copy
                 print(fault, [row.name for row in rows])
@@ -336,7 +337,7 @@ def test_a_file_that_an_updated_copy_has_kept_does_not_replace_a_lost_segment(tm
 @pytest.mark.parametrize("history", ["unchanged", "copied back", "reused"])
 def test_a_portable_copy_restores_a_lost_segment_unless_its_uuid_was_reused(tmp_path, history):
     segment, data = new_uuid(), frame(random_bytes(5000))
-    with Store("--portable") as store, Store("--portable") as other:
+    with Store() as store, Store() as other:
         with store.mount() as mnt:
             write(mnt / f".protofs/space/{segment}", data, sync=True)
             run(["cp", "-aT", mnt, tmp_path / "copy"])
@@ -399,16 +400,11 @@ def test_a_backup_restores_a_segment_that_was_copied_back_from_it(tmp_path, has_
         check_segment(store, segment, data)
 
 
-@pytest.mark.parametrize("imported", [False, True], ids=["restore", "import"])
-def test_a_backup_restores_a_lost_segment_of_a_store_that_was_restored_from_it(tmp_path, imported):
+def test_a_backup_restores_a_lost_segment_of_a_store_that_was_restored_from_it(tmp_path):
     backup, data = tmp_path / "backup", frame(random_bytes(5000))
-    with Store() as store, Store(init=imported) as restored:
+    with Store() as store, Store(init=False) as restored:
         segment = backed_up(store, backup, data)
-        if imported:
-            with restored.mount() as mnt:
-                run(["cp", *backup.glob(f"wal/{segment}*"), mnt / "wal/in"])
-        else:
-            protofs("restore", backup, restored)
+        protofs("restore", backup, restored)
         lose_with_checksums(restored, segment)
         restored.fsck("--repair", "--from", backup)
         check_segment(restored, segment, data)

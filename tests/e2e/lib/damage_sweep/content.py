@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from lib import Pointer, append, frame, publish, read, write
+from lib import Pointer, append, below_mount, frame, publish, read, write
 
 ROOT = "roots/current"
 SMALL, LARGE = 9_000, 280_000  # stored in the log, and in a data segment
@@ -56,7 +56,7 @@ class Content:
     def second_session(self, top: Path) -> None:
         self._replace(top, "files/old-00", LARGE)
         self._replace(top, "files/old-01", SMALL)
-        write(top / ".ctl/seal", b"1", os.O_WRONLY)
+        write(top / ".protofs/.ctl/seal", b"1", os.O_WRONLY)
         self._create(top, "files/second-large", LARGE)
         self._snapshot(top, "tuesday")
 
@@ -94,10 +94,10 @@ class Content:
         self._note(name, {path: self.random.randbytes(size)})
         write(top / name, self.files[path], sync=True)
         os.rename(top / name, top / path)
-        write(top / ".ctl/sync", b"1", os.O_WRONLY)
+        write(top / ".protofs/.ctl/sync", b"1", os.O_WRONLY)
 
     def _snapshot(self, top: Path, name: str) -> None:
-        (top / "snap" / name).mkdir()
+        (top / ".protofs/snap" / name).mkdir()
         self._note(name, {f"snap/{name}/{path}": data for path, data in self.files.items() if path.startswith("files/")})
 
     def _publish(self, top: Path) -> None:
@@ -105,7 +105,7 @@ class Content:
         segment, offset = f"aaaaaaaa-0000-4000-8000-{len(self.roots):012}", 0
         for _ in range(5):
             pointer, data = Pointer(segment, offset), self.random.randbytes(35_000)
-            append(top / "space" / segment, frame(data))
+            append(top / ".protofs/space" / segment, frame(data))
             self.atoms[pointer] = data
             offset += len(frame(data))
         publish(top, pointer)
@@ -117,7 +117,7 @@ class Content:
 
 def _value_at(top: Path, path: str) -> Value:
     try:
-        data: bytes = read(top / path)
+        data: bytes = read(below_mount(top, path))
     except OSError as error:
         if error.errno not in (errno.ENOENT, errno.EIO):
             raise

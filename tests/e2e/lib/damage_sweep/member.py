@@ -54,7 +54,7 @@ class ClusterMember(Scenario):
         top = Path(self.cluster.elect(next(member for member in self.cluster.members if member not in self.peers)))
         self.protofs("backup", top, self.backup)
         self.protofs("gc", top)
-        oracle.judge(self.content.observe(top), report, read_text(top / ".ctl/lost"))
+        oracle.judge(self.content.observe(top), report, read_text(top / ".protofs/.ctl/lost"))
         check_eq(read(top / "afterwards"), b"new", "the new file")
         wait_for(lambda: self.health(top) == "ok", "health")
 

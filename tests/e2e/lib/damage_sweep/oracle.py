@@ -28,8 +28,9 @@ class Report:
 
 
 def named_files(text: str) -> set[str]:
-    """The files that TEXT names as lost. Unverified ones are kept."""
-    return set(re.findall(r"(?<!unverified: )'([^'\n]+)', from byte \d+ on", text))
+    """The files that TEXT names as lost. Unverified ones are kept. The snapshots for undo depend on timing, and are left out."""
+    paths = re.findall(r"(?<!unverified: )'(?:\.protofs/)?([^'\n]+)', from byte \d+ on", text)
+    return {path for path in paths if not path.startswith("snap/undo-")}
 
 
 def check_none(paths: Iterable[str], what: str) -> None:

@@ -65,7 +65,7 @@ class StoreAheadOfBucket(StoreWithBucket):
     def upload(self, top: Path) -> None:
         if not self.uploaded:
             super().upload(top)
-            self.uploaded = {path.name: path.stat().st_size for path in (top / "wal").iterdir()}
+            self.uploaded = {path.name: path.stat().st_size for path in (top / ".protofs/wal").iterdir()}
 
     def harm(self, fault: Fault) -> Harm:
         local = harm_to_store(fault, self.layout)
@@ -96,10 +96,10 @@ class EvictedStore(Repair):
         filler = "ffffffff-0000-4000-8000-000000000000"
         with self.mounted(self.store, "disk_max=16M", "noprotect") as top:
             for _ in range(20):
-                append(top / "space" / filler, frame(bytes(MIB)))
+                append(top / ".protofs/space" / filler, frame(bytes(MIB)))
             wait_for(lambda: not any(any(self.store.glob(f"segments/{one}/*")) for one in self.layout.segments("data")), "the eviction")
         with self.mounted(self.store, "noprotect") as top:
-            os.unlink(top / "space" / filler)
+            os.unlink(top / ".protofs/space" / filler)
             self.protofs("flush", top)
         shutil.rmtree(self.bucket / "wal" / filler)  # as after bucket_keep
         self.evicted = [unit for path, part in self.layout.parts.items() if not (self.store / path).exists() for unit in part.units]
@@ -132,7 +132,7 @@ class MovedStore(ReleasedStore):
 
     def download(self) -> None:
         with self.mounted(self.store) as top:
-            wait_for(lambda: json.loads(read(top / ".ctl/stats.json"))["bytes_remote"] == 0, "the download")
+            wait_for(lambda: json.loads(read(top / ".protofs/.ctl/stats.json"))["bytes_remote"] == 0, "the download")
         shutil.rmtree(self.store / "cloud_page_cache")
         self.layout.add_later_segments(self.bucket)
 

@@ -83,10 +83,10 @@ class Scenario(abc.ABC):
         url = self.url if self.keeps_bucket() else f"file://{self.scratch}/bucket"
         with self.mounted(self.store, *([] if self.keeps_bucket() else [f"cloud={url}"])) as top:
             seen = self.content.observe(top)
-            oracle.judge(seen, report, read_text(top / ".ctl/lost"))
+            oracle.judge(seen, report, read_text(top / ".protofs/.ctl/lost"))
             if self.restores and report.loss:
                 check("restore_incomplete" in self.health(top), "an incomplete restore looks healthy")
-                write(top / ".ctl/allow-data-loss", b"restore")
+                write(top / ".protofs/.ctl/allow-data-loss", b"restore")
             if self.keeps_bucket() and _root_dangles(seen):
                 seen[ROOT] = _new_root(top)
             write(top / "afterwards", b"new", sync=True)
@@ -113,7 +113,7 @@ class Scenario(abc.ABC):
         return done
 
     def health(self, top: Path) -> str:
-        health = json.loads(read(top / ".ctl/stats.json"))["health"]
+        health = json.loads(read(top / ".protofs/.ctl/stats.json"))["health"]
         return "ok" if health["state"] == "ok" else json.dumps(health)
 
     @contextlib.contextmanager

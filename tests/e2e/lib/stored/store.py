@@ -13,8 +13,7 @@ import sys
 
 import msgpack
 
-from lib import (Pointer, Store, append, check, frame, guard, new_uuid, protofs, put, read, run, stats, temporary_dir, wait_for,
-                 write, xxh3)
+from lib import Pointer, Store, append, check, frame, guard, new_uuid, protofs, put, read, run, stats, temporary_dir, write, xxh3
 
 BLOCK = 64 << 10
 PART = 64 * BLOCK
@@ -210,7 +209,8 @@ def flush(mnt):
 @contextlib.contextmanager
 def mounted(base, name, *options):
     with Store(init=False, at=f"{base}/{name}") as store:
-        protofs("init", store, "--block-size", BLOCK, "--cloud", f"file://{base}/{name}.cloud")
+        layout = ["--layout=standard"] * ("--layout" in protofs("init", "--help").out)  # the oldest versions have only that
+        protofs("init", store, "--block-size", BLOCK, "--cloud", f"file://{base}/{name}.cloud", *layout)
         with store.mount("noprotect", *options) as mnt:
             yield mnt
 
