@@ -77,14 +77,13 @@ def test_the_life_of_a_volume(driver):
     driver.refuses("ValidateVolumeCapabilities", "NOT_FOUND", volume_id=url, volume_capabilities=good)
 
 
-def test_a_class_asks_for_the_recommended_defaults(driver):
+@pytest.mark.parametrize("more", [{}, {"recommended": "false"}], ids=["plain class", "class of version 0.8.0"])
+def test_a_volume_has_the_defaults_of_create(driver, more):
     request = creation(f"file://{driver.base}/volumes")
-    request["parameters"]["recommended"] = "maybe"
-    driver.refuses("CreateVolume", "INVALID_ARGUMENT", "true or false", **request)
-    request["parameters"]["recommended"] = "true"
+    request["parameters"] |= more
     protofs("clone", driver.call("CreateVolume", **request)["volume"]["volume_id"], f"{driver.base}/store")
-    rows = json.loads(protofs("config", "get", f"{driver.base}/store", "portable", "layout", "undo", "compression", "--json").out)
-    assert [row["value"] for row in rows.values()] == ["yes", "records", "yes", "zstd"]
+    rows = json.loads(protofs("config", "get", f"{driver.base}/store", "layout", "undo", "compression", "--json").out)
+    assert [row["value"] for row in rows.values()] == ["records", "yes", "zstd"]
 
 
 def test_sizes(driver):
