@@ -60,9 +60,21 @@ def sweep(cluster):
         wait_for(lambda: int(run(["du", "-sm", member.store.dir], ok=(0, 1)).out.split()[0]) < 60, "a sweep", interval=0.5)
 
 
+def collect(cluster):
+    """The same on demand, which needs less garbage."""
+    leader = cluster.leader()
+    write(leader / "garbage", random_bytes(MIB), sync=True)
+    cluster.wait_in_sync()
+    os.unlink(leader / "garbage")
+    before = set(leader.store.segments())
+    protofs("gc", leader, "--all")
+    gone = wait_for(lambda: before - set(leader.store.segments()), "the leader to delete segments")
+    wait_for(lambda: all(gone.isdisjoint(member.store.segments()) for member in cluster.members), "all members to delete them")
+
+
 def test_followers_show_snapshots():
     """Snapshots survive compaction and garbage collection, and deleted ones stay deleted."""
-    with Cluster() as cluster:
+    with Cluster(3, "undo=no") as cluster:
         leader, follower, kept = cluster.leader(), cluster.followers()[0], {}
         for name in ("monday", "tuesday"):
             write(leader / "file", random_bytes(2 * MIB))
@@ -78,7 +90,7 @@ def test_followers_show_snapshots():
                 check_eq(picture(follower / f"snap/{name}"), files, f"{name} on the follower")
                 check_eq(os.getxattr(follower / f"snap/{name}/file", "user.day"), name.encode() * 3000, "an attribute")
             write(leader / "file", random_bytes(2 * MIB), sync=True)
-            sweep(cluster)
+            collect(cluster)
 
         held = os.open(follower / "snap/monday/file", os.O_RDONLY | os.O_DIRECT)
         try:

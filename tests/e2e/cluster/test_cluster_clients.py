@@ -11,7 +11,7 @@ import pytest
 
 import protobase_lib as protobase
 from cluster_lib import Cluster
-from lib import (MIB, PATIENCE, PROTOFS, Pointer, check, check_eq, check_errno, check_in, errors_text, frame, new_uuid, pause,
+from lib import (LONG, MIB, PATIENCE, PROTOFS, Pointer, check, check_eq, check_errno, check_in, errors_text, frame, new_uuid, pause,
                  protofs, publish, put, random_bytes, read, run, wait_for, write)
 
 
@@ -57,13 +57,14 @@ def in_thread(function, *args):
 
 
 def test_all_members_count_under_one_lock():
+    times = 50 if LONG else 15
     with Cluster() as cluster:
         publish(cluster.followers()[0], new_atom(cluster.followers()[0], b"0"))
-        for counting in [in_thread(count_up, member, 50) for member in 2 * cluster.members]:
+        for counting in [in_thread(count_up, member, times) for member in 2 * cluster.members]:
             counting.result()
         for member in cluster.members:
             with locked(member):
-                check_eq(read(member / f"atoms/{root_of(member)}"), b"300", f"the count on {member.name}")
+                check_eq(read(member / f"atoms/{root_of(member)}"), b"%d" % (6 * times), f"the count on {member.name}")
             check_eq(errors_text(member), "", "errors")
 
 

@@ -1,7 +1,6 @@
 """A cluster with a bucket: the leader uploads, its successor continues, and the bucket outlives all members."""
 import contextlib
 import errno
-import json
 import os
 import shutil
 
@@ -23,8 +22,8 @@ def cluster_of(store, *options, count=3, **more):
 
 
 def manifests(store):
-    source = store.source()
-    return [json.loads(source.get(f"roots/{number:020d}")) for number in bare_restore.Place(source).manifests]
+    place = bare_restore.Place(store.source())
+    return [place.manifest(number) for number in place.manifests]
 
 
 def save(member, files, name, size=3 * BLOCK):

@@ -12,9 +12,15 @@ import tempfile
 import pytest
 
 import unpacked
-from cluster_lib import Cluster, wait_same
+from cluster_lib import Cluster, Lender, wait_same
 from lib import (PATIENCE, PROTOFS, check, check_eq, check_errno, check_in, need_root, read, read_text, run,
                  wait_for, write)
+
+
+@pytest.fixture(scope="module")
+def lent():
+    with Lender() as lender:
+        yield lender
 
 
 def opened(stack, path, flags):
@@ -35,9 +41,9 @@ def there_and_back(cluster):
     cluster.elect(old)
 
 
-def test_only_what_is_open_like_a_database_becomes_stale():
+def test_only_what_is_open_like_a_database_becomes_stale(lent):
     files = {"database": (4096, os.O_RDWR), "pid": (4095, os.O_RDWR), "log": (4096, os.O_RDWR | os.O_APPEND), "read": (4096, os.O_RDONLY)}
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+    with lent(2) as cluster, contextlib.ExitStack() as stack:
         old, fds = cluster.leader(), {}
         for name, (size, flags) in files.items():
             write(old / name, b"x" * size, sync=True)
@@ -141,11 +147,11 @@ def lmdb_process(member):
         yield commit
 
 
-def test_an_idle_process_of_lmdb_leads_no_new_one_astray():
+def test_an_idle_process_of_lmdb_leads_no_new_one_astray(lent):
     """A new process would trust the number of the last transaction in lock.mdb, since the idle one has a lock on that file."""
     if run([DEBIANS_PYTHON, "-c", "import lmdb"], ok=None).code != 0:
         pytest.skip("not installed: python3-lmdb")
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+    with lent(2) as cluster, contextlib.ExitStack() as stack:
         old, other, keys = cluster.leader(), cluster.followers()[0], set()
 
         def commit_some(commit, count):
@@ -204,7 +210,8 @@ def check_old_server_undoes_nothing(end_leader):
             os.chmod(directory, 0o755)
         os.mkdir(old / "pg")
         shutil.chown(old / "pg", "nobody")
-        run(postgres_command("initdb", "--wal-segsize=1", "--auth=trust", old / "pg"), cwd="/")
+        run(postgres_command("initdb", "--wal-segsize=1", "--auth=trust", "--no-sync", old / "pg"), cwd="/")
+        write(old / ".ctl/sync", b"1", os.O_WRONLY)
         with postgres_server(old) as ask_old:
             ask_old("create table t (n int); insert into t values (0)")
             ask_old("checkpoint")

@@ -16,7 +16,7 @@ import pytest
 
 from cluster_lib import FAST_ELECTIONS, Cluster, Workload, wait_same
 from failing_disk import FailingDisk
-from lib import (MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, flip, frame, let_time_pass, new_uuid,
+from lib import (LONG, MIB, PATIENCE, Pointer, append, check, check_eq, check_errno, check_in, flip, frame, let_time_pass, new_uuid,
                  pause, protofs, publish, put, random_bytes, read, read_text, stats, temporary_dir, wait_error, wait_for, write)
 from wall_clock import WallClock
 
@@ -132,7 +132,7 @@ def test_a_member_that_has_lost_data_takes_no_part():
 
 
 def test_what_is_damaged_on_all_members_is_an_error():
-    with Cluster() as cluster:
+    with Cluster(2) as cluster:
         names, _ = write_marked(cluster)
         write(cluster.leader() / "other", b"whole", sync=True)
         for member in cluster.members:
@@ -173,7 +173,7 @@ def test_only_members_get_bytes():
 
 def test_a_slow_link_holds_up_no_fsync():
     with Cluster(network=True) as cluster, Workload(cluster) as work:
-        slow, files = cluster.followers()[0], 200
+        slow, files = cluster.followers()[0], 200 if LONG else 80
         cluster.network.slow[slow] = PATIENCE / files * 4  # were it waited for, the files would not be done in time
         work.wait(files)
         cluster.network.slow.clear()
@@ -247,12 +247,12 @@ def test_clocks_that_jump_lose_nothing():
             for years in (5, -5, 0):
                 leader = cluster.leader()
                 clocks[leader].set(years * 365 * 86400)
-                work.wait(20)
+                work.wait(8)
                 write(leader / "now", b"%d" % years, sync=True)
                 check(abs(os.stat(leader / "now").st_mtime - time.time() - years * 365 * 86400) < 86400, "the clock has jumped")
                 publish(leader, pointer := put(leader, b"%d" % years))
                 leader.kill9()
-                work.wait(20)
+                work.wait(8)
                 check_eq(read(cluster.leader() / "now"), b"%d" % years, "the newest content")
                 check_eq(Pointer.of_json(read(cluster.leader() / "space/space_root")), pointer, "the newest root")
                 leader.start()

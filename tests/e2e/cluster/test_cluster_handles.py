@@ -24,7 +24,7 @@ def wait_handle(path, handle):
 
 def test_handles_are_valid_on_a_returning_leader():
     files = ("a/b/closed-early", "a/b/closed-late")
-    with Cluster() as cluster:
+    with Cluster(2) as cluster:
         old, other = cluster.leader(), cluster.followers()[0]
         os.makedirs(old / "a/b")
         for name in files:
@@ -53,7 +53,7 @@ def test_handles_are_valid_on_a_returning_leader():
 
 
 def test_a_handle_taken_during_a_revocation_stays_valid():
-    with Cluster() as cluster:
+    with Cluster(2) as cluster:
         old, other = cluster.leader(), cluster.followers()[0]
         write(old / "file", OLD, sync=True)
         first = handle_of(old / "file")

@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import unpacked
-from cluster_lib import FAST_ELECTIONS, Cluster
+from cluster_lib import FAST_ELECTIONS, Cluster, Lender
 from lib import (PATIENCE, at_best, check, check_eq, check_errno, check_in, close_dead, errors_text, need, need_root, protofs,
                  read, run, temporary_dir, wait_blocked, wait_for, write)
 from run_lib import Supervisor, prepare_for_postgres, reasons
@@ -31,6 +31,12 @@ LIBC = ctypes.CDLL(None)
 FLOCK = struct.Struct("hhqqi4x")
 GRACE_S = 0.99  # for which the exit of a killed process waits for the leader
 DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-lmdb, whatever runs this test
+
+
+@pytest.fixture(scope="module")
+def lent():
+    with Lender() as lender:
+        yield lender
 
 
 def shared(*options, count=3, **how):
@@ -83,8 +89,8 @@ def python(code, *args, interpreter=sys.executable):
 
 # ---- Semantics --------------------------------------------------------------------------------------
 
-def test_random_locks_behave_as_on_a_local_disk():
-    with shared(patient=True) as cluster, temporary_dir() as local, contextlib.ExitStack() as stack:
+def test_random_locks_behave_as_on_a_local_disk(lent):
+    with lent(3, "writers=any") as cluster, temporary_dir() as local, contextlib.ExitStack() as stack:
         write(cluster.leader() / "file", b"")
         write(f"{local}/file", b"")
         pairs = [[stack.enter_context(opened(path, os.O_RDWR)) for path in (member / "file", f"{local}/file")]
@@ -98,8 +104,8 @@ def test_random_locks_behave_as_on_a_local_disk():
             check_eq(*(held and held[0] for held in found), f"step {step}: what is in the way of {probe}")
 
 
-def test_what_releases_a_lock():
-    with shared(count=2, patient=True) as cluster:
+def test_what_releases_a_lock(lent):
+    with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         write(leader / "file", b"")
         with opened(leader / "file", os.O_RDWR) as here, opened(follower / "file") as there:
@@ -184,8 +190,8 @@ def test_the_exit_of_a_killed_writer_waits_for_its_buffered_writes():
         wait_for(lambda: read(leader / "file") == b"data", "the data on the leader")
 
 
-def test_a_waiter_gets_the_lock_or_a_signal():
-    with shared(count=2, patient=True) as cluster:
+def test_a_waiter_gets_the_lock_or_a_signal(lent):
+    with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         write(leader / "file", b"")
         for member in leader, follower:
@@ -216,8 +222,8 @@ def test_a_waiter_gets_the_lock_or_a_signal():
             signal.signal(signal.SIGALRM, previous)
 
 
-def test_a_lock_drops_the_cached_pages():
-    with shared(count=2, patient=True) as cluster:
+def test_a_lock_drops_the_cached_pages(lent):
+    with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         write(leader / "file", b"0")
         with opened(leader / "file", os.O_WRONLY) as writer, opened(follower / "file") as reader, \
@@ -342,7 +348,7 @@ def test_a_leader_without_the_setting_ends_all_locks():
 
 # ---- Mappings and databases -------------------------------------------------------------------------
 
-def test_one_member_at_a_time_maps_a_file_for_writing():
+def test_one_member_at_a_time_maps_a_file_for_writing(lent):
     def maps(member):
         with opened(member / "file", os.O_RDWR) as fd:
             try:
@@ -352,7 +358,7 @@ def test_one_member_at_a_time_maps_a_file_for_writing():
                 return False
             return True
 
-    with shared(count=2, patient=True) as cluster:
+    with lent(2, "writers=any") as cluster:
         first, second = cluster.members
         write(first / "file", b"ab")
         with opened(first / "file", os.O_RDWR) as fd:
@@ -426,7 +432,7 @@ def test_wal_mode_works_on_one_member_at_a_time():
             check_bank(other / "db", 8 * (done + 1))
 
 
-def test_a_reader_of_a_wal_database_is_refused_like_a_writer():
+def test_a_reader_of_a_wal_database_is_refused_like_a_writer(lent):
     def connect(member, parameters=""):
         return contextlib.closing(sqlite3.connect(f"file:{member / 'db'}?{parameters}", uri=True, isolation_level=None))
 
@@ -435,7 +441,7 @@ def test_a_reader_of_a_wal_database_is_refused_like_a_writer():
 
     reader = "import sqlite3, sys; print(sqlite3.connect(sys.argv[1], uri=True).execute('select n from commits').fetchone()[0])"
     read_only = "mode=ro&readonly_shm=1"
-    with shared(count=2, patient=True) as cluster:
+    with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         make_bank(leader / "db", "wal")
         with connect(leader) as writer:
@@ -447,7 +453,7 @@ def test_a_reader_of_a_wal_database_is_refused_like_a_writer():
             check_eq(run([sys.executable, "-c", reader, f"file:{leader / 'db'}?{read_only}"]).out, "1\n", "a reader beside the writer")
 
 
-def test_git_maildir_and_a_spool_work_on_all_members_at_once():
+def test_git_maildir_and_a_spool_work_on_all_members_at_once(lent):
     def git(*args, ok=0):
         return run(["git", "-c", "user.name=n", "-c", "user.email=n@example.org", "-c", "safe.directory=*", *args], ok=ok)
 
@@ -474,7 +480,7 @@ def test_git_maildir_and_a_spool_work_on_all_members_at_once():
         return taken
 
     need("git")
-    with shared(patient=True) as cluster, temporary_dir() as local, ThreadPoolExecutor(3) as pool:
+    with lent(3, "writers=any") as cluster, temporary_dir() as local, ThreadPoolExecutor(3) as pool:
         leader = cluster.leader()
         git("init", "-q", "--template=", "-b", "main", f"{local}/first")
         git("-C", f"{local}/first", "commit", "-qm", "first", "--allow-empty")
@@ -502,14 +508,14 @@ except lmdb.Error as error:
 """
 
 
-def test_so_does_lmdb():
+def test_so_does_lmdb(lent):
     if run([DEBIANS_PYTHON, "-c", "import lmdb"], ok=None).code != 0:
         pytest.skip("not installed: python3-lmdb")
 
     def count(member):
         return run([DEBIANS_PYTHON, "-c", COUNTER, member / "lmdb"], input="").out.strip()
 
-    with shared(count=2, patient=True) as cluster:
+    with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         with python(COUNTER, follower / "lmdb", interpreter=DEBIANS_PYTHON) as user:
             check_eq(user.stdout.readline(), "1\n", "the counter")

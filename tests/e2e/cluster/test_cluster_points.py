@@ -47,7 +47,8 @@ def test_removals_survive_an_election_with_a_member_that_missed_them():
 
 
 def test_the_upload_goes_on_after_a_missed_collection_and_a_failover():
-    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
+    with temporary_dir() as top, Store("--undo=no", "--cloud", f"file://{top}/bucket") as store, \
+            Cluster(3, QUICK, first_at=store.dir) as cluster:
         old, stale = cluster.leader(), cluster.followers()[0]
         write(old / "junk", bytes(MIB), sync=True)
         cluster.wait_in_sync()
@@ -69,7 +70,7 @@ def test_a_follower_with_space_for_only_one_point_catches_up():
     with temporary_dir() as disk, contextlib.ExitStack() as stack:
         run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
         stack.callback(run, ["umount", "--lazy", disk])
-        cluster = stack.enter_context(Cluster(2))
+        cluster = stack.enter_context(Cluster(2, "undo=no"))
         small, leader = cluster.add(f"{disk}/store"), cluster.leader()
         write(leader / "file", b"a" * (65 * MIB), sync=True)
         cluster.wait_in_sync()
@@ -130,7 +131,7 @@ class StallingNetwork(Network):
 def test_a_follower_gets_no_name_before_its_atom(first):
     """The fsyncs make the log urgent, while the atom waits in the follower's backlog."""
     network, large, later = StallingNetwork(None), new_uuid(), new_uuid()
-    with Store("--portable") as store, contextlib.ExitStack() as stack:
+    with Store() as store, contextlib.ExitStack() as stack:
         network.cluster = Cluster(3, first_at=store.dir, network=network, patient=True)
         cluster = stack.enter_context(network.cluster)
         leader, follower, backup = cluster.leader(), cluster.followers()[0], f"{cluster.base}/backup"

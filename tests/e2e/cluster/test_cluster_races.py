@@ -5,17 +5,23 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cluster_lib import Cluster
-from lib import check_eq, read, write
+from cluster_lib import Lender
+from lib import LONG, check_eq, read, write
 from linearizability import UNKNOWN, Call, allow_early_reads, allow_undone_reads, first_violation
 
 KINDS = pytest.mark.parametrize("make", [lambda path: write(path, b"job"), os.mkdir], ids=["file", "directory"])
 
 
+@pytest.fixture(scope="module")
+def lent():
+    with Lender() as lender:
+        yield lender
+
+
 @KINDS
-def test_one_of_the_same_renames_succeeds(make):
+def test_one_of_the_same_renames_succeeds(lent, make):
     """Another member's rename can come between the kernel's lookups of the source and of the target."""
-    steps = 200
+    steps = 200 if LONG else 100
 
     def advance(member):
         won = []
@@ -24,15 +30,15 @@ def test_one_of_the_same_renames_succeeds(make):
                 os.rename(member / f"job-{n}", member / f"job-{n + 1}")
                 won.append(n)
         return won
-    with Cluster(3, "writers=any", patient=True) as cluster, ThreadPoolExecutor(3) as pool:
+    with lent(3, "writers=any") as cluster, ThreadPoolExecutor(3) as pool:
         make(cluster.leader() / "job-0")
         won = sorted(sum(pool.map(advance, cluster.members), []))
         check_eq([n for n, following in zip(won, won[1:]) if n == following], [], "the renames that have succeeded twice")
         check_eq(won, list(range(steps)), "the renames that have succeeded")
 
 
-def test_a_file_stays_the_same_when_another_member_moves_it():
-    with Cluster(3, "writers=any", patient=True) as cluster, ThreadPoolExecutor(1) as elsewhere:
+def test_a_file_stays_the_same_when_another_member_moves_it(lent):
+    with lent(3, "writers=any") as cluster, ThreadPoolExecutor(1) as elsewhere:
         here, there = cluster.followers()
 
         def see_and_move(old, new):

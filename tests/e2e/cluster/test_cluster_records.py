@@ -17,13 +17,13 @@ RECORDS, LINKS, SNAPS = ".protofs/atoms/by-name", ".protofs/atoms/in", ".protofs
 
 
 def cluster_of(*options, count=3, **how):
-    return Cluster(count, "writers=any", "portable=yes", *options, **how)
+    return Cluster(count, "writers=any", *options, **how)
 
 
 @pytest.fixture(scope="module")
 def pair():
     """A leader and its follower."""
-    with cluster_of("undo=yes", count=2, patient=True) as cluster:
+    with cluster_of(count=2, patient=True) as cluster:
         protofs("config", "set", cluster.leader(), "changes_keep=1h")
         yield cluster.members
 
@@ -264,7 +264,7 @@ def test_a_branch_excludes_one_on_another_member(pair):
 
 
 def test_no_name_escapes_a_collection():
-    with cluster_of(count=2, patient=True) as cluster:
+    with cluster_of("undo=no", count=2, patient=True) as cluster:
         leader, follower = cluster.members
         top, done = follower / RECORDS, threading.Event()
 

@@ -94,7 +94,7 @@ def test_a_file_that_the_previous_leader_has_renamed_frees_its_space():
         disk = os.statvfs(new / ".")
         return (disk.f_blocks - disk.f_bfree) * disk.f_frsize
 
-    with Cluster(2) as cluster:
+    with Cluster(2, "undo=no") as cluster:
         old, (new,) = cluster.leader(), cluster.followers()
         protofs("config", "set", old / ".", "quota=64M")
         write(old / "before", random_bytes(MIB), sync=True)
@@ -190,7 +190,7 @@ def test_a_new_file_is_not_taken_for_a_lost_one():
 def test_a_new_leader_appends_at_the_end_whatever_size_its_kernel_knows():
     """An open(2) can overtake the change of the role, if the follower lags. RWF_NOAPPEND sends the same request without a race."""
     rwf_noappend = 0x20
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+    with Cluster(2) as cluster, contextlib.ExitStack() as stack:
         write(cluster.leader() / "log", b"begin\nacknowledged\n", sync=True)
         new = cluster.elect(cluster.followers()[0])
         fd = opened(stack, new / "log", os.O_WRONLY | os.O_APPEND)

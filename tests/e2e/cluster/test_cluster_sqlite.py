@@ -10,8 +10,8 @@ import threading
 
 import pytest
 
-from cluster_lib import Cluster
-from lib import PATIENCE, check, check_eq, check_in, let_time_pass, next_number, run, short, wait_for
+from cluster_lib import Cluster, Lender
+from lib import LONG, PATIENCE, check, check_eq, check_in, let_time_pass, next_number, run, short, wait_for
 
 # journal_mode and synchronous. SQLite's default is DEFAULT, with which it does not sync the removal of its journal.
 DURABLE = [("wal", "full"), ("truncate", "full"), ("delete", "extra")]
@@ -35,6 +35,12 @@ for line in sys.stdin:
         answer = error.sqlite_errorname
     print(json.dumps(answer), flush=True)
 """
+
+
+@pytest.fixture(scope="module")
+def lent():
+    with Lender() as lender:
+        yield lender
 
 
 class Program:
@@ -192,7 +198,7 @@ def test_connections_of_a_deposed_leader_do_no_harm_when_it_writes_again():
     def idles(*_):
         pass
 
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+    with Cluster(2) as cluster, contextlib.ExitStack() as stack:
         old, other = cluster.leader(), cluster.followers()[0]
         cases = [(Database(mode, f"-{act.__name__}-{end}"), act, end)
                  for mode, ends in ((DURABLE[0], ("closed", "killed")), (DEFAULT, ("killed",)))
@@ -233,8 +239,8 @@ def test_a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
         database.check(old / database.name)
 
 
-def test_other_files_keep_their_numbers_and_locks():
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+def test_other_files_keep_their_numbers_and_locks(lent):
+    with lent(2) as cluster, contextlib.ExitStack() as stack:
         old, database = cluster.leader(), Database(DURABLE[0])
         database.create(stack.enter_context(Program(old / database.name)))
         lock = stack.enter_context(open(old / "lock", "w"))
@@ -251,8 +257,8 @@ def test_other_files_keep_their_numbers_and_locks():
         check_in("BlockingIOError", done.err, "another program that wants the lock")
 
 
-def test_a_connection_that_was_opened_on_a_follower_never_writes():
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+def test_a_connection_that_was_opened_on_a_follower_never_writes(lent):
+    with lent(2) as cluster, contextlib.ExitStack() as stack:
         old, new = cluster.leader(), cluster.followers()[0]
         databases = [Database(mode) for mode in DURABLE]
         for database in databases:
@@ -271,9 +277,9 @@ def test_a_connection_that_was_opened_on_a_follower_never_writes():
 
 
 @pytest.mark.short
-def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
+def test_a_reader_on_a_follower_can_see_half_of_a_transaction(lent):
     """No promise, but the reason for what docs/guide/replicas.md advises."""
-    with Cluster() as cluster, contextlib.ExitStack() as stack:
+    with lent(2) as cluster, contextlib.ExitStack() as stack:
         leader, follower = cluster.leader(), cluster.followers()[0]
         for database in map(Database, DURABLE):
             writing = database.create(stack.enter_context(Program(leader / database.name)))
@@ -288,9 +294,9 @@ def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
             check_eq(reading.do("select count(*) from b"), [4], f"the second table of {database.name}")
 
 
-def test_a_wal_without_frames_stalls_readers_on_followers():
+def test_a_wal_without_frames_stalls_readers_on_followers(lent):
     """SQLite syncs the header of a new WAL by itself. A reader that cannot write tries for 10 seconds to find more, also on ext4."""
-    with Cluster() as cluster:
+    with lent(2) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
         database, = created(leader, [DURABLE[0]])
         with Program(leader / database.name) as program:
@@ -305,8 +311,8 @@ def test_a_wal_without_frames_stalls_readers_on_followers():
         database.check(leader / database.name)
 
 
-def test_followers_read_copies_and_snapshots():
-    with Cluster() as cluster:
+def test_followers_read_copies_and_snapshots(lent):
+    with lent(2) as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
         database, = created(leader, [DURABLE[0]])
         os.mkdir(leader / "snap/closed")
@@ -316,7 +322,7 @@ def test_followers_read_copies_and_snapshots():
             with Program(follower / path) as program:
                 program.refuses("select number from a", "SQLITE_CANTOPEN")
         with Load(leader, [database]) as load, Program(leader / database.name) as copier:
-            for number in range(5):
+            for number in range(5 if LONG else 2):
                 load.wait(30)
                 whole[f"snap/{number}/{database.name}"] = whole[f"copy{number}.db"] = set(database.committed)
                 os.mkdir(leader / f"snap/{number}")

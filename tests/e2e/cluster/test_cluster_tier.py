@@ -286,7 +286,7 @@ def test_a_member_that_is_elected_far_behind_does_not_download_the_store():
 
 def test_snapshots_collection_scrub_and_backup_work_on_evicted_data():
     kept, garbage = {}, {}
-    with small_cluster("bucket_keep=1s") as (server, store, cluster), temporary_dir() as top:
+    with small_cluster("bucket_keep=1s", "undo=no") as (server, store, cluster), temporary_dir() as top:
         old = cluster.leader()
         fill(old, kept, 4 * MIB)
         os.mkdir(old / "snap/before")

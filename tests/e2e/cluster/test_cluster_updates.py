@@ -13,12 +13,18 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cloud_lib import faulty
-from cluster_lib import FAST_ELECTIONS, Cluster, picture
-from lib import (MIB, PATIENCE, check, check_eq, hour_ahead, let_time_pass, protofs, random_bytes, read, read_text, run,
+from cluster_lib import FAST_ELECTIONS, Cluster, Lender, picture
+from lib import (LONG, MIB, PATIENCE, check, check_eq, hour_ahead, let_time_pass, protofs, random_bytes, read, read_text, run,
                  temporary_dir, wait_blocked, wait_for, write)
 from round_trips import SLOW, held
 from run_lib import Supervisor
 from writers_lib import COORDINATORS, check_each_change, frozen, shared
+
+
+@pytest.fixture(scope="module")
+def lent():
+    with Lender() as lender:
+        yield lender
 
 
 def cluster_of(*options, count=3, **how):
@@ -155,24 +161,25 @@ def test_every_member_makes_each_change():
         leader.store.fsck()
 
 
-def test_no_change_on_a_follower_is_stale_elsewhere():
-    with cluster_of(patient=True) as cluster:
+def test_no_change_on_a_follower_is_stale_elsewhere(lent):
+    with lent(3, "writers=any") as cluster:
         os.mkdir(cluster.leader() / "d")
         for n in range(9):
             check_each_change(cluster.members[n % 3], cluster.members, n)
 
 
-def test_members_race_for_names():
-    with cluster_of(patient=True) as cluster:
+def test_members_race_for_names(lent):
+    count = 40 if LONG else 20
+    with lent(3, "writers=any") as cluster:
         def race(member):
-            won = [n for n in range(40) if not error_of(lambda: os.close(os.open(member / f"lock-{n}", os.O_CREAT | os.O_EXCL)))]
-            for n in range(40):
+            won = [n for n in range(count) if not error_of(lambda: os.close(os.open(member / f"lock-{n}", os.O_CREAT | os.O_EXCL)))]
+            for n in range(count):
                 write(member / f"log-{n}", b"x", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
                 write(member / "replaced", member.name.encode())
                 error_of(os.unlink, member / "replaced")
             return won
-        check_eq(sorted(sum(in_parallel(race, cluster.members), [])), list(range(40)), "the exclusive creations that have succeeded")
-        check_eq({read(cluster.leader() / f"log-{n}") for n in range(40)}, {b"xxx"}, "the files that all have created")
+        check_eq(sorted(sum(in_parallel(race, cluster.members), [])), list(range(count)), "the exclusive creations that have succeeded")
+        check_eq({read(cluster.leader() / f"log-{n}") for n in range(count)}, {b"xxx"}, "the files that all have created")
 
 
 @COORDINATORS
@@ -285,11 +292,11 @@ def test_what_a_workload_sends():
             check_eq(read(leader / "draft"), b"unsynced", "an open file, after the rename of another")
 
 
-def test_dirty_mapped_pages_and_git_outlast_a_transfer():
+def test_dirty_mapped_pages_and_git_outlast_a_transfer(lent):
     def git(member, *arguments):
         return run(["git", "-C", member / "repository", "-c", "user.name=a", "-c", "user.email=a@b", *arguments]).out
 
-    with cluster_of() as cluster:
+    with lent(3, "writers=any") as cluster:
         old, (new, other) = cluster.leader(), cluster.followers()
         os.mkdir(other / "repository")
         git(other, "init", "-q")
@@ -581,7 +588,7 @@ def test_postponed_changes_leave_a_slot_for_the_buffers_that_they_send():
 
 
 def test_the_leader_rescues_what_an_update_destroys():
-    with cluster_of("undo=yes", count=1) as cluster:
+    with cluster_of(count=1) as cluster:
         member = cluster.leader()
         write(member / "file", b"precious")
         os.unlink(member / "file")

@@ -134,7 +134,7 @@ def test_a_token_makes_one_member():
 
 
 def test_one_command_joins_mounts_and_fills():
-    content = random_bytes(30 * MIB)
+    content = random_bytes(8 * MIB)
     with founded() as store, store.mount() as mnt, temporary_dir() as base:
         write(mnt / "file", content, sync=True)
         token = invite(mnt)

@@ -8,12 +8,20 @@ import subprocess
 import threading
 import time
 
-from cluster_lib import FAST_ELECTIONS, Cluster
-from lib import (MIB, PATIENCE, PROTOFS, at_best, check_eq, close_dead, let_time_pass, protofs, random_bytes, read,
-                 read_text, refused, wait_blocked, wait_for, write)
+import pytest
+
+from cluster_lib import FAST_ELECTIONS, Cluster, Lender
+from lib import (LONG, MIB, PATIENCE, PROTOFS, at_best, check_eq, close_dead, let_time_pass, protofs, random_bytes, read, read_text,
+                 refused, wait_blocked, wait_for, write)
 from writers_lib import COORDINATORS, check_each_change, frozen, shared, wait_shared, writers_of
 
 PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
+
+
+@pytest.fixture(scope="module")
+def lent():
+    with Lender() as lender:
+        yield lender
 
 
 @COORDINATORS
@@ -21,7 +29,7 @@ def test_followers_are_never_stale(etcd):
     with shared(etcd=etcd, patient=True) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         os.mkdir(leader / "d")
-        for n in range(30):
+        for n in range(30 if LONG else 12):
             check_each_change(leader, followers, n)
         with open(leader / "log", "wb", buffering=0) as log, open(followers[0] / "log", "rb", buffering=0) as tail:
             for n in range(5):
@@ -31,7 +39,7 @@ def test_followers_are_never_stale(etcd):
                 check_eq(tail.read(), b"line\n", "what an open file shows after an fsync")
 
 
-def test_an_open_keeps_the_pages_only_of_an_unchanged_file():
+def test_an_open_keeps_the_pages_only_of_an_unchanged_file(lent):
     def is_cached(path):
         resident = ctypes.c_ubyte()
         with open(path, "rb") as file, mmap.mmap(file.fileno(), 1, flags=mmap.MAP_PRIVATE) as mapping:
@@ -39,7 +47,7 @@ def test_an_open_keeps_the_pages_only_of_an_unchanged_file():
                                                ctypes.byref(resident)), 0, "mincore")
         return resident.value & 1
 
-    with Cluster(2, "writers=any", patient=True) as cluster:
+    with lent(2, "writers=any") as cluster:
         for writer, reader in cluster.members, reversed(cluster.members):
             for data in b"a", b"b", b"c":
                 write(writer / "file", data, os.O_WRONLY | os.O_CREAT)
@@ -48,40 +56,36 @@ def test_an_open_keeps_the_pages_only_of_an_unchanged_file():
                 wait_for(lambda: read(reader / "file") and is_cached(reader / "file"), "an open keeps the page")
 
 
-def test_nor_during_garbage_collection():
-    with shared(patient=True) as cluster:
+def test_nor_during_garbage_collection(lent):
+    with lent(3, "writers=any") as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         os.mkdir(leader / "d")
 
         def collect():
-            for _ in range(6):
+            for _ in range(rounds):
                 write(leader / "garbage", random_bytes(2 * MIB))
                 results.append(protofs("gc", leader, "--all", ok=None).code)
-        results, n = [], 0
+        results, n, rounds = [], 0, 6 if LONG else 3
         collector = threading.Thread(target=collect, daemon=True)
         collector.start()
         while collector.is_alive():
             check_each_change(leader, followers, n := n + 1)
-        check_eq(results, [0] * 6, "the exit codes of gc")
+        check_eq(results, [0] * rounds, "the exit codes of gc")
 
 
-def test_nor_are_records():
-    with shared(patient=True) as cluster:
+def test_nor_are_records(lent):
+    with lent(3, "writers=any") as cluster:
         leader, followers = cluster.leader(), cluster.followers()
-        protofs("config", "set", leader, "portable=yes")
-        for follower in followers:
-            wait_for(lambda: os.path.isdir(follower / ".protofs/atoms/by-name"), "the directory of records")
         for n in range(20):
             write(leader / ".protofs/atoms/by-name/counter", b"%d" % n)
             for follower in followers:
                 check_eq(read(follower / ".protofs/atoms/by-name/counter"), b"%d" % n, "the record")
 
 
-def test_nor_are_their_directories():
+def test_nor_are_their_directories(lent):
     """The readers start in the directory, since a walk from the top would refresh the follower."""
-    with shared(patient=True) as cluster, contextlib.ExitStack() as stack:
+    with lent(3, "writers=any") as cluster, contextlib.ExitStack() as stack:
         leader, followers = cluster.leader(), cluster.followers()
-        protofs("config", "set", leader, "portable=yes")
         os.mkdir(leader / (top := ".protofs/atoms/by-name/d"))
         opened = [os.open(follower / top, os.O_RDONLY) for follower in followers]
         for descriptor in opened:
@@ -204,7 +208,7 @@ def wait_for_a_round(leader):
 
 
 def test_a_removed_file_stays_open_on_a_follower():
-    with shared(patient=True) as cluster:
+    with shared("undo=no", patient=True) as cluster:
         leader, (holder, successor) = cluster.leader(), cluster.followers()
         data = random_bytes(MIB)
         write(leader / "file", data)
@@ -230,8 +234,8 @@ def test_a_removed_file_stays_open_on_a_follower():
         leader.store.fsck()
 
 
-def test_a_name_that_is_replaced_can_always_be_read():
-    with shared(count=2, patient=True) as cluster:
+def test_a_name_that_is_replaced_can_always_be_read(lent):
+    with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         write(leader / "file", b"0" * 100)
 
@@ -247,7 +251,7 @@ def test_a_name_that_is_replaced_can_always_be_read():
 
 
 def test_a_dead_follower_keeps_no_removed_file():
-    with shared(patient=True) as cluster:
+    with shared("undo=no", patient=True) as cluster:
         leader, (holder, _) = cluster.leader(), cluster.followers()
         write(leader / "file", b"data")
         before = inodes_in_use(leader)

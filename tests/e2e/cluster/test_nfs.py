@@ -316,7 +316,7 @@ def test_a_mount_with_fence_programs_is_refused():
 
 
 def test_a_client_gets_the_error_of_the_quota(mnt):
-    protofs("config", "set", mnt, "quota=4M")
+    protofs("config", "set", mnt, "quota=4M", "undo=no")
     with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT):
         wait_state(mnt, "serving")
         client.mount(SOURCE)
@@ -328,7 +328,7 @@ def test_a_client_gets_the_error_of_the_quota(mnt):
 
 
 def test_a_file_deleted_on_the_server_frees_its_space_unless_it_is_open(mnt):
-    protofs("config", "set", mnt, "quota=20M")
+    protofs("config", "set", mnt, "quota=20M", "undo=no")
     with Client(1) as client, Export(mnt / "shared", "--clients", CLIENTS, *PATIENT):
         wait_state(mnt, "serving")
         client.mount(SOURCE)

@@ -3,6 +3,7 @@ import contextlib
 import itertools
 import os
 import select
+import shutil
 import signal
 import socket
 import stat
@@ -10,8 +11,8 @@ import sys
 import threading
 
 from etcd_server import Etcd
-from lib import ( MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq,  let_time_pass, open_files,
-                 protofs, read, read_text, remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
+from lib import (MIB, PATIENCE, PROTOFS, Failure, Store, check, check_eq, file_names, let_time_pass, open_files, protofs, read, read_text,
+                 remove_tree, run, short, stats, temporary, wait_for, write, xxh3)
 
 # Most cases rely on their leader, so it must outlast a stall of a busy machine. Torture and benchmarks keep the default.
 DEFAULT_OPTIONS = ("election_timeout=4s",) if "pytest" in sys.modules else ()
@@ -308,6 +309,49 @@ class Cluster:
                 (member["votes"] and member["level"] and (votes_only or member["bytes_behind"] == 0))
                 for member in state["members"]) and all(agrees(member, state) for member in self.members)
         wait_for(in_sync, "all members are in sync")
+
+
+class Lender:
+    """Keeps the clusters of a suite for its cases that inject no fault. Use it as a context manager, in a fixture of the module.
+
+    A case finds no file and no snapshot, and the first member leads. Counters, .ctl/errors, settings and atoms remain.
+    """
+
+    def __init__(self):
+        self.kept = {}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        with contextlib.ExitStack() as stack:
+            for cluster in self.kept.values():
+                stack.push(cluster)
+
+    @contextlib.contextmanager
+    def __call__(self, count=3, *options):
+        """A case that fails takes its cluster with it."""
+        key = count, options, os.environ.get("COORDINATOR")
+        with contextlib.ExitStack() as stack:
+            if key in self.kept:
+                self._empty(cluster := stack.push(self.kept.pop(key)))
+            else:
+                cluster = stack.enter_context(Cluster(count, *options, patient=True))
+            yield cluster
+            self.kept[key] = cluster
+            stack.pop_all()
+
+    @staticmethod
+    def _empty(cluster):
+        first = cluster.members[0]
+        if cluster.leader() is not first:
+            cluster.elect(first)
+        for name in set(file_names(first)) - {"atoms"}:
+            (shutil.rmtree if stat.S_ISDIR(os.lstat(f"{first}/{name}").st_mode) else os.unlink)(f"{first}/{name}")
+        for name in os.listdir(first / "snap"):
+            with contextlib.suppress(FileNotFoundError):  # one for undo may expire
+                os.rmdir(first / f"snap/{name}")
+        wait_same(cluster.members)
 
 
 class Workload:
