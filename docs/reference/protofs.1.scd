@@ -243,7 +243,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Show every file as the mount's owner's, and check permissions accordingly. The stored owners stay. A value also sets *uid* and *gid*.
 	It cannot be combined with *suid* or *dev*.
 
-*private_views*=*yes*|*no*
+*private_views*=yes|no
 	Close records, atoms, roots, segments, _space/_ and snapshots to the other users of *allow_other* (default yes). With *no*, they can read
 	all records, and earlier versions by the modes of that time.
 
