@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from file_bucket import cloned, clouded
-from lib import Store, check_eq, check_in, protofs, refused, stats, wait_for, write
+from lib import LONG, Store, check_eq, check_in, protofs, refused, sample, stats, wait_for, write
 
 READS = ("status STORE", "ls STORE", "cat STORE POINTER", "root log STORE", "snapshot list STORE", "config get STORE", "scrub STORE",
          "gc STORE --dry-run --claim", "prune STORE --keep-roots 1", "fsck STORE", "backup STORE backup", "export STORE --to out")
@@ -23,8 +23,7 @@ ROLES = {
 }
 
 
-@pytest.mark.parametrize("claim", [False, True])
-@pytest.mark.parametrize("role", ROLES)
+@pytest.mark.parametrize("role, claim", [(role, claim) for role in ROLES for claim in sample([False, True], 2 if LONG else 1, role)])
 def test_offline_commands(role, claim):
     def words(command):
         return command.replace("STORE", path).replace("POINTER", pointer).split()
