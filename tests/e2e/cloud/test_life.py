@@ -1,14 +1,14 @@
 """
 Whole lives of a filesystem, checked against a model after each step. lib/life/ has the parts.
 
-The fixed lives take every step once. Then LIVES fresh ones run from SEED on, JOBS at a time. LIFE replaces those by the
-plan that a failure has printed.
+The fixed lives take every step once. Of most groups, SEED selects half, unless PROTOFS_TEST_LONG is set. Then LIVES fresh ones
+run from SEED on, JOBS at a time. LIFE replaces those by the plan that a failure has printed.
 """
 import os
 
 import pytest
 
-from lib import SEED, fail, need
+from lib import LONG, SEED, fail, need, sample
 from life.plan import OPERATIONS, Plan
 from life.runner import run_lives, shrink
 
@@ -71,7 +71,8 @@ pytestmark = pytest.mark.time_limit(120 * LIVES)
 
 def check_fixed(lives):
     need("rsync")
-    for fault in list(run_lives(map(Plan.parse, lives), JOBS)):
+    chosen = lives if LONG else sample(lives, (len(lives) + 1) // 2, lives[0])
+    for fault in list(run_lives(map(Plan.parse, chosen), JOBS)):
         if fault:
             fail(str(fault))
 

@@ -10,8 +10,8 @@ from bare_restore import plaintext
 from cloud_lib import faulty, flush
 from lib import MIB, Store, append, flip, frame, new_uuid, protofs, random_bytes, read, refused, run, temporary_dir, write
 
-SEGMENTS = {f"space/{new_uuid()}": frame(random_bytes(4 * MIB)) for _ in range(10)}
-FILES = {"file": random_bytes(MIB), "atoms/in/record": b"a record"}
+SEGMENTS = {f".protofs/space/{new_uuid()}": frame(random_bytes(4 * MIB)) for _ in range(10)}
+FILES = {"file": random_bytes(MIB), ".protofs/atoms/in/record": b"a record"}
 DISK_MAX = 16 * MIB
 
 

@@ -1,6 +1,7 @@
 """The processes and directories of a machine, and of a cluster."""
 import contextlib
 import glob
+import json
 import os
 import shlex
 import shutil
@@ -12,7 +13,7 @@ from typing import Any
 
 from cluster_lib import free_port
 from lib import (PATIENCE, PROTOFS, Result, check, check_eq, check_output, detach, die_with_parent, has_ended, is_mounted, mounted_below,
-                 pause, preloading, protofs, read, read_text, stats, wait_for, write)
+                 pause, preloading, protofs, read, read_text, wait_for, write)
 from s3_lib import clean_environment
 
 from .buckets import Bucket
@@ -254,7 +255,7 @@ class Machine:
         return bool(is_mounted(self.mnt))
 
     def status(self) -> Any:
-        return stats(self.mnt)
+        return json.loads(read_text(f"{self.views}/.ctl/stats.json"))
 
     @property
     def views(self) -> str:
