@@ -166,8 +166,8 @@ def test_one_of_two_claimants_wins(site, bucket):
     winner.stop()
     loser.await_mount()
     loser.has("file")
-    # Two stores with one identity: that of the loser holds the settings, and so is not empty.
-    check_eq((len(winner.litter()), len(loser.litter())), (0, int("copied" in bucket)), "stores that were set aside")
+    # A clone replaces the copy, which is kept because it holds the settings.
+    check_eq((len(a.litter()), len(b.litter())), (0, int("copied" in bucket)), "stores that were set aside")
 
 
 @pytest.mark.parametrize("arrives", [False, True])

@@ -11,7 +11,7 @@ from collections import Counter
 import pytest
 
 import bare_restore
-from cloud_lib import BLOCK, PREFIX, check_chain, check_same, flush_and_stop, source_of
+from cloud_lib import BLOCK, PREFIX, check_chain, check_same, flush_and_stop, settle, source_of
 from lib import (LONG, MIB, SEED, Failure, Pointer, Store, append, check, check_eq, check_in, frame, json_frame, let_time_pass,
                  new_uuid, protofs, publish, random_bytes, rng, write)
 from s3_fault_server import FaultServer
@@ -90,6 +90,9 @@ def die_and_live(server, bucket, rounds, heal=None):
         if heal:
             heal()
         mount.start()
+        flush_and_stop(mount)
+        mount.start()  # a stop does not wait until the manifests list a removal
+        settle(mount)
         flush_and_stop(mount)
         check_same(source, store, True, "in the end")
         manifests = check_chain(source)

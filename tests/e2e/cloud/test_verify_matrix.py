@@ -11,13 +11,12 @@ import pytest
 
 from bare_restore import plaintext
 from cloud_lib import PREFIX, drain, faulty, flush, settle
-from lib import PROTOFS, check, check_eq, check_in, prompt, protofs, random_bytes, stats, wait_for, write
+from lib import MIB, PROTOFS, check, check_eq, check_in, prompt, protofs, random_bytes, stats, wait_for, write
 from s3_fault_server import Object
 from s3_lib import clean_environment
 
 BLOCKS = 8  # of each file
-BLOCK = 256 << 10
-FILES = {"evicted": random_bytes(BLOCKS * BLOCK), "local": random_bytes(BLOCKS * BLOCK)}
+FILES = {"evicted": random_bytes(BLOCKS * MIB), "local": random_bytes(BLOCKS * MIB)}
 
 # Each returns what replaces an object. OTHER is an intact object of the same size.
 DAMAGES = {
@@ -45,7 +44,7 @@ class Site:
         self.good = dict(self.objects)
 
     def key(self, name, block):
-        wanted = FILES[name][block * BLOCK + BLOCK // 2:][:32]
+        wanted = FILES[name][block * MIB + MIB // 2:][:32]
         return min(key for key, thing in self.good.items() if wanted in thing.data)
 
     def damage(self, name, damages):
@@ -69,7 +68,7 @@ class Site:
 
 @pytest.fixture
 def site():
-    with faulty("--block-size", str(BLOCK), "--disk-max", "1G") as (server, store):
+    with faulty("--block-size", "1M", "--disk-max", "1G") as (server, store):
         yield Site(server, store)
 
 
@@ -134,7 +133,7 @@ def check_named(said, keys):
 
 @each_checker
 def test_an_intact_bucket_is_downloaded_once_and_within_the_limit(site, checker):
-    site.run("config", "set", site.store, "download_bandwidth=4M", ok=0)
+    site.run("config", "set", site.store, "download_bandwidth=16M", ok=0)
     with checker(site) as run:
         mark, began = site.server.mark(), time.monotonic()
         said, passes = run()
@@ -174,10 +173,10 @@ def test_objects_without_a_copy_are_kept(site, checker):
 
 @pytest.mark.parametrize("checker", [fsck_repair, scrub_of_mount, background_scrub])
 def test_the_block_that_fsck_made_of_deltas_is_replaced(site, checker):
-    data = random_bytes(BLOCK // 2)
+    data = random_bytes(MIB // 2)
 
     def holder():
-        (key,) = (key for key, thing in site.objects.items() if data[BLOCK // 8:][:32] in thing.data)
+        (key,) = (key for key, thing in site.objects.items() if data[MIB // 8:][:32] in thing.data)
         return key
 
     with site.store.mount("stop_timeout=2m", "upload_interval=1h") as mnt:
@@ -223,7 +222,7 @@ def test_a_check_says_what_it_has_not_read(site):
 
 def test_a_restore_keeps_to_the_limit(site):
     began = time.monotonic()
-    site.run("restore", site.store.url, f"{site.store.base}/new", "--download-bandwidth=4M", ok=0)
+    site.run("restore", site.store.url, f"{site.store.base}/new", "--download-bandwidth=16M", ok=0)
     check(time.monotonic() - began >= (2 * BLOCKS - 1) / 16, "the limit was exceeded")
 
 
@@ -235,4 +234,4 @@ def test_a_killed_scrub_ends_in_the_daemon_and_delays_no_unmount(site):
             scrub.kill()
         with prompt("the unmount"):
             mnt.umount()
-        check(site.server.sent("GET", "*/wal/*", mark) < BLOCKS * BLOCK, "the scrub went on")
+        check(site.server.sent("GET", "*/wal/*", mark) < BLOCKS * MIB, "the scrub went on")

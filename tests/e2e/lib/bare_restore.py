@@ -206,15 +206,17 @@ def is_superseded(piece, pieces):
 
 def compare(source, store, complete=True):
     """
-    What differs, as a list of texts. COMPLETE: the segments are there to their ends; otherwise the store may be ahead. An open
-    part is longer than what is valid in it, so COMPLETE wants a store that was stopped cleanly.
+    What differs, as a list of texts. COMPLETE: the segments are there to their ends; otherwise the store may be ahead, also
+    by a removal. An open part is longer than what is valid in it, so COMPLETE wants a store that was stopped cleanly.
     """
     remote, problems = Place(source), []
     directory = os.path.join(store, "segments")
     local = {uuid: Segment(os.path.join(directory, uuid)) for uuid in os.listdir(directory)}
+    gone = {uuid for number in remote.manifests for uuid in remote.manifest(number).get("gone", ())}  # collected, and retained
     for uuid, pieces in remote.segments.items():
         if uuid not in local:
-            problems.append(f"{uuid} is up there, and not in the store")
+            if complete and uuid not in gone:
+                problems.append(f"{uuid} is up there, and not in the store")
             continue
         for piece in pieces:
             try:
