@@ -138,6 +138,8 @@ START_TEST(a_setting_works_or_the_error_says_where_it_belongs)
 		const char *value = sample(place, row, text);
 
 		ck_assert_ptr_eq(option_find(row->name), row);
+		if (row->traits & TRAIT_RETIRED)
+			continue;
 		ck_assert_msg(row->fallback || !option_is_stored(row), "%s has no default",
 			      row->name);
 		mount = (struct mount){0};

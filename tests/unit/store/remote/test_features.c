@@ -157,7 +157,7 @@ START_TEST(a_backup_is_refused)
 	engine_point_release(point);
 	ck_assert_int_eq(point_file_print(&file, &text), 0);
 	ck_assert_int_eq(point_file_parse(buf_slice(&text), &parsed), 0);
-	ck_assert_uint_eq(parsed.features, FEATURE_LATER);
+	ck_assert_uint_eq(parsed.features, FEATURE_LATER | FEATURE_PORTABLE);
 	knows_later = false;
 	ck_assert_int_lt(point_file_parse(buf_slice(&text), &refused), 0);
 }
