@@ -113,7 +113,7 @@ def check_short_init(guest):
     """Linux 5.10 sends an INIT of 16 bytes. It does not know HANDLE_KILLPRIV_V2 yet."""
     guest.run("""protofs init /traced
         strace -ff -xx -s 100 -e trace=read,writev -P /dev/fuse -o /tmp/trace protofs mount /traced /mnt --foreground &>/dev/null &""")
-    guest.wait_for("[ -e /mnt/.ctl ]")
+    guest.wait_for("[ -e /mnt/.protofs/.ctl ]")
     guest.run("protofs umount /mnt")
     guest.wait_for("! pgrep strace")
 
@@ -130,7 +130,7 @@ def check_short_init(guest):
 
 
 def start_units(guest):
-    guest.run("systemctl enable --now protofs@unit; systemctl start srv-fstab.mount; ls /srv/{unit,fstab}/.ctl")
+    guest.run("systemctl enable --now protofs@unit; systemctl start srv-fstab.mount; ls /srv/{unit,fstab}/.protofs/.ctl")
     guest.run("ls /run/systemd/generator/srv-fstab.mount.d/50-protofs.conf")
 
 

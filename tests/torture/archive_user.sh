@@ -35,7 +35,7 @@ protofs version 2>warnings || cat warnings >&2
 { head -c 3M /dev/urandom && seq 300000; } >data
 protofs mount "$url" mnt --store store --quiet -o restart --http 127.0.0.1:9400
 cp data mnt/file
-mkdir mnt/snap/before
+mkdir mnt/.protofs/snap/before
 echo changed >mnt/file
 echo '{"balance": 12345678901234567890.10}' >mnt/atoms/in/ada.json
 protofs root set mnt "$(readlink mnt/atoms/in/ada.json)" >/dev/null
@@ -53,8 +53,8 @@ protofs umount mnt --flush
 
 rm -rf store
 protofs mount "$url" mnt --store store --take-over --quiet
-cmp data mnt/snap/before/file
-[[ $(<mnt/file) == changed && $(<mnt/roots/current.d/balance) == 12345678901234567890.10 ]]
+cmp data mnt/.protofs/snap/before/file
+[[ $(<mnt/file) == changed && $(<mnt/.protofs/roots/current.d/balance) == 12345678901234567890.10 ]]
 protofs umount mnt --flush
 protofs fsck store --cloud >&2
 

@@ -32,7 +32,7 @@ WRITERS = {"url": "RequiresMountsFor=/srv/url", "store": "RequiresMountsFor=/srv
 MOUNTS = [*WRITERS, "auto"]
 WRITER = f"""
 trap 'sleep 5; head -c {LAST_SIZE} /dev/urandom >/srv/$1/last; exit' TERM # sleeps: a service that stops slowly
-[ -e /srv/$1/.ctl ] || echo $1 >>/run/early
+[ -e /srv/$1/.protofs/.ctl ] || echo $1 >>/run/early
 exec 4<> <(:)
 while :; do
     {{ exec 3>>/srv/$1/log && echo line >&3; }} 2>/dev/null
@@ -66,14 +66,14 @@ def install(guest, server):
 
 
 def check_nfs(guest):
-    guest.wait_for("grep -q '^nfs .*serving' /srv/unit/.ctl/status")
+    guest.wait_for("grep -q '^nfs .*serving' /srv/unit/.protofs/.ctl/status")
     guest.run("mount -t nfs -o hard,vers=4.2 10.0.2.15:/shared /mnt; cp /srv/unit/boot /mnt; umount /mnt")
     guest.run("cmp /srv/unit/boot /srv/unit/shared/boot")
 
 
 def await_writable(guest):
     for name in MOUNTS:
-        guest.wait_for(f"[ -e /srv/{name}/.ctl ] && echo {guest.boots} >/srv/{name}/boot")
+        guest.wait_for(f"[ -e /srv/{name}/.protofs/.ctl ] && echo {guest.boots} >/srv/{name}/boot")
     guest.run("systemctl start " + " ".join(f"write-{name}" for name in WRITERS))
     check_nfs(guest)
 

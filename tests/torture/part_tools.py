@@ -346,7 +346,7 @@ def tail_and_tar_of_what_grows(work):
             try:
                 for number in range(3):
                     least = client.durable
-                    done = run(["tar", "-C", mnt.path, "-cf", f"{store.base}/{number}.tar", f"wal/{client.name_of}"], ok=(0, 1))
+                    done = run(["tar", "-C", mnt / ".protofs", "-cf", f"{store.base}/{number}.tar", f"wal/{client.name_of}"], ok=(0, 1))
                     check("shrank" not in done.err, f"tar: {done.err}")
                     run(["tar", "-C", store.base, "-xf", f"{store.base}/{number}.tar"])
                     prefix_of(read(f"{store.base}/wal/{client.name_of}"), bytes(client.written), least, "tar")
@@ -441,7 +441,7 @@ def immutable_files_stay_intact(work):
             ["ln", "-f", segment, mnt / "space/linked"],
             ["fallocate", "-p", "-o", "0", "-l", "4096", segment], ["fallocate", "-c", "-o", "0", "-l", "4096", segment],
             ["tee", atom], ["rm", "-f", atom], ["sed", "-i", "s/a/b/", atom], ["truncate", "-s", "1", atom],
-            ["rm", "-rf", mnt / "wal"], ["rm", "-rf", mnt / "atoms"], ["rm", "-rf", mnt / "roots"],
+            ["rm", "-rf", mnt / "wal"], ["rm", "-rf", mnt / ".protofs/atoms"], ["rm", "-rf", mnt / "roots"],
             ["rsync", "-a", "--delete", f"{store.base}/empty/", f"{mnt}/.protofs/wal/"], ["setfattr", "-n", "user.x", "-v", "y", segment],
         ]
         os.mkdir(f"{store.base}/empty")
@@ -471,10 +471,11 @@ def counts_of_a_walk(work):
     """find, du and git see the same files with the same bytes."""
     with Store() as store, store.mount() as mnt:
         fill(work, mnt)
-        listed = run(["find", mnt / "atoms", "-type", "f", "-printf", "%s %p\n"]).out.splitlines()
+        listed = run(["find", mnt / ".protofs/atoms", "-type", "f", "-printf", "%s %p\n"]).out.splitlines()
         sizes = {path: int(size) for size, path in (line.split(" ", 1) for line in listed)}
-        total = run(["du", "-sb", "--apparent-size", mnt / "atoms"]).out.split()[0]
-        folders = run(["find", mnt / "atoms", "-type", "d", "-printf", "%s\n"]).out.split()
+        check(len(sizes) >= 20, f"find lists only {len(sizes)} atoms")
+        total = run(["du", "-sb", "--apparent-size", mnt / ".protofs/atoms"]).out.split()[0]
+        folders = run(["find", mnt / ".protofs/atoms", "-type", "d", "-printf", "%s\n"]).out.split()
         check_eq(int(total), sum(sizes.values()) + sum(map(int, folders)), "bytes that du counts")
         ids = run(["git", "hash-object", "--no-filters", "--stdin-paths"], input="\n".join(sizes)).out.split()
         for path, got in zip(sizes, ids):

@@ -52,7 +52,7 @@ def basics(trial: Trial) -> None:
     pod = start(trial, application("stubborn", ["protofs-local"], "while date >>/v0/log || true; do sleep 0.5; done"))
     shell(pod.name, fill(16))
     check_eq(shell(pod.name, "stat -c %g /v0 /v0/file").split(), [str(GROUP)] * 2, "the group of the volume and of a new file")
-    check_eq(shell(pod.name, "ls -A /v0; [[ ! -e /v0/.ctl ]]").split(), ["file", "log"], "what the pod sees")
+    check_eq(shell(pod.name, "ls -A /v0; [[ ! -e /v0/.protofs ]]").split(), ["file", "log"], "what the pod sees")
     print("  fsGroup owns the volume")
 
     until(lambda: 16 * MIB <= int(statistics(trial, pod).get("usedBytes", 0)) < 32 * MIB, "the kubelet's statistics")

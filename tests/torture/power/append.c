@@ -39,7 +39,7 @@ static int begin_segment(struct writer *writer, struct append *append)
 
 	for (;; append->index++) {
 		stream_init(&append->stream, writer->work->seed, writer->number, append->index);
-		(void)snprintf(path, sizeof(path), "%s/space/%s", writer->work->mnt,
+		(void)snprintf(path, sizeof(path), "%s/.protofs/space/%s", writer->work->mnt,
 			       append->stream.uuid);
 		if (stat(path, &st) < 0) {
 			if (errno != ENOENT)
@@ -65,7 +65,7 @@ static int open_segment(struct writer *writer, struct append *append, int flags)
 {
 	char name[64];
 
-	(void)snprintf(name, sizeof(name), "space/%s", append->stream.uuid);
+	(void)snprintf(name, sizeof(name), ".protofs/space/%s", append->stream.uuid);
 	append->fd = work_open(writer->work, name, flags | O_CREAT | O_APPEND);
 	return append->fd < 0 ? append->fd : 0;
 }
@@ -167,7 +167,9 @@ int writer_control(struct writer *writer)
 
 	for (unsigned i = 0; i < count; i++)
 		lengths[i] = work->tallies[i].written;
-	int fd = work_open(work, work_random(writer, 3) ? ".ctl/sync" : ".ctl/seal", O_WRONLY);
+	int fd = work_open(work,
+			   work_random(writer, 3) ? ".protofs/.ctl/sync" : ".protofs/.ctl/seal",
+			   O_WRONLY);
 	if (fd < 0)
 		return fd;
 	int r = work_write(fd, "1", 1);

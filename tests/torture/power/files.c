@@ -50,9 +50,9 @@ int writer_files(struct writer *writer)
 	(void)snprintf(name, sizeof(name), "note%u", number);
 	int length = snprintf(text, sizeof(text), "f %s %u\n", name, version);
 	int r = work_note(work, text, (size_t)length);
-	(void)snprintf(tmp, sizeof(tmp), "space/%s.tmp", name);
+	(void)snprintf(tmp, sizeof(tmp), ".protofs/space/%s.tmp", name);
 	(void)snprintf(from, sizeof(from), "%s/%s", work->mnt, tmp);
-	(void)snprintf(to, sizeof(to), "%s/space/%s", work->mnt, name);
+	(void)snprintf(to, sizeof(to), "%s/.protofs/space/%s", work->mnt, name);
 	if (r == 0 && version % 7 == 6) {
 		if (unlink(to) < 0 && errno != ENOENT)
 			r = -errno;
@@ -64,7 +64,7 @@ int writer_files(struct writer *writer)
 	if (r < 0)
 		return r;
 	work->versions[number] = version;
-	r = work_sync_directory(work, "space");
+	r = work_sync_directory(work, ".protofs/space");
 	if (r < 0)
 		return r;
 	(void)snprintf(text, sizeof(text), "f:%s:%u", name, version);

@@ -103,8 +103,8 @@ cut_off() {
 	phase=$POWER_PHASE
 	start_daemon
 	work --ops "$POWER_OPS" --cut "$(cut_command)"
-	cat "$mnt/.ctl/errors" >"$out/errors" 2>&1
-	cp "$mnt/.ctl/status" "$out/status" 2>&1
+	cat "$mnt/.protofs/.ctl/errors" >"$out/errors" 2>&1
+	cp "$mnt/.protofs/.ctl/status" "$out/status" 2>&1
 	kill -9 $daemon
 }
 

@@ -31,7 +31,7 @@ static int read_pointer(const struct work *work, struct pointer *ret)
 	char text[ROOT_TEXT_MAX];
 
 	*ret = (struct pointer){0};
-	int fd = work_open(work, "space/space_root", O_RDONLY);
+	int fd = work_open(work, ".protofs/space/space_root", O_RDONLY);
 	if (fd < 0)
 		return fd == -ENOENT ? 0 : fd;
 	ssize_t size = read(fd, text, sizeof(text) - 1);
@@ -54,7 +54,7 @@ static int read_number(const struct work *work, const struct pointer *pointer, u
 	*ret = 0;
 	if (!pointer->uuid[0])
 		return 0;
-	(void)snprintf(name, sizeof(name), "space/%s", pointer->uuid);
+	(void)snprintf(name, sizeof(name), ".protofs/space/%s", pointer->uuid);
 	int fd = work_open(work, name, O_RDONLY);
 	if (fd < 0)
 		return fd;
@@ -114,7 +114,8 @@ static int replace_root(struct writer *writer, const struct pointer *root)
 	struct work *work = writer->work;
 	char name[128], from[2 * POWER_PATH_MAX], to[2 * POWER_PATH_MAX], text[ROOT_TEXT_MAX];
 
-	(void)snprintf(name, sizeof(name), "space/space_root.%u.%016" PRIx64 "%016" PRIx64 ".tmp",
+	(void)snprintf(name, sizeof(name),
+		       ".protofs/space/space_root.%u.%016" PRIx64 "%016" PRIx64 ".tmp",
 		       writer->number, writer->random, root->offset);
 	int fd = work_open(work, name, O_WRONLY | O_CREAT | O_TRUNC);
 	if (fd < 0)
@@ -128,10 +129,10 @@ static int replace_root(struct writer *writer, const struct pointer *root)
 	if (close(fd) < 0 && r == 0)
 		r = -errno;
 	(void)snprintf(from, sizeof(from), "%s/%s", work->mnt, name);
-	(void)snprintf(to, sizeof(to), "%s/space/space_root", work->mnt);
+	(void)snprintf(to, sizeof(to), "%s/.protofs/space/space_root", work->mnt);
 	if (r == 0 && rename(from, to) < 0)
 		r = -errno;
-	return r < 0 ? r : work_sync_directory(work, "space");
+	return r < 0 ? r : work_sync_directory(work, ".protofs/space");
 }
 
 static int append_atom(struct writer *writer, const struct pointer *previous, uint64_t n,
@@ -185,7 +186,7 @@ static int begin(struct writer *writer)
 	}
 	stream_init(&own->segment, work->seed, writer->number,
 		    256 * (work->phase + 1) + writer->count % 256);
-	(void)snprintf(name, sizeof(name), "space/%s", own->segment.uuid);
+	(void)snprintf(name, sizeof(name), ".protofs/space/%s", own->segment.uuid);
 	own->fd = work_open(work, name, O_RDWR | O_CREAT | O_APPEND);
 	if (own->fd < 0)
 		return own->fd;
@@ -200,7 +201,7 @@ static int publish(struct writer *writer, bool syncs)
 	if (r < 0)
 		return r;
 	own = writer->own;
-	int lock = work_open(writer->work, "space/space_root.lock", O_RDWR | O_CREAT);
+	int lock = work_open(writer->work, ".protofs/space/space_root.lock", O_RDWR | O_CREAT);
 	r = lock < 0 ? lock : 0;
 	if (r == 0 && flock(lock, LOCK_EX) < 0)
 		r = -errno;

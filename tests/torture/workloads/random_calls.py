@@ -7,8 +7,8 @@ import random
 import lib
 from lib import Store, append, check, check_eq, frame, json_frame, new_uuid, protofs, put, read
 
-VIEWS = ("space", "space", "space", "wal",  "atoms", "atoms/in", "atoms/in", "roots", "roots", "roots/by-time",
-         ".ctl", "")
+VIEWS = ("space", "space", "space", "wal", "atoms", "atoms/in", "atoms/in", "roots", "roots", "roots/by-time", ".ctl", "")
+DIRECTORIES = (*(f".protofs/{view}" for view in VIEWS), "")
 # No call may fail with these: they mean that the daemon died, or that an internal error leaked.
 NEVER = {errno.ENOTCONN, errno.ECONNABORTED, errno.EFAULT, errno.EINTR, errno.ETIMEDOUT, errno.EBADMSG}
 ATTRIBUTES = ("user.protofs.format", "user.protofs.pointer", "user.protofs.xxh3", "user.protofs.durable", "user.protofs.state",
@@ -47,8 +47,8 @@ class Hostile:
                 return path
 
     def any_path(self):
-        view = self.rng.choice(VIEWS)
-        if view == "atoms" and self.rng.random() < 0.6:
+        view = self.rng.choice(DIRECTORIES)
+        if view == ".protofs/atoms" and self.rng.random() < 0.6:
             view += f"/{self.name}"
         if self.rng.random() < 0.4:  # an existing path
             there = sorted(os.listdir(os.path.join(self.mnt.path, view)))
