@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Two versions in one cluster: PROTOFS, and the one in PROTOFS_OTHER. `./dev upgrade REVISION` builds that one, and runs this.
 
@@ -7,12 +7,17 @@ the manual says, and then the other one again. While the versions differ, the le
 elect each other and copy from each other. Then all that happens once more, and the leader is the first to change.
 That time, each member is killed before its upgrade, so that this version recovers what the other one was writing.
 
+After each step that leaves this version in the lead, a record is stored. Each later leader must have it, whatever its version, although
+`init` of version 0.8.0 makes a filesystem that keeps the names of records only in memory.
+
 At last all members get this version, switch to writers=any, and share files through a failover.
 """
 
+import contextlib
 import functools
 import json
 import os
+from collections.abc import Callable
 
 import part
 import part_cluster
@@ -22,6 +27,52 @@ from workloads.writers import Clients
 
 OURS = lib.PROTOFS
 OTHER = os.path.abspath(os.environ["PROTOFS_OTHER"])
+RECORDS = ".protofs/atoms/by-name"
+
+
+class Records:
+    """The records that leaders of this version have acknowledged."""
+
+    def __init__(self, report: part.Report, cluster: cluster_lib.Cluster) -> None:
+        self.report, self.cluster = report, cluster
+        self.stored: dict[str, bytes] = {}
+
+    def after(self, step: Callable[[], None]) -> None:
+        step()
+        self.check(self.cluster.leader())
+        lib.wait_for(self.store, "a record is stored")
+        if len({member.program for member in self.cluster.members}) == 1:
+            self.check_all()
+
+    def store(self) -> bool:
+        """Stores one if the leader has this version. Returns False if an election has interfered."""
+        leader, number = self.cluster.leader(), len(self.stored)
+        if leader.program != OURS:
+            return True
+        name, content = f"record{number}.json", json.dumps({"number": number}).encode()
+        try:
+            lib.write(leader / f"{RECORDS}/{name}", content, sync=True)
+            lib.write(leader / ".ctl/sync", b"1", flags=os.O_WRONLY)
+        except OSError as error:
+            print(f"{name} on {leader.name}: {error}", flush=True)
+            return False
+        self.stored[name] = content
+        self.report.tried("records stored by a leader of this version")
+        return True
+
+    def check(self, member: cluster_lib.Member) -> None:
+        """Waits, because a follower shows a record later, and a member fails reads while it changes its role."""
+        def shown() -> bool:
+            with contextlib.suppress(OSError):
+                return lib.read(member / f"{RECORDS}/{name}") == content
+            return False
+        for name, content in self.stored.items():
+            lib.wait_for(shown, f"{member.name}, which runs {member.program}, shows {name}")
+
+    def check_all(self) -> None:
+        lib.check(self.stored, "no leader of this version has stored a record")
+        for member in self.cluster.members:
+            self.check(member)
 
 
 def check_status(cluster):
@@ -102,8 +153,10 @@ def main(report):
     with lib.temporary_dir() as top:
         lib.run([OTHER, "init", f"{top}/first", "--cloud", f"file://{top}/bucket"])
         with cluster_lib.Cluster(3, "upload_interval=200ms", first_at=f"{top}/first", program=OTHER) as cluster:
-            part_cluster.work(report, cluster, steps(report, cluster))
+            records = Records(report, cluster)
+            part_cluster.work(report, cluster, (functools.partial(records.after, step) for step in steps(report, cluster)))
             switch(report, cluster)
+            records.check_all()
             part_cluster.check_cloud(cluster, f"file://{top}/bucket")
 
 
