@@ -11,6 +11,7 @@ runs those scripts with more bytes.
 """
 import contextlib
 import ctypes
+import glob
 import hashlib
 import json
 import os
@@ -36,6 +37,7 @@ from lib import (MIB, Pointer, Store, append, check, check_eq, fail, frame, new_
 ALL = []
 E2E = part.TOP / "tests" / "e2e"
 COUNT = "results of tools compared"
+FIRST_TREE_FORMAT = 0x80
 
 
 def tool(*programs):
@@ -245,6 +247,7 @@ def back_up_and_restore(work, save, check_all, bring_back, fix_up=None):
                 fix_up(f"{target}/wal/{name}", whole, least)
             prefix_of(read(f"{target}/wal/{name}"), whole, least if growing else len(whole), f"the restored segment {name}")
             work.done()
+        check(lengths_at_point(target)[client.name_of] >= least, f"the recovery point lacks some of the {least} acknowledged bytes")
         with restored_copy(target) as other, other.mount() as again:
             check_restored(target, again)
             again.kill9()
@@ -255,13 +258,20 @@ def back_up_and_restore(work, save, check_all, bring_back, fix_up=None):
             work.done(3)
 
 
+def lengths_at_point(target):
+    """A restore ends at the recovery point of the listing. The tool has read the growing segment later."""
+    point = json.loads(read(max(glob.glob(f"{target}/wal/.point-*"))).splitlines()[0])
+    return dict(zip(point["segments"], point["lengths"]))
+
+
 def check_restored(target, mnt):
     root = Pointer.of_json(read(f"{target}/root"))
     protofs("root", mnt, "set", str(root))
     check_eq(Pointer.of_json(read(mnt / "roots/current")), root, "the root that was copied")
     read(mnt / f"atoms/{root}")
+    lengths = lengths_at_point(target)
     for name in segments_in(f"{target}/wal"):
-        check_eq(read(mnt / f"wal/{name}"), read(f"{target}/wal/{name}"), f"the segment {name} that was copied in")
+        check_eq(read(mnt / f"wal/{name}"), read(f"{target}/wal/{name}")[:lengths.get(name)], f"the segment {name} that was copied in")
 
 
 @tool("restic")
@@ -453,7 +463,9 @@ def immutable_files_stay_intact(work):
             check(code != 0, f"{' '.join(map(str, command))} was allowed")
             work.done()
         for n, bytes_before in kept.items():
-            check_eq(read(mnt / f"wal/{n}"), bytes_before, f"the segment {n} after those who would change it")
+            # The tree's log grows, because sed makes a temporary file.
+            size = len(bytes_before) if lib.parse_frames(bytes_before)[0][0].format >= FIRST_TREE_FORMAT else None
+            check_eq(read(mnt / f"wal/{n}")[:size], bytes_before, f"the segment {n} after those who would change it")
         for writer in (f"cat {store.base}/more >> {segment}", f"tee -a {segment} < {store.base}/more > /dev/null",
                        f"dd if={store.base}/more of={segment} oflag=append conv=notrunc status=none"):
             more = frame(work.bytes(work.rng.randrange(1, 300_000)))
