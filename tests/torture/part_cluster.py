@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Kills, pauses, partitions, unmounts, promotes and replaces cluster members at random, while clients write and the
 leader uploads. Each member has its own network namespace.

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Three members run PostgreSQL under `protofs run`, each with its own network namespace and tmpfs, and suffer one fault after
 another. A client of each member commits whenever it can.

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Two Linux kernels write to `protofs nfs` on three members, while the leader fails in many ways. A third is idle,
 so it notices a failover late.

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Runs the suites that repeat a simulation or a kill, with more seeds and rounds than ./dev test."""
 
 import os

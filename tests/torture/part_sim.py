@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Crashes short runs of the engine at every operation of the simulated disk. Runs sim/main.c in one process per core."""
 
 import os

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Soak test: concurrent writers, publishers and readers, with daemon kills, S3 outages, a nearly full disk and clock
 jumps. The daemon's memory, descriptors, threads, space overhead and request rate must stay flat. The time series and

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Clients use a mount while its S3 server injects every fault it has, the daemon is killed and restarted, clones are
 read, and parts are evicted. After the faults end, the bucket must equal the segments byte for byte, without

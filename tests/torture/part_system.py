@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Runs the whole-system simulation of tests/system: one batch of seeds, or more until the time is up."""
 
 import itertools

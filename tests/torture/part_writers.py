@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Programs on three members with writers=any share files, while the members suffer one fault after another. Each member has its own
 network namespace and tmpfs.

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """
 Runs the fault-injection tests for MINUTES, and reports what was tried and what was lost. ./dev torture runs it.
 
