@@ -69,7 +69,7 @@ def test_every_copy_has_the_state(url, tmp_path, count):
 
 def test_rollback_pruning_and_collection_go_on_after_a_move(url):
     claim = "claim", "stop_timeout=10min"
-    with Store("--cloud", url) as first, Store(init=False) as second:
+    with Store("--undo=no", "--cloud", url) as first, Store(init=False) as second:
         with first.mount(*claim) as mnt:
             old = add_roots(mnt, 2)
         with first.mount(*claim) as mnt:

@@ -166,7 +166,8 @@ def test_objects_without_a_copy_are_kept(site, checker):
         check(site.objects.get(key) is bad[key], f"the {how} object has changed")
     status = json.loads(site.run("status", site.store, "-v", "--json").out)
     if checker not in (fsck, fsck_repair):
-        check_eq({line.split("'")[1] for line in status["damage"]}, {"evicted"}, "the damaged files")
+        paths = {re.sub(r"^\.protofs/snap/undo-[^/]*/", "", line.split("'")[1]) for line in status["damage"]}
+        check_eq((paths, any("'evicted'" in line for line in status["damage"])), ({"evicted"}, True), "the damaged files")
     if checker is background_scrub:
         check_eq(status["scrub_bad_blocks"], len(bad), "the findings")
 
