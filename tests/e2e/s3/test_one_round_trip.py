@@ -3,6 +3,7 @@ import base64
 import contextlib
 import errno
 import os
+import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,7 +11,8 @@ import pytest
 
 import bare_restore
 from cloud_lib import PREFIX, CloneOf, check_uploaded, cloud_of, faulty, flush, upload_text
-from lib import append, check, check_eq, check_errno, check_in, protofs, put, random_bytes, read, temporary_dir, wait_for, write
+from lib import (append, check, check_eq, check_errno, check_in, protofs, put, random_bytes, read, temporary_dir, wait_for, write, xxh3,
+                 xxh3_64)
 from round_trips import MANIFESTS, SEGMENTS, SLOW, check_one_round_trip, newest
 
 
@@ -159,9 +161,20 @@ def test_a_clone_that_loses_the_race_asks_the_owner_to_yield():
             check_eq(read(successor / "file"), b"123", "the commit that won the race")
 
 
+def compressed(name, data):
+    """A small object with one raw chunk, as docs/internals/bucket-format.md specifies it."""
+    def digest(some):
+        return bytes.fromhex(xxh3(some))
+
+    prefix = b'{"version":3}\n\0\x11' + bytes(48) + struct.pack("<I", 1)
+    prefix += struct.pack("<I", xxh3_64(prefix) & 0xffffffff)
+    parts = struct.pack("<Qq16sII", len(data), -1, digest(data), 0, len(data)), data, b""
+    return prefix + b"".join(part + digest(digest(prefix + name) + struct.pack("<I", i) + digest(part)) for i, part in enumerate(parts))
+
+
 def test_an_owner_yields_on_request():
     with owned() as (server, store, mnt):
-        server.put("bucket", f"{PREFIX}/owner", b"a request", None)
+        server.put("bucket", f"{PREFIX}/owner", compressed(b"owner", b"a request"), None)
         for _ in range(17):
             append(mnt / "file", b".")
         check("carried" not in newest(store), "the owner still hurries")

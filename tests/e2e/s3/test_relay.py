@@ -29,8 +29,10 @@ def daemon_of(server):
 
 @contextlib.contextmanager
 def served(dialect, *init_args):
+    """No undo snapshot has what was deleted."""
     with mock_bucket(dialect) as server, Store(init=False) as store:
-        protofs("init", store, "--cloud", server.url, "--block-size=64K", "--upload-interval=1h", *init_args, env=daemon_of(server))
+        protofs("init", store, "--cloud", server.url, "--block-size=64K", "--upload-interval=1h", "--undo=no", *init_args,
+                env=daemon_of(server))
         with store.mount(env=daemon_of(server)) as mnt:
             yield server, store, mnt
 
@@ -75,7 +77,7 @@ def test_only_the_daemon_needs_credentials(dialect, form, tmp_path):
 @pytest.mark.short
 def test_the_daemon_decrypts_if_the_key_file_is_gone_and_keeps_its_keys(tmp_path):
     write(tmp_path / "secret", b"a long passphrase", mode=0o600)
-    with Store("--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h", "--key-file", tmp_path / "secret",
+    with Store("--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h", "--undo=no", "--key-file", tmp_path / "secret",
                "--key-path", tmp_path / "key") as store, store.mount() as mnt:
         data, _ = lose_a_file(mnt)
         os.unlink(tmp_path / "key")
@@ -101,7 +103,7 @@ def test_a_replica_serves_its_commands():
 
 
 def test_each_member_serves_its_commands():
-    with mock_bucket("s3") as server, Cluster(2, f"cloud={server.url}", "upload_interval=1h", patient=True,
+    with mock_bucket("s3") as server, Cluster(2, f"cloud={server.url}", "upload_interval=1h", "undo=no", patient=True,
                                               env=daemon_of(server)) as cluster:
         data, _ = lose_a_file(cluster.leader().mount)
         cluster.wait_in_sync()
@@ -137,7 +139,7 @@ def test_a_silent_bucket_delays_only_the_command():
 
 
 def test_the_command_uses_its_own_credentials_if_the_daemon_is_denied():
-    with faulty("--upload-interval=1h") as (server, store), store.mount() as mnt:
+    with faulty("--upload-interval=1h", "--undo=no") as (server, store), store.mount() as mnt:
         data, _ = lose_a_file(mnt)
         server.tokens = {"new": ("secret", None)}
         check_versions(mnt, data, store.env | {"AWS_ACCESS_KEY_ID": "new", "AWS_SECRET_ACCESS_KEY": "secret"})
