@@ -164,7 +164,7 @@ test_full() {
 	done
 	threaded=.
 	test_short
-	SWEEP=. CALLS=all KILLS=all TEST_TIMEOUT=86000 test_rest
+	PROTOFS_TEST_LONG=1 SWEEP=. CALLS=all KILLS=all TEST_TIMEOUT=86000 test_rest
 	test_sample
 }
 

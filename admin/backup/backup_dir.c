@@ -188,7 +188,7 @@ static int check_names(const char *path, int top, struct reterr *err)
 		if (portable_copy_refuse(path, NULL) == -ERR_WRONG_BACKUP_KIND)
 			return reterr_set(
 				err, -ENOTEMPTY,
-				"it is a file copy of a portable mount: update it with the tool "
+				"it is a file copy of a mount: update it with the tool "
 				"that made it, or specify an empty or new directory");
 		return reterr_set(
 			err, -ENOTEMPTY,

@@ -125,7 +125,7 @@ int portable_copy_refuse(const char *path, struct reterr *err)
 	if (!copy.has_data)
 		return 0;
 	return reterr_set(err, -ERR_WRONG_BACKUP_KIND,
-			  "it is a file copy of a portable mount, which only `protofs restore`, "
+			  "it is a file copy of a mount, which only `protofs restore`, "
 			  "`export` and `fsck` read");
 }
 

@@ -240,7 +240,7 @@ static void warn_of_names(const struct backup_dir *dir)
 	int r = dir_iter_open(dir->top, "atoms/in", &it);
 	if (dir_iter_next(&it, &r))
 		log_warning(
-			"the original was not portable, so a restore has its atoms, but not the names in "
+			"the original did not store the names of records, so a restore has its atoms, but not the names in "
 			".protofs/atoms/in, such as '%s'",
 			it.name);
 }

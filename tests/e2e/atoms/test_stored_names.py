@@ -145,7 +145,7 @@ def test_restore_takes_a_file_copy(layout):
             write(f"{mnt}/{file}", b"newest")
             run(["cp", "-aT", mnt, copy])
         for args in ["history", copy], ["backup", store, copy]:
-            assert "file copy of a portable mount" in protofs(*args, ok=(1, 2)).err
+            assert "file copy of a mount" in protofs(*args, ok=(1, 2)).err
         refused("restore", f"{copy}/.protofs/data", f"{copy}/new", says=["inside the copy"])
         protofs("restore", copy, new)
         assert excludes_older_versions(new)
