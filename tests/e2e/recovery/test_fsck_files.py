@@ -85,7 +85,7 @@ def test_a_loss_in_the_cloud_is_listed_first():
 
 
 def test_a_loss_in_the_log_is_listed_first():
-    with Store() as store:
+    with Store("--undo=no") as store:  # after a snapshot, an unmount would checkpoint the log
         for name in "abc":
             with store.mount() as mnt:
                 write(mnt / name, b"x", sync=True)

@@ -35,7 +35,7 @@ def test_the_time_to_go_back_to_selects_the_oldest_snapshot():
 
 
 def test_the_name_of_a_snapshot_selects_it():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         write(mnt / "file", b"old")
         protofs("snapshot", "create", mnt, "first")
         write(mnt / "file", b"newer")

@@ -71,7 +71,7 @@ def test_roots_of_its_own_do_not_make_it_current(when, pruned, fault, tmp_path):
         if pruned:
             protofs("prune", store, "--keep-roots", "1", "--yes")
 
-    with clouded() as store:
+    with clouded("--undo=no") as store:  # a snapshot would make its files outdated too
         # A repair restores a later root, unless the store also lacks an atom.
         atom = outdate(store, "root" if when == "before_the_damage" else "atom_and_root", tmp_path)
         manifests = store.cloud.manifests()
@@ -132,7 +132,7 @@ def test_files_of_its_own_do_not_make_it_current(snapshot, tmp_path):
 
 @pytest.mark.parametrize("how", ["take_back", "missing", "corrupt"])
 def test_it_brings_no_collected_atom_back(how, tmp_path):
-    with clouded() as store:
+    with clouded("--undo=no") as store:  # a snapshot would make its files outdated too
         for value in "collected", "kept":
             with store.mount("stop_timeout=2m") as mnt:
                 set_root(mnt, put_json(mnt, value))
@@ -145,9 +145,10 @@ def test_it_brings_no_collected_atom_back(how, tmp_path):
         manifests = store.cloud.manifests()
         if how in JOURNAL_FAULTS:
             JOURNAL_FAULTS[how](store / "journal")
-        check_in("will be mounted read-only", store.fsck("--repair", "--cloud").err, "the warning")
+        # Without a journal, the later log of the tree gives it away first.
+        check_in("older copy" if how in JOURNAL_FAULTS else "will be mounted read-only", store.fsck("--repair", "--cloud").err, "warning")
         with store.mount("rw" if how in JOURNAL_FAULTS else how) as mnt:
-            refused("flush", mnt, says=["has 0 bytes in the bucket", "older copy"])
+            refused("flush", mnt, says=["older copy", *["has 0 bytes in the bucket"] * (how == "take_back")])
         check_eq(store.cloud.manifests(), manifests, "the manifests")
 
 

@@ -23,10 +23,11 @@ def collect(mnt):
 
 
 @contextlib.contextmanager
-def restored(source, *options):
+def restored(source, *options, of_mount=False):
+    """The ordinary files in a copy OF_MOUNT have no checksums."""
     with Store(init=False) as store:
         summary = json.loads(protofs("restore", source, store.dir, "--json", *options).out)
-        check_eq(summary["unverified"], 0, "bytes without a checksum")
+        check(of_mount or summary["unverified"] == 0, f"{summary['unverified']} bytes have no checksum")
         with store.mount() as mnt:
             yield mnt
 
@@ -58,14 +59,14 @@ def churn(mnt):
         thread.join()
 
 
-def copies_restore(command, ok=0):
-    with Store() as store, store.mount() as mnt, churn(mnt) as done:
+def copies_restore(command, ok=0, of_mount=False):
+    with Store("--undo=no") as store, store.mount() as mnt, churn(mnt) as done:
         write(mnt / "precious", b"written once")
         for _ in range(COPIES):
             least = done[-1]
             said = shell(command.format(mnt=mnt, copy=f"{store.base}/copy"), ok=ok).err
             check("wal/" not in said, f"the copy of wal/ has failed: {said}")
-            with restored(f"{store.base}/copy") as new:
+            with restored(f"{store.base}/copy", of_mount=of_mount) as new:
                 got = read(new / "file")
                 check_eq((got, read(new / "precious")), (version(int(got[:8])), b"written once"), "the files")
                 root = int(read(new / f"atoms/{Pointer.of_json(read(new / 'roots/current'))}"))
@@ -75,7 +76,7 @@ def copies_restore(command, ok=0):
 def test_rsync_of_a_mount_during_collections():
     """Ordinary files may vanish under rsync, as on any filesystem."""
     need("rsync")
-    copies_restore("rsync -a --delete {mnt}/ {copy}/", ok=(0, 23, 24))
+    copies_restore("rsync -a --delete {mnt}/ {copy}/", ok=(0, 23, 24), of_mount=True)
 
 
 def test_cp_of_the_view_during_collections():
@@ -94,7 +95,7 @@ def test_a_listing_pins_its_point_until_its_process_exits():
         input("listed\\n")
         for name in names:
             shutil.copyfile(f"{sys.argv[1]}/{name}", f"{sys.argv[2]}/{name}")"""
-    with Store() as store, store.mount() as mnt, temporary_dir() as copy:
+    with Store("--undo=no") as store, store.mount() as mnt, temporary_dir() as copy:
         write(mnt / "file", version(1))
         with subprocess.Popen([sys.executable, "-uc", script, mnt / "wal", copy], stdin=subprocess.PIPE,
                               stdout=subprocess.PIPE) as copier:
@@ -112,16 +113,17 @@ def test_a_listing_pins_its_point_until_its_process_exits():
 
 def test_a_listing_of_several_replies_has_each_name_once():
     with Store() as store, store.mount() as mnt:
-        names = [new_uuid() for _ in range(60)]
+        log, names = segments_in(mnt / "wal"), [new_uuid() for _ in range(60)]
         for name in names:
             append(mnt / f"space/{name}", frame(b"x"), sync=False)
         point, *rest = sorted(os.listdir(mnt / "wal"))
-        check_eq(rest, sorted(["in", *names, *(f"{name}.sum" for name in names)]), "the listing")
-        check_eq(json.loads(read(mnt / f"wal/{point}"))["segments"], names, "the point")
+        check_eq(rest, sorted(name + suffix for name in log + names for suffix in ("", ".sum")), "the listing")
+        listed = json.loads(read(mnt / f"wal/{point}"))["segments"]
+        check_eq([name for name in listed if name != "portable"], log + names, "the point")
 
 
 def test_a_backup_drops_what_its_point_does_not_name():
-    with Store() as store, store.mount() as mnt:
+    with Store("--undo=no") as store, store.mount() as mnt:
         backup = f"{store.base}/backup"
         for _ in range(4):
             data = random_bytes(MIB)
@@ -130,7 +132,7 @@ def test_a_backup_drops_what_its_point_does_not_name():
             summary = json.loads(protofs("backup", mnt, backup, "--json").out)
         current = json.loads(read(f"{backup}/roots/current"))
         check_eq(current["point_time"], summary["time"], "the recorded time")
-        check_eq({name[:36] for name in os.listdir(f"{backup}/wal")}, set(current["segments"]), "the files")
+        check_eq({name[:36] for name in os.listdir(f"{backup}/wal")}, set(current["segments"]) - {"portable"}, "the files")
         check(summary["bytes"] < 1.3 * MIB, f"the backup has {summary['bytes']} bytes")
         with restored(backup) as new:
             check_eq(read(new / "file"), data, "the file")
@@ -169,15 +171,17 @@ def test_an_interrupted_copy_names_the_point_before():
 
 def test_a_store_that_has_lost_data_does_not_replace_its_backup():
     """It lacks the segments of its checkpoint, and no repair has accepted that."""
-    with Store() as store, Store(init=False) as lacking:
+    with Store("--undo=no") as store:
         backup, data = f"{store.base}/backup", random_bytes(MIB)
         with store.mount() as mnt:
             write(mnt / "thesis", data)
             collect(mnt)
         protofs("backup", store, backup)
-        shell(f"mkdir part && cp {backup}/wal/{max(segments_in(f'{backup}/wal'))}* part", cwd=store.base)
-        protofs("restore", f"{store.base}/part", lacking, "--allow-data-loss")
-        refused("backup", lacking, backup, says=["keeps its previous state"])
+        protofs("gc", store, "--all")  # so the next backup would drop segments
+        for name in store.segments():
+            if read(store.parts(name)[0])[8] == 0x83:  # the first frame of a run
+                shutil.rmtree(store / f"segments/{name}")
+        refused("backup", store, backup, says=["keeps its previous"])
         with restored(backup) as new:
             check_eq(read(new / "thesis"), data, "the file")
 
@@ -185,7 +189,7 @@ def test_a_store_that_has_lost_data_does_not_replace_its_backup():
 def test_a_backup_preserves_its_state_before_a_loss():
     """Garbage collection has moved the file, so its only good copy is in a segment that the backup drops."""
     data = random_bytes(MIB)
-    with Store() as store:
+    with Store("--undo=no") as store:
         backup = f"{store.base}/backup"
         with store.mount() as mnt:
             write(mnt / "thesis", data, sync=True)

@@ -26,6 +26,7 @@ class Scenario(abc.ABC):
     has_bucket = False
     has_backup = False
     encrypted = False
+    init_options: tuple[str, ...] = ()
     restores = False  # the recovery is `protofs restore`
     claims = False  # each mount of the store claims the bucket, and releases it
     last_options: tuple[str, ...] = ()  # of the mount that writes the tail
@@ -131,7 +132,8 @@ class Scenario(abc.ABC):
     def _populate(self) -> None:
         for name in "key", "passphrase":
             write(self.base / name, b"a passphrase", mode=0o600)
-        self.protofs("init", self.store, "--block-size", BLOCK, *(["--cloud", self.url] if self.has_bucket else []), *self.key)
+        cloud = ["--cloud", self.url] if self.has_bucket else []
+        self.protofs("init", self.store, "--block-size", BLOCK, *cloud, *self.key, *self.init_options)
         if self.encrypted:  # unlike the passphrase, the recovery key is cheap to check
             write(self.base / "key", self.protofs("key", "export", self.store).out.encode(), mode=0o600)
         for session in self.content.first_session, self.content.second_session:
