@@ -18,7 +18,7 @@ def committing(*init_args, **more):
         yield server, store, cluster
 
 
-def check_leader(server, leader, check_kind="HEAD"):
+def check_leader(server, leader, check_kind="GET"):
     """Also appends "a". A new leader has uploads of its own, so this waits for a commit that none disturbs."""
     def undisturbed():
         with contextlib.suppress(Failure):
@@ -58,8 +58,9 @@ def check_bucket(store, content, *args):
 def test_a_successor_uploads_the_deltas_of_a_dead_leader(variant):
     with temporary_dir() as base:
         write(f"{base}/secret", b"correct horse battery staple", mode=0o600)
-        key, kind = (("--key-file", f"{base}/secret"), "GET") if variant == "encrypted" else ((), "HEAD")
-        with committing(*key, etcd=variant == "etcd") as (server, store, cluster):
+        key = ("--key-file", f"{base}/secret") if variant == "encrypted" else ()
+        encoding, kind = (("--compression=none",), "HEAD") if variant == "plain" else (key, "GET")
+        with committing(*encoding, etcd=variant == "etcd") as (server, store, cluster):
             cluster.wait_failover_ready()
             old = cluster.leader()
             check_leader(server, old, kind)

@@ -108,7 +108,7 @@ class Peers(contextlib.ExitStack):
     def write(self, name):
         def writes(peer):
             with contextlib.suppress(OSError):
-                write(f"{peer.mnt}/.protofs/.ctl/../{name}", b"hi\n", sync=True)
+                write(f"{peer.mnt}/.protofs/../{name}", b"hi\n", sync=True)
                 return True
             return False
         wait_for(lambda: any(map(writes, self.all)), f"a member writes {name}")
