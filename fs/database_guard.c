@@ -95,14 +95,48 @@ static bool is_pid_file(const struct fs_request *request, const char *name)
 }
 
 /* Tools that copy the file open it only for writing. */
+static bool starts_unsupervised(const struct fs_request *request, int flags)
+{
+	return (flags & (O_ACCMODE | O_EXCL)) == (O_RDWR | O_EXCL) &&
+	       !programs_have_run(&request->fs->programs);
+}
+
 int database_guard_create(struct fs_request *request, const char *name, int flags)
 {
-	if (!is_pid_file(request, name) || (flags & (O_ACCMODE | O_EXCL)) != (O_RDWR | O_EXCL) ||
-	    programs_have_run(&request->fs->programs))
+	if (!is_pid_file(request, name) || !starts_unsupervised(request, flags))
 		return 0;
 	return reterr_set(&request->err, -EPERM,
 			  "with writers=any, PostgreSQL would not notice a server on another "
 			  "member: start it, and initdb, through `protofs run`");
+}
+
+/* A server's file begins with "PID\n/DIRECTORY". That of initdb, which does not linger, has -PID. */
+static bool names_server(const char *data, size_t size)
+{
+	size_t digits = 0;
+
+	while (digits < size && data[digits] >= '0' && data[digits] <= '9')
+		digits++;
+	return digits > 0 && size - digits > 2 && memcmp(data + digits, "\n/", 2) == 0;
+}
+
+int database_guard_write(struct fs_request *request, uint64_t handle, const char *data, size_t size)
+{
+	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
+	struct fs *fs = request->fs;
+
+	if (!fs->options.cluster || fs->options.fence_programs ||
+	    node_kind(request->id) != NODE_TREE || !names_server(data, size) ||
+	    !starts_unsupervised(request, open_table_flags(fs, handle)))
+		return 0;
+	request_block(request);
+	const int r = tree_path(fs_state(fs, FS_MODULE_TREE), node_tree_inode(request->id), &path);
+	if (r < 0 || !ends_with(&path, "postmaster.pid"))
+		return r == -ENOENT ? 0 : r;
+	return reterr_set(
+		&request->err, -EPERM,
+		"a PostgreSQL server that outlives a failover would destroy its database: "
+		"start it through `protofs run`, or mount every member with -o fence_programs");
 }
 
 int database_guard_remove(struct fs_request *request, const char *name)

@@ -1,6 +1,7 @@
 /*
- * With writers=any, refuses what would corrupt a database, and reports why. SQLite's WAL mode and
- * LMDB need the mapping token (core/cluster/locks.h). PostgreSQL takes no lock, and trusts a pid file.
+ * Refuses what would corrupt a database in a cluster, and reports why. With writers=any, SQLite's WAL
+ * mode and LMDB need the mapping token (core/cluster/locks.h). PostgreSQL takes no lock, trusts a pid
+ * file, and reopens its files by their paths, so stale descriptors do not stop it.
  */
 #ifndef PROTOFS_FS_DATABASE_GUARD_H
 #define PROTOFS_FS_DATABASE_GUARD_H
@@ -19,6 +20,9 @@ MUST_CHECK int database_guard_admit_reader(struct fs_request *request,
 
 /* -EPERM: creating NAME with the open FLAGS would start a PostgreSQL that nothing fences. */
 MUST_CHECK int database_guard_create(struct fs_request *request, const char *name, int flags);
+/* -EPERM: likewise with writers=leader, for DATA at the start of the file with the kernel's HANDLE. */
+MUST_CHECK int database_guard_write(struct fs_request *request, uint64_t handle, const char *data,
+				    size_t size);
 /* -EPERM: NAME may be the pid file of a PostgreSQL on the leader, so it must stay. */
 MUST_CHECK int database_guard_remove(struct fs_request *request, const char *name);
 

@@ -11,6 +11,7 @@
 #include "fs/core/cluster/moves.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
+#include "fs/database_guard.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
 
@@ -113,6 +114,7 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 {
 	struct fs_request request;
 	const struct view *view;
+	const uint64_t handle = info->fh;
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
 
@@ -123,6 +125,8 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	int r = was_accepted ? 0 : dispatch_may_write(&request, view);
 	if (r == 0 && offset < 0)
 		r = -EINVAL;
+	if (r == 0 && offset == 0)
+		r = database_guard_write(&request, handle, data, size);
 	if (r == 0)
 		r = view->write ? view->write(&request, info->fh, info->flags, data, size,
 					      (uint64_t)offset)

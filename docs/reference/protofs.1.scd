@@ -348,8 +348,8 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *fence_programs*
 	When this member stops leading, all open files and working directories below the top become stale. A process whose
 	working directory is stale, or in a dead mount, can change no file by any path, so a server that outlived a failover
-	cannot corrupt its successor's data. It is for servers that *protofs run* does not start. As root or with *allow_other*, it
-	needs CAP_SYS_PTRACE.
+	cannot corrupt its successor's data. It is for servers that *protofs run* does not start; a cluster refuses such a
+	PostgreSQL without it. As root or with *allow_other*, it needs CAP_SYS_PTRACE.
 
 *debug*
 	Print every request. Implies *-f*.

@@ -82,6 +82,11 @@ int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 	return open_table_use(fs, handle, err);
 }
 
+int open_table_flags(const struct fs *fs, uint64_t handle)
+{
+	return fs->opens ? file_of(handle)->flags : 0;
+}
+
 bool open_table_is_writer(const struct fs *fs, uint64_t handle)
 {
 	return fs->opens && open_changes(file_of(handle)->flags);

@@ -44,6 +44,9 @@ void open_table_confirm(struct fs *fs, uint64_t handle);
 /* Whether the kernel's HANDLE was opened for a change. False without a table. */
 bool open_table_is_writer(const struct fs *fs, uint64_t handle);
 
+/* The flags of the open that returned the kernel's HANDLE. 0 without a table. */
+int open_table_flags(const struct fs *fs, uint64_t handle);
+
 /*
  * Whether HANDLE is a revoked WAL index of SQLite. That file is mapped, so a failed read would
  * raise SIGBUS. Zeros make SQLite consult its other files, which return an error.

@@ -229,3 +229,20 @@ def test_neither_does_one_that_has_outlived_the_daemon():
         member.kill9()
         member.start()
     check_old_server_undoes_nothing(restart)
+
+
+def test_a_server_that_nothing_would_fence_is_refused():
+    need_root("to run PostgreSQL as another user")
+    if not unpacked.postgres_bin():
+        pytest.skip("not installed: PostgreSQL")
+    with Cluster(1, "allow_other") as cluster:
+        leader = cluster.leader()
+        for directory in cluster.base, leader.store.base:
+            os.chmod(directory, 0o755)
+        os.mkdir(leader / "pg")
+        shutil.chown(leader / "pg", "nobody")
+        run(postgres_command("initdb", "--no-sync", "--no-locale", "--wal-segsize=1", "--auth=trust", leader / "pg"), cwd="/")
+        server = postgres_command("postgres", "-D", leader / "pg", "-k", f"@{leader}", "-h", "")
+        check_in("Operation not permitted", run(server, cwd="/", ok=1, timeout=PATIENCE).err, "what the server says")
+        check_in("protofs run", read_text(leader / ".protofs/.ctl/errors"), "the advice")
+        write(leader / "pg/postmaster.pid", b"123\n/copied/by/a/tool\n", flags=os.O_WRONLY | os.O_CREAT | os.O_EXCL)
