@@ -97,6 +97,12 @@ bool cluster_barrier_has_old_member(struct remote_keeper *barrier);
 /* -EPERM a member ran a version without one of the format FEATURES when this one last reached it. */
 MUST_CHECK int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
 					      struct reterr *err);
+/*
+ * Call before the leader accepts a change. Waits while its majority is silent and could elect another.
+ * -EROFS: it is deposed, or the wait has timed out; -EINTR; -ECANCELED.
+ */
+MUST_CHECK int cluster_admit_change(struct cluster *cluster, const struct remote_caller *caller,
+				    struct reterr *err);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				    struct reterr *err);

@@ -31,6 +31,7 @@
 #include "status/members.h"
 #include "store/adapters/requests.h"
 #include "store/config/options.h"
+#include "store/dropped.h"
 #include "store/lock_owner.h"
 #include "store/remote/cloud.h"
 #include "store/remote/downloader.h"
@@ -58,6 +59,7 @@ struct self {
 	struct leader_cloud cloud;
 	struct member_stop stop;
 	struct placement placement;
+	struct dropped dropped;
 	_Atomic(uint64_t) root_floor; /* see visible_root(); in the current role */
 	uint32_t number_last;         /* highest segment number exposed in earlier roles */
 	struct backlog backlog;       /* not uploaded when the leader was unmounted */
@@ -253,6 +255,25 @@ static bool is_shared(void *arg)
 	return properties_is_shared(((struct self *)arg)->store.properties);
 }
 
+static int admit_change(void *arg, const struct remote_caller *caller, struct reterr *err)
+{
+	return cluster_admit_change(((struct self *)arg)->cluster, caller, err);
+}
+
+/* With writers=any, a change is acknowledged only once a majority has it. */
+static void followed(void *arg, struct tree *tree)
+{
+	struct self *self = arg;
+	struct reterr event;
+
+	if (self->dropped.former && is_shared(self))
+		dropped_cancel(&self->dropped);
+	if (dropped_check(&self->dropped, tree, &event) == 0)
+		return;
+	self->serve->has_set_aside = true;
+	notify_report(nullptr, &event);
+}
+
 static bool begin_sharing(void *arg)
 {
 	const struct self *self = arg;
@@ -361,7 +382,7 @@ static bool drain(const struct self *self, bool leaves)
 		return true;
 	log_warning("'%s' is stopping, and a majority of its cluster does not have all its "
 		    "data: if another member is elected before this one is mounted again, "
-		    "unsynced writes are lost",
+		    "unsynced writes are dropped, and set aside at that mount",
 		    self->serve->store);
 	return false;
 }
@@ -432,6 +453,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 			    .yield = yield,
 			    .visible_root = visible_root,
 			    .await_root = await_root,
+			    .admit_change = admit_change,
+			    .followed = followed,
 			    .stop = stop_waiting,
 			    .arg = self},
 		.is_shared = is_shared,
@@ -494,9 +517,13 @@ static int serve_follower(struct self *self, struct reterr *err)
 {
 	struct space_watch watch = {0};
 
+	const int r = dropped_begin(&self->dropped, self->identity.node, err);
+	if (r < 0)
+		return r;
 	if (engine_needs_room(self->store.engine))
 		space_watch_start(&watch, self->serve->store);
 	const int code = serve_role(self, CLUSTER_FOLLOWER, err);
+	dropped_end(&self->dropped);
 	space_watch_stop(&watch);
 	return code;
 }
@@ -512,8 +539,10 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 	int code = EXIT_CODE_DONE;
 
 	cluster_set_needs_room(self->cluster, needs_room);
+	self->dropped = (struct dropped){.store = self->serve->store, .engine = self->store.engine};
 	if (role == CLUSTER_FOLLOWER)
 		return serve_follower(self, err);
+	dropped_cancel(&self->dropped);
 	if (needs_room)
 		return EXIT_CODE_DONE;
 	int r = engine_check_writable(self->store.engine, &why);

@@ -332,7 +332,6 @@ static bool is_missing(const char *store)
 	return r > 0 || r == -ENOENT;
 }
 
-/* No store is set aside during a mount, so only one that had a predecessor looks again. */
 static void add_surroundings(void *arg, struct status_report *report)
 {
 	const struct serve *serve = arg;

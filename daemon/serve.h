@@ -30,7 +30,7 @@ struct serve {
 	char hidden[HIDDEN_TEXT_LENGTH];   /* files that the mount hides */
 	atomic_bool hides;                 /* HIDDEN is set; other threads may then read it */
 	char reserved[HIDDEN_TEXT_LENGTH]; /* those whose names the layout reserves, or "" */
-	bool has_set_aside;                /* set_aside_find() before the mount */
+	atomic_bool has_set_aside;         /* set_aside_find() has been true */
 	const struct options *options;
 	bool is_created; /* by this command, so files in the mountpoint are older than the store */
 	enum layout layout;                   /* if IS_CREATED */

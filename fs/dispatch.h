@@ -21,7 +21,7 @@ MUST_CHECK bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, 
 MUST_CHECK bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 				      struct fuse_file_info *info, const struct view **ret);
 
-/* -EROFS, with a cause, if the mount or the view is read-only. */
+/* -EROFS, with a cause, if the mount or the view is read-only. May wait while the role is in doubt. */
 MUST_CHECK int dispatch_may_write(struct fs_request *request, const struct view *view);
 /*
  * Also checks the fence (see below). Writes to an open file do not need that, because the open was

@@ -37,7 +37,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
 	request->wait.has_grace = false;
-	request->reply_lost = request->uncommitted = false;
+	request->reply_lost = request->uncommitted = request->writeback = false;
 	request->progress = (struct request_progress){0};
 	request_observe_waits(request);
 
@@ -107,6 +107,26 @@ static bool is_own_change(const struct fs *fs, uint64_t id)
 	       (id == NODE_ATOMS_IN && !fs_is_portable(fs));
 }
 
+/*
+ * Holds a change back while another machine may have taken this one's role. The kernel has already
+ * accepted a mapped page, and an update waits for its majority anyway.
+ */
+static int await_role(struct fs_request *request)
+{
+	const struct fs *fs = request->fs;
+	const struct fs_cluster *cluster = fs->options.cluster;
+	const struct fs_cloud *cloud = fs->options.cloud;
+	const struct remote_caller caller = request_caller(request);
+
+	if (request->writeback)
+		return 0;
+	if (cloud && cloud->check_owner)
+		cloud->check_owner(cloud->arg);
+	if (!cluster || (fs->client && !is_own_change(fs, request->id)))
+		return 0;
+	return cluster->admit_change(cluster->arg, &caller, &request->err);
+}
+
 int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
 	if (view->stores_nothing && view->stores_nothing(request))
@@ -118,6 +138,9 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 				  "the store is mounted read-only (option ro)");
 	if (view->read_only)
 		return refuse_read_only(request, view);
+	const int r = await_role(request);
+	if (r < 0)
+		return r;
 	view_tree_settle(request->fs);
 	if (request->fs->client && is_own_change(request->fs, request->id))
 		atomic_store(&request->fs->has_own_changes, true);

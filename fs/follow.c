@@ -24,6 +24,9 @@ static bool update(struct fs *fs)
 		fs_report(fs, &err);
 	else
 		atomic_store(&fs->replayed, arrivals);
+	if (r == 0 && fs->options.cluster)
+		fs->options.cluster->followed(fs->options.cluster->arg,
+					      fs_state(fs, FS_MODULE_TREE));
 	return r == 0;
 }
 

@@ -37,7 +37,7 @@ struct uuid;
 /* The kernel's entry and attribute timeout on a leader, which may be deposed at any time. */
 #define FS_MEMBER_CACHE_MS 1000
 
-/* The filesystem's access to the remote. Thread-safe; only SUM and FLUSH block. */
+/* The filesystem's access to the remote. Thread-safe; only SUM, FLUSH and CHECK_OWNER block. */
 struct fs_cloud {
 	void (*status)(void *arg, struct cloud_status *ret);
 	/* The uploaded length of SEGMENT, and the newest uploaded root. */
@@ -75,6 +75,7 @@ struct fs_cloud {
 	 */
 	int (*relay)(void *arg, const char *name, struct buf *out);
 	const struct fs_cache_backend *cache; /* may be NULL; needs WARM */
+	void (*check_owner)(void *arg);       /* as uploader_check_owner(); may be NULL */
 	/* Cancels current and future waits for the remote, so that requests can finish. */
 	void (*stop)(void *arg);
 	void *arg;
@@ -99,6 +100,10 @@ struct fs_cluster {
 	/* As cluster_visible_root and cluster_await_root; with durability=local all are visible. */
 	uint64_t (*visible_root)(void *arg);
 	void (*await_root)(void *arg);
+	/* As cluster_admit_change. */
+	int (*admit_change)(void *arg, const struct remote_caller *caller, struct reterr *err);
+	/* A follower has replayed into TREE. Called by one thread; may block. */
+	void (*followed)(void *arg, struct tree *tree);
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;

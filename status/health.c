@@ -106,7 +106,7 @@ static const struct {
 		 "it was restored from an incomplete backup: to accept the loss, run `echo restore > MNT/.protofs/.ctl/allow-data-loss`"},
 	[HEALTH_SET_ASIDE] =
 		{"set_aside", HEALTH_DEGRADED,
-		 "a store that was set aside may have changes that were never uploaded: copy them out, then delete that store"},
+		 "changes that the filesystem may lack were set aside: copy them out, then delete that store or directory"},
 	[HEALTH_HIDDEN_FILES] =
 		{"hidden_files", HEALTH_DEGRADED,
 		 "the mount hides files in its mountpoint: run `protofs umount`, move them away, and mount again"},

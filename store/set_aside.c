@@ -60,6 +60,20 @@ static void explain(const char *prefix, const char *aside, struct reterr *ret)
 			 aside);
 }
 
+static bool find_dropped(const char *store, struct reterr *ret)
+{
+	char path[PATH_MAX];
+
+	(void)snprintf(path, sizeof(path), "%s/" SET_ASIDE_DROPPED, store);
+	if (io_dir_is_empty(path) != 0)
+		return false;
+	(void)reterr_set(
+		ret, -EEXIST,
+		"'%s' has what a failover dropped, as plain files in a directory for each time",
+		path);
+	return true;
+}
+
 bool set_aside_find(const char *store, struct reterr *ret)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
@@ -83,7 +97,7 @@ bool set_aside_find(const char *store, struct reterr *ret)
 		(void)snprintf(more, sizeof(more), "the first of %u: ", count);
 	if (count > 0)
 		explain(more, first, ret);
-	return count > 0;
+	return count > 0 || find_dropped(store, ret);
 }
 
 void set_aside_describe(const char *store, struct reterr *ret)

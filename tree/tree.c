@@ -5,6 +5,7 @@
 
 #include "tree/core.h"
 #include "tree/dependency.h"
+#include "tree/failover.h"
 #include "tree/update/registration.h"
 
 /* ---- Opening -------------------------------------------------------------------------------- */
@@ -91,6 +92,24 @@ MUST_CHECK static int tree_read_log(struct tree *tree, struct reterr *err)
 	return r == -EAGAIN ? 0 : r;
 }
 
+/*
+ * A returning member may have transactions that this leader never received, and shows them until a
+ * log header marks the valid end. If writing the header fails, the first transaction retries.
+ */
+static void begin_as_leader(struct tree *tree)
+{
+	mutex_lock(&tree->log->lock);
+	tree_skip_inodes(tree);
+	int r = !tree->log->segment && tree_has_own_log(tree) ? log_rotate(tree->log) : 0;
+	mutex_unlock(&tree->log->lock);
+	report_failure(
+		tree->log, r, "the leader cannot start its metadata log",
+		"Until a file is changed, other members may show changes that were rolled back");
+	if (tree->options.term != 0)
+		report_failure(tree->log, failover_note(tree), "the leader cannot log its election",
+			       "Its predecessor may not notice changes that were rolled back");
+}
+
 MUST_CHECK static int tree_fill(struct tree *tree)
 {
 	struct reterr why = {0};
@@ -110,6 +129,8 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		log_note_ended(tree->log, 1);
 	owners_report_lost(tree);
 	(void)gc_count_live(tree->gc);
+	if (tree->options.member)
+		begin_as_leader(tree);
 	r = tree_has_own_log(tree) && !tree->options.keeps_orphans ? tree_remove_orphans(tree) : 0;
 	if (r == -EROFS) { /* the uploader has fenced the store since the check above */
 		tree->log->read_only = true;
@@ -165,23 +186,6 @@ void tree_skip_inodes(struct tree *tree)
 		tree->log->inode_last = tree->options.term * gap;
 }
 
-/*
- * A returning member may have transactions that this leader never received, and shows them until a
- * log header marks the valid end. If writing the header fails, the first transaction retries.
- */
-static void begin_as_leader(struct tree *tree)
-{
-	mutex_lock(&tree->log->lock);
-	tree_skip_inodes(tree);
-	int r = !tree->log->read_only && !tree->log->segment && tree_has_own_log(tree)
-			? log_rotate(tree->log)
-			: 0;
-	mutex_unlock(&tree->log->lock);
-	report_failure(
-		tree->log, r, "the leader cannot start its metadata log",
-		"Until a file is changed, other members may show changes that were rolled back");
-}
-
 /* Discards what was replayed before the remote became unreachable, because it is stale. */
 MUST_CHECK static int forget_files(struct tree **tree)
 {
@@ -208,8 +212,6 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 		r = tree_fill(tree);
 	if (r == 0 && tree_log_is_unreachable(tree))
 		r = forget_files(&tree);
-	if (r == 0 && options->member && !options->follows)
-		begin_as_leader(tree);
 	if (r == 0 && tree_has_own_log(tree))
 		report_failure(tree->log, tree_drop_held_back(tree),
 			       "the names whose atoms were lost in a crash cannot be dropped",

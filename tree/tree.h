@@ -68,6 +68,8 @@ struct tree_options {
 	bool only_copy;
 	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */
 	uint64_t term;    /* the leader's election term */
+	/* With FOLLOWS: shows for good the last state that this member has logged. See failover.h. */
+	uint32_t former_leader;
 	/* Optional: tells a follower without metadata whether its tree is really empty. */
 	enum tree_replica (*replica)(void *arg);
 	/* Replay even what points to missing data, for tree_missing_ranges(). Write nothing. */

@@ -205,9 +205,10 @@ struct cluster {
 	struct pooled_link pool[POOL_SIZE], lock_connection;
 	struct read_pool read_pools[MEMBERS_MAX];
 	pthread_cond_t pool_free, read_pool_free;
-	pthread_cond_t replicated;       /* replicated data has arrived */
-	_Atomic(uint64_t) read_until_ms; /* a copy of core.reads.until_ms, or 0; needs no lock */
-	_Atomic(uint64_t) arrivals;      /* see cluster_arrivals(); needs no lock */
+	pthread_cond_t replicated;        /* replicated data has arrived */
+	_Atomic(uint64_t) read_until_ms;  /* a copy of core.reads.until_ms, or 0; needs no lock */
+	_Atomic(uint64_t) admit_until_ms; /* see cluster_admit_change(); needs no lock */
+	_Atomic(uint64_t) arrivals;       /* see cluster_arrivals(); needs no lock */
 	bool barrier_stopped;
 	bool removed; /* as a peer has reported, since this member last heard a leader */
 	bool closing;

@@ -5,6 +5,8 @@
 #include <errno.h>
 
 #include "base/compare.h"
+#include "base/thread/waiting.h"
+#include "cluster/consensus/coordination.h"
 #include "cluster/consensus/read_lease.h"
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"
@@ -13,6 +15,9 @@ enum {
 	ASK_CALLER_MS = 1000,
 	/* For so long, one sleep covers the quorum and the holders of leases. Then a lag is timed. */
 	AWAIT_READERS_MS = 10,
+	ADMIT_POLL_MS = 50,
+	ADMIT_TIMEOUTS =
+		20, /* election timeouts; check-quorum normally ends the wait after three */
 };
 
 static struct cluster *cluster_of(struct remote_keeper *keeper)
@@ -164,6 +169,66 @@ int cluster_commit_point(struct cluster *cluster, const struct remote_caller *ca
 		waiter.point = core_want_point(&cluster->core);
 	cluster_wake_clients(cluster);
 	int r = wait_for(cluster, &waiter, err);
+	mutex_unlock(&cluster->lock);
+	return r;
+}
+
+/* ---- Admitting changes ----------------------------------------------------------------------- */
+
+/* Under LOCK. Without etcd, one of two voters is never replaced, so its changes are not in danger. */
+static uint64_t admits_until_ms(const struct core *core, uint64_t now_ms)
+{
+	const uint64_t silence_ms = max_u64(core->election_ms / 2, 3 * (uint64_t)CORE_PING_MS);
+	unsigned others = 0;
+
+	if (core->phase != CORE_LEADER)
+		return 0;
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		others += core_is_voter(core, core->peers[i].node);
+	if (others < cluster_config_majority(&core->state.config) && !core_is_paired(core))
+		return now_ms + silence_ms;
+	return core_majority_followed_ms(core, now_ms) + silence_ms;
+}
+
+/* Under LOCK. Why a change can wait no longer, or 0. */
+static int refuse_change(const struct cluster *cluster, const struct remote_caller *caller,
+			 uint64_t waited_ms, struct reterr *err)
+{
+	if (cluster->core.phase != CORE_LEADER)
+		return reterr_set(err, -EROFS,
+				  "this member is no longer the leader of its cluster: "
+				  "`protofs cluster status` shows which is");
+	if (cluster->barrier_stopped)
+		return reterr_set(err, -ECANCELED, "the store is being closed");
+	if (waited_ms >= ADMIT_TIMEOUTS * cluster->core.election_ms)
+		return reterr_set(err, -EROFS,
+				  "this leader accepts no changes until it reaches a majority: "
+				  "see `protofs cluster status`");
+	return caller->gone(caller->arg) ? interrupted(err) : 0;
+}
+
+int cluster_admit_change(struct cluster *cluster, const struct remote_caller *caller,
+			 struct reterr *err)
+{
+	const uint64_t began_ms = clock_now_ms();
+	uint64_t until_ms;
+	int r = 0;
+
+	if (began_ms < atomic_load(&cluster->admit_until_ms))
+		return 0;
+	mutex_lock(&cluster->lock);
+	for (;;) {
+		const uint64_t now_ms = clock_now_ms();
+		until_ms = admits_until_ms(&cluster->core, now_ms);
+		if (now_ms < until_ms ||
+		    (r = refuse_change(cluster, caller, now_ms - began_ms, err)) < 0)
+			break;
+		mutex_unlock(&cluster->lock);
+		waiting_begin();
+		clock_sleep_ms(ADMIT_POLL_MS);
+		mutex_lock(&cluster->lock);
+	}
+	atomic_store(&cluster->admit_until_ms, until_ms);
 	mutex_unlock(&cluster->lock);
 	return r;
 }

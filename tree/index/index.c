@@ -106,8 +106,11 @@ int index_insert(struct tree_index *index, struct slice items, size_t count, uin
 	rwlock_wrlock(&index->lock);
 	int r = memtable_reserve(index->memtable, count, items.size);
 	while (r == 0 && items.size > 0 && (r = item_take(&items, &item)) == 0) {
+		/* A former leader does not know yet which of its versions the cluster has kept. */
 		memtable_put(index->memtable, &item, seq,
-			     index->snapshot_count ? index->snapshots[0] : 0);
+			     index->options->former_leader ? seq - 1
+			     : index->snapshot_count       ? index->snapshots[0]
+							   : 0);
 		if (item.tombstone && key_type(item.key) == ITEM_NAME)
 			atomic_fetch_add(&index->deletions, 1);
 		if (item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)

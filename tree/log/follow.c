@@ -177,13 +177,29 @@ MUST_CHECK static int follow_header(struct tree_log *log, const struct log_heade
 	return r;
 }
 
+/* As header_newest(), but a former leader's tree skips the headers of other members. */
+MUST_CHECK static int header_to_follow(struct tree_log *log, struct log_header *ret,
+				       struct reterr *err)
+{
+	struct engine_segment_info info;
+
+	int r = header_newest(log, nullptr, ret, err);
+	while (r == 1 && log->options->former_leader) {
+		engine_segment_info(log->engine, ret->segment, &info);
+		if (info.node == log->options->former_leader)
+			break;
+		r = header_newest(log, &info.uuid, ret, err);
+	}
+	return r;
+}
+
 /* -EINPROGRESS: nothing has changed, and the newest header lacks segments. */
 MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 {
 	struct log_header newest;
 	bool fell_back = false;
 
-	int r = header_newest(log, NULL, &newest, err);
+	int r = header_to_follow(log, &newest, err);
 	if (r == 0 && log->seq > 0 && !engine_segment_find(log->engine, &log->previous))
 		return reset_to_empty(log);
 	if (r <= 0)
@@ -261,6 +277,8 @@ int log_follow(struct tree_log *log, struct reterr *err)
 
 	if (!log->options->follows || log->state == TREE_UNREACHABLE)
 		return -EINVAL;
+	if (log->options->former_leader && atomic_load(&log->whole))
+		return -EAGAIN;
 	mutex_lock(&log->follow_lock);
 	const int r = follow_pinned(log, &spare, &why);
 	mutex_unlock(&log->follow_lock);

@@ -9,6 +9,7 @@
 
 #include "tree/core.h"
 #include "tree/equality.h"
+#include "tree/failover.h"
 #include "tree/snapshot/snapshot_atoms.h"
 #include "tree/trail.h"
 
@@ -30,6 +31,7 @@ struct diff {
 	enum side side;                  /* on this side */
 	struct buf *out;
 	void (*drain)(void *arg);
+	path_change_fn *fn; /* if set, it gets each difference, and OUT is scratch space */
 	void *arg;
 	int result;
 };
@@ -80,6 +82,22 @@ MUST_CHECK static int push(struct diff *diff, const uint64_t inodes[SIDES], cons
 	return 0;
 }
 
+/* OUT has the line of one difference. */
+MUST_CHECK static int pass_on(const struct diff *diff, const uint64_t inodes[SIDES], uint32_t mode)
+{
+	const char *line = (const char *)diff->out->data;
+	const uint64_t same[SIDES] = {inodes[NEW], inodes[NEW]};
+	const struct path_change change = {.kind = line[0],
+					   .path = line + 1,
+					   .inode = inodes[NEW],
+					   .is_known = line[0] == '+' && !S_ISDIR(mode) &&
+						       is_modified(diff, same) == 0};
+
+	const int r = diff->fn(diff->arg, &change);
+	buf_clear(diff->out);
+	return r;
+}
+
 MUST_CHECK static int record(const struct diff *diff, const uint64_t inodes[SIDES],
 			     const char *name, uint32_t mode)
 {
@@ -94,7 +112,7 @@ MUST_CHECK static int record(const struct diff *diff, const uint64_t inodes[SIDE
 		r = buf_append(diff->out, "", 1);
 	if (r == 0 && diff->drain)
 		diff->drain(diff->arg);
-	return r;
+	return r == 0 && diff->fn ? pass_on(diff, inodes, mode) : r;
 }
 
 /* An entry that has changed its type counts as removed and added. */
@@ -199,7 +217,21 @@ MUST_CHECK static int compare(struct diff *diff)
 		r = walk(diff);
 	diff->trail = NULL;
 	free(trail.keys);
-	return r < 0 ? r : compare_roots(diff);
+	return r;
+}
+
+int tree_changes_after(struct tree *former, uint64_t seq, path_change_fn *fn, void *arg)
+{
+	CLEANUP(buf_done) struct buf line = {.max = TREE_REPORT_MAX};
+	struct diff diff = {.trees[NEW] = former, .out = &line, .fn = fn, .arg = arg};
+
+	int r = tree_open_past(former, seq, &diff.trees[OLD]);
+	if (r < 0)
+		return r;
+	/* A later checkpoint has dropped versions of the old state, and a trail would end at the gaps. */
+	r = former->log->replay.seq <= seq ? compare(&diff) : walk(&diff);
+	tree_free(diff.trees[OLD]);
+	return r;
 }
 
 int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, void (*drain)(void *arg),
@@ -225,6 +257,8 @@ int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, void (*dra
 	}
 	if (r == 0)
 		r = compare(&diff);
+	if (r == 0)
+		r = compare_roots(&diff);
 	for (int side = 0; side < SIDES; side++) {
 		if (diff.trees[side] == tree)
 			continue;
