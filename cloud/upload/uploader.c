@@ -17,6 +17,7 @@
 #include "base/cond.h"
 #include "base/model/remedy.h"
 #include "base/os/memory.h"
+#include "base/thread/periodic.h"
 #include "cloud/backend/pace.h"
 #include "cloud/upload/hurry.h"
 #include "cloud/upload/pressure.h"
@@ -444,6 +445,7 @@ static void stop_threads(struct uploader *u)
 	for (unsigned i = 0; i < u->thread_count; i++)
 		(void)pthread_join(u->threads[i], NULL);
 	u->thread_count = 0;
+	periodic_stop(&u->owner.worker);
 	/* Wait for cancelled callers to return. */
 	mutex_lock(&u->lock);
 	while (u->waiting > 0)

@@ -12,6 +12,7 @@
 #include "cloud/upload/exec/exec.h"
 #include "cloud/upload/gather.h"
 #include "cloud/upload/indexer.h"
+#include "cloud/upload/owner_check.h"
 #include "cloud/upload/plan/plan.h"
 #include "cloud/upload/usage.h"
 #include "cloud/upload/window.h"
@@ -63,6 +64,7 @@ struct uploader {
 	struct upload_census census;
 	struct upload_usage usage;
 	struct upload_indexer indexer;
+	struct owner_check owner;
 };
 
 uint64_t uploader_now_ms(const struct uploader *uploader);

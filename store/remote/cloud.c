@@ -15,6 +15,7 @@
 #include "cloud/manifest/timeline.h"
 #include "cloud/read/block_cache_ranges.h"
 #include "cloud/upload/claim.h"
+#include "cloud/upload/owner_check.h"
 #include "cloud/upload/pressure.h"
 #include "cloud/usage/metering.h"
 #include "engine/damage.h"
@@ -349,6 +350,12 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	int r = uploader_start(&cloud->source.source, cloud->remote, &options, err, &uploader);
 	if (r < 0)
 		return r;
+	r = owner_check_start(uploader);
+	if (r < 0) {
+		uploader_free(uploader);
+		return reterr_set(err, r, "cannot start the check for a take-over: %s",
+				  strerror(-r));
+	}
 	uploader_suspend(uploader, !settings_uploads(settings));
 	uploader_expect(uploader, &cloud->expected);
 	if (cloud->may_refill)

@@ -8,6 +8,7 @@
 #include "cloud/backend/limiting.h"
 #include "cloud/keys/key_audit.h"
 #include "cloud/upload/hurry.h"
+#include "cloud/upload/owner_check.h"
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/usage/metering.h"
 #include "engine/engine.h"
@@ -304,6 +305,14 @@ static int fs_warm(void *arg, const struct uuid *segment, uint64_t offset, uint6
 	return store_cloud_classify_missing(cloud, segment, r, err);
 }
 
+static void fs_check_owner(void *arg)
+{
+	struct store_cloud *cloud = arg;
+
+	if (cloud->uploader)
+		uploader_check_owner(cloud->uploader);
+}
+
 static void fs_stop_waiting(void *arg)
 {
 	struct store_cloud *cloud = arg;
@@ -361,6 +370,7 @@ void store_cloud_init_fs(struct store_cloud *cloud)
 		.warm = fs_warm,
 		.relay = store_cloud_relay,
 		.cache = &store_cloud_cache_backend,
+		.check_owner = fs_check_owner,
 		.stop = fs_stop_waiting,
 		.arg = cloud,
 	};

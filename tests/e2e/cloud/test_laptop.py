@@ -1,5 +1,6 @@
 """claim=always and upload=no: the same two commands on every machine, online or not."""
 import contextlib
+import errno
 import json
 import os
 import pty
@@ -9,10 +10,11 @@ import threading
 
 import pytest
 
-from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_in, children_of, detach, has_ended, is_mounted, protofs, read,
-                 read_text, temporary_dir, wait_for, write)
+from lib import (PATIENCE, PROTOFS, SEED, check, check_eq, check_errno, check_in, children_of, detach, has_ended, is_mounted,
+                 protofs, read, read_text, temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
+from wall_clock import WallClock
 
 URL = "s3://bucket/data"
 
@@ -392,3 +394,46 @@ def test_a_mount_of_another_users_files_names_force_owner(site):
     check_eq("-o force_owner" in said, not os.access(a.mnt, os.W_OK), f"whether it advises in '{said}'")
     a.umount()
     check("force_owner" not in a.mount().err, "it advises the owner")
+
+
+def create_with_clock(machine):
+    """A suspend shows as a jump of the wall clock, while the monotonic clock stands still."""
+    clock = WallClock(f"{machine.store}.clock")
+    machine.env |= clock.env
+    machine.create("--claim=always")
+    machine.save("notes")
+    machine.run("flush", machine.mnt)
+    return clock
+
+
+def test_the_first_write_after_a_pause_finds_a_take_over(site):
+    _, a, b = site
+    clock = create_with_clock(a)
+    with open(f"{a.mnt}/notes", "ab", buffering=0) as notes:
+        b.mount("--take-over")
+        clock.set(15)  # too little for the check of an idle mount
+        check_errno(errno.EROFS, "a write", notes.write, b"doomed")
+    a.has("notes")
+
+
+def test_an_idle_owner_notices_a_take_over(site):
+    _, a, b = site
+    clock = create_with_clock(a)
+    b.mount("--take-over")
+    clock.set(3600)
+    wait_for(lambda: a.status()["health"]["state"] == "failed", "the health shows the take-over")
+
+
+def test_writes_after_a_pause_go_on_while_the_bucket_is_silent(site):
+    server, a, _ = site
+    clock = create_with_clock(a)
+    answers = threading.Event()
+    server.fault("hold", until=answers, times=None)
+    try:
+        for pause in range(1, 4):
+            clock.set(pause * 15)
+            for number in range(20):
+                a.save(f"offline-{pause}-{number}")
+    finally:
+        answers.set()
+    a.run("flush", a.mnt)
