@@ -889,7 +889,7 @@ struct engine_fsck_options {
 			 */
 			uint64_t (*required)(void *arg, const struct uuid *segment,
 					     bool end_damaged);
-			/* Optional, with REPAIR. Called for bytes with neither a checksum nor a copy. */
+			/* Optional, with REPAIR. Called for bytes that no checksum confirms. */
 			void (*unverified)(void *arg, const struct uuid *segment, uint64_t from,
 					   uint64_t to);
 			/*
@@ -918,11 +918,14 @@ struct engine_fsck_options {
 			/*
 			 * How many of the COPIES_VERIFIED are backups, which come first. A backup may
 			 * hold an older segment with the same UUID, so it replaces only bytes whose
-			 * checksum it matches, and does not extend a sealed segment.
+			 * checksum it matches, and does not extend a sealed segment. It supplies missing
+			 * bytes without a checksum only with CONFIRMED or ALLOW_DATA_LOSS.
 			 */
 			size_t backup_count;
 			/* Optional, with BACKUP_COUNT. Like KNOWN, without what only a backup has. */
 			uint64_t (*uploaded)(void *arg, const struct uuid *segment);
+			/* Optional, likewise. The length of the backup's SEGMENT that the remote's checksum confirms. */
+			uint64_t (*confirmed)(void *arg, const struct uuid *segment);
 		};
 	};
 };

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "admin/check/reuse.h"
 #include "admin/restore/restore_from.h"
 #include "engine/engine.h"
 #include "store/store.h"
@@ -19,7 +18,6 @@ struct fsck_backup {
 	struct restore_from *from;
 	struct reterr error;         /* see fsck_backup_error() */
 	struct segment_range listed; /* the segment that was last looked up in the list */
-	struct fsck_reuses reuses;
 };
 
 /* ---- Lengths -------------------------------------------------------------------------------- */
@@ -56,8 +54,6 @@ uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segme
 	struct restore_coverage coverage = {0};
 	struct reterr why = {0};
 
-	if (fsck_reuses_find(&backup->reuses, segment))
-		return 0;
 	const int r = find_coverage(backup, segment, &coverage, &why);
 	if (r < 0)
 		(void)reterr_set(&backup->error, r, "the backup cannot be read: %s",
@@ -98,17 +94,6 @@ static int keep_verifiable(struct fsck_backup *backup, struct segment_range *ran
 	return 0;
 }
 
-static int check_not_reused(struct fsck_backup *backup, const struct uuid *segment,
-			    struct reterr *err)
-{
-	struct fsck_reuse *reuse = fsck_reuses_find(&backup->reuses, segment);
-
-	if (!reuse)
-		return 0;
-	fsck_reuse_report(reuse);
-	return reterr_set(err, -ENOENT, "the backup may have an older segment with this UUID");
-}
-
 static int read_verified(struct remote_reader *reader, const struct uuid *segment, void *data,
 			 size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
@@ -116,8 +101,6 @@ static int read_verified(struct remote_reader *reader, const struct uuid *segmen
 	struct segment_range range = {*segment, offset, offset + size};
 
 	int r = keep_verifiable(backup, &range, err);
-	if (r == 0)
-		r = check_not_reused(backup, segment, err);
 	if (r == 0)
 		r = restore_from_read_intact(backup->from, &range, data, &size, err);
 	if (r < 0)
@@ -198,17 +181,10 @@ int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *
 	return 0;
 }
 
-int fsck_backup_find_reuses(struct fsck_backup *backup, const char *path, struct disk *disk,
-			    const struct uuid *store, struct reterr *err)
-{
-	return fsck_reuses_load(disk, store, backup->from, path, &backup->reuses, err);
-}
-
 void fsck_backup_close(struct fsck_backup *backup)
 {
 	if (!backup)
 		return;
 	backup->from->ops->close(backup->from);
-	fsck_reuses_done(&backup->reuses);
 	free(backup);
 }

@@ -15,7 +15,6 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
-struct disk;
 struct engine_root;
 struct fsck_backup;
 struct root_history;
@@ -24,11 +23,6 @@ struct store_description;
 /* Errors as restore_from_backup(). */
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
 void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
-
-/* Call it before any read. Only the raw reader then supplies a segment whose UUID STORE has reused. */
-MUST_CHECK int fsck_backup_find_reuses(struct fsck_backup *backup, const char *path,
-				       struct disk *disk, const struct uuid *store,
-				       struct reterr *err);
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* NULL: it has none */
@@ -41,7 +35,7 @@ MUST_CHECK int fsck_backup_roots(struct fsck_backup *backup, const char *path,
 				 const struct store_description *store, struct engine_root *ret,
 				 const struct root_history **ret_history, struct reterr *err);
 
-/* The number of bytes of SEGMENT that the backup's checksums cover; 0 if its UUID was reused. */
+/* The number of bytes of SEGMENT that the backup's checksums cover. */
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment);
 /* Fails if fsck_backup_length() has returned 0 because of an I/O error. */
 MUST_CHECK int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err);

@@ -4,6 +4,9 @@
 #include <errno.h>
 
 #include "admin/check/backup.h"
+#include "base/compare.h"
+#include "cloud/manifest/segment_checksum.h"
+#include "engine/fetch.h"
 #include "store/attach/attach.h"
 #include "store/follow/catch_up.h"
 #include "store/remote/cloud.h"
@@ -64,6 +67,7 @@ void fsck_copies_done(struct fsck_copies *copies)
 	store_cloud_stop(copies->cloud);
 	store_cloud_free(copies->cloud);
 	fsck_journal_done(&copies->journal);
+	restore_point_done(&copies->point);
 	*copies = (struct fsck_copies){0};
 }
 
@@ -97,4 +101,42 @@ int fsck_copies_list_bucket(struct fsck_copies *copies, const struct store *stor
 
 	const int r = find_own_point(copies, store, &point, err);
 	return r < 0 ? r : catch_up_describe(&point, ret, ret_count, err);
+}
+
+static int add_to_checksum(void *arg, struct slice bytes)
+{
+	segment_checksum_add(arg, bytes.data, bytes.size);
+	return 0;
+}
+
+static uint64_t compare_with_manifest(struct fsck_copies *copies, const struct uuid *segment)
+{
+	CLEANUP(segment_checksum_done) struct segment_checksum sum = {};
+	struct remote_reader *reader = fsck_backup_verified(copies->backup);
+	const struct fetch backup = {.copies = &reader, .count = 1, .segment = segment};
+	const struct restore_segment *listed =
+		SEARCH(segment, copies->point.segments, copies->point.segment_count, compare_uuids);
+	uint64_t at = 0;
+
+	/* A missing object clears SUMMED, but not SUM. An unknown one matches nothing. */
+	if (!listed || segment_checksum_init(&sum, listed->length_manifest) < 0 ||
+	    fetch_range(&backup, &at, listed->length_manifest, add_to_checksum, &sum,
+			&(struct reterr){}) < 0)
+		return 0;
+	return segment_checksum_differs(&sum, &listed->sum) ? 0 : at;
+}
+
+uint64_t fsck_copies_confirmed(struct fsck_copies *copies, const struct store *store,
+			       const struct uuid *segment)
+{
+	if (!copies->has_point &&
+	    find_own_point(copies, store, &copies->point, &(struct reterr){}) < 0) {
+		restore_point_done(&copies->point);
+		copies->point = (struct restore_point){};
+	}
+	copies->has_point = true;
+	if (!uuid_equal(segment, &copies->confirmed.segment))
+		copies->confirmed =
+			(struct segment_range){*segment, 0, compare_with_manifest(copies, segment)};
+	return copies->confirmed.to;
 }

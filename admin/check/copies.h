@@ -13,6 +13,7 @@
 #include "admin/check/journal.h"
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "cloud/cloud.h"
 #include "store/config/settings.h"
 #include "store/store.h"
 
@@ -29,6 +30,11 @@ struct fsck_copies {
 	struct fsck_journal journal;
 	struct fsck_backup *backup;
 	struct store_cloud *cloud;
+
+	/* For fsck_copies_confirmed(): the bucket's state, empty if it is unusable, and the last result. */
+	bool has_point;
+	struct restore_point point;
+	struct segment_range confirmed;
 };
 
 /*
@@ -42,6 +48,12 @@ void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
 /* The length that SEGMENT once had; 0 if unknown. */
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment);
+/*
+ * How many bytes of SEGMENT in the backup match the checksum in the manifests of STORE's bucket. Reads
+ * them all. 0 if it cannot tell.
+ */
+uint64_t fsck_copies_confirmed(struct fsck_copies *copies, const struct store *store,
+			       const struct uuid *segment);
 
 /*
  * Lists the segments that the store on DISK, in directory PATH, has in its bucket. The caller frees

@@ -107,10 +107,6 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	if (r == 0)
 		r = fsck_copies_open(&session->store, options->mode != FSCK_CHECK, options->from,
 				     &session->copies, err);
-	if (r == 0 && options->from && !options->trusts_backup)
-		r = fsck_backup_find_reuses(session->copies.backup, options->from,
-					    session->store.disk, &session->copies.description.uuid,
-					    err);
 	if (r < 0)
 		fsck_session_end(session);
 	return r;
@@ -186,6 +182,13 @@ static uint64_t on_uploaded(void *arg, const struct uuid *segment)
 	const struct fsck_session *session = arg;
 
 	return fsck_journal_length(&session->copies.journal, segment);
+}
+
+static uint64_t on_confirmed(void *arg, const struct uuid *segment)
+{
+	struct fsck_session *session = arg;
+
+	return fsck_copies_confirmed(&session->copies, &session->store, segment);
 }
 
 static const struct uuid *on_next_uploaded(void *arg, size_t *cursor, bool *ret_of_tree)
@@ -280,6 +283,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 	options->backup_count = session->copies.backup ? 1 : 0;
 	options->known = on_known;
 	options->uploaded = on_uploaded;
+	options->confirmed = on_confirmed;
 	options->required = on_required;
 	options->list_remote = on_list_remote;
 	options->next_uploaded = on_next_uploaded;

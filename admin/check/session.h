@@ -43,9 +43,8 @@ struct fsck_session_options {
 	bool hides_fixed; /* do not log what is repaired without loss */
 	bool refill;      /* an empty bucket is the right one */
 	enum fsck_mode mode;
-	unsigned allowed;   /* enum fsck_loss */
-	const char *from;   /* a backup; NULL: none */
-	bool trusts_backup; /* no UUID was reused since FROM was made */
+	unsigned allowed; /* enum fsck_loss */
+	const char *from; /* a backup; NULL: none */
 };
 
 struct fsck_session {
@@ -57,7 +56,7 @@ struct fsck_session {
 	struct fsck_newest_root root_before; /* when engine_fsck() began */
 	struct segment_ranges lost_before;   /* when the session began */
 	struct segment_ranges damaged;       /* corrupt or missing, and neither restored nor lost */
-	struct segment_ranges unverified;    /* kept, with neither a checksum nor a copy */
+	struct segment_ranges unverified; /* kept or restored, though no checksum confirms them */
 	/* What the tree needs beyond the ends of segments; loaded on demand. */
 	struct segment_ranges referenced[FSCK_REFERENCE_KINDS];
 	bool referenced_known[FSCK_REFERENCE_KINDS];

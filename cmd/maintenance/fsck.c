@@ -48,11 +48,8 @@ static const struct command_option fsck_options[] = {
 	{"from", 'f', "DIR", 0,
 	 "With --repair or --allow-data-loss: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
 	 FIELD(fsck, options.from)},
-	{"trust-backup", 0, NULL, 0,
-	 "With --from: confirm that the backup has the store's segments, although it is older than they are",
-	 FIELD(fsck, options.trusts_backup)},
 	{"allow-data-loss", 0, NULL, 0,
-	 "List the files whose bytes no copy has. With --repair, give up those bytes for good; with --cloud, also those that the bucket has lost",
+	 "List the files whose bytes no copy has. With --repair, give up those bytes for good, and keep or restore those that no checksum confirms; with --cloud, also those that the bucket has lost",
 	 FIELD(fsck, allow_loss)},
 	{"attach-bucket", 0, NULL, 0,
 	 "With --cloud --repair: confirm that the empty bucket is the right one, and upload everything again",
@@ -86,8 +83,6 @@ static void check_arguments(struct argp_state *state)
 		options->mode = fsck->repair ? FSCK_REPAIR : FSCK_DRY_RUN;
 	if (options->from && options->mode == FSCK_CHECK)
 		argp_error(state, "--from requires --repair, or --allow-data-loss for a dry run");
-	if (options->trusts_backup && !options->from)
-		argp_error(state, "--trust-backup requires --from");
 	if (options->allowed == FSCK_LOSS_LOCAL && !fsck->repair)
 		argp_error(state, "--accept requires --repair");
 	if (options->allowed == FSCK_LOSS_CLOUD && !(fsck->cloud && fsck->repair))
@@ -288,10 +283,10 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 				: "");
 	if (result->segments_undecided)
 		log_error(
-			"'%s': the repair has stopped, and has given up nothing: a part without a valid "
-			"checksum table has unverified or missing bytes. Repeat it with `--from DIR` if "
+			"'%s': the repair has stopped, and has given up nothing: some bytes are missing, "
+			"or no checksum confirms them. Repeat it with `--from DIR` if "
 			"you have %s backup. Otherwise `--allow-data-loss` keeps the unverified bytes "
-			"as they are, and gives up the missing ones",
+			"as they are, takes the missing ones from the backup, and gives up the rest",
 			fsck->options.store, fsck->options.from ? "another" : "a");
 	else if (result->pages_damaged)
 		log_error("'%s': corrupt bytes in a sealed part can only be repaired from a copy: "

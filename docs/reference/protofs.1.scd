@@ -632,6 +632,7 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 
 *-f*, *--from* _DIR_
 	A backup or another mount to repair from. Implies reading every byte; only data that matches its checksums is taken.
+	A client's segment must also match a checksum of the store or the bucket, unless you add *--allow-data-loss*.
 
 *-c*, *--cloud*
 	Also check each object's size and checksum. With *--repair*, upload missing ones again and, as the owner, corrupt ones and lost
@@ -639,11 +640,6 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 
 *--claim*
 	With *--repair*, claim the bucket of a released store, and release it afterwards. *--cloud* and *--allow-data-loss* imply it.
-
-*--trust-backup*
-	With *--from*: confirm that the backup has the store's segments, although
-	it is older than they are, as after it was copied back into a mount.
-	Without this, the repair assumes that a client has reused their UUIDs.
 
 *--attach-bucket*
 	With *--cloud --repair*, confirm that the empty bucket is the right one, and upload everything again. Run it on the last
@@ -654,7 +650,8 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 	With *--repair*, *give up for good* all bytes that no copy has, the changes after a gap in the metadata log and, with
 	*--cloud*, data that the bucket has lost. Without *--repair*, name exactly what that would lose; this dry run keeps its
 	writes in *TMPDIR*. Reads every local byte. *-a*, *--accept* allows only local losses, and *-g*, *--give-up* only the bucket's.
-	It also lets the repair give new checksums to bytes that have neither a checksum nor a copy; their files are named as unverified.
+	It also lets the repair give new checksums to bytes that have neither a checksum nor a copy, and take
+	bytes from *--from* that no checksum confirms. Both are named as unverified, and the exit status is 3.
 
 ## scrub [-c|--cloud [--quick]]
 

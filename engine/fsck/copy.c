@@ -33,12 +33,25 @@ static struct fetch copies_of(const struct fsck *f, const struct uuid *segment,
 			      const struct hash *checksum)
 {
 	const size_t count = checksum ? f->options.copy_count : f->options.copies_verified;
+	const size_t skipped = !checksum && f->skips_backups ? f->options.backup_count : 0;
 
-	return (struct fetch){.copies = f->options.copies,
-			      .count = f->options.repair ? count : 0,
+	return (struct fetch){.copies = skipped ? f->options.copies + skipped : f->options.copies,
+			      .count = f->options.repair ? count - skipped : 0,
 			      .segment = segment,
 			      .checksum = checksum,
 			      .lost = &f->damage.lost};
+}
+
+/* The copies that are no backups. */
+static struct fetch bucket_of(const struct fsck *f, const struct uuid *segment)
+{
+	struct fetch copies = copies_of(f, segment, nullptr);
+
+	if (copies.count > 0 && !f->skips_backups) {
+		copies.copies += f->options.backup_count;
+		copies.count -= f->options.backup_count;
+	}
+	return copies;
 }
 
 static bool read_download(const struct fsck *f, const struct segment_range *range, uint8_t *data,
@@ -68,20 +81,37 @@ int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t 
 
 bool fsck_backup_may_be_older(const struct fsck *f, const struct fsck_segment *segment)
 {
-	/* The tree never reuses a UUID. */
-	return f->options.backup_count > 0 &&
-	       !engine_class_is_tree((enum engine_class)segment->record.class);
+	const enum engine_class class = segment->record.class;
+	/* The engine and the tree choose new UUIDs. Only an intact catalogue tells their atoms from a client's. */
+	const bool has_new_uuid = engine_class_is_tree(class) ||
+				  (class < ENGINE_CLASS_FOREIGN && !f->catalogue_damaged);
+
+	return f->options.backup_count > 0 && !has_new_uuid;
+}
+
+int fsck_needs_backup(struct fsck *f, const struct fsck_segment *segment,
+		      const struct segment_range *range)
+{
+	const struct fetch bucket = bucket_of(f, &range->segment);
+	struct reterr why = {};
+	uint64_t at = range->from;
+
+	if (!f->options.repair || segment->backup_differs || !fsck_backup_may_be_older(f, segment))
+		return 0;
+	const int r =
+		fetched(f, fetch_range(&bucket, &at, range->to, nullptr, nullptr, &why), &why);
+	if (r != 0)
+		return r < 0 ? r : 0;
+	return !f->options.known || at < fsck_known_length(f, &range->segment);
 }
 
 int fsck_read_bucket(struct fsck *f, const struct segment_range *range, uint8_t *data)
 {
-	struct fetch copies = copies_of(f, &range->segment, NULL);
+	const struct fetch copies = bucket_of(f, &range->segment);
 	struct reterr why = {0};
 
-	if (copies.count <= f->options.backup_count)
+	if (copies.count == 0)
 		return 0;
-	copies.copies += f->options.backup_count;
-	copies.count -= f->options.backup_count;
 	return fetched(
 		f, fetch_bytes(&copies, data, (size_t)(range->to - range->from), range->from, &why),
 		&why);

@@ -38,6 +38,7 @@ struct fsck_segment {
 	uint64_t needed;     /* a length that is proved to have been durable */
 	bool filled;         /* has new parts that the catalogue does not know yet */
 	bool adopted;        /* it had no record, so its state is unknown */
+	bool backup_differs; /* the backup has another segment with this UUID */
 	bool half_import;    /* the last surviving record shows an unfinished import */
 };
 
@@ -70,6 +71,7 @@ struct fsck {
 	bool roots_damaged;
 	bool root_broken;          /* a recent root refers to missing data */
 	uint64_t torn_root;        /* the newest root, if a crash tore its publication; else 0 */
+	bool skips_backups;        /* reads without a checksum do; set only within rebuild.c */
 	struct reterr unreachable; /* set if a needed copy is unreachable; aborts the repair */
 	int stopped;               /* error from fetching the data that a root needs */
 	uint64_t done, total;      /* bytes, for progress */
@@ -170,6 +172,9 @@ MUST_CHECK int fsck_read_copies(struct fsck *f, const struct segment_range *rang
 				const struct hash *checksum);
 /* Whether a backup may hold a removed segment whose UUID SEGMENT has reused. A bucket never does. */
 bool fsck_backup_may_be_older(const struct fsck *f, const struct fsck_segment *segment);
+/* Returns 1 if the bucket lacks bytes of RANGE, and only such a backup may have them. */
+MUST_CHECK int fsck_needs_backup(struct fsck *f, const struct fsck_segment *segment,
+				 const struct segment_range *range);
 /* Like fsck_read_copies() without a checksum, but leaves the backups out. */
 MUST_CHECK int fsck_read_bucket(struct fsck *f, const struct segment_range *range, uint8_t *data);
 /* Passes RANGE to FN, as far as the copies have it. */
@@ -238,6 +243,9 @@ void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Passes RANGE, which may be empty, to the option `unverified`. */
 void fsck_unverified_range(struct fsck *f, const struct segment_range *range);
+/* Reports that RANGE was taken from a backup unconfirmed. Without ALLOW_DATA_LOSS, stops the repair instead. */
+void fsck_unconfirmed(struct fsck *f, struct fsck_segment *segment,
+		      const struct segment_range *range);
 /* Reports BYTES of PART as unverified: a finding with the code -ENODATA, fixed if loss is allowed. */
 void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t bytes);
 

@@ -419,7 +419,7 @@ static void report_differing_backup(struct fsck *f, const struct segment_range *
 	part_path(PART_DATA, &part->segment, part->from, path);
 	fsck_damage(
 		f,
-		"%s: the backup differs, but may be of an older segment with this UUID. If the backup is right, move this file out of the store, and repeat the repair",
+		"%s: the backup differs, but may be of an older segment with this UUID. If the backup is right, move this file out of the store, and repeat the repair with --allow-data-loss",
 		path);
 }
 
@@ -552,6 +552,7 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 
 struct open_check {
 	struct fsck *f;
+	struct fsck_segment *segment;
 	unsigned faults;        /* gaps, and a failed replay */
 	uint64_t verified_from; /* the end of the last gap */
 };
@@ -585,7 +586,13 @@ static int note_gap(void *arg, const struct part_scan *scan, const struct part_g
 	report_commit(check->f, &scan->segment, gap->from, gap->unreadable);
 	fsck_set_corrupt(check->f, &range);
 	fsck_damaged_range(check->f, &range);
-	return 0;
+	/* The repair would give these bytes up for good, although the backup may have them. */
+	const int r = gap->checksum || check->f->options.allow_data_loss
+			      ? 0
+			      : fsck_needs_backup(check->f, check->segment, &range);
+	if (r > 0)
+		fsck_unconfirmed(check->f, check->segment, &range);
+	return r < 0 ? r : 0;
 }
 
 /*
@@ -613,7 +620,7 @@ static int replay_logged(struct open_check *check, const struct part_scan *scan)
 
 static int check_commits(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)
 {
-	struct open_check check = {.f = f, .verified_from = scan->start};
+	struct open_check check = {.f = f, .segment = segment, .verified_from = scan->start};
 	char text[UUID_TEXT_LENGTH + 1];
 	uint64_t size = 0;
 

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/scan.h"
 
@@ -148,7 +149,7 @@ static int add_part(struct fsck *f, struct fsck_segment *segment, uint64_t to, e
 	return 1;
 }
 
-int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+static int fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
 	const uint64_t from = segment->length;
 
@@ -164,14 +165,74 @@ int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 	return r < 0 ? r : 0;
 }
 
+/* The copies lack the byte after SEGMENT. Ends HOLE where they resume, unless they are of another segment. */
+static int find_hole(struct fsck *f, const struct fsck_segment *segment, struct segment_range *hole)
+{
+	const int r = fsck_copy_differs(f, segment);
+
+	hole->from = segment->length;
+	return r == 0 ? fsck_measure_hole(f, hole) : r < 0 ? r : 0;
+}
+
+/* As fsck_needs_backup(), for RANGE that follows SEGMENT. A backup that contradicts SEGMENT has nothing. */
+static int backup_may_continue(struct fsck *f, struct fsck_segment *segment,
+			       const struct segment_range *range)
+{
+	int r = fsck_needs_backup(f, segment, range);
+	if (r <= 0)
+		return r;
+	r = fsck_copy_differs(f, segment);
+	segment->backup_differs = r > 0;
+	return r < 0 ? r : !r;
+}
+
+/* Fills the bucket's HOLE from a backup that may be older. Returns 1 if it has taken any bytes. */
+static int fill_from_backup(struct fsck *f, struct fsck_segment *segment, struct segment_range hole)
+{
+	int r = backup_may_continue(f, segment, &hole);
+	if (r <= 0)
+		return r;
+	const uint64_t confirmed =
+		f->options.confirmed ? f->options.confirmed(f->options.arg, &hole.segment) : 0;
+	if (confirmed <= hole.from && !f->options.allow_data_loss) {
+		fsck_unconfirmed(f, segment, &hole);
+		return 0;
+	}
+	r = fill(f, segment, confirmed > hole.from ? min_u64(confirmed, hole.to) : hole.to);
+	hole.to = segment->length;
+	if (confirmed <= hole.from && hole.from < hole.to)
+		fsck_unconfirmed(f, segment, &hole);
+	return r < 0 ? r : hole.from < hole.to;
+}
+
+int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+{
+	int r = 1;
+
+	if (!fsck_backup_may_be_older(f, segment))
+		return fill(f, segment, to);
+	while (r > 0 && segment->length < to) {
+		struct segment_range hole = {.segment = segment->record.uuid, .to = to};
+
+		f->skips_backups = true;
+		r = fill(f, segment, to);
+		if (r == 0 && segment->length < to)
+			r = find_hole(f, segment, &hole);
+		f->skips_backups = false;
+		if (r == 0 && segment->length < to)
+			r = fill_from_backup(f, segment, hole);
+	}
+	return r < 0 ? r : 0;
+}
+
 /* Gives up the next bytes, as far as the copies lack them, and restores what follows up to TO. */
 static int pass_hole(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
 	struct segment_range hole = {segment->record.uuid, segment->length, to};
 
-	int r = fsck_copy_differs(f, segment);
-	if (r == 0)
-		r = fsck_measure_hole(f, &hole);
+	f->skips_backups = segment->backup_differs;
+	int r = find_hole(f, segment, &hole);
+	f->skips_backups = false;
 	while (r >= 0 && segment->length < hole.to)
 		r = add_part(f, segment, hole.to, FILL_AS_LOST);
 	return r < 0 ? r : fsck_fill(f, segment, to);
@@ -262,17 +323,35 @@ static int replace_piece(struct new_part *part, const struct part_scan *scan,
 	return hole.from < hole.to ? new_part_skip(part, hole.to) : 0;
 }
 
+/* GAP has lost its checksum. */
+static int replace_unchecked(struct new_part *part, const struct part_scan *scan,
+			     const struct part_gap *gap)
+{
+	const struct segment_range range = {scan->segment, gap->from, gap->to};
+	struct fsck *f = part->f;
+
+	int r = f->options.allow_data_loss ? backup_may_continue(f, part->segment, &range) : 0;
+	if (r < 0)
+		return r;
+	if (r > 0)
+		fsck_unconfirmed(f, part->segment, &range);
+	f->skips_backups = r == 0 && fsck_backup_may_be_older(f, part->segment);
+	r = fsck_copy_differs(f, part->segment);
+	if (r > 0)
+		r = new_part_skip(part, gap->to);
+	while (r == 0 && part->end < gap->to)
+		r = replace_piece(part, scan, gap);
+	f->skips_backups = false;
+	return r;
+}
+
 static int replace_gap(void *arg, const struct part_scan *scan, const struct part_gap *gap)
 {
 	struct new_part *part = arg;
 	const struct segment_range range = {scan->segment, gap->from, gap->to};
 
 	part->segment->length = gap->from;
-	int r = gap->checksum ? 0 : fsck_copy_differs(part->f, part->segment);
-	if (r > 0)
-		r = new_part_skip(part, gap->to);
-	while (r == 0 && part->end < gap->to)
-		r = replace_piece(part, scan, gap);
+	int r = gap->checksum ? replace_piece(part, scan, gap) : replace_unchecked(part, scan, gap);
 	return r < 0 ? r : fsck_keep_bytes(part->f, scan->file, gap->from - gap->position, &range);
 }
 

@@ -71,3 +71,29 @@ void fsck_unverified(struct fsck *f, const struct segment_range *part, uint64_t 
 	if (f->options.found && f->pass == FSCK_PASS_CHECK)
 		f->options.found(f->options.arg, &finding, f->options.allow_data_loss);
 }
+
+void fsck_unconfirmed(struct fsck *f, struct fsck_segment *segment,
+		      const struct segment_range *range)
+{
+	const bool is_taken = f->options.allow_data_loss;
+	char text[UUID_TEXT_LENGTH + 1];
+	struct reterr finding;
+
+	if (!is_taken && segment->undecided)
+		return;
+	(void)reterr_set(&finding, -ENODATA,
+			 "segment %s: no checksum confirms the backup's bytes from %" PRIu64
+			 " on, which may be of an older segment with this UUID. %s",
+			 uuid_format(&range->segment, text), range->from,
+			 is_taken ? "They are taken unverified" : "--allow-data-loss takes them");
+	if (f->options.found)
+		f->options.found(f->options.arg, &finding, is_taken);
+	if (is_taken && f->options.unverified)
+		f->options.unverified(f->options.arg, &range->segment, range->from, range->to);
+	if (is_taken)
+		return;
+	segment->undecided = true;
+	f->result.segments_undecided++;
+	f->result.problems++;
+	f->result.unmended++;
+}

@@ -266,8 +266,9 @@ static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_
 			 "segment %s: bytes %" PRIu64 " to %" PRIu64
 			 ", which were uploaded or being uploaded, are missing here%s",
 			 uuid_format(&segment->record.uuid, text), segment->length, known,
-			 f->options.repair ? ", and no copy has them"
-					   : "; the next mount tries to restore them");
+			 lost                ? ", and no copy has them"
+			 : f->options.repair ? ""
+					     : "; the next mount tries to restore them");
 	f->result.problems++;
 	if (f->options.found)
 		f->options.found(f->options.arg, &finding, lost);
@@ -283,7 +284,8 @@ static uint64_t known_length(const struct fsck *f, const struct fsck_segment *se
 	const bool has_exact_length = record->state == CATALOGUE_SEALED && !f->catalogue_damaged &&
 				      !f->catalogue_torn;
 
-	if (!has_exact_length || !fsck_backup_may_be_older(f, segment))
+	if (!segment->backup_differs &&
+	    (!has_exact_length || !fsck_backup_may_be_older(f, segment)))
 		return fsck_known_length(f, &record->uuid);
 	return f->options.uploaded ? f->options.uploaded(f->options.arg, &record->uuid) : 0;
 }
@@ -293,7 +295,7 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 {
 	struct catalogue_record *record = &segment->record;
 	const bool sealed_state = record->state == CATALOGUE_SEALED;
-	const uint64_t known = known_length(f, segment);
+	uint64_t known = known_length(f, segment);
 	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
 	const uint64_t begun = record->length + (!sealed_state && record->flags & CATALOGUE_BEGUN);
 	const uint64_t recorded = !sealed_state && record->durable > begun ? record->durable
@@ -304,6 +306,7 @@ static int check_length(struct fsck *f, struct fsck_segment *segment)
 	int r = fsck_fill(f, segment, known > recorded ? known : recorded);
 	if (r < 0)
 		return r;
+	known = known_length(f, segment); /* the backup may have turned out to differ */
 	guard_sealed(f, segment, record->length);
 	f->result.logs_refilled += !sealed_state && segment->end_unknown && segment->filled &&
 				   record->class == ENGINE_CLASS_TREE_LOG;

@@ -253,7 +253,7 @@ def test_what_is_gone_is_taken_from_a_backup():
         part = store.parts(name)[0]
         os.truncate(part, os.path.getsize(part) // 2)
 
-    for harm, killed in (gone, False), (short, False), (short, True):
+    for harm, killed, has_checksums in (gone, False, False), (short, False, True), (short, True, False):
         with Store(*GEOMETRY) as store, store.mount() as mnt:
             truth = Truth(mnt)
             name = truth.order[0]
@@ -263,7 +263,10 @@ def test_what_is_gone_is_taken_from_a_backup():
             protofs("backup", mnt, backup)
             mnt.kill9() if killed else mnt.umount()
             harm(store, name)
-            check_in("restored from", store.fsck("--repair", "--from", backup).err, "fsck")
+            done = store.fsck("--repair", "--from", backup, ok=0 if has_checksums else 1)
+            if not has_checksums:
+                done = store.fsck("--repair", "--from", backup, "--allow-data-loss", ok=3)
+            check_in("restored from", done.err, "fsck")
             check(not os.path.exists(store / "lost+found"), "something was cut")
             store.fsck("--deep")
             mnt.start()

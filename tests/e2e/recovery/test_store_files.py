@@ -19,7 +19,7 @@ FAULTS = {"sector": lambda path: spoil(path, 4096 if "catalogue" in os.path.base
           "short": lambda path: os.truncate(path, min(os.path.getsize(path) // 2, 200)),
           "empty": lambda path: os.truncate(path, 0),
           "missing": os.unlink}
-OLDER_SEGMENT = "the backup records an older segment with this UUID"
+UNCONFIRMED = "no checksum confirms the backup's bytes"
 SOURCE = Path(__file__).parents[3] / "store/files.c"
 Row = collections.namedtuple("Row", "name kind fields")
 TABLE = [Row(*row) for row in re.findall(r'\{"(.+?)", STORE_FILE_(\w+),([^}]*)', SOURCE.read_text())]
@@ -241,15 +241,6 @@ def reused(store, backup, old, new):
     return segment
 
 
-def without_times(backup, segment):
-    """A directory with only the segment and its checksums, which does not record when the segment was created."""
-    bare = backup.with_name("bare")
-    bare.mkdir()
-    for path in backup.glob(f"wal/{segment}*"):
-        shutil.copy(path, bare)
-    return bare
-
-
 def lose_with_checksums(store, segment):
     for directory in "segments", "sealed":
         shutil.rmtree(store / f"{directory}/{segment}")
@@ -269,110 +260,83 @@ def test_a_backup_does_not_overwrite_a_segment_that_has_reused_its_uuid(tmp_path
         segment = reused(store, backup, old, new)
         for path in glob.glob(store / f"sealed/{segment}/{lost}"):
             os.unlink(path)
-        check_in(OLDER_SEGMENT, store.fsck("--repair", "--from", backup, ok=1).err, "the refusal")
-        repair = ("--repair", "--from", without_times(backup, segment))
+        repair = ("--repair", "--from", backup)
         check_in("the backup differs, but may be of an older segment", store.fsck(*repair, ok=1).err, "the refusal")
         store.fsck(*repair, "--allow-data-loss", ok=3)
         check_segment(store, segment, new)
 
 
-@pytest.mark.parametrize("has_times", [True, False])
-def test_a_backup_does_not_extend_a_segment_that_has_reused_its_uuid(tmp_path, has_times):
+def test_a_backup_does_not_extend_a_segment_that_has_reused_its_uuid(tmp_path):
     backup, data = tmp_path / "backup", frame(random_bytes(5000))
     with Store() as store:
         segment = reused(store, backup, data + frame(b"removed"), data)
-        store.fsck("--repair", "--from", backup if has_times else without_times(backup, segment))
+        store.fsck("--repair", "--from", backup)
         check_segment(store, segment, data)
 
 
-def test_a_backup_does_not_extend_a_crashed_segment_that_has_reused_its_uuid(tmp_path):
+@pytest.mark.parametrize("has_same_start", [True, False])
+def test_a_backup_does_not_extend_a_crashed_segment_that_has_reused_its_uuid(tmp_path, has_same_start):
     backup, data = tmp_path / "backup", frame(random_bytes(5000))
     with Store() as store:
-        segment = backed_up(store, backup, data + frame(b"removed"), remove=True)
+        segment = backed_up(store, backup, (data if has_same_start else frame(random_bytes(5000))) + frame(b"removed"), remove=True)
         with store.mount() as mnt:
             write(mnt / f"space/{segment}", data, sync=True)
             mnt.kill9()
-        store.fsck("--repair", "--from", backup)
+        assert (UNCONFIRMED in store.fsck("--repair", "--from", backup, ok=int(has_same_start)).err) == has_same_start
         check_segment(store, segment, data)
+
+
+def take_unconfirmed(store, segment, backup):
+    """Only --allow-data-loss takes the bytes, and then the exit code tells."""
+    for _ in range(2):
+        refusal = store.fsck("-q", "--repair", "--from", backup, ok=1).err
+        check_eq(refusal.count(f"segment {segment}: {UNCONFIRMED}"), 1, "the number of warnings")
+    check_in("may be corrupt", store.fsck("--allow-data-loss", "--from", backup, ok=1).err, "the dry run")
+    check_in(f"segment {segment}: {UNCONFIRMED}", store.fsck("--repair", "--allow-data-loss", "--from", backup, ok=3).err, "the report")
+    store.fsck("--deep")
 
 
 @pytest.mark.parametrize("copy", ["backup", "cp"])
-def test_a_backup_does_not_replace_a_lost_segment_that_has_reused_its_uuid(tmp_path, copy):
+def test_a_backup_replaces_a_segment_without_checksums_only_with_permission(tmp_path, copy):
+    data = frame(random_bytes(5000))
+    with Store("--portable") as store:
+        segment = backed_up(store, tmp_path / "backup", data)
+        with store.mount() as mnt:
+            run(["cp", "-a", mnt, tmp_path / "cp"])
+        lose_with_checksums(store, segment)
+        take_unconfirmed(store, segment, tmp_path / copy)
+        check_segment(store, segment, data)
+
+
+def test_a_backup_replaces_files_and_records_without_checksums(tmp_path):
+    data = random_bytes(MIB)
+    with Store("--portable") as store:
+        with store.mount() as mnt:
+            write(mnt / "file", data)
+            write(mnt / ".protofs/atoms/by-name/record", data)
+            protofs("backup", mnt, tmp_path / "backup")
+        for segment in os.listdir(store / "sealed"):
+            if sum(map(os.path.getsize, store.parts(segment))) >= MIB:
+                lose_with_checksums(store, segment)
+        store.fsck("--deep", ok=1)
+        store.fsck("--repair", "--from", tmp_path / "backup")
+        with store.mount() as mnt:
+            assert read(mnt / "file") == read(mnt / ".protofs/atoms/by-name/record") == data
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_the_manifest_tells_whether_a_backup_has_what_store_and_bucket_have_lost(tmp_path, is_reused):
     old, new = (frame(random_bytes(5000)) for _ in range(2))
     with Store() as store:
-        segment = backed_up(store, tmp_path / "backup", old)
-        with store.mount() as mnt:
-            run(["cp", "-r", mnt, tmp_path / "cp"])
-            os.unlink(mnt / f"space/{segment}")
-            append(mnt / f"space/{segment}", new)
+        segment = reused(store, tmp_path / "backup", old, new if is_reused else old)
+        with store.mount(f"cloud=file://{tmp_path}/bucket") as mnt:
+            protofs("flush", mnt)
         lose_with_checksums(store, segment)
-        refusal = store.fsck("--repair", "--from", tmp_path / copy, ok=1).err
-        check_eq(refusal.count(f"segment {segment}: {OLDER_SEGMENT}"), 1, "the number of warnings")
-        store.fsck("--repair", "--from", tmp_path / copy, "--allow-data-loss", ok=3)
-        with store.mount() as mnt, pytest.raises(OSError, match="Input/output"):
-            read(mnt / f"space/{segment}")
-
-
-@pytest.mark.parametrize("update", ["after the removal", "only the point file"])
-def test_a_file_that_an_updated_copy_has_kept_does_not_replace_a_lost_segment(tmp_path, update):
-    segment, copy = new_uuid(), tmp_path / "copy"
-    with Store() as store:
-        with store.mount() as mnt:
-            write(mnt / f"space/{segment}", frame(random_bytes(5000)), sync=True)
-            run(["cp", "-rT", mnt / "wal", copy])
-            os.unlink(mnt / f"space/{segment}")
-        with store.mount() as mnt:
-            if update == "after the removal":
-                run(["cp", "-rT", mnt / "wal", copy])
-            write(mnt / f"space/{segment}", frame(random_bytes(5000)), sync=True)
-        with store.mount() as mnt:
-            if update == "only the point file":
-                run(["cp", *glob.glob(mnt / "wal/.point-*"), copy])
-                refused("restore", copy, tmp_path / "restored", says=["does not match the recovery point"])
-        lose_with_checksums(store, segment)
-        check_in(OLDER_SEGMENT, store.fsck("-q", "--repair", "--from", copy, ok=1).err, "the refusal")
-
-
-@pytest.mark.parametrize("history", ["unchanged", "copied back", "reused"])
-def test_a_portable_copy_restores_a_lost_segment_unless_its_uuid_was_reused(tmp_path, history):
-    segment, data = new_uuid(), frame(random_bytes(5000))
-    with Store("--portable") as store, Store("--portable") as other:
-        with store.mount() as mnt:
-            write(mnt / f".protofs/space/{segment}", data, sync=True)
-            run(["cp", "-aT", mnt, tmp_path / "copy"])
-            if history == "reused":
-                os.unlink(mnt / f".protofs/space/{segment}")
-                write(mnt / f".protofs/space/{segment}", frame(random_bytes(5000)))
-        if history == "copied back":
-            store = other
-            with store.mount() as mnt:
-                run(["cp", "-aT", tmp_path / "copy", mnt])
-        lose_with_checksums(store, segment)
-        repair = ("--repair", "--from", tmp_path / "copy")
-        if history != "unchanged":
-            check_in(OLDER_SEGMENT, store.fsck(*repair, ok=1).err, "the refusal")
-        if history != "reused":
-            store.fsck(*repair, *(["--trust-backup"] if history == "copied back" else []))
-            check_segment(store, segment, data)
-
-
-def test_the_record_of_a_predecessor_does_not_rule_out_a_current_backup(tmp_path):
-    backup, data = tmp_path / "backup", frame(random_bytes(5000))
-    with Store() as store:
-        segment = backed_up(store, tmp_path / "earlier", frame(random_bytes(5000)), remove=True)
-        with store.mount() as mnt:
-            append(mnt / f"space/{segment}", data)
-            protofs("backup", mnt, backup)
-        for path in glob.glob(store / "catalogue*"):
-            records = bytearray(read(path))
-            removals = [at for at in range(4096, len(records), 128) if records[at + 29] in (3, 4)]  # see formats.md
-            check(removals, "the catalogue has no record of a removal")
-            for at in removals:
-                records[at:at + 128] = bytes(128)
-            write(path, records)
-        lose_with_checksums(store, segment)
-        store.fsck("--repair", "--from", backup)
-        check_segment(store, segment, data)
+        shutil.rmtree(tmp_path / f"bucket/wal/{segment}")
+        said = store.fsck("--cloud", "--repair", "--from", tmp_path / "backup", ok=int(is_reused)).err
+        assert (UNCONFIRMED in said) == is_reused
+        if not is_reused:
+            check_segment(store, segment, old)
 
 
 def test_the_bucket_restores_a_lost_segment_whose_uuid_a_backup_has_too(tmp_path):
@@ -394,8 +358,8 @@ def test_a_backup_restores_a_segment_that_was_copied_back_from_it(tmp_path, has_
         shutil.rmtree(store / f"segments/{segment}")
         if not has_checksums:
             shutil.rmtree(store / f"sealed/{segment}")
-            check_in("--trust-backup", store.fsck("--repair", "--from", backup, ok=1).err, "the advice")
-        store.fsck("--repair", "--from", backup, *([] if has_checksums else ["--trust-backup"]))
+            take_unconfirmed(store, segment, backup)
+        store.fsck("--repair", "--from", backup)
         check_segment(store, segment, data)
 
 
@@ -410,7 +374,7 @@ def test_a_backup_restores_a_lost_segment_of_a_store_that_was_restored_from_it(t
         else:
             protofs("restore", backup, restored)
         lose_with_checksums(restored, segment)
-        restored.fsck("--repair", "--from", backup)
+        take_unconfirmed(restored, segment, backup)
         check_segment(restored, segment, data)
 
 
@@ -440,7 +404,7 @@ def test_a_backup_replaces_a_doubtful_part_that_is_moved_away(tmp_path):
         repair = ("--repair", "--from", tmp_path / "backup")
         check_in(f"{os.path.relpath(part, store.dir)}: the backup differs", store.fsck(*repair, ok=1).err, "the refusal")
         shutil.move(part, tmp_path)
-        store.fsck(*repair)
+        take_unconfirmed(store, segment, tmp_path / "backup")
         check_segment(store, segment, data)
 
 

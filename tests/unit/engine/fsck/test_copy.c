@@ -444,6 +444,40 @@ static void note_unverified(void *arg, const struct reterr *finding, bool fixed)
 	unverified |= fixed && finding->code == -ENODATA;
 }
 
+/* A repair without permission may stop, but must leave all that a repair with it needs. */
+START_TEST(a_backup_needs_a_checksum_or_permission)
+{
+	static const struct {
+		void (*harm)(void);
+		bool open, has_checksums;
+	} cases[] = {{first_is_gone, false, true},
+		     {a_byte_is_wrong, true, true},
+		     {first_is_gone_with_its_table, false, false},
+		     {last_is_short, true, false},
+		     {an_entry_is_gone, true, false}};
+	struct remote_reader *const copies[] = {&model.reader};
+	struct engine_fsck_options options = {.deep = true,
+					      .repair = true,
+					      .found = note_unverified,
+					      .copies = copies,
+					      .copy_count = 1,
+					      .copies_verified = 1,
+					      .backup_count = 1,
+					      .known = known_length};
+	struct engine_fsck_result result;
+
+	unverified = false;
+	fill(cases[_i].open);
+	cases[_i].harm();
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
+	ck_assert_int_eq(result.fixed == result.problems, cases[_i].has_checksums);
+	options.allow_data_loss = true;
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
+	ck_assert_int_eq(unverified, !cases[_i].has_checksums);
+	assert_whole("a backup");
+}
+END_TEST
+
 static int repair_alone(struct disk *of, bool allow_data_loss, struct engine_fsck_result *ret)
 {
 	const struct engine_fsck_options options = {
@@ -560,6 +594,7 @@ int main(void)
 	tcase_add_test(tcase, data_without_a_copy_is_discarded);
 	tcase_add_test(tcase, a_copy_that_diverges_from_the_segment_is_not_used);
 	tcase_add_test(tcase, a_backup_needs_no_callbacks);
+	tcase_add_loop_test(tcase, a_backup_needs_a_checksum_or_permission, 0, 5);
 	tcase_add_loop_test(tcase, the_remains_of_a_table_verify_its_part, 0, 3);
 	tcase_add_test(tcase, bytes_that_nothing_verifies_are_kept_and_reported);
 	tcase_add_test(tcase, an_interrupted_repair_of_a_table_loses_nothing_more);
