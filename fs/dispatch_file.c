@@ -9,6 +9,7 @@
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/cluster/moves.h"
+#include "fs/core/notifier.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
 #include "fs/database_guard.h"
@@ -115,14 +116,16 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	struct fs_request request;
 	const struct view *view;
 	const uint64_t handle = info->fh;
-	if (!dispatch_begin_change(&request, req, id, info, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	request.writeback = info->writepage;
 	/* Like a buffer, a mapped page is still sent after a return to writers=leader. */
 	const bool was_accepted = info->writepage && fs_follows(request.fs) &&
 				  !fs_is_shared(request.fs) && fs_sends_updates(request.fs, id);
-	int r = was_accepted ? 0 : dispatch_may_write(&request, view);
+	int r = open_table_change(request.fs, &info->fh, &request.err);
+	if (r == 0 && !was_accepted)
+		r = dispatch_may_write(&request, view);
 	if (r == 0 && offset < 0)
 		r = -EINVAL;
 	if (r == 0 && offset == 0)
@@ -136,6 +139,13 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	const bool is_postponed = r == -ECANCELED && request.progress.is_resumable;
 	if (r < 0 && info->writepage && !is_postponed)
 		mappings_write_failed(&request.fs->mappings, r);
+	/* A retry such as rsync's would otherwise find its bytes in place, and skip them. */
+	if (r < 0 && !is_postponed) {
+		workers_block();
+		notifier_drop_refused(
+			request.fs,
+			&(struct invalidation){.id = id, .offset = (uint64_t)offset, .size = size});
+	}
 	if (r < 0)
 		reply_error(&request, r);
 	else

@@ -16,6 +16,7 @@
 #include "fs/core/errors.h"
 #include "fs/core/files/text.h"
 #include "fs/core/mount_flags.h"
+#include "fs/core/notifier.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/ctl/call.h"
@@ -233,6 +234,8 @@ static int parts_new(struct fs *fs)
 	if (r == 0)
 		r = node_table_new(&fs->nodes);
 	if (r == 0)
+		r = notifier_new(&fs->notifier);
+	if (r == 0)
 		r = handle_list_new(text_free, &fs->texts);
 	if (r == 0)
 		r = handle_list_new(ctl_call_free, &fs->calls);
@@ -302,6 +305,7 @@ void fs_free(struct fs *fs)
 	session_end(fs);
 	role_end(fs, false);
 	writers_free(fs);
+	notifier_free(fs->notifier);
 	node_table_free(fs->nodes);
 	handle_list_free(fs->texts);
 	handle_list_free(fs->calls);

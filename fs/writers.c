@@ -45,8 +45,6 @@ int writers_begin_role(struct fs *fs, bool is_first)
 		if (r == 0)
 			r = cached_pages_new(&fs->cached_pages);
 		if (r == 0)
-			r = notifier_new(&fs->notifier);
-		if (r == 0)
 			r = incomplete_new(&fs->incomplete);
 		if (r == 0)
 			r = bucket_sync_new(&fs->bucket_sync);
@@ -125,7 +123,6 @@ void writers_free(struct fs *fs)
 		buffers_discard(fs);
 	bucket_sync_free(fs->bucket_sync);
 	incomplete_free(fs->incomplete);
-	notifier_free(fs->notifier);
 	cached_pages_free(fs->cached_pages);
 	moves_free(fs->moves);
 	lock_table_free(fs->locks);

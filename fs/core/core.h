@@ -87,6 +87,7 @@ struct fs {
 	struct handle_list *texts;
 	struct error_ring *errors;
 	struct workers *workers;
+	struct notifier *notifier;
 	struct interrupt_watch *watch;
 	struct mount_flags *mount_flags;
 	struct bulk bulk;
@@ -98,7 +99,6 @@ struct fs {
 	struct buffers *buffers;    /* likewise */
 	struct moves *moves;        /* likewise */
 	struct cached_pages *cached_pages; /* likewise */
-	struct notifier *notifier;         /* likewise */
 	struct incomplete *incomplete;     /* likewise */
 	struct bucket_sync *bucket_sync;   /* likewise */
 	struct meter meter;

@@ -2,10 +2,13 @@
 #include "fs/core/notifier.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "base/clock.h"
 #include "base/cond.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
@@ -13,6 +16,7 @@
 enum {
 	POLL_MS = 50, /* for an interrupted caller */
 	IDLE_WAIT_MS = 2000,
+	REFUSAL_WAIT_MS = 1000,
 	THREADS_MAX = WORKERS_THREADS_MAX,
 };
 
@@ -28,6 +32,8 @@ struct job {
 	struct fs *fs;
 	enum { JOB_RUNNING, JOB_DONE, JOB_ABANDONED } state;
 	struct invalidation what;
+	bool is_watched;
+	int stat_fd; /* if it IS_WATCHED, its thread's `stat` in /proc during the call; or -1 */
 	char name[];
 };
 
@@ -67,9 +73,16 @@ static void *run_job(void *arg)
 {
 	struct job *job = arg;
 	struct notifier *notifier = job->fs->notifier;
+	const int stat_fd = job->is_watched ? open("/proc/thread-self/stat", O_RDONLY | O_CLOEXEC)
+					    : -1;
 
+	mutex_lock(&notifier->lock);
+	job->stat_fd = stat_fd;
+	mutex_unlock(&notifier->lock);
 	notifier_send_directly(job->fs, &job->what);
 	mutex_lock(&notifier->lock);
+	if (stat_fd >= 0)
+		close(stat_fd);
 	if (job->state == JOB_ABANDONED)
 		free(job);
 	else
@@ -81,7 +94,7 @@ static void *run_job(void *arg)
 }
 
 /* Lock held. NULL: there is no memory or thread for it. */
-static struct job *start_job(struct fs *fs, const struct invalidation *what)
+static struct job *start_job(struct fs *fs, const struct invalidation *what, bool is_watched)
 {
 	const size_t name_size = what->name ? strlen(what->name) + 1 : 0;
 	struct job *job = fs->notifier->threads < THREADS_MAX ? malloc(sizeof(*job) + name_size)
@@ -90,7 +103,11 @@ static struct job *start_job(struct fs *fs, const struct invalidation *what)
 
 	if (!job)
 		return NULL;
-	*job = (struct job){.fs = fs, .state = JOB_RUNNING, .what = *what};
+	*job = (struct job){.fs = fs,
+			    .state = JOB_RUNNING,
+			    .what = *what,
+			    .is_watched = is_watched,
+			    .stat_fd = -1};
 	if (what->name)
 		job->what.name = memcpy(job->name, what->name, name_size);
 	if (pthread_create(&thread, NULL, run_job, job) != 0) {
@@ -131,15 +148,49 @@ int notifier_send(struct fs *fs, const struct invalidation *what, const struct f
 {
 	struct notifier *notifier = fs->notifier;
 
-	if (!notifier)
+	if (!fs->client)
 		return send_here(fs, what);
 	mutex_lock(&notifier->lock);
 	const bool is_stopped = notifier->is_stopped;
-	struct job *job = is_stopped ? NULL : start_job(fs, what);
+	struct job *job = is_stopped ? NULL : start_job(fs, what, false);
 	const bool has_started = job != NULL;
 	const int r = has_started ? await_job(notifier, job, request) : -ECANCELED;
 	mutex_unlock(&notifier->lock);
 	return has_started || is_stopped ? r : send_here(fs, what);
+}
+
+/* Lock held. Whether the thread of a running JOB sleeps uninterruptibly, as it does at a locked page. */
+static bool is_blocked(const struct job *job)
+{
+	char stat[64] = {};
+
+	if (job->stat_fd < 0 || pread(job->stat_fd, stat, sizeof(stat) - 1, 0) < 0)
+		return false;
+	const char *name_end = strrchr(stat, ')');
+	return name_end && strncmp(name_end, ") D", 3) == 0;
+}
+
+/*
+ * The kernel does not tell whether the write holds a page's lock. It does if it ends inside a page that
+ * was not cached. That page is the last to be dropped, and no read uses its contents.
+ */
+void notifier_drop_refused(struct fs *fs, const struct invalidation *what)
+{
+	struct notifier *notifier = fs->notifier;
+	const uint64_t deadline_ms = clock_now_ms() + REFUSAL_WAIT_MS;
+
+	mutex_lock(&notifier->lock);
+	struct job *job = notifier->is_stopped ? nullptr : start_job(fs, what, true);
+	while (job && job->state == JOB_RUNNING && !is_blocked(job) &&
+	       clock_now_ms() < deadline_ms) {
+		const struct timespec until = cond_deadline(1);
+		(void)cond_timedwait(&notifier->changed, &notifier->lock, &until);
+	}
+	if (job && job->state == JOB_RUNNING)
+		job->state = JOB_ABANDONED;
+	else
+		free(job);
+	mutex_unlock(&notifier->lock);
 }
 
 void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name)
@@ -162,8 +213,6 @@ void fs_invalidate_attr(struct fs *fs, uint64_t id)
 
 void notifier_stop(struct notifier *notifier, bool stopped)
 {
-	if (!notifier)
-		return;
 	mutex_lock(&notifier->lock);
 	notifier->is_stopped = stopped;
 	(void)pthread_cond_broadcast(&notifier->changed);
@@ -175,8 +224,6 @@ bool notifier_await_idle(struct notifier *notifier)
 	const struct timespec until = cond_deadline(IDLE_WAIT_MS);
 	int r = 0;
 
-	if (!notifier)
-		return true;
 	mutex_lock(&notifier->lock);
 	while (r == 0 && notifier->threads > 0)
 		r = cond_timedwait(&notifier->changed, &notifier->lock, &until);

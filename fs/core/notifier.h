@@ -1,7 +1,8 @@
 /*
  * Sends the invalidations that can block: the kernel waits for the requests that have locked those
  * pages or that directory. With writers=any, a role change postpones such requests, and must not wait
- * for the invalidation. So a thread sends it that, unlike a worker, can outlast the role.
+ * for the invalidation. So a thread sends it that, unlike a worker, can outlast the role. On any mount,
+ * such a thread also drops the pages of a refused write.
  *
  * Thread-safe. The mutex is a leaf.
  */
@@ -30,8 +31,13 @@ MUST_CHECK int notifier_send(struct fs *fs, const struct invalidation *what,
 			     const struct fs_request *request);
 /* The same in the calling thread, for the drain at the end of a role. */
 void notifier_send_directly(struct fs *fs, const struct invalidation *what);
+/*
+ * Call before the error reply to a WRITE, whose bytes the kernel has already copied into the pages WHAT.
+ * Returns once they are dropped, or the invalidation waits for a page, which that WRITE may have locked.
+ */
+void notifier_drop_refused(struct fs *fs, const struct invalidation *what);
 
-/* While it is STOPPED, all waits end with -ECANCELED. These two accept NULL. */
+/* While it is STOPPED, all waits end with -ECANCELED. */
 void notifier_stop(struct notifier *notifier, bool stopped);
 /* False: after two seconds, a thread is still stuck in the kernel. */
 bool notifier_await_idle(struct notifier *notifier);

@@ -82,6 +82,23 @@ def test_the_writeback_of_a_mapping_passes_and_counts():
 
 
 @pytest.mark.short
+def test_a_refused_write_cannot_be_read():
+    """The kernel copies a write into its pages first, and keeps the last one locked unless it was cached."""
+    with Store() as store, store.mount("quota=1M") as mnt, open(mnt / "sparse", "w+b", 0) as file:
+        fd = file.fileno()
+        file.truncate(2 * MIB)
+        write(mnt / "full", DATA, sync=True)
+        for offset, size in [(0, MIB), (100, 10), (100, 20000), (4096, 5000)] * 10:
+            for is_cached in (True, False):
+                os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+                if is_cached:
+                    os.pread(fd, 2 * MIB, 0)
+                check_errno(errno.EDQUOT, "the write", os.pwrite, fd, DATA[:size], offset)
+                check_eq(os.pread(fd, 1, offset + size - 1), b"\0", "the last refused byte")
+                check_eq(os.pread(fd, size, offset).count(b"x"), 0, "the refused bytes that can be read")
+
+
+@pytest.mark.short
 def test_atoms_count():
     with Store() as store:
         limit(store, "3M")
