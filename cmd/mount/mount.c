@@ -13,6 +13,7 @@
 #include "base/model/backend.h"
 #include "base/os/home.h"
 #include "base/text/text_size.h"
+#include "cluster/admin/control_client.h"
 #include "cmd/common/args.h"
 #include "cmd/common/flags.h"
 #include "cmd/common/layout_args.h"
@@ -201,6 +202,29 @@ static int describe(struct mount *mount, struct reterr *err)
 	return r;
 }
 
+/* Only the leader stores the option writers=any. Without a leader, this member may become it. */
+static int check_cluster_writers(const struct mount *mount, struct reterr *err)
+{
+	const struct settings *settings = &mount->options.settings;
+	const struct control_request request = {.type = CONTROL_STATUS};
+	CLEANUP(buf_done) struct buf answer = {};
+	struct cluster_status status;
+	struct identity identity;
+	uint32_t node;
+
+	if (!property_set_is_shared(&settings->options) ||
+	    property_set_is_shared(&settings->saved.values) ||
+	    identity_read(mount->store, &identity, nullptr) < 0 ||
+	    control_call_any(&identity, &request, &node, &answer, nullptr) < 0 ||
+	    control_read_status(buf_slice(&answer), &status) < 0 || status.leader == 0 ||
+	    status.writers != CLUSTER_WRITERS_LEADER)
+		return 0;
+	return reterr_set(
+		err, -EINVAL,
+		"the cluster has writers=leader, which no follower can change. Mount it without "
+		"that option, or first run `protofs config set MNT writers=any` on the leader");
+}
+
 static int resolve_settings(struct mount *mount, struct reterr *err)
 {
 	struct settings *settings = &mount->options.settings;
@@ -215,6 +239,8 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 	if (r == 0 && is_member)
 		r = effective_check_writers(settings, &settings->saved.values,
 					    mount->options.fence_programs, err);
+	if (r == 0 && is_member)
+		r = check_cluster_writers(mount, err);
 	return r < 0 ? r : settings_check_member(settings, is_member, err);
 }
 

@@ -341,7 +341,8 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *writers*=leader|any
 	With any, every member can write files, and sees a change as soon as it returns (default leader). Locks exclude all members, and a
-	member without a leader waits, even to read. The option is stored if the filesystem has no value yet. To change it, run
+	member without a leader waits, even to read. The option is stored if the filesystem has no value yet. A follower
+	refuses it if its leader lacks it. To change it, run
 	*protofs config set*, and mount each member again.
 	It excludes *durability*=local and *fence_programs*.
 
