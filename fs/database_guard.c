@@ -9,6 +9,7 @@
 #include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
+#include "fs/core/reply/database_file.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
 #include "tree/tree.h"
@@ -70,12 +71,39 @@ void database_guard_note_lock(struct fs_request *request, const struct file_lock
 	}
 }
 
+/*
+ * A connection in WAL mode never unlocks the database, and reads it together with the log, so no pin
+ * helps. The database's first lock comes first, but only the index reveals an encrypted one.
+ */
+static int refuse_wal_mode(struct fs_request *request, const struct file_lock *lock)
+{
+	constexpr uint64_t pending_byte = 1 << 30;
+	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
+
+	if (lock->mode == LOCK_MODE_NONE ||
+	    (lock->first != pending_byte && lock->first != mappers[0].byte))
+		return 0;
+	workers_block();
+	if (lock->first == pending_byte
+		    ? !database_is_in_wal_mode(fs_state(request->fs, FS_MODULE_TREE),
+					       node_tree_inode(request->id))
+		    : !announces(request, &mappers[0], lock, &path))
+		return 0;
+	return reterr_set(&request->err, -ENODEV,
+			  "SQLite's WAL mode cannot be read on a follower or replica: "
+			  "query a snapshot, or use PRAGMA journal_mode=DELETE");
+}
+
 /* LMDB needs no such check, since it maps its lock file only with O_RDWR. */
 int database_guard_admit_reader(struct fs_request *request, const struct file_lock *lock)
 {
 	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
 	const struct mapper *sqlite = &mappers[0];
 
+	if (!request->fs->locks)
+		return fs_follows(request->fs) && node_kind(request->id) == NODE_TREE
+			       ? refuse_wal_mode(request, lock)
+			       : 0;
 	if (lock->first != sqlite->byte || lock_table_inode(request->id) == 0 ||
 	    open_table_is_writer(request->fs, lock->handle))
 		return 0;

@@ -13,7 +13,8 @@
 void database_guard_note_lock(struct fs_request *request, const struct file_lock *lock);
 /*
  * The caller is about to test or take LOCK. A reader of SQLite's WAL index needs the token too, but its
- * open with O_RDONLY has not asked for it. -ENODEV: another member has it. Fails as locks_set().
+ * open with O_RDONLY has not asked for it. -ENODEV: another member has it, or this is a follower
+ * without writers=any, or a replica. Fails as locks_set().
  */
 MUST_CHECK int database_guard_admit_reader(struct fs_request *request,
 					   const struct file_lock *lock);

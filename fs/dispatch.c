@@ -14,6 +14,7 @@
 #include "fs/atoms/views.h"
 #include "fs/core/caller.h"
 #include "fs/core/cluster/change.h"
+#include "fs/core/cluster/followed.h"
 #include "fs/core/files/xattr.h"
 #include "fs/core/reply/reply.h"
 #include "fs/posix/view_access.h"
@@ -52,11 +53,15 @@ static void dispatch_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_inf
 {
 	struct fs_request request;
 	const struct view *view;
+	const uint64_t handle = info ? info->fh : 0;
 	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
 	struct entry entry = {.id = id};
 	int r = view->getattr(&request, info ? &info->fh : NULL, &entry);
+	/* A read beyond the new end of the file sends no other request. */
+	if (r == 0 && info)
+		r = followed_check_read(&request, handle, 0, false);
 	if (r < 0)
 		reply_error(&request, r);
 	else
@@ -372,7 +377,7 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	reply_error(&request, dispatch_commit(&request, id, r));
 }
 
-/* Omitted: access, poll and bmap. After one ENOSYS the kernel uses its defaults. fresh.c adds locks. */
+/* Omitted: access, poll and bmap. After one ENOSYS the kernel uses its defaults. */
 const struct fuse_lowlevel_ops dispatch_ops = {
 	.init = session_init,
 	.lookup = dispatch_lookup,
@@ -407,6 +412,9 @@ const struct fuse_lowlevel_ops dispatch_ops = {
 	.release = dispatch_release,
 	.fallocate = dispatch_fallocate,
 	.lseek = dispatch_lseek,
+	.getlk = dispatch_getlk,
+	.setlk = dispatch_setlk,
+	.flock = dispatch_flock,
 	.ioctl = dispatch_ioctl,
 	.copy_file_range = dispatch_copy,
 };

@@ -10,9 +10,11 @@
  */
 MUST_CHECK bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			       const struct view **ret);
+/* The same, but returns NULL without a reply if the node does not exist. */
+const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req, fuse_ino_t id);
 
 /*
- * The same for an open file. Replaces the handle in INFO by the view's. Also fails if the file is
+ * As dispatch_begin(), for an open file. Replaces the handle in INFO by the view's. Also fails if the file is
  * stale.
  */
 MUST_CHECK bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t id,

@@ -18,8 +18,7 @@
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
 
-bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
-		    const struct view **ret)
+const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req, fuse_ino_t id)
 {
 	struct fs *fs = fuse_req_userdata(req);
 	const struct fuse_ctx *caller = fuse_req_ctx(req);
@@ -43,7 +42,13 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 
 	if (!request->node && node_kind(id) == NODE_ALLOCATED)
 		request->node = record_revive(request);
-	*ret = fs_view_of(fs, id, request->node);
+	return fs_view_of(fs, id, request->node);
+}
+
+bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
+		    const struct view **ret)
+{
+	*ret = dispatch_begin_any(request, req, id);
 	if (*ret)
 		return true;
 	reply_error(request, -ESTALE);

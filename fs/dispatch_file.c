@@ -7,6 +7,7 @@
 #include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
+#include "fs/core/cluster/followed.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/cluster/moves.h"
 #include "fs/core/notifier.h"
@@ -88,6 +89,7 @@ void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 		read_zeros(req, size);
 		return;
 	}
+	const uint64_t handle = info->fh;
 	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
@@ -102,10 +104,15 @@ void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	if (r == 0)
 		r = view->read(&request, info->fh, info->flags, data, size, (uint64_t)offset,
 			       &bytes);
+	/* Only a read that bypasses the page cache has a lock owner. */
+	if (r == 0)
+		r = followed_check_read(&request, handle, info->lock_owner, info->lock_owner == 0);
 	if (r < 0) {
 		reply_error(&request, r);
 		return;
 	}
+	if (bytes.size < size)
+		followed_note_end(&request, (uint64_t)offset + bytes.size);
 	meter_read(&request, bytes.size);
 	(void)reply_data(&request, bytes.data, bytes.size);
 }
@@ -157,7 +164,13 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
 	struct fs_request request;
 	const struct view *view;
-	const struct fs *fs = fuse_req_userdata(req);
+	struct fs *fs = fuse_req_userdata(req);
+
+	followed_flush(fs, id, info->lock_owner);
+	if (open_table_flushes_only_locks(fs, info->fh)) {
+		(void)fuse_reply_err(req, 0);
+		return;
+	}
 	/* With writers=any, a close that succeeds has shown the data to every member. */
 	const bool commits = (fs->client || fs_is_shared(fs)) && open_table_is_writer(fs, info->fh);
 

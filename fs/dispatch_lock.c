@@ -1,4 +1,4 @@
-/* Requests about file locks. The kernel sends those of fcntl(2) only with writers=any. */
+/* Requests about file locks. The kernel sends them only to a cluster member or a read replica. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
@@ -9,6 +9,34 @@
 #include "fs/core/reply/reply.h"
 #include "fs/database_guard.h"
 #include "fs/dispatch.h"
+#include "fs/local_locks.h"
+
+/* Refuses a lock that the leader's or owner's programs would not see, unless a pin gives it a meaning. */
+static int check_meaning(struct fs_request *request, const struct file_lock *wanted)
+{
+	const struct fs *fs = request->fs;
+	const enum node_kind kind = node_kind(request->id);
+
+	if (wanted->mode == LOCK_MODE_NONE || !fs_follows(fs) || (fs->locks && fs_is_shared(fs)) ||
+	    kind == NODE_SNAP || kind == NODE_SNAP_ATOMS || request->id < NODE_FIXED_MAX)
+		return 0;
+	if (fs->locks || (wanted->mode == LOCK_MODE_EXCLUSIVE && fs_is_shared(fs)))
+		return reterr_set(
+			&request->err, -ENOLCK,
+			"the setting writers has changed since this follower was mounted: "
+			"mount it again, so that it can lock files");
+	if (wanted->mode == LOCK_MODE_SHARED)
+		return 0;
+	return reterr_set(&request->err, -ENOLCK,
+			  "an exclusive lock here would not exclude other machines: %s",
+			  fs->options.cluster ? "take it on the leader, or set writers=any"
+					      : "take it on the bucket's owner");
+}
+
+static int set_lock(struct fs_request *request, const struct file_lock *wanted, bool waits)
+{
+	return (request->fs->locks ? locks_set : local_locks_set)(request, wanted, waits);
+}
 
 /* ---- fcntl(2) -------------------------------------------------------------------------------- */
 
@@ -42,18 +70,30 @@ static struct flock flock_of(const struct file_lock *lock)
 	};
 }
 
+/*
+ * A stale file can still be locked, which harms nobody. SQLite would take an error for contention, and
+ * wait instead of meeting the error of its next read.
+ */
+static int begin_range(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
+		       const struct file_lock *wanted, bool is_test)
+{
+	if (!dispatch_begin_any(request, req, id))
+		return request->fs->locks ? -ESTALE : 0;
+	const int r = is_test ? 0 : check_meaning(request, wanted);
+	return r < 0 ? r : database_guard_admit_reader(request, wanted);
+}
+
 void dispatch_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, struct flock *lock)
 {
 	const struct file_lock wanted = range_of(info, lock);
 	struct fs_request request;
 	struct file_lock held;
-	const struct view *view;
-	if (!dispatch_begin(&request, req, id, &view))
-		return;
 
-	int r = database_guard_admit_reader(&request, &wanted);
-	if (r == 0)
+	int r = begin_range(&request, req, id, &wanted, true);
+	if (r == 0 && request.fs->locks)
 		r = locks_test(&request, &wanted, &held);
+	else if (r == 0)
+		local_locks_test(&request, &wanted, &held);
 	if (r < 0) {
 		reply_error(&request, r);
 		return;
@@ -67,57 +107,64 @@ void dispatch_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 {
 	const struct file_lock wanted = range_of(info, lock);
 	struct fs_request request;
-	const struct view *view;
-	if (!dispatch_begin(&request, req, id, &view))
-		return;
 
-	int r = database_guard_admit_reader(&request, &wanted);
+	int r = begin_range(&request, req, id, &wanted, false);
 	if (r == 0)
-		r = locks_set(&request, &wanted, waits && wanted.mode != LOCK_MODE_NONE);
-	if (r == 0)
+		r = set_lock(&request, &wanted, waits && wanted.mode != LOCK_MODE_NONE);
+	if (r == 0 && request.fs->locks)
 		database_guard_note_lock(&request, &wanted);
 	reply_error(&request, r);
 }
 
 /* ---- flock(2) -------------------------------------------------------------------------------- */
 
-/* As in Linux, an upgrade that must wait releases the shared lock. Two would otherwise deadlock. */
-static int flock_everywhere(struct fs_request *request, const struct fuse_file_info *info, int op)
+static struct file_lock whole_file(const struct fuse_file_info *info, int op)
 {
-	struct file_lock wanted = {.owner = info->lock_owner,
-				   .last = LOCK_END,
-				   .handle = info->fh,
-				   .kind = LOCK_KIND_FLOCK,
-				   .mode = op & LOCK_EX   ? LOCK_MODE_EXCLUSIVE
-					   : op & LOCK_SH ? LOCK_MODE_SHARED
-							  : LOCK_MODE_NONE};
+	return (struct file_lock){.owner = info->lock_owner,
+				  .last = LOCK_END,
+				  .handle = info->fh,
+				  .kind = LOCK_KIND_FLOCK,
+				  .mode = op & LOCK_EX   ? LOCK_MODE_EXCLUSIVE
+					  : op & LOCK_SH ? LOCK_MODE_SHARED
+							 : LOCK_MODE_NONE};
+}
+
+/* As in Linux, an upgrade that must wait releases the shared lock. Two would otherwise deadlock. */
+static int set_flock(struct fs_request *request, struct file_lock wanted, bool waits)
+{
 	pid_t process;
 
 	if (wanted.mode != LOCK_MODE_NONE && request_process(request, &process) == 0)
 		wanted.pid = (uint32_t)process;
-	if (!(op & (LOCK_NB | LOCK_UN)))
+	if (!request->fs->locks && wanted.mode != LOCK_MODE_EXCLUSIVE)
+		return set_lock(request, &wanted, waits);
+	if (waits && request->fs->locks)
 		request_wait(request);
-	int r = locks_set(request, &wanted, false);
-	if (r != -EAGAIN || (op & LOCK_NB))
+	int r = set_lock(request, &wanted, false);
+	if (r != -EAGAIN || !waits)
 		return r;
 	struct file_lock none = wanted;
 	none.mode = LOCK_MODE_NONE;
-	r = locks_set(request, &none, false);
-	return r < 0 ? r : locks_set(request, &wanted, true);
+	r = set_lock(request, &none, false);
+	return r < 0 ? r : set_lock(request, &wanted, true);
 }
 
 void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op)
 {
+	const struct file_lock wanted = whole_file(info, op);
 	struct fs_request request;
 	const struct view *view;
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
-	if (request.fs->locks && lock_table_inode(id) != 0) {
-		reply_error(&request, flock_everywhere(&request, info, op));
-		return;
-	}
-	int r = flock_apply(&request, info->lock_owner, op);
+
+	const struct fs *fs = request.fs;
+	const bool is_of_view = fs->locks ? lock_table_inode(id) == 0
+					  : fs->flocks && node_kind(id) != NODE_TREE;
+	int r = check_meaning(&request, &wanted);
+	if (r == 0)
+		r = is_of_view ? flock_apply(&request, info->lock_owner, op)
+			       : set_flock(&request, wanted, !(op & (LOCK_NB | LOCK_UN)));
 	reply_error(&request, r);
-	if (r == 0 && request.reply_lost)
+	if (r == 0 && is_of_view && request.reply_lost)
 		flock_release(request.fs, id, info->lock_owner);
 }

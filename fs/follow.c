@@ -1,12 +1,16 @@
 /* The thread that replays replicated metadata into the tree of a follower or a read replica. */
 #include "fs/follow.h"
 
+#include <errno.h>
+
 #include "base/clock.h"
 #include "base/thread/periodic.h"
 #include "engine/engine.h"
 #include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
+#include "fs/local_locks.h"
 #include "fs/posix/view_tree.h"
+#include "tree/tree.h"
 
 enum { RETRY_MS = 1000, PAUSE_MIN_MS = 3 };
 
@@ -20,6 +24,8 @@ static bool update(struct fs *fs)
 		return false;
 	const uint64_t arrivals = refresh_arrivals(fs);
 	int r = view_tree_follow(fs, &err);
+	if (r == 0 || r == -EBADMSG)
+		atomic_store(&fs->is_replay_stuck, r < 0);
 	if (r < 0)
 		fs_report(fs, &err);
 	else
@@ -33,9 +39,12 @@ static bool update(struct fs *fs)
 static uint64_t follow(void *arg)
 {
 	struct fs *fs = arg;
+
+	local_locks_begin_replay(fs);
 	const uint64_t start_ms = clock_now_ms();
 	const uint64_t removals = engine_segments_removed(fs->engine);
 	const bool done = update(fs);
+	local_locks_end_replay(fs);
 	/* Use at most half of one CPU. */
 	const uint64_t wait_ms = done ? clock_now_ms() - start_ms : RETRY_MS;
 
@@ -45,6 +54,7 @@ static uint64_t follow(void *arg)
 
 int follow_start(struct fs *fs)
 {
+	atomic_store(&fs->is_replay_stuck, tree_is_damaged(fs_state(fs, FS_MODULE_TREE)));
 	follow_grace_begin(&fs->grace, fs->engine);
 	/* Data may have arrived while the views started. */
 	return periodic_start("follower", follow, fs, 0, &fs->follower);

@@ -129,7 +129,4 @@ void fresh_operations(struct fuse_lowlevel_ops *ret)
 	ret->listxattr = fresh_listxattr;
 	ret->read = fresh_read;
 	ret->lseek = fresh_lseek;
-	ret->getlk = dispatch_getlk;
-	ret->setlk = dispatch_setlk;
-	ret->flock = dispatch_flock;
 }

@@ -12,6 +12,7 @@
 #include "base/thread/waiting.h"
 #include "engine/engine.h"
 #include "fs/core/cluster/flock.h"
+#include "fs/core/cluster/followed.h"
 #include "fs/core/core.h"
 #include "fs/core/errors.h"
 #include "fs/core/files/text.h"
@@ -70,6 +71,7 @@ static void stop_waiting(void *arg)
 
 	programs_trip(&fs->programs);
 	writers_stop(fs);
+	followed_stop(fs, true);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, true);
 	if (fs->options.ending)
@@ -132,11 +134,15 @@ static int role_begin(struct fs *fs, struct engine *e, bool is_first, struct ret
 		r = fs_modules[i]->start(fs, err, &state);
 		fs->states[i] = state;
 	}
-	if (r == 0 && fs_follows(fs))
-		r = follow_start(fs);
 	if (r == 0 && fs->options.cluster)
 		r = orphans_start(fs, &fs->orphans);
-	return r < 0 ? r : writers_begin_role(fs, is_first);
+	if (r == 0)
+		r = writers_begin_role(fs, is_first);
+	if (r == 0 && is_first && !fs->locks && (fs->options.cluster || fs_follows(fs)))
+		r = followed_new(&fs->followed);
+	if (r == 0)
+		followed_begin_role(fs);
+	return r == 0 && fs_follows(fs) ? follow_start(fs) : r;
 }
 
 int fs_finish(struct fs *fs, struct reterr *err)
@@ -162,6 +168,8 @@ static void role_end(struct fs *fs, bool suspend)
 {
 	(void)fs_finish(fs, NULL);
 	periodic_stop(&fs->follower);
+	if (suspend && fs->states[FS_MODULE_TREE])
+		followed_end_role(fs);
 	follow_grace_end(&fs->grace);
 	for (size_t i = FS_MODULES; i-- > 0;) {
 		const struct module *module = fs_modules[i];
@@ -198,6 +206,7 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	programs_next_role(&fs->programs, options->role != FS_ROLE_FOLLOWER);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
+	followed_stop(fs, false);
 	const bool updates_resume = writers_resume(fs);
 	int r = role_begin(fs, e, false, err);
 	if (r < 0) {
@@ -317,6 +326,7 @@ void fs_free(struct fs *fs)
 	bulk_done(&fs->bulk);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);
+	followed_free(fs->followed);
 	handle_list_free(fs->opens);
 	revoked_done(&fs->revoked);
 	mutex_done(&fs->atoms_lock);

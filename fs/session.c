@@ -272,8 +272,8 @@ int fs_run(struct fs *fs, struct reterr *err)
 		.session = fs->session,
 		.changes_role = fs->opens != NULL,
 		.maps_ids = fs->options.idmap,
-		.serves_flocks = fs->options.cluster != NULL,
-		.serves_ranges = fs->locks != NULL,
+		.serves_flocks = fs->locks || fs->followed,
+		.serves_ranges = fs->locks || fs->followed,
 		/*
 		 * This saves a request for each use of an atom's name, but a cached symlink keeps its
 		 * access time. After a change of role, the number of a root can have another target.

@@ -35,6 +35,7 @@ struct cached_pages;
 struct notifier;
 struct error_ring;
 struct flock_table;
+struct followed;
 struct lock_table;
 struct orphans;
 struct periodic;
@@ -60,7 +61,8 @@ struct fs {
 	bool serves_updates;         /* see update_server.h */
 	atomic_bool has_own_changes; /* it has accepted some that are no updates */
 	struct follow_grace grace;
-	_Atomic(uint64_t) replayed; /* fs_sharing.arrivals before a request's replay (refresh.c) */
+	atomic_bool is_replay_stuck; /* the last replay of that thread has met corruption */
+	_Atomic(uint64_t) replayed;  /* fs_sharing.arrivals before a request's replay (refresh.c) */
 
 	/* Forwarding to the leader (change.c). */
 	atomic_bool has_forwarded; /* data has been forwarded in this role */
@@ -94,6 +96,7 @@ struct fs {
 	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct lock_table *locks;   /* NULL unless the mount began with writers=any */
+	struct followed *followed;  /* NULL with LOCKS, and on a mount that never follows */
 	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct client *client;      /* NULL unless the mount began with writers=any */
 	struct buffers *buffers;    /* likewise */

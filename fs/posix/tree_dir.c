@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fs/core/cluster/followed.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/name_key.h"
 #include "fs/core/reply/readdir_cache.h"
@@ -57,9 +58,12 @@ int tree_node_lookup(struct fs_request *request, const char *name, struct entry 
 	}
 	if (r == 0)
 		r = tree_node_settle_attr(request, &attr);
-	if (r == 0)
-		tree_node_entry(request, &attr, ret);
-	return r;
+	if (r < 0)
+		return r;
+	tree_node_entry(request, &attr, ret);
+	if (S_ISREG(attr.mode))
+		followed_note_name(request, inode_of(request->id), name, ret->id);
+	return 0;
 }
 
 /*

@@ -10,6 +10,7 @@
 #include "base/thread/waiting.h"
 #include "fs/core/caller.h"
 #include "fs/core/cluster/buffers.h"
+#include "fs/core/cluster/followed.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
@@ -81,6 +82,8 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 		ret->attr.st_blocks = mappings_is_tracked(&request->fs->mappings, ret->id);
 		ret->attr_timeout = FS_NEVER;
 	}
+	if (S_ISREG(attr->mode))
+		followed_limit_caching(request->fs, ret);
 	/* The name returns to its first id as soon as possible (revoked.h). */
 	if (request->fs->revoked.per_file && ret->id & NODE_INCARNATION_MASK)
 		ret->entry_timeout = FS_NEVER;
@@ -180,8 +183,13 @@ int tree_node_set(struct fs_request *request, uint64_t id, unsigned set, struct 
 /* The buffer may have been answered just after ATTR was read, so it is always read again. */
 int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr)
 {
-	if (!request->fs->buffers || !S_ISREG(attr->mode))
+	if (!S_ISREG(attr->mode))
 		return 0;
+	if (!request->fs->buffers)
+		return fs_follows(request->fs)
+			       ? followed_show(request, tree_node_id(request, attr->inode),
+					       attr->size)
+			       : 0;
 	const int r = buffers_drain(request, attr->inode);
 	return r < 0 ? r : tree_attr(tree_of(request), attr->inode, attr);
 }
@@ -193,6 +201,8 @@ int tree_node_getattr(struct fs_request *request, const uint64_t *handle, struct
 	int r = buffers_drain(request, inode_of(request->id));
 	if (r == 0)
 		r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
+	if (r == 0)
+		r = followed_show(request, request->id, attr.size);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;

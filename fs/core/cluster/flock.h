@@ -1,5 +1,5 @@
 /*
- * flock(2) on a cluster member. An exclusive lock on space/space_root.lock is also the cluster's
+ * flock(2) on the views of a cluster member. An exclusive lock on space/space_root.lock is also the cluster's
  * root lock. All other locks are local, but FUSE cannot delegate the locks of one file only.
  *
  * A lock belongs to an open file description, its OWNER, so dup and fork share it and the last

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -11,9 +12,20 @@
 
 enum { DATABASE_SIZE_MIN = 4096 }; /* lock files are smaller */
 
+static const char magic[] = "SQLite format 3";
+
+bool database_is_in_wal_mode(struct tree *tree, uint64_t inode)
+{
+	enum { READ_VERSION_AT = 19, VERSION_WAL = 2 };
+	char head[READ_VERSION_AT + 1] = {};
+	size_t size;
+
+	return tree_read(tree, inode, head, sizeof(head), 0, &size) == 0 &&
+	       memcmp(head, magic, sizeof(magic)) == 0 && head[READ_VERSION_AT] == VERSION_WAL;
+}
+
 enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags)
 {
-	static const char magic[] = "SQLite format 3";
 	char head[sizeof(magic)] = {0};
 	struct tree_attr attr;
 	size_t size = 0;
@@ -55,19 +67,36 @@ bool database_is_journal(struct tree *tree, uint64_t inode)
 	       is_block_size(head + SECTOR_SIZE_AT) && is_block_size(head + PAGE_SIZE_AT);
 }
 
-static bool is_synced_journal(struct tree *tree, uint64_t directory, const char *name)
+/* Returns 1 if NAME starts with a journal's magic number, and otherwise 0 or an error. */
+static int read_journal(struct tree *tree, uint64_t directory, const char *name,
+			uint8_t head[static sizeof(unsynced)])
 {
-	uint8_t head[sizeof(unsynced)] = {0};
 	struct tree_attr attr;
 	size_t size = 0;
 
 	int r = tree_lookup(tree, directory, name, &attr);
 	if (r == -ENOENT || (r == 0 && !S_ISREG(attr.mode)))
-		return false;
+		return 0;
 	if (r == 0)
-		r = tree_read(tree, attr.inode, head, sizeof(head), 0, &size);
-	return r < 0 || (size == sizeof(head) && memcmp(head, unsynced, MAGIC_SIZE) == 0 &&
-			 memcmp(head, unsynced, size) != 0);
+		r = tree_read(tree, attr.inode, head, sizeof(unsynced), 0, &size);
+	return r < 0 ? r : size == sizeof(unsynced) && memcmp(head, unsynced, MAGIC_SIZE) == 0;
+}
+
+static bool is_synced_journal(struct tree *tree, uint64_t directory, const char *name)
+{
+	uint8_t head[sizeof(unsynced)] = {};
+
+	const int r = read_journal(tree, directory, name, head);
+	return r < 0 || (r == 1 && memcmp(head, unsynced, sizeof(head)) != 0);
+}
+
+bool database_has_hot_journal(struct tree *tree, uint64_t directory, const char *name)
+{
+	char journal[TREE_NAME_MAX + 1];
+	uint8_t head[sizeof(unsynced)] = {};
+
+	return snprintf(journal, sizeof(journal), "%s-journal", name) < (int)sizeof(journal) &&
+	       read_journal(tree, directory, journal, head) == 1;
 }
 
 /* A super-journal has no magic number. Its name ends in "-mj" and nine hexadecimal digits. */

@@ -23,6 +23,10 @@ MUST_CHECK int database_side_files(struct tree *tree, database_side_file_fn *fn,
 /* Whether the open INODE has the header of SQLite's rollback journal. Never waits for the remote. */
 bool database_is_journal(struct tree *tree, uint64_t inode);
 
+bool database_is_in_wal_mode(struct tree *tree, uint64_t inode);
+/* Whether a reader of the SQLite database NAME in DIRECTORY would have to roll it back first. */
+bool database_has_hot_journal(struct tree *tree, uint64_t directory, const char *name);
+
 /*
  * Whether SQLite commits a synced transaction by removing NAME from DIRECTORY. That holds for a
  * rollback journal, unless synchronous=OFF, and for the super-journal of several databases. To be

@@ -1,5 +1,6 @@
 /* The open-file table, and what a role change does to its entries; see open_table.h. */
 #include "fs/core/reply/open_table.h"
+#include "fs/core/cluster/followed.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -25,6 +26,7 @@ struct open_file {
 	struct open_id *open_id; /* or NULL */
 	int flags;
 	enum open_state state;
+	bool flushes_only_locks;
 	bool is_wal_index; /* a revoked -shm file of SQLite */
 };
 
@@ -47,7 +49,10 @@ int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket, uint6
 		return -ENOMEM;
 	*file = (struct open_file){.id = id, .handle = *handle, .ticket = ticket, .flags = flags};
 	int r = flags & O_DIRECTORY ? 0 : revoked_open(&fs->revoked, id, &file->open_id);
+	if (r == 0 && !(flags & O_DIRECTORY))
+		r = followed_open(fs, id);
 	if (r < 0) {
+		revoked_close(&fs->revoked, file->open_id);
 		free(file);
 		return r;
 	}
@@ -92,6 +97,16 @@ bool open_table_is_writer(const struct fs *fs, uint64_t handle)
 	return fs->opens && open_changes(file_of(handle)->flags);
 }
 
+void open_table_flush_only_locks(uint64_t handle)
+{
+	file_of(handle)->flushes_only_locks = true;
+}
+
+bool open_table_flushes_only_locks(const struct fs *fs, uint64_t handle)
+{
+	return fs->opens && file_of(handle)->flushes_only_locks;
+}
+
 bool open_table_reads_zeros(const struct fs *fs, uint64_t handle)
 {
 	return fs->opens && file_of(handle)->is_wal_index;
@@ -115,6 +130,8 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 		locks_forget_handle(fs, file->id, *handle);
 	if (fs->cached_pages && open_changes(file->flags))
 		cached_pages_remove_writer(fs->cached_pages, file->id);
+	if (!(file->flags & O_DIRECTORY))
+		followed_close(fs, file->id, *handle);
 	*handle = file->handle;
 	revoked_close(&fs->revoked, file->open_id);
 	handle_list_drop(fs->opens, &file->link);

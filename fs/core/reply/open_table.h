@@ -47,6 +47,10 @@ bool open_table_is_writer(const struct fs *fs, uint64_t handle);
 /* The flags of the open that returned the kernel's HANDLE. 0 without a table. */
 int open_table_flags(const struct fs *fs, uint64_t handle);
 
+/* Records and tells that a FLUSH of the kernel's HANDLE concerns no view, and so never fails. */
+void open_table_flush_only_locks(uint64_t handle);
+bool open_table_flushes_only_locks(const struct fs *fs, uint64_t handle);
+
 /*
  * Whether HANDLE is a revoked WAL index of SQLite. That file is mapped, so a failed read would
  * raise SIGBUS. Zeros make SQLite consult its other files, which return an error.

@@ -1,5 +1,6 @@
 /* Converts the results of operations into FUSE replies, and records errors in .ctl/errors. */
 #include "fs/core/reply/reply.h"
+#include "fs/core/cluster/followed.h"
 
 #include <errno.h>
 #include <string.h>
@@ -197,6 +198,9 @@ static struct stat attr_shown(const struct fs *fs, const struct entry *entry)
 /* Whether each path walk must ask for the name of ENTRY again. */
 static bool must_revalidate(const struct fs *fs, const struct entry *entry)
 {
+	/* The holder of a shared lock must find a journal that has just appeared. */
+	if (entry->id == 0 && fs_follows(fs))
+		return true;
 	if (!fs->options.cluster)
 		return false;
 	/* An auxiliary file can be renamed to a name that other members replace. */
@@ -289,7 +293,7 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 
 	*ret = (struct protocol_open){
 		.handle = opened->handle,
-		.direct_io = opened->direct_io,
+		.direct_io = opened->direct_io || followed_is_broken(request->fs, id),
 		.keep_cache = opened->ticket ? cached_pages_are_current(request->fs->cached_pages,
 									id, opened->ticket)
 					     : opened->keep_cache && keeps,
@@ -300,6 +304,12 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 	int r = open_table_add(request->fs, id, flags, opened->ticket, &ret->handle);
 	if (r == 0 && request->fs->locks)
 		r = prepare_for_locks(request, id, flags, ret);
+	/* Each close ends POSIX locks. In a view that cannot be written, they may last until RELEASE. */
+	if (r == 0 && request->fs->followed && ret->flushless &&
+	    (node_kind(id) == NODE_TREE || open_changes(flags))) {
+		open_table_flush_only_locks(ret->handle);
+		ret->flushless = false;
+	}
 	if (r < 0) {
 		reply_error(request, r);
 		return false;

@@ -260,7 +260,10 @@ def test_a_connection_that_was_opened_on_a_follower_never_writes():
         wait_copied(cluster)
         early = [stack.enter_context(Program(new / database.name)) for database in databases]
         for database, program in zip(databases, early):
-            check_eq(set(program.do("select number from a")), database.committed, f"{database.name}, which nobody changes")
+            if database.journal == "wal":
+                program.refuses("select number from a", "SQLITE_IOERR")
+            else:
+                check_eq(set(program.do("select number from a")), database.committed, f"{database.name}, which nobody changes")
         cluster.elect(new)
         for database, program in zip(databases, early):
             with Program(new / database.name) as late:
@@ -271,25 +274,24 @@ def test_a_connection_that_was_opened_on_a_follower_never_writes():
 
 
 @pytest.mark.short
-def test_a_reader_on_a_follower_can_see_half_of_a_transaction():
-    """No promise, but the reason for what docs/guide/replicas.md advises."""
+def test_a_reader_on_a_follower_sees_no_half_of_a_transaction():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        for database in map(Database, DURABLE):
+        for database in map(Database, DURABLE[1:]):
             writing = database.create(stack.enter_context(Program(leader / database.name)))
-            writing.do("pragma wal_checkpoint(truncate)")
             wait_copied(cluster)
             reading = stack.enter_context(Program(follower / f"{database.name}?mode=ro"))
             reading.do("begin")
             check_eq(reading.do("select count(*) from a"), [3], "the first table")
             database.commit(writing, 1)
-            writing.do("pragma wal_checkpoint(truncate)")
-            wait_copied(cluster)
-            check_eq(reading.do("select count(*) from b"), [4], f"the second table of {database.name}")
+            cluster.wait_in_sync()
+            check_eq(reading.do("select count(*) from b"), [3], f"the second table of {database.name}")
+            reading.do("commit")
+            wait_for(lambda: reading.do("select count(*) from b") == [4], "the new commit")
 
 
-def test_a_wal_without_frames_stalls_readers_on_followers():
-    """SQLite syncs the header of a new WAL by itself. A reader that cannot write tries for 10 seconds to find more, also on ext4."""
+def test_a_wal_without_frames_can_be_read_from_a_snapshot():
+    """SQLite syncs the header of a new WAL by itself. A reader that cannot write would try for 10 seconds to find more."""
     with Cluster() as cluster:
         leader, follower = cluster.leader(), cluster.followers()[0]
         database, = created(leader, [DURABLE[0]])
@@ -298,7 +300,7 @@ def test_a_wal_without_frames_stalls_readers_on_followers():
         os.truncate(leader / f"{database.name}-wal", 32)
         wait_copied(cluster)
         with Program(follower / database.name) as program:
-            program.refuses("select number from a", "SQLITE_PROTOCOL")
+            program.refuses("select number from a", "SQLITE_IOERR")
         os.mkdir(leader / "snap/begun")
         wait_copied(cluster)
         database.check(follower / f"snap/begun/{database.name}?immutable=1")
@@ -314,7 +316,7 @@ def test_followers_read_copies_and_snapshots():
         wait_copied(cluster)
         for path in (database.name, f"{database.name}?mode=ro", f"snap/closed/{database.name}"):
             with Program(follower / path) as program:
-                program.refuses("select number from a", "SQLITE_CANTOPEN")
+                program.refuses("select number from a", "SQLITE_CANTOPEN" if path.startswith("snap") else "SQLITE_IOERR")
         with Load(leader, [database]) as load, Program(leader / database.name) as copier:
             for number in range(5):
                 load.wait(30)
