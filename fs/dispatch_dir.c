@@ -171,6 +171,14 @@ MUST_CHECK static int find_dots(struct fs_request *request, uint64_t *ret_self,
 	return r < 0 ? r : find_inode_number(request, request->id, ret_self);
 }
 
+/* Whether the names in directory ID come from the tree's present state. */
+static bool lists_tree(uint64_t id)
+{
+	return node_kind(id) == NODE_TREE || node_kind(id) == NODE_NESTED || id == NODE_TOP ||
+	       id == NODE_SNAPS || id == NODE_SPACE || id == NODE_ATOMS_IN || id == NODE_BY_NAME ||
+	       id == NODE_COPY_NAMES || id == NODE_COPY_SPACE;
+}
+
 static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 			  struct fuse_file_info *info, bool plus)
 {
@@ -203,6 +211,9 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 		uint64_t from = listing_begin(&listing, self, parent, (uint64_t)offset);
 		r = view->readdir(&request, info->fh, from, &listing);
 	}
+	/* A listing that seemed complete would make `rsync --delete` remove the rest from a backup. */
+	if (r == 0 && listing.used == 0 && lists_tree(id))
+		r = view_tree_check_complete(request.fs, &request.err);
 	/*
 	 * Return the entries listed before an error. The next READDIR resumes there, and reports
 	 * it.

@@ -190,6 +190,27 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 			  fs->options.cloud ? "The mount retries automatically; " : "");
 }
 
+static const char *why_incomplete(struct fs *fs)
+{
+	if (fs->options.role == FS_ROLE_DISK_FULL)
+		return "a full disk delays the recovery of the store: free some space";
+	if (fs_follows(fs) ? atomic_load(&fs->is_replay_stuck)
+			   : tree_is_damaged(fs_state(fs, FS_MODULE_TREE)))
+		return "the metadata log is damaged: rsync can still copy the listed files, and `protofs fsck` shows what to do";
+	if (fs_follows(fs) && replica_state(fs) == TREE_REPLICA_NEW)
+		return "this member is new, and still catching up: run `protofs cluster wait MNT`";
+	return nullptr;
+}
+
+int view_tree_check_complete(struct fs *fs, struct reterr *err)
+{
+	const char *why = why_incomplete(fs);
+
+	return why ? reterr_set(err, -EIO,
+				"listings may lack files, and end with an error, because %s", why)
+		   : 0;
+}
+
 int view_tree_follow(struct fs *fs, struct reterr *err)
 {
 	const int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);

@@ -61,6 +61,8 @@ void view_tree_await_collection(struct fs_request *request);
 bool view_tree_is_damaged(const struct fs *fs);
 /* -EIO if the metadata has not been fetched from the remote yet. That is not corruption. */
 MUST_CHECK int view_tree_check_readable(const struct fs *fs, struct reterr *err);
+/* -EIO if the tree is known to lack names that the filesystem has. */
+MUST_CHECK int view_tree_check_complete(struct fs *fs, struct reterr *err);
 
 /* Applies the transactions that have been replicated from the leader since the last call. */
 MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);

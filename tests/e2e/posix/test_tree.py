@@ -515,6 +515,7 @@ def test_a_repair_says_when_files_go_back():
 
 
 def test_a_damaged_head_does_not_hide_all_files():
+    need("rsync")
     for damaged, shown in enumerate(("", "a", "ab")):
         with Store() as store:
             for name in "abc":
@@ -523,10 +524,11 @@ def test_a_damaged_head_does_not_hide_all_files():
             with open(store.parts(store.segments()[damaged])[0], "r+b") as file:
                 file.write(b"damage")
             with store.mount() as mnt:
-                if shown:
-                    check_eq("".join(read_text(mnt / name) for name in sorted(os.listdir(mnt))), shown, "the files")
-                else:
-                    check_errno(errno.EIO, "a listing, if no name is left", os.listdir, mnt)
+                check_errno(errno.EIO, "the end of a listing", os.listdir, mnt)
+                os.mkdir(mirror := f"{store.base}/mirror")
+                write(f"{mirror}/c", b"c")
+                run(["rsync", "-a", "--delete", "--exclude=.protofs", f"{mnt}/", mirror], ok=23)
+                check_eq("".join(read_text(f"{mirror}/{name}") for name in sorted(os.listdir(mirror))), shown + "c", "the mirror")
                 check_in("may be older than they were, or missing", errors_text(mnt), "what it says")
                 check_in("DAMAGED", read_text(mnt / ".ctl/status"), "its status")
                 check_errno(errno.EROFS if shown else errno.EIO, "a change", write, mnt / "d", b"d")
