@@ -110,26 +110,29 @@ def test_a_file_that_the_previous_leader_has_renamed_frees_its_space():
 
 @pytest.mark.short
 def test_locks_and_those_who_wait_for_them_stay():
+    """A follower grants no new exclusive lock, except in a snapshot."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, followers, held, waiting = cluster.leader(), cluster.followers(), {}, {}
         write(old / "lock", b"", sync=True)
-        wait_same(cluster.members)
-        for member in followers:
-            held[member] = os.open(member / "lock", os.O_RDONLY)
-            fcntl.flock(held[member], fcntl.LOCK_EX)
-            second = opened(stack, member / "lock")
-            waiting[member] = threading.Thread(target=fcntl.flock, args=(second, fcntl.LOCK_EX), daemon=True)
-            waiting[member].start()
-        old.kill9()
-        cluster.leader()
-        for member in followers:
-            third = opened(stack, member / "lock")
+        os.mkdir(old / ".protofs/snap/old")
+        paths = {member / ".protofs/snap/old/lock": fcntl.LOCK_EX for member in followers} | {old / "lock": fcntl.LOCK_SH}
+        for path, how in paths.items():
+            wait_for(lambda: os.path.exists(path), "the file")
+            held[path] = os.open(path, os.O_RDONLY)
+            fcntl.flock(held[path], fcntl.LOCK_EX)
+            waiting[path] = threading.Thread(target=fcntl.flock, args=(opened(stack, path), how), daemon=True)
+            waiting[path].start()
+        cluster.elect(followers[0])
+        for path, how in paths.items():
+            third = opened(stack, path)
             check_errno(errno.EAGAIN, "a lock that another one has", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            check(waiting[member].is_alive(), "who waits for a lock has stopped")
-            os.close(held[member])
-            waiting[member].join(PATIENCE)
-            check(not waiting[member].is_alive(), "who waits for a lock does not get it")
-            check_errno(errno.EAGAIN, "the lock that was waited for", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            check(waiting[path].is_alive(), "who waits for a lock has stopped")
+            os.close(held[path])
+            waiting[path].join(PATIENCE)
+            check(not waiting[path].is_alive(), "who waits for a lock does not get it")
+        cluster.elect(old)
+        for path in paths:
+            check_errno(errno.EAGAIN, "the lock that was waited for", fcntl.flock, opened(stack, path), fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 def test_a_deposed_leader_neither_syncs_nor_shows_what_it_has_lost():

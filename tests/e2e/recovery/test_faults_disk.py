@@ -553,7 +553,8 @@ def test_a_mount_that_needs_space_resumes_when_there_is_some():
             check_errno((errno.EROFS, errno.ENOSPC), "a new file", write, mnt / "new", b"new")
             with open(mnt / f"atoms/{pointer}", "rb", buffering=0) as atom, open(mnt / "changed", "rb", buffering=0) as changed:
                 check_in(changed.read(), (b"old", b"new"), "what the kernel keeps of a file")
-                check_in("changed", os.listdir(mnt), "what it keeps of the names")
+                check_in("changed", run(["ls", mnt], ok=2).out, "what it keeps of the names")
+                check_errno(errno.EIO, "the end of a listing that lacks the lost names", os.listdir, mnt)
                 os.unlink(f"{disk}/ballast")
                 wait_for(lambda: not is_read_only(mnt), "the store can be written")
                 check_eq(atom.read(), b"an atom", "an atom that was open")
