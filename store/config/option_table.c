@@ -322,7 +322,7 @@ const struct option_row option_table[] = {
 	{"force_owner", MOUNT(force_owner), FLAG,
 	 HELP(USERS, "Show all files as yours, or with -o force_owner=USER:GROUP as that user's")},
 	{"private_views", MOUNT(private_views), ANSWER(NULL), .fallback = "yes",
-	 HELP(ATOMS, "With allow_other: close records and snapshots to other users")},
+	 HELP(ATOMS, "With allow_other: close records and snapshots to other users; -o private_views=no opens them")},
 	{"auto_unmount", MOUNT(auto_unmount), FLAG,
 	 HELP(UNATTENDED, "Unmount automatically if the daemon dies")},
 	{"restart", MOUNT(restart), ANSWER(NULL), .fallback = "only in fstab",
