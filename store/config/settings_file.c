@@ -62,12 +62,21 @@ static size_t match(struct slice text, size_t offset, const char *prefix)
 		       : 0;
 }
 
+/* The last byte of the first line break in TEXT, which is LF, CR LF or CR; nullptr if there is none. */
+static const uint8_t *find_line_end(struct slice text)
+{
+	for (size_t i = 0; i < text.size; i++)
+		if (text.data[i] == '\n' || (text.data[i] == '\r' && !match(text, i, "\r\n")))
+			return text.data + i;
+	return nullptr;
+}
+
 /* As fgets(3). Drops indentation, a continuation to inih, and comments, which may be long. */
 static char *next_line(char *line, int size, void *arg)
 {
 	struct reading *reading = arg;
 	struct slice *rest = &reading->rest;
-	const uint8_t *end = rest->size ? memchr(rest->data, '\n', rest->size) : NULL;
+	const uint8_t *end = find_line_end(*rest);
 	size_t length = end ? (size_t)(end - rest->data) + 1 : rest->size;
 	size_t skip = match(*rest, 0, BYTE_ORDER_MARK);
 

@@ -166,6 +166,7 @@ static const char *const typed[] = {
 	"cloud = file:///c\nprofile = work\nregion = eu-west-1\nvirtual_host = yes\ndisk_max = 50G\n",
 	"\xef\xbb\xbf"
 	"cloud=file:///c\r\nprofile=work\r\nregion=eu-west-1\r\nvirtual_host=1\r\ndisk_max=50G",
+	"# ours\rcloud=file:///c\rprofile=work\r\rregion=eu-west-1\rvirtual_host=1\rdisk_max=50G\r",
 	"  Cloud = \"file:///c\"\n\tPROFILE = 'work' # ours\n  region = eu-west-1\n"
 	"virtual-host = True\n  disk-max = 50 GB # half of it\n",
 	"cloud = FILE://localhost//c/ # the NAS\nprofile = work ; ours\n; a note\n  # another\n"
