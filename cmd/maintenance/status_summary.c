@@ -217,6 +217,10 @@ void status_summary_print(yajl_val status, const char *store, const char *mountp
 		status_summary_print_upload(status);
 		(void)putchar('\n');
 	}
+	if (alone && json_get_uint(cloud, "download_pending_bytes") > 0)
+		(void)printf("download   %s done, %s left\n",
+			     SIZE(json_get_uint(cloud, "download_bytes")),
+			     SIZE(json_get_uint(cloud, "download_pending_bytes")));
 	print_space(status, store);
 	print_records(status, mountpoint);
 	if (alone)
