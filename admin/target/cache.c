@@ -247,7 +247,7 @@ bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
 	char *pin = session.call.path, whole[PATH_MAX + CACHE_PATH_SIZE];
 	struct reterr why = {0};
 
-	int r = locate_mounted(path, &at, &why);
+	int r = locate_mounted(locate_top(path, whole), &at, &why);
 	const char *top = r == 0 ? at.mount.mountpoint : path;
 	r = r == -ERR_IN_SNAPSHOT ? reterr_set(&session.err, r, "%s", why.text)
 				  : session_open(&session, top, strlen(top));

@@ -16,6 +16,7 @@
 #include "fs/atoms/batch.h"
 #include "process/inherited.h"
 #include "process/log.h"
+#include "store/locate/locate.h"
 
 struct cat {
 	const char *slots[2]; /* WHERE POINTER|NAME */
@@ -235,8 +236,10 @@ static int run(struct cat *cat)
 static int cat_main(int argc, char **argv)
 {
 	struct cat cat = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_cat, argc, argv, &cat);
+	cat.from.name = locate_top(cat.from.name, top);
 	const int code = run(&cat);
 	record_printer_done(&cat.printer);
 	origin_args_done(&cat.from);

@@ -6,6 +6,7 @@
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
+#include "store/locate/locate.h"
 
 /* In the order of the usage. */
 enum listed { LIST_SEGMENTS, LIST_ATOMS, LIST_ROOTS, LIST_CLOUD };
@@ -83,8 +84,10 @@ static int ls_main(int argc, char **argv)
 	struct ls ls = {0};
 	struct reterr err = {0};
 	struct target *target;
+	char top[PATH_MAX];
 
 	args_parse(&command_ls, argc, argv, &ls);
+	ls.target = locate_top(ls.target, top);
 	if (ls.what == LIST_CLOUD)
 		return ls_cloud(ls.target, &ls.print);
 	int code = target_open_for(ls.target, TARGET_READ, &target);

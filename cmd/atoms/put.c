@@ -15,6 +15,7 @@
 #include "fs/atoms/batch.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 enum { BATCH_MAX = 1024 }; /* atoms per commit */
@@ -181,8 +182,11 @@ static int put_main(int argc, char **argv)
 {
 	struct put put = {0};
 	struct target *target;
+	char top[PATH_MAX];
 
 	args_parse(&command_put, argc, argv, &put);
+	if (!*record_path_below(put.target))
+		put.target = locate_top(put.target, top);
 	int code = target_open_claimed(put.target, TARGET_WRITE, put.claim, &target);
 	if (code == EXIT_CODE_DONE) {
 		code = put.lines ? put_all_lines(target, &put) : put_all(target, &put);

@@ -6,6 +6,7 @@
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
+#include "store/locate/locate.h"
 
 /* In the order of the usage. */
 enum action { ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
@@ -90,9 +91,12 @@ static int root_main(int argc, char **argv)
 	struct root_args subcommand = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
 	struct reterr err = {0};
 	struct target *target;
+	char top[PATH_MAX];
 
 	args_parse(&command_root, argc, argv, &subcommand);
 	bool reads = subcommand.action == ACTION_SHOW || subcommand.action == ACTION_LOG;
+	if (reads)
+		subcommand.words.where = locate_top(subcommand.words.where, top);
 	int code = target_open_claimed(subcommand.words.where, reads ? TARGET_READ : TARGET_WRITE,
 				       subcommand.claim, &target);
 	if (code != EXIT_CODE_DONE)

@@ -101,7 +101,6 @@ static int backup_main(int argc, char **argv)
 	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	locate_warn_if_part(backup.slots[0]);
 	warn_if_local(backup.slots[1]);
 	backup.options.user = user_of(backup.slots[0]);
 	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);

@@ -330,7 +330,6 @@ static int find_url(struct clone *clone, struct reterr *err)
 {
 	CLEANUP(settings_done) struct settings source = {0};
 
-	locate_warn_if_part(clone->slots[0]);
 	const int r = settings_find_bucket(clone->slots[0], LOCATE_WITHOUT_KEY, &source, err);
 	return r < 0 ? r : settings_set(&clone->settings, "cloud", source.cloud, err);
 }

@@ -17,6 +17,7 @@
 #include "process/inherited.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
+#include "store/locate/locate.h"
 
 struct request {
 	struct origin_args from;
@@ -150,8 +151,6 @@ static int run(struct request *request, struct reterr *err)
 	struct export_result result;
 
 	int r = origin_args_choose(&request->from, err);
-	if (r == 0 && request->options.path_count == 0)
-		locate_warn_if_part(request->from.name);
 	if (r == 0)
 		r = check_apart(request, err);
 	if (r == 0)
@@ -185,8 +184,11 @@ static int export_main(int argc, char **argv)
 {
 	struct request request = {0};
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_export, argc, argv, &request);
+	if (request.options.path_count > 0)
+		request.from.name = locate_top(request.from.name, top);
 	inherited_limits();
 	const int r = run(&request, &err);
 	if (r < 0)

@@ -104,7 +104,7 @@ static bool may_have_range(const char *source)
 {
 	CLEANUP(location_done) struct location at = {0};
 
-	return locate(source, &at, NULL) == 0 &&
+	return locate_any_state(source, &at, NULL) == 0 && !*at.snapshot &&
 	       (at.kind == LOCATION_MOUNTPOINT
 			? strcmp(basename(source), ".") != 0
 			: at.kind != LOCATION_INSIDE || !location_is_filesystem(&at));
@@ -143,6 +143,7 @@ static int run(struct history *history, struct reterr *err)
 	CLEANUP(subject_close) struct subject subject = {.settings = &history->settings};
 	const struct versions_options *options = &history->options;
 	const char *source = history->source;
+	char top[PATH_MAX];
 	struct reterr why = {0};
 
 	int r = locate_is_url(source)
@@ -154,7 +155,9 @@ static int run(struct history *history, struct reterr *err)
 	if (!options->since_ns && !options->limit && !options->local &&
 	    (!in_mount || may_have_range(source))) {
 		why = (struct reterr){0};
+		history->source = locate_top(source, top);
 		r = find_range(history, &why);
+		history->source = source;
 		if (r == 0)
 			print_range(history);
 		if (r == 0 && is_path && !options->json && isatty(STDOUT_FILENO))

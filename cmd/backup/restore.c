@@ -250,7 +250,6 @@ static int open_bucket(struct restore *restore, struct reterr *err)
 	const struct key_args secret = {.encrypt = restore->keys.encrypt,
 					.file = restore->keys.file};
 
-	locate_warn_if_part(restore->slots[0]);
 	if (!restore->options.at_ns)
 		(void)backlog_warn(restore->source.cloud);
 	int r = restore->no_encrypt ? key_args_unlock(&secret, &restore->source, err)

@@ -12,6 +12,7 @@
 #include "cmd/subcommand.h"
 #include "codec/time_spec.h"
 #include "process/log.h"
+#include "store/locate/locate.h"
 #include "store/store.h"
 
 struct snapshot_args {
@@ -247,8 +248,11 @@ static int snapshot_main(int argc, char **argv)
 	struct snapshot_args args = {0};
 	struct reterr err = {0};
 	struct target *target;
+	char top[PATH_MAX];
 
 	args_parse(&command_snapshot, argc, argv, &args);
+	if (args.action->run == run_list)
+		args.words.where = locate_top(args.words.where, top);
 	const int code =
 		target_open_claimed(args.words.where, args.action->access, args.claim, &target);
 	if (code != EXIT_CODE_DONE)

@@ -14,6 +14,7 @@
 #include "cmd/common/args.h"
 #include "codec/text.h"
 #include "process/log.h"
+#include "store/locate/locate.h"
 
 enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120 };
 
@@ -354,8 +355,10 @@ static int status_main(int argc, char **argv)
 	struct status_args subcommand = {0};
 	struct member_state state;
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_cluster_status, argc, argv, &subcommand);
+	subcommand.where = locate_top(subcommand.where, top);
 	int r = cluster_member_of(subcommand.where, &subcommand.identity, &err);
 	if (r == 0)
 		r = survey_make(&subcommand.identity, &subcommand.survey, &err);

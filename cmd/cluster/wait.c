@@ -154,8 +154,10 @@ static int wait_main(int argc, char **argv)
 {
 	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_cluster_wait, argc, argv, &subcommand);
+	subcommand.where = locate_top(subcommand.where, top);
 	int r = await_mount(subcommand.where, &subcommand.timeout_ms, &err);
 	if (r == 0)
 		r = cluster_await(subcommand.where, subcommand.timeout_ms, &err);

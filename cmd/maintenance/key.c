@@ -301,8 +301,11 @@ static int key_main(int argc, char **argv)
 {
 	struct key_command command = {.action = &actions[0]};
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_key, argc, argv, &command);
+	if (command.action->run == run_status)
+		command.words.where = locate_top(command.words.where, top);
 	int r = run(&command, &err);
 	if (r < 0)
 		log_error("cannot %s of '%s': %s", command.action->purpose, command.words.where,

@@ -229,8 +229,10 @@ static int probe_main(int argc, char **argv)
 					      .transfer_max = TRANSFER_DEFAULT,
 					      .progress = progress_add}};
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_probe, argc, argv, &request);
+	request.url = locate_top(request.url, top);
 	progress_begin_count("probing", "checks", PROBE_CHECKS);
 	int r = settings_find_bucket(request.url, LOCATE_WITHOUT_KEY, &request.settings, &err);
 	if (r == 0)

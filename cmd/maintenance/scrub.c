@@ -252,8 +252,10 @@ static int scrub_main(int argc, char **argv)
 	struct reterr err = {0}, bucket_err = {0};
 	struct target *target;
 	char *store = NULL;
+	char top[PATH_MAX];
 
 	args_parse(&command_scrub, argc, argv, &scrub);
+	scrub.path = locate_top(scrub.path, top);
 	int code = target_open_for(scrub.path, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;

@@ -358,8 +358,10 @@ static int stats_main(int argc, char **argv)
 	struct stats stats = {.interval_ms = 1000, .count = UINT64_MAX};
 	struct reterr err = {0};
 	CLEANUP(location_done) struct location at = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_stats, argc, argv, &stats);
+	stats.path = locate_top(stats.path, top);
 	int r = locate_mounted(stats.path, &at, &err);
 	if (r < 0)
 		return command_finish("watch", stats.path, r, &err);

@@ -216,7 +216,7 @@ static int ask_daemon(void *arg, struct reterr *err)
 	CLEANUP(location_done) struct location at = {0};
 	struct statfs st;
 
-	if (locate(*target, &at, err) == 0 && at.mount.mountpoint)
+	if (locate_any_state(*target, &at, err) == 0 && at.mount.mountpoint)
 		(void)statfs(at.mount.mountpoint, &st);
 	return 0;
 }
@@ -237,9 +237,11 @@ static void print_summary(const struct status *status, yajl_val summary)
 			     location.mount.mountpoint, !status->all);
 }
 
-static int print_one(const struct status *status)
+static int print_one(const struct status *given)
 {
 	CLEANUP(report_done) struct report report = {0};
+	struct status whole = *given, *status = &whole;
+	char top[PATH_MAX];
 
 	if (is_frozen(status->target)) {
 		log_error("cannot print the state of '%s': its daemon has not answered for %d s. "
@@ -247,6 +249,7 @@ static int print_one(const struct status *status)
 			  status->target, ANSWER_S);
 		return EXIT_CODE_FAILED;
 	}
+	whole.target = locate_top(given->target, top);
 	const int code = read_report(status, &report);
 	if (code != EXIT_CODE_DONE && status->json && report_dead(status->target, &report))
 		print_lines(&report.text);

@@ -268,8 +268,11 @@ static int config_main(int argc, char **argv)
 {
 	struct config config = {.wait_ms = WAIT_DEFAULT_MS};
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_config, argc, argv, &config);
+	if (!config.sets)
+		config.action.where = locate_top(config.action.where, top);
 	int r = config.sets ? run_set(&config, &err) : run_get(&config, &err);
 	settings_done(&config.changes);
 	if (r >= 0)

@@ -40,8 +40,10 @@ static int flush_main(int argc, char **argv)
 	const char *path = NULL;
 	struct reterr err = {0};
 	CLEANUP(location_done) struct location at = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_flush, argc, argv, (void *)&path);
+	path = locate_top(path, top);
 	if (locate(path, &at, NULL) == 0 && !at.mount.mountpoint && store_exists(at.store))
 		return flush_store(path, at.store);
 	location_done(&at);

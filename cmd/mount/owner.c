@@ -79,8 +79,10 @@ static int owner_main(int argc, char **argv)
 	struct owner owner = {0};
 	struct attach_bucket bucket;
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_owner, argc, argv, &owner);
+	owner.url = locate_top(owner.url, top);
 	const int r = survey(&owner, &bucket, &err);
 	if (r < 0)
 		log_error("cannot find the owner of '%s': %s", owner.url, store_why(&err, r));

@@ -73,8 +73,9 @@ was published last; everything written before it is durable before it becomes vi
 
 _STORE_ is a store's directory and _MNT_ its mount point. _WHERE_ is either: commands reach a mounted store through its mount.
 The _URL_ by which a store was mounted names it too, mounted or not. A store outside the state directory is found that way
-only while you have it mounted. Any path in a mount, or in a bind mount of it, stands for the whole filesystem, unless it is itself a
-store or a backup. *umount* refuses such a path. A path in a snapshot never stands for the present: *cat* and *warm* read that
+only while you have it mounted. A command that acts on a whole filesystem refuses a file or directory in a mount, and a bind mount of one,
+unless that is itself a store or a backup. These take it for its filesystem: *status*, *stats*, *flush*, *scrub*, *cat*, *ls*, *owner*, *probe*,
+*config get*, *snapshot list*, *root show* and *log*, *cache list*, *key status*, *cluster status* and *wait*, and *export* with a _PATH_. A path in a snapshot never stands for the present: *cat* and *warm* read that
 snapshot, and other commands that take a _WHERE_ refuse it.
 
 *history*, *owner*, *export*, *clone*, *restore*, *fsck* and *probe* reach a _URL_ with the endpoint, credentials and other connection

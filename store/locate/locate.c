@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -209,22 +210,56 @@ int locate_any_state(const char *name, struct location *ret, struct reterr *err)
 	return find(name, false, ret, err);
 }
 
-/* Passes on the result R of a search for AT, unless that lies in a snapshot. */
-static int refuse_snapshot(int r, struct location *at, struct reterr *err)
+/* Whether AT is a file or directory of a mount, or a bind mount of one. .protofs belongs to the whole. */
+static bool is_part(const struct location *at)
 {
-	if (r < 0 || !*at->snapshot)
+	CLEANUP(mountinfo_done) struct mountinfo named = {};
+
+	if (at->kind == LOCATION_INSIDE)
+		return location_is_filesystem(at) &&
+		       (!mountinfo_is_below(at->path, at->mount.mountpoint) ||
+			strcmp(at->path + strlen(at->mount.mountpoint), "/" LAYOUT_DIRECTORY) != 0);
+	return at->kind == LOCATION_MOUNTPOINT && mountinfo_at(at->path, &named) == 0 &&
+	       named.partial;
+}
+
+/* Passes on the result R of a search for AT, if that is the present state of a whole filesystem. */
+static int refuse_part(int r, struct location *at, struct reterr *err)
+{
+	if (r < 0 || (!*at->snapshot && !is_part(at)))
 		return r;
-	r = reterr_set(
-		err, -ERR_IN_SNAPSHOT,
-		"it lies in the snapshot '%.100s', but this command acts only on the present: for that, name '%.200s'",
-		at->snapshot, at->mount.partial ? at->store : at->mount.mountpoint);
+	const char *whole = at->mount.partial ? at->store : at->mount.mountpoint;
+	if (*at->snapshot)
+		r = reterr_set(
+			err, -ERR_IN_SNAPSHOT,
+			"it lies in the snapshot '%.100s', but this command acts only on the present: for that, name '%.200s'",
+			at->snapshot, whole);
+	else if (at->mount.partial)
+		r = reterr_set(
+			err, -ENOTSUP,
+			"it is a bind mount of a subdirectory: run the command where the whole filesystem is mounted");
+	else
+		r = reterr_set(
+			err, -ENOTSUP,
+			"it is only a part of a filesystem, but this command acts on the whole filesystem: for that, name '%.200s'",
+			whole);
 	location_done(at);
 	return r;
 }
 
 int locate(const char *name, struct location *ret, struct reterr *err)
 {
-	return refuse_snapshot(locate_any_state(name, ret, err), ret, err);
+	return refuse_part(locate_any_state(name, ret, err), ret, err);
+}
+
+const char *locate_top(const char *name, char ret[static PATH_MAX])
+{
+	CLEANUP(location_done) struct location at = {};
+
+	if (locate_any_state(name, &at, nullptr) < 0 || *at.snapshot || !is_part(&at))
+		return name;
+	(void)snprintf(ret, PATH_MAX, "%s", at.mount.partial ? at.store : at.mount.mountpoint);
+	return ret;
 }
 
 int locate_files(const char *path, struct location *ret)
@@ -234,7 +269,7 @@ int locate_files(const char *path, struct location *ret)
 
 int locate_mounted(const char *name, struct location *ret, struct reterr *err)
 {
-	return refuse_snapshot(locate_any_mount(name, ret, err), ret, err);
+	return refuse_part(locate_any_mount(name, ret, err), ret, err);
 }
 
 int locate_any_mount(const char *name, struct location *ret, struct reterr *err)
@@ -266,18 +301,6 @@ bool location_is_filesystem(const struct location *location)
 	if (location->kind != LOCATION_INSIDE)
 		return location->mount.mountpoint || store_exists(location->path);
 	return !is_copy_of_segments(location->path);
-}
-
-void locate_warn_if_part(const char *name)
-{
-	CLEANUP(location_done) struct location at = {0};
-	CLEANUP(mountinfo_done) struct mountinfo named = {0};
-
-	if (locate(name, &at, NULL) == 0 && location_is_filesystem(&at) &&
-	    (at.kind == LOCATION_INSIDE || (mountinfo_at(at.path, &named) == 0 && named.partial)))
-		log_warning(
-			"'%s' stands for its whole filesystem. `protofs export MNT PATH --at TIME --to DIR` copies only a part",
-			name);
 }
 
 int locate_bucket(const char *name, enum locate_key key, struct settings *settings,

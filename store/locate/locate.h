@@ -33,14 +33,20 @@ bool locate_is_url(const char *name);
  * A URL stands for its store in the state directory, or else for the one that this user has mounted.
  * Creates nothing, sends no request, and accesses a mount only if NAME lies below it. RET is zeroed on
  * failure. -ENOENT there is none; -ENOTUNIQ there are several; -EINVAL not a valid URL; -ERR_IN_SNAPSHOT
- * NAME lies in a snapshot, which a caller must not take for the present.
+ * NAME lies in a snapshot, which a caller must not take for the present; -ENOTSUP it is a file or directory
+ * in a mount, which a caller must not take for the whole.
  */
 MUST_CHECK int locate(const char *name, struct location *ret, struct reterr *err);
 /* The same, but -ENOENT unless it is mounted. */
 MUST_CHECK int locate_mounted(const char *name, struct location *ret, struct reterr *err);
-/* As locate_mounted(), but accepts a snapshot, which may have a bind mount. */
+/*
+ * For a command that is harmless to the rest of a filesystem if the user has meant only a part. Returns
+ * the mountpoint, in RET, if NAME is such a part; otherwise NAME.
+ */
+const char *locate_top(const char *name, char ret[static PATH_MAX]);
+/* As locate_mounted(), but accepts a part or a snapshot, which may have a bind mount. */
 MUST_CHECK int locate_any_mount(const char *name, struct location *ret, struct reterr *err);
-/* As locate(), for a command that honours RET->snapshot. */
+/* As locate(), for a command that honours RET->kind and RET->snapshot. */
 MUST_CHECK int locate_any_state(const char *name, struct location *ret, struct reterr *err);
 /* For a command that acts on the files at PATH, even if they are a store or a backup, or in a snapshot. */
 MUST_CHECK int locate_files(const char *path, struct location *ret);
@@ -49,8 +55,6 @@ MUST_CHECK int locate_store(const char *name, char **ret, struct reterr *err);
 
 /* For a command that also reads backups, which may be kept in a mount: false for such a directory. */
 bool location_is_filesystem(const struct location *location);
-/* For a command that copies a filesystem: warns if NAME is only a file or directory of it. */
-void locate_warn_if_part(const char *name);
 
 enum locate_key { LOCATE_WITHOUT_KEY, LOCATE_WITH_KEY };
 /*

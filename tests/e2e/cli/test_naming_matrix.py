@@ -56,18 +56,25 @@ def check_name(m, name, then):
     def command(words):
         return m.run(words.replace("URL", name))
 
-    pointer = command("put URL atom").strip()
-    command(f"root URL set {pointer}")
+    def changing(words):
+        """A part of a mount does not stand for the whole in a command that changes or copies it."""
+        if name.startswith(("mnt/", "bound")):
+            m.refuses(words.replace("URL", name), "whole filesystem")
+            return m.run(words.replace("URL", "mnt"))
+        return command(words)
+
+    pointer = changing("put URL atom").strip()
+    changing(f"root URL set {pointer}")
     check_eq(m.run(f"cat {m.store} {pointer}"), "an atom", "the atom")
     for words in EITHER_WAY:
-        command(words)
+        (changing if words.startswith(("gc", "backup", "prune", "key")) else command)(words)
     check_in(m.url, command("config get URL cloud"), "the settings")
     check_in("claim", command("owner URL"), "the owner")
     check_in({"mnt/docs": "M mnt/docs/file", "mnt/docs/file": "present"}.get(name, "newest"), command("history URL"), "the history")
     command(f"export URL docs/file --at {then} --to out")
-    for words in f"restore {name} out/store --at {then}", f"clone {name} out/clone":
-        said = protofs(*words.split(), "--key-file", "key", env=m.env, cwd=m.base).err
-        check_eq("whole filesystem" in said, name.startswith(("mnt/", "bound")), f"the warning in {said!r}")
+    command("flush URL")
+    for words in f"restore URL out/store --at {then}", "clone URL out/clone":
+        changing(f"{words} --key-file key")
     command("probe URL --size 0")
     m.run("export out/store --to out/restored")
     check_eq([read(f"{m.base}/{top}/docs/file") for top in ("out", "out/restored")], [b"first"] * 2, "the earlier state")

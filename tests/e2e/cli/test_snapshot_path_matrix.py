@@ -1,4 +1,4 @@
-"""Commands by path in a snapshot: each means that snapshot, or refuses. None acts on the present."""
+"""Commands by path in a snapshot or a subdirectory. None acts on the present, or changes the whole, in its place."""
 import json
 import os
 import re
@@ -60,6 +60,20 @@ def test_no_command_acts_on_the_present(mnt):
     assert not wrong, "".join(wrong)
     assert sorted(os.listdir()) == ["atom", "empty"] and "new" not in os.listdir(mnt)
     assert read(mnt / ".protofs/atoms/by-name/r.json").decode() == TUESDAY and os.path.isdir(mnt / ".protofs/snap/monday")
+
+
+def test_a_command_for_the_whole_refuses_a_part(mnt):
+    harmless = ("ls ", "root PATH log", "scrub ", "flush ", "status ", "stats ", "config get ", "owner ", "cache list ", "snapshot list ",
+                "probe ", "key status ", "cluster status ")
+    places = ["docs", "docs/file", ".protofs/atoms/by-name/r.json", ".protofs/snap"]
+    wrong = []
+    for n, command in enumerate(REFUSE + ["snapshot diff PATH monday", "key passwd PATH", "cluster invite PATH"]):
+        done = protofs(*words(command, mnt / places[n % len(places)], mnt), ok=None, input="")
+        if (done.code == 1 and f"whole filesystem: for that, name '{mnt}'" in done.err) == command.startswith(harmless):
+            wrong.append(f"{command}: exit code {done.code}: {done.err}")
+    assert not wrong, "".join(wrong)
+    assert sorted(os.listdir()) == ["atom", "empty"] and os.path.isdir(mnt / ".protofs/snap/monday")
+    protofs("put", mnt / ".protofs/atoms/by-name", "atom")
 
 
 def test_cat_and_warm_read_the_snapshot(mnt):
