@@ -144,6 +144,11 @@ static void drop_paths_within(struct subject *subject, const char *directory)
 	subject->count = kept;
 }
 
+void subject_drop_files(struct subject *subject)
+{
+	drop_paths_within(subject, "");
+}
+
 /* Returns 1 if the subject has grown. */
 MUST_CHECK static int insert(struct subject *subject, const char *path, const char *given,
 			     const char *unsaid, bool implied)

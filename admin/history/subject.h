@@ -41,6 +41,8 @@ struct subject {
 /* SUBJECT starts zeroed but for SETTINGS, and needs the close even after an error. PATH may be missing. */
 MUST_CHECK int subject_open(struct subject *subject, const char *path, struct reterr *err);
 void subject_close(struct subject *subject);
+/* Leaves a subject without files, for a caller that only chooses a state. */
+void subject_drop_files(struct subject *subject);
 
 /* Adds a further path. -EXDEV it lies in another mount. */
 MUST_CHECK int subject_add(struct subject *subject, const char *path, struct reterr *err);

@@ -42,6 +42,7 @@ static void give_up_bucket(struct timeline *timeline, int r, const struct reterr
 {
 	log_warning("the bucket cannot be read, so versions that no snapshot has are missing: %s",
 		    store_why(why, r));
+	timeline->bucket_error = timeline->subject->reads_all ? r : 0;
 	timeline->limit = 0;
 	timeline->oldest_ns = 0;
 }
@@ -225,6 +226,36 @@ static bool state_at(struct timeline *timeline, size_t snapshots, int64_t at_ns,
 bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret)
 {
 	return state_at(timeline, timeline->count - 1, exact_time(timeline, at_ns), ret);
+}
+
+struct gathering {
+	struct timeline timeline;
+	int result;
+};
+
+static bool add_snapshot(void *arg, const struct tree_snapshot *snapshot)
+{
+	struct gathering *gathering = arg;
+
+	if (!stage_is_name(snapshot->name))
+		gathering->result = add_state(&gathering->timeline, MOMENT_SNAPSHOT, snapshot->name,
+					      snapshot->time_ns);
+	return gathering->result == 0;
+}
+
+int timeline_at_in_tree(struct tree *tree, int64_t at_ns, struct moment *ret)
+{
+	struct gathering gathering = {};
+
+	int r = tree_snapshots(tree, add_snapshot, &gathering);
+	if (r == 0)
+		r = gathering.result;
+	if (r == 0)
+		r = add_state(&gathering.timeline, MOMENT_PRESENT, "", 0);
+	if (r == 0)
+		r = timeline_at(&gathering.timeline, at_ns, ret);
+	timeline_close(&gathering.timeline);
+	return r;
 }
 
 /* ---- Comparing ------------------------------------------------------------------------------- */

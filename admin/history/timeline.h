@@ -21,6 +21,7 @@ struct timeline {
 	size_t count, capacity;
 	int64_t oldest_ns, newest_ns; /* of the recovery points; 0 without a bucket */
 	int64_t reached_ns;           /* the oldest state that a walk has read */
+	int bucket_error;             /* why a bucket that this user may read was given up, or 0 */
 	bool warned;                  /* of closed snapshots */
 };
 
@@ -41,6 +42,8 @@ MUST_CHECK int timeline_walk(struct timeline *timeline, int64_t since_ns);
  * there is such a state.
  */
 bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret);
+/* The same among the snapshots of an open TREE. Returns 1, 0 or -errno. */
+MUST_CHECK int timeline_at_in_tree(struct tree *tree, int64_t at_ns, struct moment *ret);
 /* Both return NULL if there is none. The second finds the greatest time that is not after AT_NS. */
 const struct moment *timeline_snapshot(const struct timeline *timeline, const char *name);
 const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64_t at_ns);

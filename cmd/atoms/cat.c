@@ -165,7 +165,7 @@ static int print_from_origin(struct cat *cat)
 	inherited_limits();
 	int r = origin_args_choose(&cat->from, &cat->err);
 	if (r == 0)
-		r = export_source_open(&cat->from.origin, &source, &cat->err);
+		r = origin_args_open(&cat->from, &source, &cat->err);
 	if (r == 0)
 		r = records_open_tree(source.engine, source.tree, &cat->err, &records);
 	if (r == 0)
@@ -252,7 +252,7 @@ const struct command command_cat = {
 	.usage = "WHERE POINTER|NAME\nWHERE --all",
 	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>, or the atom "
 	       "that has NAME in .protofs/atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.\v"
-	       "For records, WHERE can also be a backup or a bucket's URL. With --at, a store or a mountpoint stands for its bucket.",
+	       "For records, WHERE can also be a backup or a bucket's URL. Given a store or a mountpoint, --at chooses as in `protofs revert`.",
 	.examples = {"cat /srv/data ada.json",
 		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json",
 		     "cat /srv/data --all --follow",

@@ -154,7 +154,7 @@ static int run(struct request *request, struct reterr *err)
 	if (r == 0)
 		r = check_apart(request, err);
 	if (r == 0)
-		r = export_source_open(&request->from.origin, &source, err);
+		r = origin_args_open(&request->from, &source, err);
 	if (r == 0)
 		strip_mountpoint(request, &source);
 	if (r == 0)
@@ -220,8 +220,8 @@ const struct command command_export = {
 	.usage = "STORE|URL|BACKUP [PATH...]",
 	.doc = "Copy all files, or each PATH, to a directory or a tar archive. A PATH starts at "
 	       "the top of the filesystem.\v"
-	       "The source is only read. With --at, a store or a mountpoint stands for its "
-	       "bucket; otherwise a store must be unmounted. A file that cannot be read is "
+	       "The source is only read. Given a store or a mountpoint, --at chooses as in "
+	       "`protofs revert`; without it, a store must be unmounted. A file that cannot be read is "
 	       "named and left out, and the exit code is then 1.",
 	.examples = {"export /srv/data docs --at '10 minutes ago' --to /srv/data",
 		     "export s3://bucket/data --to /srv/plain",

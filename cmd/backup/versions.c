@@ -243,6 +243,9 @@ int versions_list(struct subject *subject, const struct versions_options *option
 	print_end(&versions.print, r);
 	if (r < 0)
 		return timeline_explain(r, err);
+	if (timeline.bucket_error)
+		return reterr_set(err, -EIO,
+				  "the list is incomplete; --local lists only the snapshots");
 	if (versions.kind == NEVER_SEEN)
 		return reterr_set(err, -ENOENT,
 				  "it does not exist, and no earlier version was found%s",

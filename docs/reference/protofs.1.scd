@@ -570,7 +570,7 @@ a bucket's URL, which is read as by *export*, and takes its options for keys and
 	Read the records of this snapshot.
 
 *--at* _TIME_
-	Read the newest state of a backup or bucket that is not after _TIME_. A store or a mountpoint stands for its bucket.
+	Read the newest state that is not after _TIME_, as *export* does.
 
 ## ls [segments|atoms|roots|cloud]
 
@@ -753,7 +753,8 @@ On a disk without hard links, each name gets a copy.
 	which must not be a terminal. Each file is then read twice, since a stream cannot take a damaged one back.
 
 *--at* _TIME_
-	As for *restore*. A store or a mountpoint then stands for its bucket, may be mounted, and supplies the key.
+	Use the newest state that is not after _TIME_. Given a store, which may then be mounted, that is a snapshot or a recovery point of
+	its bucket, as for *revert*. If the bucket cannot be read, _TIME_ must be that of a snapshot. For a URL or a backup, it is a recovery point.
 
 *--snapshot* _NAME_
 	Export the files, records and root of this snapshot.

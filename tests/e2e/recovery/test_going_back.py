@@ -184,7 +184,7 @@ def test_the_sources_are_joined_and_snapshots_work_offline(both, tmp_path):
     assert sizes(both / "file", "--limit=1") == [5, 4, 3, 1] and "--limit" in protofs("history", both / "file", "--limit=1").err
     assert sizes(both / "file", "--local") == [5, 3, 1]
     os.rename(tmp_path / "bucket", tmp_path / "away")
-    assert sizes(both / "file") == [5, 3, 1]
+    assert sizes(both / "file", ok=1) == [5, 3, 1]
     assert "bucket cannot be read" in protofs("revert", both / "file").err and read(both / "file") == bytes(3)
     os.rename(tmp_path / "away", tmp_path / "bucket")
 
@@ -208,7 +208,7 @@ def test_the_cost_follows_the_versions_and_not_the_recovery_points():
         one_point, all_versions = cost("export", mnt, "file", "--at=now", "--to", f"{store.base}/out"), cost("history", mnt / "file")
         assert all_versions[0] < 20 * one_point[0] and all_versions[1] < 3 * one_point[1]
         server.stop()
-        assert "bucket cannot be read" in protofs("history", mnt / "file", env=store.env, timeout=40).err
+        assert "bucket cannot be read" in protofs("history", mnt / "file", env=store.env, timeout=40, ok=1).err
 
 
 def test_a_failed_or_killed_copy_changes_nothing():
