@@ -369,6 +369,9 @@ static int continue_segments(struct import *import, const struct import_target *
 int import_changed(struct import *import, const struct import_target *target,
 		   const struct incoming_dir *dir, const char *name, struct reterr *err)
 {
+	const int begun = incoming_has_begun(target->tree);
+	if (begun <= 0)
+		return begun;
 	begin(import);
 	const int r = dir->area == INCOMING_POINTS
 			      ? list_points(target->tree, &import->points)
@@ -406,7 +409,7 @@ int import_name_added(struct import *import, const struct import_target *target,
 		/* A name without its atom begins a copy, as any other file does. */
 		r = incoming_exists(target->tree, &points_dir);
 		if (r == 0)
-			r = incoming_note(target->tree, &points_dir, "name");
+			r = incoming_note(target->tree, &points_dir, INCOMING_BEGUN);
 	}
 	for (size_t i = 0; i < points->count; i++)
 		if (points->items[i].state == POINT_LACKS_NAMES)
@@ -420,7 +423,7 @@ static int is_incomplete(struct tree *tree)
 	struct import_record record;
 	struct points points = {0};
 
-	int r = tree_has_entries(tree, TREE_INCOMING);
+	int r = incoming_has_begun(tree);
 	if (r <= 0)
 		return r;
 	r = import_record_load(tree, &record);

@@ -1,7 +1,7 @@
 /*
  * Turns the files that are copied into .protofs/data back into segments and a root.
  *
- *	IDLE --a file arrives--> INCOMPLETE --the newest point has all it names--> COMPLETE
+ *	IDLE --a piece or point arrives--> INCOMPLETE --the newest point has all it names--> COMPLETE
  *	COMPLETE --a newer point arrives--> INCOMPLETE
  *	COMPLETE --the next mount--> CLEARING
  *	INCOMPLETE --import_accept_loss, import_discard--> CLEARING

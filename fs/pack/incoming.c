@@ -1,28 +1,50 @@
 /*
  * The hidden directory has the subdirectories "points", "<uuid>.log" and "<uuid>.atoms". An extended
  * attribute of each file has its area (1 byte), segment and name, since FLUSH names only the inode.
+ *
+ * Each has a twin with the prefix "tmp.", for the files whose names are not those of a copy. rsync renames
+ * such a file into place, but sed and editors make them too, so they show no restore.
  */
 #include "fs/pack/incoming.h"
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 
+#include "base/text/decimal.h"
+#include "codec/pack_file.h"
+#include "codec/point_file.h"
 #include "tree/hidden.h"
 
-static const char location_attribute[] = "protofs.location";
+static const char location_attribute[] = "protofs.location", temporary_prefix[] = "tmp.";
 
-enum { LOCATION_HEAD = 1 + sizeof(struct uuid), DIR_NAME_SIZE = UUID_TEXT_LENGTH + 8 };
+enum { LOCATION_HEAD = 1 + sizeof(struct uuid), DIR_NAME_SIZE = UUID_TEXT_LENGTH + 12 };
 
-static int find_dir(struct tree *tree, const struct incoming_dir *dir, bool create, uint64_t *ret)
+static bool is_temporary(const struct incoming_dir *dir, const char *name)
 {
-	char name[DIR_NAME_SIZE] = "points", uuid[UUID_TEXT_LENGTH + 1];
+	if (dir->area == INCOMING_POINTS)
+		return !point_file_parse_name(name, &(uint64_t){}) &&
+		       strcmp(name, INCOMING_BEGUN) != 0;
+	return dir->area == INCOMING_LOG ? !pack_name_parse(name, &(struct pack_name){})
+					 : decimal_parse(name, &(uint64_t){}) < 0;
+}
+
+/* Finds the directory for FILE, or that of the pieces and points if FILE is nullptr. */
+static int find_dir(struct tree *tree, const struct incoming_dir *dir, const char *file,
+		    bool create, uint64_t *ret)
+{
+	const char *prefix = file && is_temporary(dir, file) ? temporary_prefix : "";
+	char name[DIR_NAME_SIZE], uuid[UUID_TEXT_LENGTH + 1];
 	const struct tree_new wanted = {
 		.parent = TREE_INCOMING, .name = name, .mode = S_IFDIR | 0700};
 	struct tree_attr attr;
 
-	if (dir->area != INCOMING_POINTS)
-		(void)snprintf(name, sizeof(name), "%s.%s", uuid_format(&dir->segment, uuid),
+	if (dir->area == INCOMING_POINTS)
+		(void)snprintf(name, sizeof(name), "%spoints", prefix);
+	else
+		(void)snprintf(name, sizeof(name), "%s%s.%s", prefix,
+			       uuid_format(&dir->segment, uuid),
 			       dir->area == INCOMING_LOG ? "log" : "atoms");
 	int r = tree_lookup(tree, wanted.parent, name, &attr);
 	if (r == -ENOENT && create)
@@ -67,14 +89,14 @@ int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const cha
 		    struct tree_attr *ret)
 {
 	uint64_t parent = 0;
-	int r = find_dir(tree, dir, false, &parent);
+	int r = find_dir(tree, dir, name, false, &parent);
 	return r < 0 ? r : tree_lookup(tree, parent, name, ret);
 }
 
 int incoming_unlink(struct tree *tree, const struct incoming_dir *dir, const char *name)
 {
 	uint64_t parent = 0;
-	int r = find_dir(tree, dir, false, &parent);
+	int r = find_dir(tree, dir, name, false, &parent);
 	return r < 0 ? r : tree_unlink(tree, parent, name);
 }
 
@@ -82,14 +104,16 @@ int incoming_rename(struct tree *tree, const struct incoming_dir *dir, const cha
 		    const char *to, unsigned flags)
 {
 	struct tree_attr attr;
-	uint64_t parent = 0;
+	uint64_t parent = 0, new_parent = 0;
 
-	int r = find_dir(tree, dir, false, &parent);
+	int r = find_dir(tree, dir, from, false, &parent);
 	if (r == 0)
 		r = tree_lookup(tree, parent, from, &attr);
 	if (r == 0)
+		r = find_dir(tree, dir, to, true, &new_parent);
+	if (r == 0)
 		r = set_location(tree, attr.inode, dir, to);
-	return r < 0 ? r : tree_rename(tree, parent, from, parent, to, flags);
+	return r < 0 ? r : tree_rename(tree, parent, from, new_parent, to, flags);
 }
 
 int incoming_create(struct tree *tree, const struct incoming_dir *dir, const char *name,
@@ -98,7 +122,7 @@ int incoming_create(struct tree *tree, const struct incoming_dir *dir, const cha
 	struct tree_new wanted = {.mode = S_IFREG | 0600};
 	struct tree_attr attr = {0};
 
-	int r = find_dir(tree, dir, true, &wanted.parent);
+	int r = find_dir(tree, dir, name, true, &wanted.parent);
 	if (r == 0)
 		r = tree_make(tree, &wanted, &attr);
 	if (r == 0)
@@ -123,7 +147,7 @@ int incoming_note(struct tree *tree, const struct incoming_dir *dir, const char 
 int incoming_exists(struct tree *tree, const struct incoming_dir *dir)
 {
 	uint64_t inode;
-	int r = find_dir(tree, dir, false, &inode);
+	int r = find_dir(tree, dir, nullptr, false, &inode);
 	return r == 0 || r == -ENOENT ? r == 0 : r;
 }
 
@@ -191,7 +215,7 @@ int incoming_list(struct tree *tree, const struct incoming_dir *dir,
 	struct visit visit = {.fn = fn, .arg = arg};
 	uint64_t inode = 0;
 
-	int r = find_dir(tree, dir, false, &inode);
+	int r = find_dir(tree, dir, nullptr, false, &inode);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	r = tree_list(tree, inode, 0, visit_entry, &visit);
@@ -221,6 +245,17 @@ static int advance(struct tree *tree, uint64_t directory, struct cursor *cursor)
 	cursor->inode = 0;
 	int r = tree_list(tree, directory, cursor->position, stop_at_entry, cursor);
 	return r < 0 ? r : cursor->inode != 0;
+}
+
+int incoming_has_begun(struct tree *tree)
+{
+	struct cursor dir = {};
+
+	int r = tree_has_entries(tree, TREE_INCOMING);
+	while (r > 0 && (r = advance(tree, TREE_INCOMING, &dir)) > 0)
+		if (strncmp(dir.name, temporary_prefix, strlen(temporary_prefix)) != 0)
+			return 1;
+	return r;
 }
 
 static int remove_dir(struct tree *tree, const struct cursor *dir)

@@ -8,6 +8,9 @@
 #include "fs/pack/copy_files.h"
 #include "tree/tree.h"
 
+/* Noted among the points if a copy begins with something else than a file. */
+#define INCOMING_BEGUN "name"
+
 /* These behave like the tree's functions. A directory that does not exist is empty. */
 MUST_CHECK int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const char *name,
 			       struct tree_attr *ret);
@@ -19,9 +22,11 @@ MUST_CHECK int incoming_create(struct tree *tree, const struct incoming_dir *dir
 			       struct tree_attr *ret);
 /* Records that NAME has arrived, as an empty file in its place. */
 MUST_CHECK int incoming_note(struct tree *tree, const struct incoming_dir *dir, const char *name);
-/* Whether files have arrived in DIR: 1, 0 or -errno. */
+/* Whether a piece or a point has arrived, even if it is gone again: 1, 0 or -errno. */
+MUST_CHECK int incoming_has_begun(struct tree *tree);
+/* The same for DIR. */
 MUST_CHECK int incoming_exists(struct tree *tree, const struct incoming_dir *dir);
-/* Calls FN for each name, until it fails. FN must not use the tree. */
+/* Calls FN for each piece or point, until it fails. FN must not use the tree. */
 MUST_CHECK int incoming_list(struct tree *tree, const struct incoming_dir *dir,
 			     int (*fn)(void *arg, const char *name), void *arg);
 
