@@ -172,6 +172,8 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 		json_name_bool(w, "follower", true);
 	if (file->layout != LAYOUT_STANDARD)
 		json_name_string(w, "layout", layout_name(file->layout));
+	if (*file->properties)
+		json_name_string(w, "properties", file->properties);
 	if (file->names.count > 0)
 		write_names(w, &file->names);
 	json_key(w, "segments");
@@ -257,6 +259,8 @@ int point_file_parse(struct slice text, struct point_file *file)
 		r = root_parse_lost(text, &file->lost);
 	if (r == 0)
 		r = root_parse_layout(text, &file->layout);
+	if (r == 0)
+		r = root_parse_properties(text, file->properties, sizeof(file->properties));
 	if (r == 0)
 		r = parse_names(text, &file->names);
 	if (r == 0)

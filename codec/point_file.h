@@ -19,7 +19,7 @@
 
 #define POINT_FILE_PREFIX ".point-"
 #define POINT_FILE_SIZE_MAX ((size_t)3 << 30) /* for 2^25 segments */
-enum { POINT_FILE_NAME_SIZE = sizeof(POINT_FILE_PREFIX) + 20 };
+enum { POINT_FILE_NAME_SIZE = sizeof(POINT_FILE_PREFIX) + 20, POINT_PROPERTIES_SIZE = 1024 };
 
 struct point_segment {
 	struct uuid uuid;
@@ -45,6 +45,7 @@ struct point_file {
 	bool of_follower;        /* it may hold the beginning of a later state, too */
 	uint64_t features;       /* the permanent ones; the segments show the others */
 	enum layout layout;      /* LAYOUT_STANDARD if not recorded */
+	char properties[POINT_PROPERTIES_SIZE]; /* lines "NAME=VALUE"; only in .protofs/data */
 	struct point_names names;
 	struct point_details details; /* point_file_of() leaves them out */
 	struct point_segment *segments;

@@ -2,6 +2,7 @@
 #include "codec/root_json.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <yajl/yajl_parse.h>
 
@@ -35,6 +36,7 @@ enum key {
 	NAME_CHECKSUMS,
 	NAME_LIST,
 	LAYOUT,
+	PROPERTIES,
 	BLOCK_SIZE,
 	COMPRESSED,
 	FIRST_ROOT,
@@ -46,13 +48,15 @@ enum key {
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",           "seq",        "time",
-	"node",           "payload",          "segments",   "point_time",
-	"lengths",        "checksums",        "follower",   "lost",
-	"store",          "lineage",          "bookmark",   "encrypted",
-	"names",          "name_checksums",   "name_list",  "layout",
-	"block_size",     "compressed",       "first_root", "earlier_roots",
-	"times",          "details_checksum",
+	"transaction_id", "offset",     "seq",
+	"time",           "node",       "payload",
+	"segments",       "point_time", "lengths",
+	"checksums",      "follower",   "lost",
+	"store",          "lineage",    "bookmark",
+	"encrypted",      "names",      "name_checksums",
+	"name_list",      "layout",     "properties",
+	"block_size",     "compressed", "first_root",
+	"earlier_roots",  "times",      "details_checksum",
 };
 
 struct document {
@@ -310,6 +314,17 @@ int root_parse_layout(struct slice text, enum layout *ret)
 		return r;
 	const char *name = member(&doc, LAYOUT, STRING);
 	return layout_parse(name ? name : "standard", ret);
+}
+
+int root_parse_properties(struct slice text, char *ret, size_t size)
+{
+	CLEANUP(document_done) struct document doc = {};
+
+	const int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	const char *lines = member(&doc, PROPERTIES, STRING);
+	return (size_t)snprintf(ret, size, "%s", lines ? lines : "") < size ? 0 : -EINVAL;
 }
 
 int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,

@@ -69,6 +69,8 @@ bool root_is_of_follower(struct slice text);
 uint64_t root_features(struct slice text);
 /* The member "layout", or LAYOUT_STANDARD. */
 MUST_CHECK int root_parse_layout(struct slice text, enum layout *ret);
+/* The member "properties", or "". -EINVAL if it needs more than SIZE bytes. */
+MUST_CHECK int root_parse_properties(struct slice text, char *ret, size_t size);
 /*
  * The member "names", or 0. Appends the text of "name_checksums", if there is any. RET_LIST is
  * "name_list" or NULL; the caller frees it, even after an error.

@@ -122,7 +122,7 @@ struct fs_schedule {
 	bool collect_atoms;
 };
 
-/* The settings that are stored in the tree. Thread-safe; all but the last three may block. */
+/* The settings that are stored in the tree. Thread-safe; all but the last four may block. */
 struct fs_properties {
 	/* Applies those of TREE. If WRITES, also stores those that it lacks. -EIO it is unreachable. */
 	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
@@ -135,6 +135,8 @@ struct fs_properties {
 	 * each change of TREE that may be their first use. -EPERM a member's version is too old.
 	 */
 	int (*require)(void *arg, struct tree *tree, uint64_t features, struct reterr *err);
+	/* Appends a line "NAME=VALUE" for each of those that a file copy carries. */
+	int (*print_copied)(void *arg, struct buf *out);
 	struct fs_schedule (*schedule)(void *arg);
 	bool (*is_portable)(void *arg);
 	enum layout (*layout)(void *arg);

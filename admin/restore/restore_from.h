@@ -93,11 +93,12 @@ struct restore_from {
 	bool of_follower;   /* as in struct point_file */
 	enum layout layout; /* of the original store; LAYOUT_STANDARD if not recorded */
 	bool recommended; /* a file copy, which has no settings, in the layout of `protofs create` */
-	bool overrides_layout; /* the user has chosen LAYOUT, whatever the original stores */
-	const char *files_dir; /* if set, has the ordinary files, without checksums */
-	bool only_files;       /* FILES_DIR does not show whether the original had atoms */
-	bool has_file_copies;  /* beside the segments that hold those files; they are not read */
-	bool unlisted;         /* no list of the segments shows whether one is missing */
+	bool overrides_layout;  /* the user has chosen LAYOUT, whatever the original stores */
+	const char *properties; /* as in struct point_file, if a file copy has them */
+	const char *files_dir;  /* if set, has the ordinary files, without checksums */
+	bool only_files;        /* FILES_DIR does not show whether the original had atoms */
+	bool has_file_copies;   /* beside the segments that hold those files; they are not read */
+	bool unlisted;          /* no list of the segments shows whether one is missing */
 	struct point_details details;
 
 	/* What has been found so far. */

@@ -119,6 +119,7 @@ static int choose_point(struct portable *p, struct reterr *err)
 	if (p->point.layout != LAYOUT_STANDARD)
 		p->from.layout = p->point.layout;
 	p->from.features = p->point.features;
+	p->from.properties = *p->point.properties ? p->point.properties : nullptr;
 	p->from.recommended = p->point.layout == LAYOUT_RECORDS;
 	point_file_sort(&p->point);
 	r = segment_ranges_add_all(&p->from.accepted, &p->point.lost);

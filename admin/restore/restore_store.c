@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/clock.h"
 #include "cloud/upload/hurry.h"
 #include "engine/engine.h"
 #include "process/log.h"
@@ -48,7 +49,7 @@ static int fill_local(struct restore_from *from, const char *path, struct restor
 	int r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
 	if (r == 0)
 		r = restore_run(from, store.engine, NULL, ret, err);
-	if (r == 0)
+	if (r == 0 && !from->ops->populate) /* the tree of a file copy has none */
 		r = copy_properties(path, store.engine, store.engine, err);
 	if (r == -ENOSPC)
 		log_warning(
@@ -153,7 +154,7 @@ int restore_store(struct restore_from *from, const char *path, struct settings *
 	CLEANUP(destination_close) struct destination to = {0};
 	struct restoration self = {.from = from, .settings = settings, .result = ret};
 	struct lineage unfinished = from->lineage;
-	const bool is_copy = from->ops->populate != NULL; /* which records no other property */
+	const bool is_copy = from->ops->populate != NULL;
 	const struct store_recipe recipe = {
 		.settings = settings,
 		.block_size = from->details.block_size,
@@ -167,6 +168,9 @@ int restore_store(struct restore_from *from, const char *path, struct settings *
 		.arg = &self};
 
 	lineage_disclaim(&unfinished);
+	if (from->properties)
+		property_set_fill_copied(&settings->options, from->properties,
+					 clock_wall_ns() / 1000000);
 	int r = settings->cloud ? settings_pin(settings, path, err) : 0;
 	if (r == 0 && settings->cloud)
 		r = check_bucket(settings, err);

@@ -145,7 +145,7 @@ static void print_summary(const struct restore *restore)
 			     " file%s, %s, as found: a file copy has no checksums for files\n",
 			     restore->from->files, text_plural(restore->from->files),
 			     text_size(restore->from->files_bytes, bytes));
-	if (restore->from->files_dir && !restore->from->recommended)
+	if (restore->from->files_dir && !restore->from->properties && !restore->from->recommended)
 		(void)printf(
 			"the copy has no settings, so undo %s off: for the defaults of `protofs create`, restore with --recommended\n",
 			restore->settings.format.compressed ? "is" : "and compression are");

@@ -690,7 +690,8 @@ command names it and fails.
 In a file copy of a portable mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
 ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
-A file copy has no settings. *--recommended* gives it those of *create*, which is the default if it has records and their layout.
+A file copy with atoms has the properties of the original, except those of its cluster, claim and provider. *--recommended* gives any other
+file copy those of *create*.
 
 With *--at*, a store or a mount that has a bucket stands for that bucket.
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Without *--cloud*, it holds all data, and has no bucket.

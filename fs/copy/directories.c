@@ -345,15 +345,30 @@ int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listin
 	return r;
 }
 
+int copy_properties(struct fs *fs, char ret[static POINT_PROPERTIES_SIZE])
+{
+	const struct fs_properties *properties = fs_options(fs)->properties;
+	CLEANUP(buf_done) struct buf text = {.max = POINT_PROPERTIES_SIZE - 1};
+
+	const int r = properties ? properties->print_copied(properties->arg, &text) : 0;
+	ret[buf_read(&text, ret, text.size, 0)] = '\0';
+	return r;
+}
+
 uint64_t copy_summarize(struct fs_request *request)
 {
 	const struct engine_shares shares = engine_shares(request->engine);
+	char properties[POINT_PROPERTIES_SIZE];
 	uint64_t first_root, last_root;
 
+	(void)copy_properties(request->fs, properties); /* the listing reports an error */
 	engine_root_range(request->engine, &first_root, &last_root);
-	const uint64_t state[] = {shares.other_bytes, last_root,
+	const uint64_t state[] = {shares.other_bytes,
+				  last_root,
 				  view_tree_ctime(request, TREE_NAMES),
-				  view_tree_ctime(request, TREE_SPACE), space_of(request)->changes};
+				  view_tree_ctime(request, TREE_SPACE),
+				  space_of(request)->changes,
+				  hash64_of(properties, strlen(properties))};
 	return hash64_of(state, sizeof(state));
 }
 

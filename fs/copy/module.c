@@ -165,6 +165,7 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 		.includes = copy_includes,
 		.ended = copy_check_lease,
 		.keeps_previous = true,
+		.properties = copy_properties,
 		.print = point_file_print_checked,
 	};
 

@@ -68,6 +68,7 @@ MUST_CHECK int copy_check_importable(struct fs_request *request, const struct uu
 void copy_explain_stray(struct fs_request *request, const char *name);
 int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
 /* For struct leases_options. */
+int copy_properties(struct fs *fs, char ret[static POINT_PROPERTIES_SIZE]);
 uint64_t copy_summarize(struct fs_request *request);
 int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listing *listing);
 /* The handle is the caller's lease, or 0. */

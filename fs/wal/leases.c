@@ -35,12 +35,13 @@ static const unsigned timeouts_s[] = {
 };
 
 struct pin {
-	struct leased_point file;     /* first; the leases share one reference */
-	struct engine_point *point;   /* valid while LEASES > 0 */
-	uint64_t features;            /* as its file says, whose size must not change */
-	struct point_names names;     /* likewise; valid while LEASES > 0 */
-	struct point_details details; /* likewise */
-	unsigned leases;              /* lock */
+	struct leased_point file;               /* first; the leases share one reference */
+	struct engine_point *point;             /* valid while LEASES > 0 */
+	uint64_t features;                      /* as its file says, whose size must not change */
+	struct point_names names;               /* likewise; valid while LEASES > 0 */
+	struct point_details details;           /* likewise */
+	char properties[POINT_PROPERTIES_SIZE]; /* likewise */
+	unsigned leases;                        /* lock */
 };
 
 struct lease {
@@ -293,6 +294,8 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 		r = point_names_copy(names, &file.names);
 	if (r == 0 && !leases->options.includes) /* it describes the whole store */
 		r = point_details_of(fs_engine(leases->fs), *point, &file.details);
+	if (r == 0 && leases->options.properties)
+		r = leases->options.properties(leases->fs, file.properties);
 	if (r == 0)
 		r = leases->options.print(&file, &text);
 	if (r < 0 || file.count == 0 || (*point)->root_unreadable)
@@ -314,6 +317,7 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 	pin->file.time_ns = leases->last_time_ns;
 	pin->file.size = text.size;
 	pin->features = file.features;
+	memcpy(pin->properties, file.properties, sizeof(pin->properties));
 	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
 	if (r < 0) {
 		free(pin);
@@ -575,6 +579,7 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
 	ret->features = pin->features;
+	memcpy(ret->properties, pin->properties, sizeof(ret->properties));
 	if (r == 0)
 		r = point_names_copy(&pin->names, &ret->names);
 	if (r == 0)

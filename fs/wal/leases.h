@@ -25,6 +25,8 @@ struct leases_options {
 	point_filter_fn *includes; /* its argument is the struct fs */
 	/* A lease whose walk has not begun outlasts one more listing, such as that of restic's scan. */
 	bool keeps_previous;
+	/* Optional. Fills the properties of a new point, under a lock. */
+	int (*properties)(struct fs *fs, char ret[static POINT_PROPERTIES_SIZE]);
 	int (*print)(const struct point_file *file, struct buf *out);
 	/* Optional, and called without a lock. A newer lease may have the same number. */
 	void (*ended)(struct fs *fs, uint64_t lease);

@@ -192,3 +192,43 @@ int property_set_take(struct slice *in, struct property_set *ret)
 	*ret = set;
 	return 0;
 }
+
+/* The point file has a member of its own for the layout. */
+static constexpr enum property_id copied[] = {
+	PROPERTY_UPLOAD_INTERVAL, PROPERTY_BUCKET_KEEP,   PROPERTY_SNAPSHOT_INTERVAL,
+	PROPERTY_SNAPSHOT_KEEP,   PROPERTY_QUOTA,         PROPERTY_SCRUB_INTERVAL,
+	PROPERTY_SCRUB_BUCKET,    PROPERTY_UNDO,          PROPERTY_UNDO_KEEP,
+	PROPERTY_CHANGES_KEEP,    PROPERTY_COLLECT_ATOMS,
+};
+
+int property_set_print_copied(const struct property_set *set, struct buf *out)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(copied); i++) {
+		const char *value = set->of[copied[i]].value;
+		if (!*value && copied[i] == PROPERTY_UNDO) /* a new store would turn it on */
+			value = property_default(PROPERTY_UNDO);
+		if (*value)
+			r = buf_printf(out, "%s=%s\n", property_name(copied[i]), value);
+	}
+	return r;
+}
+
+void property_set_fill_copied(struct property_set *set, const char *text, uint64_t time_ms)
+{
+	struct slice rest = slice_of_text(text), line;
+	char name[OPTION_LINE_MAX + 1];
+
+	while (slice_line(&rest, &line)) {
+		(void)snprintf(name, sizeof(name), "%.*s", (int)line.size, (const char *)line.data);
+		char *value = name;
+		(void)strsep(&value, "=");
+		for (size_t i = 0; value && i < ARRAY_SIZE(copied); i++) {
+			struct property *property = &set->of[copied[i]];
+			if (!property->stamp && strcmp(name, property_name(copied[i])) == 0 &&
+			    property_set_put(set, copied[i], value, nullptr) == 0)
+				property->stamp = time_ms;
+		}
+	}
+}

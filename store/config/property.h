@@ -59,6 +59,14 @@ bool property_set_equal(const struct property_set *a, const struct property_set 
 MUST_CHECK int property_set_of_policy(const struct cloud_policy *policy, struct property_set *ret,
 				      struct reterr *err);
 
+/*
+ * A file copy carries the properties that suit any new store: not those of a cluster, a claim or a
+ * provider. Appends a line "NAME=VALUE" for each of them that has a value. -ENOMEM; -EFBIG.
+ */
+MUST_CHECK int property_set_print_copied(const struct property_set *set, struct buf *out);
+/* Gives SET the values in such a TEXT that it lacks. Skips the names and values of later versions. */
+void property_set_fill_copied(struct property_set *set, const char *text, uint64_t time_ms);
+
 /* Appends a line "STAMP NAME=VALUE" for each value, and an empty line. -ENOMEM; -EFBIG. */
 MUST_CHECK int property_set_print(const struct property_set *set, struct buf *out);
 /* Takes that text from IN. Skips the names and values of later versions. -EBADMSG. */

@@ -767,6 +767,13 @@ bool properties_expect_sharing(struct properties *p)
 									: &p->settings->options);
 }
 
+static int print_copied(void *arg, struct buf *out)
+{
+	const struct property_set values = values_now(arg);
+
+	return property_set_print_copied(&values, out);
+}
+
 static enum layout current_layout(void *arg)
 {
 	struct properties *p = arg;
@@ -797,6 +804,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 				       .describe = describe,
 				       .change = change,
 				       .require = require,
+				       .print_copied = print_copied,
 				       .schedule = schedule,
 				       .is_portable = is_portable,
 				       .layout = current_layout,
