@@ -394,8 +394,10 @@ static void end_leading(struct self *self)
 	const bool replicated = drain(self, stops && !is_last);
 	if (is_last)
 		member_stop_upload(&self->stop, replicated);
-	if (stops)
+	if (stops) {
 		final_upload_report(&self->serve->upload, &self->backlog);
+		self->backlog.waived |= !is_last;
+	}
 	member_stop_set_leading(&self->stop, NULL);
 }
 
@@ -834,5 +836,5 @@ int member_run(struct serve *serve)
 		lock_owner_closed(serve->store, &self.backlog, serve->dropped_names);
 	(void)store_end(&self.store, 0, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
-	return code;
+	return code == EXIT_CODE_DONE ? backlog_exit_code(&self.backlog) : code;
 }

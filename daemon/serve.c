@@ -324,7 +324,7 @@ static void on_ending(void *arg, struct fs *fs)
 	final_checkpoint(fs, &serve->upload, serve->cluster);
 }
 
-/* Writes to the open files of a deleted store still succeed, and are lost at the unmount. */
+/* The open files of a deleted store can be read until the unmount. */
 static bool is_missing(const char *store)
 {
 	const int r = store_is_memory(store) ? 0 : io_dir_is_empty(store);

@@ -222,7 +222,7 @@ static int finish(struct standalone *self, int code)
 			      &backlog);
 	if (!store_is_memory(serve->store))
 		lock_owner_closed(serve->store, &backlog, serve->dropped_names);
-	return backlog.unreleased ? EXIT_CODE_FAILED : code;
+	return code == EXIT_CODE_DONE ? backlog_exit_code(&backlog) : code;
 }
 
 int standalone_run(struct serve *serve)

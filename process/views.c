@@ -65,3 +65,13 @@ bool views_shares_locks(const char *mountpoint)
 {
 	return has_flag(mountpoint, "user.protofs.shared_locks");
 }
+
+const char *views_health_reason(yajl_val stats, const char *name)
+{
+	yajl_val reasons = json_get(json_get(stats, "health"), "reasons"), reason;
+
+	for (size_t i = 0; (reason = json_at(reasons, i)); i++)
+		if (json_has_text(reason, "reason", name))
+			return json_get_text(reason, "text");
+	return nullptr;
+}

@@ -21,5 +21,7 @@ bool views_shares_locks(const char *mountpoint);
 
 /* Parses .ctl/stats.json in that directory. The caller frees RET with json_free(). */
 MUST_CHECK int views_read_stats(int views, yajl_val *ret);
+/* The explanation of the health reason NAME in such STATS, or nullptr if it does not apply. */
+const char *views_health_reason(yajl_val stats, const char *name);
 
 #endif

@@ -17,6 +17,7 @@
 #include "base/fd.h"
 #include "base/os/proc_locks.h"
 #include "base/text/decimal.h"
+#include "process/exit_code.h"
 #include "process/log.h"
 #include "process/progress.h"
 
@@ -29,7 +30,8 @@ enum {
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
 		  unreleased_line[] = "unreleased\n", kept_line[] = "kept\n",
-		  stopping_word[] = "stopping ", names_word[] = "names ", cause_word[] = "cause ";
+		  waived_line[] = "waived\n", stopping_word[] = "stopping ",
+		  names_word[] = "names ", cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
@@ -109,6 +111,7 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	ret->backlog.fenced = after(text, fenced_line) != NULL;
 	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
 	ret->backlog.keeps_claim = after(text, kept_line) != NULL;
+	ret->backlog.waived = after(text, waived_line) != nullptr;
 	const char *names = after(text, names_word);
 	if (names)
 		(void)!decimal_take_digits(&names, &ret->dropped_names);
@@ -220,18 +223,28 @@ void lock_owner_stopping(const char *path, const struct stop_progress *progress)
 	write_state(path, text);
 }
 
+int backlog_exit_code(const struct backlog *backlog)
+{
+	if (backlog->unreleased)
+		return EXIT_CODE_FAILED;
+	if ((*backlog->size || backlog->keeps_claim) && !backlog->waived)
+		return EXIT_CODE_BACKLOG;
+	return EXIT_CODE_DONE;
+}
+
 void lock_owner_closed(const char *path, const struct backlog *backlog, uint64_t dropped_names)
 {
 	char text[LOCK_SIZE];
 
-	(void)snprintf(text, sizeof(text), "%s%s%s%s%s%s", closed_line, backlog->size,
-		       *backlog->size || backlog->unreleased || backlog->keeps_claim ||
-				       backlog->fenced || dropped_names
-			       ? "\n"
-			       : "",
-		       backlog->fenced ? fenced_line : "",
-		       backlog->unreleased ? unreleased_line : "",
-		       backlog->keeps_claim ? kept_line : "");
+	(void)snprintf(
+		text, sizeof(text), "%s%s%s%s%s%s%s", closed_line, backlog->size,
+		*backlog->size || backlog->unreleased || backlog->keeps_claim || backlog->fenced ||
+				dropped_names
+			? "\n"
+			: "",
+		backlog->fenced ? fenced_line : "", backlog->unreleased ? unreleased_line : "",
+		backlog->keeps_claim ? kept_line : "",
+		backlog->waived && (*backlog->size || backlog->keeps_claim) ? waived_line : "");
 	size_t used = strlen(text);
 	if (dropped_names > 0)
 		used += (size_t)snprintf(text + used, sizeof(text) - used, "%s%" PRIu64 "\n",

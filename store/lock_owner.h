@@ -1,8 +1,8 @@
 /*
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
  * of the last owner. A clean close appends the line "closed", and for an upload backlog its size,
- * then "fenced", "unreleased", "kept", "names COUNT" or "cause TEXT". During the upload before that, the
- * last line is "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
+ * then "fenced", "unreleased", "kept", "waived", "names COUNT" or "cause TEXT". During the
+ * upload before that, the last line is "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
 #define PROTOFS_STORE_LOCK_OWNER_H
@@ -20,8 +20,12 @@ struct backlog {
 	bool fenced;                 /* it never will: another store owns the remote */
 	bool unreleased;             /* it has the option claim, and could not release the remote */
 	bool keeps_claim;            /* likewise with claim=always, where that is no failure */
+	bool waived;                 /* by stop_timeout=0, or the next leader uploads it */
 	char cause[RETERR_TEXT_SIZE]; /* or empty */
 };
+
+/* The exit code of a daemon that has closed its store with BACKLOG, and of `protofs umount`. */
+int backlog_exit_code(const struct backlog *backlog);
 
 /* The upload at a stop. */
 struct stop_progress {

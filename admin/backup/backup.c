@@ -544,8 +544,10 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 		log_warning(
 			"the store has corrupt data, which this backup had copied before: `protofs fsck --deep --repair --from %s STORE` restores it",
 			backup->dir.path);
-	if (r == 0 && backup->loss.code)
-		log_warning("this backup is incomplete: %s", backup->loss.text);
+	if (r == 0 && backup->loss.code) {
+		log_error("this backup is incomplete: %s", backup->loss.text);
+		backup->result.incomplete = true;
+	}
 	return r;
 }
 

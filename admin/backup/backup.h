@@ -18,7 +18,7 @@ struct backup_result {
 	struct engine_root root; /* seq 0: none */
 	uint64_t segments, bytes;
 	uint64_t copied; /* bytes, in this run */
-	bool incomplete; /* some earlier writes could not be made durable, and are left out */
+	bool incomplete; /* the store has lost data, or some writes could not be made durable; logged */
 };
 
 /*

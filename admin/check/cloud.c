@@ -81,6 +81,7 @@ void cloud_fsck_print(const struct cloud_fsck *fsck)
 		json_name_uint(&w, "bytes_gone", result->gone);
 		json_name_uint(&w, "removed", result->removed);
 		json_name_uint(&w, "outdated", result->outdated);
+		json_name_bool(&w, "store_outdated", fsck->outdated);
 		json_line_end(&w);
 		return;
 	}
@@ -121,7 +122,9 @@ void cloud_fsck_print(const struct cloud_fsck *fsck)
 		(void)printf("cloud: %s are neither in the bucket nor on this disk\n",
 			     text_size(result->gone, bytes));
 	if (result->problems == 0)
-		(void)puts("cloud: clean");
+		(void)puts(fsck->outdated || result->outdated
+				   ? "cloud: intact, but this store is outdated"
+				   : "cloud: clean");
 	else
 		(void)printf("cloud: %" PRIu64 " problems, %" PRIu64 " mended\n", result->problems,
 			     result->fixed);
@@ -293,6 +296,14 @@ static int check_identity(const struct cloud_fsck *fsck, const struct opened *in
 	return r;
 }
 
+/* The writable open of a repair makes the checks of a mount, and fences the engine if they fail. */
+static bool is_outdated(const struct cloud_fsck *fsck, const struct opened *in, struct reterr *why)
+{
+	return store_attach_is_outdated(in->store, in->remote, why) ||
+	       (fsck->repair && in->store->opened.role == STORE_OWNER &&
+		engine_check_writable(in->store->engine, why) == -EROFS);
+}
+
 static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 		       struct reterr *err)
 {
@@ -307,9 +318,9 @@ static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *r
 		r = check_identity(fsck, &in, err);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
-	fsck->outdated = r == 0 && !fsck->gone && store_attach_is_outdated(store, in.remote, &why);
+	fsck->outdated = r == 0 && !fsck->gone && is_outdated(fsck, &in, &why);
 	if (fsck->outdated)
-		log_warning("'%s' will be mounted read-only: %s", fsck->store, why.text);
+		log_error("'%s' will be mounted read-only: %s", fsck->store, why.text);
 	if (r == 0)
 		r = check(fsck, &in.source.source, in.remote, in.stats.block_size, &in.stats, err);
 	if (r == 0 && !fsck->gone)

@@ -6,10 +6,13 @@
 #include <unistd.h>
 
 #include "admin/target/flush.h"
+#include "base/fd.h"
 #include "codec/text.h"
 #include "process/child.h"
+#include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/views.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
 #include "store/report.h"
@@ -33,15 +36,18 @@ static int ask_daemon(void *mountpoint, struct reterr *err)
 {
 	const char *path = mountpoint;
 	char size[TEXT_SIZE_LENGTH];
-	uint64_t bytes = 0;
+	CLEANUP(json_free) yajl_val stats = nullptr;
+	CLEANUP(fd_close) int views = views_open(path, nullptr);
 
-	if (!flush_backlog(path, &bytes))
+	if (views < 0 || views_read_stats(views, &stats) < 0)
 		return reterr_set(err, -ENOTCONN, "its daemon does not answer");
+	yajl_val cloud = json_get(stats, "cloud");
+	const uint64_t bytes = json_get_uint(cloud, "bytes_behind");
 	if (bytes == 0)
 		return BACKLOG_NONE;
 	log_warning(LACKS "To include them, run `protofs flush '%s'` first", path,
 		    text_size(bytes, size), path);
-	return BACKLOG_MOUNTED;
+	return flush_is_stalled(cloud) ? BACKLOG_STRANDED : BACKLOG_MOUNTED;
 }
 
 static int read_journal(const char *path, struct reterr *err)
@@ -84,4 +90,13 @@ enum backlog_state backlog_warn(const char *url)
 			    store ? store : mount.source, store_why(&err, r));
 	free(store);
 	return r < 0 ? BACKLOG_UNKNOWN : (enum backlog_state)r;
+}
+
+int backlog_conclude(enum backlog_state backlog, const char *store)
+{
+	if (backlog != BACKLOG_STRANDED)
+		return EXIT_CODE_DONE;
+	log_error("'%s' has the state of the bucket, but lacks what this machine has not uploaded",
+		  store);
+	return EXIT_CODE_BACKLOG;
 }

@@ -5,9 +5,9 @@
 enum backlog_state {
 	BACKLOG_UNKNOWN, /* no writable store of the bucket was found, or it cannot be read */
 	BACKLOG_NONE,
-	BACKLOG_MOUNTED,  /* as is normal while programs write */
-	BACKLOG_FENCED,   /* another store has taken the bucket over */
-	BACKLOG_STRANDED, /* nothing uploads it, because the store is not mounted */
+	BACKLOG_MOUNTED, /* as is normal while programs write */
+	BACKLOG_FENCED,  /* another store has taken the bucket over */
+	BACKLOG_STRANDED, /* nothing uploads it: the store is not mounted, or its upload has stopped */
 };
 
 /*
@@ -15,5 +15,7 @@ enum backlog_state {
  * process has only one thread.
  */
 enum backlog_state backlog_warn(const char *url);
+/* For a command that has made STORE from a bucket with that BACKLOG. Logs a failure, and returns the exit code. */
+int backlog_conclude(enum backlog_state backlog, const char *store);
 
 #endif

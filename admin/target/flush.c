@@ -65,6 +65,12 @@ static bool awaits_retry(yajl_val cloud)
 	return YAJL_IS_DOUBLE(seconds) && YAJL_GET_DOUBLE(seconds) > 0;
 }
 
+bool flush_is_stalled(yajl_val cloud)
+{
+	return json_has_text(cloud, "state", "waiting") ||
+	       json_has_text(cloud, "state", "paused") || json_has_text(cloud, "state", "failed");
+}
+
 static void show(struct flush *flush)
 {
 	CLEANUP(json_free) yajl_val stats = read_stats(flush->top);
@@ -81,12 +87,10 @@ static void show(struct flush *flush)
 			progress_total(flush->total = bytes);
 		progress_at(flush->total - bytes);
 	}
-	bool held_up = strcmp(state, "waiting") == 0 || strcmp(state, "paused") == 0 ||
-		       strcmp(state, "failed") == 0;
 	/* Until that retry has failed, the error may be out of date. */
 	const bool current = clock_now_ms() - flush->start_ms >= RETRY_MS &&
 			     (strcmp(state, "paused") != 0 || awaits_retry(cloud));
-	if (held_up && current && *why && !flush->warned) {
+	if (flush_is_stalled(cloud) && current && *why && !flush->warned) {
 		log_warning("'%s': the upload is stalled: %s; waiting (if you interrupt this, the "
 			    "next mount uploads the rest)",
 			    flush->mountpoint, why);
@@ -162,13 +166,4 @@ uint64_t flush_volatile_names(const char *mountpoint)
 	CLEANUP(json_free) yajl_val stats = read_stats(top);
 
 	return json_get_uint(stats, "volatile_names");
-}
-
-bool flush_backlog(const char *mountpoint, uint64_t *ret_bytes)
-{
-	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
-	CLEANUP(json_free) yajl_val stats = read_stats(top);
-
-	*ret_bytes = json_get_uint(json_get(stats, "cloud"), "bytes_behind");
-	return stats != NULL;
 }

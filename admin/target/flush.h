@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "process/json_reader.h"
 
 enum flush_mode { FLUSH_ONLY, FLUSH_FOR_UNMOUNT /* includes the checkpoint of the unmount */ };
 
@@ -12,7 +13,7 @@ enum flush_mode { FLUSH_ONLY, FLUSH_FOR_UNMOUNT /* includes the checkpoint of th
 MUST_CHECK int flush_mount(const char *mountpoint, enum flush_mode mode);
 /* How many names in atoms/in an unmount would drop, which no flush saves; 0 if that is unknown. */
 uint64_t flush_volatile_names(const char *mountpoint);
-/* How much a flush would upload. Returns false if the daemon cannot be asked. */
-bool flush_backlog(const char *mountpoint, uint64_t *ret_bytes);
+/* Whether CLOUD, that member of stats.json, shows an upload that fails or is paused. */
+bool flush_is_stalled(yajl_val cloud);
 
 #endif

@@ -15,6 +15,8 @@
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "process/log.h"
+#include "process/views.h"
+#include "status/status.h"
 #include "store/attach/destination.h"
 #include "store/locate/locate.h"
 #include "store/store.h"
@@ -66,15 +68,18 @@ static bool is_inside(const char *dir, const char *where)
 }
 
 /* scp, rsync and borg take [USER@]HOST:DIR for another machine. A time of day has a colon too. */
-static void warn_if_local(const char *dir)
+static void check_arguments(struct argp_state *state)
 {
+	const struct backup *backup = state->input;
+	const char *dir = backup->slots[1];
 	const size_t length = strcspn(dir, ":/");
 
 	if (length == 0 || dir[length] != ':' || locate_is_url(dir) || access(dir, F_OK) == 0)
 		return;
 	if (memchr(dir, '@', length) || !isdigit((unsigned char)dir[length + 1]))
-		log_warning(
-			"'%s' is a local directory: protofs does not use ssh. To back up to another machine, mount its disk here, or copy the backup there with rsync",
+		argp_error(
+			state,
+			"protofs does not use ssh. To back up to another machine, mount its disk here, or copy the backup there with rsync. For a local directory, write './%s'",
 			dir);
 }
 
@@ -90,10 +95,41 @@ static struct file_owner user_of(const char *where)
 	return user;
 }
 
+/*
+ * Logs why a backup of TARGET would not restore the present state of its filesystem. Returns 1 if the copy
+ * is still worth making, as it may be the last; 0 if nothing is wrong; or -errno.
+ */
+static int check_source(struct target *target, struct reterr *err)
+{
+	static const char *const reasons[] = {"no_leader", "no_quorum", "behind", "stale",
+					      "copy_incomplete"};
+	CLEANUP(buf_done) struct buf json = {.max = STATUS_TEXT_MAX};
+	CLEANUP(json_free) yajl_val stats = nullptr;
+	struct reterr why = {};
+
+	int r = target->ops->status(target, true, &json, &why);
+	if (r == 0)
+		r = json_parse(&json, &stats);
+	if (r < 0)
+		return reterr_set(err, r, "cannot read its health: %s", store_why(&why, r));
+	if (views_health_reason(stats, "learner"))
+		return reterr_set(
+			err, -EAGAIN,
+			"this member has not caught up with its cluster: run `protofs cluster wait`, or back up the leader");
+	for (size_t i = 0; i < ARRAY_SIZE(reasons); i++) {
+		const char *text = views_health_reason(stats, reasons[i]);
+		if (text) {
+			log_error("this backup may be outdated or incomplete: %s", text);
+			return 1;
+		}
+	}
+	return 0;
+}
+
 static int backup_main(int argc, char **argv)
 {
 	struct backup backup = {0};
-	struct backup_result result;
+	struct backup_result result = {};
 	struct reterr err = {0};
 	struct target *target;
 
@@ -101,9 +137,10 @@ static int backup_main(int argc, char **argv)
 	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	warn_if_local(backup.slots[1]);
 	backup.options.user = user_of(backup.slots[0]);
-	int r = backup_run(target, backup.slots[1], &backup.options, &result, &err);
+	const int doubtful = check_source(target, &err);
+	int r = doubtful < 0 ? doubtful
+			     : backup_run(target, backup.slots[1], &backup.options, &result, &err);
 	if (r == -ENOENT && locate_is_url(backup.slots[1]))
 		(void)reterr_set(
 			&err, r,
@@ -117,7 +154,7 @@ static int backup_main(int argc, char **argv)
 		log_warning("'%s' is inside the store that it backs up, and would be lost with it",
 			    backup.slots[1]);
 	target_close(target);
-	return r < 0 || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return r < 0 || doubtful || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
 const struct command command_backup = {
@@ -131,5 +168,6 @@ const struct command command_backup = {
 	.examples = {"backup /srv/data /backup/data", "backup /srv/data /backup/data --verify"},
 	.options = backup_options,
 	.arguments = FIELD(backup, slots[0]),
+	.check = check_arguments,
 	.run = backup_main,
 };

@@ -49,6 +49,7 @@ struct clone {
 	uint32_t node;
 	struct settings settings;
 	struct key_args keys;
+	enum backlog_state backlog;
 	struct restore_point point;
 	bool salvaged; /* POINT differs from what the manifests say */
 };
@@ -289,7 +290,7 @@ static int run(struct clone *clone, struct reterr *err)
 	struct store_description description;
 
 	if (!clone->options.at_ns && (is_new || job == JOB_REFRESH))
-		(void)backlog_warn(clone->settings.cloud);
+		clone->backlog = backlog_warn(clone->settings.cloud);
 	int r = job < 0 ? job : prepare(clone, (enum job)job, err);
 	if (r < 0)
 		return r;
@@ -348,7 +349,11 @@ static int clone_main(int argc, char **argv)
 			  store_why(&err, r));
 	restore_point_done(&clone.point);
 	settings_done(&clone.settings);
-	return r == -EINVAL ? EXIT_CODE_USAGE : r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	if (r < 0)
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	return clone.options.accept || clone.take_over
+		       ? EXIT_CODE_DONE
+		       : backlog_conclude(clone.backlog, clone.slots[1]);
 }
 
 static const struct command_option clone_options[] = {

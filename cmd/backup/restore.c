@@ -39,6 +39,7 @@ struct restore {
 	enum layout layout;
 	struct restore_from *from;
 	struct restore_result result;
+	enum backlog_state backlog;
 };
 
 static const struct command_option restore_options[] = {
@@ -132,7 +133,8 @@ static void print_summary(const struct restore *restore)
 		json_name_uint(&w, "bytes", result->bytes);
 		json_name_uint(&w, "unverified", result->unverified + restore->from->files_bytes);
 		json_name_bool(&w, "root", result->has_root);
-		json_name_bool(&w, "complete", !result->incomplete);
+		json_name_bool(&w, "complete",
+			       !result->incomplete && restore->backlog != BACKLOG_STRANDED);
 		at_json(&w, "time", restore->from->time_ns);
 		json_line_end(&w);
 		return;
@@ -251,7 +253,7 @@ static int open_bucket(struct restore *restore, struct reterr *err)
 					.file = restore->keys.file};
 
 	if (!restore->options.at_ns)
-		(void)backlog_warn(restore->source.cloud);
+		restore->backlog = backlog_warn(restore->source.cloud);
 	int r = restore->no_encrypt ? key_args_unlock(&secret, &restore->source, err)
 				    : key_args_rekey(&restore->keys, &restore->source,
 						     &restore->settings.format, err);
@@ -291,7 +293,8 @@ static int restore_main(int argc, char **argv)
 	settings_done(&restore.settings);
 	settings_done(&restore.source);
 	if (r == 0)
-		return EXIT_CODE_DONE;
+		return restore.options.accept ? EXIT_CODE_DONE
+					      : backlog_conclude(restore.backlog, restore.slots[1]);
 	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
 		  store_why(&err, r));
 	return EXIT_CODE_FAILED;

@@ -241,7 +241,9 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 			"or run this repair on a former owner. Without a copy, "
 			"`protofs fsck --cloud --repair --allow-data-loss` discards that data",
 			fsck->options.store);
-	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	/* A repair has done its job even if its clone lags. */
+	const bool outdated = options.outdated || (options.result.outdated && !fsck->repair);
+	return left || outdated ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
 /* A repair could drop data that the member has acknowledged to its cluster. */

@@ -9,12 +9,14 @@
 #include "admin/target/flush.h"
 #include "admin/target/target.h"
 #include "base/clock.h"
+#include "base/fd.h"
 #include "base/thread/backoff.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 #include "process/fusermount.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "process/views.h"
 #include "store/locate/locate.h"
 #include "store/lock_owner.h"
 #include "store/store.h"
@@ -32,6 +34,7 @@ struct umount {
 	bool flush;
 	bool lazy;
 	bool shared;
+	bool allow_loss;
 	uint64_t wait_ms;
 	bool wait_given; /* then it includes the upload */
 };
@@ -44,6 +47,8 @@ static const struct command_option umount_options[] = {
 	 FIELD(umount, lazy)},
 	{"shared", 0, NULL, 0, "Do not wait if a bind mount or a container still uses the mount",
 	 FIELD(umount, shared)},
+	{"allow-data-loss", 0, NULL, 0, "Unmount even if the store was deleted or moved",
+	 FIELD(umount, allow_loss)},
 	{"wait", 'w', "TIME", 0,
 	 "How long to wait for the daemon (default: 60s beyond the upload; 0: not at all)", 0},
 	{0},
@@ -125,11 +130,40 @@ static int report_held(const struct mountinfo *mount, uint64_t waited_ms)
 	return EXIT_CODE_FAILED;
 }
 
+static void explain_backlog(const char *store, const struct backlog *backlog, bool is_error)
+{
+	const char *cause = backlog->cause, *label = *cause ? ". The cause: " : "";
+
+	if (backlog->unreleased) {
+		log_error("'%s' is unmounted, but has not released its bucket%s%s", store, label,
+			  cause);
+		if (!backlog->fenced)
+			log_error("once that is fixed, run `protofs release '%s'`", store);
+	} else if (backlog->keeps_claim) {
+		log_error(
+			"'%s' is unmounted, but has not released the bucket. Unless another machine has taken over, "
+			"it keeps its claim: other machines wait, and it can be mounted here offline. "
+			"Its next unmount or `protofs release '%s'` uploads the rest and releases the bucket%s%s",
+			store, store, label, cause);
+	} else if (backlog->fenced && !*backlog->size) {
+		log_warning("'%s' is unmounted, and no longer holds its bucket%s%s", store, label,
+			    cause);
+	} else if (backlog->fenced) {
+		log_error(
+			"'%s' is unmounted. %s of it stays only in this store, which may no "
+			"longer write to its bucket: mount it again with -o ro to copy out what you need",
+			store, backlog->size);
+	} else if (*backlog->size) {
+		(is_error ? log_error : log_warning)(
+			"'%s' is unmounted, but %s of it is not in its bucket yet. The next mount "
+			"uploads it; `protofs umount --flush` waits for the upload%s%s",
+			store, backlog->size, label, cause);
+	}
+}
+
 static int report_closed(const struct umount *umount, const char *store,
 			 const struct lock_owner *daemon)
 {
-	const char *cause = daemon->backlog.cause, *label = *cause ? ". The cause: " : "";
-
 	if (daemon->dropped_names > 0)
 		log_warning("the unmount has dropped the names in .protofs/atoms/in (%" PRIu64
 			    "), because "
@@ -149,47 +183,10 @@ static int report_closed(const struct umount *umount, const char *store,
 			  store);
 		return EXIT_CODE_FAILED;
 	}
-	if (daemon->backlog.unreleased) {
-		log_error("'%s' is unmounted, but has not released its bucket%s%s", store, label,
-			  cause);
-		if (!daemon->backlog.fenced)
-			log_error("once that is fixed, run `protofs release '%s'`", store);
-		return EXIT_CODE_FAILED;
-	}
-	if (daemon->backlog.keeps_claim) {
-		/* Even under -q: the user may be about to leave for another machine. */
-		log_error(
-			"'%s' is unmounted, but has not released the bucket. Unless another machine has taken over, "
-			"it keeps its claim: other machines wait, and it can be mounted here offline. "
-			"Its next unmount or `protofs release '%s'` uploads the rest and releases the bucket%s%s",
-			store, store, label, cause);
-		return umount->flush && *daemon->backlog.size ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
-	}
-	if (daemon->backlog.fenced && !*daemon->backlog.size) {
-		log_warning("'%s' is unmounted, and no longer holds its bucket%s%s", store, label,
-			    cause);
-		return EXIT_CODE_DONE;
-	}
-	if (daemon->backlog.fenced) {
-		log_error(
-			"'%s' is unmounted. %s of it stays only in this store, which may no "
-			"longer write to its bucket: mount it again with -o ro to copy out what you need",
-			store, daemon->backlog.size);
-		return umount->flush ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
-	}
-	if (*daemon->backlog.size && umount->flush) {
-		log_error("'%s' is unmounted, but %s of it is not in its bucket: this data was "
-			  "written during the upload; mount the store, and unmount it with --flush "
-			  "again%s%s",
-			  store, daemon->backlog.size, label, cause);
-		return EXIT_CODE_FAILED;
-	}
-	if (*daemon->backlog.size)
-		log_warning(
-			"'%s' is unmounted, but %s of it is not in its bucket yet. The next mount "
-			"uploads it; `protofs umount --flush` waits for the upload%s%s",
-			store, daemon->backlog.size, label, cause);
-	return EXIT_CODE_DONE;
+	const int code = backlog_exit_code(&daemon->backlog);
+	const bool lacks_flushed = umount->flush && *daemon->backlog.size;
+	explain_backlog(store, &daemon->backlog, code != EXIT_CODE_DONE || lacks_flushed);
+	return code == EXIT_CODE_DONE && lacks_flushed ? EXIT_CODE_BACKLOG : code;
 }
 
 /* Returns the time since *START_MS. Without --wait, the upload does not count: the daemon limits it. */
@@ -236,16 +233,30 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 }
 
 /* For a mount whose daemon had died. A member leaves the upload to the next leader. */
-static void warn_of_backlog(const char *store)
+static int report_died(const char *store)
 {
 	struct store_description description;
 	struct lock_owner last;
 
-	if (lock_owner_find(store, &last) == 0 && !last.held && !last.closed &&
-	    store_describe_at(store, &description, NULL) == 0 && description.role == STORE_OWNER)
-		log_warning("the daemon of '%s' had died, so its bucket may lack writes and is not "
-			    "released. Mount it again, or before a move run `protofs release '%s'`",
-			    store, store);
+	if (lock_owner_find(store, &last) < 0 || last.held || last.closed ||
+	    store_describe_at(store, &description, NULL) < 0 || description.role != STORE_OWNER)
+		return EXIT_CODE_DONE;
+	log_error("the daemon of '%s' had died, so its bucket may lack writes and is not "
+		  "released. Mount it again, or before a move run `protofs release '%s'`",
+		  store, store);
+	return EXIT_CODE_BACKLOG;
+}
+
+/* Only the daemon can tell: its store may lie in another mount namespace. */
+static bool has_lost_store(const struct mountinfo *mount)
+{
+	CLEANUP(json_free) yajl_val stats = nullptr;
+
+	if (store_is_memory(mount->source))
+		return false;
+	CLEANUP(fd_close) int views = views_open(mount->mountpoint, nullptr);
+	return views >= 0 && views_read_stats(views, &stats) == 0 &&
+	       views_health_reason(stats, "store_missing");
 }
 
 /* A question or a refusal would break scripts, so a user at a terminal gets time to interrupt. */
@@ -268,6 +279,12 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 	pid_t daemon = dead ? 0 : daemon_of(mount->source);
 	struct reterr why = {0};
 
+	if (!dead && !daemon && !umount->allow_loss && has_lost_store(mount)) {
+		log_error(
+			"cannot unmount '%s': its store '%s' was deleted or moved, so the mount may have the last copy of the files. Move the store back, or copy the files out, and then add --allow-data-loss",
+			mount->mountpoint, mount->source);
+		return EXIT_CODE_FAILED;
+	}
 	if (!dead && !store_is_memory(mount->source))
 		warn_of_names(mount->mountpoint);
 	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);
@@ -293,8 +310,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 		/* Any process that holds the lock now serves another mount. */
 		log_info("removed the stale mount at '%s'; its daemon had exited",
 			 mount->mountpoint);
-		warn_of_backlog(mount->source);
-		return EXIT_CODE_DONE;
+		return report_died(mount->source);
 	}
 	if (store_is_memory(mount->source) || umount->wait_ms == 0)
 		return EXIT_CODE_DONE;
@@ -335,7 +351,8 @@ const struct command command_umount = {
 	.usage = "MNT",
 	.doc = "Unmount MNT, and wait until the daemon has synced all data, uploaded its "
 	       "backlog and closed the store.\v"
-	       "MNT may also be the store's directory or URL.",
+	       "MNT may also be the store's directory or URL. The exit code is 7 if it is unmounted, but "
+	       "the bucket lacks changes or was not released.",
 	.examples = {"umount /srv/data", "umount /srv/data --flush"},
 	.options = umount_options,
 	.arguments = FIELD(umount, mountpoint),

@@ -256,7 +256,7 @@ void final_upload_report(const struct final_upload *upload, struct backlog *ret)
 	struct cloud_status status;
 	struct engine_stats stats;
 
-	*ret = (struct backlog){0};
+	*ret = (struct backlog){.waived = upload->timeout_ms == 0};
 	if (!upload->store || !upload->store->cloud)
 		return;
 	read_status(upload->store, &status, &stats);

@@ -186,7 +186,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *claim*=always|no
 	A property, which *create* and a mount that creates the filesystem store. With *always*, a mount without *ro*, *follow*,
 	*take_over* or *take_back* claims, unless its store holds the bucket already: that one mounts at once, even offline.
-	Every stop of a writable mount releases. If it cannot, it keeps the claim, says so, and exits with 0.
+	Every stop of a writable mount releases. If it cannot, it keeps the claim, says so, and exits with 7.
 	On an existing filesystem, either value and the plain *claim* override the property for one mount.
 
 *claim_timeout*=_TIME_
@@ -376,6 +376,8 @@ Mounts store access times as with *lazytime*. An option that cannot have an effe
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
 bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
+The exit status is 7 if the store is unmounted, but its bucket lacks changes or was not released, or may do so because the daemon had died.
+A backlog is no failure with *stop_timeout=0*, or on a member whose cluster goes on.
 Warns if names in _atoms/in_ were dropped, because the filesystem is not *portable*. At a terminal, it warns beforehand
 too, and waits five seconds for Ctrl-C.
 
@@ -386,11 +388,14 @@ too, and waits five seconds for Ctrl-C.
 	Do not wait if a bind mount or a container keeps the store mounted. *umount*(8) runs this form, through
 	_/sbin/umount.fuse.protofs_.
 
+*--allow-data-loss*
+	Unmount even if the store was deleted or moved. The mount may then have the last copy of the files.
+
 *-w*, *--wait* _TIME_
 	How long to wait for the daemon (default: 60s beyond the upload; 0 does not wait).
 
 *--flush*
-	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later
+	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. The exit status is 7 if later
 	writes did not reach the bucket.
 
 ## owner
@@ -618,6 +623,7 @@ segment that is ten minutes old. Versions up to 0.6.0 refuse a compacted filesys
 Checks an unmounted store: its log, and the link counts, directory entries and extents of its files. Each problem is one line.
 Nothing is changed without *--repair*. If the metadata is only in the bucket, checking the files needs *--cloud*.
 *--cloud* checks the current state. To verify an earlier one, use *fsck* _URL_ *--at* _TIME_.
+With *--cloud*, it fails if the store is outdated: a mount would be read-only, or the bucket has removed data of this clone.
 
 A _BACKUP_ is anything that *restore* takes. The command reads all of it, changes nothing, and names what is damaged or missing.
 
@@ -675,11 +681,14 @@ snapshot and directory, both named _.protofs-branch-HASH_.
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
 *--verify*, all of it is, and what is corrupt is copied again. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
-it does not need are deleted from _DIR_. It waits for other commands that use _DIR_, and they wait for it. _DIR_ is always a local path.
+it does not need are deleted from _DIR_. It waits for other commands that use _DIR_, and they wait for it. _DIR_ is always a local path; a new one of the form _HOST:DIR_ is refused.
 
 It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
 _DIR_ belongs to another filesystem. Any store of the same filesystem continues the backup. If it may lack
 something that the backup has, the previous state is kept in _DIR/before-loss-TIME_.
+
+It refuses a learner. It copies what there is, and then fails, on a member that is behind or has no leader or majority, on a stale
+replica, and on a store that has lost changes or is only partly restored.
 
 ## restore
 
@@ -693,7 +702,7 @@ ordinary files needs *--allow-data-loss*, because nothing shows whether it is co
 A file copy with atoms has the properties of the original, except those of its cluster, claim and provider. *--recommended* gives any other
 file copy those of *create*.
 
-With *--at*, a store or a mount that has a bucket stands for that bucket.
+With *--at*, a store or a mount that has a bucket stands for that bucket. Only its recovery points count, not the snapshots.
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Without *--cloud*, it holds all data, and has no bucket.
 
 *--cloud* _URL_
@@ -740,7 +749,7 @@ Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
 Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
 segments, _space_root_ and the auxiliary files, and _atoms/in/_ gets a regular file for each stored name.
 A file that cannot be read and verified is named and left out. The exit code is
-then 1, as it is if an attribute is lost or the source's metadata is damaged, or if your unmounted store of that bucket has a backlog.
+then 1, as it is if an attribute is lost or the source's metadata is damaged, or if your store of that bucket has a backlog that is not being uploaded.
 On a disk without hard links, each name gets a copy.
 
 *--to* _DIR_
@@ -767,7 +776,7 @@ On a disk without hard links, each name gets a copy.
 
 For the _PATH_ of a file or record in a mount, lists its versions, also after its deletion. For a directory, lists what was added (+), removed (-)
 or modified (M) after each saved state. The newest comes first, and *--since* ends the list at _TIME_. All snapshots are searched. The bucket is
-searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, a warning says so.
+searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, the snapshots are listed, and the command fails.
 A terminal gets local times, what differs between the versions, and a summary of many changes.
 
 Otherwise, prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. _WHERE_ stands for its bucket.
@@ -1301,7 +1310,8 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
 and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss;
-6 if the change feed cannot continue from a cursor.
+6 if the change feed cannot continue from a cursor; 7 if *umount*, a daemon, *restore* or *clone* has finished, but the bucket
+lacks changes of a store on this machine, or was not released.
 
 # EXAMPLES
 

@@ -13,6 +13,8 @@
  * whose write failed is not flushed. A commit never allocates memory.
  */
 #include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "engine/disk/path.h"
 #include "engine/disk/posix.h"
@@ -270,6 +272,15 @@ static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t cou
 	posix_share_end(disk, &round.use);
 }
 
+/* The open files of a deleted store still take writes and flushes, but vanish when they are closed. */
+static bool is_deleted(const struct posix_disk *disk)
+{
+	struct stat st;
+
+	return disk->lock_fd >= 0 && fstat(disk->lock_fd, &st) == 0 && st.st_nlink == 0 &&
+	       faccessat(disk->dir_fd, SUPERBLOCK_PATH, F_OK, 0) < 0 && errno == ENOENT;
+}
+
 int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 {
 	int first = 0;
@@ -278,8 +289,12 @@ int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 		run_round(posix_disk_of(disk), jobs + done, some);
 		done += some;
 	}
-	for (size_t i = 0; i < count && first == 0; i++)
-		first = jobs[i].result;
+	const bool deleted = is_deleted(posix_disk_of(disk));
+	for (size_t i = 0; i < count; i++) {
+		if (deleted && !jobs[i].no_flush)
+			jobs[i].result = -EIO;
+		first = first ? first : jobs[i].result;
+	}
 	return first;
 }
 
@@ -291,5 +306,5 @@ int posix_flush(struct disk_file *file)
 
 	const int r = posix_file_flush(posix_file_of(file));
 	posix_share_end(disk, &use);
-	return r;
+	return is_deleted(disk) ? -EIO : r;
 }

@@ -611,7 +611,7 @@ def test_unmounting_a_dead_mount_says_that_it_releases_nothing(site):
     a.mount("--claim")
     os.killpg(a.daemon.pid, signal.SIGKILL)
     a.daemon.wait(PATIENCE)
-    check_in(f"protofs release '{a.store}'", a.run("umount", a.mnt).err, "the warning")
+    check_in(f"protofs release '{a.store}'", a.run("umount", a.mnt, ok=7).err, "the error")
 
 
 @pytest.mark.parametrize("lost", [["segments"], ["segments", "journal"]], ids="+".join)

@@ -139,7 +139,7 @@ def test_umount_flush_fails_if_something_was_written_too_late():
         finally:
             os.close(fd)
         _, said = umount.communicate(timeout=PATIENCE)
-        check_eq(umount.returncode, 1, f"exit code of umount, which said {said!r}")
+        check_eq(umount.returncode, 7, f"exit code of umount, which said {said!r}")
         check_in("3.9 KiB of it is not in its bucket", said, "the message of umount")
         mnt.daemon.wait()
         mnt.ended()
@@ -164,7 +164,7 @@ def test_umount_flush_ends_when_something_can_never_be_there():
         done = protofs("umount", mnt, "--flush", ok=1)
         check_in(name, done.err, "what umount --flush says")
         check_eq(store.cloud.assemble(pointer.segment), read(f"{mnt}/wal/{pointer.segment}"), "another segment")
-        protofs("umount", mnt)
+        protofs("umount", mnt, ok=7)
 
 
 def test_umount_flush_shows_how_far_it_is():

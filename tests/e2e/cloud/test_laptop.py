@@ -36,7 +36,7 @@ class Machine:
         path = f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"
         subprocess.run(command, shell=True, env=self.env | {"PATH": path}, check=True, timeout=PATIENCE)
 
-    def at_terminal(self, *args):
+    def at_terminal(self, *args, ok=0):
         """Returns what the command shows."""
         keyboard, terminal = pty.openpty()
         with subprocess.Popen([PROTOFS, *args], env=self.env, stderr=terminal) as command:
@@ -46,7 +46,7 @@ class Machine:
                 while more := os.read(keyboard, 4096):
                     shown += more
         os.close(keyboard)
-        check_eq(command.returncode, 0, f"the exit status after {shown}")
+        check_eq(command.returncode, ok, f"the exit status after {shown}")
         return shown.decode()
 
     def create(self, *args):
@@ -55,8 +55,8 @@ class Machine:
     def mount(self, *args):
         return self.run("mount", *self.where, *args)
 
-    def umount(self, *args):
-        return self.run("umount", self.mnt, *args)
+    def umount(self, *args, ok=0):
+        return self.run("umount", self.mnt, *args, ok=ok)
 
     def set(self, *settings):
         self.run("config", "set", self.store, *settings)
@@ -147,7 +147,7 @@ def test_the_holder_works_offline(site):
     a.set("claim=always")
     with offline(server):
         a.save("one")
-        shown = a.at_terminal("umount", a.mnt)
+        shown = a.at_terminal("umount", a.mnt, ok=7)
         check("keeps its claim" in shown and "100 %" not in shown, f"umount shows {shown}")
         a.mount()
         a.save("two")
@@ -178,7 +178,7 @@ def test_a_waiting_mount_names_commands_that_work(site):
     check_eq(b.state(), "released", "the bucket after that")
     status = a.run("status", a.mnt, ok=None).out
     check("take_back" not in status and "mount the filesystem anew" in status, f"the advice in {status}")
-    check_in("stays only in this store", a.umount("-q").err, "what umount says")
+    check_in("stays only in this store", a.umount("-q", ok=7).err, "what umount says")
     aside = next(part for part in a.mount("-q").err.split("'") if ".deposed-" in part)
     a.save("two")
     check("take_back" not in b.run("mount", aside, b.mnt).err, "the old store advises take_back")
@@ -266,7 +266,7 @@ def test_a_pause_sends_nothing(site):
     a.refuses("umount", "--flush", a.mnt, says="upload=no")
     wait_for(lambda: a.status()["cloud"]["seconds_behind"] > 1, "the backlog ages")
     check_eq([reason["reason"] for reason in a.status()["health"]["reasons"]], ["upload_paused"], "the health")
-    check_in("keeps its claim", a.umount("-q").err, "what umount says")
+    check_in("keeps its claim", a.umount("-q", ok=7).err, "what umount says")
     a.refuses("flush", a.store, says="upload=no")
     a.refuses("release", a.store, says="upload=no")
     check_in("upload=no", a.run("fsck", "--cloud", "--repair", a.store, ok=None).err, "what a repair says")
@@ -290,7 +290,7 @@ def test_a_paused_machine_is_told_how_to_claim(site):
     b.refuses("mount", *b.where, "--upload=no", says="leave that option out")
     b.mount()
     b.set("upload=no")
-    check_in("Unless another machine has taken over", b.umount().err, "what umount says")
+    check_in("Unless another machine has taken over", b.umount(ok=7).err, "what umount says")
     a.set("upload=no")
     for options in (), ("--take-over",):
         said = a.run("mount", *a.where, *options, ok=1).err

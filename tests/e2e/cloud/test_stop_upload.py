@@ -30,9 +30,9 @@ def check_complete(store):
         check_eq(read(mnt / "file"), DATA, "the file in the bucket")
 
 
-def by_command(mnt):
-    said = protofs("umount", mnt).err
-    check_eq(mnt.daemon.wait(), 0, "the daemon's exit code")
+def by_command(mnt, code=0):
+    said = protofs("umount", mnt, ok=code).err
+    check_eq(mnt.daemon.wait(), code, "the daemon's exit code")
     mnt.ended()
     return said
 
@@ -51,7 +51,7 @@ def test_a_refusal_ends_the_upload_and_a_stop_ends_the_backoff():
     with behind() as (server, store, mnt):
         server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
         with prompt("the unmount"):
-            check_in("AccessDenied", by_command(mnt).partition("not in its bucket yet")[2], "the warning")
+            check_in("AccessDenied", by_command(mnt, 7).partition("not in its bucket yet")[2], "the error")
         check_in("AccessDenied", mnt.output().partition("The cause")[2], "the log")
         mnt.start()
         wait_for(state_is(mnt, "paused"), "the backoff of a minute")
@@ -68,7 +68,7 @@ def test_a_hung_bucket_is_given_up():
             return not mnt.daemon.alive()
         mnt.daemon.process.terminate()
         wait_for(has_ended, "the daemon to end", interval=0.1)
-        mnt.umount()
+        mnt.umount(code=7)
         check_in(cause, mnt.output().partition("The cause")[2], "the log")
 
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(3) as pool:
@@ -104,6 +104,7 @@ def test_a_command_that_needs_the_store_waits_for_the_upload():
             if args:
                 check_eq(read(mnt / "file"), DATA, "the file")
                 protofs("umount", mnt)
+            mnt.umount(code=7)
 
 
 @pytest.mark.short

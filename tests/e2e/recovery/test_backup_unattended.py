@@ -101,9 +101,10 @@ def test_a_backup_waits_for_a_reader(base, part):
 @pytest.mark.short
 def test_a_target_that_looks_remote(base):
     with Store() as store:
-        for name, warns in ("ada@localhost:b", True), ("ada@localhost:b", False), ("./localhost:b", False), ("at-02:00", False):
-            assert ("local directory" in protofs("backup", store, name, cwd=base).err) == warns, name
-        refused("backup", store, "localhost:/srv/b", cwd=base, says=["local directory"])
+        for name in "ada@localhost:b", "localhost:/srv/b":
+            refused("backup", store, name, cwd=base, code=2, says=["does not use ssh"])
+        for name in "./ada@localhost:b", "ada@localhost:b", "at-02:00":
+            assert protofs("backup", store, name, cwd=base).err == "", name
 
 
 @pytest.mark.root("to act for another user")
@@ -229,7 +230,7 @@ def test_a_copy_of_a_bucket_names_the_backlog(base, monkeypatch):
         mnt.clean()
         assert not json.loads(protofs(*export, ok=1).out)["complete"]
         for command in "restore", "clone":
-            assert "lacks the latest changes" in protofs(command, url, base / command).err
+            assert "lacks the latest changes" in protofs(command, url, base / command, ok=7).err
         mnt.remount("stop_timeout=10min")
     assert protofs(*export).err == "" and read(base / "out/new") == b"new"
     monkeypatch.setenv("XDG_STATE_HOME", str(base / "elsewhere"))

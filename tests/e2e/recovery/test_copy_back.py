@@ -121,7 +121,7 @@ def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
     check_eq(root_of(mnt), None, "the root")
     check_in("symlinks", problem(mnt), "the problem")
     check_in(".point-", run(["cp", "-a", mnt, f"{mnt.store.base}/backup"], ok=1).err, "a backup meanwhile")
-    protofs("backup", mnt, f"{mnt.store.base}/log")
+    protofs("backup", mnt, f"{mnt.store.base}/log", ok=1)
     for command, *rest in ["fsck"], ["restore", f"{mnt.store.base}/new"], ["export", "--to", f"{mnt.store.base}/files"]:
         check_in("only partly restored", protofs(command, f"{mnt.store.base}/log", *rest, ok=1).err, command)
     with restored(f"{mnt.store.base}/log", "--allow-data-loss") as again:

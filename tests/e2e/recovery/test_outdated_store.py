@@ -51,7 +51,7 @@ def test_it_stays_fenced_without_its_journal(later, fault, tmp_path):
         outdate(store, later, tmp_path)
         JOURNAL_FAULTS[fault](store / "journal")
         manifests = store.cloud.manifests()
-        check_in("older copy", store.fsck("--repair", "--cloud").err, "the warning")
+        check_in("older copy", store.fsck("--repair", "--cloud", ok=1).err, "the error")
         with store.mount() as mnt:
             refused("flush", mnt)
             check_in("older copy", stats(mnt)["read_only_reason"], "why it is read-only")
@@ -142,7 +142,7 @@ def test_it_brings_no_collected_atom_back(how, tmp_path):
         manifests = store.cloud.manifests()
         if how in JOURNAL_FAULTS:
             JOURNAL_FAULTS[how](store / "journal")
-        check_in("will be mounted read-only", store.fsck("--repair", "--cloud").err, "the warning")
+        check_in("will be mounted read-only", store.fsck("--repair", "--cloud", ok=1).err, "the error")
         with store.mount("rw" if how in JOURNAL_FAULTS else how) as mnt:
             refused("flush", mnt, says=["has 0 bytes in the bucket", "older copy"])
         check_eq(store.cloud.manifests(), manifests, "the manifests")
@@ -164,7 +164,7 @@ def test_the_advised_take_back_needs_no_journal(past, fault, tmp_path):
                 save(store, "not_uploaded")
                 protofs("gc", store, "--all")
         JOURNAL_FAULTS[fault](store / "journal")
-        repair = store.fsck("--repair", "--cloud")
+        repair = store.fsck("--repair", "--cloud", ok=int(past != "current"))
         check_eq("older copy" in repair.err or "take_back" in repair.err, past != "current", f"whether it warns in {repair.err}")
         assert "a mount uploads them" not in repair.out
         protofs("mount", store.cloud.url, mnt := make_dir(store, "back"), "--take-back", "--store", store)

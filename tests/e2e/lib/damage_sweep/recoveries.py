@@ -24,16 +24,17 @@ class Repair(Scenario):
         with unchanged("the dry run", self.store, self.bucket, self.backup):
             dry = self.protofs("fsck", "--deep", LOSSY, *copies, self.store, ok=(0, 1))
         repair = ("fsck", "--deep", "--repair", LOSSY, *copies, self.store)
-        done = self.protofs(*repair, ok=(0, REPAIRED_WITH_LOSS, *([1] if self.target == "bucket" else [])))
-        if done.code == 1:
+        done = self.protofs(*repair, ok=(0, REPAIRED_WITH_LOSS, *([1] if self.target == "bucket" or fault.path == "journal" else [])))
+        is_outdated = fault.path == "journal" and "older copy of the store" in done.err  # only the journal knew of a collected segment
+        if done.code == 1 and not is_outdated:
             check_in("has removed the segment since its last upload", done.err, "why the repair fails")
             with self.mounted(self.store) as top:
                 self.protofs("flush", top)
             done = self.protofs(*repair, ok=(0, REPAIRED_WITH_LOSS))
-        if fault.path == "journal" and "older copy of the store" in done.err:  # only the journal knew of a collected segment
+        if is_outdated:
             self.store = self.scratch / "successor"
             self.protofs("clone", self.url, self.store, "--take-over", *self.key)
-        check(dry.code != 0 or done.code == 0, "the dry run succeeds, but the repair loses data")
+        check(dry.code != 0 or done.code != REPAIRED_WITH_LOSS, "the dry run succeeds, but the repair loses data")
         return Report(done.code == REPAIRED_WITH_LOSS, dry.out + dry.err, done.out + done.err)
 
 

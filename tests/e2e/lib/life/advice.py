@@ -10,7 +10,7 @@ import re
 
 from lib import check, read_text, wait_for
 
-from .machines import FAILED, LOST_DATA
+from .machines import BACKLOG, FAILED, LOST_DATA
 from .world import World
 
 LOSSY = "--allow-data-loss"
@@ -40,7 +40,7 @@ class Operator:
             self._attach()
             return
         if self.machine.is_started:
-            self.machine.interrupt(0, FAILED)
+            self.machine.interrupt(0, FAILED, BACKLOG)
         if advice[0] == "mkdir":
             self.world.site.record(self.machine.name, "mkdir", "-p", roots := f"{self.world.site.url.removeprefix('file://')}/roots")
             os.makedirs(roots, exist_ok=True)

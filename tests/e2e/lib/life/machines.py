@@ -18,7 +18,7 @@ from s3_lib import clean_environment
 from .buckets import Bucket
 from .contents import views_of
 
-FAILED, LOST_DATA, HELD = 1, 3, 4  # exit statuses
+FAILED, LOST_DATA, HELD, BACKLOG = 1, 3, 4, 7  # exit statuses
 Role = Enum("Role", "BLANK OWNER RELEASED DEPOSED CLONE")
 
 
@@ -185,10 +185,12 @@ class Machine:
 
     def stop(self, how: str = "signal") -> None:
         if how == "umount":
-            self.run("umount", self.mnt)
+            self.wait_exit(self.run("umount", self.mnt, ok=(0, BACKLOG)).code)
         else:
             self.kill(signal.SIGTERM)
-        self.wait_exit(0)
+            self.wait_exit(0, BACKLOG)
+        explained = any(words in self.said() for words in ("not in its bucket", "stays only in this store", "keeps its claim"))
+        check(self.daemon.returncode == 0 or explained, f"{self.name} exits with {BACKLOG}, but names no backlog: {self.said()}")
 
     def interrupt(self, *codes: int) -> None:
         """A stop that does not wait for the bucket: the second signal ends that wait."""

@@ -9,7 +9,7 @@ from typing import Any
 import lib
 from lib import MIB, check, check_errno, let_time_pass, wait_for
 
-from ..machines import FAILED
+from ..machines import BACKLOG, FAILED
 from ..plan import step
 from ..world import DISK_MAX, SECRET, SIZES, World, eventually
 
@@ -273,7 +273,7 @@ def kill_during(world: World, command: str, cleaner: str) -> None:
     if command == "backup":
         owner.run("fsck", world.backup)
     if cleaner == "umount":
-        owner.run("umount", owner.mnt, ok=(0, FAILED))
+        owner.run("umount", owner.mnt, ok=(0, FAILED, BACKLOG))
         check(not owner.is_mounted(), "umount leaves the dead mount")
     check("claim" not in world.traits or world.holder()["state"] == "held", "a crashed owner does not hold its bucket")
     world.mount_owner()

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from lib import check_eq, check_in, wait_for
 
-from ..machines import FAILED, HELD, Machine, Role
+from ..machines import BACKLOG, FAILED, HELD, Machine, Role
 from ..plan import step
 from ..world import MACHINES, World
 
@@ -82,6 +82,7 @@ def work_cut_off(world: World, cause: str) -> dict[str, bytes]:
             written.append(world.write_file())
             restart(world, world.random.choice(("signal", "umount", "crash")))
         owner.stop()
+        check_eq(owner.daemon.returncode, BACKLOG, f"the exit code of {owner.name}")
         check_in("keeps its claim", owner.said(), f"what {owner.name} says")
     return {path: world.contents.readable()[path] for path in written}
 
