@@ -323,7 +323,7 @@ static void on_ending(void *arg, struct fs *fs)
 	final_checkpoint(fs, &serve->upload, serve->cluster);
 }
 
-/* Writes to the open files of a deleted store still succeed, and are lost at the unmount. */
+/* The open files of a deleted store can be read until the unmount. */
 static bool is_missing(const char *store)
 {
 	const int r = store_is_memory(store) ? 0 : io_dir_is_empty(store);
@@ -331,7 +331,6 @@ static bool is_missing(const char *store)
 	return r > 0 || r == -ENOENT;
 }
 
-/* No store is set aside during a mount, so only one that had a predecessor looks again. */
 static void add_surroundings(void *arg, struct status_report *report)
 {
 	const struct serve *serve = arg;

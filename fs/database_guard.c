@@ -9,6 +9,7 @@
 #include "fs/core/cluster/lock_table.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
+#include "fs/core/reply/database_file.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
 #include "tree/tree.h"
@@ -70,12 +71,39 @@ void database_guard_note_lock(struct fs_request *request, const struct file_lock
 	}
 }
 
+/*
+ * A connection in WAL mode never unlocks the database, and reads it together with the log, so no pin
+ * helps. The database's first lock comes first, but only the index reveals an encrypted one.
+ */
+static int refuse_wal_mode(struct fs_request *request, const struct file_lock *lock)
+{
+	constexpr uint64_t pending_byte = 1 << 30;
+	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
+
+	if (lock->mode == LOCK_MODE_NONE ||
+	    (lock->first != pending_byte && lock->first != mappers[0].byte))
+		return 0;
+	workers_block();
+	if (lock->first == pending_byte
+		    ? !database_is_in_wal_mode(fs_state(request->fs, FS_MODULE_TREE),
+					       node_tree_inode(request->id))
+		    : !announces(request, &mappers[0], lock, &path))
+		return 0;
+	return reterr_set(&request->err, -ENODEV,
+			  "SQLite's WAL mode cannot be read on a follower or replica: "
+			  "query a snapshot, or use PRAGMA journal_mode=DELETE");
+}
+
 /* LMDB needs no such check, since it maps its lock file only with O_RDWR. */
 int database_guard_admit_reader(struct fs_request *request, const struct file_lock *lock)
 {
 	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
 	const struct mapper *sqlite = &mappers[0];
 
+	if (!request->fs->locks)
+		return fs_follows(request->fs) && node_kind(request->id) == NODE_TREE
+			       ? refuse_wal_mode(request, lock)
+			       : 0;
 	if (lock->first != sqlite->byte || lock_table_inode(request->id) == 0 ||
 	    open_table_is_writer(request->fs, lock->handle))
 		return 0;
@@ -95,14 +123,48 @@ static bool is_pid_file(const struct fs_request *request, const char *name)
 }
 
 /* Tools that copy the file open it only for writing. */
+static bool starts_unsupervised(const struct fs_request *request, int flags)
+{
+	return (flags & (O_ACCMODE | O_EXCL)) == (O_RDWR | O_EXCL) &&
+	       !programs_have_run(&request->fs->programs);
+}
+
 int database_guard_create(struct fs_request *request, const char *name, int flags)
 {
-	if (!is_pid_file(request, name) || (flags & (O_ACCMODE | O_EXCL)) != (O_RDWR | O_EXCL) ||
-	    programs_have_run(&request->fs->programs))
+	if (!is_pid_file(request, name) || !starts_unsupervised(request, flags))
 		return 0;
 	return reterr_set(&request->err, -EPERM,
 			  "with writers=any, PostgreSQL would not notice a server on another "
 			  "member: start it, and initdb, through `protofs run`");
+}
+
+/* A server's file begins with "PID\n/DIRECTORY". That of initdb, which does not linger, has -PID. */
+static bool names_server(const char *data, size_t size)
+{
+	size_t digits = 0;
+
+	while (digits < size && data[digits] >= '0' && data[digits] <= '9')
+		digits++;
+	return digits > 0 && size - digits > 2 && memcmp(data + digits, "\n/", 2) == 0;
+}
+
+int database_guard_write(struct fs_request *request, uint64_t handle, const char *data, size_t size)
+{
+	CLEANUP(buf_done) struct buf path = {.max = PATH_MAX};
+	struct fs *fs = request->fs;
+
+	if (!fs->options.cluster || fs->options.fence_programs ||
+	    node_kind(request->id) != NODE_TREE || !names_server(data, size) ||
+	    !starts_unsupervised(request, open_table_flags(fs, handle)))
+		return 0;
+	request_block(request);
+	const int r = tree_path(fs_state(fs, FS_MODULE_TREE), node_tree_inode(request->id), &path);
+	if (r < 0 || !ends_with(&path, "postmaster.pid"))
+		return r == -ENOENT ? 0 : r;
+	return reterr_set(
+		&request->err, -EPERM,
+		"a PostgreSQL server that outlives a failover would destroy its database: "
+		"start it through `protofs run`, or mount every member with -o fence_programs");
 }
 
 int database_guard_remove(struct fs_request *request, const char *name)

@@ -7,10 +7,13 @@
 #include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
+#include "fs/core/cluster/followed.h"
 #include "fs/core/cluster/locks.h"
 #include "fs/core/cluster/moves.h"
+#include "fs/core/notifier.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
+#include "fs/database_guard.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
 
@@ -86,6 +89,7 @@ void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 		read_zeros(req, size);
 		return;
 	}
+	const uint64_t handle = info->fh;
 	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
@@ -100,10 +104,15 @@ void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	if (r == 0)
 		r = view->read(&request, info->fh, info->flags, data, size, (uint64_t)offset,
 			       &bytes);
+	/* Only a read that bypasses the page cache has a lock owner. */
+	if (r == 0)
+		r = followed_check_read(&request, handle, info->lock_owner, info->lock_owner == 0);
 	if (r < 0) {
 		reply_error(&request, r);
 		return;
 	}
+	if (bytes.size < size)
+		followed_note_end(&request, (uint64_t)offset + bytes.size);
 	meter_read(&request, bytes.size);
 	(void)reply_data(&request, bytes.data, bytes.size);
 }
@@ -113,16 +122,21 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 {
 	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_change(&request, req, id, info, &view))
+	const uint64_t handle = info->fh;
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	request.writeback = info->writepage;
 	/* Like a buffer, a mapped page is still sent after a return to writers=leader. */
 	const bool was_accepted = info->writepage && fs_follows(request.fs) &&
 				  !fs_is_shared(request.fs) && fs_sends_updates(request.fs, id);
-	int r = was_accepted ? 0 : dispatch_may_write(&request, view);
+	int r = open_table_change(request.fs, &info->fh, &request.err);
+	if (r == 0 && !was_accepted)
+		r = dispatch_may_write(&request, view);
 	if (r == 0 && offset < 0)
 		r = -EINVAL;
+	if (r == 0 && offset == 0)
+		r = database_guard_write(&request, handle, data, size);
 	if (r == 0)
 		r = view->write ? view->write(&request, info->fh, info->flags, data, size,
 					      (uint64_t)offset)
@@ -132,6 +146,13 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	const bool is_postponed = r == -ECANCELED && request.progress.is_resumable;
 	if (r < 0 && info->writepage && !is_postponed)
 		mappings_write_failed(&request.fs->mappings, r);
+	/* A retry such as rsync's would otherwise find its bytes in place, and skip them. */
+	if (r < 0 && !is_postponed) {
+		workers_block();
+		notifier_drop_refused(
+			request.fs,
+			&(struct invalidation){.id = id, .offset = (uint64_t)offset, .size = size});
+	}
 	if (r < 0)
 		reply_error(&request, r);
 	else
@@ -143,7 +164,13 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
 	struct fs_request request;
 	const struct view *view;
-	const struct fs *fs = fuse_req_userdata(req);
+	struct fs *fs = fuse_req_userdata(req);
+
+	followed_flush(fs, id, info->lock_owner);
+	if (open_table_flushes_only_locks(fs, info->fh)) {
+		(void)fuse_reply_err(req, 0);
+		return;
+	}
 	/* With writers=any, a close that succeeds has shown the data to every member. */
 	const bool commits = (fs->client || fs_is_shared(fs)) && open_table_is_writer(fs, info->fh);
 

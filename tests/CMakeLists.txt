@@ -288,7 +288,7 @@ if(TARGET protofs)
 	foreach(script IN LISTS scripts)
 		cmake_path(GET script STEM stem)
 		string(REGEX REPLACE "^part_" "" name ${stem})
-		protofs_script(torture ${name} torture torture_programs ${Python3_EXECUTABLE} -B "${script}")
+		protofs_script(torture ${name} torture torture_programs /usr/bin/python3 -B "${script}")
 	endforeach()
 endif()
 

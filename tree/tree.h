@@ -68,6 +68,8 @@ struct tree_options {
 	bool only_copy;
 	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */
 	uint64_t term;    /* the leader's election term */
+	/* With FOLLOWS: shows for good the last state that this member has logged. See failover.h. */
+	uint32_t former_leader;
 	/* Optional: tells a follower without metadata whether its tree is really empty. */
 	enum tree_replica (*replica)(void *arg);
 	/* Replay even what points to missing data, for tree_missing_ranges(). Write nothing. */
@@ -479,6 +481,8 @@ MUST_CHECK int tree_setxattr(struct tree *tree, uint64_t inode, const char *name
 MUST_CHECK int tree_removexattr(struct tree *tree, uint64_t inode, const char *name);
 /* Sets an attribute of TREE_SPACE, of up to 1 KiB, without completing tree_adopt(). */
 MUST_CHECK int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value);
+/* Likewise, but logging waits for the next transaction. */
+MUST_CHECK int tree_defer_space_xattr(struct tree *tree, const char *name, struct slice value);
 /* Appends each name with its NUL. */
 MUST_CHECK int tree_listxattr(struct tree *tree, uint64_t inode, struct buf *ret);
 

@@ -21,6 +21,11 @@ static bool is_view(const char *name)
 	return text_is_one_of(name, views, ARRAY_SIZE(views));
 }
 
+static bool is_atoms(const char *name)
+{
+	return strcmp(name, "atoms") == 0;
+}
+
 /* ---- Recognizing a copy ---------------------------------------------------------------------- */
 
 /* An interrupted copy has only some of these. */
@@ -56,9 +61,12 @@ static int find_layout(int top, struct portable_copy *copy)
 	copy->has_old_views = r > 0;
 	if (r != 0)
 		return r;
-	r = has_name(top, ".", is_view);
+	/* The point of a copy with atoms has the layout, unless that is LAYOUT_STANDARD. */
+	r = has_name(top, ".", copy->has_data ? is_view : is_atoms);
 	if (r > 0)
 		copy->layout = LAYOUT_FILES;
+	else if (!copy->has_data)
+		copy->layout = LAYOUT_RECORDS;
 	return r;
 }
 

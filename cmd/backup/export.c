@@ -17,6 +17,7 @@
 #include "process/inherited.h"
 #include "process/log.h"
 #include "store/attach/destination.h"
+#include "store/locate/locate.h"
 
 struct request {
 	struct origin_args from;
@@ -150,12 +151,10 @@ static int run(struct request *request, struct reterr *err)
 	struct export_result result;
 
 	int r = origin_args_choose(&request->from, err);
-	if (r == 0 && request->options.path_count == 0)
-		locate_warn_if_part(request->from.name);
 	if (r == 0)
 		r = check_apart(request, err);
 	if (r == 0)
-		r = export_source_open(&request->from.origin, &source, err);
+		r = origin_args_open(&request->from, &source, err);
 	if (r == 0)
 		strip_mountpoint(request, &source);
 	if (r == 0)
@@ -185,8 +184,11 @@ static int export_main(int argc, char **argv)
 {
 	struct request request = {0};
 	struct reterr err = {0};
+	char top[PATH_MAX];
 
 	args_parse(&command_export, argc, argv, &request);
+	if (request.options.path_count > 0)
+		request.from.name = locate_top(request.from.name, top);
 	inherited_limits();
 	const int r = run(&request, &err);
 	if (r < 0)
@@ -218,8 +220,8 @@ const struct command command_export = {
 	.usage = "STORE|URL|BACKUP [PATH...]",
 	.doc = "Copy all files, or each PATH, to a directory or a tar archive. A PATH starts at "
 	       "the top of the filesystem.\v"
-	       "The source is only read. With --at, a store or a mountpoint stands for its "
-	       "bucket; otherwise a store must be unmounted. A file that cannot be read is "
+	       "The source is only read. Given a store or a mountpoint, --at chooses as in "
+	       "`protofs revert`; without it, a store must be unmounted. A file that cannot be read is "
 	       "named and left out, and the exit code is then 1.",
 	.examples = {"export /srv/data docs --at '10 minutes ago' --to /srv/data",
 		     "export s3://bucket/data --to /srv/plain",

@@ -30,7 +30,8 @@ struct restore {
 	const char *slots[2]; /* DIR|URL STORE */
 	struct restore_options options;
 	struct key_args keys;
-	bool no_encrypt, recommended;
+	bool no_encrypt;
+	bool retired;                         /* an option without an effect was given */
 	struct settings settings;             /* of the new store */
 	const struct option_row *needs_cloud; /* one of those, if any was given */
 	struct settings source;               /* the URL and format of a bucket */
@@ -39,6 +40,7 @@ struct restore {
 	enum layout layout;
 	struct restore_from *from;
 	struct restore_result result;
+	enum backlog_state backlog;
 };
 
 static const struct command_option restore_options[] = {
@@ -49,8 +51,7 @@ static const struct command_option restore_options[] = {
 	AT_OPTION(restore, options.at_ns),
 	{"layout", LAYOUT_KEY, "NAME", 0,
 	 "standard, files or records (default: that of the original)", NULL},
-	{"recommended", 0, NULL, 0, "Give a file copy the settings of `protofs create`",
-	 FIELD(restore, recommended)},
+	{.name = "recommended", .field = FIELD(restore, retired)},
 	KEY_OPTIONS,
 	{"no-encrypt", 0, NULL, 0,
 	 "Do not encrypt the new store's bucket, even if the original was encrypted",
@@ -132,7 +133,8 @@ static void print_summary(const struct restore *restore)
 		json_name_uint(&w, "bytes", result->bytes);
 		json_name_uint(&w, "unverified", result->unverified + restore->from->files_bytes);
 		json_name_bool(&w, "root", result->has_root);
-		json_name_bool(&w, "complete", !result->incomplete);
+		json_name_bool(&w, "complete",
+			       !result->incomplete && restore->backlog != BACKLOG_STRANDED);
 		at_json(&w, "time", restore->from->time_ns);
 		json_line_end(&w);
 		return;
@@ -145,10 +147,8 @@ static void print_summary(const struct restore *restore)
 			     " file%s, %s, as found: a file copy has no checksums for files\n",
 			     restore->from->files, text_plural(restore->from->files),
 			     text_size(restore->from->files_bytes, bytes));
-	if (restore->from->files_dir && !restore->from->recommended)
-		(void)printf(
-			"the copy has no settings, so undo %s off: for the defaults of `protofs create`, restore with --recommended\n",
-			restore->settings.format.compressed ? "is" : "and compression are");
+	if (restore->from->files_dir && !restore->from->properties)
+		(void)puts("the copy has no settings, so the filesystem has the defaults");
 	if (restore->options.at_ns)
 		at_print(restore->from->time_ns);
 	if (result->unverified)
@@ -181,20 +181,12 @@ static void advise_new_key(const struct restore *restore)
 
 static int restore_all(struct restore *restore, struct reterr *err)
 {
-	if (restore->recommended && !restore->from->files_dir)
-		return reterr_set(
-			err, -EINVAL,
-			"--recommended applies only to a file copy; this source has its own settings");
-	if (restore->recommended) {
-		restore->from->recommended = true;
-		restore->from->layout = LAYOUT_RECORDS;
-	}
 	restore->from->overrides_layout = restore->has_layout;
 	if (restore->has_layout)
 		restore->from->layout = restore->layout;
 	if (restore->no_encrypt)
 		restore->settings.format.compressed = restore->keys.compress;
-	if (restore->from->recommended && !restore->keys.has_compression)
+	if (restore->from->files_dir && !restore->keys.has_compression)
 		restore->settings.format.compressed = true;
 	int r = check_apart(restore, err);
 	if (r == 0)
@@ -246,9 +238,8 @@ static int open_bucket(struct restore *restore, struct reterr *err)
 	const struct key_args secret = {.encrypt = restore->keys.encrypt,
 					.file = restore->keys.file};
 
-	locate_warn_if_part(restore->slots[0]);
 	if (!restore->options.at_ns)
-		(void)backlog_warn(restore->source.cloud);
+		restore->backlog = backlog_warn(restore->source.cloud);
 	int r = restore->no_encrypt ? key_args_unlock(&secret, &restore->source, err)
 				    : key_args_rekey(&restore->keys, &restore->source,
 						     &restore->settings.format, err);
@@ -288,7 +279,8 @@ static int restore_main(int argc, char **argv)
 	settings_done(&restore.settings);
 	settings_done(&restore.source);
 	if (r == 0)
-		return EXIT_CODE_DONE;
+		return restore.options.accept ? EXIT_CODE_DONE
+					      : backlog_conclude(restore.backlog, restore.slots[1]);
 	log_error("cannot restore '%s' to '%s': %s", restore.slots[0], restore.slots[1],
 		  store_why(&err, r));
 	return EXIT_CODE_FAILED;
@@ -310,7 +302,7 @@ const struct command command_restore = {
 	.rows = ROWS_STORE,
 	.hidden = "key-path",
 	.common =
-		"at allow-data-loss cloud disk-max endpoint encrypt no-encrypt key-file layout recommended json",
+		"at allow-data-loss cloud disk-max endpoint encrypt no-encrypt key-file layout json",
 	.arguments = FIELD(restore, slots[0]),
 	.keys = FIELD(restore, keys),
 	.parser = parse_restore,

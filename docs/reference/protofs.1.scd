@@ -73,8 +73,9 @@ was published last; everything written before it is durable before it becomes vi
 
 _STORE_ is a store's directory and _MNT_ its mount point. _WHERE_ is either: commands reach a mounted store through its mount.
 The _URL_ by which a store was mounted names it too, mounted or not. A store outside the state directory is found that way
-only while you have it mounted. Any path in a mount, or in a bind mount of it, stands for the whole filesystem, unless it is itself a
-store or a backup. *umount* refuses such a path. A path in a snapshot never stands for the present: *cat* and *warm* read that
+only while you have it mounted. A command that acts on a whole filesystem refuses a file or directory in a mount, and a bind mount of one,
+unless that is itself a store or a backup. These take it for its filesystem: *status*, *stats*, *flush*, *scrub*, *cat*, *ls*, *owner*, *probe*,
+*config get*, *snapshot list*, *root show* and *log*, *cache list*, *key status*, *cluster status* and *wait*, and *export* with a _PATH_. A path in a snapshot never stands for the present: *cat* and *warm* read that
 snapshot, and other commands that take a _WHERE_ refuse it.
 
 *history*, *owner*, *export*, *clone*, *restore*, *fsck* and *probe* reach a _URL_ with the endpoint, credentials and other connection
@@ -176,7 +177,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 *claim*=always|no
 	A property, which *create* and a mount that creates the filesystem store. With *always*, a mount without *ro*, *follow*,
 	*take_over* or *take_back* claims, unless its store holds the bucket already: that one mounts at once, even offline.
-	Every stop of a writable mount releases. If it cannot, it keeps the claim, says so, and exits with 0.
+	Every stop of a writable mount releases. If it cannot, it keeps the claim, says so, and exits with 7.
 	On an existing filesystem, either value and the plain *claim* override the property for one mount.
 
 *claim_timeout*=_TIME_
@@ -329,15 +330,16 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 
 *writers*=leader|any
 	With any, every member can write files, and sees a change as soon as it returns (default leader). Locks exclude all members, and a
-	member without a leader waits, even to read. The option is stored if the filesystem has no value yet. To change it, run
+	member without a leader waits, even to read. The option is stored if the filesystem has no value yet. A follower
+	refuses it if its leader lacks it. To change it, run
 	*protofs config set*, and mount each member again.
 	It excludes *durability*=local and *fence_programs*.
 
 *fence_programs*
 	When this member stops leading, all open files and working directories below the top become stale. A process whose
 	working directory is stale, or in a dead mount, can change no file by any path, so a server that outlived a failover
-	cannot corrupt its successor's data. It is for servers that *protofs run* does not start. As root or with *allow_other*, it
-	needs CAP_SYS_PTRACE.
+	cannot corrupt its successor's data. It is for servers that *protofs run* does not start; a cluster refuses such a
+	PostgreSQL without it. As root or with *allow_other*, it needs CAP_SYS_PTRACE.
 
 *debug*
 	Print every request. Implies *-f*.
@@ -362,6 +364,9 @@ Mounts store access times as with *lazytime*. An option that cannot have an effe
 
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
 bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
+The exit status is 7 if the store is unmounted, but its bucket lacks changes or was not released, or may do so because the daemon had died.
+A backlog is no failure with *stop_timeout=0*, or on a member whose cluster goes on.
+
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
 
@@ -369,11 +374,14 @@ bucket lacks. Fails if data could not be made durable locally, or a daemon with 
 	Do not wait if a bind mount or a container keeps the store mounted. *umount*(8) runs this form, through
 	_/sbin/umount.fuse.protofs_.
 
+*--allow-data-loss*
+	Unmount even if the store was deleted or moved. The mount may then have the last copy of the files.
+
 *-w*, *--wait* _TIME_
 	How long to wait for the daemon (default: 60s beyond the upload; 0 does not wait).
 
 *--flush*
-	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. Also fails if later
+	Wait for the upload first. If that is interrupted or cannot finish, the store stays mounted. The exit status is 7 if later
 	writes did not reach the bucket.
 
 ## owner
@@ -553,7 +561,7 @@ a bucket's URL, which is read as by *export*, and takes its options for keys and
 	Read the records of this snapshot.
 
 *--at* _TIME_
-	Read the newest state of a backup or bucket that is not after _TIME_. A store or a mountpoint stands for its bucket.
+	Read the newest state that is not after _TIME_, as *export* does.
 
 ## ls [segments|atoms|roots|cloud]
 
@@ -601,6 +609,7 @@ segment that is ten minutes old. Versions up to 0.6.0 refuse a compacted filesys
 Checks an unmounted store: its log, and the link counts, directory entries and extents of its files. Each problem is one line.
 Nothing is changed without *--repair*. If the metadata is only in the bucket, checking the files needs *--cloud*.
 *--cloud* checks the current state. To verify an earlier one, use *fsck* _URL_ *--at* _TIME_.
+With *--cloud*, it fails if the store is outdated: a mount would be read-only, or the bucket has removed data of this clone.
 
 A _BACKUP_ is anything that *restore* takes. The command reads all of it, changes nothing, and names what is damaged or missing.
 
@@ -617,6 +626,7 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 
 *-f*, *--from* _DIR_
 	A backup or another mount to repair from. Implies reading every byte; only data that matches its checksums is taken.
+	A client's segment must also match a checksum of the store or the bucket, unless you add *--allow-data-loss*.
 
 *-c*, *--cloud*
 	Also check each object's size and checksum. With *--repair*, upload missing ones again and, as the owner, corrupt ones and lost
@@ -624,11 +634,6 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 
 *--claim*
 	With *--repair*, claim the bucket of a released store, and release it afterwards. *--cloud* and *--allow-data-loss* imply it.
-
-*--trust-backup*
-	With *--from*: confirm that the backup has the store's segments, although
-	it is older than they are, as after it was copied back into a mount.
-	Without this, the repair assumes that a client has reused their UUIDs.
 
 *--attach-bucket*
 	With *--cloud --repair*, confirm that the empty bucket is the right one, and upload everything again. Run it on the last
@@ -639,7 +644,8 @@ A _BACKUP_ is anything that *restore* takes. The command reads all of it, change
 	With *--repair*, *give up for good* all bytes that no copy has, the changes after a gap in the metadata log and, with
 	*--cloud*, data that the bucket has lost. Without *--repair*, name exactly what that would lose; this dry run keeps its
 	writes in *TMPDIR*. Reads every local byte. *-a*, *--accept* allows only local losses, and *-g*, *--give-up* only the bucket's.
-	It also lets the repair give new checksums to bytes that have neither a checksum nor a copy; their files are named as unverified.
+	It also lets the repair give new checksums to bytes that have neither a checksum nor a copy, and take
+	bytes from *--from* that no checksum confirms. Both are named as unverified, and the exit status is 3.
 
 ## scrub [-c|--cloud [--quick]]
 
@@ -661,11 +667,14 @@ snapshot and directory, both named _.protofs-branch-HASH_.
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
 *--verify*, all of it is, and what is corrupt is copied again. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
-it does not need are deleted from _DIR_. It waits for other commands that use _DIR_, and they wait for it. _DIR_ is always a local path.
+it does not need are deleted from _DIR_. It waits for other commands that use _DIR_, and they wait for it. _DIR_ is always a local path; a new one of the form _HOST:DIR_ is refused.
 
 It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
 _DIR_ belongs to another filesystem. Any store of the same filesystem continues the backup. If it may lack
 something that the backup has, the previous state is kept in _DIR/before-loss-TIME_.
+
+It refuses a learner. It copies what there is, and then fails, on a member that is behind or has no leader or majority, on a stale
+replica, and on a store that has lost changes or is only partly restored.
 
 ## restore
 
@@ -676,9 +685,9 @@ command names it and fails.
 In a file copy of a mount, atoms, names and the root are verified, and files are taken as they are. A directory with only
 ordinary files needs *--allow-data-loss*, because nothing shows whether it is complete.
 
-A file copy has no settings. *--recommended* gives it those of *create*, which is the default if it has records and their layout.
+A file copy with atoms has the properties of the original, except those of its cluster, claim and provider. Any other file copy gets those of *create*.
 
-With *--at*, a store or a mount that has a bucket stands for that bucket.
+With *--at*, a store or a mount that has a bucket stands for that bucket. Only its recovery points count, not the snapshots.
 A bucket is only read, with the options of *THE BUCKET*. _STORE_ is writable. Without *--cloud*, it holds all data, and has no bucket.
 
 *--cloud* _URL_
@@ -725,7 +734,7 @@ Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
 Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
 segments, _space_root_ and the auxiliary files, and _atoms/in/_ gets a regular file for each stored name.
 A file that cannot be read and verified is named and left out. The exit code is
-then 1, as it is if an attribute is lost or the source's metadata is damaged, or if your unmounted store of that bucket has a backlog.
+then 1, as it is if an attribute is lost or the source's metadata is damaged, or if your store of that bucket has a backlog that is not being uploaded.
 On a disk without hard links, each name gets a copy.
 
 *--to* _DIR_
@@ -739,7 +748,8 @@ On a disk without hard links, each name gets a copy.
 	which must not be a terminal. Each file is then read twice, since a stream cannot take a damaged one back.
 
 *--at* _TIME_
-	As for *restore*. A store or a mountpoint then stands for its bucket, may be mounted, and supplies the key.
+	Use the newest state that is not after _TIME_. Given a store, which may then be mounted, that is a snapshot or a recovery point of
+	its bucket, as for *revert*. If the bucket cannot be read, _TIME_ must be that of a snapshot. For a URL or a backup, it is a recovery point.
 
 *--snapshot* _NAME_
 	Export the files, records and root of this snapshot.
@@ -751,7 +761,7 @@ On a disk without hard links, each name gets a copy.
 
 For the _PATH_ of a file or record in a mount, lists its versions, also after its deletion. For a directory, lists what was added (+), removed (-)
 or modified (M) after each saved state. The newest comes first, and *--since* ends the list at _TIME_. All snapshots are searched. The bucket is
-searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, a warning says so.
+searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, the snapshots are listed, and the command fails.
 A terminal gets local times, what differs between the versions, and a summary of many changes.
 
 Otherwise, prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. _WHERE_ stands for its bucket.
@@ -1284,7 +1294,8 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
 and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss;
-6 if the change feed cannot continue from a cursor.
+6 if the change feed cannot continue from a cursor; 7 if *umount*, a daemon, *restore* or *clone* has finished, but the bucket
+lacks changes of a store on this machine, or was not released.
 
 # EXAMPLES
 
