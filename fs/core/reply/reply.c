@@ -284,6 +284,17 @@ static int prepare_for_locks(struct fs_request *request, uint64_t id, int flags,
 	return 0;
 }
 
+/*
+ * Each close ends POSIX locks. In .ctl/, and in a view that cannot be written, they may last until RELEASE.
+ * Every process of `protofs run` inherits .ctl/run, and must be able to exit while the daemon is frozen.
+ */
+static bool close_ends_locks(uint64_t id, int flags)
+{
+	const bool is_control = id >= NODE_FIXED_FREE && id < NODE_VIEWS;
+
+	return node_kind(id) == NODE_TREE || (open_changes(flags) && !is_control);
+}
+
 /* Returns false if the request has ended without an open file. */
 static bool open_finish(struct fs_request *request, uint64_t id, const struct opened *opened,
 			int flags, struct protocol_open *ret)
@@ -304,9 +315,7 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 	int r = open_table_add(request->fs, id, flags, opened->ticket, &ret->handle);
 	if (r == 0 && request->fs->locks)
 		r = prepare_for_locks(request, id, flags, ret);
-	/* Each close ends POSIX locks. In a view that cannot be written, they may last until RELEASE. */
-	if (r == 0 && request->fs->followed && ret->flushless &&
-	    (node_kind(id) == NODE_TREE || open_changes(flags))) {
+	if (r == 0 && request->fs->followed && ret->flushless && close_ends_locks(id, flags)) {
 		open_table_flush_only_locks(ret->handle);
 		ret->flushless = false;
 	}
