@@ -440,10 +440,9 @@ static bool skips_role(const struct self *self)
 }
 
 /* Attaches the open engine to the cluster and serves it. Returns as serve_engine(). */
-static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
+static struct fs_sharing sharing_of(struct self *self)
 {
-	struct serve *serve = self->serve;
-	const struct fs_sharing shown = {
+	return (struct fs_sharing){
 		.cluster = {.status = show_status,
 			    .safe_length = safe_length,
 			    .ask = ask,
@@ -474,6 +473,12 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		.syncs_to_bucket = syncs_to_bucket,
 		.is_stopping = is_stopping,
 	};
+}
+
+static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
+{
+	struct serve *serve = self->serve;
+	const struct fs_sharing shown = sharing_of(self);
 	struct store_tier tier;
 	struct store_requests requests;
 

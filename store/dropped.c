@@ -233,8 +233,10 @@ static int publish(const char *store, const char *path, char ret[static SNAPSHOT
 
 	(void)snprintf(parent, sizeof(parent), "%s/" SET_ASIDE_DROPPED, store);
 	CLEANUP(fd_close) int at = make_and_open(AT_FDCWD, parent);
+	if (at < 0)
+		return at;
 	int64_t seconds = (int64_t)(clock_wall_ns() / 1000000000);
-	int r = at < 0 ? at : -EEXIST;
+	int r = -EEXIST;
 	while (r == -EEXIST || r == -ENOTEMPTY) {
 		r = tree_snapshot_date("", seconds++, ret);
 		if (r == 0 && renameat(AT_FDCWD, path, at, ret) < 0)

@@ -186,10 +186,9 @@ static int check_names(const char *path, int top, struct reterr *err)
 		if (strcmp(it.name, LAYOUT_DIRECTORY) != 0 && (is_backup || is_expected(it.name)))
 			continue;
 		if (portable_copy_refuse(path, NULL) == -ERR_WRONG_BACKUP_KIND)
-			return reterr_set(
-				err, -ENOTEMPTY,
-				"it is a file copy of a mount: update it with the tool "
-				"that made it, or specify an empty or new directory");
+			return reterr_set(err, -ENOTEMPTY,
+					  "it is a file copy of a mount: update it with the tool "
+					  "that made it, or specify an empty or new directory");
 		return reterr_set(
 			err, -ENOTEMPTY,
 			"it holds other files, such as '%.200s'; specify an empty or new directory",

@@ -6,9 +6,9 @@
 
 #include "base/clock.h"
 #include "engine/damage.h"
+#include "engine/portable.h"
 #include "engine/resident.h"
 #include "fs/cache/retainer.h"
-#include "engine/portable.h"
 #include "fs/copy/copy.h"
 #include "fs/core/cluster/client.h"
 #include "fs/core/cluster/locks.h"
