@@ -46,7 +46,7 @@ upload_again() {
 end_cluster() {
 	local program=$1 dir=$2 n deadline
 	for n in "${cluster_members[@]}"; do
-		! mountpoint -q -- "$dir/$n.mnt" || "$program" umount "$dir/$n.mnt"
+		! mountpoint -q -- "$dir/$n.mnt" || "$program" umount "$dir/$n.mnt" || (($? == 7)) # the store keeps its backlog
 	done
 	! s3_runs "$dir" || kill "$(<"$dir/s3/pid")"
 	deadline=$((SECONDS + 600))

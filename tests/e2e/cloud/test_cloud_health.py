@@ -47,7 +47,7 @@ def warnings_of_init_and_mount(url, env=None):
         mnt = f"{store.base}/mnt"
         os.mkdir(mnt)
         said = protofs("init", store, "--cloud", url, env=env).err, protofs("mount", store, mnt, env=env).err
-        protofs("umount", mnt)
+        protofs("umount", mnt, ok=(0, 7))  # an unusable bucket leaves a backlog
         return said
 
 

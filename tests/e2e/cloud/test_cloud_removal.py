@@ -67,7 +67,7 @@ def test_a_removed_segment_leaves_the_bucket_when_no_clone_needs_it():
                         fail("the clone reads what was deleted")
                     except OSError as e:
                         check_eq(e.errno, errno.EIO, "the error of a clone that is too old")
-                done = protofs("fsck", old.dir, "--cloud")
+                done = protofs("fsck", old.dir, "--cloud", ok=1)
                 check_in("`protofs clone` updates it", done.out, "what fsck says of it")
         done = protofs("fsck", store.dir, "--cloud", "--deep")
         check_in("cloud: clean", done.out, "fsck")

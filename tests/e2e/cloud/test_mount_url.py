@@ -30,13 +30,13 @@ class Machine:
         return sorted(os.path.dirname(p) for p in glob.glob(f"{self.home}/.local/state/protofs/*/cloud.conf"))
 
     @contextlib.contextmanager
-    def mounted(self, *args, url=None):
+    def mounted(self, *args, url=None, unmounts_with=0):
         """Yields what the command said."""
         said = protofs("mount", url or self.url, self.mnt, "-v", "-o", QUICK, *args, env=self.env).err
         try:
             yield said
         finally:
-            protofs("umount", self.mnt)
+            protofs("umount", self.mnt, ok=unmounts_with)
 
     def refuses(self, *args, **expected):
         refused("mount", self.url, self.mnt, *args, env=self.env, **expected)
@@ -211,7 +211,7 @@ def test_a_url_is_taken_back_in_one_command():
 def test_unsent_changes_in_an_ended_segment_are_set_aside():
     """A successor ends the log that it inherits, even if it writes nothing. The rest of that log can never be uploaded."""
     with machines() as (a, b):
-        with a.mounted():
+        with a.mounted(unmounts_with=(0, 7)):
             a.save("one", b"1")
             protofs("clone", b.url, f"{b.home}/store", "--take-over")
             with contextlib.suppress(OSError):  # the fence may come before the fsync
@@ -227,7 +227,7 @@ def test_a_former_owner_does_not_harm_a_restore_under_a_new_key():
     with machines() as (a, b):
         key, restored = ["--key-file", f"{a.home}/key"], f"{b.home}/restored"
         write(key[1], b"correct horse battery staple\n", mode=0o600)
-        with a.mounted(*key, "--durability", "cloud"):
+        with a.mounted(*key, "--durability", "cloud", unmounts_with=7):
             a.save("one", b"1")
             protofs("backup", a.mnt, f"{b.home}/backup")
             protofs("restore", f"{b.home}/backup", restored, "--encrypt", *key)
@@ -258,7 +258,7 @@ def test_nobody_accepts_a_bucket_that_went_back():
         for cause in "was rolled back to", "does not continue":
             b.refuses("--take-over", says=[cause])
             for machine in a, b:
-                with machine.mounted():
+                with machine.mounted(unmounts_with=7 if machine is a else 0):
                     wait_for(lambda: cause in protofs("status", machine.mnt, ok=None).out, "the cause in the status")
                     check_eq(read(f"{machine.mnt}/file"), b"new", "the file")
                 check_eq(len(machine.stores()), 1, "the machine's stores")

@@ -211,9 +211,8 @@ def test_an_outage_and_an_emptied_bucket_are_reported_and_end():
 
 def test_a_mount_during_an_outage_needs_its_metadata_cached():
     with faulty() as (server, store):
-        with store.mount() as owner:
+        with store.mount("stop_timeout=2m") as owner:
             write(owner / "file", b"data")
-            flush(owner)
         with replica_of(store) as replica:
             check_eq(read(replica / "file"), b"data", "the file")
             for method in "LIST", "GET", "HEAD":

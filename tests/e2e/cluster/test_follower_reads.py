@@ -118,7 +118,7 @@ def test_an_exclusive_lock_is_refused_outside_of_snapshots(pair):
     with open(reader / "lock") as file, open(reader / ".protofs/snap/locks/lock") as old, open(old.name) as again:
         for how in (fcntl.LOCK_EX, fcntl.LOCK_EX | fcntl.LOCK_NB):
             check_errno(errno.ENOLCK, "an exclusive lock", fcntl.flock, file, how)
-        check_in("would not exclude other machines: take it on the", errors_text(reader / ".protofs"), "the cause")
+        check_in("would not exclude other machines: take it on the", errors_text(reader), "the cause")
         fcntl.flock(old, fcntl.LOCK_EX)
         check_errno(errno.EAGAIN, "a second lock in the snapshot", fcntl.flock, again, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
@@ -165,7 +165,7 @@ def test_wal_mode_gets_an_error(pair):
         wait_for(lambda: os.path.exists(reader / "wal.db-shm"), "the index")
         with contextlib.closing(sqlite3.connect(reader / "wal.db")) as other, pytest.raises(sqlite3.OperationalError):
             other.execute("select * from t")
-    check_in("WAL mode cannot be read on a follower or replica", errors_text(reader / ".protofs"), "the cause")
+    check_in("WAL mode cannot be read on a follower or replica", errors_text(reader), "the cause")
 
 
 def test_a_shared_lock_keeps_the_state_or_its_reads_fail(cluster):
@@ -184,7 +184,7 @@ def test_a_shared_lock_keeps_the_state_or_its_reads_fail(cluster):
                 return error.errno == errno.EIO
         check(not fails(), "the replay has not waited")
         wait_for(fails, "the replay to go on")
-        check_in("has changed under a shared lock", errors_text(follower / ".protofs"), "the cause")
+        check_in("has changed under a shared lock", errors_text(follower), "the cause")
         wait_for(lambda: shows(follower / "held", b"2" * 1000), "another reader to see the change")
         check(fails(), "the holder reads again")
         with open(follower / "held") as other:

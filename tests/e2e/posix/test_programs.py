@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from lib import (MIB, Store, append, check, check_eq, errors_text, frame, handle_of, need, new_uuid, open_handle, protofs, publish,
-                 put, random_bytes, read, run, shell, temporary_dir, wait_for, write)
+from lib import (MIB, Store, append, check, check_eq, errors_text, frame, handle_of, let_time_pass, need, new_uuid, open_handle,
+                 protofs, publish, put, random_bytes, read, run, shell, temporary_dir, wait_for, write)
 
 
 def fill(mnt):
@@ -59,6 +59,7 @@ def test_a_directorys_time_tells_of_what_is_new():
                 (lambda: os.symlink("1", mnt / "roots/next"), ("roots",)),
                 (lambda: protofs("prune", mnt, "--keep-roots", "1", "--yes"), ("roots", "roots/by-time"))):
             begun = time.time_ns()
+            let_time_pass(0.011, "stored names have the times of the coarse clock")
             change()
             done = time.time_ns()
             for directory in directories:

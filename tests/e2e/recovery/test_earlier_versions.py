@@ -215,7 +215,7 @@ def test_a_nightly_copy_that_is_updated_across_the_upgrade_is_restored(tool):
                 check(not stats(mnt)["portable"], "the archive needs no upgrade")
                 views = [f"{mnt}/{view}" for view in ("atoms", "roots", "space", "wal")]
                 run(["rsync", "-a", "--exclude=/.protofs", f"{mnt}/", *views, copy])
-            with store.mount("take_over") as mnt:
+            with store.mount("take_over", "force_owner") as mnt:  # root has made the archive
                 write(mnt / "atoms/by-name/ada.json", b"{}")
                 write(mnt / "newer", b"than the log in the copy")
                 run(tool.format(mnt, copy).split())

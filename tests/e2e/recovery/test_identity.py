@@ -27,8 +27,8 @@ class Site:
         with Store(init=False, at=f"{self.base}/{name}") as store, store.mount("stop_timeout=1min", *options) as mnt:
             yield mnt
 
-    def back_up(self, where):
-        protofs("backup", where, self.backup)
+    def back_up(self, where, ok=0):
+        protofs("backup", where, self.backup, ok=ok)
 
     def back_up_confirmed(self, member):
         """Begins a new backup. Returns whether its lineage vouches for the cluster's work."""
@@ -131,7 +131,7 @@ def test_a_backup_keeps_what_a_failover_has_lost(site, count):
         for member in others:
             member.kill9()
         save(first, 2)
-        site.back_up(first)
+        site.back_up(first, ok=(0, 1))  # it fails after the copy, once the leader has missed its majority
         first.kill9()
         second_job = shutil.copytree(site.backup, f"{site.base}/second")
         for member in others:

@@ -74,9 +74,9 @@ def copies_restore(command, ok=0, of_mount=False):
 
 
 def test_rsync_of_a_mount_during_collections():
-    """Ordinary files may vanish under rsync, as on any filesystem."""
+    """As on any filesystem, ordinary files may vanish under rsync, and it compares whole seconds unless it is told."""
     need("rsync")
-    copies_restore("rsync -a --delete {mnt}/ {copy}/", ok=(0, 23, 24), of_mount=True)
+    copies_restore("rsync -a --delete --modify-window=-1 {mnt}/ {copy}/", ok=(0, 23, 24), of_mount=True)
 
 
 def test_cp_of_the_view_during_collections():
