@@ -176,6 +176,16 @@ int portable_copy_has_atoms(const struct portable_copy *copy)
 	return r != 0 ? r : has_record(copy->fd, PORTABLE_DATA "/atoms/in", 0);
 }
 
+bool portable_copy_is_export(const struct portable_copy *copy)
+{
+	struct stat st;
+
+	return (fstatat(copy->fd, LAYOUT_DIRECTORY "/space", &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+		S_ISDIR(st.st_mode)) ||
+	       (fstatat(copy->fd, LAYOUT_DIRECTORY "/atoms", &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+		S_ISDIR(st.st_mode));
+}
+
 static bool has_trace(int top, const char *directory, char path[static PATH_MAX])
 {
 	static const char *const traces[] = {LAYOUT_DIRECTORY,  "atoms/in",    "roots/current",

@@ -39,6 +39,8 @@ static inline bool portable_copy_is(const char *path)
 bool portable_copy_hides(const struct portable_copy *copy, const char *name);
 /* Whether it has any trace of an atom or a name: 1, 0 or -errno. */
 MUST_CHECK int portable_copy_has_atoms(const struct portable_copy *copy);
+/* For a copy without .protofs/data: whether .protofs has atoms or records, as `export` writes them. */
+bool portable_copy_is_export(const struct portable_copy *copy);
 /*
  * For a copy without .protofs/data: looks for a part of a store or of another kind of backup, in the
  * top directory and in its children. Returns 1 and its path, 0 or -errno.

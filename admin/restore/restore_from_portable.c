@@ -118,6 +118,9 @@ static int choose_point(struct portable *p, struct reterr *err)
 	p->from.time_ns = p->root_ns = p->point.time_ns;
 	if (p->point.layout != LAYOUT_STANDARD)
 		p->from.layout = p->point.layout;
+	/* Only a point or the views show that the original had the standard layout. */
+	if (p->from.layout == LAYOUT_STANDARD && !p->point.time_ns && !p->copy.has_old_views)
+		p->from.layout = LAYOUT_RECORDS;
 	p->from.features = p->point.features;
 	p->from.properties = *p->point.properties ? p->point.properties : nullptr;
 	point_file_sort(&p->point);
@@ -306,6 +309,20 @@ static const struct restore_from_ops portable_ops = {
 	.open_file = portable_open_file,
 };
 
+/* An export has neither checksums nor the pointers of its names. A mount can import it all the same. */
+static int check_export(struct portable *p, struct reterr *err)
+{
+	if (!p->from.options.accept)
+		return reterr_set(
+			err, -ERR_NO_BACKUP,
+			"it is an export, not a backup. To get its files and records back, mount a new "
+			"filesystem from `protofs create`, and run `cp -aT EXPORT MNT`");
+	restore_from_flaw(&p->from, RESTORE_FLAW_LOSS,
+			  "it is an export, so its atoms, records and root are left out: "
+			  "`cp -aT EXPORT/.protofs MNT/.protofs` adds them to the new mount");
+	return 0;
+}
+
 /* A mount without atoms lists no .protofs, so its copy counts as whole unless something contradicts that. */
 static int check_only_files(struct portable *p, struct reterr *err)
 {
@@ -314,6 +331,8 @@ static int check_only_files(struct portable *p, struct reterr *err)
 	if (p->from.options.for_repair)
 		return reterr_set(err, -ERR_NO_BACKUP,
 				  "it holds no segment that a repair could use");
+	if (portable_copy_is_export(&p->copy))
+		return check_export(p, err);
 	const int r = portable_copy_find_trace(&p->copy, trace);
 	if (r <= 0)
 		return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;

@@ -200,7 +200,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 			"set`",
 			restore->slots[0], restore->slots[1]);
 	if (restore->from->only_files)
-		log_warning("'%s' has no .protofs, so '%s' has no records", restore->slots[0],
+		log_warning("'%s' has no .protofs/data, so '%s' has no records", restore->slots[0],
 			    restore->slots[1]);
 	print_summary(restore);
 	if (restore->settings.format.encrypted)

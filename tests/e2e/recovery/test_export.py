@@ -243,6 +243,41 @@ def test_atoms_go_back_into_a_mount(out):
         assert read(mnt / f"atoms/{later}") == b"later"
 
 
+@pytest.mark.parametrize("layout", ["records", "files"])
+def test_restore_of_an_export_names_the_way_back(out, layout):
+    views = {"atoms/in/a.json": b"{}", "atoms/in/d/b": b"nested", "space/notes": b"auxiliary"}
+
+    def check_copy(source, store, to="."):
+        with store.mount() as mnt:
+            run(["cp", "-aT", source, mnt / to])
+            mnt.remount()
+            assert {path: read(mnt / f".protofs/{path}") for path in views} == views and read(mnt / "file") == b"file"
+            assert read(mnt / f".protofs/atoms/{root}") == b"atom" and str(root) in protofs("root", "show", mnt).out
+
+    with Store("--layout", layout) as store, Store() as new, Store(init=False) as restored:
+        with store.mount() as mnt:
+            write(mnt / "file", b"file")
+            os.mkdir(mnt / ".protofs/atoms/in/d")
+            for path, data in views.items():
+                write(mnt / f".protofs/{path}", data)
+            protofs("root", "set", mnt, root := put(mnt, b"atom"))
+        export(store, to=out)
+        refused("restore", out, restored, says=["it is an export", "cp -aT EXPORT MNT"])
+        check_copy(out, new)
+        said = protofs("restore", out, restored, "--allow-data-loss").err
+        assert "cp -aT EXPORT/.protofs MNT/.protofs" in said and "has no .protofs," not in said
+        check_copy(f"{out}/.protofs", restored, ".protofs")
+
+
+def test_a_copy_without_its_point_keeps_its_records_in_protofs(out):
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "atoms/in/a", b"record")
+        run(["cp", "-aT", mnt, copy := f"{out}.copy"])
+        run(["find", copy, "-name", ".point-*", "-delete"])
+        export(copy, to=out, ok=1)
+        assert os.listdir(out) == [".protofs"] and read(f"{out}/.protofs/atoms/in/a") == b"record"
+
+
 def test_undelete_into_an_encrypted_mount(out):
     url, key = f"file://{out}.bucket", f"{out}.key"
     write(key, b"correct horse battery staple\n", mode=0o600)
