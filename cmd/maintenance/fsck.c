@@ -93,7 +93,8 @@ static void check_arguments(struct argp_state *state)
 
 static bool is_data_loss(const struct fsck_session *session)
 {
-	return session->lost_data || session->lost_root || session->kept_unverified;
+	return session->lost_data || session->lost_root || session->lost_history ||
+	       session->kept_unverified;
 }
 
 static void print_result(const struct fsck *fsck, const struct fsck_session *session,
@@ -385,6 +386,8 @@ static int report_loss(const char *path, const struct fsck_session *session)
 		log_error(
 			"'%s' is repaired, but its root may be older than the last one that was set. Check `protofs root log`, and use `protofs root set` if a newer atom should be the root",
 			path);
+	if (session->lost_history)
+		log_error("'%s' is repaired, but the earlier roots listed above are lost", path);
 	return is_data_loss(session) ? EXIT_CODE_DATA_LOST : EXIT_CODE_DONE;
 }
 
@@ -467,8 +470,7 @@ static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = check_segments(&fsck, &session, &result, &bad, err);
-	bad |= is_data_loss(&session) || session.lost_history ||
-	       (mode == FSCK_CHECK && session.small_files.damaged > 0);
+	bad |= is_data_loss(&session) || (mode == FSCK_CHECK && session.small_files.damaged > 0);
 	fsck_session_end(&session);
 	return r < 0 ? r : !bad;
 }

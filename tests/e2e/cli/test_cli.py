@@ -311,7 +311,7 @@ def test_a_root_that_is_lost_is_passed_over():
                 protofs("root", mnt, "set", str(put(mnt, b"x")))
         (log,) = [name for name in os.listdir(store / "rootlog") if name.isdigit()]
         flip(store / f"rootlog/{log}", 4 * 1024 + 100)  # the fifth record, where a search begins
-        store.fsck("--repair")
+        store.fsck("--repair", ok=3)
         left = [1, 2, 3, 4, 6, 7, 8, 9]
         with store.mount() as mnt:
             for where in (mnt, store):

@@ -172,7 +172,9 @@ def test_no_abandoned_root_fills_a_gap(abandoned, fault, tmp_path):
         fault(min(glob.glob(store / "rootlog/0*")))
         dry_run = store.fsck("--deep", "--allow-data-loss", "--from", tmp_path / "backup", ok=1)
         check_in("only the earlier roots", dry_run.err, "the dry run")
-        store.fsck("--deep", "--repair", "--from", tmp_path / "backup")
+        repair = store.fsck("--deep", "--repair", "--from", tmp_path / "backup", ok=3)
+        check_in("earlier roots listed above are lost", repair.err, "the repair")
+        store.fsck("--deep", "--repair")
         check_eq(roots_of(store), [root for root in roots if root["seq"] == 2], "the roots")
 
 
@@ -283,7 +285,7 @@ def test_a_repair_continues_without_the_roots_of_the_bucket(bucket, has_backup, 
             write(store / "cloud.conf", b"# none\n")
         with store.mount() as mnt:
             check_in("fsck --repair", protofs("status", mnt).out, "the advice")
-        repair = store.fsck("--repair", *flags, *(["--from", tmp_path / "backup"] if has_backup else []))
+        repair = store.fsck("--repair", *flags, *(["--from", tmp_path / "backup"] if has_backup else []), ok=0 if has_backup else 3)
         check_eq("no copy has 2 of the roots before it" in repair.err, not has_backup, f"whether a loss is named in {repair.err}")
         with store.mount() as mnt:
             check_eq(roots_of(mnt), roots if has_backup else roots[:1], "the roots")

@@ -113,8 +113,9 @@ def harm_essential(store, use, path, fault):
     """The mount works after a repair, or fsck names the file."""
     intact = read(path)
     FAULTS[fault](path)
-    done = store.fsck(*([] if os.path.isdir(store / "cluster") else ["--repair"]), ok=(0, 1))
-    if done.code == 0:
+    done = store.fsck(*([] if os.path.isdir(store / "cluster") else ["--repair"]), ok=(0, 1, 3))
+    if done.code != 1:
+        check_eq(done.code == 3, "earlier roots listed above are lost" in done.err, f"whether it exits with 3 after {done.err}")
         use()
         return
     name = os.path.relpath(path, store.dir)
