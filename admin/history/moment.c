@@ -62,6 +62,10 @@ int moment_add(const struct subject *subject, struct moment *state, struct inven
 
 	if (stage_is_name(path + parent + (parent > 0)))
 		return inventory_add(&state->stages, entry, path);
+	/* A snapshot can catch the temporary name of a record. A leftover in the present is removed. */
+	if (state->source != MOMENT_PRESENT && inventory_is_record(path) &&
+	    text_after(path + parent + 1, STAGE_PREFIX))
+		return 0;
 	if (inventory_is_record(path)) { /* whose other attributes depend on the mount */
 		if (!S_ISDIR(entry.attr.mode) || strcmp(path, TREE_RECORDS_PATH) == 0) {
 			entry.attr.mode &= S_IFMT;

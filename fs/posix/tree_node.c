@@ -107,8 +107,9 @@ MUST_CHECK static int rescue(struct fs_request *request, const struct tree_attr 
 	struct tree *tree = tree_of(request);
 	char program[LOAD_NAME_SIZE];
 
-	/* The leader rescues the victim of an update. */
-	if (!tree_rescue_is_enabled(tree) || tree_node_is_shared(request))
+	/* The leader rescues the victim of an update. A branch removes only its own copies. */
+	if (!tree_rescue_is_enabled(tree) || tree_node_is_shared(request) ||
+	    bulk_has(&request->fs->bulk, request->pid, caller_user(request)))
 		return 0;
 	(void)load_program_name(request->fs->meter.load, request->pid, program);
 	return tree_rescue(tree, victim, threat, program) && waiting_is_abandoned() ? -EINTR : 0;

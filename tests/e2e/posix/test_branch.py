@@ -239,6 +239,16 @@ def test_an_error_or_a_signal_leaves_nothing():
             check_only(mnt, "a")
 
 
+@pytest.mark.sees_callers
+def test_a_failed_branch_takes_no_rescue_of_its_copy():
+    need("strace")
+    with Store() as store, store.mount() as mnt:
+        os.mkdir(mnt / "a")
+        write(mnt / "a/file", b"data")
+        run(injected("renameat2", "error=EEXIST", mnt / "a", mnt / "b"), ok=1)
+        assert not [name for name in os.listdir(mnt / "snap") if re.fullmatch(r"undo-.*\.\d+", name)]
+
+
 def test_a_failed_fsync_is_reported():
     need("strace")
     with Store() as store, store.mount() as mnt:

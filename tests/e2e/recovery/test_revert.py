@@ -7,6 +7,7 @@ import sqlite3
 import stat
 import subprocess
 import sys
+from datetime import datetime, timezone
 
 import pytest
 
@@ -77,14 +78,24 @@ def test_a_repeated_revert_finds_nothing_to_do(mnt):
 
 
 def test_a_repeated_revert_from_the_bucket_finds_nothing_to_do(tmp_path):
-    with Store("--undo=no", "--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
+    with Store("--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
         shell(f"echo 1 >a; echo 1 >b; echo 1 >{RECORDS}/r.json", cwd=mnt)
         protofs("flush", mnt)
+        flushed = f"--at={datetime.now(timezone.utc).isoformat()}"  # `now` would choose the rescue of each later change
         shell(f"echo 2 >a; echo 2 >{RECORDS}/r.json", cwd=mnt)
-        assert len(revert(mnt, ".", "--at=now", "--discard")) == 2
-        assert revert(mnt, ".", "--at=now") == []
+        assert len(revert(mnt, ".", flushed, "--discard")) == 2
+        assert revert(mnt, ".", flushed) == []
         shell("cp -p b time; echo 2 >b; touch -r time b; rm time", cwd=mnt)
-        assert revert(mnt, ".", "--at=now") == ["M ./b"]
+        assert revert(mnt, ".", flushed) == ["M ./b"]
+
+
+@pytest.mark.parametrize("record", ["r.json", "d/r.json"])
+def test_the_temporary_name_of_a_record_does_not_return(created, record):
+    shell(f"mkdir {RECORDS}/d; echo 1 >{RECORDS}/{record}; mkdir .protofs/snap/s; echo 22 >{RECORDS}/{record}", cwd=created)
+    assert len(revert(created, ".", "-s", "s", "--discard")) == 1
+    newest = snapshots(created)[-1]
+    assert ".protofs-branch-r.json" in run(["find", created / f".protofs/snap/{newest}/.protofs/atoms/"]).out
+    assert revert(created, ".", "--at=now") == [f"M ./.protofs/{RECORDS}/{record}"]
 
 
 def test_an_overwrite_within_the_tick_of_the_snapshot_is_found(mnt):
