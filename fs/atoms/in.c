@@ -59,6 +59,14 @@ static int in_getattr(struct fs_request *request, const uint64_t *handle, struct
 	return r;
 }
 
+/* A tree with a damaged log cannot tell that a name is absent. A transient name does not need it. */
+MUST_CHECK static int find_stored(struct fs_request *request, const char *name, struct entry *ret)
+{
+	const int r = names_lookup(request, name, ret);
+
+	return r == -EIO && !in_name_is_durable(name) ? -ENOENT : r;
+}
+
 int in_find(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct node *const own = request->node;
@@ -69,7 +77,7 @@ int in_find(struct fs_request *request, const char *name, struct entry *ret)
 	if (r != -ENOENT || strlen(name_key_leaf(name)) > TREE_NAME_MAX)
 		return r;
 	const bool is_open = staging_presence(in_of(request->fs)->staging, name) != STAGING_ABSENT;
-	r = names_lookup(request, name, ret);
+	r = find_stored(request, name, ret);
 	if (is_open)
 		ret->entry_timeout = FS_NEVER;
 	return r;
@@ -228,7 +236,7 @@ static int in_unlink(struct fs_request *request, const char *name)
 
 	request_block_unrepeatable(request);
 	in_lock(request->fs);
-	int r = names_lookup(request, name, &entry);
+	int r = find_stored(request, name, &entry);
 	if (r == 0 || client_resumes(request, UPDATE_UNLINK))
 		r = names_unlink(request, name);
 	/* A follower may have a transient name. */

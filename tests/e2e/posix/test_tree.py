@@ -510,12 +510,14 @@ def test_a_damaged_head_does_not_hide_all_files():
                 check_in("may be older than they were, or missing", errors_text(mnt), "what it says")
                 check_in("DAMAGED", read_text(mnt / ".ctl/status"), "its status")
                 check_errno(errno.EROFS if shown else errno.EIO, "a change", write, mnt / "d", b"d")
+                check_eq(protofs("cat", mnt, protofs("put", mnt, "-", input="atom").out.strip()).out, "atom", "a new atom")
+                check_eq(run(["ls", "-A", mnt / "atoms/in/"], ok=None).out, "", "what put has left")
                 check_errno(errno.EROFS, "a sweep", write, mnt / ".ctl/sweep", b"1")
                 check_in("garbage collection failed", errors_text(mnt), "the report about garbage collection")
             check_in("--from", store.fsck(ok=1).err, "what fsck advises")
             store.fsck("--deep", "--repair", "--from", backup)
             with store.mount() as mnt:
-                check_eq(sorted(os.listdir(mnt)), list("abc"), "the files after the repair")
+                check_eq(file_names(mnt), list("abc"), "the files after the repair")
                 check(not stats(mnt)["damaged"], "it is still called damaged")
 
 
