@@ -507,6 +507,11 @@ static int check_unread(struct backup *backup, struct reterr *err)
 				    backup->kept, store_why(&backup->kept_first, -EIO));
 		return 0;
 	}
+	if (backup->missed_first.code == -EACCES && backup->target->ops->mounted)
+		return reterr_set(err, -EACCES,
+				  "%" PRIu64 " segments are closed to this user; all others are "
+				  "copied, and the backup keeps its previous root",
+				  backup->missed);
 	bool is_unreachable = cloud_is_unreachable(backup->target->path, &unreachable);
 	return reterr_set(
 		err, -EIO,

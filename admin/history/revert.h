@@ -81,6 +81,8 @@ void revert_done(struct revert *revert);
 MUST_CHECK int revert_plan(struct revert *revert);
 /* Fails if the changes would not all succeed. Logs each of several obstacles. Writes nothing. */
 MUST_CHECK int revert_check(struct revert *revert);
+/* For a dry run: -EROFS if the mount would refuse the changes. Only its owner and root can tell. */
+MUST_CHECK int revert_check_writable(const struct revert *revert);
 /* Makes the changes durably. A nonzero STOP gives -EINTR, unless they have begun. Sets the umask. */
 MUST_CHECK int revert_apply(struct revert *revert, const atomic_int *stop);
 

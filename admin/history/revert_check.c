@@ -16,10 +16,12 @@
 #include <unistd.h>
 
 #include "admin/history/revert_internal.h"
+#include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
 #include "fs/core/files/xattr.h"
 #include "process/log.h"
+#include "process/views.h"
 
 enum { LISTED_MAX = 20 };
 
@@ -239,6 +241,21 @@ static void check_permissions(struct check *check, const struct revert_change *c
 	} else if (!change->in_parent || !sets_aside) {
 		check_name(check, change, strlen(change->path));
 	}
+}
+
+int revert_check_writable(const struct revert *revert)
+{
+	const struct subject *subject = revert->subject;
+	CLEANUP(json_free) yajl_val stats = nullptr;
+
+	/* With writers=any, a follower's store is read-only too, but the leader makes its changes. */
+	if (revert->options.to || revert->changes.count == 0 ||
+	    views_shares_locks(subject->mount.mountpoint) ||
+	    views_read_stats(target_mount_of(subject->target)->top, &stats) < 0 ||
+	    !json_is_true(stats, "read_only"))
+		return 0;
+	return reterr_set(revert->err, -EROFS, "the mount is read-only: %s",
+			  json_get_text(stats, "read_only_reason"));
 }
 
 /* ---- The files that return ------------------------------------------------------------------- */

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "admin/target/scrub.h"
 #include "base/model/layout.h"
 #include "base/text/json_writer.h"
 #include "base/text/utc.h"
@@ -107,6 +108,11 @@ static int check_source(struct target *target, struct reterr *err)
 	CLEANUP(json_free) yajl_val stats = nullptr;
 	struct reterr why = {};
 
+	if (target_scrub_check_access(target, &why) < 0) {
+		log_error(
+			"the mount is another user's, so not all of its data can be read: run the command as the mount's owner or as root");
+		return 1;
+	}
 	int r = target->ops->status(target, true, &json, &why);
 	if (r == 0)
 		r = json_parse(&json, &stats);

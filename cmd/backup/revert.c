@@ -293,6 +293,8 @@ static int revert_main(int argc, char **argv)
 	int r = open_subject(&args, &subject, &failed_path, &err);
 	if (r == 0)
 		r = plan(&args, &revert);
+	if (r == 0 && args.dry_run)
+		r = revert_check_writable(&revert);
 	if (r == 0 && revert.doubt && !args.dry_run && !args.yes)
 		r = confirm(&revert);
 	if (r == 0 && !args.dry_run)

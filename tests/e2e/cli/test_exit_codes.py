@@ -8,6 +8,7 @@ import pytest
 
 from cluster_lib import Cluster
 from lib import Store, at_terminal, is_mounted, protofs, read, refused, run, stats, wait_for, write
+from revert_lib import Tester
 
 BACKLOG = 7
 
@@ -188,3 +189,28 @@ def test_at_needs_no_bucket():
             assert read(mnt / "file") == b"1"
             refused("cat", mnt, "r", "--at", "1 hour ago", says=["no snapshot is that old"])
         assert states_at(store, at, store.base) == ("1", "1")
+
+
+@pytest.mark.parametrize("writers", ["leader", "any"])
+def test_a_dry_run_of_revert_fails_where_the_revert_would(writers, tmp_path):
+    with Cluster(3, f"writers={writers}") as cluster:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        write(leader / "file", b"old")
+        os.mkdir(leader / "snap/old")
+        write(leader / "file", b"newer", sync=True)
+        wait_for(lambda: os.path.exists(follower / "file") and read(follower / "file") == b"newer", "the follower has the change")
+        protofs("revert", leader / "file", "-s", "old", "--dry-run")
+        protofs("revert", follower / "file", "-s", "old", "--dry-run", "--to", tmp_path / "copy")
+        for options in ["--dry-run"], []:
+            said = protofs("revert", follower / "file", "-s", "old", *options, ok=int(writers == "leader")).err
+            assert writers == "any" or "leader" in said
+
+
+@pytest.mark.root("to act as another user")
+@pytest.mark.parametrize("private_views", ["yes", "no"])
+def test_a_backup_by_another_user_names_who_may_make_it(private_views):
+    with Tester.guest(options=[f"private_views={private_views}"]) as guest:
+        write(guest.mnt / "file", b"data")
+        os.chmod(guest.mnt.store.base, 0o777)
+        said = guest.protofs("backup", guest.mnt, f"{guest.mnt.store.base}/backup", ok=1).err
+        assert "as the mount's owner or as root" in said and "scrub" not in said and "--allow-data-loss" not in said

@@ -186,6 +186,22 @@ def test_a_store_that_has_lost_data_does_not_replace_its_backup():
             check_eq(read(new / "thesis"), data, "the file")
 
 
+def test_a_backup_that_is_incomplete_fails():
+    """The store's catalogue does not list the sorted runs that it lacks, so all segments can be copied."""
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "thesis", random_bytes(MIB))
+            collect(mnt)
+        for name in store.segments():
+            if read(store.parts(name)[0])[8] == 0x83:  # the first frame of a run
+                for where in "segments", "sealed":
+                    shutil.rmtree(store / f"{where}/{name}")
+        for path in glob.glob(store / "catalogue*"):
+            os.unlink(path)
+        store.fsck("--repair", ok=1)
+        refused("backup", store, f"{store.base}/backup", says=["this backup is incomplete"])
+
+
 def test_a_backup_preserves_its_state_before_a_loss():
     """Garbage collection has moved the file, so its only good copy is in a segment that the backup drops."""
     data = random_bytes(MIB)
