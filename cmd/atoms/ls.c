@@ -113,7 +113,8 @@ const struct command command_ls = {
 	       "  atoms     pointer, size\n"
 	       "  roots     number, time, pointer, node\n"
 	       "  cloud     size, modification time, ETag, cached or not, key\n\n"
-	       "`cloud` lists the bucket, and sends one billable request per object.",
+	       "`cloud` lists the bucket, and sends one billable request per object. Its sizes are "
+	       "those before compression and encryption.",
 	.examples = {"ls /srv/data", "ls atoms /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e",
 		     "ls roots /srv/data --json"},
 	.options = ls_options,

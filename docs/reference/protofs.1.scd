@@ -566,6 +566,7 @@ a bucket's URL, which is read as by *export*, and takes its options for keys and
 ## ls [segments|atoms|roots|cloud]
 
 Lists segments (the default), a segment's atoms, the retained roots, or the bucket's objects, which costs one request each.
+An object's size is that before compression and encryption, so it differs from what the provider stores and bills.
 
 ## root show|log|set|rollback [-n|--count N] [--claim]
 
@@ -731,8 +732,9 @@ Copies all files, or each _PATH_, out of an unmounted store, a bucket or a backu
 the source. A _PATH_ starts at the top of the filesystem; if it is not found there, it may begin with the source's mount point.
 Takes the options of *THE BUCKET*, and *--key-file* or *--ask-passphrase*.
 
-Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _space/_ gets their
-segments, _space_root_ and the auxiliary files, and _atoms/in/_ gets a regular file for each stored name.
+Modes, times, links, holes, special files, extended attributes and ACLs are preserved. If the store has atoms, _.protofs/space/_ gets their
+segments, _space_root_ and the auxiliary files, and _.protofs/atoms/in/_ gets a regular file for each stored name. With the layout
+*standard*, both are in the top directory. *cp -aT* into a new mount of the same layout brings them back; *restore* does not.
 A file that cannot be read and verified is named and left out. The exit code is
 then 1, as it is if an attribute is lost or the source's metadata is damaged, or if your store of that bucket has a backlog that is not being uploaded.
 On a disk without hard links, each name gets a copy.
@@ -802,7 +804,7 @@ The mountpoint includes the records. The root stays as it is.
 	A copy of the mountpoint has no records.
 
 *-n*, *--dry-run*
-	Only list the changes and the obstacles.
+	Only list the changes and the obstacles, such as a read-only mount.
 
 *-y*, *--yes*
 	Do not ask.

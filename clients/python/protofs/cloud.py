@@ -20,7 +20,7 @@ class CloudObject:
     """An object in the bucket, or a file in the directory, that a store is uploaded to."""
 
     key: str
-    size: int
+    size: int  # before compression and encryption
     etag: str | None  # None for a file:// remote
     last_modified: datetime | None
     xxh3: str | None  # of the bytes, as protofs recorded it
@@ -32,6 +32,7 @@ def objects(where: str | os.PathLike[str], *, program: str = "protofs") -> Itera
     """Lists the cloud of the store WHERE: its directory, or where it is mounted.
 
     It runs ``protofs ls cloud WHERE``, with the credentials of this process's environment. Each object costs a request.
+    Sizes are those before compression and encryption, so they differ from what the provider stores and bills.
     """
     path = os.path.abspath(where)
     try:
