@@ -54,11 +54,16 @@ MUST_CHECK static int switch_segment(struct tree_log *log, const struct engine_p
 				     const struct remote_caller *caller, struct reterr *err)
 {
 	const struct engine_position both[] = {*atoms, *previous};
+	const size_t count = previous->segment ? 2 : 1;
 	struct engine_segment_info info;
+	struct reterr why = {};
 
-	int r = engine_commit_for(log->engine, both, previous->segment ? 2 : 1, caller, err);
+	int r = engine_commit_for(log->engine, both, count, caller, &why);
+	/* The role has ended, so no sync succeeds any more. Without its name, the atom could not be set aside. */
+	if (r == -EROFS || r == -ECANCELED)
+		r = engine_commit_here(log->engine, both, count, &why);
 	if (r < 0)
-		return r;
+		return why.code == r ? reterr_set(err, r, "%s", why.text) : r;
 	engine_segment_info(log->engine, atoms->segment, &info);
 	waiting_lock(&log->lock);
 	r = rotate_if_new(log, info.number);

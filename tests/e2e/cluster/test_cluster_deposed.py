@@ -9,9 +9,10 @@ import pytest
 
 from cluster_lib import Cluster, wait_same
 from lib import (MIB, PATIENCE, check, check_eq, check_in, errors_text, is_being_served, let_time_pass, protofs, random_bytes, read,
-                 read_text, run, wait_for, write)
+                 read_text, run, wait_blocked, wait_for, write)
 
 RECORDS = ".protofs/atoms/by-name"
+RECORD = f"{RECORDS}/ada.json"
 
 
 def set_aside_cause(where):
@@ -65,9 +66,7 @@ def test_changes_wait_for_the_majority():
 @pytest.mark.parametrize("absence", ["none", "checkpointed", "long"])
 def test_what_a_failover_drops_is_set_aside(absence):
     large = random_bytes(MIB + 5)
-    # Otherwise a record waits for the majority to have its atom, and a sync for everything.
-    is_local = absence != "none"
-    records = {f"{RECORDS}/ada.json": b'{"name": "ada"}'} if is_local else {}
+    is_local = absence != "none"  # otherwise a sync waits for the majority
     with Cluster(3, *["durability=local"] * is_local, network=True, patient=True) as cluster:
         old = cluster.leader()
         for name in "edited", "removed", "renamed", "only-read", "superseded":
@@ -82,12 +81,16 @@ def test_what_a_failover_drops_is_set_aside(absence):
         write(old / "dir/large", large)
         os.truncate(old / "dir/large", 3 * MIB)
         write(old / "edited", b"new")
-        for name, value in records.items():
-            write(old / name, value)
         os.symlink("edited", old / "link")
         os.rename(old / "renamed", old / "moved")
         os.unlink(old / "removed")
         read(old / "only-read")
+        # Unless it is local, the close of the first record waits for the majority. A shell ignores its result.
+        shell = subprocess.Popen(["sh", "-c", """printf '{"name": "ada"}' >"$0" """, old / RECORD])
+        if is_local:
+            shell.wait(PATIENCE)
+        else:
+            wait_blocked(old.mount, shell.pid)
         if absence == "checkpointed":
             protofs("gc", old)
         if is_local:
@@ -101,6 +104,7 @@ def test_what_a_failover_drops_is_set_aside(absence):
         if is_local:
             old.start()
 
+        check_eq(shell.wait(PATIENCE), 0, "the shell's exit code")
         cause = wait_for(lambda: set_aside_cause(old), "the health names the dropped changes")
         [aside] = wait_compared(cluster, old)
         check_in(os.path.dirname(aside), cause, "the cause")
@@ -108,14 +112,13 @@ def test_what_a_failover_drops_is_set_aside(absence):
         check_in(aside, old.mount.output(), "the log")
         changes = set(read_text(f"{aside}/changes").splitlines())
         if absence != "checkpointed":  # a checkpoint drops the earlier versions, so the list is less exact
-            check_eq(changes, {"+ dir/", "+ dir/large", "M edited", "+ link", "- renamed", "R moved", "- removed",
-                               *(f"+ {name}" for name in records)}, "the dropped changes")
+            check_eq(changes, {"+ dir/", "+ dir/large", "M edited", "+ link", "- renamed", "R moved", "- removed", f"+ {RECORD}"},
+                     "the dropped changes")
         check(not os.path.exists(new / "dir"), "the failover has dropped nothing")
         run(["cp", "-r", f"{aside}/files/.", new])
-        if records:
-            run(["cp", "-r", f"{aside}/records/.", new / RECORDS])
-        check_eq([read(new / name) for name in ("dir/large", "link", *records)],
-                 [large.ljust(3 * MIB, b"\0"), b"new", *records.values()], "what came back")
+        run(["cp", "-r", f"{aside}/records/.", new / RECORDS])
+        check_eq([read(new / name) for name in ("dir/large", "link", RECORD)],
+                 [large.ljust(3 * MIB, b"\0"), b"new", b'{"name": "ada"}'], "what came back")
 
         old.mount.umount()
         old.store.fsck()
