@@ -6,6 +6,7 @@
 
 #include "base/fd.h"
 #include "base/model/backend.h"
+#include "process/fstab.h"
 #include "store/config/effective.h"
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
@@ -20,12 +21,14 @@ bool store_cloud_is_backup(const char *path)
 }
 
 /* A directory must not be both a backup and a cloud, or `restore` could not identify it. */
-static int refuse_backup(const char *url, struct reterr *err)
+static int check_directory(const char *url, struct reterr *err)
 {
 	const char *directory = backend_url_directory(url);
 
-	if (!directory || !store_cloud_is_backup(directory))
+	if (!directory)
 		return 0;
+	if (!store_cloud_is_backup(directory))
+		return access(directory, F_OK) == 0 ? 0 : fstab_check_mounted(directory, err);
 	return reterr_set(err, -EEXIST,
 			  "the bucket '%s' is the backup of a store; set `cloud =` in cloud.conf "
 			  "to another directory",
@@ -74,7 +77,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 	options.make = how == STORE_CLOUD_CREATE;
 	options.user = settings->user;
 	options.await = how == STORE_CLOUD_AWAIT;
-	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
+	int r = options.make ? check_directory(settings->cloud, err) : 0;
 	if (r < 0)
 		return r;
 	r = cloud_open(settings->cloud, &options, &cause, ret);

@@ -220,6 +220,7 @@ def test_no_store_is_made_in_place_of_a_late_disk():
         one.set_fstab(f"LABEL=late {disk} ext4 nofail 0 0")
         said = one.mount("guard", f"store={disk}/store", source=f"file://{one.base}/bucket", ok=1).err
         check_in("is not mounted", said, "the error")
+        check_in("is not mounted", one.mount(f"store={one.base}/new", source=f"file://{disk}/bucket", ok=1).err, "the error for a bucket")
         check_eq(os.listdir(disk), [], "the files in place of the disk")
 
 
