@@ -397,6 +397,7 @@ static void end_leading(struct self *self)
 	if (stops) {
 		final_upload_report(&self->serve->upload, &self->backlog);
 		self->backlog.waived |= !is_last;
+		self->backlog.unreplicated = !replicated;
 	}
 	member_stop_set_leading(&self->stop, NULL);
 }

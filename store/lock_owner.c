@@ -30,8 +30,8 @@ enum {
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
 		  unreleased_line[] = "unreleased\n", kept_line[] = "kept\n",
-		  waived_line[] = "waived\n", stopping_word[] = "stopping ",
-		  cause_word[] = "cause ";
+		  waived_line[] = "waived\n", unreplicated_line[] = "unreplicated\n",
+		  stopping_word[] = "stopping ", cause_word[] = "cause ";
 
 static int open_lock(const char *path, int flags)
 {
@@ -111,6 +111,7 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	ret->backlog.fenced = after(text, fenced_line) != NULL;
 	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
 	ret->backlog.keeps_claim = after(text, kept_line) != NULL;
+	ret->backlog.unreplicated = after(text, unreplicated_line) != nullptr;
 	ret->backlog.waived = after(text, waived_line) != nullptr;
 	(void)parse_progress(text, &ret->progress);
 	return 0;
@@ -224,7 +225,7 @@ int backlog_exit_code(const struct backlog *backlog)
 {
 	if (backlog->unreleased)
 		return EXIT_CODE_FAILED;
-	if ((*backlog->size || backlog->keeps_claim) && !backlog->waived)
+	if (backlog->unreplicated || ((*backlog->size || backlog->keeps_claim) && !backlog->waived))
 		return EXIT_CODE_BACKLOG;
 	return EXIT_CODE_DONE;
 }
@@ -234,13 +235,15 @@ void lock_owner_closed(const char *path, const struct backlog *backlog)
 	char text[LOCK_SIZE];
 
 	(void)snprintf(
-		text, sizeof(text), "%s%s%s%s%s%s%s", closed_line, backlog->size,
-		*backlog->size || backlog->unreleased || backlog->keeps_claim || backlog->fenced
+		text, sizeof(text), "%s%s%s%s%s%s%s%s", closed_line, backlog->size,
+		*backlog->size || backlog->unreleased || backlog->keeps_claim || backlog->fenced ||
+				backlog->unreplicated
 			? "\n"
 			: "",
 		backlog->fenced ? fenced_line : "", backlog->unreleased ? unreleased_line : "",
 		backlog->keeps_claim ? kept_line : "",
-		backlog->waived && (*backlog->size || backlog->keeps_claim) ? waived_line : "");
+		backlog->waived && (*backlog->size || backlog->keeps_claim) ? waived_line : "",
+		backlog->unreplicated ? unreplicated_line : "");
 	const size_t used = strlen(text);
 	if (*backlog->cause)
 		(void)snprintf(text + used, sizeof(text) - used, "%s%.*s\n", cause_word,

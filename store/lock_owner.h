@@ -1,7 +1,7 @@
 /*
  * A store's file `lock`, from which `protofs umount` learns how the daemon ended. Line 1 is the pid
  * of the last owner. A clean close appends the line "closed", and for an upload backlog its size,
- * then "fenced", "unreleased", "kept", "waived", "names COUNT" or "cause TEXT". During the
+ * then "fenced", "unreleased", "kept", "waived", "unreplicated" or "cause TEXT". During the
  * upload before that, the last line is "stopping BYTES BANDWIDTH DURABLE SECONDS CAUSE".
  */
 #ifndef PROTOFS_STORE_LOCK_OWNER_H
@@ -21,6 +21,7 @@ struct backlog {
 	bool unreleased;             /* it has the option claim, and could not release the remote */
 	bool keeps_claim;            /* likewise with claim=always, where that is no failure */
 	bool waived;                 /* by stop_timeout=0, or the next leader uploads it */
+	bool unreplicated;           /* it has led a cluster, whose majority lacks changes */
 	char cause[RETERR_TEXT_SIZE]; /* or empty */
 };
 

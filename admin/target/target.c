@@ -80,7 +80,7 @@ static int target_open(const char *path, enum target_access access, struct reter
 	return r;
 }
 
-int target_open_for(const char *path, enum target_access access, struct target **ret)
+int target_open_local(const char *path, enum target_access access, struct target **ret)
 {
 	struct reterr err = {0};
 	int r = target_open(path, access, &err, ret);
@@ -89,6 +89,24 @@ int target_open_for(const char *path, enum target_access access, struct target *
 		return EXIT_CODE_DONE;
 	log_error("cannot open '%s': %s", path, store_why(&err, r));
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+}
+
+bool target_is_outdated(const char *name)
+{
+	CLEANUP(location_done) struct location at = {};
+
+	return locate(name, &at, nullptr) == 0 && !at.mount.mountpoint &&
+	       store_attach_is_behind(at.store, locate_is_url(name));
+}
+
+int target_open_for(const char *path, enum target_access access, struct target **ret)
+{
+	if (access != TARGET_READ || !locate_is_url(path) || !target_is_outdated(path))
+		return target_open_local(path, access, ret);
+	log_error(
+		"cannot open '%s': another machine has written to it since this one has. Mount it first, or use `protofs export` or `protofs restore`",
+		path);
+	return EXIT_CODE_FAILED;
 }
 
 int target_change_owner(const char *name, struct settings *settings,

@@ -166,7 +166,11 @@ int target_fail_dead(const struct mountinfo *mount, struct reterr *err);
  * Opens what locate() finds for PATH (borrowed until target_close). Under TARGET_READ nothing is
  * written, not even what recovery would. Returns the exit code. On failure it has logged why.
  */
+MUST_CHECK int target_open_local(const char *path, enum target_access access, struct target **ret);
+/* The same, but refuses to read an outdated store in place of the filesystem that a URL names. */
 MUST_CHECK int target_open_for(const char *path, enum target_access access, struct target **ret);
+/* Whether the store of NAME is unmounted, and another machine has written to its bucket since. */
+bool target_is_outdated(const char *name);
 
 /* The same. With CLAIM, an unmounted store that is to be written first claims its bucket. */
 MUST_CHECK int target_open_claimed(const char *path, enum target_access access, bool claim,

@@ -55,6 +55,15 @@ static bool majority_has_all(const struct core *core)
 	return count >= cluster_config_majority(&core->state.config);
 }
 
+/* Unlike that, this still holds after the followers have left. */
+static bool is_all_committed(const struct core *core)
+{
+	for (uint32_t i = 0; i < core->segment_count; i++)
+		if (core->segments[i].committed < core->segments[i].local)
+			return false;
+	return core_committed_root(core) >= core->root.seq;
+}
+
 /* An eligible, fully replicated target: WANTED, or any if WANTED is 0. Returns 0 if none. */
 static uint32_t find_target(const struct core *core, uint32_t wanted)
 {
@@ -107,8 +116,10 @@ bool cluster_drain(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 	if (target != 0 && (leaves ? core_others_can_elect(core) : wanted != 0))
 		transfer(cluster, target);
 	cluster->promoted = 0;
+	/* A deposed leader has already failed its clients' calls. */
+	const bool is_done = safe || !leads || is_all_committed(core);
 	mutex_unlock(&cluster->lock);
-	return safe || !leads; /* a deposed leader has already failed its clients' calls */
+	return is_done;
 }
 
 /* ---- Promoting ------------------------------------------------------------------------------- */

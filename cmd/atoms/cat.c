@@ -200,6 +200,7 @@ static bool needs_origin(const struct cat *cat)
 	if (r < 0)
 		return r == -ENOENT && locate_is_url(cat->from.name);
 	return !location_is_filesystem(&at) ||
+	       (locate_is_url(cat->from.name) && target_is_outdated(cat->from.name)) ||
 	       (cat->from.origin.snapshot && (!at.mount.mountpoint || locate_is_dead(&at.mount)));
 }
 

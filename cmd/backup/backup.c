@@ -140,9 +140,14 @@ static int backup_main(int argc, char **argv)
 	struct target *target;
 
 	args_parse(&command_backup, argc, argv, &backup);
+	const bool is_outdated = !locate_is_url(backup.slots[0]) &&
+				 target_is_outdated(backup.slots[0]);
 	int code = target_open_for(backup.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
+	if (is_outdated)
+		log_error(
+			"this backup is outdated: another machine has written to the bucket since this store has");
 	backup.options.user = user_of(backup.slots[0]);
 	const int doubtful = check_source(target, &err);
 	int r = doubtful < 0 ? doubtful
@@ -160,7 +165,8 @@ static int backup_main(int argc, char **argv)
 		log_warning("'%s' is inside the store that it backs up, and would be lost with it",
 			    backup.slots[1]);
 	target_close(target);
-	return r < 0 || doubtful || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return r < 0 || doubtful || is_outdated || result.incomplete ? EXIT_CODE_FAILED
+								     : EXIT_CODE_DONE;
 }
 
 const struct command command_backup = {

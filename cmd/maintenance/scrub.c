@@ -256,7 +256,7 @@ static int scrub_main(int argc, char **argv)
 
 	args_parse(&command_scrub, argc, argv, &scrub);
 	scrub.path = locate_top(scrub.path, top);
-	int code = target_open_for(scrub.path, TARGET_READ, &target);
+	int code = target_open_local(scrub.path, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	const int denied = scrub.quick ? 0 : target_scrub_check_access(target, &err);

@@ -174,7 +174,7 @@ static int read_report(const struct status *status, struct report *ret)
 	if (is_uploading(status->target, &left)) {
 		r = describe_upload(&left, status->json, &ret->text);
 	} else {
-		const int code = target_open_for(status->target, TARGET_READ, &target);
+		const int code = target_open_local(status->target, TARGET_READ, &target);
 		if (code != EXIT_CODE_DONE)
 			return code;
 		r = target->ops->status(target, true, &json, &err);

@@ -133,7 +133,11 @@ static void explain_backlog(const char *store, const struct backlog *backlog, bo
 {
 	const char *cause = backlog->cause, *label = *cause ? ". The cause: " : "";
 
-	if (backlog->unreleased) {
+	if (backlog->unreplicated) {
+		log_error(
+			"'%s' is unmounted, but a majority of its cluster lacks its last changes. Mount it again before the other members, or those changes are set aside",
+			store);
+	} else if (backlog->unreleased) {
 		log_error("'%s' is unmounted, but has not released its bucket%s%s", store, label,
 			  cause);
 		if (!backlog->fenced)
@@ -329,7 +333,7 @@ const struct command command_umount = {
 	.doc = "Unmount MNT, and wait until the daemon has synced all data, uploaded its "
 	       "backlog and closed the store.\v"
 	       "MNT may also be the store's directory or URL. The exit code is 7 if it is unmounted, but "
-	       "the bucket lacks changes or was not released.",
+	       "the bucket or a cluster's majority lacks changes, or the bucket was not released.",
 	.examples = {"umount /srv/data", "umount /srv/data --flush"},
 	.options = umount_options,
 	.arguments = FIELD(umount, mountpoint),

@@ -365,7 +365,7 @@ Mounts store access times as with *lazytime*. An option that cannot have an effe
 Unmounts, waits until the daemon has uploaded its backlog (see *stop_timeout*) and closed the store, and reports what the
 bucket lacks. Fails if data could not be made durable locally, or a daemon with *claim* could not release.
 The exit status is 7 if the store is unmounted, but its bucket lacks changes or was not released, or may do so because the daemon had died.
-A backlog is no failure with *stop_timeout=0*, or on a member whose cluster goes on.
+A backlog is no failure with *stop_timeout=0*, or on a member whose cluster goes on. It is also 7 on a leader whose majority lacks changes.
 
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.

@@ -15,6 +15,7 @@
 #include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/posix/snap_thinning.h"
+#include "status/members.h"
 #include "tree/records/feed.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
@@ -127,12 +128,22 @@ MUST_CHECK static int thin(struct snap_schedule *schedule, const struct plan *pl
 	return snap_thin(tree_of(schedule), &plan->policy, remove_unless_read, schedule);
 }
 
+/* The snapshot would exist only here, and make the unmount report unreplicated changes. */
+static bool lacks_majority(const struct fs_cluster *cluster)
+{
+	struct members_status status;
+
+	if (cluster)
+		cluster->status(cluster->arg, &status);
+	return cluster && !status.majority;
+}
+
 static bool may_write(const struct snap_schedule *schedule, const struct plan *plan)
 {
 	struct tree *tree = tree_of(schedule);
 
 	/* A restored store keeps its snapshots until its first change. A fenced store reports itself. */
-	return tree_has_own_log(tree) &&
+	return tree_has_own_log(tree) && !lacks_majority(schedule->fs->options.cluster) &&
 	       engine_check_writable(schedule->fs->engine, NULL) != -EROFS &&
 	       (!plan->policy.undo || (tree_undo_is_allowed(tree) && !tree_is_damaged(tree)));
 }

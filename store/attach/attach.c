@@ -405,6 +405,34 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 	return child_call(is_deposed, &probe, take_back ? 0 : timeout_s(settings), &err) > 0;
 }
 
+static int is_behind(void *arg, struct reterr *err)
+{
+	const struct store *store = arg;
+	struct cloud_position cloned;
+	struct attach_store self;
+	struct attach_bucket bucket;
+
+	if (describe(store, VIEW_CLAIMANT, &self, &cloned, err) < 0 || self.position.n == 0)
+		return 0;
+	store_attach_survey(store->settings, &self, &bucket);
+	return bucket.content == ATTACH_FILESYSTEM && bucket.newest.n > self.position.n &&
+	       !uuid_equal(&bucket.newest.owner, &store->opened.uuid);
+}
+
+bool store_attach_is_behind(const char *path, bool clones)
+{
+	CLEANUP(store_abandon) struct store store = {};
+	struct reterr err = {};
+
+	if (store_begin(path, nullptr, STORE_FOR_LOOK, nullptr, &store) != 0)
+		return false;
+	const enum store_role role = store.opened.role;
+	return (role == STORE_OWNER || role == STORE_RELEASED ||
+		(clones && store_role_follows(role))) &&
+	       store_load_settings(&store, nullptr) == 0 && store.settings->cloud &&
+	       child_call(is_behind, &store, timeout_s(store.settings), &err) > 0;
+}
+
 static int read_claims(void *settings, struct reterr *err)
 {
 	const struct attach_store reader = {.role = ATTACH_CLONE};

@@ -57,6 +57,11 @@ bool store_attach_warn(const char *path, const struct settings *settings,
  */
 bool store_attach_is_deposed(const char *path, const struct settings *settings, bool take_back);
 /*
+ * Whether the bucket has a later state than the unopened store at PATH, which is its former writer or,
+ * with CLONES, any clone. It is bounded in the same way, and false without an answer.
+ */
+bool store_attach_is_behind(const char *path, bool clones);
+/*
  * Whether the filesystem of a clone has claim=always. The newest manifest decides, or without an answer the
  * store's own copy of the properties. Unless it WAITS, it is bounded in the same way.
  */

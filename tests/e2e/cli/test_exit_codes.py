@@ -1,6 +1,8 @@
 """Exit code 0 means that the job is done: a command that knows of missing data says so with another code."""
 import contextlib
+import glob
 import json
+import mmap
 import os
 import shutil
 
@@ -92,6 +94,48 @@ def test_fsck_of_an_outdated_store(store):
         write(mnt / "two", b"2")
     assert "cloud: clean" in store.fsck("--cloud").out
     assert "cloud: clean" not in refused("fsck", f"{store.base}/old", "--cloud", says=["read-only"]).out
+
+
+@pytest.mark.parametrize("moves", ["--claim", "--take-over"])
+def test_a_url_does_not_stand_for_an_outdated_store(tmp_path, moves):
+    url, mnt = f"file://{tmp_path}/bucket", tmp_path / "mnt"
+    a, b = ({"env": os.environ | {"XDG_STATE_HOME": str(tmp_path / name)}} for name in "ab")
+
+    def save(value, machine, *args):
+        protofs("mount", url, mnt, *args, **machine)
+        try:
+            write(mnt / "atoms/by-name/r", value)
+        finally:
+            protofs("umount", mnt, **machine)
+
+    mnt.mkdir()
+    save(b"one", a, *["--claim"] * (moves == "--claim"))
+    protofs("backup", url, tmp_path / "copy", **a)
+    save(b"two", b, moves)
+    assert protofs("cat", url, "r", **a).out == "two"
+    for command in ("backup", url, tmp_path / "copy"), ("snapshot", "list", url):
+        refused(*command, says=["another machine has written"], **a)
+    [old] = glob.glob(f"{tmp_path}/a/protofs/*/")
+    assert protofs("cat", old, "r").out == "one"
+    refused("backup", old, tmp_path / "copy", says=["is outdated"])
+    protofs("backup", url, tmp_path / "copy", **b)
+
+
+@pytest.mark.parametrize("writes", [False, True])
+def test_the_unmount_of_a_leader_without_its_majority(writes):
+    with Cluster(3, patient=True) as cluster:
+        leader = cluster.leader()
+        write(leader / "file", b"data", sync=True)
+        cluster.wait_in_sync()
+        with open(leader / "file", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+            for follower in cluster.followers():
+                follower.mount.umount()
+            if writes:
+                mapped[:] = b"last"  # unlike a write, this does not wait for the majority
+        result = protofs("umount", leader, ok=BACKLOG if writes else 0)
+        assert ("a majority" in result.err) == writes
+        assert leader.mount.daemon.wait() == result.code
+        leader.mount.ended()
 
 
 def test_the_backup_of_a_member_without_a_leader():

@@ -611,6 +611,10 @@ class Mount:
     def pid(self):
         return self.daemon.pid
 
+    def _accepts(self, got, code):
+        """A leader that stops after its followers exits with 7 if a background task has just written something."""
+        return code in (None, got) or (code, got) == (0, 7) and "a majority of its cluster does not have all" in self.tail()
+
     def umount(self, code=0):
         """A clean stop: everything is committed, the daemon ends with exit code CODE."""
         if self.daemon is None:
@@ -626,7 +630,7 @@ class Mount:
             fail(f"fusermount3 -u {self.path}: {done.stderr.strip()}")
         got = self.stopped_with = self.daemon.wait()
         self.ended()
-        if code is not None and got != code:
+        if not self._accepts(got, code):
             fail(f"the daemon ended with exit code {got}, want {code}:\n{self.tail()}")
 
     def terminate(self, number=signal.SIGTERM, code=0):
@@ -634,7 +638,7 @@ class Mount:
         os.kill(self.pid, number)
         got = self.daemon.wait()
         self.ended()
-        if code is not None and got != code:
+        if not self._accepts(got, code):
             fail(f"the daemon ended with exit code {got} after signal {number}, want {code}:\n{self.tail()}")
         check(not is_mounted(self.path), f"still mounted after signal {number}")
 
