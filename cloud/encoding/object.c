@@ -43,6 +43,8 @@ enum {
 	BLOCK_MODULUS = 2048,
 	DELTA_MODULUS = 64,
 	DELTA_REMAINDER = 61,
+	SHORT_MODULUS = 64,
+	SHORT_REMAINDER = 62,
 };
 
 static_assert(OBJECT_CHUNK_SIZE == 1 << CHUNK_SHIFT, "the prefix states the chunk size");
@@ -145,6 +147,11 @@ uint64_t object_implied_size(const struct block_key *key, uint64_t stored_size)
 	return stored_size <= object_bound((size_t)size) ? size : 0;
 }
 
+bool object_implies_short_block(uint64_t stored_size)
+{
+	return stored_size > OBJECT_PREFIX_SIZE && stored_size % SHORT_MODULUS == SHORT_REMAINDER;
+}
+
 /* The least stored size from LEAST on that implies SIZE or, if none can, implies nothing. */
 static size_t telling_size(const struct block_key *key, size_t size, size_t least)
 {
@@ -155,6 +162,9 @@ static size_t telling_size(const struct block_key *key, size_t size, size_t leas
 	} else if (key->kind == BLOCK_KEY_BLOCK && size > 0 && size % BLOCK_UNIT == 0) {
 		modulus = BLOCK_MODULUS;
 		remainder = size / BLOCK_UNIT * 2 - 1;
+	} else if (key->kind == BLOCK_KEY_BLOCK) {
+		modulus = SHORT_MODULUS;
+		remainder = SHORT_REMAINDER;
 	}
 	return least + (remainder + modulus - least % modulus) % modulus;
 }

@@ -82,5 +82,7 @@ MUST_CHECK int object_decode(struct object_coder *coder, const char *name,
 
 /* The plaintext size that a block's or delta's stored size implies, or 0 if only its header tells. */
 uint64_t object_implied_size(const struct block_key *key, uint64_t stored_size);
+/* Whether a block's stored size is that of a whole short one. Before 0.9.0, it had any even size. */
+bool object_implies_short_block(uint64_t stored_size);
 
 #endif

@@ -225,7 +225,26 @@ struct listing {
 	uint64_t tiered; /* such objects so far */
 };
 
-static int count_object(const struct listing *listing, const struct block_entry *entry)
+/* Returns 1 if ENTRY is an encoded last block that its header shows to be damaged, else 0. */
+static int is_damaged(const struct listing *listing, const struct block_entry *entry)
+{
+	struct uploader *u = listing->uploader;
+	struct block_head head;
+
+	mutex_lock(&u->lock);
+	const bool needed = listing->encoded && upload_audit_needs_header(&u->plan, entry);
+	mutex_unlock(&u->lock);
+	if (!needed)
+		return 0;
+	const int r = block_store_head(u->io.store, entry->key, &head, nullptr);
+	if (r == 0)
+		return head.size == 0;
+	/* An object that is archived, or has just been deleted, must not stop the census. */
+	return r == -EAGAIN || r == -ETIMEDOUT || r == -ECANCELED || r == -ENOMEM ? r : 0;
+}
+
+static int count_object(const struct listing *listing, const struct block_entry *entry,
+			bool damaged)
 {
 	struct uploader *u = listing->uploader;
 	struct ledger *ledger = &listing->metering->ledger;
@@ -235,7 +254,10 @@ static int count_object(const struct listing *listing, const struct block_entry 
 	if (wanted) {
 		(void)snprintf(u->census.cursor, sizeof(u->census.cursor), "%s", entry->key);
 		struct block_object object;
-		if (upload_audit_object(&u->plan, entry, listing->encoded, &object))
+		struct block_entry audited = *entry;
+		if (damaged)
+			audited.size = 0;
+		if (upload_audit_object(&u->plan, &audited, listing->encoded, &object))
 			upload_sweep_object(&u->usage.sweep, &u->plan, &object);
 		else
 			indexer_survey_key(u, entry->key);
@@ -266,7 +288,8 @@ static int take_entry(void *arg, const struct block_entry *listed)
 			return r;
 		entry.archived = r > 0;
 	}
-	return count_object(listing, &entry);
+	const int r = is_damaged(listing, &entry);
+	return r < 0 ? r : count_object(listing, &entry, r > 0);
 }
 
 /* Lists the keys with PREFIX that the census has not passed. */

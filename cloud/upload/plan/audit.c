@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/compare.h"
 #include "cloud/encoding/object.h"
 #include "cloud/upload/plan/plan.h"
 #include "cloud/verify/verify.h"
@@ -20,13 +21,41 @@ void upload_audit_begin(struct upload_plan *plan)
 	}
 }
 
-/* Only its header has the size of a short last block, so that block is taken to be whole. */
+static bool is_last_block(const struct upload_table *table, const struct upload_segment *s,
+			  const struct block_key *key)
+{
+	return key->kind == BLOCK_KEY_BLOCK && key->position + table->block_size > s->full;
+}
+
+bool upload_audit_needs_header(const struct upload_plan *plan, const struct block_entry *entry)
+{
+	struct block_key key;
+
+	if (entry->archived || block_key_parse(entry->key, &key) < 0)
+		return false;
+	const struct upload_segment *s = upload_table_find(&plan->table, &key.segment);
+	if (!s || !is_last_block(&plan->table, s, &key) || key.position >= s->audit_to)
+		return false;
+	const uint64_t expected = min_u64(s->audit_to - key.position, plan->table.block_size);
+	return !object_implies_short_block(entry->size) &&
+	       object_implied_size(&key, entry->size) != expected;
+}
+
+/* Makes the next repair of S download the objects that hold these bytes. */
+static void suspect(struct upload_segment *s, uint64_t from, uint64_t to)
+{
+	if (s->suspect_to == 0 || from < s->suspect_from)
+		s->suspect_from = from;
+	if (to > s->suspect_to)
+		s->suspect_to = to;
+}
+
+/* A short last block counts as a whole one. The caller has read its header, if that was needed. */
 static uint64_t plain_size(const struct upload_table *table, const struct upload_segment *s,
 			   const struct block_key *key, uint64_t stored_size)
 {
 	const uint64_t size = object_implied_size(key, stored_size);
-	const bool last = key->kind == BLOCK_KEY_BLOCK &&
-			  key->position + table->block_size > s->full;
+	const bool last = is_last_block(table, s, key);
 
 	return size == 0 && last && stored_size > OBJECT_PREFIX_SIZE ? table->block_size : size;
 }
@@ -47,6 +76,9 @@ bool upload_audit_object(struct upload_plan *plan, const struct block_entry *ent
 	*ret = object;
 	if (!s)
 		return true;
+	/* The repair's listing may infer a valid size from the stored one. */
+	if (encoded && entry->size == 0 && is_last_block(&plan->table, s, key))
+		suspect(s, object.from, object.from + plan->table.block_size);
 	if (entry->archived && s->here && object.from < s->audit_to && object.to > s->audit_found)
 		plan->audit.archived_so_far++;
 	struct verify_walk walk = {s->uuid, plan->table.block_size, &plan->lost.local,
@@ -93,11 +125,7 @@ int upload_audit_note_corrupt(struct upload_plan *plan, const struct segment_ran
 	const int r = upload_plan_note_gaps(plan, &range->segment);
 	if (r < 0)
 		return r;
-	struct upload_segment *s = upload_table_find(&plan->table, &range->segment);
-	if (s->suspect_to == 0 || range->from < s->suspect_from)
-		s->suspect_from = range->from;
-	if (range->to > s->suspect_to)
-		s->suspect_to = range->to;
+	suspect(upload_table_find(&plan->table, &range->segment), range->from, range->to);
 	plan->audit.needs_manifest = true;
 	return 0;
 }

@@ -39,9 +39,11 @@ struct upload_audit {
 };
 
 void upload_audit_begin(struct upload_plan *plan);
+/* Whether ENTRY, of an encoded remote, is a last block whose stored size does not show it whole. */
+bool upload_audit_needs_header(const struct upload_plan *plan, const struct block_entry *entry);
 /*
- * The listing's next object, with its size as stored. ENCODED: as in struct block_store_status.
- * Returns whether it is a block or a delta, which RET then describes.
+ * The listing's next object, with its size as stored, or 0 if its header contradicts that. ENCODED: as
+ * in struct block_store_status. Returns whether it is a block or a delta, which RET then describes.
  */
 bool upload_audit_object(struct upload_plan *plan, const struct block_entry *entry, bool encoded,
 			 struct block_object *ret);

@@ -5,11 +5,13 @@ import pathlib
 
 import pytest
 
-from cloud_lib import BLOCK, cloud_of, flush
+from bare_restore import plaintext
+from cloud_lib import BLOCK, cloud_of, flush, settle
 from file_bucket import cloned, clouded
-from lib import check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, stats, wait_for, write
+from lib import check, check_eq, check_errno, check_in, flip, protofs, random_bytes, read, read_text, refused, stats, wait_for, write
 
 DATA = random_bytes(4 * BLOCK)
+SHORT = random_bytes(BLOCK + 5000)
 
 
 def objects(store, pattern):
@@ -47,6 +49,39 @@ def test_a_mount_uploads_expired_objects_and_replaces_corrupt_ones():
         flip(objects(store, "roots/0*")[-1], 77)
         refused("scrub", mnt, "--cloud", says=["replaces the corrupt ones"])
         check_healed(store, mnt)
+
+
+def write_short(store, mnt):
+    """Returns the two blocks of a segment that has ended."""
+    write(mnt / "short", SHORT)
+    mnt.remount()
+    settle(mnt)
+    (last,) = objects(store, f"wal/*/{BLOCK:020}")
+    return f"{os.path.dirname(last)}/{0:020}", last
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("left", [1000, 1001, 2049], ids=["even", "odd", "like_a_full_block"])
+def test_a_truncated_last_block_is_replaced(left):
+    with clouded() as store, store.mount() as mnt:
+        _, block = write_short(store, mnt)
+        good = plaintext(read(block))
+        os.truncate(block, left)
+        write(mnt / ".ctl/flush", b"audit")
+        flush(mnt)
+        check(os.path.getsize(block) > left, "the block is still truncated")
+        check_eq(plaintext(read(block)), good, "the block")
+        check_eq(os.path.getsize(block) % 64, 62, "the remainder that spares the audit a request")
+
+
+@pytest.mark.parametrize("index", [0, 1], ids=["full", "short"])
+def test_a_truncation_that_no_listing_shows_prevents_eviction(index):
+    with clouded("--disk-max", "1G") as store, store.mount() as mnt:
+        block = write_short(store, mnt)[index]
+        os.truncate(block, os.path.getsize(block) - 2048)
+        refused("cache", "evict", mnt / "short", says=["cannot be evicted"])
+        mnt.remount()
+        check_eq(read(mnt / "short"), SHORT, "the file")
 
 
 def test_an_object_without_a_copy_is_reported_until_it_is_back():

@@ -38,7 +38,7 @@ LISTED = {
     recoveries.MovedBucket: [],
     recoveries.ReturnedStore: [],
     recoveries.ReturnedBucket: ["wal/atoms1/0:sector"],
-    recoveries.AuditedBucket: [],
+    recoveries.AuditedBucket: ["wal/log1/0:cut"],
     recoveries.BackupWithStore: [],
     recoveries.ClonedBucket: ["roots/2:missing", "wal/run0/0:sector", "wal/atoms1/131072.*:sector"],
     recoveries.EncryptedBucket: ["wal/data2/65536:missing"],

@@ -163,7 +163,6 @@ class AuditedBucket(Repair):
     """Without any command, a mount heals the faults that a listing shows."""
     target = "bucket"
     has_bucket = True
-    init_options = ("--compression=none",)  # a listing cannot show that a compressed object is cut
 
     def faults(self) -> list[Fault]:
         return [fault for fault in super().faults()
