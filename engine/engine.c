@@ -495,6 +495,33 @@ static void clear_intent_feature(struct engine *e)
 	(void)!superblock_change_end(e, &next, NULL);
 }
 
+static int write_marks(struct engine *e, struct reterr *err)
+{
+	int r = root_log_mark(e->root_log, err);
+	if (r == 0)
+		r = catalogue_mark(e->catalogue, err);
+	return r < 0 ? r : journal_mark(e->journal, err);
+}
+
+/*
+ * Writes the clean-shutdown marks, after which an unreadable last record is corrupt, not torn. They hold
+ * no data. If even the reserve has no room for them, the next close writes them.
+ */
+static int mark_clean(struct engine *e, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	int r = write_marks(e, &why);
+	if (r == -ENOSPC && reserve_release(e)) {
+		r = write_marks(e, &why);
+		reserve_restore(e);
+	}
+	/* A root whose publication has failed must not return unannounced. */
+	if (r == -ENOSPC && root_log_leave_failed(e->root_log) == 0)
+		return 0;
+	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
+}
+
 int engine_close(struct engine *e, struct reterr *err)
 {
 	int r = 0;
@@ -518,13 +545,8 @@ int engine_close(struct engine *e, struct reterr *err)
 		/* An inherited segment may have no file that would reveal the loss of its record. */
 		if (superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_INHERITS)
 			catalogue_checkpoint(e->catalogue);
-		/* Clean-shutdown marks: an unreadable last record is now corrupt, not torn. */
 		if (r == 0)
-			r = root_log_mark(e->root_log, err);
-		if (r == 0)
-			r = catalogue_mark(e->catalogue, err);
-		if (r == 0)
-			r = journal_mark(e->journal, err);
+			r = mark_clean(e, err);
 		root_log_copy_newest(e->root_log);
 		engine_unnamed_save(e);
 		if (r == 0)

@@ -432,6 +432,22 @@ def test_a_full_disk_refuses_changes_of_small_files_at_once():
         check_eq(read(mnt / "space/file"), b"old", "the file after the next mount")
 
 
+def test_an_idle_mount_stops_cleanly_without_any_space():
+    """The crash leaves the root log without its mark, and another program takes the space of the reserve."""
+    with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
+        pointer = put(mnt, b"root")
+        mnt.remount()
+        publish(mnt, pointer)
+        mnt.kill9()
+        os.truncate(store / "reserve", 0)
+        leave_room(disk, 0)
+        for _ in range(2):
+            mnt.start()
+            check_eq(Pointer.of_json(read(mnt / "roots/current")), pointer, "roots/current")
+            mnt.umount()
+        store.fsck("--deep")
+
+
 def test_no_space_at_each_step():
     """Runs every step with varying free space: each succeeds or fails with ENOSPC, and what succeeded persists."""
     as_root()
