@@ -147,8 +147,8 @@ int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t *term
 	if (r == -EROFS)
 		return reterr_set(
 			err, r,
-			"the bucket is ahead of this member, so nothing was changed. To continue without a loss, stop this member and run `protofs cluster start` with `--recover %s`. The cause: %s",
-			uuid_format(leader->id, id), why.text);
+			"the bucket is ahead of this member, so nothing was changed: %s. To continue without a loss, mount the other member instead, or stop this one and run `protofs cluster start` with `--recover %s`",
+			why.text, uuid_format(leader->id, id));
 	if (r < 0)
 		return reterr_set(
 			err, -EAGAIN,

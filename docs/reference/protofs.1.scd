@@ -940,6 +940,7 @@ for election without etcd.
 *--force*
 	_WHERE_ is one of two voters, and the other is permanently lost: remove that one, and lead alone. What it has committed
 	alone and not uploaded is lost. Refused if the bucket is unreachable, or has data that _WHERE_ lacks.
+	A leader logs its election, so any upload of a later leader counts, even if no file has changed.
 
 ## cluster coordinator
 

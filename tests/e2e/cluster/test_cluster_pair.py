@@ -147,13 +147,33 @@ def test_a_forced_leader_keeps_the_bucket_from_a_partner_that_went_on_alone():
         partner.kill9()
 
 
-def test_of_two_forced_followers_the_later_one_keeps_the_bucket():
+def test_of_two_forced_followers_the_later_one_is_refused_once_the_earlier_has_uploaded():
+    """Every leader logs its election, so the bucket is ahead even if no file has changed."""
     with temporary_dir() as top, Cluster(2, f"cloud=file://{top}/bucket", patient=True, etcd=False) as cluster:
         later, earlier = cluster.members
         protofs("flush", later)
         later.kill9()
         wait_for(lambda: protofs("cluster", "promote", earlier, "--force", ok=None).code == 0, "the first forced promotion")
         protofs("flush", earlier)
+        earlier.kill9()
+        manifests = sorted(os.listdir(f"{top}/bucket/roots"))
+        later.start()
+        wait_for(lambda: "is ahead" in protofs("cluster", "promote", later, "--force", ok=1).err, "the refusal")
+        refused("cluster", "promote", later, "--force", says=["nothing was changed", "--recover", "mount the other member"])
+        check_eq(sorted(os.listdir(f"{top}/bucket/roots")), manifests, "the manifests")
+        later.kill9()
+        earlier.start()
+        write(cluster.leader() / "file", b"x", sync=True)
+        protofs("flush", earlier)
+
+
+def test_of_two_forced_followers_the_later_one_keeps_the_bucket():
+    """The earlier one claims the bucket, but uploads no data."""
+    with temporary_dir() as top, Cluster(2, f"cloud=file://{top}/bucket", "upload_interval=1h", patient=True, etcd=False) as cluster:
+        later, earlier = cluster.members
+        protofs("flush", later)
+        later.kill9()
+        wait_for(lambda: protofs("cluster", "promote", earlier, "--force", ok=None).code == 0, "the first forced promotion")
         earlier.kill9()
         later.start()
         wait_for(lambda: protofs("cluster", "promote", later, "--force", ok=None).code == 0, "the second forced promotion")
