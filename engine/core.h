@@ -254,7 +254,8 @@ struct engine {
 	atomic_uint_least64_t garbage;             /* see engine_garbage() */
 	atomic_uint_least64_t unnamed;             /* see engine_unnamed() */
 	uint64_t unnamed_saved;                    /* only engine_unnamed_save() uses it */
-	atomic_bool read_other_copy;               /* a corrupt range was read from a peer */
+	atomic_bool restored_tail;   /* bytes that the disk had lost came from the cloud */
+	atomic_bool read_other_copy; /* a corrupt range was read from a peer */
 };
 
 static inline void segment_lock(struct engine_segment *segment)

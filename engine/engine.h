@@ -244,6 +244,8 @@ PROTOFS_API struct engine_segment *engine_segment_at(struct engine *e, uint32_t 
 PROTOFS_API struct engine_segment *engine_segment_next(struct engine *e, uint32_t after);
 /* Whether a locally corrupt range was read from another member since the open. */
 bool engine_has_asked_others(const struct engine *e);
+/* Whether a lost tail was restored since the open. Later writes to that segment are lost. */
+bool engine_has_restored_tail(const struct engine *e);
 /* The highest segment number in use since the open. */
 uint32_t engine_number_last(const struct engine *e);
 /* Numbers new segments above LAST, which the caller kept from an earlier open. */

@@ -104,6 +104,9 @@ static const struct {
 	[HEALTH_RESTORE_INCOMPLETE] =
 		{"restore_incomplete", HEALTH_DEGRADED,
 		 "it was restored from an incomplete backup: to accept the loss, run `echo restore > MNT/.protofs/.ctl/allow-data-loss`"},
+	[HEALTH_WRITES_LOST] =
+		{"writes_lost", HEALTH_DEGRADED,
+		 "the disk had lost data, and only what was uploaded is back: check the newest files and the disk, then mount again"},
 	[HEALTH_SET_ASIDE] =
 		{"set_aside", HEALTH_DEGRADED,
 		 "changes that the filesystem may lack were set aside: copy them out, then delete that store or directory"},
@@ -155,6 +158,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_COPY_INCOMPLETE, report->copy_incomplete.text);
 	if (report->restore_incomplete)
 		add(health, HEALTH_RESTORE_INCOMPLETE, "");
+	if (report->writes_lost)
+		add(health, HEALTH_WRITES_LOST, "");
 	if (report->pins_incomplete)
 		add(health, HEALTH_PINS_INCOMPLETE, "");
 	if (report->read_from_peers)

@@ -58,6 +58,7 @@ struct status_report {
 	bool metadata_large;     /* it takes more than its share of disk_max */
 	bool store_missing;      /* the directory of a mounted store is gone */
 	bool settings_missing;   /* it has no bucket because its cloud.conf is gone */
+	bool writes_lost;        /* the bucket replaced lost bytes, and no peer has later ones */
 	bool restore_incomplete; /* `restore` has lost data, which is not acknowledged */
 	struct reterr copy_incomplete; /* what a copy into .protofs/data lacks; code 0: nothing */
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */

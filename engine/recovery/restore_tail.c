@@ -131,6 +131,12 @@ static void report_restored(struct engine_segment *segment, uint64_t from, uint6
 			 "Any writes to it since its last upload are lost",
 			 uuid_format(&segment->uuid, text), to - from, from);
 	engine_report(segment_engine(segment), &event);
+	atomic_store(&segment_engine(segment)->restored_tail, true);
+}
+
+bool engine_has_restored_tail(const struct engine *e)
+{
+	return atomic_load(&e->restored_tail);
 }
 
 /* Marks the segment as corrupt, so that its prefix is not taken for the whole. */

@@ -79,6 +79,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.disk_max_auto = engine_limit_is_auto(engine),
 		.fenced = fs_is_fenced(fs),
 		.read_from_peers = engine_has_asked_others(engine),
+		.writes_lost = !options->cluster && engine_has_restored_tail(engine),
 		.metadata_remote = tree_residence(tree) == TREE_LOCALIZING,
 		.metadata_large = tree_residence(tree) == TREE_OVERSIZED,
 		.pins_incomplete = retainer_pins_fail(fs),

@@ -84,6 +84,19 @@ def test_a_truncation_that_no_listing_shows_prevents_eviction(index):
         check_eq(read(mnt / "short"), SHORT, "the file")
 
 
+def test_a_mount_that_has_lost_its_open_log_is_not_healthy():
+    with clouded() as store, store.mount() as mnt:
+        write(mnt / "old", DATA, sync=True)
+        flush(mnt)
+        mnt.kill9()
+        min(pathlib.Path(store.dir).glob("segments/*/0*")).unlink()  # the log is the oldest segment
+        mnt.start()
+        check_in("were restored from the bucket", mnt.output(), "the log")
+        check_eq(reasons(mnt), ["writes_lost"], "the health")
+        mnt.remount()
+        check_healed(store, mnt)
+
+
 def test_an_object_without_a_copy_is_reported_until_it_is_back():
     with clouded() as store, store.mount() as mnt:
         write(mnt / "old", DATA)
