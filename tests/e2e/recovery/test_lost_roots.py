@@ -330,7 +330,8 @@ def test_an_automatic_repair_gives_up_no_earlier_root():
 @pytest.mark.parametrize("loss, fault", [(loss, fault) for fault in JOURNAL_FAULTS
                                          for loss in sample(["directory", "unnoticed"], 2 if LONG else 1, fault)])
 def test_the_journal_is_lost_too(loss, fault):
-    with clouded() as store:
+    # Without a journal, a store that has collected the log of its undo snapshots cannot be told from an older copy.
+    with clouded("--undo=no") as store:
         add_roots(store, 1)
         with unnoticed_loss(store):
             roots = add_roots(store, 3)

@@ -169,6 +169,17 @@ def test_an_interrupted_copy_names_the_point_before():
             check_eq(read(new / "file"), version(1), "the file")
 
 
+def lose_runs(store):
+    """The catalogue no longer lists these sorted runs, so all segments can be copied."""
+    for name in store.segments():
+        if read(store.parts(name)[0])[8] == 0x83:  # the first frame of a run
+            for where in "segments", "sealed":
+                shutil.rmtree(store / f"{where}/{name}")
+    for path in glob.glob(store / "catalogue*"):
+        os.unlink(path)
+    store.fsck("--repair", ok=1)
+
+
 def test_a_store_that_has_lost_data_does_not_replace_its_backup():
     """It lacks the segments of its checkpoint, and no repair has accepted that."""
     with Store("--undo=no") as store:
@@ -178,27 +189,18 @@ def test_a_store_that_has_lost_data_does_not_replace_its_backup():
             collect(mnt)
         protofs("backup", store, backup)
         protofs("gc", store, "--all")  # so the next backup would drop segments
-        for name in store.segments():
-            if read(store.parts(name)[0])[8] == 0x83:  # the first frame of a run
-                shutil.rmtree(store / f"segments/{name}")
-        refused("backup", store, backup, says=["keeps its previous"])
+        lose_runs(store)
+        refused("backup", store, backup, says=["keeps its previous state"])
         with restored(backup) as new:
             check_eq(read(new / "thesis"), data, "the file")
 
 
 def test_a_backup_that_is_incomplete_fails():
-    """The store's catalogue does not list the sorted runs that it lacks, so all segments can be copied."""
     with Store() as store:
         with store.mount() as mnt:
             write(mnt / "thesis", random_bytes(MIB))
             collect(mnt)
-        for name in store.segments():
-            if read(store.parts(name)[0])[8] == 0x83:  # the first frame of a run
-                for where in "segments", "sealed":
-                    shutil.rmtree(store / f"{where}/{name}")
-        for path in glob.glob(store / "catalogue*"):
-            os.unlink(path)
-        store.fsck("--repair", ok=1)
+        lose_runs(store)
         refused("backup", store, f"{store.base}/backup", says=["this backup is incomplete"])
 
 
