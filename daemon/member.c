@@ -62,6 +62,7 @@ struct self {
 	struct dropped dropped;
 	_Atomic(uint64_t) root_floor; /* see visible_root(); in the current role */
 	uint32_t number_last;         /* highest segment number exposed in earlier roles */
+	atomic_bool has_admitted;     /* a program's change, in the current role */
 	struct backlog backlog;       /* not uploaded when the leader was unmounted */
 };
 
@@ -257,7 +258,12 @@ static bool is_shared(void *arg)
 
 static int admit_change(void *arg, const struct remote_caller *caller, struct reterr *err)
 {
-	return cluster_admit_change(((struct self *)arg)->cluster, caller, err);
+	struct self *self = arg;
+	const int r = cluster_admit_change(self->cluster, caller, err);
+
+	if (r == 0 && !atomic_load(&self->has_admitted))
+		atomic_store(&self->has_admitted, true);
+	return r;
 }
 
 /* With writers=any, a change is acknowledged only once a majority has it. */
@@ -397,7 +403,8 @@ static void end_leading(struct self *self)
 	if (stops) {
 		final_upload_report(&self->serve->upload, &self->backlog);
 		self->backlog.waived |= !is_last;
-		self->backlog.unreplicated = !replicated;
+		/* One that was elected while the cluster stopped has written only its own records. */
+		self->backlog.unreplicated = !replicated && atomic_load(&self->has_admitted);
 	}
 	member_stop_set_leading(&self->stop, NULL);
 }
@@ -504,6 +511,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (serves && role == CLUSTER_LEADER)
 		cluster_serve(self->cluster, &requests.server);
 	atomic_store(&self->root_floor, 0);
+	atomic_store(&self->has_admitted, false);
 	serve->cluster = &shown.cluster;
 	serve->placement = &self->placement;
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;

@@ -133,14 +133,9 @@ const char *health_space_advice(bool could_evict, bool has_snapshots)
 	return has_snapshots ? STATUS_SNAPSHOT_ADVICE : "";
 }
 
-static void check_store(const struct status_report *report, struct health *health)
+static void check_data(const struct status_report *report, struct health *health)
 {
 	const struct engine_stats *stats = &report->stats;
-	char limit[RETERR_TEXT_SIZE];
-	const bool evicts = stats->disk_max > 0 || report->disk_max_auto;
-	const char *advice =
-		health_space_advice(report->has_cloud && !evicts, report->snapshots > 0);
-	double days;
 
 	if (report->store_missing)
 		add(health, HEALTH_STORE_MISSING, "");
@@ -164,6 +159,18 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_PINS_INCOMPLETE, "");
 	if (report->read_from_peers)
 		add(health, HEALTH_REPLICA_DAMAGED, "");
+}
+
+static void check_store(const struct status_report *report, struct health *health)
+{
+	const struct engine_stats *stats = &report->stats;
+	char limit[RETERR_TEXT_SIZE];
+	const bool evicts = stats->disk_max > 0 || report->disk_max_auto;
+	const char *advice =
+		health_space_advice(report->has_cloud && !evicts, report->snapshots > 0);
+	double days;
+
+	check_data(report, health);
 	if (report->role == STATUS_READER || stats->clone)
 		return;
 	if (report->fenced && report->role == STATUS_WRITER)

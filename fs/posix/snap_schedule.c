@@ -133,9 +133,10 @@ static bool lacks_majority(const struct fs_cluster *cluster)
 {
 	struct members_status status;
 
-	if (cluster)
-		cluster->status(cluster->arg, &status);
-	return cluster && !status.majority;
+	if (!cluster)
+		return false;
+	cluster->status(cluster->arg, &status);
+	return !status.majority;
 }
 
 static bool may_write(const struct snap_schedule *schedule, const struct plan *plan)

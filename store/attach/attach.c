@@ -415,8 +415,10 @@ static int is_behind(void *arg, struct reterr *err)
 	if (describe(store, VIEW_CLAIMANT, &self, &cloned, err) < 0 || self.position.n == 0)
 		return 0;
 	store_attach_survey(store->settings, &self, &bucket);
-	return bucket.content == ATTACH_FILESYSTEM && bucket.newest.n > self.position.n &&
-	       !uuid_equal(&bucket.newest.owner, &store->opened.uuid);
+	if (bucket.content != ATTACH_FILESYSTEM || bucket.newest.n <= self.position.n)
+		return 0;
+	return !uuid_equal(&bucket.newest.owner, &store->opened.uuid) ||
+	       attach_decide(&self, &bucket, ATTACH_WRITE).verdict == VERDICT_DEPOSED;
 }
 
 bool store_attach_is_behind(const char *path, bool clones)

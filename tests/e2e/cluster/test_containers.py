@@ -145,7 +145,7 @@ def test_the_container_of_the_guide_is_replaced_during_an_outage():
         for name, commands in ("stopped", [stop, remove]), ("killed", [["rm", "--force", "demo"]]):
             engine.docker("exec", "demo", "sh", "-c", f"echo {name} >{MNT}/{name} && sync {MNT}/{name}")
             for command in commands:
-                engine.docker(*command)
+                engine.docker(*command, ok=7 if command is stop else 0)
             start_container()
         check_eq(os.listdir(f"{remote}/bucket"), [], "what was uploaded during the outage")
         os.rename(f"{remote}/away", f"{remote}/bucket")

@@ -364,7 +364,7 @@ class Namespaces(Project):
         elif verb == "exec":
             return self.exec(*args, ok=ok)
         elif verb == "stop":
-            check_eq(self.stop(args[-1]), 0, "the exit code after docker stop")
+            check_eq(self.stop(args[-1]), ok, "the exit code after docker stop")
         elif verb == "logs":
             return run(["sh", "-c", 'cat "$0" >&2', f"{self.containers[args[-1]].dir}/log"])
         elif verb == "rm":

@@ -363,7 +363,7 @@ def test_a_deposed_store_with_unsent_changes_leaves_the_backup_to_its_successor(
         refused("backup", deposed, site.backup, says=["the backup is newer", "never uploaded"])
         site.turn_over(mnt, 4)
     check_eq(site.states(), [4], "the versions")
-    protofs("backup", deposed, f"{site.base}/other")
+    refused("backup", deposed, f"{site.base}/other", says=["this backup is outdated"])
     check_eq(exported(f"{site.base}/other")["file"][0], 2, "the unsent version")
 
 
