@@ -25,6 +25,8 @@
 
 enum { SELECTED_MAX = 1 << 22, ABANDONED_MS = 24 * 3600 * 1000 };
 
+static const char busy[] = "they are still being written, collected or uploaded: try again later";
+
 struct inodes {
 	uint64_t *items;
 	size_t count, capacity;
@@ -292,8 +294,7 @@ static int evict_part(struct eviction *job, const struct cell *head)
 		r = cloud->cache->evict(cloud->arg, &part, job->err);
 	if (engine_locate(head->segment, head->part.start, &now) < 0 ||
 	    now.location == ENGINE_LOCAL)
-		job->obstacle =
-			"they are still being written, collected or uploaded: try again later";
+		job->obstacle = busy;
 	return r == -ENOENT ? 0 : r;
 }
 
@@ -348,6 +349,13 @@ int retainer_evict(struct retainer *retainer, struct fs_request *request, uint64
 	int r = take_batch(&job, batch);
 	if (r == 0 && job.roots.count > 0)
 		r = evict(&job, uploads);
+	/* A background checkpoint or collection may have used the segments after step 1. */
+	if (r == -EBUSY && job.obstacle == busy) {
+		footprint_done(&job.others);
+		job.obstacle = nullptr;
+		*err = (struct reterr){};
+		r = evict(&job, uploads);
+	}
 	footprint_done(&job.named);
 	footprint_done(&job.others);
 	free(job.roots.items);
