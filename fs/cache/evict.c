@@ -175,6 +175,7 @@ static int measure_others(struct eviction *job)
 				     .fn = add_other,
 				     .arg = job};
 
+	footprint_done(&job->others);
 	job->others =
 		(struct footprint){.block_size = job->retainer->block_size, .size_max = UINT64_MAX};
 	int r = retainer_walk(&walk, TREE_TOP);
@@ -351,7 +352,6 @@ int retainer_evict(struct retainer *retainer, struct fs_request *request, uint64
 		r = evict(&job, uploads);
 	/* A background checkpoint or collection may have used the segments after step 1. */
 	if (r == -EBUSY && job.obstacle == busy) {
-		footprint_done(&job.others);
 		job.obstacle = nullptr;
 		*err = (struct reterr){};
 		r = evict(&job, uploads);
