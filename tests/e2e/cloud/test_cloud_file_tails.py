@@ -49,7 +49,7 @@ def test_an_uploaded_tail_that_the_disk_lost_comes_back():
         for frames, at in ((5, 35000), (1, 100), (12, 90000)):
             name, data = uploaded_tail(store, mnt, frames)
             tear(store, name, at)
-            keys = store.cloud.keys()
+            keys = [key for key in store.cloud.keys() if "+" not in key or name in key]  # a block replaces the deltas of the log
             mnt.start()
             check_eq(read(mnt / f"space/{name}"), data, "the segment after the tail was torn")
             lost = 8009

@@ -195,13 +195,18 @@ def test_the_cost_follows_the_versions_and_not_the_recovery_points():
         protofs(*args, env=store.env)
         return server.count("LIST"), server.count("GET")
 
+    def replace(name, data):
+        """An upload between the open and the write would save an empty version."""
+        write(mnt / "new", data)
+        os.rename(mnt / "new", mnt / name)
+
     with faulty() as (server, store), store.mount() as mnt:
         for point in range(60):
             if point in (2, 20, 40):
-                write(mnt / "file", bytes(point))
+                replace("file", bytes(point))
                 let_time_pass(0.03, "a tick of the clock")
             if point in (10, 35):
-                write(mnt / "deleted", b"x") if point == 10 else os.unlink(mnt / "deleted")
+                replace("deleted", b"x") if point == 10 else os.unlink(mnt / "deleted")
             write(mnt / f"busy{point}", b"x")
             protofs("flush", mnt)
         assert sizes(mnt / "file", env=store.env) == [40, 20, 2] and sizes(mnt / "deleted", env=store.env) == [None, 1]
