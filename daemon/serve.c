@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/io.h"
 #include "base/model/layout.h"
 #include "base/text/text_size.h"
 #include "base/thread/backoff.h"
@@ -326,9 +325,11 @@ static void on_ending(void *arg, struct fs *fs)
 /* The open files of a deleted store can be read until the unmount. */
 static bool is_missing(const char *store)
 {
-	const int r = store_is_memory(store) ? 0 : io_dir_is_empty(store);
+	char lock[PATH_MAX];
 
-	return r > 0 || r == -ENOENT;
+	(void)snprintf(lock, sizeof(lock), "%s/lock", store);
+	return !store_is_memory(store) && access(lock, F_OK) < 0 && errno == ENOENT &&
+	       !store_exists(store);
 }
 
 static void add_surroundings(void *arg, struct status_report *report)

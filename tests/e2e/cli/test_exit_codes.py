@@ -71,12 +71,12 @@ def test_copies_of_a_bucket_whose_upload_has_stopped(store):
         protofs("export", f"{store.base}/restore", "old", "--to", f"{store.base}/restored")
 
 
-@pytest.mark.parametrize("keeps_directory", [False, True])
-def test_a_deleted_store(keeps_directory):
+@pytest.mark.parametrize("deleted", ["-true", "-mindepth 1", "-type f"])
+def test_a_deleted_store(deleted):
     with Store() as store, store.mount() as mnt:
         write(mnt / "old", b"the last copy", sync=True)
         write(mnt / "old", b"the last copy", flags=os.O_WRONLY, sync=True)
-        run(["find", store, "-mindepth", int(keeps_directory), "-delete"])
+        run(["find", store, *deleted.split(), "-delete"])
         with pytest.raises(OSError):
             write(mnt / "new", b"new", sync=True)
         refused("umount", mnt, says=["was deleted", "--allow-data-loss"])
