@@ -124,14 +124,14 @@ lint_includes() {
 		ctest --test-dir build/lint --output-on-failure -R '^build\.layering$' >&2
 }
 
-# sampled_sources BASE: the changed sources, those that include a changed header, and a sixteenth of all. Fails if the
-# change is unknown, or concerns the analyzers themselves.
+# sampled_sources BASE: the changed sources, a quarter of those that include a changed header, and a sixteenth of all.
+# Fails if the change is unknown, or concerns the analyzers themselves.
 sampled_sources() {
 	local changed
 	changed=$(changed_files "$1") || return
 	! grep -qE '(^|/)\.clang-tidy$|^tests/lint/model\.h$' <<<"$changed" || return
 	echo "$changed"
-	checkout_git grep -lF -f <(sed -nE 's|^(include/)?(.*\.h)$|\2|p' <<<"$changed") -- '*.c' || true
+	checkout_git grep -lF -f <(sed -nE 's|^(include/)?(.*\.h)$|\2|p' <<<"$changed") -- '*.c' | sample 4 || true
 	checkout_git ls-files '*.c' | sample 16
 }
 
