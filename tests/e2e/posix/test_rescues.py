@@ -189,6 +189,13 @@ def test_a_deleted_file_that_was_open_during_a_snapshot_can_be_purged():
         store.fsck()
 
 
+def fill(disk, left):
+    """False if the daemon has taken some of that space meanwhile."""
+    write(f"{disk}/other", b"")
+    free = os.statvfs(disk)
+    return run(["fallocate", "-l", str(free.f_bavail * free.f_frsize - left), f"{disk}/other"], ok=None).code == 0
+
+
 @pytest.mark.root("for a small disk")
 @pytest.mark.parametrize("left_mib", [0, 20, 24, 28, 32])
 def test_a_revert_on_a_full_disk_never_costs_its_source(left_mib):
@@ -199,8 +206,7 @@ def test_a_revert_on_a_full_disk_never_costs_its_source(left_mib):
             protofs("config", "set", mnt, "undo=no")  # only a writer deletes them now
             write(mnt / "later", b"", sync=True)
             before = set(snapshots(mnt))
-            free = os.statvfs(disk)
-            run(["fallocate", "-l", str(free.f_bavail * free.f_frsize - left_mib * MIB), f"{disk}/other"])
+            wait_for(lambda: fill(disk, left_mib * MIB), "the disk is full")
             done = protofs("revert", mnt / "work", ok=(0, 1))
             assert before <= set(snapshots(mnt))
             if not os.path.exists(mnt / "work"):
