@@ -402,7 +402,7 @@ def test_a_replica_follows_directories_and_closes_its_gates(tmp_path):
 
 
 if PREVIOUS:
-    def test_a_cluster_has_directories_only_without_the_previous_release():
+    def test_the_previous_release_follows_directories():
         with Cluster(3, program=PREVIOUS) as cluster:
             def restart(member, program):
                 member.mount.umount()
@@ -413,11 +413,6 @@ if PREVIOUS:
             first, second, last = cluster.members
             restart(first, PROTOFS)
             restart(second, PROTOFS)
-            check_errno(errno.EPERM, "mkdir", os.mkdir, cluster.elect(first) / f"{RECORDS}/a")
-            assert "needs version 0.8.0" in errors_text(first)
-            restart(last, PROTOFS)
-            fill(first / RECORDS)
+            fill(cluster.elect(first) / RECORDS)
             run(["sync", first / RECORDS])
             wait_for(lambda: contents(last / RECORDS) == TREE, "the records on a follower")
-            last.mount.umount()
-            assert "use a newer protofs" in run([PREVIOUS, "gc", last.store, "--atoms", "--force"], ok=1).err

@@ -294,8 +294,6 @@ if PREVIOUS:
         with Cluster(3, program=PREVIOUS) as cluster:
             os.mkdir(cluster.leader() / "d")
             for member in cluster.members:
-                if member is not cluster.members[0]:
-                    refused("config", "set", cluster.elect(cluster.members[0]), "writers=any", says=["needs version 0.8.0"])
                 member.mount.umount()
                 member.program = PROTOFS
                 member.start()
