@@ -86,6 +86,9 @@ def die_and_live(server, bucket, rounds, heal=None):
             let_time_pass(rng.choice((0.0, 0.005, 0.02, 0.1)), "the kill lands anywhere")
             mount.kill9()
             if (number + 1) % COMPARE_EVERY == 0:
+                mount.start()  # the comparison cannot read commits that are only in an intent log
+                check("restored from the bucket" not in mount.output(), "the bucket had bytes that were not durable here")
+                mount.umount(code=None)
                 check_same(source, store, False, f"after round {number + 1}")
         if heal:
             heal()
