@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -23,8 +24,11 @@ struct container {
 		KEY_OTHER,
 		KEY_SEGMENT,
 		KEY_OFFSET,
-		KEY_CLASS
-	} key; /* of the next value */
+		KEY_CLASS,
+		KEY_REF,
+		KEY_COLLECTOR
+	} key;       /* of the next value */
+	bool is_ref; /* the array of "@ref", whose first elements count as KEY_SEGMENT and KEY_OFFSET */
 	bool has_segment, has_offset, has_class, has_more;
 	bool is_map;   /* MessagePack only */
 	uint64_t left; /* its keys and values that have yet to begin; MessagePack only */
@@ -36,7 +40,8 @@ struct search {
 	void *arg;
 	struct buf window; /* on a string */
 	int result;
-	bool is_protobase;
+	struct reterr *err;
+	bool is_protobase;      /* 0.1.0 */
 	struct container *open; /* the first one surrounds the atom */
 	size_t count, capacity;
 };
@@ -70,21 +75,26 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 
 	if (search->count == 2 && map->key == KEY_NONE)
 		search->is_protobase = slice_is_text(key, "className");
-	map->key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
-		   : slice_is_text(key, "offset")       ? KEY_OFFSET
-		   : slice_is_text(key, "className")    ? KEY_CLASS
-							: KEY_OTHER;
+	map->key = slice_is_text(key, "transaction_id")    ? KEY_SEGMENT
+		   : slice_is_text(key, "offset")          ? KEY_OFFSET
+		   : slice_is_text(key, "className")       ? KEY_CLASS
+		   : slice_is_text(key, "@ref")            ? KEY_REF
+		   : slice_is_text(key, "needs_collector") ? KEY_COLLECTOR
+							   : KEY_OTHER;
 	map->has_class |= map->key == KEY_CLASS;
-	map->has_more |= map->key == KEY_OTHER;
+	map->has_more |= map->key == KEY_OTHER || map->key >= KEY_REF;
 	return search_string(search, text, size);
 }
 
+/* Ends each string, number or binary value. */
 static void note_offset(struct container *map, uint64_t offset)
 {
 	if (map->key == KEY_OFFSET) {
 		map->has_offset = true;
 		map->pointer.offset = offset;
 	}
+	if (map->is_ref)
+		map->key = map->key == KEY_SEGMENT ? KEY_OFFSET : KEY_OTHER;
 }
 
 static int on_scalar(void *arg, const char *text, size_t size)
@@ -117,15 +127,41 @@ static int on_open(void *arg)
 	return search->result >= 0;
 }
 
+static int on_array(void *arg)
+{
+	const bool is_ref = innermost(arg)->key == KEY_REF;
+
+	if (!on_open(arg))
+		return false;
+	if (is_ref)
+		*innermost(arg) = (struct container){.key = KEY_SEGMENT, .is_ref = true};
+	return true;
+}
+
+static int check_format(const struct search *search, uint64_t format)
+{
+	return format <= ATOM_POINTERS_PROTOBASE_FORMAT
+		       ? 0
+		       : reterr_set(search->err, -ENOTSUP,
+				    "the database has ProtoBase's format %" PRIu64
+				    ", and this version knows only those up to %" PRIu64,
+				    format, ATOM_POINTERS_PROTOBASE_FORMAT);
+}
+
 static int on_close(void *arg)
 {
 	struct search *search = arg;
 	const struct container *map = &search->open[--search->count];
 	enum atom_pointer_kind kind = map->has_more ? ATOM_POINTER_ANNOTATED : ATOM_POINTER_BARE;
 
+	if (!map->has_segment || !map->has_offset)
+		return search->result >= 0;
 	if (search->is_protobase && search->count > (map->has_class ? 2 : 1))
 		kind = ATOM_POINTER_DATA;
-	if (map->has_segment && map->has_offset)
+	if (search->count == 2 && innermost(search)->key == KEY_COLLECTOR &&
+	    uuid_is_zero(&map->pointer.segment))
+		search->result = check_format(search, map->pointer.offset);
+	else
 		search->result = search->fn(search->arg, kind, &map->pointer);
 	return search->result >= 0;
 }
@@ -140,7 +176,7 @@ static int search_json(struct search *search, struct slice payload)
 		.yajl_start_map = on_open,
 		.yajl_map_key = on_key,
 		.yajl_end_map = on_close,
-		.yajl_start_array = on_open,
+		.yajl_start_array = on_array,
 		.yajl_end_array = on_close,
 	};
 	CLEANUP(buf_done) struct buf masked = {.max = payload.size};
@@ -175,11 +211,13 @@ static void on_item(struct search *search, const struct msgpack_item *item)
 	if (is_key)
 		(void)on_key(search, (const unsigned char *)"", 0);
 	if (is_map || item->kind == MSGPACK_KIND_ARRAY) {
-		if (!on_open(search))
+		if (!(is_map ? on_open : on_array)(search))
 			return;
 		innermost(search)->is_map = is_map;
 		innermost(search)->left = (uint64_t)item->count * (is_map ? 2 : 1);
 	} else if (item->kind != MSGPACK_KIND_NIL && item->kind != MSGPACK_KIND_BOOL) {
+		if (around->is_ref && around->key == KEY_SEGMENT)
+			around->has_segment = msgpack_as_uuid(item, &around->pointer.segment);
 		note_offset(around, item->kind == MSGPACK_KIND_UINT ? item->unsigned_value
 								    : ATOM_POINTERS_BAD_OFFSET);
 	}
@@ -205,7 +243,8 @@ int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, voi
 		  struct reterr *err)
 {
 	const bool is_json = format == ENGINE_FORMAT_JSON;
-	struct search search = {.fn = fn, .arg = arg, .window.max = STRING_WINDOW_SIZE + 1};
+	struct search search = {
+		.fn = fn, .arg = arg, .err = err, .window.max = STRING_WINDOW_SIZE + 1};
 	struct json_writer w = {0};
 
 	int r = is_json ? render_json(payload, &w, err) : render_msgpack(payload, &w, err);

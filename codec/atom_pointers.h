@@ -1,6 +1,10 @@
 /*
  * Finds the pointers in an atom: each map, at any depth, with a UUID as "transaction_id" and an "offset",
- * and each UUID/OFFSET in its text. An application's data may resemble either by accident.
+ * each {"@ref": [SEGMENT, OFFSET, ...]} of ProtoBase 2, and each UUID/OFFSET in its text. An application's
+ * data may resemble any of them by accident.
+ *
+ * The member "needs_collector" of an atom is no pointer. It has the nil UUID, and as its offset the version
+ * of ProtoBase's format. A collector before 0.9.0 does not know "@ref", and stops at this missing atom.
  */
 #ifndef PROTOFS_CODEC_ATOM_POINTERS_H
 #define PROTOFS_CODEC_ATOM_POINTERS_H
@@ -13,10 +17,11 @@
 #define ATOM_POINTERS_PAYLOAD_MAX ((size_t)2 << 30)
 #define ATOM_POINTERS_BAD_OFFSET UINT64_MAX /* stands for one that is no natural number */
 enum { ATOM_POINTERS_DEPTH_MAX = 1 << 20 };
+constexpr uint64_t ATOM_POINTERS_PROTOBASE_FORMAT = 9; /* the newest whose pointers are known */
 
 /* From the most certain to the least. */
 enum atom_pointer_kind {
-	ATOM_POINTER_BARE,      /* a map with no other member than "className" */
+	ATOM_POINTER_BARE,      /* "@ref", or a map with no other member than "className" */
 	ATOM_POINTER_ANNOTATED, /* a map with other members */
 	/*
 	 * A map that ProtoBase reads as plain data. Its atoms begin with the key "className", and refer
@@ -32,7 +37,7 @@ typedef int atom_pointer_fn(void *arg, enum atom_pointer_kind kind,
 
 /*
  * Calls FN for each pointer in PAYLOAD, whose FORMAT is JSON or MessagePack.
- * -EBADMSG the payload is malformed; -EFBIG nested too deeply; -ENOMEM.
+ * -EBADMSG the payload is malformed; -EFBIG nested too deeply; -ENOTSUP it needs a newer collector; -ENOMEM.
  */
 MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
 			     struct reterr *err);

@@ -40,6 +40,7 @@ static const char *text_at(const struct atom_tree *tree, uint32_t at)
 /* Tracks whether the current map is a reference to another atom. */
 struct reference {
 	bool has_segment, has_offset;
+	bool has_ref;  /* it has "@ref", so "type" is no other key */
 	bool has_more; /* it has other keys, so it is not a reference */
 	char segment[UUID_TEXT_LENGTH + 1];
 	uint64_t offset;
@@ -52,7 +53,7 @@ struct level {
 	struct reference reference;
 };
 
-enum key { KEY_OTHER, KEY_SEGMENT, KEY_OFFSET, KEY_CLASS };
+enum key { KEY_OTHER, KEY_SEGMENT, KEY_OFFSET, KEY_CLASS, KEY_REF, KEY_TYPE };
 
 struct builder {
 	struct atom_tree *tree;
@@ -118,7 +119,7 @@ static void note_segment(struct reference *reference, struct slice text)
 	if (text.size != UUID_TEXT_LENGTH)
 		return;
 	memcpy(reference->segment, text.data, text.size);
-	reference->has_segment = uuid_parse(reference->segment, &uuid) == 0;
+	reference->has_segment = uuid_parse(reference->segment, &uuid) == 0 && !uuid_is_zero(&uuid);
 }
 
 static void note_offset(struct reference *reference, struct slice text)
@@ -129,6 +130,16 @@ static void note_offset(struct reference *reference, struct slice text)
 	memcpy(digits, text.data, text.size);
 	digits[text.size] = '\0';
 	reference->has_offset = decimal_parse(digits, &reference->offset) == 0;
+}
+
+static void note_pointer(struct reference *reference, struct slice text)
+{
+	if (text.size <= UUID_TEXT_LENGTH || text.data[UUID_TEXT_LENGTH] != '/')
+		return;
+	reference->has_ref = true;
+	note_segment(reference, (struct slice){text.data, UUID_TEXT_LENGTH});
+	note_offset(reference, (struct slice){text.data + UUID_TEXT_LENGTH + 1,
+					      text.size - UUID_TEXT_LENGTH - 1});
 }
 
 static int on_word(struct builder *b, const char *word, size_t size)
@@ -167,6 +178,8 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 	const struct slice string = buf_slice(&b->string);
 	if (b->key == KEY_SEGMENT)
 		note_segment(&b->levels[b->depth].reference, string);
+	if (b->key == KEY_REF)
+		note_pointer(&b->levels[b->depth].reference, string);
 	return done(b, add_file(b, string));
 }
 
@@ -183,9 +196,11 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 	b->key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
 		 : slice_is_text(key, "offset")       ? KEY_OFFSET
 		 : slice_is_text(key, "className")    ? KEY_CLASS
+		 : slice_is_text(key, "@ref")         ? KEY_REF
+		 : slice_is_text(key, "type")         ? KEY_TYPE
 						      : KEY_OTHER;
-	if (b->key == KEY_OTHER)
-		b->levels[b->depth].reference.has_more = true;
+	struct reference *reference = &b->levels[b->depth].reference;
+	reference->has_more |= b->key == KEY_OTHER || (b->key == KEY_TYPE && !reference->has_ref);
 	b->name = (uint32_t)b->tree->texts.size;
 	return done(b, value_name(key, &b->tree->texts));
 }

@@ -9,7 +9,8 @@
  *   a string                a file with its characters, without quotes and escapes
  *   a number, true, null    a file with the word as it was written
  *   a reference             a symbolic link to the .d of the atom that it names: a map with transaction_id, offset
- *                           and nothing else but, perhaps, className. So ProtoBase writes them
+ *                           and nothing else but, perhaps, className, as ProtoBase 0.1.0 writes it; or one with "@ref"
+ *                           and "type", as render.h shows that of ProtoBase 2
  *
  * An atom that is neither a map nor a list has one entry, "value".
  */

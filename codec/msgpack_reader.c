@@ -2,6 +2,7 @@
 #include "codec/msgpack_reader.h"
 
 #include <endian.h>
+#include <string.h>
 
 /* A big-endian number of 1, 2, 4 or 8 bytes. */
 MUST_CHECK static int take_uint(struct slice *in, size_t size, uint64_t *ret)
@@ -187,4 +188,18 @@ int msgpack_take(struct slice *in, struct msgpack_item *ret)
 	*in = rest;
 	*ret = item;
 	return 0;
+}
+
+bool msgpack_as_uuid(const struct msgpack_item *item, struct uuid *ret)
+{
+	char text[UUID_TEXT_LENGTH + 1] = "";
+
+	if (item->kind == MSGPACK_KIND_BINARY && item->data.size == sizeof(ret->bytes)) {
+		memcpy(ret->bytes, item->data.data, sizeof(ret->bytes));
+		return true;
+	}
+	if (item->kind != MSGPACK_KIND_STRING || item->data.size >= sizeof(text))
+		return false;
+	memcpy(text, item->data.data, item->data.size);
+	return uuid_parse_typed(text, ret) == 0;
 }

@@ -12,6 +12,7 @@
 
 #include "base/attr.h"
 #include "base/slice.h"
+#include "base/uuid.h"
 
 enum msgpack_kind {
 	MSGPACK_KIND_NIL,
@@ -51,5 +52,8 @@ MUST_CHECK int msgpack_take_header(struct slice *in, struct msgpack_item *ret);
 
 /* As msgpack_take_header(), and also takes the item's data. */
 MUST_CHECK int msgpack_take(struct slice *in, struct msgpack_item *ret);
+
+/* Whether ITEM is a UUID: 16 bytes, or their text. */
+bool msgpack_as_uuid(const struct msgpack_item *item, struct uuid *ret);
 
 #endif

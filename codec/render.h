@@ -9,7 +9,8 @@
  *                JSON has nothing, as the strings "NaN", "Infinity" and "-Infinity"; binary as a
  *                string of base64, and so a "string" that is not UTF-8, as old encoders wrote bytes;
  *                ext as {"ext": <type>, "data": "<base64>"}. A key that is no string becomes its JSON
- *                text: 5 is "5", [1,2] is "[1,2]".
+ *                text: 5 is "5", [1,2] is "[1,2]". A reference of ProtoBase 2 becomes
+ *                {"@ref": "<uuid>/<offset>", "type": <its type>}.
  *   raw          {"raw": "<base64>"}, whatever the bytes are: a shape that depends on the content would
  *                surprise scripts, and the payload itself is beside it.
  *   other        {"format": <number>, "data": "<base64>"}

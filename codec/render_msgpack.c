@@ -10,6 +10,7 @@
 #include "codec/msgpack_reader.h"
 #include "codec/render.h"
 #include "codec/render_impl.h"
+#include "codec/text.h"
 
 struct decoder {
 	struct slice rest;
@@ -126,11 +127,47 @@ MUST_CHECK static int put_ext(struct json_writer *w, const struct msgpack_item *
 	return json_close(w, JSON_MAP);
 }
 
+/* Takes the rest of a map with one key, if that is ProtoBase's {"@ref": [SEGMENT, OFFSET, TYPE]}, up to TYPE. */
+static bool take_reference(struct slice *rest, struct engine_pointer *ret)
+{
+	struct msgpack_item key, list, segment, offset;
+	struct slice after = *rest;
+
+	if (msgpack_take(&after, &key) < 0 || key.kind != MSGPACK_KIND_STRING ||
+	    !slice_is_text(key.data, "@ref") || msgpack_take(&after, &list) < 0 ||
+	    list.kind != MSGPACK_KIND_ARRAY || list.count != 3 ||
+	    msgpack_take(&after, &segment) < 0 || !msgpack_as_uuid(&segment, &ret->segment) ||
+	    msgpack_take(&after, &offset) < 0 || offset.kind != MSGPACK_KIND_UINT)
+		return false;
+	ret->offset = offset.unsigned_value;
+	*rest = after;
+	return true;
+}
+
+MUST_CHECK static int put_reference(struct decoder *d, struct json_writer *w,
+				    const struct engine_pointer *pointer)
+{
+	char text[TEXT_POINTER_LENGTH];
+
+	int r = json_open(w, JSON_MAP);
+	if (r < 0)
+		return r;
+	json_name_string(w, "@ref", text_pointer(pointer, text));
+	json_key(w, "type");
+	r = decode_value(d, w);
+	return r < 0 ? r : json_close(w, JSON_MAP);
+}
+
 MUST_CHECK static int decode_container(struct decoder *d, struct json_writer *w,
 				       const struct msgpack_item *item)
 {
+	struct engine_pointer pointer;
+
 	if (item->kind == MSGPACK_KIND_EXT)
 		return put_ext(w, item);
+	if (item->kind == MSGPACK_KIND_MAP && item->count == 1 &&
+	    take_reference(&d->rest, &pointer))
+		return put_reference(d, w, &pointer);
 
 	bool map = item->kind == MSGPACK_KIND_MAP;
 	enum json_container kind = map ? JSON_MAP : JSON_ARRAY;

@@ -14,6 +14,7 @@ static const char layout_released[] =
 	"0.7.0 writes this path without a gate, and 0.6.0 is documented to work on it: it keeps the "
 	"first layout, which can hide files, but deletes none";
 static const char ignored[] = "older versions ignore it, and lose no data";
+static const char own_gate[] = "the root's member needs_collector stops its collection of atoms";
 static const char own_retention[] =
 	"0.7.0 reads such snapshots, and only applies its own retention";
 
@@ -202,6 +203,16 @@ static const struct format_feature rows[] = {
 		.backup = {.open = ignored},
 		.copy = {.open = ignored},
 		.cluster = {.protocol = 7},
+	},
+	/* It would collect the atoms that only the references of ProtoBase 2 reach. */
+	{
+		.name = "references",
+		.release = "0.9.0",
+		.store = {.open = own_gate},
+		.bucket = {.open = own_gate},
+		.backup = {.open = own_gate},
+		.copy = {.open = own_gate},
+		.cluster = {.open = own_gate},
 	},
 };
 

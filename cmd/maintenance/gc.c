@@ -146,7 +146,7 @@ const struct command command_gc = {
 	.summary = "free the space of deleted data",
 	.usage = "WHERE",
 	.doc = "Free the space of deleted and overwritten files now.\v"
-	       "--atoms follows UUID/OFFSET and {transaction_id, offset} in JSON, MessagePack and "
+	       "--atoms follows UUID/OFFSET, @ref and {transaction_id, offset} in JSON, MessagePack and "
 	       "text, from every root that `protofs prune` has kept, and "
 	       "from every name in .protofs/atoms/in. Do not use it if pointers are also stored in other "
 	       "formats, in files or in other systems: their atoms would be lost. After --compact, every live pointer is still valid, but versions up to 0.6.0 refuse the filesystem.",

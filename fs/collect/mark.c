@@ -306,6 +306,8 @@ static int trace(struct marks *marks, const struct engine_root *root, struct ret
 		return r;
 	if (r == -E2BIG)
 		return too_many(err);
+	if (r == -ENOTSUP && cause.code == r)
+		return reterr_set(err, r, "%s: upgrade protofs", cause.text);
 	if (r == -ENOENT)
 		r = reterr_set(&cause, -EBADMSG, "it does not exist");
 	return reterr_set(err, r,

@@ -82,6 +82,10 @@ def publish_root(mnt):
     publish(mnt, put(mnt, DATA))
 
 
+def publish_head(mnt):
+    publish(mnt, put(mnt, json.dumps({"needs_collector": {"transaction_id": "0" * 32, "offset": 7}}).encode(), "json"))
+
+
 def nest_record(mnt):
     os.mkdir(mnt / "atoms/by-name/directory")
     write(mnt / "atoms/by-name/directory/record", DATA, sync=True)
@@ -130,6 +134,7 @@ MAKERS = {
     "claim always": [lambda mnt: protofs("config", "set", mnt, "claim=always")],
     "complete upload": [lambda mnt: write(mnt.store / "cloud.complete", b"")],
     "shared": [lambda mnt: protofs("config", "set", mnt, "writers=any")],
+    "references": [publish_head],
 }
 
 
