@@ -12,5 +12,9 @@ main() {
 	build release
 	export PROTOFS=$root/build/release/bin/protofs PROTOFS_BENCH_DIR=$root/build/release
 	cd -- "$caller_dir"
+	if [[ ${1-} == protobase ]]; then
+		need python
+		exec "$root/bench/protobase.py" "${@:2}"
+	fi
 	exec "$root/bench/run.py" "$@"
 }

@@ -110,7 +110,7 @@ lint_python() {
 			--ignore-missing-imports tests/e2e/lib/{damage_sweep,life,computed_*.py,scale_lib.py} tests/torture/kubernetes &&
 		"${mypy[@]}" --check-untyped-defs tests/report.py tests/coverage/summary.py &&
 		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py packaging/portable/libraries.py &&
-		(cd clients/python && "${mypy[@]}" --strict --python-version 3.9 protofs)
+		(cd clients/python && "${mypy[@]}" --strict --python-version 3.11 protofs)
 }
 
 # A subshell, so that the other checks run even without micromamba.

@@ -5,7 +5,7 @@
 
     space = ObjectSpace(Storage("/srv/data"))  # where a store is mounted
 
-``Storage`` and ``BlockProvider`` need the package proto_db; all else does not.
+``Storage`` needs the package proto_db, in version 2 or 0.1.0, and ``BlockProvider`` the latter. All else does not.
 """
 
 from __future__ import annotations
@@ -19,23 +19,32 @@ from .feed import Change, changes
 from .mount import Mount
 
 if TYPE_CHECKING:
-    from .provider import BlockProvider
+    from .protobase0.provider import BlockProvider as BlockProvider  # noqa: F401  # `import *` would fail with ProtoBase 2
     from .storage import Storage
 
 __version__ = "0.8.0"
-__all__ = ["BlockProvider", "Change", "CloudObject", "CursorError", "Mount", "ProtofsError", "Storage", "changes", "objects"]
+__all__ = ["Change", "CloudObject", "CursorError", "Mount", "ProtofsError", "Storage", "changes", "objects"]
 
-
-_NEED_PROTO_DB = {"BlockProvider": ".provider", "Storage": ".storage"}
+_REPOSITORY = "github.com/gamarino/ProtoDB"
+# By the beginning of ProtoBase's version: the modules of the classes that need it.
+_MODULES = {"2.": {"Storage": ".storage"}, "0.1.": {"Storage": ".protobase0.storage", "BlockProvider": ".protobase0.provider"}}
 
 
 def __getattr__(name: str) -> Any:
     """Imports the classes that need proto_db on first use."""
-    if name not in _NEED_PROTO_DB:
+    if name not in ("BlockProvider", "Storage"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     try:
-        module = importlib.import_module(_NEED_PROTO_DB[name], __name__)
+        installed = str(getattr(importlib.import_module("proto_db"), "__version__", "without a version"))
     except ModuleNotFoundError as error:
         raise ImportError(f"protofs.{name} needs ProtoBase, and the module {error.name} is not installed; "
-                          "ProtoBase is at github.com/gamarino/ProtoDB") from error
-    return getattr(module, name)
+                          f"ProtoBase is at {_REPOSITORY}") from error
+    wanted = "ProtoBase 2 or 0.1.0" if name == "Storage" else "ProtoBase 0.1.0"
+    mismatch = f"protofs.{name} {__version__} needs {wanted}, but ProtoBase {installed} is installed"
+    for version, modules in _MODULES.items():
+        if installed.startswith(version) and name in modules:
+            try:
+                return getattr(importlib.import_module(modules[name], __name__), name)
+            except ImportError as error:
+                raise ImportError(f"{mismatch} in an unknown revision: {error}") from error
+    raise ImportError(mismatch)

@@ -1,4 +1,4 @@
-"""python -m protofs: inspects ProtoBase's objects on a mount. proto_db need not be installed."""
+"""python -m protofs: inspects the objects of ProtoBase 0.1.0 on a mount. proto_db need not be installed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 from . import __version__
 from .errors import ProtofsError
 from .mount import Mount
-from .names import Names, decode, encode, is_reference
+from .protobase0.names import Names, decode, encode, is_reference
 
 EPILOG = """\
 The first name is that of a database, the next one that of a root object. Then come keys of dictionaries, indexes of

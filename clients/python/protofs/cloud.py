@@ -62,17 +62,11 @@ def _parse(found: dict[str, object]) -> CloudObject:
         key=str(found["key"]),
         size=int(str(found["size"])),
         etag=_text(found["etag"]),
-        last_modified=_time(str(time)) if time else None,
+        last_modified=datetime.fromisoformat(str(time)) if time else None,
         xxh3=_text(found["xxh3"]),
         is_cached=bool(found["cached"]),
         cache_path=_text(found["cache_path"]),
     )
-
-
-def _time(text: str) -> datetime:
-    # Before Python 3.11, fromisoformat() takes neither nanoseconds nor "Z".
-    seconds, _, fraction = text.removesuffix("Z").partition(".")
-    return datetime.fromisoformat(f"{seconds}.{fraction:0<6.6}+00:00")
 
 
 def _text(value: object) -> str | None:

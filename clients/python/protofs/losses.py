@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import uuid
+from collections.abc import Iterator
 from typing import Any
 
 from .errors import ProtofsError
@@ -27,15 +28,22 @@ class Losses:
         """Calls must be serialized. Readers need no lock, because the dictionary is replaced."""
         self._starts = {**self._starts, str(segment): (start, cause)}
 
+    def segments(self) -> Iterator[uuid.UUID]:
+        return map(uuid.UUID, self._starts)
+
+    def cause(self, segment: uuid.UUID | str, offset: int) -> str:
+        """Why the bytes at OFFSET are lost. Empty if they are not."""
+        start, cause = self._starts.get(str(segment), (0, ""))
+        return cause if offset >= start else ""
+
     def check(self, segment: uuid.UUID | str, offset: int) -> None:
         """Raises if the bytes at OFFSET are lost."""
-        start, cause = self._starts.get(str(segment), (None, ""))
-        if start is not None and offset >= start:
+        if cause := self.cause(segment, offset):
             raise ProtofsError(errno.ESTALE, f"cannot use atom {segment}/{offset}", self._mountpoint,
                                f"{cause}; repeat the work in a new transaction, with new objects")
 
     def check_atom(self, atom: Any, payload: bytes) -> None:
-        """Raises if ATOM, which is encoded as PAYLOAD, points at lost bytes."""
+        """Raises if ATOM of ProtoBase 0.1.0, which is encoded as PAYLOAD, points at lost bytes."""
         if not any(segment.encode() in payload for segment in self._starts):
             return
         values = [atom]

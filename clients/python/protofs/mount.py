@@ -101,6 +101,15 @@ class Mount:
         finally:
             os.close(space)
 
+    def is_read_only(self) -> bool:
+        """Whether it accepts no changes for good, unlike a member of a cluster during a failover."""
+        with contextlib.suppress(OSError, ValueError):
+            if os.statvfs(self.path).f_flag & os.ST_RDONLY:
+                return True
+            stats = json.loads(self._read_ctl("stats.json"))
+            return bool(stats["read_only"]) and not stats.get("cluster")
+        return False
+
     def newest_root(self) -> int:
         """The number of the current root, or 0 if it cannot be read."""
         try:

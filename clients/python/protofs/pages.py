@@ -22,8 +22,18 @@ class PageCache:
     def __init__(self, space: str, size_max: int) -> None:
         self._space = space
         self._pages_max = max(1, size_max // PAGE_SIZE)
-        self._pages: OrderedDict[tuple[uuid.UUID, int], bytes] = OrderedDict()
+        self._pages: OrderedDict[tuple[int, int], bytes] = OrderedDict()  # by UUID.int, which hashes faster, and number
         self._lock = threading.Lock()
+
+    def read_cached(self, segment: uuid.UUID, offset: int, size: int) -> bytes | None:
+        """None unless one cached page has all these bytes."""
+        key, start = (segment.int, offset // PAGE_SIZE), offset % PAGE_SIZE
+        with self._lock:
+            page = self._pages.get(key)
+            if page is None or len(page) < start + size:
+                return None
+            self._pages.move_to_end(key)
+        return page[start:start + size]
 
     def read(self, segment: uuid.UUID, offset: int, size: int) -> bytes:
         """Up to SIZE bytes; fewer if the segment ends there."""
@@ -47,7 +57,7 @@ class PageCache:
         return b"".join(pieces)
 
     def _page(self, segment: uuid.UUID, number: int, needed: int) -> bytes:
-        key = (segment, number)
+        key = (segment.int, number)
         with self._lock:
             page = self._pages.get(key, b"")
             if len(page) >= needed:
@@ -77,7 +87,7 @@ class PageCache:
         with contextlib.suppress(FileNotFoundError), open(os.path.join(self._space, str(segment)), "rb", buffering=0) as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         with self._lock:
-            self._pages = OrderedDict((key, page) for key, page in self._pages.items() if key[0] != segment)
+            self._pages = OrderedDict((key, page) for key, page in self._pages.items() if key[0] != segment.int)
 
     def clear(self) -> None:
         """Empties the cache."""

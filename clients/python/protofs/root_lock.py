@@ -12,8 +12,8 @@ import fcntl
 import os
 import threading
 import time
+from typing import Self
 
-from .commit_guard import CommitGuard
 from .errors import ProtofsError
 from .mount import Mount
 from .segment import check_process
@@ -25,7 +25,6 @@ class RootLock:
     """A reentrant context manager."""
 
     def __init__(self, mount: Mount, timeout_s: float) -> None:
-        self.guard = CommitGuard()
         self._mount = mount
         self._timeout_s = timeout_s
         self._pid = os.getpid()
@@ -40,41 +39,48 @@ class RootLock:
         fences a client that has lost the lock."""
         return self._space
 
-    def __enter__(self) -> RootLock:
+    def acquire(self, timeout_s: float) -> None:
         check_process(self._pid, self._mount)
-        deadline = time.monotonic() + self._timeout_s
-        if not self._thread.acquire(timeout=self._timeout_s):
-            raise self._timed_out("another thread")
+        deadline = time.monotonic() + timeout_s
+        if not self._thread.acquire(timeout=timeout_s):
+            raise self._timed_out("another thread", timeout_s)
         try:
             if self._depth == 0:
-                with self._mount.explaining("cannot take the root lock"):
-                    self._take(deadline)
+                self._take(deadline)
             self._depth += 1
         except BaseException:
             self._thread.release()
             raise
-        return self
 
-    def __exit__(self, error_type: object = None, error: object = None, *_: object) -> None:
+    def release(self) -> None:
         self._depth -= 1
         try:
             if self._depth == 0:
-                try:
-                    self.guard.explain(error)
-                finally:
-                    self._release(failed=error_type is not None)
+                self._drop()
         finally:
             self._thread.release()
 
-    def _release(self, failed: bool) -> None:
-        self.guard.end_commit(failed)
+    def renew(self, deadline: float) -> None:
+        """For the holder: takes the lock anew from the mount, which a restart or a failover may have made necessary."""
+        self._drop()
+        self._take(deadline)
+
+    def __enter__(self) -> Self:
+        self.acquire(self._timeout_s)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    def _drop(self) -> None:
         self._space = -1
         # If the daemon has died since, the lock is gone with it, and what was published has been acknowledged.
         with contextlib.suppress(OSError):
             self._held.close()
 
     def _take(self, deadline: float) -> None:
-        with contextlib.ExitStack() as held:
+        began = time.monotonic()
+        with self._mount.explaining("cannot take the root lock"), contextlib.ExitStack() as held:
             space = held.enter_context(self._mount.opened_space())
             # O_RDONLY suffices for flock, and also works on a read-only clone. A removed lock file is still the same
             # lock when it is created again.
@@ -86,14 +92,14 @@ class RootLock:
                     break
                 except BlockingIOError:
                     if time.monotonic() > deadline:
-                        raise self._timed_out("another process") from None
+                        raise self._timed_out("another process", deadline - began) from None
                     time.sleep(_POLL_S)
             # Unlock explicitly: in a cluster, the release after a close is asynchronous.
             held.callback(fcntl.flock, file, fcntl.LOCK_UN)
             self._space = space
             self._held = held.pop_all()
 
-    def _timed_out(self, who: str) -> ProtofsError:
+    def _timed_out(self, who: str, waited_s: float) -> ProtofsError:
         return ProtofsError(errno.ETIMEDOUT, "cannot take the root lock", self._mount.path,
-                            f"{who} has held {self._mount.space}/space_root.lock for {self._timeout_s:g} s; "
+                            f"{who} has held {self._mount.space}/space_root.lock for {waited_s:.3g} s; "
                             f"`fuser -v {self._mount.space}/space_root.lock` names it")

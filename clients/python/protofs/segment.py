@@ -8,7 +8,7 @@ these bytes in this order, whatever fails on the way:
 
 After a failure the file is reopened. The pending bytes that it already has are verified, and the rest is appended. So
 neither a full disk nor a restart of the daemon loses data. Only after a failover or its removal does the file accept no
-more bytes: the provider then abandons the pending ones, and refuses the commits that depend on them.
+more bytes: space.py then abandons the pending ones, and refuses the commits that depend on them.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import os
 import threading
 import time
 import uuid
+from collections.abc import Callable
 
 from .errors import ProtofsError
 from .mount import DAEMON_ENDED, Mount
@@ -121,17 +122,24 @@ class Segment:
             start = offset - durable
             return None if start < 0 else bytes(pending[start:start + size])
 
-    def sync(self) -> None:
-        """Makes all bytes durable that were appended before, unless they were abandoned."""
+    def sync(self, commit: Callable[[], None] | None = None) -> int:
+        """Makes all bytes durable that were appended before, unless they were abandoned. Returns the durable length.
+
+        COMMIT, if given, runs once they are written. It must make them durable, and so replaces the fsync.
+        """
         with self._writing:
             with self._memory:
                 data = bytes(self._tail[1])
             if not data or self.abandoned:
-                return
+                if commit:
+                    commit()
+                return self.durable
             check_process(self._pid, self._mount)
             with self._mount.explaining(f"cannot write to segment {self.id}"):
                 try:
-                    self._write(data)
+                    self._write(data, flushes=not commit)
+                    if commit:
+                        commit()
                     with self._memory:
                         durable, pending = self._tail
                         self._tail = (durable + len(data), pending[len(data):])
@@ -141,18 +149,19 @@ class Segment:
                     self.failed = True
                     self._close_file()
                     raise
+            return self.durable
 
-    def _write(self, data: bytes) -> None:
+    def _write(self, data: bytes, flushes: bool) -> None:
         if self._file is not None:
             try:
-                _write_durably(self._file, data, 0)
+                _write_rest(self._file, data, 0, flushes)
                 return
             except OSError as error:
                 if error.errno not in DAEMON_ENDED:
                     raise
             self._close_file()  # the daemon may have been restarted since
         self._file = self._open()
-        _write_durably(self._file, data, self._count_written(self._file, data))
+        _write_rest(self._file, data, self._count_written(self._file, data), flushes)
 
     def _open(self) -> int:
         # Recreating a file that had durable bytes would hide their loss.
@@ -188,11 +197,12 @@ class Segment:
                 self._close_file()
 
 
-def _write_durably(file: int, data: bytes, written: int) -> None:
+def _write_rest(file: int, data: bytes, written: int, flushes: bool) -> None:
     view = memoryview(data)
     while written < len(data):
         written += os.write(file, view[written:])
-    os.fsync(file)
+    if flushes:
+        os.fsync(file)
 
 
 def _read(file: int, offset: int, size: int) -> bytes:

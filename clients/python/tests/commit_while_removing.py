@@ -16,10 +16,10 @@ from unittest import mock
 
 from proto_db.common import AtomPointer
 
-from protofs import ProtofsError, Storage, provider
+from protofs import ProtofsError, Storage, space
 
 ATOMS = 3
-provider.SEGMENT_SIZE = provider.SEGMENT_SIZE_MAX = 1  # a segment for each atom
+space.SEGMENT_SIZE = space.SEGMENT_SIZE_MAX = 1  # a segment for each atom
 
 
 def remove_all(mountpoint, leader):
@@ -32,7 +32,7 @@ def remove_all(mountpoint, leader):
 
 def commit(storage, step=lambda: None):
     """Each atom points at the one before it."""
-    def replace_root(*args, real=provider._replace_root):
+    def replace_root(*args, real=space._replace_root):
         step()
         real(*args)
 
@@ -42,7 +42,7 @@ def commit(storage, step=lambda: None):
         atom = {"transaction_id": str(pointer.transaction_id), "offset": pointer.offset}
         storage.flush_wal()
         step()
-    with mock.patch.object(provider, "_replace_root", replace_root):
+    with mock.patch.object(space, "_replace_root", replace_root):
         storage.set_current_root(pointer)
 
 

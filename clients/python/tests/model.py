@@ -22,7 +22,7 @@ from proto_db.exceptions import ProtoLockingException, ProtoValidationException
 from proto_db.sets import CountedSet
 
 import protofs
-from protofs import workarounds
+from protofs.protobase0 import workarounds
 
 # The expected value of one of ProtoBase's objects: the name of its class, and a list, dict or Counter that never changes.
 Object = namedtuple("Object", "kind contents")

@@ -17,7 +17,7 @@ def failing(name):
 class FailedReadTest(unittest.TestCase):
     def setUp(self):
         self.mount = PlainDirectory(self)
-        with mock.patch("protofs.provider.Mount", return_value=self.mount):
+        with mock.patch("protofs.space.Mount", return_value=self.mount):
             self.storage = Storage(self.mount.path)
         self.addCleanup(self.storage.close)
         self.old, self.new = (self.storage.push_atom({"n": n}).result() for n in (1, 2))

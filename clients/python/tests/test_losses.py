@@ -18,7 +18,7 @@ def reference(pointer):
 class FailoverTest(unittest.TestCase):
     def setUp(self):
         mount = PlainDirectory(self)
-        with mock.patch("protofs.provider.Mount", return_value=mount):
+        with mock.patch("protofs.space.Mount", return_value=mount):
             self.storage = Storage(mount.path)
         self.durable = self.commit({"n": 1})
         self.other = ThreadPoolExecutor(1)

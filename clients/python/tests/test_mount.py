@@ -12,7 +12,7 @@ from unittest import mock
 from support import PlainDirectory
 
 from protofs import BlockProvider, Mount, ProtofsError
-from protofs.names import decode, encode
+from protofs.protobase0.names import decode, encode
 from protofs.root_lock import RootLock
 
 
@@ -61,7 +61,7 @@ class ReasonTest(unittest.TestCase):
 class RootTest(unittest.TestCase):
     def test_an_unmounted_store_is_no_new_one(self):
         mount = PlainDirectory(self)
-        with mock.patch("protofs.provider.Mount", lambda where: mount):
+        with mock.patch("protofs.space.Mount", lambda where: mount):
             provider = BlockProvider(mount.path)
         self.assertIsNone(provider.get_current_root_object())
         mount.mounted = False

@@ -37,7 +37,7 @@ def failing_from(nth, owner, name):
 class InterruptedTest(unittest.TestCase):
     def setUp(self):
         mount = PlainDirectory(self)
-        with mock.patch("protofs.provider.Mount", return_value=mount):
+        with mock.patch("protofs.space.Mount", return_value=mount):
             self.storage = Storage(mount.path)
         self.addCleanup(self.storage.close)
         self.database = ObjectSpace(self.storage).new_database("db")
@@ -81,7 +81,7 @@ class InterruptedTest(unittest.TestCase):
         self.assertRaisesRegex(ProtofsError, "may be incomplete", change, self.database)
 
     def test_appends(self):
-        self.fail_each_call("append")
+        self.fail_each_call("push")
 
     def test_reads(self):
         self.fail_each_call("read")

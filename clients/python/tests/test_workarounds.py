@@ -18,7 +18,8 @@ from support import PlainDirectory
 from proto_db import DBObject, ObjectSpace, ProtoValidationException
 from proto_db.common import Atom
 
-from protofs import ProtofsError, Storage, workarounds
+from protofs import ProtofsError, Storage
+from protofs.protobase0 import workarounds
 
 
 class Customer(DBObject):
@@ -64,7 +65,7 @@ class WorkaroundsTest(unittest.TestCase):
 
     def new_storage(self):
         mount = PlainDirectory(self)
-        with mock.patch("protofs.provider.Mount", return_value=mount):
+        with mock.patch("protofs.space.Mount", return_value=mount):
             storage = Storage(mount.path)
         self.addCleanup(storage.close)
         return storage

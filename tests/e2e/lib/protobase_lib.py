@@ -8,10 +8,15 @@ import subprocess
 from lib import CHECKOUT, PATIENCE, PROTOFS, Failure, check, check_eq, check_in, die_with_parent, read, read_text, run, wait_for, write
 
 PACKAGE = os.path.join(CHECKOUT, "clients/python")
-PROTO_DB = os.environ.get("PROTO_DB") or f"{PACKAGE}/tests/double"
+# The variable PROTO_DB names a checkout of either version. The other one keeps its stand-in.
+REAL = os.environ.get("PROTO_DB")
+IS_REAL_2 = bool(REAL) and os.path.isdir(f"{REAL}/proto_db/core")
+PROTO_DB = REAL if REAL and not IS_REAL_2 else f"{PACKAGE}/tests/double"
+PROTO_DB_2, PYTHON_2 = (REAL, os.environ.get("PROTO_DB_PYTHON", "python3")) if IS_REAL_2 else (f"{PACKAGE}/tests/double2", "/usr/bin/python3")
 # The package runs the program to list a cloud.
-ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{PACKAGE}:{PROTO_DB}", "PYTHONDONTWRITEBYTECODE": "1",
+ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{PACKAGE}:{PROTO_DB}", "PROTO_DB": PROTO_DB, "PYTHONDONTWRITEBYTECODE": "1",
                "PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}
+ENVIRONMENT_2 = {**ENVIRONMENT, "PYTHONPATH": f"{PACKAGE}:{PROTO_DB_2}"}
 ALONE = {**ENVIRONMENT, "PYTHONPATH": PACKAGE}  # without proto_db
 
 

@@ -22,7 +22,9 @@ import time
 import uuid
 from collections.abc import Iterator
 
-from .errors import ProtofsError
+from ..errors import ProtofsError
+from ..mount import Mount
+from ..root_lock import RootLock
 
 
 class CommitGuard(threading.local):
@@ -86,6 +88,24 @@ class CommitGuard(threading.local):
         self._first_attempt = None
         if failed or self._refused:
             self._failure, self._latest, self._refused, self.pushed = None, None, False, None
+
+
+class GuardedLock(RootLock):
+    """The root lock, whose release ends the thread's commit."""
+
+    def __init__(self, mount: Mount, timeout_s: float) -> None:
+        super().__init__(mount, timeout_s)
+        self.guard = CommitGuard()
+
+    def __exit__(self, error_type: object = None, error: object = None, *_: object) -> None:
+        try:
+            if self._depth == 1:
+                try:
+                    self.guard.explain(error)
+                finally:
+                    self.guard.end_commit(failed=error_type is not None)
+        finally:
+            self.release()
 
 
 def _has_reached_application(error: Exception) -> bool:

@@ -21,8 +21,8 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import unquote
 
-from .errors import ProtofsError
-from .mount import Mount
+from ..errors import ProtofsError
+from ..mount import Mount
 
 Atom = dict[str, Any]
 
@@ -65,6 +65,9 @@ class Names:
                 raise self._missing("no program has committed there yet" if root == "current" else
                                     f"there is no root {root}; `ls {self._mount.views}/roots` lists them") from None
         history = self._load(pointer["transaction_id"], pointer["offset"])
+        if "protobase" in history:
+            raise self._missing(f"this command reads the databases of ProtoBase 0.1.0; for one of ProtoBase {history['protobase']}, "
+                                f"browse {self._mount.views}/roots/{root}.d/root")
         nodes = self._nodes(history) if history.get("className") == "List" else iter(())
         newest = next(nodes, history).get("value")
         if newest is None or not is_reference(newest) or newest["className"] != "RootObject":

@@ -1,11 +1,10 @@
-"""A mount as the storage of a ``proto_db.ObjectSpace``."""
+"""A mount as the storage of ProtoBase 0.1.0."""
 
 from __future__ import annotations
 
 import errno
 import json
 import os
-import struct
 import uuid
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -14,17 +13,14 @@ from typing import Any, TypeVar
 import msgpack  # type: ignore[import]  # proto_db needs it, too
 from proto_db.common import AtomPointer, SharedStorage  # type: ignore[import]
 
+from ..errors import ProtofsError
+from ..space import FORMAT_JSON, FORMAT_MSGPACK, FORMAT_RAW, Pointer
 from . import workarounds
-from .errors import ProtofsError
+from .commit_guard import GuardedLock
 from .provider import BlockProvider
-from .root_lock import RootLock
 from .transactions import raise_errors_of
 
-FORMAT_RAW, FORMAT_JSON, FORMAT_MSGPACK = 0, 1, 2
 BLOB_MAX = 2 << 30
-
-_HEADER = struct.Struct("<QB")  # size of the payload, format
-_FREED = b"\xff" * 4  # ends the header of an atom that compaction has freed
 
 Result = TypeVar("Result")
 
@@ -38,6 +34,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
 
     def __init__(self, where: BlockProvider | str | os.PathLike[str], *, blob_max: int = BLOB_MAX) -> None:
         self.block_provider = where if isinstance(where, BlockProvider) else BlockProvider(where)
+        self.block_provider.check_version()
         self.blob_max = blob_max
         self._closed = False
 
@@ -66,7 +63,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
             elif format_type == FORMAT_MSGPACK:
                 atom = msgpack.unpackb(payload)
             else:
-                raise self._broken(pointer, "it holds raw bytes, not an object")
+                raise self.block_provider.broken(Pointer(pointer.transaction_id, pointer.offset), "it holds raw bytes, not an object")
             return atom  # type: ignore[no-any-return]
         return self._run(get)
 
@@ -117,7 +114,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         """Makes the next reads of SEGMENT ask the daemon."""
         self.block_provider.drop_cache(segment)
 
-    def root_context_manager(self) -> RootLock:
+    def root_context_manager(self) -> GuardedLock:
         """The lock under which a root is read, changed and published."""
         return self.block_provider.root_context_manager()
 
@@ -141,24 +138,11 @@ class Storage(SharedStorage):  # type: ignore[misc]
         self._check_open()
         if not 0 < len(payload) <= self.blob_max:
             raise ValueError(f"the size must be from 1 to {self.blob_max} bytes, not {len(payload)}")
-        return self.block_provider.append(_HEADER.pack(len(payload), format_type) + payload, atom)
+        return self.block_provider.push(payload, format_type, atom)
 
     def _read(self, pointer: AtomPointer) -> tuple[bytes, int]:
         self._check_open()
-        header = self.block_provider.read(pointer.transaction_id, pointer.offset, _HEADER.size)
-        if len(header) < _HEADER.size:
-            raise self._broken(pointer, "it is past the end of the segment")
-        size, format_type = _HEADER.unpack(header)
-        if header.endswith(_FREED):
-            raise self._broken(pointer, "`protofs gc` has freed it; repeat the work in a new transaction, with objects that it has read")
-        payload = self.block_provider.read(pointer.transaction_id, pointer.offset + _HEADER.size, size)
-        if len(payload) < size:
-            raise self._broken(pointer, f"the segment ends after {len(payload)} of its {size} bytes")
-        return payload, format_type
-
-    def _broken(self, pointer: AtomPointer, reason: str) -> ProtofsError:
-        return ProtofsError(errno.EBADMSG, f"cannot read atom {pointer.transaction_id}/{pointer.offset}",
-                            self.block_provider.mount.path, reason)
+        return self.block_provider.read_atom(pointer.transaction_id, pointer.offset)
 
     def _check_open(self) -> None:
         if self._closed:

@@ -298,10 +298,26 @@ def _is_constructed(atom: Any, name: str, function: object) -> bool:
     return getattr(constructed, "__code__", constructed) is getattr(function, "__code__", function)
 
 
+_BOOKKEEPING = {"_loaded", "_saved", "_defaults", "_loading", "_watched", "_root_number", "_uncommitted"}
+
+
+def _check_private(atom: Any) -> None:
+    """ProtoBase omits a name that begins with an underscore. That is harmless only if the constructor restores its value."""
+    names = [name for name in vars(atom) if name.startswith("_") and name not in _BOOKKEEPING] if _is_record(atom) else []
+    constructed = vars(type(atom)(transaction=atom.transaction, atom_pointer=None)) if names else {}
+    for name in names:
+        value, default = vars(atom)[name], constructed.get(name)
+        # An object without an equality of its own, such as a lock, is no data.
+        if type(value) is not type(default) or (value != default and type(value).__eq__ is not object.__eq__):
+            raise TypeError(f"ProtoBase would not store the attribute {name} of a {type(atom).__name__}; "
+                            "choose a name without a leading underscore")
+
+
 @values.wraps("_save", Atom)
 def _check_values(original: Method, atom: Any) -> None:
     if atom.atom_pointer:
         return
+    _check_private(atom)
     for name, value in fields(atom).items():
         if callable(value) and _is_constructed(atom, name, value):
             continue

@@ -12,5 +12,6 @@ from .objects import Database, ObjectSpace, ObjectTransaction
 from .sets import Set
 from .trees import HashDictionary, List
 
+__version__ = "0.1.0"
 __all__ = ["DBObject", "Database", "Dictionary", "HashDictionary", "List", "Literal", "ObjectSpace", "ObjectTransaction",
            "ProtoCorruptionException", "ProtoValidationException", "RepeatedKeysDictionary", "Set"]

@@ -1,0 +1,3 @@
+import collections
+
+AtomPointer = collections.namedtuple("AtomPointer", "segment offset")

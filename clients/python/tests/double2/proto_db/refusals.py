@@ -1,0 +1,2 @@
+def refused(error, _code):
+    return error
