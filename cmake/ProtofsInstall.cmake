@@ -109,7 +109,7 @@ endif()
 install(DIRECTORY clients/python/protofs DESTINATION lib/python3/dist-packages
 	COMPONENT python EXCLUDE_FROM_ALL
 	FILES_MATCHING PATTERN *.py PATTERN py.typed PATTERN __pycache__ EXCLUDE)
-install(FILES LICENSE docs/guide/atoms.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/python3-protofs
+install(FILES LICENSE docs/guide/protobase.md docs/reference/protobase-0.1.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/python3-protofs
 	COMPONENT python EXCLUDE_FROM_ALL)
 
 # docs/NAME.SECTION.scd

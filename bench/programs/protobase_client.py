@@ -33,7 +33,8 @@ class Client:
         peers = [(f"n{number}", "127.0.0.1", port) for number, port in enumerate(ports) if number != node]
         coordinator = proto_db.ClusterCoordinator(f"n{node}", peers, transport=self.transport, **COORDINATOR_KW)
         coordinator.__enter__()
-        self.space = proto_db.ObjectSpace(proto_db.TieredStorage(f"{path}/{node}", DirObjectStore(f"{path}/bucket")), coordinator=coordinator)
+        storage = proto_db.TieredStorage(f"{path}/{node}", DirObjectStore(f"{path}/bucket"))
+        self.space = proto_db.ObjectSpace(storage, coordinator=coordinator)
 
     def create(self, items: int) -> None:
         table = proto_db.Dictionary.from_items((key, proto_db.DBObject(name=f"name {key}", text="x" * 200)) for key in range(items))

@@ -24,7 +24,7 @@ def references(payload: dict[str, Any]) -> Iterator[Pointer]:
     values: list[Any] = [payload]
     while values:
         match values.pop():
-            case {"@ref": [bytes() as segment, int() as offset, _]} if len(segment) == 16:
+            case {"@ref": [bytes(segment), int(offset), _]}:
                 yield Pointer(uuid.UUID(bytes=segment), offset)
             case dict() as members:
                 values += members.values()

@@ -62,7 +62,7 @@ class Space:
         self._unpublished.add(self._segment)
         self._publication_failed = False  # and the segments were not verified since
 
-    def append_atom(self, payload: bytes, atom_format: int, check: Callable[[], object]) -> Pointer:
+    def append_atom(self, payload: bytes, atom_format: int, check: Callable[[], None]) -> Pointer:
         """The atom is durable after the next sync() or publish(). CHECK raises if it points at lost bytes."""
         with self._lock:
             self._leave_stuck_segment()

@@ -208,7 +208,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         return None
 
     def _publish(self, head: Head) -> None:
-        pointer = self._space.append_atom(head.encode(), FORMAT_JSON, lambda: head.root and self._references.check(head.root))
+        pointer = self._space.append_atom(head.encode(), FORMAT_JSON, lambda: self._references.check(head.root) if head.root else None)
         self._space.publish(self._lock.space, pointer)
         self._last, self._owes_flush = (pointer, head), False
 

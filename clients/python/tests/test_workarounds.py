@@ -8,6 +8,7 @@ import itertools
 import pathlib
 import struct
 import tempfile
+import threading
 import unittest
 import zoneinfo
 from datetime import datetime, timedelta, timezone, tzinfo
@@ -84,6 +85,18 @@ class WorkaroundsTest(unittest.TestCase):
         with mock.patch.dict(workarounds.WORKAROUNDS, clear=True), self.assertWarnsRegex(RuntimeWarning, "may lose data"):
             workarounds.Workaround(lambda transaction: False)
             workarounds.install(Storage)
+
+    def test_an_attribute_that_would_be_dropped_is_refused(self):
+        class Cached(DBObject):
+            def __init__(self, **members):
+                super().__init__(**members)
+                self._cache, self._lock = {}, threading.Lock()
+
+        filled = Cached(transaction=self.transaction)
+        filled._cache["key"] = "value"
+        for record in DBObject(transaction=self.transaction, _id=7), filled:
+            self.assertRaisesRegex(TypeError, "would not store the attribute _", self.read_back, record)
+        self.read_back(Cached(transaction=self.transaction))
 
     def new_zone(self):
         """The machine may have no time zone database."""

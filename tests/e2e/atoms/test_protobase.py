@@ -37,7 +37,7 @@ def test_the_package_passes_its_own_tests():
 
 
 def test_the_program_of_the_manual_runs():
-    with open(os.path.join(PACKAGE, "../../docs/guide/atoms.md")) as file:
+    with open(os.path.join(PACKAGE, "../../docs/reference/protobase-0.1.md")) as file:
         program = re.search(r"```python\n(.*?)```", file.read(), re.S)[1]
     with Store() as store, store.mount() as mnt:
         check_in("/srv/data", program, "the program")

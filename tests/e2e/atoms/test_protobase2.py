@@ -13,8 +13,8 @@ import msgpack
 import pytest
 
 from cluster_lib import Cluster
-from lib import (LONG, Store, append, die_with_parent, frame, new_uuid, protofs, publish, put, read, read_text, refused, remove_tree, rng,
-                 run, wait_for, write)
+from lib import (CHECKOUT, LONG, Store, append, die_with_parent, frame, new_uuid, protofs, publish, put, read, read_text, refused,
+                 remove_tree, rng, run, wait_for, write)
 from protobase_lib import ENVIRONMENT, ENVIRONMENT_2, PACKAGE, PROTO_DB, PYTHON_2, names, python
 
 FAULTS = int(os.environ.get("FAULTS") or (100 if LONG else 7))
@@ -118,6 +118,13 @@ def test_a_database_reads_back_after_a_collection():
         protofs("snapshot", "rollback", store, "twenty", "--atoms")
         mnt.start()
         assert model(mnt, 1) == 21
+
+
+def test_the_example_of_the_guide():
+    example = re.search(r"```python\n(.*?)```", read_text(f"{CHECKOUT}/docs/guide/protobase.md"), re.S)[1]
+    with Store() as store, store.mount() as mnt:
+        assert run([PYTHON_2, "-c", example.replace("/srv/data", str(mnt))], env=ENVIRONMENT_2).out == "hello\n"
+        assert run(["grep", "-rl", "hello", mnt / ".protofs/atoms"]).out
 
 
 def test_a_database_is_restored_to_a_time():

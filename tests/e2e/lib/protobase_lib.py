@@ -12,7 +12,8 @@ PACKAGE = os.path.join(CHECKOUT, "clients/python")
 REAL = os.environ.get("PROTO_DB")
 IS_REAL_2 = bool(REAL) and os.path.isdir(f"{REAL}/proto_db/core")
 PROTO_DB = REAL if REAL and not IS_REAL_2 else f"{PACKAGE}/tests/double"
-PROTO_DB_2, PYTHON_2 = (REAL, os.environ.get("PROTO_DB_PYTHON", "python3")) if IS_REAL_2 else (f"{PACKAGE}/tests/double2", "/usr/bin/python3")
+PROTO_DB_2 = REAL if IS_REAL_2 else f"{PACKAGE}/tests/double2"
+PYTHON_2 = os.environ.get("PROTO_DB_PYTHON", "python3") if IS_REAL_2 else "/usr/bin/python3"
 # The package runs the program to list a cloud.
 ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{PACKAGE}:{PROTO_DB}", "PROTO_DB": PROTO_DB, "PYTHONDONTWRITEBYTECODE": "1",
                "PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}

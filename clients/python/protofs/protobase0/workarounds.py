@@ -14,6 +14,7 @@ import contextlib
 import copy
 import functools
 import hashlib
+import inspect
 import json
 import re
 import uuid
@@ -308,7 +309,7 @@ def _check_private(atom: Any) -> None:
     for name in names:
         value, default = vars(atom)[name], constructed.get(name)
         # An object without an equality of its own, such as a lock, is no data.
-        if type(value) is not type(default) or (value != default and type(value).__eq__ is not object.__eq__):
+        if type(value) is not type(default) or (value != default and inspect.getattr_static(value, "__eq__") is not vars(object)["__eq__"]):
             raise TypeError(f"ProtoBase would not store the attribute {name} of a {type(atom).__name__}; "
                             "choose a name without a leading underscore")
 
