@@ -71,7 +71,7 @@ torture_writers() {
 	[[ ! " $* " =~ \ (-h|--help)\  ]] || exec "${part[@]}"
 	need build torture
 	need_fuse
-	build dev protofs
+	build dev protofs whole_xstate
 	export PROTOFS=$root/build/dev/bin/protofs
 	"${part[@]}" || exit
 	exec "${part[@]}" --guest

@@ -112,7 +112,8 @@ class Run:
                    "con=null", "con0=fd:0,fd:1", *(f"POWER_{name}={value}" for name, value in settings.items())]
         with open(self.dir / "console", "wb") as console:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
-                                       start_new_session=True)
+                                       start_new_session=True,
+                                       env=os.environ | {"LD_PRELOAD": f"{part.build_dir()}/tests/e2e/whole_xstate.so"})
             try:
                 process.wait(GUEST_TIMEOUT)
             except subprocess.TimeoutExpired:

@@ -9,7 +9,7 @@ import subprocess
 
 from guests import nfs as nfs_guest
 import unpacked
-from lib import PATIENCE, check, die_with_parent, read, run, skip, stats, temporary_dir, wait_for
+from lib import PATIENCE, check, die_with_parent, preloading, read, run, skip, stats, temporary_dir, wait_for
 from run_lib import Supervisor, signal_all
 
 MOUNT_OPTIONS = "allow_other,dirsync"
@@ -70,7 +70,7 @@ def user_mode_linux(size, arguments, console):
     with temporary_dir() as memory:  # /dev/shm may be small, or noexec
         run(["mount", "-t", "tmpfs", "-o", "mode=700", "tmpfs", memory])
         command = [kernel, f"mem={size}", "root=/dev/root", "rootfstype=hostfs", "ro", f"uml_dir={memory}", "con=null", "con0=null,fd:1"]
-        with background([*command, *arguments], console, env={"HOME": memory, "TMPDIR": memory}) as process:
+        with background([*command, *arguments], console, env=preloading("whole_xstate") | {"HOME": memory, "TMPDIR": memory}) as process:
             yield process
 
 
