@@ -171,8 +171,7 @@ static void print_doc(const struct command *command, FILE *out)
 	if (command->lists_properties)
 		print_properties(out);
 	if (command->actions || (command->usage && strstr(command->usage, "WHERE")))
-		(void)fputs("WHERE is a store's directory, its mountpoint, or its URL.\n\n",
-			    out);
+		(void)fputs("WHERE is a store's directory, its mountpoint, or its URL.\n\n", out);
 	(void)fputs("Examples:", out);
 	for (size_t i = 0; i < COMMAND_EXAMPLES_MAX && command->examples[i]; i++)
 		(void)fprintf(out, "\n  $ protofs %s", command->examples[i]);

@@ -95,7 +95,8 @@ def survive_faults(compose):
         ids = new
         database.commit(f"after {member} lost its volume")
 
-    for name in *APPS, *MEMBERS:
+    leader, _ = wait_whole(compose)  # it stops before it loses its majority, which its unsynced writes need
+    for name in *APPS, leader, *(member for member in MEMBERS if member != leader):
         check_eq(compose.stop(name), 0, f"the exit code of {name}")
     return database, ids
 
