@@ -343,15 +343,17 @@ static int flush_pass(struct block_cache *cache)
 
 int block_cache_flush_pins(struct block_cache *cache)
 {
-	int r = 1;
+	int r = 1, lost = 0;
 
 	if (cache->temporary)
 		return 0;
 	mutex_lock(&cache->lock);
-	while (r > 0) /* the list may change during a pass */
+	while (r > 0 || r == -ENOENT) { /* the list may change during a pass */
 		r = flush_pass(cache);
+		lost = r == -ENOENT ? r : lost;
+	}
 	if (r == 0 && (cache->pins_changed || cache->saving))
 		r = cache_save(cache, CACHE_SAVE_PINS);
 	mutex_unlock(&cache->lock);
-	return r;
+	return r < 0 ? r : lost;
 }

@@ -134,11 +134,15 @@ int retainer_survey(struct retainer *retainer, const struct fs_request *request,
 		return measured;
 	footprint_sort(ret);
 
-	int r = pin_blocks(retainer, ret);
-	const uint64_t retained = r == 0 ? spare_parts(retainer, ret) : 0;
-	/* A part may go only when the copies of its blocks would survive a crash. */
-	if (r == 0)
-		r = retainer->cloud->cache->flush_pins(retainer->cloud->arg);
+	uint64_t retained = 0;
+	int r = -ENOENT; /* a file of the cache was deleted, and the cache has now forgotten it */
+	for (unsigned tries = 0; r == -ENOENT && tries < 2; tries++) {
+		r = pin_blocks(retainer, ret);
+		retained = r == 0 ? spare_parts(retainer, ret) : 0;
+		/* A part may go only when the copies of its blocks would survive a crash. */
+		if (r == 0)
+			r = retainer->cloud->cache->flush_pins(retainer->cloud->arg);
+	}
 	if (r < 0)
 		return reterr_set(err, r, "cannot pin blocks in the cache: %s", strerror(-r));
 	engine_survey_end(retainer->engine, retained);
