@@ -41,7 +41,8 @@ struct search {
 	struct buf window; /* on a string */
 	int result;
 	struct reterr *err;
-	bool is_protobase;      /* 0.1.0 */
+	bool is_protobase; /* 0.1.0 */
+	bool is_protobase_2;
 	struct container *open; /* the first one surrounds the atom */
 	size_t count, capacity;
 };
@@ -75,6 +76,7 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 
 	if (search->count == 2 && map->key == KEY_NONE)
 		search->is_protobase = slice_is_text(key, "className");
+	search->is_protobase_2 |= search->count == 2 && slice_is_text(key, "oid");
 	map->key = slice_is_text(key, "transaction_id")    ? KEY_SEGMENT
 		   : slice_is_text(key, "offset")          ? KEY_OFFSET
 		   : slice_is_text(key, "className")       ? KEY_CLASS
@@ -156,7 +158,8 @@ static int on_close(void *arg)
 
 	if (!map->has_segment || !map->has_offset)
 		return search->result >= 0;
-	if (search->is_protobase && search->count > (map->has_class ? 2 : 1))
+	if ((search->is_protobase && search->count > (map->has_class ? 2 : 1)) ||
+	    (search->is_protobase_2 && !map->is_ref))
 		kind = ATOM_POINTER_DATA;
 	if (search->count == 2 && innermost(search)->key == KEY_COLLECTOR &&
 	    uuid_is_zero(&map->pointer.segment))

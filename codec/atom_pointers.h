@@ -24,8 +24,8 @@ enum atom_pointer_kind {
 	ATOM_POINTER_BARE,      /* "@ref", or a map with no other member than "className" */
 	ATOM_POINTER_ANNOTATED, /* a map with other members */
 	/*
-	 * A map that ProtoBase reads as plain data. Its atoms begin with the key "className", and refer
-	 * to others only by direct members that have that key too.
+	 * A map that ProtoBase reads as plain data. The atoms of 0.1.0 begin with the key "className", and refer
+	 * to others only by direct members that have that key too. Those of version 2 have "oid", and use only "@ref".
 	 */
 	ATOM_POINTER_DATA,
 	ATOM_POINTER_MENTION, /* within text */

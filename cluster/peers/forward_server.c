@@ -79,6 +79,9 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 		     const struct request *request)
 {
 	const bool locks = request->kind == REQUEST_LOCK || request->kind == REQUEST_TRY_LOCK;
+	const bool reads_root = request->kind == REQUEST_SYNC &&
+				uuid_is_zero(&request->at.segment) &&
+				request->at.length == REQUEST_SYNC_ROOT;
 	struct answer answer = {.newest = 0};
 
 	mutex_lock(&cluster->lock);
@@ -92,9 +95,9 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 	else if (r == 0 && locks)
 		r = root_lock_take(cluster, locker,
 				   request->kind == REQUEST_LOCK ? LOCK_TURN_MS : 0);
-	else if (r == 0)
+	else if (r == 0 && !reads_root)
 		r = serve_with_store(cluster, request, &answer);
-	if (request->kind == REQUEST_PUBLISH || (r == 0 && locks))
+	if (request->kind == REQUEST_PUBLISH || (r == 0 && (locks || reads_root)))
 		answer.newest = send_newest_root(cluster, link->peer);
 	mutex_unlock(&cluster->lock);
 	if (r == 0 || answer.result.code == 0)

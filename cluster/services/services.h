@@ -17,9 +17,6 @@ uint64_t recorder_await_root(struct cluster *cluster);
 
 /* barrier.c: implements cluster_barrier(). */
 
-/* As the offset of a SYNC of all segments: also commits a point, whatever the durability level. */
-enum { REQUEST_SYNC_POINT = 1 };
-
 void barrier_init(struct cluster *cluster);
 
 /* coordination.c: a running member's use of etcd. */

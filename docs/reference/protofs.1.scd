@@ -1231,6 +1231,8 @@ Segments, atoms and roots have read-only extended attributes:
 :  raw, json, msgpack, small-file, unknown
 |  _user.protofs.store_
 :  on the top directory: the store's UUID
+|  _user.protofs.root_
+:  on _space/_, unlisted: the store's UUID, and then the root's pointer if there is one. In a cluster, it is never older than a root that any member has published
 |  _user.protofs.encrypted_
 :  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 |  _user.protofs.force_owner_

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "codec/root_json.h"
+#include "codec/text.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/visible_roots.h"
@@ -19,6 +20,24 @@ static int root_newest(struct fs_request *request, struct engine_root *ret)
 {
 	int r = space_held_root(request, ret);
 	return r == -ENOENT ? visible_root_current(request, ret) : r;
+}
+
+int space_getxattr(struct fs_request *request, const char *name, struct buf *ret)
+{
+	char text[TEXT_POINTER_LENGTH];
+	struct engine_root root;
+
+	if (strcmp(name, "user.protofs.root") != 0)
+		return -ENODATA;
+	int r = change_await_root(request);
+	if (r == 0)
+		r = xattr_top(request, "user.protofs.store", ret);
+	if (r < 0)
+		return r;
+	r = root_newest(request, &root);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	return buf_printf(ret, " %s", text_pointer(&root.pointer, text));
 }
 
 bool space_holds_root(const struct fs_request *request)

@@ -132,6 +132,9 @@ MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **r
 MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
 				  struct space_text *file, bool like_client);
 
+/* The getxattr of the directory: user.protofs.root, as fs/core/files/xattr.h describes it. */
+MUST_CHECK int space_getxattr(struct fs_request *request, const char *name, struct buf *ret);
+
 /* Whether the kernel may cache the name space_root, because only its own requests change it. */
 bool space_root_is_settled(const struct fs_request *request);
 /*

@@ -387,6 +387,7 @@ static const struct view view_space = {
 	.lookup = space_lookup,
 	.readdir = space_readdir,
 	.fsyncdir = space_fsyncdir,
+	.getxattr = space_getxattr,
 	.create = space_create,
 	.mknod = space_mknod,
 	.unlink = space_unlink,

@@ -28,6 +28,13 @@ enum request_kind {
 	REQUEST_KINDS,
 };
 
+/* As the offset of a REQUEST_SYNC with a zero UUID. */
+enum {
+	REQUEST_SYNC_POINT = 1, /* also commits a point, whatever the durability level */
+	REQUEST_SYNC_ROOT =
+		2, /* commits nothing, and returns when the follower has the newest root */
+};
+
 #define REQUEST_BASE_ANY UINT64_MAX
 
 struct request {

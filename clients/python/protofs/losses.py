@@ -1,4 +1,4 @@
-"""The bytes that were pushed, but lost before a root followed them: the leader changed, or their segment was removed.
+"""The bytes that were pushed, but lost before a root followed them: the leader changed, their segment was removed, or they did not fit.
 
 Their pointers have been handed out, and ProtoBase keeps a pointer in its object. So a root must not be published by a
 thread that has pushed such bytes, and no later atom or root may point at them.
@@ -14,6 +14,7 @@ from typing import Any
 from .errors import ProtofsError
 
 FAILOVER = "it was not yet written when the leader changed"
+NO_SPACE = "there was no space to write it"
 REMOVED = ".protofs/space/{} was removed before the commit"
 
 

@@ -17,6 +17,7 @@ _ERROR_LINE = re.compile(r"(?P<time>\S+)Z (?P<name>[A-Z0-9]+): (?P<text>.*)")
 
 _STORE = "user.protofs.store"  # an extended attribute of a mount's top directory
 _LAYOUT = "user.protofs.layout"  # another one
+_ROOT = "user.protofs.root"  # one of space/
 _VIEWS = ".protofs"
 _FILES_LAYOUT = re.compile(r"\w{8}-\w{4}-81")  # the UUID of a store that was created with --layout files
 DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
@@ -56,12 +57,17 @@ class Mount:
     def _read_store(self, where: str | int) -> str:
         """The UUID of the store that is mounted at WHERE, a path or an open directory."""
         try:
-            return os.getxattr(where, _STORE).decode()
+            store = os.getxattr(where, _STORE).decode()
         except OSError as error:
-            code = error.errno or errno.EIO
+            if (code := error.errno) is None:
+                raise
             if code in (errno.ENODATA, errno.EOPNOTSUPP):
                 code = errno.ENODEV  # a directory, and no store is mounted there
             raise ProtofsError(code, f"cannot use {self.path}", self.path, self._why_unusable(code)) from error
+        if isinstance(where, str) and not os.path.ismount(where):
+            raise ProtofsError(errno.ENODEV, f"cannot use {self.path}", self.path,
+                               f"this is a copy of a mount; run `protofs restore {self.path} STORE`, and mount that")
+        return store
 
     def _why_unusable(self, code: int) -> str:
         if code in DAEMON_ENDED:
@@ -87,19 +93,39 @@ class Mount:
         What is opened through it is in this store and this mount, even if the store is unmounted and
         another one mounted there meanwhile.
         """
-        top = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            store = self._read_store(top)
-            if store != self.store:
-                raise ProtofsError(errno.ESTALE, f"cannot keep using {self.path}", self.path,
-                                   f"another store is mounted there now: {store}, not {self.store}")
-            space = os.open(self._space_from_top, os.O_RDONLY | os.O_DIRECTORY, dir_fd=top)
-        finally:
-            os.close(top)
+        space = self.open_space()
         try:
             yield space
         finally:
             os.close(space)
+
+    def open_space(self) -> int:
+        """The same, which the caller closes."""
+        top = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            self._check_store(self._read_store(top))
+            return os.open(self._space_from_top, os.O_RDONLY | os.O_DIRECTORY, dir_fd=top)
+        finally:
+            os.close(top)
+
+    def _check_store(self, store: str) -> None:
+        if store != self.store:
+            raise ProtofsError(errno.ESTALE, f"cannot keep using {self.path}", self.path,
+                               f"another store is mounted there now: {store}, not {self.store}")
+
+    def read_root(self) -> str:
+        """The root as UUID/OFFSET, or "" if there is none. It is never older than one that any member has published."""
+        with self.explaining("cannot read the root"):
+            try:
+                store, _, pointer = os.getxattr(self.space, _ROOT).decode().partition(" ")
+            except OSError as error:
+                if error.errno not in (errno.ENOENT, errno.ENODATA, errno.EOPNOTSUPP):
+                    raise
+                os.close(self.open_space())  # raises if it is not mounted
+                raise ProtofsError(errno.ENOTSUP, f"cannot use {self.path}", self.path,
+                                   "ProtoBase 2 needs protofs 0.9.0 or later: upgrade it, and mount again") from error
+        self._check_store(store)
+        return pointer
 
     def is_read_only(self) -> bool:
         """Whether it accepts no changes for good, unlike a member of a cluster during a failover."""
@@ -134,8 +160,9 @@ class Mount:
         except ProtofsError:
             raise
         except OSError as error:
-            code = error.errno or errno.EIO
-            raise ProtofsError(code, what, self.path, self._reason(code, began)) from error
+            if error.errno is None:  # from a signal handler
+                raise
+            raise ProtofsError(error.errno, what, self.path, self._reason(error.errno, began)) from error
 
     def _reason(self, code: int, began: float) -> str:
         if code in DAEMON_ENDED:
@@ -143,6 +170,8 @@ class Mount:
         reason = self._logged_reason(code, began)
         if not reason and code == errno.EROFS:
             reason = self._read_only_reason()
+        if not reason and code == errno.EACCES and not os.access(self.space, os.R_OK):
+            reason = self._why_unusable(code)
         if not reason and code == errno.EACCES and not os.access(self.space, os.W_OK):
             owner = os.stat(self.space).st_uid
             reason = f"only user {owner} may write there; `protofs mount -o uid=USER` changes the owner"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
+import io
 import os
 import threading
 import time
@@ -30,7 +31,7 @@ class RootLock:
         self._pid = os.getpid()
         self._thread = threading.RLock()
         self._depth = 0
-        self._held = contextlib.ExitStack()
+        self._file: io.FileIO | None = None
         self._space = -1
 
     @property
@@ -72,32 +73,41 @@ class RootLock:
     def __exit__(self, *_: object) -> None:
         self.release()
 
+    def abandon(self) -> None:
+        """Releases whatever this thread holds of the lock. Repeat it if a signal handler has raised within it."""
+        if self._thread.acquire(blocking=False):
+            self._depth = 0
+            self._drop()
+            with contextlib.suppress(RuntimeError):
+                while True:
+                    self._thread.release()
+
     def _drop(self) -> None:
-        self._space = -1
         # If the daemon has died since, the lock is gone with it, and what was published has been acknowledged.
+        if self._file and not self._file.closed:
+            with contextlib.suppress(OSError), self._file:
+                fcntl.flock(self._file, fcntl.LOCK_UN)  # in a cluster, the release after a close is asynchronous
+        space, self._space = self._space, -1
         with contextlib.suppress(OSError):
-            self._held.close()
+            os.close(space)
 
     def _take(self, deadline: float) -> None:
         began = time.monotonic()
-        with self._mount.explaining("cannot take the root lock"), contextlib.ExitStack() as held:
-            space = held.enter_context(self._mount.opened_space())
-            # O_RDONLY suffices for flock, and also works on a read-only clone. A removed lock file is still the same
-            # lock when it is created again.
-            file = os.open("space_root.lock", os.O_RDONLY | os.O_CREAT, 0o666, dir_fd=space)
-            held.callback(os.close, file)
-            while True:
-                try:
-                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    break
-                except BlockingIOError:
+        try:
+            with self._mount.explaining("cannot take the root lock"):
+                self._space = self._mount.open_space()
+                # O_RDONLY suffices for flock, and also works on a read-only clone. A removed lock file is still the same
+                # lock when it is created again.
+                self._file = io.FileIO(os.open("space_root.lock", os.O_RDONLY | os.O_CREAT, 0o666, dir_fd=self._space))
+                while True:
+                    with contextlib.suppress(BlockingIOError):
+                        return fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     if time.monotonic() > deadline:
-                        raise self._timed_out("another process", deadline - began) from None
+                        raise self._timed_out("another process", deadline - began)
                     time.sleep(_POLL_S)
-            # Unlock explicitly: in a cluster, the release after a close is asynchronous.
-            held.callback(fcntl.flock, file, fcntl.LOCK_UN)
-            self._space = space
-            self._held = held.pop_all()
+        except BaseException:
+            self._drop()
+            raise
 
     def _timed_out(self, who: str, waited_s: float) -> ProtofsError:
         return ProtofsError(errno.ETIMEDOUT, "cannot take the root lock", self._mount.path,

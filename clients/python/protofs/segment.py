@@ -42,6 +42,7 @@ class Segment:
         self._writing = threading.Lock()  # taken first
         self._synced_at = 0.0
         self.failed = False  # the last sync()
+        self.lacked_space = False  # that was why
         self.abandoned = False
 
     @property
@@ -144,9 +145,10 @@ class Segment:
                         durable, pending = self._tail
                         self._tail = (durable + len(data), pending[len(data):])
                     self._synced_at = time.monotonic()
-                    self.failed = False
-                except BaseException:
+                    self.failed = self.lacked_space = False
+                except BaseException as error:
                     self.failed = True
+                    self.lacked_space = getattr(error, "errno", None) in (errno.ENOSPC, errno.EDQUOT)
                     self._close_file()
                     raise
             return self.durable

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from .errors import ProtofsError
-from .losses import FAILOVER, Losses
+from .losses import FAILOVER, NO_SPACE, Losses
 from .mount import Mount
 from .pages import PageCache
 from .segment import Segment
@@ -42,15 +42,24 @@ class Pointer(NamedTuple):
         return {"transaction_id": str(self.segment), "offset": self.offset}
 
     @classmethod
+    def parse(cls, text: str) -> Pointer:
+        segment, offset = text.split("/")
+        return cls(uuid.UUID(segment), int(offset))
+
+    @classmethod
     def of_json(cls, members: dict[str, str | int]) -> Pointer:
         return cls(uuid.UUID(str(members["transaction_id"])), int(members["offset"]))
 
 
 class Space:
     """Thread-safe. Each process that writes has a segment of its own, made when its first bytes are written. So one that
-    only reads works on a read-only mount, too."""
+    only reads works on a read-only mount, too.
 
-    def __init__(self, where: str | os.PathLike[str], cache_size: int) -> None:
+    Bytes that did not fit are written before all later ones if it KEEPS_REFUSED, and are otherwise given up.
+    """
+
+    def __init__(self, where: str | os.PathLike[str], cache_size: int, keeps_refused: bool) -> None:
+        self._keeps_refused = keeps_refused
         self.mount = Mount(where)
         self.losses = Losses(self.mount.path)
         self._pages = PageCache(self.mount.space, cache_size)
@@ -160,7 +169,11 @@ class Space:
 
     def _leave_stuck_segment(self) -> None:
         """Looks for the cause of a failure, so that it does not fail the next commit too."""
-        if self._segment.abandon_if_stuck():
+        if self._segment.lacked_space and not self._keeps_refused:
+            self._segment.abandoned = True
+            self.losses.add(self._segment.id, self._segment.durable, NO_SPACE)
+            self._begin_segment()
+        elif self._segment.abandon_if_stuck():
             self.losses.add(self._segment.id, self._segment.durable, FAILOVER)
             self._begin_segment()
         elif self._segment.failed or self._publication_failed:
@@ -203,10 +216,15 @@ class Space:
             with self._lock:  # now, since a publication that raises may have happened
                 self._unpublished.published({segment: lengths[segment] for segment in others})
         text = json.dumps(root.as_json()).encode()
+
+        def commit() -> None:
+            with self.mount.explaining("cannot publish a root"):
+                _replace_root(space, text)
+
         if root.segment == current.id and root.offset >= current.durable:
-            lengths[current] = current.sync(commit=lambda: _replace_root(space, text))
+            lengths[current] = current.sync(commit)
         else:
-            _replace_root(space, text)
+            commit()
         if exposed:
             self._verify(root)
         with self._lock:
@@ -241,7 +259,8 @@ def _replace_root(space: int, text: bytes) -> None:
         finally:
             os.close(file)
         os.rename(name, "space_root", src_dir_fd=space, dst_dir_fd=space)
-    except BaseException:
-        with contextlib.suppress(OSError):
-            os.unlink(name, dir_fd=space)
+    except BaseException as error:
+        if getattr(error, "errno", None) != errno.EROFS:  # the role has ended, and a second failure would hide the reason
+            with contextlib.suppress(OSError):
+                os.unlink(name, dir_fd=space)
         raise

@@ -43,7 +43,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
     """``ObjectSpace(Storage("/srv/data"))``, where protofs is mounted at /srv/data. A commit is durable when it returns.
 
     Thread-safe; each process opens its own. The arguments are those of ProtoBase's ``FileStorage``. LOCK_TIMEOUT, in seconds,
-    also limits how long a commit waits for a restarted daemon or a new leader. Each error is one of ProtoBase's, and its
+    is also how long an interrupted commit keeps trying to learn its outcome. Each error is one of ProtoBase's, and its
     ``__cause__`` is the ``ProtofsError``.
     """
 
@@ -52,8 +52,10 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def __init__(self, where: str | os.PathLike[str], *, cache_bytes: int = CACHE_SIZE, lock_timeout: float = 30.0,
                  read_only: bool = False) -> None:
         self._lock_timeout = check_lock_timeout(lock_timeout)
+        if type(cache_bytes) is not int or cache_bytes < 0 or type(read_only) is not bool:
+            raise errors.ProtoValidationError("cache_bytes must be a natural number, and read_only a bool")
         try:
-            self._space = Space(where, cache_bytes)
+            self._space = Space(where, cache_bytes, keeps_refused=False)
         except ProtofsError as error:
             raise errors.ProtoValidationError(str(error)) from error
         self._mount = self._space.mount
@@ -64,7 +66,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         self._holder: int | None = None  # the thread in root_lock()
         self._owes_flush = False  # to the holder
         self._versions = {formats.write_version()}  # of the pushed atoms
-        self._last: tuple[Pointer | None, Head] = None, Head()  # a root that was read or published, and its head
+        self._last = "", Head()  # a root that was read or published, and its head
         self.read_root()  # refuses another kind of database
 
     def __enter__(self) -> Self:
@@ -126,24 +128,18 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def read_root(self) -> formats.RootRecord | None:
         self._check_open()
         with self._translating():
-            head = self._read_head(self._space.current_root())
+            head = self._read_head(self._mount.read_root())
         return head.root and formats.RootRecord(head.version, *head.root, head.epoch)
 
     def publish_root(self, ptr: AtomPointer, expected_epoch: int | None, *, version: int | None = None) -> formats.RootRecord:
         self._check_writable()
         if not isinstance(ptr, AtomPointer) or not (expected_epoch is None or type(expected_epoch) is int and expected_epoch >= 0):
             raise errors.ProtoValidationError("a root needs an AtomPointer, and an epoch that is a natural number or None")
-        root = Pointer(ptr.segment, ptr.offset)
-        with contextlib.nullcontext() if self._holder == threading.get_ident() else self.root_lock(), self._translating():
-            base = self._read_head(self._space.current_root())
-            if expected_epoch not in (None, base.epoch):
-                raise errors.ProtoConflictError(f"the root has epoch {base.epoch}, not {expected_epoch}")
-            self._references.check(root)
-            self._read(*root)
-            head = Head(base.epoch + 1, root, formats.root_version(self.written_version, base.version, version or 0))
-            self._commit(head)
-            self._references.end_commit(published=True)
-        return formats.RootRecord(head.version, *root, head.epoch)
+        try:
+            with contextlib.nullcontext() if self._holder == threading.get_ident() else self.root_lock(), self._translating():
+                return self._advance(Pointer(ptr.segment, ptr.offset), expected_epoch, version or 0)
+        except OSError as error:  # from a signal handler, at any point
+            raise errors.ProtoOutcomeUnknownError(f"the commit may or may not have happened: {error!r}") from error
 
     def publish_outcome(self, ptr: AtomPointer, epoch: int) -> bool | None:
         """None until some root has EPOCH, and after `protofs prune` has dropped that root."""
@@ -160,6 +156,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         """Makes the pushed atoms durable, if it can. No commit depends on that."""
         if not self._is_closed:
             self._is_closed = True
+            self._unlock()
             with contextlib.suppress(ProtofsError):
                 self._space.close()
 
@@ -185,15 +182,18 @@ class Storage(SharedStorage):  # type: ignore[misc]
 
     # The root
 
-    def _read_head(self, pointer: Pointer | None) -> Head:
+    def _read_head(self, pointer: str) -> Head:
         last, head = self._last
-        if pointer is None or pointer == last:
+        if pointer in ("", last):
             return head if pointer else Head()
-        payload, _ = self._read(*pointer)
+        payload, _ = self._read(*Pointer.parse(pointer))
         found = Head.decode(payload)
+        if found is None and b"className" in payload:
+            raise errors.ProtoNotSupportedError(
+                f"{self._mount.path} has a database of ProtoBase 0.1.0, which ProtoBase {protobase_version} cannot read")
         if found is None:
-            kind = "a database of ProtoBase 0.1.0" if b"className" in payload else "a root that is not ProtoBase's"
-            raise errors.ProtoNotSupportedError(f"{self._mount.path} has {kind}, which ProtoBase {protobase_version} cannot read")
+            raise errors.ProtoNotSupportedError(f"the root of {self._mount.path} is not ProtoBase's. If it has replaced a database, "
+                                                "`protofs root log` lists the earlier roots, and `protofs root rollback` brings one back")
         if found.version > formats.FORMAT_VERSION:
             raise errors.ProtoNotSupportedError(f"the database in {self._mount.path} has ProtoBase's format {found.version}, but "
                                                 f"ProtoBase {protobase_version} reads only those up to {formats.FORMAT_VERSION}")
@@ -202,7 +202,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
 
     def _find_epoch(self, epoch: int) -> Head | None:
         for pointer in self._space.roots():
-            head = self._read_head(pointer)
+            head = self._read_head(str(pointer))
             if head.epoch <= epoch:
                 return head if head.epoch == epoch else None
         return None
@@ -210,7 +210,18 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def _publish(self, head: Head) -> None:
         pointer = self._space.append_atom(head.encode(), FORMAT_JSON, lambda: self._references.check(head.root) if head.root else None)
         self._space.publish(self._lock.space, pointer)
-        self._last, self._owes_flush = (pointer, head), False
+        self._last, self._owes_flush = (str(pointer), head), False
+
+    def _advance(self, root: Pointer, expected_epoch: int | None, version: int) -> formats.RootRecord:
+        base = self._read_head(self._mount.read_root())
+        if expected_epoch not in (None, base.epoch):
+            raise errors.ProtoConflictError(f"the root has epoch {base.epoch}, not {expected_epoch}")
+        self._references.check(root)
+        self._read(*root)
+        head = Head(base.epoch + 1, root, formats.root_version(self.written_version, base.version, version))
+        self._commit(head)
+        self._references.end_commit(published=True)
+        return formats.RootRecord(head.version, *root, head.epoch)
 
     def _commit(self, head: Head) -> None:
         try:
@@ -229,7 +240,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         while time.monotonic() < deadline:
             with contextlib.suppress(ProtofsError, errors.ProtoUnexpectedError, errors.ProtoCorruptionError):
                 self._lock.renew(deadline)
-                current = self._read_head(self._space.current_root())
+                current = self._read_head(self._mount.read_root())
                 # A root that is visible may not yet be as durable as the mount promises. Its copy waits for that.
                 self._publish(current)
                 if found := self._find_epoch(epoch) if current.epoch >= epoch else Head():
@@ -242,18 +253,27 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def _locked(self, timeout: float) -> Iterator[None]:
         if self._holder == threading.get_ident():
             raise errors.ProtoLockingError("this thread holds the root lock already")
-        with self._translating():
-            self._lock.acquire(timeout)
+        owes_flush = False
         try:
-            self._holder = threading.get_ident()
+            with self._translating():
+                self._lock.acquire(timeout)
+            self._holder, self._owes_flush = threading.get_ident(), False
             yield
+            owes_flush = self._owes_flush
         finally:
-            self._holder = None
-            owes_flush, self._owes_flush = self._owes_flush, False
+            try:
+                self._unlock()
+            except BaseException:  # from a signal handler
+                self._unlock()
+                raise
+        if owes_flush:
+            self.flush()
+
+    def _unlock(self) -> None:
+        if self._holder == threading.get_ident():
             self._references.end_commit(published=False)
-            self._lock.release()
-            if owes_flush:
-                self.flush()
+            self._holder = None
+        self._lock.abandon()
 
     # Errors
 
@@ -269,8 +289,11 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def _translate(self, error: ProtofsError) -> Any:
         if error.errno == errno.ETIMEDOUT:
             return errors.ProtoTimeoutError(str(error))
-        if error.errno == errno.EROFS and self._mount.is_read_only():
-            return refused(errors.ProtoNotSupportedError(str(error)), "store.read_only")
+        if error.errno in (errno.EROFS, errno.ESTALE) and self._mount.is_read_only():
+            return refused(errors.ProtoNotSupportedError(f"cannot commit to {self._mount.path}: it is read-only; see `protofs status`"),
+                           "store.read_only")
+        if error.errno == errno.ENOTSUP:
+            return errors.ProtoNotSupportedError(str(error))
         return errors.ProtoUnexpectedError(str(error))
 
     @contextlib.contextmanager

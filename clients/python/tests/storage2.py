@@ -1,6 +1,7 @@
 """The storage of ProtoBase 2 on a real mount. tests/e2e/atoms/test_protobase2.py runs each test: storage2.py MNT TEST."""
 
 import errno
+import itertools
 import os
 import subprocess
 import sys
@@ -123,6 +124,37 @@ class Tests(unittest.TestCase):
             protofs("gc", MNT, "--atoms", "--compact", "--force")
             self.assertRaisesRegex(errors.ProtoUnexpectedError, "has freed it", self.publish, [ref(freed)])
             self.assertEqual(self.publish(ref(kept)).epoch, 3)
+
+    def test_a_commit_that_does_not_fit_is_given_up(self):
+        first = self.publish("small")
+        protofs("config", "set", MNT, "quota=2M")
+        self.assertRaisesRegex(errors.ProtoUnexpectedError, "quota", self.publish, bytes(3 << 20))
+        protofs("gc", MNT, "--atoms", "--compact", "--force")
+        self.assertEqual(self.publish(ref(first.pointer)).epoch, 2)
+
+    def test_a_signal_handler_may_raise_anywhere(self):
+        """At each point of a commit in turn where Python runs handlers: as a function begins, and after a built-in one."""
+        def interrupt(_frame, event, function):
+            if event in ("call", "c_return") and function is not sys.setprofile and next(points) == nth:
+                raise TimeoutError
+
+        other = self.enterContext(Storage(MNT))
+        for nth in itertools.count():
+            points, before, pointer = itertools.count(), self.publish("before"), self.storage.push_atom({"s": {}})
+            sys.setprofile(interrupt)
+            try:
+                self.storage.publish_root(pointer, None)
+            except errors.ProtoOutcomeUnknownError:
+                pass
+            except TimeoutError:
+                self.assertEqual(other.read_root(), before)
+            finally:
+                sys.setprofile(None)
+            with other.root_lock(5):
+                pass
+            if next(points) <= nth:
+                break
+        self.assertGreater(nth, 100)
 
     def test_a_removed_segment_fails_the_commit(self):
         pointer = self.storage.push_atom({"s": {}})

@@ -43,7 +43,7 @@ class ReasonTest(unittest.TestCase):
 
     def test_the_files_are_somebody_elses(self):
         self.assertEqual(self.failure(errno.EACCES).reason, "")
-        with mock.patch.object(os, "access", lambda *_: False):
+        with mock.patch.object(os, "access", lambda _, mode: mode == os.R_OK):
             self.assertIn(f"only user {os.geteuid()} may write", self.failure(errno.EACCES).reason)
 
     def test_no_store_is_mounted(self):
@@ -105,7 +105,11 @@ class RootLockTest(unittest.TestCase):
             broken.start()
         broken.stop()
         entered = []
-        other = threading.Thread(target=lambda: lock.__enter__() and entered.append(1))
+
+        def enter():
+            with lock:
+                entered.append(1)
+        other = threading.Thread(target=enter)
         other.start()
         other.join()
         self.assertEqual(entered, [1], "another thread gets the lock")

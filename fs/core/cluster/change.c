@@ -236,6 +236,24 @@ static int publish(struct fs_request *request, const struct flock_base *base,
 	return r;
 }
 
+int change_await_root(struct fs_request *request)
+{
+	const struct request forwarded = {.kind = REQUEST_SYNC, .at.length = REQUEST_SYNC_ROOT};
+	const struct fs_cluster *cluster = request->fs->options.cluster;
+
+	if (!cluster)
+		return 0;
+	request_block(request);
+	if (follows(request))
+		return forward(request, &forwarded, nullptr);
+	const struct remote_caller caller = request_caller(request);
+	/* While it may accept changes, no other member can have been elected. */
+	const int r = cluster->admit_change(cluster->arg, &caller, &request->err);
+	if (r == 0)
+		cluster->await_root(cluster->arg);
+	return r;
+}
+
 int change_publish(struct fs_request *request, uint64_t expected,
 		   const struct engine_pointer *pointer, struct slice payload)
 {

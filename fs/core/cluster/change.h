@@ -38,4 +38,7 @@ MUST_CHECK int change_commit(struct fs_request *request, struct engine_segment *
 MUST_CHECK int change_publish(struct fs_request *request, uint64_t expected,
 			      const struct engine_pointer *pointer, struct slice payload);
 
+/* Waits until this member shows every root whose publication has returned on any member. -EROFS no leader answers. */
+MUST_CHECK int change_await_root(struct fs_request *request);
+
 #endif

@@ -161,6 +161,41 @@ def test_commits_on_every_member_survive_faults(tmp_path):
         inject_faults(cluster.members, cluster.leader, restart, tmp_path)
 
 
+def test_each_member_reads_the_newest_commit():
+    program = """
+import sys, protofs
+storages = [protofs.Storage(mnt) for mnt in sys.argv[1:]]
+for number in range(300):
+    writer = storages[number % 3]
+    root = writer.publish_root(writer.push_atom({"s": {}}), number)
+    assert [storage.read_root() for storage in storages] == [root] * 3"""
+    with Cluster() as cluster:
+        run([PYTHON_2, "-c", program, *cluster.members], env=ENVIRONMENT_2)
+
+
+def test_only_the_same_mount_is_read(tmp_path):
+    program = """
+import subprocess, sys, protofs
+storage = protofs.Storage(sys.argv[1])
+subprocess.run(["protofs", "umount", sys.argv[1]], check=True)
+subprocess.run(["protofs", "mount", sys.argv[2], sys.argv[1]], check=True)
+try:
+    storage.read_root()
+finally:
+    subprocess.run(["protofs", "umount", sys.argv[1]], check=True)"""
+    with Store() as store, store.mount() as mnt, Store() as other:
+        model(mnt, 1)
+        run(["cp", "-a", mnt, tmp_path / "copy"])
+        assert "protofs restore" in run([PYTHON_2, "-c", OPEN, tmp_path / "copy"], env=ENVIRONMENT_2, ok=1).err
+        assert "another store is mounted" in run([PYTHON_2, "-c", program, mnt, other], env=ENVIRONMENT_2, ok=1).err
+
+
+def test_an_object_may_resemble_a_pointer():
+    with Store() as store, store.mount() as mnt:
+        publish(mnt, put(mnt, msgpack.packb({"t": 1, "oid": bytes(16), "s": {"transaction_id": str(new_uuid()), "offset": 0}}), "msgpack"))
+        collect(mnt)
+
+
 def test_a_read_only_mount_is_read():
     with Store() as store, store.mount() as mnt:
         model(mnt, 3)

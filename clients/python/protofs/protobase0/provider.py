@@ -55,7 +55,7 @@ class BlockProvider(Space, AbstractBlockProvider):  # type: ignore[misc]
 
     def __init__(self, where: str | os.PathLike[str], *, cache_size: int = CACHE_SIZE,
                  lock_timeout_s: float = LOCK_TIMEOUT_S) -> None:
-        Space.__init__(self, where, cache_size)
+        Space.__init__(self, where, cache_size, keeps_refused=True)
         self._root_lock = GuardedLock(self.mount, lock_timeout_s)
         self.last_root: tuple[Any, int] = None, 0  # see Storage.last_root()
 
