@@ -120,14 +120,15 @@ def loop_device(image: Path) -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def mounted(b: Bench, model: Model = GP3) -> Iterator[Disk]:
+def ext4(programs: Path, scratch: Path, model: Model = GP3) -> Iterator[tuple[Path, Path, int]]:
+    """The mountpoint, the device, and the process of the model."""
     if os.geteuid() != 0:
         raise BenchError("the modelled disk needs root, for a loop device")
-    with mounts.scratch(b.dir) as top, contextlib.ExitStack() as stack:
+    with mounts.scratch(scratch) as top, contextlib.ExitStack() as stack:
         image, point = top / "image", top / "ext4"
         image.touch()
         point.mkdir()
-        pid = stack.enter_context(mounts.mounted([b.bin / "model_disk", image, model.iops, model.mb_per_s], image))
+        pid = stack.enter_context(mounts.mounted([programs / "model_disk", image, model.iops, model.mb_per_s], image))
         try:
             os.sched_setscheduler(pid, os.SCHED_FIFO, os.sched_param(1))
         except PermissionError:
@@ -136,4 +137,10 @@ def mounted(b: Bench, model: Model = GP3) -> Iterator[Disk]:
         mounts.run("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", device)
         mounts.run("mount", "-t", "ext4", device, point)
         stack.callback(mounts.run, "umount", "--lazy", point)
+        yield point, device, pid
+
+
+@contextlib.contextmanager
+def mounted(b: Bench, model: Model = GP3) -> Iterator[Disk]:
+    with ext4(b.bin, b.dir, model) as (point, device, pid):
         yield Disk(dataclasses.replace(b, dir=point), device, pid)

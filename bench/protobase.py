@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import model_disk
+
 CHECKOUT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(CHECKOUT / "tests/e2e/lib"))
 
@@ -121,14 +123,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--dir", default=str(CHECKOUT / "build/bench-tmp"), help="on the disk to measure")
+    parser.add_argument("--gp3", action="store_true", help="measure on a model of an EBS gp3 volume instead; needs root")
     options = parser.parse_args()
     if "PROTO_DB" not in os.environ:
         parser.error("set PROTO_DB to a checkout of ProtoBase 2, and PROTO_DB_PYTHON to a Python that runs it")
     os.makedirs(options.dir, exist_ok=True)
-    os.environ["PROTOFS_TEST_DIR"] = os.path.abspath(options.dir)
+    directory = Path(options.dir).absolute()
     print(f"{'a second':<34} {'protofs':>8} {'ProtoBase':>10} {'ratio':>6}  of the rounds")
     for group in one_machine, three_members:
         with contextlib.ExitStack() as stack:
+            disk = stack.enter_context(model_disk.ext4(CHECKOUT / "build/release/bin", directory))[0] if options.gp3 else directory
+            os.environ["PROTOFS_TEST_DIR"] = str(disk)
             group(stack, options.rounds)
 
 

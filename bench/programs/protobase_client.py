@@ -30,7 +30,7 @@ class Client:
 
     def join(self, node: int, ports: list[int], path: str) -> None:
         """ProtoBase's own cluster, with the settings of its own benchmarks."""
-        peers = [(f"n{number}", "127.0.0.1", port) for number, port in enumerate(ports) if number != node]
+        peers = [(f"n{number}", "127.0.0.1", port) for number, port in enumerate(ports)]
         coordinator = proto_db.ClusterCoordinator(f"n{node}", peers, transport=self.transport, **COORDINATOR_KW)
         coordinator.__enter__()
         storage = proto_db.TieredStorage(f"{path}/{node}", DirObjectStore(f"{path}/bucket"))

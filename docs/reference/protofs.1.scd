@@ -1217,7 +1217,7 @@ The unlisted directories _<offset>.d_, _roots/<seq>.d_ and _roots/current.d_ sho
 lists are directories, scalars are files (_value_ at the top), and a map of _transaction_id_ and _offset_ is a link to that atom.
 Slash, percent, NUL and leading dots in keys are %-escaped; the empty key is _%_, and an overlong one ends in a hash.
 
-Segments, atoms and roots have read-only extended attributes:
+Segments, atoms and roots have extended attributes, which are read-only unless the table says otherwise:
 
 |[ _user.protofs.pointer_
 :< _<uuid>/<offset>_, or a segment's UUID
@@ -1232,7 +1232,9 @@ Segments, atoms and roots have read-only extended attributes:
 |  _user.protofs.store_
 :  on the top directory: the store's UUID
 |  _user.protofs.root_
-:  on _space/_, unlisted: the store's UUID, and then the root's pointer if there is one. In a cluster, it is never older than a root that any member has published
+:  on _space/_, unlisted: the store's UUID and, if there is a root, its pointer and the number of the oldest root. In a cluster, it is never older than a root that any member has published
+|  _user.protofs.swap_root_
+:  on _space/space_root.lock_, write-only: the value "_NEW_ _OLD_" publishes the pointer _NEW_ if the root is _OLD_, and "_NEW_" does if there is no root. Otherwise it fails with ENOLCK
 |  _user.protofs.encrypted_
 :  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 |  _user.protofs.force_owner_

@@ -5,14 +5,19 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 
+#include "fs/core/files/xattr.h"
+#include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 
 static int lock_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_file(request->fs, &ret->attr, request->id, 0644, 0, fs_started_ns(request->fs));
-	ret->attr_timeout = FS_FOREVER;
+	/* Whoever may replace space_root may swap the root. */
+	const mode_t mode = 0644 | (view_access_mode(request, NODE_SPACE, 0) & 0022);
+	attr_file(request->fs, &ret->attr, request->id, mode, 0, fs_started_ns(request->fs));
+	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
 
@@ -23,6 +28,15 @@ static int lock_setattr(struct fs_request *request, const uint64_t *handle,
 	if ((setting->valid & SET_SIZE) && setting->attr.st_size != 0)
 		return -EPERM;
 	return lock_getattr(request, handle, ret);
+}
+
+/* It is here because setxattr(2) locks its inode, and invalidating space_root needs that of space/. */
+static int lock_setxattr(struct fs_request *request, const char *name, const void *value,
+			 size_t size, int)
+{
+	if (strcmp(name, "user.protofs.swap_root") == 0)
+		return space_root_swap(request, (struct slice){.data = value, .size = size});
+	return xattr_is_ours(name) ? 0 : -ENOTSUP;
 }
 
 static int lock_read(struct fs_request *request, uint64_t handle, int flags, void *data,
@@ -65,6 +79,7 @@ const struct view view_space_lock = {
 	.name = ".protofs/space/space_root.lock",
 	.getattr = lock_getattr,
 	.setattr = lock_setattr,
+	.setxattr = lock_setxattr,
 	.open = lock_open,
 	.read = lock_read,
 	.any_member = true,

@@ -3,8 +3,10 @@
  * cache stay valid. Each lookup resolves the name to the newest root.
  */
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
+#include "codec/atom_pointers.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "fs/core/cluster/change.h"
@@ -26,6 +28,7 @@ int space_getxattr(struct fs_request *request, const char *name, struct buf *ret
 {
 	char text[TEXT_POINTER_LENGTH];
 	struct engine_root root;
+	uint64_t oldest, newest;
 
 	if (strcmp(name, "user.protofs.root") != 0)
 		return -ENODATA;
@@ -37,7 +40,8 @@ int space_getxattr(struct fs_request *request, const char *name, struct buf *ret
 	r = root_newest(request, &root);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	return buf_printf(ret, " %s", text_pointer(&root.pointer, text));
+	visible_root_range(request, &oldest, &newest);
+	return buf_printf(ret, " %s %" PRIu64, text_pointer(&root.pointer, text), oldest);
 }
 
 bool space_holds_root(const struct fs_request *request)
@@ -196,8 +200,8 @@ static int parse_pointer(struct slice text, struct engine_pointer *ret, struct r
 	return r;
 }
 
-int space_root_publish(struct fs_request *request, struct slice text, struct space_text *file,
-		       bool like_client)
+static int publish(struct fs_request *request, uint64_t expected, struct slice text,
+		   struct space_text *file, bool like_client)
 {
 	struct engine_pointer pointer;
 
@@ -209,9 +213,8 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 		return comes;
 	/* Earlier writes, synced or not, must be durable before the root is. */
 	r = space_commit_files(request);
-	/* rename(2) carries no expected value. The root lock serializes the clients. */
 	if (r == 0)
-		r = change_publish(request, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
+		r = change_publish(request, expected, &pointer, text);
 	if (r < 0)
 		return r;
 	const bool hidden = r == 1 && comes == 1;
@@ -223,6 +226,55 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 	else if (file)
 		root_show(space_of(request), file);
 	return 0;
+}
+
+int space_root_publish(struct fs_request *request, struct slice text, struct space_text *file,
+		       bool like_client)
+{
+	/* rename(2) carries no expected value. The root lock serializes the clients. */
+	return publish(request, ENGINE_ROOT_EXPECT_ANY, text, file, like_client);
+}
+
+/* Parses "NEW OLD", or "NEW" alone, which leaves *RET_OLD as it is. */
+static int parse_swap(struct slice value, struct engine_pointer *ret_new,
+		      struct engine_pointer *ret_old)
+{
+	char text[2 * TEXT_POINTER_LENGTH] = {};
+
+	if (value.size == 0 || value.size >= sizeof(text) || memchr(value.data, 0, value.size))
+		return -EINVAL;
+	memcpy(text, value.data, value.size);
+	char *old = text;
+	const int r = text_parse_pointer(strsep(&old, " "), ret_new);
+	return r == 0 && old ? text_parse_pointer(old, ret_old) : r;
+}
+
+int space_root_swap(struct fs_request *request, struct slice value)
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
+	struct engine_pointer pointer, old = {};
+	struct engine_root root;
+
+	if (parse_swap(value, &pointer, &old) < 0)
+		return reterr_set(&request->err, -EINVAL,
+				  "user.protofs.swap_root takes the new pointer and the old one");
+	request_block_unrepeatable(request);
+	int r = visible_root_current(request, &root);
+	if (r == -ENOENT) {
+		root = (struct engine_root){};
+		r = 0;
+	}
+	if (r == 0)
+		r = pointer_equal(&root.pointer, &old) ? root_json_print(&pointer, &text) : -ESTALE;
+	if (r == 0) {
+		r = publish(request, root.seq, buf_slice(&text), nullptr, true);
+		space_touch(space_of(request));
+		space_root_changed(request);
+	}
+	if (r != -ESTALE)
+		return r;
+	request->err.code = 0;
+	return reterr_set(&request->err, -ENOLCK, "another root has been published meanwhile");
 }
 
 static bool root_is_shown(struct space_text *file)

@@ -131,6 +131,8 @@ MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **r
  */
 MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
 				  struct space_text *file, bool like_client);
+/* Sets user.protofs.swap_root, as fs/core/files/xattr.h describes it. -ENOLCK the root is another. */
+MUST_CHECK int space_root_swap(struct fs_request *request, struct slice value);
 
 /* The getxattr of the directory: user.protofs.root, as fs/core/files/xattr.h describes it. */
 MUST_CHECK int space_getxattr(struct fs_request *request, const char *name, struct buf *ret);

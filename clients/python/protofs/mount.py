@@ -113,11 +113,14 @@ class Mount:
             raise ProtofsError(errno.ESTALE, f"cannot keep using {self.path}", self.path,
                                f"another store is mounted there now: {store}, not {self.store}")
 
-    def read_root(self) -> str:
-        """The root as UUID/OFFSET, or "" if there is none. It is never older than one that any member has published."""
+    def read_root(self) -> tuple[str, int]:
+        """The root as UUID/OFFSET, and the number of the oldest root; ("", 0) if there is none.
+
+        It is never older than one that any member has published.
+        """
         with self.explaining("cannot read the root"):
             try:
-                store, _, pointer = os.getxattr(self.space, _ROOT).decode().partition(" ")
+                store, *root = os.getxattr(self.space, _ROOT).decode().split()
             except OSError as error:
                 if error.errno not in (errno.ENOENT, errno.ENODATA, errno.EOPNOTSUPP):
                     raise
@@ -125,7 +128,7 @@ class Mount:
                 raise ProtofsError(errno.ENOTSUP, f"cannot use {self.path}", self.path,
                                    "ProtoBase 2 needs protofs 0.9.0 or later: upgrade it, and mount again") from error
         self._check_store(store)
-        return pointer
+        return (root[0], int(root[1])) if root else ("", 0)
 
     def is_read_only(self) -> bool:
         """Whether it accepts no changes for good, unlike a member of a cluster during a failover."""

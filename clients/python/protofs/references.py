@@ -59,6 +59,12 @@ class ReferenceCheck:
                                    "`protofs gc` has freed it; repeat the work in a new transaction, with objects that it has read")
             self._found.add(pointer)
 
+    def note_oldest_root(self, number: int) -> None:
+        """Saves this commit the question whether roots were pruned."""
+        if number > self._first_root:
+            self._is_pruned = True
+        self._is_stale = False
+
     def end_commit(self, published: bool) -> None:
         found, self._found, self._is_stale = self._found, set(), True
         if published:

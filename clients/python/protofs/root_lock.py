@@ -23,9 +23,10 @@ _POLL_S = 0.002
 
 
 class RootLock:
-    """A reentrant context manager."""
+    """A reentrant context manager. If it KEEPS_SPACE, that directory stays open until close(), which makes locking faster."""
 
-    def __init__(self, mount: Mount, timeout_s: float) -> None:
+    def __init__(self, mount: Mount, timeout_s: float, keeps_space: bool = False) -> None:
+        self._keeps_space = keeps_space
         self._mount = mount
         self._timeout_s = timeout_s
         self._pid = os.getpid()
@@ -64,7 +65,18 @@ class RootLock:
     def renew(self, deadline: float) -> None:
         """For the holder: takes the lock anew from the mount, which a restart or a failover may have made necessary."""
         self._drop()
+        self._close_space()
         self._take(deadline)
+
+    def swap_root(self, new: str, old: str) -> None:
+        """For the holder: publishes the pointer NEW if the root is OLD, or if there is none and OLD is empty."""
+        assert self._file
+        os.setxattr(self._file.fileno(), "user.protofs.swap_root", f"{new} {old}".strip().encode())
+
+    def close(self) -> None:
+        """If another thread holds the lock, its release does this."""
+        self._keeps_space = False
+        self.abandon()
 
     def __enter__(self) -> Self:
         self.acquire(self._timeout_s)
@@ -87,6 +99,10 @@ class RootLock:
         if self._file and not self._file.closed:
             with contextlib.suppress(OSError), self._file:
                 fcntl.flock(self._file, fcntl.LOCK_UN)  # in a cluster, the release after a close is asynchronous
+        if not self._keeps_space:
+            self._close_space()
+
+    def _close_space(self) -> None:
         space, self._space = self._space, -1
         with contextlib.suppress(OSError):
             os.close(space)
@@ -95,10 +111,7 @@ class RootLock:
         began = time.monotonic()
         try:
             with self._mount.explaining("cannot take the root lock"):
-                self._space = self._mount.open_space()
-                # O_RDONLY suffices for flock, and also works on a read-only clone. A removed lock file is still the same
-                # lock when it is created again.
-                self._file = io.FileIO(os.open("space_root.lock", os.O_RDONLY | os.O_CREAT, 0o666, dir_fd=self._space))
+                self._file = self._open()
                 while True:
                     with contextlib.suppress(BlockingIOError):
                         return fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -108,6 +121,20 @@ class RootLock:
         except BaseException:
             self._drop()
             raise
+
+    def _open(self) -> io.FileIO:
+        # O_RDONLY suffices for flock, and also works on a read-only clone. A removed lock file is still the same
+        # lock when it is created again.
+        was_open = self._space >= 0
+        if not was_open:
+            self._space = self._mount.open_space()
+        try:
+            return io.FileIO(os.open("space_root.lock", os.O_RDONLY | os.O_CREAT, 0o666, dir_fd=self._space))
+        except OSError as error:
+            if not was_open or error.errno is None:
+                raise
+        self._close_space()  # it may be from before a restart of the daemon
+        return self._open()
 
     def _timed_out(self, who: str, waited_s: float) -> ProtofsError:
         return ProtofsError(errno.ETIMEDOUT, "cannot take the root lock", self._mount.path,

@@ -147,11 +147,14 @@ class Space:
                     return
                 yield Pointer.of_json(json.loads(text))
 
-    def publish(self, space: int, root: Pointer) -> None:
-        """Makes ROOT the root, durably and with all that was appended before. SPACE is that of the root lock."""
+    def publish(self, space: int, root: Pointer, swap: Callable[[], None] | None = None) -> None:
+        """Makes ROOT the root, durably and with all that was appended before. SPACE is that of the root lock.
+
+        SWAP, if given, does that instead of a rename of space_root.
+        """
         with self.mount.explaining("cannot publish a root"):
             try:
-                self._publish(space, root)
+                self._publish(space, root, swap or (lambda: _replace_root(space, json.dumps(root.as_json()).encode())))
             except OSError:
                 self._publication_failed = True
                 raise
@@ -199,7 +202,7 @@ class Space:
             self._check_pushed()
             self.losses.check(*root)
 
-    def _publish(self, space: int, root: Pointer) -> None:
+    def _publish(self, space: int, root: Pointer, swap: Callable[[], None]) -> None:
         """Publishes ROOT if all segments that it may need are there; see unpublished.py."""
         with self._lock:
             self._check_pushed()
@@ -215,11 +218,10 @@ class Space:
         if others and not exposed:
             with self._lock:  # now, since a publication that raises may have happened
                 self._unpublished.published({segment: lengths[segment] for segment in others})
-        text = json.dumps(root.as_json()).encode()
 
         def commit() -> None:
             with self.mount.explaining("cannot publish a root"):
-                _replace_root(space, text)
+                swap()
 
         if root.segment == current.id and root.offset >= current.durable:
             lengths[current] = current.sync(commit)

@@ -62,9 +62,10 @@ class Storage(SharedStorage):  # type: ignore[misc]
         self._is_read_only = read_only
         self._is_closed = False
         self._references = ReferenceCheck(self._space)
-        self._lock = RootLock(self._mount, lock_timeout)
+        self._lock = RootLock(self._mount, lock_timeout, keeps_space=True)
         self._holder: int | None = None  # the thread in root_lock()
         self._owes_flush = False  # to the holder
+        self._base: str | None = None  # the root that the holder has seen last
         self._versions = {formats.write_version()}  # of the pushed atoms
         self._last = "", Head()  # a root that was read or published, and its head
         self.read_root()  # refuses another kind of database
@@ -128,7 +129,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def read_root(self) -> formats.RootRecord | None:
         self._check_open()
         with self._translating():
-            head = self._read_head(self._mount.read_root())
+            head = self._read_head(self._fetch_root())
         return head.root and formats.RootRecord(head.version, *head.root, head.epoch)
 
     def publish_root(self, ptr: AtomPointer, expected_epoch: int | None, *, version: int | None = None) -> formats.RootRecord:
@@ -157,6 +158,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         if not self._is_closed:
             self._is_closed = True
             self._unlock()
+            self._lock.close()
             with contextlib.suppress(ProtofsError):
                 self._space.close()
 
@@ -181,6 +183,13 @@ class Storage(SharedStorage):  # type: ignore[misc]
                 raise errors.ProtoCorruptionError(str(error)) from error  # it is still mounted
 
     # The root
+
+    def _fetch_root(self) -> str:
+        pointer, oldest = self._mount.read_root()
+        self._references.note_oldest_root(oldest)
+        if self._holder == threading.get_ident():
+            self._base = pointer
+        return pointer
 
     def _read_head(self, pointer: str) -> Head:
         last, head = self._last
@@ -209,11 +218,12 @@ class Storage(SharedStorage):  # type: ignore[misc]
 
     def _publish(self, head: Head) -> None:
         pointer = self._space.append_atom(head.encode(), FORMAT_JSON, lambda: self._references.check(head.root) if head.root else None)
-        self._space.publish(self._lock.space, pointer)
-        self._last, self._owes_flush = (str(pointer), head), False
+        new, old, self._base = str(pointer), self._base or "", None
+        self._space.publish(self._lock.space, pointer, lambda: self._lock.swap_root(new, old))
+        self._last, self._owes_flush = (new, head), False
 
     def _advance(self, root: Pointer, expected_epoch: int | None, version: int) -> formats.RootRecord:
-        base = self._read_head(self._mount.read_root())
+        base = self._read_head(self._fetch_root() if self._base is None else self._base)
         if expected_epoch not in (None, base.epoch):
             raise errors.ProtoConflictError(f"the root has epoch {base.epoch}, not {expected_epoch}")
         self._references.check(root)
@@ -240,7 +250,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         while time.monotonic() < deadline:
             with contextlib.suppress(ProtofsError, errors.ProtoUnexpectedError, errors.ProtoCorruptionError):
                 self._lock.renew(deadline)
-                current = self._read_head(self._mount.read_root())
+                current = self._read_head(self._fetch_root())
                 # A root that is visible may not yet be as durable as the mount promises. Its copy waits for that.
                 self._publish(current)
                 if found := self._find_epoch(epoch) if current.epoch >= epoch else Head():
@@ -257,7 +267,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         try:
             with self._translating():
                 self._lock.acquire(timeout)
-            self._holder, self._owes_flush = threading.get_ident(), False
+            self._holder, self._owes_flush, self._base = threading.get_ident(), False, None
             yield
             owes_flush = self._owes_flush
         finally:

@@ -2,6 +2,7 @@
 
 import errno
 import itertools
+import json
 import os
 import subprocess
 import sys
@@ -34,15 +35,15 @@ class Tests(unittest.TestCase):
         storage = storage or self.storage
         return storage.publish_root(storage.push_atom({"s": {"value": value}}), None)
 
-    def failing_rename(self, code, happens, meanwhile=lambda: None):
-        """The next rename fails with CODE, after it has taken effect if it HAPPENS."""
-        def rename(*args, real=os.rename, **kwargs):
+    def failing_swap(self, code, happens, meanwhile=lambda: None):
+        """The next swap of the root fails with CODE, after it has taken effect if it HAPPENS."""
+        def swap(*args, real=os.setxattr, **kwargs):
             patch.stop()
             if happens:
                 real(*args, **kwargs)
             meanwhile()
             raise OSError(code, os.strerror(code))
-        patch = mock.patch.object(os, "rename", rename)
+        patch = mock.patch.object(os, "setxattr", swap)
         patch.start()
 
     def test_atoms_and_blobs(self):
@@ -93,25 +94,25 @@ class Tests(unittest.TestCase):
         self.assertEqual((waited, other.get_blob(pointer)), ([other, self.storage], b"flushed at the release"))
 
     def test_uncertain_outcomes_are_settled(self):
-        self.failing_rename(errno.ENOTCONN, happens=False)
+        self.failing_swap(errno.ENOTCONN, happens=False)
         self.assertRaisesRegex(errors.ProtoConflictError, "nothing was committed", self.publish, 0)
         self.assertIsNone(self.storage.read_root())
-        self.failing_rename(errno.EIO, happens=True)
+        self.failing_swap(errno.EIO, happens=True)
         self.assertEqual(self.publish(1), self.storage.read_root())
 
         def lose_lock_to_another():
             self.storage._lock._drop()
             self.publish("another", self.enterContext(Storage(MNT)))
-        self.failing_rename(errno.ENOTCONN, happens=True, meanwhile=lose_lock_to_another)
+        self.failing_swap(errno.ENOTCONN, happens=True, meanwhile=lose_lock_to_another)
         self.assertEqual((self.publish(2).epoch, self.storage.read_root().epoch), (2, 3))
-        self.failing_rename(errno.ENOTCONN, happens=False, meanwhile=lose_lock_to_another)
+        self.failing_swap(errno.ENOTCONN, happens=False, meanwhile=lose_lock_to_another)
         self.assertRaises(errors.ProtoConflictError, self.publish, 4)
 
-        self.failing_rename(errno.ENOSPC, happens=False)
+        self.failing_swap(errno.ENOSPC, happens=False)
         with self.assertRaisesRegex(errors.ProtoUnexpectedError, "No space left") as caught:
             self.publish(5)
         self.assertNotIsInstance(caught.exception, errors.ProtoOutcomeUnknownError)
-        with mock.patch.object(os, "rename", side_effect=OSError(errno.ENOTCONN, "")):
+        with mock.patch.object(os, "setxattr", side_effect=OSError(errno.ENOTCONN, "")):
             self.assertRaises(errors.ProtoOutcomeUnknownError, self.publish, 5, self.enterContext(Storage(MNT, lock_timeout=0.2)))
         self.assertEqual(self.publish(5).epoch, 5)
 
@@ -155,6 +156,36 @@ class Tests(unittest.TestCase):
             if next(points) <= nth:
                 break
         self.assertGreater(nth, 100)
+
+    def test_a_rollback_is_not_overwritten(self):
+        """It takes no lock."""
+        first = self.publish("first")
+        number = os.readlink(f"{MNT}/.protofs/roots/current")
+        second, pointer = self.publish("second"), self.storage.push_atom({"s": {}})
+        with self.storage.root_lock():
+            self.assertEqual(self.storage.read_root(), second)
+            os.symlink(number, f"{MNT}/.protofs/roots/new")
+            os.rename(f"{MNT}/.protofs/roots/new", f"{MNT}/.protofs/roots/current")
+            self.assertRaises(errors.ProtoConflictError, self.storage.publish_root, pointer, second.epoch)
+        self.assertEqual(self.storage.read_root(), first)
+
+    def test_space_root_shows_a_commit_at_once(self):
+        for text in "ab":
+            self.publish(text)
+            with open(f"{MNT}/.protofs/space/space_root", encoding="ascii") as file:
+                shown = "{transaction_id}/{offset}".format(**json.load(file))
+            self.assertEqual(shown, os.getxattr(f"{MNT}/.protofs/space", "user.protofs.root").decode().split()[1])
+
+    def test_a_wrong_swap_is_refused(self):
+        root = self.publish("kept")
+        now = os.getxattr(f"{MNT}/.protofs/space", "user.protofs.root").split()[1]
+        for value, code in ((b"", errno.EINVAL), (b"x" * 200, errno.EINVAL), (now + b" ", errno.EINVAL), (now + b"\0", errno.EINVAL),
+                            (now, errno.ENOLCK), (b"%s %s1" % (now, now), errno.ENOLCK),
+                            (f"{uuid.uuid4()}/0 ".encode() + now, errno.ENODATA)):
+            with self.subTest(value), self.storage.root_lock(), self.assertRaises(OSError) as caught:
+                os.setxattr(f"{MNT}/.protofs/space/space_root.lock", "user.protofs.swap_root", value)
+            self.assertEqual(caught.exception.errno, code, value)
+        self.assertEqual(self.storage.read_root(), root)
 
     def test_a_removed_segment_fails_the_commit(self):
         pointer = self.storage.push_atom({"s": {}})

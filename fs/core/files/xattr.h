@@ -13,8 +13,9 @@
  *   user.protofs.store    the top directory: the UUID of the store
  *
  *   user.protofs.files.FROM-TO  segments: which ordinary files have bytes there (not listed)
- *   user.protofs.root           space/: the store's UUID and, if there is a root, a space and its pointer. In a
- *                               cluster it waits for the newest root of any member (not listed)
+ *   user.protofs.root           space/: the store's UUID and, if there is a root, its pointer and the number of
+ *                               the oldest root. In a cluster it waits for the newest root of any member (not listed)
+ *   user.protofs.swap_root      space_root.lock: setting it to "NEW OLD" publishes NEW if the root is OLD (write-only)
  *   user.protofs.appended       records: 1 if a program has the name open for appending, else 0 (not listed)
  *   user.protofs.used_by        ordinary files, with writers=any: see locks_find_user() (not listed)
  *   user.protofs.shared_locks   the top directory: 1 if locks on regular files exclude all members
