@@ -5,6 +5,7 @@ import argparse
 import contextlib
 import json
 import os
+import signal
 import statistics
 import subprocess
 import sys
@@ -132,7 +133,10 @@ def main() -> None:
     print(f"{'a second':<34} {'protofs':>8} {'ProtoBase':>10} {'ratio':>6}  of the rounds")
     for group in one_machine, three_members:
         with contextlib.ExitStack() as stack:
-            disk = stack.enter_context(model_disk.ext4(CHECKOUT / "build/release/bin", directory))[0] if options.gp3 else directory
+            disk = directory
+            if options.gp3:
+                disk, _, model = stack.enter_context(model_disk.ext4(CHECKOUT / "build/release/bin", directory))
+                os.kill(model, signal.SIGUSR2)  # turns its delays on
             os.environ["PROTOFS_TEST_DIR"] = str(disk)
             group(stack, options.rounds)
 

@@ -5,7 +5,7 @@ main() {
 	need build bench
 	link_mtab
 	[[ ! " $* " =~ \ (cloud[-a-z]*|files|bucket|distant)\  ]] || need ceph
-	[[ ! " $* " =~ \ (--ext4|gp3[-a-z]*|iops|user)\  ]] || need loop
+	[[ ! " $* " =~ \ (--ext4|--gp3|gp3[-a-z]*|iops|user)\  ]] || need loop
 	[[ " $* " != *" nfs "* ]] || need nfs python
 	[[ " $* " != *" cold"* ]] || need rclone python
 	[[ " $* " != *" scale"* ]] || need python
