@@ -268,7 +268,6 @@ int space_root_swap(struct fs_request *request, struct slice value)
 		r = pointer_equal(&root.pointer, &old) ? root_json_print(&pointer, &text) : -ESTALE;
 	if (r == 0) {
 		r = publish(request, root.seq, buf_slice(&text), nullptr, true);
-		space_touch(space_of(request));
 		space_root_changed(request);
 	}
 	if (r != -ESTALE)
