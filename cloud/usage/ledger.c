@@ -17,7 +17,8 @@ struct note {
 	struct hash_link link; /* must be first */
 	struct hash key;
 	uint64_t size;
-	bool doubtful; /* it is unknown whether the object exists */
+	bool doubtful;   /* it is unknown whether the object exists */
+	bool awaits_put; /* whose result will settle that */
 };
 
 static void drop(struct hash_table *table, struct hash_link *link)
@@ -212,14 +213,23 @@ void ledger_counted(struct ledger *ledger)
 
 /* ---- Requests ---- */
 
+static void set_awaits_put(struct ledger *ledger, const char *key, bool awaits)
+{
+	struct note *note = find_note(ledger, key);
+	if (note)
+		note->awaits_put = awaits;
+}
+
 void ledger_before_put(struct ledger *ledger, const char *key)
 {
 	if (!census_passed(ledger, key))
 		add_doubt(ledger, key);
+	set_awaits_put(ledger, key, true);
 }
 
 void ledger_after_put(struct ledger *ledger, const char *key, uint64_t size, int r)
 {
+	set_awaits_put(ledger, key, false);
 	if (r < 0 && r != -EEXIST)
 		add_doubt(ledger, key);
 	else if (!update_note(ledger, key, size, false) && r == 0)
@@ -229,7 +239,7 @@ void ledger_after_put(struct ledger *ledger, const char *key, uint64_t size, int
 void ledger_found(struct ledger *ledger, const char *key, uint64_t size)
 {
 	const struct note *note = find_note(ledger, key);
-	if (note && note->doubtful)
+	if (note && note->doubtful && !note->awaits_put)
 		(void)update_note(ledger, key, size, false);
 }
 

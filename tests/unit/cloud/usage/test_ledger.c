@@ -61,6 +61,8 @@ static void finish_put(struct model *m, unsigned i)
 {
 	const unsigned how = chance(m, 3);
 
+	if (chance(m, 2)) /* a HEAD may overtake the reply */
+		ledger_found(&m->ledger, key_of(m, i), size_of(i));
 	ledger_after_put(&m->ledger, key_of(m, i), size_of(i), how == 0 ? 0 : -ETIMEDOUT);
 	restart(m);
 	if (how == 1)
