@@ -64,12 +64,13 @@ static void finish_put(struct model *m, unsigned i)
 	if (chance(m, 2)) /* a HEAD may overtake the reply */
 		ledger_found(&m->ledger, key_of(m, i), size_of(i));
 	ledger_after_put(&m->ledger, key_of(m, i), size_of(i), how == 0 ? 0 : -ETIMEDOUT);
-	restart(m);
+	m->putting[i] = false;
+	if (!memchr(m->putting, 1, OBJECTS)) /* a clean stop awaits every reply */
+		restart(m);
 	if (how == 1)
 		ledger_after_put(&m->ledger, key_of(m, i), size_of(i), -EEXIST);
 	if (how == 2)
 		ledger_found(&m->ledger, key_of(m, i), size_of(i));
-	m->putting[i] = false;
 }
 
 static void change(struct model *m, unsigned i)
