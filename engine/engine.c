@@ -517,7 +517,8 @@ static int mark_clean(struct engine *e, struct reterr *err)
 		reserve_restore(e);
 	}
 	/* A root whose publication has failed must not return unannounced. */
-	if (r == -ENOSPC && root_log_leave_failed(e->root_log) == 0)
+	if (r == -ENOSPC &&
+	    (!root_log_has_failed(e->root_log) || root_log_leave_failed(e->root_log) == 0))
 		return 0;
 	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }

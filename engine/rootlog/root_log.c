@@ -85,7 +85,7 @@ void root_log_done(struct root_log *log, int result)
 	if (result == 0)
 		log->last = log->pending;
 	else
-		log->poisoned = true;
+		log->poisoned = log->has_failed = true;
 	mutex_unlock(&log->lock);
 }
 
@@ -94,6 +94,11 @@ void root_log_distrust_file(struct root_log *log)
 	mutex_lock(&log->lock);
 	log->poisoned = true;
 	mutex_unlock(&log->lock);
+}
+
+bool root_log_has_failed(const struct root_log *log)
+{
+	return log->has_failed;
 }
 
 int root_log_leave_failed(struct root_log *log)

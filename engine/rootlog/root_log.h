@@ -118,6 +118,8 @@ void root_log_distrust_file(struct root_log *log);
  * retries.
  */
 MUST_CHECK int root_log_leave_failed(struct root_log *log);
+/* Whether a publication has failed in the current file. Needs the publish lock. */
+bool root_log_has_failed(const struct root_log *log);
 
 /* Reads a record. -ENOENT pruned, unpublished or lost; -EBADMSG corrupt; the disk's errors. */
 MUST_CHECK int root_log_get(struct root_log *log, uint64_t seq, struct root_record *ret);

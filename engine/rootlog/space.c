@@ -191,7 +191,7 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 	if (r == 0) {
 		log->ready = ready;
 		log->generation++;
-		log->poisoned = false;
+		log->poisoned = log->has_failed = false;
 		log->block_seq = seq;
 		memset(log->block, 0, DISK_BLOCK_SIZE);
 	}

@@ -45,6 +45,7 @@ struct root_log {
 	uint64_t ready;             /* allocated size of the current file */
 	uint64_t generation;        /* of the current file: new with each attempt at one */
 	bool poisoned;              /* the current file takes no more records */
+	bool has_failed;            /* it is poisoned by a record of this session */
 	bool zeroing;               /* space after `ready` is being written */
 	bool keeping;               /* the file "kept" is being replaced */
 	enum root_log_spare spare;

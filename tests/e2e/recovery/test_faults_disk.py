@@ -440,6 +440,7 @@ def test_an_idle_mount_stops_cleanly_without_any_space():
         publish(mnt, pointer)
         mnt.kill9()
         os.truncate(store / "reserve", 0)
+        run(["rm", "-f", store / "rootlog/spare"])  # the crash may come before it is ready
         leave_room(disk, 0)
         for _ in range(2):
             mnt.start()
