@@ -12,7 +12,7 @@ import pytest
 
 from cloud_lib import faulty, flush, set_root
 from file_bucket import JOURNAL_FAULTS, cloned, clouded, hidden, put_json
-from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, flip, need, protofs, publish, read, refused, run, sample, stats,
+from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, flip, need, protofs, publish, read, refused, run, sample,
                  wait_for, write)
 
 
@@ -363,7 +363,7 @@ def test_no_root_of_a_batch_is_called_lost():
             atom = put_json(mnt, 1)
             for _ in range(1030):
                 publish(mnt, atom)
-            wait_for(lambda: stats(mnt)["segments"] == 2, "the root batch")
+            wait_for(lambda: glob.glob(mnt / "wal/00000000-*"), "the root batch")
         roots = roots_of(store)
         spoil_sector(min(glob.glob(store / "rootlog/0*")))
         check_in("no data would be lost", store.fsck("--deep", "--allow-data-loss", ok=1).err, "the dry run")
