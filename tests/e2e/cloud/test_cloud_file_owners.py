@@ -41,7 +41,7 @@ def test_of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
             for segment, data in segments.items():
                 check_eq(read(mnt / f"wal/{segment}")[:len(data)], data, "what the fenced store still reads")
             refused("umount", mnt, "--flush", says=["flush"])
-            check_bucket(there, store.cloud)
+            check_bucket(there, store.cloud, after_rival=True)
 
 
 def test_a_remote_given_by_mistake_can_be_corrected():

@@ -76,12 +76,12 @@ def put_json(mnt, value):
     return put(mnt, json.dumps(value).encode(), "json")
 
 
-def check_bucket(mnt, cloud):
-    """All that is in the mount is in the bucket, byte for byte."""
+def check_bucket(mnt, cloud, after_rival=False):
+    """All that is in the mount is in the bucket, byte for byte. A rival may have put one more delta before it met the fence."""
     flush(mnt)
     for segment, data in wal(mnt).items():
         if data:
-            check_eq(cloud.assemble(segment), data, f"segment {segment} in the bucket")
+            check_eq(cloud.assemble(segment)[:len(data) if after_rival else None], data, f"segment {segment} in the bucket")
 
 
 def durable(path):
