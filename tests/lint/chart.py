@@ -16,8 +16,8 @@ CLASS = KEYLESS | {"secret": "bucket"}
 SHARED = {"nodes": ["a", "b", "c"], "secret": "members"}
 
 
-def helm(*command, **values):
-    return subprocess.run([sys.argv[1], *command, CHART, "--kube-version=1.34.0", "--values=-"],
+def helm(*command, kubernetes="1.34.0", **values):
+    return subprocess.run([sys.argv[1], *command, CHART, f"--kube-version={kubernetes}", "--values=-"],
                           input=json.dumps(IMAGES | values), capture_output=True, text=True)
 
 
@@ -46,6 +46,13 @@ def check_version():
     version = re.search(r"^\tVERSION (\S+)", (ROOT / "CMakeLists.txt").read_text(), re.MULTILINE)[1]
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == version
+
+
+def check_kubernetes():
+    """Both sidecars name their Kubernetes in the notes of a major release, so read those before you change this."""
+    assert re.findall(r"/csi-(\w+):v(\d+)", str(render())) == [("provisioner", "6"), ("resizer", "2")]
+    assert "kubeVersion" in helm("template", kubernetes="1.33.9").stderr
+    assert helm("template", kubernetes="1.34.1-eks-1").returncode == 0
 
 
 def check_refusals():
@@ -144,6 +151,6 @@ def check_monitoring():
 
 
 if __name__ == "__main__":
-    for check in (check_lint, check_version, check_refusals, check_secrets, check_text_stays_text, check_service_account,
-                  check_volume_pod, check_shared, check_quota, check_monitoring):
+    for check in (check_lint, check_version, check_kubernetes, check_refusals, check_secrets, check_text_stays_text,
+                  check_service_account, check_volume_pod, check_shared, check_quota, check_monitoring):
         check()

@@ -24,8 +24,8 @@ controller:
   enabled: true
   # The registry and path of the Kubernetes project's CSI sidecars, or of your mirror. A release's chart has it filled in.
   sidecarRepository: ""
-  provisionerTag: v6.3.0
-  resizerTag: v2.2.1
+  provisionerTag: v6.4.1
+  resizerTag: v2.3.1
   # Further Secrets of the driver's namespace that it may read, for StorageClasses that you write yourself.
   secrets: []
   # Its own cloud identity, for classes with a serviceAccount: eks.amazonaws.com/role-arn, for example.
