@@ -67,6 +67,8 @@ def check_refusals():
         ("serviceAccount", {"storageClasses": {"a": KEYLESS | {"serviceAccount": "protofs-csi-controller"}}}),
         ("metrics.enabled", {"metrics": {"enabled": False, "podMonitor": True}}),
         ("--set-file", {"metrics": {"rules": "protofs.rules.yml"}}),
+        ("keepReleasedSeconds", {"node": {"keepReleasedSeconds": None}}),
+        ("stateDir", {"shared": SHARED | {"stateDir": None}}),
         ("shared.secret", {"shared": {"nodes": ["a"]}}),
         ("nodes", {"shared": SHARED | {"nodes": list("abcdefgh")}}),
         ("nodes", {"shared": SHARED | {"nodes": ["a", "a"]}}),
@@ -110,6 +112,7 @@ def check_volume_pod():
     assert pod["spec"]["containers"][0]["resources"] == resources
     assert only(after, "DaemonSet")["spec"]["template"] != only(before, "DaemonSet")["spec"]["template"]
     assert only(after, "DaemonSet")["spec"]["updateStrategy"] == {"type": "RollingUpdate"}
+    assert render(node={"updateStrategy": ""}) == before  # the default of 0.8.0, which --reuse-values keeps
     assert "--keep-released=0" in str(render(node={"keepReleasedSeconds": 0}))
 
 
@@ -117,7 +120,7 @@ def check_shared():
     """Shared volumes change no other object. Only the members get their secret, and only as a file."""
     nodes = ["007", "a.b", "a-b", "n" * 70 + "1", "n" * 70 + "2"]
     before, after = render(), render(shared=SHARED | {"nodes": nodes})
-    assert "shared" not in str(before) and all(item in after for item in before) and render(shared=None) == before
+    assert "shared" not in str(before) and all(item in after for item in before)
     assert readable_secrets(after) == []
     members = [item["spec"] for item in after if "members" in json.dumps(item)]
     pods = [member["template"]["spec"] for member in members]

@@ -40,8 +40,7 @@ node:
   stateDir: /var/lib/protofs-csi # holds the volumes' data: use a fast disk that survives a reboot
   kubeletDir: /var/lib/kubelet # exactly as in the kubelet's --root-dir
   keepReleasedSeconds: 86400 # how long a node caches a volume that has left it
-  # RollingUpdate or OnDelete. By default it is OnDelete only while Helm finds a driver of 0.5.0 in the cluster.
-  updateStrategy: ""
+  updateStrategy: RollingUpdate # or OnDelete
   # Also for the volumes' pods. A critical pod starts even on a full node, and stops last at a graceful node shutdown.
   priorityClassName: system-node-critical
   terminationGracePeriodSeconds: 330 # for the releases at a graceful node shutdown

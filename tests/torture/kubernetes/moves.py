@@ -11,7 +11,7 @@ from api import Pod, kubectl, new, until
 from client import PASSWORD, Client
 from cluster import DRAIN, Node, bucket_outage
 from driver import DAEMON, NODE_SERVICE, SUPERVISOR
-from lib import check, check_eq, check_in, let_time_pass, run
+from lib import check, check_eq, let_time_pass, run
 from trial import Trial, shipped
 
 POD, CLAIM = "postgres-0", "data-postgres-0"
@@ -229,10 +229,10 @@ def replace(trial: Trial) -> None:
 
 
 def upgrade(trial: Trial) -> None:
-    """from the chart of version 0.5.0, with an existing volume"""
+    """from the previous release, with a volume in use"""
     driver = trial.driver
     if not trial.old_tree:
-        trial.skip("the upgrade from 0.5.0", "--from")
+        trial.skip("the upgrade from the previous release", "--from")
         return
     driver.uninstall()
     driver.install(driver.values | {"image": driver.values["image"] | {"tag": images.OLD_TAG},
@@ -240,19 +240,12 @@ def upgrade(trial: Trial) -> None:
                                     "node": {"stateDir": "/var/lib/protofs-csi-old"}}, trial.old_tree)
     with deployed(trial, "protofs-encrypted") as database:
         database.move("n2")  # leaves a released store of the old version
-        with database.unnoticed("helm upgrade keeps the old drivers"):
-            check_in("kubectl drain", driver.upgrade(f"--set=image.tag={images.TAG}"), "the chart's notes")
-        check_eq(driver.tags("node"), {images.OLD_TAG}, "the drivers")
-        driver.replace("n1")
+        with database.unnoticed("helm upgrade --wait"):
+            driver.upgrade(f"--set=image.tag={images.TAG}", "--wait")
+            check_eq((driver.tags("node"), driver.tags("volume")), ({images.TAG}, {images.OLD_TAG}), "the drivers and the volume")
         database.drain("n1")
-        driver.replace("n2")
-        database.move("n3")
-        trial.cluster.schedule_on("n3")
-        with trial.fault(database.client, "n3: the old driver is replaced without a drain"):
-            driver.replace("n3")
-        with database.unnoticed("the next helm upgrade --wait rolls"):
-            driver.upgrade(f"--set=image.tag={images.NEXT_TAG}", "--wait")
-            check_eq(driver.tags("node"), {images.NEXT_TAG}, "the drivers")
+        check_eq(driver.tags("volume"), {images.TAG}, "the volume's version with its next pod")
+        database.move("n2")
     trial.namespace.kubectl("delete", "statefulsets", "--all")
     driver.await_no_volumes()
     driver.uninstall()

@@ -46,7 +46,7 @@ class Trial:
     driver: Driver
     namespace: Namespace
     totals: Totals
-    old_tree: Path | None  # the sources of version 0.5.0
+    old_tree: Path | None  # the sources of the previous release
     pause: float = 0  # the longest time without a commit during the last fault
 
     def skip(self, checks: str, option: str) -> None:

@@ -1,7 +1,4 @@
-{{/*
-A cluster has one driver, so the objects' names do not depend on the release.
-`helm upgrade --reuse-values` ignores new defaults, so a value that 0.5.0 lacks may be missing.
-*/}}
+{{/* A cluster has one driver, so the objects' names do not depend on the release. */}}
 
 {{- define "protofs.labels" -}}
 app.kubernetes.io/part-of: protofs-csi
@@ -47,7 +44,7 @@ tolerations: {{ toJson .tolerations }}
 
 {{/* The service accounts that volumes may name, separated by spaces. */}}
 {{- define "protofs.volumeAccounts" -}}
-{{- $names := (.Values.volumePods).serviceAccounts | default list }}
+{{- $names := .Values.volumePods.serviceAccounts | default list }}
 {{- range .Values.storageClasses }}
 {{- $names = append $names .serviceAccount }}
 {{- end }}
@@ -55,19 +52,6 @@ tolerations: {{ toJson .tolerations }}
 {{- fail "A volume cannot use a serviceAccount of the driver itself. Create one for the volumes" }}
 {{- end }}
 {{- compact $names | uniq | join " " }}
-{{- end }}
-
-{{/* The nodes that still run a driver of 0.5.0, whose mounts end with its pod. */}}
-{{- define "protofs.legacyNodes" -}}
-{{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
-{{- if eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "protofs-csi-node" }}
-{{- if and .spec.nodeName (not (dig "annotations" "checksum/volume-pod" "" .metadata)) }} {{ .spec.nodeName }}{{ end }}
-{{- end }}
-{{- end }}
-{{- end }}
-
-{{- define "protofs.updateStrategy" -}}
-{{ .Values.node.updateStrategy | default (empty (include "protofs.legacyNodes" .) | ternary "RollingUpdate" "OnDelete") }}
 {{- end }}
 
 {{- define "protofs.unprivileged" -}}

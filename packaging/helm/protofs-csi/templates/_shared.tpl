@@ -1,9 +1,3 @@
-{{/* The values of shared volumes, in JSON. `helm upgrade --reuse-values` ignores the defaults of values.yaml. */}}
-{{- define "protofs.shared" -}}
-{{- $defaults := dict "nodes" list "storageClass" "protofs-shared" "reclaimPolicy" "Delete" "stateDir" "/var/lib/protofs-shared" }}
-{{- merge (deepCopy (.Values.shared | default dict)) $defaults | toJson }}
-{{- end }}
-
 {{/* The host name of the member on a node. A node's name may have dots, and more than 63 characters. */}}
 {{- define "protofs.member" -}}
 {{ if regexMatch "^[a-z0-9-]{1,63}$" . }}{{ . }}{{ else }}{{ replace "." "-" . | trunc 54 }}-{{ sha256sum . | trunc 8 }}{{ end }}

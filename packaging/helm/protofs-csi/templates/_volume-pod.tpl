@@ -1,6 +1,6 @@
 {{/* Empty if metrics are disabled. */}}
 {{- define "protofs.metricsPort" -}}
-{{ if dig "enabled" true (.Values.metrics | default dict) }}9100{{ end }}
+{{ if .Values.metrics.enabled }}9100{{ end }}
 {{- end }}
 
 {{/* The driver and the volumes' pods see the stores and the mounts at the same paths. */}}
@@ -56,7 +56,7 @@ spec:
       {{- with include "protofs.metricsPort" . }}
       ports: [{name: metrics, containerPort: {{ . }}}]
       {{- end }}
-      resources: {{ (.Values.volumePods).resources | default dict | toJson }}
+      resources: {{ .Values.volumePods.resources | default dict | toJson }}
       terminationMessagePolicy: FallbackToLogsOnError
       securityContext:
         privileged: true

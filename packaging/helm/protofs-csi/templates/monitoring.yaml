@@ -6,7 +6,7 @@ metadata:
   labels: {{ merge (dict) (.Values.metrics.labels | default dict) (include "protofs.labels" . | fromYaml) | toJson }}
 {{- end }}
 
-{{- if (.Values.metrics).podMonitor }}
+{{- if .Values.metrics.podMonitor }}
 {{- $_ := include "protofs.metricsPort" . | required "metrics.podMonitor needs metrics.enabled" }}
 ---
 kind: PodMonitor
@@ -26,7 +26,7 @@ spec:
           targetLabel: csi_volume_state
           replacement: releasing
 {{- end }}
-{{- with (.Values.metrics).rules }}
+{{- with .Values.metrics.rules }}
 ---
 kind: PrometheusRule
 {{ include "protofs.monitoring" $ }}

@@ -7,7 +7,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "protofs.labels" . | nindent 4 }}
 spec:
-  updateStrategy: {type: {{ include "protofs.updateStrategy" . }}}
+  updateStrategy: {type: {{ .Values.node.updateStrategy | default "RollingUpdate" }}}
   selector:
     matchLabels: {app.kubernetes.io/name: protofs-csi-node}
   template:
@@ -37,9 +37,7 @@ spec:
             {{- with include "protofs.metricsPort" . }}
             - --metrics-port={{ . }}
             {{- end }}
-            {{- if hasKey .Values.node "keepReleasedSeconds" }}
             - --keep-released={{ int .Values.node.keepReleasedSeconds }}
-            {{- end }}
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- range .Values.env }}

@@ -9,7 +9,7 @@ securityContext:
   capabilities: {drop: [ALL], add: {{ toJson . }}}
 {{- end }}
 
-{{- $shared := include "protofs.shared" . | fromJson }}
+{{- $shared := .Values.shared }}
 {{- if and $shared.nodes .Values.controller.enabled }}
 {{- if hasKey (.Values.storageClasses | default dict) $shared.storageClass }}
 {{- fail "shared.storageClass is also a name in storageClasses. Choose another" }}

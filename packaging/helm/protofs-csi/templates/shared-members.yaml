@@ -2,7 +2,7 @@
 The cluster of the shared volumes. Each member is a DaemonSet of one pod, which gives it a fixed node and a name in DNS.
 A drain skips such a pod, so the member serves its node's applications until they have ended.
 */}}
-{{- $shared := include "protofs.shared" . | fromJson }}
+{{- $shared := .Values.shared }}
 {{- if $shared.nodes }}
 {{- $secret := required "Set shared.secret to the name of a Secret whose key `secret` has 32 random characters or more" $shared.secret }}
 {{- $port := include "protofs.metricsPort" . }}

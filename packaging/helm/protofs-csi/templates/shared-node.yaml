@@ -1,5 +1,5 @@
 {{- /* Shared volumes have a driver of their own, since only they are bound to some nodes. */}}
-{{- $shared := include "protofs.shared" . | fromJson }}
+{{- $shared := .Values.shared }}
 {{- if $shared.nodes }}
 {{- $registry := print .Values.node.kubeletDir "/plugins_registry" }}
 {{- $pods := print .Values.node.kubeletDir "/pods" -}}
