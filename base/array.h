@@ -8,7 +8,7 @@
 #include "base/attr.h"
 
 /*
- * Ensures capacity for COUNT items. ARRAY is the address of the item pointer, which starts as NULL,
+ * Ensures capacity for COUNT items. ARRAY is the address of the item pointer, which starts as nullptr,
  * may move, and is released by free(3). On -ENOMEM nothing changes.
  */
 MUST_CHECK int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size);

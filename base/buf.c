@@ -61,7 +61,7 @@ int buf_printf(struct buf *buf, const char *format, ...)
 {
 	va_list args;
 	va_start(args, format);
-	int length = vsnprintf(NULL, 0, format, args);
+	int length = vsnprintf(nullptr, 0, format, args);
 	va_end(args);
 	if (length < 0)
 		return -EINVAL;

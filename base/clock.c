@@ -28,7 +28,7 @@ void clock_sleep_ms(uint64_t ms)
 {
 	const struct timespec pause = {.tv_sec = (time_t)(ms / 1000),
 				       .tv_nsec = (long)(ms % 1000) * 1000000};
-	(void)nanosleep(&pause, NULL);
+	(void)nanosleep(&pause, nullptr);
 }
 
 static uint64_t system_now_ms(const struct clock *clock)

@@ -24,11 +24,11 @@ static inline uint64_t size_minus(uint64_t a, uint64_t b)
 	return a > b ? a - b : 0;
 }
 
-/* As qsort(3) and bsearch(3), but an empty array may be NULL. COUNT is evaluated twice. */
+/* As qsort(3) and bsearch(3), but an empty array may be nullptr. COUNT is evaluated twice. */
 #define SORT(items, count, compare)                                                                \
 	((count) > 1 ? qsort((void *)(items), count, sizeof(*(items)), compare) : (void)0)
 #define SEARCH(key, items, count, compare)                                                         \
-	((count) > 0 ? bsearch(key, items, count, sizeof(*(items)), compare) : NULL)
+	((count) > 0 ? bsearch(key, items, count, sizeof(*(items)), compare) : nullptr)
 
 /* Comparators of items that begin with a value of that type. */
 static inline int compare_u64(const void *a, const void *b)
@@ -48,10 +48,10 @@ static inline int compare_uuids(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct uuid));
 }
 
-/* The rest of TEXT after PREFIX, or NULL. */
+/* The rest of TEXT after PREFIX, or nullptr. */
 static inline const char *text_after(const char *text, const char *prefix)
 {
-	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
+	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : nullptr;
 }
 
 /* If *TEXT starts with PREFIX, advances past it. */
@@ -61,7 +61,7 @@ static inline bool text_skip(const char **text, const char *prefix)
 
 	if (rest)
 		*text = rest;
-	return rest != NULL;
+	return rest != nullptr;
 }
 
 static inline bool text_is_one_of(const char *text, const char *const *list, size_t count)

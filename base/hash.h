@@ -21,7 +21,7 @@ struct hash {
 struct hash hash_of(const void *data, size_t size);
 uint64_t hash64_of(const void *data, size_t size);
 
-/* An incremental checksum. -ENOMEM; hash_stream_free() accepts NULL. */
+/* An incremental checksum. -ENOMEM; hash_stream_free() accepts nullptr. */
 struct hash_stream;
 MUST_CHECK int hash_stream_new(struct hash_stream **ret);
 void hash_stream_free(struct hash_stream *stream);

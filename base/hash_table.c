@@ -48,7 +48,7 @@ static void try_grow(struct hash_table *table)
 				   .mask = size - 1};
 	if (!grown.buckets)
 		return;
-	for (struct hash_link *link = hash_table_next(table, NULL), *next; link; link = next) {
+	for (struct hash_link *link = hash_table_next(table, nullptr), *next; link; link = next) {
 		next = hash_table_next(table, link);
 		push(&grown, link);
 	}
@@ -102,7 +102,7 @@ struct hash_link *hash_table_find_next(const struct hash_link *link)
 
 struct hash_link *hash_table_next(const struct hash_table *table, const struct hash_link *link)
 {
-	struct hash_link *next = link ? link->next : NULL;
+	struct hash_link *next = link ? link->next : nullptr;
 	for (size_t i = link ? (link->hash & table->mask) + 1 : 0; !next && i <= table->mask; i++)
 		next = head_of(table, i);
 	return next;

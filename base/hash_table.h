@@ -19,16 +19,16 @@ struct hash_link {
 
 /* A zeroed table is empty. A table may be moved by assignment. */
 struct hash_table {
-	struct hash_link **buckets; /* MASK + 1 of them; NULL while SINGLE is the only chain */
+	struct hash_link **buckets; /* MASK + 1 of them; nullptr while SINGLE is the only chain */
 	struct hash_link *single;
 	size_t mask, count;
 };
 
-/* The TYPE whose MEMBER is LINK, or NULL if LINK is NULL. */
+/* The TYPE whose MEMBER is LINK, or nullptr if LINK is nullptr. */
 #define HASH_ENTRY(link, type, member) ((type *)hash_link_entry(link, offsetof(type, member)))
 static inline void *hash_link_entry(struct hash_link *link, size_t offset)
 {
-	return link ? (char *)link - offset : NULL;
+	return link ? (char *)link - offset : nullptr;
 }
 
 /* Empties the table and frees its buckets, without touching the entries. */
@@ -39,10 +39,10 @@ void hash_table_free_all(struct hash_table *table, size_t offset);
 void hash_table_insert(struct hash_table *table, struct hash_link *link, const void *key,
 		       size_t size);
 void hash_table_remove(struct hash_table *table, struct hash_link *link);
-/* An entry with KEY, or NULL. hash_table_find_next() returns the others with that key, in no particular order. */
+/* An entry with KEY, or nullptr. hash_table_find_next() returns the others with that key, in no particular order. */
 struct hash_link *hash_table_find(const struct hash_table *table, const void *key, size_t size);
 struct hash_link *hash_table_find_next(const struct hash_link *link);
-/* Iterates, starting and ending with NULL. LINK may be removed or freed once its successor has been fetched. */
+/* Iterates, starting and ending with nullptr. LINK may be removed or freed once its successor has been fetched. */
 struct hash_link *hash_table_next(const struct hash_table *table, const struct hash_link *link);
 
 #endif

@@ -44,7 +44,7 @@ MUST_CHECK int io_dir_is_empty(const char *path);
 /* Removes PATH recursively, within one filesystem. Ignores errors. */
 void io_remove_tree(const char *path);
 
-/* Aligned for direct I/O; released by free(3). NULL without memory. */
+/* Aligned for direct I/O; released by free(3). nullptr without memory. */
 void *io_alloc(size_t size);
 
 #endif

@@ -31,7 +31,7 @@ static bool record(struct lock_id *id, bool taken)
 
 void mutex_init(struct mutex *mutex, const char *name)
 {
-	(void)pthread_mutex_init(&mutex->raw, NULL);
+	(void)pthread_mutex_init(&mutex->raw, nullptr);
 	mutex->id = (struct lock_id){.name = name};
 }
 
@@ -90,7 +90,7 @@ int cond_timedwait(pthread_cond_t *cond, struct mutex *mutex, const struct times
 
 void rwlock_init(struct rwlock *lock, const char *name)
 {
-	(void)pthread_rwlock_init(&lock->raw, NULL);
+	(void)pthread_rwlock_init(&lock->raw, nullptr);
 	lock->id = (struct lock_id){.name = name};
 }
 

@@ -85,7 +85,7 @@ static const struct lock_rule rules[] = {
 	{"cloud.uploader", .hold = LOCK_HOT},
 
 	/* leaves: all locks that this table does not name */
-	{NULL, .hold = LOCK_HOT},
+	{nullptr, .hold = LOCK_HOT},
 
 	/* taken even under a leaf, to report an error, announce a long wait or wake a worker */
 	{"daemon.notify.reporting", .hold = LOCK_HOT},
@@ -97,7 +97,7 @@ static const struct lock_rule rules[] = {
 
 const struct lock_rule *lock_rule_of(const char *name)
 {
-	const struct lock_rule *leaf = NULL;
+	const struct lock_rule *leaf = nullptr;
 
 	for (size_t i = 0; i < ARRAY_SIZE(rules); i++) {
 		if (!rules[i].name)

@@ -1,6 +1,6 @@
 /*
  * Error details as an output parameter, never a global. The return code is for the caller; the text
- * is for the user: what failed, where, and what to do. Setters accept NULL.
+ * is for the user: what failed, where, and what to do. Setters accept nullptr.
  *
  * The advice comes last. A text that is too long loses words in its middle, so the advice survives any
  * number of callers that add their context. Never cut an error's text with a precision.

@@ -37,7 +37,7 @@ MUST_CHECK int segment_ranges_add_all(struct segment_ranges *set,
 MUST_CHECK int segment_ranges_remove_all(struct segment_ranges *set,
 					 const struct segment_ranges *other);
 
-/* Whether SET overlaps RANGE. RET (may be NULL) is the first overlap, which lies within RANGE. */
+/* Whether SET overlaps RANGE. RET (may be nullptr) is the first overlap, which lies within RANGE. */
 bool segment_ranges_find(const struct segment_ranges *set, const struct segment_range *range,
 			 struct segment_range *ret);
 /* Whether SET has all of RANGE. */

@@ -11,7 +11,7 @@
 void sleeper_init(struct sleeper *sleeper)
 {
 	(void)sem_init(&sleeper->woken, 0, 0);
-	sleeper->next = NULL;
+	sleeper->next = nullptr;
 }
 
 void sleeper_done(struct sleeper *sleeper)

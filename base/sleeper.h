@@ -25,7 +25,7 @@ bool sleeper_sleep_for(struct sleeper *sleeper, uint64_t wait_ms);
 
 /* Puts SLEEPER at the front of LIST. */
 void sleepers_add(struct sleeper **list, struct sleeper *sleeper);
-/* Wakes all of LIST (may be NULL) in order. A woken sleeper may be freed at once. */
+/* Wakes all of LIST (may be nullptr) in order. A woken sleeper may be freed at once. */
 void sleepers_wake(struct sleeper *list);
 
 #endif

@@ -63,7 +63,7 @@ MUST_CHECK static inline int slice_take_le64(struct slice *in, uint64_t *ret)
 /* Takes a line from IN. RET lacks the newline. False: no whole line is left. */
 static inline bool slice_line(struct slice *in, struct slice *ret)
 {
-	const uint8_t *end = in->size ? memchr(in->data, '\n', in->size) : NULL;
+	const uint8_t *end = in->size ? memchr(in->data, '\n', in->size) : nullptr;
 	if (!end)
 		return false;
 	*ret = (struct slice){.data = in->data, .size = (size_t)(end - in->data)};

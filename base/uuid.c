@@ -78,7 +78,7 @@ int uuid_parse(const char *text, struct uuid *ret)
 int uuid_parse_typed(const char *text, struct uuid *ret)
 {
 	char plain[UUID_TEXT_LENGTH + 1];
-	const bool dashes = strchr(text, '-') != NULL;
+	const bool dashes = strchr(text, '-') != nullptr;
 	unsigned length = 0;
 
 	for (; *text && length < UUID_TEXT_LENGTH; length++) {

@@ -3,7 +3,7 @@
  * points, the reader, the uploader and the checks. A "remote" is the bucket prefix or directory
  * that a store uploads to. See also protofs/block_store.h, segment_source.h and remote.h.
  *
- * Errors are -errno, with details in ERR (may be NULL). Every constructor can return -ENOMEM.
+ * Errors are -errno, with details in ERR (may be nullptr). Every constructor can return -ENOMEM.
  */
 #ifndef PROTOFS_CLOUD_CLOUD_H
 #define PROTOFS_CLOUD_CLOUD_H
@@ -44,7 +44,7 @@ MUST_CHECK int block_store_dir_await(const char *dir, struct reterr *err, struct
 /* Whether every local user can reach the data in DIR. */
 bool block_store_dir_is_public(const char *dir);
 
-/* How S3 stores new objects: as the fields of struct s3_options, with "" for NULL. */
+/* How S3 stores new objects: as the fields of struct s3_options, with "" for nullptr. */
 struct cloud_storage {
 	char sse[16], kms_key[192], class[64];
 };
@@ -52,20 +52,20 @@ struct cloud_storage {
 /* The defaults below are those of CLOUD_S3. The other services have variables of their own. */
 struct s3_options {
 	enum cloud_service service;
-	const char *account;  /* Azure's storage account */
-	const char *bucket;   /* or Azure's container */
-	const char *prefix;   /* without slashes at its ends; NULL or "": none */
-	const char *endpoint; /* https://host[:port]; NULL: AWS_ENDPOINT_URL, the profile's, AWS */
-	const char *sts_endpoint; /* may have a path; NULL: AWS_ENDPOINT_URL_STS, then as above */
-	const char *region;       /* NULL: AWS_REGION, the profile's, us-east-1 */
-	const char *profile;      /* NULL: AWS_PROFILE, "default" */
-	const char *credentials_file; /* NULL: the environment, then ~/.aws; must be 0600 */
-	const char *ca_bundle;        /* NULL: AWS_CA_BUNDLE, the system's */
-	const char *proxy; /* for S3 and STS, without a login; NULL: https_proxy and the like */
-	const char *proxy_bypass;  /* hosts to reach directly; NULL: no_proxy */
-	const char *sse;           /* AES256, aws:kms or aws:kms:dsse; NULL: the bucket's default */
-	const char *sse_kms_key;   /* implies aws:kms; NULL: the account's default key */
-	const char *storage_class; /* of full blocks; NULL: the bucket's default */
+	const char *account; /* Azure's storage account */
+	const char *bucket;  /* or Azure's container */
+	const char *prefix;  /* without slashes at its ends; nullptr or "": none */
+	const char *endpoint; /* https://host[:port]; nullptr: AWS_ENDPOINT_URL, the profile's, AWS */
+	const char *sts_endpoint; /* may have a path; nullptr: AWS_ENDPOINT_URL_STS, then as above */
+	const char *region;       /* nullptr: AWS_REGION, the profile's, us-east-1 */
+	const char *profile;      /* nullptr: AWS_PROFILE, "default" */
+	const char *credentials_file; /* nullptr: the environment, then ~/.aws; must be 0600 */
+	const char *ca_bundle;        /* nullptr: AWS_CA_BUNDLE, the system's */
+	const char *proxy; /* for S3 and STS, without a login; nullptr: https_proxy and the like */
+	const char *proxy_bypass; /* hosts to reach directly; nullptr: no_proxy */
+	const char *sse; /* AES256, aws:kms or aws:kms:dsse; nullptr: the bucket's default */
+	const char *sse_kms_key;   /* implies aws:kms; nullptr: the account's default key */
+	const char *storage_class; /* of full blocks; nullptr: the bucket's default */
 	/* Optional: replaces those three with valid values, for each PUT. Any thread. */
 	void (*storage)(void *arg, struct cloud_storage *ret);
 	void *storage_arg;
@@ -76,7 +76,7 @@ struct s3_options {
 	unsigned page_max; /* entries in a page of a listing; 0: 1,000, which is the most */
 	uint64_t connect_timeout_ms; /* 0: 10,000 */
 	uint64_t stall_timeout_ms;   /* without a byte: 0: 30,000 */
-	const struct clock *clock;   /* NULL: the system's */
+	const struct clock *clock;   /* nullptr: the system's */
 };
 
 /*
@@ -111,8 +111,8 @@ struct retry_options {
 	/* A call fails if its next attempt would start later than this; 0: 60,000. */
 	uint64_t deadline_ms;
 	uint64_t delay_max_ms;     /* 0: 20,000 */
-	const struct clock *clock; /* NULL: the system's */
-	/* Replaces the real sleep in tests; normally NULL. */
+	const struct clock *clock; /* nullptr: the system's */
+	/* Replaces the real sleep in tests; normally nullptr. */
 	void (*sleep)(uint64_t ms);
 	uint64_t seed; /* of the jitter; 0: random */
 };
@@ -236,21 +236,21 @@ typedef bool block_cache_budget_fn(void *arg, uint64_t wanted, struct block_cach
 
 struct block_cache_options {
 	const char *dir; /* the store's directory; the cache is cloud_page_cache/server_<id>/ in it */
-	const char *lent;              /* a second store whose cache is read only; NULL: none */
+	const char *lent;              /* a second store whose cache is read only; nullptr: none */
 	const char *server;            /* the <id>; NAME_MAX bytes at most, with its prefix */
 	uint64_t size_max;             /* bytes of disk, a hard limit; 0: 500 MB */
-	block_cache_budget_fn *budget; /* replaces SIZE_MAX every second; NULL: that is fixed */
+	block_cache_budget_fn *budget; /* replaces SIZE_MAX every second; nullptr: that is fixed */
 	/* Optional, with the same argument: whether the store no longer has SEGMENT. */
 	bool (*is_removed)(void *arg, const struct uuid *segment);
 	void *budget_arg;
 	uint64_t block_size;
 	/*
-	 * The files have no names, so they vanish with the process. If DIR is NULL or cannot hold such
+	 * The files have no names, so they vanish with the process. If DIR is nullptr or cannot hold such
 	 * files, a smaller cache is kept in memory.
 	 */
 	bool temporary;
 	unsigned transfers; /* fixes the concurrent fetches, but not below the initial 8; 0: adaptive */
-	const struct clock *clock; /* NULL: the system's */
+	const struct clock *clock; /* nullptr: the system's */
 };
 
 struct block_cache_status {
@@ -265,12 +265,12 @@ struct block_cache_status {
 MUST_CHECK int block_cache_open(const struct block_cache_options *options,
 				struct block_store *below, struct reterr *err,
 				struct block_cache **ret);
-/* Writes pending blocks and frees the cache; accepts NULL. No other call may be running. */
+/* Writes pending blocks and frees the cache; accepts nullptr. No other call may be running. */
 void block_cache_close(struct block_cache *cache);
 
 /*
  * Reads verified bytes of object KEY; the read is short only at its end. Concurrent readers share
- * one fetch. Errors as block_store get; a full disk is no error. RET_HEAD may be NULL.
+ * one fetch. Errors as block_store get; a full disk is no error. RET_HEAD may be nullptr.
  */
 MUST_CHECK int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
 				uint64_t offset, size_t *ret, struct block_head *ret_head,
@@ -375,7 +375,7 @@ MUST_CHECK int restore_point_find_left(struct block_store *store, struct reterr 
 /* Adds RANGE to LOST and, unless it was there, to MISSING. -E2BIG too many ranges. */
 MUST_CHECK int restore_point_lose(struct restore_point *point, const struct segment_range *range,
 				  struct reterr *err);
-/* NULL if POINT has no such segment. */
+/* nullptr if POINT has no such segment. */
 struct restore_segment *restore_point_segment(const struct restore_point *point,
 					      const struct uuid *uuid);
 /* Sets ERR to WHY and the commands that repair or salvage a bucket. Returns -EBADMSG. */
@@ -403,7 +403,7 @@ struct cloud_reader_options {
 MUST_CHECK int cloud_reader_new(struct block_cache *cache, struct block_store *store,
 				const struct cloud_reader_options *options,
 				struct remote_reader **ret);
-void cloud_reader_free(struct remote_reader *reader); /* accepts NULL */
+void cloud_reader_free(struct remote_reader *reader); /* accepts nullptr */
 /* Puts SIZE bytes, up to the end of their block, on the cache's disk. Errors as READ, and -ENOSPC. */
 MUST_CHECK int cloud_reader_warm(struct remote_reader *reader, const struct uuid *segment,
 				 uint64_t offset, uint64_t size, struct reterr *err);
@@ -446,7 +446,7 @@ struct uploader_options {
 	struct uuid store;  /* the owner recorded in manifests */
 	const char *host;   /* shown to a store that this one fences */
 	/*
-	 * Identifies the remote, so that being fenced from one does not affect another. NULL:
+	 * Identifies the remote, so that being fenced from one does not affect another. nullptr:
 	 * fencing applies to any remote. This and HOST are borrowed for the call.
 	 */
 	const char *remote_name;
@@ -462,7 +462,7 @@ struct uploader_options {
 	struct uploader_member member;
 	struct cloud_policy policy; /* recorded in the manifests; see also upload/carry.h */
 	bool held;                  /* send no request until uploader_set_policy() */
-	const struct clock *clock;  /* NULL: the system's */
+	const struct clock *clock;  /* nullptr: the system's */
 	/* Optional. Called once when a failure begins and ends; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
@@ -503,7 +503,7 @@ MUST_CHECK int uploader_start(struct segment_source *source, struct block_store 
 			      const struct uploader_options *options, struct reterr *err,
 			      struct uploader **ret);
 /*
- * Joins the threads; the next start repeats unfinished transfers. Accepts NULL. Stop the block
+ * Joins the threads; the next start repeats unfinished transfers. Accepts nullptr. Stop the block
  * store first, or this waits for the transfers.
  */
 void uploader_free(struct uploader *uploader);
@@ -548,7 +548,7 @@ struct upload_witnessed {
 /*
  * Calls FN for each segment with the length that the journal proves was once durable in SOURCE.
  * Segments whose upload has stopped are skipped, as is everything if the store is fenced. Sends no
- * request and changes nothing. RET_ROOT (may be NULL) is the newest uploaded root; seq 0: none.
+ * request and changes nothing. RET_ROOT (may be nullptr) is the newest uploaded root; seq 0: none.
  * -EBADMSG the journal is corrupt, after FN saw its valid prefix; or FN's negative return.
  */
 typedef int upload_witness_fn(void *arg, const struct upload_witnessed *segment);
@@ -599,7 +599,7 @@ struct cloud_check_options {
 	bool scrubs; /* a scrub of the disk follows, for which SOURCE records the bad evicted bytes */
 	bool flushed; /* the bucket has the store's present state, which needs no removed segment */
 	/*
-	 * SOURCE's UUID; NULL if it has no journal. REPAIR replaces corrupt objects only if the
+	 * SOURCE's UUID; nullptr if it has no journal. REPAIR replaces corrupt objects only if the
 	 * journal shows that this store wrote the newest manifest and is not fenced.
 	 */
 	const struct uuid *owner;
@@ -610,9 +610,9 @@ struct cloud_check_options {
 		*backup; /* optional: REPAIR takes from it the segments that SOURCE lacks */
 	struct uploader *uploader; /* optional: a running one, which repairs the findings */
 	check_found_fn *found;
-	/* Optional. Called once for each segment with unrepaired objects, and with NULL for a broken chain. */
+	/* Optional. Called once for each segment with unrepaired objects, and with nullptr for a broken chain. */
 	void (*gaps)(void *arg, const struct uuid *segment);
-	check_progress_fn *progress; /* may be NULL */
+	check_progress_fn *progress; /* may be nullptr */
 	/* Optional. Called for each range that no intact object and no local copy has, unless it is lost. */
 	void (*gone)(void *arg, const struct segment_range *range);
 	void *arg;

@@ -69,7 +69,7 @@ static int make_dirs(const char *dir, struct file_owner user, struct reterr *err
 /* Also creates roots/, which distinguishes an empty remote from an unmounted mount point. */
 static int make_remote(const char *dir, struct file_owner user, struct reterr *err)
 {
-	char *roots = NULL;
+	char *roots = nullptr;
 	if (asprintf(&roots, "%s/roots", dir) < 0)
 		return reterr_set(err, -ENOMEM, "cannot create %s: out of memory", dir);
 	const struct file_owner owner = file_owner_of(AT_FDCWD, dir);
@@ -130,7 +130,7 @@ static int open_bucket(const char *url, const char *rest, const struct cloud_opt
 	} else {
 		struct s3_options s3 = options->s3;
 		s3.service = backend->service;
-		s3.account = backend->has_account ? names : NULL;
+		s3.account = backend->has_account ? names : nullptr;
 		s3.bucket = bucket;
 		s3.prefix = prefix;
 		r = block_store_s3_open(&s3, err, ret);
@@ -173,11 +173,11 @@ static int open_relay(const char *url, const struct cloud_options *options, stru
 {
 	const unsigned flags = (options->s3.stall_timeout_ms ? RELAY_BRIEF : 0U) |
 			       (options->relay_decodes ? RELAY_DECODED : 0U);
-	struct block_store *own = NULL;
+	struct block_store *own = nullptr;
 	struct reterr why = {0};
 
 	if (!options->relay_decodes && open_remote(url, options, &why, &own) < 0)
-		own = NULL;
+		own = nullptr;
 	const int r = relay_open(options->relay, flags, own, &why, ret);
 	return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }

@@ -34,7 +34,7 @@ static uint64_t run_steps(void *arg)
 	struct reterr event;
 
 	upload_eviction_list(eviction);
-	upload_eviction_listed(eviction, NULL, false, clock_now_ms());
+	upload_eviction_listed(eviction, nullptr, false, clock_now_ms());
 	if (eviction->state == EVICTION_EVICT) {
 		upload_eviction_evict(eviction);
 		if (upload_eviction_done(eviction, clock_now_ms(), &event) &&

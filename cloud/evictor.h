@@ -11,7 +11,7 @@ struct evictor;
 
 struct evictor_options {
 	uint64_t block_size;
-	struct uploader *uploader; /* the leader's, borrowed; NULL on a follower */
+	struct uploader *uploader; /* the leader's, borrowed; nullptr on a follower */
 	/* Called once when eviction has been stuck for a while; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
@@ -20,7 +20,7 @@ struct evictor_options {
 /* Starts a thread that evicts from SOURCE what STORE has, from three quarters of its disk_max on. Both are borrowed. */
 MUST_CHECK int evictor_start(struct segment_source *source, struct block_store *store,
 			     const struct evictor_options *options, struct evictor **ret);
-/* Accepts NULL. Stop the block store first, or this waits for a request. */
+/* Accepts nullptr. Stop the block store first, or this waits for a request. */
 void evictor_free(struct evictor *evictor);
 
 /* Asks for a pass soon, without blocking. False: the remote failed in the last one. */

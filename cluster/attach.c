@@ -19,7 +19,7 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 	source->ops->listen(source, store_changed, cluster);
 	mutex_lock(&cluster->lock);
 	cluster->source = source;
-	cluster->sink = role == CLUSTER_LEADER ? NULL : sink;
+	cluster->sink = role == CLUSTER_LEADER ? nullptr : sink;
 	cluster->attached = true;
 	cluster->barrier_stopped = false; /* a stop applies to one role */
 	cluster->attached_role = role;
@@ -43,7 +43,7 @@ void cluster_serve(struct cluster *cluster, struct request_server *server)
 {
 	mutex_lock(&cluster->lock);
 	cluster->server = server;
-	atomic_store(&cluster->serves, server != NULL);
+	atomic_store(&cluster->serves, server != nullptr);
 	mutex_unlock(&cluster->lock);
 }
 
@@ -65,12 +65,12 @@ void cluster_detach(struct cluster *cluster)
 
 	mutex_lock(&cluster->lock);
 	struct segment_source *source = cluster->source;
-	cluster->source = NULL;
-	cluster->sink = NULL;
+	cluster->source = nullptr;
+	cluster->sink = nullptr;
 	cluster->attached = false;
 	atomic_store(&cluster->serves, false);
 	forward_close(cluster);
-	core_attach(&cluster->core, NULL, false);
+	core_attach(&cluster->core, nullptr, false);
 	atomic_store(&cluster->read_until_ms, 0);
 	waiters_wake_finished(cluster);
 	cluster_release_points(cluster);
@@ -82,5 +82,5 @@ void cluster_detach(struct cluster *cluster)
 		wait_until(&cluster->idle, &cluster->lock, UINT64_MAX);
 	mutex_unlock(&cluster->lock);
 	if (source)
-		source->ops->listen(source, NULL, NULL);
+		source->ops->listen(source, nullptr, nullptr);
 }

@@ -104,7 +104,7 @@ void *cluster_clock_run(void *arg)
 		mutex_lock(&cluster->lock);
 	}
 	mutex_unlock(&cluster->lock);
-	return NULL;
+	return nullptr;
 }
 
 void cluster_clock_first_tick(struct cluster *cluster)

@@ -67,7 +67,7 @@ static void init_threads(struct cluster *cluster)
 static int start_service(struct cluster *cluster, struct service_thread *thread,
 			 void *(*run)(void *))
 {
-	const int r = -pthread_create(&thread->id, NULL, run, cluster);
+	const int r = -pthread_create(&thread->id, nullptr, run, cluster);
 
 	thread->runs = r == 0;
 	return r;
@@ -80,7 +80,7 @@ static void stop_service(struct cluster *cluster, struct service_thread *thread)
 	(void)pthread_cond_signal(&thread->wake);
 	mutex_unlock(&cluster->lock);
 	if (thread->runs)
-		(void)pthread_join(thread->id, NULL);
+		(void)pthread_join(thread->id, nullptr);
 }
 
 static int start(struct cluster *cluster, struct reterr *err)
@@ -96,7 +96,7 @@ static int start(struct cluster *cluster, struct reterr *err)
 	if (r == 0)
 		r = start_service(cluster, &cluster->recorder.thread, recorder_run);
 	if (r == 0)
-		r = -pthread_create(&cluster->clock, NULL, cluster_clock_run, cluster);
+		r = -pthread_create(&cluster->clock, nullptr, cluster_clock_run, cluster);
 	cluster->ticks = r == 0;
 	return r < 0 ? reterr_set(err, r, "cannot start a thread: %s", strerror(-r)) : 0;
 }
@@ -162,7 +162,7 @@ void cluster_close(struct cluster *cluster)
 	stop_service(cluster, &cluster->coordination.thread);
 	stop_service(cluster, &cluster->recorder.thread);
 	if (cluster->ticks)
-		(void)pthread_join(cluster->clock, NULL);
+		(void)pthread_join(cluster->clock, nullptr);
 	peer_read_done(cluster);
 	if (cluster->net.free)
 		cluster->net.free(cluster->net.arg);

@@ -33,14 +33,14 @@ enum cluster_role {
 };
 
 struct cluster_options {
-	const char *cloud;    /* its URL, which the members compare; borrowed. NULL: none */
+	const char *cloud;    /* its URL, which the members compare; borrowed. nullptr: none */
 	const char *store;    /* its directory; borrowed */
 	uint64_t election_ms; /* election timeout; 0: 1.5 s */
 	bool evicts;          /* it has a disk_max, so it does not copy what the cloud has */
 	struct slice key_id;  /* of an encrypted bucket, or empty; a peer with another is refused */
 	struct slice settings;        /* passed to joining members; opaque and borrowed */
 	struct slice shared_settings; /* the same for while read leases are in use */
-	/* Lets blank peers join (admin/secret.h); borrowed. NULL: only join tokens do. */
+	/* Lets blank peers join (admin/secret.h); borrowed. nullptr: only join tokens do. */
 	const struct secret *secret;
 	/* Asks to reopen the store for cluster_role(). Any thread, no lock held; must not block. */
 	void (*role_changed)(void *arg);
@@ -48,17 +48,17 @@ struct cluster_options {
 	void (*replicated)(void *arg);
 	/* Reports a background error. Same calling rules. */
 	void (*report)(void *arg, const struct reterr *event);
-	/* Logs that a member, the quorum or the leader is lost or back. Same rules; may be NULL. */
+	/* Logs that a member, the quorum or the leader is lost or back. Same rules; may be nullptr. */
 	void (*log)(void *arg, const struct reterr *event);
 	/*
 	 * Approves cluster_force(), after which this member leads in *TERM. ELECTED: it does already.
 	 * If not, *TERM is raised to CLUSTER_FORCE_SKIPS_TERMS above that of the bucket.
-	 * The store is attached and no lock is held. May block; may be NULL.
+	 * The store is attached and no lock is held. May block; may be nullptr.
 	 */
 	int (*approve_force)(void *arg, uint64_t *term, bool elected, struct reterr *err);
-	/* The store's format features, which each peer must know. No lock is held; may be NULL. */
+	/* The store's format features, which each peer must know. No lock is held; may be nullptr. */
 	uint64_t (*features)(void *arg);
-	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be NULL. */
+	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be nullptr. */
 	void (*departure)(void *arg, struct departure_answer *ret);
 	void *arg;
 };
@@ -66,7 +66,7 @@ struct cluster_options {
 /* Starts the member. Fails as identity_read() and listener_open(). */
 MUST_CHECK int cluster_open(const struct cluster_options *options, struct reterr *err,
 			    struct cluster **ret);
-/* Accepts NULL. The store must be detached. */
+/* Accepts nullptr. The store must be detached. */
 void cluster_close(struct cluster *cluster);
 
 enum cluster_role cluster_role(struct cluster *cluster);
@@ -75,7 +75,7 @@ struct slice cluster_settings(struct cluster *cluster);
 /* Returns cluster_options.secret. */
 const struct secret *cluster_secret(const struct cluster *cluster);
 
-/* Lends the store, opened for ROLE, until cluster_detach(). SINK is NULL on the leader. */
+/* Lends the store, opened for ROLE, until cluster_detach(). SINK is nullptr on the leader. */
 void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segment_source *source,
 		    struct segment_sink *sink);
 /*
@@ -122,7 +122,7 @@ struct remote_reader *cluster_peer_cache(struct cluster *cluster);
 
 /* ---- Forwarding ------------------------------------------------------------------------------ */
 
-/* Leader: SERVER, borrowed until cluster_detach(), serves forwarded requests. NULL stops that. */
+/* Leader: SERVER, borrowed until cluster_detach(), serves forwarded requests. nullptr stops that. */
 void cluster_serve(struct cluster *cluster, struct request_server *server);
 
 /*

@@ -42,7 +42,7 @@ MUST_CHECK int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size
 
 /* ---- Updates --------------------------------------------------------------------------------- */
 
-/* Leader: passes updates to SERVE. With NULL, it stops that, and waits for those in progress. */
+/* Leader: passes updates to SERVE. With nullptr, it stops that, and waits for those in progress. */
 void cluster_serve_updates(struct cluster *cluster, update_serve_fn *serve, void *arg);
 /* This member's mount sends updates from now on. Only cluster_status() shows that. */
 void cluster_note_sender(struct cluster *cluster);

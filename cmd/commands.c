@@ -39,7 +39,7 @@ const struct command *commands_find(const char *name)
 		for (const struct command *const *command = group->commands; *command; command++)
 			if (strcmp(name, (*command)->name) == 0)
 				return *command;
-	return NULL;
+	return nullptr;
 }
 
 /* Whether TYPED begins NAME, or differs by one extra, missing or wrong letter, or by one swap. */
@@ -60,7 +60,7 @@ static bool resembles(const char *typed, const char *name)
 	       (typed[0] == name[1] && typed[1] == name[0] && strcasecmp(typed + 2, name + 2) == 0);
 }
 
-/* The commands that do what other tools call TYPED, in quotes, or NULL. */
+/* The commands that do what other tools call TYPED, in quotes, or nullptr. */
 static const char *synonym_of(const char *typed)
 {
 	static const char *const synonyms[][2] = {
@@ -79,7 +79,7 @@ static const char *synonym_of(const char *typed)
 	for (size_t i = 0; i < ARRAY_SIZE(synonyms); i++)
 		if (strcasecmp(typed, synonyms[i][0]) == 0)
 			return synonyms[i][1];
-	return NULL;
+	return nullptr;
 }
 
 static void report_unknown(const char *typed)
@@ -173,11 +173,11 @@ static int run(const char *name, int (*subcommand)(int, char **), int argc, char
 	return code;
 }
 
-/* protofs help COMMAND [ACTION]. ACTION may be NULL. */
+/* protofs help COMMAND [ACTION]. ACTION may be nullptr. */
 static int run_help(const struct command *command, char *action)
 {
 	char option[] = "--help";
-	char *argv[] = {NULL, action && command->actions ? action : option, option, NULL};
+	char *argv[] = {nullptr, action && command->actions ? action : option, option, nullptr};
 
 	return run(command->name, command->run, 3, argv);
 }

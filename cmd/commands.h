@@ -11,12 +11,12 @@ enum { GROUP_COMMANDS_MAX = 12 };
 /* A part of the main help, and a folder of cmd/. */
 struct command_group {
 	const char *heading;
-	const struct command *commands[GROUP_COMMANDS_MAX + 1]; /* ends with NULL */
+	const struct command *commands[GROUP_COMMANDS_MAX + 1]; /* ends with nullptr */
 };
 
-extern const struct command_group command_groups[]; /* ends with a NULL heading */
+extern const struct command_group command_groups[]; /* ends with a nullptr heading */
 
-/* NULL if there is no such subcommand. */
+/* nullptr if there is no such subcommand. */
 const struct command *commands_find(const char *name);
 /* Runs the arguments of main(), and returns the exit code. */
 int commands_run(int argc, char **argv);

@@ -40,14 +40,14 @@ static void offer_files(struct completion *c)
 static void offer_users(struct completion *c)
 {
 	for (const struct passwd *user; (user = getpwent());)
-		offer(c, user->pw_name, NULL);
+		offer(c, user->pw_name, nullptr);
 	endpwent();
 }
 
 static void offer_groups(struct completion *c)
 {
 	for (const struct group *group; (group = getgrent());)
-		offer(c, group->gr_name, NULL);
+		offer(c, group->gr_name, nullptr);
 	endgrent();
 }
 
@@ -56,14 +56,14 @@ static void offer_signals(struct completion *c)
 	static const char *const names[] = {"TERM", "INT", "QUIT", "HUP", "USR1", "USR2"};
 
 	for (size_t i = 0; i < ARRAY_SIZE(names); i++)
-		offer(c, names[i], NULL);
+		offer(c, names[i], nullptr);
 }
 
 static void offer_settings(struct completion *c)
 {
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (option_is_stored(row))
-			offer(c, row->name, NULL);
+			offer(c, row->name, nullptr);
 }
 
 static void offer_mountpoints(struct completion *c)
@@ -72,7 +72,7 @@ static void offer_mountpoints(struct completion *c)
 
 	for (const struct mntent *entry; table && (entry = getmntent(table));)
 		if (strcmp(entry->mnt_type, MOUNTINFO_TYPE) == 0)
-			offer(c, entry->mnt_dir, NULL);
+			offer(c, entry->mnt_dir, nullptr);
 	if (table)
 		(void)endmntent(table);
 	c->files = !c->matched; /* a relative path, perhaps */
@@ -97,7 +97,7 @@ static void offer_values(struct completion *c, const char *argument)
 	(void)snprintf(text, sizeof(text), "%s", argument);
 	for (char *rest = text, *word; (word = strsep(&rest, "|[].="));) {
 		if (islower((unsigned char)word[0]))
-			offer(c, word, NULL);
+			offer(c, word, nullptr);
 		for (size_t i = 0; i < ARRAY_SIZE(placeholders); i++)
 			if (strcmp(word, placeholders[i].name) == 0)
 				placeholders[i].offer(c);
@@ -142,17 +142,17 @@ static void offer_assignments(struct completion *c)
 
 /* ---- Options --------------------------------------------------------------------------------- */
 
-/* The name of the value that the option in WORD takes, or NULL. */
+/* The name of the value that the option in WORD takes, or nullptr. */
 static const char *value_of(const struct flags *flags, const char *word)
 {
-	const struct argp_option *option = NULL;
+	const struct argp_option *option = nullptr;
 
 	if (word[1] == '-')
 		option = flags_find(flags, word + 2);
 	else if (strcspn(word, "=") == 2)
 		option = flags_find_short(flags, word[1]);
 	return option && (strchr(word, '=') || !(option->flags & OPTION_ARG_OPTIONAL)) ? option->arg
-										       : NULL;
+										       : nullptr;
 }
 
 static void offer_names(struct completion *c, const struct argp_option *option)
@@ -212,12 +212,12 @@ static void offer_arguments(struct completion *c, const struct command *command,
 		return;
 	}
 	for (size_t i = 0; command_form(command, i, &form); i++) {
-		has_actions |= form.action != NULL;
+		has_actions |= form.action != nullptr;
 		if (!form.action)
 			offer_argument(c, &form, count);
 		else if (count < 2)
 			offer(c, form.action,
-			      command->actions ? command->actions[i]->summary : NULL);
+			      command->actions ? command->actions[i]->summary : nullptr);
 	}
 	if (has_actions && count == 0 && (command->store_first || !c->matched))
 		offer_files(c);
@@ -227,15 +227,15 @@ static void offer_arguments(struct completion *c, const struct command *command,
 static void complete_command(struct completion *c, const struct command *command, char **words,
 			     size_t count)
 {
-	const char *value = NULL; /* what the previous option expects */
-	bool has_options = true;  /* until "--" */
+	const char *value = nullptr; /* what the previous option expects */
+	bool has_options = true;     /* until "--" */
 	size_t arguments = 0;
 	struct flags flags;
 
 	flags_of(command, &flags);
 	for (size_t i = 0; i < count; i++) {
 		if (value)
-			value = NULL;
+			value = nullptr;
 		else if (!has_options || words[i][0] != '-' || words[i][1] == '\0')
 			words[arguments++] = words[i];
 		else if (strcmp(words[i], "--") == 0)
@@ -263,7 +263,7 @@ static void offer_commands(struct completion *c)
 void complete(char **words, size_t count)
 {
 	struct completion c = {.word = words[count - 1]};
-	const struct command *command = count > 1 ? commands_find(words[0]) : NULL;
+	const struct command *command = count > 1 ? commands_find(words[0]) : nullptr;
 
 	if (count == 1)
 		offer(&c, "help", "print the help of a command");

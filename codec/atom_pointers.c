@@ -188,7 +188,7 @@ static int search_json(struct search *search, struct slice payload)
 	const int r = render_mask_non_finite(payload, &masked);
 	if (r < 0)
 		return r;
-	yajl_handle yajl = yajl_alloc(&callbacks, NULL, search);
+	yajl_handle yajl = yajl_alloc(&callbacks, nullptr, search);
 	if (!yajl)
 		return -ENOMEM;
 	(void)yajl_config(yajl, yajl_dont_validate_strings, 1);
@@ -331,7 +331,7 @@ int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg)
 	}
 	text->size = size;
 	int r = buf_append_zeros(text, 1);
-	const bool is_record = r == 0 && strpbrk((const char *)text->data, "{}\"") != NULL;
+	const bool is_record = r == 0 && strpbrk((const char *)text->data, "{}\"") != nullptr;
 	for (size_t at = 0; r == 0 && at + UUID_TEXT_LENGTH <= size; at++)
 		r = guess_at((const char *)text->data, size, at, is_record, fn, arg);
 	return r;

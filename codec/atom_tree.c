@@ -269,7 +269,7 @@ static const yajl_callbacks callbacks = {
 
 MUST_CHECK static int parse(struct builder *b, struct slice json)
 {
-	yajl_handle yajl = yajl_alloc(&callbacks, NULL, b);
+	yajl_handle yajl = yajl_alloc(&callbacks, nullptr, b);
 	if (!yajl)
 		return -ENOMEM;
 	b->yajl = yajl;
@@ -409,7 +409,7 @@ int atom_tree_new_link(const char *target, struct atom_tree **ret)
 
 const struct value *atom_tree_value(const struct atom_tree *tree, uint64_t number)
 {
-	return number < value_count(tree) ? &values_of(tree)[number] : NULL;
+	return number < value_count(tree) ? &values_of(tree)[number] : nullptr;
 }
 
 const char *atom_tree_name(const struct atom_tree *tree, const struct value *value)

@@ -47,9 +47,9 @@ struct value {
 MUST_CHECK int atom_tree_new(struct slice json, struct atom_tree **ret, struct reterr *err);
 /* The tree of an atom that is shown as it is: its one entry, "value", is a link to TARGET, a name below atoms/. */
 MUST_CHECK int atom_tree_new_link(const char *target, struct atom_tree **ret);
-void atom_tree_free(struct atom_tree *tree); /* accepts NULL */
+void atom_tree_free(struct atom_tree *tree); /* accepts nullptr */
 
-/* NULL: there is no such value. Valid as long as the tree, as is all that follows. */
+/* nullptr: there is no such value. Valid as long as the tree, as is all that follows. */
 const struct value *atom_tree_value(const struct atom_tree *tree, uint64_t number);
 const char *atom_tree_name(const struct atom_tree *tree, const struct value *value);
 struct slice atom_tree_text(const struct atom_tree *tree, const struct value *value);

@@ -173,8 +173,8 @@ static struct slice take_line(struct slice *in)
 	size_t size = end ? (size_t)(end - in->data) : in->size;
 	struct slice line = {.data = in->data, .size = size};
 
-	in->data += size + (end != NULL);
-	in->size -= size + (end != NULL);
+	in->data += size + (end != nullptr);
+	in->size -= size + (end != nullptr);
 	for (; line.size > 0 && is_blank(line.data[0]); line.size--)
 		line.data++;
 	while (line.size > 0 && is_blank(line.data[line.size - 1]))

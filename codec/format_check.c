@@ -60,8 +60,8 @@ static int refuse_json(uint64_t at, const char *why, struct reterr *err)
 static int refuse_structure(struct json *json, uint64_t at, struct reterr *err)
 {
 	static const char prefix[] = "parse error: ";
-	unsigned char *message = yajl_get_error(json->yajl, 0, NULL, 0);
-	char *text = message ? (char *)message : NULL;
+	unsigned char *message = yajl_get_error(json->yajl, 0, nullptr, 0);
+	char *text = message ? (char *)message : nullptr;
 
 	if (text && strncmp(text, prefix, strlen(prefix)) == 0)
 		text += strlen(prefix);
@@ -290,7 +290,7 @@ int format_check_new(uint8_t format, struct format_check **ret)
 	if (format == ENGINE_FORMAT_MSGPACK) {
 		check->msgpack.left[0] = 1;
 	} else {
-		check->json.yajl = yajl_alloc(NULL, NULL, NULL);
+		check->json.yajl = yajl_alloc(nullptr, nullptr, nullptr);
 		if (!check->json.yajl) {
 			free(check);
 			return -ENOMEM;
@@ -343,7 +343,7 @@ int format_slice_source(void *arg, void *data, size_t size, uint64_t offset)
 int format_check(uint8_t format, uint64_t size, format_source_fn *read, void *arg,
 		 struct reterr *err)
 {
-	struct format_check *check = NULL;
+	struct format_check *check = nullptr;
 	uint8_t *window = malloc(size < WINDOW_SIZE ? (size_t)size + 1 : WINDOW_SIZE);
 	int r = window ? format_check_new(format, &check) : -ENOMEM;
 

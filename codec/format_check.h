@@ -19,7 +19,7 @@ struct format_check;
 
 /* FORMAT is JSON or MessagePack. -ENOMEM. */
 MUST_CHECK int format_check_new(uint8_t format, struct format_check **ret);
-void format_check_free(struct format_check *check); /* accepts NULL */
+void format_check_free(struct format_check *check); /* accepts nullptr */
 
 /*
  * Feeds the next piece. Do not call again after an error.

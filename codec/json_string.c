@@ -27,7 +27,7 @@ static uint32_t unit_at(struct slice string, size_t at)
 
 	if (string.size - at >= ESCAPE_SIZE && memcmp(string.data + at, "\\u", 2) == 0)
 		memcpy(digits, string.data + at + 2, 4);
-	return (uint32_t)strtoul(digits, NULL, 16);
+	return (uint32_t)strtoul(digits, nullptr, 16);
 }
 
 static int append_code_point(struct buf *out, uint32_t code)

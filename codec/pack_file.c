@@ -138,7 +138,7 @@ int pack_entry_checksum(const struct uuid *segment, const struct engine_frame *f
 {
 	const size_t step = frame->size < READ_SIZE ? (size_t)frame->size : READ_SIZE;
 	uint8_t head[ADDRESS_SIZE + ENGINE_FRAME_HEADER_SIZE];
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 	void *data = malloc(step + 1);
 
 	store_address(head, segment, frame->offset);

@@ -94,7 +94,7 @@ int point_names_copy(const struct point_names *names, struct point_names *ret)
 	if (!ret->checksums)
 		return -ENOMEM;
 	memcpy(ret->checksums, names->checksums, size);
-	ret->list = names->list ? strdup(names->list) : NULL;
+	ret->list = names->list ? strdup(names->list) : nullptr;
 	return names->list && !ret->list ? -ENOMEM : 0;
 }
 
@@ -181,8 +181,8 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
 	uint64_t features = file->features |
-			    (point_file_has_remnant(file, NULL) ? FEATURE_REMNANTS : 0);
-	for (const char *word; (word = format_features_take_word(&features)) != NULL;)
+			    (point_file_has_remnant(file, nullptr) ? FEATURE_REMNANTS : 0);
+	for (const char *word; (word = format_features_take_word(&features)) != nullptr;)
 		json_string(w, slice_of_text(word), false);
 	json_close(w, JSON_ARRAY);
 	json_key(w, "lengths");

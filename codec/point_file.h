@@ -31,8 +31,8 @@ struct point_segment {
 /* The names that a copy of .protofs/data must have. */
 struct point_names {
 	uint64_t count;      /* "names" */
-	uint32_t *checksums; /* "name_checksums", ascending; NULL in a point of version 0.5.0 */
-	char *list; /* "name_list": in that order, escaped, each followed by '/'; or NULL */
+	uint32_t *checksums; /* "name_checksums", ascending; nullptr in a point of version 0.5.0 */
+	char *list; /* "name_list": in that order, escaped, each followed by '/'; or nullptr */
 };
 
 /* RET needs point_names_done() even after a failure. */
@@ -56,7 +56,7 @@ struct point_file {
 char *point_file_name(uint64_t time_ns, char name[static POINT_FILE_NAME_SIZE]);
 bool point_file_parse_name(const char *name, uint64_t *ret_time_ns);
 
-/* Whether a point file names the segment. NULL: always. */
+/* Whether a point file names the segment. nullptr: always. */
 typedef bool point_filter_fn(void *arg, const struct engine_segment_info *info);
 
 /* These fill a zeroed FILE, which needs point_file_done() even after a failure. */
@@ -66,7 +66,7 @@ MUST_CHECK int point_file_of(struct engine *e, const struct engine_point *point,
 MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
 void point_file_done(struct point_file *file);
 
-/* Sorts the segments by UUID, as point_file_find() needs. That returns NULL if there is none. */
+/* Sorts the segments by UUID, as point_file_find() needs. That returns nullptr if there is none. */
 void point_file_sort(struct point_file *file);
 const struct point_segment *point_file_find(const struct point_file *file,
 					    const struct uuid *segment);
@@ -80,7 +80,7 @@ void point_file_members(struct json_writer *w, const struct point_file *file);
 MUST_CHECK int point_file_print_checked(const struct point_file *file, struct buf *out);
 MUST_CHECK int point_file_parse_checked(struct slice text, struct point_file *file);
 
-/* Whether FILE lists a remnant of ORIGIN, or of any segment if that is NULL. */
+/* Whether FILE lists a remnant of ORIGIN, or of any segment if that is nullptr. */
 bool point_file_has_remnant(const struct point_file *file, const struct uuid *origin);
 
 #endif

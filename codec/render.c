@@ -104,7 +104,7 @@ int render_atom(uint8_t format, struct slice payload, struct buf *out, struct re
 
 static bool contains(struct slice text, const char *part)
 {
-	return memmem(text.data, text.size, part, strlen(part)) != NULL;
+	return memmem(text.data, text.size, part, strlen(part)) != nullptr;
 }
 
 int render_line(uint8_t format, struct slice payload, struct buf *out, struct reterr *err)
@@ -117,7 +117,7 @@ int render_line(uint8_t format, struct slice payload, struct buf *out, struct re
 	    contains(line, "\n") || contains(line, "\r") || contains(line, "NaN") ||
 	    contains(line, "Infinity"))
 		return render(format, payload, JSON_COMPACT, out, err);
-	int r = render(format, payload, JSON_COMPACT, NULL, err);
+	int r = render(format, payload, JSON_COMPACT, nullptr, err);
 	if (r == 0)
 		r = buf_append(out, line.data, line.size);
 	return r < 0 ? r : buf_append(out, "\n", 1);

@@ -34,14 +34,14 @@
 
 /*
  * Appends the text of PAYLOAD, of the given FORMAT, to OUT, whose max bounds it (RENDER_TEXT_MAX is
- * the limit of the mount). OUT may be NULL: the payload is only validated.
+ * the limit of the mount). OUT may be nullptr: the payload is only validated.
  * -EBADMSG the payload is not of its format; ERR names the byte and what is wrong there
  * -EFBIG   it is larger than RENDER_PAYLOAD_MAX, nested deeper than 128, or its text exceeds OUT's max
  * -ENOMEM
  */
 MUST_CHECK int render_atom(uint8_t format, struct slice payload, struct buf *out,
 			   struct reterr *err);
-/* The same on one line. Standard JSON that has one line already stays as it is. OUT is not NULL. */
+/* The same on one line. Standard JSON that has one line already stays as it is. OUT is not nullptr. */
 MUST_CHECK int render_line(uint8_t format, struct slice payload, struct buf *out,
 			   struct reterr *err);
 

@@ -64,7 +64,7 @@ static int on_any_string(struct indenter *in, bool key)
 	size_t end = yajl_get_bytes_consumed(in->yajl);
 	invariant(end <= in->text.size && in->token_end < end);
 	const uint8_t *start = memchr(in->text.data + in->token_end, '"', end - in->token_end);
-	invariant(start != NULL);
+	invariant(start != nullptr);
 	struct slice string = {.data = start, .size = (size_t)(in->text.data + end - start)};
 	return done(in, json_verbatim(in->w, string, key));
 }
@@ -123,7 +123,7 @@ static const yajl_callbacks callbacks = {
 static int syntax_error(struct indenter *in, size_t at, struct reterr *err)
 {
 	static const char prefix[] = "parse error: ";
-	unsigned char *message = yajl_get_error(in->yajl, 0, NULL, 0);
+	unsigned char *message = yajl_get_error(in->yajl, 0, nullptr, 0);
 	const char *text = message ? (const char *)message : "invalid JSON";
 	if (strncmp(text, prefix, sizeof(prefix) - 1) == 0)
 		text += sizeof(prefix) - 1;
@@ -199,7 +199,7 @@ int render_json(struct slice payload, struct json_writer *w, struct reterr *err)
 		return reterr_set(err, -EBADMSG, "byte %zu: not UTF-8", bad);
 
 	struct indenter in = {.w = w, .text = payload};
-	in.yajl = yajl_alloc(&callbacks, NULL, &in);
+	in.yajl = yajl_alloc(&callbacks, nullptr, &in);
 	if (!in.yajl)
 		return -ENOMEM;
 	(void)yajl_config(in.yajl, yajl_dont_validate_strings, 1); /* utf8_valid is stricter */

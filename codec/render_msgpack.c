@@ -56,7 +56,7 @@ static void format_float(const struct msgpack_item *item, char text[static NUMBE
 	/* 17 digits always read back to the same value. */
 	for (int digits = 15; digits <= 17; digits++) {
 		(void)snprintf(text, NUMBER_SIZE - 2, "%.*g", digits, value);
-		if (strtod(text, NULL) == value)
+		if (strtod(text, nullptr) == value)
 			break;
 	}
 	if (!strpbrk(text, ".e"))
@@ -73,7 +73,7 @@ MUST_CHECK static int put_float(struct json_writer *w, const struct msgpack_item
 {
 	char text[NUMBER_SIZE];
 	format_float(item, text);
-	bool number = strpbrk(text, "0123456789") != NULL;
+	bool number = strpbrk(text, "0123456789") != nullptr;
 	return number ? put_word(w, text, key) : json_string(w, slice_of_text(text), key);
 }
 
@@ -96,7 +96,7 @@ MUST_CHECK static int put_scalar(struct json_writer *w, const struct msgpack_ite
 	case MSGPACK_KIND_FLOAT64:
 		return put_float(w, item, key);
 	case MSGPACK_KIND_STRING:
-		if (utf8_valid(item->data, NULL))
+		if (utf8_valid(item->data, nullptr))
 			return json_string(w, item->data, key);
 		return json_base64(w, item->data, key);
 	case MSGPACK_KIND_BINARY:
@@ -204,7 +204,7 @@ static int decode_key(struct decoder *d, struct json_writer *w)
 		return put_scalar(w, &item, true);
 
 	CLEANUP(buf_done) struct buf text = {.max = w->out ? w->out->max : 0};
-	struct json_writer inner = {.out = w->out ? &text : NULL, .depth = w->depth};
+	struct json_writer inner = {.out = w->out ? &text : nullptr, .depth = w->depth};
 	r = decode_container(d, &inner, &item);
 	w->too_deep = inner.too_deep;
 	if (r < 0)

@@ -183,7 +183,7 @@ static int document_parse(struct document *doc, struct slice text)
 	for (size_t i = 0; i < UNKNOWN; i++)
 		doc->text[i].max = text.size;
 	utf8_skip_mark(&text);
-	yajl_handle yajl = yajl_alloc(&callbacks, NULL, doc);
+	yajl_handle yajl = yajl_alloc(&callbacks, nullptr, doc);
 	if (!yajl)
 		return -ENOMEM;
 	yajl_status status = yajl_parse(yajl, text.data, text.size);
@@ -195,10 +195,10 @@ static int document_parse(struct document *doc, struct slice text)
 	return doc->error;
 }
 
-/* Returns the text of member KEY, or NULL if it is absent or not of TYPE. */
+/* Returns the text of member KEY, or nullptr if it is absent or not of TYPE. */
 static const char *member(const struct document *doc, enum key key, enum type type)
 {
-	return doc->type[key] == type ? (const char *)doc->text[key].data : NULL;
+	return doc->type[key] == type ? (const char *)doc->text[key].data : nullptr;
 }
 
 static int number(const struct document *doc, enum key key, uint64_t *ret)
@@ -338,7 +338,7 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 	if (number(&doc, NAMES, ret_count) < 0)
 		*ret_count = 0;
 	const char *list = member(&doc, NAME_LIST, STRING);
-	*ret_list = list ? strdup(list) : NULL;
+	*ret_list = list ? strdup(list) : nullptr;
 	if (list && !*ret_list)
 		return -ENOMEM;
 	const char *hex = member(&doc, NAME_CHECKSUMS, STRING);
@@ -352,11 +352,11 @@ uint64_t root_features(struct slice text)
 	return document_parse(&doc, text) == 0 ? doc.features : 0;
 }
 
-/* Returns the element of list KEY at offset AT, and advances AT. NULL at the end. */
+/* Returns the element of list KEY at offset AT, and advances AT. nullptr at the end. */
 static const char *next_element(const struct document *doc, enum key key, size_t *at)
 {
 	if (*at >= doc->text[key].size)
-		return NULL;
+		return nullptr;
 	const char *element = (const char *)doc->text[key].data + *at;
 	*at += strlen(element) + 1;
 	return element;

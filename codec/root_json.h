@@ -73,7 +73,7 @@ MUST_CHECK int root_parse_layout(struct slice text, enum layout *ret);
 MUST_CHECK int root_parse_properties(struct slice text, char *ret, size_t size);
 /*
  * The member "names", or 0. Appends the text of "name_checksums", if there is any. RET_LIST is
- * "name_list" or NULL; the caller frees it, even after an error.
+ * "name_list" or nullptr; the caller frees it, even after an error.
  */
 MUST_CHECK int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,
 				char **ret_list);

@@ -164,7 +164,7 @@ static bool take_date(const char **at, struct civil *civil)
 					      "%b %d %Y", "%b %d",    "%d %b",    "%m-%d"};
 
 	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
-		const bool has_year = strchr(formats[i], 'Y') != NULL;
+		const bool has_year = strchr(formats[i], 'Y') != nullptr;
 		struct tm date = {0};
 		const char *end = strptime(*at, formats[i], &date);
 		if (!end || isdigit((unsigned char)*end) || (has_year && date.tm_year < 70))
@@ -421,7 +421,7 @@ static bool parse_recent(const char *at, uint64_t now_ns, uint64_t *ret_ns)
 {
 	uint64_t ns = 0;
 
-	if (!begins_like(at, "00-00 00:00") || parse_absolute(at, now_ns, &ns, NULL) < 0 ||
+	if (!begins_like(at, "00-00 00:00") || parse_absolute(at, now_ns, &ns, nullptr) < 0 ||
 	    ns / NS_PER_S + HALF_YEAR < now_ns / NS_PER_S)
 		return false;
 	*ret_ns = ns;
@@ -449,7 +449,7 @@ static bool parse_bare_unix(const char *at, uint64_t now_ns, uint64_t *ret_ns)
 {
 	uint64_t ns = 0;
 
-	if (*at == '0' || !begins_like(at, "0000000000") || parse_unix(at, &ns, NULL) < 0 ||
+	if (*at == '0' || !begins_like(at, "0000000000") || parse_unix(at, &ns, nullptr) < 0 ||
 	    ns / NS_PER_S > now_ns / NS_PER_S + DAY)
 		return false;
 	*ret_ns = ns;
@@ -491,7 +491,7 @@ char *time_spec_format(uint64_t time_ns, unsigned digits, char text[static TIME_
 				   digits ? (int)digits + 1 : 0, decimals);
 
 	time_t shown = time + local.tm_gmtoff;
-	if (local_to_utc(&shown, "", NULL) < 0)
+	if (local_to_utc(&shown, "", nullptr) < 0)
 		(void)strftime(text + length, TIME_SPEC_SIZE - length, " %z", &local);
 	return text;
 }

@@ -56,7 +56,7 @@ static const struct argp_option options[] = {
 	{"name", KEY_NAME, "NAME", 0,
 	 "The driver's name (default csi.protofs, or shared.csi.protofs)", 0},
 	{"file-root", KEY_FILE_ROOT, "DIR", 0, "Allow file:// volumes below DIR", 0},
-	{"pod-identity", KEY_POD_IDENTITY, NULL, 0,
+	{"pod-identity", KEY_POD_IDENTITY, nullptr, 0,
 	 "Let volumes without credentials use this pod's identity", 0},
 	{"service-account", KEY_SERVICE_ACCOUNT, "DIR", 0,
 	 "The token and ca.crt for the API server (default: the pod's)", 0},
@@ -75,10 +75,10 @@ static const struct argp_option options[] = {
 	 "Let each volume's pod serve metrics on this port", 0},
 	{.doc = "For a volume, which a node starts:"},
 	{"key", KEY_KEY, "KEY", 0, "The name of the volume's directories", 0},
-	{"detach", KEY_DETACH, NULL, 0, "Run in the background, and obey SIGTERM", 0},
+	{"detach", KEY_DETACH, nullptr, 0, "Run in the background, and obey SIGTERM", 0},
 	{.doc = "General options:", .group = -1},
-	{"verbose", 'v', NULL, 0, "Log each step", 0},
-	{"version", 'V', NULL, 0, "Print the version", 0},
+	{"verbose", 'v', nullptr, 0, "Log each step", 0},
+	{"version", 'V', nullptr, 0, "Print the version", 0},
 	{0},
 };
 
@@ -295,7 +295,7 @@ static const char *find_protofs(void)
 	static const char name[] = "protofs";
 	static char path[PATH_MAX + sizeof(name)];
 
-	char *slash = realpath("/proc/self/exe", path) ? strrchr(path, '/') : NULL;
+	char *slash = realpath("/proc/self/exe", path) ? strrchr(path, '/') : nullptr;
 	if (!slash)
 		return name;
 	strcpy(slash + 1, name);
@@ -329,7 +329,7 @@ static int run_controller(struct csi_config *config, int stop_fd, struct reterr 
 
 static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)
 {
-	struct node *node = NULL;
+	struct node *node = nullptr;
 
 	int r = node_open(config, &node, err);
 	if (r < 0)
@@ -375,7 +375,7 @@ static int run_shared_node(struct csi_config *config, int stop_fd, struct reterr
 
 static int check_unused(const struct driver *driver, struct reterr *err)
 {
-	struct kube *kube = NULL;
+	struct kube *kube = nullptr;
 
 	int r = kube_open(driver->config.service_account, &kube, err);
 	if (r < 0)
@@ -430,7 +430,7 @@ int main(int argc, char **argv)
 	struct reterr err = {0};
 
 	argp_err_exit_status = EXIT_CODE_USAGE;
-	if (argp_parse(&parser, argc, argv, 0, NULL, &driver) != 0)
+	if (argp_parse(&parser, argc, argv, 0, nullptr, &driver) != 0)
 		return EXIT_CODE_USAGE;
 	if (!driver.config.name)
 		driver.config.name = driver.config.shared ? SHARED_NAME : "csi.protofs";

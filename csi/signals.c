@@ -12,7 +12,7 @@
 NORETURN static void act_as_init(pid_t driver, sigset_t signals)
 {
 	(void)sigaddset(&signals, SIGCHLD);
-	(void)sigprocmask(SIG_BLOCK, &signals, NULL);
+	(void)sigprocmask(SIG_BLOCK, &signals, nullptr);
 	for (;;) {
 		int status;
 
@@ -20,7 +20,7 @@ NORETURN static void act_as_init(pid_t driver, sigset_t signals)
 			if (pid == driver)
 				_exit(WIFEXITED(status) ? WEXITSTATUS(status)
 							: 128 + WTERMSIG(status));
-		const int number = sigwaitinfo(&signals, NULL);
+		const int number = sigwaitinfo(&signals, nullptr);
 		if (number > 0 && number != SIGCHLD)
 			(void)kill(driver, number);
 	}
@@ -35,7 +35,7 @@ int signals_open(void)
 	(void)sigemptyset(&stop);
 	(void)sigaddset(&stop, SIGTERM);
 	(void)sigaddset(&stop, SIGINT);
-	(void)sigprocmask(SIG_BLOCK, &stop, NULL);
+	(void)sigprocmask(SIG_BLOCK, &stop, nullptr);
 
 	const pid_t driver = getpid() == 1 ? fork() : 0;
 	if (driver < 0)

@@ -51,7 +51,7 @@ struct self {
 	struct serve *serve;
 	struct identity identity;
 	struct cluster *cluster;
-	struct peer_registry *registry;  /* or NULL */
+	struct peer_registry *registry;  /* or nullptr */
 	struct store store;              /* stays locked; its engine is reopened for each role */
 	_Atomic(struct engine *) leader; /* the engine, while this member leads */
 	atomic_bool disk_failed;         /* in the current role */
@@ -79,11 +79,11 @@ static void report(void *arg, const struct reterr *event)
 	struct self *self = arg;
 	struct engine *leader = atomic_load(&self->leader);
 
-	notify_report(NULL, event);
-	if (!leader || (event->code != -EIO && check_disk(self, leader, NULL) == 0))
+	notify_report(nullptr, event);
+	if (!leader || (event->code != -EIO && check_disk(self, leader, nullptr) == 0))
 		return;
 	atomic_store(&self->disk_failed, true);
-	notify_reopen(NULL);
+	notify_reopen(nullptr);
 }
 
 /* ---- The fs_cluster interface ---------------------------------------------------------------- */
@@ -205,8 +205,9 @@ static uint64_t store_features(void *arg)
 	const struct self *self = arg;
 	struct store_description description;
 
-	return store_describe_at(self->serve->store, &description, NULL) == 0 ? description.features
-									      : 0;
+	return store_describe_at(self->serve->store, &description, nullptr) == 0
+		       ? description.features
+		       : 0;
 }
 
 static uint64_t confirm(void *arg)
@@ -383,7 +384,7 @@ static void wait_for_role(const struct self *self)
  */
 static bool drain(const struct self *self, bool leaves)
 {
-	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
+	(void)!engine_sync_here(self->store.engine, nullptr); /* closing the store reports errors */
 	if (cluster_drain(self->cluster, leaves, FS_MEMBER_CACHE_MS + TICK_MS))
 		return true;
 	log_warning("'%s' is stopping, and a majority of its cluster does not have all its "
@@ -406,7 +407,7 @@ static void end_leading(struct self *self)
 		/* One that was elected while the cluster stopped has written only its own records. */
 		self->backlog.unreplicated = !replicated && atomic_load(&self->has_admitted);
 	}
-	member_stop_set_leading(&self->stop, NULL);
+	member_stop_set_leading(&self->stop, nullptr);
 }
 
 /* A peer can join as soon as the cluster is open, but cannot have led or uploaded before it votes. */
@@ -491,13 +492,13 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	struct store_requests requests;
 
 	store_requests_init(&requests, self->store.engine,
-			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
+			    self->store.cloud ? store_cloud_fs(self->store.cloud) : nullptr);
 	store_tier_init(&tier, self->store.engine, self->store.cloud);
 	self->cloud.alone = is_sole_voter(self); /* before replication can promote a learner */
 	properties_attach_cluster(self->store.properties, self->cluster,
 				  serve->options->fence_programs);
 	cluster_attach(self->cluster, role, &tier.segments.source,
-		       role == CLUSTER_FOLLOWER ? &tier.segments.sink : NULL);
+		       role == CLUSTER_FOLLOWER ? &tier.segments.sink : nullptr);
 	int code = role == CLUSTER_LEADER ? begin_leading(self, err) : 0;
 	if (code == 0 && self->store.cloud)
 		code = store_cloud_start_tier(self->store.cloud, cluster_peer_cache(self->cluster),
@@ -517,9 +518,9 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
 	if (serves && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
 		code = serve_engine(serve, &self->store, err);
-	serve->cluster = NULL;
-	serve->placement = NULL;
-	cluster_serve(self->cluster, NULL);
+	serve->cluster = nullptr;
+	serve->placement = nullptr;
+	cluster_serve(self->cluster, nullptr);
 	if (role == CLUSTER_LEADER)
 		end_leading(self);
 	else if (code == 0 && !serve->fs && member_stop_is_needed(&self->stop))
@@ -566,7 +567,7 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 		atomic_store(&self->disk_failed, false);
 		atomic_store(&self->leader, self->store.engine);
 		code = serve_role(self, role, err);
-		atomic_store(&self->leader, NULL);
+		atomic_store(&self->leader, nullptr);
 		r = check_disk(self, self->store.engine, &why);
 		self->disk_failures += atomic_load(&self->disk_failed);
 		if (r == 0 && self->disk_failures >= DISK_FAILURES_MAX)
@@ -605,7 +606,7 @@ static int report_unwritten(int code)
 		&event, code,
 		"writes that no fsync has acknowledged are lost, as %s when this member stopped leading",
 		code == -ENOSPC ? "the disk was full" : "the store was fenced");
-	notify_report(NULL, &event);
+	notify_report(nullptr, &event);
 	return EXIT_CODE_DONE;
 }
 
@@ -624,7 +625,7 @@ static int close_engine(struct self *self, struct reterr *err)
 		&event, r,
 		"this member changes its role on a full disk (%s). Acknowledged data is safe. Free space here",
 		store_why(&cause, r));
-	notify_report(NULL, &event);
+	notify_report(nullptr, &event);
 	return 0;
 }
 
@@ -652,7 +653,7 @@ static int run_role(void *arg)
 	if (r == 0 && self->store.cloud)
 		r = settings_remember(store, &self->serve->options->settings, &err);
 	if (r < 0) {
-		(void)!store_shut(&self->store, 0, NULL);
+		(void)!store_shut(&self->store, 0, nullptr);
 		log_error("cannot mount '%s': %s", store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
@@ -662,7 +663,7 @@ static int run_role(void *arg)
 	if (self->serve->fs &&
 	    (code == -ENOSPC || (code == -EROFS && atomic_load(&self->cloud.fenced))))
 		code = report_unwritten(code);
-	r = close_engine(self, code < 0 ? NULL : &err);
+	r = close_engine(self, code < 0 ? nullptr : &err);
 	if (code < 0)
 		r = code;
 	if (r < 0) {
@@ -715,7 +716,7 @@ static int create_remote(const struct self *self, bool in_cloud, struct reterr *
 {
 	const struct serve *serve = self->serve;
 	struct settings stored = {0};
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = settings_load(serve->store, &stored, err);
 	const bool is_new = !stored.cloud || (is_sole_voter(self) && !in_cloud);
@@ -822,7 +823,7 @@ int member_run(struct serve *serve)
 			store_abandon(&self.store);
 	}
 	if (r < 0) {
-		notify_set_fs(NULL);
+		notify_set_fs(nullptr);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
@@ -843,12 +844,12 @@ int member_run(struct serve *serve)
 	code = serve_loop(serve, run_role, &self);
 	while (code == EXIT_CODE_DONE && member_stop_is_needed(&self.stop))
 		code = run_role(&self);
-	notify_set_fs(NULL);
+	notify_set_fs(nullptr);
 	cluster_close(self.cluster);
 	peer_registry_close(self.registry);
 	if (code == EXIT_CODE_DONE)
 		lock_owner_closed(serve->store, &self.backlog);
-	(void)store_end(&self.store, 0, NULL); /* the disk and its lock: the engine is closed */
+	(void)store_end(&self.store, 0, nullptr); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code == EXIT_CODE_DONE ? backlog_exit_code(&self.backlog) : code;
 }

@@ -25,7 +25,7 @@ static unsigned long flags_of(const struct options *options)
 /* A remount cannot make a read-only engine writable. */
 static int check_writable(int views, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val stats = NULL;
+	CLEANUP(json_free) yajl_val stats = nullptr;
 
 	int r = views_read_stats(views, &stats);
 	if (r < 0)
@@ -61,13 +61,13 @@ int remount(const char *mountpoint, const struct options *options, struct reterr
 	if (~flags_of(options) & (MS_NOSUID | MS_NODEV) && views_forces_owner(mountpoint))
 		return reterr_set(err, -EINVAL, OPTIONS_FORCED_PRIVILEGES);
 	CLEANUP(fd_close) int top = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	CLEANUP(fd_close) int views = top < 0 ? -errno : views_open(mountpoint, NULL);
+	CLEANUP(fd_close) int views = top < 0 ? -errno : views_open(mountpoint, nullptr);
 	r = views < 0 ? reterr_set(err, views, "%s", strerror(-views)) : 0;
 	if (r == 0 && !options->read_only)
 		r = check_writable(views, err);
 	if (r < 0)
 		return r;
-	if (mount(NULL, mountpoint, NULL, flags_of(options), NULL) < 0)
+	if (mount(nullptr, mountpoint, nullptr, flags_of(options), nullptr) < 0)
 		return reterr_set(err, -errno, "%s%s", strerror(errno),
 				  errno == EPERM ? ": only root can remount; unmount it, and mount "
 						   "it again with the new options"

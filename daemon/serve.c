@@ -65,7 +65,7 @@ void serve_renumber(const struct serve *serve, struct store *store)
 {
 	/* After a failure, the open reports the cause, or the next mount tries again. */
 	if (!serve->options->read_only || serve->options->follow)
-		(void)!engine_renumber(store->disk, NULL);
+		(void)!engine_renumber(store->disk, nullptr);
 }
 
 /* A lock owner without a mount is about to exit, so wait for it briefly. */
@@ -127,7 +127,7 @@ static const char *role_name(const struct serve *serve, struct engine *engine)
 		return "follower";
 	if (serve->role == FS_ROLE_REPLICA)
 		return "read replica";
-	if (engine_check_writable(engine, NULL) < 0)
+	if (engine_check_writable(engine, nullptr) < 0)
 		return "reader";
 	return serve->options->settings.cloud ? "owner" : "standalone";
 }
@@ -273,7 +273,7 @@ static uint64_t reload_metadata(void *arg)
 	if (!fs_reload_metadata(reload->fs))
 		return reload->pause_ms;
 	(void)lifecycle_step(ON_READY);
-	log_event(NULL, &news);
+	log_event(nullptr, &news);
 	return PERIODIC_IDLE;
 }
 
@@ -351,14 +351,14 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.mountpoint = serve->mountpoint,
 		.store = serve->store,
 		.source = serve->url,
-		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
+		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : nullptr,
 		.read_only = options->read_only,
 		.encrypted = options->settings.format.encrypted,
 		.noprotect = options->noprotect,
 		.properties = properties_fs(store->properties),
-		.settings_missing = store_is_memory(serve->store) ? NULL
+		.settings_missing = store_is_memory(serve->store) ? nullptr
 								  : settings_copy_is_orphaned,
-		.lineage = store_is_memory(serve->store) ? NULL : store_lineage,
+		.lineage = store_is_memory(serve->store) ? nullptr : store_lineage,
 		.fence_root = options->fence_root,
 		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,
@@ -376,7 +376,7 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 		.blob_size_max = options->blob_size_max,
 		.read_ahead_size = options->read_ahead_size,
 		.read_size_max = (uint32_t)options->read_size_max,
-		.cloud = store->cloud ? store_cloud_fs(store->cloud) : NULL,
+		.cloud = store->cloud ? store_cloud_fs(store->cloud) : nullptr,
 		.cluster = serve->cluster,
 		.role = serve->role,
 		.surroundings = add_surroundings,
@@ -413,17 +413,17 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	struct reterr cause = {0};
 
 	if (first)
-		serve->has_set_aside = set_aside_find(serve->store, NULL);
+		serve->has_set_aside = set_aside_find(serve->store, nullptr);
 	notify_queue_reports();
 	int r = first ? fs_new(store->engine, &options, &cause, &serve->fs)
 		      : fs_resume(serve->fs, store->engine, &options, &cause);
 	if (r < 0) {
-		notify_set_fs(NULL);
+		notify_set_fs(nullptr);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&cause, r));
 		return EXIT_CODE_FAILED;
 	}
 	struct reload reload = {.fs = serve->fs, .pause_ms = RELOAD_PAUSE_MS};
-	struct periodic *yield = NULL;
+	struct periodic *yield = nullptr;
 	notify_set_fs(serve->fs);
 	if (serve->role == FS_ROLE_LEADER && fs_is_fenced(serve->fs) &&
 	    periodic_start("fence", yield_if_fenced, serve, FENCED_MS, &yield) < 0)
@@ -433,7 +433,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	placement_stop(serve->placement);
 	periodic_stop(&yield);
 	http_stop(serve->http);
-	serve->http = NULL;
+	serve->http = nullptr;
 	/* A second signal must not interrupt the commit that the first one started. */
 	notify_block_signals();
 
@@ -441,13 +441,13 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 			     LIFECYCLE_CLOSED;
 	r = reopens ? fs_finish(serve->fs, err) : fs_unmount(serve->fs, err);
 	periodic_stop(&reload.worker);
-	notify_set_fs(NULL);
+	notify_set_fs(nullptr);
 	if (reopens) {
 		notify_queue_reports();
 		fs_suspend(serve->fs);
 	} else {
 		fs_free(serve->fs);
-		serve->fs = NULL;
+		serve->fs = nullptr;
 	}
 	final_upload_disarm(&serve->upload, r >= 0);
 	return r < 0 ? r : code;
@@ -462,12 +462,12 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 		if (code != EXIT_CODE_DONE || !notify_sleep(0))
 			(void)lifecycle_step(ON_STOP);
 	}
-	notify_set_fs(NULL);
+	notify_set_fs(nullptr);
 	fs_free(serve->fs);
-	serve->fs = NULL;
+	serve->fs = nullptr;
 	watcher_stop();
 	timeline_free(serve->timeline);
-	serve->timeline = NULL;
+	serve->timeline = nullptr;
 	return code;
 }
 

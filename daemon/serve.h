@@ -26,7 +26,7 @@ struct timeline;
 struct serve {
 	const char *store;                 /* absolute, or "mem:" */
 	const char *mountpoint;            /* absolute */
-	const char *url;                   /* the source in the mount table; NULL: the store */
+	const char *url;                   /* the source in the mount table; nullptr: the store */
 	char hidden[HIDDEN_TEXT_LENGTH];   /* files that the mount hides */
 	atomic_bool hides;                 /* HIDDEN is set; other threads may then read it */
 	char reserved[HIDDEN_TEXT_LENGTH]; /* those whose names the layout reserves, or "" */
@@ -34,16 +34,16 @@ struct serve {
 	const struct options *options;
 	bool is_created; /* by this command, so files in the mountpoint are older than the store */
 	enum layout layout;                   /* if IS_CREATED */
-	const struct secret *secret;          /* with which blank peers can join, or NULL */
-	const struct etcd_settings *registry; /* where they find this member, or NULL */
+	const struct secret *secret;          /* with which blank peers can join, or nullptr */
+	const struct etcd_settings *registry; /* where they find this member, or nullptr */
 	struct expected expected;             /* by `cluster start`, or zero */
-	struct daemon *daemon;                /* NULL in the foreground */
+	struct daemon *daemon;                /* nullptr in the foreground */
 	struct http *http;                    /* while it is mounted, if options->http */
 	struct timeline *timeline;            /* for the status page, if there is one */
-	struct fs *fs;                        /* outlives each engine; NULL before the first one */
-	enum fs_role role;                    /* of the current engine */
-	const struct fs_cluster *cluster;     /* NULL for a standalone store */
-	struct placement *placement;          /* likewise */
+	struct fs *fs;                    /* outlives each engine; nullptr before the first one */
+	enum fs_role role;                /* of the current engine */
+	const struct fs_cluster *cluster; /* nullptr for a standalone store */
+	struct placement *placement;      /* likewise */
 	struct final_upload upload;
 };
 

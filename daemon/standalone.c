@@ -105,7 +105,7 @@ static uint64_t exit_if_stopped(void *arg)
  */
 static int open_to_take_over(const struct serve *serve, struct store *store, struct reterr *err)
 {
-	struct periodic *watchdog = NULL;
+	struct periodic *watchdog = nullptr;
 	const uint64_t first_ms = exit_if_stopped(store);
 
 	if (periodic_start("take-over", exit_if_stopped, store, first_ms, &watchdog) < 0)
@@ -145,11 +145,11 @@ static int reopen_engine(const struct serve *serve, struct store *store, struct 
 	if (r == 0)
 		r = open_engine(serve, store, &cause);
 	if (r < 0) {
-		(void)!store_shut(store, 0, NULL);
+		(void)!store_shut(store, 0, nullptr);
 		return reterr_set(err, r, "it cannot be reopened: %s", store_why(&cause, r));
 	}
 	engine_skip_numbers(store->engine, number_last);
-	if (engine_check_writable(store->engine, NULL) == 0)
+	if (engine_check_writable(store->engine, nullptr) == 0)
 		log_warning("'%s' has finished its recovery, and is no longer read-only",
 			    serve->store);
 	return 0;
@@ -212,9 +212,9 @@ static int finish(struct standalone *self, int code)
 	if (releases)
 		final_release_upload(&serve->upload, &obstacle);
 	else if (serve->upload.state == FINAL_UPLOAD_RUNNING)
-		final_upload_run(&serve->upload, NULL, NULL);
+		final_upload_run(&serve->upload, nullptr, nullptr);
 	final_upload_report(&serve->upload, &backlog);
-	const int r = store_finish(&self->store, code < 0 ? NULL : self->err);
+	const int r = store_finish(&self->store, code < 0 ? nullptr : self->err);
 	if (code < 0 || r < 0)
 		return code < 0 ? code : r;
 	if (releases)
@@ -235,7 +235,7 @@ int standalone_run(struct serve *serve)
 		return r;
 	r = serve_open(serve, open_once, &self.store, &err);
 	if (r < 0) {
-		notify_set_fs(NULL);
+		notify_set_fs(nullptr);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return exit_code_of(r);
 	}
@@ -246,7 +246,7 @@ int standalone_run(struct serve *serve)
 		final_upload_disarm(&serve->upload, true);
 	}
 	const int code = finish(&self, serve_loop(serve, run_role, &self));
-	const int closed = store_end(&self.store, 0, code < 0 ? NULL : &err);
+	const int closed = store_end(&self.store, 0, code < 0 ? nullptr : &err);
 	r = code < 0 ? code : closed;
 	if (r < 0) {
 		log_error("'%s' was not closed cleanly: %s", serve->store, store_why(&err, r));

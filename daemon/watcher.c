@@ -87,7 +87,7 @@ static void abort_connection(const struct watched *watched)
 
 	if (watched->abort_fd >= 0)
 		(void)!killed_abort_fd(watched->abort_fd);
-	else if (same.source && mountinfo_find(0, &same, NULL) == 0)
+	else if (same.source && mountinfo_find(0, &same, nullptr) == 0)
 		(void)!killed_abort(&watched->mount);
 }
 
@@ -114,7 +114,7 @@ static void await_end(int fd, struct watched *watched)
 
 static bool is_dead(const char *mountpoint)
 {
-	return mountpoint_state(mountpoint, NULL) == MOUNTPOINT_DEAD;
+	return mountpoint_state(mountpoint, nullptr) == MOUNTPOINT_DEAD;
 }
 
 /* Only the automounter can mount on autofs, and does so at the next access. */
@@ -123,8 +123,8 @@ static int mount_again(const char *mountpoint, const struct command *command)
 	const struct mountinfo_query autofs = {.mountpoint = mountpoint, .type = "autofs"};
 	struct statfs st;
 
-	if (mountinfo_find(0, &autofs, NULL) == 0) {
-		const int r = mountpoint_clear(mountpoint, NULL);
+	if (mountinfo_find(0, &autofs, nullptr) == 0) {
+		const int r = mountpoint_clear(mountpoint, nullptr);
 		return r == 0 && statfs(mountpoint, &st) < 0 ? -errno : r;
 	}
 	(void)!chdir(command->directory); /* only relative paths need it */
@@ -193,7 +193,7 @@ void watcher_drop_outranked(struct settings *given)
 	}
 }
 
-/* COMMAND restarts the daemon, and may be NULL. */
+/* COMMAND restarts the daemon, and may be nullptr. */
 NORETURN static void watch(int fd, struct watched *watched, const struct options *options,
 			   const struct command *command)
 {
@@ -203,7 +203,8 @@ NORETURN static void watch(int fd, struct watched *watched, const struct options
 	await_end(STDIN_FILENO, watched);
 	fd_close(&watched->abort_fd);
 	if (options->auto_unmount)
-		_exit(mountpoint_clear(mountpoint, NULL) < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE);
+		_exit(mountpoint_clear(mountpoint, nullptr) < 0 ? EXIT_CODE_FAILED
+								: EXIT_CODE_DONE);
 	if (command && watched->armed) {
 		handle_stop_signals(SIG_DFL);
 		log_to_background(options->log_path);
@@ -245,7 +246,7 @@ int watcher_start(const char *mountpoint, const struct options *options)
 	struct command command = {.text.max = COMMAND_SIZE_MAX};
 
 	if (options->auto_unmount || options->restart != OPTION_YES)
-		return fork_watcher(mountpoint, options, NULL);
+		return fork_watcher(mountpoint, options, nullptr);
 	int r = command_read(&command);
 	if (r == 0)
 		r = fork_watcher(mountpoint, options, &command);
@@ -263,11 +264,11 @@ void watcher_arm(void)
 void watcher_stop(void)
 {
 	if (idle_watcher > 0 && kill(idle_watcher, SIGKILL) == 0)
-		(void)waitpid(idle_watcher, NULL, 0);
+		(void)waitpid(idle_watcher, nullptr, 0);
 	idle_watcher = 0;
 }
 
 bool watcher_is_restart(void)
 {
-	return getenv(RESTART_VARIABLE) != NULL;
+	return getenv(RESTART_VARIABLE) != nullptr;
 }

@@ -74,17 +74,17 @@ struct part {
 	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
 	struct part *successor;    /* the same file once it is sealed; holds a reference */
 	struct engine *awaited_by; /* see points_await_close() */
-	void (*on_close)(struct engine *awaited_by); /* for the last part_unref(); may be NULL */
+	void (*on_close)(struct engine *awaited_by); /* for the last part_unref(); may be nullptr */
 	/* Numbers of surveys (retention.h), or 0: */
 	uint64_t sealed_after;
 	atomic_ullong spared_by;
 	/* Under open_files.lock: */
-	struct sealed *sealed; /* open files of a sealed part; NULL until needed */
+	struct sealed *sealed; /* open files of a sealed part; nullptr until needed */
 	bool removed;          /* its files are not kept open any more */
 	bool retiring;         /* SEALED is closed by its last user, and gets no new ones */
 	unsigned sealed_users;
 	uint64_t sealed_used;           /* tick of the last use */
-	struct sealed_header *verified; /* for sealed_reopen(), or NULL; set once, owned */
+	struct sealed_header *verified; /* for sealed_reopen(), or nullptr; set once, owned */
 };
 
 /* See resident.h. */
@@ -170,7 +170,7 @@ struct engine_segment {
 	struct hash_link by_origin; /* of a remnant, */
 	uint64_t origin_key;        /* with its remnant_key() */
 	struct engine_segment *discarded_next;
-	/* The list of segments with unsealed parts. OPEN_PREV is NULL for its first one, and for all that are not in it. */
+	/* The list of segments with unsealed parts. OPEN_PREV is nullptr for its first one, and for all that are not in it. */
 	struct engine_segment *open_prev, *open_next;
 };
 
@@ -194,7 +194,7 @@ struct space_flags {
 
 struct quota_hook {
 	struct rwlock lock; /* shared during a call; precedes the tree's locks */
-	_Atomic(const struct engine_quota *) calls; /* may be NULL */
+	_Atomic(const struct engine_quota *) calls; /* may be nullptr */
 };
 
 /* Since the open. */
@@ -243,7 +243,7 @@ struct engine {
 
 	/* Atomic. */
 	struct frame_marks frame_marks;
-	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
+	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or nullptr */
 	atomic_bool keeper_uploads;             /* its level is "cloud" */
 	atomic_uint_least64_t keeper_cursor;    /* the remote has all changes before it */
 	struct space_flags space;
@@ -362,14 +362,15 @@ MUST_CHECK int part_new(uint64_t start, uint64_t end, struct open_part *open_par
 			struct part **ret);
 MUST_CHECK int part_new_absent(uint64_t length, struct part **ret);
 void part_ref(struct part *part);
-void part_unref(struct part *part); /* frees the open part with the last reference; accepts NULL */
+void part_unref(
+	struct part *part); /* frees the open part with the last reference; accepts nullptr */
 /* Segment locked: appends to the segment's parts; takes over the reference. */
 MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *part);
 /* Segment locked: the bytes in its absent parts. */
 uint64_t segment_absent_bytes(const struct engine_segment *segment);
 /* Loads the list of a segment that was clean at start. Called without the lock; any thread. */
 MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr *err);
-/* Segment locked: the part that holds OFFSET < length, referenced; NULL if there is none. */
+/* Segment locked: the part that holds OFFSET < length, referenced; nullptr if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
 
 /* ---- old_download.c: no lock held ------------------------------------------------------------ */
@@ -385,7 +386,7 @@ uint64_t old_download_size(struct engine_segment *segment); /* on the disk */
 
 /*
  * Fetches exactly SIZE bytes, with zeros for lost ones. May block for long: hold no lock or latch. -EIO
- * READER is NULL; -EBADMSG the remote lacks them; or the reader's errors.
+ * READER is nullptr; -EBADMSG the remote lacks them; or the reader's errors.
  */
 MUST_CHECK int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
 			   size_t size, uint64_t offset, struct reterr *err);
@@ -449,7 +450,7 @@ void segment_checkpoint_open(struct engine_segment *segment, bool is_idle);
 /* Writes back one slice ahead of its commit. Returns whether there was one. No lock held. */
 bool segment_write_ahead(struct engine_segment *segment);
 /*
- * The stream's bytes from the last MiB boundary to END (for part_checksums_new), malloc'ed; NULL if
+ * The stream's bytes from the last MiB boundary to END (for part_checksums_new), malloc'ed; nullptr if
  * there are none.
  */
 MUST_CHECK int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **ret,
@@ -466,7 +467,7 @@ MUST_CHECK int commit_all(struct engine *e, struct reterr *err);
 size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_position **ret);
 /*
  * Commits several segments, sorted by number, in one submission, together with ROOT_JOB if that is
- * not NULL; its result is in the job. The result is the segments': 0, or the first error. At most
+ * not nullptr; its result is in the job. The result is the segments': 0, or the first error. At most
  * ENGINE_ROOT_BARRIER_MAX positions.
  */
 MUST_CHECK int commit_together(struct engine *e, struct engine_position *positions, size_t count,
@@ -486,7 +487,7 @@ MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
  */
 MUST_CHECK int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr *err);
 /*
- * Sets the frame state at REQUEST's start from the table of the part BEFORE it, which may be NULL.
+ * Sets the frame state at REQUEST's start from the table of the part BEFORE it, which may be nullptr.
  * REQUEST may borrow CARRY, which has room for a frame header. No lock held.
  */
 MUST_CHECK int segment_frames_before(struct engine_segment *segment, struct part *before,

@@ -159,13 +159,13 @@ PROTOFS_API MUST_CHECK int disk_posix_open(const char *dir, enum disk_path path,
 /* An empty tree in memory, at most SIZE_MAX bytes: -ENOSPC beyond. Flushes cost nothing. */
 PROTOFS_API MUST_CHECK int disk_memory_new(uint64_t size_max, struct disk **ret);
 
-/* Accepts NULL. All files must be closed. */
+/* Accepts nullptr. All files must be closed. */
 PROTOFS_API void disk_free(struct disk *disk);
 
 /* Wrappers of the methods. Internal: the library does not export them. */
 MUST_CHECK int disk_open(struct disk *disk, const char *path, unsigned flags,
 			 struct disk_file **ret);
-void disk_close(struct disk_file *file); /* accepts NULL */
+void disk_close(struct disk_file *file); /* accepts nullptr */
 MUST_CHECK int disk_read(struct disk_file *file, void *data, size_t size, uint64_t offset,
 			 size_t *ret);
 void disk_read_ahead(struct disk_file *file, uint64_t offset, uint64_t size);
@@ -174,7 +174,7 @@ MUST_CHECK int disk_read_full(struct disk_file *file, void *data, size_t size, u
 /*
  * disk_read for checksummed data, tolerating bad sectors. After -EIO, each block is tried twice on
  * its own. An unreadable block is filled with a poison byte, so that it decodes as corrupt, and
- * *RET_REFUSED (may be NULL) is set, never cleared. -EIO if the whole device fails.
+ * *RET_REFUSED (may be nullptr) is set, never cleared. -EIO if the whole device fails.
  */
 MUST_CHECK int disk_read_around(struct disk_file *file, void *data, size_t size, uint64_t offset,
 				size_t *ret, bool *ret_refused);

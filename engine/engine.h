@@ -8,7 +8,7 @@
  * Threads: all functions are thread-safe and may block on the disk; engine_close must be the last
  * call. Callbacks run without locks held, unless stated otherwise.
  *
- * Errors are -errno, with details in ERR, which may be NULL. Any function can return -ENOMEM and:
+ * Errors are -errno, with details in ERR, which may be nullptr. Any function can return -ENOMEM and:
  *   -EIO      I/O error: the data is not durable, or cannot be read
  *   -EBADMSG  checksum mismatch; corrupt bytes are never returned
  *   -EROFS    the engine is read-only, by request or after a failure (see engine_stats)
@@ -108,7 +108,7 @@ enum engine_member {
 };
 
 struct engine_options {
-	const struct clock *clock;  /* borrowed; NULL is the system's */
+	const struct clock *clock;  /* borrowed; nullptr is the system's */
 	bool read_only;             /* writes nothing; recovery happens in memory */
 	bool strict_root;           /* reject a root whose atom is incomplete (-ENODATA) */
 	uint64_t flush_interval_ms; /* period of the background commit; 0 is 1000 */
@@ -122,7 +122,7 @@ struct engine_options {
 	uint64_t disk_max;
 	/*
 	 * Called by an append that exceeds disk_max. Waits for eviction and returns 0, or -ENOSPC
-	 * if no space will be freed soon. NULL: always -ENOSPC.
+	 * if no space will be freed soon. nullptr: always -ENOSPC.
 	 */
 	int (*wait_for_room)(void *arg);
 	void *room_arg;
@@ -133,7 +133,7 @@ struct engine_options {
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
 	/*
-	 * Fetches bytes that are not local. Borrowed until engine_close. If NULL, such reads fail
+	 * Fetches bytes that are not local. Borrowed until engine_close. If nullptr, such reads fail
 	 * with -EIO.
 	 */
 	struct remote_reader *reader;
@@ -157,7 +157,7 @@ struct engine_options {
 };
 
 /*
- * Opens and recovers the store on DISK, which is borrowed until engine_close. OPTIONS may be NULL.
+ * Opens and recovers the store on DISK, which is borrowed until engine_close. OPTIONS may be nullptr.
  * -EBUSY   another process holds the store (ERR names the pid)
  * -ENOENT  DISK holds no store
  * -ENOTSUP a newer format version, or an unknown incompat feature
@@ -168,12 +168,12 @@ PROTOFS_API MUST_CHECK int engine_open(struct disk *disk, const struct engine_op
 				       struct reterr *err, struct engine **ret);
 
 /*
- * Commits, seals all open parts and frees E (accepts NULL), even on failure. Returns the first
+ * Commits, seals all open parts and frees E (accepts nullptr), even on failure. Returns the first
  * error; ERR says what is not durable. No other call may be running.
  */
 PROTOFS_API int engine_close(struct engine *e, struct reterr *err);
 
-/* Frees E (accepts NULL) without writing, leaving the store as a crash would. */
+/* Frees E (accepts nullptr) without writing, leaving the store as a crash would. */
 PROTOFS_API void engine_abandon(struct engine *e);
 
 /* ---- Segments ------------------------------------------------------------------------------- */
@@ -233,14 +233,14 @@ struct engine_segment_info {
 };
 
 /*
- * NULL if there is none, or if it was removed. A segment that `protofs gc` has compacted is found too.
+ * nullptr if there is none, or if it was removed. A segment that `protofs gc` has compacted is found too.
  * It is read-only, its freed atoms give -ENOENT, and engine_segment_next lists the remnant that stores it.
  */
 PROTOFS_API struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *uuid);
 /* Finds only a segment that stores its own bytes, for code that copies, evicts or repairs them. */
 struct engine_segment *engine_segment_find_stored(struct engine *e, const struct uuid *uuid);
 PROTOFS_API struct engine_segment *engine_segment_at(struct engine *e, uint32_t number);
-/* The next segment after number AFTER that was not removed. Begin with 0. NULL at the end. */
+/* The next segment after number AFTER that was not removed. Begin with 0. nullptr at the end. */
 PROTOFS_API struct engine_segment *engine_segment_next(struct engine *e, uint32_t after);
 /* Whether a locally corrupt range was read from another member since the open. */
 bool engine_has_asked_others(const struct engine *e);
@@ -282,7 +282,7 @@ PROTOFS_API void engine_writer_add(struct engine *e, struct engine_segment *segm
 PROTOFS_API void engine_writer_drop(struct engine *e, struct engine_segment *segment);
 
 /*
- * Appends to a client segment; RET_OFFSET (may be NULL) receives the position. The bytes are
+ * Appends to a client segment; RET_OFFSET (may be nullptr) receives the position. The bytes are
  * readable at once, and durable after engine_commit or flush_interval_ms. Up to 1 MiB is atomic. A
  * larger append must be a single iovec and may fail partway: check the segment's length.
  * -EFBIG beyond 64 GiB; -EROFS if engine_segment_check fails.
@@ -358,7 +358,7 @@ PROTOFS_API MUST_CHECK int engine_sums(struct engine *e, struct engine_segment *
 				       size_t count, size_t *ret);
 
 /*
- * Seals the open part of SEGMENT, or of all segments (NULL). Waits for the disk.
+ * Seals the open part of SEGMENT, or of all segments (nullptr). Waits for the disk.
  * -EROFS the store was read-only when it was opened.
  */
 PROTOFS_API MUST_CHECK int engine_seal(struct engine *e, struct engine_segment *segment,
@@ -462,7 +462,7 @@ PROTOFS_API MUST_CHECK int engine_sync(struct engine *e, struct reterr *err);
 PROTOFS_API MUST_CHECK int engine_sync_here(struct engine *e, struct reterr *err);
 
 /*
- * Interruptible variants; CALLER may be NULL. To interrupt the wait at the durability barrier, mark
+ * Interruptible variants; CALLER may be nullptr. To interrupt the wait at the durability barrier, mark
  * CALLER as gone and call engine_caller_left from any thread. The commit returns -EINTR: the bytes
  * are durable locally, and their remote state is unknown.
  */
@@ -489,7 +489,7 @@ struct engine_root {
 /*
  * Publishes POINTER by compare-and-swap. EXPECTED is the newest root's seq, 0 for none, or
  * ENGINE_ROOT_EXPECT_ANY. All earlier appends are durable before the root becomes visible.
- * 0         published; RET (may be NULL) is the new root
+ * 0         published; RET (may be nullptr) is the new root
  * 1         the atom is incomplete: the root is held as *dangling* until the atom arrives
  * -ESTALE   the comparison failed; RET is the newest root
  * -ENODATA  the atom is incomplete, and strict_root is set
@@ -534,7 +534,7 @@ PROTOFS_API MUST_CHECK int engine_root_since(struct engine *e, uint64_t time_ns,
 
 /*
  * Drops every root below KEEP_FROM, never the newest. With DRY_RUN only counts. RET_DROPPED may be
- * NULL.
+ * nullptr.
  */
 PROTOFS_API MUST_CHECK int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run,
 					     uint64_t *ret_dropped, struct reterr *err);
@@ -567,7 +567,7 @@ enum engine_pin {
 
 /* Takes and pins a point, without I/O. */
 MUST_CHECK int engine_point_take(struct engine *e, enum engine_pin pin, struct engine_point **ret);
-/* Frees the point (accepts NULL) and deletes what only it pinned. Allowed after engine_close. */
+/* Frees the point (accepts nullptr) and deletes what only it pinned. Allowed after engine_close. */
 void engine_point_release(struct engine_point *handle);
 /*
  * Whether the pin is lost: to a full disk, to the reuse of a retired UUID, or to engine_close. Ask
@@ -632,7 +632,7 @@ PROTOFS_API MUST_CHECK int engine_copy_cut_roots(struct engine *e, uint64_t seq,
 /* ---- Upload, eviction and clones ------------------------------------------------------------ */
 
 /*
- * Installs a durability barrier (borrowed until engine_close; NULL removes it): commits and
+ * Installs a durability barrier (borrowed until engine_close; nullptr removes it): commits and
  * publications also wait for the remote. A publication commits the bytes locally, then remotely,
  * then the root locally, then remotely. After -EROFS or -ECANCELED the data is only locally
  * durable.
@@ -641,7 +641,7 @@ PROTOFS_API void engine_set_keeper(struct engine *e, struct remote_keeper *keepe
 
 /*
  * FN is called from any thread soon after a commit, a publication, or a segment's creation or
- * removal; it must not block. NULL unregisters it and waits for running calls.
+ * removal; it must not block. nullptr unregisters it and waits for running calls.
  */
 typedef void engine_changed_fn(void *arg);
 PROTOFS_API void engine_listen(struct engine *e, engine_changed_fn *fn, void *arg);
@@ -748,7 +748,7 @@ PROTOFS_API MUST_CHECK int engine_inherit(struct engine *e,
 
 /*
  * Turns a store of inherited segments into a clone, which opens read-only until take_over. ROOT
- * (may be NULL) becomes its newest root, unchanged. -ENOTEMPTY the store has roots or segments of
+ * (may be nullptr) becomes its newest root, unchanged. -ENOTEMPTY the store has roots or segments of
  * its own.
  */
 PROTOFS_API MUST_CHECK int engine_make_clone(struct engine *e, const struct engine_root *root,
@@ -765,7 +765,7 @@ PROTOFS_API MUST_CHECK int engine_stage_read(struct engine_stage *stage, void *d
 					     uint64_t offset, size_t *ret);
 PROTOFS_API MUST_CHECK int engine_stage_truncate(struct engine_stage *stage, uint64_t size);
 PROTOFS_API uint64_t engine_stage_size(const struct engine_stage *stage);
-PROTOFS_API void engine_stage_free(struct engine_stage *stage); /* accepts NULL */
+PROTOFS_API void engine_stage_free(struct engine_stage *stage); /* accepts nullptr */
 
 /*
  * Imports STAGE as the durable, sealed, read-only segment UUID. The caller still frees STAGE.
@@ -845,7 +845,7 @@ struct engine_fsck_options {
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
 	/* Optional. Called for each range that is corrupt or missing, and not restored. */
 	void (*damaged)(void *arg, const struct uuid *segment, uint64_t from, uint64_t to);
-	/* Bytes done and to do. May be NULL. */
+	/* Bytes done and to do. May be nullptr. */
 	void (*progress)(void *arg, uint64_t done, uint64_t total);
 	/* Optional. With DEEP: fetches evicted parts to verify them. */
 	struct remote_reader *reader;
@@ -911,7 +911,7 @@ struct engine_fsck_options {
 					 struct engine_root *ret, struct reterr *err);
 			/*
 			 * Optional, with REPAIR. Returns the next segment that the store has
-			 * uploaded, or NULL. *CURSOR starts as 0. If the catalogue is lost, forgetting
+			 * uploaded, or nullptr. *CURSOR starts as 0. If the catalogue is lost, forgetting
 			 * one takes ALLOW_DATA_LOSS, since the uploader would remove it from the remote.
 			 * RET_OF_TREE: the file tree manages it, and may have removed it.
 			 */

@@ -14,7 +14,7 @@
 #include "engine/engine.h"
 
 struct fetch {
-	struct remote_reader *const *copies; /* in order; NULL stands for an unconfigured cloud */
+	struct remote_reader *const *copies; /* in order; nullptr stands for an unconfigured cloud */
 	size_t count;
 	const struct uuid *segment;
 	/* If set, one copy must supply all bytes, and match. If not, a copy resumes the one before. */
@@ -28,7 +28,7 @@ MUST_CHECK int fetch_bytes(const struct fetch *fetch, void *data, size_t size, u
 
 /*
  * Passes bytes [*AT, END) to SINK, as far as the copies have them, and advances *AT. An error of
- * SINK ends the call and is returned. With a NULL sink, only tests that the bytes are available.
+ * SINK ends the call and is returned. With a nullptr sink, only tests that the bytes are available.
  */
 typedef int fetch_sink_fn(void *arg, struct slice bytes);
 MUST_CHECK int fetch_range(const struct fetch *fetch, uint64_t *at, uint64_t end,

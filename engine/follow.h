@@ -32,7 +32,7 @@ MUST_CHECK int engine_inherit_all(struct engine *e, const struct engine_inherite
 MUST_CHECK int engine_fix_clone(struct engine *e, struct reterr *err);
 
 /*
- * Makes the point (accepts NULL) pin the segments up to number LAST, also those that do not exist yet. Only
+ * Makes the point (accepts nullptr) pin the segments up to number LAST, also those that do not exist yet. Only
  * for a point that is a mere pin, which no other thread reads. Any engine accepts it.
  */
 void engine_point_pin_up_to(struct engine_point *handle, uint32_t last);

@@ -109,7 +109,7 @@ static void complete(struct engine *e, const struct disk_identity *here)
 	superblock_change_begin(e, &next);
 	next.identity = with_missing(next.identity, here);
 	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
-	(void)!superblock_change_end(e, &next, NULL);
+	(void)!superblock_change_end(e, &next, nullptr);
 }
 
 static void explain_copy(const struct disk_identity *home, const struct disk_identity *here,
@@ -179,7 +179,7 @@ bool engine_was_moved(struct disk *disk)
 {
 	struct superblock sb;
 
-	return superblock_read(disk, &sb, NULL) == 0 && identity_differs(disk, &sb, NULL) > 0;
+	return superblock_read(disk, &sb, nullptr) == 0 && identity_differs(disk, &sb, nullptr) > 0;
 }
 
 bool identity_is_rehosted(struct disk *disk)
@@ -188,7 +188,7 @@ bool identity_is_rehosted(struct disk *disk)
 	struct superblock sb;
 	const struct disk_identity *home = &sb.identity;
 
-	if (superblock_read(disk, &sb, NULL) < 0 || sb.read_only ||
+	if (superblock_read(disk, &sb, nullptr) < 0 || sb.read_only ||
 	    disk->ops->identity(disk, &here) < 0 || !differs(home, &here))
 		return false;
 	if (inode_differs(home, &here) || !is_known(here.machine) ||
@@ -220,6 +220,6 @@ int identity_settle(struct engine *e, struct reterr *err)
 	superblock_change_begin(e, &next);
 	const bool moved = differs(&next.identity, &here);
 	next.identity = moved ? here : with_missing(next.identity, &here);
-	r = superblock_change_end(e, &next, moved ? err : NULL);
+	r = superblock_change_end(e, &next, moved ? err : nullptr);
 	return moved ? r : 0; /* as in complete() */
 }

@@ -11,7 +11,7 @@ struct engine_quota {
 	void *arg;
 };
 
-/* Borrows QUOTA. NULL removes it, and waits for its running calls. */
+/* Borrows QUOTA. nullptr removes it, and waits for its running calls. */
 void engine_set_quota(struct engine *e, const struct engine_quota *quota);
 
 #endif

@@ -9,7 +9,7 @@
 void superblock_writer_init(struct superblock_writer *writer)
 {
 	mutex_init(&writer->lock, "engine.superblock_writer");
-	(void)pthread_cond_init(&writer->released, NULL);
+	(void)pthread_cond_init(&writer->released, nullptr);
 }
 
 void superblock_writer_done(struct superblock_writer *writer)
@@ -30,7 +30,7 @@ int superblock_heal(struct engine *e)
 {
 	const struct superblock *current = &e->superblock_writer.current;
 
-	return e->superblock.bad_copies ? superblock_write(e->disk, current, NULL)
+	return e->superblock.bad_copies ? superblock_write(e->disk, current, nullptr)
 					: superblock_update_conf(e->disk, current);
 }
 

@@ -58,7 +58,7 @@ static void dispatch_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_inf
 		return;
 
 	struct entry entry = {.id = id};
-	int r = view->getattr(&request, info ? &info->fh : NULL, &entry);
+	int r = view->getattr(&request, info ? &info->fh : nullptr, &entry);
 	/* A read beyond the new end of the file sends no other request. */
 	if (r == 0 && info)
 		r = followed_check_read(&request, handle, 0, false);
@@ -139,7 +139,7 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 
 	struct setting setting = setting_of(request.fs, attr, flags);
 	struct entry entry = {.id = id};
-	const uint64_t *handle = info ? &info->fh : NULL;
+	const uint64_t *handle = info ? &info->fh : nullptr;
 	int r = request.fs->options.force_owner && setting.valid & (SET_UID | SET_GID)
 			? apply_with_forced_owner(&request, view, handle, setting, &entry)
 			: apply_setting(&request, view, handle, &setting, &entry);
@@ -329,14 +329,14 @@ static int set_acl_as_mode(struct fs_request *request, const struct view *view, 
 {
 	struct entry entry = {.id = request->id};
 
-	const int r = view->getattr(request, NULL, &entry);
+	const int r = view->getattr(request, nullptr, &entry);
 	if (r < 0)
 		return r;
 	uint32_t mode = entry.attr.st_mode;
 	if (strcmp(name, ACL_ACCESS) != 0 || acl_to_mode(acl, &mode) != 0)
 		return -ENOTSUP;
 	const struct setting setting = {.valid = SET_MODE, .attr.st_mode = mode};
-	return apply_setting(request, view, NULL, &setting, &entry);
+	return apply_setting(request, view, nullptr, &setting, &entry);
 }
 
 /* cp sets a mode as an ACL, and falls back to chmod(2) after ENOTSUP, but not after EROFS. */

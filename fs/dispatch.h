@@ -10,7 +10,7 @@
  */
 MUST_CHECK bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			       const struct view **ret);
-/* The same, but returns NULL without a reply if the node does not exist. */
+/* The same, but returns nullptr without a reply if the node does not exist. */
 const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req, fuse_ino_t id);
 
 /*

@@ -169,7 +169,7 @@ int dispatch_sync(struct fs_request *request)
 	if (request->fs->options.read_only && request->fs->options.role != FS_ROLE_FOLLOWER)
 		return 0;
 	request_block(request);
-	return change_commit(request, NULL, 0);
+	return change_commit(request, nullptr, 0);
 }
 
 static bool is_sent(const struct fs *fs, uint64_t id)

@@ -258,7 +258,7 @@ void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_
 	const bool is_syncfs = info->fh == PROTOCOL_SYNCFS_HANDLE;
 	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_change(&request, req, id, is_syncfs ? NULL : info, &view))
+	if (!dispatch_begin_change(&request, req, id, is_syncfs ? nullptr : info, &view))
 		return;
 	request.datasync = datasync;
 	const uint64_t start_us = clock_now_us();
@@ -305,14 +305,14 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	struct entry entry = {0};
 	struct opened opened = {0};
 	char key[NAME_KEY_SIZE];
-	int r = change_begin(&request, view, view->create != NULL, "new files");
+	int r = change_begin(&request, view, view->create != nullptr, "new files");
 	bool unnamed = strcmp(name, PROTOCOL_NO_NAME) == 0;
 	if (r == 0 && unnamed && !view->unnamed)
 		r = -EOPNOTSUPP;
 	if (r == 0)
 		r = database_guard_create(&request, name, info->flags);
 	if (r == 0)
-		r = view->create(&request, unnamed ? NULL : key_in(parent, name, key),
+		r = view->create(&request, unnamed ? nullptr : key_in(parent, name, key),
 				 masked(&request, view, mode), info->flags, &entry, &opened);
 	if (r < 0) {
 		reply_error(&request, r);
@@ -321,7 +321,7 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	/* The new file may belong to another view. Hold its node, in case it has to be released. */
 	struct fs *fs = request.fs;
 	struct node *node = node_kind(entry.id) == NODE_ALLOCATED ? node_get(fs->nodes, entry.id)
-								  : NULL;
+								  : nullptr;
 	r = dispatch_commit(&request, parent, r);
 	if (r < 0)
 		reply_error(&request, r);
@@ -399,7 +399,7 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 
 	struct entry entry = {0};
 	char key[NAME_KEY_SIZE];
-	int r = change_begin(&request, view, view->mkdir != NULL, "directories");
+	int r = change_begin(&request, view, view->mkdir != nullptr, "directories");
 	if (r == -EPERM)
 		reterr_set(&request.err, r,
 			   "directories can be created only among the ordinary files and the "
@@ -455,7 +455,7 @@ void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 		return;
 
 	moves_forget(&request, name);
-	int r = change_begin(&request, view, view->unlink != NULL, "removing");
+	int r = change_begin(&request, view, view->unlink != nullptr, "removing");
 	if (r == 0)
 		r = database_guard_remove(&request, name);
 	if (r == 0)
@@ -472,7 +472,7 @@ void dispatch_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 		return;
 
 	char key[NAME_KEY_SIZE];
-	int r = change_begin(&request, view, view->rmdir != NULL, "removing directories");
+	int r = change_begin(&request, view, view->rmdir != nullptr, "removing directories");
 	if (r == 0)
 		r = view->rmdir(&request, key_in(parent, name, key));
 	reply_error(&request, dispatch_commit(&request, parent, r));
@@ -502,7 +502,7 @@ void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, con
 
 	struct entry entry = {0};
 	char key[NAME_KEY_SIZE];
-	int r = change_begin(&request, view, view->symlink != NULL, "symbolic links");
+	int r = change_begin(&request, view, view->symlink != nullptr, "symbolic links");
 	if (r == 0 && follows_refused_move(&request, name))
 		r = refuse_moved_link(&request, name);
 	if (r == 0)
@@ -545,7 +545,7 @@ void dispatch_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char 
 		return;
 
 	struct entry entry = {0};
-	int r = change_begin(&request, view, view->link != NULL, "hard links");
+	int r = change_begin(&request, view, view->link != nullptr, "hard links");
 	if (r == 0)
 		r = view->link(&request, id, name, &entry);
 	reply_made(&request, r, parent, name, &entry);

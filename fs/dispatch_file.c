@@ -177,7 +177,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	if (!(commits && node_kind(id) == NODE_TREE ? dispatch_begin_change : dispatch_begin_open)(
 		    &request, req, id, info, &view))
 		return;
-	request.wait.has_grace = fs->locks != NULL;
+	request.wait.has_grace = fs->locks != nullptr;
 	int r = view->flush ? view->flush(&request, info->fh) : 0;
 	if (r == 0 && commits && fs_sends_updates(fs, id))
 		r = buffers_close(&request, info->fh);
@@ -214,7 +214,7 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	if (info->flock_release && fs->flocks)
 		flock_release(fs, id, info->lock_owner);
 	const bool has_begun = dispatch_begin(&request, req, id, &view);
-	if (has_begun && view->release && open_table_use(fs, &handle, NULL) == 0)
+	if (has_begun && view->release && open_table_use(fs, &handle, nullptr) == 0)
 		view->release(&request, handle, info->flags);
 	if (has_begun && request.progress.is_resumable) {
 		reply_error(&request, -ECANCELED);

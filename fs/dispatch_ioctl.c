@@ -42,7 +42,8 @@ static int add_blocks(void *arg, const struct located *located)
 		return 0;
 	engine_segment_info(listing->engine, located->segment, &info);
 	for (uint64_t at = from - from % block_size; at < located->pages.to; at += block_size) {
-		const struct warm_block *last = list->count ? &list->blocks[list->count - 1] : NULL;
+		const struct warm_block *last = list->count ? &list->blocks[list->count - 1]
+							    : nullptr;
 		const uint64_t size = info.length - at < block_size ? info.length - at : block_size;
 		const uint64_t slices = footprint_chunks_of(block_size, at, &located->pages);
 		if (last && last->position == at && uuid_equal(&last->segment, &info.uuid)) {
@@ -151,7 +152,7 @@ static void serve_bulk(fuse_req_t req, fuse_ino_t id, const struct fuse_file_inf
 	if (r < 0)
 		(void)fuse_reply_err(req, -r);
 	else
-		(void)fuse_reply_ioctl(req, 0, NULL, 0);
+		(void)fuse_reply_ioctl(req, 0, nullptr, 0);
 }
 
 static void serve_check(struct fs_request *request, const void *in)

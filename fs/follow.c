@@ -20,7 +20,7 @@ static bool update(struct fs *fs)
 	struct reterr err = {0};
 
 	/* Wait for reload.c, which reports why the remote is unreachable. */
-	if (view_tree_check_readable(fs, NULL) < 0)
+	if (view_tree_check_readable(fs, nullptr) < 0)
 		return false;
 	const uint64_t arrivals = refresh_arrivals(fs);
 	int r = view_tree_follow(fs, &err);

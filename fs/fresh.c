@@ -39,7 +39,7 @@ static int refresh(struct fs_request *request, enum need need)
 	return 0;
 }
 
-/* NAME is that of a lookup, or NULL. Returns false if the request has been answered. */
+/* NAME is that of a lookup, or nullptr. Returns false if the request has been answered. */
 static bool admit(fuse_req_t req, fuse_ino_t id, const char *name, enum need need)
 {
 	struct fs_request request;
@@ -68,52 +68,52 @@ static void fresh_lookup(fuse_req_t req, fuse_ino_t id, const char *name)
 static void fresh_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 			  struct fuse_file_info *info)
 {
-	if (admit(req, id, NULL, need_of_names(id)))
+	if (admit(req, id, nullptr, need_of_names(id)))
 		dispatch_ops.readdir(req, id, size, offset, info);
 }
 
 static void fresh_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 			      struct fuse_file_info *info)
 {
-	if (admit(req, id, NULL, need_of_names(id)))
+	if (admit(req, id, nullptr, need_of_names(id)))
 		dispatch_ops.readdirplus(req, id, size, offset, info);
 }
 
 static void fresh_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
-	if (admit(req, id, NULL, need_of_node(id)))
+	if (admit(req, id, nullptr, need_of_node(id)))
 		dispatch_ops.getattr(req, id, info);
 }
 
 static void fresh_readlink(fuse_req_t req, fuse_ino_t id)
 {
-	if (admit(req, id, NULL, need_of_node(id)))
+	if (admit(req, id, nullptr, need_of_node(id)))
 		dispatch_ops.readlink(req, id);
 }
 
 static void fresh_getxattr(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
 {
-	if (admit(req, id, NULL, need_of_node(id)))
+	if (admit(req, id, nullptr, need_of_node(id)))
 		dispatch_ops.getxattr(req, id, name, size);
 }
 
 static void fresh_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 {
-	if (admit(req, id, NULL, need_of_node(id)))
+	if (admit(req, id, nullptr, need_of_node(id)))
 		dispatch_ops.listxattr(req, id, size);
 }
 
 static void fresh_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 		       struct fuse_file_info *info)
 {
-	if (admit(req, id, NULL, need_of_node(id)))
+	if (admit(req, id, nullptr, need_of_node(id)))
 		dispatch_ops.read(req, id, size, offset, info);
 }
 
 static void fresh_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
 			struct fuse_file_info *info)
 {
-	if (admit(req, id, NULL, need_of_node(id)))
+	if (admit(req, id, nullptr, need_of_node(id)))
 		dispatch_ops.lseek(req, id, offset, whence, info);
 }
 

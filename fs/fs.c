@@ -156,7 +156,7 @@ int fs_finish(struct fs *fs, struct reterr *err)
 	for (size_t i = 0; i < FS_MODULES; i++) {
 		if (!fs_modules[i]->finish || !fs->states[i])
 			continue;
-		int r = fs_modules[i]->finish(fs, fs->states[i], result < 0 ? NULL : err);
+		int r = fs_modules[i]->finish(fs, fs->states[i], result < 0 ? nullptr : err);
 		if (result == 0)
 			result = r;
 	}
@@ -166,7 +166,7 @@ int fs_finish(struct fs *fs, struct reterr *err)
 /* SUSPEND: another role follows. */
 static void role_end(struct fs *fs, bool suspend)
 {
-	(void)fs_finish(fs, NULL);
+	(void)fs_finish(fs, nullptr);
 	periodic_stop(&fs->follower);
 	if (suspend && fs->states[FS_MODULE_TREE])
 		followed_end_role(fs);
@@ -179,11 +179,11 @@ static void role_end(struct fs *fs, bool suspend)
 		}
 		if (fs->states[i] && module->stop)
 			module->stop(fs, fs->states[i]);
-		fs->states[i] = NULL;
+		fs->states[i] = nullptr;
 	}
 	if (fs->nodes)
 		node_table_clear(fs->nodes);
-	fs->engine = NULL;
+	fs->engine = nullptr;
 }
 
 void fs_suspend(struct fs *fs)
@@ -282,7 +282,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	mappings_init(&fs->mappings);
 	run_host_init(fs, options->mountpoint);
 	fs->modules = fs_modules;
-	fs->wrap_ops = options->cluster ? fresh_operations : NULL;
+	fs->wrap_ops = options->cluster ? fresh_operations : nullptr;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
 
@@ -303,7 +303,7 @@ int fs_unmount(struct fs *fs, struct reterr *err)
 {
 	session_end(fs);
 	if (!fs->options.cloud && !fs->options.cluster) /* others get fs_prepare_stop() */
-		view_snap_prepare_stop(fs, NULL);
+		view_snap_prepare_stop(fs, nullptr);
 	return fs_finish(fs, err);
 }
 

@@ -47,7 +47,7 @@ struct fs_cloud {
 	bool (*knows)(void *arg, const struct uuid *segment);
 	/*
 	 * The hash of the per-MiB checksums of a cloned SEGMENT of LENGTH bytes. False if it is
-	 * unknown without fetching the data. May be NULL.
+	 * unknown without fetching the data. May be nullptr.
 	 */
 	bool (*sum)(void *arg, const struct uuid *segment, uint64_t length, struct hash *ret);
 	/*
@@ -55,9 +55,9 @@ struct fs_cloud {
 	 * interrupted; -EROFS: the upload has stopped for good; -ECANCELED after STOP.
 	 */
 	int (*flush)(void *arg, const struct remote_caller *caller, struct reterr *err);
-	/* Ends the backoffs after a failure, whose cause the user may have removed. May be NULL. */
+	/* Ends the backoffs after a failure, whose cause the user may have removed. May be nullptr. */
 	void (*end_backoff)(void *arg);
-	/* Repairs the objects of SEGMENT or, if it is NULL, starts an audit. -ENOENT: never uploaded; -EROFS. */
+	/* Repairs the objects of SEGMENT or, if it is nullptr, starts an audit. -ENOENT: never uploaded; -EROFS. */
 	int (*note_gaps)(void *arg, const struct uuid *segment, struct reterr *err);
 	/* As uploader_scrub(). Without an uploader, it skips the segment. */
 	int (*scrub)(void *arg, const struct uuid *segment, uint64_t *offset, struct reterr *err);
@@ -66,16 +66,16 @@ struct fs_cloud {
 		     void *observer, struct cloud_check_result *ret, struct reterr *err);
 	/* Confirms that an empty remote may be filled. -ENOENT: no such question; -EROFS. */
 	int (*accept_empty)(void *arg, struct reterr *err);
-	/* Fetches SIZE bytes within one block onto the cache's disk. May be NULL. */
+	/* Fetches SIZE bytes within one block onto the cache's disk. May be nullptr. */
 	int (*warm)(void *arg, const struct uuid *segment, uint64_t offset, uint64_t size,
 		    struct reterr *err);
 	/*
 	 * Fills OUT with the reply to NAME, a request of cloud/backend/relay.h; without OUT, only checks
-	 * NAME. -ENOENT: it is no request. May be NULL.
+	 * NAME. -ENOENT: it is no request. May be nullptr.
 	 */
 	int (*relay)(void *arg, const char *name, struct buf *out);
-	const struct fs_cache_backend *cache; /* may be NULL; needs WARM */
-	void (*check_owner)(void *arg);       /* as uploader_check_owner(); may be NULL */
+	const struct fs_cache_backend *cache; /* may be nullptr; needs WARM */
+	void (*check_owner)(void *arg);       /* as uploader_check_owner(); may be nullptr */
 	/* Cancels current and future waits for the remote, so that requests can finish. */
 	void (*stop)(void *arg);
 	void *arg;
@@ -159,8 +159,8 @@ struct fs_options {
 	/* All strings are borrowed until fs_free. */
 	const char *mountpoint; /* an existing directory */
 	const char *store;      /* its directory */
-	const char *source;     /* what `mount` shows; NULL: the store */
-	/* Further FUSE options, such as "noexec,sync", that pass fs_takes_option(); or NULL. */
+	const char *source;     /* what `mount` shows; nullptr: the store */
+	/* Further FUSE options, such as "noexec,sync", that pass fs_takes_option(); or nullptr. */
 	const char *fuse_options;
 	unsigned long atime_flags; /* MS_NOATIME, MS_STRICTATIME, MS_NODIRATIME */
 	/* Optional: the lineage of STORE, for backups. May block on the disk. */
@@ -191,18 +191,18 @@ struct fs_options {
 
 	/* Optional. Whether STORE has lost the file that names its bucket. Any thread. */
 	bool (*settings_missing)(const char *store);
-	const struct fs_cloud *cloud;     /* borrowed until fs_free; NULL: the store has none */
-	const struct fs_cluster *cluster; /* the same; NULL: the store belongs to none */
-	const struct fs_properties *properties; /* the same; may be NULL */
+	const struct fs_cloud *cloud;     /* borrowed until fs_free; nullptr: the store has none */
+	const struct fs_cluster *cluster; /* the same; nullptr: the store belongs to none */
+	const struct fs_properties *properties; /* the same; may be nullptr */
 	enum fs_role role;
 
-	/* Adds to REPORT what lies outside the store. Any thread; may block. May be NULL. */
+	/* Adds to REPORT what lies outside the store. Any thread; may block. May be nullptr. */
 	void (*surroundings)(void *arg, struct status_report *report);
 	void *surroundings_arg;
-	/* Called for each entry of .ctl/errors, on any thread, with no lock held. May be NULL. */
+	/* Called for each entry of .ctl/errors, on any thread, with no lock held. May be nullptr. */
 	void (*log)(void *arg, const struct reterr *event);
 	void *log_arg;
-	/* Called as fs_run() ends, while commits still wait for the bucket or a majority. May be NULL. */
+	/* Called as fs_run() ends, while commits still wait for the bucket or a majority. May be nullptr. */
 	void (*ending)(void *arg, struct fs *fs);
 	void *ending_arg;
 };
@@ -252,7 +252,7 @@ bool fs_lacks_metadata(const struct fs *fs);
 /* Tries once to load it, and reports a failure. May run beside fs_run and fs_finish. */
 bool fs_reload_metadata(struct fs *fs);
 
-/* Accepts NULL and a filesystem that was never mounted. */
+/* Accepts nullptr and a filesystem that was never mounted. */
 void fs_free(struct fs *fs);
 
 /* Notifies a follower or a replica that replicated changes have reached its engine. Does not block. */
@@ -284,7 +284,7 @@ bool fs_leads(struct fs *fs);
 bool fs_is_fenced(struct fs *fs);
 /* What the supervisors of `protofs run` have reported. Lives as long as FS. */
 struct run_table *fs_supervisors(struct fs *fs);
-/* Call before fs_run, which borrows LEASE. NULL: programs start without one. */
+/* Call before fs_run, which borrows LEASE. nullptr: programs start without one. */
 void fs_set_lease(struct fs *fs, struct run_lease *lease);
 
 /* Adds EVENT to what .ctl/errors shows: for the engine's report callback. */

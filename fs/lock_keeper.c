@@ -22,7 +22,7 @@ static void report_failure(struct fs *fs, int r, const char *what)
 {
 	struct reterr event;
 
-	if (r == 0 || r == -ECANCELED || r == -EROFS || locks_check_lost(fs, NULL) < 0)
+	if (r == 0 || r == -ECANCELED || r == -EROFS || locks_check_lost(fs, nullptr) < 0)
 		return;
 	(void)reterr_set(&event, r, "%s: %s", what, strerror(-r));
 	fs_report(fs, &event);
@@ -49,7 +49,7 @@ static int end_predecessor(struct fs *fs)
 		return 0;
 	cluster->status(cluster->arg, &status);
 	const int r = tree_locks_each(fs_state(fs, FS_MODULE_TREE), is_not_of, &status.node);
-	return r < 0 || status.node != 0 ? r : client_update_alone(fs, &nothing, NULL, NULL);
+	return r < 0 || status.node != 0 ? r : client_update_alone(fs, &nothing, nullptr, nullptr);
 }
 
 static bool is_due(uint64_t *last_ms, uint64_t period_ms)
@@ -62,11 +62,11 @@ static bool is_due(uint64_t *last_ms, uint64_t period_ms)
 
 void lock_keeper_run(struct fs *fs)
 {
-	if (!is_due(&fs->locks->kept_ms, ROUND_MS) || view_tree_check_readable(fs, NULL) < 0)
+	if (!is_due(&fs->locks->kept_ms, ROUND_MS) || view_tree_check_readable(fs, nullptr) < 0)
 		return;
 	int r = end_predecessor(fs);
 	if (r == 0)
-		r = locks_settle_all(fs, NULL);
+		r = locks_settle_all(fs, nullptr);
 	report_failure(fs, r, "the other members may still see locks that were released here");
 	if (!fs_only_reads(fs) && is_due(&fs->locks->swept_ms, SWEEP_MS))
 		report_failure(fs, tree_locks_sweep(fs_state(fs, FS_MODULE_TREE)),

@@ -82,7 +82,7 @@ static uint64_t follow(void *arg)
 		return GAP_MS;
 	self->count = 0;
 	if (round != 0) {
-		int r = tree_follow(tree_in(self), NULL);
+		int r = tree_follow(tree_in(self), nullptr);
 		if (r == 0 || r == -EAGAIN)
 			r = list(self, ORPHANS_OPEN);
 		report_failure(self, r, "the removed files that are open here cannot be listed");
@@ -116,7 +116,7 @@ static int begin_round(struct orphans *self)
 	int r = list(self, ORPHANS_CLOSED);
 	if (r < 0 || self->count == 0)
 		return r;
-	r = tree_sync(tree_in(self), TREE_TOP, &caller, NULL);
+	r = tree_sync(tree_in(self), TREE_TOP, &caller, nullptr);
 	if (r == 0)
 		self->round = fs_sharing_of(cluster)->ask_for_holds(cluster->arg);
 	return r;
@@ -148,7 +148,7 @@ static uint64_t lead(void *arg)
 	struct orphans *self = arg;
 	int r = 0;
 
-	if (view_tree_check_readable(self->fs, NULL) < 0)
+	if (view_tree_check_readable(self->fs, nullptr) < 0)
 		return GAP_MS;
 	if (fs_is_shared(self->fs)) {
 		self->has_kept = true;
@@ -190,5 +190,5 @@ void orphans_stop(struct orphans **orphans)
 	periodic_stop(&self->worker);
 	free(self->inodes);
 	free(self);
-	*orphans = NULL;
+	*orphans = nullptr;
 }

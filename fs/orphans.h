@@ -9,7 +9,7 @@ struct orphans;
 
 /* For a cluster member, after the views of a role have started. -ENOMEM; -EAGAIN. */
 MUST_CHECK int orphans_start(struct fs *fs, struct orphans **ret);
-/* Waits for the thread, and sets *ORPHANS to NULL. Accepts NULL there. */
+/* Waits for the thread, and sets *ORPHANS to nullptr. Accepts nullptr there. */
 void orphans_stop(struct orphans **orphans);
 
 #endif

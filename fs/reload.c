@@ -18,11 +18,11 @@ static bool reload_tree(struct fs *fs)
 
 	if (!tree_log_is_unreachable(fs_state(fs, FS_MODULE_TREE)))
 		return true;
-	if (view_tree_open(fs, NULL, &tree) < 0)
+	if (view_tree_open(fs, nullptr, &tree) < 0)
 		return false;
 	/* A partly restored bucket looks corrupt. Do not serve an older state as the newest. */
 	if (tree_is_damaged(tree)) {
-		(void)!tree_close(tree, NULL); /* never modified */
+		(void)!tree_close(tree, nullptr); /* never modified */
 		return false;
 	}
 	view_tree_reconcile(fs, tree);
@@ -40,7 +40,7 @@ bool fs_reload_metadata(struct fs *fs)
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);
 
 	mutex_lock(&space->importing);
-	const bool done = reload_tree(fs) && space_import(space, NULL) == 0 &&
+	const bool done = reload_tree(fs) && space_import(space, nullptr) == 0 &&
 			  !space_is_unreachable(space);
 	mutex_unlock(&space->importing);
 	if (done && atomic_load(&fs->lacks_properties))

@@ -61,26 +61,26 @@ static int mount_options(const struct fs *fs, struct buf *out)
 	 * A follower is not mounted "ro": the kernel would reject writes without a recorded cause.
 	 */
 	if (r == 0 && options->read_only && options->role != FS_ROLE_FOLLOWER)
-		r = option_append(out, "ro", NULL);
+		r = option_append(out, "ro", nullptr);
 	if (r == 0 && options->allow_other)
-		r = option_append(out, "allow_other", NULL);
+		r = option_append(out, "allow_other", nullptr);
 	if (r == 0 && (options->atime_flags & (MS_NOATIME | MS_STRICTATIME)) == MS_NOATIME)
-		r = option_append(out, "noatime", NULL);
+		r = option_append(out, "noatime", nullptr);
 	if (r == 0 && options->read_size_max)
 		r = buf_printf(out, ",max_read=%u", options->read_size_max);
 	if (r == 0 && options->debug)
-		r = option_append(out, "debug", NULL);
+		r = option_append(out, "debug", nullptr);
 	if (r == 0 && options->fuse_options && options->fuse_options[0])
 		r = buf_printf(out, ",%s", options->fuse_options);
 	return r == 0 ? buf_append(out, "", 1) : r;
 }
 
-/* NULL: libfuse refuses OPTIONS, or has no memory. */
+/* nullptr: libfuse refuses OPTIONS, or has no memory. */
 static struct fuse_session *session_with(struct fs *fs, const char *options)
 {
-	struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
+	struct fuse_args args = FUSE_ARGS_INIT(0, nullptr);
 	struct fuse_lowlevel_ops ops = dispatch_ops;
-	struct fuse_session *session = NULL;
+	struct fuse_session *session = nullptr;
 
 	if (fs && fs->wrap_ops)
 		fs->wrap_ops(&ops);
@@ -103,11 +103,11 @@ bool fs_takes_option(const char *option)
 {
 	/* libfuse can validate an option only by creating a session. */
 	fuse_set_log_func(say_nothing);
-	struct fuse_session *session = session_with(NULL, option);
-	fuse_set_log_func(NULL);
+	struct fuse_session *session = session_with(nullptr, option);
+	fuse_set_log_func(nullptr);
 	if (session)
 		fuse_session_destroy(session);
-	return session != NULL;
+	return session != nullptr;
 }
 
 static int session_new(struct fs *fs, struct reterr *err)
@@ -238,10 +238,10 @@ int fs_mount(struct fs *fs, struct reterr *err)
 	if (fuse_session_mount(fs->session, fs->options.mountpoint) < 0) {
 		r = errno != 0 ? -errno : -EPERM;
 		fuse_session_destroy(fs->session);
-		fs->session = NULL;
+		fs->session = nullptr;
 		if (fusermount_diagnose(err) < 0)
 			return -EPERM;
-		const char *options = r == -EINVAL ? fs->options.fuse_options : NULL;
+		const char *options = r == -EINVAL ? fs->options.fuse_options : nullptr;
 		return reterr_set(err, r, "cannot mount at %s: %s%s%s", fs->options.mountpoint,
 				  strerror(-r),
 				  options ? "; the kernel may not support one of the options " : "",
@@ -269,7 +269,7 @@ int fs_run(struct fs *fs, struct reterr *err)
 	invariant(fs->session);
 	const struct connection connection = {
 		.session = fs->session,
-		.changes_role = fs->opens != NULL,
+		.changes_role = fs->opens != nullptr,
 		.maps_ids = fs->options.idmap,
 		.serves_flocks = fs->locks || fs->followed,
 		.serves_ranges = fs->locks || fs->followed,
@@ -333,5 +333,5 @@ void session_end(struct fs *fs)
 		fuse_session_unmount(fs->session);
 	fs->mounted = false;
 	fuse_session_destroy(fs->session);
-	fs->session = NULL;
+	fs->session = nullptr;
 }

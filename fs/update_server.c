@@ -135,6 +135,6 @@ void update_server_stop(struct fs *fs)
 	const struct fs_cluster *cluster = fs->options.cluster;
 
 	if (fs->serves_updates)
-		fs_sharing_of(cluster)->serve_updates(cluster->arg, NULL, NULL);
+		fs_sharing_of(cluster)->serve_updates(cluster->arg, nullptr, nullptr);
 	fs->serves_updates = false;
 }

@@ -98,7 +98,7 @@ void writers_stop(struct fs *fs)
 
 void writers_end_role(struct fs *fs)
 {
-	const bool was_sending = fs->sender != NULL;
+	const bool was_sending = fs->sender != nullptr;
 
 	if (was_sending)
 		writers_stop(fs); /* in case the role has served no request */

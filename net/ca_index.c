@@ -42,12 +42,12 @@ static X509_NAME *subject_of(const uint8_t *der, long size)
 		long length = 0;
 		int tag = 0, class = 0;
 		if (ASN1_get_object(&der, &length, &tag, &class, end - der) & MALFORMED)
-			return NULL;
+			return nullptr;
 		if (passed >= ENCLOSING)
 			der += length;
 		passed += class == V_ASN1_UNIVERSAL; /* the optional version has another class */
 	}
-	return d2i_X509_NAME(NULL, &der, end - der);
+	return d2i_X509_NAME(nullptr, &der, end - der);
 }
 
 static void entry_done(struct entry *entry)
@@ -69,11 +69,11 @@ static bool read_entries(const char *path, struct buf *entries)
 	BIO *file = BIO_new_file(path, "re");
 	char passphrase[] = ""; /* or OpenSSL would prompt for one */
 	struct entry entry;
-	bool ok = file != NULL;
+	bool ok = file != nullptr;
 
 	/* This label also matches plain certificates. */
-	while (ok && PEM_bytes_read_bio(&entry.der, &entry.size, NULL, PEM_STRING_X509_TRUSTED,
-					file, NULL, passphrase) == 1) {
+	while (ok && PEM_bytes_read_bio(&entry.der, &entry.size, nullptr, PEM_STRING_X509_TRUSTED,
+					file, nullptr, passphrase) == 1) {
 		entry.subject = subject_of(entry.der, entry.size);
 		ok = entry.subject && buf_append(entries, &entry, sizeof(entry)) == 0;
 		if (!ok)
@@ -120,7 +120,7 @@ static void add_anchors(struct ca_index *index, const X509 *sent, X509_STORE *st
 		if (X509_NAME_cmp(entry->subject, X509_get_issuer_name(sent)) != 0 &&
 		    X509_NAME_cmp(entry->subject, X509_get_subject_name(sent)) != 0)
 			continue;
-		X509 *anchor = d2i_X509_AUX(NULL, &der, entry->size);
+		X509 *anchor = d2i_X509_AUX(nullptr, &der, entry->size);
 		if (anchor) /* without it, the verification fails */
 			(void)X509_STORE_add_cert(store, anchor);
 		X509_free(anchor);
@@ -153,7 +153,7 @@ CURLcode ca_index_attach(struct ca_index *index, CURL *easy)
 	if (code == CURLE_OK)
 		code = curl_easy_setopt(easy, CURLOPT_SSL_CTX_DATA, index);
 	if (code == CURLE_OK)
-		code = curl_easy_setopt(easy, CURLOPT_CAINFO, NULL);
+		code = curl_easy_setopt(easy, CURLOPT_CAINFO, nullptr);
 	return code == CURLE_OK ? curl_easy_setopt(easy, CURLOPT_CAPATH, index->directory) : code;
 }
 
@@ -165,7 +165,7 @@ int ca_index_new(const char *bundle, struct ca_index **ret)
 	char ours[64];
 	struct stat st;
 
-	*ret = NULL;
+	*ret = nullptr;
 	(void)snprintf(ours, sizeof(ours), "OpenSSL/%s", OpenSSL_version(OPENSSL_VERSION_STRING));
 	if (curl->age < CURLVERSION_SEVENTH || !curl->ssl_version ||
 	    strcmp(curl->ssl_version, ours) != 0)

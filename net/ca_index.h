@@ -15,11 +15,11 @@
 struct ca_index;
 
 /*
- * Borrows BUNDLE; NULL means the system's CAs. RET is NULL if libcurl must load the file itself: it
+ * Borrows BUNDLE; nullptr means the system's CAs. RET is nullptr if libcurl must load the file itself: it
  * is small or unreadable, or libcurl has another TLS library than this program. -ENOMEM.
  */
 MUST_CHECK int ca_index_new(const char *bundle, struct ca_index **ret);
-void ca_index_free(struct ca_index *index); /* accepts NULL */
+void ca_index_free(struct ca_index *index); /* accepts nullptr */
 
 /* Replaces the CAs of EASY. INDEX must outlive its connections. */
 MUST_CHECK CURLcode ca_index_attach(struct ca_index *index, CURL *easy);

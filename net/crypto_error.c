@@ -19,7 +19,7 @@ const char *crypto_strerror(int r)
 {
 	if (r != -EIO)
 		return strerror(-r);
-	if (EVP_default_properties_is_fips_enabled(NULL))
+	if (EVP_default_properties_is_fips_enabled(nullptr))
 		return "OpenSSL refuses an algorithm or a short key in FIPS mode: check that "
 		       "`openssl list -providers` shows the FIPS provider";
 	return "OpenSSL refuses an algorithm: check `openssl list -providers` and OPENSSL_CONF";

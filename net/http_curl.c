@@ -47,7 +47,7 @@ enum expect_policy {
 struct http_curl {
 	struct http_transport base;
 	char *ca_bundle, *client_cert, *client_key;
-	struct ca_index *ca_index; /* NULL: libcurl loads the CAs */
+	struct ca_index *ca_index; /* nullptr: libcurl loads the CAs */
 	struct http_proxy proxy;
 	long connect_timeout_ms, stall_timeout_s, slow_timeout_s, timeout_ms;
 	_Atomic enum expect_policy expect_policy;
@@ -238,7 +238,7 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	if (curl->ca_bundle) {
 		set_text(setup, CURLOPT_CAINFO, curl->ca_bundle);
 		/* Otherwise the system's CA directory is trusted as well. */
-		set_text(setup, CURLOPT_CAPATH, NULL);
+		set_text(setup, CURLOPT_CAPATH, nullptr);
 	}
 	if (curl->client_cert) {
 		set_text(setup, CURLOPT_SSLCERT, curl->client_cert);
@@ -303,7 +303,7 @@ static int connection_run(struct http_curl *curl, struct http_connection *connec
 	if (code == CURLM_OK)
 		code = curl_multi_perform(connection->multi, &running);
 	while (code == CURLM_OK && running && !atomic_load(&curl->pool.stopped)) {
-		code = curl_multi_poll(connection->multi, NULL, 0, POLL_MS, NULL);
+		code = curl_multi_poll(connection->multi, nullptr, 0, POLL_MS, nullptr);
 		if (code == CURLM_OK)
 			code = curl_multi_perform(connection->multi, &running);
 	}
@@ -436,7 +436,7 @@ static bool asks_first(struct http_curl *curl, const struct http_request *reques
 static int make_headers(const struct http_request *request, bool asks, struct curl_slist **ret)
 {
 	/* Always set Expect: curl's default differs between versions. */
-	*ret = curl_slist_append(NULL, asks ? "Expect: 100-continue" : "Expect:");
+	*ret = curl_slist_append(nullptr, asks ? "Expect: 100-continue" : "Expect:");
 	if (!*ret)
 		return -ENOMEM;
 	for (size_t i = 0; i < request->header_count; i++) {
@@ -450,10 +450,10 @@ static int curl_perform(struct http_transport *base, const struct http_request *
 			const struct http_sink *sink, struct reterr *err)
 {
 	struct http_curl *curl = curl_of(base);
-	CLEANUP(free_headers) struct curl_slist *headers = NULL;
+	CLEANUP(free_headers) struct curl_slist *headers = nullptr;
 	struct exchange exchange = {
 		.request = request, .sink = sink, .curl = curl, .asks = asks_first(curl, request)};
-	struct http_connection *connection = NULL;
+	struct http_connection *connection = nullptr;
 	CURLcode code = CURLE_OK;
 
 	invariant(request->header_count <= HTTP_HEADERS_MAX);
@@ -515,10 +515,10 @@ static void global_init(void)
 	global_result = curl_global_init(CURL_GLOBAL_DEFAULT);
 }
 
-/* PATH may be NULL. False without memory. */
+/* PATH may be nullptr. False without memory. */
 static bool copy_path(const char *path, char **ret)
 {
-	*ret = path ? strdup(path) : NULL;
+	*ret = path ? strdup(path) : nullptr;
 	return *ret || !path;
 }
 

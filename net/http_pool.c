@@ -21,12 +21,12 @@ static struct http_connection *connection_new(void)
 {
 	struct http_connection *connection = calloc(1, sizeof(*connection));
 	if (!connection)
-		return NULL;
+		return nullptr;
 	connection->easy = curl_easy_init();
 	connection->multi = curl_multi_init();
 	if (!connection->easy || !connection->multi) {
 		connection_free(connection);
-		return NULL;
+		return nullptr;
 	}
 	return connection;
 }
@@ -44,11 +44,11 @@ static void push_connection(struct http_connection **list, struct http_connectio
 	*list = connection;
 }
 
-/* Waits for an idle connection, or for a free slot (RET is then NULL). */
+/* Waits for an idle connection, or for a free slot (RET is then nullptr). */
 static int connection_reserve(struct http_pool *pool, struct http_connection **ret)
 {
 	int r = 0;
-	*ret = NULL;
+	*ret = nullptr;
 	mutex_lock(&pool->lock);
 	while (!pool->idle && pool->count == pool->max && !atomic_load(&pool->stopped))
 		cond_wait(&pool->given_back, &pool->lock);
@@ -116,7 +116,7 @@ void http_pool_init(struct http_pool *pool, unsigned max)
 {
 	pool->max = max;
 	mutex_init(&pool->lock, "cloud.http_pool");
-	(void)pthread_cond_init(&pool->given_back, NULL);
+	(void)pthread_cond_init(&pool->given_back, nullptr);
 }
 
 void http_pool_done(struct http_pool *pool)

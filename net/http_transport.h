@@ -71,9 +71,9 @@ struct http_proxy {
 };
 
 struct http_curl_options {
-	const char *ca_bundle;                /* trust only these CAs; NULL: the system's */
-	const char *client_cert, *client_key; /* PEM files for mutual TLS, or NULL */
-	const struct http_proxy *proxy; /* copied; NULL: none, whatever the environment says */
+	const char *ca_bundle;                /* trust only these CAs; nullptr: the system's */
+	const char *client_cert, *client_key; /* PEM files for mutual TLS, or nullptr */
+	const struct http_proxy *proxy; /* copied; nullptr: none, whatever the environment says */
 	uint64_t connect_timeout_ms;
 	uint64_t stall_timeout_ms;
 	uint64_t slow_timeout_ms; /* replaces it for a request that may be slow; 0: it does not */

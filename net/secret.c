@@ -6,9 +6,10 @@
 
 void *s3_secret_alloc(size_t size)
 {
-	void *data = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	void *data =
+		mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	if (data == MAP_FAILED)
-		return NULL;
+		return nullptr;
 	(void)madvise(data, size, MADV_DONTDUMP);
 	(void)mlock(data, size);
 	return data;

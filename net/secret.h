@@ -7,9 +7,9 @@
 #include "base/buf.h"
 #include "base/slice.h"
 
-/* Zeroed; NULL without memory. */
+/* Zeroed; nullptr without memory. */
 void *s3_secret_alloc(size_t size);
-/* SIZE as it was allocated; accepts NULL. */
+/* SIZE as it was allocated; accepts nullptr. */
 void s3_secret_free(void *data, size_t size);
 
 /* Allocates all SIZE_MAX bytes now: growing would leave a copy in freed memory. -ENOMEM. */

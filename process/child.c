@@ -20,7 +20,7 @@ static void run(child_fn *fn, void *arg, unsigned timeout_s, struct outcome *out
 	sigset_t none;
 
 	(void)sigemptyset(&none);
-	(void)sigprocmask(SIG_SETMASK, &none, NULL);
+	(void)sigprocmask(SIG_SETMASK, &none, nullptr);
 	(void)signal(SIGPIPE, SIG_IGN);
 	(void)signal(SIGALRM, SIG_DFL);
 	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
@@ -47,7 +47,7 @@ static int collect(pid_t child, const struct outcome *outcome, struct reterr *er
 
 int child_call(child_fn *fn, void *arg, unsigned timeout_s, struct reterr *err)
 {
-	struct outcome *outcome = mmap(NULL, sizeof(*outcome), PROT_READ | PROT_WRITE,
+	struct outcome *outcome = mmap(nullptr, sizeof(*outcome), PROT_READ | PROT_WRITE,
 				       MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 
 	if (outcome == MAP_FAILED)

@@ -36,7 +36,7 @@ static bool search(line_fn *matches, const char *path, void *ret)
 
 static bool has_option(struct libmnt_fs *line, const char *name)
 {
-	return mnt_fs_get_option(line, name, NULL, NULL) == 0;
+	return mnt_fs_get_option(line, name, nullptr, nullptr) == 0;
 }
 
 /* Follows symlinks, but neither triggers an automount nor asks a FUSE daemon. */

@@ -21,8 +21,8 @@ const atomic_int *interrupt_catch(void)
 	struct sigaction before;
 
 	for (size_t i = 0; i < ARRAY_SIZE(numbers); i++)
-		if (sigaction(numbers[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
-			(void)sigaction(numbers[i], &action, NULL);
+		if (sigaction(numbers[i], nullptr, &before) == 0 && before.sa_handler != SIG_IGN)
+			(void)sigaction(numbers[i], &action, nullptr);
 	return &caught;
 }
 

@@ -9,7 +9,7 @@ int json_parse(struct buf *text, yajl_val *ret)
 	const int r = buf_append(text, "", 1);
 	if (r < 0)
 		return r;
-	yajl_val top = yajl_tree_parse((const char *)text->data, NULL, 0);
+	yajl_val top = yajl_tree_parse((const char *)text->data, nullptr, 0);
 	if (!YAJL_IS_OBJECT(top)) {
 		yajl_tree_free(top);
 		return -EBADMSG;
@@ -21,14 +21,14 @@ int json_parse(struct buf *text, yajl_val *ret)
 void json_free(yajl_val *value)
 {
 	yajl_tree_free(*value);
-	*value = NULL;
+	*value = nullptr;
 }
 
 yajl_val json_get(yajl_val object, const char *name)
 {
-	const char *path[] = {name, NULL};
+	const char *path[] = {name, nullptr};
 
-	return object ? yajl_tree_get(object, path, yajl_t_any) : NULL;
+	return object ? yajl_tree_get(object, path, yajl_t_any) : nullptr;
 }
 
 const char *json_get_text(yajl_val object, const char *name)
@@ -60,7 +60,7 @@ bool json_is_true(yajl_val object, const char *name)
 yajl_val json_at(yajl_val array, size_t index)
 {
 	return YAJL_IS_ARRAY(array) && index < array->u.array.len ? array->u.array.values[index]
-								  : NULL;
+								  : nullptr;
 }
 
 /* The writer's limit on the depth bounds the recursion. */

@@ -37,7 +37,7 @@ static bool thread_is_killed(pid_t pid, const char *thread)
 	(void)snprintf(path, sizeof(path), "/proc/%d/task/%s/status", (int)pid, thread);
 	(void)io_read_start(AT_FDCWD, path, status, sizeof(status));
 	const char *mask = strstr(status, label);
-	return mask && strtoull(mask + strlen(label), NULL, 16) & 1ULL << (SIGKILL - 1);
+	return mask && strtoull(mask + strlen(label), nullptr, 16) & 1ULL << (SIGKILL - 1);
 }
 
 bool killed_is_pending(pid_t pid)

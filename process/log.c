@@ -82,7 +82,7 @@ void log_reset(void)
 	if (output.path)
 		(void)close(output.fd);
 	free(output.path);
-	output.path = NULL;
+	output.path = nullptr;
 	output.to = TO_STDERR;
 }
 
@@ -143,7 +143,7 @@ static void write_line(int fd, const char *prefix, const char *message)
 static void write_file(const char *message)
 {
 	char prefix[64];
-	time_t now = time(NULL);
+	time_t now = time(nullptr);
 	struct tm utc;
 
 	if (!gmtime_r(&now, &utc) || !strftime(prefix, sizeof(prefix), "%FT%TZ ", &utc))
@@ -192,7 +192,7 @@ static void hide_secrets(char *message)
 		url += strlen("://");
 		const size_t length = strcspn(url, " '\"");
 		const char *host = memrchr(url, '@', strcspn(url, "/ '\""));
-		char *password = host ? memchr(url, ':', (size_t)(host - url)) : NULL;
+		char *password = host ? memchr(url, ':', (size_t)(host - url)) : nullptr;
 		char *signature = memmem(url, length, "sig=", strlen("sig="));
 
 		if (password)

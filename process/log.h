@@ -23,7 +23,7 @@ void log_to_syslog(void);
  */
 MUST_CHECK int log_open_file(const char *path);
 void log_to_file(void);
-/* For a process without a terminal: logs to PATH or, if that is NULL or unusable, to syslog. */
+/* For a process without a terminal: logs to PATH or, if that is nullptr or unusable, to syslog. */
 void log_to_background(const char *path);
 /* Closes the file and the connection to syslog, and logs to stderr again. */
 void log_reset(void);

@@ -30,11 +30,11 @@ void mountinfo_done(struct mountinfo *mount)
 static uid_t user_of(struct libmnt_fs *entry)
 {
 	const char *options = mnt_fs_get_fs_options(entry);
-	char *value = NULL;
+	char *value = nullptr;
 
-	if (!options || mnt_optstr_get_option(options, "user_id", &value, NULL) != 0 || !value)
+	if (!options || mnt_optstr_get_option(options, "user_id", &value, nullptr) != 0 || !value)
 		return MOUNTINFO_NO_USER;
-	return (uid_t)strtoul(value, NULL, 10);
+	return (uid_t)strtoul(value, nullptr, 10);
 }
 
 /* The entry's source or, where root has mounted a URL, its store. */
@@ -101,11 +101,11 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 	char store[PATH_MAX];
 	const char *source = source_of(entry, store);
 	struct mountinfo mount = {.mountpoint = strdup(mnt_fs_get_target(entry)),
-				  .source = source ? strdup(source) : NULL,
+				  .source = source ? strdup(source) : nullptr,
 				  .user = user_of(entry),
 				  .device = mnt_fs_get_devno(entry),
 				  .partial = is_partial(entry) ? strdup(mnt_fs_get_root(entry))
-							       : NULL};
+							       : nullptr};
 
 	if (!mount.mountpoint || !mount.source || (is_partial(entry) && !mount.partial)) {
 		mountinfo_done(&mount);
@@ -115,7 +115,7 @@ static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
 	mount.flags = mountinfo_flags_of(mnt_fs_get_fs_options(entry)) &
 		      (MS_SYNCHRONOUS | MS_DIRSYNC);
 	mount.flags |= mountinfo_flags_of(mnt_fs_get_vfs_options(entry));
-	mount.allow_other = mnt_fs_get_option(entry, "allow_other", NULL, NULL) == 0;
+	mount.allow_other = mnt_fs_get_option(entry, "allow_other", nullptr, nullptr) == 0;
 	if (!(mount.flags & (MS_NOATIME | MS_RELATIME)))
 		mount.flags |= MS_STRICTATIME;
 	*ret = mount;
@@ -128,7 +128,7 @@ static struct libmnt_fs *best_match(struct libmnt_table *table, struct libmnt_it
 {
 	const bool by_place = query->mountpoint || query->holding ||
 			      (query->device && !query->source);
-	struct libmnt_fs *entry = NULL, *partial = NULL;
+	struct libmnt_fs *entry = nullptr, *partial = nullptr;
 
 	while (mnt_table_next_fs(table, iter, &entry) == 0) {
 		if (!matches(entry, query))
@@ -146,7 +146,7 @@ int mountinfo_search(FILE *file, const struct mountinfo_query *query, struct mou
 	struct libmnt_table *table = mnt_new_table();
 	struct libmnt_iter *iter =
 		mnt_new_iter(query->device ? MNT_ITER_FORWARD : MNT_ITER_BACKWARD);
-	struct libmnt_fs *entry = NULL;
+	struct libmnt_fs *entry = nullptr;
 
 	int r = table && iter ? mnt_table_parse_stream(table, file, "mountinfo") : -ENOMEM;
 	/* libmount also accepts the format of fstab, whose entries have no root. */
@@ -217,8 +217,8 @@ pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 
 	int r = dir_iter_open(AT_FDCWD, "/proc", &it);
 	while (dir_iter_next(&it, &r)) {
-		const pid_t pid = (pid_t)strtol(it.name, NULL, 10);
-		if (pid > 0 && mountinfo_find(pid, &query, NULL) == 0)
+		const pid_t pid = (pid_t)strtol(it.name, nullptr, 10);
+		if (pid > 0 && mountinfo_find(pid, &query, nullptr) == 0)
 			return pid;
 	}
 	return 0;
@@ -244,7 +244,7 @@ int mountinfo_resolve(const char *path, char **ret)
 	char *copy = strndup(path, length);
 	if (!copy)
 		return -ENOMEM;
-	char *real = realpath(copy, NULL);
+	char *real = realpath(copy, nullptr);
 	int r = real ? 0 : -errno;
 	if (r == 0)
 		*ret = real;
@@ -258,7 +258,7 @@ int mountinfo_resolve(const char *path, char **ret)
 /* An ordinary user may unmount only through the set-id helper. */
 static int run_fusermount(const char *path, bool lazy)
 {
-	const char *const argv[] = {"fusermount3", "-u", "-q", lazy ? "-z" : "--", path, NULL};
+	const char *const argv[] = {"fusermount3", "-u", "-q", lazy ? "-z" : "--", path, nullptr};
 
 	return spawn_and_wait(argv);
 }

@@ -21,12 +21,12 @@ struct mountinfo {
 	dev_t device;        /* the same in all mount namespaces */
 	unsigned long flags; /* MS_RDONLY, MS_NOATIME, ... */
 	bool allow_other;
-	char *partial; /* the subdirectory that a bind mount shows; otherwise NULL */
+	char *partial; /* the subdirectory that a bind mount shows; otherwise nullptr */
 };
 
 void mountinfo_done(struct mountinfo *mount);
 
-/* The MS_* flags among the comma-separated OPTIONS, which may be NULL. */
+/* The MS_* flags among the comma-separated OPTIONS, which may be nullptr. */
 unsigned long mountinfo_flags_of(const char *options);
 /* The same, starting from FLAGS. */
 unsigned long mountinfo_flags_with(unsigned long flags, const char *options);
@@ -46,7 +46,7 @@ struct mountinfo_query {
 };
 
 /*
- * Searches the table in FILE, or that of the process PID (0: this one). RET may be NULL.
+ * Searches the table in FILE, or that of the process PID (0: this one). RET may be nullptr.
  * -ENOENT: no match; -EINVAL: not a mount table; or the error of reading it.
  */
 MUST_CHECK int mountinfo_search(FILE *file, const struct mountinfo_query *query,

@@ -8,7 +8,7 @@ pid_t proc_self_pid(void)
 {
 	char self[32] = "";
 
-	return readlink("/proc/self", self, sizeof(self) - 1) > 0 ? (pid_t)strtol(self, NULL, 10)
+	return readlink("/proc/self", self, sizeof(self) - 1) > 0 ? (pid_t)strtol(self, nullptr, 10)
 								  : 0;
 }
 

@@ -14,8 +14,8 @@ enum { REDRAW_MS = 100, FIRST_DRAW_MS = 300, BAR_WIDTH_MAX = 40, LINE_WIDTH_DEFA
 enum { AMOUNT_SIZE = 32 };
 
 static struct {
-	const char *what;  /* NULL: no bar */
-	const char *units; /* NULL: bytes */
+	const char *what;  /* nullptr: no bar */
+	const char *units; /* nullptr: bytes */
 	uint64_t done, total;
 	uint64_t begun_ms, drawn_ms;
 } bar;
@@ -25,7 +25,7 @@ void progress_begin(const char *what, uint64_t total)
 	if (!isatty(STDERR_FILENO) || !log_shows(LOG_LEVEL_WARNING))
 		return;
 	bar.what = what;
-	bar.units = NULL;
+	bar.units = nullptr;
 	bar.total = total;
 	bar.done = 0;
 	bar.begun_ms = clock_now_ms();
@@ -103,5 +103,5 @@ void progress_add(uint64_t more)
 void progress_end(void)
 {
 	log_status_clear();
-	bar.what = NULL;
+	bar.what = nullptr;
 }

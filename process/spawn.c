@@ -24,7 +24,7 @@ int spawn_into(const char *const argv[], int output)
 	if (output != STDOUT_FILENO)
 		r = -posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
 	if (r == 0) /* It changes no argument, whatever its type says. */
-		r = -posix_spawnp(&pid, argv[0], &actions, NULL, (char *const *)(uintptr_t)argv,
+		r = -posix_spawnp(&pid, argv[0], &actions, nullptr, (char *const *)(uintptr_t)argv,
 				  environ);
 	(void)posix_spawn_file_actions_destroy(&actions);
 	if (r < 0)

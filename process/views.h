@@ -9,7 +9,7 @@
 
 /*
  * Opens the directory that holds .ctl/, wal/ and the other views of the mount at MOUNTPOINT.
- * Returns an O_PATH descriptor or -errno. RET_PATH, if not NULL, receives the directory's path.
+ * Returns an O_PATH descriptor or -errno. RET_PATH, if not nullptr, receives the directory's path.
  * Sends requests to the daemon.
  */
 MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);

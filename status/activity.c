@@ -96,8 +96,8 @@ void activity_rates_as_json(const struct activity_rates *rates, struct json_writ
 		json_name_double(w, "fsync_p50_seconds", rates->fsync_p50_s, 6);
 		json_name_double(w, "fsync_p99_seconds", rates->fsync_p99_s, 6);
 	} else {
-		json_name_string(w, "fsync_p50_seconds", NULL);
-		json_name_string(w, "fsync_p99_seconds", NULL);
+		json_name_string(w, "fsync_p50_seconds", nullptr);
+		json_name_string(w, "fsync_p99_seconds", nullptr);
 	}
 }
 

@@ -226,13 +226,13 @@ const struct reterr *cloud_status_error(const struct cloud_status *status)
 {
 	if (status->error.code)
 		return &status->error;
-	return status->remote.last_error.code ? &status->remote.last_error : NULL;
+	return status->remote.last_error.code ? &status->remote.last_error : nullptr;
 }
 
 MUST_CHECK static int text_error(const struct cloud_status *status, struct buf *out)
 {
 	const struct reterr *error = cloud_status_error(status);
-	const char *name = error ? strerrorname_np(-error->code) : NULL;
+	const char *name = error ? strerrorname_np(-error->code) : nullptr;
 
 	if (!error)
 		return buf_append_text(out, "none\n");
@@ -420,7 +420,7 @@ static int json_requests(const struct cloud_status *status, struct json_writer *
 static int json_error(const struct cloud_status *status, struct json_writer *w)
 {
 	const struct reterr *error = cloud_status_error(status);
-	const char *name = error ? strerrorname_np(-error->code) : NULL;
+	const char *name = error ? strerrorname_np(-error->code) : nullptr;
 
 	json_key(w, "error");
 	if (!error)

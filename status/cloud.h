@@ -82,14 +82,14 @@ void cloud_status_detect_outage(struct cloud_status *status, uint64_t now_ms);
 /* Whether it is the cloud of a mount that uploads nothing. */
 bool cloud_status_only_reads(const struct cloud_status *status);
 
-/* The uploader's current error, or else the backend's. NULL if there is none. */
+/* The uploader's current error, or else the backend's. nullptr if there is none. */
 const struct reterr *cloud_status_error(const struct cloud_status *status);
 
 /* Each appends to OUT or W. -ENOMEM; -EFBIG. */
 MUST_CHECK int cloud_status_as_text(const struct cloud_status *status, struct buf *out);
 /* The cloud's lines in .ctl/status. */
 MUST_CHECK int cloud_status_as_summary(const struct cloud_status *status, struct buf *out);
-/* Writes the member "cloud" of the open map; null if STATUS is NULL. */
+/* Writes the member "cloud" of the open map; null if STATUS is nullptr. */
 MUST_CHECK int cloud_status_as_json(const struct cloud_status *status, struct json_writer *w);
 MUST_CHECK int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out);
 /* The line in .ctl/errors for the current error, if there is one. */

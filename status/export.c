@@ -21,7 +21,7 @@ bool export_is_printable(const char *text)
 	for (size_t i = 0; i < bytes.size; i++)
 		if (bytes.data[i] < ' ' || bytes.data[i] == 0x7f)
 			return false;
-	return utf8_valid(bytes, NULL);
+	return utf8_valid(bytes, nullptr);
 }
 
 const char *export_as_report(const struct export_status *status,

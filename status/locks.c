@@ -127,7 +127,7 @@ static void json_lock(const struct shown_lock *shown, struct json_writer *w)
 	json_name_uint(w, "length",
 		       shown->lock.last == LOCK_END ? 0 : shown->lock.last - shown->lock.first + 1);
 	json_name_uint(w, "inode", shown->inode);
-	json_name_string(w, "path", shown->path[0] ? shown->path : NULL);
+	json_name_string(w, "path", shown->path[0] ? shown->path : nullptr);
 	json_close(w, JSON_MAP);
 }
 

@@ -14,7 +14,7 @@ const struct member_status *members_leader(const struct members_status *status)
 	for (unsigned i = 0; i < status->count; i++)
 		if (status->leader != 0 && status->members[i].node == status->leader)
 			return &status->members[i];
-	return NULL;
+	return nullptr;
 }
 
 bool members_is_learner(const struct members_status *status)

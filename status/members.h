@@ -47,14 +47,14 @@ struct members_status {
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };
 
-/* NULL if there is no leader, or it is not in the membership configuration. */
+/* nullptr if there is no leader, or it is not in the membership configuration. */
 const struct member_status *members_leader(const struct members_status *status);
 /* Whether this member has yet to catch up and become a voter. */
 bool members_is_learner(const struct members_status *status);
 
 /* Each appends to OUT or W. -ENOMEM; -EFBIG. */
 MUST_CHECK int members_status_as_text(const struct members_status *status, struct buf *out);
-/* Writes the member "cluster" of the open map; null if STATUS is NULL. */
+/* Writes the member "cluster" of the open map; null if STATUS is nullptr. */
 MUST_CHECK int members_status_as_json(const struct members_status *status, struct json_writer *w);
 MUST_CHECK int members_status_as_metrics(const struct members_status *status, struct buf *out);
 

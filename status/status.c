@@ -332,7 +332,7 @@ static void json_usage(struct json_writer *w, const struct status_report *report
 
 	metrics_as_json(numbers, known, w);
 	for (size_t i = known; i < USAGE_NUMBERS; i++)
-		json_name_string(w, numbers[i].name, NULL);
+		json_name_string(w, numbers[i].name, nullptr);
 }
 
 static int json_identity(struct json_writer *w, const struct engine_stats *stats, uint64_t now_ns)
@@ -378,9 +378,9 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	health_as_json(&health, &w);
 	export_as_json(&report->export, &w);
 	locks_as_json(&report->locks, &w);
-	int r = cloud_status_as_json(report->has_cloud ? &report->cloud : NULL, &w);
+	int r = cloud_status_as_json(report->has_cloud ? &report->cloud : nullptr, &w);
 	if (r == 0)
-		r = members_status_as_json(report->has_members ? &report->members : NULL, &w);
+		r = members_status_as_json(report->has_members ? &report->members : nullptr, &w);
 	if (r == 0)
 		r = json_close(&w, JSON_MAP);
 	return r < 0 ? r : buf_append_text(out, "\n");

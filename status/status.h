@@ -43,7 +43,7 @@ enum status_role {
 /* A snapshot of everything that is reported about a store. */
 struct status_report {
 	uint64_t now_ns;             /* wall clock */
-	const char *version;         /* of the daemon; NULL unless mounted */
+	const char *version;         /* of the daemon; nullptr unless mounted */
 	uint64_t oldest_snapshot_ns; /* 0: none */
 	enum status_role role;
 	struct engine_stats stats;
@@ -77,7 +77,7 @@ struct status_report {
 	struct cloud_status cloud;
 	struct members_status members;
 	struct locks_status locks;
-	const char *records_directory; /* relative to the mountpoint; NULL unless mounted */
+	const char *records_directory; /* relative to the mountpoint; nullptr unless mounted */
 	uint64_t pinned_bytes;         /* of removed segments that a copy in progress still reads */
 	bool has_usage;                /* whether the next two fields are valid */
 	struct tree_usage usage;

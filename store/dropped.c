@@ -117,7 +117,7 @@ static int copy_record(struct saver *saver, const struct engine_pointer *atom, i
 	return r;
 }
 
-/* ATOM is NULL unless PATH is a record. */
+/* ATOM is nullptr unless PATH is a record. */
 static int save_contents(struct saver *saver, const char *path, const struct tree_attr *attr,
 			 const struct engine_pointer *atom)
 {

@@ -24,7 +24,7 @@ struct tree;
 struct dropped {
 	const char *store;
 	struct engine *engine;
-	struct tree *former; /* NULL: nothing can be dropped */
+	struct tree *former; /* nullptr: nothing can be dropped */
 };
 
 /* As member NODE begins to follow, before anything is replicated into ENGINE. */

@@ -25,7 +25,7 @@ static int diagnose_key(const char *store, struct reterr *why)
 {
 	struct settings settings = {0};
 
-	if (settings_load(store, &settings, NULL) < 0)
+	if (settings_load(store, &settings, nullptr) < 0)
 		return 0; /* a fault of cloud.conf */
 	const struct bucket_format *format = &settings.format;
 	const bool bad = settings.cloud && format->encrypted && !settings.key_path &&
@@ -44,7 +44,7 @@ static int check_lineage(const char *store)
 {
 	struct lineage lineage;
 
-	return lineage_load(store, &lineage, NULL);
+	return lineage_load(store, &lineage, nullptr);
 }
 
 static int diagnose_position(const char *store, struct reterr *why)
@@ -54,7 +54,7 @@ static int diagnose_position(const char *store, struct reterr *why)
 
 static int check_position(const char *store)
 {
-	return diagnose_position(store, NULL);
+	return diagnose_position(store, nullptr);
 }
 
 static int check_scrub(const char *store)
@@ -102,23 +102,23 @@ static const struct store_file files[] = {
 	{"segments", STORE_FILE_ESSENTIAL, .initial = true},
 	{"sealed", STORE_FILE_ESSENTIAL, .initial = true},
 	{"rootlog", STORE_FILE_ESSENTIAL, .initial = true},
-	{"rootlog/kept", STORE_FILE_ESSENTIAL, .check = NULL},
-	{"journal", STORE_FILE_ESSENTIAL, .check = NULL},
+	{"rootlog/kept", STORE_FILE_ESSENTIAL, .check = nullptr},
+	{"journal", STORE_FILE_ESSENTIAL, .check = nullptr},
 	{"cloud.conf", STORE_FILE_ESSENTIAL, .diagnose = settings_copy_diagnose,
 	 .restore = settings_copy_restore, .initial = true},
 	{"cloud.key", STORE_FILE_ESSENTIAL, .diagnose = diagnose_key, .initial = true},
 	{"cluster", STORE_FILE_ESSENTIAL, .diagnose = diagnose_membership, .initial = true},
-	{".protofs-unfinished", STORE_FILE_ESSENTIAL, .check = NULL},
+	{".protofs-unfinished", STORE_FILE_ESSENTIAL, .check = nullptr},
 
 	{"superblock", STORE_FILE_REBUILDABLE, .initial = true},
 	{"protofs.conf", STORE_FILE_REBUILDABLE, .initial = true},
 	{"catalogue", STORE_FILE_REBUILDABLE, .initial = true},
 	{"catalogue.mirror", STORE_FILE_REBUILDABLE, .initial = true},
-	{"damage", STORE_FILE_REBUILDABLE, .check = NULL},
-	{"damage.copy", STORE_FILE_REBUILDABLE, .check = NULL},
+	{"damage", STORE_FILE_REBUILDABLE, .check = nullptr},
+	{"damage.copy", STORE_FILE_REBUILDABLE, .check = nullptr},
 	{"cloud.wrapped", STORE_FILE_REBUILDABLE, .check = key_files_check_object, .initial = true},
 	{"cloud.keylog", STORE_FILE_REBUILDABLE, .check = key_files_check_record, .initial = true},
-	{"rootlog/newest", STORE_FILE_REBUILDABLE, .check = NULL},
+	{"rootlog/newest", STORE_FILE_REBUILDABLE, .check = nullptr},
 	{"cloud.conf.copy", STORE_FILE_REBUILDABLE, .check = settings_copy_check, .initial = true},
 	{"properties", STORE_FILE_REBUILDABLE, .check = check_properties, .initial = true},
 	{"lineage", STORE_FILE_REBUILDABLE, .check = check_lineage},
@@ -127,23 +127,23 @@ static const struct store_file files[] = {
 
 	{"scrub", STORE_FILE_DISPOSABLE, .check = check_scrub},
 	{"pins", STORE_FILE_DISPOSABLE, .check = check_pins},
-	{"cloud.checked", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"cloud.complete", STORE_FILE_DISPOSABLE, .check = NULL},
+	{"cloud.checked", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"cloud.complete", STORE_FILE_DISPOSABLE, .check = nullptr},
 	{"cloud.audit", STORE_FILE_DISPOSABLE, .check = check_audit},
-	{"garbage", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"unnamed", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"bookmarks", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"cloud.traffic", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"cloud.sweep", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"cloud.conf.removed", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"cloud.conf.damaged", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"rootlog/spare", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"rehost", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"lock", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"reserve", STORE_FILE_DISPOSABLE, .check = NULL},
+	{"garbage", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"unnamed", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"bookmarks", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"cloud.traffic", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"cloud.sweep", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"cloud.conf.removed", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"cloud.conf.damaged", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"rootlog/spare", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"rehost", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"lock", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"reserve", STORE_FILE_DISPOSABLE, .check = nullptr},
 	{"staging", STORE_FILE_DISPOSABLE, .initial = true},
-	{"cloud_page_cache", STORE_FILE_DISPOSABLE, .check = NULL},
-	{"lost+found", STORE_FILE_DISPOSABLE, .check = NULL},
+	{"cloud_page_cache", STORE_FILE_DISPOSABLE, .check = nullptr},
+	{"lost+found", STORE_FILE_DISPOSABLE, .check = nullptr},
 };
 
 const struct store_file *store_file_find(const char *name, size_t length)
@@ -151,7 +151,7 @@ const struct store_file *store_file_find(const char *name, size_t length)
 	for (size_t i = 0; i < ARRAY_SIZE(files); i++)
 		if (strlen(files[i].name) == length && memcmp(files[i].name, name, length) == 0)
 			return &files[i];
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Checking ---- */

@@ -25,7 +25,7 @@ struct store_file {
 	bool initial; /* the creation of a store may make it */
 };
 
-/* NAME has LENGTH bytes. NULL if no store has such a file. */
+/* NAME has LENGTH bytes. nullptr if no store has such a file. */
 const struct store_file *store_file_find(const char *name, size_t length);
 
 enum store_files_mode {

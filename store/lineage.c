@@ -12,7 +12,7 @@ static uint64_t term_of(const struct identity *member)
 {
 	struct member_state state;
 
-	if (state_read(member->directory, &state, NULL) < 0)
+	if (state_read(member->directory, &state, nullptr) < 0)
 		return LINEAGE_UNSYNCED;
 	if (state.config.count == 1)
 		return 0;

@@ -40,13 +40,13 @@ static int open_lock(const char *path, int flags)
 	return fd < 0 ? -errno : fd;
 }
 
-/* Returns what follows START at the beginning of a line, or NULL. */
+/* Returns what follows START at the beginning of a line, or nullptr. */
 static const char *after(const char *text, const char *start)
 {
 	for (const char *at = strstr(text, start); at; at = strstr(at + 1, start))
 		if (at == text || at[-1] == '\n')
 			return at + strlen(start);
-	return NULL;
+	return nullptr;
 }
 
 static void copy_line(const char *line, char *ret, size_t size)
@@ -102,15 +102,15 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 		return r;
 	const char *closed = after(text, closed_line);
 	*ret = (struct lock_owner){
-		.pid = (pid_t)strtol(text, NULL, 10),
+		.pid = (pid_t)strtol(text, nullptr, 10),
 		.held = held,
-		.closed = closed != NULL,
+		.closed = closed != nullptr,
 	};
 	copy_line(closed, ret->backlog.size, sizeof(ret->backlog.size));
 	copy_line(after(text, cause_word), ret->backlog.cause, sizeof(ret->backlog.cause));
-	ret->backlog.fenced = after(text, fenced_line) != NULL;
-	ret->backlog.unreleased = after(text, unreleased_line) != NULL;
-	ret->backlog.keeps_claim = after(text, kept_line) != NULL;
+	ret->backlog.fenced = after(text, fenced_line) != nullptr;
+	ret->backlog.unreleased = after(text, unreleased_line) != nullptr;
+	ret->backlog.keeps_claim = after(text, kept_line) != nullptr;
 	ret->backlog.unreplicated = after(text, unreplicated_line) != nullptr;
 	ret->backlog.waived = after(text, waived_line) != nullptr;
 	(void)parse_progress(text, &ret->progress);
@@ -125,7 +125,7 @@ pid_t lock_owner_pid(const char *path)
 	CLEANUP(fd_close) int fd = open_lock(path, O_RDONLY | O_NONBLOCK);
 	if (fd < 0 || fd_read_at(fd, text, sizeof(text) - 1, 0, &n) < 0)
 		return 0;
-	return (pid_t)strtol(text, NULL, 10);
+	return (pid_t)strtol(text, nullptr, 10);
 }
 
 pid_t lock_owner_holder(const char *path)
@@ -147,7 +147,7 @@ static bool is_stopping(const char *path, bool was, struct stop_progress *ret)
 		return false;
 	/* The test of the lock comes last, because it can make another process fail to take it. */
 	return (parse_progress(text, ret) || (was && after(text, closed_line))) &&
-	       llabs((long long)(time(NULL) - st.st_mtime)) < FROZEN_S &&
+	       llabs((long long)(time(nullptr) - st.st_mtime)) < FROZEN_S &&
 	       flock(fd, LOCK_SH | LOCK_NB) < 0;
 }
 

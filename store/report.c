@@ -42,7 +42,7 @@ void store_report(struct engine *engine, const struct settings *settings, bool i
 	*ret = (struct status_report){.now_ns = clock_wall_ns(),
 				      .role = STATUS_READER,
 				      .portable = engine_is_portable(engine),
-				      .has_cloud = settings->cloud != NULL};
+				      .has_cloud = settings->cloud != nullptr};
 	engine_stats(engine, &ret->stats);
 	/* That the caller opened it read-only says nothing about the store. */
 	ret->stats.read_only &= ret->stats.damaged;

@@ -18,7 +18,7 @@ MUST_CHECK int set_aside_mark(const char *store, bool is_uploaded);
 
 /*
  * Whether STORE holds dropped changes, or a predecessor may have changes that the bucket lacks. If so,
- * RET, which may be NULL, says how to get them. Lists the parent of STORE, which is canonical. Any thread.
+ * RET, which may be nullptr, says how to get them. Lists the parent of STORE, which is canonical. Any thread.
  */
 bool set_aside_find(const char *store, struct reterr *ret);
 /* If STORE, which is canonical, was set aside itself, sets RET to that command. */

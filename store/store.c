@@ -186,7 +186,7 @@ static int has_uploaded(const char *path, struct reterr *err)
 
 int store_resolve_settings(const char *path, struct settings *given, struct reterr *err)
 {
-	return settings_resolve(store_is_memory(path) ? NULL : path, has_uploaded, given, err);
+	return settings_resolve(store_is_memory(path) ? nullptr : path, has_uploaded, given, err);
 }
 
 int store_load_settings(struct store *store, struct reterr *err)
@@ -278,8 +278,8 @@ static int open_engine(struct store *store, const struct engine_options *options
 		warn_of_limit(store->engine);
 		return 0;
 	}
-	store->engine = NULL;
-	if (r == -ENOENT && superblock_exists(store->disk, NULL) == 0)
+	store->engine = nullptr;
+	if (r == -ENOENT && superblock_exists(store->disk, nullptr) == 0)
 		return reterr_set(err, -EBADMSG,
 				  "the store is incomplete: %s; run `protofs fsck --repair STORE`",
 				  store_why(&cause, r));
@@ -300,7 +300,7 @@ static int add_cloud(struct store *store, enum store_cloud_use use,
 	const struct store_cloud_options cloud = {
 		.settings = store->settings,
 		.properties = store->properties,
-		.store = store_is_memory(store->path) ? NULL : store->path,
+		.store = store_is_memory(store->path) ? nullptr : store->path,
 		.block_size = store->opened.block_size,
 		.node = store->opened.node,
 		.in_cloud = store->opened.in_cloud,
@@ -349,7 +349,8 @@ static int restore_losses(struct store *store, struct reterr *err)
 
 	store->found_current = r > 0;
 	if (r == 0 && store->opened.role == STORE_OWNER && !store->in_fsck &&
-	    engine_check_writable(store->engine, NULL) == 0 && checked_clear(store->path, &why) < 0)
+	    engine_check_writable(store->engine, nullptr) == 0 &&
+	    checked_clear(store->path, &why) < 0)
 		engine_fence(store->engine, &why);
 	return r < 0 ? r : 0;
 }
@@ -393,8 +394,9 @@ int store_open_with_cloud(struct store *store, enum store_cloud_use use,
 	const struct settings *settings = store->settings;
 	if (!options->read_only && !store_is_memory(path))
 		(void)store_files_check(store->disk, path, store->opened.role, STORE_FILES_MOUNT);
-	if (properties_new(store_is_memory(path) ? NULL : path, store->opened.role == STORE_MEMBER,
-			   settings, options, &store->properties) < 0)
+	if (properties_new(store_is_memory(path) ? nullptr : path,
+			   store->opened.role == STORE_MEMBER, settings, options,
+			   &store->properties) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	/* A member refetches lost data from its peers. Its upload journal may be stale. */
 	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
@@ -447,7 +449,7 @@ int store_plan(enum store_purpose purpose, enum store_role role, struct engine_o
 		.strict_root = true, /* a dangling root would be lost when the command exits */
 		.member = purpose == STORE_FOR_FETCH && store_role_follows(role) ? ENGINE_FOLLOWER
 										 : ENGINE_ALONE,
-		.report = changes && *ret_use >= STORE_CLOUD_UPLOAD ? log_event : NULL,
+		.report = changes && *ret_use >= STORE_CLOUD_UPLOAD ? log_event : nullptr,
 	};
 	return changes && obstacles[role] ? reterr_set(err, -EROFS, "%s", obstacles[role]) : 0;
 }
@@ -508,18 +510,18 @@ int store_finish(struct store *store, struct reterr *err)
 {
 	store_cloud_stop(store->cloud);
 	int r = engine_close(store->engine, err);
-	store->engine = NULL;
+	store->engine = nullptr;
 	return r;
 }
 
 int store_shut(struct store *store, int r, struct reterr *err)
 {
-	const int closed = store_finish(store, r < 0 ? NULL : err);
+	const int closed = store_finish(store, r < 0 ? nullptr : err);
 
 	store_cloud_free(store->cloud);
-	store->cloud = NULL;
+	store->cloud = nullptr;
 	properties_free(store->properties);
-	store->properties = NULL;
+	store->properties = nullptr;
 	return r < 0 ? r : closed;
 }
 

@@ -47,13 +47,13 @@ struct store_description {
 
 struct store {
 	const char *path;                /* borrowed */
-	const struct settings *settings; /* resolved; NULL until store_load_settings() */
+	const struct settings *settings; /* resolved; nullptr until store_load_settings() */
 	struct settings *loaded;         /* the same, unless they are the caller's */
 	struct disk *disk;
 	struct store_description opened; /* as last read; a transition ends that role */
-	struct engine *engine;           /* NULL until it is opened */
-	struct store_cloud *cloud;       /* NULL: none is configured, or it was not opened */
-	struct properties *properties;   /* NULL until store_open_with_cloud */
+	struct engine *engine;           /* nullptr until it is opened */
+	struct store_cloud *cloud;       /* nullptr: none is configured, or it was not opened */
+	struct properties *properties;   /* nullptr until store_open_with_cloud */
 	bool found_current; /* the open has compared it with the bucket, so it keeps the mark of checked.h */
 	bool ends_repair; /* set by fsck and by a release, which may write a store that is IN_REPAIR */
 	/*
@@ -97,7 +97,7 @@ MUST_CHECK int store_plan(enum store_purpose purpose, enum store_role role,
 			  struct reterr *err);
 
 /*
- * The one way to open a store. PATH and the resolved SETTINGS are borrowed until the close; NULL stands
+ * The one way to open a store. PATH and the resolved SETTINGS are borrowed until the close; nullptr stands
  * for the saved ones. PROTOFS_DISK_PATH selects the I/O method: io_uring, threads or buffered. RET is
  * zeroed on failure. Errors as engine_open(), with advice added.
  */

@@ -13,7 +13,7 @@ enum {
 
 /* Pointers to the permission fields of the ACL entries that correspond to mode bits. */
 struct classes {
-	uint8_t *owner, *group, *mask, *other; /* NULL if absent */
+	uint8_t *owner, *group, *mask, *other; /* nullptr if absent */
 	bool others;                           /* it has named users or groups */
 };
 

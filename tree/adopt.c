@@ -84,7 +84,7 @@ MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *fi
 		.birth_ns = file->mtime_ns,
 	};
 
-	int r = dirent_find(tree->index, NULL, TREE_SPACE, file->name, &existing);
+	int r = dirent_find(tree->index, nullptr, TREE_SPACE, file->name, &existing);
 	if (r != -ENOENT)
 		return r; /* 0: an interrupted import has created it */
 	uint64_t number = ++tree->log->inode_last;

@@ -69,7 +69,7 @@ bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret)
 	if (access)
 		*ret = access->time_ns;
 	mutex_unlock(&atimes->lock);
-	return access != NULL;
+	return access != nullptr;
 }
 
 /* Removes the entry of a logged access, unless the file has been read again since. */
@@ -101,7 +101,7 @@ static size_t take(struct atimes *atimes, struct access *ret)
 	size_t count = 0;
 
 	mutex_lock(&atimes->lock);
-	for (struct hash_link *at = NULL;
+	for (struct hash_link *at = nullptr;
 	     count < WRITTEN_AT_ONCE && (at = hash_table_next(&atimes->by_inode, at));)
 		ret[count++] = *HASH_ENTRY(at, struct access, link);
 	mutex_unlock(&atimes->lock);

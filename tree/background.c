@@ -245,7 +245,7 @@ void flusher_localize(struct flusher *flusher)
 static bool may_localize(const struct tree *tree)
 {
 	return !tree->options.only_copy && atomic_load(&tree->log->owned) &&
-	       engine_check_writable(tree->engine, NULL) == 0;
+	       engine_check_writable(tree->engine, nullptr) == 0;
 }
 
 static void report_localize(struct flusher *flusher, int r, bool *reported)
@@ -293,7 +293,7 @@ MUST_CHECK static int protect(struct flusher *flusher)
 {
 	struct collector *gc = flusher->tree->gc;
 
-	if (log_is_untouched(gc->log) || engine_check_writable(gc->engine, NULL) < 0)
+	if (log_is_untouched(gc->log) || engine_check_writable(gc->engine, nullptr) < 0)
 		return 0;
 	mutex_lock(&gc->lock);
 	if (flusher->repair_pause-- == 0) {
@@ -314,7 +314,7 @@ static void gc_if_due(struct flusher *flusher)
 {
 	struct collector *gc = flusher->tree->gc;
 	const bool compact = atomic_exchange(&flusher->compact, false) &&
-			     engine_check_writable(gc->engine, NULL) == 0 &&
+			     engine_check_writable(gc->engine, nullptr) == 0 &&
 			     !free_space_is_exhausted(gc);
 
 	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
@@ -327,7 +327,7 @@ static void gc_if_due(struct flusher *flusher)
 	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
 		    "Nothing is lost, but memory use and mount time grow. Retrying every minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
-	if (r < 0 || engine_check_writable(gc->engine, NULL) < 0 ||
+	if (r < 0 || engine_check_writable(gc->engine, nullptr) < 0 ||
 	    clock_now_ms() < flusher->resume_ms)
 		return;
 	if (flusher->idle == 0 && !free_space_is_exhausted(gc))
@@ -444,12 +444,12 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 	if (!log_is_untouched(tree->log))
 		flusher_note_use(flusher);
 	while (is_downloading(flusher) && !caller->gone(caller->arg))
-		(void)nanosleep(&pause, NULL);
+		(void)nanosleep(&pause, nullptr);
 	/* Wait for the current round and one more. Work left after that is failing or new. */
 	const unsigned first = atomic_load(&flusher->rounds);
 	while (has_work(flusher) && atomic_load(&flusher->rounds) - first < 2 &&
 	       !caller->gone(caller->arg))
-		(void)nanosleep(&pause, NULL);
+		(void)nanosleep(&pause, nullptr);
 }
 
 static void *run(struct flusher *flusher, uint64_t period_ms,
@@ -462,7 +462,7 @@ static void *run(struct flusher *flusher, uint64_t period_ms,
 		mutex_lock(&flusher->lock);
 	}
 	mutex_unlock(&flusher->lock);
-	return NULL;
+	return nullptr;
 }
 
 /* The engine commits within half of the flush interval. Writeback gets the other half. */
@@ -501,7 +501,7 @@ int flusher_start(struct tree *tree, struct flusher **ret)
 	cond_init_monotonic(&flusher->wake);
 	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {
 		unsigned i = flusher->thread_count;
-		int r = -pthread_create(&flusher->threads[i], NULL, mains[i], flusher);
+		int r = -pthread_create(&flusher->threads[i], nullptr, mains[i], flusher);
 		if (r < 0) {
 			flusher_stop(flusher);
 			return r;
@@ -520,7 +520,7 @@ void flusher_stop(struct flusher *flusher)
 	(void)pthread_cond_broadcast(&flusher->wake);
 	mutex_unlock(&flusher->lock);
 	for (unsigned i = 0; i < flusher->thread_count; i++)
-		(void)pthread_join(flusher->threads[i], NULL);
+		(void)pthread_join(flusher->threads[i], nullptr);
 	(void)pthread_cond_destroy(&flusher->wake);
 	mutex_done(&flusher->lock);
 	free(flusher);

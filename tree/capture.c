@@ -24,7 +24,7 @@ MUST_CHECK static int capture_once(struct tree *tree, struct tree **ret)
 
 int tree_capture(struct tree *tree, struct tree **ret)
 {
-	struct tree *capture = NULL;
+	struct tree *capture = nullptr;
 
 	int r = log_check_whole(tree->log);
 	if (r == 0)
@@ -37,7 +37,7 @@ int tree_capture(struct tree *tree, struct tree **ret)
 	}
 	/* A follower removes its leader's old runs just before it switches to the new ones. */
 	tree_free(capture);
-	r = tree_follow(tree, NULL);
+	r = tree_follow(tree, nullptr);
 	return r < 0 && r != -EAGAIN ? r : capture_once(tree, ret);
 }
 

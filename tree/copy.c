@@ -25,7 +25,7 @@ struct copy {
 /* The source file, if it needs a lock of its own. A file in a snapshot never changes. */
 static struct file *other_file(const struct copy *copy)
 {
-	return copy->source == copy->tree && copy->from != copy->to ? copy->from : NULL;
+	return copy->source == copy->tree && copy->from != copy->to ? copy->from : nullptr;
 }
 
 /* Locks in order of address, so that concurrent copies cannot deadlock. */

@@ -64,7 +64,7 @@ static inline int64_t tree_wall_ns(const struct tree *tree)
 
 /* tree.c. Creates an empty tree without reading the log. */
 MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
-void tree_free(struct tree *tree);        /* accepts NULL */
+void tree_free(struct tree *tree);        /* accepts nullptr */
 void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may have used */
 
 /* orphans.c. Deletes the unlinked files that were still open when the last mount ended. */
@@ -84,7 +84,7 @@ MUST_CHECK int snapshot_put_root(struct tree *tree, struct transaction *txn);
 /* rescue.c */
 struct tree_undo_status;
 MUST_CHECK int rescues_new(struct rescues **ret);
-void rescues_free(struct rescues *rescues); /* accepts NULL */
+void rescues_free(struct rescues *rescues); /* accepts nullptr */
 /* After each trim. SQUEEZED: some were deleted for space since the last. A repetition suspends them. */
 void rescues_note_trim(struct tree *tree, bool squeezed);
 void rescues_describe(struct tree *tree, struct tree_undo_status *ret); /* RET starts as zeros */
@@ -96,7 +96,7 @@ struct dir_entry {
 	uint32_t mode; /* only the file type */
 };
 
-/* TXN may be NULL. Returns -ENOENT or -ENAMETOOLONG if there is no such entry. */
+/* TXN may be nullptr. Returns -ENOENT or -ENAMETOOLONG if there is no such entry. */
 MUST_CHECK int dirent_find(struct tree_index *index, struct transaction *txn, uint64_t directory,
 			   const char *name, struct dir_entry *ret);
 /* NAME must not exist. */
@@ -133,7 +133,7 @@ MUST_CHECK int acl_inherit(struct transaction *txn, uint64_t parent, uint32_t um
 
 /* atime.c */
 MUST_CHECK int atimes_new(struct atimes **ret);
-void atimes_free(struct atimes *atimes); /* accepts NULL */
+void atimes_free(struct atimes *atimes); /* accepts nullptr */
 /* Logs pending access times, but only if the log has grown since. Failed ones stay pending. */
 void atimes_flush(struct tree *tree);
 /* Returns a pending access time. Call it before reading the inode, to which the time may move. */
@@ -163,10 +163,10 @@ void owners_report_lost(struct tree *tree);
 void last_checkpoint(struct tree *tree); /* that of a stop; reports its failure */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
 void flusher_request_compaction(struct flusher *flusher);
-/* A file is about to be written, which may make work due at once. Accepts NULL. */
+/* A file is about to be written, which may make work due at once. Accepts nullptr. */
 void flusher_note_use(struct flusher *flusher);
 /* Starts to copy remote metadata to the local disk, and waits a while if there is little of it. */
 void flusher_localize(struct flusher *flusher);
-void flusher_stop(struct flusher *flusher); /* accepts NULL */
+void flusher_stop(struct flusher *flusher); /* accepts nullptr */
 
 #endif

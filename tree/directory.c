@@ -13,7 +13,7 @@ int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct 
 	struct dir_entry entry;
 	int r = tree_check_names(tree, directory);
 	if (r == 0)
-		r = dirent_find(tree->index, NULL, directory, name, &entry);
+		r = dirent_find(tree->index, nullptr, directory, name, &entry);
 	return r < 0 ? r : tree_attr(tree, entry.inode, ret);
 }
 
@@ -439,7 +439,7 @@ MUST_CHECK static int rename_once(struct tree *tree, uint64_t from_parent, const
 	 * Log the contents first, so that a crash leaves the old or the new file complete. Files do
 	 * not know their directories, so a directory needs all of them.
 	 */
-	int r = dirent_find(tree->index, NULL, from_parent, from_name, &from.entry);
+	int r = dirent_find(tree->index, nullptr, from_parent, from_name, &from.entry);
 	if (r == 0 && S_ISREG(from.entry.mode))
 		r = writeback_inode(tree->files, from.entry.inode);
 	if (r == 0 && S_ISDIR(from.entry.mode))

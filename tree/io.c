@@ -36,7 +36,7 @@ void tree_release(struct tree *tree, uint64_t inode)
 {
 	struct file *file = file_find(tree->files, inode);
 
-	invariant(file != NULL);
+	invariant(file != nullptr);
 	const bool last = file_unhold(tree->files, file);
 	/* After a failure, the next mount deletes the orphan. */
 	if (last && !atomic_load(&tree->keeps_orphans))
@@ -97,7 +97,7 @@ int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset, struct tree
 	for (unsigned i = 0; r == 0 && i < map.count; i++) {
 		const struct extent *extent = &map.extents[i];
 		struct engine_segment *engine =
-			segment_of_pointer(tree->index, extent->pointer, NULL);
+			segment_of_pointer(tree->index, extent->pointer, nullptr);
 		if (engine)
 			ret->items[ret->count++] = (struct tree_extent){
 				engine, pointer_offset(extent->pointer), extent_stored(extent)};
@@ -223,7 +223,7 @@ MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void 
 	const uint64_t cost = max_u64(size, PAGE_SIZE_);
 	uint64_t bulk = 0;
 
-	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, NULL);
+	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, nullptr);
 	if (r == 0)
 		r = limit_dirty_memory(tree);
 	if (r == 0)
@@ -248,7 +248,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	int r;
 
 	/* Shows writeback_idle_bulk() that the file is open. */
-	struct file *bulk = size >= BULK_WRITE_MIN ? file_find(tree->files, number) : NULL;
+	struct file *bulk = size >= BULK_WRITE_MIN ? file_find(tree->files, number) : nullptr;
 	if (bulk)
 		bulk->bulk_edges++;
 	do
@@ -329,7 +329,7 @@ static void seek_map(struct seeking *seeking, uint64_t number, const struct exte
 	}
 	while (!seeking->found && seeking->page < begin + CHUNK_PAGES) {
 		const struct extent *extent = map_find(map, (unsigned)(seeking->page - begin));
-		seeking->found = (extent != NULL) == seeking->data;
+		seeking->found = (extent != nullptr) == seeking->data;
 		if (!seeking->found)
 			seeking->page = extent ? begin + extent->first + extent->pages
 					       : seeking->page + 1;

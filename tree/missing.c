@@ -63,7 +63,7 @@ int tree_missing(struct tree *tree, struct segment_ranges *ret)
 
 	if (tree_log_is_unreachable(tree))
 		return -EREMOTE;
-	int r = header_readable(tree->log, NULL, &newest);
+	int r = header_readable(tree->log, nullptr, &newest);
 	if (r <= 0)
 		return r;
 	r = require_runs(tree, &newest, ret);

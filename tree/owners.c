@@ -51,7 +51,7 @@ struct search {
 	const struct segment_ranges *ranges;
 	tree_owner_fn *fn;
 	void *arg;
-	const char *views; /* the directory of snap/ and wal/; NULL is the top */
+	const char *views; /* the directory of snap/ and wal/; nullptr is the top */
 
 	struct version_key previous; /* of the running scan */
 	struct facts hits, links;
@@ -77,7 +77,7 @@ static bool is_about(const struct facts *facts, size_t index, uint64_t inode)
 	return index < facts->count && facts->items[index].inode == inode;
 }
 
-/* The next fact about INODE that read point AT sees, or NULL. Start with AFTER NULL. */
+/* The next fact about INODE that read point AT sees, or nullptr. Start with AFTER nullptr. */
 static const struct fact *facts_next(const struct facts *facts, const struct fact *after,
 				     uint64_t inode, uint64_t at)
 {
@@ -87,7 +87,7 @@ static const struct fact *facts_next(const struct facts *facts, const struct fac
 		if (facts->items[i].born <= at && at < facts->items[i].replaced)
 			return &facts->items[i];
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* ---- The scans ------------------------------------------------------------------------------ */
@@ -121,7 +121,7 @@ static bool extent_is_hit(const struct search *search, const struct extent *exte
 /* Only the first hit of a file is reported, so a large file need not keep one for each chunk. */
 static bool is_shadowed(const struct facts *hits, const struct fact *hit)
 {
-	const struct fact *last = hits->count ? &hits->items[hits->count - 1] : NULL;
+	const struct fact *last = hits->count ? &hits->items[hits->count - 1] : nullptr;
 
 	return last && last->inode == hit->inode && last->born <= hit->born &&
 	       hit->replaced <= last->replaced;
@@ -235,7 +235,7 @@ MUST_CHECK static int prepend_view(struct search *search, const char *view)
 	return r < 0 || !search->views ? r : prepend(&search->path, search->views);
 }
 
-/* Reports the path that ends in LINK, or the top directory if that is NULL. */
+/* Reports the path that ends in LINK, or the top directory if that is nullptr. */
 MUST_CHECK static int announce_path(struct search *search, const struct fact *hit,
 				    const struct fact *link, const char *snapshot, uint64_t at)
 {
@@ -250,7 +250,7 @@ MUST_CHECK static int announce_path(struct search *search, const struct fact *hi
 			return -ELOOP;
 		r = prepend(&search->path, (const char *)search->names.data + link->link.name);
 		top = link->link.parent;
-		link = facts_next(&search->links, NULL, top, at);
+		link = facts_next(&search->links, nullptr, top, at);
 	}
 	/* A deleted directory may have left entries. Snapshots do not show hidden ones. */
 	if (r < 0 || (top != TREE_TOP && (!tree_is_hidden(top) || snapshot)))
@@ -269,13 +269,13 @@ MUST_CHECK static int announce_path(struct search *search, const struct fact *hi
 MUST_CHECK static int announce_inode(struct search *search, uint64_t inode, const char *snapshot,
 				     uint64_t at)
 {
-	const struct fact *hit = facts_next(&search->hits, NULL, inode, at), *link = NULL;
+	const struct fact *hit = facts_next(&search->hits, nullptr, inode, at), *link = nullptr;
 	int r = 0;
 
 	if (!hit)
 		return 0;
 	if (tree_is_root(inode))
-		return announce_path(search, hit, NULL, snapshot, at);
+		return announce_path(search, hit, nullptr, snapshot, at);
 	while (r == 0 && (link = facts_next(&search->links, link, inode, at)))
 		r = announce_path(search, hit, link, snapshot, at);
 	return r;
@@ -309,7 +309,7 @@ MUST_CHECK static int find_files(struct search *search)
 	if (r < 0)
 		return r;
 	SORT(search->links.items, search->links.count, compare_links);
-	r = announce_files(search, NULL, PRESENT);
+	r = announce_files(search, nullptr, PRESENT);
 	if (r == 0)
 		r = tree_snapshots(search->tree, announce_snapshot, search);
 	return r < 0 ? r : search->result;
@@ -325,7 +325,8 @@ static bool begins_with_atom(struct tree *tree, struct engine_segment *segment)
 
 	if (!segment || tree_names_segment(tree, segment))
 		return false;
-	const int r = engine_read(tree->engine, segment, header, sizeof(header), 0, 0, &got, NULL);
+	const int r =
+		engine_read(tree->engine, segment, header, sizeof(header), 0, 0, &got, nullptr);
 	return r == 0 && got == sizeof(header) &&
 	       class_by_first_frame(engine_segment_uuid(segment), header) == ENGINE_CLASS_FOREIGN;
 }
@@ -371,7 +372,7 @@ int tree_owners(struct tree *tree, const struct segment_ranges *ranges, tree_own
 
 	if (ranges->count == 0)
 		return 0;
-	search.views = tree_layout(tree) != LAYOUT_STANDARD ? LAYOUT_DIRECTORY : NULL;
+	search.views = tree_layout(tree) != LAYOUT_STANDARD ? LAYOUT_DIRECTORY : nullptr;
 	int r = find_files(&search);
 	for (size_t i = 0; r == 0 && i < ranges->count; i++) {
 		if (holds_atoms(tree, &ranges->items[i].segment))

@@ -15,7 +15,7 @@ enum tree_owner_kind {
 struct tree_owner {
 	enum tree_owner_kind kind;
 	const char *path;     /* from the mount's top, such as "snap/monday/photos/f1" */
-	const char *snapshot; /* NULL in the present */
+	const char *snapshot; /* nullptr in the present */
 	uint64_t offset;      /* of the first affected byte; 0 for an attribute */
 	/* One line of UTF-8, as above. Control characters, '\' and invalid bytes appear as \xNN. */
 	const char *text;

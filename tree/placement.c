@@ -39,7 +39,7 @@ bool tree_leave_segment(struct tree *tree, struct engine_segment *segment)
 	for (int i = 0; i < CHECKPOINTS && engine_is_resident(segment); i++) {
 		mutex_lock(&tree->gc->lock);
 		if (checkpoint_is_ours(tree->gc))
-			(void)!checkpoint(tree->gc, COMPACT_SMALL, NULL);
+			(void)!checkpoint(tree->gc, COMPACT_SMALL, nullptr);
 		mutex_unlock(&tree->gc->lock);
 	}
 	return open || replayed;
@@ -69,7 +69,7 @@ static void visit_map(struct walker *w, const struct extent_map *map)
 	for (unsigned i = 0; w->result == 0 && i < map->count; i++) {
 		const struct extent *extent = &map->extents[i];
 		const struct tree_extent found = {
-			.segment = segment_of_pointer(w->tree->index, extent->pointer, NULL),
+			.segment = segment_of_pointer(w->tree->index, extent->pointer, nullptr),
 			.offset = pointer_offset(extent->pointer),
 			.size = extent_stored(extent)};
 		if (found.segment)
@@ -170,7 +170,7 @@ int tree_resolve(struct tree *tree, const char *path, uint64_t *ret)
 		memcpy(name, at, length);
 		int r = tree_check_names(tree, entry.inode);
 		if (r == 0)
-			r = dirent_find(tree->index, NULL, entry.inode, name, &entry);
+			r = dirent_find(tree->index, nullptr, entry.inode, name, &entry);
 		if (r < 0)
 			return r;
 		at += length + (at[length] == '/');

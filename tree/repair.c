@@ -92,7 +92,7 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	tree->log->previous_end = 0;
 	tree_skip_inodes(tree);
 	mutex_lock(&tree->gc->lock);
-	r = checkpoint(tree->gc, COMPACT_REPAIR, NULL);
+	r = checkpoint(tree->gc, COMPACT_REPAIR, nullptr);
 	mutex_unlock(&tree->gc->lock);
 	return r < 0 ? reterr_set(err, r, "cannot rewrite the metadata: %s", strerror(-r)) : 1;
 }

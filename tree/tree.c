@@ -119,7 +119,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		return r;
 	if (r < 0)
 		turn_read_only(tree, r, why.code ? why.text : "its log cannot be read");
-	if (tree->options.assume_data || engine_check_writable(tree->engine, NULL) < 0)
+	if (tree->options.assume_data || engine_check_writable(tree->engine, nullptr) < 0)
 		tree->log->read_only = true;
 	if (tree->log->read_only)
 		return 0;
@@ -205,7 +205,7 @@ MUST_CHECK static int forget_files(struct tree **tree)
 int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
 	      struct tree **ret)
 {
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 	int r = tree_blank(e, options, &tree);
 	if (r == 0)
 		r = tree_fill(tree);

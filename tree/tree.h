@@ -74,7 +74,7 @@ struct tree_options {
 	enum tree_replica (*replica)(void *arg);
 	/* Replay even what points to missing data, for tree_missing_ranges(). Write nothing. */
 	bool assume_data;
-	const struct clock *clock; /* for snapshots; NULL: the system's */
+	const struct clock *clock; /* for snapshots; nullptr: the system's */
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -93,7 +93,7 @@ void tree_explain_damage(const struct tree *tree, struct reterr *ret);
  * open a new tree once the remote is back.
  */
 bool tree_log_is_unreachable(const struct tree *tree);
-/* Writes back all dirty files, and frees TREE even if that fails. Accepts NULL. */
+/* Writes back all dirty files, and frees TREE even if that fails. Accepts nullptr. */
 int tree_close(struct tree *tree, struct reterr *err);
 
 /*
@@ -182,11 +182,11 @@ MUST_CHECK int tree_list(struct tree *tree, uint64_t directory, uint64_t after, 
 
 struct tree_new {
 	uint64_t parent;
-	const char *name; /* NULL for O_TMPFILE */
+	const char *name; /* nullptr for O_TMPFILE */
 	uint32_t mode, uid, gid, device;
 	uint32_t umask;          /* ignored if the parent has a default ACL */
-	const char *target;      /* of a symbolic link, else NULL */
-	const int64_t *mtime_ns; /* NULL: now */
+	const char *target;      /* of a symbolic link, else nullptr */
+	const int64_t *mtime_ns; /* nullptr: now */
 };
 
 /* Creates a file of any type. It may inherit its group and set-gid bit. -EEXIST. */
@@ -454,7 +454,7 @@ MUST_CHECK int tree_snapshot_freed(struct tree *tree, const char *set, struct bu
 MUST_CHECK int tree_snapshot_names(struct tree *tree, struct buf *ret);
 /*
  * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or
- * 'M', the path and a NUL for each difference. A directory's path ends in '/'. DRAIN, unless NULL,
+ * 'M', the path and a NUL for each difference. A directory's path ends in '/'. DRAIN, unless nullptr,
  * is called after each, and may empty RET. -ESTALE.
  */
 MUST_CHECK int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to,

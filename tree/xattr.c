@@ -46,7 +46,7 @@ struct attribute {
 	size_t size; /* of the name */
 	bool found, in_pages;
 	uint64_t hash;
-	struct buf *value; /* may be NULL */
+	struct buf *value; /* may be nullptr */
 	int result;
 };
 
@@ -83,7 +83,7 @@ static struct attribute find(struct tree_index *index, uint64_t inode, const cha
 
 int xattr_probe(struct tree_index *index, uint64_t inode, const char *name)
 {
-	const struct attribute attribute = find(index, inode, name, NULL);
+	const struct attribute attribute = find(index, inode, name, nullptr);
 	return attribute.found || attribute.result < 0 ? attribute.result : -ENODATA;
 }
 
@@ -153,7 +153,7 @@ MUST_CHECK static int pages_put(struct transaction *txn, uint64_t number, struct
 
 int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode, const char *name)
 {
-	struct attribute attribute = find(txn->log->index, number, name, NULL);
+	struct attribute attribute = find(txn->log->index, number, name, nullptr);
 	if (!attribute.found)
 		return attribute.result;
 	int r = attribute.in_pages ? pages_drop(txn, number, inode, attribute.hash) : 0;
@@ -164,7 +164,7 @@ int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, con
 	      struct slice value)
 {
 	uint8_t item[2 + TREE_NAME_MAX + INLINE_MAX];
-	struct attribute attribute = find(txn->log->index, number, name, NULL);
+	struct attribute attribute = find(txn->log->index, number, name, nullptr);
 	struct item_copy existing;
 	size_t size = 0;
 	int r = attribute.result;
@@ -364,7 +364,7 @@ MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const c
 	rwlock_unlock(&log->present->apply_lock);
 	if (r != -ENOENT && r != -ERR_RUN_REPLACED)
 		return r;
-	r = log_follow(log->present, NULL);
+	r = log_follow(log->present, nullptr);
 	return r == 0 || r == -EAGAIN ? -ENOENT : r;
 }
 

@@ -143,7 +143,8 @@ static bool is_copied(struct backup *backup, const struct target_segment *found,
 	if (is_damaged(found) || sums->length == 0 || sums->length != found->length ||
 	    has_new_hole(backup, &found->uuid, sums))
 		return false;
-	CLEANUP(fd_close) int fd = backup_dir_open_segment(&backup->dir, &found->uuid, false, NULL);
+	CLEANUP(fd_close)
+	int fd = backup_dir_open_segment(&backup->dir, &found->uuid, false, nullptr);
 	bool whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums->length;
 	if (whole && backup->options->verify) {
 		(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
@@ -164,11 +165,11 @@ static const struct point_segment *find_unchanged(const struct backup *backup,
 
 	if (!before || !backup->succeeds || backup->options->verify ||
 	    !uuid_is_ordered(&found->uuid))
-		return NULL;
+		return nullptr;
 	return before->has_checksum && before->length == found->length &&
 			       found->modified_ns < backup->dir.time_ns
 		       ? before
-		       : NULL;
+		       : nullptr;
 }
 
 /*
@@ -314,9 +315,9 @@ static int copy_segment(struct backup *backup, const struct target_segment *foun
 	struct reterr cause = {0};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	const bool complete = backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, NULL) ==
-				      0 &&
-			      is_copied(backup, found, &sums);
+	const bool complete =
+		backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, nullptr) == 0 &&
+		is_copied(backup, found, &sums);
 	/* Avoid another timeout of the remote for each segment. */
 	if (complete && backup->kept && backup->succeeds) {
 		backup->kept++;

@@ -185,7 +185,7 @@ static int check_names(const char *path, int top, struct reterr *err)
 	while (dir_iter_next(&it, &r)) {
 		if (strcmp(it.name, LAYOUT_DIRECTORY) != 0 && (is_backup || is_expected(it.name)))
 			continue;
-		if (portable_copy_refuse(path, NULL) == -ERR_WRONG_BACKUP_KIND)
+		if (portable_copy_refuse(path, nullptr) == -ERR_WRONG_BACKUP_KIND)
 			return reterr_set(err, -ENOTEMPTY,
 					  "it is a file copy of a mount: update it with the tool "
 					  "that made it, or specify an empty or new directory");
@@ -268,7 +268,7 @@ int backup_dir_make(const char *path, struct file_owner user, struct backup_dir 
 
 int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err)
 {
-	CLEANUP(fd_close) int top = open_top(path, NULL);
+	CLEANUP(fd_close) int top = open_top(path, nullptr);
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 
 	*ret = false;
@@ -276,7 +276,7 @@ int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err)
 	while (!*ret && dir_iter_next(&it, &r)) {
 		char key[BLOCK_KEY_MAX + 1];
 		int n = snprintf(key, sizeof(key), BLOCK_KEY_MANIFESTS "%s", it.name);
-		*ret = n > 0 && (size_t)n < sizeof(key) && block_key_parse(key, NULL) == 0;
+		*ret = n > 0 && (size_t)n < sizeof(key) && block_key_parse(key, nullptr) == 0;
 	}
 	return r < 0 && r != -ENOENT && r != -ENOTDIR
 		       ? reterr_set(err, r, "cannot list roots/: %s", strerror(-r))
@@ -463,9 +463,9 @@ static int drop_segment(void *arg, const struct uuid *segment, uint64_t size)
 
 int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err)
 {
-	int r = list_files(dir, "", false, drop_segment, dir, NULL);
+	int r = list_files(dir, "", false, drop_segment, dir, nullptr);
 	if (r == 0)
-		r = list_files(dir, ".sum", false, drop_segment, dir, NULL);
+		r = list_files(dir, ".sum", false, drop_segment, dir, nullptr);
 	return r < 0 ? reterr_set(err, r,
 				  "the backup is complete, but obsolete segments remain: %s",
 				  strerror(-r))

@@ -128,7 +128,7 @@ MUST_CHECK int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns,
  * none is that old; -EBADMSG its file is damaged.
  */
 MUST_CHECK int backup_dir_choose_point(struct backup_dir *dir, uint64_t at_ns, struct reterr *err);
-/* The entry of SEGMENT in that point, or NULL. */
+/* The entry of SEGMENT in that point, or nullptr. */
 const struct point_segment *backup_dir_find(const struct backup_dir *dir,
 					    const struct uuid *segment);
 

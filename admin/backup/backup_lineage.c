@@ -330,7 +330,7 @@ int backup_is_forked(const struct backup_dir *dir, const struct backup_origin *o
 	/* A former leader keeps the end of its log, although the new leader's tree ignores it. */
 	if (!succeeds && may_be_undone(dir, origin) && digest_of(point) != digest_of(&dir->point))
 		return 1;
-	const int r = backup_dir_read_root(dir, &old, NULL);
+	const int r = backup_dir_read_root(dir, &old, nullptr);
 	if (r != -ENOENT && (r < 0 || !pointer_equal(&old.pointer, &point->root.pointer)))
 		return 1;
 	return succeeds ? 0 : drops_segment(dir, point, err);

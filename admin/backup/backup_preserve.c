@@ -19,7 +19,7 @@ static bool is_new_loss(const struct backup_dir *dir, const struct segment_range
 	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
 
 	return !segment_ranges_cover(&dir->point.lost, range) &&
-	       (backup_dir_read_checksums(dir, &range->segment, &sums, NULL) < 0 ||
+	       (backup_dir_read_checksums(dir, &range->segment, &sums, nullptr) < 0 ||
 		sums.length < range->to);
 }
 

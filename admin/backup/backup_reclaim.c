@@ -50,16 +50,16 @@ static int trim_unused(void *arg, const struct uuid *segment, uint64_t size)
 	struct stat st;
 
 	if (!recorded || size <= recorded->length || segments_find(&reclaim->next, segment) ||
-	    backup_dir_read_checksums(reclaim->dir, segment, &sums, NULL) < 0 ||
+	    backup_dir_read_checksums(reclaim->dir, segment, &sums, nullptr) < 0 ||
 	    sums.length < recorded->length || sums.length > size)
 		return 0;
-	CLEANUP(fd_close) int fd = backup_dir_open_segment(reclaim->dir, segment, true, NULL);
+	CLEANUP(fd_close) int fd = backup_dir_open_segment(reclaim->dir, segment, true, nullptr);
 	if (fd < 0 || ftruncate(fd, (off_t)sums.length) < 0 || fstat(fd, &st) < 0)
 		return 0;
 	/* A second link belongs to another backup, which has its own .sum. */
 	if (sums.length > recorded->length && st.st_nlink == 1 &&
 	    rewind_sums(fd, recorded, reclaim->chunk, &sums) &&
-	    backup_dir_write_checksums(reclaim->dir, segment, &sums, NULL) == 0)
+	    backup_dir_write_checksums(reclaim->dir, segment, &sums, nullptr) == 0)
 		(void)!ftruncate(fd, (off_t)sums.length);
 	return 0;
 }
@@ -74,7 +74,7 @@ void backup_reclaim(const struct backup_dir *dir, const struct segments *next, u
 	if (next->count > 0)
 		memcpy(reclaim.next.items, next->items, next->count * sizeof(*next->items));
 	segments_sort(&reclaim.next);
-	(void)!backup_dir_list_others(dir, drop_unused, &reclaim, NULL);
-	(void)!backup_dir_list(dir, dir->unfinished ? drop_unused : trim_unused, &reclaim, NULL);
+	(void)!backup_dir_list_others(dir, drop_unused, &reclaim, nullptr);
+	(void)!backup_dir_list(dir, dir->unfinished ? drop_unused : trim_unused, &reclaim, nullptr);
 	segments_done(&reclaim.next);
 }

@@ -231,7 +231,7 @@ static int record_holes(const struct update *update, struct reterr *err)
 	struct segment_range rest = {.from = job->old->length, .to = update->new.length}, piece;
 	struct checksum_file interim = {.sums = job->old->sums, .count = job->old->count};
 
-	if (!segment_ranges_find(&update->new.lost, &rest, NULL))
+	if (!segment_ranges_find(&update->new.lost, &rest, nullptr))
 		return 0;
 	int r = segment_ranges_add_all(&interim.lost, &job->old->lost);
 	while (r == 0 && rest.from < rest.to)

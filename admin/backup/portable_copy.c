@@ -81,7 +81,7 @@ static void cut_suffix(char *path, const char *suffix)
 /* Every mount has .protofs/data, beside a current wal/. No tool copies this unlisted attribute. */
 static bool is_mount(const char *path)
 {
-	return getxattr(path, "user.protofs.encrypted", NULL, 0) >= 0;
+	return getxattr(path, "user.protofs.encrypted", nullptr, 0) >= 0;
 }
 
 /* An empty disk has lost+found. */

@@ -32,7 +32,7 @@ MUST_CHECK int portable_copy_open(const char *path, struct portable_copy *ret);
 MUST_CHECK int portable_copy_refuse(const char *path, struct reterr *err);
 static inline bool portable_copy_is(const char *path)
 {
-	return portable_copy_refuse(path, NULL) == -ERR_WRONG_BACKUP_KIND;
+	return portable_copy_refuse(path, nullptr) == -ERR_WRONG_BACKUP_KIND;
 }
 
 /* Whether NAME in its top directory is no ordinary file. */

@@ -7,7 +7,7 @@
 
 struct branch_options {
 	const char *source, *dest; /* paths in one mount */
-	const char *snapshot;      /* a valid name, or NULL for the present */
+	const char *snapshot;      /* a valid name, or nullptr for the present */
 	const atomic_int *stop;    /* nonzero abandons the branch with -EINTR */
 };
 

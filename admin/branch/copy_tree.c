@@ -104,7 +104,7 @@ MUST_CHECK static int copy_xattr(struct copy *copy, const char *name)
 MUST_CHECK static int copy_xattrs(struct copy *copy)
 {
 	const ssize_t size = llistxattr(copy->from, copy->names, sizeof(copy->names));
-	const char *acl = NULL;
+	const char *acl = nullptr;
 	int r = 0;
 
 	if (size < 0)

@@ -42,10 +42,10 @@ struct copy_tree_result {
 MUST_CHECK int copy_tree(int from, int to, const char *name,
 			 const struct copy_tree_options *options, struct copy_tree_result *result);
 
-/* Fills the empty file TO with the SIZE bytes of FROM, which are more than 0. STOP may be NULL. */
+/* Fills the empty file TO with the SIZE bytes of FROM, which are more than 0. STOP may be nullptr. */
 MUST_CHECK int copy_tree_data(int from, int to, off_t size, const atomic_int *stop);
 
 /* Empties the directory TO of whole or partial copies, including their read-only directories. */
-MUST_CHECK int copy_tree_clear(int to, const char *kept); /* KEPT is a name in it, or NULL */
+MUST_CHECK int copy_tree_clear(int to, const char *kept); /* KEPT is a name in it, or nullptr */
 
 #endif

@@ -47,7 +47,7 @@ MUST_CHECK static int find_mount(int directory, char path[static PATH_MAX], stru
 	char link[sizeof("/proc/self/fd/") + 11];
 
 	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", directory);
-	return mount_path_resolve(link, path, ret, NULL);
+	return mount_path_resolve(link, path, ret, nullptr);
 }
 
 static bool shares_locks(int directory)
@@ -142,7 +142,7 @@ int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
 
 MUST_CHECK static int clear(const struct stage *stage)
 {
-	return copy_tree_clear(stage->fd, stage->lock < 0 ? NULL : LOCK_FILE);
+	return copy_tree_clear(stage->fd, stage->lock < 0 ? nullptr : LOCK_FILE);
 }
 
 int stage_reset(const struct stage *stage)

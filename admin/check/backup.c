@@ -133,7 +133,7 @@ struct remote_reader *fsck_backup_verified(struct fsck_backup *backup)
 
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup)
 {
-	return backup->from->ops->read_raw ? &backup->raw.reader : NULL;
+	return backup->from->ops->read_raw ? &backup->raw.reader : nullptr;
 }
 
 int fsck_backup_roots(struct fsck_backup *backup, const char *path,

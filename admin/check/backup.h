@@ -22,10 +22,10 @@ struct store_description;
 
 /* Errors as restore_from_backup(). */
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
-void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
+void fsck_backup_close(struct fsck_backup *backup); /* accepts nullptr */
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
-struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* NULL: it has none */
+struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* nullptr: it has none */
 
 /*
  * Its newest root, or seq 0, and the earlier ones. RET_HISTORY is borrowed until the close. A fork gives

@@ -144,7 +144,7 @@ static int check_keys(struct cloud_fsck *fsck, struct block_store *remote, bool 
 	return r;
 }
 
-/* Compares SOURCE with the remote. STATS describes its engine, or is NULL for a mount. */
+/* Compares SOURCE with the remote. STATS describes its engine, or is nullptr for a mount. */
 static int check(struct cloud_fsck *fsck, struct segment_source *source, struct block_store *remote,
 		 uint64_t block_size, const struct engine_stats *stats, struct reterr *err)
 {
@@ -152,7 +152,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 		.deep = fsck->deep && !fsck->verified,
 		.repair = fsck->repair,
 		.flushed = fsck->flushed,
-		.owner = stats ? &stats->store : NULL,
+		.owner = stats ? &stats->store : nullptr,
 		.copied = stats && (stats->clone || stats->copied),
 		.in_cloud = fsck->in_cloud,
 		.clone = stats ? stats->clone : fsck->clone,
@@ -332,7 +332,7 @@ static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *r
 int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left, struct reterr *err)
 {
 	const struct engine_options options = {.read_only = !fsck->repair,
-					       .report = fsck->repair ? log_event : NULL};
+					       .report = fsck->repair ? log_event : nullptr};
 
 	int r = load_settings(store, err);
 	if (r == 0 && fsck->repair)
@@ -351,9 +351,9 @@ static int check_target(struct cloud_fsck *fsck, struct target *target, struct r
 {
 	CLEANUP(store_abandon) struct store store = {0};
 	struct target_source source;
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
-	int r = store_begin(fsck->store, NULL, STORE_FOR_LOOK, err, &store);
+	int r = store_begin(fsck->store, nullptr, STORE_FOR_LOOK, err, &store);
 	if (r == 0)
 		r = load_settings(&store, err);
 	if (r == 0)
@@ -368,7 +368,7 @@ static int check_target(struct cloud_fsck *fsck, struct target *target, struct r
 	fsck->format = &store.settings->format;
 	r = store_cloud_open_remote(store.settings, how, err, &remote);
 	if (r == 0)
-		r = check(fsck, &source.source, remote, store.opened.block_size, NULL, err);
+		r = check(fsck, &source.source, remote, store.opened.block_size, nullptr, err);
 	target_source_done(&source);
 	return r;
 }

@@ -21,7 +21,7 @@ static int add_cloud(struct store *local, struct fsck_copies *copies, struct ret
 	if (!local->settings->cloud) {
 		/* A removed setting opts out of the cloud. A lost file makes it unreachable. */
 		if (store->in_cloud && !settings_exist(local->path))
-			copies->readers[copies->count++] = NULL;
+			copies->readers[copies->count++] = nullptr;
 		return 0;
 	}
 	const struct store_cloud_options options = {

@@ -39,7 +39,7 @@ struct fsck_copies {
 
 /*
  * Prepares the copies of the locked STORE in directory PATH, without contacting the cloud. The
- * cloud gets a reader only with REPAIR. BACKUP may be NULL. RET must not move, and needs
+ * cloud gets a reader only with REPAIR. BACKUP may be nullptr. RET must not move, and needs
  * fsck_copies_done() even after an error. -EINVAL invalid backup or cloud settings.
  */
 MUST_CHECK int fsck_copies_open(struct store *store, bool repair, const char *backup,

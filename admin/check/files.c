@@ -36,7 +36,7 @@ MUST_CHECK static int open_engine(struct open_tree *open, enum access access, st
 {
 	const struct engine_options options = {.read_only = access != ACCESS_REPAIR,
 					       .report = access == ACCESS_REPAIR ? log_event
-										 : NULL};
+										 : nullptr};
 
 	return open->use_cloud ? store_open_with_cloud(open->store, STORE_CLOUD_READ, &options, err)
 			       : store_open(open->store, &options, err);
@@ -63,8 +63,8 @@ MUST_CHECK static int open_tree(struct open_tree *open, enum access access, stru
 /* For a read-only tree. */
 static void close_tree(struct open_tree *open)
 {
-	(void)tree_close(open->tree, NULL); /* no file was written to */
-	(void)!store_shut(open->store, 0, NULL);
+	(void)tree_close(open->tree, nullptr); /* no file was written to */
+	(void)!store_shut(open->store, 0, nullptr);
 }
 
 /* ---- The check ------------------------------------------------------------------------------ */
@@ -259,13 +259,13 @@ int fsck_files_repair(struct store *store, bool use_cloud, bool drop, struct ret
 	int r = open_tree(&open, ACCESS_REPAIR, err);
 	if (r == 0 && drop)
 		r = tree_accept_loss(open.tree, err);
-	else if (r == 0 && engine_check_writable(store->engine, NULL) == 0)
+	else if (r == 0 && engine_check_writable(store->engine, nullptr) == 0)
 		r = tree_rewrite_damaged(open.tree);
 	if (r == 1 && drop)
 		log_error("'%s': those changes are DISCARDED, and the files are writable again. "
 			  "lost+found/ in the store has their bytes",
 			  store->path);
-	(void)tree_close(open.tree, NULL);
+	(void)tree_close(open.tree, nullptr);
 	const int closed = store_shut(store, r, err);
 	return closed < 0 ? closed : r;
 }

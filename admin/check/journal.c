@@ -53,7 +53,7 @@ int fsck_journal_load(struct disk *disk, const struct store_description *store,
 	merge(&journal);
 	/* In other roles, the journal may be stale. */
 	if ((store->role != STORE_OWNER && store->role != STORE_RELEASED) ||
-	    store_segments_root(&root, &journal.root, NULL) < 0)
+	    store_segments_root(&root, &journal.root, nullptr) < 0)
 		journal.root = (struct engine_root){0};
 	*ret = journal;
 	return 0;

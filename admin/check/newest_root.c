@@ -34,23 +34,23 @@ static int note_atoms(void *arg, const struct catalogue_record *record)
 
 int fsck_newest_root(struct disk *disk, const struct uuid *segment, struct fsck_newest_root *ret)
 {
-	struct catalogue *catalogue = NULL;
+	struct catalogue *catalogue = nullptr;
 	struct superblock superblock;
 	struct root_log *log;
 	struct atom_segments atoms = {.wanted = segment, .found = ret};
 	struct root_record newest;
 
 	*ret = (struct fsck_newest_root){0};
-	int r = superblock_read(disk, &superblock, NULL);
+	int r = superblock_read(disk, &superblock, nullptr);
 	if (r == 0)
-		r = catalogue_open(disk, &superblock.store, true, note_atoms, &atoms, NULL,
+		r = catalogue_open(disk, &superblock.store, true, note_atoms, &atoms, nullptr,
 				   &catalogue);
 	catalogue_close(catalogue);
 	if (r < 0 && r != -EBADMSG && r != -ENOENT)
 		return r;
 	if (r < 0) /* a damaged catalogue rules out nothing */
 		ret->has_atoms = atoms.open = true;
-	r = root_log_open(disk, true, NULL, &log);
+	r = root_log_open(disk, true, nullptr, &log);
 	/* If rootlog/ is gone, any atom may have been the root. */
 	if (r == -ENOENT && ret->has_atoms)
 		ret->expected = UINT64_MAX;

@@ -34,7 +34,7 @@ bool fsck_owner_release(struct fsck_session *session)
 
 int fsck_owner_create_bucket(const struct fsck_session *session, struct reterr *err)
 {
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	if (!session->copies.cloud)
 		return 0;

@@ -80,7 +80,7 @@ static int check_small_files(struct fsck_session *session, struct reterr *err)
 			options->mode == FSCK_REPAIR ? STORE_FILES_REPAIR : STORE_FILES_CHECK);
 	/* Without its bucket, a repair would give up the wrong bytes. */
 	if (r == 0 && options->mode != FSCK_CHECK &&
-	    settings_copy_diagnose(options->store, NULL) < 0)
+	    settings_copy_diagnose(options->store, nullptr) < 0)
 		r = reterr_set(err, -EBADMSG, "its " SETTINGS_FILE " must be restored first");
 	return r;
 }
@@ -91,7 +91,7 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 	CLEANUP(damage_file_done) struct damage_file damage = {0};
 
 	*session = (struct fsck_session){.options = options};
-	int r = store_begin(options->store, NULL, STORE_FOR_DISK, err, &session->store);
+	int r = store_begin(options->store, nullptr, STORE_FOR_DISK, err, &session->store);
 	if (r < 0)
 		return r;
 	session->store.ends_repair = session->store.in_fsck = true;
@@ -161,7 +161,7 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 	    session->options->allowed == FSCK_LOSS_ANY) {
 		session->lost_data = true;
 		log_error("'%s': data loss: any segments that only its bucket had", path);
-		*ret = NULL;
+		*ret = nullptr;
 		*ret_count = 0;
 		return 0;
 	}
@@ -198,9 +198,9 @@ static const struct uuid *on_next_uploaded(void *arg, size_t *cursor, bool *ret_
 	const enum store_role role = session->copies.description.role;
 
 	if (role != STORE_OWNER && role != STORE_RELEASED) /* the journal may be stale */
-		return NULL;
+		return nullptr;
 	if (*cursor == journal->count)
-		return NULL;
+		return nullptr;
 	const struct upload_witnessed *segment = &journal->segments[(*cursor)++];
 	/* A restore imports the tree's segments, which keep their UUIDs. */
 	*ret_of_tree = segment->class >= SOURCE_CLASS_TREE_LOG ||
@@ -274,7 +274,7 @@ static int run(struct fsck_session *session, struct engine_fsck_options *options
 
 	options->repair = session->options->mode != FSCK_CHECK;
 	options->found = on_found;
-	options->damaged = options->repair ? NULL : on_damaged; /* a repair stores them */
+	options->damaged = options->repair ? nullptr : on_damaged; /* a repair stores them */
 	options->unverified = on_unverified;
 	options->progress = on_progress;
 	options->copies = session->copies.readers;
@@ -356,9 +356,9 @@ static int find_corrupt_objects(struct missing *missing, const struct segment_ra
 		struct reterr why = {0};
 
 		piece.to = block.to < recorded->to ? block.to : recorded->to;
-		if (segment_ranges_find(&missing->ranges, &piece, NULL))
+		if (segment_ranges_find(&missing->ranges, &piece, nullptr))
 			continue;
-		const int r = fetch_range(&bucket, &piece.from, piece.to, NULL, NULL, &why);
+		const int r = fetch_range(&bucket, &piece.from, piece.to, nullptr, nullptr, &why);
 		if (r == -EBADMSG)
 			note_missing(missing, &block);
 		else if (r < 0)
@@ -421,8 +421,8 @@ static void name_lost(struct fsck_session *session, const struct segment_ranges 
 			  uuid_format(&lost->items[i].segment, uuid), lost->items[i].from,
 			  lost->items[i].to,
 			  session->options->mode == FSCK_REPAIR ? "are" : "would be");
-	session->lost_data |=
-		fsck_files_name(&session->store, session->copies.cloud != NULL, lost, "data loss");
+	session->lost_data |= fsck_files_name(&session->store, session->copies.cloud != nullptr,
+					      lost, "data loss");
 }
 
 /* Rewriting the metadata may have removed corrupt segments. */
@@ -443,7 +443,7 @@ int fsck_session_repair_files(struct fsck_session *session, struct engine_fsck_r
 {
 	CLEANUP(damage_file_done) struct damage_file damage = {0};
 	const struct fsck_session_options *options = session->options;
-	const bool use_cloud = session->copies.cloud != NULL;
+	const bool use_cloud = session->copies.cloud != nullptr;
 
 	int r = read_damage(session, &damage, err);
 	if (r == 0)

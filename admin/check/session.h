@@ -44,7 +44,7 @@ struct fsck_session_options {
 	bool refill;      /* an empty bucket is the right one */
 	enum fsck_mode mode;
 	unsigned allowed; /* enum fsck_loss */
-	const char *from; /* a backup; NULL: none */
+	const char *from; /* a backup; nullptr: none */
 };
 
 struct fsck_session {

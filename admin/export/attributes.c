@@ -83,7 +83,7 @@ static bool set_xattr(const struct new_file *file, const struct export_xattr *xa
 static bool set_xattrs(const struct new_file *file, const struct export_entry *entry, mode_t *mode,
 		       struct reterr *err)
 {
-	const struct export_xattr *acl = NULL;
+	const struct export_xattr *acl = nullptr;
 	bool exact = true;
 
 	for (size_t i = 0; i < entry->xattr_count; i++) {

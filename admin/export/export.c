@@ -132,7 +132,7 @@ static const char *first_name_of(const struct walk *walk, uint64_t inode)
 		HASH_ENTRY(hash_table_find(&walk->first_names, &inode, sizeof(inode)),
 			   struct first_name, link);
 
-	return first ? first->path : NULL;
+	return first ? first->path : nullptr;
 }
 
 /* ---- Files ----------------------------------------------------------------------------------- */
@@ -146,7 +146,7 @@ static void load_xattrs(struct walk *walk, struct export_node node, struct expor
 	entry->attr.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO);
 }
 
-/* Reads all data of ENTRY, and writes it to SINK unless that is NULL. */
+/* Reads all data of ENTRY, and writes it to SINK unless that is nullptr. */
 static int transfer(struct walk *walk, struct export_node node, const struct export_entry *entry,
 		    struct sink *sink)
 {
@@ -173,7 +173,7 @@ static int put_copy(struct walk *walk, struct export_node node, struct export_en
 
 	int r = explain_read(walk, export_node_contents(walk->source, node, entry));
 	if (r == 0 && sink->is_stream)
-		r = transfer(walk, node, entry, NULL);
+		r = transfer(walk, node, entry, nullptr);
 	if (r < 0)
 		return r;
 	load_xattrs(walk, node, entry);
@@ -196,7 +196,7 @@ static int put_link(struct walk *walk, struct export_node node, struct export_en
 		return sink->ops->commit(sink, entry, &walk->why);
 	if (r == -EEXIST || r == -EALREADY || sink->broken)
 		return r;
-	entry->same_as = NULL;
+	entry->same_as = nullptr;
 	const int copied = put_copy(walk, node, entry);
 	if (copied >= 0 && r == -EOPNOTSUPP && !walk->warned_of_links) {
 		log_warning("the destination takes no hard links, so each name gets a copy");
@@ -217,7 +217,7 @@ static void visit_file(struct walk *walk, struct export_node node, struct export
 		walk->result.skipped++;
 		return;
 	}
-	entry->same_as = has_links ? first_name_of(walk, entry->attr.inode) : NULL;
+	entry->same_as = has_links ? first_name_of(walk, entry->attr.inode) : nullptr;
 	int r = entry->same_as ? put_link(walk, node, entry) : put_copy(walk, node, entry);
 	if (r == -EALREADY)
 		r = 0;

@@ -17,8 +17,8 @@ struct export_options {
 	/* Optional, with BASE: selects the files to export, by their paths below it. */
 	bool (*selects)(const void *arg, const char *path);
 	const void *arg;
-	const char *directory; /* NULL: write a tar stream, */
-	const char *archive;   /* to this file, or to standard output if NULL */
+	const char *directory; /* nullptr: write a tar stream, */
+	const char *archive;   /* to this file, or to standard output if nullptr */
 	enum export_existing existing;
 };
 

@@ -51,7 +51,7 @@ int libarchive_load(struct reterr *err)
 	void *library = dlopen(SONAME, RTLD_NOW | RTLD_LOCAL);
 
 	for (size_t i = 0; i < ARRAY_SIZE(functions); i++) {
-		void *address = library ? dlsym(library, functions[i].name) : NULL;
+		void *address = library ? dlsym(library, functions[i].name) : nullptr;
 		if (!address)
 			return reterr_set(err, -ELIBACC, "%s; install libarchive, or use --to",
 					  dlerror());

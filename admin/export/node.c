@@ -74,8 +74,8 @@ static bool logs_files(struct engine *e, struct engine_segment *segment,
 
 	if (!info->small_files || info->class == ENGINE_CLASS_META)
 		return info->small_files;
-	return engine_read(e, segment, &format, 1, ENGINE_FRAME_HEADER_SIZE - 1, 0, &got, NULL) ==
-		       0 &&
+	return engine_read(e, segment, &format, 1, ENGINE_FRAME_HEADER_SIZE - 1, 0, &got,
+			   nullptr) == 0 &&
 	       format == ENGINE_FORMAT_SMALL_FILE;
 }
 
@@ -92,7 +92,8 @@ static void list_space(struct export_source *source, struct export_listing *list
 	if (!has_root && source->tree != source->present)
 		return;
 	note_error(listing, tree_list(source->tree, TREE_SPACE, 0, add_inode, listing));
-	while ((r = engine_segment_next_addressed(source->engine, &cursor, &segment, NULL)) != 0) {
+	while ((r = engine_segment_next_addressed(source->engine, &cursor, &segment, nullptr)) !=
+	       0) {
 		note_error(listing, r);
 		if (r < 0)
 			continue;
@@ -269,7 +270,7 @@ static int read_frame(struct export_source *source, struct export_node node, voi
 	struct engine_segment *segment = engine_segment_find(source->engine, &atom.segment);
 	if (segment && atom.offset <= ROOT_JSON_OFFSET_MAX)
 		r = engine_read(source->engine, segment, data, size, atom.offset + offset, 0, &got,
-				NULL);
+				nullptr);
 	return r == 0 && got < size ? -ENODATA : r;
 }
 
@@ -449,7 +450,7 @@ int export_node_read(struct export_source *source, struct export_node node, void
 		r = read_file(source, node.id, data, size, offset, &got);
 	} else if (node.kind == EXPORT_NODE_SEGMENT) {
 		r = engine_read(source->engine, segment_of(source, node), data, size, offset,
-				ENGINE_READ_GAPS, &got, NULL);
+				ENGINE_READ_GAPS, &got, nullptr);
 	} else {
 		CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 		r = root_text(source, &text);

@@ -26,7 +26,7 @@ int resume_begin(int top, uint64_t id, struct resume *ret, struct reterr *err)
 
 	*ret = (struct resume){.state = RESUME_FRESH, .marker = -1};
 	(void)snprintf(ret->name, sizeof(ret->name), ".protofs-export-%016" PRIx64, id);
-	const int marker = unfinished_lock(top, ret->name, NULL);
+	const int marker = unfinished_lock(top, ret->name, nullptr);
 	if (marker == -EBUSY)
 		return reterr_set(err, marker, "the same export is already running");
 	if (marker < 0)

@@ -207,7 +207,7 @@ static int complete(struct directory *out, const struct export_entry *entry, str
 {
 	const bool is_open = out->file >= 0;
 	const struct new_file file = {.fd = is_open ? out->file : current(out)->fd,
-				      .name = is_open ? NULL : out->partial.name};
+				      .name = is_open ? nullptr : out->partial.name};
 
 	if (is_open && out->end < entry->attr.size &&
 	    ftruncate(out->file, (off_t)entry->attr.size) < 0)

@@ -88,7 +88,7 @@ static int write_header(struct tar *tar, struct archive_entry *header,
 
 	tar->header = &written;
 	const int status = libarchive.write_header(tar->writer, header);
-	tar->header = NULL;
+	tar->header = nullptr;
 	(void)uselocale(before);
 	/* A warning says that a name was stored as bytes. */
 	if (status < ARCHIVE_WARN)
@@ -259,7 +259,7 @@ static int writer_open(struct tar *tar, const char *options, struct archive **re
 	if (libarchive.write_set_format_pax(writer) != ARCHIVE_OK ||
 	    libarchive.write_set_options(writer, options) != ARCHIVE_OK ||
 	    libarchive.write_set_bytes_per_block(writer, 0) != ARCHIVE_OK ||
-	    libarchive.write_open(writer, tar, NULL, emit, NULL) != ARCHIVE_OK)
+	    libarchive.write_open(writer, tar, nullptr, emit, nullptr) != ARCHIVE_OK)
 		return fail_writer(tar, err);
 	return 0;
 }
@@ -280,7 +280,7 @@ static int create_file(struct tar *tar, const char *path, bool overwrite)
 	const int r = directory < 0 ? -errno : partial_check(&tar->partial, directory, tar->name);
 	if (r < 0)
 		return r;
-	CLEANUP(fd_close) int fd = unfinished_lock(directory, tar->partial.name, NULL);
+	CLEANUP(fd_close) int fd = unfinished_lock(directory, tar->partial.name, nullptr);
 	if (fd < 0)
 		return fd == -EEXIST ? -EBUSY : fd;
 	tar->directory = fd_take(&directory);
@@ -301,7 +301,7 @@ static int output_open(struct tar *tar, const char *path, bool overwrite, struct
 	if (fd < 0 && path)
 		return reterr_set(err, fd, "cannot create '%s': %s%s", path, strerror(-fd),
 				  fd == -EEXIST ? "; --overwrite replaces it" : "");
-	tar->output = fd < 0 ? NULL : fdopen(fd, "w");
+	tar->output = fd < 0 ? nullptr : fdopen(fd, "w");
 	if (!tar->output) {
 		const int r = fail(tar, strerror(errno), err);
 		fd_close(&fd);

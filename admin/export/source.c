@@ -83,8 +83,8 @@ static int replay(struct export_source *source, bool assume_data, struct reterr 
 					     .report = note_event,
 					     .arg = source};
 
-	(void)!tree_close(source->present, NULL); /* it was only read */
-	source->present = NULL;
+	(void)!tree_close(source->present, nullptr); /* it was only read */
+	source->present = nullptr;
 	source->event = (struct reterr){0};
 	int r = tree_open(source->engine, &options, err, &source->present);
 	if (r == 0 && tree_log_is_unreachable(source->present))
@@ -110,7 +110,7 @@ static int open_present(struct export_source *source, struct reterr *err)
 		return 0;
 	r = source->damaged ? 0 : replay(source, true, err);
 	source->damaged = true;
-	if (r == 0 && tree_describe_loss(source->present, log_loss, NULL) < 0)
+	if (r == 0 && tree_describe_loss(source->present, log_loss, nullptr) < 0)
 		log_error("cannot list all affected files");
 	return r;
 }
@@ -156,8 +156,8 @@ void export_source_conclude(struct export_source *source)
 void export_source_close(struct export_source *source)
 {
 	if (source->tree != source->present)
-		(void)!tree_close(source->tree, NULL);
-	(void)!tree_close(source->present, NULL);
+		(void)!tree_close(source->tree, nullptr);
+	(void)!tree_close(source->present, nullptr);
 	if (source->from)
 		source->from->ops->close(source->from);
 	store_abandon(&source->store);

@@ -15,7 +15,7 @@ struct export_origin {
 	const char *path;                /* of a store or a backup */
 	const struct settings *settings; /* of a store or a bucket */
 	uint64_t at_ns;                  /* as in struct restore_options; 0 for a store */
-	const char *snapshot;            /* NULL: the present */
+	const char *snapshot;            /* nullptr: the present */
 };
 
 struct export_source {

@@ -23,7 +23,7 @@ static uint64_t field_get(const uint8_t *block, struct field field)
 	char text[16] = "";
 
 	memcpy(text, block + field.offset, field.size);
-	return strtoull(text, NULL, 8);
+	return strtoull(text, nullptr, 8);
 }
 
 static void field_put(uint8_t *block, struct field field, uint64_t value)
@@ -93,7 +93,7 @@ static int decode_key(struct slice key, struct buf *out)
 		uint8_t byte = key.data[i];
 		if (byte == '%' && key.size - i > 2) {
 			const char hex[] = {(char)key.data[i + 1], (char)key.data[i + 2], '\0'};
-			const uint8_t decoded = (uint8_t)strtoul(hex, NULL, 16);
+			const uint8_t decoded = (uint8_t)strtoul(hex, nullptr, 16);
 			if (decoded != '%' && decoded != '=') {
 				byte = decoded;
 				i += 2;

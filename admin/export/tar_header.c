@@ -49,7 +49,7 @@ static int add_acl(struct archive_entry *header, int type, struct slice acl)
 		if (libarchive.entry_acl_add_entry(header, type, load_le16(rule.data + 2),
 						   acl_tag_of(load_le16(rule.data)),
 						   number > INT32_MAX ? -1 : (int)number,
-						   number > INT32_MAX ? id : NULL) != ARCHIVE_OK)
+						   number > INT32_MAX ? id : nullptr) != ARCHIVE_OK)
 			return -EINVAL;
 	}
 	return 0;
@@ -108,7 +108,7 @@ int tar_header_fill(struct archive_entry *header, const struct export_entry *ent
 
 static bool is_utf8(const char *text)
 {
-	return !text || utf8_valid((struct slice){(const uint8_t *)text, strlen(text)}, NULL);
+	return !text || utf8_valid((struct slice){(const uint8_t *)text, strlen(text)}, nullptr);
 }
 
 bool tar_header_is_portable(const struct export_entry *entry)

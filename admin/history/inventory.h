@@ -35,14 +35,14 @@ MUST_CHECK int inventory_add(struct inventory *inventory, struct inventory_entry
 			     const char *path);
 MUST_CHECK int inventory_add_all(struct inventory *inventory, const struct inventory *more);
 void inventory_sort(struct inventory *inventory);
-/* In a sorted inventory. Returns NULL if PATH is absent. */
+/* In a sorted inventory. Returns nullptr if PATH is absent. */
 struct inventory_entry *inventory_find(const struct inventory *inventory, const char *path);
 
 /* Returns whether two entries of one type differ. */
 typedef int inventory_differ_fn(void *arg, struct inventory_entry *from,
 				struct inventory_entry *to);
 /*
- * Adds the entries that TO has lost, gained or changed to CHANGES, unless that is NULL. Returns 1 if
+ * Adds the entries that TO has lost, gained or changed to CHANGES, unless that is nullptr. Returns 1 if
  * there are any. A new type is a removal and then an addition. Omits a path that both have, and that
  * one of them covers.
  */

@@ -30,7 +30,7 @@
 struct revert_options {
 	uint64_t at_ns;       /* 0: the previous version, */
 	const char *snapshot; /* unless this is set */
-	const char *to;       /* NULL: in place */
+	const char *to;       /* nullptr: in place */
 	bool earlier;         /* the version before the one that a revert has brought back */
 	bool local;           /* ignore the bucket */
 	bool discard;         /* keep nothing for an undo */
@@ -42,9 +42,9 @@ struct revert_options {
 struct revert_change {
 	char change;                  /* '+', '-' or 'M' */
 	const char *path;             /* borrowed from an entry */
-	struct inventory_entry *now;  /* NULL for '+' */
-	struct inventory_entry *then; /* NULL for '-' */
-	/* The present file that this name keeps or gets, for the sake of its other links. Or NULL. */
+	struct inventory_entry *now;  /* nullptr for '+' */
+	struct inventory_entry *then; /* nullptr for '-' */
+	/* The present file that this name keeps or gets, for the sake of its other links. Or nullptr. */
 	struct inventory_entry *kept;
 	bool rewrites;     /* this change gives KEPT its old contents and attributes, in place */
 	bool splits_links; /* the file that returns has fewer links than it had, or than NOW has */

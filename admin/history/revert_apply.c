@@ -449,7 +449,7 @@ MUST_CHECK static int make_record_parents(const struct job *job, const char *who
 
 	CLEANUP(fd_close) int found = mount_path_descend(job->links, &rest);
 	int r = found < 0 ? found : 0;
-	for (; r == 0 && (rest = strchr(rest, '/')) != NULL; rest++) {
+	for (; r == 0 && (rest = strchr(rest, '/')) != nullptr; rest++) {
 		share(path, true, whole, (size_t)(rest - whole));
 		CLEANUP(revert_place_done) struct revert_place from = staged_place(job, path);
 		CLEANUP(revert_place_done) struct revert_place to = present_place(job, path);

@@ -30,7 +30,7 @@ const char *revert_side_suffix(const char *path)
 	for (size_t i = 0; end && end > path && end[-1] != '/' && i < SIDES; i++)
 		if (strcmp(end, suffixes[i]) == 0 && !inventory_is_record(path))
 			return end;
-	return NULL;
+	return nullptr;
 }
 
 /* Returns 1 if the file PATH + SUFFIX begins with MAGIC. A file that is closed to this user does not. */
@@ -95,7 +95,7 @@ MUST_CHECK static int may_be_database(struct comparison *comparison, const char 
 MUST_CHECK static int find_set(const struct revert *revert, struct comparison *comparison,
 			       const struct subject_path *named, struct inventory *found)
 {
-	const char *suffix = revert->options.to ? NULL : revert_side_suffix(named->path);
+	const char *suffix = revert->options.to ? nullptr : revert_side_suffix(named->path);
 	char database[PATH_MAX], path[PATH_MAX], shown[SUBJECT_SHOWN_SIZE], stem[PATH_MAX];
 
 	int r = suffix ? revert_database_of(comparison, named->path, database) : 0;

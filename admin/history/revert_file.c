@@ -132,7 +132,7 @@ int revert_rewrite(const struct revert *revert, const struct revert_change *chan
 	if (r == 0 && !has_contents && then->attr.size > 0) {
 		CLEANUP(fd_close)
 		int from = openat(staged->directory, staged->name, O_RDONLY | O_CLOEXEC);
-		r = from < 0 ? -errno : copy_tree_data(from, fd, (off_t)then->attr.size, NULL);
+		r = from < 0 ? -errno : copy_tree_data(from, fd, (off_t)then->attr.size, nullptr);
 	}
 	return r < 0 ? r : revert_set_attributes(revert, fd, change, staged);
 }

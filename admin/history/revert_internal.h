@@ -27,7 +27,7 @@ MUST_CHECK int revert_choose(struct revert *revert);
 
 void revert_changes_done(struct revert_changes *changes);
 void revert_changes_sort(struct revert_changes *changes);
-/* Returns the change of PATH, and of two the '+'. NULL if there is none. */
+/* Returns the change of PATH, and of two the '+'. nullptr if there is none. */
 struct revert_change *revert_changes_find(const struct revert_changes *changes, const char *path);
 /* Lists the changes that lead from the present to PAST, which has been read. RET starts zeroed. */
 MUST_CHECK int revert_list(struct revert *revert, struct moment *past, struct revert_changes *ret);
@@ -46,7 +46,7 @@ void revert_split_links(struct revert_changes *changes, const struct inventory_e
 
 /* ---- revert_database.c ----------------------------------------------------------------------- */
 
-/* Returns the suffix if PATH ends like one of SQLite's side files, and else NULL. */
+/* Returns the suffix if PATH ends like one of SQLite's side files, and else nullptr. */
 const char *revert_side_suffix(const char *path);
 /* Returns 1 if PATH is such a side file in the compared states. RET is then its database. */
 MUST_CHECK int revert_database_of(struct comparison *comparison, const char *path,

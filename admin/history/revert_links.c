@@ -69,7 +69,7 @@ static struct names names_of(const struct names *names, uint64_t inode)
 
 	while (end < names->count && names->items[end].inode == inode)
 		end++;
-	return (struct names){.items = end > first ? &names->items[first] : NULL,
+	return (struct names){.items = end > first ? &names->items[first] : nullptr,
 			      .count = end - first};
 }
 
@@ -93,7 +93,7 @@ static struct inventory_entry *now_at(const struct linking *linking, const struc
 	return inventory_find(&linking->comparison->from->files, name->entry->path);
 }
 
-/* Returns the present file that has exactly the names of FILE, or NULL. */
+/* Returns the present file that has exactly the names of FILE, or nullptr. */
 static struct inventory_entry *same_names(const struct linking *linking, struct names file)
 {
 	struct inventory_entry *first = now_at(linking, &file.items[0]);
@@ -101,10 +101,10 @@ static struct inventory_entry *same_names(const struct linking *linking, struct 
 	for (size_t i = 0; i < file.count; i++) {
 		const struct inventory_entry *now = now_at(linking, &file.items[i]);
 		if (!now || !first || !is_linkable(now) || now->attr.inode != first->attr.inode)
-			return NULL;
+			return nullptr;
 	}
 	return first && names_of(&linking->now, first->attr.inode).count == file.count ? first
-										       : NULL;
+										       : nullptr;
 }
 
 /* Returns 1 if FILE needs no change, and RET: the present file that it is. */
@@ -166,19 +166,19 @@ static bool may_rewrite(const struct linking *linking, const struct inventory_en
 	       has_other_links(linking, now);
 }
 
-/* Returns RET: the present file that FILE has become, or NULL. */
+/* Returns RET: the present file that FILE has become, or nullptr. */
 MUST_CHECK static int find_successor(const struct linking *linking, struct names file,
 				     struct inventory_entry **ret)
 {
 	const struct names same = names_of(&linking->now, file.items[0].inode);
-	struct inventory_entry *now = same.count > 0 ? same.items[0].entry : NULL;
+	struct inventory_entry *now = same.count > 0 ? same.items[0].entry : nullptr;
 
 	const int r = now ? is_taken(linking, now) : 0;
-	now = r == 0 ? now : NULL;
+	now = r == 0 ? now : nullptr;
 	/* An earlier revert has given the file another inode. A missing name can share that. */
 	for (size_t i = 0; !now && linking->revert->options.missing && i < file.count; i++) {
 		now = now_at(linking, &file.items[i]);
-		now = now && is_linkable(now) ? now : NULL;
+		now = now && is_linkable(now) ? now : nullptr;
 	}
 	*ret = now;
 	return r < 0 ? r : 0;
@@ -263,7 +263,7 @@ void revert_split_links(struct revert_changes *changes, const struct inventory_e
 		struct revert_change *change = &changes->items[i];
 		if (change->kept != kept)
 			continue;
-		change->kept = NULL;
+		change->kept = nullptr;
 		change->rewrites = false;
 		change->splits_links = true;
 	}

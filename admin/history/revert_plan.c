@@ -58,7 +58,7 @@ static size_t position_of(const struct revert_changes *changes, const char *path
 
 struct revert_change *revert_changes_find(const struct revert_changes *changes, const char *path)
 {
-	struct revert_change *found = NULL;
+	struct revert_change *found = nullptr;
 
 	for (size_t i = position_of(changes, path);
 	     i < changes->count && strcmp(changes->items[i].path, path) == 0; i++)
@@ -164,7 +164,7 @@ MUST_CHECK static int keep_by_options(const struct revert *revert, struct compar
 
 	for (size_t i = 0; i < changes->count; i++) {
 		struct revert_change *change = &changes->items[i];
-		const char *suffix = change->change ? revert_side_suffix(change->path) : NULL;
+		const char *suffix = change->change ? revert_side_suffix(change->path) : nullptr;
 		bool stays = revert->options.missing && change->change != '+';
 		if (suffix) {
 			(void)snprintf(database, sizeof(database), "%.*s",
@@ -268,7 +268,7 @@ MUST_CHECK static int find_missing(const struct revert *revert, int top,
 /* Marks the changes that come or go with their directory. */
 MUST_CHECK static int find_subtrees(struct revert *revert)
 {
-	const struct revert_change *added = NULL, *removed = NULL;
+	const struct revert_change *added = nullptr, *removed = nullptr;
 	char subtree[PATH_MAX] = "";
 
 	CLEANUP(fd_close) int top = moment_open_top(revert->subject, &revert->present);
@@ -321,7 +321,7 @@ const char *revert_show(const struct revert *revert, const char *path,
 	if (!to || !of)
 		return subject_show(revert->subject, path, ret);
 	const size_t parent = inventory_parent_length(of->path);
-	const char *side = of->implied ? revert_side_suffix(of->path) : NULL;
+	const char *side = of->implied ? revert_side_suffix(of->path) : nullptr;
 	if (revert->to_directory)
 		(void)snprintf(place, sizeof(place), "%s%s%s", to,
 			       to[strlen(to) - 1] == '/' ? "" : "/",

@@ -123,7 +123,7 @@ MUST_CHECK static int adjust(const struct revert *revert, const struct stage *st
 		return 0;
 	(void)revert_copy_path(copy, then->path, path);
 	if (fstatat(stage->fd, path, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
-	    (touches && utimensat(stage->fd, path, NULL, AT_SYMLINK_NOFOLLOW) < 0))
+	    (touches && utimensat(stage->fd, path, nullptr, AT_SYMLINK_NOFOLLOW) < 0))
 		return -errno;
 	const mode_t denied = S_IRWXG & ~((st.st_mode & S_IRWXO) << 3);
 	return is_foreign && st.st_gid != then->attr.gid &&

@@ -84,7 +84,7 @@ MUST_CHECK static int resolve(const char *given, struct mountinfo *mount, struct
 
 	(void)snprintf(copy, sizeof(copy), "%s", path);
 	int r = lstat(path, &st) == 0 && S_ISLNK(st.st_mode)
-			? mount_path_resolve(dirname(copy), resolved, mount, NULL)
+			? mount_path_resolve(dirname(copy), resolved, mount, nullptr)
 			: -EXDEV;
 	if (r < 0) {
 		link = "";
@@ -122,7 +122,8 @@ const struct subject_path *subject_find(const struct subject *subject, const cha
 	if (at > 0 && inventory_is_within(path, subject->paths[at - 1].path))
 		return &subject->paths[at - 1];
 	/* Records can lie between the top and its files. */
-	return at > 0 && inventory_is_within(path, subject->paths[0].path) ? subject->paths : NULL;
+	return at > 0 && inventory_is_within(path, subject->paths[0].path) ? subject->paths
+									   : nullptr;
 }
 
 static void path_done(struct subject_path *path)
@@ -240,7 +241,7 @@ void subject_close(struct subject *subject)
 	}
 	free(subject->exclusions.items);
 	block_memo_free(subject->settings->memo);
-	subject->settings->memo = NULL;
+	subject->settings->memo = nullptr;
 	target_close(subject->target);
 	mountinfo_done(&subject->mount);
 }

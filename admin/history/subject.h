@@ -20,7 +20,7 @@ struct subject_path {
 struct subject_exclusion {
 	const char *given; /* borrowed */
 	char *pattern;     /* matches a name, or a path below one of the subject's */
-	char *resolved;    /* GIVEN as a path from the top, or NULL */
+	char *resolved;    /* GIVEN as a path from the top, or nullptr */
 };
 
 struct subject {
@@ -52,7 +52,7 @@ MUST_CHECK int subject_imply(struct subject *subject, const char *path, const ch
 MUST_CHECK int subject_imply_records(struct subject *subject);
 MUST_CHECK int subject_exclude(struct subject *subject, const char *pattern);
 
-/* The subject's path that PATH lies within, or NULL. */
+/* The subject's path that PATH lies within, or nullptr. */
 const struct subject_path *subject_find(const struct subject *subject, const char *path);
 /* Whether EXCLUSION matches PATH, which lies within the subject. */
 bool subject_matches(const struct subject *subject, const struct subject_exclusion *exclusion,

@@ -168,14 +168,14 @@ const struct moment *timeline_snapshot(const struct timeline *timeline, const ch
 	for (size_t i = 0; i + 1 < timeline->count; i++)
 		if (strcmp(timeline->states[i].snapshot, name) == 0)
 			return &timeline->states[i];
-	return NULL;
+	return nullptr;
 }
 
 /* Searches the first COUNT snapshots. After a wrong clock, their times need not rise. */
 static const struct moment *snapshot_at(const struct timeline *timeline, size_t count,
 					int64_t at_ns)
 {
-	const struct moment *best = NULL;
+	const struct moment *best = nullptr;
 
 	for (const struct moment *state = timeline->states; state < timeline->states + count;
 	     state++)
@@ -220,7 +220,7 @@ static bool state_at(struct timeline *timeline, size_t snapshots, int64_t at_ns,
 				       .next_ns = best->next_ns};
 		memcpy(ret->snapshot, best->snapshot, sizeof(ret->snapshot));
 	}
-	return best != NULL;
+	return best != nullptr;
 }
 
 bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret)
@@ -329,7 +329,7 @@ MUST_CHECK static int compare(const struct timeline *timeline, struct moment *ol
 	if (r == 0 && subject->reads_all && older->depth == MOMENT_SHALLOW &&
 	    newer->source != MOMENT_BUCKET) {
 		r = target_snapshot_diff(subject->target, older->snapshot,
-					 *newer->snapshot ? newer->snapshot : NULL,
+					 *newer->snapshot ? newer->snapshot : nullptr,
 					 add_if_in_subject, &filter, &(struct reterr){0});
 		if (r == 0)
 			return filter.result < 0
@@ -344,7 +344,7 @@ MUST_CHECK static int compare(const struct timeline *timeline, struct moment *ol
 
 static bool differ(const struct timeline *timeline, struct moment *a, struct moment *b)
 {
-	return compare_read(timeline, a, b, NULL) != 0;
+	return compare_read(timeline, a, b, nullptr) != 0;
 }
 
 /* Whether nothing can have come and gone between the two either. */
@@ -441,7 +441,7 @@ MUST_CHECK static int step_back(struct timeline *timeline, struct run *run, stru
 		return r == -EACCES || r == -ESTALE ? 0 : r;
 	r = compare(timeline, older, run->oldest, &changes);
 	if (r > 0) {
-		r = cross(timeline, run->oldest, run->newest, NULL);
+		r = cross(timeline, run->oldest, run->newest, nullptr);
 		if (r == 0)
 			r = cross(timeline, older, run->oldest, &changes);
 		moment_done(run->newest);
@@ -470,5 +470,5 @@ int timeline_walk(struct timeline *timeline, int64_t since_ns)
 		       (timeline->limit > 0 && timeline->oldest_ns < run.oldest->time_ns &&
 			fetch_oldest(timeline, &first) && first.time_ns < run.oldest->time_ns)))
 		r = step_back(timeline, &run, &first);
-	return r != 0 ? r : cross(timeline, run.oldest, run.newest, NULL);
+	return r != 0 ? r : cross(timeline, run.oldest, run.newest, nullptr);
 }

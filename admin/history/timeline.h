@@ -44,7 +44,7 @@ MUST_CHECK int timeline_walk(struct timeline *timeline, int64_t since_ns);
 bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret);
 /* The same among the snapshots of an open TREE. Returns 1, 0 or -errno. */
 MUST_CHECK int timeline_at_in_tree(struct tree *tree, int64_t at_ns, struct moment *ret);
-/* Both return NULL if there is none. The second finds the greatest time that is not after AT_NS. */
+/* Both return nullptr if there is none. The second finds the greatest time that is not after AT_NS. */
 const struct moment *timeline_snapshot(const struct timeline *timeline, const char *name);
 const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64_t at_ns);
 

@@ -16,7 +16,7 @@ enum { REFUSAL_RECENT_S = 600 };
 /* Writes RET only if the status has a reason. An older daemon's has none. */
 static void advise_by_status(const struct subject *subject, char ret[static TIMELINE_ADVICE_SIZE])
 {
-	CLEANUP(json_free) yajl_val status = NULL;
+	CLEANUP(json_free) yajl_val status = nullptr;
 	char time[TIME_SPEC_SIZE];
 
 	if (views_read_stats(target_mount_of(subject->target)->top, &status) < 0)
@@ -39,7 +39,7 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 			time_spec_format(refused_s * 1000000000, 0, time));
 }
 
-/* Returns NULL unless the user may have meant other files. */
+/* Returns nullptr unless the user may have meant other files. */
 static const char *advise_by_path(const struct timeline *timeline)
 {
 	const struct subject_path *named = timeline->subject->paths;
@@ -50,7 +50,7 @@ static const char *advise_by_path(const struct timeline *timeline)
 		return "; the shell expands a pattern only to files that exist, so use `protofs revert DIRECTORY --missing`";
 	if (now && S_ISLNK(now->attr.mode))
 		return "; it is a symbolic link, so name the file that it leads to";
-	return NULL;
+	return nullptr;
 }
 
 const char *timeline_advice(const struct timeline *timeline, char ret[static TIMELINE_ADVICE_SIZE])

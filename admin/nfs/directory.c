@@ -126,12 +126,12 @@ static int older_daemon_fences(int views)
 	char status[8192] = "";
 
 	const int r = io_read_start(views, ".ctl/status", status, sizeof(status));
-	return r < 0 ? r : strstr(status, "\nfence      fence_programs is on\n") != NULL;
+	return r < 0 ? r : strstr(status, "\nfence      fence_programs is on\n") != nullptr;
 }
 
 static int check_no_fence(int views, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val stats = NULL;
+	CLEANUP(json_free) yajl_val stats = nullptr;
 
 	int r = views_read_stats(views, &stats);
 	yajl_val cluster = json_get(stats, "cluster"), fences = json_get(cluster, "fence_programs");
@@ -149,7 +149,7 @@ static int check_no_fence(int views, struct reterr *err)
 static int check_mount(const char *mountpoint, struct reterr *err)
 {
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
-	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
+	CLEANUP(fd_close) int views = views_open(mountpoint, nullptr);
 
 	if (mountinfo_at(mountpoint, &mount) < 0)
 		return reterr_set(err, -ENOENT, "it is no longer mounted");

@@ -57,7 +57,7 @@ static bool find_plugins(const char *program, char ret[static PATH_MAX])
 
 	(void)snprintf(pattern, sizeof(pattern), "%.*s/../lib{/*,64,}/ganesha/libfsalvfs.so",
 		       (int)(strrchr(program, '/') - program), program);
-	const bool exists = glob(pattern, GLOB_BRACE, NULL, &found) == 0 &&
+	const bool exists = glob(pattern, GLOB_BRACE, nullptr, &found) == 0 &&
 			    realpath(dirname(found.gl_pathv[0]), ret);
 	globfree(&found);
 	return exists;
@@ -70,7 +70,7 @@ static unsigned ask_major(const char *program)
 	char line[128] = "";
 	uint64_t major = 0;
 
-	if (output < 0 || spawn_into((const char *[]){program, "-v", NULL}, output) < 0 ||
+	if (output < 0 || spawn_into((const char *[]){program, "-v", nullptr}, output) < 0 ||
 	    pread(output, line, sizeof(line) - 1, 0) < 0)
 		return 0;
 	const char *digits = strpbrk(line, "0123456789");
@@ -307,7 +307,7 @@ static bool lacks_descriptor(pid_t pid, const char *path)
 	glob_t links = {0};
 
 	(void)snprintf(pattern, sizeof(pattern), "/proc/%d/fd/*", (int)pid);
-	bool lacks = glob(pattern, GLOB_NOSORT, NULL, &links) == 0;
+	bool lacks = glob(pattern, GLOB_NOSORT, nullptr, &links) == 0;
 	for (size_t i = 0; lacks && i < links.gl_pathc; i++) {
 		char target[PATH_MAX] = "";
 		lacks = readlink(links.gl_pathv[i], target, sizeof(target) - 1) < 0

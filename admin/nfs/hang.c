@@ -33,7 +33,7 @@ static enum hang_activity look_at_thread(const struct dir_iter *thread)
 {
 	char line[TEXT_SIZE], state;
 
-	const char *name_end = read_start(thread, "stat", line) < 0 ? NULL : strrchr(line, ')');
+	const char *name_end = read_start(thread, "stat", line) < 0 ? nullptr : strrchr(line, ')');
 	if (!name_end || sscanf(name_end, ") %c", &state) != 1)
 		return HANG_WAITING;
 	switch (state) {

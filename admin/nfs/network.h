@@ -32,7 +32,7 @@ MUST_CHECK int nfs_address_check(const struct nfs_address *address, struct reter
 /* Parses addresses and networks between commas or spaces, and appends them to a LIST for Ganesha. */
 MUST_CHECK int nfs_clients_add(struct buf *list, const char *text, struct reterr *err);
 
-/* Tests an NFS server with calls of the NULL procedure. Initially, FD is -1. */
+/* Tests an NFS server with calls of the nullptr procedure. Initially, FD is -1. */
 struct nfs_probe {
 	int fd;
 	bool awaits_reply;

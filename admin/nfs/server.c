@@ -106,7 +106,7 @@ static void end_silence(struct server *self, uint64_t now_ms)
 static bool is_to_blame(const struct server *self)
 {
 	return (self->probe.fd >= 0 && self->probe.awaits_reply) ||
-	       nfs_address_check(&self->export->address, NULL) == 0;
+	       nfs_address_check(&self->export->address, nullptr) == 0;
 }
 
 /* The supervisor then restarts it, and counts a failure. */

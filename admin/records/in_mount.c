@@ -55,7 +55,7 @@ static struct batch_item *add_item(struct batch_call *call, const char *name, st
 	const size_t payload_at = call->used + strlen(name) + 1;
 
 	if (call->count == BATCH_ITEMS_MAX || payload_at + payload.size > size_max)
-		return NULL;
+		return nullptr;
 	struct batch_item *item = &call->items[call->count++];
 	*item = (struct batch_item){.name_at = (uint16_t)call->used,
 				    .payload_at = (uint16_t)payload_at,
@@ -125,7 +125,7 @@ static int get(struct records *records, const struct records_dir *dir, const cha
 					    .pointer = got->pointer,
 					    .format = got->format,
 					    .problem = got->state == BATCH_LOST ? RECORDS_LOST
-										: NULL};
+										: nullptr};
 		r = got->state == BATCH_POINTER ? read_atom(records, &item) : 0;
 		if (r == 0 && got->state != BATCH_ABSENT)
 			r = fn(arg, &item);

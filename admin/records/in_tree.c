@@ -69,7 +69,7 @@ static int read_record(struct records *records, uint64_t inode, struct records_i
 				&why);
 	item->problem = r == -EFBIG                     ? RECORDS_TOO_LARGE
 			: r == -ENOENT || r == -EBADMSG ? RECORDS_LOST
-							: NULL;
+							: nullptr;
 	if (r == 0 || item->problem)
 		return 0;
 	return reterr_set(records->err, r, "'%s': %s", item->name, store_why(&why, r));
@@ -127,7 +127,7 @@ static int put(struct records *records, struct records_item *items, size_t count
 	const struct engine_position end = {
 		.segment = engine_segment_find(records->engine, &atom.pointer.segment),
 		.length = atom.pointer.offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len};
-	r = tree_depend_on(records->tree, &end, NULL, records->err);
+	r = tree_depend_on(records->tree, &end, nullptr, records->err);
 	if (r == 0)
 		r = names_make_link(records->engine, records->tree, items->name, &atom);
 	items->pointer = atom.pointer;
@@ -160,7 +160,7 @@ static int remove_name(struct records *records, const struct records_dir *dir, c
 
 static int commit(struct records *records)
 {
-	const int r = tree_sync(records->tree, TREE_TOP, NULL, records->err);
+	const int r = tree_sync(records->tree, TREE_TOP, nullptr, records->err);
 
 	return r < 0 ? r : tree_checkpoint(records->tree, false);
 }

@@ -58,8 +58,8 @@ extern const struct records_ops records_in_mount, records_in_tree;
 
 struct records {
 	const struct records_ops *ops;
-	struct target *target; /* NULL after records_open_tree() */
-	struct engine *engine; /* these two are NULL for a mount */
+	struct target *target; /* nullptr after records_open_tree() */
+	struct engine *engine; /* these two are nullptr for a mount */
 	struct tree *tree;
 	struct reterr *err;
 

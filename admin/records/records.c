@@ -32,12 +32,12 @@ int records_open_tree(struct engine *engine, struct tree *tree, struct reterr *e
 	(*ret)->ops = &records_in_tree;
 	(*ret)->engine = engine;
 	(*ret)->tree = tree;
-	return records_in_tree.enter(*ret, NULL, NULL, &(*ret)->top);
+	return records_in_tree.enter(*ret, nullptr, nullptr, &(*ret)->top);
 }
 
 int records_open(struct target *target, struct reterr *err, struct records **ret)
 {
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
 	int r = target->ops->mounted ? begin(err, ret) : target_direct_tree(target, &tree, err);
 	if (r < 0)
@@ -45,7 +45,7 @@ int records_open(struct target *target, struct reterr *err, struct records **ret
 	if (target->ops->mounted) {
 		(*ret)->ops = &records_in_mount;
 		(*ret)->target = target;
-		return records_in_mount.enter(*ret, NULL, NULL, &(*ret)->top);
+		return records_in_mount.enter(*ret, nullptr, nullptr, &(*ret)->top);
 	}
 	struct engine *engine = target_direct_store(target)->engine;
 	r = records_open_tree(engine, tree, err, ret);

@@ -18,7 +18,7 @@ struct records_item {
 	struct slice payload; /* these are only of a record that exists */
 	struct engine_pointer pointer;
 	uint8_t format;
-	const char *problem; /* why PAYLOAD could not be read, or NULL */
+	const char *problem; /* why PAYLOAD could not be read, or nullptr */
 };
 
 /* Borrows TARGET and ERR, in which all functions describe a failure. Close RET also after one. */
@@ -26,7 +26,7 @@ MUST_CHECK int records_open(struct target *target, struct reterr *err, struct re
 /* The same for reading TREE, which may be a snapshot's. */
 MUST_CHECK int records_open_tree(struct engine *engine, struct tree *tree, struct reterr *err,
 				 struct records **ret);
-void records_close(struct records **records); /* for CLEANUP; *RECORDS may be NULL */
+void records_close(struct records **records); /* for CLEANUP; *RECORDS may be nullptr */
 
 /*
  * Applies ITEMS in their order, creates missing directories, and sets the pointers. Names must pass

@@ -41,7 +41,7 @@ struct copy {
 	struct hash_link link;
 	struct uuid uuid;
 	char name[UUID_TEXT_LENGTH + 1];
-	const struct point_segment *listed; /* in the point, or NULL */
+	const struct point_segment *listed; /* in the point, or nullptr */
 	uint64_t length;                    /* of the segment */
 	uint64_t size;                      /* of the file */
 	int open_error;                     /* the file is missing or unreadable */
@@ -51,7 +51,7 @@ struct copy {
 };
 
 struct chunk {
-	const struct copy *copy; /* NULL: unused */
+	const struct copy *copy; /* nullptr: unused */
 	uint64_t offset, used;
 	uint8_t *data;
 };
@@ -89,7 +89,7 @@ static int file_of(struct backup_reader *reader, const struct copy *copy)
 {
 	if (reader->opened != copy || reader->fd < 0) {
 		fd_close(&reader->fd);
-		reader->fd = backup_dir_open_segment(reader->dir, &copy->uuid, false, NULL);
+		reader->fd = backup_dir_open_segment(reader->dir, &copy->uuid, false, nullptr);
 		reader->opened = copy;
 	}
 	return reader->fd;
@@ -267,7 +267,8 @@ static int lose_holes(struct backup_reader *reader, const struct copy *copy)
 	int r = checksum_file_list_lost(&copy->sums, &copy->uuid, copy->length, &holes);
 	for (size_t i = 0; r == 0 && i < holes.count; i++)
 		r = restore_from_lose(reader->from, &holes.items[i],
-				      may_be_new ? "a failed backup has left a hole in it" : NULL);
+				      may_be_new ? "a failed backup has left a hole in it"
+						 : nullptr);
 	return r < 0 || may_be_new ? r : segment_ranges_add_all(&reader->from->accepted, &holes);
 }
 
@@ -341,7 +342,7 @@ static int examine(struct backup_reader *reader, struct copy *copy, struct reter
 
 static void forget_copies(struct backup_reader *reader)
 {
-	for (struct hash_link *link = hash_table_next(&reader->copies, NULL), *next; link;
+	for (struct hash_link *link = hash_table_next(&reader->copies, nullptr), *next; link;
 	     link = next) {
 		struct copy *copy = HASH_ENTRY(link, struct copy, link);
 		next = hash_table_next(&reader->copies, link);
@@ -351,9 +352,9 @@ static void forget_copies(struct backup_reader *reader)
 	hash_table_done(&reader->copies);
 	reader->copies = (struct hash_table){0};
 	reader->copies_size = 0;
-	reader->opened = NULL;
+	reader->opened = nullptr;
 	for (size_t i = 0; i < CHUNKS_MAX; i++)
-		reader->chunks[i].copy = NULL;
+		reader->chunks[i].copy = nullptr;
 }
 
 /* RET is valid until the next call. */
@@ -373,7 +374,7 @@ static int find_copy(struct backup_reader *reader, const struct uuid *segment, s
 	(void)uuid_format(segment, copy->name);
 	const int r = examine(reader, copy, err);
 	if (r < 0) {
-		reader->opened = NULL;
+		reader->opened = nullptr;
 		checksum_file_done(&copy->sums);
 		free(copy);
 		return r;
@@ -419,7 +420,7 @@ static int load(struct backup_reader *reader, struct copy *copy, uint64_t at, ui
 	/* A run of bad MiBs gets one message. */
 	const bool continues = at > 0 && at == copy->corrupt_to;
 	copy->corrupt_to = at + CHUNK_SIZE;
-	return lose(reader, copy, at, at + CHUNK_SIZE, continues ? NULL : why.text);
+	return lose(reader, copy, at, at + CHUNK_SIZE, continues ? nullptr : why.text);
 }
 
 static bool holds(const struct chunk *chunk, const struct copy *copy, uint64_t at)
@@ -455,7 +456,7 @@ static int read_piece(struct backup_reader *reader, struct copy *copy,
 	if (!chunk->data)
 		return -ENOMEM;
 	const int r = holds(chunk, copy, at) ? 0 : load(reader, copy, at, chunk->data, err);
-	chunk->copy = r == 0 ? copy : NULL;
+	chunk->copy = r == 0 ? copy : nullptr;
 	chunk->offset = at;
 	if (r == 0)
 		memcpy(data, chunk->data + (piece->from - at), (size_t)(piece->to - piece->from));

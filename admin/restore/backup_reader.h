@@ -13,7 +13,7 @@ struct backup_reader;
 /* Borrows FROM, and DIR, whose point is chosen. */
 MUST_CHECK int backup_reader_new(const struct backup_dir *dir, struct restore_from *from,
 				 struct backup_reader **ret, struct reterr *err);
-void backup_reader_free(struct backup_reader *reader); /* accepts NULL */
+void backup_reader_free(struct backup_reader *reader); /* accepts nullptr */
 
 MUST_CHECK int backup_reader_list(struct backup_reader *reader, restore_segment_fn *fn, void *arg,
 				  struct reterr *err);

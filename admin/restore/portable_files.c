@@ -45,7 +45,7 @@ struct walk {
 	const struct portable_copy *copy;
 	struct restore_from *from;
 	struct tree *tree;
-	struct portable_files *files; /* NULL: the data is copied too */
+	struct portable_files *files; /* nullptr: the data is copied too */
 	struct hash_table linked;
 	unsigned depth;
 	char path[PATH_SIZE]; /* of the current file, below the top */
@@ -110,7 +110,7 @@ struct tree_attr portable_files_attr(const struct stat *st, bool for_store)
 	return attr;
 }
 
-/* Gets the attribute NAME, or the list if that is NULL. Returns its size, or -errno. */
+/* Gets the attribute NAME, or the list if that is nullptr. Returns its size, or -errno. */
 static int get_xattr(const struct file *file, const char *name, char *data, size_t size)
 {
 	char path[NAME_MAX + 32];
@@ -128,7 +128,7 @@ static int get_xattr(const struct file *file, const char *name, char *data, size
 
 static int copy_xattrs(struct walk *walk, const struct file *file)
 {
-	const int total = get_xattr(file, NULL, walk->names, sizeof(walk->names));
+	const int total = get_xattr(file, nullptr, walk->names, sizeof(walk->names));
 	int r = 0;
 
 	if (total < 0)
@@ -334,7 +334,7 @@ static int copy_file(struct walk *walk, struct file *file)
 	}
 	if (file->parent == TREE_SPACE && !S_ISREG(file->st.st_mode))
 		return unreadable(walk, "the auxiliary file ", -EINVAL);
-	const struct linked *first = has_links(file) ? find_linked(walk, file) : NULL;
+	const struct linked *first = has_links(file) ? find_linked(walk, file) : nullptr;
 	if (first)
 		return tree_link(walk->tree, first->inode, file->parent, file->name, &attr);
 	int r = make(walk, file);

@@ -181,7 +181,7 @@ static int store_links(struct links *links, struct tree *tree)
 						.uid = link->uid,
 						.gid = link->gid,
 						.mtime_ns = (uint64_t)link->mtime_ns};
-		r = names_make_link(NULL, tree, (const char *)links->names.data + link->name,
+		r = names_make_link(nullptr, tree, (const char *)links->names.data + link->name,
 				    &atom);
 	}
 	for (size_t i = 0; r == 0 && i < links->directory_count; i++) {

@@ -17,7 +17,7 @@
 
 struct restore {
 	struct restore_from *from;
-	struct engine *engine; /* NULL while a check reads the segments */
+	struct engine *engine; /* nullptr while a check reads the segments */
 	struct store_cloud *cloud;
 	struct restore_result result;
 	struct engine_root root;
@@ -190,7 +190,7 @@ static int publish_root(const struct restore *restore)
 		r = engine_history_adopt(restore->engine, history, root, &cause);
 	else
 		r = engine_root_publish(restore->engine, ENGINE_ROOT_EXPECT_ANY, &root->pointer,
-					root->payload, root->payload_size, NULL, &cause);
+					root->payload, root->payload_size, nullptr, &cause);
 	return r < 0 ? reterr_set(restore->err, r, "its root: %s", store_why(&cause, r)) : 0;
 }
 

@@ -15,7 +15,7 @@ struct restore_result {
 
 /*
  * Imports the segments and the root of FROM into E. Logs each file that cannot be restored, and then
- * fails unless FROM allows data loss. After a failure, the store must be discarded. CLOUD is NULL,
+ * fails unless FROM allows data loss. After a failure, the store must be discarded. CLOUD is nullptr,
  * or uploads the segments of E.
  */
 MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct store_cloud *cloud,

@@ -109,7 +109,7 @@ static int close_gates_of_directories(struct engine *e, struct tree *tree, struc
 
 	int r = nested_next(tree, TREE_NAMES, &first);
 	if (r == 0 && first)
-		r = engine_require_features(e, FEATURE_STRUCTURED, NULL);
+		r = engine_require_features(e, FEATURE_STRUCTURED, nullptr);
 	if (r == 0 && first)
 		r = feature_mark_add(tree, FEATURE_STRUCTURED);
 	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
@@ -120,7 +120,7 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 			  struct reterr *err)
 {
 	const struct tree_options options = {.uid = geteuid(), .gid = getegid()};
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
 	const uint64_t marked = from->features & format_features_marked();
 	if (!from->ops->populate)
@@ -135,7 +135,7 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 		  : from->ops->populate(from, tree, with_data, err);
 	if (r == 0)
 		r = close_gates_of_directories(e, tree, err);
-	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	const int closed = tree_close(tree, r < 0 ? nullptr : err);
 	return r < 0 ? r : closed;
 }
 
@@ -207,7 +207,7 @@ static int open_view(struct restore_from *from, struct engine **ret, struct rete
 	view->reader.ops = &ops;
 	view->from = from;
 	mutex_init(&view->lock, "admin.restore_view");
-	int r = store_begin_memory(VIEW_SIZE_MAX, NULL, err, &view->store);
+	int r = store_begin_memory(VIEW_SIZE_MAX, nullptr, err, &view->store);
 	if (r == 0)
 		r = store_open(&view->store, &(struct engine_options){.reader = &view->reader},
 			       err);
@@ -222,7 +222,7 @@ static int open_view(struct restore_from *from, struct engine **ret, struct rete
 
 int restore_from_view(struct restore_from *from, struct engine **ret, struct reterr *err)
 {
-	struct engine *e = NULL;
+	struct engine *e = nullptr;
 	struct reterr reason;
 
 	const int r = from->ops->view ? from->ops->view(from, &e, err) : open_view(from, &e, err);
@@ -237,12 +237,12 @@ int restore_from_view(struct restore_from *from, struct engine **ret, struct ret
 
 bool restore_from_update_view(struct restore_from *from)
 {
-	struct restore_view *view = from ? from->view : NULL;
+	struct restore_view *view = from ? from->view : nullptr;
 
 	if (!view)
 		return false;
 	const uint64_t known = engine_damage_bytes(view->store.engine, ENGINE_DAMAGE_LOST);
-	return engine_damage_lose(view->store.engine, &from->lost, NULL) == 0 &&
+	return engine_damage_lose(view->store.engine, &from->lost, nullptr) == 0 &&
 	       engine_damage_bytes(view->store.engine, ENGINE_DAMAGE_LOST) > known;
 }
 

@@ -138,7 +138,7 @@ MUST_CHECK int restore_from_view(struct restore_from *from, struct engine **ret,
 				 struct reterr *err);
 /*
  * An engine reads whole pages, so it fails beside a lost range that it does not know yet. This tells it
- * the ranges that its reads have found. Returns whether a failed read is worth repeating. Accepts NULL.
+ * the ranges that its reads have found. Returns whether a failed read is worth repeating. Accepts nullptr.
  */
 bool restore_from_update_view(struct restore_from *from);
 
@@ -152,7 +152,7 @@ enum restore_flaw {
 /* Logs and records damage other than a range of bytes. */
 void restore_from_flaw(struct restore_from *from, enum restore_flaw kind, const char *format, ...)
 	PRINTF_LIKE(3, 4);
-/* Records RANGE as lost. If that is new, logs WHY, which may be NULL. -E2BIG, -ENOMEM. */
+/* Records RANGE as lost. If that is new, logs WHY, which may be nullptr. -E2BIG, -ENOMEM. */
 MUST_CHECK int restore_from_lose(struct restore_from *from, const struct segment_range *range,
 				 const char *why);
 void restore_from_done(struct restore_from *from);

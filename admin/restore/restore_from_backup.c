@@ -69,7 +69,7 @@ static void suggest_earlier_point(struct backup *backup)
 	backup->suggested = true;
 	if (backup->from.options.for_repair || backup->dir.point.time_ns == 0 ||
 	    backup_dir_points(&backup->dir, backup->dir.point.time_ns - 1, &oldest_ns, &earlier_ns,
-			      NULL) < 0 ||
+			      nullptr) < 0 ||
 	    earlier_ns == 0)
 		return;
 	log_warning("if the last copy was interrupted, --at %s restores the one before",
@@ -140,7 +140,7 @@ static int choose_point(struct backup *backup, struct reterr *err)
 				  "%s: using all segments that exist", cause.text);
 	backup->from.time_ns = dir->has_list ? dir->time_ns : dir->point.time_ns;
 	if (!at_ns && !dir->has_list && dir->point.time_ns &&
-	    backup_dir_list(dir, check_mtime, backup, NULL) == -ESTALE)
+	    backup_dir_list(dir, check_mtime, backup, nullptr) == -ESTALE)
 		log_warning("some segments are much newer than the point that is restored; if they "
 			    "were copied without their point file, delete the files .point-*");
 	return 0;
@@ -156,8 +156,8 @@ static int check_covered(void *arg, const struct uuid *segment, uint64_t size)
 /* An older version that updates the backup leaves the spare stale. */
 static bool spare_covers_all(struct backup_dir *dir)
 {
-	return dir->has_list && backup_dir_list(dir, check_covered, dir, NULL) == 0 &&
-	       backup_dir_list_others(dir, check_covered, dir, NULL) == 0;
+	return dir->has_list && backup_dir_list(dir, check_covered, dir, nullptr) == 0 &&
+	       backup_dir_list_others(dir, check_covered, dir, nullptr) == 0;
 }
 
 static void check_record(struct backup *backup)

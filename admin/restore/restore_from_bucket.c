@@ -71,7 +71,7 @@ static int bucket_older_root(struct restore_from *from, struct engine_root *ret,
 		CLEANUP(manifest_done) struct manifest manifest = {0};
 		struct hash hash;
 		r = manifest_get_until(remote, bucket->root_manifest - 1, err, &manifest, &hash,
-				       NULL);
+				       nullptr);
 		if (r < 0 || manifest.root.seq == 0)
 			break;
 		bucket->root_manifest = manifest.n;
@@ -319,7 +319,7 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 
 static int open_bucket(struct bucket *bucket, const struct settings *settings, struct reterr *err)
 {
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
@@ -384,7 +384,7 @@ int restore_find_bucket(const char *dir, struct settings *settings, struct reter
 		return reterr_set(err, -errno, "%s", strerror(errno));
 	if (asprintf(&settings->cloud, "file://%s", real) >= 0)
 		return 0;
-	settings->cloud = NULL;
+	settings->cloud = nullptr;
 	return reterr_set(err, -ENOMEM, "out of memory");
 }
 
@@ -403,7 +403,8 @@ static int verify_segments(struct bucket *bucket, struct reterr *err)
 	for (size_t i = 0; r == 0 && i < point->segment_count; i++) {
 		const struct restore_segment *segment = &point->segments[i];
 		const struct segment_range all = {segment->uuid, 0, segment->length};
-		if (bucket->from.options.accept || segment_ranges_find(&point->missing, &all, NULL))
+		if (bucket->from.options.accept ||
+		    segment_ranges_find(&point->missing, &all, nullptr))
 			r = salvage_verify(bucket->cloud, point, segment, SALVAGE_OBJECTS, err);
 		progress_add(segment->length);
 	}

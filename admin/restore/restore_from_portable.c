@@ -275,7 +275,8 @@ static int portable_populate(struct restore_from *from, struct tree *tree, bool 
 	inherited_limits(); /* each level of directories takes a descriptor */
 	const int r = portable_names_load(&p->copy, &p->point, from, tree, err);
 	return r < 0 ? r
-		     : portable_files_load(&p->copy, from, tree, with_data ? NULL : &p->files, err);
+		     : portable_files_load(&p->copy, from, tree, with_data ? nullptr : &p->files,
+					   err);
 }
 
 static int portable_open_file(struct restore_from *from, uint64_t inode)

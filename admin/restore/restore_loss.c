@@ -67,12 +67,12 @@ static void name_absent(const struct restore_from *from, struct engine *e)
 	const struct tree_options options = {.no_flusher = true, .assume_data = true};
 	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
 	struct naming naming = {.from = from};
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
-	if (tree_open(e, &options, NULL, &tree) < 0 || tree_missing_ranges(tree, &missing) < 0 ||
+	if (tree_open(e, &options, nullptr, &tree) < 0 || tree_missing_ranges(tree, &missing) < 0 ||
 	    tree_owners(tree, &missing, log_lost, &naming) < 0)
 		log_warning("cannot list all affected files");
-	(void)!tree_close(tree, NULL); /* it was only read */
+	(void)!tree_close(tree, nullptr); /* it was only read */
 }
 
 static int log_unverified(void *arg, const struct tree_owner *owner)
@@ -88,7 +88,7 @@ int restore_loss_name_unverified(const struct restore_from *from, struct tree *t
 	CLEANUP(segment_ranges_done) struct segment_ranges unverified = {0};
 
 	const int r = segment_ranges_add_all(&unverified, &from->unverified);
-	return r < 0 ? r : tree_owners(tree, &unverified, log_unverified, NULL);
+	return r < 0 ? r : tree_owners(tree, &unverified, log_unverified, nullptr);
 }
 
 /* ---- The whole ---- */
@@ -101,7 +101,7 @@ static int name_owners(struct naming *naming, struct engine *e, struct tree *tre
 	if (r == 0)
 		r = segment_ranges_remove_all(&lost, &naming->from->accepted);
 	if (r == 0)
-		r = name_damage_owners(e, tree, &naming->from->accepted, log_lost_earlier, NULL);
+		r = name_damage_owners(e, tree, &naming->from->accepted, log_lost_earlier, nullptr);
 	if (r == 0)
 		r = name_damage_owners(e, tree, &lost, log_lost, naming);
 	return r < 0 ? r : restore_loss_name_unverified(naming->from, tree);
@@ -131,7 +131,7 @@ static int examine(struct naming *naming, struct engine *e, struct tree *tree, s
 		from->overrides_layout ? from->layout : properties_layout_in(tree, from->layout);
 
 	tree_set_layout(tree, layout);
-	int r = tree_describe_loss(tree, log_change, NULL);
+	int r = tree_describe_loss(tree, log_change, nullptr);
 	if (r >= 0)
 		r = name_owners(naming, e, tree);
 	if (r < 0) {
@@ -155,7 +155,7 @@ int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr
 	int r = tree_open(e, &options, &cause, &tree);
 	if (r == 0) {
 		r = examine(&naming, e, tree, &cause);
-		(void)!tree_close(tree, NULL); /* it was only read */
+		(void)!tree_close(tree, nullptr); /* it was only read */
 	}
 	if (r < 0 && r != -EBADMSG)
 		return reterr_set(why, r, "%s", store_why(&cause, r));
@@ -189,7 +189,7 @@ int restore_loss_accept(struct engine *e, struct reterr *err)
 	r = tree_accept_loss(tree, &why);
 	if (r == 0)
 		r = tree_rewrite_damaged(tree);
-	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	const int closed = tree_close(tree, r < 0 ? nullptr : err);
 	return r < 0 ? reterr_set(err, r, "cannot make the files writable: %s", store_why(&why, r))
 		     : closed;
 }
@@ -204,7 +204,7 @@ int restore_loss_mark(struct engine *e, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = restore_mark_save(tree, true);
-	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	const int closed = tree_close(tree, r < 0 ? nullptr : err);
 	return r < 0 ? reterr_set(err, r, "cannot record the loss: %s", strerror(-r)) : closed;
 }
 
@@ -220,7 +220,7 @@ static int is_whole(struct engine *e, const struct engine_pointer *pointer,
 
 	*ret = (struct segment_range){stored.segment, stored.offset,
 				      stored.offset + ENGINE_FRAME_HEADER_SIZE};
-	if (!segment || engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, NULL))
+	if (!segment || engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, nullptr))
 		return 0;
 	int r = engine_frame_at(e, segment, pointer->offset, &frame);
 	if (r == -ENOENT || r == -EBADMSG)
@@ -228,7 +228,7 @@ static int is_whole(struct engine *e, const struct engine_pointer *pointer,
 	if (r < 0)
 		return reterr_set(err, r, "cannot read the atom of its root: %s", strerror(-r));
 	ret->to += frame.size;
-	return !engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, NULL);
+	return !engine_damage_find(e, ENGINE_DAMAGE_LOST, ret, nullptr);
 }
 
 int restore_loss_choose_root(struct restore_from *from, struct engine *e, struct engine_root *root,
@@ -241,7 +241,7 @@ int restore_loss_choose_root(struct restore_from *from, struct engine *e, struct
 	if (r != 0)
 		return r;
 	(void)text_pointer(&root->pointer, lost);
-	from->incomplete |= !segment_ranges_find(&from->accepted, &atom, NULL);
+	from->incomplete |= !segment_ranges_find(&from->accepted, &atom, nullptr);
 	while (r == 0 && from->ops->older_root && (r = from->ops->older_root(from, root, err)) > 0)
 		r = is_whole(e, &root->pointer, &atom, err);
 	if (r > 0)

@@ -46,9 +46,9 @@ static int fill_local(struct restore_from *from, const char *path, struct restor
 {
 	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
+	int r = store_begin(path, nullptr, STORE_FOR_FILL, err, &store);
 	if (r == 0)
-		r = restore_run(from, store.engine, NULL, ret, err);
+		r = restore_run(from, store.engine, nullptr, ret, err);
 	if (r == 0 && !from->ops->populate) /* the tree of a file copy has none */
 		r = copy_properties(path, store.engine, store.engine, err);
 	if (r == -ENOSPC)
@@ -79,11 +79,11 @@ static int copy_properties_early(void *arg, const char *path, struct reterr *err
 {
 	const struct restoration *restoration = arg;
 	CLEANUP(store_abandon) struct store store = {0};
-	struct engine *view = NULL;
+	struct engine *view = nullptr;
 
 	int r = restore_from_view(restoration->from, &view, err);
 	if (r == 0)
-		r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
+		r = store_begin(path, nullptr, STORE_FOR_FILL, err, &store);
 	if (r == 0)
 		r = copy_properties(path, store.engine, view, err);
 	return store_end(&store, r, err);
@@ -111,7 +111,7 @@ static int fill_uploading(struct restore_from *from, const char *path,
 	if (r == 0)
 		r = store_begin(path, &saved, STORE_FOR_RESTORE, err, &store);
 	if (r == 0)
-		r = store_cloud_claim(store.cloud, NULL, err);
+		r = store_cloud_claim(store.cloud, nullptr, err);
 	if (r != 0) { /* another store may have won the bucket, so the advice has a condition */
 		log_warning(
 			"if `protofs owner` shows an unfinished restore in '%s', run `protofs destroy` on that URL before you repeat it",
@@ -154,7 +154,7 @@ int restore_store(struct restore_from *from, const char *path, struct settings *
 	CLEANUP(destination_close) struct destination to = {0};
 	struct restoration self = {.from = from, .settings = settings, .result = ret};
 	struct lineage unfinished = from->lineage;
-	const bool is_copy = from->ops->populate != NULL;
+	const bool is_copy = from->ops->populate != nullptr;
 	const struct store_recipe recipe = {
 		.settings = settings,
 		.block_size = from->details.block_size,
@@ -162,7 +162,7 @@ int restore_store(struct restore_from *from, const char *path, struct settings *
 		.overrides_layout = from->overrides_layout,
 		.undo = is_copy && !from->properties,
 		.lineage = &unfinished,
-		.inherit = settings->cloud && !is_copy ? copy_properties_early : NULL,
+		.inherit = settings->cloud && !is_copy ? copy_properties_early : nullptr,
 		.fill = fill,
 		.arg = &self};
 

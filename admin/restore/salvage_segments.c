@@ -89,7 +89,7 @@ static bool continues(const struct restore_point *point, const struct start *sta
 	return has_bytes(point, &header.previous, header.previous_end);
 }
 
-/* The newest listed segment of the tree that has CLASS, or NULL. */
+/* The newest listed segment of the tree that has CLASS, or nullptr. */
 static const struct uuid *newest_listed(const struct restore_point *point, uint8_t class)
 {
 	for (size_t i = point->segment_count; i-- > 0;) {
@@ -98,7 +98,7 @@ static const struct uuid *newest_listed(const struct restore_point *point, uint8
 		    uuid_is_ordered(&segment->uuid))
 			return &segment->uuid;
 	}
-	return NULL;
+	return nullptr;
 }
 
 int salvage_classify(struct block_store *remote, struct restore_point *point, struct reterr *err)
@@ -134,7 +134,7 @@ int salvage_open(struct store_cloud *cloud, const struct restore_point *point, s
 {
 	const struct engine_options options = {.reader = store_cloud_reader(cloud)};
 
-	int r = store_begin_memory(STORE_MEMORY_SIZE_DEFAULT, NULL, err, ret);
+	int r = store_begin_memory(STORE_MEMORY_SIZE_DEFAULT, nullptr, err, ret);
 	if (r == 0)
 		r = store_open(ret, &options, err);
 	if (r == 0)
@@ -158,7 +158,7 @@ static int find_referenced(struct store_cloud *cloud, const struct restore_point
 	r = tree_open(store.engine, &options, &why, &tree);
 	if (r == 0) {
 		r = tree_missing(tree, ret);
-		(void)!tree_close(tree, NULL); /* it was only read */
+		(void)!tree_close(tree, nullptr); /* it was only read */
 	}
 	store_abandon(&store);
 	return r < 0 ? reterr_set(err, r, "cannot read the files' metadata: %s", store_why(&why, r))

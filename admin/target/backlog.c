@@ -28,7 +28,7 @@ static bool is_writer(const void *url, const char *store, uid_t user)
 	struct store_description description = {0};
 
 	return user == geteuid() && !store_is_memory(store) && settings_name_url(store, url) &&
-	       store_describe_at(store, &description, NULL) == 0 &&
+	       store_describe_at(store, &description, nullptr) == 0 &&
 	       !store_role_follows(description.role);
 }
 
@@ -56,7 +56,7 @@ static int read_journal(const char *path, struct reterr *err)
 	struct status_report report;
 	char size[TEXT_SIZE_LENGTH];
 
-	const int r = store_begin(path, NULL, STORE_FOR_READ, err, &store);
+	const int r = store_begin(path, nullptr, STORE_FOR_READ, err, &store);
 	if (r < 0)
 		return r;
 	store_report(store.engine, store.settings, store.opened.role == STORE_MEMBER, &report);
@@ -75,14 +75,14 @@ enum backlog_state backlog_warn(const char *url)
 	const struct mountinfo_query query = {.accepts = is_writer, .arg = url};
 	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
 	struct reterr err = {0};
-	char *store = NULL;
+	char *store = nullptr;
 	int r = BACKLOG_UNKNOWN;
 
 	if (mountinfo_find(0, &query, &mount) == 0) {
 		r = child_call(ask_daemon, mount.mountpoint, DAEMON_WAIT_S, &err);
 		if (r == -ENOTCONN)
 			r = read_journal(mount.source, &err);
-	} else if (locate_store(url, &store, NULL) == 0 && is_writer(url, store, geteuid())) {
+	} else if (locate_store(url, &store, nullptr) == 0 && is_writer(url, store, geteuid())) {
 		r = read_journal(store, &err);
 	}
 	if (r < 0)

@@ -111,7 +111,7 @@ static int call_daemon(struct session *session)
 	const int r = ioctl(session->top, CACHE_CALL, &session->call);
 	if (r < 0 || session->call.result != -EACCES)
 		return r;
-	CLEANUP(fd_close) int views = views_open(session->mount.mountpoint, NULL);
+	CLEANUP(fd_close) int views = views_open(session->mount.mountpoint, nullptr);
 	CLEANUP(fd_close) int ctl = views < 0 ? -1 : openat(views, ".ctl", O_RDONLY | O_CLOEXEC);
 	if (ctl < 0)
 		return 0;
@@ -228,7 +228,7 @@ bool cache_apply(enum cache_action action, char *const *paths, size_t count, cac
 	struct uuid random = {0};
 	bool *selected = action == CACHE_EVICT && uuid_random(&random) == 0
 				 ? calloc(count, sizeof(bool))
-				 : NULL;
+				 : nullptr;
 	const uint64_t batch = load_le64(random.bytes);
 	bool done = true;
 

@@ -20,7 +20,7 @@ bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg);
 
 /* warm.c: downloads files into the cache. */
 
-/* PATHS ends with NULL. Prints a summary, logs errors, and returns an exit code. */
+/* PATHS ends with nullptr. Prints a summary, logs errors, and returns an exit code. */
 int warm_paths(char *const *paths);
 /* For a PATH that is pinned in the mount. Logs errors, and returns whether there was none. */
 bool warm_pinned(const char *path, const struct mountinfo *mount);

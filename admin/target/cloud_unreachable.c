@@ -14,7 +14,7 @@
 static int ask(const char *store, const struct settings *settings, struct reterr *err)
 {
 	struct block_head head;
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_AWAIT, err, &remote);
 	if (r < 0)
@@ -30,8 +30,8 @@ bool cloud_is_unreachable(const char *path, struct reterr *ret)
 	CLEANUP(location_done) struct location at = {0};
 	CLEANUP(store_abandon) struct store store = {0};
 
-	return locate(path, &at, NULL) == 0 &&
-	       store_begin(at.store, NULL, STORE_FOR_LOOK, NULL, &store) == 0 &&
-	       store_load_settings(&store, NULL) == 0 && store.settings->cloud &&
+	return locate(path, &at, nullptr) == 0 &&
+	       store_begin(at.store, nullptr, STORE_FOR_LOOK, nullptr, &store) == 0 &&
+	       store_load_settings(&store, nullptr) == 0 && store.settings->cloud &&
 	       store.opened.in_cloud && ask(at.store, store.settings, ret) < 0;
 }

@@ -23,7 +23,7 @@ int target_config_set_machine(const char *path, struct settings *changes, struct
 {
 	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = store_begin(path, NULL, STORE_FOR_LOCK, err, &store);
+	int r = store_begin(path, nullptr, STORE_FOR_LOCK, err, &store);
 	if (r == 0)
 		r = store_resolve_settings(path, changes, err);
 	if (r == 0 && !changes->cloud)

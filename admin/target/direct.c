@@ -71,7 +71,7 @@ static void free_direct(struct direct *direct)
 static int direct_close(struct target *target, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	(void)!tree_close(direct->tree, NULL); /* its changes have been synced */
+	(void)!tree_close(direct->tree, nullptr); /* its changes have been synced */
 	int r = store_end(&direct->store, 0, err);
 	free_direct(direct);
 	return r;
@@ -252,7 +252,7 @@ static int direct_cat(struct target *target, const struct engine_pointer *pointe
 {
 	struct direct *direct = direct_of(target);
 	struct engine_segment_info info;
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	struct engine_frame frame;
 
 	int r = find_segment(direct, FOR_ATOMS, &pointer->segment, &segment, err);
@@ -306,13 +306,13 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 	struct direct *direct = direct_of(target);
 
 	engine_point_release(direct->point);
-	direct->point = NULL;
+	direct->point = nullptr;
 	ret->of_follower = direct->is_member; /* its last role is unknown */
 	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
 	if (r == 0 && direct->point->root_unreadable)
 		return target_root_unreadable(err);
 	if (r == 0)
-		r = point_file_of(direct->engine, direct->point, NULL, NULL, ret);
+		r = point_file_of(direct->engine, direct->point, nullptr, nullptr, ret);
 	if (r == 0)
 		r = point_details_of(direct->engine, direct->point, &ret->details);
 	if (r == 0 && engine_point_is_broken(direct->point))
@@ -325,7 +325,7 @@ static int direct_atoms(struct target *target, const struct uuid *uuid, target_a
 {
 	struct direct *direct = direct_of(target);
 	struct engine_frame frames[ATOMS_BATCH];
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	uint64_t from = 0;
 
 	int r = find_segment(direct, FOR_ATOMS, uuid, &segment, err);
@@ -347,7 +347,7 @@ static int direct_read(struct target *target, const struct uuid *uuid, void *dat
 		       uint64_t offset, bool from_disk, size_t *ret, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 
 	int r = find_segment(direct, FOR_COPY, uuid, &segment, err);
 	if (r < 0)
@@ -375,7 +375,7 @@ static int direct_sums(struct target *target, const struct uuid *uuid, struct ch
 {
 	struct direct *direct = direct_of(target);
 	struct engine_segment_info info;
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	struct checksum_file file = {0};
 
 	int r = find_segment(direct, FOR_COPY, uuid, &segment, err);
@@ -433,7 +433,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 {
 	char text[TEXT_POINTER_LENGTH];
 	struct reterr cause = {0};
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	struct engine_frame frame;
 
 	/* The engine asks only whether the bytes look like a frame. */
@@ -470,14 +470,14 @@ static int open_tree(struct direct *direct, struct reterr *err)
 
 int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err)
 {
-	int r = open_tree(direct_of(target), NULL);
+	int r = open_tree(direct_of(target), nullptr);
 
 	*ret = direct_of(target)->tree;
 	if (r == 0 && tree_log_is_unreachable(*ret))
 		return reterr_set(err, -EIO, "its metadata is in the bucket, which is unreachable");
 	if (r == 0 && tree_is_damaged(*ret))
 		return reterr_set(err, -EIO, "its metadata is damaged; `protofs fsck` has details");
-	if (r < 0 || engine_check_writable(direct_of(target)->engine, NULL) < 0)
+	if (r < 0 || engine_check_writable(direct_of(target)->engine, nullptr) < 0)
 		return r;
 	const struct fs_properties *properties = properties_fs(direct_of(target)->store.properties);
 	return properties->reconcile(properties->arg, *ret, true, err);
@@ -497,7 +497,7 @@ int target_direct_upload(struct target *target, struct reterr *err)
 
 static int direct_lost(struct target *target, struct buf *ret)
 {
-	int r = open_tree(direct_of(target), NULL);
+	int r = open_tree(direct_of(target), nullptr);
 	return r < 0 ? r
 		     : name_damage_list(direct_of(target)->store.engine, direct_of(target)->tree,
 					ret);
@@ -513,12 +513,12 @@ int target_direct_collect(struct target *target, struct collection *run, struct 
 		return r;
 	run->tree = direct->tree;
 	run->naming = &naming;
-	direct->tree = NULL;
+	direct->tree = nullptr;
 	naming_init(&naming);
 	r = call_collect(run, call, call->err);
 	naming_done(&naming);
-	const int closed = tree_close(run->tree, r < 0 ? NULL : call->err);
-	run->naming = NULL;
+	const int closed = tree_close(run->tree, r < 0 ? nullptr : call->err);
+	run->naming = nullptr;
 	return r < 0 ? r : closed;
 }
 
@@ -554,7 +554,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	if (mountinfo_of(direct->directory, &dead) == 0) /* a live mount would be the target */
 		target_explain_dead(&dead, &report.dead_mount);
 	scrub_record_status(&direct->scrub, direct->engine, &report.scrub);
-	if (metadata_is_local(direct->engine) && open_tree(direct, NULL) == 0) {
+	if (metadata_is_local(direct->engine) && open_tree(direct, nullptr) == 0) {
 		struct reterr copy;
 		status_count_files(&report, direct->engine, direct->tree);
 		if (import_check_complete(direct->tree, &copy) == -EINPROGRESS)
@@ -592,7 +592,7 @@ static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
 static int direct_resolve(struct target *target, const char *name, struct engine_pointer *ret,
 			  struct reterr *err)
 {
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 	struct tree_attr attr;
 
 	if (strlen(name) >= NESTED_PATH_SIZE)
@@ -668,9 +668,9 @@ int target_direct_open(const char *path, enum store_purpose purpose, struct rete
 	direct->target.ops = &direct_ops;
 	(void)snprintf(direct->directory, sizeof(direct->directory), "%s", path);
 	direct->chunk = io_alloc(CHUNK_SIZE);
-	const int r = direct->chunk
-			      ? store_begin(direct->directory, NULL, purpose, err, &direct->store)
-			      : reterr_set(err, -ENOMEM, "out of memory");
+	const int r = direct->chunk ? store_begin(direct->directory, nullptr, purpose, err,
+						  &direct->store)
+				    : reterr_set(err, -ENOMEM, "out of memory");
 	if (r < 0) {
 		free_direct(direct);
 		return r;

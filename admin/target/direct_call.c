@@ -29,7 +29,7 @@ static int collect(const struct call_site *site, struct collection *run, struct 
 
 static int prune(const struct call_site *site, uint64_t keep_from, struct reterr *err)
 {
-	const int r = engine_root_prune(site->engine, keep_from, false, NULL, err);
+	const int r = engine_root_prune(site->engine, keep_from, false, nullptr, err);
 
 	engine_history_sync(site->engine);
 	return r;
@@ -38,13 +38,13 @@ static int prune(const struct call_site *site, uint64_t keep_from, struct reterr
 static int configured(const struct call_site *site, int r, enum layout before, struct reterr *err)
 {
 	struct reterr why = {0};
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
 	(void)before;
 	if (r >= 0)
 		r = get_tree(site, &tree, err);
 	if (r >= 0)
-		r = tree_sync(tree, TREE_SPACE, NULL, err);
+		r = tree_sync(tree, TREE_SPACE, nullptr, err);
 	if (r < 0)
 		return r;
 	r = target_direct_upload(site->arg, &why);
@@ -89,7 +89,7 @@ int target_direct_call(struct target *target, struct call *call)
 		.engine = store->engine,
 		.directory = store->path,
 		.properties = properties_fs(store->properties),
-		.cloud = store->cloud ? store_cloud_fs(store->cloud) : NULL,
+		.cloud = store->cloud ? store_cloud_fs(store->cloud) : nullptr,
 	};
 
 	return call_run(&site, call);

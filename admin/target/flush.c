@@ -47,15 +47,15 @@ static void *run_flush(void *arg)
 	}
 	flush->result = n > 0 ? 0 : -errno;
 	atomic_store(&flush->done, true);
-	return NULL;
+	return nullptr;
 }
 
-/* Parses stats.json; the caller frees the tree. NULL on any error. */
+/* Parses stats.json; the caller frees the tree. nullptr on any error. */
 static yajl_val read_stats(int top)
 {
 	yajl_val stats;
 
-	return top < 0 || views_read_stats(top, &stats) < 0 ? NULL : stats;
+	return top < 0 || views_read_stats(top, &stats) < 0 ? nullptr : stats;
 }
 
 static bool awaits_retry(yajl_val cloud)
@@ -117,7 +117,7 @@ static int flush_opened(struct flush *flush)
 {
 	pthread_t thread;
 
-	int r = -pthread_create(&thread, NULL, run_flush, flush);
+	int r = -pthread_create(&thread, nullptr, run_flush, flush);
 	if (r < 0) {
 		log_error("cannot flush '%s': %s", flush->mountpoint, strerror(-r));
 		return EXIT_CODE_FAILED;
@@ -126,7 +126,7 @@ static int flush_opened(struct flush *flush)
 		show(flush);
 		clock_sleep_ms(POLL_MS);
 	}
-	(void)pthread_join(thread, NULL);
+	(void)pthread_join(thread, nullptr);
 	progress_end();
 	if (flush->result < 0)
 		log_failure(flush);
@@ -138,7 +138,7 @@ static int flush_opened(struct flush *flush)
 int flush_mount(const char *mountpoint, enum flush_mode mode)
 {
 	struct flush flush = {.mountpoint = mountpoint, .mode = mode, .start_ms = clock_now_ms()};
-	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
+	CLEANUP(fd_close) int top = views_open(mountpoint, nullptr);
 	CLEANUP(fd_close) int fd = top < 0 ? -1 : openat(top, ".ctl/flush", O_WRONLY | O_CLOEXEC);
 	int r = top < 0 ? top : fd < 0 ? -errno : 0;
 

@@ -299,13 +299,13 @@ static int store_encrypts(const struct mounted *mounted, bool *ret)
 {
 	CLEANUP(bucket_format_done) struct bucket_format format = {0};
 	struct store_description description;
-	char *store = NULL;
+	char *store = nullptr;
 
-	int r = locate_store(mounted->mountpoint, &store, NULL);
+	int r = locate_store(mounted->mountpoint, &store, nullptr);
 	if (r == 0)
-		r = store_describe_at(store, &description, NULL);
+		r = store_describe_at(store, &description, nullptr);
 	if (r == 0)
-		bucket_format_load(store, NULL, &format);
+		bucket_format_load(store, nullptr, &format);
 	free(store);
 	*ret = format.encrypted;
 	return format.encrypted || (r == 0 && format.unusable.code == 0) ? 0 : -ENODATA;

@@ -103,7 +103,7 @@ MUST_CHECK static int run(struct exchange *exchange)
 	const struct call *call = exchange->call;
 	const struct call_row *row = call_row(call->id);
 	struct call_frame frame = {.verb = CALL_RUN};
-	struct periodic *poller = NULL;
+	struct periodic *poller = nullptr;
 
 	(void)snprintf(frame.name, sizeof(frame.name), "%s", row->name);
 	if (row->params_size > 0)

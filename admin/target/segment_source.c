@@ -73,7 +73,7 @@ static int list_lost(struct target_source *source, struct reterr *err)
 	struct target *target = source->target;
 	int r = 0;
 
-	if (target->ops->point(target, &point, NULL) == 0)
+	if (target->ops->point(target, &point, nullptr) == 0)
 		return segment_ranges_add_all(&source->lost, &point.lost);
 	for (size_t i = 0; r == 0 && i < source->segments.count; i++) {
 		CLEANUP(checksum_file_done) struct checksum_file sums = {0};

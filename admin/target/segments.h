@@ -16,7 +16,7 @@ struct segments {
 };
 
 MUST_CHECK int segments_list(struct target *target, struct segments *ret, struct reterr *err);
-/* Sorts them by UUID, as segments_find() requires. That returns NULL if UUID is not among them. */
+/* Sorts them by UUID, as segments_find() requires. That returns nullptr if UUID is not among them. */
 void segments_sort(struct segments *segments);
 const struct target_segment *segments_find(const struct segments *segments,
 					   const struct uuid *uuid);

@@ -27,7 +27,7 @@ int target_snapshot_open_for(const char *path, struct target **ret)
 	CLEANUP(location_done) struct location at = {0};
 	struct reterr err = {0};
 
-	if (locate_any_state(path, &at, NULL) < 0 || !*at.snapshot)
+	if (locate_any_state(path, &at, nullptr) < 0 || !*at.snapshot)
 		return target_open_for(path, TARGET_READ, ret);
 	if (at.mount.partial || target_mount_open(at.mount.mountpoint, &err, ret) < 0) {
 		log_error(
@@ -202,7 +202,7 @@ MUST_CHECK static int roll_back(struct target *target, struct tree *tree,
 		r = revert_root(target, past, tree, err);
 	else
 		warn_of_atoms(past, tree);
-	(void)tree_close(past, NULL); /* it was only read */
+	(void)tree_close(past, nullptr); /* it was only read */
 	if (r < 0)
 		return r;
 	return atoms ? tree_rollback_with_names(tree, snapshot) : tree_rollback(tree, snapshot);
@@ -250,11 +250,11 @@ MUST_CHECK static int query(struct target *target, struct call *call)
 	return r;
 }
 
-/* Returns the record at *AT and advances AT, or NULL at the end. */
+/* Returns the record at *AT and advances AT, or nullptr at the end. */
 static const char *next_record(const struct buf *records, size_t *at)
 {
 	if (*at >= records->size)
-		return NULL;
+		return nullptr;
 	const char *record = (const char *)records->data + *at;
 	*at += strlen(record) + 1;
 	return record;
@@ -396,7 +396,7 @@ int target_snapshot_diff(struct target *target, const char *from, const char *to
 			 target_change_fn *fn, void *arg, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf records = {.max = TREE_REPORT_MAX};
-	const char **changes = NULL, *text;
+	const char **changes = nullptr, *text;
 	size_t count = 0, capacity = 0;
 
 	int r = read_diff(target, &(struct pair){.from = from, .to = to}, &records, err);

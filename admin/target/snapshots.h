@@ -42,13 +42,13 @@ MUST_CHECK int target_snapshot_list(struct target *target, target_snapshot_fn *f
 MUST_CHECK int target_snapshot_freed(struct target *target, char *const *names, size_t count,
 				     uint64_t *ret, struct reterr *err);
 
-/* Calls FN with '+', '-' or 'M', in order of path. TO is NULL for the present. */
+/* Calls FN with '+', '-' or 'M', in order of path. TO is nullptr for the present. */
 typedef void target_change_fn(void *arg, char change, const char *path);
 MUST_CHECK int target_snapshot_diff(struct target *target, const char *from, const char *to,
 				    target_change_fn *fn, void *arg, struct reterr *err);
 
 /*
- * First saves the present as the snapshot SAVE_AS, unless that is NULL. ATOMS includes the records
+ * First saves the present as the snapshot SAVE_AS, unless that is nullptr. ATOMS includes the records
  * and the root. Logs what it leaves out. -EBUSY: TARGET is mounted.
  */
 MUST_CHECK int target_snapshot_rollback(struct target *target, const char *name,

@@ -136,7 +136,7 @@ static int release(const char *path)
 {
 	struct reterr err = {0};
 
-	const int r = target_change_owner(path, NULL, release_locked, &err);
+	const int r = target_change_owner(path, nullptr, release_locked, &err);
 	if (r < 0)
 		log_error("'%s' has not released its bucket: %s%s", path, store_why(&err, r),
 			  r == -ERR_BUCKET_HELD ? "" : ". Finish with `protofs release`");
@@ -150,9 +150,9 @@ int target_open_claimed(const char *path, enum target_access access, bool claim,
 	struct reterr err = {0};
 
 	if (!claim || access == TARGET_READ ||
-	    (locate_mounted(path, &at, NULL) == 0 && !locate_is_dead(&at.mount)))
+	    (locate_mounted(path, &at, nullptr) == 0 && !locate_is_dead(&at.mount)))
 		return target_open_for(path, access, ret);
-	const int r = target_change_owner(path, NULL, acquire_locked, &err);
+	const int r = target_change_owner(path, nullptr, acquire_locked, &err);
 	if (r < 0) {
 		log_error("cannot claim '%s': %s", path, store_why(&err, r));
 		return exit_code_of(r);

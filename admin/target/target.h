@@ -58,7 +58,7 @@ struct target_ops {
 	int (*sync)(struct target *target, struct reterr *err);
 	/*
 	 * Makes other clients' writes locally durable, as far as possible, and returns the first
-	 * error. Returns 0 if this user lacks the permission. NULL if there are no other clients.
+	 * error. Returns 0 if this user lacks the permission. nullptr if there are no other clients.
 	 */
 	int (*settle)(struct target *target, struct reterr *err);
 
@@ -123,23 +123,23 @@ struct target_ops {
 	int (*publish)(struct target *target, uint64_t expected, const struct engine_root *wanted,
 		       struct engine_root *ret, struct reterr *err);
 
-	/* For target_call(), which supplies the error. May be NULL. */
+	/* For target_call(), which supplies the error. May be nullptr. */
 	int (*call)(struct target *target, struct call *call);
 
 	/*
 	 * Asks the daemon to repair the objects of SEGMENT or, without one, to audit its bucket.
-	 * NULL, -ENOENT, -EROFS or -EACCES if this target cannot upload.
+	 * nullptr, -ENOENT, -EROFS or -EACCES if this target cannot upload.
 	 */
 	int (*note_gaps)(struct target *target, const struct uuid *segment, struct reterr *err);
 
 	int (*status)(struct target *target, bool json, struct buf *ret, struct reterr *err);
 	/* The store's UUID. Any user who can read the mount can get it. */
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
-	/* As store_lineage(). An older daemon leaves RET unchanged. May be NULL. */
+	/* As store_lineage(). An older daemon leaves RET unchanged. May be nullptr. */
 	int (*lineage)(struct target *target, struct lineage *ret, struct reterr *err);
-	/* As cluster_confirm(). May be NULL. */
+	/* As cluster_confirm(). May be nullptr. */
 	int (*confirm)(struct target *target, uint64_t *ret_term);
-	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be NULL. */
+	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be nullptr. */
 	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
 };
 
@@ -175,19 +175,19 @@ bool target_is_outdated(const char *name);
 /* The same. With CLAIM, an unmounted store that is to be written first claims its bucket. */
 MUST_CHECK int target_open_claimed(const char *path, enum target_access access, bool claim,
 				   struct target **ret);
-/* Accepts NULL. Logs a failure. Returns an exit code, which is DONE unless a claimed bucket was not released. */
+/* Accepts nullptr. Logs a failure. Returns an exit code, which is DONE unless a claimed bucket was not released. */
 int target_close(struct target *target);
 /* Closes TARGET, and returns the exit code for the result R. Logs an error as "cannot VERB 'PATH'". */
 int target_end(struct target *target, int r, const char *verb, const struct reterr *err);
 
-/* Locks the store NAME, and runs acquire_locked() or release_locked(). SETTINGS are options, or NULL. */
+/* Locks the store NAME, and runs acquire_locked() or release_locked(). SETTINGS are options, or nullptr. */
 MUST_CHECK int target_change_owner(const char *name, struct settings *settings,
 				   int (*step)(struct store *store, struct reterr *err),
 				   struct reterr *err);
 
 /* An atom as a user gives it: by its pointer, or by its name in atoms/in. */
 struct target_atom {
-	const char *name; /* borrowed; NULL if POINTER is set */
+	const char *name; /* borrowed; nullptr if POINTER is set */
 	struct engine_pointer pointer;
 };
 

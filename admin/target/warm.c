@@ -194,7 +194,7 @@ static enum dir_walk_step list_entry(void *arg, const struct dir_walk_entry *ent
 /* A bind mount of a subdirectory has no views. */
 static void list_path(struct warming *w, const char *path, const struct mountinfo *mount)
 {
-	CLEANUP(fd_close) int views = views_open(mount->mountpoint, NULL);
+	CLEANUP(fd_close) int views = views_open(mount->mountpoint, nullptr);
 
 	w->views.st_dev = mount->device;
 	if (views < 0 ? !mount->partial : fstat(views, &w->views) < 0)
@@ -223,7 +223,7 @@ static bool find_mount(char *const *paths, struct location *ret)
 			return false;
 		}
 	}
-	return ret->mount.mountpoint != NULL;
+	return ret->mount.mountpoint != nullptr;
 }
 
 /* ---- Fetching ---- */
@@ -247,7 +247,7 @@ static void *fetch_jobs(void *arg)
 			atomic_store(&w->given_up, true);
 	}
 	atomic_fetch_sub(&w->running, 1);
-	return NULL;
+	return nullptr;
 }
 
 static void fetch_all(struct warming *w)
@@ -256,7 +256,7 @@ static void fetch_all(struct warming *w)
 	unsigned count = 0;
 
 	atomic_store(&w->running, THREADS);
-	while (count < THREADS && pthread_create(&threads[count], NULL, fetch_jobs, w) == 0)
+	while (count < THREADS && pthread_create(&threads[count], nullptr, fetch_jobs, w) == 0)
 		count++;
 	atomic_fetch_sub(&w->running, THREADS - count);
 	if (count == 0)
@@ -268,7 +268,7 @@ static void fetch_all(struct warming *w)
 	}
 	progress_end();
 	while (count > 0)
-		(void)pthread_join(threads[--count], NULL);
+		(void)pthread_join(threads[--count], nullptr);
 }
 
 /* Logs the first failure of each file that begins a block. */

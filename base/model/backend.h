@@ -37,20 +37,20 @@ struct backend {
 	bool needs_pod_label;    /* Kubernetes gives a workload identity only to a labeled pod */
 };
 
-/* The rows; NULL after the last. */
+/* The rows; nullptr after the last. */
 const struct backend *backend_at(size_t index);
 
-/* These return NULL if no row matches, or if the argument is NULL. URL may be as it was typed. */
+/* These return nullptr if no row matches, or if the argument is nullptr. URL may be as it was typed. */
 const struct backend *backend_of_url(const char *url);
 const struct backend *backend_of_place(const char *place);
 const struct backend *backend_of_service(enum cloud_service service);
 
-/* What follows the prefix, or NULL unless URL is normalized. */
+/* What follows the prefix, or nullptr unless URL is normalized. */
 const char *backend_url_rest(const char *url);
 /* The same, if that is a local path. */
 const char *backend_url_directory(const char *url);
 
-/* All are false if URL has no backend, or is NULL. */
+/* All are false if URL has no backend, or is nullptr. */
 bool backend_uses_network(const char *url);
 bool backend_uses_s3_client(const char *url);
 bool backend_is_directory(const char *url);

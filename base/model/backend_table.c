@@ -53,5 +53,5 @@ static const struct backend rows[] = {
 
 const struct backend *backend_at(size_t index)
 {
-	return index < ARRAY_SIZE(rows) ? &rows[index] : NULL;
+	return index < ARRAY_SIZE(rows) ? &rows[index] : nullptr;
 }

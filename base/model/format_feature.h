@@ -63,7 +63,7 @@ struct format_feature {
 	} cluster;
 };
 
-/* The rows, oldest first; NULL after the last. */
+/* The rows, oldest first; nullptr after the last. */
 const struct format_feature *format_feature_at(size_t index);
 
 uint64_t format_features_known(void);
@@ -74,12 +74,12 @@ uint64_t format_features_marked(void);
 uint64_t format_features_manifest_version(uint64_t features);
 bool format_features_have_manifest_version(uint64_t version);
 
-/* Removes the newest of *FEATURES that has a backup's word, and returns that word; or NULL. */
+/* Removes the newest of *FEATURES that has a backup's word, and returns that word; or nullptr. */
 const char *format_features_take_word(uint64_t *features);
 /* The feature whose word is TEXT, or 0. */
 uint64_t format_feature_of_word(struct slice text);
 
-/* The oldest of FEATURES that a member with PROTOCOL does not know, or NULL. */
+/* The oldest of FEATURES that a member with PROTOCOL does not know, or nullptr. */
 const struct format_feature *format_feature_beyond(uint64_t features, uint64_t protocol);
 
 #endif

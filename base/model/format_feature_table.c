@@ -218,5 +218,5 @@ static const struct format_feature rows[] = {
 
 const struct format_feature *format_feature_at(size_t index)
 {
-	return index < ARRAY_SIZE(rows) ? &rows[index] : NULL;
+	return index < ARRAY_SIZE(rows) ? &rows[index] : nullptr;
 }

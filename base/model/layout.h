@@ -25,7 +25,7 @@ enum layout {
 };
 
 const char *layout_name(enum layout layout);
-/* The INDEXth name that LAYOUT reserves in the top directory; NULL after the last. */
+/* The INDEXth name that LAYOUT reserves in the top directory; nullptr after the last. */
 const char *layout_reserved(enum layout layout, unsigned index);
 /* -EINVAL NAME is no layout. */
 MUST_CHECK int layout_parse(const char *name, enum layout *ret);

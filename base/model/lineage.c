@@ -19,7 +19,7 @@ static const struct lineage_writer *find(const struct lineage *lineage, const st
 	for (size_t i = 0; i < lineage->count; i++)
 		if (uuid_equal(&lineage->writers[i].id, id))
 			return &lineage->writers[i];
-	return NULL;
+	return nullptr;
 }
 
 static void push(struct lineage *lineage, struct lineage_writer writer)
@@ -214,7 +214,7 @@ int lineage_load(const char *store, struct lineage *ret, struct reterr *err)
 	CLEANUP(buf_done) struct buf file = {.max = FILE_SIZE_MAX};
 
 	*ret = (struct lineage){0};
-	int r = io_load(store, LINEAGE_FILE, &file, NULL);
+	int r = io_load(store, LINEAGE_FILE, &file, nullptr);
 	if (r == 0)
 		r = parse_file(buf_slice(&file), ret);
 	if (r == 0 || r == -ENOENT)

@@ -41,7 +41,7 @@ enum remedy_role {
 
 const char *remedy_text(enum remedy remedy, enum remedy_role role);
 
-/* Ends the text of ERR, which may be NULL, with REMEDY, in place of an earlier one. */
+/* Ends the text of ERR, which may be nullptr, with REMEDY, in place of an earlier one. */
 void remedy_set(struct reterr *err, enum remedy remedy, enum remedy_role role);
 
 /* The same for an owner. Returns CODE, as in `return remedy_add(err, reterr_set(err, ...), ...)`. */

@@ -15,7 +15,7 @@ int dir_iter_open(int at, const char *name, struct dir_iter *ret)
 {
 	CLEANUP(fd_close) int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
-	*ret = (struct dir_iter){.fd = -1, .stream = fd < 0 ? NULL : fdopendir(fd)};
+	*ret = (struct dir_iter){.fd = -1, .stream = fd < 0 ? nullptr : fdopendir(fd)};
 	if (!ret->stream)
 		return -errno;
 	ret->fd = fd_take(&fd);

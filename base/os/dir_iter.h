@@ -42,7 +42,7 @@ void dir_iter_close(struct dir_iter *it); /* accepts a zeroed one, or one that f
 bool dir_iter_next(struct dir_iter *it, int *result);
 
 struct dir_walk_entry {
-	const struct dir_walk_entry *parent; /* NULL at the top */
+	const struct dir_walk_entry *parent; /* nullptr at the top */
 	const char *path, *name;
 	struct stat st; /* zeroed if it is unavailable */
 	int error;

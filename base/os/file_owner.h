@@ -17,7 +17,7 @@ struct file_owner {
 
 /* The owner of NAME below AT (or AT_FDCWD). Zero if that is unknown. */
 struct file_owner file_owner_of(int at, const char *name);
-/* The same for NAME in DIRECTORY, which may be NULL. */
+/* The same for NAME in DIRECTORY, which may be nullptr. */
 struct file_owner file_owner_in(const char *directory, const char *name);
 /*
  * The owner for a new PATH with the data of USER: that of the directory that it replaces, or else USER,

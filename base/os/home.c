@@ -10,13 +10,13 @@
 const char *home_expand(const char *path, char room[static PATH_MAX])
 {
 	char user[LOGIN_NAME_MAX], strings[4096];
-	struct passwd entry, *found = NULL;
+	struct passwd entry, *found = nullptr;
 
 	if (path[0] != '~')
 		return path;
 	const char *rest = strchrnul(path, '/');
 	(void)snprintf(user, sizeof(user), "%.*s", (int)(rest - path - 1), path + 1);
-	const char *home = user[0] ? NULL : secure_getenv("HOME");
+	const char *home = user[0] ? nullptr : secure_getenv("HOME");
 	if (user[0])
 		(void)getpwnam_r(user, &entry, strings, sizeof(strings), &found);
 	else if (!home || !home[0])

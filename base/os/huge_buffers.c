@@ -31,7 +31,7 @@ int huge_buffers_new(size_t size, unsigned count, unsigned plain, struct huge_bu
 	buffers->size = size;
 	buffers->count = count;
 	buffers->mapping_size = total + HUGE_PAGE_SIZE;
-	buffers->mapping = mmap(NULL, buffers->mapping_size, PROT_READ | PROT_WRITE,
+	buffers->mapping = mmap(nullptr, buffers->mapping_size, PROT_READ | PROT_WRITE,
 				MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 	if (buffers->mapping == MAP_FAILED) {
 		free(buffers);

@@ -16,10 +16,10 @@ struct huge_buffers;
 /* SIZE is a multiple of 4 KiB. The first PLAIN buffers have no huge pages, so light use stays small. */
 MUST_CHECK int huge_buffers_new(size_t size, unsigned count, unsigned plain,
 				struct huge_buffers **ret);
-void huge_buffers_free(struct huge_buffers *buffers); /* accepts NULL */
-/* The first idle buffer; if there is none, one from the heap. NULL: out of memory. */
+void huge_buffers_free(struct huge_buffers *buffers); /* accepts nullptr */
+/* The first idle buffer; if there is none, one from the heap. nullptr: out of memory. */
 uint8_t *huge_buffers_take(struct huge_buffers *buffers);
-void huge_buffers_give(struct huge_buffers *buffers, uint8_t *buffer); /* accepts NULL */
+void huge_buffers_give(struct huge_buffers *buffers, uint8_t *buffer); /* accepts nullptr */
 /* Returns the memory of idle buffers to the system. */
 void huge_buffers_trim(struct huge_buffers *buffers);
 

@@ -17,7 +17,7 @@ static const struct hierarchy {
 } hierarchies[] = {
 	{"0::", "/sys/fs/cgroup", "memory.max", "memory.high", "memory.current", "active_file ",
 	 "inactive_file "},
-	{":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes", NULL,
+	{":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes", nullptr,
 	 "memory.usage_in_bytes", "total_active_file ", "total_inactive_file "},
 };
 
@@ -26,7 +26,7 @@ static FILE *open_in(const char *dir, const char *name)
 	char path[PATH_MAX];
 	const int length = snprintf(path, sizeof(path), "%s/%s", dir, name);
 
-	return length > 0 && length < PATH_MAX ? fopen(path, "re") : NULL;
+	return length > 0 && length < PATH_MAX ? fopen(path, "re") : nullptr;
 }
 
 /* Returns the number after KEY at the start of a line, or FALLBACK. */

@@ -4,7 +4,7 @@
 
 #include <sys/types.h>
 
-/* It has no input, and no other descriptors. DIRECTORY may be NULL. An ERROR_FD of -1 discards. */
+/* It has no input, and no other descriptors. DIRECTORY may be nullptr. An ERROR_FD of -1 discards. */
 int spawn_detached(char *const argv[], char *const env[], const char *directory, int output_fd,
 		   int error_fd, pid_t *ret);
 /* Makes the kernel kill process GROUP when the peer of the idle socket FD is closed. */

@@ -20,7 +20,7 @@ int host_port_split(const char *text, struct host_port *ret)
 	*ret = (struct host_port){.host = bracketed ? text + 1 : text,
 				  .host_length = bracketed ? length - 2 : length,
 				  .bracketed = bracketed,
-				  .port_text = has_port ? colon + 1 : NULL,
+				  .port_text = has_port ? colon + 1 : nullptr,
 				  .port = (uint16_t)port};
 	return 0;
 }

@@ -11,7 +11,7 @@ struct host_port {
 	const char *host; /* in the text, without brackets */
 	size_t host_length;
 	bool bracketed;
-	const char *port_text; /* the end of the text, at most five digits; NULL without a port */
+	const char *port_text; /* the end of the text, at most five digits; nullptr without a port */
 	uint16_t port;
 };
 

@@ -87,7 +87,7 @@ int json_verbatim(struct json_writer *w, struct slice text, bool key)
 	return end(w, key);
 }
 
-/* The escape of C, NULL if it needs none. SPARE holds it where it is no constant. */
+/* The escape of C, nullptr if it needs none. SPARE holds it where it is no constant. */
 static const char *escape_of(uint8_t c, char spare[static 8])
 {
 	switch (c) {
@@ -107,7 +107,7 @@ static const char *escape_of(uint8_t c, char spare[static 8])
 		return "\\t";
 	default:
 		if (c >= 0x20)
-			return NULL;
+			return nullptr;
 		(void)snprintf(spare, 8, "\\u%04x", c);
 		return spare;
 	}

@@ -46,7 +46,7 @@ int json_verbatim(struct json_writer *w, struct slice text, bool key); /* TEXT i
 int json_string(struct json_writer *w, struct slice utf8, bool key);
 int json_base64(struct json_writer *w, struct slice bytes, bool key); /* RFC 4648, padded */
 
-/* Shorthands for C strings. json_name_*() write a key and its value; a NULL string is null. */
+/* Shorthands for C strings. json_name_*() write a key and its value; a nullptr string is null. */
 int json_text(struct json_writer *w, const char *json);
 int json_key(struct json_writer *w, const char *name);
 int json_name_string(struct json_writer *w, const char *name, const char *value);

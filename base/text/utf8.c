@@ -52,7 +52,7 @@ bool utf8_valid(struct slice text, size_t *ret_at)
 int utf8_append_escaped(struct buf *out, const char *text)
 {
 	const struct slice bytes = {.data = (const uint8_t *)text, .size = strlen(text)};
-	const bool is_utf8 = utf8_valid(bytes, NULL);
+	const bool is_utf8 = utf8_valid(bytes, nullptr);
 	int r = 0;
 
 	for (size_t i = 0; r == 0 && i < bytes.size; i++) {

@@ -8,7 +8,7 @@
 
 #include "base/slice.h"
 
-/* RET_AT (may be NULL) receives the offset of the first invalid sequence, or TEXT's size. */
+/* RET_AT (may be nullptr) receives the offset of the first invalid sequence, or TEXT's size. */
 bool utf8_valid(struct slice text, size_t *ret_at);
 
 struct buf;

@@ -61,7 +61,7 @@ static void *run(void *arg)
 	(void)pthread_setname_np(pthread_self(), worker->name);
 	for (uint64_t pause_ms = worker->first_ms; await(worker, pause_ms, PERIODIC_WOKEN);)
 		pause_ms = worker->job(worker->arg);
-	return NULL;
+	return nullptr;
 }
 
 int periodic_start(const char *name, periodic_job *job, void *arg, uint64_t first_ms,
@@ -81,8 +81,8 @@ int periodic_start(const char *name, periodic_job *job, void *arg, uint64_t firs
 	for (size_t i = 0; i < ARRAY_SIZE(faults); i++)
 		(void)sigdelset(&blocked, faults[i]); /* a blocked fault would bypass its handler */
 	(void)pthread_sigmask(SIG_SETMASK, &blocked, &before);
-	const int r = -pthread_create(&self->thread, NULL, run, self);
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	const int r = -pthread_create(&self->thread, nullptr, run, self);
+	(void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
 	self->joinable = r == 0;
 	if (r < 0)
 		periodic_stop(worker);
@@ -109,7 +109,7 @@ bool periodic_join(struct periodic *worker)
 	if (!worker || !worker->joinable)
 		return false;
 	periodic_cancel(worker);
-	(void)pthread_join(worker->thread, NULL);
+	(void)pthread_join(worker->thread, nullptr);
 	worker->joinable = false;
 	return true;
 }
@@ -122,5 +122,5 @@ void periodic_stop(struct periodic **worker)
 	(void)pthread_cond_destroy(&(*worker)->changed);
 	mutex_done(&(*worker)->lock);
 	free(*worker);
-	*worker = NULL;
+	*worker = nullptr;
 }

@@ -19,14 +19,14 @@ typedef uint64_t periodic_job(void *arg);
 
 /*
  * The first run follows a pause of FIRST_MS. NAME is a literal of at most 15 bytes, which `top -H`
- * shows. *WORKER is set before the job runs, and is NULL after a failure: -ENOMEM; -EAGAIN no thread.
+ * shows. *WORKER is set before the job runs, and is nullptr after a failure: -ENOMEM; -EAGAIN no thread.
  */
 MUST_CHECK int periodic_start(const char *name, periodic_job *job, void *arg, uint64_t first_ms,
 			      struct periodic **worker);
 /* For the job: sleeps, and leaves wakeups pending. False, at once, if the worker is cancelled. */
 bool periodic_sleep(struct periodic *worker, uint64_t wait_ms);
 
-/* The rest accept a NULL worker. Any thread may call the first two, under any lock. */
+/* The rest accept a nullptr worker. Any thread may call the first two, under any lock. */
 
 /* A run begins after this call, without a pause. Wakeups that precede one run are coalesced. */
 void periodic_wake(struct periodic *worker);
@@ -34,7 +34,7 @@ void periodic_wake(struct periodic *worker);
 void periodic_cancel(struct periodic *worker);
 /* Cancels, and waits for the thread. Wakeups remain safe. Returns whether there was a thread. */
 bool periodic_join(struct periodic *worker);
-/* Joins and frees *WORKER, and sets it to NULL. */
+/* Joins and frees *WORKER, and sets it to nullptr. */
 void periodic_stop(struct periodic **worker);
 
 #endif

@@ -11,8 +11,8 @@
 /* The functions run in the observed thread, which may hold locks. They must not block. */
 struct waiting_observer {
 	void (*begin)(void *arg);        /* may be called many times for one operation */
-	bool (*is_abandoned)(void *arg); /* may be NULL */
-	void (*for_disk)(void);          /* may be NULL */
+	bool (*is_abandoned)(void *arg); /* may be nullptr */
+	void (*for_disk)(void);          /* may be nullptr */
 };
 
 /* Replaces the observer of the calling thread. */

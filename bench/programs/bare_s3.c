@@ -33,7 +33,7 @@ static void sha(const void *data, size_t size, char *ret)
 {
 	uint8_t sum[SHA_SIZE];
 
-	(void)EVP_Digest(data, size, sum, NULL, EVP_sha256(), NULL);
+	(void)EVP_Digest(data, size, sum, nullptr, EVP_sha256(), nullptr);
 	hex(sum, ret);
 }
 
@@ -109,7 +109,7 @@ static void set_method(struct bare_connection *c, const char *method)
 	(void)curl_easy_setopt(c->curl, CURLOPT_UPLOAD, put ? 1L : 0L);
 	if (!put)
 		(void)curl_easy_setopt(c->curl, CURLOPT_HTTPGET, 1L);
-	(void)curl_easy_setopt(c->curl, CURLOPT_CUSTOMREQUEST, put ? NULL : method);
+	(void)curl_easy_setopt(c->curl, CURLOPT_CUSTOMREQUEST, put ? nullptr : method);
 	(void)curl_easy_setopt(c->curl, CURLOPT_INFILESIZE_LARGE, (curl_off_t)c->send_size);
 }
 
@@ -117,7 +117,7 @@ static struct curl_slist *make_headers(const struct bare_s3 *s3, const char *met
 				       const char *path, const void *data, size_t size)
 {
 	char payload[HEX_SIZE], date[DATE_SIZE], line[BARE_URL_SIZE];
-	time_t now = time(NULL);
+	time_t now = time(nullptr);
 	struct tm tm;
 
 	(void)gmtime_r(&now, &tm);
@@ -127,7 +127,7 @@ static struct curl_slist *make_headers(const struct bare_s3 *s3, const char *met
 	else
 		memcpy(payload, empty_hash, sizeof(payload));
 
-	struct curl_slist *list = curl_slist_append(NULL, "Expect:");
+	struct curl_slist *list = curl_slist_append(nullptr, "Expect:");
 	(void)snprintf(line, sizeof(line), "x-amz-date: %s", date);
 	list = curl_slist_append(list, line);
 	(void)snprintf(line, sizeof(line), "x-amz-content-sha256: %s", payload);
@@ -185,7 +185,7 @@ int bare_s3_put(struct bare_s3 *s3, unsigned thread, const char *key, const void
 	c->receive = message;
 	c->receive_size = sizeof(message);
 	int r = transfer(s3, thread, "PUT", key, data, size);
-	c->receive = NULL;
+	c->receive = nullptr;
 	return r;
 }
 
@@ -196,8 +196,8 @@ int bare_s3_get(struct bare_s3 *s3, unsigned thread, const char *key, void *data
 
 	c->receive = data;
 	c->receive_size = size;
-	int r = transfer(s3, thread, "GET", key, NULL, 0);
-	c->receive = NULL;
+	int r = transfer(s3, thread, "GET", key, nullptr, 0);
+	c->receive = nullptr;
 	*ret = c->received;
 	return r;
 }
@@ -209,8 +209,8 @@ int bare_s3_delete(struct bare_s3 *s3, unsigned thread, const char *key)
 
 	c->receive = message;
 	c->receive_size = sizeof(message);
-	int r = transfer(s3, thread, "DELETE", key, NULL, 0);
-	c->receive = NULL;
+	int r = transfer(s3, thread, "DELETE", key, nullptr, 0);
+	c->receive = nullptr;
 	return r;
 }
 

@@ -36,7 +36,7 @@ static void sleep_ms(unsigned ms)
 {
 	struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
 
-	(void)nanosleep(&t, NULL);
+	(void)nanosleep(&t, nullptr);
 }
 
 void batch_value(const char *row, const char *side, double value, const char *unit)
@@ -81,7 +81,7 @@ static void *work_in_crew(void *arg)
 		}
 		worker->done++;
 	}
-	return NULL;
+	return nullptr;
 }
 
 static int run_threads(const struct batch_plan *plan, const struct batch_side *side,
@@ -94,12 +94,12 @@ static int run_threads(const struct batch_plan *plan, const struct batch_side *s
 
 	if (side->threads > BATCH_THREADS_MAX)
 		return -EINVAL;
-	int r = pthread_barrier_init(&thread_group.start, NULL, side->threads + 1);
+	int r = pthread_barrier_init(&thread_group.start, nullptr, side->threads + 1);
 	if (r != 0)
 		return -r;
 	for (unsigned i = 0; i < side->threads; i++) {
 		workers[i] = (struct worker){.thread_group = &thread_group, .number = i};
-		r = pthread_create(&threads[i], NULL, work_in_crew, &workers[i]);
+		r = pthread_create(&threads[i], nullptr, work_in_crew, &workers[i]);
 		if (r != 0)
 			return -r; /* the others wait forever; the program ends */
 	}
@@ -109,7 +109,7 @@ static int run_threads(const struct batch_plan *plan, const struct batch_side *s
 		sleep_ms(plan->batch_ms);
 	atomic_store(&thread_group.stop, true);
 	for (unsigned i = 0; i < side->threads; i++) {
-		(void)pthread_join(threads[i], NULL);
+		(void)pthread_join(threads[i], nullptr);
 		done += workers[i].done;
 	}
 	(void)pthread_barrier_destroy(&thread_group.start);

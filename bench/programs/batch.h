@@ -18,12 +18,12 @@ enum { BATCH_THREADS_MAX = 64, BATCH_SIDES_MAX = 8 };
 struct batch_side {
 	const char *name;
 	unsigned threads; /* that call OP in parallel; 0 is 1 */
-	/* Before and after each batch, not timed. May be NULL. */
+	/* Before and after each batch, not timed. May be nullptr. */
 	int (*before)(void *arg);
 	int (*after)(void *arg);
 	/* One operation of thread THREAD; 0 or -errno, which ends the program's run. */
 	int (*op)(void *arg, unsigned thread);
-	/* After the last operation of a batch, timed; NULL if there is nothing to wait for. */
+	/* After the last operation of a batch, timed; nullptr if there is nothing to wait for. */
 	int (*finish)(void *arg);
 	void *arg;
 };

@@ -31,7 +31,7 @@ enum { ATOM_SIZE = 100, CRASH_TAIL = 4096 };
 
 struct committer {
 	struct store store;
-	struct engine_segment *segment; /* a client segment; NULL: atoms in our own */
+	struct engine_segment *segment; /* a client segment; nullptr: atoms in our own */
 	uint8_t data[RAW_WRITE_SIZE];
 };
 
@@ -46,7 +46,7 @@ static int commit_bytes(void *arg, unsigned thread)
 	if (r < 0)
 		return r;
 	struct engine_position until = {.segment = c->segment, .length = offset + sizeof(c->data)};
-	return engine_commit(c->store.engine, &until, 1, NULL);
+	return engine_commit(c->store.engine, &until, 1, nullptr);
 }
 
 static int commit_atom(void *arg, unsigned thread)
@@ -63,7 +63,7 @@ static int commit_atom(void *arg, unsigned thread)
 		.segment = engine_segment_find(c->store.engine, &at.segment),
 		.length = at.offset + ENGINE_FRAME_HEADER_SIZE + sizeof(c->data),
 	};
-	return engine_commit(c->store.engine, &until, 1, NULL);
+	return engine_commit(c->store.engine, &until, 1, nullptr);
 }
 
 static int committer_open(struct committer *c, const char *dir)
@@ -109,7 +109,7 @@ static int measure_commits(const struct options *options, struct committer *c)
 
 static int run_commit(const struct options *options)
 {
-	struct committer c = {.segment = NULL};
+	struct committer c = {.segment = nullptr};
 	int r = committer_open(&c, options->dir);
 
 	if (r == 0)
@@ -139,7 +139,7 @@ static int sync_small(void *arg)
 {
 	struct small *s = arg;
 
-	return engine_sync(s->store.engine, NULL);
+	return engine_sync(s->store.engine, nullptr);
 }
 
 /*
@@ -186,7 +186,7 @@ static int sync_loop(void *arg)
 
 static int run_atoms(const struct options *options)
 {
-	struct small small = {.store = {.engine = NULL}};
+	struct small small = {.store = {.engine = nullptr}};
 	struct raw_append file = {.count = 0};
 	struct loop *loop = calloc(1, sizeof(*loop));
 	struct batch_plan plan = {.row = "atoms",
@@ -240,7 +240,7 @@ NORETURN static void fill_and_wait(const char *dir, const char *name, uint64_t s
 	if (r == 0)
 		r = store_fill(&store, size / (64 << 10), (64 << 10) - ENGINE_FRAME_HEADER_SIZE);
 	if (r == 0)
-		r = engine_sync(store.engine, NULL);
+		r = engine_sync(store.engine, nullptr);
 	if (r == 0)
 		r = store_fill(&store, 1, CRASH_TAIL); /* not yet durable when it dies */
 	(void)!write(ready, &r, sizeof(r));
@@ -264,7 +264,7 @@ static int make_crashed(const char *dir, const char *name, uint64_t size)
 		r = -EIO;
 	(void)close(ends[0]);
 	(void)kill(child, SIGKILL);
-	(void)waitpid(child, NULL, 0);
+	(void)waitpid(child, nullptr, 0);
 	return r;
 }
 

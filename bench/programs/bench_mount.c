@@ -8,7 +8,7 @@
  *   bench_mount publish --ours TOP/space --base DIR    ProtoDB's whole publish sequence
  *   bench_mount publish-pages ...                      the same, reading the root's segment each time
  *   bench_mount write-publish ...                      the same, each with an atom appended before
- *   bench_mount hot --ours TOP/atoms/UUID --base NULL  open + read + close, read, stat of atoms read before
+ *   bench_mount hot --ours TOP/atoms/UUID --base nullptr  open + read + close, read, stat of atoms read before
  *   bench_mount atoms --ours TOP/space --count N --size BYTES
  *                                  appends N atoms to a new segment, fsyncs it and prints its name
  *

@@ -48,7 +48,7 @@ static int path_open(struct path *path, const char *dir, enum disk_path which, c
 	if (!path->block)
 		return -ENOMEM;
 	raw_fill(path->block, DISK_BLOCK_SIZE, 9);
-	int r = disk_posix_open(dir, which, NULL, &path->disk);
+	int r = disk_posix_open(dir, which, nullptr, &path->disk);
 	if (r == 0)
 		r = disk_open(path->disk, name, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &file);
 	if (r < 0)
@@ -65,7 +65,7 @@ static void path_close(struct path *path)
 	disk_close(path->file);
 	disk_free(path->disk);
 	free(path->block);
-	*path = (struct path){.file = NULL};
+	*path = (struct path){.file = nullptr};
 }
 
 static int path_commit(void *arg, unsigned thread)
@@ -95,7 +95,7 @@ static int run_commit(const struct options *options)
 	} kinds[PATHS] = {{"io_uring", DISK_PATH_IO_URING},
 			  {"threads", DISK_PATH_THREADS},
 			  {"buffered", DISK_PATH_BUFFERED}};
-	struct path paths[PATHS] = {{.file = NULL}};
+	struct path paths[PATHS] = {{.file = nullptr}};
 	struct batch_side sides[PATHS + 2];
 	struct raw_limit limit = {.fd = -1};
 	struct raw_append append = {.count = 0};

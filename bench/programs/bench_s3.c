@@ -160,7 +160,7 @@ static int compare(const struct options *options, const char *row, bool get)
 	struct batch_plan plan = {
 		.row = row, .rounds = options->rounds, .ops = each ? each : 1, .warmup = 1};
 	int (*op)(void *arg, unsigned thread) = get ? get_one : put_one;
-	int (*after)(void *arg) = get ? NULL : remove_batch;
+	int (*after)(void *arg) = get ? nullptr : remove_batch;
 	const struct batch_side sides[] = {
 		{.name = "client",
 		 .threads = options->threads,
@@ -227,7 +227,7 @@ static void sleep_until(double when)
 		return;
 	struct timespec t = {.tv_sec = (time_t)left,
 			     .tv_nsec = (long)((left - (double)(time_t)left) * 1e9)};
-	(void)nanosleep(&t, NULL);
+	(void)nanosleep(&t, nullptr);
 }
 
 /* Time in which this program was stopped is not made up for. */
@@ -339,7 +339,7 @@ static int fetch_one(void *arg, unsigned thread)
 static int load_keys(struct load *l, const char *path)
 {
 	char line[LINE_SIZE];
-	FILE *file = path ? fopen(path, "re") : NULL;
+	FILE *file = path ? fopen(path, "re") : nullptr;
 	int r = 0;
 
 	if (!file)

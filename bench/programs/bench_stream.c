@@ -1,9 +1,9 @@
 /*
  * bench_stream: large sequential transfers through a mount, in calls of 1 MiB.
  *
- *   bench_stream write --ours TOP/space/UUID --base NULL/0 --dir DIR    write; the mount, the null file
+ *   bench_stream write --ours TOP/space/UUID --base nullptr/0 --dir DIR    write; the mount, the null file
  *                                system, and O_DIRECT to a new file in DIR
- *   bench_stream read --ours TOP/wal/UUID --base NULL/0 --dir DIR --store STORE   cold read of the same
+ *   bench_stream read --ours TOP/wal/UUID --base nullptr/0 --dir DIR --store STORE   cold read of the same
  *   bench_stream through --ours TOP/space/UUID --size BYTES      write them and read them again
  *
  * TOP is the directory .protofs of a mount.

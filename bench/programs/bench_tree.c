@@ -49,7 +49,7 @@ static int fill(struct tree *tree, uint64_t count)
 int main(int argc, char **argv)
 {
 	const struct tree_options options = {.uid = getuid(), .gid = getgid()};
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 	struct store store;
 
 	if (argc != 3) {
@@ -58,10 +58,10 @@ int main(int argc, char **argv)
 	}
 	if (store_open(&store, argv[1]) < 0)
 		return 1;
-	int r = tree_open(store.engine, &options, NULL, &tree);
+	int r = tree_open(store.engine, &options, nullptr, &tree);
 	if (r == 0)
-		r = fill(tree, strtoull(argv[2], NULL, 10));
-	int closed = tree_close(tree, NULL);
+		r = fill(tree, strtoull(argv[2], nullptr, 10));
+	int closed = tree_close(tree, nullptr);
 	if (r < 0 || closed < 0)
 		(void)fprintf(stderr, "bench_tree: %s\n", strerror(-(r < 0 ? r : closed)));
 	return store_close(&store) < 0 || r < 0 || closed < 0;

@@ -51,7 +51,7 @@ union chunk {
 	union chunk *next_free;
 };
 
-static union chunk *chunks[CHUNKS]; /* NULL: zeros */
+static union chunk *chunks[CHUNKS]; /* nullptr: zeros */
 static union chunk *free_chunks;    /* kept, because new memory is slow on a virtual machine */
 static union chunk zeros;
 
@@ -75,7 +75,7 @@ static union chunk *chunk_new(void)
 {
 	union chunk *chunk = free_chunks ? free_chunks : malloc(sizeof(*chunk));
 
-	invariant(chunk != NULL);
+	invariant(chunk != nullptr);
 	if (free_chunks)
 		free_chunks = free_chunks->next_free;
 	return memset(chunk, 0, sizeof(*chunk));
@@ -88,7 +88,7 @@ static void store_piece(union chunk **chunk, size_t offset, struct slice piece)
 	if (*chunk && is_zero && piece.size == CHUNK_SIZE) {
 		(*chunk)->next_free = free_chunks;
 		free_chunks = *chunk;
-		*chunk = NULL;
+		*chunk = nullptr;
 	}
 	if (!*chunk && !is_zero)
 		*chunk = chunk_new();
@@ -215,7 +215,7 @@ static void on_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, 
 	(void)id;
 	(void)mode;
 	(void)info;
-	store(NULL, (uint64_t)offset, (uint64_t)size);
+	store(nullptr, (uint64_t)offset, (uint64_t)size);
 	(void)fuse_reply_err(req, 0);
 }
 
@@ -232,7 +232,7 @@ static int serve(struct fuse_session *session)
 	int r = 1;
 
 	while (r > 0 || r == -EINTR) {
-		if (ppoll(&device, 1, &(struct timespec){.tv_nsec = answer_due()}, NULL) <= 0)
+		if (ppoll(&device, 1, &(struct timespec){.tv_nsec = answer_due()}, nullptr) <= 0)
 			continue;
 		r = fuse_session_receive_buf(session, &buf);
 		if (r > 0)
@@ -261,7 +261,7 @@ int main(int argc, char **argv)
 	(void)signal(SIGUSR2, on_signal);
 	(void)signal(SIGINT, SIG_IGN); /* the filesystem above must be unmounted first */
 	(void)prctl(PR_SET_TIMERSLACK, 1);
-	struct fuse_session *session = fuse_session_new(&args, &ops, sizeof(ops), NULL);
+	struct fuse_session *session = fuse_session_new(&args, &ops, sizeof(ops), nullptr);
 	fuse_opt_free_args(&args);
 	if (!session)
 		return 1;

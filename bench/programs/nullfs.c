@@ -267,31 +267,31 @@ static const struct fuse_lowlevel_ops operations = {
 static int parse(int argc, char **argv, struct nullfs *fs)
 {
 	static const struct option options[] = {
-		{"files", required_argument, NULL, 'n'},
-		{"size", required_argument, NULL, 's'},
-		{"direct", no_argument, NULL, 'd'},
-		{"timeout", required_argument, NULL, 't'},
-		{"threads", required_argument, NULL, 'j'},
-		{NULL, 0, NULL, 0},
+		{"files", required_argument, nullptr, 'n'},
+		{"size", required_argument, nullptr, 's'},
+		{"direct", no_argument, nullptr, 'd'},
+		{"timeout", required_argument, nullptr, 't'},
+		{"threads", required_argument, nullptr, 'j'},
+		{nullptr, 0, nullptr, 0},
 	};
 	int c;
 
-	while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
+	while ((c = getopt_long(argc, argv, "", options, nullptr)) != -1) {
 		switch (c) {
 		case 'n':
-			fs->files = strtoull(optarg, NULL, 10);
+			fs->files = strtoull(optarg, nullptr, 10);
 			break;
 		case 's':
-			fs->size = strtoull(optarg, NULL, 10);
+			fs->size = strtoull(optarg, nullptr, 10);
 			break;
 		case 'd':
 			fs->direct = true;
 			break;
 		case 't':
-			fs->timeout = strtod(optarg, NULL);
+			fs->timeout = strtod(optarg, nullptr);
 			break;
 		case 'j':
-			fs->threads = (unsigned)strtoul(optarg, NULL, 10);
+			fs->threads = (unsigned)strtoul(optarg, nullptr, 10);
 			break;
 		default:
 			return -EINVAL;
@@ -322,8 +322,9 @@ static int serve(struct fuse_session *session, const char *mountpoint, unsigned 
 int main(int argc, char **argv)
 {
 	struct nullfs fs = {.files = 1, .size = 4096, .threads = 2};
-	char *fuse_argv[] = {
-		argv[0], "-osubtype=nullfs,fsname=nullfs,default_permissions,nosuid,nodev", NULL};
+	char *fuse_argv[] = {argv[0],
+			     "-osubtype=nullfs,fsname=nullfs,default_permissions,nosuid,nodev",
+			     nullptr};
 	struct fuse_args args = FUSE_ARGS_INIT(2, fuse_argv);
 
 	if (parse(argc, argv, &fs) < 0) {

@@ -85,24 +85,24 @@ static int take(struct options *options, int c, const char *text)
 static int parse(int argc, char **argv, struct options *ret)
 {
 	static const struct option known[] = {
-		{"dir", required_argument, NULL, 'd'},
-		{"mount", required_argument, NULL, 'm'},
-		{"null", required_argument, NULL, 'z'},
-		{"store", required_argument, NULL, 'S'},
-		{"ours", required_argument, NULL, 'o'},
-		{"base", required_argument, NULL, 'e'},
-		{"rounds", required_argument, NULL, 'r'},
-		{"batch-ms", required_argument, NULL, 'b'},
-		{"threads", required_argument, NULL, 'j'},
-		{"count", required_argument, NULL, 'n'},
-		{"size", required_argument, NULL, 's'},
-		{"bucket", required_argument, NULL, 'B'},
-		{"rate", required_argument, NULL, 'R'},
-		{NULL, 0, NULL, 0},
+		{"dir", required_argument, nullptr, 'd'},
+		{"mount", required_argument, nullptr, 'm'},
+		{"null", required_argument, nullptr, 'z'},
+		{"store", required_argument, nullptr, 'S'},
+		{"ours", required_argument, nullptr, 'o'},
+		{"base", required_argument, nullptr, 'e'},
+		{"rounds", required_argument, nullptr, 'r'},
+		{"batch-ms", required_argument, nullptr, 'b'},
+		{"threads", required_argument, nullptr, 'j'},
+		{"count", required_argument, nullptr, 'n'},
+		{"size", required_argument, nullptr, 's'},
+		{"bucket", required_argument, nullptr, 'B'},
+		{"rate", required_argument, nullptr, 'R'},
+		{nullptr, 0, nullptr, 0},
 	};
 	int c;
 
-	while ((c = getopt_long(argc, argv, "", known, NULL)) != -1) {
+	while ((c = getopt_long(argc, argv, "", known, nullptr)) != -1) {
 		if (take(ret, c, optarg) < 0)
 			return -EINVAL;
 	}

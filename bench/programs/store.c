@@ -23,11 +23,11 @@ int store_open(struct store *store, const char *path)
 {
 	struct reterr err = {.code = 0};
 
-	*store = (struct store){.engine = NULL};
+	*store = (struct store){.engine = nullptr};
 	int r = disk_posix_open(path, DISK_PATH_AUTO, &err, &store->disk);
 	if (r < 0)
 		return failed("open disk", path, r, &err);
-	r = engine_open(store->disk, NULL, &err, &store->engine);
+	r = engine_open(store->disk, nullptr, &err, &store->engine);
 	return r < 0 ? failed("open", path, r, &err) : 0;
 }
 
@@ -36,17 +36,17 @@ int store_make(struct store *store, const char *dir, const char *name)
 	struct reterr err = {.code = 0};
 	char path[512];
 
-	*store = (struct store){.engine = NULL};
+	*store = (struct store){.engine = nullptr};
 	(void)snprintf(path, sizeof(path), "%s/%s", dir, name);
 	if (mkdir(path, 0755) < 0 && errno != EEXIST)
 		return -errno;
 	int r = disk_posix_open(path, DISK_PATH_AUTO, &err, &store->disk);
 	if (r < 0)
 		return failed("open disk", path, r, &err);
-	r = engine_format(store->disk, NULL, &err);
+	r = engine_format(store->disk, nullptr, &err);
 	if (r < 0)
 		return failed("format", path, r, &err);
-	r = engine_open(store->disk, NULL, &err, &store->engine);
+	r = engine_open(store->disk, nullptr, &err, &store->engine);
 	return r < 0 ? failed("open", path, r, &err) : 0;
 }
 
@@ -56,7 +56,7 @@ int store_close(struct store *store)
 	int r = engine_close(store->engine, &err);
 
 	disk_free(store->disk);
-	*store = (struct store){.engine = NULL};
+	*store = (struct store){.engine = nullptr};
 	return r < 0 ? failed("close", "store", r, &err) : 0;
 }
 

@@ -24,7 +24,7 @@ enum attach_role {
 
 struct attach_store {
 	enum attach_role role;
-	const char *path; /* for messages; may be NULL */
+	const char *path; /* for messages; may be nullptr */
 	struct uuid uuid;
 	struct uuid cluster; /* zero: none */
 	uint64_t term;

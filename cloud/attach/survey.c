@@ -86,7 +86,7 @@ static int survey_newest(struct block_store *remote, const struct attach_store *
 		ret->has_remains = attach_has_remains(remote);
 	if (r < 0 || n == 0)
 		return r;
-	r = manifest_get(remote, n, &ret->detail, &newest, &hash, NULL);
+	r = manifest_get(remote, n, &ret->detail, &newest, &hash, nullptr);
 	if (r < 0)
 		return r == -ENOENT ? -EAGAIN : r;
 	attach_survey_from(remote, store, &newest, &hash, ret);
@@ -118,7 +118,7 @@ int attach_identify(struct block_store *remote, const struct attach_store *store
 		return r;
 	r = manifest_find_newest(remote, &bucket.detail, &n);
 	if (r == 0)
-		r = manifest_get_until(remote, n, &bucket.detail, &valid, &hash, NULL);
+		r = manifest_get_until(remote, n, &bucket.detail, &valid, &hash, nullptr);
 	if (r == -ENOENT)
 		return n > 0 && refusals & REFUSE_UNIDENTIFIED ? attach_explain_unidentified(err)
 							       : 0;

@@ -138,7 +138,7 @@ char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
 
 int block_check_key(const char *key, struct reterr *err)
 {
-	if (block_key_parse(key, NULL) == 0)
+	if (block_key_parse(key, nullptr) == 0)
 		return 0;
 	return reterr_set(err, -EINVAL, "invalid block key \"%.100s\"", key);
 }

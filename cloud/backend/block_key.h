@@ -48,7 +48,7 @@ struct block_key {
 	uint64_t from, to;
 };
 
-/* -EINVAL unless TEXT is a key in its only spelling. RET may be NULL. */
+/* -EINVAL unless TEXT is a key in its only spelling. RET may be nullptr. */
 MUST_CHECK int block_key_parse(const char *text, struct block_key *ret);
 
 /*

@@ -29,7 +29,7 @@ struct block_object {
 /* A negative return ends the listing with that value. */
 typedef int block_list_fn(void *arg, const struct block_object *object);
 
-/* The blocks and deltas of SEGMENT, or of all segments if it is NULL, whose keys are greater than AFTER. */
+/* The blocks and deltas of SEGMENT, or of all segments if it is nullptr, whose keys are greater than AFTER. */
 MUST_CHECK int block_list_segment(struct block_store *store, const struct uuid *segment,
 				  const char *after, block_list_fn *fn, void *arg,
 				  struct reterr *err);

@@ -32,23 +32,23 @@ static void *run(void *arg)
 	struct call *call = arg;
 
 	call->r = call->fn(call->arg, call->index, &call->err);
-	return NULL;
+	return nullptr;
 }
 
 int block_wave(size_t count, block_wave_fn *fn, void *arg, struct reterr *err)
 {
 	struct call calls[BLOCK_WAVE_MAX];
-	const struct call *failed = NULL;
+	const struct call *failed = nullptr;
 
 	invariant(count <= BLOCK_WAVE_MAX);
 	for (size_t i = 0; i < count; i++) {
 		struct call *call = &calls[i];
 		*call = (struct call){.fn = fn, .arg = arg, .index = i};
-		call->has_thread = i > 0 && pthread_create(&call->thread, NULL, run, call) == 0;
+		call->has_thread = i > 0 && pthread_create(&call->thread, nullptr, run, call) == 0;
 	}
 	for (size_t i = 0; i < count; i++) {
 		if (calls[i].has_thread)
-			(void)pthread_join(calls[i].thread, NULL);
+			(void)pthread_join(calls[i].thread, nullptr);
 		else
 			(void)run(&calls[i]);
 		if (!failed && calls[i].r < 0)

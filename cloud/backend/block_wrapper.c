@@ -116,7 +116,7 @@ static int wrapper_get_chunks(struct block_store *base, const char *key, void *d
 static int wrapper_get_range(struct block_store *base, const char *key, void *data, size_t size,
 			     uint64_t offset, size_t *ret, struct reterr *err)
 {
-	return wrapper_get_chunks(base, key, data, size, offset, ret, NULL, err);
+	return wrapper_get_chunks(base, key, data, size, offset, ret, nullptr, err);
 }
 
 static int wrapper_head(struct block_store *base, const char *key, struct block_head *ret,
@@ -254,5 +254,5 @@ struct block_wrapper *block_wrapper_find(struct block_store *store,
 	for (; store->ops == &wrapper_ops; store = wrapper_of(store)->below)
 		if (wrapper_of(store)->ops == ops)
 			return wrapper_of(store);
-	return NULL;
+	return nullptr;
 }

@@ -65,11 +65,11 @@ struct block_wrapper {
 	struct block_store *below;
 };
 
-/* Returns a zeroed struct of SIZE bytes that begins with a wrapper, which owns BELOW. Without memory: NULL, and BELOW is freed. */
+/* Returns a zeroed struct of SIZE bytes that begins with a wrapper, which owns BELOW. Without memory: nullptr, and BELOW is freed. */
 void *block_wrapper_new(size_t size, const struct block_wrapper_ops *ops,
 			struct block_store *below);
 
-/* The wrapper with OPS among those at the top of the stack STORE, or NULL. */
+/* The wrapper with OPS among those at the top of the stack STORE, or nullptr. */
 struct block_wrapper *block_wrapper_find(struct block_store *store,
 					 const struct block_wrapper_ops *ops);
 

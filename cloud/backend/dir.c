@@ -149,14 +149,14 @@ int block_dir_enter(int parent_fd, const char *name)
 	return fd < 0 ? -errno : fd;
 }
 
-/* Creates missing directories unless CREATE is NULL. */
+/* Creates missing directories unless CREATE is nullptr. */
 static int way_open(const struct dir_store *store, const char *key, const struct rights *create,
 		    struct way *ret)
 {
 	*ret = (struct way){.fds = {store->dir_fd}, .count = 1};
 	ret->name = key;
 	const char *slash;
-	while ((slash = strchr(ret->name, '/')) != NULL) {
+	while ((slash = strchr(ret->name, '/')) != nullptr) {
 		char name[BLOCK_KEY_MAX + 1];
 		int parent = ret->fds[ret->count - 1];
 		invariant(ret->count < BLOCK_KEY_DEPTH_MAX);
@@ -377,7 +377,7 @@ static int open_block(struct dir_store *store, const char *key, int *ret_fd, str
 	if (r < 0)
 		return r;
 	CLEANUP(way_done) struct way way;
-	r = way_open(store, key, NULL, &way);
+	r = way_open(store, key, nullptr, &way);
 	if (r < 0)
 		return fail(store, err, r, "open", key);
 
@@ -416,13 +416,13 @@ static int dir_get_chunks(struct block_store *base, const char *key, void *data,
 static int dir_get_range(struct block_store *base, const char *key, void *data, size_t size,
 			 uint64_t offset, size_t *ret, struct reterr *err)
 {
-	return dir_get_chunks(base, key, data, size, offset, ret, NULL, err);
+	return dir_get_chunks(base, key, data, size, offset, ret, nullptr, err);
 }
 
 static int hash_file(int fd, struct hash *ret)
 {
 	uint8_t *chunk = malloc(CHUNK_SIZE);
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 	int r = chunk ? hash_stream_new(&stream) : -ENOMEM;
 	size_t got = 0;
 	for (uint64_t at = 0; r == 0; at += got) {
@@ -515,11 +515,11 @@ static void remove_empty(const struct way *way, const char *key)
 static int delete_siblings(struct dir_store *store, const char *const *keys, size_t count,
 			   struct reterr *err)
 {
-	int r = block_dir_admit(store, NULL, err);
+	int r = block_dir_admit(store, nullptr, err);
 	if (r < 0)
 		return r;
 	CLEANUP(way_done) struct way way;
-	r = way_open(store, keys[0], NULL, &way);
+	r = way_open(store, keys[0], nullptr, &way);
 	if (r < 0)
 		return r == -ENOENT ? 0 : fail(store, err, r, "delete", keys[0]);
 	const int parent = way.fds[way.count - 1];
@@ -565,7 +565,7 @@ static int dir_delete(struct block_store *base, const char *key, struct reterr *
 static int dir_check_write(struct block_store *base, struct reterr *err)
 {
 	struct dir_store *store = block_dir_of(base);
-	int r = block_dir_admit(store, NULL, err);
+	int r = block_dir_admit(store, nullptr, err);
 	if (r == 0 && faccessat(store->dir_fd, ".", W_OK, AT_EACCESS) < 0)
 		r = fail(store, err, -errno, "write to", store->path);
 	return r;
@@ -634,7 +634,7 @@ static void remove_leftovers(int dir_fd)
 
 static bool supports_xattrs(int fd)
 {
-	return fd >= 0 && (fgetxattr(fd, XATTR_HASH, NULL, 0) >= 0 || errno == ENODATA);
+	return fd >= 0 && (fgetxattr(fd, XATTR_HASH, nullptr, 0) >= 0 || errno == ENODATA);
 }
 
 /* False once the directory was renamed, deleted or hidden by a mount, or its filesystem has died. */

@@ -91,10 +91,10 @@ static int emit(const struct listing *l, int fd, const char *path, const char *n
 	char key[BLOCK_KEY_MAX + 1];
 	struct stat st;
 	int length = snprintf(key, sizeof(key), "%s%s", path, name);
-	if (length < 0 || (size_t)length >= sizeof(key) || block_key_parse(key, NULL) < 0 ||
+	if (length < 0 || (size_t)length >= sizeof(key) || block_key_parse(key, nullptr) < 0 ||
 	    strncmp(key, l->prefix, strlen(l->prefix)) != 0 || strcmp(key, l->after) <= 0)
 		return 0;
-	int r = block_dir_admit(l->store, NULL, NULL);
+	int r = block_dir_admit(l->store, nullptr, nullptr);
 	if (r < 0)
 		return r;
 	if (fstatat(fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
@@ -162,7 +162,7 @@ int block_dir_list(struct block_store *base, const char *prefix, const char *aft
 	struct dir_store *store = block_dir_of(base);
 	const struct listing l = {
 		.store = store, .prefix = prefix, .after = after, .fn = fn, .arg = arg};
-	int r = block_dir_admit(store, NULL, err);
+	int r = block_dir_admit(store, nullptr, err);
 	if (r < 0)
 		return r;
 	int fd = store->dir_fd;
@@ -198,7 +198,7 @@ int block_dir_has_foreign(struct block_store *base, struct reterr *err)
 	CLEANUP(dir_iter_close) struct dir_iter it = {0};
 	struct dir_store *store = block_dir_of(base);
 
-	int r = block_dir_admit(store, NULL, err);
+	int r = block_dir_admit(store, nullptr, err);
 	if (r < 0)
 		return r;
 	r = dir_iter_open(store->dir_fd, ".", &it);

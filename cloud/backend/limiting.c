@@ -16,7 +16,7 @@ enum rank { RANK_BULK, RANK_URGENT, RANK_SMALL };
 
 struct turn {
 	struct turn *next;
-	const atomic_bool *urgent; /* NULL: always */
+	const atomic_bool *urgent; /* nullptr: always */
 	uint64_t size;
 	bool granted;
 };

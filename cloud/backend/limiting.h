@@ -14,7 +14,7 @@ enum {
 MUST_CHECK int limiting_new(struct block_store *below, uint64_t rate, struct block_store **ret);
 /* STORE is a stack that has this wrapper. */
 void limiting_set_rate(struct block_store *store, uint64_t rate);
-/* The calling thread's downloads let all others go first, until *URGENT is set. NULL ends that. */
+/* The calling thread's downloads let all others go first, until *URGENT is set. nullptr ends that. */
 void limiting_yield(const atomic_bool *urgent);
 
 #endif

@@ -66,7 +66,7 @@ static void remember(struct block_memo *memo, const struct block_call *call)
 	mutex_lock(&memo->lock);
 	if (memo->size + size > MEMO_SIZE_MAX)
 		forget(memo);
-	struct object *object = find(memo, call->key) ? NULL : malloc(sizeof(*object) + size);
+	struct object *object = find(memo, call->key) ? nullptr : malloc(sizeof(*object) + size);
 	if (object) {
 		*object = (struct object){.next = memo->objects, .head = *call->ret_head};
 		memcpy(object->key, call->key, length + 1);

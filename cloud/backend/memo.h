@@ -10,7 +10,7 @@
 struct block_memo;
 
 MUST_CHECK int block_memo_new(struct block_memo **ret);
-void block_memo_free(struct block_memo *memo); /* accepts NULL */
+void block_memo_free(struct block_memo *memo); /* accepts nullptr */
 
 /* Wraps BELOW, which it owns even after an error. Borrows MEMO. */
 MUST_CHECK int block_memo_wrap(struct block_memo *memo, struct block_store *below,

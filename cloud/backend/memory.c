@@ -55,12 +55,12 @@ static size_t lower_bound(const struct memory_store *store, const char *key)
 				 compare_to_key);
 }
 
-/* NULL if there is none. The lock is held. */
+/* nullptr if there is none. The lock is held. */
 static struct entry *find(struct memory_store *store, const char *key)
 {
 	size_t i = lower_bound(store, key);
 	return i < store->count && strcmp(store->entries[i].key, key) == 0 ? &store->entries[i]
-									   : NULL;
+									   : nullptr;
 }
 
 /* Whether a call may begin. */
@@ -254,7 +254,7 @@ static int memory_list(struct block_store *base, const char *prefix, const char 
 	char keys[2][BLOCK_KEY_MAX + 1];
 	unsigned current = 0;
 	uint64_t size;
-	int r = admit(store, NULL, err);
+	int r = admit(store, nullptr, err);
 	if (r < 0)
 		return r;
 
@@ -267,7 +267,7 @@ static int memory_list(struct block_store *base, const char *prefix, const char 
 			return 0;
 		r = fn(arg, key, size);
 		if (r == 0)
-			r = admit(store, NULL, err);
+			r = admit(store, nullptr, err);
 		if (r < 0)
 			return r;
 		from = key;

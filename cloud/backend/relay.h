@@ -78,7 +78,7 @@ MUST_CHECK int relay_refuse(const struct reterr *error, struct buf *out);
 MUST_CHECK int relay_probe(const char *ctl, bool *ret_encoded);
 
 /*
- * A read-only backend, which borrows CTL. FLAGS are those of all its requests. OWN, which may be NULL,
+ * A read-only backend, which borrows CTL. FLAGS are those of all its requests. OWN, which may be nullptr,
  * is the same bucket with this process's credentials. It is used if those of the daemon are denied,
  * and is owned even after an error.
  */

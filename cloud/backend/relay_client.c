@@ -218,7 +218,7 @@ int relay_probe(const char *ctl, bool *ret_encoded)
 {
 	struct relay_reply reply = {0};
 
-	const int r = greet(ctl, RELAY_DECODED, &reply, NULL);
+	const int r = greet(ctl, RELAY_DECODED, &reply, nullptr);
 	if (r == 0)
 		*ret_encoded = reply.encoded;
 	return r;
@@ -249,7 +249,7 @@ int relay_open(const char *ctl, unsigned flags, struct block_store *own, struct 
 	relay->ctl = ctl;
 	relay->flags = flags;
 	relay->opened = opened;
-	relay->has_own = own != NULL;
+	relay->has_own = own != nullptr;
 	*ret = &relay->wrapper.base;
 	return 0;
 }

@@ -51,7 +51,7 @@ static int survey_newest(struct destroy *destroy, struct block_store *remote, st
 	if (r < 0)
 		return r;
 	*bucket = (struct attach_bucket){.content = ATTACH_UNREADABLE};
-	r = manifest_get(remote, destroy->n, &bucket->detail, &newest, &bucket->hash, NULL);
+	r = manifest_get(remote, destroy->n, &bucket->detail, &newest, &bucket->hash, nullptr);
 	if (r == -EBADMSG || r == -ENOKEY || r == -ERR_WRONG_ENCODING)
 		return 0;
 	if (r < 0)

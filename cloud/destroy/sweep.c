@@ -114,7 +114,7 @@ static int check_tombstone(const struct destroy *destroy, struct block_store *st
 	CLEANUP(manifest_done) struct manifest found = {0};
 	struct hash hash;
 
-	int r = manifest_get(stored, destroy->n, err, &found, &hash, NULL);
+	int r = manifest_get(stored, destroy->n, err, &found, &hash, nullptr);
 	if (r == -ENOENT || (r == 0 && !hash_equal(&hash, &destroy->bucket.hash)))
 		return reterr_set(err, -ESTALE, "another process has removed %s",
 				  block_key_of_manifest(destroy->n, key));

@@ -26,7 +26,7 @@ struct cipher {
 static int derive(const uint8_t *master, const char *label, struct slice context, uint8_t *out,
 		  size_t size)
 {
-	EVP_PKEY_CTX *kdf = EVP_PKEY_CTX_new_id(EVP_PKEY_HKDF, NULL);
+	EVP_PKEY_CTX *kdf = EVP_PKEY_CTX_new_id(EVP_PKEY_HKDF, nullptr);
 	uint8_t info[32 + CIPHER_CONTEXT_MAX];
 	const size_t length = strlen(label);
 
@@ -68,8 +68,8 @@ int cipher_new(const uint8_t *master, struct cipher **ret)
 	cipher->master = master;
 	if (master) {
 		cipher->gcm = EVP_CIPHER_CTX_new();
-		if (!cipher->gcm ||
-		    EVP_CipherInit_ex(cipher->gcm, EVP_aes_256_gcm(), NULL, NULL, NULL, 1) != 1) {
+		if (!cipher->gcm || EVP_CipherInit_ex(cipher->gcm, EVP_aes_256_gcm(), nullptr,
+						      nullptr, nullptr, 1) != 1) {
 			cipher_free(cipher);
 			return crypto_error();
 		}
@@ -114,7 +114,7 @@ int cipher_begin(struct cipher *cipher, struct slice prefix, const char *name)
 		return 0;
 	}
 	int r = derive(cipher->master, "protofs 3 object", context, key, sizeof(key));
-	if (r == 0 && EVP_CipherInit_ex(cipher->gcm, NULL, NULL, key, NULL, -1) != 1)
+	if (r == 0 && EVP_CipherInit_ex(cipher->gcm, nullptr, nullptr, key, nullptr, -1) != 1)
 		r = crypto_error();
 	OPENSSL_cleanse(key, sizeof(key));
 	return r;
@@ -141,7 +141,7 @@ static bool run_gcm(struct cipher *cipher, uint32_t part, bool encrypt, struct s
 	int written;
 
 	store_le32(nonce, part);
-	return EVP_CipherInit_ex(cipher->gcm, NULL, NULL, NULL, nonce, encrypt) == 1 &&
+	return EVP_CipherInit_ex(cipher->gcm, nullptr, nullptr, nullptr, nonce, encrypt) == 1 &&
 	       (in.size == 0 ||
 		EVP_CipherUpdate(cipher->gcm, out, &written, in.data, (int)in.size) == 1);
 }

@@ -15,7 +15,7 @@ enum { CIPHER_SALT_SIZE = 32, CIPHER_TAG_SIZE = 16, CIPHER_CONTEXT_MAX = 256 };
 
 struct cipher;
 
-/* MASTER is borrowed; NULL: checksums only. */
+/* MASTER is borrowed; nullptr: checksums only. */
 MUST_CHECK int cipher_new(const uint8_t *master, struct cipher **ret);
 void cipher_free(struct cipher *cipher);
 

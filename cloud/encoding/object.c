@@ -72,7 +72,7 @@ int object_coder_new(const struct codec_options *options, struct object_coder **
 	coder->decompressor = ZSTD_createDCtx();
 	int r = coder->compressor && coder->decompressor ? 0 : -ENOMEM;
 	if (r == 0)
-		r = cipher_new(options->encrypt ? options->key : NULL, &coder->cipher);
+		r = cipher_new(options->encrypt ? options->key : nullptr, &coder->cipher);
 	if (r == 0 && options->encrypt)
 		r = codec_key_id(options->key, coder->key_id);
 	if (r < 0) {
@@ -345,7 +345,7 @@ static int check_format(const struct codec_options *options, const uint8_t *key_
 	const bool compressed = found->kind == CODEC_COMPRESSED;
 
 	if (found->kind == CODEC_ENCRYPTED && !options->encrypt)
-		return refuse_key(name, found->key_id, NULL, err);
+		return refuse_key(name, found->key_id, nullptr, err);
 	if (found->kind == CODEC_ENCRYPTED)
 		return memcmp(found->key_id, key_id, CODEC_KEY_ID_SIZE) == 0
 			       ? 0

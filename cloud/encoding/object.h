@@ -41,7 +41,7 @@ void object_coder_free(struct object_coder *coder);
 size_t object_bound(size_t size);
 
 /*
- * Writes object NAME to OUT, which has room for object_bound(). SALT is NULL except in test
+ * Writes object NAME to OUT, which has room for object_bound(). SALT is nullptr except in test
  * vectors. -ENOMEM; -EIO.
  */
 MUST_CHECK int object_encode(struct object_coder *coder, const char *name, struct slice plain,

@@ -96,7 +96,7 @@ static bool workspace_reserve(struct workspace *work, size_t size)
 		work->buffer = malloc(size);
 		work->capacity = work->buffer ? size : 0;
 	}
-	return work->buffer != NULL;
+	return work->buffer != nullptr;
 }
 
 /* ---- Headers ---- */
@@ -222,7 +222,7 @@ int codec_probe_compression(struct block_store *store, const struct codec_option
 		r = block_store_get_range(store, oldest.keys[i], bytes, sizeof(bytes), 0,
 					  &start.size, err);
 		if (r == 0)
-			r = object_open(coder, oldest.keys[i], start, NULL, &header) == 0 &&
+			r = object_open(coder, oldest.keys[i], start, nullptr, &header) == 0 &&
 			    is_compressed(&header);
 		else if (r == -ENOENT)
 			r = 0;
@@ -276,7 +276,7 @@ static int encode(struct codec_store *store, struct workspace *work, const struc
 		return r;
 	if (!workspace_reserve(work, object_bound(call->size)))
 		return cannot_code(-ENOMEM, call->key, err);
-	r = object_encode(work->coder, call->key, plain, call->first_frame, NULL, work->buffer,
+	r = object_encode(work->coder, call->key, plain, call->first_frame, nullptr, work->buffer,
 			  &stored.size);
 	if (r < 0)
 		return cannot_code(r, call->key, err);

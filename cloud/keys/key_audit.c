@@ -25,7 +25,7 @@ static const struct key_ring_entry *find(const struct key_audit *audit, enum key
 	for (size_t i = 0; i < audit->ring.count; i++)
 		if (key_record_judge(&audit->record, &audit->ring.entries[i].object) == verdict)
 			return &audit->ring.entries[i];
-	return NULL;
+	return nullptr;
 }
 
 static void choose_record(struct key_audit *audit, const struct key_record *known)

@@ -181,7 +181,7 @@ static int run_scrypt(const uint8_t *object, struct slice passphrase,
 {
 	const uint64_t n = UINT64_C(1) << object[AT_COST];
 	const uint64_t memory_max = 2 * n * 128 * SCRYPT_R;
-	EVP_KDF *scrypt = EVP_KDF_fetch(NULL, "SCRYPT", NULL);
+	EVP_KDF *scrypt = EVP_KDF_fetch(nullptr, "SCRYPT", nullptr);
 
 	if (!scrypt)
 		return crypto_lacked_memory() ? -ENOMEM : -ENOSYS;
@@ -196,7 +196,7 @@ static int run_scrypt(const uint8_t *object, struct slice passphrase,
 static int derive(const uint8_t *object, struct slice passphrase,
 		  uint8_t ret[static WRAPPING_KEY_SIZE])
 {
-	struct derived *derived = mmap(NULL, sizeof(*derived), PROT_READ | PROT_WRITE,
+	struct derived *derived = mmap(nullptr, sizeof(*derived), PROT_READ | PROT_WRITE,
 				       MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 
 	if (derived == MAP_FAILED)
@@ -209,7 +209,7 @@ static int derive(const uint8_t *object, struct slice passphrase,
 		derived->result = run_scrypt(object, passphrase, derived->key);
 		_exit(0);
 	}
-	while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR)
+	while (child > 0 && waitpid(child, nullptr, 0) < 0 && errno == EINTR)
 		continue;
 	const int r = derived->result;
 	memcpy(ret, derived->key, WRAPPING_KEY_SIZE);
@@ -230,8 +230,9 @@ static int run_cipher(bool encrypt, uint8_t *object, struct slice passphrase, co
 	if (r < 0)
 		return r;
 	EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
-	if (!cipher || !EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), NULL, key, nonce, encrypt) ||
-	    !EVP_CipherUpdate(cipher, NULL, &size, object, AT_WRAPPED) ||
+	if (!cipher ||
+	    !EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), nullptr, key, nonce, encrypt) ||
+	    !EVP_CipherUpdate(cipher, nullptr, &size, object, AT_WRAPPED) ||
 	    !EVP_CipherUpdate(cipher, out, &size, in, MASTER_KEY_SIZE) ||
 	    (!encrypt && EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_SET_TAG, TAG_SIZE, tag) != 1))
 		r = crypto_error();

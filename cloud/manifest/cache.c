@@ -20,7 +20,7 @@ static void drop(struct cached_manifest **slot)
 	if (*slot)
 		manifest_done(&(*slot)->manifest);
 	free(*slot);
-	*slot = NULL;
+	*slot = nullptr;
 }
 
 void manifest_cache_done(struct manifest_cache *cache)
@@ -32,7 +32,7 @@ void manifest_cache_done(struct manifest_cache *cache)
 static const struct cached_manifest *find(const struct manifest_cache *cache, uint64_t n)
 {
 	const struct cached_manifest *found = cache->slots[n % MANIFEST_CACHE_SLOTS];
-	return found && found->manifest.n == n ? found : NULL;
+	return found && found->manifest.n == n ? found : nullptr;
 }
 
 static size_t count_entries(const struct manifest_cache *cache)
@@ -56,7 +56,7 @@ static int fetch_one(void *arg, size_t index, struct reterr *err)
 	struct cached_manifest **slot = &fetch->cache->slots[n % MANIFEST_CACHE_SLOTS];
 	struct cached_manifest *got = calloc(1, sizeof(*got));
 
-	const int r = got ? manifest_get(fetch->store, n, err, &got->manifest, &got->hash, NULL)
+	const int r = got ? manifest_get(fetch->store, n, err, &got->manifest, &got->hash, nullptr)
 			  : reterr_set(err, -ENOMEM, "out of memory for a manifest");
 	if (r < 0) {
 		free(got);

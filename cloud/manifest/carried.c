@@ -63,7 +63,7 @@ static int for_each(struct block_store *store, const struct manifest *head, delt
 
 	if (!head->policy.synchronous)
 		return 0;
-	int r = manifest_get(store, head->n, &why, &manifest, &hash, NULL);
+	int r = manifest_get(store, head->n, &why, &manifest, &hash, nullptr);
 	for (size_t i = 0; r >= 0 && i < manifest.carried_count; i++)
 		r = fn(store, &manifest.carried[i], &why);
 	if (r == -EEXIST)
@@ -93,7 +93,7 @@ int carried_refresh(struct block_store *store, struct reterr *err)
 
 	int r = manifest_find_newest(store, &why, &n);
 	if (r == 0)
-		r = manifest_get(store, n, &why, &manifest, &hash, NULL);
+		r = manifest_get(store, n, &why, &manifest, &hash, nullptr);
 	if (r == -ENOENT || r == -EBADMSG)
 		return 0;
 	return r < 0 ? reterr_set(err, r, "%s", why.text) : manifest.policy.synchronous;
@@ -116,7 +116,7 @@ static int note_manifest(struct carried_store *store, const struct block_call *c
 	const struct slice text = {call->target, read ? (size_t)call->ret_head->size : 0};
 
 	/* The caller reports an invalid one. */
-	if (object_carries_deltas(text) && manifest_parse(text, &seen, NULL) == -ENOMEM)
+	if (object_carries_deltas(text) && manifest_parse(text, &seen, nullptr) == -ENOMEM)
 		return reterr_set(err, -ENOMEM, "out of memory for %s", call->key);
 	seen.n = n;
 	mutex_lock(&store->lock);
@@ -178,7 +178,7 @@ struct merge {
 	uint64_t sizes[MANIFEST_CARRIED_MAX];
 };
 
-/* Emits the carried keys before ENTRY, then ENTRY. NULL stands for the end of the listing. */
+/* Emits the carried keys before ENTRY, then ENTRY. nullptr stands for the end of the listing. */
 static int emit(void *arg, const struct block_entry *entry)
 {
 	struct merge *m = arg;
@@ -209,7 +209,7 @@ static int list(struct carried_store *store, const struct block_call *call, stru
 	}
 	mutex_unlock(&store->lock);
 	int r = block_list_entries(store->wrapper.below, call->key, call->after, emit, &m, err);
-	return r < 0 ? r : emit(&m, NULL);
+	return r < 0 ? r : emit(&m, nullptr);
 }
 
 static int carried_around(struct block_wrapper *wrapper, struct block_call *call,

@@ -397,7 +397,7 @@ static uint64_t read_ahead_floor(const struct reader *reader, const struct manif
 	return chain->newest.pruned > reader->known ? chain->newest.pruned : reader->known + 1;
 }
 
-/* Reads manifest N, whose hash must be WANTED unless that is NULL, into the chain. RET has no lists. */
+/* Reads manifest N, whose hash must be WANTED unless that is nullptr, into the chain. RET has no lists. */
 static int step(struct reader *reader, struct manifest_chain *chain, uint64_t n,
 		const struct hash *wanted, struct reterr *err, struct manifest *ret)
 {
@@ -479,7 +479,7 @@ static int follow(struct reader *reader, struct manifest_chain *chain, struct re
 		if (r < 0 || previous == 0 || previous < chain->newest.pruned)
 			return r;
 		chain->since = previous;
-		wanted = NULL;
+		wanted = nullptr;
 	}
 	return 0;
 }
@@ -516,7 +516,7 @@ static void drop_sums_of_lost(struct manifest_chain *chain)
 	for (size_t i = 0; chain->newest.lost.count > 0 && i < chain->count; i++) {
 		struct manifest_segment *entry = &chain->segments[i].segment;
 		const struct segment_range all = {entry->uuid, 0, entry->length};
-		if (segment_ranges_find(&chain->newest.lost, &all, NULL))
+		if (segment_ranges_find(&chain->newest.lost, &all, nullptr))
 			entry->summed = false;
 	}
 }

@@ -68,7 +68,7 @@ MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct 
 /* Explains that tombstone N is unauthenticated, and returns -ERR_DESTROYED. */
 int manifest_refuse_unauthenticated(uint64_t n, struct reterr *err);
 
-/* Reads manifest N. -ENOENT; -EBADMSG invalid, or has another number. RET_HEAD may be NULL. */
+/* Reads manifest N. -ENOENT; -EBADMSG invalid, or has another number. RET_HEAD may be nullptr. */
 MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr *err,
 			    struct manifest *ret, struct hash *ret_hash,
 			    struct block_head *ret_head);
@@ -105,7 +105,7 @@ MUST_CHECK int manifest_chain_add(struct manifest_chain *chain,
 				  struct reterr *err);
 void manifest_chain_done(struct manifest_chain *chain); /* accepts a zeroed one */
 
-/* NULL: it is not listed. */
+/* nullptr: it is not listed. */
 const struct chain_segment *manifest_chain_find(const struct manifest_chain *chain,
 						const struct uuid *uuid);
 /* Whether it was removed, and its objects may be deleted. Includes what the archive may have. */

@@ -144,7 +144,7 @@ static int walk(struct search *s, const char *after, uint64_t limit)
 	struct reterr why = {0};
 
 	w.cover.err = &why;
-	int r = block_list_segment(stored, NULL, after, walk_object, &w, &why);
+	int r = block_list_segment(stored, nullptr, after, walk_object, &w, &why);
 	if (r == 0)
 		r = leave(&w);
 	if (r < 0 && w.left > 0 && s->blank.err)
@@ -201,7 +201,7 @@ static void choose_newest(struct search *s, bool (*matches)(const struct manifes
 	const struct chain_segment *all = s->chain->segments;
 
 	for (unsigned chosen = 0; chosen < SAMPLE_SIZE; chosen++) {
-		const struct chain_segment *best = NULL;
+		const struct chain_segment *best = nullptr;
 		for (size_t i = 0; i < s->chain->count; i++)
 			if (s->marks[i] == MARK_CANDIDATE && matches(&all[i].segment) &&
 			    (!best || all[i].n >= best->n))

@@ -60,7 +60,7 @@ static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
 	CLEANUP(manifest_done) struct manifest manifest = {0};
 	struct hash hash;
 
-	int r = manifest_get(fence->store, n, err, &manifest, &hash, NULL);
+	int r = manifest_get(fence->store, n, err, &manifest, &hash, nullptr);
 	if (r < 0)
 		return r;
 	if (fence->session != 0 && manifest.session != fence->session)
@@ -97,7 +97,7 @@ int manifest_feed_fence(struct block_store *store, uint64_t n, uint64_t session,
 	}
 	/* If the request stays, each later session yields once. */
 	if (fence.asked)
-		(void)!block_store_delete(store, "owner", NULL);
+		(void)!block_store_delete(store, "owner", nullptr);
 	if (r != -EEXIST)
 		return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 	return reterr_set(err, -EBUSY,

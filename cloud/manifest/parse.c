@@ -823,7 +823,7 @@ int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err)
 	if (text.size > MANIFEST_SIZE_MAX)
 		return reterr_set(err, -EBADMSG, "invalid manifest: it is too large");
 
-	yajl_handle handle = yajl_alloc(&callbacks, NULL, &p);
+	yajl_handle handle = yajl_alloc(&callbacks, nullptr, &p);
 	if (!handle)
 		return reterr_set(err, -ENOMEM, "out of memory for a manifest");
 	yajl_status status = yajl_parse(handle, text.data, text.size);

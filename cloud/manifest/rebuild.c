@@ -134,7 +134,7 @@ int rebuild_chain(struct block_store *store, struct reterr *err, struct manifest
 		r = add_extent(&census, &chain.segments[i].segment.uuid,
 			       chain.segments[i].segment.length);
 	if (r == 0)
-		r = block_list_segment(store, NULL, "", note_object, &census, err);
+		r = block_list_segment(store, nullptr, "", note_object, &census, err);
 	if (r == 0)
 		r = apply(&census);
 	free(census.extents);
@@ -179,7 +179,7 @@ int rebuild_claim(struct block_store *store, const struct restore_point *point,
 	CLEANUP(manifest_done) struct manifest last = {0};
 	struct hash hash;
 
-	int r = manifest_get_until(store, point->manifest, err, &last, &hash, NULL);
+	int r = manifest_get_until(store, point->manifest, err, &last, &hash, nullptr);
 	/* A carried delta whose object is corrupt is among the lost ranges. */
 	for (size_t i = 0; (r >= 0 || r == -EEXIST) && i < last.carried_count; i++)
 		r = carried_put(store, &last.carried[i], err);

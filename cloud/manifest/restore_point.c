@@ -95,7 +95,7 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 		.time_ns = chain->newest.point_ns,
 		.released = chain->newest.mark == MARK_RELEASED,
 		.owner = chain->newest.owner,
-		.lineage = timeline_lineage_for(chain, NULL),
+		.lineage = timeline_lineage_for(chain, nullptr),
 		.position = manifest_position(&chain->newest, &chain->hash),
 		.block_size = chain->newest.block_size,
 		.policy = chain->newest.policy,
@@ -253,7 +253,7 @@ int restore_point_of(struct block_store *store, const struct manifest_chain *cha
 void restore_point_done(struct restore_point *point)
 {
 	free(point->segments);
-	point->segments = NULL;
+	point->segments = nullptr;
 	point->segment_count = 0;
 	root_history_done(&point->history);
 	segment_ranges_done(&point->lost);

@@ -16,7 +16,7 @@ static int read_head(struct block_store *store, uint64_t n, struct manifest *ret
 {
 	struct reterr why = {0};
 
-	int r = manifest_get(store, n, &why, ret, ret_hash, NULL);
+	int r = manifest_get(store, n, &why, ret, ret_hash, nullptr);
 	if (r == 0)
 		manifest_done(ret);
 	else if (r == -ENOENT || r == -EBADMSG)

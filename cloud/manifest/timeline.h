@@ -42,7 +42,7 @@ MUST_CHECK int timeline_has_passed(struct block_store *store, const struct timel
 
 /* The lineage of the state that MANIFEST describes. Unlike the timeline, it outlasts the bucket. */
 struct lineage timeline_lineage(const struct manifest *manifest);
-/* The same for the whole CHAIN, with its digest as the state that SUCCESSOR (may be NULL) was handed. */
+/* The same for the whole CHAIN, with its digest as the state that SUCCESSOR (may be nullptr) was handed. */
 struct lineage timeline_lineage_for(const struct manifest_chain *chain,
 				    const struct uuid *successor);
 

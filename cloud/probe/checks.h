@@ -60,7 +60,7 @@ int probe_explain(struct reterr *err, enum probe_result result, const char *text
 
 /*
  * A check returns an enum probe_result, or -errno. An error fails the check unless it is transient.
- * ERR is never NULL, and explains all results but OK and SKIPPED.
+ * ERR is never nullptr, and explains all results but OK and SKIPPED.
  */
 typedef int probe_check_fn(struct probe *probe, struct reterr *err);
 

@@ -14,7 +14,7 @@ enum {
 struct check {
 	const char *name, *assumption;
 	probe_check_fn *run;
-	probe_check_fn *after; /* an earlier check that must have passed, or NULL */
+	probe_check_fn *after; /* an earlier check that must have passed, or nullptr */
 	unsigned needed_by;    /* the uses that its failure rules out */
 	unsigned assumed_by;   /* those of them that accept an unknown result */
 };
@@ -28,7 +28,7 @@ struct check {
 /* clang-format off */
 static const struct check checks[] = {
 	{"delete", "an object can be created and deleted",
-	 probe_check_delete, NULL, DESTROY, 0},
+	 probe_check_delete, nullptr, DESTROY, 0},
 	{"objects", "objects are returned unchanged",
 	 probe_check_objects, probe_check_delete, ALL, 0},
 	{"metadata", "objects keep their metadata",
@@ -52,15 +52,15 @@ static const struct check checks[] = {
 	{"transfer", "full blocks can be uploaded and downloaded",
 	 probe_check_transfer, probe_check_objects, MOUNTS, 0},
 	{"lifecycle", "no rule expires or archives the objects",
-	 probe_check_lifecycle, NULL, MOUNTS, MOUNTS & ~EVICTION},
+	 probe_check_lifecycle, nullptr, MOUNTS, MOUNTS & ~EVICTION},
 	{"versioning", "old versions and delete markers should expire",
-	 probe_check_versioning, NULL, 0, 0},
+	 probe_check_versioning, nullptr, 0, 0},
 	{"soft_delete", "deleted objects are not kept for recovery",
 	 probe_check_soft_delete, probe_check_delete, 0, 0},
 	{"min_duration", "no minimum storage duration is known",
 	 probe_check_min_duration, probe_check_objects, 0, 0},
 	{"clock", "the clocks of the server and this machine agree",
-	 probe_check_clock, NULL, 0, 0},
+	 probe_check_clock, nullptr, 0, 0},
 };
 /* clang-format on */
 static_assert(ARRAY_SIZE(checks) == PROBE_CHECKS, "the report has a finding for each check");

@@ -33,7 +33,7 @@ struct probe_finding {
 
 struct probe_verdict {
 	enum probe_result result; /* OK, UNKNOWN or FAILED */
-	const char *cause;        /* the name of the deciding check; NULL if OK */
+	const char *cause;        /* the name of the deciding check; nullptr if OK */
 };
 
 /* Whether a thief of the probe's credentials would leave the history recoverable. */

@@ -20,14 +20,14 @@ static struct cache_entry *find_whole(struct block_cache *cache, const struct ha
 {
 	struct cache_entry *entry = cache_table_find(&cache->table, id);
 
-	return entry && entry->chunks == CACHE_WHOLE ? entry : NULL;
+	return entry && entry->chunks == CACHE_WHOLE ? entry : nullptr;
 }
 
 static bool is_whole(struct block_cache *cache, const struct hash *id)
 {
 	const struct fetch *fetch = cache_fetch_find(cache, id);
 
-	return fetch ? fetch->state == FETCH_DONE : find_whole(cache, id) != NULL;
+	return fetch ? fetch->state == FETCH_DONE : find_whole(cache, id) != nullptr;
 }
 
 /* Unless it FETCHES, -ENOENT for an object that is not cached as a whole. The lock is held. */
@@ -74,7 +74,7 @@ int block_cache_peek(struct block_cache *cache, const char *key, void *data, siz
 		     uint64_t offset, size_t *ret)
 {
 	mutex_lock(&cache->lock);
-	const int r = read_whole(cache, key, false, data, size, offset, ret, NULL, NULL);
+	const int r = read_whole(cache, key, false, data, size, offset, ret, nullptr, nullptr);
 	mutex_unlock(&cache->lock);
 	return r;
 }
@@ -83,7 +83,7 @@ void block_cache_want(struct block_cache *cache, const char *key)
 {
 	const struct hash id = hash_of(key, strlen(key));
 
-	if (block_key_parse(key, NULL) < 0)
+	if (block_key_parse(key, nullptr) < 0)
 		return;
 	mutex_lock(&cache->lock);
 	const struct cache_entry *entry = cache_table_find(&cache->table, &id);
@@ -91,7 +91,7 @@ void block_cache_want(struct block_cache *cache, const char *key)
 			 (entry && (entry->chunks == CACHE_WHOLE ||
 				    entry->chunks == cache_chunks_between(cache, 0, entry->size)));
 	struct fetch *fetch =
-		!had && cache_may_queue(cache, false) ? cache_fetch_new(cache, &id, key) : NULL;
+		!had && cache_may_queue(cache, false) ? cache_fetch_new(cache, &id, key) : nullptr;
 	if (fetch)
 		cache_fetch_queue(cache, fetch, false);
 	mutex_unlock(&cache->lock);
@@ -132,7 +132,7 @@ static int find_head(struct block_cache *cache, const struct hash *id, struct bl
 	}
 	if (!entry || entry->chunks != CACHE_WHOLE)
 		return -ENOENT;
-	const int r = cache_read_entry(cache, entry, NULL, 0, 0, &got, ret);
+	const int r = cache_read_entry(cache, entry, nullptr, 0, 0, &got, ret);
 	return r == 0 && entry->chunks != CACHE_WHOLE ? -ENOENT : r;
 }
 
@@ -151,7 +151,7 @@ bool block_cache_head(struct block_cache *cache, const char *key, struct block_h
 int block_cache_keys(struct block_cache *cache, const char *prefix, block_cache_key_fn *fn,
 		     void *arg)
 {
-	const struct cache_entry *entry = NULL;
+	const struct cache_entry *entry = nullptr;
 	char text[BLOCK_KEY_MAX + 1];
 	struct block_key key = {0};
 

@@ -75,7 +75,7 @@ struct fetch {
 	uint64_t served;     /* bytes that readers have asked for */
 	atomic_bool awaited; /* by a reader, so it goes first under the download limit */
 	unsigned refs;
-	void *buffer; /* of the cache's; NULL if it failed */
+	void *buffer; /* of the cache's; nullptr if it failed */
 	int r;
 	struct reterr err;
 };
@@ -98,7 +98,7 @@ struct block_cache {
 	struct periodic *upkeep;
 	unsigned buffers_max, fetches_min;
 
-	_Atomic(struct remote_reader *) peers; /* asked before BELOW; NULL: there are none */
+	_Atomic(struct remote_reader *) peers; /* asked before BELOW; nullptr: there are none */
 	atomic_uint_least64_t from_peers;      /* objects that they have supplied */
 
 	struct concurrency concurrency;
@@ -186,7 +186,7 @@ static inline int cache_fail_stopped(struct reterr *err)
 uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64_t limit);
 
 /*
- * Opens or creates the directory and fills the table, also from LENT (may be NULL). Call before the
+ * Opens or creates the directory and fills the table, also from LENT (may be nullptr). Call before the
  * cache is shared.
  */
 MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
@@ -251,9 +251,9 @@ uint32_t cache_pinned_chunks(const struct block_cache *cache, const struct cache
 /* The object has no checksums for the chunks that were fetched. */
 enum { CHUNK_UNVERIFIED = 1 };
 
-/* NULL if the object is not being fetched as a whole. */
+/* nullptr if the object is not being fetched as a whole. */
 struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id);
-/* Creates a NEW fetch of a whole object. NULL: out of memory. */
+/* Creates a NEW fetch of a whole object. nullptr: out of memory. */
 struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key);
 /* The first, or else the second. */
 struct fetch *cache_fetch_of_whole(struct block_cache *cache, const struct hash *id,
@@ -288,7 +288,7 @@ MUST_CHECK int cache_get(struct block_cache *cache, struct fetch *fetch, void *b
 
 /* ---- block_cache_chunks.c: a set of chunks is a mask ---- */
 
-/* The lock is held. The fetch of the first of CHUNKS, or a NEW one of its missing run, or NULL. */
+/* The lock is held. The fetch of the first of CHUNKS, or a NEW one of its missing run, or nullptr. */
 struct fetch *cache_fetch_of_chunks(struct block_cache *cache, const struct hash *id,
 				    const struct cache_object *object, uint32_t chunks);
 /* The chunks that are cached, or being fetched. */

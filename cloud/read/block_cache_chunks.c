@@ -51,7 +51,7 @@ static uint32_t chunks_had(struct block_cache *cache, const struct hash *id,
 static struct fetch *fetch_with(struct block_cache *cache, const struct hash *id,
 				const struct cache_object *object, uint32_t chunk)
 {
-	struct fetch *found = NULL;
+	struct fetch *found = nullptr;
 
 	for (struct fetch *fetch = cache->fetches; fetch; fetch = fetch->next)
 		if (chunks_in(cache, fetch, id, object) & chunk &&
@@ -140,7 +140,7 @@ static int read_disk(struct block_cache *cache, const struct chunk_request *requ
 
 	const int r = cache_read_entry(cache, cache_table_find(&cache->table, &request->id),
 				       request->data, (size_t)(end - request->offset),
-				       request->offset, ret, NULL);
+				       request->offset, ret, nullptr);
 	if (r == -EAGAIN || r == -ENODATA) {
 		*ret = 0;
 		return 0;
@@ -170,7 +170,7 @@ static int read_some(struct block_cache *cache, const struct chunk_request *requ
 		return reterr_set(err, -ENOMEM, "cannot fetch %s: out of memory", object->key);
 	const int r = cache_fetch_read(cache, fetch, request->data,
 				       (size_t)(request->end - request->offset), request->offset,
-				       ret, NULL, err);
+				       ret, nullptr, err);
 	return r < 0 || *ret > 0 ? r : too_short(request, err);
 }
 

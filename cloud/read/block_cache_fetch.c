@@ -44,7 +44,7 @@ static bool may_exceed_buffers(const struct block_cache *cache, const struct fet
 	       cache_expected_size(cache, fetch) <= LIMITING_SMALL_SIZE;
 }
 
-/* Temporarily releases the lock. NULL: stopped, or no memory. */
+/* Temporarily releases the lock. nullptr: stopped, or no memory. */
 static void *buffer_take(struct block_cache *cache, struct fetch *fetch)
 {
 	while (cache->idle_count == 0 && cache->buffers_used >= cache_buffers_limit(cache) &&
@@ -56,16 +56,16 @@ static void *buffer_take(struct block_cache *cache, struct fetch *fetch)
 			cond_wait(&cache->changed, &cache->lock);
 	}
 	if (cache->stopped)
-		return NULL;
+		return nullptr;
 	unsigned *used = fetch->extra ? &cache->buffers_extra : &cache->buffers_used;
 	(*used)++;
 	if (cache->idle_count)
 		return cache->idle[--cache->idle_count];
-	void *buffer = mmap(NULL, (size_t)cache->block_size, PROT_READ | PROT_WRITE,
+	void *buffer = mmap(nullptr, (size_t)cache->block_size, PROT_READ | PROT_WRITE,
 			    MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	if (buffer == MAP_FAILED) {
 		(*used)--;
-		return NULL;
+		return nullptr;
 	}
 	if (!fetch->partial && !strchr(fetch->file.key, '+')) /* a block, which fills its buffer */
 		(void)madvise(buffer, (size_t)cache->block_size, MADV_HUGEPAGE);
@@ -102,7 +102,7 @@ struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, 
 	mutex_assert_held(&cache->lock);
 	struct fetch *fetch = calloc(1, sizeof(*fetch));
 	if (!fetch)
-		return NULL;
+		return nullptr;
 	fetch->id = *id;
 	fetch->state = FETCH_NEW;
 	fetch->refs = 1; /* the list's */
@@ -192,7 +192,7 @@ static struct fetch *find_unkept(const struct block_cache *cache, enum keep whic
 					 (which == KEEP_WORTH && cache_is_worth(cache, fetch))))
 			return fetch;
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Writes the oldest such fetch to disk; false if there is none. Temporarily releases the lock. */
@@ -390,7 +390,7 @@ static void *work(void *arg)
 	while (!cache->stopped && !cache->closing)
 		work_once(cache);
 	mutex_unlock(&cache->lock);
-	return NULL;
+	return nullptr;
 }
 
 void cache_wake(struct block_cache *cache)
@@ -406,9 +406,9 @@ void cache_wake(struct block_cache *cache)
 	sigset_t all, before;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	if (pthread_create(&cache->threads[cache->thread_count], NULL, work, cache) == 0)
+	if (pthread_create(&cache->threads[cache->thread_count], nullptr, work, cache) == 0)
 		cache->thread_count++;
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	(void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 void cache_write_parked(struct block_cache *cache)
@@ -429,7 +429,7 @@ void cache_fetches_done(struct block_cache *cache)
 	(void)pthread_cond_broadcast(&cache->work);
 	mutex_unlock(&cache->lock);
 	for (unsigned i = 0; i < count; i++)
-		(void)pthread_join(cache->threads[i], NULL);
+		(void)pthread_join(cache->threads[i], nullptr);
 
 	mutex_lock(&cache->lock);
 	while (cache->queue_count > 0) {

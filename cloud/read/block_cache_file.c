@@ -160,7 +160,7 @@ int cache_file_decode(struct slice bytes, struct cache_header *ret)
 	memcpy(file.head.etag, data + OFFSET_ETAG, BLOCK_ETAG_SIZE);
 	memcpy(file.key, data + OFFSET_KEY, length);
 	if (file.head.etag[BLOCK_ETAG_SIZE - 1] || strlen(file.key) != length ||
-	    block_key_parse(file.key, NULL) < 0)
+	    block_key_parse(file.key, nullptr) < 0)
 		return -EBADMSG;
 	return decode_pages(data, &file, ret);
 }
@@ -411,7 +411,7 @@ int cache_file_verify(int fd, struct cache_header *header)
 {
 	const struct cache_file *file = &header->file;
 	const size_t end = (size_t)file->head.size, step = page_size(end);
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 	uint8_t *page = malloc(step);
 
 	int r = page ? hash_stream_new(&stream) : -ENOMEM;
@@ -434,14 +434,14 @@ static int read_pages(int fd, const struct cache_header *header, uint8_t *data, 
 		      size_t offset)
 {
 	const size_t end = (size_t)header->file.head.size, step = page_size(end);
-	uint8_t *page = NULL;
+	uint8_t *page = nullptr;
 	int r = 0;
 
 	for (size_t done = 0; r == 0 && done < size;) {
 		const size_t in_page = (offset + done) % step, at = offset + done - in_page;
 		const size_t whole = end - at < step ? end - at : step;
 		const size_t take = size - done < whole - in_page ? size - done : whole - in_page;
-		uint8_t *to = data ? data + done : NULL;
+		uint8_t *to = data ? data + done : nullptr;
 		const bool direct = to && take == whole;
 		uint64_t sum = 0;
 		if (!direct && !page && !(page = malloc(step)))

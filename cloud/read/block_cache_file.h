@@ -115,7 +115,7 @@ MUST_CHECK int cache_file_load(int fd, const struct hash *id, struct cache_heade
 MUST_CHECK int cache_file_verify(int fd, struct cache_header *header);
 /*
  * Reads verified bytes; the read is short only at the end of a whole object. -ENODATA a chunk is
- * absent; -EBADMSG; -ENOMEM. If DATA is NULL, the bytes are only verified.
+ * absent; -EBADMSG; -ENOMEM. If DATA is nullptr, the bytes are only verified.
  */
 MUST_CHECK int cache_file_read(int fd, const struct cache_header *header, void *data, size_t size,
 			       uint64_t offset, size_t *ret);

@@ -63,6 +63,6 @@ int cache_get(struct block_cache *cache, struct fetch *fetch, void *buffer)
 		return 0;
 	limiting_yield(&fetch->awaited);
 	const int r = (fetch->partial ? get_chunks : get_whole)(cache, fetch, buffer);
-	limiting_yield(NULL);
+	limiting_yield(nullptr);
 	return r;
 }

@@ -82,7 +82,7 @@ void cache_index_done(struct cache_index *index)
 int cache_index_of(const struct cache_table *table, struct cache_index *ret)
 {
 	struct cache_index index = {.records = calloc(table->by_id.count + 1, RECORD_SIZE)};
-	const struct cache_entry *entry = NULL;
+	const struct cache_entry *entry = nullptr;
 
 	if (!index.records)
 		return -ENOMEM;
@@ -109,12 +109,12 @@ bool cache_index_find(const struct cache_index *index, struct cache_record *reco
 
 /* ---- Writing ---- */
 
-/* NULL, with errno. */
+/* nullptr, with errno. */
 static FILE *replace_begin(int dir_fd)
 {
 	int fd = openat(dir_fd, TEMPORARY, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC,
 			0600);
-	FILE *file = fd >= 0 && fd_give_to_owner(fd, dir_fd) == 0 ? fdopen(fd, "w") : NULL;
+	FILE *file = fd >= 0 && fd_give_to_owner(fd, dir_fd) == 0 ? fdopen(fd, "w") : nullptr;
 
 	if (!file)
 		fd_close(&fd);

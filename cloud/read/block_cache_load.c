@@ -98,7 +98,7 @@ static int add_finding(const struct block_cache *cache, struct findings *finding
 {
 	const int r = array_reserve((void *)&findings->entries, &findings->capacity,
 				    findings->count + 1, sizeof(struct cache_entry *));
-	struct cache_entry *entry = r < 0 ? NULL : cache_entry_new(&record->id, &record->key);
+	struct cache_entry *entry = r < 0 ? nullptr : cache_entry_new(&record->id, &record->key);
 
 	if (!entry)
 		return -ENOMEM;
@@ -182,7 +182,7 @@ static int load_directory(struct block_cache *cache, int fd, bool lent)
 		if (cache_table_find(&cache->table, &findings.entries[i]->id))
 			continue; /* this cache has its own copy */
 		cache_table_insert(&cache->table, findings.entries[i]);
-		findings.entries[i] = NULL;
+		findings.entries[i] = nullptr;
 	}
 	return 0;
 }

@@ -44,11 +44,11 @@ static struct run first_run(const struct block_cache *cache, const struct uuid *
 			    uint64_t offset, uint64_t end)
 {
 	const struct cache_block block = block_at(cache, segment, offset);
-	struct cache_entry *entry = NULL;
+	struct cache_entry *entry = nullptr;
 
 	if (end - block.position > cache->block_size)
 		end = block.position + cache->block_size;
-	struct run first = {NULL, end, end};
+	struct run first = {nullptr, end, end};
 	while ((entry = cache_table_next_of(&cache->table, &block, entry))) {
 		const struct run run = run_of(cache, entry, offset);
 		if (run.from < run.to && run.from < end &&
@@ -90,7 +90,7 @@ int block_cache_read_range(struct block_cache *cache, const struct uuid *segment
 			    : cache_read_entry(cache, run.entry, (uint8_t *)data + (at - offset),
 					       (size_t)(run.to - at),
 					       at - run.entry->block.position - run.entry->from,
-					       &got, NULL);
+					       &got, nullptr);
 		at += got;
 	}
 	cache->hits += r == 0;
@@ -108,8 +108,8 @@ static int verify_entry(struct block_cache *cache, struct cache_entry *entry)
 		return entry->busy || cache_confirm(cache, entry) ? 0 : -EAGAIN;
 	for (struct run run = run_of(cache, entry, start); run.from < run.to;
 	     run = run_of(cache, entry, run.to)) {
-		const int r = cache_read_entry(cache, entry, NULL, (size_t)(run.to - run.from),
-					       run.from - start, &got, NULL);
+		const int r = cache_read_entry(cache, entry, nullptr, (size_t)(run.to - run.from),
+					       run.from - start, &got, nullptr);
 		if (r < 0)
 			return r;
 	}
@@ -198,7 +198,7 @@ void block_cache_trim(struct block_cache *cache, const struct cache_chunks *kept
 	mutex_lock(&cache->lock);
 	drop_parked(cache, &block->segment, block->position, block->position + cache->block_size);
 	for (;;) {
-		struct cache_entry *entry = cache_table_next_of(&cache->table, block, NULL);
+		struct cache_entry *entry = cache_table_next_of(&cache->table, block, nullptr);
 		while (entry && !entry->busy && !cache_may_trim(cache, entry, kept->chunks))
 			entry = cache_table_next_of(&cache->table, block, entry);
 		if (cache_is_writing(cache, block) || (entry && entry->busy))
@@ -248,7 +248,7 @@ uint32_t cache_pinned_chunks(const struct block_cache *cache, const struct cache
 	const struct cache_chunks *pin = cache->pin_count > 0
 						 ? bsearch(block, cache->pins, cache->pin_count,
 							   sizeof(*pin), compare_blocks)
-						 : NULL;
+						 : nullptr;
 
 	return pin ? pin->chunks : 0;
 }
@@ -279,7 +279,7 @@ static void apply_pins(struct block_cache *cache)
 
 int block_cache_set_pins(struct block_cache *cache, const struct cache_chunks *blocks, size_t count)
 {
-	struct cache_chunks *pins = NULL;
+	struct cache_chunks *pins = nullptr;
 	size_t merged = 0;
 
 	if (count > 0) {

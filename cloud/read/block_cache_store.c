@@ -149,7 +149,7 @@ void cache_trim(struct block_cache *cache, struct cache_entry *entry, uint32_t k
 static bool trim_surplus(struct block_cache *cache)
 {
 	struct cache_entry *entry = cache->table.surplus ? cache->table.lists[CACHE_PINNED].oldest
-							 : NULL;
+							 : nullptr;
 
 	while (entry && (entry->surplus == 0 || entry->busy || entry->readers > 0))
 		entry = entry->newer;
@@ -229,7 +229,7 @@ static int supply_sums(struct block_cache *cache, struct cache_entry *entry, int
 		memcpy(header->sums, entry->sums + 1, size);
 	mutex_unlock(&cache->lock);
 	const int r = known ? 0 : cache_file_verify(fd, header);
-	uint64_t *sums = known || r < 0 ? NULL : malloc(sizeof(*sums) + size);
+	uint64_t *sums = known || r < 0 ? nullptr : malloc(sizeof(*sums) + size);
 	if (!sums)
 		return r;
 	sums[0] = size;
@@ -294,7 +294,7 @@ uint32_t cache_chunks_on_disk(const struct block_cache *cache, const struct hash
 struct cache_writer {
 	struct cache_writer *next;
 	struct cache_entry *entry; /* the new one, which is not in the table yet */
-	struct cache_entry *old;   /* latched; may be NULL */
+	struct cache_entry *old;   /* latched; may be nullptr */
 	bool extends;              /* OLD's file; otherwise it is replaced */
 	struct cache_piece piece;
 	struct cache_header header;
@@ -306,7 +306,7 @@ bool cache_is_writing(const struct block_cache *cache, const struct cache_block 
 
 	while (writer && memcmp(&writer->entry->block, block, sizeof(*block)) != 0)
 		writer = writer->next;
-	return writer != NULL;
+	return writer != nullptr;
 }
 
 static bool is_contended(const struct block_cache *cache, const struct hash *id)
@@ -383,7 +383,7 @@ static void publish(struct block_cache *cache, struct cache_writer *writer, bool
 	adopt(cache, entry, &writer->header);
 	cache->pins_changed |= entry->list == CACHE_PINNED;
 	cache_mark_dirty(cache);
-	writer->entry = writer->old = NULL;
+	writer->entry = writer->old = nullptr;
 }
 
 /* Temporarily releases the lock. */
@@ -394,7 +394,7 @@ static int write_chunks(struct block_cache *cache, struct cache_writer *writer, 
 	const uint32_t size = writer->entry->size;
 
 	if (old && old->list == CACHE_LENT) /* it stays: its chunks may be the last copy */
-		old = NULL;
+		old = nullptr;
 	writer->old = old;
 	if (old)
 		latch(cache, old);

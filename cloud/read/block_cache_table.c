@@ -58,7 +58,7 @@ char *cache_entry_key(const struct cache_entry *entry, char text[static BLOCK_KE
 
 static void list_push(struct cache_list *list, struct cache_entry *entry)
 {
-	entry->newer = NULL;
+	entry->newer = nullptr;
 	entry->older = list->newest;
 	if (list->newest)
 		list->newest->newer = entry;
@@ -230,7 +230,7 @@ struct cache_entry *cache_table_find(const struct cache_table *table, const stru
 	struct hash_link *link = hash_table_find(&table->by_id, id, sizeof(*id));
 	struct cache_entry *entry = HASH_ENTRY(link, struct cache_entry, by_id);
 	struct hash_link *own = entry && entry->list == CACHE_LENT ? hash_table_find_next(link)
-								   : NULL;
+								   : nullptr;
 
 	return own ? HASH_ENTRY(own, struct cache_entry, by_id) : entry;
 }
@@ -238,7 +238,7 @@ struct cache_entry *cache_table_find(const struct cache_table *table, const stru
 struct cache_entry *cache_table_next(const struct cache_table *table,
 				     const struct cache_entry *entry)
 {
-	struct cache_entry *next = entry ? entry->newer : NULL;
+	struct cache_entry *next = entry ? entry->newer : nullptr;
 
 	for (size_t i = entry ? (size_t)entry->list + 1 : 0; !next && i < CACHE_LISTS; i++)
 		next = table->lists[i].oldest;
@@ -319,7 +319,7 @@ struct cache_entry *cache_table_coldest(const struct cache_table *table)
 struct cache_entry *cache_table_victim(const struct cache_table *table)
 {
 	const bool spared = table->lists[CACHE_PROBATION].bytes < cache_table_probation_max(table);
-	struct cache_entry *entry = spared ? oldest_free(&table->lists[CACHE_MAIN]) : NULL;
+	struct cache_entry *entry = spared ? oldest_free(&table->lists[CACHE_MAIN]) : nullptr;
 
 	return entry ? entry : cache_table_coldest(table);
 }

@@ -79,9 +79,9 @@ struct cache_table {
 	struct cache_ghost *ghosts;
 };
 
-/* NULL: out of memory. */
+/* nullptr: out of memory. */
 struct cache_entry *cache_entry_new(const struct hash *id, const struct block_key *key);
-void cache_entry_free(struct cache_entry *entry); /* accepts NULL */
+void cache_entry_free(struct cache_entry *entry); /* accepts nullptr */
 /* Returns TEXT. */
 char *cache_entry_key(const struct cache_entry *entry, char text[static BLOCK_KEY_MAX + 1]);
 
@@ -97,7 +97,7 @@ uint64_t cache_table_probation_max(const struct cache_table *table);
 
 /* An object may have both a lent file and an own one. This finds the own one then. */
 struct cache_entry *cache_table_find(const struct cache_table *table, const struct hash *id);
-/* Iterates list by list, oldest first. Start with NULL; NULL is returned at the end. */
+/* Iterates list by list, oldest first. Start with nullptr; nullptr is returned at the end. */
 struct cache_entry *cache_table_next(const struct cache_table *table,
 				     const struct cache_entry *entry);
 /* The same for BLOCK and its deltas, in no order. */
@@ -124,7 +124,7 @@ void cache_table_read(struct cache_table *table, const struct hash *id, uint64_t
 bool cache_table_is_reread(const struct cache_table *table, const struct hash *id,
 			   uint64_t object_size);
 
-/* Returns the next entry to evict that is neither being read nor busy, or NULL. */
+/* Returns the next entry to evict that is neither being read nor busy, or nullptr. */
 struct cache_entry *cache_table_victim(const struct cache_table *table);
 /* The same, but leaves probation no share. */
 struct cache_entry *cache_table_coldest(const struct cache_table *table);

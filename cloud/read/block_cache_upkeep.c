@@ -103,7 +103,7 @@ void cache_sweep(struct block_cache *cache, uint64_t used_ns)
 		const bool removed = cache->is_removed(cache->budget_arg, &record.key.segment);
 		mutex_lock(&cache->lock);
 		struct cache_entry *entry = removed ? cache_table_find(&cache->table, &record.id)
-						    : NULL;
+						    : nullptr;
 		if (entry && !entry->busy && entry->list != CACHE_PINNED &&
 		    entry->used_ns < used_ns)
 			cache_drop(cache, entry);
@@ -122,7 +122,7 @@ static void check_files(struct block_cache *cache)
 	mutex_lock(&cache->lock);
 	if (!changed || cache_index_of(&cache->table, &index) < 0)
 		return;
-	cache->checked_s = time(NULL);
+	cache->checked_s = time(nullptr);
 	for (size_t i = 0; !cache->stopped && cache_index_get(&index, i, &record); i++) {
 		struct cache_entry *entry = cache_table_find(&cache->table, &record.id);
 		if (entry && !entry->busy)
@@ -167,7 +167,7 @@ int cache_upkeep_start(struct block_cache *cache)
 		table->size_max = cache_table_size(table);
 	(void)cache_make_space(cache, 0, false);
 	cache->evictions = 0;
-	cache->checked_s = time(NULL);
+	cache->checked_s = time(nullptr);
 	cache->sweep_ms = clock_now_ms() + SWEEP_MS;
 	mutex_unlock(&cache->lock);
 	return periodic_start("cache", upkeep, cache, FIT_MS, &cache->upkeep);

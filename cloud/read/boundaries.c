@@ -38,7 +38,7 @@ void span_cache_done(struct span_cache *cache)
 		drop(&cache->first);
 }
 
-/* Moves SPAN to the front. NULL: it is not cached. */
+/* Moves SPAN to the front. nullptr: it is not cached. */
 static struct cached_span *touch(struct span_cache *cache, const struct atom_span *span)
 {
 	for (struct cached_span **link = &cache->first; *link; link = &(*link)->next) {
@@ -50,7 +50,7 @@ static struct cached_span *touch(struct span_cache *cache, const struct atom_spa
 		cache->first = cached;
 		return cached;
 	}
-	return NULL;
+	return nullptr;
 }
 
 static void insert(struct span_cache *cache, struct cached_span *cached)
@@ -122,7 +122,7 @@ static int get(struct block_store *store, struct cached_span *cached, uint64_t e
 	if (r < 0)
 		return r;
 	r = block_store_get(store, block_key_of_index(&cached->span.segment, end, key), object.data,
-			    ATOM_INDEX_SIZE_MAX, &head, NULL);
+			    ATOM_INDEX_SIZE_MAX, &head, nullptr);
 	if (r < 0)
 		return r;
 	object.size = (size_t)head.size;
@@ -152,7 +152,7 @@ static void fetch(struct block_store *store, struct cached_span *cached)
 	if (get(store, cached, cached->length < search.limit ? cached->length : search.limit) !=
 	    -ENOENT)
 		return;
-	(void)!block_list_index(store, &span->segment, span->start, note_end, &search, NULL);
+	(void)!block_list_index(store, &span->segment, span->start, note_end, &search, nullptr);
 	if (search.end > 0)
 		(void)get(store, cached, search.end);
 }
@@ -167,7 +167,7 @@ static bool is_on_timeline(struct cloud_reader *reader, const struct timeline_po
 		known = s->index.origin.session == origin->session &&
 			s->index.origin.n >= origin->n;
 	mutex_unlock(&reader->lock);
-	return known || timeline_has_passed(reader->store, origin, NULL) > 0;
+	return known || timeline_has_passed(reader->store, origin, nullptr) > 0;
 }
 
 static bool is_worth_fetching(const struct cached_span *cached, const struct remote_frames *wanted)
@@ -195,7 +195,7 @@ size_t reader_boundaries(struct remote_reader *base, const struct remote_frames 
 	const bool fetches = is_worth_fetching(cached, wanted);
 	mutex_unlock(&reader->lock);
 
-	cached = fetches ? malloc(sizeof(*cached)) : NULL;
+	cached = fetches ? malloc(sizeof(*cached)) : nullptr;
 	if (!cached)
 		return n;
 	*cached = (struct cached_span){.span = span, .length = wanted->length};

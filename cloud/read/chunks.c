@@ -166,7 +166,7 @@ uint32_t reader_want_chunks(struct cloud_reader *reader, const struct block_key 
 
 	if (id_of(block_key_format(object, read.key)) == atomic_load(&reader->corrupt_id))
 		return 0;
-	const bool whole = measure(&read, READ_CHUNK, NULL) <= 0 ||
+	const bool whole = measure(&read, READ_CHUNK, nullptr) <= 0 ||
 			   is_unsummed(reader, &object->segment);
 	const struct cache_object wanted = {.key = read.key, .size = read.object_size};
 	if (wanted.size == UINT64_MAX || to > wanted.size)

@@ -142,7 +142,7 @@ static int load_chain(struct verifier *verifier, uint64_t generation, struct ret
 	struct manifest_chain chain = {0};
 
 	int r = manifest_chain_read_left(verifier->wrapper.below, err, &chain);
-	struct scan *scans = r < 0 ? NULL : calloc(chain.count + 1, sizeof(*scans));
+	struct scan *scans = r < 0 ? nullptr : calloc(chain.count + 1, sizeof(*scans));
 	if (!scans) {
 		manifest_chain_done(&chain);
 		return r < 0 ? r

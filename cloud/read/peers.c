@@ -25,7 +25,7 @@ static bool read_peers(struct block_cache *cache, const struct uuid *segment, ui
 	for (size_t done = 0, got = 0; done < size; done += got)
 		if (!peers ||
 		    peers->ops->read(peers, segment, data + done, size - done, offset + done, &got,
-				     NULL) < 0 ||
+				     nullptr) < 0 ||
 		    got == 0)
 			return false;
 	return true;

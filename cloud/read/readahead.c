@@ -77,7 +77,7 @@ static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *
 				uint64_t offset)
 {
 	mutex_assert_held(&reader->lock);
-	struct stream *stream = NULL;
+	struct stream *stream = nullptr;
 	for (size_t i = 0; i < READER_STREAMS_MAX && !stream; i++) {
 		if (continues(&reader->streams[i], segment, offset))
 			stream = &reader->streams[i];

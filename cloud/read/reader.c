@@ -278,7 +278,7 @@ static bool frame_in_cached(struct cloud_reader *reader, const struct location *
 	struct tail *tail = tail_cached(reader, &begin, location->offset + 1);
 	if (!tail)
 		return false;
-	bool found = tail_frame_before(reader, tail, location, ret, NULL) == 0;
+	bool found = tail_frame_before(reader, tail, location, ret, nullptr) == 0;
 	tail_unref(reader, tail);
 	return found;
 }

@@ -140,14 +140,14 @@ static inline bool reader_is_lost(const struct block_head *head)
 
 /* ---- reader_tail.c. Each returned tail holds a reference ---- */
 
-/* Returns the remembered tail of the block, or NULL. */
+/* Returns the remembered tail of the block, or nullptr. */
 struct tail *tail_find(struct cloud_reader *reader, const struct location *location);
 /* Lists the block's deltas, and remembers them if there are any. */
 MUST_CHECK int tail_list(struct cloud_reader *reader, const struct location *location,
 			 struct tail **ret, struct reterr *err);
 /*
  * Builds and remembers a tail from cached deltas, which stay valid after the remote deletes them.
- * NULL if they do not cover SIZE bytes or the whole block is cached. Sends no request.
+ * nullptr if they do not cover SIZE bytes or the whole block is cached. Sends no request.
  */
 struct tail *tail_cached(struct cloud_reader *reader, const struct location *location,
 			 uint64_t size);

@@ -24,7 +24,7 @@ enum {
 
 /* ---- Cached listings ---- */
 
-/* The lock is held. NULL if no listing of the block is remembered. */
+/* The lock is held. nullptr if no listing of the block is remembered. */
 static struct tail **slot_of(struct cloud_reader *reader, const struct location *location)
 {
 	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
@@ -33,13 +33,13 @@ static struct tail **slot_of(struct cloud_reader *reader, const struct location 
 		    uuid_equal(&tail->segment, location->segment))
 			return &reader->tails[i];
 	}
-	return NULL;
+	return nullptr;
 }
 
 struct tail *tail_find(struct cloud_reader *reader, const struct location *location)
 {
 	mutex_lock(&reader->lock);
-	struct tail **slot = slot_of(reader, location), *found = slot ? *slot : NULL;
+	struct tail **slot = slot_of(reader, location), *found = slot ? *slot : nullptr;
 	if (found)
 		found->refs++;
 	mutex_unlock(&reader->lock);
@@ -60,9 +60,9 @@ void tail_unref(struct cloud_reader *reader, struct tail *tail)
 void tail_forget(struct cloud_reader *reader, const struct location *location)
 {
 	mutex_lock(&reader->lock);
-	struct tail **slot = slot_of(reader, location), *forgotten = slot ? *slot : NULL;
+	struct tail **slot = slot_of(reader, location), *forgotten = slot ? *slot : nullptr;
 	if (slot)
-		*slot = NULL;
+		*slot = nullptr;
 	mutex_unlock(&reader->lock);
 	if (forgotten)
 		tail_unref(reader, forgotten);
@@ -73,7 +73,7 @@ void tail_forget_all(struct cloud_reader *reader)
 	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
 		if (reader->tails[i])
 			tail_unref(reader, reader->tails[i]);
-		reader->tails[i] = NULL;
+		reader->tails[i] = nullptr;
 	}
 }
 
@@ -229,16 +229,16 @@ struct tail *tail_cached(struct cloud_reader *reader, const struct location *loc
 			 uint64_t size)
 {
 	char prefix[BLOCK_KEY_MAX + 1];
-	struct tail *tail = may_be_deltas(reader, location) ? tail_new(location, prefix) : NULL;
+	struct tail *tail = may_be_deltas(reader, location) ? tail_new(location, prefix) : nullptr;
 	if (!tail)
-		return NULL;
+		return nullptr;
 	struct listing listing = {.tail = tail, .block_size = reader->block_size};
 	int r = block_cache_keys(reader->cache, prefix, add, &listing);
 	if (r == 0 && tail->count)
 		qsort(tail->deltas, tail->count, sizeof(*tail->deltas), compare_deltas);
 	if (r < 0 || !covers(tail, location->offset, location->offset + size) || size == 0) {
 		tail_unref(reader, tail);
-		return NULL;
+		return nullptr;
 	}
 	remember(reader, tail);
 	return tail;

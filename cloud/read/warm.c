@@ -118,7 +118,7 @@ static int warm_tail(struct cloud_reader *reader, const struct location *locatio
 
 static void promote(struct block_cache *cache, const struct cache_block *block)
 {
-	struct cache_entry *entry = NULL;
+	struct cache_entry *entry = nullptr;
 
 	mutex_lock(&cache->lock);
 	while ((entry = cache_table_next_of(&cache->table, block, entry)))

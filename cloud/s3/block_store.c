@@ -173,7 +173,7 @@ static bool uses_crc(struct s3_store *store, size_t size)
 	if (!atomic_compare_exchange_strong(&store->crc, &support, CRC_UNUSED))
 		return support == CRC_VERIFIED;
 	const struct sigv4_pair wrong = crc_header(store, "", 0, text);
-	const int r = put_corrupt(store, &wrong, &error, NULL);
+	const int r = put_corrupt(store, &wrong, &error, nullptr);
 	if (r < 0 && s3_error_is_mismatch(&error)) {
 		atomic_store(&store->crc, CRC_VERIFIED);
 		return true;
@@ -508,12 +508,12 @@ int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 			struct block_store **ret)
 {
 	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
-	struct http_transport *transport = NULL;
+	struct http_transport *transport = nullptr;
 	int r = s3_settings_load(options, err, &settings);
 	if (r < 0)
 		return r;
 	const struct http_curl_options curl = {
-		.ca_bundle = settings.ca_bundle[0] ? settings.ca_bundle : NULL,
+		.ca_bundle = settings.ca_bundle[0] ? settings.ca_bundle : nullptr,
 		.proxy = &settings.proxy,
 		.connect_timeout_ms = options->connect_timeout_ms ? options->connect_timeout_ms
 								  : CONNECT_TIMEOUT_MS,

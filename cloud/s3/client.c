@@ -442,7 +442,7 @@ static bool reload_due(struct s3_client *client)
 static bool correct_credentials(const struct attempt *attempt, const struct s3_error *error)
 {
 	struct s3_client *client = attempt->client;
-	struct s3_credentials *fresh = NULL;
+	struct s3_credentials *fresh = nullptr;
 	if (!credentials_refused(attempt->call, error))
 		return false;
 	if (client->renewer)
@@ -450,15 +450,16 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 	if (!client->settings.chain.source.again)
 		return false;
 	/* If the file is unreadable, keep the old keys. */
-	if (reload_due(client) && s3_source_read(&client->settings.chain.source, NULL, &fresh) < 0)
-		fresh = NULL;
+	if (reload_due(client) &&
+	    s3_source_read(&client->settings.chain.source, nullptr, &fresh) < 0)
+		fresh = nullptr;
 
 	mutex_lock(&client->lock);
-	struct s3_credentials *old = NULL;
+	struct s3_credentials *old = nullptr;
 	if (fresh && !s3_credentials_equal(fresh, client->settings.chain.keys)) {
 		old = client->settings.chain.keys;
 		client->settings.chain.keys = fresh;
-		fresh = NULL;
+		fresh = nullptr;
 	}
 	/* Another thread may have reloaded them since this attempt began. */
 	bool changed = client->settings.chain.keys != attempt->credentials;
@@ -620,7 +621,7 @@ int s3_client_call(struct s3_client *client, const struct s3_call *call,
 		   struct s3_headers *ret_headers, struct s3_error *ret_error, struct reterr *err)
 {
 	if (!s3_dialect_of(client->settings.service)->signs_body)
-		return send_call(client, call, NULL, ret_headers, ret_error, err);
+		return send_call(client, call, nullptr, ret_headers, ret_error, err);
 	if (!may_skip_sha256(client, call))
 		return send_hashed(client, call, ret_headers, ret_error, err);
 	int r = send_call(client, call, "UNSIGNED-PAYLOAD", ret_headers, ret_error, err);

@@ -29,7 +29,7 @@ enum { S3_OBJECT_SIZE = S3_PREFIX_SIZE + BLOCK_KEY_MAX + 1 };
 struct s3_client {
 	struct s3_settings settings;      /* constant except for region and chain.keys */
 	struct http_transport *transport; /* owned */
-	struct s3_renewer *renewer;       /* owned; NULL: requests are signed with chain.keys */
+	struct s3_renewer *renewer;       /* owned; nullptr: requests are signed with chain.keys */
 	const struct clock *clock;
 	_Atomic int64_t skew_s;          /* the server's clock minus ours */
 	_Atomic uint64_t bucket_seen_ms; /* when the bucket last existed; 0: never seen */
@@ -45,7 +45,7 @@ struct s3_call {
 	const char *method;
 	const char *object; /* its name, prefix included; "" the bucket itself */
 	const char *what;   /* names the object in messages */
-	const char *verb;   /* names the action in messages; NULL: METHOD */
+	const char *verb;   /* names the action in messages; nullptr: METHOD */
 	const struct sigv4_pair *query;
 	size_t query_count;
 	const struct sigv4_pair *headers; /* beside those that every request has; signed */
@@ -56,7 +56,7 @@ struct s3_call {
 	bool may_be_slow;  /* as in struct http_request */
 	/*
 	 * Takes the body of a reply with status 200 or 206; HEADERS are whole by then. As the body
-	 * of struct http_sink. NULL: the body is of no interest. BEGIN comes before each attempt.
+	 * of struct http_sink. nullptr: the body is of no interest. BEGIN comes before each attempt.
 	 */
 	int (*take)(void *arg, const struct s3_headers *headers, const void *data, size_t size);
 	void (*begin)(void *arg);

@@ -70,13 +70,13 @@ static const struct {
 	{"web_identity_token_file", FIELD(token_file)},
 	{"ec2_metadata_service_endpoint", FIELD(metadata_endpoint)},
 	{"ec2_metadata_service_endpoint_mode", FIELD(metadata_mode)},
-	{NULL, FIELD(command)},
-	{NULL, FIELD(addressing_style)},
-	{NULL, FIELD(s3_dual_stack)},
-	{NULL, FIELD(s3_endpoint)},
-	{NULL, FIELD(sts_endpoint)},
-	{NULL, FIELD(sign_on)},
-	{NULL, FIELD(other)},
+	{nullptr, FIELD(command)},
+	{nullptr, FIELD(addressing_style)},
+	{nullptr, FIELD(s3_dual_stack)},
+	{nullptr, FIELD(s3_endpoint)},
+	{nullptr, FIELD(sts_endpoint)},
+	{nullptr, FIELD(sign_on)},
+	{nullptr, FIELD(other)},
 };
 
 void s3_profile_merge(struct s3_profile *sum, const struct s3_profile *profile)

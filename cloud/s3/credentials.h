@@ -45,7 +45,7 @@ struct s3_credentials {
 /* Empty ones, with one reference. -ENOMEM. */
 MUST_CHECK int s3_credentials_new(struct s3_credentials **ret);
 struct s3_credentials *s3_credentials_ref(struct s3_credentials *credentials);
-void s3_credentials_unref(struct s3_credentials *credentials); /* accepts NULL */
+void s3_credentials_unref(struct s3_credentials *credentials); /* accepts nullptr */
 bool s3_credentials_equal(const struct s3_credentials *a, const struct s3_credentials *b);
 
 /* The parameters of AssumeRole, with STS's limits; "" if unset. */

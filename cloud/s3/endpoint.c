@@ -17,7 +17,7 @@ bool s3_bucket_valid(const char *bucket)
 {
 	size_t length = strspn(bucket, LOWER UPPER ".-_");
 	return length >= 3 && length < S3_BUCKET_SIZE && bucket[length] == '\0' &&
-	       strchr(".-_", bucket[0]) == NULL && !strstr(bucket, "..");
+	       strchr(".-_", bucket[0]) == nullptr && !strstr(bucket, "..");
 }
 
 /* Whether BUCKET is a single DNS label. A wildcard certificate does not cover more. */

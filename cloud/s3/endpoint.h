@@ -25,7 +25,7 @@ bool s3_bucket_valid(const char *bucket);
 bool s3_host_valid(const char *text);
 
 /*
- * URL is http[s]://host[:port], or NULL for AWS. ALLOW_HTTP permits plain HTTP beyond loopback.
+ * URL is http[s]://host[:port], or nullptr for AWS. ALLOW_HTTP permits plain HTTP beyond loopback.
  * VIRTUAL_HOST applies if the bucket name and host allow it. -EINVAL.
  */
 MUST_CHECK int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host,

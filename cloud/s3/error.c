@@ -61,36 +61,36 @@ static const struct s3_meaning by_code[] = {
 };
 
 static const struct s3_meaning by_status[] = {
-	{NULL, 301, -EACCES, ADVICE_REGION},
-	{NULL, 302, -EACCES, "check the endpoint"},
-	{NULL, 307, -EAGAIN, ADVICE_REGION},
-	{NULL, 308, -EACCES, "check the endpoint"},
-	{NULL, 401, -EACCES, ADVICE_KEYS},
-	{NULL, 403, -EACCES, "check the credentials and their permissions"},
-	{NULL, 404, -ENOENT, ""},
-	{NULL, 407, -EACCES, HTTP_PROXY_ADVICE},
-	{NULL, 408, -EAGAIN, ADVICE_BUSY},
-	{NULL, 409, -EAGAIN, ADVICE_BUSY},
-	{NULL, 410, -EAGAIN, ADVICE_BUSY}, /* Wasabi's ConnectionClosed */
-	{NULL, 412, -EEXIST, ""},
-	{NULL, 413, -EFBIG, ""},
-	{NULL, 425, -EAGAIN, ADVICE_BUSY},
-	{NULL, 429, -EAGAIN, ADVICE_BUSY},
-	{NULL, 501, -EIO, ""},
-	{NULL, 505, -EIO, ""},
-	{NULL, 507, -ENOSPC, ADVICE_SPACE},
-	{NULL, 511, -EACCES, "this network requires a login"},
+	{nullptr, 301, -EACCES, ADVICE_REGION},
+	{nullptr, 302, -EACCES, "check the endpoint"},
+	{nullptr, 307, -EAGAIN, ADVICE_REGION},
+	{nullptr, 308, -EACCES, "check the endpoint"},
+	{nullptr, 401, -EACCES, ADVICE_KEYS},
+	{nullptr, 403, -EACCES, "check the credentials and their permissions"},
+	{nullptr, 404, -ENOENT, ""},
+	{nullptr, 407, -EACCES, HTTP_PROXY_ADVICE},
+	{nullptr, 408, -EAGAIN, ADVICE_BUSY},
+	{nullptr, 409, -EAGAIN, ADVICE_BUSY},
+	{nullptr, 410, -EAGAIN, ADVICE_BUSY}, /* Wasabi's ConnectionClosed */
+	{nullptr, 412, -EEXIST, ""},
+	{nullptr, 413, -EFBIG, ""},
+	{nullptr, 425, -EAGAIN, ADVICE_BUSY},
+	{nullptr, 429, -EAGAIN, ADVICE_BUSY},
+	{nullptr, 501, -EIO, ""},
+	{nullptr, 505, -EIO, ""},
+	{nullptr, 507, -ENOSPC, ADVICE_SPACE},
+	{nullptr, 511, -EACCES, "this network requires a login"},
 };
 
 /* Proxies in front of S3 have their own statuses, such as Cloudflare's 520 to 524. */
-static const struct s3_meaning passing = {NULL, 0, -EAGAIN, ADVICE_BUSY};
-static const struct s3_meaning refused = {NULL, 0, -EACCES, ""};
+static const struct s3_meaning passing = {nullptr, 0, -EAGAIN, ADVICE_BUSY};
+static const struct s3_meaning refused = {nullptr, 0, -EACCES, ""};
 static const struct s3_meaning outlived = {
-	NULL, 0, -EACCES,
+	nullptr, 0, -EACCES,
 	"credentials from the environment cannot be renewed: mount again with new ones, or use "
 	"credentials=FILE, which is reloaded"};
-static const struct s3_meaning no_s3 = {NULL, 0, -EIO, "invalid S3 reply: check the endpoint"};
-static const struct s3_meaning unknown = {NULL, 0, -EIO, ""};
+static const struct s3_meaning no_s3 = {nullptr, 0, -EIO, "invalid S3 reply: check the endpoint"};
+static const struct s3_meaning unknown = {nullptr, 0, -EIO, ""};
 
 static bool is_expired(const struct s3_error *error)
 {

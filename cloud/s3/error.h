@@ -11,14 +11,14 @@
 #include "cloud/s3/xml.h"
 
 struct s3_meaning {
-	const char *code; /* S3 error code; NULL: match by status */
+	const char *code; /* S3 error code; nullptr: match by status */
 	unsigned status;
 	int error;
 	const char *advice; /* what to do; may be "" */
 };
 
 struct s3_error {
-	/* Set by the caller, or NULL: the rows that override S3's. A zeroed row ends them. */
+	/* Set by the caller, or nullptr: the rows that override S3's. A zeroed row ends them. */
 	const struct s3_meaning *meanings;
 	unsigned status;         /* HTTP's */
 	char code[S3_CODE_SIZE]; /* S3's; "" it gave none */
@@ -42,7 +42,7 @@ bool s3_error_is_mismatch(const struct s3_error *error);
 
 /*
  * Sets ERR to "PUT wal/...: 403 AccessDenied: message (request id ...); what to do", without anything
- * that is not printable, and returns the code. WHAT names the object, or the remote. ERR may be NULL.
+ * that is not printable, and returns the code. WHAT names the object, or the remote. ERR may be nullptr.
  *
  * The code is -ENOENT no such object, -EEXIST there is one already, -EACCES, -EAGAIN, -ENOSPC, -EFBIG, else -EIO. A bucket that is
  * not there is -EACCES: it never looks like a missing object.

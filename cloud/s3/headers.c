@@ -25,7 +25,7 @@ bool s3_region_valid(const char *region)
 /* A date of HTTP, in seconds since 1970; 0 if it is none. */
 static uint64_t date_of(const char *text)
 {
-	time_t time = curl_getdate(text, NULL);
+	time_t time = curl_getdate(text, nullptr);
 	return time > 0 ? (uint64_t)time : 0;
 }
 

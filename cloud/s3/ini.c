@@ -137,8 +137,8 @@ static int take_section(struct s3_ini *ini, struct slice text)
 	return ini->section.size > 0 && end < text.size ? S3_INI_SECTION : -EINVAL;
 }
 
-static const char *const commands[] = {"export ", "export\t", "set ", "$env:", NULL};
-static const char *const quotes[] = {"\"", "'", "\u2018", "\u2019", "\u201c", "\u201d", NULL};
+static const char *const commands[] = {"export ", "export\t", "set ", "$env:", nullptr};
+static const char *const quotes[] = {"\"", "'", "\u2018", "\u2019", "\u201c", "\u201d", nullptr};
 
 /* The length of the one of WORDS that TEXT has at AT, in either case, or 0. */
 static size_t match(struct slice text, size_t at, const char *const *words)

@@ -119,12 +119,12 @@ static int deliver(struct listing *listing, block_store_entry_fn *fn, void *arg)
 	return 0;
 }
 
-/* Returns TEXT after PREFIX, or NULL. Servers may encode a space in the prefix as a plus. */
+/* Returns TEXT after PREFIX, or nullptr. Servers may encode a space in the prefix as a plus. */
 static const char *behind_prefix(const char *text, const char *prefix)
 {
 	for (; *prefix; prefix++, text++) {
 		if (*text != *prefix && !(*text == '+' && *prefix == ' '))
-			return NULL;
+			return nullptr;
 	}
 	return text;
 }
@@ -135,7 +135,7 @@ static int on_entry(void *arg, const char *name, uint64_t size, const char *stor
 	const char *key = behind_prefix(name, listing->store->client.settings.prefix);
 	if (!key)
 		return 0;
-	if (block_key_parse(key, NULL) < 0) {
+	if (block_key_parse(key, nullptr) < 0) {
 		/* Consoles create an empty object for each folder. */
 		listing->foreign |= size > 0 && strcmp(key, S3_WRITE_PROBE) != 0;
 		return 0;
@@ -222,7 +222,7 @@ static int read_page(struct listing *listing, struct reterr *err)
 	if (r == 0)
 		r = s3_xml_list_end(listing->xml, &listing->page);
 	s3_xml_list_free(listing->xml);
-	listing->xml = NULL;
+	listing->xml = nullptr;
 	if (listing->unordered) {
 		atomic_store(&listing->store->unsorted, true);
 		return refuse(listing, -EIO, "the keys are out of order: " S3_UNSORTED_ADVICE, err);
@@ -260,7 +260,7 @@ static struct listing *listing_new(struct s3_store *store, const char *prefix, c
 	const char *ours = store->client.settings.prefix;
 	struct listing *listing = calloc(1, sizeof(*listing));
 	if (!listing)
-		return NULL;
+		return nullptr;
 	listing->store = store;
 	listing->prefix = prefix;
 	listing->after = after;
@@ -320,6 +320,6 @@ void s3_store_check_order(struct s3_store *store)
 	if (!listing)
 		return;
 	listing->optional = true;
-	(void)read_page(listing, NULL);
+	(void)read_page(listing, nullptr);
 	listing_free(listing);
 }

@@ -11,7 +11,7 @@
 const char *s3_variable(const char *name)
 {
 	const char *value = secure_getenv(name);
-	return value && *value ? value : NULL;
+	return value && *value ? value : nullptr;
 }
 
 bool s3_switch(const char *name)
@@ -64,7 +64,7 @@ static bool expand_variables(const char *from, char ret[static S3_PATH_SIZE])
 	size_t used = 0;
 
 	while (*from) {
-		const char *value = NULL;
+		const char *value = nullptr;
 		size_t taken = 1;
 		if (*from == '$') {
 			char name[S3_PATH_SIZE];
@@ -112,7 +112,7 @@ int s3_files_find(const char *private_file, struct s3_files *ret, struct reterr 
 static int add_file(const char *path, enum s3_ini_kind kind, const char *name, bool have_keys,
 		    struct s3_loaded_profile *loaded, struct reterr *err)
 {
-	struct s3_credentials *keys = NULL;
+	struct s3_credentials *keys = nullptr;
 	struct s3_profile profile = {0};
 
 	int r = s3_credentials_new(&keys);
@@ -166,7 +166,7 @@ int s3_profile_load(const struct s3_files *files, const char *name, bool have_ke
 
 int s3_source_read(const struct s3_source *source, struct reterr *err, struct s3_credentials **ret)
 {
-	struct s3_credentials *keys = NULL;
+	struct s3_credentials *keys = nullptr;
 	struct s3_profile profile = {0};
 	int r = s3_credentials_new(&keys);
 	if (r < 0)

@@ -19,12 +19,12 @@ struct s3_files {
 
 struct s3_loaded_profile {
 	struct s3_profile profile;   /* the first file's value wins */
-	struct s3_credentials *keys; /* of the first file with a key id, or NULL; owned */
+	struct s3_credentials *keys; /* of the first file with a key id, or nullptr; owned */
 	struct s3_source source;     /* of KEYS */
 	bool names_keys;             /* a file has a key id or a secret */
 };
 
-/* PRIVATE_FILE may be NULL or empty. -EINVAL. */
+/* PRIVATE_FILE may be nullptr or empty. -EINVAL. */
 MUST_CHECK int s3_files_find(const char *private_file, struct s3_files *ret, struct reterr *err);
 
 /*
@@ -42,7 +42,7 @@ MUST_CHECK int s3_source_read(const struct s3_source *source, struct reterr *err
 MUST_CHECK int s3_keys_check_pair(const struct s3_credentials *keys, const char *place,
 				  struct reterr *err);
 
-/* An environment variable; NULL if it is unset or empty. */
+/* An environment variable; nullptr if it is unset or empty. */
 const char *s3_variable(const char *name);
 /* Whether an environment variable is 1. */
 bool s3_switch(const char *name);

@@ -56,9 +56,9 @@ int s3_proxy_check(const char *url, struct reterr *err)
 static const char *proxy_variable(bool tls)
 {
 	static const char *const for_https[] = {"https_proxy", "HTTPS_PROXY", "all_proxy",
-						"ALL_PROXY", NULL};
-	static const char *const for_http[] = {"http_proxy", "all_proxy", "ALL_PROXY", NULL};
-	const char *value = NULL;
+						"ALL_PROXY", nullptr};
+	static const char *const for_http[] = {"http_proxy", "all_proxy", "ALL_PROXY", nullptr};
+	const char *value = nullptr;
 
 	for (const char *const *name = tls ? for_https : for_http; !value && *name; name++)
 		value = s3_variable(*name);

@@ -73,7 +73,7 @@ static void begin_body(void *arg)
 	struct body *body = arg;
 	body->size = 0;
 	body->skipped = 0;
-	body->refused = NULL;
+	body->refused = nullptr;
 }
 
 static int take_whole(void *arg, const struct s3_headers *headers, const void *data, size_t size)
@@ -113,8 +113,8 @@ static bool md5_differs(const char *etag, const void *data, size_t size)
 	uint8_t sum[EVP_MAX_MD_SIZE];
 	char text[33];
 	/* Not there in a FIPS build. */
-	EVP_MD *md5 = EVP_MD_fetch(NULL, "MD5", NULL);
-	bool done = md5 && EVP_Digest(data, size, sum, NULL, md5, NULL) == 1;
+	EVP_MD *md5 = EVP_MD_fetch(nullptr, "MD5", nullptr);
+	bool done = md5 && EVP_Digest(data, size, sum, nullptr, md5, nullptr) == 1;
 	EVP_MD_free(md5);
 	if (!done)
 		return false;
@@ -193,7 +193,7 @@ static int take_part(void *arg, const struct s3_headers *headers, const void *da
 static const char *check_part(const struct s3_headers *headers, const struct body *body)
 {
 	if (is_whole(headers))
-		return NULL;
+		return nullptr;
 	if (!headers->has_range)
 		return "the reply has no valid Content-Range";
 	if (body->size != headers->range_last - headers->range_first + 1)
@@ -201,7 +201,7 @@ static const char *check_part(const struct s3_headers *headers, const struct bod
 	if (body->size < body->size_max && headers->range_total != UINT64_MAX &&
 	    headers->range_total != headers->range_last + 1)
 		return "the reply is shorter than the requested range";
-	return NULL;
+	return nullptr;
 }
 
 int s3_store_get_chunks(struct block_store *base, const char *key, void *data, size_t size,
@@ -256,7 +256,7 @@ int s3_store_get_chunks(struct block_store *base, const char *key, void *data, s
 int s3_store_get_range(struct block_store *base, const char *key, void *data, size_t size,
 		       uint64_t offset, size_t *ret, struct reterr *err)
 {
-	return s3_store_get_chunks(base, key, data, size, offset, ret, NULL, err);
+	return s3_store_get_chunks(base, key, data, size, offset, ret, nullptr, err);
 }
 
 /* ---- head ---- */
@@ -324,7 +324,7 @@ static int read_hash(struct s3_store *store, const char *key, struct block_head 
 		     struct reterr *err)
 {
 	struct s3_request request;
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 	/* protofs writes no object this large. */
 	if (head->size > BLOCK_STORE_OBJECT_MAX)
 		return 0;

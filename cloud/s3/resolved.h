@@ -18,7 +18,7 @@ struct s3_url {
 	char text[2048];
 };
 
-/* The endpoint that the environment names, or NULL. The result may lie in ROOM. */
+/* The endpoint that the environment names, or nullptr. The result may lie in ROOM. */
 const char *s3_environment_endpoint(const struct s3_options *options, struct s3_url *room);
 
 #endif

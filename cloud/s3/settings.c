@@ -21,10 +21,10 @@ struct loading {
 
 static const char *given(const char *text)
 {
-	return text && *text ? text : NULL;
+	return text && *text ? text : nullptr;
 }
 
-/* NULL for S3. AWS's variables and files do not apply to the other services. */
+/* nullptr for S3. AWS's variables and files do not apply to the other services. */
 static const struct s3_login *login_of(const struct s3_options *options)
 {
 	return s3_dialect_of(options->service)->login;
@@ -111,7 +111,7 @@ static int take_place(struct loading *loading)
 
 /* ---- How objects are stored ---- */
 
-/* The spelling that S3 wants for the sse KIND; NULL if there is none. */
+/* The spelling that S3 wants for the sse KIND; nullptr if there is none. */
 static const char *find_sse(const char *kind)
 {
 	static const char *const kinds[] = {"AES256", "aws:kms", "aws:kms:dsse"};
@@ -119,7 +119,7 @@ static const char *find_sse(const char *kind)
 	for (size_t i = 0; i < ARRAY_SIZE(kinds); i++)
 		if (strcasecmp(kind, kinds[i]) == 0)
 			return kinds[i];
-	return NULL;
+	return nullptr;
 }
 
 static int take_encryption(struct loading *loading)
@@ -206,7 +206,7 @@ static int take_region(struct loading *loading)
 static int take_switch(const struct loading *loading, const char *variable, const char *profile,
 		       bool *ret)
 {
-	const char *text = first_of(s3_variable(variable), profile, NULL, NULL);
+	const char *text = first_of(s3_variable(variable), profile, nullptr, nullptr);
 	*ret = text && strcasecmp(text, "true") == 0;
 	if (!text || *ret || strcasecmp(text, "false") == 0)
 		return 0;
@@ -216,7 +216,7 @@ static int take_switch(const struct loading *loading, const char *variable, cons
 		variable, text);
 }
 
-/* VARIABLE and OF_PROFILE are specific to a service. RET is NULL for AWS's own endpoint. */
+/* VARIABLE and OF_PROFILE are specific to a service. RET is nullptr for AWS's own endpoint. */
 static int find_endpoint(const struct loading *loading, const char *variable,
 			 const char *of_profile, const char **ret)
 {
@@ -224,7 +224,7 @@ static int find_endpoint(const struct loading *loading, const char *variable,
 	bool ignored = false;
 	int r = take_switch(loading, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
 			    profile->ignore_endpoints, &ignored);
-	*ret = ignored ? NULL
+	*ret = ignored ? nullptr
 		       : first_of(s3_variable(variable), s3_variable("AWS_ENDPOINT_URL"),
 				  of_profile, profile->endpoint);
 	return r;
@@ -270,7 +270,7 @@ static int take_s3_endpoint(struct loading *loading)
 	if (r == 0)
 		r = take_switch(loading, "AWS_USE_DUALSTACK_ENDPOINT",
 				first_of(loading->profile.s3_dual_stack,
-					 loading->profile.dual_stack, NULL, NULL),
+					 loading->profile.dual_stack, nullptr, nullptr),
 				&dual_stack);
 	if (r == 0 && url && (fips || dual_stack))
 		r = reterr_set(loading->err, -EINVAL,
@@ -323,7 +323,7 @@ static int take_endpoint(struct loading *loading)
 	(void)snprintf(own, sizeof(own), "https://%s%s%s", account ? account : "",
 		       account ? "." : "", login->host);
 	const int r = s3_endpoint_parse_path(
-		first_of(options->endpoint, loading->profile.endpoint, own, NULL),
+		first_of(options->endpoint, loading->profile.endpoint, own, nullptr),
 		allows_http(loading), loading->err, endpoint);
 	return r == 0 && account ? check_account_host(account, endpoint->host, loading->err) : r;
 }
@@ -345,9 +345,9 @@ static int take_proxies(struct loading *loading)
 static int take_ca_bundle(struct loading *loading)
 {
 	struct s3_settings *settings = loading->settings;
-	const char *variable = login_of(loading->options) ? NULL : s3_variable("AWS_CA_BUNDLE");
-	const char *path =
-		first_of(loading->options->ca_bundle, variable, loading->profile.ca_bundle, NULL);
+	const char *variable = login_of(loading->options) ? nullptr : s3_variable("AWS_CA_BUNDLE");
+	const char *path = first_of(loading->options->ca_bundle, variable,
+				    loading->profile.ca_bundle, nullptr);
 	if (!path)
 		return 0;
 	int r = s3_absolute_path(path, settings->ca_bundle, loading->err);
@@ -401,7 +401,7 @@ bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_
 	    take_proxies(&loading) < 0)
 		return false;
 	(void)snprintf(ret, S3_PROXY_URL_SIZE, "%s", settings.proxy.url);
-	return s3_proxy_check(ret, NULL) == 0;
+	return s3_proxy_check(ret, nullptr) == 0;
 }
 
 const char *s3_environment_endpoint(const struct s3_options *options, struct s3_url *room)
@@ -413,9 +413,9 @@ const char *s3_environment_endpoint(const struct s3_options *options, struct s3_
 		return given(room->text);
 	}
 	if (ignored && strcasecmp(ignored, "true") == 0)
-		return NULL;
-	return first_of(s3_variable("AWS_ENDPOINT_URL_S3"), s3_variable("AWS_ENDPOINT_URL"), NULL,
-			NULL);
+		return nullptr;
+	return first_of(s3_variable("AWS_ENDPOINT_URL_S3"), s3_variable("AWS_ENDPOINT_URL"),
+			nullptr, nullptr);
 }
 
 void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *arg)
@@ -428,7 +428,7 @@ void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *a
 
 	found(arg, "profile", login ? "none" : profile_name(options));
 	found(arg, "proxy_bypass",
-	      first_of(s3_variable("no_proxy"), s3_variable("NO_PROXY"), "none", NULL));
+	      first_of(s3_variable("no_proxy"), s3_variable("NO_PROXY"), "none", nullptr));
 	if (take_identity(&loading) < 0 || take_region(&loading) < 0 ||
 	    take_endpoint(&loading) < 0 || take_sts(&loading) < 0 || take_proxies(&loading) < 0 ||
 	    take_ca_bundle(&loading) < 0)
@@ -439,7 +439,7 @@ void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *a
 	(void)snprintf(url, sizeof(url), "%s://%s", server->tls ? "https" : "http", server->host);
 	if (login)
 		found(arg, "endpoint",
-		      first_of(options->endpoint, loading.profile.endpoint, login->name, NULL));
+		      first_of(options->endpoint, loading.profile.endpoint, login->name, nullptr));
 	else
 		found(arg, "endpoint", server->aws ? "AWS" : url);
 	s3_endpoint_sts_url(&settings.chain.sts, url);
@@ -490,5 +490,5 @@ int s3_settings_load(const struct s3_options *options, struct reterr *err, struc
 void s3_settings_done(struct s3_settings *settings)
 {
 	s3_credentials_unref(settings->chain.keys);
-	settings->chain.keys = NULL;
+	settings->chain.keys = nullptr;
 }

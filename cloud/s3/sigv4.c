@@ -33,7 +33,7 @@ enum {
 int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE])
 {
 	uint8_t sum[SHA256_SIZE];
-	if (EVP_Digest(data, size, sum, NULL, EVP_sha256(), NULL) != 1)
+	if (EVP_Digest(data, size, sum, nullptr, EVP_sha256(), nullptr) != 1)
 		return crypto_error();
 	hex_format(sum, sizeof(sum), ret);
 	return 0;
@@ -43,8 +43,8 @@ bool sigv4_md5(const void *data, size_t size, char ret[static SIGV4_MD5_TEXT_SIZ
 {
 	uint8_t sum[MD5_SIZE];
 	/* "-fips" also finds MD5 where OpenSSL defaults to FIPS algorithms. */
-	EVP_MD *md5 = EVP_MD_fetch(NULL, "MD5", "-fips");
-	bool done = md5 && EVP_Digest(data, size, sum, NULL, md5, NULL) == 1;
+	EVP_MD *md5 = EVP_MD_fetch(nullptr, "MD5", "-fips");
+	bool done = md5 && EVP_Digest(data, size, sum, nullptr, md5, nullptr) == 1;
 	EVP_MD_free(md5);
 	if (done)
 		(void)EVP_EncodeBlock((unsigned char *)ret, sum, sizeof(sum));
@@ -288,7 +288,7 @@ int sigv4_string_to_sign(const struct sigv4_request *request, const struct sigv4
 static int hmac_step(uint8_t key[static SHA256_SIZE], const void *data, size_t size)
 {
 	uint8_t sum[SHA256_SIZE];
-	if (!HMAC(EVP_sha256(), key, SHA256_SIZE, data, size, sum, NULL))
+	if (!HMAC(EVP_sha256(), key, SHA256_SIZE, data, size, sum, nullptr))
 		return crypto_error();
 	memcpy(key, sum, sizeof(sum));
 	OPENSSL_cleanse(sum, sizeof(sum));
@@ -306,7 +306,7 @@ static int signing_key(const struct sigv4_identity *identity, const char *date,
 	int r = -EINVAL;
 	if (length > 0 && (size_t)length < sizeof(secret))
 		r = HMAC(EVP_sha256(), secret, length, (const uint8_t *)date, DATE_DAY_SIZE, key,
-			 NULL)
+			 nullptr)
 			    ? 0
 			    : crypto_error();
 	OPENSSL_cleanse(secret, sizeof(secret));

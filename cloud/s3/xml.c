@@ -123,7 +123,7 @@ static int reader_init(struct reader *reader, size_t size_max, element_fn *eleme
 {
 	*reader =
 		(struct reader){.size_max = size_max, .element = element, .depth_wanted = DEPTH_S3};
-	reader->parser = XML_ParserCreate_MM(NULL, &memory, NULL);
+	reader->parser = XML_ParserCreate_MM(nullptr, &memory, nullptr);
 	if (!reader->parser)
 		return -ENOMEM;
 	XML_SetUserData(reader->parser, reader);
@@ -172,7 +172,7 @@ static int read_all(struct reader *reader, size_t size_max, element_fn *element,
 	if (r == 0)
 		r = reader_feed(reader, data, size);
 	if (r == 0)
-		r = parse_piece(reader, NULL, 0, true);
+		r = parse_piece(reader, nullptr, 0, true);
 	reader_done(reader);
 	return r;
 }
@@ -270,7 +270,7 @@ static int parse_document(struct reader *reader, const void *data, size_t size)
 {
 	reader->depth_wanted = DEPTH_NAMED;
 	const int r = reader_feed(reader, data, size);
-	return r < 0 ? r : parse_piece(reader, NULL, 0, true);
+	return r < 0 ? r : parse_piece(reader, nullptr, 0, true);
 }
 
 int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret)
@@ -372,7 +372,7 @@ struct list_format {
 	const char *root, *entry, *key;
 	const char *details, *size, *storage_class; /* DETAILS is the parent of the other two */
 	const char *token;
-	const char *truncated; /* NULL: a token says so */
+	const char *truncated; /* nullptr: a token says so */
 	unsigned entry_depth;
 	bool encoded; /* keys have percent escapes */
 };
@@ -381,7 +381,7 @@ static const struct list_format list_formats[] = {
 	{"ListBucketResult", "Contents", "Key", "Contents", "Size", "StorageClass",
 	 "NextContinuationToken", "IsTruncated", 2, true},
 	{"EnumerationResults", "Blob", "Name", "Properties", "Content-Length", "AccessTier",
-	 "NextMarker", NULL, 3, false}, /* Azure */
+	 "NextMarker", nullptr, 3, false}, /* Azure */
 };
 
 struct s3_xml_list {
@@ -516,7 +516,7 @@ int s3_xml_list_feed(struct s3_xml_list *list, const void *data, size_t size)
 
 int s3_xml_list_end(struct s3_xml_list *list, struct s3_xml_page *ret)
 {
-	int r = parse_piece(&list->reader, NULL, 0, true);
+	int r = parse_piece(&list->reader, nullptr, 0, true);
 	if (r == 0)
 		*ret = list->page;
 	return r;

@@ -76,7 +76,7 @@ typedef int s3_xml_entry_fn(void *arg, const char *key, uint64_t size, const cha
 struct s3_xml_list;
 
 MUST_CHECK int s3_xml_list_new(s3_xml_entry_fn *fn, void *arg, struct s3_xml_list **ret);
-void s3_xml_list_free(struct s3_xml_list *list); /* accepts NULL */
+void s3_xml_list_free(struct s3_xml_list *list); /* accepts nullptr */
 /*
  * The next bytes. -EBADMSG: it is no listing, or one beyond the bounds; -ENOMEM; what FN returned.
  * After an error, nothing more is parsed and the same error comes again.

@@ -43,7 +43,7 @@ void census_file_save(const char *directory, const struct census_summary *summar
 	store_le64(file.data + AT_AUDITED, summary->audited_ns);
 	store_le64(file.data + AT_COUNTED, summary->counted_ns);
 	store_le64(file.data + AT_SUM, checksum(&file));
-	(void)!io_save(directory, SUMMARY_FILE, file.data, file.size, NULL);
+	(void)!io_save(directory, SUMMARY_FILE, file.data, file.size, nullptr);
 }
 
 int census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger)
@@ -52,7 +52,7 @@ int census_file_load(const char *directory, struct census_summary *ret, struct b
 
 	*ret = (struct census_summary){0};
 	*ret_ledger = (struct buf){.max = LEDGER_PRINTED_MAX};
-	int r = directory ? io_load(directory, SUMMARY_FILE, &file, NULL) : -ENOENT;
+	int r = directory ? io_load(directory, SUMMARY_FILE, &file, nullptr) : -ENOENT;
 	if (r < 0)
 		return r;
 	if (file.size < AT_LEDGER || memcmp(file.data, magic, AT_SUM) != 0 ||
@@ -87,7 +87,7 @@ int census_file_owes_sweep(const char *directory, struct reterr *err)
 
 int census_file_set_sweep(const char *directory, bool owed, struct reterr *err)
 {
-	if (!directory || census_file_owes_sweep(directory, NULL) == (int)owed)
+	if (!directory || census_file_owes_sweep(directory, nullptr) == (int)owed)
 		return 0;
 	return owed ? io_save(directory, SWEEP_FILE, "", 0, err)
 		    : io_remove(directory, SWEEP_FILE, err);

@@ -1,6 +1,6 @@
 /*
  * What the census of a large remote keeps between sessions; see docs/internals/formats.md. These are
- * files beside the journal, whose older readers would refuse a new item. DIRECTORY may be NULL.
+ * files beside the journal, whose older readers would refuse a new item. DIRECTORY may be nullptr.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_CENSUS_FILE_H
 #define PROTOFS_CLOUD_UPLOAD_CENSUS_FILE_H

@@ -205,7 +205,7 @@ static bool has_root(struct segment_source *source, const struct upload_plan *pl
 	const struct source_root *there = &plan->chain_read.newest.root;
 	struct source_root here;
 
-	if (source->ops->root_at(source, there->seq, &here, NULL) == 0)
+	if (source->ops->root_at(source, there->seq, &here, nullptr) == 0)
 		return is_same_root(&here, there, title);
 	/* A root that only a batch has was inherited. */
 	if (source->ops->root_oldest && there->seq >= source->ops->root_oldest(source) &&

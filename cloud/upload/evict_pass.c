@@ -48,7 +48,7 @@ static int take_object(void *arg, const struct block_object *object)
 	if (array_reserve(&cover->objects, &cover->capacity, cover->count + 1, sizeof(*object)) < 0)
 		return -ENOMEM;
 	cover->objects[cover->count] = *object;
-	cover->objects[cover->count++].text = NULL;
+	cover->objects[cover->count++].text = nullptr;
 	return object->to < cover->wanted ? 0 : -ERANGE;
 }
 
@@ -150,7 +150,7 @@ static int prove(struct evict_pass *pass, struct cover *cover, struct source_par
 	const uint64_t end = verify_next(&cover->walk);
 	if (end < part->away && pass->role != EVICT_FOLLOWER) {
 		if (pass->role == EVICT_LEADER)
-			(void)pass->note_gaps(pass->uploader, &part->segment, NULL);
+			(void)pass->note_gaps(pass->uploader, &part->segment, nullptr);
 		if (!pass->has_gap)
 			pass->gap = part->segment;
 		pass->has_gap = true;

@@ -359,7 +359,7 @@ static int visit_segment(struct slice in, const struct upload_record_visitor *vi
 /* Older records have the text alone. */
 static int visit_fenced(struct slice in, const struct upload_record_visitor *visitor)
 {
-	const uint8_t *end = in.size > 0 ? memchr(in.data, 0, in.size) : NULL;
+	const uint8_t *end = in.size > 0 ? memchr(in.data, 0, in.size) : nullptr;
 	struct slice why = {.data = in.data, .size = end ? (size_t)(end - in.data) : in.size};
 	struct hash remote = {{0}};
 

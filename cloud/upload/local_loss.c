@@ -106,7 +106,7 @@ static int compare_last(void *arg, const struct block_object *object)
 	if (r < 0)
 		return r == -ENOENT ? 0 : r; /* a block has replaced this delta */
 	/* A local read error is reported later, when the tail is restored. */
-	if (upload_read(last->source, &last->segment, at, last->durable, here, NULL) == 0)
+	if (upload_read(last->source, &last->segment, at, last->durable, here, nullptr) == 0)
 		last->differs |= got != count || memcmp(here, there, count) != 0;
 	return 0;
 }

@@ -49,7 +49,7 @@ void uploader_set_limits(struct uploader *uploader, uint64_t bandwidth, uint64_t
  * fails at once with -ERR_UPLOAD_OFF. Requests in flight end by themselves. Does not block.
  */
 void uploader_suspend(struct uploader *uploader, bool suspended);
-/* Explains and returns that error. STORE has the setting; NULL: it is an option. */
+/* Explains and returns that error. STORE has the setting; nullptr: it is an option. */
 int uploader_explain_suspended(const char *store, struct reterr *err);
 
 #endif

@@ -20,7 +20,7 @@ static int pass_next(struct upload_plan *plan, struct block_store *remote, struc
 	struct reterr why = {0};
 	struct hash hash;
 
-	const int r = manifest_get(remote, plan->chain.n + 1, &why, &next, &hash, NULL);
+	const int r = manifest_get(remote, plan->chain.n + 1, &why, &next, &hash, nullptr);
 	if (r < 0)
 		return r == -ENOENT || r == -EBADMSG ? 0 : reterr_set(err, r, "%s", why.text);
 	/* The stop has cancelled this request, but it arrived. */

@@ -65,7 +65,7 @@ int upload_equals_but_lost(struct segment_source *source, const struct segment_r
 	size_t got = 0;
 
 	int r = upload_read_lost(source, &lost);
-	if (r < 0 || !segment_ranges_find(&lost, range, NULL))
+	if (r < 0 || !segment_ranges_find(&lost, range, nullptr))
 		return r;
 	if (segment_ranges_cover(&lost, range))
 		return 1;
@@ -87,7 +87,7 @@ static bool is_local(struct segment_source *source, const struct uuid *segment, 
 
 	return source->ops->here(source, segment, offset, offset + 1) ||
 	       (source->ops->read_local &&
-		source->ops->read_local(source, segment, &byte, 1, offset, &got, NULL) == 0 &&
+		source->ops->read_local(source, segment, &byte, 1, offset, &got, nullptr) == 0 &&
 		got == 1);
 }
 
@@ -229,7 +229,8 @@ int upload_check_listed(struct segment_source *source, const struct manifest_seg
 	struct hash sum;
 
 	if (!listed->summed || listed->length == 0 ||
-	    upload_sum(source, &tails, &listed->uuid, listed->length, buffer, size, &sum, NULL) < 0)
+	    upload_sum(source, &tails, &listed->uuid, listed->length, buffer, size, &sum, nullptr) <
+		    0)
 		return 0;
 	if (hash_equal(&sum, &listed->sum))
 		return 1;

@@ -13,7 +13,7 @@ void upload_sweep_clear(struct upload_sweep *sweep)
 	*sweep = (struct upload_sweep){.state = sweep->state};
 }
 
-/* NULL: there is nothing to find, or no room. */
+/* nullptr: there is nothing to find, or no room. */
 static struct swept_segment *entry_of(struct upload_sweep *sweep, const struct upload_plan *plan,
 				      const struct uuid *uuid)
 {
@@ -22,12 +22,12 @@ static struct swept_segment *entry_of(struct upload_sweep *sweep, const struct u
 	const struct upload_segment *s = upload_table_find(&plan->table, uuid);
 	if (sweep->partial ||
 	    (s ? !s->here : manifest_archive_may_have(&plan->chain.archive, uuid)))
-		return NULL;
+		return nullptr;
 	sweep->partial = sweep->count == UPLOAD_SEGMENTS_MAX ||
 			 array_reserve(&sweep->segments, &sweep->capacity, sweep->count + 1,
 				       sizeof(*sweep->segments)) < 0;
 	if (sweep->partial)
-		return NULL;
+		return nullptr;
 	sweep->segments[sweep->count] = (struct swept_segment){*uuid, 0, UPLOAD_NONE};
 	return &sweep->segments[sweep->count++];
 }
@@ -37,7 +37,7 @@ void upload_sweep_object(struct upload_sweep *sweep, const struct upload_plan *p
 {
 	const struct block_key *key = &object->key;
 	struct swept_segment *found =
-		sweep->state == SWEEP_OWED ? entry_of(sweep, plan, &key->segment) : NULL;
+		sweep->state == SWEEP_OWED ? entry_of(sweep, plan, &key->segment) : nullptr;
 
 	if (!found)
 		return;

@@ -241,7 +241,7 @@ static void *planner(void *arg)
 	}
 	mutex_unlock(&u->lock);
 	upload_io_done(&io);
-	return NULL;
+	return nullptr;
 }
 
 static uint64_t bandwidth_now_ms(struct uploader *u)
@@ -314,7 +314,7 @@ static int follow_concurrency(struct uploader *u)
 	u->transfers_max = concurrency_limit(&u->concurrency);
 	upload_gate_resize(&u->sending, u->transfers_max);
 	while (r == 0 && !u->stopping && u->thread_count <= u->transfers_max + UPLOADER_AHEAD) {
-		r = pthread_create(&u->threads[u->thread_count], NULL, transferrer, u);
+		r = pthread_create(&u->threads[u->thread_count], nullptr, transferrer, u);
 		u->thread_count += r == 0;
 	}
 	return -r;
@@ -386,7 +386,7 @@ static void *transferrer(void *arg)
 	}
 	mutex_unlock(&u->lock);
 	upload_io_done(&io);
-	return NULL;
+	return nullptr;
 }
 
 static void source_changed(void *arg)
@@ -429,7 +429,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		return r;
 	memcpy(&plan.session, random.bytes, sizeof(plan.session));
 	r = upload_plan_init(&u->plan, &plan);
-	u->plan.eviction.shared = u->io.source->ops->cache_demand != NULL;
+	u->plan.eviction.shared = u->io.source->ops->cache_demand != nullptr;
 	return r;
 }
 
@@ -443,7 +443,7 @@ static void stop_threads(struct uploader *u)
 	(void)pthread_cond_broadcast(&u->done);
 	mutex_unlock(&u->lock);
 	for (unsigned i = 0; i < u->thread_count; i++)
-		(void)pthread_join(u->threads[i], NULL);
+		(void)pthread_join(u->threads[i], nullptr);
 	u->thread_count = 0;
 	periodic_stop(&u->owner.worker);
 	/* Wait for cancelled callers to return. */
@@ -456,7 +456,7 @@ static void stop_threads(struct uploader *u)
 static int start_threads(struct uploader *u)
 {
 	mutex_lock(&u->lock);
-	int r = -pthread_create(&u->threads[0], NULL, planner, u);
+	int r = -pthread_create(&u->threads[0], nullptr, planner, u);
 	u->thread_count = r == 0;
 	if (r == 0)
 		r = follow_concurrency(u);
@@ -467,7 +467,7 @@ static int start_threads(struct uploader *u)
 static void init_gate(struct upload_gate *gate, unsigned width)
 {
 	mutex_init(&gate->lock, "cloud.upload_gate");
-	(void)pthread_cond_init(&gate->left, NULL);
+	(void)pthread_cond_init(&gate->left, nullptr);
 	gate->width = width;
 }
 
@@ -571,7 +571,7 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 		source->ops->listen(source, source_changed, u);
 		r = start_threads(u);
 		if (r < 0) {
-			source->ops->listen(source, NULL, NULL);
+			source->ops->listen(source, nullptr, nullptr);
 			stop_threads(u);
 		}
 	}
@@ -589,7 +589,7 @@ void uploader_free(struct uploader *u)
 {
 	if (!u)
 		return;
-	u->io.source->ops->listen(u->io.source, NULL, NULL);
+	u->io.source->ops->listen(u->io.source, nullptr, nullptr);
 	stop_threads(u);
 	upload_usage_save(u);
 	destroy(u);

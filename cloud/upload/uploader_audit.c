@@ -73,5 +73,5 @@ int uploader_scrub(struct uploader *u, const struct uuid *segment, uint64_t *off
 		return r;
 	*offset = step.suspect_to < step.to ? step.suspect_to : UINT64_MAX;
 	const struct segment_range range = {*segment, from, step.suspect_to};
-	return r > 0 && uploader_note_corrupt(u, &range, NULL) == 0;
+	return r > 0 && uploader_note_corrupt(u, &range, nullptr) == 0;
 }

@@ -53,7 +53,7 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	const bool settled =
 		round_closed(u, w) &&
 		!(w->whole && (u->census.awaited != AWAITED_NOT || upload_audit_repairs(plan)));
-	const uint64_t unrepaired = w->whole ? upload_audit_unrepaired(plan, NULL)
+	const uint64_t unrepaired = w->whole ? upload_audit_unrepaired(plan, nullptr)
 					     : plan->backoff.damage.gaps;
 	struct reterr why;
 
@@ -147,7 +147,7 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 	const struct waiter waiter = {.safe = never_safe,
 				      .whole = true,
 				      .until_ms = until_ms,
-				      .keeper = caller != NULL,
+				      .keeper = caller != nullptr,
 				      .caller = caller};
 	return wait_for(u, waiter, err);
 }
@@ -242,7 +242,7 @@ int uploader_note_gaps(struct uploader *u, const struct uuid *segment, struct re
 bool uploader_knows(struct uploader *u, const struct uuid *segment)
 {
 	mutex_lock(&u->lock);
-	bool known = upload_table_find(&u->plan.table, segment) != NULL;
+	bool known = upload_table_find(&u->plan.table, segment) != nullptr;
 	mutex_unlock(&u->lock);
 	return known;
 }

@@ -55,7 +55,7 @@ void upload_usage_save(struct uploader *u)
 	struct metering *metering = metering_find(u->io.store);
 
 	/* Damage is not journaled, so the next session must find it again. */
-	if (upload_audit_unrepaired(plan, NULL) > 0) {
+	if (upload_audit_unrepaired(plan, nullptr) > 0) {
 		forget_summary(u);
 		return;
 	}
@@ -174,7 +174,7 @@ static void follow_sweep(struct uploader *u)
 	if (!upload_sweep_advance(&u->usage.sweep, &u->plan, uploader_now_ms(u)))
 		return;
 	mutex_unlock(&u->lock);
-	(void)!census_file_set_sweep(u->io.directory, false, NULL);
+	(void)!census_file_set_sweep(u->io.directory, false, nullptr);
 	mutex_lock(&u->lock);
 }
 
@@ -283,7 +283,8 @@ static int take_entry(void *arg, const struct block_entry *listed)
 	struct block_entry entry = *listed;
 
 	if (entry.tiered && listing->tiered++ % TIER_SAMPLE == 0) {
-		const int r = block_is_archived(listing->metering->wrapper.below, entry.key, NULL);
+		const int r =
+			block_is_archived(listing->metering->wrapper.below, entry.key, nullptr);
 		if (r < 0)
 			return r;
 		entry.archived = r > 0;
@@ -334,7 +335,7 @@ static int is_chain_broken(struct block_store *store, uint64_t n)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
 
-	const int r = n > 0 ? manifest_chain_read_at(store, n, NULL, &chain) : 0;
+	const int r = n > 0 ? manifest_chain_read_at(store, n, nullptr, &chain) : 0;
 	/* Damage takes many forms, and a needless full manifest does no harm. */
 	const bool unknown = r == -EAGAIN || r == -ETIMEDOUT || r == -EACCES || r == -ECANCELED ||
 			     r == -ENOMEM;

@@ -27,10 +27,10 @@ static void drop(struct hash_table *table, struct hash_link *link)
 	free(link);
 }
 
-/* Drops the entries that MATCHES selects; NULL selects all. */
+/* Drops the entries that MATCHES selects; nullptr selects all. */
 static void drop_each(struct hash_table *table, bool (*matches)(const struct hash_link *link))
 {
-	for (struct hash_link *link = hash_table_next(table, NULL), *next; link; link = next) {
+	for (struct hash_link *link = hash_table_next(table, nullptr), *next; link; link = next) {
 		next = hash_table_next(table, link);
 		if (!matches || matches(link))
 			drop(table, link);
@@ -41,8 +41,8 @@ static void drop_each(struct hash_table *table, bool (*matches)(const struct has
 
 void ledger_close(struct ledger *ledger)
 {
-	drop_each(&ledger->accounts, NULL);
-	drop_each(&ledger->notes, NULL);
+	drop_each(&ledger->accounts, nullptr);
+	drop_each(&ledger->notes, nullptr);
 	*ledger = (struct ledger){.state = LEDGER_CLOSED};
 }
 
@@ -60,7 +60,7 @@ static void adjust(uint64_t *sum, uint64_t before, uint64_t after)
 	*sum = (*sum > before ? *sum - before : 0) + after;
 }
 
-/* Finds or adds an account. NULL: the ledger is closed. */
+/* Finds or adds an account. nullptr: the ledger is closed. */
 static struct account *account_of(struct ledger *ledger, const struct uuid *segment)
 {
 	struct account *account =
@@ -71,7 +71,7 @@ static struct account *account_of(struct ledger *ledger, const struct uuid *segm
 	account = calloc(1, sizeof(*account));
 	if (!account) {
 		ledger_close(ledger);
-		return NULL;
+		return nullptr;
 	}
 	account->segment = *segment;
 	hash_table_insert(&ledger->accounts, &account->link, &account->segment, sizeof(*segment));
@@ -157,7 +157,7 @@ static void add_doubt(struct ledger *ledger, const char *key)
 		note->doubtful = true;
 	if (note || ledger->state == LEDGER_CLOSED)
 		return;
-	note = ledger->notes.count < LEDGER_NOTES_MAX ? malloc(sizeof(*note)) : NULL;
+	note = ledger->notes.count < LEDGER_NOTES_MAX ? malloc(sizeof(*note)) : nullptr;
 	if (!note) {
 		ledger_close(ledger);
 		return;
@@ -268,7 +268,7 @@ void ledger_set_archived(struct ledger *ledger, const struct uuid *last)
 	if (memcmp(last, &ledger->archived, sizeof(*last)) <= 0)
 		return;
 	ledger->archived = *last;
-	for (struct hash_link *link = hash_table_next(&ledger->accounts, NULL), *next; link;
+	for (struct hash_link *link = hash_table_next(&ledger->accounts, nullptr), *next; link;
 	     link = next) {
 		const struct account *account = (const struct account *)link;
 		next = hash_table_next(&ledger->accounts, link);
@@ -321,14 +321,14 @@ int ledger_print(const struct ledger *ledger, struct buf *out)
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(sums); i++)
 		r = print_number(out, sums[i]);
-	for (struct hash_link *link = hash_table_next(&ledger->notes, NULL); r == 0 && link;
+	for (struct hash_link *link = hash_table_next(&ledger->notes, nullptr); r == 0 && link;
 	     link = hash_table_next(&ledger->notes, link)) {
 		const struct note *note = (const struct note *)link;
 		r = buf_append(out, note->key.bytes, HASH_SIZE);
 		if (r == 0)
 			r = print_number(out, note->size);
 	}
-	for (struct hash_link *link = hash_table_next(&ledger->accounts, NULL); r == 0 && link;
+	for (struct hash_link *link = hash_table_next(&ledger->accounts, nullptr); r == 0 && link;
 	     link = hash_table_next(&ledger->accounts, link)) {
 		const struct account *account = (const struct account *)link;
 		r = buf_append(out, account->segment.bytes, sizeof(account->segment.bytes));

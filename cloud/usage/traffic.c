@@ -52,14 +52,14 @@ void traffic_save(const struct traffic *traffic, const char *store)
 			store_le64(file + i * SLOT_SIZE + 8 + 8 * j, traffic->slots[i].sum.of[j]);
 	}
 	store_le64(file + SUM_AT, hash64_of(file, SUM_AT));
-	(void)!io_save(store, TRAFFIC_FILE, file, sizeof(file), NULL);
+	(void)!io_save(store, TRAFFIC_FILE, file, sizeof(file), nullptr);
 }
 
 void traffic_load(struct traffic *traffic, const char *store)
 {
 	CLEANUP(buf_done) struct buf file = {.max = 2 * (size_t)FILE_SIZE};
 
-	if (io_load(store, TRAFFIC_FILE, &file, NULL) < 0 || file.size != FILE_SIZE ||
+	if (io_load(store, TRAFFIC_FILE, &file, nullptr) < 0 || file.size != FILE_SIZE ||
 	    load_le64(file.data + SUM_AT) != hash64_of(file.data, SUM_AT))
 		return;
 	for (size_t i = 0; i < TRAFFIC_SLOTS; i++) {

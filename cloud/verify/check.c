@@ -115,7 +115,7 @@ static bool backup_matches(struct check *c, const struct manifest_segment *liste
 	for (uint64_t at = 0; at < listed->length; at += c->v.walk.block_size) {
 		const uint64_t rest = listed->length - at;
 		const uint64_t size = rest < c->v.walk.block_size ? rest : c->v.walk.block_size;
-		if (read_backup(c, at, at + size, NULL) < 0)
+		if (read_backup(c, at, at + size, nullptr) < 0)
 			return false;
 		segment_checksum_add(&sum, c->v.buffer, (size_t)size);
 	}
@@ -179,7 +179,7 @@ static int read_copy(struct check *c, const struct block_key *key, enum verify_f
 	if (fault != FAULT_NONE &&
 	    verify_may_replace(&c->v, fault, copy, &listed, range->to, why) < 0)
 		return -EPERM;
-	if (segment_ranges_find(&c->unlisted, range, NULL))
+	if (segment_ranges_find(&c->unlisted, range, nullptr))
 		return reterr_set(
 			why, -EPERM,
 			"no manifest records its lost bytes yet: mount the bucket's owner");
@@ -229,7 +229,8 @@ static uint64_t repair(struct check *c, const struct block_key *key, enum verify
 static bool came(struct check *c, const char *text, uint64_t position, uint64_t end)
 {
 	struct block_head head;
-	return block_store_head(c->v.store, text, &head, NULL) == 0 && position + head.size >= end;
+	return block_store_head(c->v.store, text, &head, nullptr) == 0 &&
+	       position + head.size >= end;
 }
 
 /* Returns 0 if the source has a verified copy of the range, if only in its cache. */
@@ -237,7 +238,7 @@ static int try_read(struct check *c, uint64_t from, uint64_t to)
 {
 	if (to - from > c->v.walk.block_size)
 		return -E2BIG;
-	return upload_read(c->v.source, &c->v.walk.segment, from, to, c->v.buffer, NULL);
+	return upload_read(c->v.source, &c->v.walk.segment, from, to, c->v.buffer, nullptr);
 }
 
 /* The object for [FROM, TO) stays bad. A scrub records that in the store, unless there is a copy. */
@@ -456,8 +457,8 @@ static void leave(struct check *c)
 	if (c->bad.to == 0 || !c->here)
 		return;
 	if (c->options->uploader)
-		c->result.requeued |= uploader_note_corrupt(c->options->uploader, &c->bad, NULL) ==
-				      0;
+		c->result.requeued |=
+			uploader_note_corrupt(c->options->uploader, &c->bad, nullptr) == 0;
 	if (c->options->gaps)
 		c->options->gaps(c->options->arg, &c->v.walk.segment);
 }
@@ -548,7 +549,7 @@ static void check_unseen(struct check *c)
 
 static int check_all(struct check *c)
 {
-	int r = block_list_segment(c->v.store, NULL, "", take_object, c, c->err);
+	int r = block_list_segment(c->v.store, nullptr, "", take_object, c, c->err);
 	if (r < 0 && !c->error)
 		return r;
 	leave(c);
@@ -606,11 +607,11 @@ static int read_chain(struct check *c)
 		if (r == -EBADMSG && c->options->clone)
 			(void)restore_point_refuse(why.text, &finding);
 		found(c, &finding, false);
-		c->result.requeued = c->options->uploader != NULL;
+		c->result.requeued = c->options->uploader != nullptr;
 		if (c->options->uploader)
 			uploader_audit(c->options->uploader);
 		if (c->options->gaps)
-			c->options->gaps(c->options->arg, NULL);
+			c->options->gaps(c->options->arg, nullptr);
 		return 0;
 	}
 	if (r < 0)
@@ -659,7 +660,7 @@ static int read_journal(struct check *c)
 		check_newest(c);
 		return 0;
 	}
-	int r = upload_open_journal(c->v.source, owner, c->v.walk.block_size, plan, false, NULL);
+	int r = upload_open_journal(c->v.source, owner, c->v.walk.block_size, plan, false, nullptr);
 	c->owns = r == 0 && !c->options->copied && plan->backoff.state != UPLOADER_FENCED &&
 		  plan->chain.n > 0 && uuid_equal(&plan->chain.owner, owner) &&
 		  plan->chain.n == c->chain.newest.n &&

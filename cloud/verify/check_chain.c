@@ -102,7 +102,7 @@ static int step_back(struct upload_plan *plan, struct lineage *lineage, struct b
 {
 	struct manifest manifest;
 	struct hash read;
-	int r = manifest_get(remote, n, err, &manifest, &read, NULL);
+	int r = manifest_get(remote, n, err, &manifest, &read, nullptr);
 	if (r < 0)
 		return r;
 	manifest_done(&manifest);
@@ -125,7 +125,7 @@ static int read_all(struct segment_source *source, const struct segment_range *r
 	for (uint64_t at = range->from; r == 0 && at < range->to; at += piece.max)
 		r = upload_read(source, &range->segment, at,
 				range->to - at < piece.max ? range->to : at + piece.max, piece.data,
-				NULL);
+				nullptr);
 	return r;
 }
 

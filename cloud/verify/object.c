@@ -9,10 +9,10 @@ static int download(const struct verify *v, const char *key, const struct segmen
 {
 	static const atomic_bool never;
 
-	limiting_yield(v->yields ? &never : NULL);
+	limiting_yield(v->yields ? &never : nullptr);
 	const int r =
 		block_store_get(v->store, key, v->buffer, (size_t)v->walk.block_size, head, err);
-	limiting_yield(NULL);
+	limiting_yield(nullptr);
 	if (r < 0)
 		return r == -EFBIG ? -EBADMSG : r;
 	const struct hash hash = hash_of(v->buffer, (size_t)head->size);
@@ -50,7 +50,7 @@ static int compare(const struct verify *v, const struct segment_range *range, bo
 
 	int r = v->depth == VERIFY_EVICTABLE
 			? v->source->ops->read_local(v->source, &range->segment, v->buffer, size,
-						     range->from, &got, NULL)
+						     range->from, &got, nullptr)
 			: -ENODATA;
 	if (r == -EREMOTE)
 		return FAULT_NONE; /* it was compared when its first bytes were evicted */
@@ -83,7 +83,7 @@ int verify_object(const struct verify *v, const char *key, const struct segment_
 		  struct reterr *err)
 {
 	const bool gets = v->depth >= VERIFY_BYTES ||
-			  segment_ranges_find(v->walk.lost, range, NULL);
+			  segment_ranges_find(v->walk.lost, range, nullptr);
 	const uint64_t size = range->to - range->from;
 	struct segment_range rest = *range;
 	struct source_segment segment;
@@ -144,7 +144,7 @@ int verify_may_replace(const struct verify *v, enum verify_fault fault, enum ver
 
 	if (rule != RULE_KEEP && rule != RULE_REPLACE && to <= listed->length)
 		confirmed = upload_check_listed(v->source, listed, v->buffer,
-						(size_t)v->walk.block_size, NULL);
+						(size_t)v->walk.block_size, nullptr);
 	if (confirmed > 0 || (confirmed == 0 && rule >= RULE_UNLESS_CONTRADICTED))
 		return 0;
 	if (v->authority == VERIFY_NON_OWNER)

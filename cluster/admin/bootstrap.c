@@ -55,13 +55,13 @@ static void answer(const struct bootstrap *bootstrap, struct link *link)
 	struct reterr err = {0};
 	uint8_t type;
 
-	if (link->ops->receive(link, REQUEST_MS, &type, &payload, NULL) < 0 ||
+	if (link->ops->receive(link, REQUEST_MS, &type, &payload, nullptr) < 0 ||
 	    type != CONTROL_DISCOVER ||
 	    control_read_request(type, buf_slice(&payload), &request) < 0)
 		return;
 	int r = discovery_answer(bootstrap->options.secret, &request, &bootstrap->self, &reply,
 				 &err);
-	control_reply(NULL, link, r, &err, &reply);
+	control_reply(nullptr, link, r, &err, &reply);
 }
 
 static void *answer_all(void *arg)
@@ -69,11 +69,11 @@ static void *answer_all(void *arg)
 	const struct bootstrap *bootstrap = arg;
 	struct link *link;
 
-	while (listener_accept(bootstrap->listener, &link, NULL) == 0) {
+	while (listener_accept(bootstrap->listener, &link, nullptr) == 0) {
 		answer(bootstrap, link);
 		link->ops->free(link);
 	}
-	return NULL;
+	return nullptr;
 }
 
 static int start_answering(struct bootstrap *bootstrap, struct reterr *err)
@@ -91,7 +91,7 @@ static int start_answering(struct bootstrap *bootstrap, struct reterr *err)
 		r = listener_open(&bootstrap->temporary, &bootstrap->listener, err);
 	if (r < 0)
 		return r;
-	r = -pthread_create(&bootstrap->thread, NULL, answer_all, bootstrap);
+	r = -pthread_create(&bootstrap->thread, nullptr, answer_all, bootstrap);
 	if (r == 0)
 		return 0;
 	listener_free(bootstrap->listener);
@@ -118,9 +118,9 @@ static void leave_blank(struct bootstrap *bootstrap)
 	if (bootstrap->state != BLANK)
 		return;
 	listener_shut(bootstrap->listener);
-	(void)pthread_join(bootstrap->thread, NULL);
+	(void)pthread_join(bootstrap->thread, nullptr);
 	listener_free(bootstrap->listener);
-	bootstrap->listener = NULL;
+	bootstrap->listener = nullptr;
 	bootstrap->state = JOINING;
 }
 
@@ -241,14 +241,14 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 	return false;
 }
 
-/* The address of another peer with TRAIT, or NULL. */
+/* The address of another peer with TRAIT, or nullptr. */
 static const char *find_peer(const struct bootstrap *bootstrap, const struct round *round,
 			     unsigned trait)
 {
 	for (unsigned i = 0; i < bootstrap->options.peers->count; i++)
 		if (round->traits[i] & trait)
 			return bootstrap->options.peers->addresses[i];
-	return NULL;
+	return nullptr;
 }
 
 /* Rules 5 to 7, once all peers have answered. */

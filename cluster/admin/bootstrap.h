@@ -52,6 +52,6 @@ MUST_CHECK int bootstrap_open(const struct bootstrap_options *options, struct bo
  */
 MUST_CHECK int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret,
 			      struct reterr *err);
-void bootstrap_close(struct bootstrap *bootstrap); /* accepts NULL */
+void bootstrap_close(struct bootstrap *bootstrap); /* accepts nullptr */
 
 #endif

@@ -29,7 +29,7 @@ struct watched {
 /* Set the first three fields, and zero the rest. */
 struct changes {
 	uint32_t self;
-	void (*log)(void *arg, const struct reterr *event); /* may be NULL */
+	void (*log)(void *arg, const struct reterr *event); /* may be nullptr */
 	void *arg;
 	struct watched cluster, members[MEMBERS_MAX];
 };

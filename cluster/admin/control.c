@@ -413,7 +413,7 @@ void control_reply(struct cluster *cluster, struct link *link, int r, const stru
 			return;
 	}
 	const struct iovec iov = {.iov_base = payload->data, .iov_len = payload->size};
-	r = link->ops->send(link, r < 0 ? CONTROL_FAILED : CONTROL_DONE, &iov, 1, NULL);
+	r = link->ops->send(link, r < 0 ? CONTROL_FAILED : CONTROL_DONE, &iov, 1, nullptr);
 	(void)r; /* the client notices a lost reply */
 }
 

@@ -118,7 +118,7 @@ int control_call_any(const struct identity *identity, const struct control_reque
 	if (r == 0)
 		return call_on(identity, link, request, ret, err);
 	if ((r != -ECONNREFUSED && r != -ENOENT) ||
-	    state_read(identity->directory, &state, NULL) < 0)
+	    state_read(identity->directory, &state, nullptr) < 0)
 		return r;
 	for (unsigned i = 0; i < state.config.count; i++) {
 		const struct member *member = &state.config.members[i];
@@ -160,5 +160,5 @@ int control_join(const struct join_token *token, const struct control_request *r
 int control_call_unverified(const char *address, const struct control_request *request,
 			    struct buf *ret, struct reterr *err)
 {
-	return call_anonymous(address, NULL, request, ret, err);
+	return call_anonymous(address, nullptr, request, ret, err);
 }

@@ -33,7 +33,7 @@ static bool ask(const struct identity *identity, const struct member *member, bo
 
 	const int r = control_ask(identity, member,
 				  &(struct control_request){.type = CONTROL_DEPARTURE}, ANSWER_MS,
-				  &reply, NULL);
+				  &reply, nullptr);
 	if (r == 0 && reply.size >= ANSWER_SIZE && reply.data[1] <= DEPARTURE_FINISHED) {
 		*ret = (struct departure_answer){.stopping = reply.data[0] != 0,
 						 .upload = (enum departure_upload)reply.data[1],
@@ -44,7 +44,7 @@ static bool ask(const struct identity *identity, const struct member *member, bo
 							 : DEPARTURE_NO_UPLOADER};
 	return r != -EHOSTUNREACH &&
 	       control_ask(identity, member, &(struct control_request){.type = CONTROL_STATUS},
-			   ANSWER_MS, &reply, NULL) == 0;
+			   ANSWER_MS, &reply, nullptr) == 0;
 }
 
 void departure_survey(struct cluster *cluster, const struct identity *identity,

@@ -6,7 +6,7 @@
 #include "cluster/cluster.h"
 
 struct expected {
-	const struct peer_list *peers; /* NULL: they are in etcd */
+	const struct peer_list *peers; /* nullptr: they are in etcd */
 	unsigned members;
 	bool etcd;
 };

@@ -84,7 +84,7 @@ static int read_tokens(const struct identity *identity, struct tokens *ret, stru
 		if (strlen(line) <= 2 * JOIN_SECRET_SIZE ||
 		    hex_parse(line, 2 * JOIN_SECRET_SIZE, issued->secret, JOIN_SECRET_SIZE) < 0)
 			continue;
-		issued->until_s = strtoull(line + 2 * JOIN_SECRET_SIZE, NULL, 10);
+		issued->until_s = strtoull(line + 2 * JOIN_SECRET_SIZE, nullptr, 10);
 		if (issued->until_s > now)
 			ret->count++;
 	}
@@ -209,7 +209,7 @@ void join_token_restore(const struct identity *identity,
 {
 	struct issued issued = {.until_s = until_s};
 	memcpy(issued.secret, secret, sizeof(issued.secret));
-	int r = keep_token(identity, &issued, NULL);
+	int r = keep_token(identity, &issued, nullptr);
 	(void)r; /* on failure, the operator issues another token */
 }
 
@@ -220,8 +220,8 @@ void join_token_keep_receipt(const struct identity *identity,
 	struct issued receipt = {.until_s = until_s, .is_receipt = true};
 
 	/* On failure the join still succeeds, but cannot be repeated. */
-	if (!uuid_is_zero(attempt) && hash_secret(secret, attempt, receipt.secret, NULL) == 0)
-		(void)keep_token(identity, &receipt, NULL);
+	if (!uuid_is_zero(attempt) && hash_secret(secret, attempt, receipt.secret, nullptr) == 0)
+		(void)keep_token(identity, &receipt, nullptr);
 }
 
 int join_token_has_receipt(const struct identity *identity,
@@ -266,7 +266,7 @@ bool join_token_made(const uint8_t secret[static JOIN_SECRET_SIZE], const struct
 {
 	struct uuid made = {{0}};
 
-	if (join_token_store(secret, &made, NULL) < 0)
+	if (join_token_store(secret, &made, nullptr) < 0)
 		return false;
 	layout_encode(layout_of(store), &made);
 	return uuid_equal(&made, store);

@@ -318,8 +318,8 @@ bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_C
 	CLEANUP(buf_done) struct buf pem = {0};
 	struct hash fingerprint;
 
-	if (identity_read_file(identity, "ca.pem", &pem, NULL) < 0 ||
-	    ca_fingerprint(buf_slice(&pem), fingerprint.bytes, NULL) < 0)
+	if (identity_read_file(identity, "ca.pem", &pem, nullptr) < 0 ||
+	    ca_fingerprint(buf_slice(&pem), fingerprint.bytes, nullptr) < 0)
 		return false;
 	(void)hash_format(&fingerprint, ret);
 	return true;
@@ -360,7 +360,7 @@ int membership_renew(const struct identity *identity, const struct join_token *t
 	struct membership membership = {.identity = *identity, .own_ca = own_ca};
 	CLEANUP(buf_done) struct buf retired = {0};
 
-	int r = membership_retire(identity, token ? token->fingerprint : NULL, &retired, err);
+	int r = membership_retire(identity, token ? token->fingerprint : nullptr, &retired, err);
 	if (r == 0)
 		r = token ? ask_renewal(token, &membership, err) : found(&membership, err);
 	if (r == 0)
@@ -423,5 +423,5 @@ int membership_move(const char *store, const struct identity *addresses, bool al
 		return reterr_set(err, -EBUSY, "it is already a member of a cluster");
 	memcpy(identity.listen, addresses->listen, sizeof(identity.listen));
 	memcpy(identity.address, addresses->address, sizeof(identity.address));
-	return membership_set_members(&identity, NULL, 0, err);
+	return membership_set_members(&identity, nullptr, 0, err);
 }

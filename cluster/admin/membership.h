@@ -20,14 +20,14 @@ struct membership {
 	struct identity identity; /* without its directory */
 	struct member_state state;
 	struct buf ca, ca_key, certificate, key;
-	const struct ca *own_ca; /* input: the operator's CA, whose key no member has; or NULL */
+	const struct ca *own_ca; /* input: the operator's CA, whose key no member has; or nullptr */
 	struct buf settings;     /* the inviting member's, for the new store */
 };
 
 /* Parses HOST[:PORT]; the default port is 7420. -EINVAL. */
 MUST_CHECK int membership_read_address(const char *text, struct address *ret, struct reterr *err);
 /*
- * Sets the LISTEN and advertised ADDRESS; either may be NULL. The default port is 7420, and LISTEN
+ * Sets the LISTEN and advertised ADDRESS; either may be nullptr. The default port is 7420, and LISTEN
  * defaults to a free loopback port. The port is not kept bound. -EINVAL: the address cannot be
  * advertised; or as listener_open().
  */
@@ -60,14 +60,14 @@ enum { MEMBERSHIP_CA_SIZE = 2 * CA_FINGERPRINT_SIZE + 1 };
 bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_CA_SIZE]);
 /*
  * Gives a stopped member a new key and certificate, from the CA that issued TOKEN or, if TOKEN is
- * NULL, from a new CA. Data and election state are kept. Repeat it after a crash or an error.
+ * nullptr, from a new CA. Data and election state are kept. Repeat it after a crash or an error.
  * -EKEYREVOKED: the member has retired that CA.
  */
 MUST_CHECK int membership_renew(const struct identity *identity, const struct join_token *token,
 				const struct ca *own_ca, struct reterr *err);
 /*
  * Builds in RET the file RETIRED_FILE for a change to the CA with FINGERPRINT, or to a new one if
- * that is NULL. -EKEYREVOKED: the member has retired that CA.
+ * that is nullptr. -EKEYREVOKED: the member has retired that CA.
  */
 MUST_CHECK int membership_retire(const struct identity *identity, const uint8_t *fingerprint,
 				 struct buf *ret, struct reterr *err);

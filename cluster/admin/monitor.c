@@ -39,7 +39,7 @@ static void ask(struct monitor *monitor, const struct member *member)
 	(void)snprintf(request.address, sizeof(request.address), "%s", monitor->identity->address);
 	request.payload = (struct slice){.data = (const uint8_t *)monitor->offer,
 					 .size = strlen(monitor->offer)};
-	int r = control_ask(monitor->identity, member, &request, ANSWER_MS, &answer, NULL);
+	int r = control_ask(monitor->identity, member, &request, ANSWER_MS, &answer, nullptr);
 	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
 		cluster_heard_status(monitor->cluster, &status);
 }
@@ -87,7 +87,7 @@ void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
 	struct address address;
 
 	if (control_read_request(CONTROL_STATUS, payload, &request) < 0 ||
-	    address_split(request.address, &address, NULL) < 0)
+	    address_split(request.address, &address, nullptr) < 0)
 		return; /* `protofs cluster` sends no address */
 	cluster_set_offer(cluster, peer, request.payload);
 	cluster_set_address(cluster, peer, request.address);

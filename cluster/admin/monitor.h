@@ -17,7 +17,7 @@ struct monitor;
 MUST_CHECK int monitor_start(struct cluster *cluster, const struct identity *identity,
 			     const struct cluster_options *options, struct monitor **ret,
 			     struct reterr *err);
-/* Both accept NULL. The first does not wait for the thread. */
+/* Both accept nullptr. The first does not wait for the thread. */
 void monitor_stop(struct monitor *monitor);
 void monitor_free(struct monitor *monitor);
 

@@ -70,7 +70,7 @@ int peer_list_find(const struct peer_list *list, const char *address)
 {
 	char wanted[MEMBER_ADDRESS_MAX + 1];
 
-	if (normalize(address, wanted, NULL) < 0)
+	if (normalize(address, wanted, nullptr) < 0)
 		return -ENOENT;
 	for (unsigned i = 0; i < list->count; i++)
 		if (strcmp(list->addresses[i], wanted) == 0)

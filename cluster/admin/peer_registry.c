@@ -46,7 +46,7 @@ static int read_keys(struct peer_registry *registry, struct reterr *err)
 	return transact(registry, err);
 }
 
-/* KEY in the last reply, or NULL. */
+/* KEY in the last reply, or nullptr. */
 static const struct etcd_entry *find(const struct peer_registry *registry, const char *key)
 {
 	const struct etcd_snapshot *snapshot = &registry->reply.snapshot;
@@ -54,7 +54,7 @@ static const struct etcd_entry *find(const struct peer_registry *registry, const
 	for (unsigned i = 0; i < snapshot->count; i++)
 		if (strcmp(snapshot->entries[i].key, key) == 0)
 			return &snapshot->entries[i];
-	return NULL;
+	return nullptr;
 }
 
 static int unusable(const struct peer_registry *registry, const struct reterr *why,
@@ -93,7 +93,7 @@ static int add(struct peer_registry *registry, const char *address, struct peer_
 					 i > 0 ? "," : "", list.addresses[i]);
 	request->compare_count = request->write_count = 1;
 	int r = transact(registry, err);
-	stored = r == 0 ? find(registry, KEY) : NULL;
+	stored = r == 0 ? find(registry, KEY) : nullptr;
 	if (r == 0 && (!stored || strcmp(stored->value, after->value) != 0))
 		r = reterr_set(err, -EAGAIN, "another peer is registering in etcd");
 	if (r == 0)
@@ -155,15 +155,15 @@ static int renew(struct peer_registry *registry)
 	struct peer_list peers;
 
 	(void)uuid_format(&registry->member->cluster, id);
-	int r = read_keys(registry, NULL);
-	const struct etcd_entry *known = r == 0 ? find(registry, CLUSTER_KEY) : NULL;
+	int r = read_keys(registry, nullptr);
+	const struct etcd_entry *known = r == 0 ? find(registry, CLUSTER_KEY) : nullptr;
 	if (r == 0 && (!known || strcmp(known->value, id) != 0)) {
 		request->writes[0] = (struct etcd_entry){.key = CLUSTER_KEY, .exists = true};
 		memcpy(request->writes[0].value, id, sizeof(id));
 		request->write_count = 1;
-		r = transact(registry, NULL);
+		r = transact(registry, nullptr);
 	}
-	return r < 0 ? r : add(registry, registry->member->address, &peers, NULL);
+	return r < 0 ? r : add(registry, registry->member->address, &peers, nullptr);
 }
 
 /* The coordinator reports an outage of etcd, and `cluster start` an unusable list. */

@@ -37,6 +37,6 @@ struct peer_registry;
 MUST_CHECK int peer_registry_keep(const struct etcd_settings *etcd, const struct secret *secret,
 				  const struct identity *member, struct peer_registry **ret,
 				  struct reterr *err);
-void peer_registry_close(struct peer_registry *registry); /* accepts NULL */
+void peer_registry_close(struct peer_registry *registry); /* accepts nullptr */
 
 #endif

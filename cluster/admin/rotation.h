@@ -35,7 +35,7 @@ MUST_CHECK int rotation_write_step(const struct rotation_step *step, struct buf 
 bool rotation_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		    uint8_t type, struct slice payload);
 
-/* Rotates to OWN_CA or, if that is NULL, to a generated one. IDENTITY is a mounted member's. */
+/* Rotates to OWN_CA or, if that is nullptr, to a generated one. IDENTITY is a mounted member's. */
 MUST_CHECK int rotation_run(const struct identity *identity, const struct ca *own_ca,
 			    struct reterr *err);
 

@@ -92,7 +92,7 @@ static void await_connections(const struct rotation *rotation)
 
 	while (!settled && clock_now_ms() < until_ms) {
 		clock_sleep_ms(POLL_MS);
-		settled = ask_leader(rotation, &status, NULL) == 0;
+		settled = ask_leader(rotation, &status, nullptr) == 0;
 		for (unsigned i = 0; settled && i < status.count; i++)
 			settled = status.members[i].connected;
 	}

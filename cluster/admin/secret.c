@@ -53,8 +53,8 @@ int secret_prove(const struct secret *secret, enum secret_purpose purpose, struc
 	const uint8_t label = (uint8_t)purpose;
 	uint8_t key[SHA256_DIGEST_LENGTH], proof[SHA256_DIGEST_LENGTH];
 
-	if (!HMAC(EVP_sha256(), secret->key, sizeof(secret->key), &label, 1, key, NULL) ||
-	    !HMAC(EVP_sha256(), key, sizeof(key), data.data, data.size, proof, NULL))
+	if (!HMAC(EVP_sha256(), secret->key, sizeof(secret->key), &label, 1, key, nullptr) ||
+	    !HMAC(EVP_sha256(), key, sizeof(key), data.data, data.size, proof, nullptr))
 		return crypto_error();
 	memcpy(ret, proof, SECRET_PROOF_SIZE);
 	return 0;

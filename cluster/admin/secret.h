@@ -30,7 +30,7 @@ MUST_CHECK int secret_read(const char *path, struct secret *ret, struct reterr *
 /* -ENOMEM; -EIO OpenSSL failed. */
 MUST_CHECK int secret_prove(const struct secret *secret, enum secret_purpose purpose,
 			    struct slice data, uint8_t ret[static SECRET_PROOF_SIZE]);
-/* Compares in constant time. False if SECRET is NULL. */
+/* Compares in constant time. False if SECRET is nullptr. */
 bool secret_verify(const struct secret *secret, enum secret_purpose purpose, struct slice data,
 		   const uint8_t proof[static SECRET_PROOF_SIZE]);
 

@@ -41,7 +41,7 @@ bool core_is_outranked(const struct core *core)
 /* The peer with the longest copy of SEGMENT, if that is longer than the local one. */
 static struct peer *best_of(struct core *core, const struct segment *segment)
 {
-	struct peer *best = NULL;
+	struct peer *best = nullptr;
 	uint64_t most = segment->local;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
@@ -55,7 +55,7 @@ static struct peer *best_of(struct core *core, const struct segment *segment)
 
 static struct peer *best_of_roots(struct core *core)
 {
-	struct peer *best = NULL;
+	struct peer *best = nullptr;
 	uint64_t newest = core->root.seq;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {

@@ -206,7 +206,7 @@ static const struct segment *find_local(struct core *core, const struct source_s
 	return segment && segment->local > 0 && segment->info.node == info->node &&
 			       segment->info.created_ns == info->created_ns
 		       ? segment
-		       : NULL;
+		       : nullptr;
 }
 
 /*

@@ -26,7 +26,7 @@ const struct member *cluster_config_find(const struct cluster_config *config, ui
 	for (unsigned i = 0; i < config->count; i++)
 		if (config->members[i].node == node)
 			return &config->members[i];
-	return NULL;
+	return nullptr;
 }
 
 unsigned cluster_config_voters(const struct cluster_config *config)

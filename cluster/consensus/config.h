@@ -59,7 +59,7 @@ static inline uint64_t config_number_membership(uint64_t number)
 
 /* Whether a configuration can hold ADDRESS. */
 bool member_address_is_valid(const char *address);
-/* NULL if NODE is not a member. */
+/* nullptr if NODE is not a member. */
 const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node);
 unsigned cluster_config_voters(const struct cluster_config *config);
 /* The quorum size: more than half of the voters. */

@@ -86,7 +86,7 @@ struct peer *core_peer(struct core *core, uint32_t node)
 	for (unsigned i = 0; node != 0 && i < MEMBERS_MAX; i++)
 		if (core->peers[i].node == node)
 			return &core->peers[i];
-	return NULL;
+	return nullptr;
 }
 
 uint64_t core_oldest_version(const struct core *core)

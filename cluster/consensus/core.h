@@ -272,7 +272,7 @@ struct core {
 	struct peer peers[MEMBERS_MAX];
 
 	/* The store. */
-	struct segment_source *source; /* NULL: it is not open */
+	struct segment_source *source; /* nullptr: it is not open */
 	bool writable;                 /* it is open in the leader's role */
 	bool changed;                  /* since the last scan */
 	uint64_t scanned_ms;
@@ -312,7 +312,7 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret);
 
 /* ---- The store ------------------------------------------------------------------------------- */
 
-/* SOURCE is NULL while the store is closed. Releases the points of the previous source. */
+/* SOURCE is nullptr while the store is closed. Releases the points of the previous source. */
 void core_attach(struct core *core, struct segment_source *source, bool writable);
 /* Whether the member is in CATCH_UP, and so still accepts the data that it requested. */
 bool core_is_catching_up(const struct core *core);
@@ -362,7 +362,7 @@ MUST_CHECK int core_handle_reply(struct core *core, uint32_t node, const struct 
 				 uint64_t now_ms);
 /* A long message from or to NODE is making progress, which counts as a reply. */
 void core_transferring(struct core *core, uint32_t node, uint64_t now_ms);
-/* CATCH_UP: SEGMENT (or the root log, if NULL) was fetched from NODE and stored up to END. */
+/* CATCH_UP: SEGMENT (or the root log, if nullptr) was fetched from NODE and stored up to END. */
 void core_fetched(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end);
 
 /* ---- Incoming connections -------------------------------------------------------------------- */
@@ -480,7 +480,7 @@ MUST_CHECK int core_push(struct work_queue *queue, const struct work *work);
 struct segment *core_segment(struct core *core, const struct uuid *uuid);
 /*
  * Finds or adds the segment INFO. Another creator or creation time means another generation. The
- * local one (OURS) wins, and otherwise the one that was entered first. RET is NULL if INFO loses.
+ * local one (OURS) wins, and otherwise the one that was entered first. RET is nullptr if INFO loses.
  */
 MUST_CHECK int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
 				struct segment **ret);

@@ -44,7 +44,7 @@ static int note_full(struct handler *handler, int r)
 	return r;
 }
 
-/* Sends the commit record. The leader passes the COMMIT of its step, and a follower NULL. */
+/* Sends the commit record. The leader passes the COMMIT of its step, and a follower nullptr. */
 static int send_commit(struct handler *handler, const struct message *step, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = COMMIT_RECORD_SIZE_MAX};
@@ -143,7 +143,7 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 	if (r == 0 && (message->type == MESSAGE_PART || message->type == MESSAGE_INHERITED))
 		parts_fetched(handler->core, handler->peer, source, message);
 	else if (r == 0)
-		core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : NULL,
+		core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : nullptr,
 			     bytes ? message->segment.length + message->tail.size : root.seq);
 	else if (r != -ESTALE && core_is_catching_up(handler->core))
 		core_resign(handler->core, CORE_CANNOT_STORE);
@@ -197,7 +197,7 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 	unlock(handler);
 	if (r < 0)
 		return refuse(handler, err);
-	r = sink && tracks ? send_commit(handler, NULL, err) : 0;
+	r = sink && tracks ? send_commit(handler, nullptr, err) : 0;
 	if (r < 0)
 		return r;
 	have.flags |= handler->adopts ? MESSAGE_ADOPTS : 0;

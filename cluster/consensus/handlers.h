@@ -31,7 +31,7 @@ struct handler {
 /* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
 /*
- * Performs a STEP that sends a message. SOURCE is NULL while the store is closed.
+ * Performs a STEP that sends a message. SOURCE is nullptr while the store is closed.
  * TAIL holds CORE_CHUNK_MAX bytes; reuse it, because fresh memory costs more than the send.
  */
 MUST_CHECK int handler_step(struct handler *handler, struct segment_source *source,

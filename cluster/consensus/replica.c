@@ -21,7 +21,7 @@ static int list_roots(struct segment_source *source, struct buf *tail, uint64_t 
 		if (r < 0)
 			return r;
 		++*ret_count;
-		if (source->ops->root_at(source, root.seq - 1, &root, NULL) < 0)
+		if (source->ops->root_at(source, root.seq - 1, &root, nullptr) < 0)
 			break;
 	}
 	return 0;
@@ -217,7 +217,7 @@ static int apply_root(struct segment_source *source, struct segment_sink *sink,
 {
 	struct source_root local;
 
-	if (source->ops->root_at(source, root->seq, &local, NULL) < 0)
+	if (source->ops->root_at(source, root->seq, &local, nullptr) < 0)
 		return put_root(source, sink, root, err);
 	int r = differs(root, &local);
 	if (r <= 0)

@@ -62,7 +62,7 @@ uint64_t core_deferral_ms(const struct core *core)
 /* The voter with the most space, if a majority could commit without this member's disk. */
 static uint32_t find_successor(const struct core *core)
 {
-	const struct peer *best = NULL;
+	const struct peer *best = nullptr;
 	unsigned count = 0;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {

@@ -102,7 +102,7 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 	if (segment && is_same(&segment->info, info))
 		return 0;
 	if (segment && !ours) {
-		*ret = NULL;
+		*ret = nullptr;
 		return 0;
 	}
 	if (segment) {
@@ -183,7 +183,7 @@ static bool may_stay(struct core *core, const struct message_root_digest *other)
 	struct source_root root;
 	struct message_root_digest digest;
 
-	if (core->source->ops->root_at(core->source, other->seq, &root, NULL) < 0)
+	if (core->source->ops->root_at(core->source, other->seq, &root, nullptr) < 0)
 		return other->seq < core->root.seq;
 	return message_root_digest(&root, &digest) == 0 &&
 	       hash_equal(&digest.digest, &other->digest);

@@ -63,7 +63,7 @@ struct coordinator {
 /* Whether a request is due. If so, send RET, and report the outcome before the next call. */
 bool coordinator_next(struct coordinator *coordinator, struct core *core, uint64_t now_ms,
 		      struct etcd_request *ret);
-/* REPLY is NULL if the request has failed, or its outcome is unknown. */
+/* REPLY is nullptr if the request has failed, or its outcome is unknown. */
 void coordinator_handle_reply(struct coordinator *coordinator, struct core *core,
 			      const struct etcd_reply *reply, uint64_t now_ms);
 

@@ -34,7 +34,7 @@ struct etcd_client {
 	const char *endpoint; /* the current one, within settings.urls */
 	char prefix[ETCD_PREFIX_SIZE];
 	struct http_transport *http;
-	struct http_transport *login_http; /* with a longer timeout; NULL without a user */
+	struct http_transport *login_http; /* with a longer timeout; nullptr without a user */
 	char token[ETCD_TOKEN_SIZE];       /* or empty */
 	struct reterr refusal;             /* of the last login */
 	uint64_t refused_until_ms;
@@ -47,12 +47,12 @@ static size_t url_length(const char *url)
 	return strcspn(url, ",");
 }
 
-/* NULL after the last one. */
+/* nullptr after the last one. */
 static const char *next_url(const char *url)
 {
 	const char *comma = strchr(url, ',');
 
-	return comma ? comma + 1 : NULL;
+	return comma ? comma + 1 : nullptr;
 }
 
 static int check_url(const char *url, bool has_files, struct reterr *err)
@@ -123,7 +123,7 @@ static int read_password(const char *path, struct buf *file, struct slice *ret, 
 	while (text.size > 0 &&
 	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
 		text.size--;
-	if (text.size == 0 || memchr(text.data, '\n', text.size) || !utf8_valid(text, NULL))
+	if (text.size == 0 || memchr(text.data, '\n', text.size) || !utf8_valid(text, nullptr))
 		return reterr_set(err, -EACCES, "--etcd-password-file must hold one line of UTF-8");
 	*ret = text;
 	return 0;
@@ -147,9 +147,9 @@ int etcd_client_open(const struct etcd_settings *settings, const struct uuid *cl
 		     uint64_t timeout_ms, struct reterr *err, struct etcd_client **ret)
 {
 	struct http_curl_options options = {
-		.ca_bundle = settings->cacert[0] ? settings->cacert : NULL,
-		.client_cert = settings->cert[0] ? settings->cert : NULL,
-		.client_key = settings->key[0] ? settings->key : NULL,
+		.ca_bundle = settings->cacert[0] ? settings->cacert : nullptr,
+		.client_cert = settings->cert[0] ? settings->cert : nullptr,
+		.client_key = settings->key[0] ? settings->key : nullptr,
 		.timeout_ms = timeout_ms,
 		.connections_max = 1,
 	};
@@ -300,7 +300,7 @@ int etcd_probe(const struct etcd_settings *settings, struct reterr *err)
 {
 	CLEANUP(s3_secret_buf_done) struct buf login = {.max = LOGIN_SIZE_MAX};
 	struct etcd_request probe = {0};
-	struct etcd_client *client = NULL;
+	struct etcd_client *client = nullptr;
 	struct etcd_reply *reply = malloc(sizeof(*reply));
 
 	if (!reply)

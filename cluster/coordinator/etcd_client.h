@@ -18,7 +18,7 @@ MUST_CHECK int etcd_probe(const struct etcd_settings *settings, struct reterr *e
 /* For the keys of CLUSTER. A call takes at most TIMEOUT_MS, unless it must log in. -EINVAL, -ENOMEM. */
 MUST_CHECK int etcd_client_open(const struct etcd_settings *settings, const struct uuid *cluster,
 				uint64_t timeout_ms, struct reterr *err, struct etcd_client **ret);
-/* Accepts NULL. */
+/* Accepts nullptr. */
 void etcd_client_close(struct etcd_client *client);
 
 /*

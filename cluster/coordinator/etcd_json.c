@@ -124,7 +124,7 @@ static void put_txn(struct json_writer *w, const char *prefix, const struct etcd
 		put_compare(w, prefix, &request->compares[i]);
 	(void)json_close(w, JSON_ARRAY);
 	put_branch(w, "success", prefix, request->writes, request->write_count);
-	put_branch(w, "failure", prefix, NULL, 0);
+	put_branch(w, "failure", prefix, nullptr, 0);
 }
 
 int etcd_json_write(const struct etcd_request *request, const char *prefix, struct buf *out)
@@ -154,17 +154,17 @@ int etcd_json_write_login(const char *user, struct slice password, struct buf *o
 
 /* ---- Replies --------------------------------------------------------------------------------- */
 
-/* NULL if MAP is NULL, or has no such field of TYPE. */
+/* nullptr if MAP is nullptr, or has no such field of TYPE. */
 static yajl_val field(yajl_val map, const char *name, yajl_type type)
 {
-	return yajl_tree_get(map, (const char *[]){name, NULL}, type);
+	return yajl_tree_get(map, (const char *[]){name, nullptr}, type);
 }
 
 static const char *text_field(yajl_val map, const char *name)
 {
 	yajl_val value = field(map, name, yajl_t_string);
 
-	return value ? value->u.string : NULL;
+	return value ? value->u.string : nullptr;
 }
 
 static int take_number(yajl_val map, const char *name, uint64_t *ret)
@@ -228,7 +228,7 @@ static yajl_val range_of(yajl_val top)
 
 	return all && all->u.array.len > 0 ? field(all->u.array.values[all->u.array.len - 1],
 						   "response_range", yajl_t_object)
-					   : NULL;
+					   : nullptr;
 }
 
 static int take_reply(enum etcd_call call, const char *prefix, yajl_val top, struct etcd_reply *ret,
@@ -238,7 +238,7 @@ static int take_reply(enum etcd_call call, const char *prefix, yajl_val top, str
 	yajl_val result = call == ETCD_KEEPALIVE ? field(top, "result", yajl_t_object) : top;
 	yajl_val range = range_of(top);
 
-	ret->succeeded = field(top, "succeeded", yajl_t_true) != NULL;
+	ret->succeeded = field(top, "succeeded", yajl_t_true) != nullptr;
 	if (!field(result, "header", yajl_t_object) || (call == ETCD_TXN && !range) ||
 	    take_number(result, "ID", &ret->lease) < 0 ||
 	    take_number(result, "TTL", &ret->ttl_s) < 0 || ret->ttl_s > TTL_MAX_S ||
@@ -312,7 +312,7 @@ static int explain_plain(const char *text, struct reterr *err)
 /* Fails if TEXT reports an error. Otherwise the caller frees *RET. */
 static int parse(const char *text, yajl_val *ret, struct reterr *err)
 {
-	yajl_val top = is_small(text) ? yajl_tree_parse(text, NULL, 0) : NULL;
+	yajl_val top = is_small(text) ? yajl_tree_parse(text, nullptr, 0) : nullptr;
 	yajl_val wrapped = field(top, "error", yajl_t_object); /* by a stream */
 	const char *error = text_field(wrapped ? wrapped : top, "message");
 
@@ -330,7 +330,7 @@ static int parse(const char *text, yajl_val *ret, struct reterr *err)
 int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
 		   struct etcd_reply *ret, struct reterr *err)
 {
-	yajl_val top = NULL;
+	yajl_val top = nullptr;
 
 	int r = parse(text, &top, err);
 	if (r == 0)
@@ -341,7 +341,7 @@ int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
 
 int etcd_json_read_login(const char *text, char ret[static ETCD_TOKEN_SIZE], struct reterr *err)
 {
-	yajl_val top = NULL;
+	yajl_val top = nullptr;
 
 	int r = parse(text, &top, err);
 	if (r < 0)

@@ -81,12 +81,12 @@ static const struct etcd_entry *find(const struct etcd_snapshot *snapshot, const
 	for (unsigned i = 0; i < snapshot->count; i++)
 		if (strcmp(snapshot->entries[i].key, key) == 0)
 			return &snapshot->entries[i];
-	return NULL;
+	return nullptr;
 }
 
 static uint64_t number_of(const struct etcd_entry *entry, const char *name, uint64_t max)
 {
-	const char *text = entry ? strstr(entry->value, name) : NULL;
+	const char *text = entry ? strstr(entry->value, name) : nullptr;
 	uint64_t value;
 
 	if (!text)
@@ -129,12 +129,12 @@ bool record_omits_member(const struct etcd_snapshot *snapshot, uint32_t node)
 	const struct etcd_entry *entry = find(snapshot, "config");
 	uint64_t id;
 
-	for (const char *line = entry ? entry->value : NULL; line; line = strchr(line, '\n')) {
+	for (const char *line = entry ? entry->value : nullptr; line; line = strchr(line, '\n')) {
 		line += line[0] == '\n';
 		if (decimal_take(&line, &id) == 0 && id == node)
 			return false;
 	}
-	return entry != NULL;
+	return entry != nullptr;
 }
 
 bool record_is_stored(const struct etcd_snapshot *snapshot, const struct etcd_entry *entry)

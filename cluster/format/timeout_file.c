@@ -18,7 +18,7 @@ uint64_t timeout_file_read(const struct identity *identity, uint64_t missing_ms)
 
 	if (!identity_has_file(identity, FILE_NAME))
 		return missing_ms;
-	if (identity_read_file(identity, FILE_NAME, &bytes, NULL) < 0 ||
+	if (identity_read_file(identity, FILE_NAME, &bytes, nullptr) < 0 ||
 	    buf_append(&bytes, "", 1) < 0)
 		return TIMEOUT_MAX_MS;
 	const char *text = (const char *)bytes.data;

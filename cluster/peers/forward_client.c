@@ -32,14 +32,14 @@ struct forwarding {
 
 /* ---- Under LOCK ------------------------------------------------------------------------------ */
 
-/* The live leader that this member is in sync with, or NULL. */
+/* The live leader that this member is in sync with, or nullptr. */
 static const struct member *leader_of(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
 
 	if (core->phase != CORE_FOLLOWER || core->state.config.term != core->state.term ||
 	    clock_now_ms() >= core->heard_ms + core->election_ms)
-		return NULL;
+		return nullptr;
 	return cluster_config_find(&core->state.config, core->leader);
 }
 
@@ -148,12 +148,12 @@ static int ensure_connected(const struct forwarding *a, struct pooled_link *conn
 
 	pooled_link_prepare(connection, a->term);
 	/* An idle connection is readable only if it was closed. */
-	if (connection->link &&
-	    connection->link->ops->receive(connection->link, 0, &type, &bytes, NULL) != -ETIMEDOUT)
+	if (connection->link && connection->link->ops->receive(connection->link, 0, &type, &bytes,
+							       nullptr) != -ETIMEDOUT)
 		pooled_link_close(connection);
-	if (connection->link || net->dial(net->arg, &a->leader, &connection->link, NULL) == 0)
+	if (connection->link || net->dial(net->arg, &a->leader, &connection->link, nullptr) == 0)
 		return 0;
-	connection->link = NULL;
+	connection->link = nullptr;
 	return -ERR_NOT_LEADER;
 }
 
@@ -163,7 +163,7 @@ static int receive_answer(const struct forwarding *a, struct link *link, struct 
 	uint8_t type;
 	int r;
 
-	while ((r = link->ops->receive(link, POLL_MS, &type, &bytes, NULL)) == -ETIMEDOUT) {
+	while ((r = link->ops->receive(link, POLL_MS, &type, &bytes, nullptr)) == -ETIMEDOUT) {
 		mutex_lock(&a->cluster->lock);
 		r = check_still(a);
 		mutex_unlock(&a->cluster->lock);
@@ -184,7 +184,7 @@ static int exchange(const struct forwarding *a, struct pooled_link *connection,
 	mutex_unlock(&a->cluster->lock);
 	int r = ensure_connected(a, connection);
 	if (r == 0)
-		r = request_send(connection->link, request, NULL) < 0
+		r = request_send(connection->link, request, nullptr) < 0
 			    ? leader_lost(a)
 			    : receive_answer(a, connection->link, ret);
 	if (r < 0)
@@ -282,7 +282,7 @@ int cluster_report_holds(struct cluster *cluster, uint64_t round, const uint64_t
 	const struct request request = {
 		.kind = REQUEST_HOLDS, .base_seq = round, .data = buf_slice(&data)};
 	if (r == 0)
-		r = cluster_forward(cluster, &request, caller, &newest, NULL);
+		r = cluster_forward(cluster, &request, caller, &newest, nullptr);
 	if (r == 0)
 		*ret_round = newest;
 	return r;
@@ -333,7 +333,7 @@ void cluster_unlock(struct cluster *cluster)
 	mutex_lock(&cluster->lock);
 	root_lock_release(cluster, &cluster->locker);
 	mutex_unlock(&cluster->lock);
-	if (connection->link && request_send(connection->link, &request, NULL) < 0)
+	if (connection->link && request_send(connection->link, &request, nullptr) < 0)
 		pooled_link_close(connection);
 }
 
@@ -353,9 +353,9 @@ uint64_t cluster_confirm(struct cluster *cluster)
 	const struct remote_caller caller = {.gone = waiting_is_past, .arg = &deadline_ms};
 	const struct core *core = &cluster->core;
 
-	int r = cluster_commit_point(cluster, &caller, NULL);
+	int r = cluster_commit_point(cluster, &caller, nullptr);
 	if (r == -EROFS)
-		r = cluster_forward(cluster, &all, &caller, &seq, NULL);
+		r = cluster_forward(cluster, &all, &caller, &seq, nullptr);
 	mutex_lock(&cluster->lock);
 	/* The partner of a sole voter can be forced to lead without its data. */
 	const bool shared = cluster_config_majority(&core->state.config) > 1;

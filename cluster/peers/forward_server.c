@@ -102,7 +102,7 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 	mutex_unlock(&cluster->lock);
 	if (r == 0 || answer.result.code == 0)
 		answer.result.code = r;
-	return request->kind == REQUEST_UNLOCK ? 0 : answer_send(link, &answer, NULL);
+	return request->kind == REQUEST_UNLOCK ? 0 : answer_send(link, &answer, nullptr);
 }
 
 static bool holds(struct cluster *cluster, const struct locker *locker)
@@ -125,7 +125,7 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 		if (r < 0)
 			break;
 		do
-			r = link->ops->receive(link, LINK_SILENCE_MS, &type, bytes, NULL);
+			r = link->ops->receive(link, LINK_SILENCE_MS, &type, bytes, nullptr);
 		while (r == -ETIMEDOUT && holds(cluster, &locker));
 	}
 	atomic_fetch_sub(&cluster->forwarders, 1);

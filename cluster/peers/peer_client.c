@@ -84,7 +84,7 @@ static void *run_receiver(void *arg)
 	receiver->client->lost = true;
 	(void)pthread_cond_signal(&receiver->client->wake);
 	mutex_unlock(&receiver->client->cluster->lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Sending --------------------------------------------------------------------------------- */
@@ -155,7 +155,7 @@ static int dial(struct peer_client *client, const struct member *member)
 		if (cluster->closing)
 			link->ops->shut(link);
 		mutex_unlock(&cluster->lock);
-		r = machines_handshake(cluster, link, NULL, &err);
+		r = machines_handshake(cluster, link, nullptr, &err);
 		mutex_lock(&cluster->lock);
 	}
 	if (r == -EACCES || r == -EPROTO) /* plain unreachability shows in the status */
@@ -168,7 +168,7 @@ static void disconnect(struct peer_client *client)
 	struct link *link = client->link;
 
 	mutex_assert_held(&client->cluster->lock);
-	client->link = NULL;
+	client->link = nullptr;
 	if (link)
 		link->ops->free(link);
 }
@@ -182,12 +182,12 @@ static int run_connection(struct peer_client *client, const struct member *membe
 	int r = dial(client, member);
 	struct receiver receiver = {.client = client, .link = client->link, .node = member->node};
 	if (r == 0)
-		r = -pthread_create(&thread, NULL, run_receiver, &receiver);
+		r = -pthread_create(&thread, nullptr, run_receiver, &receiver);
 	if (r == 0) {
 		send_all(client, receiver.link, member->node);
 		mutex_unlock(&cluster->lock);
 		receiver.link->ops->shut(receiver.link);
-		(void)pthread_join(thread, NULL);
+		(void)pthread_join(thread, nullptr);
 		mutex_lock(&cluster->lock);
 	}
 	disconnect(client);
@@ -232,7 +232,7 @@ static void *run_client(void *arg)
 		}
 	}
 	mutex_unlock(&cluster->lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Threads --------------------------------------------------------------------------------- */
@@ -241,7 +241,7 @@ int peer_clients_start(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer_client *client = &cluster->clients[i];
-		int r = -pthread_create(&client->thread, NULL, run_client, client);
+		int r = -pthread_create(&client->thread, nullptr, run_client, client);
 		if (r < 0)
 			return r;
 		client->runs = true;
@@ -272,5 +272,5 @@ void peer_clients_stop(struct cluster *cluster)
 	mutex_unlock(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (cluster->clients[i].runs)
-			(void)pthread_join(cluster->clients[i].thread, NULL);
+			(void)pthread_join(cluster->clients[i].thread, nullptr);
 }

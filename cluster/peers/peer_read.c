@@ -40,19 +40,19 @@ static int exchange(struct cluster *cluster, const struct member *member,
 
 	buf_clear(ret);
 	if (!link) {
-		r = cluster->net.dial(cluster->net.arg, member, &link, NULL);
+		r = cluster->net.dial(cluster->net.arg, member, &link, nullptr);
 		if (r < 0)
 			return r;
 		pooled->link = link;
-		r = repairs ? 0 : machines_handshake(cluster, link, NULL, NULL);
+		r = repairs ? 0 : machines_handshake(cluster, link, nullptr, nullptr);
 	}
 	if (r == 0 && !repairs && link->version < MESSAGE_VERSION_TIER)
 		return 0; /* the open connection remembers that */
 	if (r == 0)
-		r = repairs ? fetch_send(link, read, NULL)
-			    : frame_send(link, read, (struct slice){0}, NULL);
+		r = repairs ? fetch_send(link, read, nullptr)
+			    : frame_send(link, read, (struct slice){0}, nullptr);
 	if (r == 0)
-		r = link->ops->receive(link, ANSWER_MS, &type, ret, NULL);
+		r = link->ops->receive(link, ANSWER_MS, &type, ret, nullptr);
 	if (r == 0 && (type != reply_type(read) || ret->size > read->number))
 		r = -EBADMSG;
 	if (r < 0)
@@ -71,10 +71,10 @@ static bool ask_once(struct cluster *cluster, const struct member *member,
 	return r == 0 && ret->size == read->number;
 }
 
-/* Waits for a free connection to NODE. NULL: the peer is being skipped. */
+/* Waits for a free connection to NODE. nullptr: the peer is being skipped. */
 static struct pooled_link *take_link(struct cluster *cluster, struct read_pool *pool, uint32_t node)
 {
-	struct pooled_link *found = NULL;
+	struct pooled_link *found = nullptr;
 
 	mutex_lock(&cluster->lock);
 	if (pool->node != node)
@@ -97,7 +97,7 @@ static bool ask_pooled(struct cluster *cluster, struct read_pool *pool, const st
 	if (!pooled)
 		return false;
 	pooled_link_prepare(pooled, member->node);
-	const bool reused = pooled->link != NULL;
+	const bool reused = pooled->link != nullptr;
 	int r = exchange(cluster, member, pooled, read, ret);
 	if (r == -EPIPE && reused) /* the peer was restarted, or has changed its role */
 		r = exchange(cluster, member, pooled, read, ret);
@@ -206,10 +206,10 @@ static size_t read_here(struct segment_source *source, const struct message *rea
 	if (size == 0)
 		return 0;
 	if (read->type == FRAME_FETCH)
-		return ops->read_own(source, uuid, data, size, offset, &got, NULL) < 0 ? 0 : got;
+		return ops->read_own(source, uuid, data, size, offset, &got, nullptr) < 0 ? 0 : got;
 	if (!ops->read_cached || !has_segment(source, &read->segment))
 		return 0;
-	int r = ops->read_local(source, uuid, data, size, offset, &got, NULL);
+	int r = ops->read_local(source, uuid, data, size, offset, &got, nullptr);
 	if (r < 0)
 		r = ops->read_cached(source, uuid, data, size, offset, &got);
 	return r == 0 && has_segment(source, &read->segment) ? got : 0;

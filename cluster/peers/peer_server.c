@@ -88,7 +88,7 @@ static void *flush_all(void *arg)
 	mutex_unlock(lock);
 	if (r < 0)
 		a->link->ops->shut(a->link);
-	return NULL;
+	return nullptr;
 }
 
 static int set_barrier(struct peer_server *a, uint64_t barrier)
@@ -97,7 +97,7 @@ static int set_barrier(struct peer_server *a, uint64_t barrier)
 
 	mutex_lock(&a->cluster->lock);
 	if (!a->flushes) {
-		r = -pthread_create(&a->flusher, NULL, flush_all, a);
+		r = -pthread_create(&a->flusher, nullptr, flush_all, a);
 		a->flushes = r == 0;
 	}
 	a->barrier = barrier;
@@ -116,10 +116,10 @@ static int keep_alive(struct peer_server *a)
 
 	/* A send that is stuck says nothing of the leader, and needs no reply behind it. */
 	if (!mutex_trylock(&a->sending))
-		return handler_keep_alive(&handler, transfers, now_ms, now_ms, NULL);
+		return handler_keep_alive(&handler, transfers, now_ms, now_ms, nullptr);
 	const bool stores = began_ms != 0 && now_ms < began_ms + DISK_HANGS_MS;
 	handler.send = send_locked;
-	int r = handler_keep_alive(&handler, transfers || stores, a->sent_ms, now_ms, NULL);
+	int r = handler_keep_alive(&handler, transfers || stores, a->sent_ms, now_ms, nullptr);
 	mutex_unlock(&a->sending);
 	return r;
 }
@@ -228,7 +228,7 @@ static int greet(struct peer_server *a, struct buf *bytes, struct reterr *err)
 	if (type == FRAME_FETCH && a->link->peer != 0) {
 		/* After a failure, the client tries another peer. */
 		if (fetch_read(payload, &first) == 0)
-			(void)!peer_read_serve(a->cluster, a->link, &first, NULL);
+			(void)!peer_read_serve(a->cluster, a->link, &first, nullptr);
 		return -EPIPE;
 	}
 	if (type >= MESSAGE_TYPES && net->serve)
@@ -264,11 +264,11 @@ static void *run_server(void *arg)
 	mutex_unlock(&cluster->lock);
 	periodic_stop(&a->keepalive);
 	if (a->flushes)
-		(void)pthread_join(a->flusher, NULL);
+		(void)pthread_join(a->flusher, nullptr);
 	mutex_lock(&cluster->lock);
 	a->ended = true;
 	mutex_unlock(&cluster->lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Threads --------------------------------------------------------------------------------- */
@@ -295,7 +295,7 @@ static void reap(struct cluster *cluster, bool all)
 		cluster->server_count--;
 		a->link->ops->shut(a->link);
 		mutex_unlock(&cluster->lock);
-		(void)pthread_join(a->thread, NULL);
+		(void)pthread_join(a->thread, nullptr);
 		free_server(a);
 		mutex_lock(&cluster->lock);
 		next = &cluster->servers;
@@ -319,7 +319,7 @@ static int add_server(struct cluster *cluster, struct link *link)
 	mutex_lock(&cluster->lock);
 	a->number = ++cluster->connections;
 	int r = cluster->server_count < PEER_SERVERS_MAX && !cluster->closing
-			? -pthread_create(&a->thread, NULL, run_server, a)
+			? -pthread_create(&a->thread, nullptr, run_server, a)
 			: -EBUSY;
 	if (r == 0) {
 		a->next = cluster->servers;
@@ -349,12 +349,12 @@ static void *accept_all(void *arg)
 			clock_sleep_ms(ACCEPT_PAUSE_MS); /* a member that stops accepting is deaf */
 		}
 	} while (r != -ECANCELED);
-	return NULL;
+	return nullptr;
 }
 
 int peer_servers_start(struct cluster *cluster)
 {
-	int r = -pthread_create(&cluster->accepter, NULL, accept_all, cluster);
+	int r = -pthread_create(&cluster->accepter, nullptr, accept_all, cluster);
 
 	cluster->accepts = r == 0;
 	return r;
@@ -364,6 +364,6 @@ void peer_servers_stop(struct cluster *cluster)
 {
 	cluster->net.shut(cluster->net.arg);
 	if (cluster->accepts)
-		(void)pthread_join(cluster->accepter, NULL);
+		(void)pthread_join(cluster->accepter, nullptr);
 	reap(cluster, true);
 }

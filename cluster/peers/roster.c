@@ -74,7 +74,7 @@ bool roster_refuses(struct cluster *cluster, struct link *link, const struct mes
 	mutex_unlock(&cluster->lock);
 	if (removed && outdated && message->type == MESSAGE_VOTE)
 		(void)!frame_send(link, &reply, (struct slice){0},
-				  NULL); /* so that it can say why */
+				  nullptr); /* so that it can say why */
 	return removed;
 }
 

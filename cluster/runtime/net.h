@@ -13,7 +13,7 @@ struct net {
 	int (*accept)(void *arg, struct link **ret, struct reterr *err);
 	void (*shut)(void *arg);
 	/*
-	 * Serves a first frame that is not a consensus message. False: unknown type. May be NULL.
+	 * Serves a first frame that is not a consensus message. False: unknown type. May be nullptr.
 	 */
 	bool (*serve)(void *arg, struct cluster *cluster, struct link *link, uint8_t type,
 		      struct slice payload);

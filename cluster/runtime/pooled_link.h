@@ -8,7 +8,7 @@
 /* The thread that set TAKEN owns the other fields. */
 struct pooled_link {
 	bool taken;        /* under LOCK of the cluster */
-	struct link *link; /* NULL: not connected */
+	struct link *link; /* nullptr: not connected */
 	uint64_t key;      /* what it was opened for: a member, or the term of a leader */
 	uint64_t used_ms;
 };
@@ -17,7 +17,7 @@ static inline void pooled_link_close(struct pooled_link *pooled)
 {
 	if (pooled->link)
 		pooled->link->ops->free(pooled->link);
-	pooled->link = NULL;
+	pooled->link = nullptr;
 }
 
 /* Closes a connection that has another KEY, or that the server may soon close as idle. */
@@ -28,7 +28,7 @@ static inline void pooled_link_prepare(struct pooled_link *pooled, uint64_t key)
 	pooled->key = key;
 }
 
-/* Under LOCK. NULL if all COUNT links of POOL are taken. */
+/* Under LOCK. nullptr if all COUNT links of POOL are taken. */
 static inline struct pooled_link *pooled_link_take(struct pooled_link *pool, unsigned count)
 {
 	for (unsigned i = 0; i < count; i++) {
@@ -37,7 +37,7 @@ static inline struct pooled_link *pooled_link_take(struct pooled_link *pool, uns
 			return &pool[i];
 		}
 	}
-	return NULL;
+	return nullptr;
 }
 
 #endif

@@ -58,7 +58,7 @@ struct peer_client {
 	/* Under LOCK of the cluster: */
 	pthread_cond_t wake;  /* there may be work to send, or a peer to dial */
 	pthread_cond_t pause; /* backoff between connection attempts */
-	struct link *link;    /* NULL: there is none */
+	struct link *link;    /* nullptr: there is none */
 	bool lost;            /* the receiver thread has ended */
 };
 

@@ -17,7 +17,7 @@ void cluster_pin_store(struct cluster *cluster, struct store_pin *ret)
 {
 	mutex_lock(&cluster->lock);
 	*ret = (struct store_pin){.source = cluster->source, .sink = cluster->sink};
-	cluster->users += ret->source != NULL;
+	cluster->users += ret->source != nullptr;
 	mutex_unlock(&cluster->lock);
 }
 

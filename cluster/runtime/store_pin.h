@@ -4,7 +4,7 @@
 
 #include "cluster/runtime/running.h"
 
-/* Pins the store until cluster_unpin_store(). Both are NULL if it is closed; SINK on a leader. */
+/* Pins the store until cluster_unpin_store(). Both are nullptr if it is closed; SINK on a leader. */
 struct store_pin {
 	struct segment_source *source;
 	struct segment_sink *sink;

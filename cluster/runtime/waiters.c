@@ -40,7 +40,7 @@ static bool is_worth_waking(struct cluster *cluster, struct waiter *waiter)
 
 static struct sleeper *take(struct cluster *cluster, bool all)
 {
-	struct sleeper *woken = NULL;
+	struct sleeper *woken = nullptr;
 
 	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next) {
 		if (!waiter->woken && (all || is_worth_waking(cluster, waiter))) {

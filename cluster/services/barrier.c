@@ -310,7 +310,7 @@ static uint64_t safe_root(struct remote_keeper *keeper)
 	struct cluster *cluster = cluster_of(keeper);
 
 	mutex_lock(&cluster->lock);
-	struct segment_source *source = cluster_accepts_writes(cluster) ? cluster->source : NULL;
+	struct segment_source *source = cluster_accepts_writes(cluster) ? cluster->source : nullptr;
 	if (source &&
 	    cluster_config_majority(&cluster->core.state.config) == 1) /* no peer triggers a scan */
 		source->ops->root(source, &cluster->core.root);

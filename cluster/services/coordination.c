@@ -74,7 +74,7 @@ static void step(struct cluster *cluster, struct etcd_client *client,
 	if (!is_current(cluster, settings))
 		return;
 	const uint32_t partner = core_partner(&cluster->core);
-	coordinator_handle_reply(&c->machine, &cluster->core, r == 0 ? &c->reply : NULL,
+	coordinator_handle_reply(&c->machine, &cluster->core, r == 0 ? &c->reply : nullptr,
 				 clock_now_ms());
 	note_outcome(cluster, r, &err);
 	if (partner != 0 && !core_is_voter(&cluster->core, partner) &&
@@ -100,7 +100,7 @@ static void leave(struct cluster *cluster, struct etcd_client *client)
 	c->error = (struct reterr){0};
 	c->report_ms = 0;
 	if (c->request.lease != 0)
-		(void)call(cluster, client, NULL);
+		(void)call(cluster, client, nullptr);
 }
 
 /* Runs until the cluster has another coordinator. */
@@ -135,7 +135,7 @@ void *coordination_run(void *arg)
 			wait_until(&cluster->coordination.thread.wake, &cluster->lock, UINT64_MAX);
 	}
 	mutex_unlock(&cluster->lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Status ---------------------------------------------------------------------------------- */

@@ -22,7 +22,7 @@ static void flush_directory(const char *path)
 
 	if (fd < 0)
 		return;
-	(void)futimens(fd, NULL);
+	(void)futimens(fd, nullptr);
 	(void)!fsync(fd);
 	(void)close(fd);
 }
@@ -53,7 +53,7 @@ void *watchdog_run(void *arg)
 		watchdog->began_ms = 0;
 	}
 	mutex_unlock(&cluster->lock);
-	return NULL;
+	return nullptr;
 }
 
 void watchdog_check(struct cluster *cluster)

@@ -214,7 +214,7 @@ static int finish_change(struct cluster *cluster, int r, struct reterr *err)
 		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
 				  strerror(-r));
 	cluster_wake_all_clients(cluster);
-	if (wait_committed(cluster, NULL) < 0 || cluster->core.state.term != term)
+	if (wait_committed(cluster, nullptr) < 0 || cluster->core.state.term != term)
 		return reterr_set(err, -EAGAIN,
 				  "the change has started, but no majority has confirmed it. Check "
 				  "the membership with `protofs cluster status`");
@@ -367,10 +367,11 @@ static bool correct_address(struct core *core, uint32_t node, const char *addres
 void cluster_set_address(struct cluster *cluster, uint32_t node, const char *address)
 {
 	mutex_lock(&cluster->lock);
-	if (correct_address(&cluster->core, node, address) && wait_committed(cluster, NULL) == 0) {
+	if (correct_address(&cluster->core, node, address) &&
+	    wait_committed(cluster, nullptr) == 0) {
 		const struct cluster_config config = cluster->core.state.config;
 		/* It changes no quorum, so it needs no coordinator. On failure the next one carries it. */
-		(void)finish_change(cluster, core_install_config(&cluster->core, &config), NULL);
+		(void)finish_change(cluster, core_install_config(&cluster->core, &config), nullptr);
 	}
 	mutex_unlock(&cluster->lock);
 }

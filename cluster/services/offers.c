@@ -11,13 +11,13 @@ enum { OFFER_VALID_MS = 7000 };
 
 static_assert((int)CLUSTER_LEASE_MARGIN_MS == (int)PROMISE_MARGIN_MS, "the margin");
 
-/* Under LOCK. NULL if NODE is no member. After a membership change, the slot may hold another's. */
+/* Under LOCK. nullptr if NODE is no member. After a membership change, the slot may hold another's. */
 static struct offer *slot_of(struct cluster *cluster, uint32_t node)
 {
 	const struct cluster_config *config = &cluster->core.state.config;
 	const struct member *member = cluster_config_find(config, node);
 
-	return member ? &cluster->roster.offers[member - config->members] : NULL;
+	return member ? &cluster->roster.offers[member - config->members] : nullptr;
 }
 
 void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text)
@@ -34,7 +34,7 @@ void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text
 	mutex_unlock(&cluster->lock);
 }
 
-/* Under LOCK. NULL if there is none. */
+/* Under LOCK. nullptr if there is none. */
 static const char *current_offer(struct cluster *cluster, uint32_t node)
 {
 	const struct offer *offer = slot_of(cluster, node);
@@ -42,7 +42,7 @@ static const char *current_offer(struct cluster *cluster, uint32_t node)
 	if (offer && offer->node == node && offer->term == cluster->core.state.term &&
 	    clock_now_ms() < offer->until_ms)
 		return offer->text;
-	return NULL;
+	return nullptr;
 }
 
 void cluster_get_offer(struct cluster *cluster, uint32_t node, char ret[static CLUSTER_OFFER_SIZE])

@@ -115,7 +115,7 @@ void *recorder_run(void *arg)
 	}
 	mutex_unlock(&cluster->lock);
 	recorder_save(cluster, true);
-	return NULL;
+	return nullptr;
 }
 
 int recorder_load(struct cluster *cluster, struct reterr *err)

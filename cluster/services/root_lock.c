@@ -47,7 +47,7 @@ int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait
 	root_lock_release(cluster, locker);
 	while (*end)
 		end = &(*end)->next;
-	locker->next = NULL;
+	locker->next = nullptr;
 	*end = locker;
 	while (!has_lock(cluster, locker) && clock_now_ms() < until_ms)
 		wait_until(&cluster->unlocked, &cluster->lock, until_ms);

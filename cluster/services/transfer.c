@@ -27,7 +27,7 @@ static void pause_briefly(struct cluster *cluster)
 	cluster->core.now_ms = clock_now_ms();
 }
 
-/* Why PEER cannot become the leader, or NULL. It must have replied since SINCE_MS. */
+/* Why PEER cannot become the leader, or nullptr. It must have replied since SINCE_MS. */
 static const char *obstacle(const struct core *core, const struct peer *peer, uint64_t since_ms)
 {
 	if (!core_peer_is_live(core, peer) || peer->heard_ms < since_ms)
@@ -40,7 +40,7 @@ static const char *obstacle(const struct core *core, const struct peer *peer, ui
 		return "its disk is full. Free space there";
 	if (peer->config_acked == 0 || !core_is_voter(core, peer->node))
 		return "it is still catching up. Wait for it with `protofs cluster wait`";
-	return core_has_majority(core) ? NULL : "a majority of the members is unreachable";
+	return core_has_majority(core) ? nullptr : "a majority of the members is unreachable";
 }
 
 /* ---- Draining -------------------------------------------------------------------------------- */

@@ -56,7 +56,7 @@ int address_join(const struct address *address, char ret[static MEMBER_ADDRESS_M
 		 struct reterr *err)
 {
 	const char *host = *address->host ? address->host : "*";
-	bool brackets = strchr(host, ':') != NULL;
+	bool brackets = strchr(host, ':') != nullptr;
 	int length = snprintf(ret, MEMBER_ADDRESS_MAX + 1, "%s%s%s:%s", brackets ? "[" : "", host,
 			      brackets ? "]" : "", address->port);
 	return length > MEMBER_ADDRESS_MAX
@@ -78,10 +78,10 @@ static int resolve(const char *text, int flags, struct addrinfo **ret, struct re
 	int r = address_split(text, &address, err);
 	if (r < 0)
 		return r;
-	r = getaddrinfo(*address.host ? address.host : NULL, address.port, &hints, ret);
+	r = getaddrinfo(*address.host ? address.host : nullptr, address.port, &hints, ret);
 	if (r == 0)
 		return 0;
-	*ret = NULL;
+	*ret = nullptr;
 	return resolver_error(address.host, r, err);
 }
 
@@ -95,9 +95,9 @@ static bool is_loopback(const struct sockaddr *name)
 
 bool address_is_loopback(const char *text)
 {
-	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
+	CLEANUP(addresses_done) struct addrinfo *addresses = nullptr;
 
-	if (resolve(text, AI_PASSIVE, &addresses, NULL) < 0)
+	if (resolve(text, AI_PASSIVE, &addresses, nullptr) < 0)
 		return false;
 	for (const struct addrinfo *one = addresses; one; one = one->ai_next)
 		if (!is_loopback(one->ai_addr))
@@ -173,7 +173,8 @@ static int connect_any(const struct address *address, const struct host_addresse
 		struct host_address one = found->at[i];
 		uint64_t now_ms = clock_now_ms();
 		uint64_t time_ms = end_ms > now_ms ? end_ms - now_ms : 0;
-		set_port((struct sockaddr *)&one.name, (uint16_t)strtoul(address->port, NULL, 10));
+		set_port((struct sockaddr *)&one.name,
+			 (uint16_t)strtoul(address->port, nullptr, 10));
 		r = connect_one((const struct sockaddr *)&one.name, one.size,
 				now_ms + time_ms / (found->count - i), ret);
 		if (r == 0 && i > 0)
@@ -186,7 +187,7 @@ void address_prefetch(const char *text)
 {
 	struct address address;
 
-	if (address_split(text, &address, NULL) == 0)
+	if (address_split(text, &address, nullptr) == 0)
 		resolver_prefetch(address.host);
 }
 
@@ -282,7 +283,7 @@ static int listen_all(struct addrinfo *addresses, uint16_t port,
 
 int address_listen(const char *text, int ret[static ADDRESS_SOCKETS_MAX], struct reterr *err)
 {
-	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
+	CLEANUP(addresses_done) struct addrinfo *addresses = nullptr;
 	struct address address;
 	int tries = PORT_TRIES;
 
@@ -292,7 +293,7 @@ int address_listen(const char *text, int ret[static ADDRESS_SOCKETS_MAX], struct
 	r = address_split(text, &address, err);
 	if (r < 0)
 		return r;
-	uint16_t port = (uint16_t)strtoul(address.port, NULL, 10);
+	uint16_t port = (uint16_t)strtoul(address.port, nullptr, 10);
 	/* A port that is free at one address can be taken at another one. */
 	do
 		r = listen_all(addresses, port, ret);

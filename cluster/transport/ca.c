@@ -48,7 +48,7 @@ static int take_text(BIO *bio, struct buf *ret)
 static int write_key(EVP_PKEY *key, struct buf *ret)
 {
 	CLEANUP(bio_done) BIO *bio = BIO_new(BIO_s_secmem());
-	if (!bio || !PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL))
+	if (!bio || !PEM_write_bio_PrivateKey(bio, key, nullptr, nullptr, 0, nullptr, nullptr))
 		return -ENOMEM;
 	return take_text(bio, ret);
 }
@@ -93,7 +93,7 @@ static bool set_serial(X509 *certificate)
 	BIGNUM *number = BN_new();
 	bool done = number &&
 		    BN_rand(number, SERIAL_BITS, BN_RAND_TOP_ANY, BN_RAND_BOTTOM_ANY) == 1 &&
-		    BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) != NULL;
+		    BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) != nullptr;
 	BN_free(number);
 	return done;
 }
@@ -106,12 +106,12 @@ static bool set_time(X509 *certificate, int64_t until_s)
 	if (until_s == CA_FOREVER) /* RFC 5280, 4.1.2.5 */
 		return ASN1_TIME_set_string(X509_getm_notAfter(certificate), "99991231235959Z") ==
 		       1;
-	return ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)until_s) != NULL;
+	return ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)until_s) != nullptr;
 }
 
 static bool add_extension_in(X509V3_CTX *context, X509 *certificate, int nid, const char *value)
 {
-	X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, context, nid, value);
+	X509_EXTENSION *extension = X509V3_EXT_conf_nid(nullptr, context, nid, value);
 	bool done = extension && X509_add_ext(certificate, extension, -1) == 1;
 	X509_EXTENSION_free(extension);
 	return done;
@@ -119,7 +119,7 @@ static bool add_extension_in(X509V3_CTX *context, X509 *certificate, int nid, co
 
 static bool add_extension(X509 *certificate, int nid, const char *value)
 {
-	return add_extension_in(NULL, certificate, nid, value);
+	return add_extension_in(nullptr, certificate, nid, value);
 }
 
 /* RFC 5280, 4.2.1.1 and 4.2.1.2. ISSUER may be CERTIFICATE, which then needs only its own. */
@@ -127,7 +127,7 @@ static bool add_key_identifiers(X509 *certificate, X509 *issuer)
 {
 	X509V3_CTX context;
 
-	X509V3_set_ctx(&context, issuer, certificate, NULL, NULL, 0);
+	X509V3_set_ctx(&context, issuer, certificate, nullptr, nullptr, 0);
 	return add_extension_in(&context, certificate, NID_subject_key_identifier, "hash") &&
 	       (issuer == certificate || !X509_get0_subject_key_id(issuer) ||
 		add_extension_in(&context, certificate, NID_authority_key_identifier, "keyid"));
@@ -142,7 +142,7 @@ static X509 *begin_certificate(EVP_PKEY *key, int64_t until_s)
 	    X509_set_pubkey(certificate, key) == 1)
 		return certificate;
 	X509_free(certificate);
-	return NULL;
+	return nullptr;
 }
 
 int ca_make(const struct uuid *cluster, struct buf *ret_certificate, struct buf *ret_key,
@@ -150,7 +150,7 @@ int ca_make(const struct uuid *cluster, struct buf *ret_certificate, struct buf 
 {
 	CLEANUP(key_done) EVP_PKEY *key = EVP_EC_gen("P-256");
 	CLEANUP(certificate_done)
-	X509 *certificate = key ? begin_certificate(key, CA_FOREVER) : NULL;
+	X509 *certificate = key ? begin_certificate(key, CA_FOREVER) : nullptr;
 
 	if (!certificate || !set_generation(X509_get_subject_name(certificate)) ||
 	    !set_cluster_name(X509_get_subject_name(certificate), "CN", cluster) ||
@@ -178,22 +178,23 @@ int ca_request(struct buf *ret_key, struct buf *ret_request, struct reterr *err)
 	return 0;
 }
 
-/* The public key of a signing request whose signature proves possession, or NULL. */
+/* The public key of a signing request whose signature proves possession, or nullptr. */
 static EVP_PKEY *key_of_request(struct slice text)
 {
 	CLEANUP(bio_done) BIO *bio = BIO_new_mem_buf(text.data, (int)text.size);
 	CLEANUP(request_done)
-	X509_REQ *request = bio ? PEM_read_bio_X509_REQ(bio, NULL, certificate_no_password, NULL)
-				: NULL;
-	EVP_PKEY *key = request ? X509_REQ_get_pubkey(request) : NULL;
+	X509_REQ *request =
+		bio ? PEM_read_bio_X509_REQ(bio, nullptr, certificate_no_password, nullptr)
+		    : nullptr;
+	EVP_PKEY *key = request ? X509_REQ_get_pubkey(request) : nullptr;
 
 	if (key && X509_REQ_verify(request, key) == 1)
 		return key;
 	EVP_PKEY_free(key);
-	return NULL;
+	return nullptr;
 }
 
-/* CLUSTER may be NULL. */
+/* CLUSTER may be nullptr. */
 static int sign(struct slice certificate, struct slice key, struct slice request,
 		const struct uuid *cluster, uint32_t node, int64_t until_s, struct buf *ret,
 		struct reterr *err)
@@ -219,7 +220,7 @@ static int sign(struct slice certificate, struct slice key, struct slice request
 	    !add_extension(made, NID_key_usage, "critical,digitalSignature") ||
 	    !add_extension(made, NID_ext_key_usage, "serverAuth,clientAuth") ||
 	    !add_key_identifiers(made, ca) ||
-	    X509_sign(made, ca_key, NULL) == 0 || /* with the digest that suits the key */
+	    X509_sign(made, ca_key, nullptr) == 0 || /* with the digest that suits the key */
 	    write_certificate(made, ret) < 0)
 		return cannot_make("a certificate", err);
 	return 0;
@@ -228,7 +229,7 @@ static int sign(struct slice certificate, struct slice key, struct slice request
 int ca_sign(struct slice certificate, struct slice key, struct slice request, uint32_t node,
 	    int64_t until_s, struct buf *ret, struct reterr *err)
 {
-	return sign(certificate, key, request, NULL, node, until_s, ret, err);
+	return sign(certificate, key, request, nullptr, node, until_s, ret, err);
 }
 
 int ca_certify(const struct ca *ca, struct slice request, const struct uuid *cluster, uint32_t node,

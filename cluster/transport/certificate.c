@@ -21,19 +21,20 @@ int certificate_no_password(char *buffer, int size, int writing, void *arg)
 X509 *certificate_read(struct slice text)
 {
 	CLEANUP(bio_done) BIO *bio = BIO_new_mem_buf(text.data, (int)text.size);
-	return bio ? PEM_read_bio_X509(bio, NULL, certificate_no_password, NULL) : NULL;
+	return bio ? PEM_read_bio_X509(bio, nullptr, certificate_no_password, nullptr) : nullptr;
 }
 
 EVP_PKEY *certificate_read_key(struct slice text)
 {
 	CLEANUP(bio_done) BIO *bio = BIO_new_mem_buf(text.data, (int)text.size);
-	return bio ? PEM_read_bio_PrivateKey(bio, NULL, certificate_no_password, NULL) : NULL;
+	return bio ? PEM_read_bio_PrivateKey(bio, nullptr, certificate_no_password, nullptr)
+		   : nullptr;
 }
 
 bool certificate_fingerprint(const X509 *certificate, uint8_t ret[static CA_FINGERPRINT_SIZE])
 {
 	uint8_t digest[EVP_MAX_MD_SIZE];
-	if (X509_digest(certificate, EVP_sha256(), digest, NULL) != 1)
+	if (X509_digest(certificate, EVP_sha256(), digest, nullptr) != 1)
 		return false;
 	memcpy(ret, digest, CA_FINGERPRINT_SIZE);
 	return true;
@@ -75,7 +76,7 @@ static int verify_for(X509 *certificate, X509_STORE *store, int purpose)
 	X509_STORE_CTX *check = X509_STORE_CTX_new();
 	int result = X509_V_ERR_OUT_OF_MEM;
 
-	if (check && X509_STORE_CTX_init(check, store, certificate, NULL) == 1 &&
+	if (check && X509_STORE_CTX_init(check, store, certificate, nullptr) == 1 &&
 	    X509_STORE_CTX_set_purpose(check, purpose) == 1) {
 		/* An operator's CA may be an intermediate one. */
 		X509_STORE_CTX_set_flags(check, X509_V_FLAG_PARTIAL_CHAIN);
@@ -113,7 +114,7 @@ bool certificate_trust_all(struct slice text, X509_STORE *store)
 	bool added = false;
 	X509 *ca;
 
-	while (bio && (ca = PEM_read_bio_X509(bio, NULL, certificate_no_password, NULL))) {
+	while (bio && (ca = PEM_read_bio_X509(bio, nullptr, certificate_no_password, nullptr))) {
 		added = X509_STORE_add_cert(store, ca) == 1;
 		X509_free(ca);
 		if (!added)

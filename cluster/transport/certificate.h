@@ -35,7 +35,7 @@ static inline void certificate_done(X509 **certificate)
 /* Without it OpenSSL would ask the terminal for the password of a key that is encrypted. */
 int certificate_no_password(char *buffer, int size, int writing, void *arg);
 
-/* Both parse PEM text, or return NULL. The caller frees the result. */
+/* Both parse PEM text, or return nullptr. The caller frees the result. */
 X509 *certificate_read(struct slice text);
 EVP_PKEY *certificate_read_key(struct slice text);
 

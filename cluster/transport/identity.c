@@ -56,7 +56,7 @@ static bool copy_address(char ret[static MEMBER_ADDRESS_MAX + 1], const char *va
 {
 	struct address address;
 	size_t size = strlen(value);
-	if (size > MEMBER_ADDRESS_MAX || address_split(value, &address, NULL) < 0)
+	if (size > MEMBER_ADDRESS_MAX || address_split(value, &address, nullptr) < 0)
 		return false;
 	memcpy(ret, value, size + 1);
 	return true;
@@ -86,7 +86,7 @@ static const struct field *find_field(const char *name)
 	for (size_t i = 0; i < ARRAY_SIZE(fields); i++)
 		if (strcmp(fields[i].name, name) == 0)
 			return &fields[i];
-	return NULL;
+	return nullptr;
 }
 
 /* Without the spaces around it. */

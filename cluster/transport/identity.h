@@ -81,7 +81,7 @@ MUST_CHECK int link_dial_self(const struct identity *identity, unsigned timeout_
 			      struct link **ret, struct reterr *err);
 /*
  * For a joining machine: connects without a client certificate, and pins the server's CA by its
- * FINGERPRINT, unless that is NULL. -EACCES: another cluster; otherwise as link_dial().
+ * FINGERPRINT, unless that is nullptr. -EACCES: another cluster; otherwise as link_dial().
  */
 MUST_CHECK int link_dial_anonymous(const char *address, const uint8_t *fingerprint,
 				   unsigned timeout_ms, struct link **ret, struct reterr *err);
@@ -96,6 +96,6 @@ uint16_t listener_port(const struct listener *listener);
  */
 MUST_CHECK int listener_accept(struct listener *listener, struct link **ret, struct reterr *err);
 void listener_shut(struct listener *listener); /* any thread */
-void listener_free(struct listener *listener); /* accepts NULL */
+void listener_free(struct listener *listener); /* accepts nullptr */
 
 #endif

@@ -117,7 +117,7 @@ static void reload(struct listener *listener)
 {
 	SSL_CTX *context;
 
-	if (tls_context(&listener->identity, &context, NULL) < 0)
+	if (tls_context(&listener->identity, &context, nullptr) < 0)
 		return;
 	SSL_CTX_free(listener->context);
 	listener->context = context;
@@ -129,10 +129,10 @@ static void accept_pending(struct listener *listener, int socket, uint64_t now_m
 	struct tls_link *link;
 	int fd;
 
-	while ((fd = accept4(socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
+	while ((fd = accept4(socket, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
 		address_tune(fd);
 		reload(listener);
-		if (tls_link_new(listener->context, fd, &link, NULL) < 0)
+		if (tls_link_new(listener->context, fd, &link, nullptr) < 0)
 			break;
 		if (listener->handshake_count == HANDSHAKES_MAX)
 			reject(listener, 0);
@@ -164,7 +164,7 @@ static bool admit(struct listener *listener, struct tls_link *link)
 static bool advance(struct listener *listener, int at, struct link **ret)
 {
 	struct handshake *handshake = &listener->handshakes[at];
-	int r = tls_link_handshake(handshake->link, TLS_SERVER, NULL);
+	int r = tls_link_handshake(handshake->link, TLS_SERVER, nullptr);
 
 	if (r > 0) {
 		handshake->events = r;

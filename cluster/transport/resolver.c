@@ -65,7 +65,7 @@ static int look_up(const char *host, int flags, struct host_addresses *ret)
 	struct addrinfo *list;
 
 	*ret = (struct host_addresses){.count = 0};
-	int code = getaddrinfo(*host ? host : NULL, "0", &hints, &list);
+	int code = getaddrinfo(*host ? host : nullptr, "0", &hints, &list);
 	if (code != 0)
 		return code;
 	for (const struct addrinfo *one = list; one && ret->count < RESOLVER_ADDRESSES_MAX;
@@ -105,7 +105,7 @@ static void *run_lookup(void *arg)
 	entry->resolving = false;
 	(void)pthread_cond_broadcast(&answered);
 	mutex_unlock(&lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- The table; under LOCK -------------------------------------------------------------------- */
@@ -118,8 +118,8 @@ static void start_lookup(struct entry *entry)
 	entry->asked_ms = clock_now_ms();
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);
-	entry->resolving = pthread_create(&thread, NULL, run_lookup, entry) == 0;
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	entry->resolving = pthread_create(&thread, nullptr, run_lookup, entry) == 0;
+	(void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
 	if (entry->resolving)
 		(void)pthread_detach(thread);
 	else
@@ -131,19 +131,19 @@ static struct entry *find(const char *host)
 	for (unsigned i = 0; i < ENTRIES_MAX; i++)
 		if (strcmp(entries[i].host, host) == 0)
 			return &entries[i];
-	return NULL;
+	return nullptr;
 }
 
-/* Replaces the entry that was asked for least recently. NULL if all are being resolved. */
+/* Replaces the entry that was asked for least recently. nullptr if all are being resolved. */
 static struct entry *add(const char *host)
 {
-	struct entry *oldest = NULL;
+	struct entry *oldest = nullptr;
 
 	for (struct entry *entry = entries; entry < entries + ENTRIES_MAX; entry++)
 		if (!entry->resolving && (!oldest || entry->asked_ms < oldest->asked_ms))
 			oldest = entry;
 	if (!oldest)
-		return NULL;
+		return nullptr;
 	*oldest = (struct entry){.created_ms = clock_now_ms()};
 	(void)snprintf(oldest->host, sizeof(oldest->host), "%s", host);
 	start_lookup(oldest);
@@ -217,7 +217,7 @@ void resolver_prefetch(const char *host)
 void resolver_prefer(const char *host, const struct host_address *address)
 {
 	lock_table();
-	struct entry *entry = *host ? find(host) : NULL;
+	struct entry *entry = *host ? find(host) : nullptr;
 	if (entry)
 		move_to_front(&entry->known, address);
 	mutex_unlock(&lock);

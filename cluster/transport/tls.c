@@ -36,7 +36,7 @@ struct tls_link {
 	atomic_bool shut;
 	uint64_t end_ms;     /* deadline of an anonymous link, or UINT64_MAX */
 	size_t frame_max;    /* of a payload that is received */
-	atomic_uint *counts; /* decremented on free; may be NULL */
+	atomic_uint *counts; /* decremented on free; may be nullptr */
 
 	struct mutex lock;
 	SSL *ssl; /* under LOCK */
@@ -362,7 +362,7 @@ int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr 
 	mutex_init(&link->lock, "cluster.tls");
 	link->first = malloc(RECORD_SIZE);
 	link->ssl = SSL_new(context);
-	BIO *bio = link->ssl ? tls_socket_new(&link->socket) : NULL;
+	BIO *bio = link->ssl ? tls_socket_new(&link->socket) : nullptr;
 	if (!link->first || !bio) {
 		link_free(&link->link);
 		return reterr_set(err, -ENOMEM, "out of memory for a connection");
@@ -445,7 +445,7 @@ int tls_link_handshake_until(struct tls_link *link, enum tls_side side, uint64_t
 	return r;
 }
 
-/* The CA certificate with FINGERPRINT in the peer's CHAIN, or NULL. */
+/* The CA certificate with FINGERPRINT in the peer's CHAIN, or nullptr. */
 static X509 *find_ca(STACK_OF(X509) * chain, const uint8_t fingerprint[static CA_FINGERPRINT_SIZE])
 {
 	uint8_t found[CA_FINGERPRINT_SIZE];
@@ -456,7 +456,7 @@ static X509 *find_ca(STACK_OF(X509) * chain, const uint8_t fingerprint[static CA
 		    memcmp(found, fingerprint, sizeof(found)) == 0)
 			return one;
 	}
-	return NULL;
+	return nullptr;
 }
 
 bool tls_link_is_of(const struct tls_link *link, const struct uuid *cluster)

@@ -65,7 +65,7 @@ struct tls_socket {
 	bool more; /* send with MSG_MORE */
 };
 
-/* Borrows SOCKET, which stays open. NULL: no memory. */
+/* Borrows SOCKET, which stays open. nullptr: no memory. */
 BIO *tls_socket_new(struct tls_socket *socket);
 
 #endif

@@ -24,7 +24,7 @@ static SSL_CTX *new_context(void)
 {
 	SSL_CTX *context = SSL_CTX_new(TLS_method());
 	if (!context)
-		return NULL;
+		return nullptr;
 	/* The sender retries with the remainder of its data. */
 	SSL_CTX_set_mode(context,
 			 SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
@@ -36,7 +36,7 @@ static SSL_CTX *new_context(void)
 	    SSL_CTX_set_num_tickets(context, 0) == 1)
 		return context;
 	SSL_CTX_free(context);
-	return NULL;
+	return nullptr;
 }
 
 static int cannot_prepare(struct reterr *err)
@@ -122,14 +122,14 @@ static int load(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 	CLEANUP(context_done) SSL_CTX *context = new_context();
 	if (!context)
 		return cannot_prepare(err);
-	SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+	SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
 	int r = trust(context, identity, err);
 	if (r == 0)
 		r = show(context, identity, err);
 	if (r < 0)
 		return r;
 	*ret = context;
-	context = NULL;
+	context = nullptr;
 	return 0;
 }
 
@@ -173,7 +173,7 @@ static SSL_CTX *find_shared(const struct stamp *stamp)
 	SSL_CTX *context = shared;
 	if (context &&
 	    (memcmp(stamp, &shared_stamp, sizeof(*stamp)) != 0 || SSL_CTX_up_ref(context) != 1))
-		context = NULL;
+		context = nullptr;
 	mutex_unlock(&lock);
 	return context;
 }
@@ -202,7 +202,7 @@ int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 		take_stamp(identity, &after);
 		if (memcmp(&before, &after, sizeof(after)) != 0 && tries < TRIES_MAX) {
 			SSL_CTX_free(context);
-			context = NULL;
+			context = nullptr;
 			before = after;
 		} else if (r < 0) {
 			return r;
@@ -216,7 +216,7 @@ int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 
 int tls_check_files(const struct identity *identity, struct reterr *err)
 {
-	SSL_CTX *context = NULL;
+	SSL_CTX *context = nullptr;
 
 	const int r = load(identity, &context, err);
 	SSL_CTX_free(context);
@@ -228,6 +228,6 @@ int tls_context_anonymous(SSL_CTX **ret, struct reterr *err)
 	*ret = new_context();
 	if (!*ret)
 		return cannot_prepare(err);
-	SSL_CTX_set_verify(*ret, SSL_VERIFY_NONE, NULL);
+	SSL_CTX_set_verify(*ret, SSL_VERIFY_NONE, nullptr);
 	return 0;
 }

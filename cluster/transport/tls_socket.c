@@ -42,7 +42,7 @@ static void make_method(void)
 		       BIO_meth_set_read(method, socket_read) != 1 ||
 		       BIO_meth_set_ctrl(method, socket_control) != 1)) {
 		BIO_meth_free(method);
-		method = NULL;
+		method = nullptr;
 	}
 }
 
@@ -50,9 +50,9 @@ BIO *tls_socket_new(struct tls_socket *socket)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	(void)pthread_once(&once, make_method);
-	BIO *bio = method ? BIO_new(method) : NULL;
+	BIO *bio = method ? BIO_new(method) : nullptr;
 	if (!bio)
-		return NULL;
+		return nullptr;
 	BIO_set_data(bio, socket);
 	BIO_set_init(bio, 1);
 	return bio;

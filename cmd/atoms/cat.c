@@ -30,15 +30,15 @@ struct cat {
 };
 
 static const struct command_option cat_options[] = {
-	{"json", 'j', NULL, 0, "Print indented JSON; raw data as base64", FIELD(cat, json)},
-	{"frame", 'F', NULL, 0, "Print the frame as stored, including its header",
+	{"json", 'j', nullptr, 0, "Print indented JSON; raw data as base64", FIELD(cat, json)},
+	{"frame", 'F', nullptr, 0, "Print the frame as stored, including its header",
 	 FIELD(cat, frame)},
-	{"all", 0, NULL, 0, "Print all named records as JSON Lines", FIELD(cat, all)},
-	{"names", 0, NULL, 0, "With --all: print objects with name, pointer and value",
+	{"all", 0, nullptr, 0, "Print all named records as JSON Lines", FIELD(cat, all)},
+	{"names", 0, nullptr, 0, "With --all: print objects with name, pointer and value",
 	 FIELD(cat, names)},
-	{"exact", 0, NULL, 0, "As --names, but keep every byte, for `put --lines --names`",
+	{"exact", 0, nullptr, 0, "As --names, but keep every byte, for `put --lines --names`",
 	 FIELD(cat, exact)},
-	{"follow", 'f', NULL, 0, "As --names, and then print each change; needs changes_keep",
+	{"follow", 'f', nullptr, 0, "As --names, and then print each change; needs changes_keep",
 	 FIELD(cat, follow)},
 	{"after", 0, "CURSOR", 0, "Print the changes after this cursor, `start` or `now`",
 	 FIELD(cat, after)},
@@ -98,7 +98,7 @@ static int print_line(void *arg, const struct records_item *item)
 {
 	struct cat *cat = arg;
 
-	return record_print(&cat->printer, item, NULL, &cat->err);
+	return record_print(&cat->printer, item, nullptr, &cat->err);
 }
 
 static int print_contents(void *arg, const struct records_item *item)
@@ -141,7 +141,7 @@ static int finish(const struct cat *cat, int r)
 
 static int print_from_target(struct cat *cat, struct target *target)
 {
-	CLEANUP(records_close) struct records *records = NULL;
+	CLEANUP(records_close) struct records *records = nullptr;
 	const char *snapshot = cat->from.origin.snapshot;
 	struct engine_pointer pointer;
 
@@ -159,7 +159,7 @@ static int print_from_target(struct cat *cat, struct target *target)
 static int print_from_origin(struct cat *cat)
 {
 	CLEANUP(export_source_close) struct export_source source = {0};
-	CLEANUP(records_close) struct records *records = NULL;
+	CLEANUP(records_close) struct records *records = nullptr;
 	char time[UTC_TEXT_SIZE];
 
 	inherited_limits();
@@ -196,7 +196,7 @@ static bool needs_origin(const struct cat *cat)
 		return true;
 	if (!cat->all && (!cat->atom.name || cat->frame))
 		return false;
-	const int r = locate_any_state(cat->from.name, &at, NULL);
+	const int r = locate_any_state(cat->from.name, &at, nullptr);
 	if (r < 0)
 		return r == -ENOENT && locate_is_url(cat->from.name);
 	return !location_is_filesystem(&at) ||

@@ -71,8 +71,9 @@ static int print_listed(void *arg, const struct records_item *item)
 {
 	struct reader *reader = arg;
 
-	return is_reserved(item->name) ? 0
-				       : record_print(&reader->printer, item, NULL, &reader->err);
+	return is_reserved(item->name)
+		       ? 0
+		       : record_print(&reader->printer, item, nullptr, &reader->err);
 }
 
 MUST_CHECK static int print_change(struct reader *reader, const struct call_change *change,
@@ -88,7 +89,7 @@ MUST_CHECK static int print_change(struct reader *reader, const struct call_chan
 		.format = change->format,
 		.problem = kind == CHANGE_LOST        ? RECORDS_LOST
 			   : kind == CHANGE_TOO_LARGE ? RECORDS_TOO_LARGE
-						      : NULL};
+						      : nullptr};
 	const uint64_t lines = reader->printer.printed;
 	char text[CURSOR_TEXT_SIZE];
 
@@ -104,7 +105,7 @@ MUST_CHECK static int print_change(struct reader *reader, const struct call_chan
 		return 0;
 	}
 	const int r = record_print(&reader->printer, &item,
-				   reader->is_exact ? cursor_format(reader->at, text) : NULL,
+				   reader->is_exact ? cursor_format(reader->at, text) : nullptr,
 				   &reader->err);
 	if (reader->is_exact && reader->printer.printed > lines)
 		reader->printed = reader->at.number;
@@ -169,7 +170,7 @@ MUST_CHECK static int catch_up(struct reader *reader, uint64_t last)
 MUST_CHECK static int begin(struct reader *reader, bool lists)
 {
 	struct call_changes before = {0}, after = {0};
-	struct records *records = NULL;
+	struct records *records = nullptr;
 
 	int r = ask(reader, &before);
 	reader->at = before.newest;

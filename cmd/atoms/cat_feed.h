@@ -4,7 +4,7 @@
 
 #include "cmd/atoms/record_line.h"
 
-/* AFTER is a cursor, "start", "now" or NULL. Returns an exit code. */
+/* AFTER is a cursor, "start", "now" or nullptr. Returns an exit code. */
 int cat_feed(const char *path, const char *after, bool follow, enum record_style style);
 
 #endif

@@ -29,7 +29,7 @@ int cursor_parse(const char *text, struct tree_cursor *ret)
 	struct tree_cursor cursor = {.number = strtoull(text, &end, 10)};
 
 	if (*end == '-')
-		cursor.checksum = strtoull(end + 1, NULL, 16);
+		cursor.checksum = strtoull(end + 1, nullptr, 16);
 	if (cursor.number == 0 || strcmp(cursor_format(cursor, canonical), text) != 0)
 		return -EINVAL;
 	*ret = cursor;
@@ -63,7 +63,7 @@ int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *e
 		r = buf_append(&text, "", 1);
 	if (r < 0 && r != -EFBIG)
 		return reterr_set(err, r, "cannot read '%s': %s", path, strerror(-r));
-	char *line = r == 0 ? (char *)text.data : NULL;
+	char *line = r == 0 ? (char *)text.data : nullptr;
 	if (line)
 		line[strcspn(line, "\r\n")] = '\0';
 	if (line && (!*line || strcmp(line, "start") == 0 || strcmp(line, "now") == 0))

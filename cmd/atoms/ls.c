@@ -19,7 +19,7 @@ struct ls {
 };
 
 static const struct command_option ls_options[] = {
-	{"json", 'j', NULL, 0, "Print a JSON array, one object per line", FIELD(ls, print.json)},
+	{"json", 'j', nullptr, 0, "Print a JSON array, one object per line", FIELD(ls, print.json)},
 	{0},
 };
 

@@ -51,11 +51,11 @@ static void print_object(struct listing *listing, const char *key, const struct 
 	struct json_writer w = print_next(listing->print);
 	json_name_string(&w, "key", key);
 	json_name_uint(&w, "size", head->size);
-	json_name_string(&w, "etag", head->etag[0] ? head->etag : NULL);
-	json_name_string(&w, "last_modified", time[0] ? time : NULL);
-	json_name_string(&w, "xxh3", hash[0] ? hash : NULL);
+	json_name_string(&w, "etag", head->etag[0] ? head->etag : nullptr);
+	json_name_string(&w, "last_modified", time[0] ? time : nullptr);
+	json_name_string(&w, "xxh3", hash[0] ? hash : nullptr);
 	json_name_bool(&w, "cached", cached);
-	json_name_string(&w, "cache_path", cached ? path : NULL);
+	json_name_string(&w, "cache_path", cached ? path : nullptr);
 	json_close(&w, JSON_MAP);
 }
 
@@ -99,11 +99,11 @@ int ls_cloud(const char *where, struct print *print)
 	struct listing listing = {.print = print};
 	struct store store = {0};
 	struct reterr err = {0};
-	char *path = NULL;
+	char *path = nullptr;
 
 	int r = locate_store(where, &path, &err);
 	if (r == 0)
-		r = store_begin(path, NULL, STORE_FOR_LOOK, &err, &store);
+		r = store_begin(path, nullptr, STORE_FOR_LOOK, &err, &store);
 	if (r == 0)
 		r = store_load_settings(&store, &err);
 	if (r == 0)

@@ -25,10 +25,10 @@ struct prune {
 static const struct command_option prune_options[] = {
 	{"keep-roots", 'k', "N|AGE", 0,
 	 "Keep the newest N roots, or those of the last AGE: 30d, 12h, 2w", FIELD(prune, keep)},
-	{"yes", 'y', NULL, 0, "Drop the roots", FIELD(prune, yes)},
-	{"dry-run", 'n', NULL, 0, "Only show what would be dropped (default; overrides --yes)",
+	{"yes", 'y', nullptr, 0, "Drop the roots", FIELD(prune, yes)},
+	{"dry-run", 'n', nullptr, 0, "Only show what would be dropped (default; overrides --yes)",
 	 FIELD(prune, dry_run)},
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(prune, json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(prune, json)},
 	CLAIM_OPTION(prune),
 	{0},
 };

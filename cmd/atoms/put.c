@@ -33,11 +33,11 @@ struct put {
 static const struct command_option put_options[] = {
 	{"format", 'f', "raw|json|msgpack", 0,
 	 "Validate and store FILE in this format (default raw)", 0},
-	{"lines", 0, NULL, 0, "Read JSON Lines, and store each line as a named record",
+	{"lines", 0, nullptr, 0, "Read JSON Lines, and store each line as a named record",
 	 FIELD(put, lines)},
 	{"key", 0, "FIELD", 0, "With --lines: name each record after the value of this field",
 	 FIELD(put, of_lines.key)},
-	{"names", 0, NULL, 0,
+	{"names", 0, nullptr, 0,
 	 "With --lines: apply the output of `cat --all --exact`, deletions too",
 	 FIELD(put, of_lines.names)},
 	{"into", KEY_INTO, "DIR", 0,
@@ -57,7 +57,7 @@ static const char *parse_directory(struct argp_state *state, char *given)
 	while (strncmp(path, "./", 2) == 0)
 		path += 2;
 	if (strcmp(path, ".") == 0 || (!*path && *given))
-		return NULL;
+		return nullptr;
 	if (batch_path_problem(path))
 		argp_error(state, "--into cannot be '%s': %s", path, batch_path_problem(path));
 	return path;
@@ -69,7 +69,7 @@ static void check_lines(struct argp_state *state, const struct put *put)
 	const char *given = options->key     ? "--key"
 			    : options->names ? "--names"
 			    : options->into  ? "--into"
-					     : NULL;
+					     : nullptr;
 
 	if (given && !put->lines)
 		argp_error(state, "%s needs --lines", given);

@@ -133,7 +133,7 @@ static int name_by_key(struct importer *im, struct slice line, char ret[static N
 	CLEANUP(buf_done) struct buf value = {.max = RENDER_PAYLOAD_MAX};
 	struct search search = {.key = im->options.key, .value = &value, .line = line};
 
-	search.parser = yajl_alloc(&callbacks, NULL, &search);
+	search.parser = yajl_alloc(&callbacks, nullptr, &search);
 	if (!search.parser)
 		return -ENOMEM;
 	(void)yajl_parse(search.parser, line.data, line.size);
@@ -205,7 +205,7 @@ static int take_named(struct importer *im, struct slice line)
 		im->queued_cursor = parsed->cursor;
 	im->starts_over |= item->name &&
 			   parsed->cursor.number <= im->cursor_file.range.saved.number;
-	return item->name != NULL;
+	return item->name != nullptr;
 }
 
 /* ---- The steps ------------------------------------------------------------------------------ */

@@ -4,7 +4,7 @@
 
 #include "admin/target/target.h"
 
-/* Each text may be NULL. */
+/* Each text may be nullptr. */
 struct put_lines_options {
 	const char *key;         /* the field that names a record */
 	const char *into;        /* the directory of the records */

@@ -42,7 +42,7 @@ static int render_value(struct record_printer *printer, const struct records_ite
 	if (render_parse_format(render_format_name(item->format), &known) < 0)
 		return reterr_set(why, -EINVAL, "its format is not raw, json or msgpack");
 	if (item->format == ENGINE_FORMAT_JSON &&
-	    (render_line(item->format, item->payload, value, NULL) < 0 ||
+	    (render_line(item->format, item->payload, value, nullptr) < 0 ||
 	     !is_verbatim(item, buf_slice(value))))
 		buf_clear(value);
 	return 0;
@@ -50,7 +50,7 @@ static int render_value(struct record_printer *printer, const struct records_ite
 
 static void print_name(struct json_writer *w, const char *name)
 {
-	if (!utf8_valid(slice_of_text(name), NULL)) {
+	if (!utf8_valid(slice_of_text(name), nullptr)) {
 		json_key(w, "name_base64");
 		json_base64(w, slice_of_text(name), false);
 	} else {
@@ -120,7 +120,7 @@ int record_print(struct record_printer *printer, const struct records_item *item
 	if (printer->style == RECORD_VALUE)
 		(void)fwrite(printer->value.data, 1, printer->value.size, stdout);
 	else
-		print_object(printer, item, cursor, NULL);
+		print_object(printer, item, cursor, nullptr);
 	printer->printed++;
 	return ferror(stdout)
 		       ? reterr_set(err, -EIO, "cannot write the output: %s", strerror(errno))
@@ -218,7 +218,7 @@ static int find_members(struct members *m, struct reterr *err)
 						 .yajl_start_array = on_open,
 						 .yajl_end_array = on_close};
 
-	m->parser = yajl_alloc(&callbacks, NULL, m);
+	m->parser = yajl_alloc(&callbacks, nullptr, m);
 	if (!m->parser)
 		return -ENOMEM;
 	const bool valid = yajl_parse(m->parser, m->text.data, m->text.size) == yajl_status_ok &&

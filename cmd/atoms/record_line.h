@@ -33,7 +33,7 @@ struct record_printer {
 };
 
 /*
- * Prints ITEM to standard output, with CURSOR unless that is NULL. A record that cannot be printed is
+ * Prints ITEM to standard output, with CURSOR unless that is nullptr. A record that cannot be printed is
  * logged and counted. Fails only if the output does. Release PRINTER with record_printer_done().
  */
 MUST_CHECK int record_print(struct record_printer *printer, const struct records_item *item,
@@ -44,7 +44,8 @@ void record_printer_done(struct record_printer *printer);
 #define RECORD_LINE_MAX (RENDER_PAYLOAD_MAX / 2 * 3)
 
 struct record_line {
-	struct records_item item; /* it borrows the buffers. Its name is NULL if the line has none */
+	struct records_item
+		item; /* it borrows the buffers. Its name is nullptr if the line has none */
 	struct tree_cursor cursor; /* its number is 0 if the line has none */
 	struct buf name, payload;
 };

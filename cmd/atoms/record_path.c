@@ -10,7 +10,7 @@ const char *record_path_below(const char *path)
 {
 	static const char *const tops[] = {"atoms/by-name", "atoms/in"};
 
-	for (const char *at = path; at; at = strchr(at, '/') ? strchr(at, '/') + 1 : NULL) {
+	for (const char *at = path; at; at = strchr(at, '/') ? strchr(at, '/') + 1 : nullptr) {
 		for (size_t i = 0; i < ARRAY_SIZE(tops); i++) {
 			const size_t length = strlen(tops[i]);
 			if (strncmp(at, tops[i], length) == 0 && (!at[length] || at[length] == '/'))
@@ -26,7 +26,7 @@ void record_path_check_where(struct argp_state *state, const char *where, const 
 	char path[PATH_MAX];
 	struct stat st;
 
-	if (mount_path_resolve(where, path, &mount, NULL) < 0)
+	if (mount_path_resolve(where, path, &mount, nullptr) < 0)
 		return;
 	const char *inside = path + strlen(mount.mountpoint), *below = record_path_below(inside);
 	if (below != inside && *below && mount_path_is_in_view(&mount, inside) &&

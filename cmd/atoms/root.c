@@ -23,7 +23,7 @@ struct root_args {
 };
 
 static const struct command_option root_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(root_args, json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(root_args, json)},
 	{"count", 'n', "N", 0, "log: list only the newest N roots", FIELD(root_args, count)},
 	{"expect", 'e', "SEQ", 0,
 	 "set, rollback: fail unless the newest root is SEQ (0: no root yet)",

@@ -29,9 +29,9 @@ struct backup {
 };
 
 static const struct command_option backup_options[] = {
-	{"verify", 'V', NULL, 0, "Verify the whole copy, not only new data, and repair it",
+	{"verify", 'V', nullptr, 0, "Verify the whole copy, not only new data, and repair it",
 	 FIELD(backup, options.verify)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(backup, json)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(backup, json)},
 	{0},
 };
 
@@ -63,7 +63,7 @@ static bool is_inside(const char *dir, const char *where)
 {
 	CLEANUP(location_done) struct location at = {0};
 
-	return locate(where, &at, NULL) == 0 &&
+	return locate(where, &at, nullptr) == 0 &&
 	       (destination_is_inside(dir, at.store) ||
 		(at.mount.mountpoint && destination_is_inside(dir, at.mount.mountpoint)));
 }
@@ -88,9 +88,9 @@ static void check_arguments(struct argp_state *state)
 static struct file_owner user_of(const char *where)
 {
 	struct file_owner user = file_owner_in(where, LAYOUT_DIRECTORY "/wal");
-	char *store = NULL;
+	char *store = nullptr;
 
-	if (user.uid == 0 && locate_store(where, &store, NULL) == 0)
+	if (user.uid == 0 && locate_store(where, &store, nullptr) == 0)
 		user = file_owner_in(store, ".");
 	free(store);
 	return user;

@@ -80,7 +80,7 @@ static int branch_main(int argc, char **argv)
 static const struct command_option branch_options[] = {
 	{"snapshot", 's', "NAME", 0, "Copy SOURCE as it is in this snapshot",
 	 FIELD(branch_args, snapshot)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(branch_args, json)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(branch_args, json)},
 	{0},
 };
 

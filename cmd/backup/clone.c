@@ -72,7 +72,7 @@ static int make_clone(const struct clone *clone, struct engine *e, struct reterr
 
 	int r = fixed ? engine_fix_clone(e, err) : 0;
 	if (r == 0)
-		r = engine_make_clone(e, NULL, err);
+		r = engine_make_clone(e, nullptr, err);
 	if (r == 0)
 		r = catch_up_roots(e, &clone->point.root, &clone->point.history, err);
 	return r == -EINVAL ? -EBADMSG : r; /* the root points outside the segments */
@@ -83,7 +83,7 @@ static int fill(void *arg, const char *path, struct reterr *err)
 	const struct clone *clone = arg;
 	struct store store;
 
-	int r = store_begin(path, NULL, STORE_FOR_FILL, err, &store);
+	int r = store_begin(path, nullptr, STORE_FOR_FILL, err, &store);
 	const struct uuid uuid = store.opened.uuid;
 	if (r == 0)
 		r = catch_up_inherit(store.engine, &clone->point, err);
@@ -227,7 +227,7 @@ static int choose_job(const struct clone *clone, struct reterr *err)
 {
 	CLEANUP(store_abandon) struct store store = {0};
 
-	int r = store_begin(clone->slots[1], NULL, STORE_FOR_LOOK, err, &store);
+	int r = store_begin(clone->slots[1], nullptr, STORE_FOR_LOOK, err, &store);
 	if (r == 0)
 		r = store_load_settings(&store, err);
 	if (r != 0)
@@ -296,7 +296,8 @@ static int run(struct clone *clone, struct reterr *err)
 	if (clone->take_over) {
 		r = take_over(clone->slots[1], &clone->settings, is_new,
 			      clone->options.accept || clone->salvaged, err);
-		if (r == -EBADMSG && store_describe_at(clone->slots[1], &description, NULL) == 0 &&
+		if (r == -EBADMSG &&
+		    store_describe_at(clone->slots[1], &description, nullptr) == 0 &&
 		    description.role == STORE_OWNER)
 			log_warning(
 				"'%s' was created, but the bucket has a corrupt object. To list the lost files and go on, remove that store and repeat this command with --allow-data-loss",
@@ -307,7 +308,7 @@ static int run(struct clone *clone, struct reterr *err)
 				clone->slots[1]);
 	}
 	if (r == 0 && clone->full) {
-		r = clone_fetch(clone->slots[1], is_new ? NULL : &clone->settings, err);
+		r = clone_fetch(clone->slots[1], is_new ? nullptr : &clone->settings, err);
 		if (r < 0)
 			log_warning(
 				"'%s' was created, but its download is incomplete; `protofs clone --full` resumes it",
@@ -358,14 +359,15 @@ static int clone_main(int argc, char **argv)
 static const struct command_option clone_options[] = {
 	AT_OPTION(clone, options.at_ns),
 	KEY_OPTIONS,
-	{"full", 0, NULL, 0, "Fetch everything now, and keep it on this disk", FIELD(clone, full)},
-	{"take-over", 0, NULL, 0, "Make the clone writable, and fence the bucket's previous owner",
-	 FIELD(clone, take_over)},
-	{"allow-data-loss", 'a', NULL, 0,
+	{"full", 0, nullptr, 0, "Fetch everything now, and keep it on this disk",
+	 FIELD(clone, full)},
+	{"take-over", 0, nullptr, 0,
+	 "Make the clone writable, and fence the bucket's previous owner", FIELD(clone, take_over)},
+	{"allow-data-loss", 'a', nullptr, 0,
 	 "Verify all data, list the lost files, and clone the rest", FIELD(clone, options.accept)},
-	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
+	{"accept", 0, nullptr, OPTION_ALIAS | OPTION_HIDDEN, nullptr, 0},
 	{.name = "node", .key = 'n', .field = FIELD(clone, node)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(clone, json)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(clone, json)},
 	{0},
 };
 

@@ -27,7 +27,7 @@ struct request {
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
-/* NULL: standard output. */
+/* nullptr: standard output. */
 static const char *output_of(const struct request *request)
 {
 	return request->options.directory ? request->options.directory : request->options.archive;
@@ -62,7 +62,7 @@ static void check_output(struct argp_state *state, struct request *request)
 		argp_error(state, "--skip-existing needs --to");
 	if (!options->archive || strcmp(options->archive, "-") != 0)
 		return;
-	options->archive = NULL;
+	options->archive = nullptr;
 	if (request->json)
 		argp_error(state, "--json and --tar - cannot share standard output");
 	if (isatty(STDOUT_FILENO))
@@ -101,7 +101,7 @@ static void strip_mountpoint(const struct request *request, struct export_source
 static int check_apart(const struct request *request, struct reterr *err)
 {
 	const char *output = output_of(request), *url = request->from.settings.cloud;
-	const char *bucket = url ? backend_url_directory(url) : NULL;
+	const char *bucket = url ? backend_url_directory(url) : nullptr;
 
 	if (output && ((request->from.origin.path &&
 			destination_is_inside(output, request->from.origin.path)) ||
@@ -205,11 +205,11 @@ static const struct command_option export_options[] = {
 	AT_OPTION(request, from.origin.at_ns),
 	{"snapshot", 0, "NAME", 0, "Export the files of this snapshot",
 	 FIELD(request, from.origin.snapshot)},
-	{"skip-existing", 0, NULL, 0, "Keep files that DIR already has, without an error",
+	{"skip-existing", 0, nullptr, 0, "Keep files that DIR already has, without an error",
 	 FIELD(request, skip_existing)},
-	{"overwrite", 0, NULL, 0, "Replace files that DIR already has, or FILE",
+	{"overwrite", 0, nullptr, 0, "Replace files that DIR already has, or FILE",
 	 FIELD(request, overwrite)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(request, json)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(request, json)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };

@@ -46,7 +46,7 @@ static error_t parse_history(int key, char *arg, struct argp_state *state)
 
 static int range_of_remote(struct history *history, struct reterr *err)
 {
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	if (!history->keys.encrypt)
 		locate_relay(history->source, &history->settings);
@@ -104,7 +104,7 @@ static bool may_have_range(const char *source)
 {
 	CLEANUP(location_done) struct location at = {0};
 
-	return locate_any_state(source, &at, NULL) == 0 && !*at.snapshot &&
+	return locate_any_state(source, &at, nullptr) == 0 && !*at.snapshot &&
 	       (at.kind == LOCATION_MOUNTPOINT
 			? strcmp(basename(source), ".") != 0
 			: at.kind != LOCATION_INSIDE || !location_is_filesystem(&at));
@@ -186,12 +186,12 @@ static int history_main(int argc, char **argv)
 }
 
 static const struct command_option history_options[] = {
-	{"since", OPTION_SINCE, "TIME", 0, "List only what has changed after TIME", NULL},
-	{"local", 0, NULL, 0, "Use only the snapshots, and not the bucket",
+	{"since", OPTION_SINCE, "TIME", 0, "List only what has changed after TIME", nullptr},
+	{"local", 0, nullptr, 0, "Use only the snapshots, and not the bucket",
 	 FIELD(history, options.local)},
 	{"limit", 0, "N", 0, "Search the bucket for the newest N versions (default: 20)",
 	 FIELD(history, options.limit)},
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(history, options.json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(history, options.json)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };

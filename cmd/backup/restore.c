@@ -44,19 +44,19 @@ struct restore {
 };
 
 static const struct command_option restore_options[] = {
-	{"allow-data-loss", 'a', NULL, 0,
+	{"allow-data-loss", 'a', nullptr, 0,
 	 "List missing, truncated or unverifiable data, and restore the rest",
 	 FIELD(restore, options.accept)},
-	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
+	{"accept", 0, nullptr, OPTION_ALIAS | OPTION_HIDDEN, nullptr, 0},
 	AT_OPTION(restore, options.at_ns),
 	{"layout", LAYOUT_KEY, "NAME", 0,
-	 "standard, files or records (default: that of the original)", NULL},
+	 "standard, files or records (default: that of the original)", nullptr},
 	{.name = "recommended", .field = FIELD(restore, retired)},
 	KEY_OPTIONS,
-	{"no-encrypt", 0, NULL, 0,
+	{"no-encrypt", 0, nullptr, 0,
 	 "Do not encrypt the new store's bucket, even if the original was encrypted",
 	 FIELD(restore, no_encrypt)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(restore, json)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(restore, json)},
 	{0},
 };
 

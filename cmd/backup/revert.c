@@ -52,7 +52,7 @@ static error_t parse_revert(int key, char *arg, struct argp_state *state)
 		args->paths = state->argv + state->next;
 		args->path_count = (size_t)(state->argc - state->next);
 	} else if (key == OPTION_AT) {
-		args->at_name = time_spec_is_name(arg) ? arg : NULL;
+		args->at_name = time_spec_is_name(arg) ? arg : nullptr;
 		args->options.at_ns = args->at_name ? 0 : at_argument(state, "at", arg);
 	} else if (key == OPTION_EXCLUDE) {
 		if (!*arg)
@@ -111,9 +111,9 @@ static void print_json(const struct revert *revert)
 
 	versions_print_state(&w, &revert->past);
 	json_name_string(&w, "saved",
-			 revert->saved == REVERT_IN_SNAPSHOT ? revert->saved_as : NULL);
+			 revert->saved == REVERT_IN_SNAPSHOT ? revert->saved_as : nullptr);
 	json_name_string(&w, "saved_suffix",
-			 revert->saved == REVERT_BESIDE ? revert->saved_as : NULL);
+			 revert->saved == REVERT_BESIDE ? revert->saved_as : nullptr);
 	json_key(&w, "changes");
 	json_open(&w, JSON_ARRAY);
 	print_changes(&w, revert);
@@ -168,11 +168,11 @@ static void print_hints(const struct revert *revert, bool dry_run)
 
 static void print_text(const struct revert *revert, bool dry_run)
 {
-	print_changes(NULL, revert);
+	print_changes(nullptr, revert);
 	(void)printf("%s the state of ", revert->changes.count == 0 ? "unchanged since"
 					 : dry_run                  ? "would bring back"
 								    : "brought back");
-	versions_print_state(NULL, &revert->past);
+	versions_print_state(nullptr, &revert->past);
 	print_undo(stdout, revert);
 	print_hints(revert, dry_run);
 }
@@ -216,7 +216,7 @@ MUST_CHECK static int open_subject(const struct revert_args *args, struct subjec
 			err, r,
 			"the daemon of its mount is gone: run `protofs umount`, and mount it again");
 	if (r == 0)
-		*ret_path = NULL;
+		*ret_path = nullptr;
 	for (size_t i = 0; r == 0 && i < args->excluded.count; i++)
 		r = subject_exclude(subject, args->excluded.patterns[i]);
 	return r;
@@ -235,8 +235,8 @@ MUST_CHECK static int plan(const struct revert_args *args, struct revert *revert
 	if (r >= 0)
 		r = revert_plan(revert);
 	if (r == 0 && has_records && !args->options.to && revert->past.source == MOMENT_SNAPSHOT)
-		(void)!target_snapshot_diff(subject->target, revert->past.snapshot, NULL,
-					    warn_of_root, NULL, &(struct reterr){0});
+		(void)!target_snapshot_diff(subject->target, revert->past.snapshot, nullptr,
+					    warn_of_root, nullptr, &(struct reterr){0});
 	return r < 0 ? r : revert_check(revert);
 }
 
@@ -283,7 +283,7 @@ static int revert_main(int argc, char **argv)
 	CLEANUP(settings_done) struct settings settings = {0};
 	CLEANUP(subject_close) struct subject subject = {.settings = &settings};
 	CLEANUP(args_done) struct revert_args args = {0};
-	const char *failed_path = NULL;
+	const char *failed_path = nullptr;
 	struct reterr err = {0};
 
 	args_parse(&command_revert, argc, argv, &args);
@@ -311,30 +311,31 @@ static int revert_main(int argc, char **argv)
 }
 
 static const struct command_option revert_options[] = {
-	{"at", OPTION_AT, "TIME", 0, AT_HELP, NULL},
+	{"at", OPTION_AT, "TIME", 0, AT_HELP, nullptr},
 	{"snapshot", 's', "NAME", 0, "Use this snapshot", FIELD(revert_args, options.snapshot)},
-	{"earlier", 0, NULL, 0, "After a revert, go one version further back",
+	{"earlier", 0, nullptr, 0, "After a revert, go one version further back",
 	 FIELD(revert_args, options.earlier)},
-	{"missing", 0, NULL, 0, "Only bring back what is gone",
+	{"missing", 0, nullptr, 0, "Only bring back what is gone",
 	 FIELD(revert_args, options.missing)},
 	{"exclude", OPTION_EXCLUDE, "PATTERN", 0,
-	 "Leave this path alone, or the names that match; may be repeated", NULL},
+	 "Leave this path alone, or the names that match; may be repeated", nullptr},
 	{"to", 0, "DEST", 0, "Write to the new path DEST, and leave PATH as it is",
 	 FIELD(revert_args, options.to)},
-	{"dry-run", 'n', NULL, 0, "Only list what would change", FIELD(revert_args, dry_run)},
-	{"yes", 'y', NULL, 0, "Do not ask before changes that may undo other work",
+	{"dry-run", 'n', nullptr, 0, "Only list what would change", FIELD(revert_args, dry_run)},
+	{"yes", 'y', nullptr, 0, "Do not ask before changes that may undo other work",
 	 FIELD(revert_args, yes)},
-	{"touch", 0, NULL, 0, "Give the files that return the current time, so that make sees them",
+	{"touch", 0, nullptr, 0,
+	 "Give the files that return the current time, so that make sees them",
 	 FIELD(revert_args, options.touch)},
-	{"force", 0, NULL, 0, "Also replace files that a program has open for writing",
+	{"force", 0, nullptr, 0, "Also replace files that a program has open for writing",
 	 FIELD(revert_args, options.force)},
-	{"local", 0, NULL, 0, "Use only the snapshots, and not the bucket",
+	{"local", 0, nullptr, 0, "Use only the snapshots, and not the bucket",
 	 FIELD(revert_args, options.local)},
-	{"no-records", 0, NULL, 0, "If PATH is the mountpoint, leave the records as they are",
+	{"no-records", 0, nullptr, 0, "If PATH is the mountpoint, leave the records as they are",
 	 FIELD(revert_args, no_records)},
-	{"discard", 0, NULL, 0, "Do not save the current state for an undo",
+	{"discard", 0, nullptr, 0, "Do not save the current state for an undo",
 	 FIELD(revert_args, options.discard)},
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(revert_args, json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(revert_args, json)},
 	{0},
 };
 

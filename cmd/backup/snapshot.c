@@ -90,7 +90,7 @@ static void print_change(void *arg, char change, const char *path)
 	struct print *print = arg;
 
 	if (!print->json) {
-		print_path_change(NULL, change, path);
+		print_path_change(nullptr, change, path);
 		return;
 	}
 	struct json_writer w = print_next(print);
@@ -132,7 +132,7 @@ static int run_diff(struct target *target, const struct snapshot_args *args, str
 
 	print_begin(&print);
 	int r = target_snapshot_diff(target, args->names[0],
-				     args->name_count > 1 ? args->names[1] : NULL, print_change,
+				     args->name_count > 1 ? args->names[1] : nullptr, print_change,
 				     &print, err);
 	print_end(&print, r);
 	return r;
@@ -141,7 +141,7 @@ static int run_diff(struct target *target, const struct snapshot_args *args, str
 static int run_rollback(struct target *target, const struct snapshot_args *args, struct reterr *err)
 {
 	char generated[TARGET_SNAPSHOT_NAME_SIZE];
-	const char *saved = args->discard ? NULL
+	const char *saved = args->discard ? nullptr
 					  : target_snapshot_name("before-rollback-", generated);
 	struct reterr cause = {0};
 
@@ -259,12 +259,12 @@ static int snapshot_main(int argc, char **argv)
 }
 
 static const struct command_option snapshot_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(snapshot_args, json)},
-	{"atoms", 0, NULL, 0, "rollback: also revert the records, and publish the old root",
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(snapshot_args, json)},
+	{"atoms", 0, nullptr, 0, "rollback: also revert the records, and publish the old root",
 	 FIELD(snapshot_args, atoms)},
-	{"discard", 0, NULL, 0, "rollback: do not save the current state as a snapshot",
+	{"discard", 0, nullptr, 0, "rollback: do not save the current state as a snapshot",
 	 FIELD(snapshot_args, discard)},
-	{"dry-run", 'n', NULL, 0, "delete: only print what the snapshots would free together",
+	{"dry-run", 'n', nullptr, 0, "delete: only print what the snapshots would free together",
 	 FIELD(snapshot_args, dry_run)},
 	CLAIM_OPTION(snapshot_args),
 	{0},

@@ -73,7 +73,7 @@ static void print_changes(struct versions *versions, const struct moment *older,
 
 	if (!print->json) {
 		(void)fputs(print->any ? "\nafter " : "after ", stdout);
-		versions_print_state(NULL, older);
+		versions_print_state(nullptr, older);
 		print->any = true;
 	}
 	if (versions->to_terminal) {
@@ -85,7 +85,7 @@ static void print_changes(struct versions *versions, const struct moment *older,
 		const struct inventory_entry *entry = &changes->entries[i];
 		(void)subject_show(versions->subject, entry->path, shown);
 		if (!print->json) {
-			versions_print_change(NULL, entry->change, shown, entry->attr.mode);
+			versions_print_change(nullptr, entry->change, shown, entry->attr.mode);
 			continue;
 		}
 		struct json_writer w = print_next(print);
@@ -152,7 +152,8 @@ static void print_version_json(struct print *print, const struct moment *state,
 /* FOUND has its differences from the version that was printed before it. */
 static void print_version(struct versions *versions, const struct moment *state, unsigned found)
 {
-	const struct version_attr *file = state->files.count ? &state->files.entries->attr : NULL;
+	const struct version_attr *file = state->files.count ? &state->files.entries->attr
+							     : nullptr;
 	char time[TIME_SPEC_SIZE] = "deleted", size[TEXT_SIZE_LENGTH] = "-";
 	char text[DIFFERENCES_SIZE];
 	struct print *print = &versions->print;
@@ -179,10 +180,10 @@ static void print_version(struct versions *versions, const struct moment *state,
 		(void)printf("%.19sZ  %10s  ", utc_format(mtime_ns, time), amount);
 	else
 		(void)printf("%-20s  %10s  ", time, amount);
-	versions_print_state(NULL, state);
+	versions_print_state(nullptr, state);
 }
 
-/* NEWER is NULL for the present. */
+/* NEWER is nullptr for the present. */
 MUST_CHECK static int print_versions(struct versions *versions, struct moment *older,
 				     struct moment *newer)
 {
@@ -201,7 +202,7 @@ MUST_CHECK static int print_versions(struct versions *versions, struct moment *o
 
 /* ---- The walk -------------------------------------------------------------------------------- */
 
-/* NEWER and CHANGES are NULL for the present. */
+/* NEWER and CHANGES are nullptr for the present. */
 static int print_step(void *arg, struct moment *older, struct moment *newer,
 		      struct inventory *changes)
 {
@@ -237,7 +238,7 @@ int versions_list(struct subject *subject, const struct versions_options *option
 	if (r < 0)
 		return timeline_explain(r, err);
 	print_begin(&versions.print);
-	r = print_step(&versions, timeline_present(&timeline), NULL, NULL);
+	r = print_step(&versions, timeline_present(&timeline), nullptr, nullptr);
 	if (r == 0)
 		r = timeline_walk(&timeline, (int64_t)options->since_ns);
 	print_end(&versions.print, r);

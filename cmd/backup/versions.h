@@ -15,7 +15,7 @@ struct versions_options {
 MUST_CHECK int versions_list(struct subject *subject, const struct versions_options *options,
 			     struct reterr *err);
 
-/* Both end a line of text or, unless W is NULL, write members of its open map. */
+/* Both end a line of text or, unless W is nullptr, write members of its open map. */
 void versions_print_state(struct json_writer *w, const struct moment *state);
 void versions_print_change(struct json_writer *w, char change, const char *shown, uint32_t mode);
 

@@ -53,7 +53,7 @@ bool versions_summarize(const struct subject *subject, const struct inventory *c
 		const struct inventory_entry *entry = &changes->entries[at];
 		const size_t end = group_end(subject, changes, at, group);
 		if (changes->count <= LINES_MAX || end - at < GROUP_MIN) {
-			versions_print_change(NULL, entry->change,
+			versions_print_change(nullptr, entry->change,
 					      subject_show(subject, entry->path, shown),
 					      entry->attr.mode);
 			at++;

@@ -56,7 +56,7 @@ int cluster_lock_member(const char *where, struct identity *ret_identity, struct
 	if (r == 0)
 		r = locate(where, ret_at, err);
 	if (r == 0)
-		r = store_begin(ret_at->store, NULL, STORE_FOR_LOCK, err, ret);
+		r = store_begin(ret_at->store, nullptr, STORE_FOR_LOCK, err, ret);
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
 	return r;

@@ -30,7 +30,8 @@ static void print_token(const char *token_text)
 	(void)puts(token_text);
 	if (!log_shows(LOG_LEVEL_WARNING))
 		return;
-	if (join_token_parse(token_text, &token, NULL) == 0 && address_is_loopback(token.address)) {
+	if (join_token_parse(token_text, &token, nullptr) == 0 &&
+	    address_is_loopback(token.address)) {
 		(void)puts("\n"
 			   "One more store on this machine can join with this token. Run this "
 			   "command, and paste the token:\n\n"
@@ -174,7 +175,7 @@ static int promote_main(int argc, char **argv)
 }
 
 static const struct command_option promote_options[] = {
-	{"force", 0, NULL, 0,
+	{"force", 0, nullptr, 0,
 	 "With two voters: remove the other, permanently lost one. Commits that "
 	 "only it holds are lost",
 	 FIELD(member_args, force)},
@@ -212,7 +213,7 @@ static const struct command *const actions[] = {
 	&command_cluster_rotate,
 	&command_cluster_renew,
 	&command_cluster_coordinator,
-	NULL,
+	nullptr,
 };
 
 /* Reached only for --help and usage errors. */
@@ -231,7 +232,7 @@ static int cluster_main(int argc, char **argv)
 	char name[64];
 
 	if (action < 0) {
-		args_parse(&command_cluster, argc, argv, NULL);
+		args_parse(&command_cluster, argc, argv, nullptr);
 		return EXIT_CODE_USAGE;
 	}
 	(void)snprintf(name, sizeof(name), "%s %s", argv[0], argv[1]);

@@ -12,7 +12,7 @@
 #include "process/log.h"
 
 struct coordinator_args {
-	const char *slots[2]; /* WHERE, and the new coordinator or NULL */
+	const char *slots[2]; /* WHERE, and the new coordinator or nullptr */
 	struct etcd_settings etcd;
 };
 

@@ -29,7 +29,7 @@ struct joining {
 	const char *slots[2]; /* STORE, TOKEN */
 	char token_text[CLUSTER_TOKEN_SIZE];
 	const char *listen, *address;
-	const char *mountpoint; /* NULL: the new member is not mounted */
+	const char *mountpoint; /* nullptr: the new member is not mounted */
 	bool made_mountpoint;
 	bool mounted; /* by an earlier run of the same command */
 	bool leave;   /* --leave: abandon the previous cluster */
@@ -176,7 +176,7 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 {
 	struct store store;
 
-	int r = store_begin(joining->directory, NULL, STORE_FOR_LOOK, err, &store);
+	int r = store_begin(joining->directory, nullptr, STORE_FOR_LOOK, err, &store);
 	if (r < 0)
 		return r;
 	/* Adopt a moved store, unless it uploads or is a member: its original may still run. */
@@ -235,7 +235,7 @@ static const struct command_option create_options[] = {
 	{.name = "portable", .field = FIELD(joining, retired)},
 	{.name = "recommended", .field = FIELD(joining, retired)},
 	ETCD_OPTIONS,
-	{"leave", 0, NULL, 0,
+	{"leave", 0, nullptr, 0,
 	 "Leave a cluster whose other members are permanently lost, and keep the "
 	 "data",
 	 FIELD(joining, leave)},
@@ -301,7 +301,7 @@ static bool is_mounted(const char *path)
 {
 	CLEANUP(location_done) struct location at = {0};
 
-	return locate(path, &at, NULL) == 0 && at.kind == LOCATION_MOUNTPOINT;
+	return locate(path, &at, nullptr) == 0 && at.kind == LOCATION_MOUNTPOINT;
 }
 
 /* Runs before the token is consumed. `mount` makes the remaining checks. */
@@ -324,9 +324,9 @@ static int make_mountpoint(struct joining *joining, struct reterr *err)
 /* Spawns `protofs mount`, so that ps(1) shows the daemon under that name. */
 static int mount_member(const struct joining *joining, struct reterr *err)
 {
-	char *program = realpath("/proc/self/exe", NULL);
+	char *program = realpath("/proc/self/exe", nullptr);
 	const char *const argv[] = {program, "mount", "--", joining->slots[0], joining->mountpoint,
-				    NULL};
+				    nullptr};
 
 	(void)fflush(stdout);
 	int r = program ? spawn_and_wait(argv) : -errno;
@@ -344,7 +344,7 @@ static bool is_mounted_there(const struct joining *joining)
 	CLEANUP(location_done) struct location at = {0};
 	struct stat ours, theirs;
 
-	return locate(joining->mountpoint, &at, NULL) == 0 && at.kind == LOCATION_MOUNTPOINT &&
+	return locate(joining->mountpoint, &at, nullptr) == 0 && at.kind == LOCATION_MOUNTPOINT &&
 	       stat(at.store, &theirs) == 0 && stat(joining->slots[0], &ours) == 0 &&
 	       ours.st_dev == theirs.st_dev && ours.st_ino == theirs.st_ino;
 }
@@ -357,14 +357,15 @@ static int join_existing(struct joining *joining, struct reterr *err)
 	struct destination leftover;
 	struct join_token token;
 
-	if (store_describe_at(store, &description, NULL) < 0 || description.role != STORE_MEMBER ||
+	if (store_describe_at(store, &description, nullptr) < 0 ||
+	    description.role != STORE_MEMBER ||
 	    cluster_take_token(joining->token_text, &token, err) < 0 ||
 	    !membership_has_joined(store, &token, &joining->membership))
 		return reterr_set(
 			err, -ENOTEMPTY,
 			"the directory is not empty: a new member needs a new directory. To give "
 			"an existing member a new certificate, use `protofs cluster renew`");
-	if (destination_lock(store, &leftover, NULL) == 0)
+	if (destination_lock(store, &leftover, nullptr) == 0)
 		destination_close(&leftover);
 	if (!joining->mountpoint)
 		return 0;

@@ -34,11 +34,11 @@ static const struct command_option nfs_options[] = {
 	 "Listen here (default 127.0.0.1:2049; with --clients, *:2049)", FIELD(nfs_args, listen)},
 	{"squash", OPTION_SQUASH, "root|all|none", 0,
 	 "Which users of the clients act as nobody (default root)", 0},
-	{"unprivileged-ports", 0, NULL, 0, "Admit source ports from 1024 up, as behind NAT",
+	{"unprivileged-ports", 0, nullptr, 0, "Admit source ports from 1024 up, as behind NAT",
 	 FIELD(nfs_args, export.unprivileged_ports)},
 	{"lease", OPTION_LEASE, "TIME", 0,
 	 "How long a silent client keeps its locks (default 12s; 10s to 90s)", 0},
-	{"print-config", 0, NULL, 0, "Print Ganesha's configuration, and exit",
+	{"print-config", 0, nullptr, 0, "Print Ganesha's configuration, and exit",
 	 FIELD(nfs_args, print_config)},
 	{0},
 };
@@ -51,7 +51,7 @@ static const char *parse_squash(struct argp_state *state, const char *text)
 		if (strcasecmp(text, modes[i]) == 0)
 			return modes[i];
 	argp_error(state, "--squash takes root, all or none, not '%s'", text);
-	return NULL;
+	return nullptr;
 }
 
 static void add_clients(struct argp_state *state, struct nfs_export *export, const char *text)

@@ -16,6 +16,6 @@ int own_ca_load(struct own_ca *own, const struct ca **ret, struct reterr *err)
 	if (r == 0 && own->key_path)
 		secret_args_warn(own->key_path);
 	if (r == 0)
-		*ret = own->key_path ? &own->ca : NULL;
+		*ret = own->key_path ? &own->ca : nullptr;
 	return r;
 }

@@ -21,7 +21,7 @@ struct own_ca {
 
 /* Once all options are parsed. */
 void own_ca_check(struct argp_state *state, const struct own_ca *own);
-/* Sets RET to the CA, or to NULL without the options. Fails as ca_load(). */
+/* Sets RET to the CA, or to nullptr without the options. Fails as ca_load(). */
 MUST_CHECK int own_ca_load(struct own_ca *own, const struct ca **ret, struct reterr *err);
 
 #endif

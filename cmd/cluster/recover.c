@@ -40,7 +40,7 @@ int recovery_init(struct recovery *recovery, const struct identity *survivor,
 {
 	struct member_state state;
 
-	recovery->survivor = survivor != NULL;
+	recovery->survivor = survivor != nullptr;
 	recovery->etcd = *etcd;
 	if (settings_override(&recovery->settings, given) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
@@ -92,7 +92,7 @@ static bool wrote(const char *store, const struct manifest *manifest)
 {
 	struct store_description description;
 
-	return store_describe_at(store, &description, NULL) == 0 &&
+	return store_describe_at(store, &description, nullptr) == 0 &&
 	       uuid_equal(&description.uuid, &manifest->owner);
 }
 

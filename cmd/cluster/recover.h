@@ -27,7 +27,7 @@ struct recovery {
 	bool resumes;           /* CLONE has taken the bucket over already */
 };
 
-/* SURVIVOR is NULL if STORE is blank. GIVEN and ETCD are those of the command line. */
+/* SURVIVOR is nullptr if STORE is blank. GIVEN and ETCD are those of the command line. */
 MUST_CHECK int recovery_init(struct recovery *recovery, const struct identity *survivor,
 			     const struct settings *given, const struct etcd_settings *etcd,
 			     struct reterr *err);

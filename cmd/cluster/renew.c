@@ -30,7 +30,7 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 		argp_error(state,
 			   "--ca-cert needs a TOKEN: `protofs cluster rotate` installs a CA");
 	if (key == ARGP_KEY_END && renewal->slots[0] &&
-	    renewal->new_ca == (renewal->slots[1] != NULL))
+	    renewal->new_ca == (renewal->slots[1] != nullptr))
 		argp_error(
 			state,
 			"specify either --new-authority (on the first member) or a TOKEN (on the others)");
@@ -45,7 +45,7 @@ static int check_others(const struct identity *identity, struct reterr *err)
 	struct member_state state;
 	struct survey survey;
 
-	if (survey_make(identity, &survey, NULL) < 0)
+	if (survey_make(identity, &survey, nullptr) < 0)
 		return 0; /* no reachable member is running */
 	for (unsigned i = 0; i < survey.status.count; i++) {
 		const uint32_t node = survey.status.members[i].member.node;
@@ -77,7 +77,7 @@ static int renew_first(const struct renewal *renewal, struct reterr *err)
 
 	int r = check_others(&renewal->identity, err);
 	if (r == 0)
-		r = membership_renew(&renewal->identity, NULL, NULL, err);
+		r = membership_renew(&renewal->identity, nullptr, nullptr, err);
 	if (r < 0)
 		return r;
 	(void)membership_ca(&renewal->identity, ca);
@@ -94,7 +94,7 @@ static int renew_with_token(struct renewal *renewal, struct reterr *err)
 {
 	char before[MEMBERSHIP_CA_SIZE] = "", now[MEMBERSHIP_CA_SIZE] = "";
 	struct join_token token;
-	const struct ca *ca = NULL;
+	const struct ca *ca = nullptr;
 
 	(void)membership_ca(&renewal->identity, before);
 	int r = cluster_take_token(renewal->token_text, &token, err);
@@ -137,7 +137,7 @@ static int renew_main(int argc, char **argv)
 }
 
 static const struct command_option renew_options[] = {
-	{"new-authority", 0, NULL, 0,
+	{"new-authority", 0, nullptr, 0,
 	 "Create a new CA, instead of asking another member. Use this on one "
 	 "member only",
 	 FIELD(renewal, new_ca)},

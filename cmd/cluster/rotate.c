@@ -27,7 +27,7 @@ static void check_arguments(struct argp_state *state)
 
 static int rotate_ca(struct rotate_args *rotate, struct identity *identity, struct reterr *err)
 {
-	const struct ca *own = NULL;
+	const struct ca *own = nullptr;
 
 	int r = cluster_member_of(rotate->where, identity, err);
 	if (r == 0)
@@ -58,7 +58,7 @@ static int rotate_main(int argc, char **argv)
 
 static const struct command_option rotate_options[] = {
 	OWN_CA_OPTIONS(rotate_args),
-	{"generate", 'g', NULL, 0, "Go back from your own CA to a generated one",
+	{"generate", 'g', nullptr, 0, "Go back from your own CA to a generated one",
 	 FIELD(rotate_args, generates)},
 	{0},
 };

@@ -28,7 +28,7 @@ static const struct command_option run_options[] = {
 	 NUMBER_FIELD(supervisor_options, stop_timeout_ms, VALUE_TIMEOUT, 0,
 		      RUN_STOP_TIMEOUT_MAX_MS)},
 	{"user", OPTION_RUN_AS, "USER", 0, "Run COMMAND as USER; needs root", 0},
-	{"kill-before-error", 0, NULL, 0,
+	{"kill-before-error", 0, nullptr, 0,
 	 "Kill COMMAND before it gets an error from a dead or deposed mount",
 	 FIELD(supervisor_options, kill_before_error)},
 	{0},
@@ -90,12 +90,13 @@ static int run_main(int argc, char **argv)
 
 	while (own < argc && strcmp(argv[own], "--") != 0)
 		own++;
-	options.argv = own < argc ? argv + own + 1 : NULL;
+	options.argv = own < argc ? argv + own + 1 : nullptr;
 	args_parse(&command_run, own, argv, &options);
 	options.mountpoint = home_expand(options.mountpoint, room);
 	/* The mountpoint may not exist yet, if its daemon starts at the same time. */
-	int r = *options.mountpoint ? mount_url_resolve_store(options.mountpoint, &mountpoint, NULL)
-				    : -ENOENT;
+	int r = *options.mountpoint
+			? mount_url_resolve_store(options.mountpoint, &mountpoint, nullptr)
+			: -ENOENT;
 	if (r < 0) {
 		log_error("cannot use '%s': %s", options.mountpoint, strerror(-r));
 		return EXIT_CODE_FAILED;

@@ -203,7 +203,7 @@ static int check_bucket(struct start *start, struct bootstrap **bootstrap, struc
 		return 0;
 	if (recovery_needs_key(&start->recovery)) {
 		bootstrap_close(*bootstrap);
-		*bootstrap = NULL;
+		*bootstrap = nullptr;
 	}
 	return recovery_check(&start->recovery, err);
 }
@@ -239,7 +239,7 @@ static int refresh_peers(struct start *start, struct bootstrap **bootstrap, stru
 	}
 	if (!peer_list_equal(&now.peers, &start->peers)) {
 		bootstrap_close(*bootstrap);
-		*bootstrap = NULL;
+		*bootstrap = nullptr;
 		start->peers = now.peers;
 		start->listed_ms = 0;
 	}
@@ -255,7 +255,7 @@ static int refresh_peers(struct start *start, struct bootstrap **bootstrap, stru
 	return 0;
 }
 
-/* One attempt, which opens *BOOTSTRAP if it is NULL. Returns as bootstrap_step(). */
+/* One attempt, which opens *BOOTSTRAP if it is nullptr. Returns as bootstrap_step(). */
 static int attempt(struct start *start, struct bootstrap **bootstrap, struct membership *ret,
 		   struct reterr *err)
 {
@@ -289,7 +289,7 @@ static int attempt(struct start *start, struct bootstrap **bootstrap, struct mem
 /* Returns the outcome, and the membership in RET unless this peer is to recover the cluster. */
 static int await_membership(struct start *start, struct membership *ret, struct reterr *err)
 {
-	struct bootstrap *bootstrap = NULL;
+	struct bootstrap *bootstrap = nullptr;
 	int r;
 
 	do
@@ -349,9 +349,9 @@ static int make_store(struct start *start, struct reterr *err)
 /* STORE need not exist yet, but its parent must. */
 static int check_store_path(const struct mount *mount, struct reterr *err)
 {
-	char *store = NULL;
+	char *store = nullptr;
 
-	if (mount_url_resolve_store(mount->slots[0], &store, NULL) < 0)
+	if (mount_url_resolve_store(mount->slots[0], &store, nullptr) < 0)
 		return 0; /* reported when the store is made */
 	const int r = mount_check_apart(mount, store, err);
 	free(store);
@@ -393,7 +393,7 @@ static void warn_of_address(const struct start *start, const struct identity *id
 {
 	struct peer_list given = {0};
 
-	if (start->address && peer_list_add(&given, start->address, NULL) == 0 &&
+	if (start->address && peer_list_add(&given, start->address, nullptr) == 0 &&
 	    peer_list_find(&given, identity->address) < 0)
 		log_warning("--address %s is ignored, because this member is at %s. Update the "
 			    "option, or change the address with `protofs cluster move`",
@@ -423,7 +423,7 @@ static void register_again(const struct start *start, const struct identity *ide
 static int prepare(struct start *start, struct reterr *err)
 {
 	struct identity identity;
-	const int membership = identity_read(start->mount.slots[0], &identity, NULL);
+	const int membership = identity_read(start->mount.slots[0], &identity, nullptr);
 	const bool known = membership == 0;
 	const bool blank = membership == -ENOENT ||
 			   (!known && !store_exists(start->mount.slots[0]));
@@ -441,7 +441,7 @@ static int prepare(struct start *start, struct reterr *err)
 	if (r == 0 && blank)
 		r = check_blank(start, err);
 	if (r == 0 && (blank || survivor))
-		r = recovery_init(&start->recovery, survivor ? &identity : NULL,
+		r = recovery_init(&start->recovery, survivor ? &identity : nullptr,
 				  &start->mount.options.settings, &start->etcd, err);
 	if (r == 0 && blank && !recovers(start))
 		r = key_args_try_create(&start->mount.keys, &start->founder, &start->keyless, err);
@@ -472,9 +472,9 @@ static int start_main(int argc, char **argv)
 	options_init(&start.mount.options);
 	args_parse(&command_cluster_start, argc, argv, &start);
 	start.mount.secret = &start.secret;
-	start.mount.registry = start.members ? &start.etcd : NULL;
+	start.mount.registry = start.members ? &start.etcd : nullptr;
 	start.mount.expected =
-		(struct expected){.peers = start.members ? NULL : &start.peers,
+		(struct expected){.peers = start.members ? nullptr : &start.peers,
 				  .members = start.members ? start.members : start.peers.count,
 				  .etcd = start.etcd.urls[0] != '\0'};
 	start.recovery.store = start.mount.slots[0];
@@ -507,7 +507,7 @@ static const struct command_option start_options[] = {
 	 "Replace the lost cluster ID, from its last store or its bucket; harmless afterwards", 0},
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
-	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
+	{nullptr, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
 	{0},
 };
 

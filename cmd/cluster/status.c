@@ -31,7 +31,7 @@ struct status_args {
 };
 
 static const struct command_option status_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(status_args, json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(status_args, json)},
 	{0},
 };
 
@@ -374,7 +374,7 @@ static int status_main(int argc, char **argv)
 		print_members(&subcommand);
 		r = print_locks(&subcommand, &err);
 		print_delays(&subcommand.survey.status);
-		if (state_read(subcommand.identity.directory, &state, NULL) == 0)
+		if (state_read(subcommand.identity.directory, &state, nullptr) == 0)
 			subcommand.etcd = state.config.etcd;
 		if (log_shows(LOG_LEVEL_WARNING))
 			advise(&subcommand);

@@ -31,7 +31,7 @@ static enum reach probe(const struct identity *identity, const struct member *me
 {
 	struct link *link;
 
-	int r = link_dial(identity, member->address, member->node, PROBE_MS, &link, NULL);
+	int r = link_dial(identity, member->address, member->node, PROBE_MS, &link, nullptr);
 	if (r == -ERR_BLANK_PEER)
 		return REACH_BLANK;
 	if (r < 0)
@@ -99,7 +99,7 @@ bool survey_member(const struct identity *identity, const struct survey *survey,
 	struct cluster_status status;
 
 	if (survey->reach[at] != REACH_ANSWERS ||
-	    control_call(identity, member->address, member->node, &request, &answer, NULL) < 0 ||
+	    control_call(identity, member->address, member->node, &request, &answer, nullptr) < 0 ||
 	    control_read_status(buf_slice(&answer), &status) < 0)
 		return false;
 	*ret_version = status.version;
@@ -138,16 +138,16 @@ static void parse_lock(yajl_val held, struct shown_lock *ret)
 void survey_locks(const char *where, struct locks_status *ret)
 {
 	CLEANUP(location_done) struct location at = {0};
-	CLEANUP(json_free) yajl_val stats = NULL;
+	CLEANUP(json_free) yajl_val stats = nullptr;
 
 	*ret = (struct locks_status){.is_known = false};
-	if (locate_mounted(where, &at, NULL) < 0)
+	if (locate_mounted(where, &at, nullptr) < 0)
 		return;
-	CLEANUP(fd_close) int views = views_open(at.mount.mountpoint, NULL);
+	CLEANUP(fd_close) int views = views_open(at.mount.mountpoint, nullptr);
 	if (views < 0 || views_read_stats(views, &stats) < 0)
 		return;
 	yajl_val locks = json_get(stats, "locks"), held;
-	ret->is_known = locks != NULL;
+	ret->is_known = locks != nullptr;
 	ret->total = json_get_uint(locks, "total");
 	while (ret->count < LOCKS_SHOWN_MAX &&
 	       (held = json_at(json_get(locks, "held"), ret->count)))

@@ -118,7 +118,7 @@ static bool is_vacant(const char *path)
 
 	if (locate_is_url(path))
 		return false;
-	const int r = locate(path, &at, NULL);
+	const int r = locate(path, &at, nullptr);
 	return r < 0 ? r == -ENOENT : !at.mount.mountpoint && io_dir_is_empty(at.path) > 0;
 }
 

@@ -124,7 +124,7 @@ static bool find_released(const char *program, const char *typed, char ret[stati
 static int refuse_prefix(const struct flags *flags, const char *typed, struct reterr *err)
 {
 	const int length = (int)strcspn(typed, "=");
-	const char *first = NULL;
+	const char *first = nullptr;
 
 	for (const struct argp_option *o = flags->options; o < flags->options + flags->count; o++) {
 		if (!o->name || !flags_begins(o->name, typed))

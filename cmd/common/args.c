@@ -203,7 +203,7 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 
 	flags_of(command, &flags);
 	flags_abridge(command, &flags);
-	const struct argp own = {.options = flags.count ? flags.options : NULL,
+	const struct argp own = {.options = flags.count ? flags.options : nullptr,
 				 .parser = parse_own};
 	const struct argp_child children[] = {{.argp = &own}, {0}};
 	const struct argp argp = {
@@ -222,7 +222,7 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 		exit(EXIT_CODE_USAGE);
 	}
 	if (r < 0 ||
-	    argp_parse(&argp, argc, argv, 0, NULL, &(struct parse){command, &flags, input}) != 0)
+	    argp_parse(&argp, argc, argv, 0, nullptr, &(struct parse){command, &flags, input}) != 0)
 		exit_without_memory();
 }
 

@@ -28,7 +28,7 @@ uint64_t args_value(struct argp_state *state, const char *name, enum value_unit 
 /* For the commands that change an unmounted store. */
 #define CLAIM_OPTION(type)                                                                         \
 	{                                                                                          \
-		"claim", 0, NULL, 0,                                                               \
+		"claim", 0, nullptr, 0,                                                            \
 			"Claim an unmounted store's bucket, and release it afterwards",            \
 			FIELD(type, claim)                                                         \
 	}

@@ -40,7 +40,7 @@ void at_json(struct json_writer *w, const char *name, uint64_t time_ns)
 {
 	char time[UTC_TEXT_SIZE];
 
-	json_name_string(w, name, time_ns ? utc_format(time_ns, time) : NULL);
+	json_name_string(w, name, time_ns ? utc_format(time_ns, time) : nullptr);
 }
 
 void at_print(uint64_t time_ns)

@@ -16,7 +16,7 @@ static void add_argument(struct form *form, const char *word)
 	invariant(form->count < FORM_WORDS_MAX);
 	form->arguments[form->count++] = word;
 	form->required += word[0] != '[';
-	form->repeats = strstr(word, "...") != NULL;
+	form->repeats = strstr(word, "...") != nullptr;
 }
 
 bool command_form(const struct command *command, size_t index, struct form *ret)
@@ -25,12 +25,12 @@ bool command_form(const struct command *command, size_t index, struct form *ret)
 
 	*ret = (struct form){0};
 	if (command->actions) {
-		ret->action = command->actions[index] ? command->actions[index]->name : NULL;
-		return ret->action != NULL;
+		ret->action = command->actions[index] ? command->actions[index]->name : nullptr;
+		return ret->action != nullptr;
 	}
 	for (; line && index > 0; index--) {
 		line = strchr(line, '\n');
-		line = line ? line + 1 : NULL;
+		line = line ? line + 1 : nullptr;
 	}
 	if (!line)
 		return false;

@@ -45,7 +45,7 @@ struct field {
 
 /* clang-format off */
 #define NUMBER_FIELD(type, member, unit, min, max) (&(const struct field){ \
-	_Generic(&((struct type *)NULL)->member, \
+	_Generic(&((struct type *)nullptr)->member, \
 		 bool *: FIELD_FLAG, const char **: FIELD_TEXT, \
 		 uint32_t *: FIELD_UINT32, uint64_t *: FIELD_UINT64, \
 		 struct args_action *: FIELD_ACTION, struct key_args *: FIELD_KEYS, \
@@ -62,7 +62,7 @@ struct command_option {
 	const char *arg;
 	int flags;
 	const char *doc;
-	const struct field *field; /* NULL: the command's parser takes it */
+	const struct field *field; /* nullptr: the command's parser takes it */
 };
 
 struct command {
@@ -82,7 +82,7 @@ struct command {
 
 	/* If both of the first two arguments are actions, the first is the store, as it was in 0.3. */
 	bool store_first;
-	/* Instead of USAGE: actions that have options of their own. Ends with NULL. */
+	/* Instead of USAGE: actions that have options of their own. Ends with nullptr. */
 	const struct command *const *actions;
 
 	/* All optional. ARGUMENTS is an action, or the first of as many strings as USAGE names. */
@@ -95,7 +95,7 @@ struct command {
 
 /* A line of the usage. */
 struct form {
-	const char *action;                    /* or NULL */
+	const char *action;                    /* or nullptr */
 	const char *arguments[FORM_WORDS_MAX]; /* without the action and options */
 	size_t count, required;
 	bool repeats;         /* the last argument */

@@ -10,11 +10,11 @@
 enum { KEY_FIRST_ROW = 512, KEY_FIRST_FIELD = 1024 };
 
 const struct argp_option flags_general[] = {
-	{NULL, 0, NULL, 0, "General options:", -1},
-	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
-	{"help-all", FLAG_KEY_HELP_ALL, NULL, 0, "Give the help with every option", -1},
-	{"verbose", 'v', NULL, 0, "Log each step", -1},
-	{"quiet", 'q', NULL, 0, "Log only errors, and show no progress", -1},
+	{nullptr, 0, nullptr, 0, "General options:", -1},
+	{nullptr, 'h', nullptr, OPTION_HIDDEN, nullptr, -1}, /* argp itself offers only -? */
+	{"help-all", FLAG_KEY_HELP_ALL, nullptr, 0, "Give the help with every option", -1},
+	{"verbose", 'v', nullptr, 0, "Log each step", -1},
+	{"quiet", 'q', nullptr, 0, "Log only errors, and show no progress", -1},
 	{0},
 };
 
@@ -22,26 +22,26 @@ const struct argp_option flags_general[] = {
 static const struct {
 	const char *heading, *names;
 } sections[] = {
-	[SECTION_COMMON] = {"Common options:", NULL},
-	[SECTION_BUCKET] = {"Bucket:", NULL},
-	[SECTION_CREDENTIALS] = {"Credentials:", NULL},
+	[SECTION_COMMON] = {"Common options:", nullptr},
+	[SECTION_BUCKET] = {"Bucket:", nullptr},
+	[SECTION_CREDENTIALS] = {"Credentials:", nullptr},
 	[SECTION_ENCRYPTION] = {"Encryption and compression:", "no-encrypt ask-passphrase"},
-	[SECTION_UPLOAD] = {"Durability and upload:", NULL},
-	[SECTION_SPACE] = {"Disk space and memory:", NULL},
-	[SECTION_SNAPSHOTS] = {"Snapshots:", NULL},
-	[SECTION_SCRUB] = {"Scrub:", NULL},
-	[SECTION_OWNERSHIP] = {"Replicas and ownership:", NULL},
+	[SECTION_UPLOAD] = {"Durability and upload:", nullptr},
+	[SECTION_SPACE] = {"Disk space and memory:", nullptr},
+	[SECTION_SNAPSHOTS] = {"Snapshots:", nullptr},
+	[SECTION_SCRUB] = {"Scrub:", nullptr},
+	[SECTION_OWNERSHIP] = {"Replicas and ownership:", nullptr},
 	[SECTION_FAILOVER] = {"Failover:", "recover leave"},
 	[SECTION_ETCD] =
 		{"etcd:",
 		 "etcd members etcd-cacert etcd-cert etcd-key etcd-user etcd-password-file"},
-	[SECTION_USERS] = {"User ids:", NULL},
+	[SECTION_USERS] = {"User ids:", nullptr},
 	[SECTION_UNATTENDED] = {"Unattended mounts:", "check-options"},
-	[SECTION_LOGGING] = {"Logging and monitoring:", NULL},
-	[SECTION_RECORDS] = {"Records:", NULL},
-	[SECTION_ATOMS] = {"Atoms and roots:", NULL},
-	[SECTION_FUSE] = {"FUSE tuning:", NULL},
-	[SECTION_OTHER] = {"Other options:", NULL},
+	[SECTION_LOGGING] = {"Logging and monitoring:", nullptr},
+	[SECTION_RECORDS] = {"Records:", nullptr},
+	[SECTION_ATOMS] = {"Atoms and roots:", nullptr},
+	[SECTION_FUSE] = {"FUSE tuning:", nullptr},
+	[SECTION_OTHER] = {"Other options:", nullptr},
 };
 
 static bool lists(const char *names, const char *name)
@@ -75,7 +75,8 @@ static void append(struct flags *flags, struct argp_option option)
 static void add_option(struct flags *flags, const struct command *command,
 		       struct argp_option option)
 {
-	const struct option_row *row = option.name && !option.doc ? option_find(option.name) : NULL;
+	const struct option_row *row = option.name && !option.doc ? option_find(option.name)
+								  : nullptr;
 
 	if (row && row->traits & TRAIT_RETIRED) {
 		option.flags |= OPTION_HIDDEN;
@@ -142,7 +143,7 @@ const struct command_option *flags_own(const struct command *command, int key)
 	for (const struct command_option *o = command->options; o && (o->name || o->key); o++)
 		if (o->field && key_of(command, o) == key)
 			return o;
-	return NULL;
+	return nullptr;
 }
 
 void flags_of(const struct command *command, struct flags *ret)
@@ -195,7 +196,7 @@ const struct argp_option *flags_find(const struct flags *flags, const char *type
 		if (o->name && strlen(o->name) == strcspn(typed, "=") &&
 		    flags_begins(o->name, typed))
 			return o;
-	return NULL;
+	return nullptr;
 }
 
 const struct argp_option *flags_find_short(const struct flags *flags, char letter)
@@ -203,7 +204,7 @@ const struct argp_option *flags_find_short(const struct flags *flags, char lette
 	for (const struct argp_option *o = flags->options; o < flags->options + flags->count; o++)
 		if (o->key == letter)
 			return o;
-	return NULL;
+	return nullptr;
 }
 
 const struct option_row *flags_row(int key)
@@ -211,5 +212,5 @@ const struct option_row *flags_row(int key)
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (KEY_FIRST_ROW + (row - option_table) == key)
 			return row;
-	return NULL;
+	return nullptr;
 }

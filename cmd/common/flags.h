@@ -25,13 +25,13 @@ extern const struct argp_option flags_general[];
 void flags_of(const struct command *command, struct flags *ret);
 /* If COMMAND takes all settings of a store, hides all but its common options from the help. */
 void flags_abridge(const struct command *command, struct flags *flags);
-/* Returns the row of option_table for the argp key KEY, or NULL. */
+/* Returns the row of option_table for the argp key KEY, or nullptr. */
 const struct option_row *flags_row(int key);
 /* Likewise, the option of COMMAND that has a field. */
 const struct command_option *flags_own(const struct command *command, int key);
 /* Whether NAME begins with TYPED, up to an '=' in that. TYPED may have '_' for '-'. */
 bool flags_begins(const char *name, const char *typed);
-/* The option whose whole name is TYPED in that sense, or NULL. */
+/* The option whose whole name is TYPED in that sense, or nullptr. */
 const struct argp_option *flags_find(const struct flags *flags, const char *typed);
 const struct argp_option *flags_find_short(const struct flags *flags, char letter);
 

@@ -48,7 +48,7 @@ static int refuse_key_path(const struct settings *settings, struct reterr *err)
 /* An unreachable bucket passes: the uploader refuses a foreign one later. */
 static int check_empty(const struct settings *settings, struct reterr *err)
 {
-	const int kind = settings->cloud ? bucket_keys_kind(settings, NULL) : BUCKET_EMPTY;
+	const int kind = settings->cloud ? bucket_keys_kind(settings, nullptr) : BUCKET_EMPTY;
 
 	if (kind < 0 || kind == BUCKET_EMPTY)
 		return 0;
@@ -192,7 +192,7 @@ int key_args_rekey(const struct key_args *args, struct settings *settings,
 {
 	CLEANUP(passphrase_done) struct passphrase secret = {0};
 
-	const int kind = bucket_keys_kind(settings, NULL); /* unlock() reports a failure */
+	const int kind = bucket_keys_kind(settings, nullptr); /* unlock() reports a failure */
 	if (args->has_encrypt && (kind == BUCKET_PLAIN || kind == BUCKET_COMPRESSED)) {
 		log_warning("the source is not encrypted, so its contents cannot be authenticated");
 		settings->format.compressed = kind == BUCKET_COMPRESSED;
@@ -205,14 +205,14 @@ int key_args_rekey(const struct key_args *args, struct settings *settings,
 	if (r < 0 || !settings->format.encrypted)
 		return r;
 	const bool is_recovery_key = recovery_key_parse(secret.text, &ret->key) == 0;
-	return generate(is_recovery_key ? NULL : &secret, ret, err);
+	return generate(is_recovery_key ? nullptr : &secret, ret, err);
 }
 
 int key_args_check_store(const struct key_args *args, const char *store, struct reterr *err)
 {
 	CLEANUP(bucket_format_done) struct bucket_format format;
 
-	bucket_format_load(store, NULL, &format);
+	bucket_format_load(store, nullptr, &format);
 	if (args->encrypt && !format.encrypted)
 		return reterr_set(
 			err, -EINVAL,

@@ -11,7 +11,7 @@ enum { KEY_ARG_ENCRYPT = 400, KEY_ARG_FILE, KEY_ARG_ASK, KEY_ARG_COMPRESSION };
 /* clang-format off */
 #define KEY_SECRET_OPTIONS \
 	{.name = "key-file", .key = KEY_ARG_FILE}, \
-	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "Prompt for the bucket's passphrase", 0}
+	{"ask-passphrase", KEY_ARG_ASK, nullptr, 0, "Prompt for the bucket's passphrase", 0}
 
 #define KEY_OPTIONS \
 	{.name = "encrypt", .key = KEY_ARG_ENCRYPT}, \

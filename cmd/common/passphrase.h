@@ -13,7 +13,7 @@ struct passphrase {
 	struct slice text; /* in BYTES, without a byte order mark and final line ends */
 };
 
-/* Reads FILE ("-": standard input), or asks on the terminal if it is NULL. -EINVAL unusable. */
+/* Reads FILE ("-": standard input), or asks on the terminal if it is nullptr. -EINVAL unusable. */
 MUST_CHECK int passphrase_read(const char *file, struct passphrase *ret, struct reterr *err);
 /* The same for a new passphrase: it has a minimum size, and the terminal asks twice. */
 MUST_CHECK int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err);

@@ -39,9 +39,9 @@ void print_name(const char *name)
 void print_json_name(struct json_writer *w, const char *key, const char *name)
 {
 	const struct slice bytes = {.data = (const uint8_t *)name, .size = strlen(name)};
-	const bool is_text = utf8_valid(bytes, NULL);
+	const bool is_text = utf8_valid(bytes, nullptr);
 
-	json_name_string(w, key, is_text ? name : NULL);
+	json_name_string(w, key, is_text ? name : nullptr);
 	if (is_text)
 		return;
 	json_key(w, "base64");

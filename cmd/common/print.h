@@ -28,7 +28,7 @@ struct json_writer print_next(struct print *print);
 void print_name(const char *name);
 /* JSON cannot hold a name that is not UTF-8, so KEY is then null and "base64" has the bytes. */
 void print_json_name(struct json_writer *w, const char *key, const char *name);
-/* CHANGE is '+', '-' or 'M'. Prints a line or, unless W is NULL, members of its open map. */
+/* CHANGE is '+', '-' or 'M'. Prints a line or, unless W is nullptr, members of its open map. */
 void print_path_change(struct json_writer *w, char change, const char *path);
 
 void print_segment(struct print *print, const struct target_segment *segment);

@@ -15,7 +15,7 @@
 #include "store/config/cloud_url.h"
 #include "store/config/effective.h"
 
-/* VALUE may be NULL. */
+/* VALUE may be nullptr. */
 static void warn_of_unit(const struct settings *settings, const struct option_row *option,
 			 const char *value)
 {
@@ -122,10 +122,10 @@ static int is_public(void *url, struct reterr *err)
 static void warn_if_public(const struct settings *settings)
 {
 	enum { TIMEOUT_S = 3 };
-	const char *directory = settings->cloud ? backend_url_directory(settings->cloud) : NULL;
+	const char *directory = settings->cloud ? backend_url_directory(settings->cloud) : nullptr;
 
 	if (directory && !settings->format.encrypted &&
-	    child_call(is_public, settings->cloud, TIMEOUT_S, NULL) > 0)
+	    child_call(is_public, settings->cloud, TIMEOUT_S, nullptr) > 0)
 		log_warning(
 			"every local user can read all files from the bucket: run `chmod o= '%s'`. If its disk has no modes, mount that with umask=077",
 			directory);
@@ -160,7 +160,7 @@ void settings_warn(const struct settings *settings, bool is_member)
 		log_warning("AWS_ENDPOINT_URL_STS is ignored, because sts_endpoint is %s",
 			    settings->sts_endpoint);
 	for (const struct option_row *row = option_table; row->name; row++)
-		warn_of_unit(settings, row, NULL);
+		warn_of_unit(settings, row, nullptr);
 	settings_warn_of_idle_retentions(
 		&settings->options, *effective_value(settings, values, PROPERTY_SNAPSHOT_INTERVAL),
 		strcmp(effective_value(settings, values, PROPERTY_UNDO), "yes") == 0);

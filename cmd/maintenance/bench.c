@@ -49,7 +49,7 @@ struct bench {
 static const struct command_option bench_options[] = {
 	{"time", 't', "TIME", 0, "How long to measure (default 3s)",
 	 NUMBER_FIELD(bench, duration_ms, VALUE_TIMEOUT, 1, UINT64_MAX)},
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(bench, json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(bench, json)},
 	{0},
 };
 
@@ -85,7 +85,7 @@ static int write_engine(struct bench *bench)
 		.segment = engine_segment_find(bench->engine, &pointer.segment),
 		.length = pointer.offset + WRITE_SIZE,
 	};
-	return engine_commit(bench->engine, &position, 1, NULL);
+	return engine_commit(bench->engine, &position, 1, nullptr);
 }
 
 static const struct {
@@ -181,7 +181,7 @@ static int prepare(struct bench *bench, struct store *store, struct reterr *err)
 		r = store_create(&(struct store_recipe){.settings = &(struct settings){0}}, &to,
 				 err);
 	if (r == 0)
-		r = store_begin(bench->store_path, NULL, STORE_FOR_FILL, err, store);
+		r = store_begin(bench->store_path, nullptr, STORE_FOR_FILL, err, store);
 	bench->engine = store->engine;
 	return r;
 }

@@ -43,14 +43,14 @@ static void check_arguments(struct argp_state *state)
 	if (id && (strlen(id) != 16 || id[strspn(id, "0123456789abcdef")]))
 		argp_error(state,
 			   "--claim-from needs the 16 hex digits that `protofs owner` prints");
-	request->destroy.claim_from = id ? strtoull(id, NULL, 16) : 0;
+	request->destroy.claim_from = id ? strtoull(id, nullptr, 16) : 0;
 	if (!locate_is_url(request->url))
 		argp_error(state, "expected " BUCKET_URL_FORMS " or file:///DIR, not '%s'",
 			   request->url);
 	settings_url_argument(state, request->url, &request->settings);
 }
 
-/* NULL unless the bucket is a directory. */
+/* nullptr unless the bucket is a directory. */
 static const char *directory_of(const struct request *request)
 {
 	return backend_url_directory(request->settings.cloud);
@@ -61,7 +61,7 @@ static const char *directory_of(const struct request *request)
 /* Closes the bucket again, since the search for a key forks. */
 static int survey_once(struct request *request, struct reterr *err)
 {
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(&request->settings, STORE_CLOUD_EXISTING, err, &remote);
 	return r < 0 ? r : destroy_survey(&request->destroy, remote, err);
@@ -171,9 +171,9 @@ static int delete_marked(const struct request *request, struct reterr *err)
 
 static void name_local_store(const char *url)
 {
-	char *path = NULL;
+	char *path = nullptr;
 
-	if (state_dir_path(url, &path, NULL) == 0 && store_exists(path))
+	if (state_dir_path(url, &path, nullptr) == 0 && store_exists(path))
 		(void)printf(
 			"this machine's store for that URL is '%s': delete it before you use the URL again\n",
 			path);
@@ -235,11 +235,11 @@ static int destroy_main(int argc, char **argv)
 }
 
 static const struct command_option destroy_options[] = {
-	{"yes", 'y', NULL, 0, "Do not ask for confirmation", FIELD(request, yes)},
-	{"dry-run", 'n', NULL, 0, "Only show what would be deleted", FIELD(request, dry_run)},
+	{"yes", 'y', nullptr, 0, "Do not ask for confirmation", FIELD(request, yes)},
+	{"dry-run", 'n', nullptr, 0, "Only show what would be deleted", FIELD(request, dry_run)},
 	{"claim-from", 0, "ID", 0, "Destroy it even if this claim holds it",
 	 FIELD(request, claim_from)},
-	{"force", 0, NULL, 0,
+	{"force", 0, nullptr, 0,
 	 "Destroy it even if its holder is unknown, as after a lost passphrase",
 	 FIELD(request, destroy.force)},
 	KEY_SECRET_OPTIONS,

@@ -37,28 +37,28 @@ struct fsck {
 };
 
 static const struct command_option fsck_options[] = {
-	{"cloud", 'c', NULL, 0,
+	{"cloud", 'c', nullptr, 0,
 	 "Also compare the store with its bucket: with --deep byte by byte; with --repair, upload what is missing",
 	 FIELD(fsck, cloud)},
-	{"deep", 'd', NULL, 0, "Read and verify every byte, not only the structures",
+	{"deep", 'd', nullptr, 0, "Read and verify every byte, not only the structures",
 	 FIELD(fsck, options.deep)},
-	{"repair", 'r', NULL, 0,
+	{"repair", 'r', nullptr, 0,
 	 "Repair the store; replaced data is kept in lost+found/ of the store",
 	 FIELD(fsck, repair)},
 	{"from", 'f', "DIR", 0,
 	 "With --repair or --allow-data-loss: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the bucket",
 	 FIELD(fsck, options.from)},
-	{"allow-data-loss", 0, NULL, 0,
+	{"allow-data-loss", 0, nullptr, 0,
 	 "List the files whose bytes no copy has. With --repair, give up those bytes for good, and keep or restore those that no checksum confirms; with --cloud, also those that the bucket has lost",
 	 FIELD(fsck, allow_loss)},
-	{"attach-bucket", 0, NULL, 0,
+	{"attach-bucket", 0, nullptr, 0,
 	 "With --cloud --repair: confirm that the empty bucket is the right one, and upload everything again",
 	 FIELD(fsck, options.refill)},
-	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, FIELD(fsck, accept)},
-	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, FIELD(fsck, give_up)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(fsck, json)},
+	{"accept", 'a', nullptr, OPTION_HIDDEN, nullptr, FIELD(fsck, accept)},
+	{"give-up", 'g', nullptr, OPTION_HIDDEN, nullptr, FIELD(fsck, give_up)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(fsck, json)},
 	AT_OPTION(fsck, backup.at_ns),
-	{"claim", 0, NULL, 0,
+	{"claim", 0, nullptr, 0,
 	 "With --repair: claim a released bucket meanwhile, as --cloud and --allow-data-loss do",
 	 FIELD(fsck, claim)},
 	KEY_SECRET_OPTIONS,
@@ -164,7 +164,7 @@ static int refuse_mountpoint(const char *path)
 {
 	CLEANUP(location_done) struct location at = {0};
 
-	if (locate(path, &at, NULL) < 0 || at.kind != LOCATION_MOUNTPOINT)
+	if (locate(path, &at, nullptr) < 0 || at.kind != LOCATION_MOUNTPOINT)
 		return EXIT_CODE_DONE;
 	log_error("cannot check '%s': it is a mountpoint; unmount it and check its store, "
 		  "'%s', or run `protofs scrub` on the mount",
@@ -203,7 +203,7 @@ static enum dir_walk_step check_owner(void *arg, const struct dir_walk_entry *en
 /* Refuses a store with such files, because a repair would take them for corrupt. */
 static int refuse_foreign(const char *path)
 {
-	char *store = realpath(path, NULL);
+	char *store = realpath(path, nullptr);
 	int code = EXIT_CODE_DONE;
 
 	if (store)
@@ -223,7 +223,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.verified = session->bucket_verified && !session->rewrote,
 		.rewritten = session->rewrote,
 		.backup = session->copies.backup ? fsck_backup_verified(session->copies.backup)
-						 : NULL,
+						 : nullptr,
 	};
 	struct reterr err = {0};
 	uint64_t left = 0;
@@ -330,7 +330,7 @@ static int check_segments(struct fsck *fsck, struct fsck_session *session,
 	if (r < 0)
 		return r;
 	*ret_bad &= problems_remain(result);
-	(void)fsck_files_name(&session->store, session->copies.cloud != NULL, &session->damaged,
+	(void)fsck_files_name(&session->store, session->copies.cloud != nullptr, &session->damaged,
 			      "damaged");
 	if (session->damaged.count > 0 && !problems_remain(result)) {
 		result->problems++;
@@ -409,7 +409,7 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	if (!no_bucket && !segments_bad)
 		files = fsck_files_check(&session->store, false);
 	if (fsck->options.from && session->lost_before.count > 0 && !session->lost_data)
-		fsck_files_name_given_up(&session->store, session->copies.cloud != NULL,
+		fsck_files_name_given_up(&session->store, session->copies.cloud != nullptr,
 					 fsck->options.from);
 	result.problems += files == FSCK_FILES_BAD;
 	result.problems += session->small_files.damaged;
@@ -502,9 +502,9 @@ int fsck_repair_lossless(const char *path, struct reterr *err)
 	struct store_description description;
 	struct reterr why = {0};
 
-	if (store_describe_at(path, &description, NULL) == 0 && description.role == STORE_MEMBER)
+	if (store_describe_at(path, &description, nullptr) == 0 && description.role == STORE_MEMBER)
 		return 0;
-	int r = is_whole(path, FSCK_CHECK, NULL);
+	int r = is_whole(path, FSCK_CHECK, nullptr);
 	if (r > 0 || r == -EBUSY)
 		return 0;
 	r = repair_small_files(path, &why);
@@ -538,7 +538,7 @@ static int check_backup(struct fsck *fsck)
 static int check_url(struct fsck *fsck)
 {
 	struct reterr err = {0};
-	char *store = NULL;
+	char *store = nullptr;
 
 	const int r = locate_store(fsck->options.store, &store, &err);
 	if (r != -EINVAL &&

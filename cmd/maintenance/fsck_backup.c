@@ -54,7 +54,7 @@ static void print_json(const struct restore_from *from, const struct restore_res
 	json_name_uint(&w, "segments", result->segments);
 	json_name_uint(&w, "bytes_verified", bytes_verified(from, result));
 	json_name_uint(&w, "bytes_unverified", result->unverified);
-	json_name_bool(&w, "files_unverified", from->files_dir != NULL);
+	json_name_bool(&w, "files_unverified", from->files_dir != nullptr);
 	json_name_bool(&w, "segments_unlisted", from->unlisted || from->only_files);
 	json_name_bool(&w, "root", result->has_root);
 	json_name_uint(&w, "problems", count_problems(from, result));
@@ -103,7 +103,7 @@ int fsck_backup_run(const char *name, struct fsck_backup_args *args, bool json)
 	const struct restore_options options = {.at_ns = args->at_ns};
 	struct settings *settings = &args->settings;
 	struct restore_result result = {0};
-	struct restore_from *from = NULL;
+	struct restore_from *from = nullptr;
 	struct reterr err = {0};
 
 	int r = locate_is_url(name) ? locate_bucket(name, LOCATE_WITHOUT_KEY, settings, &err)

@@ -17,19 +17,21 @@ struct gc_args {
 };
 
 static const struct command_option gc_options[] = {
-	{"all", 0, NULL, 0,
+	{"all", 0, nullptr, 0,
 	 "Rewrite every segment that holds any deleted data or name, and defragment files",
 	 FIELD(gc_args, options.all)},
-	{"atoms", 'a', NULL, 0,
+	{"atoms", 'a', nullptr, 0,
 	 "Also remove the segments that no retained root and no stored name reaches",
 	 FIELD(gc_args, options.atoms)},
-	{"compact", 0, NULL, 0, "With --atoms: also free single atoms; with --all, every dead one",
+	{"compact", 0, nullptr, 0,
+	 "With --atoms: also free single atoms; with --all, every dead one",
 	 FIELD(gc_args, options.compact)},
-	{"dry-run", 'n', NULL, 0, "Only show what would be freed", FIELD(gc_args, options.dry_run)},
-	{"force", 'f', NULL, 0,
+	{"dry-run", 'n', nullptr, 0, "Only show what would be freed",
+	 FIELD(gc_args, options.dry_run)},
+	{"force", 'f', nullptr, 0,
 	 "With --atoms: assert that no open transaction is older than the oldest kept root, or needs a deleted record",
 	 FIELD(gc_args, options.force)},
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(gc_args, json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(gc_args, json)},
 	CLAIM_OPTION(gc_args),
 	{0},
 };

@@ -103,7 +103,7 @@ static void print_text(const struct settings *settings, const struct key_ring *r
 static int verify_ring(const struct key_command *command, struct reterr *err)
 {
 	struct keys_fsck fsck = {.store = command->store, .format = &command->settings.format};
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(&command->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
@@ -223,7 +223,7 @@ static int replace_in_bucket(const struct key_command *command, bool in_cloud,
 			     const struct key_object *object, struct reterr *err)
 {
 	const enum store_cloud_open_mode how = in_cloud ? STORE_CLOUD_AWAIT : STORE_CLOUD_CREATE;
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(&command->settings, how, err, &remote);
 	return r < 0 ? r : replace(command, remote, object, err);
@@ -318,9 +318,9 @@ static int key_main(int argc, char **argv)
 static const struct command_option key_options[] = {
 	{"key-file", KEY_ARG_FILE, "FILE", 0,
 	 "passwd, import: read the secret from FILE (-: standard input)", 0},
-	{"ask-passphrase", KEY_ARG_ASK, NULL, 0, "passwd, import: ask on the terminal (default)",
+	{"ask-passphrase", KEY_ARG_ASK, nullptr, 0, "passwd, import: ask on the terminal (default)",
 	 0},
-	{"json", 'j', NULL, 0, "status: print JSON", FIELD(key_command, json)},
+	{"json", 'j', nullptr, 0, "status: print JSON", FIELD(key_command, json)},
 	{0},
 };
 

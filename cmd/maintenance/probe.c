@@ -89,7 +89,7 @@ static int open_stores(struct request *request, struct reterr *err)
 static void close_stores(struct request *request)
 {
 	const char *scratch = request->options.scratch ? backend_url_directory(request->scratch_url)
-						       : NULL;
+						       : nullptr;
 	struct reterr err = {0};
 
 	block_store_free(request->options.scratch);
@@ -163,7 +163,7 @@ static void json_measurement(struct json_writer *w, const char *name, uint64_t v
 	if (value)
 		json_name_uint(w, name, value);
 	else
-		json_name_string(w, name, NULL);
+		json_name_string(w, name, nullptr);
 }
 
 /* Every string is a constant of the program, so the document has no name and no secret. */
@@ -183,7 +183,7 @@ static void print_json(const struct probe_report *report, struct block_store *bu
 	if (report->has_skew)
 		json_name_double(&w, "clock_skew_s", (double)report->skew_s, 0);
 	else
-		json_name_string(&w, "clock_skew_s", NULL);
+		json_name_string(&w, "clock_skew_s", nullptr);
 	json_measurement(&w, "write_latency_us", report->put_us);
 	json_measurement(&w, "read_latency_us", report->get_us);
 	json_measurement(&w, "upload_bytes_per_s", report->upload_rate);
@@ -251,7 +251,7 @@ static int probe_main(int argc, char **argv)
 }
 
 static const struct command_option probe_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON, without names or secrets", FIELD(request, json)},
+	{"json", 'j', nullptr, 0, "Print JSON, without names or secrets", FIELD(request, json)},
 	{"size", 0, "SIZE", 0,
 	 "Upload and download at most this much to measure the throughput (default: 75M)",
 	 NUMBER_FIELD(request, options.transfer_max, VALUE_SIZE, 0, TRANSFER_MAX)},

@@ -34,13 +34,13 @@ struct scrub {
 };
 
 static const struct command_option scrub_options[] = {
-	{"cloud", 'c', NULL, 0,
+	{"cloud", 'c', nullptr, 0,
 	 "Also download and compare every object of its bucket, at one request each",
 	 FIELD(scrub, cloud)},
-	{"quick", 0, NULL, 0,
+	{"quick", 0, nullptr, 0,
 	 "With --cloud: compare only the sizes and recorded checksums of its objects",
 	 FIELD(scrub, quick)},
-	{"json", 'j', NULL, 0, "Print the summary as JSON", FIELD(scrub, json)},
+	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(scrub, json)},
 	{0},
 };
 
@@ -201,9 +201,9 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	if (scrub->unread >= scrub->problems)
 		return;
 	struct store_description description;
-	char *store = NULL;
-	const bool member = locate_store(scrub->path, &store, NULL) == 0 &&
-			    store_describe_at(store, &description, NULL) == 0 &&
+	char *store = nullptr;
+	const bool member = locate_store(scrub->path, &store, nullptr) == 0 &&
+			    store_describe_at(store, &description, nullptr) == 0 &&
 			    description.role == STORE_MEMBER;
 	const bool mounted = target->ops->mounted;
 	if (member && mounted)
@@ -251,7 +251,7 @@ static int scrub_main(int argc, char **argv)
 	struct scrub scrub = {0};
 	struct reterr err = {0}, bucket_err = {0};
 	struct target *target;
-	char *store = NULL;
+	char *store = nullptr;
 	char top[PATH_MAX];
 
 	args_parse(&command_scrub, argc, argv, &scrub);

@@ -41,7 +41,7 @@ struct stats {
 static const struct command_option stats_options[] = {
 	{"interval", 'i', "TIME", 0, "Time between lines, such as 5 or 500ms (default 1s)", 0},
 	{"count", 'n', "N", 0, "Stop after N lines", 0},
-	{"json", 'j', NULL, 0, "Print JSON lines, in bytes and seconds", FIELD(stats, json)},
+	{"json", 'j', nullptr, 0, "Print JSON lines, in bytes and seconds", FIELD(stats, json)},
 	{0},
 };
 
@@ -91,8 +91,8 @@ static void take_tallies(const char *text, const char *prefix, struct tallies *r
 		text += strlen(prefix);
 		const size_t length = strcspn(text, "[ ");
 		(void)snprintf(tally->name, CELL_SIZE, "%.*s", (int)length, text);
-		tally->pid = text[length] == '[' ? strtoull(text + length + 1, NULL, 10) : 0;
-		tally->count = strtoull(text + strcspn(text, " "), NULL, 10);
+		tally->pid = text[length] == '[' ? strtoull(text + length + 1, nullptr, 10) : 0;
+		tally->count = strtoull(text + strcspn(text, " "), nullptr, 10);
 	}
 }
 
@@ -220,7 +220,7 @@ static const char *format_latency(double seconds, char cell[static CELL_SIZE])
 static void print_text(const struct activity_rates *rates)
 {
 	char clock[CELL_SIZE] = "?", text[7][CELL_SIZE];
-	const time_t now = time(NULL);
+	const time_t now = time(nullptr);
 	struct tm local;
 
 	if (localtime_r(&now, &local))
@@ -259,7 +259,7 @@ static int take_sample(const struct mountinfo *mount, struct sample *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = COUNTERS_SIZE_MAX};
 
-	const int views = views_open(mount->mountpoint, NULL);
+	const int views = views_open(mount->mountpoint, nullptr);
 	if (views < 0)
 		return views;
 	int r = io_read_file(views, ".ctl/counters", &text);
@@ -275,7 +275,7 @@ static int take_sample(const struct mountinfo *mount, struct sample *ret)
 
 static bool is_unmounted(const struct mountinfo *mount)
 {
-	return mountinfo_at(mount->mountpoint, NULL) == -ENOENT;
+	return mountinfo_at(mount->mountpoint, nullptr) == -ENOENT;
 }
 
 /* Returns early after an unmount. Does not access the mount, which would make it busy. */

@@ -36,10 +36,10 @@ struct status {
 };
 
 static const struct command_option status_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(status, json)},
-	{"all", 'a', NULL, 0, "Print every line, as into a pipe", FIELD(status, all)},
-	{"check", 0, NULL, 0, "Exit with 1 unless the health is ok", FIELD(status, check)},
-	{"watch", 'w', NULL, 0, "Repeat every second until interrupted", FIELD(status, watch)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(status, json)},
+	{"all", 'a', nullptr, 0, "Print every line, as into a pipe", FIELD(status, all)},
+	{"check", 0, nullptr, 0, "Exit with 1 unless the health is ok", FIELD(status, check)},
+	{"watch", 'w', nullptr, 0, "Repeat every second until interrupted", FIELD(status, watch)},
 	{"count", 'n', "N", 0, "With --watch: stop after N reports", FIELD(status, count)},
 	{0},
 };
@@ -48,7 +48,7 @@ static bool is_uploading(const char *where, struct stop_progress *ret)
 {
 	char *store;
 
-	if (locate_store(where, &store, NULL) < 0)
+	if (locate_store(where, &store, nullptr) < 0)
 		return false; /* opening the target reports it */
 	const bool uploads = lock_owner_is_uploading(store, ret);
 	free(store);
@@ -69,7 +69,7 @@ static int describe_upload(const struct stop_progress *left, bool json, struct b
 /* Adds LIST as the last member of the JSON object in OUT. */
 MUST_CHECK static int damage_as_json(struct slice list, struct buf *out)
 {
-	const uint8_t *end = out->size ? memrchr(out->data, '}', out->size) : NULL;
+	const uint8_t *end = out->size ? memrchr(out->data, '}', out->size) : nullptr;
 	struct json_writer w = {.out = out};
 	struct slice line;
 
@@ -149,7 +149,7 @@ static bool report_dead(const char *target, struct report *ret)
 	struct json_writer w = {.out = &json};
 	struct health health;
 
-	if (locate_mounted(target, &at, NULL) < 0 || !locate_is_dead(&at.mount))
+	if (locate_mounted(target, &at, nullptr) < 0 || !locate_is_dead(&at.mount))
 		return false;
 	target_explain_dead(&at.mount, &known.dead_mount);
 	health_evaluate(&known, &health);
@@ -224,16 +224,16 @@ static int ask_daemon(void *arg, struct reterr *err)
 /* Only this request has a timeout: the report on an unmounted store may take much longer. */
 static bool is_frozen(const char *target)
 {
-	return child_call(ask_daemon, (void *)&target, ANSWER_S, NULL) == -ETIME;
+	return child_call(ask_daemon, (void *)&target, ANSWER_S, nullptr) == -ETIME;
 }
 
 static void print_summary(const struct status *status, yajl_val summary)
 {
 	CLEANUP(location_done) struct location location = {0};
-	const bool has_directory = locate(status->target, &location, NULL) == 0 &&
+	const bool has_directory = locate(status->target, &location, nullptr) == 0 &&
 				   !store_is_memory(location.store);
 
-	status_summary_print(summary, has_directory ? location.store : NULL,
+	status_summary_print(summary, has_directory ? location.store : nullptr,
 			     location.mount.mountpoint, !status->all);
 }
 
@@ -401,7 +401,7 @@ static int print_list(const struct status *status)
 
 	int r = mountinfo_find(
 		0, &(struct mountinfo_query){.accepts = add_mounted, .arg = (const void *)&arg},
-		NULL);
+		nullptr);
 	if (r == -ENOENT)
 		r = state_dir_each(add_store, &stores);
 	if (r < 0 || stores.result < 0) {

@@ -4,7 +4,7 @@
 
 #include "process/json_reader.h"
 
-/* STORE and MOUNTPOINT are NULL if there is none. Unless ALONE, omits what the full report has lines for. */
+/* STORE and MOUNTPOINT are nullptr if there is none. Unless ALONE, omits what the full report has lines for. */
 void status_summary_print(yajl_val status, const char *store, const char *mountpoint, bool alone);
 /* Whether everything is uploaded, and else the backlog. Prints no newline. */
 void status_summary_print_upload(yajl_val status);

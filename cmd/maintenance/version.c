@@ -8,14 +8,14 @@
 
 static error_t parse_version(int key, char *arg, struct argp_state *state)
 {
-	return args_positional(state, key, arg, NULL, 0);
+	return args_positional(state, key, arg, nullptr, 0);
 }
 
 static int version_main(int argc, char **argv)
 {
 	struct utsname kernel;
 
-	args_parse(&command_version, argc, argv, NULL);
+	args_parse(&command_version, argc, argv, nullptr);
 	(void)printf("protofs %s\n", PROTOFS_VERSION);
 	(void)printf("libfuse %s\n", version_text());
 	(void)puts("liburing " PROTOFS_URING_VERSION);

@@ -76,7 +76,7 @@ static int cache_main(int argc, char **argv)
 }
 
 static const struct command_option cache_options[] = {
-	{"json", 'j', NULL, 0, "Print JSON", FIELD(cache_args, print.json)},
+	{"json", 'j', nullptr, 0, "Print JSON", FIELD(cache_args, print.json)},
 	{0},
 };
 

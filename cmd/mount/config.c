@@ -68,7 +68,7 @@ static const struct row *find(const struct table *table, const char *typed)
 		if (option ? option_find(table->rows[i].name) == option
 			   : strcasecmp(table->rows[i].name, typed) == 0)
 			return &table->rows[i];
-	return NULL;
+	return nullptr;
 }
 
 static int refuse(const char *name, struct reterr *err)
@@ -233,7 +233,7 @@ static int run_set(struct config *config, struct reterr *err)
 	CLEANUP(location_done) struct location at = {0};
 
 	int r = local ? locate(config->action.where, &at, err) : 0;
-	const bool mounted = at.mount.mountpoint != NULL;
+	const bool mounted = at.mount.mountpoint != nullptr;
 	if (r == 0)
 		r = settings_check_changes(&config->changes, mounted, err);
 	if (r < 0)
@@ -295,7 +295,7 @@ static int config_main(int argc, char **argv)
 }
 
 static const struct command_option config_options[] = {
-	{"json", 'j', NULL, 0, "get: print JSON", FIELD(config, json)},
+	{"json", 'j', nullptr, 0, "get: print JSON", FIELD(config, json)},
 	{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)",
 	 NUMBER_FIELD(config, wait_ms, VALUE_TIMEOUT, 1000, WAIT_MAX_MS)},
 	CLAIM_OPTION(config),

@@ -18,7 +18,7 @@ static int flush_store(const char *path, const char *store)
 	struct store_description found;
 	struct target *target;
 
-	if (store_describe_at(store, &found, NULL) == 0 && found.role == STORE_RELEASED)
+	if (store_describe_at(store, &found, nullptr) == 0 && found.role == STORE_RELEASED)
 		return EXIT_CODE_DONE; /* the release has uploaded everything */
 	const int code = target_open_for(path, TARGET_UPLOAD, &target);
 	if (code != EXIT_CODE_DONE)
@@ -37,14 +37,14 @@ static int flush_store(const char *path, const char *store)
 
 static int flush_main(int argc, char **argv)
 {
-	const char *path = NULL;
+	const char *path = nullptr;
 	struct reterr err = {0};
 	CLEANUP(location_done) struct location at = {0};
 	char top[PATH_MAX];
 
 	args_parse(&command_flush, argc, argv, (void *)&path);
 	path = locate_top(path, top);
-	if (locate(path, &at, NULL) == 0 && !at.mount.mountpoint && store_exists(at.store))
+	if (locate(path, &at, nullptr) == 0 && !at.mount.mountpoint && store_exists(at.store))
 		return flush_store(path, at.store);
 	location_done(&at);
 	int r = locate_mounted(path, &at, &err);

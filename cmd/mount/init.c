@@ -37,7 +37,7 @@ static int make_store(void *arg, struct reterr *err)
 		cloud_url_warn_of_escapes(settings->cloud);
 	int r = store_create_check(&recipe, err);
 	if (r == 0 && mount->is_create && settings->cloud &&
-	    store_attach_new(settings, ATTACH_WRITE, true, NULL) == VERDICT_CLONE)
+	    store_attach_new(settings, ATTACH_WRITE, true, nullptr) == VERDICT_CLONE)
 		return -EALREADY;
 	if (r == 0)
 		r = destination_open_in_place(mount->slots[0], &to, err);
@@ -165,7 +165,7 @@ static void print_mount_command(const struct mount *mount)
 		else if (*option_show(row, &options->settings, value))
 			(void)printf(" -o %s=%s", row->name, value);
 	}
-	print_flag("key-file", is_local ? NULL : mount->keys.file);
+	print_flag("key-file", is_local ? nullptr : mount->keys.file);
 	(void)puts(!is_local && mount->keys.encrypt && !mount->keys.file ? " --encrypt" : "");
 }
 
@@ -256,7 +256,7 @@ static int release_new(const struct mount *mount)
 
 	if (mount->options.claim_given != OPTION_ALWAYS || !locate_is_url(mount->slots[0]))
 		return EXIT_CODE_DONE;
-	const int r = target_change_owner(mount->store, NULL, release_locked, &err);
+	const int r = target_change_owner(mount->store, nullptr, release_locked, &err);
 	return command_finish("release", mount->store, r, &err);
 }
 
@@ -289,8 +289,8 @@ static int create_main(int argc, char **argv)
 }
 
 static const struct command_option create_options[] = {
-	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
-	{"foreground", 'f', NULL, 0, "With MNT: stay in the foreground", 0},
+	{nullptr, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
+	{"foreground", 'f', nullptr, 0, "With MNT: stay in the foreground", 0},
 	GEOMETRY_OPTIONS,
 	LAYOUT_OPTION,
 	KEY_OPTIONS,

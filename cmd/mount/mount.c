@@ -41,7 +41,7 @@ static void take_key_options(struct mount *mount, struct argp_state *state)
 	struct options *options = &mount->options;
 
 	if (options->encrypt)
-		(void)key_args_parse(KEY_ARG_ENCRYPT, NULL, state, &mount->keys);
+		(void)key_args_parse(KEY_ARG_ENCRYPT, nullptr, state, &mount->keys);
 	if (options->key_file)
 		(void)key_args_parse(KEY_ARG_FILE, options->key_file, state, &mount->keys);
 	if (options->compression)
@@ -58,7 +58,7 @@ static void take_environment(struct mount *mount, struct argp_state *state)
 		argp_error(state, "PROTOFS_STOP_TIMEOUT: %s", err.text);
 }
 
-/* The name that the flag KEY has after -o, or NULL. */
+/* The name that the flag KEY has after -o, or nullptr. */
 static const char *option_of(int key)
 {
 	const struct option_row *option = flags_row(key);
@@ -73,7 +73,7 @@ static const char *option_of(int key)
 		return "recommended";
 	if (key == NODE_KEY)
 		return "node";
-	return option ? option->name : NULL;
+	return option ? option->name : nullptr;
 }
 
 void mount_end_options(struct mount *mount, struct argp_state *state)
@@ -367,7 +367,7 @@ static bool is_repeated(const struct mount *mount)
 {
 	CLEANUP(location_done) struct location at = {0};
 
-	return mount->is_helper && locate(mount->slots[1], &at, NULL) == 0 &&
+	return mount->is_helper && locate(mount->slots[1], &at, nullptr) == 0 &&
 	       at.kind == LOCATION_MOUNTPOINT && at.mount.user == geteuid() &&
 	       strcmp(at.store, mount->store) == 0 && !locate_is_dead(&at.mount);
 }
@@ -396,7 +396,7 @@ static bool takes_over(const struct mount *mount)
 static int check_pause(const struct mount *mount, struct reterr *err)
 {
 	const struct options *options = &mount->options;
-	const char *store = options_count(options, "upload") ? NULL : mount->store;
+	const char *store = options_count(options, "upload") ? nullptr : mount->store;
 	struct reterr why = {0};
 
 	if (!options->claim && !takes_over(mount))
@@ -510,14 +510,14 @@ int mount_run(struct mount *mount)
 	struct serve serve = {
 		.store = mount->store,
 		.mountpoint = mount->mountpoint,
-		.url = shows_url ? mount->slots[0] : NULL,
+		.url = shows_url ? mount->slots[0] : nullptr,
 		.options = &mount->options,
 		.is_created = mount->is_create,
 		.layout = mount->layout,
 		.secret = mount->secret,
 		.registry = mount->registry,
 		.expected = mount->expected,
-		.daemon = mount->foreground || mount->options.debug ? NULL : &daemon,
+		.daemon = mount->foreground || mount->options.debug ? nullptr : &daemon,
 	};
 	if (serve.daemon) {
 		probe(mount);
@@ -591,9 +591,9 @@ int mount_helper_main(int argc, char **argv)
 }
 
 static const struct command_option mount_options[] = {
-	{NULL, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
-	{"foreground", 'f', NULL, 0, "Stay in the foreground; messages go to stderr", 0},
-	{"check-options", OPTION_CHECK_OPTIONS, NULL, 0,
+	{nullptr, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
+	{"foreground", 'f', nullptr, 0, "Stay in the foreground; messages go to stderr", 0},
+	{"check-options", OPTION_CHECK_OPTIONS, nullptr, 0,
 	 "With URL: check the values of the options, and mount nothing", 0},
 	GEOMETRY_OPTIONS,
 	LAYOUT_OPTION,

@@ -26,14 +26,14 @@ struct mount {
 	bool foreground;
 	bool only_checks; /* --check-options */
 	bool is_create;   /* `protofs create`, which makes the store itself, and clones none */
-	bool has_layout;  /* LAYOUT is chosen, though options.layout is NULL */
+	bool has_layout;  /* LAYOUT is chosen, though options.layout is nullptr */
 	bool is_helper;   /* called by mount(8) */
 	bool damaged;     /* the option repair has neither repaired nor replaced the store */
 	uint64_t began_ms;
 	struct options options;
 	struct key_args keys;
 	enum layout layout;          /* options.layout, or the default */
-	const struct secret *secret; /* with which blank peers can join; borrowed, or NULL */
+	const struct secret *secret; /* with which blank peers can join; borrowed, or nullptr */
 	const struct etcd_settings *registry; /* where they find this member; likewise */
 	struct expected expected;             /* of its cluster, or zero */
 };

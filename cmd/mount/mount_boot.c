@@ -20,14 +20,14 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-/* What excludes a restart, or NULL. */
+/* What excludes a restart, or nullptr. */
 static const char *restart_obstacle(const struct mount *mount)
 {
 	if (mount->foreground || mount->options.debug)
 		return "a mount in the foreground";
 	if (store_is_memory(mount->slots[0]))
 		return "a mem: store, which would come back empty";
-	return mount->options.auto_unmount ? "auto_unmount" : NULL;
+	return mount->options.auto_unmount ? "auto_unmount" : nullptr;
 }
 
 static void prepare_for_fstab(struct mount *mount, const char *mountpoint)
@@ -57,20 +57,20 @@ static int keep_flags(struct options *options, const char *mountpoint)
 	if (geteuid() == 0) /* the mount table lacks some flags of other users (mount_flags.h) */
 		options->atime_flags = dead.flags & (MS_NOATIME | MS_STRICTATIME | MS_NODIRATIME);
 	const char *const flags[] = {
-		dead.flags & MS_RDONLY ? "ro" : NULL,
+		dead.flags & MS_RDONLY ? "ro" : nullptr,
 		dead.flags & MS_NOEXEC ? "noexec" : "exec",
 		dead.flags & MS_SYNCHRONOUS ? "sync" : "async",
 	};
 	int r = 0;
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(flags); i++)
-		r = flags[i] ? options_add_fuse(options, flags[i], NULL) : 0;
+		r = flags[i] ? options_add_fuse(options, flags[i], nullptr) : 0;
 	return r;
 }
 
 /* As `mkdir -p`, for all users to enter, whatever the umask. */
 static int make_mountpoint(const char *given, struct reterr *err)
 {
-	char path[PATH_MAX], *found = NULL;
+	char path[PATH_MAX], *found = nullptr;
 
 	int r = mountinfo_resolve(given, &found);
 	free(found);
@@ -96,7 +96,7 @@ int mount_boot_prepare(struct mount *mount, struct reterr *err)
 {
 	struct options *options = &mount->options;
 	const char *obstacle = restart_obstacle(mount);
-	char *mountpoint = NULL;
+	char *mountpoint = nullptr;
 
 	if (options->restart == OPTION_YES && obstacle)
 		return reterr_set(err, -EINVAL, "option restart cannot be combined with %s",

@@ -70,7 +70,7 @@ static int check_unused(const struct mount *mount, struct reterr *err)
 
 	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
 		return 0;
-	char *wanted = NULL; /* MOUNT may not know its mountpoint yet */
+	char *wanted = nullptr; /* MOUNT may not know its mountpoint yet */
 	(void)!mountinfo_resolve(mount->slots[1], &wanted);
 	const int r = locate_serving(mount->store, wanted ? wanted : "", &there);
 	free(wanted);
@@ -159,12 +159,12 @@ int mount_claim_try(struct mount *mount, struct reterr *err)
 	if (r <= 0)
 		return r;
 	/* A signal now waits for the daemon, which releases what was claimed. */
-	(void)sigprocmask(SIG_BLOCK, NULL, &before);
+	(void)sigprocmask(SIG_BLOCK, nullptr, &before);
 	if (mount->foreground)
 		notify_block_signals();
 	r = child_call(put_claim, &how, 0, err);
 	if (r < 0)
-		(void)sigprocmask(SIG_SETMASK, &before, NULL);
+		(void)sigprocmask(SIG_SETMASK, &before, nullptr);
 	return r;
 }
 
@@ -178,7 +178,7 @@ int mount_claim_prepare_take_over(struct mount *mount, struct reterr *err)
 	struct acquire how = mount_url_acquire(mount, &mount->options.settings);
 
 	if (!how.settings->cloud || !store_role_follows(mount->found.role) ||
-	    mount->options.new_store || check_unused(mount, NULL) < 0)
+	    mount->options.new_store || check_unused(mount, nullptr) < 0)
 		return 0;
 	return child_call(replace_refilled, &how, 0, err);
 }
@@ -208,14 +208,14 @@ static bool is_store_of_url(const struct mount *mount)
 {
 	CLEANUP(settings_done) struct settings saved = {0};
 
-	if (settings_load(mount->store, &saved, NULL) == 0 && saved.cloud)
+	if (settings_load(mount->store, &saved, nullptr) == 0 && saved.cloud)
 		return strcmp(saved.cloud, mount->options.settings.cloud) == 0;
 	return store_exists(mount->store);
 }
 
 int mount_claim_repair(struct mount *mount, struct reterr *err)
 {
-	if (!is_store_of_url(mount) || check_unused(mount, NULL) < 0)
+	if (!is_store_of_url(mount) || check_unused(mount, nullptr) < 0)
 		return 0;
 	const int r = child_call(repair, mount, 0, err);
 	mount->damaged = r > 0;
@@ -244,7 +244,7 @@ static void advise_waiter(const struct mount *mount, bool is_held)
 	const char *store = mount->options.store;
 	char command[3 * PATH_MAX];
 
-	if (!store_exists(mount->store) || check_unused(mount, NULL) < 0)
+	if (!store_exists(mount->store) || check_unused(mount, nullptr) < 0)
 		return;
 	(void)snprintf(command, sizeof(command), "protofs mount '%s' '%s'%s%s%s", mount->slots[0],
 		       mount->slots[1], store ? " --store '" : "", store ? store : "",

@@ -55,7 +55,7 @@ static bool is_granted(const struct mount *mount, const struct privilege *privil
 static bool find_flags(const struct mount *mount, unsigned long *ret)
 {
 	CLEANUP(mountinfo_done) struct mountinfo there = {0};
-	char *mountpoint = NULL;
+	char *mountpoint = nullptr;
 
 	const bool found = mountinfo_resolve(mount->slots[1], &mountpoint) == 0 &&
 			   mountinfo_at(mountpoint, &there) == 0;
@@ -78,7 +78,7 @@ int mount_privileges_apply(struct mount *mount)
 		if (!continues || mount->options.remount)
 			granted = is_granted(mount, &privileges[i], granted);
 		if (granted)
-			r = options_add_fuse(&mount->options, privileges[i].name, NULL);
+			r = options_add_fuse(&mount->options, privileges[i].name, nullptr);
 	}
 	return r;
 }

@@ -10,7 +10,7 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-#define NAMES(...) ((const char *const[]){__VA_ARGS__, NULL})
+#define NAMES(...) ((const char *const[]){__VA_ARGS__, nullptr})
 
 static void warn(const struct options *options, const char *const *names, const char *why)
 {

@@ -50,7 +50,7 @@ int mount_url_resolve_store(const char *path, char **ret, struct reterr *err)
 int mount_url_locate(struct mount *mount, struct reterr *err)
 {
 	struct options *options = &mount->options;
-	char *path = NULL;
+	char *path = nullptr;
 
 	if (options->settings.cloud)
 		return reterr_set(err, -EINVAL,
@@ -73,7 +73,7 @@ static int owns_bucket(const struct mount *mount, const struct destination *to, 
 	struct store_description description;
 	struct attach_bucket bucket;
 
-	if (store_describe_at(to->partial, &description, NULL) < 0 ||
+	if (store_describe_at(to->partial, &description, nullptr) < 0 ||
 	    description.role != STORE_OWNER)
 		return 0;
 	struct attach_store store = store_attach_writer(&description);
@@ -94,7 +94,7 @@ static int finish_owner(const struct mount *mount, struct destination *to, int r
 	CLEANUP(bucket_format_done) struct bucket_format format = {0};
 
 	if (r < 0) {
-		if (owns_bucket(mount, to, NULL) != 0)
+		if (owns_bucket(mount, to, nullptr) != 0)
 			destination_keep(to);
 		return r;
 	}
@@ -125,7 +125,7 @@ static int create_owner(struct mount *mount, struct destination *to, struct rete
 	if (r == 0)
 		r = mount_claim_check_absent(options, err);
 	if (r == 0)
-		r = settings_check_uploads(&options->settings, NULL, err);
+		r = settings_check_uploads(&options->settings, nullptr, err);
 	if (r == 0 && options->claim_given >= OPTION_YES)
 		r = store_attach_precheck_server(&options->settings, err);
 	if (r == 0)
@@ -222,7 +222,7 @@ static int create(void *arg, struct reterr *err)
 		return resume_or_clone(mount, &to, err);
 	r = create_owner(mount, &to, err);
 	if (r < 0 && mount->options.claim_given >= OPTION_YES &&
-	    store_attach_new(settings, ATTACH_CLAIM, true, NULL) == VERDICT_CLONE)
+	    store_attach_new(settings, ATTACH_CLAIM, true, nullptr) == VERDICT_CLONE)
 		return reterr_set(err, -ERR_BUCKET_HELD,
 				  "another store has created the filesystem first");
 	return r;
@@ -304,7 +304,7 @@ struct acquire mount_url_acquire(const struct mount *mount, struct settings *set
 		.no_create = options->no_create,
 		.repair = options->repair,
 		.damaged = mount->damaged,
-		.claim_from = options->claim_from ? strtoull(options->claim_from, NULL, 16) : 0,
+		.claim_from = options->claim_from ? strtoull(options->claim_from, nullptr, 16) : 0,
 		.clone = clone_replacement,
 		.arg = mount};
 }

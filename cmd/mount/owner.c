@@ -61,8 +61,8 @@ static void print(const struct attach_bucket *bucket, bool json)
 	if (json) {
 		struct json_writer w = json_line_begin(stdout);
 		json_name_string(&w, "state", state);
-		json_name_string(&w, "host", exists ? newest->host : NULL);
-		json_name_string(&w, "claim", exists ? claim : NULL);
+		json_name_string(&w, "host", exists ? newest->host : nullptr);
+		json_name_string(&w, "claim", exists ? claim : nullptr);
 		at_json(&w, "time", newest->point_ns);
 		json_line_end(&w);
 		return;
@@ -93,7 +93,7 @@ static int owner_main(int argc, char **argv)
 }
 
 static const struct command_option owner_options[] = {
-	{"json", 'j', NULL, 0, "Print the owner as JSON", FIELD(owner, json)},
+	{"json", 'j', nullptr, 0, "Print the owner as JSON", FIELD(owner, json)},
 	KEY_SECRET_OPTIONS,
 	{0},
 };

@@ -17,14 +17,14 @@ struct release {
 };
 
 static const struct command_option release_options[] = {
-	{"repair", 0, NULL, 0, "First repair a damaged store; fail if that would lose data",
+	{"repair", 0, nullptr, 0, "First repair a damaged store; fail if that would lose data",
 	 FIELD(release, repair)},
 	{0},
 };
 
 static int repair(const char *name, struct reterr *err)
 {
-	char *path = NULL;
+	char *path = nullptr;
 
 	int r = locate_store(name, &path, err);
 	if (r == 0)

@@ -39,14 +39,14 @@ struct umount {
 };
 
 static const struct command_option umount_options[] = {
-	{"flush", 0, NULL, 0, "Wait until all data is in the bucket, then unmount",
+	{"flush", 0, nullptr, 0, "Wait until all data is in the bucket, then unmount",
 	 FIELD(umount, flush)},
-	{"lazy", 'l', NULL, 0,
+	{"lazy", 'l', nullptr, 0,
 	 "Unmount even if files are open: they are served until they are closed",
 	 FIELD(umount, lazy)},
-	{"shared", 0, NULL, 0, "Do not wait if a bind mount or a container still uses the mount",
+	{"shared", 0, nullptr, 0, "Do not wait if a bind mount or a container still uses the mount",
 	 FIELD(umount, shared)},
-	{"allow-data-loss", 0, NULL, 0, "Unmount even if the store was deleted or moved",
+	{"allow-data-loss", 0, nullptr, 0, "Unmount even if the store was deleted or moved",
 	 FIELD(umount, allow_loss)},
 	{"wait", 'w', "TIME", 0,
 	 "How long to wait for the daemon (default: 60s beyond the upload; 0: not at all)", 0},
@@ -236,7 +236,7 @@ static int report_died(const char *store)
 	struct lock_owner last;
 
 	if (lock_owner_find(store, &last) < 0 || last.held || last.closed ||
-	    store_describe_at(store, &description, NULL) < 0 || description.role != STORE_OWNER)
+	    store_describe_at(store, &description, nullptr) < 0 || description.role != STORE_OWNER)
 		return EXIT_CODE_DONE;
 	log_error("the daemon of '%s' had died, so its bucket may lack writes and is not "
 		  "released. Mount it again, or before a move run `protofs release '%s'`",

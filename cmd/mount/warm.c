@@ -20,7 +20,7 @@ static error_t parse_warm(int key, char *arg, struct argp_state *state)
 
 static int warm_main(int argc, char **argv)
 {
-	char **paths = NULL;
+	char **paths = nullptr;
 
 	args_parse(&command_warm, argc, argv, (void *)&paths);
 	return warm_paths(paths);

@@ -30,7 +30,7 @@ static int check_capability(const struct job *job, const Csi__VolumeCapability *
 static int check_capabilities(const struct job *job, Csi__VolumeCapability *const *list,
 			      size_t count)
 {
-	int r = check_capability(job, count > 0 ? list[0] : NULL);
+	int r = check_capability(job, count > 0 ? list[0] : nullptr);
 
 	for (size_t i = 1; r == 0 && i < count; i++)
 		r = check_capability(job, list[i]);
@@ -84,7 +84,7 @@ static int reply_volume(struct job *job, const struct creation *creation, uint64
 	const char *const attributes[][2] = {
 		{"durability", creation->parameters.durability},
 		{"serviceAccount", creation->parameters.service_account},
-		{"subdir", *subdir ? subdir : NULL},
+		{"subdir", *subdir ? subdir : nullptr},
 	};
 	Csi__CreateVolumeResponse response = CSI__CREATE_VOLUME_RESPONSE__INIT;
 	Csi__Entry entries[ARRAY_SIZE(attributes)], *context[ARRAY_SIZE(attributes)];

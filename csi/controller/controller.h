@@ -11,7 +11,7 @@
 
 struct controller {
 	const struct csi_config *config; /* its host is CONTROLLER_HOST */
-	struct kube *kube;               /* NULL outside a cluster */
+	struct kube *kube;               /* nullptr outside a cluster */
 };
 
 extern const struct grpc_method controller_methods[];

@@ -26,8 +26,8 @@ enum {
 int job_check_options(const struct job *job, const char *options)
 {
 	const char *const args[] = {
-		"mount", job->volume.url, job->config->state_dir, "--check-options", "-o", options,
-		NULL};
+		"mount", job->volume.url, job->config->state_dir, "--check-options", "-o",
+		options, nullptr};
 	const struct csi_command command = {.config = job->config,
 					    .args = args,
 					    .timeout_ms = STEP_TIMEOUT_MS,
@@ -96,7 +96,7 @@ static int run(const struct job *job, struct csi_command command, enum grpc_stat
 /* The release makes the filesystem a volume. Until then, a retry destroys it. */
 static int run_and_release(const struct job *job, struct csi_command command)
 {
-	const char *const args[] = {"release", job->store, NULL};
+	const char *const args[] = {"release", job->store, nullptr};
 
 	const int r = run(job, command, GRPC_ABORTED);
 	return r < 0 ? r
@@ -115,9 +115,9 @@ int job_create(const struct job *job, const struct job_settings *settings)
 		job->volume.url,
 		"--durability",
 		settings->durability,
-		settings->quota ? "--quota" : NULL,
+		settings->quota ? "--quota" : nullptr,
 		decimal_format(settings->quota, quota),
-		NULL,
+		nullptr,
 	};
 	const struct csi_command init = {.args = init_args, .with_key = true, .encrypts = true};
 
@@ -153,9 +153,9 @@ int job_copy(const struct job *job, const struct job_settings *settings,
 		settings->durability,
 		"--quota",
 		settings->quota ? decimal_format(settings->quota, quota) : "none",
-		source->details.has_time ? "--at" : NULL,
+		source->details.has_time ? "--at" : nullptr,
 		source->details.time,
-		NULL,
+		nullptr,
 	};
 	const struct csi_command restore = {
 		.args = args, .with_key = true, .timeout_ms = COPY_TIMEOUT_MS};
@@ -204,10 +204,10 @@ static const char *value_of(yajl_val settings, const char *name)
 int job_inspect(const struct job *job, const char *url, struct job_settings *ret)
 {
 	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
-	CLEANUP(json_free) yajl_val settings = NULL;
-	const char *const clone_args[] = {"clone", url, job->store, NULL};
+	CLEANUP(json_free) yajl_val settings = nullptr;
+	const char *const clone_args[] = {"clone", url, job->store, nullptr};
 	const char *const get_args[] = {"config",     "get",    job->store, "quota",
-					"durability", "--json", NULL};
+					"durability", "--json", nullptr};
 	const struct csi_command clone = {.args = clone_args, .with_key = true};
 	const struct csi_command get = {.args = get_args, .output = &output};
 
@@ -230,8 +230,8 @@ int job_destroy(const struct job *job, enum grpc_status if_held)
 {
 	const char *const args[] = {
 		"destroy",        job->volume.url,
-		"--yes",          job_is_unfinished(job) ? "--claim-from" : NULL,
-		job->owner.claim, NULL,
+		"--yes",          job_is_unfinished(job) ? "--claim-from" : nullptr,
+		job->owner.claim, nullptr,
 	};
 	const struct csi_command destroy = {
 		.args = args, .with_key = true, .timeout_ms = DESTROY_TIMEOUT_MS};

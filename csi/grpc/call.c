@@ -75,8 +75,8 @@ static int handle(struct grpc_call *call)
 		return grpc_fail(call, GRPC_INTERNAL, "malformed request");
 
 	r = call->method->handler(call->arg, call, request);
-	protobuf_c_message_free_unpacked(request, NULL);
-	return r < 0 || call->response.size > 0 ? r : grpc_reply(call, NULL);
+	protobuf_c_message_free_unpacked(request, nullptr);
+	return r < 0 || call->response.size > 0 ? r : grpc_reply(call, nullptr);
 }
 
 static void *run(void *arg)
@@ -90,7 +90,7 @@ static void *run(void *arg)
 	}
 	call->state = CALL_RETURNED;
 	(void)eventfd_write(call->pool->returned_fd, 1);
-	return NULL;
+	return nullptr;
 }
 
 static int add(struct call_pool *pool, const struct grpc_method *method, void *arg,
@@ -128,7 +128,7 @@ int call_start(struct grpc_call *call)
 {
 	invariant(call->state == CALL_NEW);
 	call->state = CALL_RUNNING;
-	int r = -pthread_create(&call->thread, NULL, run, call);
+	int r = -pthread_create(&call->thread, nullptr, run, call);
 	if (r < 0)
 		call->state = CALL_NEW;
 	else
@@ -140,7 +140,7 @@ void call_abandon(struct grpc_call **call)
 {
 	if (*call)
 		(*call)->abandoned = true;
-	*call = NULL;
+	*call = nullptr;
 }
 
 void call_pool_collect(struct call_pool *pool)
@@ -150,7 +150,7 @@ void call_pool_collect(struct call_pool *pool)
 		const enum call_state state = call->state;
 
 		if (state == CALL_RETURNED) {
-			(void)pthread_join(call->thread, NULL);
+			(void)pthread_join(call->thread, nullptr);
 			call->state = CALL_DONE;
 			pool->threads--;
 		}

@@ -42,7 +42,7 @@ struct grpc_call {
 MUST_CHECK int call_new(struct call_pool *pool, const char *path, struct grpc_call **ret);
 /* -errno of pthread_create(3). */
 MUST_CHECK int call_start(struct grpc_call *call);
-/* Gives up *CALL, which may be NULL, and clears the pointer. */
+/* Gives up *CALL, which may be nullptr, and clears the pointer. */
 void call_abandon(struct grpc_call **call);
 
 void call_pool_collect(struct call_pool *pool);

@@ -65,7 +65,7 @@ static int refuse(nghttp2_session *session, struct stream *stream, enum grpc_sta
 	};
 	call_abandon(&stream->call);
 	stream->state = STREAM_ANSWERED;
-	return nghttp2_submit_response(session, stream->id, headers, ARRAY_SIZE(headers), NULL);
+	return nghttp2_submit_response(session, stream->id, headers, ARRAY_SIZE(headers), nullptr);
 }
 
 static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *data, size_t size,
@@ -268,9 +268,9 @@ static bool receive(struct connection *connection)
 
 static int new_session(struct connection *connection)
 {
-	nghttp2_session_callbacks *callbacks = NULL;
-	nghttp2_option *option = NULL;
-	nghttp2_session *session = NULL;
+	nghttp2_session_callbacks *callbacks = nullptr;
+	nghttp2_option *option = nullptr;
+	nghttp2_session *session = nullptr;
 
 	int r = nghttp2_session_callbacks_new(&callbacks);
 	if (r == 0)

@@ -30,7 +30,7 @@ struct grpc_call;
 
 /*
  * Returns 0, or the result of grpc_fail(). Without grpc_reply(), the response is empty. The strings
- * of REQUEST are UTF-8 and never NULL; an absent submessage is NULL. The server logs failures.
+ * of REQUEST are UTF-8 and never nullptr; an absent submessage is nullptr. The server logs failures.
  */
 typedef int grpc_handler(void *arg, struct grpc_call *call, const void *request);
 

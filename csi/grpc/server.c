@@ -70,7 +70,7 @@ static void pause_after(const char *action, int error)
 
 static void accept_client(struct server *server)
 {
-	int fd = accept4(server->listen_fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+	int fd = accept4(server->listen_fd, nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
 	int r = fd < 0 ? -errno
 		       : connection_open(fd, &server->pool, &server->connections[server->count]);
 	if (r < 0)

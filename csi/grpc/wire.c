@@ -74,7 +74,7 @@ static int check_strings(struct slice in, const ProtobufCMessageDescriptor *type
 		if (field->type == PROTOBUF_C_TYPE_MESSAGE)
 			r = check_strings(value, field->descriptor);
 		else if (field->type == PROTOBUF_C_TYPE_STRING &&
-			 (memchr(value.data, '\0', value.size) || !utf8_valid(value, NULL)))
+			 (memchr(value.data, '\0', value.size) || !utf8_valid(value, nullptr)))
 			r = -EILSEQ;
 	}
 	return r;
@@ -95,7 +95,7 @@ int wire_unpack(struct slice body, const ProtobufCMessageDescriptor *type, Proto
 	int r = check_strings(body, type);
 	if (r < 0)
 		return r;
-	ProtobufCMessage *message = protobuf_c_message_unpack(type, NULL, body.size, body.data);
+	ProtobufCMessage *message = protobuf_c_message_unpack(type, nullptr, body.size, body.data);
 	if (!message)
 		return -EBADMSG;
 	*ret = message;

@@ -14,7 +14,7 @@ enum { WIRE_BODY_SIZE_MAX = (1024 + 64) * 1024 };
  */
 MUST_CHECK int wire_unpack(struct slice body, const ProtobufCMessageDescriptor *type,
 			   ProtobufCMessage **ret);
-/* Replaces BODY by MESSAGE, or by an empty message if that is NULL. Errors of buf_append(). */
+/* Replaces BODY by MESSAGE, or by an empty message if that is nullptr. Errors of buf_append(). */
 MUST_CHECK int wire_pack(const ProtobufCMessage *message, struct buf *body);
 
 /* Parses the header grpc-timeout, rounding up. -EINVAL. */

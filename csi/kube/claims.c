@@ -30,7 +30,7 @@ static bool match_volume(void *arg, yajl_val item)
 int kube_claim_source(const struct kube *kube, const char *space, const char *name,
 		      const char *handle, struct kube_source *ret, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val claim = NULL;
+	CLEANUP(json_free) yajl_val claim = nullptr;
 	const struct kube_request list = {.path = "persistentvolumes"};
 	struct volume_search search = {.handle = handle, .space = space, .found = ret};
 	struct kube_request get = {0};
@@ -49,7 +49,7 @@ int kube_claim_source(const struct kube *kube, const char *space, const char *na
 				       "the dataSource must be a bound claim in the namespace %s",
 				       space);
 	yajl_val annotations = json_get(json_get(claim, "metadata"), "annotations");
-	ret->has_time = json_get(annotations, KUBE_RESTORE_AT) != NULL;
+	ret->has_time = json_get(annotations, KUBE_RESTORE_AT) != nullptr;
 	(void)snprintf(ret->time, KUBE_NAME_SIZE, "%s",
 		       json_get_text(annotations, KUBE_RESTORE_AT));
 	return 0;
@@ -93,7 +93,7 @@ int kube_volume_find_pod(const struct kube *kube, const char *name, const char *
 			 kube_name_fn *accepts, const void *arg, struct kube_pod *ret,
 			 struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val volume = NULL;
+	CLEANUP(json_free) yajl_val volume = nullptr;
 	char selector[KUBE_PATH_SIZE] = "";
 	const struct kube_request list = {.path = "pods", .selector = selector};
 	struct user_search search = {.accepts = accepts, .arg = arg, .found = ret};
@@ -130,8 +130,8 @@ static bool match_used_volume(void *arg, yajl_val item)
 
 	if (!json_has_text(json_get(json_get(item, "spec"), "csi"), "driver", search->driver))
 		return false;
-	search->result =
-		kube_volume_find_pod(search->kube, name, "", is_scheduled, NULL, &pod, search->err);
+	search->result = kube_volume_find_pod(search->kube, name, "", is_scheduled, nullptr, &pod,
+					      search->err);
 	if (search->result > 0)
 		search->result = reterr_set(
 			search->err, -EBUSY,

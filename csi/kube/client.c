@@ -35,7 +35,7 @@ int kube_open(const char *account, struct kube **ret, struct reterr *err)
 	const char *host = getenv("KUBERNETES_SERVICE_HOST");
 	const char *port = getenv("KUBERNETES_SERVICE_PORT");
 
-	*ret = NULL;
+	*ret = nullptr;
 	if (!host || !*host)
 		return 0;
 	struct kube *kube = malloc(sizeof(*kube));
@@ -95,7 +95,7 @@ static int add_parameter(struct exchange *x, const char *name, const char *value
 	return r;
 }
 
-/* PAGE is NULL for a single object, and "" for the first page of a list. */
+/* PAGE is nullptr for a single object, and "" for the first page of a list. */
 static int build_url(struct exchange *x, const struct kube *kube,
 		     const struct kube_request *request, const char *page)
 {
@@ -121,7 +121,7 @@ static bool configure(struct exchange *x, const struct kube *kube,
 	const bool patches = request->method && strcmp(request->method, "PATCH") == 0;
 	CURL *curl = x->curl;
 
-	x->headers = curl_slist_append(NULL, request->metadata_only ? ACCEPT_METADATA : ACCEPT);
+	x->headers = curl_slist_append(nullptr, request->metadata_only ? ACCEPT_METADATA : ACCEPT);
 	if (!x->headers || !curl_slist_append(x->headers, patches ? CONTENT_PATCH : CONTENT))
 		return false;
 	if (request->body.size > 0 &&
@@ -129,7 +129,7 @@ static bool configure(struct exchange *x, const struct kube *kube,
 	     curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request->body.data)))
 		return false;
 	/* Trusts only the cluster's CA. A TLS library without CA directories refuses the option. */
-	(void)curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+	(void)curl_easy_setopt(curl, CURLOPT_CAPATH, nullptr);
 	return !(curl_easy_setopt(curl, CURLOPT_CAINFO, kube->ca_path) ||
 		 curl_easy_setopt(curl, CURLOPT_URL, x->url.data) ||
 		 curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method) ||
@@ -186,9 +186,9 @@ static int perform(const struct kube *kube, const struct kube_request *request, 
 int kube_call(const struct kube *kube, const struct kube_request *request, yajl_val *ret,
 	      struct reterr *err)
 {
-	yajl_val reply = NULL;
+	yajl_val reply = nullptr;
 
-	const int r = perform(kube, request, NULL, &reply, err);
+	const int r = perform(kube, request, nullptr, &reply, err);
 	if (r == 0 && ret)
 		*ret = reply;
 	else
@@ -204,12 +204,12 @@ static const char *next_page(yajl_val list)
 int kube_search(const struct kube *kube, const struct kube_request *request, kube_match_fn *match,
 		void *arg, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val list = NULL;
+	CLEANUP(json_free) yajl_val list = nullptr;
 
 	for (unsigned pages = 0; pages < PAGES_MAX; pages++) {
 		CLEANUP(json_free) yajl_val previous = list;
 
-		list = NULL;
+		list = nullptr;
 		if (perform(kube, request, next_page(previous), &list, err) < 0)
 			return -EIO;
 		yajl_val items = json_get(list, "items");

@@ -10,23 +10,23 @@ enum { KUBE_PATH_SIZE = 1024 };
 struct kube;
 
 /*
- * ACCOUNT is the directory with `token` and `ca.crt`. *RET is NULL outside a cluster, where
+ * ACCOUNT is the directory with `token` and `ca.crt`. *RET is nullptr outside a cluster, where
  * $KUBERNETES_SERVICE_HOST is unset. Call it before starting threads.
  */
 MUST_CHECK int kube_open(const char *account, struct kube **ret, struct reterr *err);
 void kube_close(struct kube *kube);
 
 struct kube_request {
-	const char *method;        /* NULL: GET */
-	const char *api;           /* NULL: "api/v1" */
+	const char *method;        /* nullptr: GET */
+	const char *api;           /* nullptr: "api/v1" */
 	char path[KUBE_PATH_SIZE]; /* below API */
 	struct slice body;
-	const char *selector; /* lists: a field selector, or NULL */
+	const char *selector; /* lists: a field selector, or nullptr */
 	bool metadata_only;   /* lists */
 };
 
 /*
- * RET may be NULL. -ENOENT: the API server says that the object does not exist; -ESTALE: a
+ * RET may be nullptr. -ENOENT: the API server says that the object does not exist; -ESTALE: a
  * precondition has failed; -EEXIST: the name is taken. No other failure has these codes.
  */
 MUST_CHECK int kube_call(const struct kube *kube, const struct kube_request *request, yajl_val *ret,

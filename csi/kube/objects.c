@@ -58,7 +58,7 @@ static void copy_name(char to[static KUBE_NAME_SIZE], const char *from)
 static int get_uid(const struct kube *kube, const struct kube_request *request,
 		   char ret[static KUBE_NAME_SIZE], struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val object = NULL;
+	CLEANUP(json_free) yajl_val object = nullptr;
 
 	const int r = kube_call(kube, request, &object, err);
 	if (r < 0)
@@ -140,7 +140,7 @@ int kube_pod_delete(const struct kube *kube, const struct kube_pod *pod, struct 
 		return reterr_set(err, r, "out of memory");
 	address_pod(&request, pod);
 	request.body = buf_slice(&body);
-	r = kube_call(kube, &request, NULL, err);
+	r = kube_call(kube, &request, nullptr, err);
 	return r == -ENOENT || r == -ESTALE ? 0 : r;
 }
 
@@ -203,7 +203,7 @@ int kube_node_shuts_down(const struct kube *kube, const char *name, struct reter
 	const struct kube_request request = {.path = "nodes", .selector = selector};
 
 	(void)snprintf(selector, sizeof(selector), "metadata.name=%s", name);
-	return kube_search(kube, &request, match_shutdown, NULL, err);
+	return kube_search(kube, &request, match_shutdown, nullptr, err);
 }
 
 /* ---- PersistentVolumes and events ------------------------------------------------------------ */
@@ -218,7 +218,7 @@ static bool is_handle_of(const char *handle, const char *url)
 int kube_volume_get(const struct kube *kube, const char *name, const char *url,
 		    struct kube_volume *ret, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val volume = NULL;
+	CLEANUP(json_free) yajl_val volume = nullptr;
 	struct kube_request request = {0};
 
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "persistentvolumes/%s", name);
@@ -279,5 +279,5 @@ int kube_event(const struct kube *kube, const char *node, const struct kube_pod 
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/events",
 		       pod ? pod->space : "default");
 	request.body = buf_slice(&body);
-	return kube_call(kube, &request, NULL, err);
+	return kube_call(kube, &request, nullptr, err);
 }

@@ -58,7 +58,7 @@ MUST_CHECK int kube_volume_get(const struct kube *kube, const char *name, const 
 
 enum kube_event_type { KUBE_WARNING, KUBE_NORMAL };
 
-/* Posts an event from NODE about POD or, if that is NULL, about NODE itself. */
+/* Posts an event from NODE about POD or, if that is nullptr, about NODE itself. */
 MUST_CHECK int kube_event(const struct kube *kube, const char *node, const struct kube_pod *pod,
 			  enum kube_event_type type, const char *reason, const char *message,
 			  struct reterr *err);

@@ -33,7 +33,7 @@ static const char *namespace_of(yajl_val template)
 int volume_pod_load_template(const char *path, yajl_val *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = TEMPLATE_MAX};
-	yajl_val template = NULL;
+	yajl_val template = nullptr;
 
 	const int r = io_read_file(AT_FDCWD, path, &text);
 	if (r < 0)
@@ -118,7 +118,7 @@ static void write_owner(struct json_writer *w, const char *kind, yajl_val metada
 	json_close(w, JSON_ARRAY);
 }
 
-/* VOLUME is the PersistentVolume, or NULL. */
+/* VOLUME is the PersistentVolume, or nullptr. */
 static int write_pod(struct json_writer *w, const struct volume_pod *pod, const char *name,
 		     yajl_val volume)
 {
@@ -163,7 +163,7 @@ static int write_pod(struct json_writer *w, const struct volume_pod *pod, const 
 static int create(const struct volume_pod *pod, const struct kube_pod *id, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf body = {.max = (size_t)2 * TEMPLATE_MAX};
-	CLEANUP(json_free) yajl_val volume = NULL;
+	CLEANUP(json_free) yajl_val volume = nullptr;
 	struct json_writer w = {.out = &body};
 	struct kube_request request = {0};
 
@@ -175,7 +175,7 @@ static int create(const struct volume_pod *pod, const struct kube_pod *id, struc
 		return reterr_set(err, -ENOMEM, "out of memory");
 	request = (struct kube_request){.method = "POST", .body = buf_slice(&body)};
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/pods", id->space);
-	return kube_call(pod->kube, &request, NULL, err);
+	return kube_call(pod->kube, &request, nullptr, err);
 }
 
 /* POD is the pod's metadata. The pod owns the budget, so Kubernetes deletes them together. */
@@ -196,7 +196,7 @@ static int write_budget(struct json_writer *w, yajl_val pod)
 	json_name_uint(w, "minAvailable", 1);
 	json_key(w, "selector");
 	json_open(w, JSON_MAP);
-	write_merged(w, NULL, "matchLabels", labels);
+	write_merged(w, nullptr, "matchLabels", labels);
 	json_close(w, JSON_MAP);
 	json_close(w, JSON_MAP);
 	return json_close(w, JSON_MAP);
@@ -213,7 +213,7 @@ static int create_budget(const struct volume_pod *pod, yajl_val metadata, struct
 		.method = "POST", .api = "apis/policy/v1", .body = buf_slice(&body)};
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "namespaces/%s/poddisruptionbudgets",
 		       namespace_of(pod->template));
-	const int r = kube_call(pod->kube, &request, NULL, err);
+	const int r = kube_call(pod->kube, &request, nullptr, err);
 	return r == -EEXIST ? 0 : r;
 }
 
@@ -248,7 +248,7 @@ static int report(const struct kube_pod *id, yajl_val status, struct reterr *err
 
 int volume_pod_start(const struct volume_pod *pod, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val object = NULL;
+	CLEANUP(json_free) yajl_val object = nullptr;
 	struct kube_pod id = {0};
 
 	int r = get(pod, &id, &object, err);
@@ -267,7 +267,7 @@ int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
 				    "\"" AUTOSCALER "daemonset-pod\":\"false\","
 				    "\"" AUTOSCALER "safe-to-evict\":\"false\"}}}";
 	struct kube_request request = {.method = "PATCH", .body = slice_of_text(patch)};
-	CLEANUP(json_free) yajl_val object = NULL;
+	CLEANUP(json_free) yajl_val object = nullptr;
 	struct kube_pod id = {0};
 
 	address(pod, &id, &request);
@@ -277,7 +277,7 @@ int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
 
 int volume_pod_delete(const struct volume_pod *pod, struct reterr *err)
 {
-	CLEANUP(json_free) yajl_val object = NULL;
+	CLEANUP(json_free) yajl_val object = nullptr;
 	struct kube_pod id = {0};
 
 	const int r = get(pod, &id, &object, err);

@@ -59,7 +59,7 @@ static void clear_run_dir(const struct store_paths *paths)
 	struct reterr err = {0};
 
 	if (bind_detach(paths->scratch, &err) < 0 || bind_detach(paths->mount, &err) < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	(void)rmdir(paths->scratch);
 	(void)rmdir(paths->mount);
 }
@@ -76,7 +76,7 @@ static int adopt(struct attachment *a, struct reterr *err)
 
 	a->task = task < 0 ? TASK_NONE : (enum attachment_task)task;
 	if (a->task == TASK_NONE || a->task == TASK_ASKING || (a->task == TASK_SERVING && !mounted))
-		(void)attachment_finish(a, NULL);
+		(void)attachment_finish(a, nullptr);
 	if (a->record.state == RECORD_RELEASED && task >= 0)
 		launcher_end(&a->launcher);
 	const bool serves = a->record.state == RECORD_PUBLISHED && a->task == TASK_SERVING;
@@ -91,7 +91,7 @@ static int load_record(struct attachment *a, struct reterr *err)
 {
 	const int r = stores_load(&a->paths, &a->record, err);
 
-	if ((r != -EBADMSG && r != -EFBIG) || bind_exists(a->paths.mount, NULL) != 0)
+	if ((r != -EBADMSG && r != -EFBIG) || bind_exists(a->paths.mount, nullptr) != 0)
 		return r;
 	log_warning("the record in '%s' is damaged, so the driver releases that volume",
 		    a->paths.dir);
@@ -194,9 +194,9 @@ void attachment_tell(const struct attachment *a, const struct kube_pod *pod, con
 	(void)vsnprintf(message, sizeof(message), format, args);
 	va_end(args);
 	log_warning("%s: %s", a->record.url, message);
-	if (a->kube && kube_event(a->kube, a->config->host, pod && *pod->uid ? pod : NULL,
+	if (a->kube && kube_event(a->kube, a->config->host, pod && *pod->uid ? pod : nullptr,
 				  KUBE_WARNING, reason, message, &err) < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 }
 
 /* ---- The process ----------------------------------------------------------------------------- */
@@ -248,14 +248,14 @@ void attachment_stop(struct attachment *a)
 static void tell_repair(struct attachment *a)
 {
 	if (a->remote.repaired)
-		attachment_tell(a, NULL, "VolumeRepaired", "the store of %s " REPAIRED_MESSAGE,
+		attachment_tell(a, nullptr, "VolumeRepaired", "the store of %s " REPAIRED_MESSAGE,
 				a->record.url);
 	a->remote.repaired = false;
 }
 
 int attachment_finish(struct attachment *a, struct reterr *why)
 {
-	const int status = remote_finish(&a->remote, NULL, why);
+	const int status = remote_finish(&a->remote, nullptr, why);
 
 	a->task = TASK_NONE;
 	a->idle_since_ms = clock_now_ms();
@@ -270,7 +270,7 @@ int attachment_check(struct attachment *a, struct reterr *err)
 	const bool published = a->record.state == RECORD_PUBLISHED;
 
 	if (a->task != TASK_NONE && remote_has_ended(&a->remote))
-		(void)attachment_finish(a, a->task == TASK_SERVING ? &a->trouble : NULL);
+		(void)attachment_finish(a, a->task == TASK_SERVING ? &a->trouble : nullptr);
 	if (!published || a->task == TASK_SERVING)
 		return 0;
 	/* After a reboot there is no mount, and no container that could have a dead one. */
@@ -285,7 +285,7 @@ int attachment_probe(struct attachment *a, struct reterr *err)
 	int r = remote_limit(&a->remote, a->config->hang_timeout_ms, err);
 	if (r == 0) {
 		r = probe_read(a->paths.mount, &a->probe, err);
-		(void)remote_limit(&a->remote, 0, NULL);
+		(void)remote_limit(&a->remote, 0, nullptr);
 	}
 	if (r < 0)
 		a->probe.trouble = *err;
@@ -298,7 +298,8 @@ int attachment_set_quota(struct attachment *a, const struct grpc_call *call, uin
 			 struct reterr *err)
 {
 	char setting[32];
-	const char *const args[] = {"config", "set", a->paths.mount, setting, "--wait=50s", NULL};
+	const char *const args[] = {"config", "set",        a->paths.mount,
+				    setting,  "--wait=50s", nullptr};
 	const struct csi_command command = {
 		.config = a->config, .args = args, .timeout_ms = QUOTA_TIMEOUT_MS, .call = call};
 
@@ -307,6 +308,6 @@ int attachment_set_quota(struct attachment *a, const struct grpc_call *call, uin
 	if (r < 0)
 		return r;
 	const int status = command_run(&command, err);
-	(void)remote_limit(&a->remote, 0, NULL);
+	(void)remote_limit(&a->remote, 0, nullptr);
 	return status == 0 ? attachment_probe(a, err) : -EIO;
 }

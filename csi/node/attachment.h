@@ -36,7 +36,7 @@ struct attachment_report {
 
 struct attachment {
 	const struct csi_config *config;
-	const struct kube *kube; /* NULL outside a cluster */
+	const struct kube *kube; /* nullptr outside a cluster */
 	struct volume volume;    /* only its key; a thread locks a copy */
 	struct store_paths paths;
 	struct periodic *watcher;
@@ -60,7 +60,7 @@ struct attachment {
 	struct attachment_report report; /* under LOCK, since a hung daemon blocks the other */
 };
 
-/* Loads the record, and adopts a running supervisor. POD_TEMPLATE is borrowed, and may be NULL. */
+/* Loads the record, and adopts a running supervisor. POD_TEMPLATE is borrowed, and may be nullptr. */
 MUST_CHECK int attachment_open(const struct csi_config *config, const struct kube *kube,
 			       yajl_val pod_template, const struct volume *volume,
 			       struct attachment **ret, struct reterr *err);
@@ -75,7 +75,7 @@ MUST_CHECK int attachment_remove_use(struct attachment *a, const struct record_u
 				     struct reterr *err);
 void attachment_report(struct attachment *a, struct attachment_report *ret);
 bool attachment_report_has(const struct attachment_report *report, const char *target);
-/* Logs, and posts an event about POD or, if that is NULL, about the node. */
+/* Logs, and posts an event about POD or, if that is nullptr, about the node. */
 void attachment_tell(const struct attachment *a, const struct kube_pod *pod, const char *reason,
 		     const char *format, ...) PRINTF_LIKE(4, 5);
 

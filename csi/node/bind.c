@@ -127,7 +127,7 @@ int bind_check_group(int dir, gid_t group, struct reterr *err)
 /* Resolves only the parent, since PATH itself may hang. */
 static int find_mount(const char *path, struct mountinfo *ret)
 {
-	char *resolved = NULL;
+	char *resolved = nullptr;
 
 	int r = mountinfo_resolve_parent(path, &resolved);
 	if (r == 0)
@@ -148,7 +148,7 @@ int bind_find(const char *path, struct mountinfo *ret, struct reterr *err)
 
 int bind_exists(const char *path, struct reterr *err)
 {
-	return bind_find(path, NULL, err);
+	return bind_find(path, nullptr, err);
 }
 
 int bind_detach(const char *path, struct reterr *err)
@@ -172,7 +172,8 @@ static int restrict_mount(const char *path, bool read_only, struct reterr *err)
 	CLEANUP(mountinfo_done) struct mountinfo there = {0};
 
 	int r = find_mount(path, &there);
-	if (r == 0 && mount(NULL, path, NULL, MS_REMOUNT | MS_BIND | there.flags | flags, NULL) < 0)
+	if (r == 0 &&
+	    mount(nullptr, path, nullptr, MS_REMOUNT | MS_BIND | there.flags | flags, nullptr) < 0)
 		r = -errno;
 	return r < 0 ? reterr_set(err, r, "cannot remount '%.300s': %s", path, strerror(-r)) : 0;
 }
@@ -183,14 +184,14 @@ int bind_attach(int dir, const char *scratch, const char *target, bool read_only
 {
 	char source[FD_PATH_SIZE];
 
-	if (mount(path_of(dir, source), scratch, NULL, MS_BIND, NULL) < 0)
+	if (mount(path_of(dir, source), scratch, nullptr, MS_BIND, nullptr) < 0)
 		return fail(err, "mount", scratch);
 	int r = restrict_mount(scratch, read_only, err);
 	if (r == 0)
 		r = bind_detach(target, err);
 	if (r == 0 && mkdir(target, 0750) < 0 && errno != EEXIST)
 		r = fail(err, "create", target);
-	if (r == 0 && mount(scratch, target, NULL, MS_BIND, NULL) < 0)
+	if (r == 0 && mount(scratch, target, nullptr, MS_BIND, nullptr) < 0)
 		r = fail(err, "mount", target);
 	(void)umount2(scratch, MNT_DETACH);
 	return r;

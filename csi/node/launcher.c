@@ -15,7 +15,7 @@ static int start_process(struct launcher *l, struct reterr *err)
 	const struct csi_config *config = l->config;
 	const char *const argv[] = {config->self,      "volume",    "--detach",      "--state-dir",
 				    config->state_dir, "--run-dir", config->run_dir, "--key",
-				    l->pod.key,        NULL};
+				    l->pod.key,        nullptr};
 
 	const int r = spawn_and_wait(argv);
 	if (r < 0)

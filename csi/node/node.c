@@ -26,7 +26,7 @@ enum {
 struct node {
 	const struct csi_config *config;
 	struct kube *kube;
-	yajl_val pod_template; /* NULL without --volume-pod */
+	yajl_val pod_template; /* nullptr without --volume-pod */
 	int state_lock;
 	struct periodic *sweeper;
 	unsigned sweeps; /* only the sweeper's */
@@ -58,7 +58,7 @@ static struct attachment *attach(struct node *node, const struct volume *volume,
 		return a;
 	if (watch_start(a, err) < 0) {
 		attachment_close(a);
-		return NULL;
+		return nullptr;
 	}
 	mutex_lock(&node->lock);
 	*link_of(node, volume) = a;
@@ -128,7 +128,7 @@ static int publish_volume(void *arg, struct grpc_call *call, const void *message
 {
 	const Csi__NodePublishVolumeRequest *request = message;
 	struct node *node = arg;
-	struct attachment *a = NULL;
+	struct attachment *a = nullptr;
 	struct volume volume;
 	struct order order;
 
@@ -162,7 +162,7 @@ static int unpublish_volume(void *arg, struct grpc_call *call, const void *messa
 {
 	const Csi__NodeUnpublishVolumeRequest *request = message;
 	struct node *node = arg;
-	struct attachment *a = NULL;
+	struct attachment *a = nullptr;
 	struct reterr err = {0};
 	struct volume volume;
 
@@ -195,7 +195,7 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 		return r;
 	if (!trouble->code && clock_now_ms() - report.time_ms > late_ms)
 		(void)reterr_set(trouble, -ETIMEDOUT, "the daemon does not respond");
-	return fields_reply_stats(call, &report.usage, trouble->code ? trouble->text : NULL);
+	return fields_reply_stats(call, &report.usage, trouble->code ? trouble->text : nullptr);
 }
 
 /* Sets an equal quota again, since an earlier call may have ended before its upload. */
@@ -220,7 +220,7 @@ static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__NodeExpandVolumeRequest *request = message;
 	struct node *node = arg;
-	struct attachment *a = NULL;
+	struct attachment *a = nullptr;
 	struct attachment_report report;
 	struct volume volume = {0};
 	uint64_t quota = 0;
@@ -286,7 +286,7 @@ static void resume(void *node, struct volume *volume)
 	if (!volume_trylock(volume))
 		return;
 	if (!attach(node, volume, &err))
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	leave(node, volume);
 }
 
@@ -317,10 +317,10 @@ static uint64_t sweep(void *arg)
 	free_released(node);
 	if (node->kube && ++node->sweeps % SWEEPS_PER_INQUIRY == 0 &&
 	    stores_sweep_orphans(node->config, node->kube, &err) < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	const int r = stores_sweep(node->config, &err);
 	if (r < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	return r > 0 ? 0 : node->config->check_interval_ms;
 }
 
@@ -365,7 +365,7 @@ static bool wind_down(struct attachment *a)
 	periodic_stop(&a->watcher);
 	const int r = release_at_exit(a, &err);
 	if (r < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	return r <= 0;
 }
 
@@ -377,7 +377,7 @@ static bool supervisors_survive(const struct node *node)
 		return !node->config->is_init;
 	const int r = kube_node_shuts_down(node->kube, node->config->host, &err);
 	if (r < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	return r <= 0;
 }
 
@@ -407,7 +407,7 @@ static bool is_released(const void *paths)
 {
 	CLEANUP(record_drop_others) struct record record = {0};
 
-	return stores_load(paths, &record, NULL) == 0 && record.state == RECORD_RELEASED;
+	return stores_load(paths, &record, nullptr) == 0 && record.state == RECORD_RELEASED;
 }
 
 int node_supervise(const struct csi_config *config, const char *key, bool detach, int stop_fd,

@@ -31,8 +31,8 @@ static int decode(yajl_val stats, struct probe *probe)
 
 int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err)
 {
-	CLEANUP(fd_close) int views = views_open(mountpoint, NULL);
-	CLEANUP(json_free) yajl_val stats = NULL;
+	CLEANUP(fd_close) int views = views_open(mountpoint, nullptr);
+	CLEANUP(json_free) yajl_val stats = nullptr;
 	struct probe probe = {0};
 
 	int r = views < 0 ? views : views_read_stats(views, &stats);

@@ -65,8 +65,8 @@ static int start_daemon(struct publish *p, const char *claim_from)
 	const struct order *order = p->order;
 	char options[2 * ACCESS_OPTIONS_SIZE], metrics[32] = "";
 	const char *const dirs[] = {paths->mount, paths->scratch};
-	const char *const args[] = {"mount",      p->url, paths->mount, "-f", "--store",
-				    paths->store, "-o",   options,      NULL};
+	const char *const args[] = {"mount",      p->url, paths->mount, "-f",   "--store",
+				    paths->store, "-o",   options,      nullptr};
 	const struct csi_command command = {.args = args, .with_key = true, .encrypts = true};
 	uint64_t free_min = 0;
 
@@ -106,7 +106,7 @@ static int mount_volume(struct publish *p, const char *claim_from)
 	const uint64_t deadline_ms = clock_now_ms() + ATTACHMENT_ATTEMPT_MS + LAUNCH_WAIT_MS;
 	while (!remote_has_ended(&a->remote) && !grpc_stopping(p->call) &&
 	       clock_now_ms() < deadline_ms) {
-		if (bind_exists(a->paths.mount, NULL) > 0)
+		if (bind_exists(a->paths.mount, nullptr) > 0)
 			return 0;
 		clock_sleep_ms(MOUNT_POLL_MS);
 	}
@@ -137,7 +137,7 @@ static void renew_deadline(void *arg)
 {
 	struct attachment *a = arg;
 
-	(void)remote_limit(&a->remote, a->config->hang_timeout_ms, NULL);
+	(void)remote_limit(&a->remote, a->config->hang_timeout_ms, nullptr);
 }
 
 /* Applies the fsGroup to DIR, and records the pod. */
@@ -171,7 +171,7 @@ static int bind_target(struct publish *p)
 		r = admit_pod(p, dir);
 	if (r == 0)
 		r = bind_attach(dir, a->paths.scratch, use->target, use->read_only, &p->err);
-	(void)remote_limit(&a->remote, 0, NULL);
+	(void)remote_limit(&a->remote, 0, nullptr);
 	return r < 0 ? fail(p, dir == -ENOTDIR ? GRPC_INVALID_ARGUMENT : GRPC_INTERNAL) : 0;
 }
 
@@ -217,7 +217,7 @@ static void describe_volume(const struct publish *p)
 	/* A running pod cannot change its account. */
 	if (record->state != RECORD_RELEASED && account &&
 	    strcmp(account, record->service_account) != 0) {
-		(void)attachment_finish(a, NULL);
+		(void)attachment_finish(a, nullptr);
 		launcher_end(&a->launcher);
 	}
 	(void)snprintf(record->url, VOLUME_URL_SIZE, "%s", p->url);
@@ -236,7 +236,7 @@ static int begin_claim(struct publish *p)
 			p->call, GRPC_FAILED_PRECONDITION,
 			"a volume with a serviceAccount needs a pod of its own: upgrade the chart, or give the driver --volume-pod");
 	if (a->task != TASK_NONE) /* it undoes an earlier attempt */
-		(void)attachment_finish(a, NULL);
+		(void)attachment_finish(a, nullptr);
 	describe_volume(p);
 	holder_format(&p->self, record->holder);
 	record_drop_others(record);

@@ -124,7 +124,7 @@ int record_load(const char *dir, struct record *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int at = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
-	CLEANUP(json_free) yajl_val object = NULL;
+	CLEANUP(json_free) yajl_val object = nullptr;
 
 	int r = at < 0 ? -errno : io_read_file(at, RECORD_FILE, &text);
 	if (r == 0)
@@ -177,7 +177,7 @@ static void encode_use(struct json_writer *w, const struct record_use *use)
 	json_name_bool(w, "read_only", use->read_only);
 }
 
-/* Saves RECORD with STATE, and without the use OMITTED, which may be NULL. */
+/* Saves RECORD with STATE, and without the use OMITTED, which may be nullptr. */
 static int write_record(const char *dir, const struct record *record, enum record_state state,
 			const struct record_use *omitted, struct reterr *err)
 {
@@ -212,7 +212,7 @@ static int write_record(const char *dir, const struct record *record, enum recor
 int record_move(const char *dir, struct record *record, enum record_state state, struct reterr *err)
 {
 	invariant(states[state].follows & 1U << record->state);
-	const int r = write_record(dir, record, state, NULL, err);
+	const int r = write_record(dir, record, state, nullptr, err);
 	if (r == 0)
 		record->state = state;
 	return r;
@@ -234,10 +234,10 @@ int record_add(const char *dir, struct record *record, const struct record_use *
 	if (!last->next)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	*last->next = *use;
-	const int r = write_record(dir, record, record->state, NULL, err);
+	const int r = write_record(dir, record, record->state, nullptr, err);
 	if (r < 0) {
 		free(last->next);
-		last->next = NULL;
+		last->next = nullptr;
 	}
 	return r;
 }

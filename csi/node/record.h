@@ -61,7 +61,7 @@ MUST_CHECK int record_move(const char *dir, struct record *record, enum record_s
 /* Frees all uses but the first. For CLEANUP. */
 void record_drop_others(struct record *record);
 
-/* The use of TARGET, or NULL. */
+/* The use of TARGET, or nullptr. */
 const struct record_use *record_find(const struct record *record, const char *target);
 /* Both save the record, and a failure leaves it unchanged. The last use cannot be removed. */
 MUST_CHECK int record_add(const char *dir, struct record *record, const struct record_use *use,

@@ -22,7 +22,7 @@ int release_keep_deposed(struct attachment *a, bool current, struct reterr *err)
 
 	while ((r = stores_keep(a->config, a->volume.key, current, path, err)) > 0)
 		attachment_tell(
-			a, NULL, "VolumeStoreKept",
+			a, nullptr, "VolumeStoreKept",
 			"%s was taken over, or its store was unusable. Writes that this node had not uploaded are only in '%s': mount that with -o ro to copy them out, then delete it",
 			a->record.url, path);
 	return r;
@@ -37,7 +37,7 @@ static int conclude(struct attachment *a, bool deposed, struct reterr *err)
 
 static int start_release(struct attachment *a, struct reterr *err)
 {
-	const char *const args[] = {"release", "--repair", a->paths.store, NULL};
+	const char *const args[] = {"release", "--repair", a->paths.store, nullptr};
 	const struct csi_command command = {.args = args};
 
 	const int r = attachment_start(a, TASK_RELEASING, command, err);
@@ -62,7 +62,7 @@ static bool is_dispensable(struct attachment *a)
 	struct owner owner = {0};
 	struct holder holder;
 
-	if (owner_ask(NULL, record->url, attachment_run, a, &owner, &err) < 0 ||
+	if (owner_ask(nullptr, record->url, attachment_run, a, &owner, &err) < 0 ||
 	    owner.state == OWNER_EMPTY)
 		return false;
 	if (owner.state == OWNER_RELEASED ||

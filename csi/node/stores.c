@@ -160,7 +160,7 @@ static bool is_released(const struct store_paths *paths, time_t *ret_since)
 	CLEANUP(record_drop_others) struct record record = {0};
 	struct stat st;
 
-	if (stores_load(paths, &record, NULL) < 0 || record.state != RECORD_RELEASED ||
+	if (stores_load(paths, &record, nullptr) < 0 || record.state != RECORD_RELEASED ||
 	    stat(paths->dir, &st) < 0)
 		return false;
 	*ret_since = st.st_mtime;
@@ -190,7 +190,7 @@ static bool is_due(const struct csi_config *config, time_t since)
 {
 	struct statvfs disk;
 
-	return time(NULL) - since >= (time_t)(config->keep_released_ms / 1000) ||
+	return time(nullptr) - since >= (time_t)(config->keep_released_ms / 1000) ||
 	       (statvfs(config->state_dir, &disk) == 0 &&
 		disk.f_bavail < disk.f_blocks / 100 * FREE_PERCENT_KEEP);
 }
@@ -238,7 +238,7 @@ static void discard_orphan(void *arg, struct volume *volume)
 	struct kube_volume persistent;
 
 	stores_paths(orphans->config, volume->key, &paths);
-	if (orphans->result < 0 || stores_load(&paths, &record, NULL) < 0 ||
+	if (orphans->result < 0 || stores_load(&paths, &record, nullptr) < 0 ||
 	    record.state != RECORD_RELEASED || !kube_is_name(record.volume_name))
 		return;
 	const int r = kube_volume_get(orphans->kube, record.volume_name, record.url, &persistent,

@@ -40,11 +40,11 @@ static void report_health(struct attachment *a)
 	int r = 0;
 	for (const struct record_use *use = &a->record.first; a->kube && use && r >= 0;
 	     use = use->next)
-		r = kube_event(a->kube, a->config->host, knows_pod(a, use) ? &use->pod : NULL,
+		r = kube_event(a->kube, a->config->host, knows_pod(a, use) ? &use->pod : nullptr,
 			       healthy ? KUBE_NORMAL : KUBE_WARNING,
 			       healthy ? "VolumeHealthy" : "VolumeUnhealthy", message, &err);
 	if (r < 0)
-		log_event(NULL, &err);
+		log_event(nullptr, &err);
 	else
 		memcpy(a->told_reason, a->probe.reason, PROBE_REASON_SIZE);
 }

@@ -12,7 +12,7 @@ static int check_capabilities(struct grpc_call *call, Csi__VolumeCapability *con
 			      size_t count)
 {
 	struct access access;
-	int r = fields_shared_capability(call, count > 0 ? list[0] : NULL, &access);
+	int r = fields_shared_capability(call, count > 0 ? list[0] : nullptr, &access);
 
 	for (size_t i = 1; r == 0 && i < count; i++)
 		r = fields_shared_capability(call, list[i], &access);

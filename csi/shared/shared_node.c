@@ -58,7 +58,7 @@ static int publish(const struct csi_config *config, struct grpc_call *call,
 
 static bool shows(const struct mountinfo *mount, const char *id)
 {
-	const char *slash = mount->partial ? strrchr(mount->partial, '/') : NULL;
+	const char *slash = mount->partial ? strrchr(mount->partial, '/') : nullptr;
 
 	return slash && strcmp(slash + 1, id) == 0;
 }
@@ -141,7 +141,7 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 	if (probe_read(config->shared, &probe, &err) < 0)
 		probe.trouble = err;
 	return fields_reply_stats(call, &probe.usage,
-				  probe.trouble.code ? probe.trouble.text : NULL);
+				  probe.trouble.code ? probe.trouble.text : nullptr);
 }
 
 static int get_capabilities(void *arg, struct grpc_call *call, const void *message)

@@ -45,7 +45,7 @@ int uses_state(const struct csi_config *config, const char *target, struct mount
 	return r > 0 && member.device == ret->device ? USE_MOUNTED : USE_LOST;
 }
 
-/* Returns the target, which is the rest of TEXT, or NULL. */
+/* Returns the target, which is the rest of TEXT, or nullptr. */
 static const char *parse(char *text, struct kube_pod *pod)
 {
 	char *const fields[] = {pod->space, pod->name, pod->uid};
@@ -53,7 +53,7 @@ static const char *parse(char *text, struct kube_pod *pod)
 	for (size_t i = 0; i < ARRAY_SIZE(fields); i++) {
 		const char *word = strsep(&text, " ");
 		if (!text || !kube_is_name(word))
-			return NULL;
+			return nullptr;
 		(void)snprintf(fields[i], KUBE_NAME_SIZE, "%s", word);
 	}
 	return text;
@@ -70,7 +70,8 @@ static int replace_if_lost(const struct csi_config *config, const struct kube *k
 	int r = io_load(config->run_dir, key, &text, err);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	const char *target = buf_append_zeros(&text, 1) < 0 ? NULL : parse((char *)text.data, &pod);
+	const char *target = buf_append_zeros(&text, 1) < 0 ? nullptr
+							    : parse((char *)text.data, &pod);
 	if (!target)
 		return reterr_set(err, -EBADMSG, "'%s/%s' is damaged: delete it", config->run_dir,
 				  key);
@@ -101,7 +102,7 @@ static uint64_t check_all(void *arg)
 		struct reterr err = {0};
 		if (strlen(it.name) == HASH_TEXT_LENGTH &&
 		    replace_if_lost(config, watch->kube, it.name, &err) < 0)
-			log_event(NULL, &err);
+			log_event(nullptr, &err);
 	}
 	if (r < 0)
 		log_error("cannot list '%s': %s", config->run_dir, strerror(-r));

@@ -63,7 +63,7 @@ bool remote_has_ended(struct remote *remote)
 	CLEANUP(exchange_done) struct exchange x = {0};
 
 	begin(&x, "status");
-	const int task = perform(remote, &x, NULL);
+	const int task = perform(remote, &x, nullptr);
 	return task == -ESRCH || task == 0 || json_get(x.reply, "message");
 }
 
@@ -85,9 +85,9 @@ void remote_start(struct remote *remote, unsigned task, const char *label,
 	json_name_bool(&x.w, "with_key", command->with_key);
 	json_name_bool(&x.w, "encrypts", command->encrypts);
 	json_name_bool(&x.w, "identity", command->config->pod_identity);
-	json_name_bool(&x.w, "captures", command->output != NULL);
+	json_name_bool(&x.w, "captures", command->output != nullptr);
 	json_name_uint(&x.w, "limit_ms", command->timeout_ms);
-	(void)perform(remote, &x, NULL); /* without a reply, it may have started all the same */
+	(void)perform(remote, &x, nullptr); /* without a reply, it may have started all the same */
 }
 
 int remote_limit(struct remote *remote, uint64_t wait_ms, struct reterr *err)
@@ -109,7 +109,7 @@ int remote_stop(struct remote *remote, unsigned task, uint64_t wait_ms)
 	begin(&x, "stop");
 	json_name_uint(&x.w, "task", task);
 	json_name_uint(&x.w, "limit_ms", wait_ms);
-	const int r = perform(remote, &x, NULL);
+	const int r = perform(remote, &x, nullptr);
 	return r < 0 ? r : 0;
 }
 
@@ -132,5 +132,5 @@ void remote_exit(struct remote *remote)
 	CLEANUP(exchange_done) struct exchange x = {0};
 
 	begin(&x, "exit");
-	(void)perform(remote, &x, NULL);
+	(void)perform(remote, &x, nullptr);
 }

@@ -27,7 +27,7 @@ int remote_limit(struct remote *remote, uint64_t wait_ms, struct reterr *err);
 MUST_CHECK int remote_stop(struct remote *remote, unsigned task, uint64_t wait_ms);
 /*
  * Kills the process unless it has ended. Returns its exit status or -errno, and the cause in WHY.
- * OUTPUT, unless NULL, gets the standard output of a command that had one.
+ * OUTPUT, unless nullptr, gets the standard output of a command that had one.
  */
 int remote_finish(struct remote *remote, struct buf *output, struct reterr *why);
 

@@ -123,7 +123,7 @@ int runner_start(const struct csi_command *command, const char *label, int outpu
 	runner_limit(runner, command->timeout_ms);
 	r = periodic_start("runner", watch, runner, 0, &runner->thread);
 	if (r < 0) {
-		(void)runner_finish(&runner, NULL);
+		(void)runner_finish(&runner, nullptr);
 		return reterr_set(err, r, "cannot start a thread: %s", strerror(-r));
 	}
 	*ret = runner;
@@ -169,6 +169,6 @@ int runner_finish(struct runner **runner, struct reterr *why)
 	}
 	fd_close(&self->pipe);
 	free(self);
-	*runner = NULL;
+	*runner = nullptr;
 	return r;
 }

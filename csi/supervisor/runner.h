@@ -21,7 +21,7 @@ bool runner_has_ended(const struct runner *runner);
 bool runner_take_repaired(struct runner *runner);
 
 /*
- * Kills the process unless it has ended, frees *RUNNER and sets it to NULL. Returns the exit status,
+ * Kills the process unless it has ended, frees *RUNNER and sets it to nullptr. Returns the exit status,
  * or -ECHILD after a signal. WHY gets the cause: usually the last message.
  */
 int runner_finish(struct runner **runner, struct reterr *why);

@@ -19,7 +19,7 @@ enum { ARGS_MAX = 32, OUTPUT_MAX = 4096, IDLE_POLL_MS = 1000, BUSY_POLL_MS = 20 
 
 struct process {
 	uint64_t task;         /* 0: there is no process */
-	struct runner *runner; /* NULL once it has ended */
+	struct runner *runner; /* nullptr once it has ended */
 	char label[VOLUME_URL_SIZE];
 	int output; /* a file with its standard output, or -1 */
 	bool terminated;
@@ -140,7 +140,7 @@ static int reply(int fd, struct process *p)
 
 static int answer(struct supervisor *s)
 {
-	CLEANUP(json_free) yajl_val request = NULL;
+	CLEANUP(json_free) yajl_val request = nullptr;
 	struct process *p = &s->process;
 
 	int r = protocol_receive(s->driver, &request);
@@ -169,7 +169,7 @@ static int answer(struct supervisor *s)
 static void serve_driver(struct supervisor *s)
 {
 	if (s->driver < 0) {
-		s->driver = accept4(s->listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+		s->driver = accept4(s->listener, nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
 		if (s->driver < 0)
 			clock_sleep_ms(BUSY_POLL_MS);
 	} else if (answer(s) < 0) {

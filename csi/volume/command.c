@@ -124,7 +124,7 @@ int command_start(const struct csi_command *command, int output_fd, int error_fd
 	if (r == 0)
 		r = build_environment(command, &env);
 	if (r == 0)
-		r = spawn_detached(argv.list, env.list, NULL, output_fd, error_fd, ret);
+		r = spawn_detached(argv.list, env.list, nullptr, output_fd, error_fd, ret);
 	if (r < 0)
 		return reterr_set(err, r, "cannot run %s: %s", command->config->program,
 				  strerror(-r));
@@ -263,10 +263,10 @@ static int await_exit(struct child *child, const struct csi_command *command, ui
 static void terminate(struct child *child)
 {
 	(void)kill(-child->pid, SIGTERM);
-	if (await_exit(child, NULL, SIGNAL_WAIT_MS) != -ETIMEDOUT)
+	if (await_exit(child, nullptr, SIGNAL_WAIT_MS) != -ETIMEDOUT)
 		return;
 	(void)kill(-child->pid, SIGKILL);
-	(void)await_exit(child, NULL, SIGNAL_WAIT_MS);
+	(void)await_exit(child, nullptr, SIGNAL_WAIT_MS);
 }
 
 static int report(const struct child *child, const char *name, int r, struct reterr *err)

@@ -10,8 +10,8 @@
 
 struct csi_command {
 	const struct csi_config *config;
-	const char *const *args; /* from the subcommand on; ends with NULL */
-	const char *secret_dir;  /* of secret_save(), or NULL */
+	const char *const *args; /* from the subcommand on; ends with nullptr */
+	const char *secret_dir;  /* of secret_save(), or nullptr */
 	bool with_key;           /* if the Secret has a passphrase, adds --key-file */
 	bool encrypts;           /* ... and also --encrypt */
 

@@ -48,7 +48,7 @@ static const char *const mount_options[] = {
 	"undo=",
 	"undo_keep=",
 	"upload_interval=",
-	NULL,
+	nullptr,
 };
 
 static bool is_listed(const char *const *list, const char *text, size_t length)
@@ -64,12 +64,13 @@ const char *fields_find(Csi__Entry *const *entries, size_t count, const char *ke
 	while (count-- > 0) /* in a map, the last duplicate counts */
 		if (strcmp(entries[count]->key, key) == 0)
 			return entries[count]->value;
-	return NULL;
+	return nullptr;
 }
 
 static const char *unknown_key(Csi__Entry *const *entries, size_t count, const char *const *known)
 {
-	static const char *const domains[] = {"csi.storage.k8s.io", "storage.kubernetes.io", NULL};
+	static const char *const domains[] = {"csi.storage.k8s.io", "storage.kubernetes.io",
+					      nullptr};
 
 	for (size_t i = 0; i < count; i++) {
 		const char *key = entries[i]->key;
@@ -77,7 +78,7 @@ static const char *unknown_key(Csi__Entry *const *entries, size_t count, const c
 		    !is_listed(domains, key, strcspn(key, "/")))
 			return key;
 	}
-	return NULL;
+	return nullptr;
 }
 
 static int check_durability(struct grpc_call *call, const char *value)
@@ -113,7 +114,7 @@ int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t
 {
 	/* "recommended" has no effect. Kubernetes cannot remove a parameter from a class. */
 	static const char *const known[] = {"url", "durability", "recommended", "serviceAccount",
-					    NULL};
+					    nullptr};
 	const char *unknown = unknown_key(entries, count, known);
 	const char *url = fields_find(entries, count, "url");
 	const char *durability = fields_find(entries, count, "durability");
@@ -141,7 +142,7 @@ int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t
 		      struct attributes *ret)
 {
 	static const char *const known[] = {"durability", "subdir", "create", "serviceAccount",
-					    NULL};
+					    nullptr};
 	const char *unknown = unknown_key(entries, count, known);
 	const char *durability = fields_find(entries, count, "durability");
 	const char *subdir = fields_find(entries, count, "subdir");
@@ -172,7 +173,7 @@ int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t
 
 int fields_shared_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count)
 {
-	static const char *const known[] = {NULL};
+	static const char *const known[] = {nullptr};
 	const char *unknown = unknown_key(entries, count, known);
 
 	if (!unknown)
@@ -185,7 +186,7 @@ int fields_shared_parameters(struct grpc_call *call, Csi__Entry *const *entries,
 int fields_shared_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
 			     struct attributes *ret)
 {
-	static const char *const known[] = {"create", NULL};
+	static const char *const known[] = {"create", nullptr};
 	const char *unknown = unknown_key(entries, count, known);
 
 	if (unknown)
@@ -244,7 +245,7 @@ static bool is_multi_node(Csi__Mode mode)
 
 static int check_mount(struct grpc_call *call, const Csi__VolumeCapability *capability)
 {
-	static const char *const types[] = {"", "protofs", "fuse.protofs", NULL};
+	static const char *const types[] = {"", "protofs", "fuse.protofs", nullptr};
 
 	if (!capability || !capability->access_mode)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "the volume's capability is missing");
@@ -384,7 +385,7 @@ int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs, const c
 	if (!utf8_valid(slice_of_text(text), &valid))
 		text[valid] = '\0';
 	csi__volume_condition__init(&condition);
-	condition.abnormal = trouble != NULL;
+	condition.abnormal = trouble != nullptr;
 	condition.message = text;
 	response.volume_condition = &condition;
 	response.usage = usage;

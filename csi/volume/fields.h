@@ -10,14 +10,14 @@
 #include "csi.pb-c.h"
 #include "csi/grpc/grpc.h"
 
-/* The value of KEY in a map, or NULL. */
+/* The value of KEY in a map, or nullptr. */
 const char *fields_find(Csi__Entry *const *entries, size_t count, const char *key);
 
 /* A StorageClass's parameters */
 struct parameters {
 	const char *url;
 	const char *durability;      /* "local" or "cloud" */
-	const char *service_account; /* of the daemon's pod; a valid name, or NULL */
+	const char *service_account; /* of the daemon's pod; a valid name, or nullptr */
 };
 
 /* A PersistentVolume's volumeAttributes */
@@ -48,7 +48,7 @@ struct access {
 	char options[ACCESS_OPTIONS_SIZE]; /* for `protofs mount -o`, without ro; may be empty */
 };
 
-/* Checks the access mode, the type and the mount options. A NULL CAPABILITY is an error. */
+/* Checks the access mode, the type and the mount options. A nullptr CAPABILITY is an error. */
 MUST_CHECK int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
 				 struct access *ret);
 /* The same for a shared volume, which can have any access mode, and no option but ro. */
@@ -56,7 +56,7 @@ MUST_CHECK int fields_shared_capability(struct grpc_call *call,
 					const Csi__VolumeCapability *capability,
 					struct access *ret);
 
-/* The quota in bytes for RANGE; 0 if that is NULL or empty. Also OUT_OF_RANGE. */
+/* The quota in bytes for RANGE; 0 if that is nullptr or empty. Also OUT_OF_RANGE. */
 MUST_CHECK int fields_quota(struct grpc_call *call, const Csi__CapacityRange *range, uint64_t *ret);
 
 /* Answers ControllerGetCapabilities or NodeGetCapabilities. RPCS ends with 0. */
@@ -65,7 +65,7 @@ MUST_CHECK int fields_reply_rpcs(struct grpc_call *call, const int *rpcs);
 MUST_CHECK int fields_reply_validation(struct grpc_call *call,
 				       const Csi__ValidateVolumeCapabilitiesRequest *request,
 				       int result);
-/* Answers NodeGetVolumeStats. FS may be zeroed. TROUBLE, or NULL, loses a torn last character. */
+/* Answers NodeGetVolumeStats. FS may be zeroed. TROUBLE, or nullptr, loses a torn last character. */
 MUST_CHECK int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs,
 				  const char *trouble);
 

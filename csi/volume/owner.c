@@ -32,8 +32,8 @@ int owner_ask(const struct grpc_call *call, const char *url, owner_run_fn *run, 
 	      struct owner *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf output = {.max = OUTPUT_SIZE_MAX};
-	CLEANUP(json_free) yajl_val object = NULL;
-	const char *const args[] = {"owner", url, "--json", NULL};
+	CLEANUP(json_free) yajl_val object = nullptr;
+	const char *const args[] = {"owner", url, "--json", nullptr};
 	const struct csi_command command = {
 		.args = args,
 		.with_key = true,

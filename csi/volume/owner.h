@@ -26,7 +26,7 @@ typedef int owner_run_fn(void *arg, struct csi_command command, struct reterr *e
 /* The same by RUN, which adds the configuration and the Secret, and acts as command_run(). */
 MUST_CHECK int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
 			     struct owner *ret);
-/* The same with -errno. CALL may be NULL. */
+/* The same with -errno. CALL may be nullptr. */
 MUST_CHECK int owner_ask(const struct grpc_call *call, const char *url, owner_run_fn *run,
 			 void *arg, struct owner *ret, struct reterr *err);
 

@@ -28,28 +28,28 @@ enum { PROFILE_SIZE_MAX = 65536 };
 
 static const struct {
 	const char *name;
-	const char *setting; /* in the profile; NULL: a variable, or else the file NAME */
+	const char *setting; /* in the profile; nullptr: a variable, or else the file NAME */
 } keys[] = {
 	[KEY_ID] = {"AWS_ACCESS_KEY_ID", "aws_access_key_id"},
 	[KEY_SECRET] = {"AWS_SECRET_ACCESS_KEY", "aws_secret_access_key"},
 	[KEY_TOKEN] = {"AWS_SESSION_TOKEN", "aws_session_token"},
 	[KEY_ENDPOINT] = {"AWS_ENDPOINT_URL", "endpoint_url"},
 	[KEY_REGION] = {"AWS_REGION", "region"},
-	[KEY_CA] = {SECRET_CA, NULL},
-	[KEY_PASSPHRASE] = {SECRET_PASSPHRASE, NULL},
-	[KEY_GOOGLE] = {SECRET_GOOGLE_KEY, NULL},
-	[KEY_VARIABLES] = {"AZURE_STORAGE_CONNECTION_STRING", NULL},
-	{"AZURE_STORAGE_ACCOUNT", NULL},
-	{"AZURE_STORAGE_KEY", NULL},
-	{"AZURE_STORAGE_SAS_TOKEN", NULL},
-	{"AZURE_STORAGE_SERVICE_ENDPOINT", NULL},
-	{"AZURE_TENANT_ID", NULL},
-	{"AZURE_CLIENT_ID", NULL},
-	{"AZURE_CLIENT_SECRET", NULL},
-	{"AZURE_AUTHORITY_HOST", NULL},
-	{"GS_ACCESS_KEY_ID", NULL},
-	{"GS_SECRET_ACCESS_KEY", NULL},
-	{"STORAGE_EMULATOR_HOST", NULL},
+	[KEY_CA] = {SECRET_CA, nullptr},
+	[KEY_PASSPHRASE] = {SECRET_PASSPHRASE, nullptr},
+	[KEY_GOOGLE] = {SECRET_GOOGLE_KEY, nullptr},
+	[KEY_VARIABLES] = {"AZURE_STORAGE_CONNECTION_STRING", nullptr},
+	{"AZURE_STORAGE_ACCOUNT", nullptr},
+	{"AZURE_STORAGE_KEY", nullptr},
+	{"AZURE_STORAGE_SAS_TOKEN", nullptr},
+	{"AZURE_STORAGE_SERVICE_ENDPOINT", nullptr},
+	{"AZURE_TENANT_ID", nullptr},
+	{"AZURE_CLIENT_ID", nullptr},
+	{"AZURE_CLIENT_SECRET", nullptr},
+	{"AZURE_AUTHORITY_HOST", nullptr},
+	{"GS_ACCESS_KEY_ID", nullptr},
+	{"GS_SECRET_ACCESS_KEY", nullptr},
+	{"STORAGE_EMULATOR_HOST", nullptr},
 };
 
 enum { KEYS = ARRAY_SIZE(keys) };
@@ -211,5 +211,5 @@ bool secret_sets(const char *dir, const char *setting)
 	if (dir_fd < 0 || io_read_file(dir_fd, SECRET_PROFILE, &profile) < 0 || profile.size == 0)
 		return true;
 	(void)snprintf(start, sizeof(start), "\n%s=", setting);
-	return memmem(profile.data, profile.size, start, strlen(start)) != NULL;
+	return memmem(profile.data, profile.size, start, strlen(start)) != nullptr;
 }

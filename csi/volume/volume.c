@@ -33,10 +33,10 @@ static bool is_below(const char *path, const char *root)
 	return mountinfo_is_below(path, root) && strcmp(path, root) != 0;
 }
 
-/* Why URL is refused, or NULL. The reason does not quote it, since it may hold a password. */
+/* Why URL is refused, or nullptr. The reason does not quote it, since it may hold a password. */
 static const char *url_fault(const struct csi_config *config, const char *url)
 {
-	const char *bucket = backend_uses_network(url) ? backend_url_rest(url) : NULL;
+	const char *bucket = backend_uses_network(url) ? backend_url_rest(url) : nullptr;
 	const char *path = backend_url_directory(url);
 
 	if (!bucket && (!path || *path != '/'))
@@ -50,7 +50,7 @@ static const char *url_fault(const struct csi_config *config, const char *url)
 		return "must name only a bucket; put credentials and the endpoint into the Secret";
 	if (!bucket && (!config->file_root || !is_below(path, config->file_root)))
 		return "may name a directory only below the driver's --file-root";
-	return NULL;
+	return nullptr;
 }
 
 /* The volume URL + SUFFIX, without the final slashes of URL. */

@@ -147,7 +147,7 @@ int placement_start(struct placement *placement, struct fs *fs, struct propertie
 		begin_lease(placement);
 	else
 		placement->yield_after_ms = 0;
-	fs_set_lease(fs, leads ? &placement->lease : NULL);
+	fs_set_lease(fs, leads ? &placement->lease : nullptr);
 	periodic_job *job = leads ? lead : follow;
 	const uint64_t pause_ms = job(placement);
 	int r = periodic_start("placement", job, placement, pause_ms, &placement->worker);

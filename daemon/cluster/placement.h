@@ -32,7 +32,7 @@ struct placement {
 /* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as periodic_start(). */
 MUST_CHECK int placement_start(struct placement *placement, struct fs *fs,
 			       struct properties *properties, bool leads);
-/* Accepts NULL, and a PLACEMENT that has not started. */
+/* Accepts nullptr, and a PLACEMENT that has not started. */
 void placement_stop(struct placement *placement);
 
 #endif

@@ -66,7 +66,7 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 				      &(struct engine_options){.read_only = true}, err);
 	if (r == 0)
 		r = store_attach_check(&self->store, candidate, err);
-	(void)!store_shut(&self->store, 0, NULL);
+	(void)!store_shut(&self->store, 0, nullptr);
 	return r;
 }
 
@@ -89,7 +89,7 @@ static bool find_witness(const struct identity *identity, const struct member_st
 	for (unsigned i = 0; i < state->config.count; i++) {
 		const struct member *peer = &state->config.members[i];
 		if (peer->node != identity->node &&
-		    control_call(identity, peer->address, peer->node, &request, &answer, NULL) ==
+		    control_call(identity, peer->address, peer->node, &request, &answer, nullptr) ==
 			    0 &&
 		    control_read_status(buf_slice(&answer), ret) == 0 && can_testify(state, ret))
 			return true;
@@ -137,7 +137,7 @@ static int await_peers(const struct identity *identity, const struct member_stat
 	const uint64_t until_ms = clock_now_ms() + PEERS_WAIT_MS;
 
 	while (clock_now_ms() < until_ms) {
-		if (check_peers(identity, state, status, NULL) == 0)
+		if (check_peers(identity, state, status, nullptr) == 0)
 			return 0;
 		clock_sleep_ms(PEERS_POLL_MS);
 	}
@@ -188,8 +188,8 @@ static int prove_by_peers(const struct identity *identity, const struct member_s
 	struct cluster_status status = {0};
 	struct peer_list own = {0};
 
-	if (peer_list_add(&own, identity->address, NULL) < 0 ||
-	    peer_list_find_local(&own, NULL) < 0)
+	if (peer_list_add(&own, identity->address, nullptr) < 0 ||
+	    peer_list_find_local(&own, nullptr) < 0)
 		return reterr_set(err, -EADDRNOTAVAIL, "%s is not an address of this machine",
 				  identity->address);
 	int r = await_peers(identity, state, &status, err);
@@ -274,7 +274,7 @@ static int decide(struct rehost *self, struct reterr *err)
 	struct lock_owner last = {0};
 
 	(void)!lock_owner_find(self->path, &last);
-	if (store_lock(&self->store, true, NULL) < 0)
+	if (store_lock(&self->store, true, nullptr) < 0)
 		return 0; /* the mount reports it */
 	int r = recall(self, &last);
 	if (self->options->read_only || takes_over(self))
@@ -310,7 +310,7 @@ static bool needs_proof(struct rehost *self)
 	struct store store;
 
 	if (!self->description.moved || (role != STORE_MEMBER && role != STORE_OWNER) ||
-	    store_begin(self->path, NULL, STORE_FOR_DISK, NULL, &store) < 0)
+	    store_begin(self->path, nullptr, STORE_FOR_DISK, nullptr, &store) < 0)
 		return false;
 	const bool needs = identity_is_rehosted(store.disk);
 	store_abandon(&store);
@@ -325,7 +325,7 @@ void rehost_store(const char *path, const struct options *options)
 	struct rehost self = {.path = path, .directory = directory, .options = options};
 	struct reterr err = {0};
 
-	if (directory < 0 || store_describe_at(path, &self.description, NULL) < 0)
+	if (directory < 0 || store_describe_at(path, &self.description, nullptr) < 0)
 		return; /* the mount reports it */
 	if (!needs_proof(&self)) {
 		forget(&self);

@@ -19,7 +19,7 @@ enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 64, IDLE_S = 10 };
 
 struct http {
 	struct fs *fs;
-	struct timeline *timeline;                       /* borrowed; NULL if IS_PUBLIC */
+	struct timeline *timeline;                       /* borrowed; nullptr if IS_PUBLIC */
 	bool is_public;                                  /* other machines may connect */
 	uid_t owner;                                     /* of the mount */
 	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one per listening socket */
@@ -190,7 +190,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	}
 	if (denial)
 		return refuse(connection, MHD_HTTP_FORBIDDEN, denial);
-	const struct page_asset *asset = http->is_public ? NULL : page_asset(url);
+	const struct page_asset *asset = http->is_public ? nullptr : page_asset(url);
 	if (!asset)
 		return refuse(connection, MHD_HTTP_NOT_FOUND,
 			      "/, /healthz, /readyz, /leader or /metrics");
@@ -209,7 +209,7 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 		http->daemons[i] = MHD_start_daemon(
 			MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_THREAD_PER_CONNECTION |
 				MHD_USE_AUTO,
-			0, NULL, NULL, answer, http, MHD_OPTION_LISTEN_SOCKET, sockets[i],
+			0, nullptr, nullptr, answer, http, MHD_OPTION_LISTEN_SOCKET, sockets[i],
 			MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
 			MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_S, MHD_OPTION_END);
 		if (!http->daemons[i]) {
@@ -266,7 +266,7 @@ int http_start(const char *address, bool is_public, uid_t owner, struct fs *fs,
 	r = start_daemons(http, sockets, count);
 	if (r == 0 && timeline)
 		r = timeline_start(timeline, fs);
-	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	(void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
 	if (r < 0) {
 		http_stop(http);
 		return reterr_set(err, r, "cannot serve HTTP at '%.200s': %s", address,

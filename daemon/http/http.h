@@ -26,12 +26,12 @@ MUST_CHECK int http_check_address(const char *address, bool is_public, struct re
 
 /*
  * Listens on ADDRESS (HOST:PORT) until http_stop(), which must precede fs_free(). Meanwhile it
- * records into TIMELINE, which is NULL if IS_PUBLIC, since there is no page then. The errors are
+ * records into TIMELINE, which is nullptr if IS_PUBLIC, since there is no page then. The errors are
  * those of http_check_address() and address_listen().
  */
 MUST_CHECK int http_start(const char *address, bool is_public, uid_t owner, struct fs *fs,
 			  struct timeline *timeline, struct http **ret, struct reterr *err);
-/* Accepts NULL. On return no server thread uses the filesystem. */
+/* Accepts nullptr. On return no server thread uses the filesystem. */
 void http_stop(struct http *http);
 
 #endif

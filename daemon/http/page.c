@@ -46,7 +46,7 @@ const struct page_asset *page_asset(const char *path)
 	for (size_t i = 0; i < ARRAY_SIZE(assets); i++)
 		if (strcmp(path, assets[i].path) == 0)
 			return &assets[i];
-	return NULL;
+	return nullptr;
 }
 
 /* ---- The status as text ----------------------------------------------------------------------- */
@@ -94,7 +94,7 @@ int page_html(struct fs *fs, struct buf *out)
 	static const char marker[] = "<!-- the status as text -->";
 	const unsigned char *at = memmem(index_html, sizeof(index_html), marker, strlen(marker));
 
-	invariant(at != NULL);
+	invariant(at != nullptr);
 	const size_t before = (size_t)(at - index_html), after = before + strlen(marker);
 	int r = buf_append(out, index_html, before);
 	if (r == 0)

@@ -19,7 +19,7 @@ struct page_asset {
 	size_t size;
 };
 
-/* NULL if the page has no file at PATH. */
+/* nullptr if the page has no file at PATH. */
 const struct page_asset *page_asset(const char *path);
 
 /* Each appends to OUT. -ENOMEM; -EFBIG. */

@@ -12,11 +12,11 @@ struct json_writer;
 struct timeline;
 
 MUST_CHECK int timeline_new(struct timeline **ret); /* -ENOMEM */
-void timeline_free(struct timeline *timeline);      /* accepts NULL; it must be stopped */
+void timeline_free(struct timeline *timeline);      /* accepts nullptr; it must be stopped */
 
 /* Samples FS every second, on a new thread, until timeline_stop(). -EAGAIN. */
 MUST_CHECK int timeline_start(struct timeline *timeline, struct fs *fs);
-/* Accepts NULL, and a timeline that was not started. */
+/* Accepts nullptr, and a timeline that was not started. */
 void timeline_stop(struct timeline *timeline);
 
 /* Writes the member "timeline" of the open map: the samples with their ages, oldest first. */

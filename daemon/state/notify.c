@@ -14,7 +14,7 @@
 #include "process/log.h"
 
 /*
- * The filesystem being served, or NULL. `reporting` keeps it alive during a callback. The signal
+ * The filesystem being served, or nullptr. `reporting` keeps it alive during a callback. The signal
  * handler needs no lock: only the main thread and the threads that serve requests unblock the
  * signals, and none does while the filesystem is suspended or freed.
  */
@@ -70,7 +70,7 @@ static sigset_t stop_set(void)
 void notify_block_signals(void)
 {
 	const sigset_t set = stop_set();
-	(void)pthread_sigmask(SIG_BLOCK, &set, NULL);
+	(void)pthread_sigmask(SIG_BLOCK, &set, nullptr);
 }
 
 void notify_handle_signals(bool foreground)
@@ -80,12 +80,12 @@ void notify_handle_signals(bool foreground)
 	const sigset_t set = stop_set();
 
 	(void)sigemptyset(&action.sa_mask);
-	(void)sigaction(SIGHUP, NULL, &hangup);
+	(void)sigaction(SIGHUP, nullptr, &hangup);
 	for (size_t i = 0; i < ARRAY_SIZE(stop_signals); i++)
-		(void)sigaction(stop_signals[i], &action, NULL);
+		(void)sigaction(stop_signals[i], &action, nullptr);
 	if (foreground && hangup.sa_handler == SIG_IGN)
 		(void)signal(SIGHUP, SIG_IGN);
-	(void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
+	(void)pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
 }
 
 void notify_report(void *arg, const struct reterr *event)
@@ -117,7 +117,7 @@ void notify_set_fs(struct fs *fs)
 		if (fs)
 			fs_report(fs, &early.events[i]);
 		else
-			log_event(NULL, &early.events[i]);
+			log_event(nullptr, &early.events[i]);
 	early.count = 0;
 	early.wanted = false;
 	/* Deliver a role change or a stop that was requested before FS existed. */
@@ -143,7 +143,7 @@ static void await_signal(uint64_t wait_ms)
 				      .tv_nsec = (long)(wait_ms % 1000) * 1000000};
 	sigset_t set = stop_set();
 
-	const int number = sigtimedwait(&set, NULL, &wait);
+	const int number = sigtimedwait(&set, nullptr, &wait);
 	if (number > 0)
 		take_signal(number);
 }

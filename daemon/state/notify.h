@@ -12,7 +12,7 @@
 
 struct fs;
 
-/* Makes FS the recipient, and delivers the queued reports. NULL: reports go to the log. */
+/* Makes FS the recipient, and delivers the queued reports. nullptr: reports go to the log. */
 void notify_set_fs(struct fs *fs);
 /* Queues the next few reports until notify_set_fs(), so that they reach .ctl/errors. */
 void notify_queue_reports(void);

@@ -29,7 +29,7 @@ static uint64_t poll_free_space(void *arg)
 		watch->free_least = now;
 	if (now < watch->free_least + SPACE_GAIN_MIN && ++watch->polls < SPACE_POLLS_MAX)
 		return SPACE_POLL_MS;
-	notify_reopen(NULL);
+	notify_reopen(nullptr);
 	return PERIODIC_IDLE;
 }
 

@@ -23,7 +23,7 @@ void final_release_upload(struct final_upload *upload, struct reterr *ret_obstac
 
 	const int published = properties_publish(store->properties, store->engine, &why);
 	upload->releases = true;
-	final_upload_run(upload, NULL, NULL);
+	final_upload_run(upload, nullptr, nullptr);
 	int uploaded = release_check_uploaded(store, &why);
 	if (uploaded == 0 && upload->state != FINAL_UPLOAD_ABANDONED)
 		uploaded = release_check_server(store, &why);
@@ -55,7 +55,7 @@ static bool is_demoted(const struct store *store)
 {
 	struct store_description description;
 
-	return store_describe(store, &description, NULL) < 0 ||
+	return store_describe(store, &description, nullptr) < 0 ||
 	       store_role_follows(description.role);
 }
 

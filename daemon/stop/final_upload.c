@@ -169,7 +169,7 @@ static bool start_watchdog(void *arg)
 	stall_init(&upload->stall, clock_now_ms());
 	if (periodic_start("final-upload", watchdog, upload, SHOW_MS, &upload->watchdog) < 0)
 		abandon(upload, "cannot start a thread");
-	return upload->watchdog != NULL;
+	return upload->watchdog != nullptr;
 }
 
 void final_upload_arm(struct final_upload *upload, const char *path, struct store *store,
@@ -188,7 +188,7 @@ void final_upload_disarm(struct final_upload *upload, bool written_back)
 	periodic_stop(&upload->watchdog);
 	upload->local = written_back ? LOCAL_WRITTEN_BACK : LOCAL_DIRTY;
 	if (upload->store->cloud)
-		store_cloud_on_stop(upload->store->cloud, NULL, NULL);
+		store_cloud_on_stop(upload->store->cloud, nullptr, nullptr);
 }
 
 /* The next mount uploads what is left of the atom index. */
@@ -206,13 +206,13 @@ static void await_index(const struct final_upload *upload, struct uploader *uplo
 void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg), void *arg)
 {
 	struct store *store = upload->store;
-	struct uploader *uploader = store ? store_cloud_uploader(store->cloud) : NULL;
+	struct uploader *uploader = store ? store_cloud_uploader(store->cloud) : nullptr;
 
 	if (!uploader || !final_upload_goes_on(upload, 0))
 		return;
 	/* Closing the store reports errors. */
 	engine_history_sync(store->engine);
-	if (engine_sync_here(store->engine, NULL) == 0 && upload->local == LOCAL_WRITTEN_BACK)
+	if (engine_sync_here(store->engine, nullptr) == 0 && upload->local == LOCAL_WRITTEN_BACK)
 		upload->local = LOCAL_DURABLE;
 	/* Not in the watchdog: the writeback may still need to read the bucket. */
 	if (settings_check_uploads(store->settings, store->path, &upload->failure) < 0) {

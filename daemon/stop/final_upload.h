@@ -54,7 +54,7 @@ void final_upload_disarm(struct final_upload *upload, bool written_back);
 bool final_upload_goes_on(struct final_upload *upload, uint64_t bytes);
 
 /*
- * Commits, and returns when all is uploaded or the upload is abandoned. IS_STRANDED, which may be NULL,
+ * Commits, and returns when all is uploaded or the upload is abandoned. IS_STRANDED, which may be nullptr,
  * tells that no more data will reach a majority.
  */
 void final_upload_run(struct final_upload *upload, bool (*is_stranded)(void *arg), void *arg);
@@ -69,7 +69,7 @@ void final_upload_report(const struct final_upload *upload, struct backlog *ret)
  * so it must run before commits stop waiting for uploads and followers. Being cancelled loses nothing.
  */
 
-/* Call it from fs_options.ending. CLUSTER may be NULL. Waits for a few seconds at most. */
+/* Call it from fs_options.ending. CLUSTER may be nullptr. Waits for a few seconds at most. */
 void final_checkpoint(struct fs *fs, const struct final_upload *upload,
 		      const struct fs_cluster *cluster);
 

@@ -34,9 +34,9 @@ int main(void)
 	struct iovec text = {.iov_base = "hello", .iov_len = 5};
 
 	if (disk_posix_open("store", DISK_PATH_AUTO, &err, &disk) < 0 ||
-	    engine_open(disk, NULL, &err, &engine) < 0 ||
+	    engine_open(disk, nullptr, &err, &engine) < 0 ||
 	    engine_append(engine, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &text, 1, &root.pointer) < 0 ||
-	    engine_root_publish(engine, ENGINE_ROOT_EXPECT_ANY, &root.pointer, NULL, 0, &root, &err) < 0)
+	    engine_root_publish(engine, ENGINE_ROOT_EXPECT_ANY, &root.pointer, nullptr, 0, &root, &err) < 0)
 		return fprintf(stderr, "store: %s\n", err.text), 1;
 	printf("root %llu\n", (unsigned long long)root.seq);
 	return engine_close(engine, &err) < 0;

@@ -50,7 +50,7 @@ static void attempt_begin(struct attempt *ret, struct engine_segment *segment, b
 	if (engine_holders(segment_engine(segment), &segment->uuid, retired, &ret->all) == 0)
 		ret->complete = calloc(ret->all.count + 1, sizeof(*ret->complete));
 	if (!ret->complete) {
-		note_failure(ret, -ENOMEM, NULL);
+		note_failure(ret, -ENOMEM, nullptr);
 		return;
 	}
 	for (size_t i = 0; i < ret->all.count; i++) {
@@ -198,7 +198,7 @@ static int find_frame(struct attempt *attempt, frame_find_fn *find, uint64_t off
 			return 0;
 		}
 		if (r != -ENOENT)
-			note_failure(attempt, r, NULL);
+			note_failure(attempt, r, nullptr);
 	}
 	return attempt->failure.code ? attempt->failure.code : -ENOENT;
 }
@@ -319,7 +319,7 @@ int engine_segment_next_addressed(struct engine *e, uint32_t *cursor, struct eng
 		const int r = holder_open(stored, &holder, &why);
 		/* A repair has given up both tables, and so the name of the origin. */
 		const bool is_lost = r < 0 && damage_find(stored, ENGINE_DAMAGE_LOST, 0,
-							  REMNANT_HEAD_SIZE, NULL);
+							  REMNANT_HEAD_SIZE, nullptr);
 		if (r == -ENOENT || r == -ENODATA || is_lost)
 			continue;
 		if (r < 0)

@@ -35,7 +35,7 @@ static bool cache_get(struct remnant_cache *cache, uint64_t key, size_t skip, vo
 		      size_t size)
 {
 	mutex_lock(&cache->lock);
-	const struct table_block *block = cache->blocks ? &cache->blocks[slot_of(key)] : NULL;
+	const struct table_block *block = cache->blocks ? &cache->blocks[slot_of(key)] : nullptr;
 	const bool found = block && block->key == key;
 	if (found)
 		memcpy(data, block->bytes + skip, size);
@@ -80,14 +80,14 @@ static bool read_second_table(struct engine_segment *segment, void *data, size_t
 	uint8_t tail[REMNANT_TAIL_SIZE], header[ENGINE_FRAME_HEADER_SIZE];
 
 	if (length < sizeof(tail) ||
-	    read_exactly(segment, tail, sizeof(tail), length - sizeof(tail), NULL) < 0)
+	    read_exactly(segment, tail, sizeof(tail), length - sizeof(tail), nullptr) < 0)
 		return false;
 	const uint64_t table_size = load_le64(tail), start = length - table_size;
 	return table_size < length / 2 &&
-	       read_exactly(segment, header, sizeof(header), start, NULL) == 0 &&
+	       read_exactly(segment, header, sizeof(header), start, nullptr) == 0 &&
 	       load_le64(header) + sizeof(header) == table_size &&
 	       header[sizeof(header) - 1] == REMNANT_FORMAT &&
-	       read_exactly(segment, data, size, start + offset, NULL) == 0;
+	       read_exactly(segment, data, size, start + offset, nullptr) == 0;
 }
 
 /* Reads SIZE bytes at OFFSET of the table, which lie in BLOCK. */
@@ -224,7 +224,7 @@ static int seek_stored(const struct holder *holder, uint64_t stored, struct hold
 {
 	uint64_t next;
 
-	const int r = search(holder, IN_HOLDER, stored, ret, &next, NULL);
+	const int r = search(holder, IN_HOLDER, stored, ret, &next, nullptr);
 	return r == 0 && stored - ret->stored >= ret->to - ret->from ? -ENOENT : r;
 }
 
@@ -234,7 +234,7 @@ uint64_t engine_holder_overhead(struct engine_segment *segment)
 {
 	struct holder holder;
 
-	if (holder_open(segment, &holder, NULL) < 0 || holder.runs == 0 ||
+	if (holder_open(segment, &holder, nullptr) < 0 || holder.runs == 0 ||
 	    length_of(segment) < holder.stored_length)
 		return 0;
 	return 2 * remnant_table_size(holder.runs);
@@ -244,7 +244,7 @@ int engine_holder_origin(struct engine_segment *segment, struct uuid *ret)
 {
 	struct holder holder;
 
-	const int r = holder_open(segment, &holder, NULL);
+	const int r = holder_open(segment, &holder, nullptr);
 	if (r == 0)
 		*ret = holder.origin;
 	return r;
@@ -255,9 +255,9 @@ int engine_holder_locate(struct engine_segment *segment, uint64_t offset, uint64
 	struct holder_run run = {0};
 	struct holder holder;
 
-	int r = holder_open(segment, &holder, NULL);
+	int r = holder_open(segment, &holder, nullptr);
 	if (r == 0)
-		r = holder_seek(&holder, offset, &run, NULL);
+		r = holder_seek(&holder, offset, &run, nullptr);
 	if (r < 0 || run.is_gap)
 		return r < 0 ? r : -ENOENT;
 	*ret = run.stored + offset - run.from;
@@ -270,7 +270,7 @@ int engine_holder_address(struct engine_segment *segment, uint64_t stored,
 	struct holder_run run;
 	struct holder holder;
 
-	int r = holder_open(segment, &holder, NULL);
+	int r = holder_open(segment, &holder, nullptr);
 	if (r == 0)
 		r = seek_stored(&holder, stored, &run);
 	if (r == 0)
@@ -286,12 +286,12 @@ int engine_holder_frames(struct engine_segment *segment, uint64_t from, struct e
 	size_t listed = 0;
 
 	*ret = 0;
-	int r = holder_open(segment, &holder, NULL);
+	int r = holder_open(segment, &holder, nullptr);
 	if (r == 0)
-		r = holder_seek(&holder, from, &run, NULL);
+		r = holder_seek(&holder, from, &run, nullptr);
 	if (r == 0 && run.is_gap) {
 		from = run.to;
-		r = holder_seek(&holder, from, &run, NULL);
+		r = holder_seek(&holder, from, &run, nullptr);
 	}
 	if (r == 0 && !run.is_gap)
 		r = engine_frames(segment_engine(segment), segment, run.stored + from - run.from,

@@ -36,7 +36,7 @@ static inline uint64_t remnant_table_size(uint64_t runs)
 
 struct remnant_cache {
 	struct mutex lock;
-	struct table_block *blocks; /* direct-mapped; NULL until the first use */
+	struct table_block *blocks; /* direct-mapped; nullptr until the first use */
 };
 
 void remnant_cache_init(struct remnant_cache *cache);
@@ -63,7 +63,7 @@ MUST_CHECK int holder_seek(const struct holder *holder, uint64_t offset, struct 
 
 /* ---- compacted.c: the functions of engine.h, for a compacted segment ---- */
 
-/* The compacted segment that serves the reads of SEGMENT, or NULL. Lock-free. */
+/* The compacted segment that serves the reads of SEGMENT, or nullptr. Lock-free. */
 struct engine_segment *compacted_of(const struct engine_segment *segment);
 void compacted_info(struct engine_segment *segment, struct engine_segment_info *ret);
 MUST_CHECK int compacted_read(struct engine_segment *segment, void *data, size_t size,

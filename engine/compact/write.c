@@ -176,7 +176,7 @@ int engine_remnant_write(struct engine_segment *segment, uint64_t length,
 	if (r == 0)
 		r = build_table(&w, length, live);
 	if (r == 0)
-		r = engine_import_dated(e, &times, w.size, supply, &w, NULL);
+		r = engine_import_dated(e, &times, w.size, supply, &w, nullptr);
 	buf_done(&w.table);
 	if (r == 0 && !(*ret = engine_segment_find_stored(e, &times.uuid)))
 		r = -ENOENT;

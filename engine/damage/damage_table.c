@@ -201,7 +201,7 @@ void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t t
 	struct damage_table *table = &segment_engine(segment)->damage;
 	const struct segment_range range = {segment->uuid, from, to};
 
-	if (!damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, NULL))
+	if (!damage_find(segment, ENGINE_DAMAGE_CORRUPT, from, to, nullptr))
 		return;
 	mutex_lock(&table->lock);
 	if (segment_ranges_remove(&table->file.corrupt, &range) == 0)
@@ -259,7 +259,7 @@ static int drop_ranges(struct engine *e, const struct uuid *uuid, struct reterr 
 	struct damage_table *table = &e->damage;
 	const struct segment_range all = {*uuid, 0, UINT64_MAX};
 
-	if (engine_damage_find(e, ENGINE_DAMAGE_ANY, &all, NULL)) {
+	if (engine_damage_find(e, ENGINE_DAMAGE_ANY, &all, nullptr)) {
 		mutex_lock(&table->lock);
 		/* No range is split, so neither call can fail. */
 		(void)!segment_ranges_remove(&table->file.lost, &all);
@@ -275,7 +275,7 @@ int damage_drop(struct engine_segment *segment)
 	struct engine *e = segment_engine(segment);
 
 	mutex_lock(&e->damage.saving);
-	const int r = segment->ranges_passed_on ? 0 : drop_ranges(e, &segment->uuid, NULL);
+	const int r = segment->ranges_passed_on ? 0 : drop_ranges(e, &segment->uuid, nullptr);
 	mutex_unlock(&e->damage.saving);
 	return r;
 }

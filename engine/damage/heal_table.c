@@ -30,7 +30,7 @@ static bool copy_matches(const struct healing *h, struct remote_reader *copy, ui
 	const struct hash local = size < PART_PAGE_SIZE ? part_checksums_tail(h->sums)
 							: h->sums->pages[page];
 
-	if (!copy || remote_read(copy, h->segment, buffer, size, h->part->start + at, NULL) < 0)
+	if (!copy || remote_read(copy, h->segment, buffer, size, h->part->start + at, nullptr) < 0)
 		return false;
 	const struct hash theirs = hash_of(buffer, size);
 	return hash_equal(&local, &theirs);
@@ -56,9 +56,9 @@ static int verify_data(struct healing *h)
 {
 	struct disk *disk = segment_engine(h->segment)->disk;
 	const uint64_t start = h->part->start, length = h->part->end - start;
-	struct remains_page *pages = NULL;
-	struct disk_file *file = NULL;
-	uint8_t *head = NULL;
+	struct remains_page *pages = nullptr;
+	struct disk_file *file = nullptr;
+	uint8_t *head = nullptr;
 	uint64_t size = 0;
 
 	int r = part_file_open(disk, PART_DATA, &h->segment->uuid, start,
@@ -66,7 +66,8 @@ static int verify_data(struct healing *h)
 	if (r == 0)
 		r = disk_size(file, &size);
 	if (r == 0)
-		r = size == length ? segment_read_head(h->segment, start, &head, NULL) : -EBADMSG;
+		r = size == length ? segment_read_head(h->segment, start, &head, nullptr)
+				   : -EBADMSG;
 	if (r == 0)
 		r = part_checksums_new(start, length, head, &h->sums);
 	if (r == 0)
@@ -83,7 +84,7 @@ static int write_table(void *arg)
 {
 	struct healing *h = arg;
 
-	return seal_part(&h->request, &h->header, NULL);
+	return seal_part(&h->request, &h->header, nullptr);
 }
 
 static int rebuild(struct healing *h, struct part *before)
@@ -100,7 +101,7 @@ static int rebuild(struct healing *h, struct part *before)
 	segment_lock(h->segment);
 	h->request.epoch = h->segment->epoch;
 	segment_unlock(h->segment);
-	int r = segment_frames_before(h->segment, before, &h->request, h->carry, NULL);
+	int r = segment_frames_before(h->segment, before, &h->request, h->carry, nullptr);
 	if (r == 0)
 		r = verify_data(h);
 	h->request.written = h->sums;
@@ -117,7 +118,7 @@ static bool needs_table(struct engine_segment *segment, const struct part *part,
 
 	/* A new index would lack the frames after a lost header. */
 	if (part->open_part || part->location != ENGINE_LOCAL ||
-	    damage_find(segment, ENGINE_DAMAGE_LOST, part->start, part->end, NULL))
+	    damage_find(segment, ENGINE_DAMAGE_LOST, part->start, part->end, nullptr))
 		return false;
 	const int r = sealed_open(segment_engine(segment)->disk, &segment->uuid, part->start, false,
 				  why, &sealed);
@@ -149,7 +150,7 @@ uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start)
 		return 0;
 	segment_lock(segment);
 	h.part = segment_part_at(segment, start);
-	struct part *before = start > 0 ? segment_part_at(segment, start - 1) : NULL;
+	struct part *before = start > 0 ? segment_part_at(segment, start - 1) : nullptr;
 	segment_unlock(segment);
 	if (h.part && h.part->start == start && (start == 0 || (before && !before->open_part)) &&
 	    needs_table(segment, h.part, &why)) {

@@ -44,7 +44,7 @@ void engine_damage_note(struct engine *e, const struct segment_range *range)
 	struct engine_segment *segment = engine_segment_find_stored(e, &range->segment);
 	struct chunks chunks;
 
-	if (!segment || segment_load_parts(segment, NULL) < 0)
+	if (!segment || segment_load_parts(segment, nullptr) < 0)
 		return; /* a read records the failure */
 	if (segment_parts_are_copies(segment) && !segment->has_parts) {
 		damage_set_corrupt(segment, range->from, range->to);
@@ -72,7 +72,8 @@ static uint64_t marker_start(struct engine_segment *segment, struct part *part)
 {
 	struct sealed *sealed;
 
-	if (part_acquire_sealed(segment_engine(segment), &segment->uuid, part, NULL, &sealed) < 0)
+	if (part_acquire_sealed(segment_engine(segment), &segment->uuid, part, nullptr, &sealed) <
+	    0)
 		return part->start;
 	const uint64_t start = part->start + sealed->local_from;
 	part_release_sealed(segment_engine(segment), part, sealed);
@@ -115,7 +116,8 @@ static int read_chunks(struct scrub *scrub, const struct chunks *chunks, unsigne
 
 static bool is_corrupt(const struct scrub *scrub, const struct chunks *chunks)
 {
-	return damage_find(scrub->segment, ENGINE_DAMAGE_CORRUPT, chunks->from, chunks->to, NULL);
+	return damage_find(scrub->segment, ENGINE_DAMAGE_CORRUPT, chunks->from, chunks->to,
+			   nullptr);
 }
 
 /* -EIO of a remote read is an outage. */
@@ -178,7 +180,7 @@ int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from
 	int r = scrub.buffer ? 0 : -ENOMEM;
 
 	(void)e;
-	(void)!segment_load_parts(segment, NULL); /* a read returns the error */
+	(void)!segment_load_parts(segment, nullptr); /* a read returns the error */
 	for (; r == 0 && chunks_at(segment, from, to, SCRUB_READ_SIZE, &chunks); from = chunks.to)
 		r = scrub_chunks(&scrub, &chunks);
 	result->end = from;

@@ -35,7 +35,7 @@ int engine_read_intact(struct engine *e, struct engine_segment *segment, uint64_
 		const uint64_t end = piece_end(e, &info.uuid, from);
 		const uint64_t to = end < info.length ? end : info.length;
 		size_t got;
-		r = engine_read(e, segment, piece, (size_t)(to - from), from, 0, &got, NULL);
+		r = engine_read(e, segment, piece, (size_t)(to - from), from, 0, &got, nullptr);
 		if (r == 0)
 			r = fn(arg, piece, got, from);
 		else if (r == -EBADMSG || (r == -EIO && engine_is_here(segment, from, to)))
@@ -50,7 +50,7 @@ struct copy {
 	struct disk *disk;
 	const struct uuid *segment;
 	uint64_t from;
-	struct disk_file *file; /* NULL until the first piece */
+	struct disk_file *file; /* nullptr until the first piece */
 	char path[DISK_PATH_MAX];
 };
 

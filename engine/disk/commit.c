@@ -27,8 +27,8 @@ enum {
 
 /* What can run in parallel: one write, or the flush of a job's file. */
 struct part {
-	struct disk_job *job;           /* NULL once its result is collected */
-	const struct disk_write *write; /* NULL: the flush */
+	struct disk_job *job;           /* nullptr once its result is collected */
+	const struct disk_write *write; /* nullptr: the flush */
 	struct posix_write progress;
 	bool durable; /* RWF_DSYNC: no flush depends on this write */
 	bool over;
@@ -37,7 +37,7 @@ struct part {
 
 struct round {
 	struct posix_disk *disk;
-	struct disk_ring *ring; /* NULL: worker threads */
+	struct disk_ring *ring; /* nullptr: worker threads */
 	size_t slice;           /* longer writes are issued first, in slices */
 	struct posix_use use;
 	size_t count;
@@ -222,7 +222,7 @@ static void settle(struct round *round)
 		struct disk_job *job = part->job;
 		if (!part->over || !job)
 			continue;
-		part->job = NULL;
+		part->job = nullptr;
 		if (job->result < 0)
 			continue;
 		if (part->result < 0)

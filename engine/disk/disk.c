@@ -271,7 +271,7 @@ int disk_read_file(struct disk *disk, const char *path, size_t size_max, void **
 	if (r < 0)
 		return r;
 
-	void *data = NULL;
+	void *data = nullptr;
 	uint64_t size = 0;
 	r = disk_size(file, &size);
 	if (r == 0 && size > size_max)

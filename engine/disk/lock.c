@@ -47,7 +47,7 @@ static int busy(const struct posix_disk *disk, int fd, struct reterr *err)
 	char command[COMMAND_SIZE] = "";
 
 	(void)io_read_start(disk->dir_fd, "lock", text, sizeof(text));
-	const long pid = proc_locks_holder(fd, (pid_t)strtol(text, NULL, 10));
+	const long pid = proc_locks_holder(fd, (pid_t)strtol(text, nullptr, 10));
 	if (pid > 0)
 		command_of(pid, command);
 	if (!*command)
@@ -96,7 +96,7 @@ static long find_original_user(int fd)
 	    fd_read_at(fd, text, sizeof(text) - 1, 0, &got) < 0)
 		return 0;
 	const char *has_marker = strstr(text, original_line);
-	long pid = strtol(has_marker ? has_marker + strlen(original_line) : text, NULL, 10);
+	long pid = strtol(has_marker ? has_marker + strlen(original_line) : text, nullptr, 10);
 	return pid > 0 && pid != getpid() && proc_locks_has_flock((pid_t)pid, 0, st.st_ino) ? pid
 											    : 0;
 }

@@ -96,7 +96,7 @@ static struct node *node_new(const char *name, size_t length, bool is_dir)
 	if (!node || !copy) {
 		free(copy);
 		free(node);
-		return NULL;
+		return nullptr;
 	}
 	rwlock_init(&node->lock, "engine.memory.node");
 	node->name = copy;
@@ -114,7 +114,7 @@ static uint64_t pages_drop(struct node *node, size_t first)
 			continue;
 		if (node->pages[i] != reserved_page)
 			free(node->pages[i]);
-		node->pages[i] = NULL;
+		node->pages[i] = nullptr;
 		freed += PAGE_SIZE;
 	}
 	return freed;
@@ -191,7 +191,7 @@ struct lookup {
 	struct node *dir;
 	const char *name; /* the path's last component; "" for the store's own directory */
 	size_t index;
-	struct node *node; /* NULL if there is none */
+	struct node *node; /* nullptr if there is none */
 };
 
 static int lookup_find(struct memory_disk *disk, const char *path, struct lookup *ret)
@@ -209,7 +209,7 @@ static int lookup_find(struct memory_disk *disk, const char *path, struct lookup
 
 		bool found;
 		lookup.index = child_index(lookup.dir, name, &found);
-		lookup.node = found ? lookup.dir->children[lookup.index] : NULL;
+		lookup.node = found ? lookup.dir->children[lookup.index] : nullptr;
 		if (!lookup.name[length])
 			break;
 		if (!found)
@@ -468,7 +468,7 @@ static int memory_read(struct disk_file *base, void *data, size_t size, uint64_t
 		size_t piece = PAGE_SIZE - within;
 		if (piece > size - done)
 			piece = size - done;
-		const uint8_t *page = index < node->page_count ? node->pages[index] : NULL;
+		const uint8_t *page = index < node->page_count ? node->pages[index] : nullptr;
 		if (page && page != reserved_page)
 			memcpy(out + done, page + within, piece);
 		else

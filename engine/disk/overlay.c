@@ -50,7 +50,7 @@ struct overlay {
 struct overlay_file {
 	struct disk_file base;
 	struct contents *contents;
-	struct disk_file *lower; /* NULL if nothing shows through */
+	struct disk_file *lower; /* nullptr if nothing shows through */
 };
 
 static struct overlay *lock_disk(struct disk *disk)
@@ -149,24 +149,24 @@ static int find_contents(struct overlay *overlay, const char *path, struct conte
 static int overlay_mkdir(struct disk *disk, const char *path)
 {
 	struct overlay *overlay = lock_disk(disk);
-	return unlock_disk(overlay, set_entry(overlay, path, ENTRY_DIRECTORY, NULL));
+	return unlock_disk(overlay, set_entry(overlay, path, ENTRY_DIRECTORY, nullptr));
 }
 
 static int overlay_rmdir(struct disk *disk, const char *path)
 {
 	struct overlay *overlay = lock_disk(disk);
-	return unlock_disk(overlay, set_entry(overlay, path, ENTRY_REMOVED, NULL));
+	return unlock_disk(overlay, set_entry(overlay, path, ENTRY_REMOVED, nullptr));
 }
 
-/* TO may be NULL. */
+/* TO may be nullptr. */
 static int overlay_rename(struct disk *disk, const char *from, const char *to)
 {
 	struct overlay *overlay = lock_disk(disk);
-	struct contents *contents = NULL;
+	struct contents *contents = nullptr;
 
 	int r = find_contents(overlay, from, &contents);
 	if (r == 0)
-		r = set_entry(overlay, from, ENTRY_REMOVED, NULL);
+		r = set_entry(overlay, from, ENTRY_REMOVED, nullptr);
 	if (r == 0 && to)
 		r = set_entry(overlay, to, ENTRY_FILE, contents);
 	contents_unref(contents);
@@ -175,7 +175,7 @@ static int overlay_rename(struct disk *disk, const char *from, const char *to)
 
 static int overlay_unlink(struct disk *disk, const char *path)
 {
-	return overlay_rename(disk, path, NULL);
+	return overlay_rename(disk, path, nullptr);
 }
 
 struct listing {
@@ -211,7 +211,7 @@ static int collect_names(struct listing *listing, const char *path)
 	int r = disk_list(overlay->lower, path, add_lower_name, listing);
 	if (r == -ENOENT && directory)
 		r = 0;
-	for (struct hash_link *link = NULL;
+	for (struct hash_link *link = nullptr;
 	     r == 0 && (link = hash_table_next(&overlay->entries, link));) {
 		const struct entry *entry = HASH_ENTRY(link, struct entry, link);
 		if (entry->kind != ENTRY_REMOVED &&
@@ -476,7 +476,7 @@ static void overlay_free(struct disk *disk)
 {
 	struct overlay *overlay = (struct overlay *)disk;
 
-	for (struct hash_link *link = hash_table_next(&overlay->entries, NULL); link;) {
+	for (struct hash_link *link = hash_table_next(&overlay->entries, nullptr); link;) {
 		struct entry *entry = HASH_ENTRY(link, struct entry, link);
 
 		link = hash_table_next(&overlay->entries, link);

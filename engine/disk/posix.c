@@ -452,7 +452,7 @@ static bool direct_is_refused(int dir_fd)
 	int fd = openat(dir_fd, ".", O_TMPFILE | O_WRONLY | O_DIRECT | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return errno == EINVAL;
-	void *block = NULL;
+	void *block = nullptr;
 	bool refused = false;
 	if (posix_memalign(&block, DISK_BLOCK_SIZE, DISK_BLOCK_SIZE) == 0) {
 		memset(block, 0, DISK_BLOCK_SIZE);

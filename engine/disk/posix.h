@@ -38,7 +38,7 @@ struct posix_disk {
 	long original_user; /* found by posix_lock() */
 	bool no_direct;
 	bool copies_on_write;     /* btrfs: overwrites allocate unless the file is NOCOW */
-	struct disk_rings *rings; /* NULL: workers only */
+	struct disk_rings *rings; /* nullptr: workers only */
 	struct disk_workers *workers;
 	atomic_uint quick_reads; /* in a row; see read_buffered() */
 	const struct clock *clock;
@@ -160,7 +160,7 @@ enum { DISK_RING_OPS_MAX = 128 };
 
 struct disk_ring_op {
 	int fd;
-	const struct iovec *iov; /* NULL: an fdatasync */
+	const struct iovec *iov; /* nullptr: an fdatasync */
 	int iov_count;
 	uint64_t offset;
 	int flags; /* RWF_... */
@@ -168,9 +168,9 @@ struct disk_ring_op {
 
 /* -ENOSYS, -EPERM, ... where io_uring cannot be used. */
 MUST_CHECK int disk_rings_new(struct disk_rings **ret);
-void disk_rings_free(struct disk_rings *rings); /* accepts NULL; no ring is taken */
+void disk_rings_free(struct disk_rings *rings); /* accepts nullptr; no ring is taken */
 
-/* Borrows a ring exclusively, waiting if all are busy. NULL if none can be set up. */
+/* Borrows a ring exclusively, waiting if all are busy. nullptr if none can be set up. */
 struct disk_ring *disk_ring_take(struct disk_rings *rings);
 /* No operation may be in flight. */
 void disk_ring_put(struct disk_rings *rings, struct disk_ring *ring);
@@ -189,7 +189,7 @@ size_t disk_ring_wait(struct disk_ring *ring, int *ret);
 typedef void disk_task_fn(void *arg, size_t index);
 
 MUST_CHECK int disk_workers_new(struct disk_workers **ret);
-void disk_workers_free(struct disk_workers *workers); /* accepts NULL; nothing is running */
+void disk_workers_free(struct disk_workers *workers); /* accepts nullptr; nothing is running */
 /* Calls FN for each index below COUNT, in the caller and idle workers in parallel; returns after the last. */
 void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg, size_t count);
 

@@ -74,7 +74,7 @@ static void *worker_main(void *arg)
 		workers->idle--;
 	}
 	mutex_unlock(&workers->mutex);
-	return NULL;
+	return nullptr;
 }
 
 /* Starts a worker with all signals blocked. The mutex is held. */
@@ -84,9 +84,9 @@ static void worker_start(struct disk_workers *workers)
 	sigset_t old;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &old);
-	if (pthread_create(&workers->threads[workers->count], NULL, worker_main, workers) == 0)
+	if (pthread_create(&workers->threads[workers->count], nullptr, worker_main, workers) == 0)
 		workers->count++;
-	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
+	(void)pthread_sigmask(SIG_SETMASK, &old, nullptr);
 }
 
 void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg, size_t count)
@@ -121,8 +121,8 @@ int disk_workers_new(struct disk_workers **ret)
 	if (!workers)
 		return -ENOMEM;
 	mutex_init(&workers->mutex, "engine.disk_workers");
-	(void)pthread_cond_init(&workers->wanted, NULL);
-	(void)pthread_cond_init(&workers->finished, NULL);
+	(void)pthread_cond_init(&workers->wanted, nullptr);
+	(void)pthread_cond_init(&workers->finished, nullptr);
 	*ret = workers;
 	return 0;
 }
@@ -136,7 +136,7 @@ void disk_workers_free(struct disk_workers *workers)
 	pthread_cond_broadcast(&workers->wanted);
 	mutex_unlock(&workers->mutex);
 	for (unsigned i = 0; i < workers->count; i++)
-		(void)pthread_join(workers->threads[i], NULL);
+		(void)pthread_join(workers->threads[i], nullptr);
 	(void)pthread_cond_destroy(&workers->finished);
 	(void)pthread_cond_destroy(&workers->wanted);
 	mutex_done(&workers->mutex);

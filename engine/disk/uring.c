@@ -88,7 +88,7 @@ struct disk_ring *disk_ring_take(struct disk_rings *rings)
 {
 	while (sem_wait(&rings->free) < 0)
 		; /* EINTR */
-	struct disk_ring *ring = NULL;
+	struct disk_ring *ring = nullptr;
 	for (unsigned i = 0; i < RINGS_MAX && !ring; i++) {
 		if (!atomic_exchange(&rings->rings[i].taken, true))
 			ring = &rings->rings[i];
@@ -103,7 +103,7 @@ struct disk_ring *disk_ring_take(struct disk_rings *rings)
 	if (ring->ready || ring_init(ring) == 0)
 		return ring;
 	disk_ring_put(rings, ring);
-	return NULL;
+	return nullptr;
 }
 
 void disk_ring_put(struct disk_rings *rings, struct disk_ring *ring)

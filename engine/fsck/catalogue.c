@@ -55,14 +55,14 @@ struct fsck_segment *fsck_find_segment(struct fsck *f, const struct uuid *uuid)
 {
 	return f->segment_sorted ? bsearch(uuid, f->segments, f->segment_sorted,
 					   sizeof(*f->segments), compare_uuids)
-				 : NULL;
+				 : nullptr;
 }
 
 static const struct catalogue_record *find_removed(const struct fsck *f, const struct uuid *uuid)
 {
 	return f->removed_sorted ? bsearch(uuid, f->removed, f->removed_sorted, sizeof(*f->removed),
 					   compare_uuids)
-				 : NULL;
+				 : nullptr;
 }
 
 bool fsck_has_record(struct fsck *f, const struct uuid *uuid)
@@ -200,7 +200,7 @@ static int check_classes(struct fsck *f)
 
 int fsck_check_catalogue(struct fsck *f)
 {
-	struct catalogue *catalogue = NULL;
+	struct catalogue *catalogue = nullptr;
 	struct reterr finding = {0};
 
 	int r = catalogue_open(f->disk, &f->superblock.store, true, collect_record, f, &finding,
@@ -346,7 +346,7 @@ static int restore_record(struct fsck *f, const struct engine_inherited *remote)
 
 int fsck_restore_inherited(struct fsck *f, struct reterr *err)
 {
-	struct engine_inherited *remote = NULL;
+	struct engine_inherited *remote = nullptr;
 	size_t count = 0;
 
 	if (!f->options.repair || !f->options.list_remote || !may_lack_inherited(f))
@@ -436,11 +436,11 @@ static int ignore_record(void *arg, const struct catalogue_record *record)
 
 int fsck_confirm_catalogue(struct fsck *f)
 {
-	struct catalogue *catalogue = NULL;
+	struct catalogue *catalogue = nullptr;
 
 	if (!f->catalogue_unsound)
 		return 0;
-	int r = catalogue_open(f->disk, &f->superblock.store, true, ignore_record, NULL, NULL,
+	int r = catalogue_open(f->disk, &f->superblock.store, true, ignore_record, nullptr, nullptr,
 			       &catalogue);
 	if (r == 0 && !catalogue_was_restored(catalogue))
 		r = -EAGAIN;

@@ -140,7 +140,7 @@ static int stream_download(const struct fsck *f, const struct segment_range *ran
 		const size_t size = range->to - *at < PART_PAGE_SIZE ? (size_t)(range->to - *at)
 								     : PART_PAGE_SIZE;
 		if (!read_download(f, &(struct segment_range){range->segment, *at, *at + size},
-				   page, NULL))
+				   page, nullptr))
 			break;
 		r = pass_piece(stream, (struct slice){page, size});
 		*at += size;
@@ -152,7 +152,7 @@ static int stream_download(const struct fsck *f, const struct segment_range *ran
 int fsck_stream_copies(struct fsck *f, const struct segment_range *range, fsck_bytes_fn *fn,
 		       void *arg)
 {
-	const struct fetch copies = copies_of(f, &range->segment, NULL);
+	const struct fetch copies = copies_of(f, &range->segment, nullptr);
 	struct stream stream = {.fn = fn, .arg = arg};
 	struct reterr why = {0};
 	uint64_t at = range->from;
@@ -171,20 +171,20 @@ int fsck_copy_differs(struct fsck *f, const struct fsck_segment *segment)
 					    segment->length};
 	size_t here = 0;
 
-	if (copies_of(f, &range.segment, NULL).count == 0)
+	if (copies_of(f, &range.segment, nullptr).count == 0)
 		return 0;
 	uint8_t *local = calloc(1, 2 * (size_t)COMPARE_SIZE);
 	if (!local)
 		return -ENOMEM;
 	uint8_t *copy = local + COMPARE_SIZE;
 	/* Neither evicted nor corrupt bytes can be compared. */
-	int r = segment_ranges_find(&f->damage.corrupt, &range, NULL)
+	int r = segment_ranges_find(&f->damage.corrupt, &range, nullptr)
 			? 0
 			: part_list_read(f->disk, &range.segment, range.from, local, (size_t)size,
 					 &here);
 	segment_ranges_zero(&f->damage.lost, &range, local);
 	if (r == 0 && size > 0 && here == size)
-		r = fsck_read_copies(f, &range, copy, NULL);
+		r = fsck_read_copies(f, &range, copy, nullptr);
 	const bool differs = r == 1 && memcmp(local, copy, size) != 0;
 	free(local);
 	return r < 0 ? r : differs;
@@ -195,7 +195,7 @@ static int copies_have(struct fsck *f, const struct uuid *segment, uint64_t offs
 	uint8_t byte;
 
 	return fsck_read_copies(f, &(struct segment_range){*segment, offset, offset + 1}, &byte,
-				NULL);
+				nullptr);
 }
 
 int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
@@ -211,7 +211,7 @@ int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment)
 static int find_next_piece(struct fsck *f, const struct uuid *segment, uint64_t offset,
 			   uint64_t *next)
 {
-	const struct fetch copies = copies_of(f, segment, NULL);
+	const struct fetch copies = copies_of(f, segment, nullptr);
 
 	for (size_t i = 0; i < copies.count; i++) {
 		struct remote_reader *copy = copies.copies[i];
@@ -349,7 +349,7 @@ static int refill_file(struct refill *refill, uint64_t have)
 	free(data);
 	/* Once the file has its size, only the record shows its holes to a shallow check. */
 	if (r == 0)
-		r = fsck_save_damage(refill->f, NULL);
+		r = fsck_save_damage(refill->f, nullptr);
 	if (r == 0)
 		r = disk_truncate(refill->file, refill->header.length);
 	return r < 0 ? r : disk_flush(refill->file);
@@ -383,7 +383,7 @@ static int refill_part(struct fsck *f, const struct uuid *segment, uint64_t star
 	uint64_t have = 0;
 
 	if (!f->options.repair ||
-	    sealed_load_table(f->disk, segment, start, NULL, &refill.header, &refill.table) < 0)
+	    sealed_load_table(f->disk, segment, start, nullptr, &refill.header, &refill.table) < 0)
 		return 0;
 	int r = part_file_open(f->disk, PART_DATA, segment, start, DISK_WRITE, &refill.file);
 	if (r == 0)
@@ -405,7 +405,7 @@ static int refill_part(struct fsck *f, const struct uuid *segment, uint64_t star
 
 int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start)
 {
-	return refill_part(f, segment, start, NULL);
+	return refill_part(f, segment, start, nullptr);
 }
 
 int fsck_unevict(struct fsck *f, const struct sealed *sealed)

@@ -93,7 +93,7 @@ static int tables_may_exceed(struct fsck *f, const struct uuid *uuid, uint64_t l
 	int r = part_list_load(f->disk, uuid, &list);
 	if (r < 0 || list.count == 0)
 		return r;
-	r = sealed_load_table(f->disk, uuid, list.items[list.count - 1].start, NULL, &header,
+	r = sealed_load_table(f->disk, uuid, list.items[list.count - 1].start, nullptr, &header,
 			      &table);
 	if (r < 0)
 		return r == -ENOMEM ? r : 1;
@@ -129,7 +129,7 @@ static int has_written_part(struct fsck *f, const struct uuid *uuid)
 
 	int r = part_list_load(f->disk, uuid, &list);
 	for (size_t i = 0; r == 0 && end == 0 && i < list.count; i++) {
-		struct disk_file *file = NULL;
+		struct disk_file *file = nullptr;
 
 		r = part_file_open(f->disk, PART_DATA, uuid, list.items[i].start, DISK_READ, &file);
 		if (r == 0)

@@ -45,7 +45,7 @@ static int check_journal(struct fsck *f)
 	int r = journal_new(f->disk, &f->superblock.store, true, &journal);
 	if (r < 0)
 		return r;
-	r = journal_load(journal, NULL, NULL, &finding);
+	r = journal_load(journal, nullptr, nullptr, &finding);
 	journal_free(journal);
 	if (r != -EBADMSG)
 		return r;
@@ -117,7 +117,7 @@ static int repair_damage(struct fsck *f, struct fsck_segment *segment)
 	int r = fsck_check_segment(f, segment);
 	f->pass = FSCK_PASS_CHECK;
 	f->result = counted;
-	return r < 0 ? r : fsck_save_damage(f, NULL);
+	return r < 0 ? r : fsck_save_damage(f, nullptr);
 }
 
 static int repair_segment(struct fsck *f, struct fsck_segment *segment)

@@ -124,7 +124,7 @@ MUST_CHECK int fsck_forget_orphans(struct fsck *f);
 /* Checks the catalogue, and fills F->segments. */
 MUST_CHECK int fsck_check_catalogue(struct fsck *f);
 struct fsck_segment *fsck_find_segment(struct fsck *f,
-				       const struct uuid *uuid); /* NULL if unknown or removed */
+				       const struct uuid *uuid); /* nullptr if unknown or removed */
 bool fsck_has_record(struct fsck *f, const struct uuid *uuid);   /* also of a removed segment */
 /* For a segment without a record. Lookups find the new one after fsck_sort_records(). */
 MUST_CHECK int fsck_record_removal(struct fsck *f, const struct uuid *uuid);
@@ -137,7 +137,7 @@ MUST_CHECK int fsck_adopt_segments(struct fsck *f);
 MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
 /* Rewrites the catalogue from F's records, if it is damaged or they have changed. */
 MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
-/* Reopens the record of SEGMENT if it may be stale. LIST holds its parts, or is NULL if unknown. */
+/* Reopens the record of SEGMENT if it may be stale. LIST holds its parts, or is nullptr if unknown. */
 void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,
 			  const struct part_list *list);
 /* Makes the next open recover all parts of the segment. RECORD's length becomes a lower bound. */
@@ -167,7 +167,7 @@ MUST_CHECK int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment,
 
 /* The length that SEGMENT once had, according to the upload journal or a backup. */
 uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment);
-/* Returns 1, or 0 if no copy has RANGE. CHECKSUM may be NULL. */
+/* Returns 1, or 0 if no copy has RANGE. CHECKSUM may be nullptr. */
 MUST_CHECK int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
 				const struct hash *checksum);
 /* Whether a backup may hold a removed segment whose UUID SEGMENT has reused. A bucket never does. */

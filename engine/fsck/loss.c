@@ -42,7 +42,7 @@ void fsck_set_corrupt(struct fsck *f, const struct segment_range *range)
 
 void fsck_set_intact(struct fsck *f, const struct segment_range *range)
 {
-	if (segment_ranges_find(&f->damage.corrupt, range, NULL))
+	if (segment_ranges_find(&f->damage.corrupt, range, nullptr))
 		f->damage_changed |= segment_ranges_remove(&f->damage.corrupt, range) == 0;
 }
 
@@ -52,7 +52,7 @@ int fsck_set_lost(struct fsck *f, const struct segment_range *range)
 
 	f->damage_changed = true;
 	return damage_file_lose(&f->damage, &(struct segment_ranges){.items = &one, .count = 1},
-				NULL);
+				nullptr);
 }
 
 static int kept_path(struct fsck *f, const struct uuid *segment, uint64_t offset,

@@ -39,7 +39,7 @@ static int read_chunk(struct chunk_check *check)
 				    .lost = &check->f->damage.lost};
 
 	if (!check->local)
-		return fetch_bytes(&cloud, check->data, size, check->chunk.from, NULL);
+		return fetch_bytes(&cloud, check->data, size, check->chunk.from, nullptr);
 	return disk_read_full(sealed->data ? sealed->data : sealed->marker, check->data, size,
 			      check->chunk.from - sealed->header.start - sealed->local_from);
 }
@@ -53,7 +53,7 @@ static unsigned intact_blocks(struct chunk_check *check)
 	size_t got = 0;
 
 	if (!sealed->blocks || check->chunk.to - check->chunk.from < PART_PAGE_SIZE ||
-	    disk_read_around(sealed->data, check->data, PART_PAGE_SIZE, at, &got, NULL) < 0 ||
+	    disk_read_around(sealed->data, check->data, PART_PAGE_SIZE, at, &got, nullptr) < 0 ||
 	    got < PART_PAGE_SIZE ||
 	    !block_votes_load(sealed->blocks, at / PART_PAGE_SIZE, check->data, &votes))
 		return 0;
@@ -79,7 +79,7 @@ static int lose_blocks(struct chunk_check *check, unsigned intact)
 								     from + DISK_BLOCK_SIZE});
 	}
 	if (r == 0)
-		r = fsck_save_damage(f, NULL);
+		r = fsck_save_damage(f, nullptr);
 	segment_ranges_zero(&f->damage.lost, chunk, check->data);
 	const struct hash checksum = hash_of(check->data, PART_PAGE_SIZE);
 	if (r == 0)
@@ -114,7 +114,7 @@ static int fetch_chunk(struct chunk_check *check)
 	const int found = fsck_read_copies(check->f, &check->chunk, check->data, &check->wanted);
 
 	return found == 0 && check->trusts_copies
-		       ? fsck_read_copies(check->f, &check->chunk, check->data, NULL)
+		       ? fsck_read_copies(check->f, &check->chunk, check->data, nullptr)
 		       : found;
 }
 
@@ -125,7 +125,7 @@ static int record_chunk(struct chunk_check *check)
 	fsck_set_corrupt(check->f, &check->chunk);
 	fsck_damaged_range(check->f, &check->chunk);
 	if (check->sealed->table ||
-	    segment_ranges_find(&check->f->damage.corrupt, &check->chunk, NULL))
+	    segment_ranges_find(&check->f->damage.corrupt, &check->chunk, nullptr))
 		return 0;
 	return -E2BIG;
 }
@@ -247,7 +247,7 @@ static int check_chunks(struct fsck *f, struct fsck_segment *segment, const stru
 			fsck_progress(f, size);
 		if (all ? segment_ranges_cover(&f->damage.lost, &check.chunk)
 			: !check.local ||
-				    !segment_ranges_find(&f->damage.corrupt, &check.chunk, NULL))
+				    !segment_ranges_find(&f->damage.corrupt, &check.chunk, nullptr))
 			continue;
 		if (!check.local && !f->options.reader) {
 			f->result.bytes_unverified +=
@@ -296,7 +296,7 @@ static int read_local(struct untabled *u, const struct segment_range *chunk)
 static int survey(struct untabled *u)
 {
 	const struct sealed_header *h = &u->part.header;
-	struct part_checksums *sums = NULL;
+	struct part_checksums *sums = nullptr;
 	uint8_t *head = calloc(1, ENGINE_SUM_SIZE);
 
 	int r = head ? part_checksums_new(h->start, h->length, head, &sums) : -ENOMEM;
@@ -322,7 +322,7 @@ static int probe_copies(struct untabled *u)
 	if (doubtful == 0 || intact == h->page_count)
 		return 0;
 	const struct segment_range chunk = fsck_chunk(h, intact);
-	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, NULL);
+	int r = fsck_read_copies(u->check.f, &chunk, u->check.data, nullptr);
 	if (r <= 0)
 		return r;
 	r = read_local(u, &chunk);
@@ -339,7 +339,7 @@ static int fetch_prefix(struct untabled *u, uint64_t *ret_end)
 	u->copies_ended |= r == 0 && range.to > u->known;
 	if (r == 0 && u->check.trusts_copies && range.from < u->known && u->known < range.to) {
 		range.to = u->known;
-		r = fsck_read_copies(u->check.f, &range, u->check.data, NULL);
+		r = fsck_read_copies(u->check.f, &range, u->check.data, nullptr);
 	}
 	*ret_end = r > 0 ? range.to : range.from;
 	return r < 0 ? r : 0;
@@ -381,7 +381,7 @@ static int compare_chunk(struct untabled *u)
 /* The part is about to be read for its new checksums, which a bad sector would prevent. */
 static int blank_chunk(struct chunk_check *check)
 {
-	const int r = fsck_save_damage(check->f, NULL);
+	const int r = fsck_save_damage(check->f, nullptr);
 
 	memset(check->data, 0, PART_PAGE_SIZE);
 	return r < 0 ? r : fsck_rewrite_chunk(check->f, check->sealed, &check->chunk, check->data);
@@ -486,7 +486,7 @@ int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t 
 {
 	const struct segment_range range = {segment->record.uuid, start, end};
 	const bool wanted = f->options.deep || f->options.repair ||
-			    segment_ranges_find(&f->damage.corrupt, &range, NULL);
+			    segment_ranges_find(&f->damage.corrupt, &range, nullptr);
 	struct sealed *sealed;
 
 	if (sealed_open_unindexed(f->disk, &range.segment, start, &sealed) < 0)
@@ -511,7 +511,7 @@ int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t sta
 		r = fsck_check_evicted(f, sealed);
 	if (r == 0) {
 		f->result.parts++;
-		f->result.parts_remote += sealed->data == NULL;
+		f->result.parts_remote += sealed->data == nullptr;
 		f->result.bytes_remote += sealed->local_from;
 		f->result.frames += sealed->header.frame_count;
 		*ret_end = start + sealed->header.length;
@@ -536,7 +536,7 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 	*ret = 0;
 	for (uint64_t at = scan->length; r == 0 && at < end; at += PIECE) {
 		size_t want = end - at < PIECE ? (size_t)(end - at) : PIECE, got;
-		r = disk_read_around(scan->file, piece, want, at, &got, NULL);
+		r = disk_read_around(scan->file, piece, want, at, &got, nullptr);
 		if (r < 0 || got == 0)
 			break;
 		if (piece[0] == 0 && memcmp(piece, piece + 1, got - 1) == 0)
@@ -627,7 +627,7 @@ static int check_commits(struct fsck *f, struct fsck_segment *segment, struct pa
 	scan->gap = note_gap;
 	scan->arg = &check;
 	int r = part_scan(scan);
-	scan->arg = NULL;
+	scan->arg = nullptr;
 	if (r == 0 && f->options.repair && scan->logged.count > 0)
 		r = replay_logged(&check, scan);
 	if (r == 0)

@@ -81,7 +81,7 @@ static int new_part_install(struct new_part *part)
 	if (r == 0)
 		r = fsck_write_entries(f, part->file, uuid, part->start, part->end - part->start);
 	if (r == 0)
-		r = fsck_save_damage(f, NULL);
+		r = fsck_save_damage(f, nullptr);
 	if (r == 0)
 		r = fsck_make_dir(f, uuid, dir);
 	if (r == 0)
@@ -276,7 +276,7 @@ static int patch_commit(const struct new_part *part, struct disk_file *file,
 	size_t got;
 
 	memset(data, 0, size);
-	int r = disk_read_around(file, data, size, gap->position, &got, NULL);
+	int r = disk_read_around(file, data, size, gap->position, &got, nullptr);
 	while (r == 0 && patch.at < size) {
 		struct segment_range rest = {commit->segment, commit->from + patch.at, commit->to};
 
@@ -366,7 +366,7 @@ int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment, struct part_
 	int r = new_part_open(f, segment, scan->start, &part);
 	if (r == 0)
 		r = part_scan(scan);
-	scan->arg = NULL;
+	scan->arg = nullptr;
 	if (r == 0 && scan->length != length)
 		r = -EAGAIN;
 	segment->length = scan->start + length;

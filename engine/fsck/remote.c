@@ -25,7 +25,7 @@ static bool find_missing(const struct fsck *f, const struct segment_range *range
 
 struct search {
 	struct fsck *f;
-	const struct sealed *sealed; /* NULL: an inherited segment */
+	const struct sealed *sealed; /* nullptr: an inherited segment */
 	uint8_t *page;
 	uint64_t available, lacking; /* missing bytes that a copy has, and that none has */
 };
@@ -53,7 +53,8 @@ static int search_chunk(struct search *search, const struct segment_range *remot
 		return 0;
 	int r = search->sealed ? sealed_page_checksum(search->sealed, page, &checksum) : 0;
 	if (r == 0)
-		r = fsck_read_copies(f, missing, search->page, search->sealed ? &checksum : NULL);
+		r = fsck_read_copies(f, missing, search->page,
+				     search->sealed ? &checksum : nullptr);
 	if (r < 0)
 		return r;
 	*(r ? &search->available : &search->lacking) += missing->to - missing->from;
@@ -150,7 +151,7 @@ static int check_remote(struct inherited_check *check, const struct segment_rang
 {
 	if (range->from == range->to)
 		return 0;
-	const int r = search_copies(check->f, NULL, range);
+	const int r = search_copies(check->f, nullptr, range);
 	check->wanted |= r > 0;
 	return r < 0 ? r : segment_ranges_add(&check->remote, range);
 }
@@ -235,7 +236,7 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 
 	segment->length = record->length;
 	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check,
-				    NULL);
+				    nullptr);
 	f->result.segments_undecided += segment->undecided;
 	if (r == 0 && check.wanted && !segment->undecided)
 		r = fill_ranges(&check);

@@ -73,7 +73,7 @@ static int verify_by_table(struct reseal *reseal, bool *ret_has_table)
 	struct sealed_header h;
 	void *table;
 
-	int r = sealed_load_table(reseal->f->disk, &reseal->segment, reseal->start, NULL, &h,
+	int r = sealed_load_table(reseal->f->disk, &reseal->segment, reseal->start, nullptr, &h,
 				  &table);
 	*ret_has_table = r == 0;
 	r = fsck_classify_error(reseal->f->disk, &reseal->segment, reseal->start, r);
@@ -196,7 +196,7 @@ static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t st
 	if (r == 0 && !has_table)
 		r = has_entries(&reseal, &is_open);
 	if (r == 0 && !has_table && !is_open &&
-	    (segment->unreadable || segment_ranges_find(&f->damage.corrupt, &range, NULL)))
+	    (segment->unreadable || segment_ranges_find(&f->damage.corrupt, &range, nullptr)))
 		r = -EBADMSG;
 	if (r == 0 && !is_open)
 		r = write_entries(&reseal);
@@ -226,7 +226,7 @@ int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_an
 		uint64_t end = i + 1 < list.count ? list.items[i + 1].start : segment->length;
 		struct sealed *sealed;
 		int judged =
-			sealed_open(f->disk, &segment->record.uuid, start, false, NULL, &sealed);
+			sealed_open(f->disk, &segment->record.uuid, start, false, nullptr, &sealed);
 		if (judged == 0)
 			sealed_close(sealed);
 		judged = fsck_classify_error(f->disk, &segment->record.uuid, start, judged);

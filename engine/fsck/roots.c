@@ -27,14 +27,14 @@ static bool is_compacted(const struct fsck *f, const struct uuid *uuid)
 }
 
 /*
- * Finds a segment that RECORD depends on. Returns NULL if it is unknown or younger than the root:
+ * Finds a segment that RECORD depends on. Returns nullptr if it is unknown or younger than the root:
  * the original was then removed on purpose, which is no corruption.
  */
 static struct fsck_segment *find_segment(struct fsck *f, const struct root_record *record,
 					 const struct uuid *uuid)
 {
 	struct fsck_segment *segment = fsck_find_segment(f, uuid);
-	return segment && segment->record.born_root < record->root.seq ? segment : NULL;
+	return segment && segment->record.born_root < record->root.seq ? segment : nullptr;
 }
 
 /* ---- The bytes that a root needs ------------------------------------------------------------ */
@@ -43,7 +43,7 @@ static bool is_lost(const struct fsck *f, const struct engine_pointer *pointer, 
 {
 	return segment_ranges_find(&f->damage.lost,
 				   &(struct segment_range){pointer->segment, pointer->offset, end},
-				   NULL);
+				   nullptr);
 }
 
 /* The end of the frame at POINTER, or of its header if that is unreadable. */
@@ -56,7 +56,7 @@ static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 	if (is_lost(f, pointer, end) ||
 	    segment_ranges_find(&f->damage.corrupt,
 				&(struct segment_range){pointer->segment, pointer->offset, end},
-				NULL))
+				nullptr))
 		return end;
 	int r = part_list_read(f->disk, &pointer->segment, pointer->offset, header, sizeof(header),
 			       &have);
@@ -226,7 +226,7 @@ static uint64_t kept_roots(struct root_log *log)
 
 int fsck_check_roots(struct fsck *f)
 {
-	struct root_log *log = NULL;
+	struct root_log *log = nullptr;
 	struct reterr finding = {0};
 	struct root_log_checked checked = {0};
 	uint64_t before = f->result.problems;

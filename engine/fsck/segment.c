@@ -51,8 +51,8 @@ static int end_of_tree_frames(struct fsck *f, const struct uuid *segment, uint64
 	void *table;
 
 	while (before.start + before.length < start) {
-		if (sealed_load_table(f->disk, segment, before.start + before.length, NULL, &before,
-				      &table) < 0)
+		if (sealed_load_table(f->disk, segment, before.start + before.length, nullptr,
+				      &before, &table) < 0)
 			return -ENOENT;
 		free(table);
 		if (before.length == 0)
@@ -118,7 +118,7 @@ static int bad_part_end(struct fsck *f, struct fsck_segment *segment, uint64_t s
 	if (segment->record.state == CATALOGUE_SEALED)
 		return 0;
 	*ret = start;
-	int r = sealed_load_table(f->disk, &segment->record.uuid, start, NULL, &header, &table);
+	int r = sealed_load_table(f->disk, &segment->record.uuid, start, nullptr, &header, &table);
 	if (r == 0) {
 		free(table);
 		*ret = start + header.length;
@@ -340,7 +340,7 @@ int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 	uint64_t parts_remote = f->result.parts_remote;
 	int r = part_list_load(f->disk, &segment->record.uuid, &list);
 	if (f->pass == FSCK_PASS_CHECK)
-		fsck_reopen_if_stale(f, segment, r == 0 ? &list : NULL);
+		fsck_reopen_if_stale(f, segment, r == 0 ? &list : nullptr);
 	if (r == 0) {
 		r = check_parts(f, segment, &list);
 		if (r == 0)

@@ -105,7 +105,7 @@ int engine_history_adopt(struct engine *e, const struct root_history *history,
 	const uint64_t keep_from = history->first > 0 ? history->first : engine_logged_first(e);
 	engine_root_range(e, &first, &last);
 	if (keep_from > first)
-		r = roots_prune(e, keep_from, false, NULL, err);
+		r = roots_prune(e, keep_from, false, nullptr, err);
 	engine_changed(e);
 	return r;
 }

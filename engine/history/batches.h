@@ -13,7 +13,7 @@ enum { ROOT_BATCH_FORMAT = 0x8b }; /* of a batch's only frame */
 struct batch_index {
 	atomic_bool reported; /* a corrupt record of the root log */
 	struct mutex lock;
-	struct loaded_batch *cached; /* lock: the last one that was read, or NULL */
+	struct loaded_batch *cached; /* lock: the last one that was read, or nullptr */
 };
 
 struct batch_writer {

@@ -34,7 +34,7 @@ struct engine_segment *batch_next(struct engine *e, struct engine_segment_info *
 	struct engine_segment *segment;
 
 	if (atomic_load(&e->changes.batch_oldest) == 0)
-		return NULL;
+		return nullptr;
 	for (uint32_t after = info->number; (segment = engine_segment_next(e, after));) {
 		after = engine_segment_number(segment);
 		if (root_batch_parse(engine_segment_uuid(segment), ret)) {
@@ -73,7 +73,7 @@ struct root_entry entry_of_root(const struct engine_root *root)
 
 /* ---- Batches --------------------------------------------------------------------------------- */
 
-/* The complete batch that ends at END, or NULL. RET_SIZE excludes what a repair has given up. */
+/* The complete batch that ends at END, or nullptr. RET_SIZE excludes what a repair has given up. */
 static struct engine_segment *find_batch(struct engine *e, uint64_t end, size_t *ret_size,
 					 bool *ret_truncated)
 {
@@ -124,7 +124,7 @@ static int load_batch(struct engine *e, uint64_t end, struct loaded_batch **ret)
 	batch->end = end;
 	batch->changes = changes;
 	if (size > 0)
-		r = engine_read(e, segment, batch->bytes, size, 0, 0, &batch->size, NULL);
+		r = engine_read(e, segment, batch->bytes, size, 0, 0, &batch->size, nullptr);
 	if (size > 0 && r == 0)
 		r = batch->size == size ? index_records(batch, truncated) : -EBADMSG;
 	if (r < 0)

@@ -28,7 +28,7 @@ struct pass {
 void batch_writer_init(struct batch_writer *writer)
 {
 	mutex_init(&writer->lock, "engine.batch_writer");
-	(void)pthread_cond_init(&writer->changed, NULL);
+	(void)pthread_cond_init(&writer->changed, nullptr);
 	atomic_init(&writer->due, true);
 }
 
@@ -147,7 +147,7 @@ static bool run_pass(struct engine *e)
 
 	engine_root_range(e, &pass.first, &pass.last);
 	/* A store without a root may be in the middle of a restore. */
-	if (pass.last == 0 || engine_check_writable(e, NULL) < 0 ||
+	if (pass.last == 0 || engine_check_writable(e, nullptr) < 0 ||
 	    !atomic_exchange(&writer->due, false))
 		return false;
 	int r = remove_obsolete(&pass);

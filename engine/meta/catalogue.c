@@ -266,7 +266,7 @@ static size_t take_group(struct catalogue *c, struct put **ret)
 		count++;
 	}
 	c->first = *end;
-	*end = NULL;
+	*end = nullptr;
 	if (!c->first)
 		c->last = &c->first;
 	return count;
@@ -293,7 +293,7 @@ static void compact(struct catalogue *c)
 {
 	bool large = c->log.end > COMPACT_SIZE_MIN &&
 		     c->log.end > COMPACT_FACTOR * catalogue_slot_offset(c->table.count);
-	if (large && rewrite_with(c, NULL, 0) == 0)
+	if (large && rewrite_with(c, nullptr, 0) == 0)
 		c->last_is_mark = false;
 }
 
@@ -422,7 +422,7 @@ int catalogue_heal(struct catalogue *c, struct reterr *err)
 	if (r < 0 || (c->log.state == LOG_FILE_READY && c->mirror.state == LOG_FILE_READY))
 		return r;
 	c->mirror.state = LOG_FILE_BROKEN;
-	r = rewrite_with(c, NULL, 0);
+	r = rewrite_with(c, nullptr, 0);
 	if (r < 0)
 		return log_file_error(&c->log, err, r, "rewrite");
 	c->last_is_mark = false;
@@ -431,7 +431,7 @@ int catalogue_heal(struct catalogue *c, struct reterr *err)
 
 void catalogue_checkpoint(struct catalogue *c)
 {
-	if (!c->log.read_only && slots_used(c) > c->base_count && rewrite_with(c, NULL, 0) == 0)
+	if (!c->log.read_only && slots_used(c) > c->base_count && rewrite_with(c, nullptr, 0) == 0)
 		c->last_is_mark = false;
 }
 
@@ -489,8 +489,9 @@ static int scan_files(struct loading *loading, struct reterr *err, struct catalo
 		catalogue_table_done(&c->table);
 		loading->number_twice = false;
 	}
-	return c->log.file ? catalogue_scan(c->log.file, NULL, &c->store, visit, loading, err, ret)
-			   : -ENOENT;
+	return c->log.file
+		       ? catalogue_scan(c->log.file, nullptr, &c->store, visit, loading, err, ret)
+		       : -ENOENT;
 }
 
 /* Whether recovery would delete files because of a record, which a later one may have superseded. */
@@ -564,7 +565,7 @@ static int visit_each(const struct catalogue_table *table, catalogue_each_fn *ea
 int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 		   catalogue_each_fn *each, void *arg, struct reterr *err, struct catalogue **ret)
 {
-	*ret = NULL;
+	*ret = nullptr;
 	struct catalogue *c = calloc(1, sizeof(*c));
 	if (!c)
 		return reterr_set(err, -ENOMEM, "out of memory for the catalogue");
@@ -573,7 +574,7 @@ int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 	c->mirror = catalogue_mirror_of(disk, read_only);
 	c->last = &c->first;
 	mutex_init(&c->lock, "engine.catalogue");
-	(void)pthread_cond_init(&c->finished, NULL);
+	(void)pthread_cond_init(&c->finished, nullptr);
 
 	int r = log_file_open(&c->log);
 	if (r < 0 && r != -ENOENT) {

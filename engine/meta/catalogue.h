@@ -64,7 +64,7 @@ MUST_CHECK int catalogue_create(struct disk *disk, const struct uuid *store);
  * The mirror stands in for what the file has lost.
  *  -ENOENT   no catalogue
  *  -EBADMSG  corrupt; ERR has the offset. RET is set but read-only, and EACH saw what verifies
- * RET is NULL after any other failure.
+ * RET is nullptr after any other failure.
  */
 typedef int catalogue_each_fn(void *arg, const struct catalogue_record *record);
 MUST_CHECK int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
@@ -117,7 +117,7 @@ MUST_CHECK int catalogue_heal(struct catalogue *c, struct reterr *err);
  */
 void catalogue_checkpoint(struct catalogue *c);
 
-/* Frees C and writes nothing. Accepts NULL. No other call may be running. */
+/* Frees C and writes nothing. Accepts nullptr. No other call may be running. */
 void catalogue_close(struct catalogue *c);
 
 /*

@@ -172,7 +172,7 @@ int catalogue_decode(struct slice in, const struct uuid *store, struct catalogue
 	memcpy(entry.record.uuid.bytes, p, sizeof(entry.record.uuid.bytes));
 	if (entry.group > entry.slot)
 		return -EBADMSG;
-	if (!is_mark(&entry.record) && catalogue_check(&entry.record, NULL) < 0)
+	if (!is_mark(&entry.record) && catalogue_check(&entry.record, nullptr) < 0)
 		return -EBADMSG;
 	*ret = entry;
 	return 0;
@@ -211,7 +211,7 @@ static void note_unreadable(struct scanner *s, uint64_t offset, struct slice byt
 {
 	if (s->unreadable || !disk_is_refused(bytes.data, bytes.size))
 		return;
-	s->scan.restored = s->mirror != NULL;
+	s->scan.restored = s->mirror != nullptr;
 	s->unreadable = !s->mirror;
 	s->unreadable_at = offset;
 }
@@ -266,7 +266,7 @@ static int read_slots(struct disk_file *file, uint64_t limit, uint64_t first, si
 		return 0;
 	const size_t size =
 		(limit - first < count ? (size_t)(limit - first) : count) * CATALOGUE_RECORD_SIZE;
-	int r = disk_read_around(file, bytes, size, catalogue_slot_offset(first), &got, NULL);
+	int r = disk_read_around(file, bytes, size, catalogue_slot_offset(first), &got, nullptr);
 	return r == 0 && got < size ? -EIO : r; /* the file shrank under us */
 }
 
@@ -316,7 +316,7 @@ static int scan_header(struct scanner *s, struct reterr *err)
 		return r;
 	size_t size = 0;
 	if (s->file)
-		r = disk_read_around(s->file, block.data, CATALOGUE_HEADER_SIZE, 0, &size, NULL);
+		r = disk_read_around(s->file, block.data, CATALOGUE_HEADER_SIZE, 0, &size, nullptr);
 	if (r < 0)
 		return r;
 	note_unreadable(s, 0, (struct slice){.data = block.data, .size = size});

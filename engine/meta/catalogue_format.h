@@ -80,7 +80,7 @@ struct catalogue_mirror {
  * Calls VISIT in slot order for the records below END and, in a corrupt file, for later ones that
  * verify. Returns 0, VISIT's error, -ENOMEM, -ENOTSUP or the disk's error.
  *
- * MIRROR (may be NULL) stands in for what FILE has lost, and FILE may then be NULL. -ESTALE it
+ * MIRROR (may be nullptr) stands in for what FILE has lost, and FILE may then be nullptr. -ESTALE it
  * belongs to another file, and the visits are void.
  */
 typedef int catalogue_visit_fn(void *arg, const struct catalogue_record *record);

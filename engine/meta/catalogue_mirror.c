@@ -26,7 +26,8 @@ int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,
 	*ret = (struct catalogue_mirror){0};
 	int r = log_file_open(mirror);
 	if (r == 0)
-		r = catalogue_scan(mirror->file, NULL, store, ignore_record, NULL, NULL, &scan);
+		r = catalogue_scan(mirror->file, nullptr, store, ignore_record, nullptr, nullptr,
+				   &scan);
 	if (r < 0 || scan.damaged || scan.generation == 0)
 		return r == -ENOMEM ? r : 0;
 	/* The next record overwrites a final mark. */

@@ -12,7 +12,7 @@
 struct log_file catalogue_mirror_of(struct disk *disk, bool read_only);
 
 /*
- * Opens MIRROR, which becomes READY if it is flawless. RET->file is NULL if it is missing or
+ * Opens MIRROR, which becomes READY if it is flawless. RET->file is nullptr if it is missing or
  * corrupt. -ENOMEM.
  */
 MUST_CHECK int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,

@@ -41,7 +41,8 @@ const struct catalogue_record *catalogue_table_find(const struct catalogue_table
 						    uint32_t number)
 {
 	size_t i = table_index(table, number);
-	return i < table->count && table->records[i].number == number ? &table->records[i] : NULL;
+	return i < table->count && table->records[i].number == number ? &table->records[i]
+								      : nullptr;
 }
 
 void catalogue_table_apply(struct catalogue_table *table, const struct catalogue_record *record)

@@ -23,7 +23,7 @@ void catalogue_table_done(struct catalogue_table *table);
 /* Ensures capacity for MORE additional records. -ENOMEM. */
 MUST_CHECK int catalogue_table_reserve(struct catalogue_table *table, size_t more);
 
-/* NULL if there is none. */
+/* nullptr if there is none. */
 const struct catalogue_record *catalogue_table_find(const struct catalogue_table *table,
 						    uint32_t number);
 

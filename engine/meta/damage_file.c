@@ -36,7 +36,7 @@ static int decode(struct slice in, struct damage_file *ret)
 /* Leaves RET empty after an error. -EBADMSG the file is corrupt or unreadable. */
 static int read_copy(struct disk *disk, const char *path, struct damage_file *ret)
 {
-	void *data = NULL;
+	void *data = nullptr;
 	size_t size = 0;
 
 	int r = disk_read_file(disk, path, FILE_SIZE_MAX, &data, &size);

@@ -57,7 +57,7 @@ uint64_t journal_size(struct journal *j)
 
 /* Iterates over acknowledged records only; a failed append may have left more. */
 struct known {
-	engine_journal_fn *fn; /* may be NULL */
+	engine_journal_fn *fn; /* may be nullptr */
 	void *arg;
 	uint64_t left;
 	bool done;
@@ -120,7 +120,7 @@ static int inspect(struct journal *j, struct reterr *err)
 {
 	int r = log_file_check_writable(&j->log, err);
 	if (r == 0 && !j->looked)
-		r = journal_load(j, NULL, NULL, err);
+		r = journal_load(j, nullptr, nullptr, err);
 	if (r == 0 && j->at.damaged)
 		r = reterr_set(err, -EBADMSG,
 			       "%s is damaged at byte %" PRIu64
@@ -217,7 +217,7 @@ static int rewrite_with(struct journal *j, const void *record, size_t size)
 
 	int r = draft_begin(j, kept + journal_record_span(size), &draft);
 	if (r == 0 && j->log.file)
-		r = each_known(j, draft_add, &draft, NULL);
+		r = each_known(j, draft_add, &draft, nullptr);
 	if (r == 0)
 		r = draft_add(&draft, record, size);
 	return r < 0 ? r : draft_end(j, &draft);
@@ -240,7 +240,7 @@ int journal_replace(struct journal *j, const void *const *records, const size_t 
 	/* Scan the old file first: if the replacement fails, the next append extends it. */
 	struct reterr ignored;
 	if (!j->looked)
-		(void)!journal_load(j, NULL, NULL, &ignored);
+		(void)!journal_load(j, nullptr, nullptr, &ignored);
 	r = draft_begin(j, total, &draft);
 	for (size_t i = 0; i < count && r == 0; i++)
 		r = draft_add(&draft, records[i], sizes[i]);
@@ -301,7 +301,7 @@ int journal_mark(struct journal *j, struct reterr *err)
 {
 	if (!j->appended || j->log.state != LOG_FILE_READY || j->at.last_is_mark)
 		return 0;
-	int r = append_behind(j, JOURNAL_MARK, NULL, 0);
+	int r = append_behind(j, JOURNAL_MARK, nullptr, 0);
 	return r < 0 ? log_file_error(&j->log, err, r, "write") : 0;
 }
 
@@ -320,10 +320,10 @@ static int keep_before_damage(struct journal *j)
 		r = draft_begin(j, j->at.end + journal_record_span(0), &draft);
 	/* Without a valid header, no record can be verified. */
 	if (r == 0 && j->at.header.base_size)
-		r = journal_scan(j->log.file, &j->store, draft_add, &draft, NULL, &scan);
+		r = journal_scan(j->log.file, &j->store, draft_add, &draft, nullptr, &scan);
 	/* An empty record shows the uploader that later records were lost. */
 	if (r == 0)
-		r = draft_add(&draft, NULL, 0);
+		r = draft_add(&draft, nullptr, 0);
 	return r < 0 ? r : draft_end(j, &draft);
 }
 
@@ -334,7 +334,7 @@ int journal_repair(struct disk *disk, const struct uuid *store, struct reterr *e
 
 	if (r < 0)
 		return r;
-	r = journal_load(j, NULL, NULL, err);
+	r = journal_load(j, nullptr, nullptr, err);
 	if (r == -EBADMSG || (r == 0 && j->at.torn)) {
 		r = keep_before_damage(j);
 		if (r < 0)

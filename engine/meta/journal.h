@@ -22,7 +22,7 @@ MUST_CHECK int journal_exists(struct disk *disk);
 /* Does no I/O. With READ_ONLY, not even a torn tail is truncated. -ENOMEM. */
 MUST_CHECK int journal_new(struct disk *disk, const struct uuid *store, bool read_only,
 			   struct journal **ret);
-void journal_free(struct journal *journal); /* accepts NULL; writes nothing */
+void journal_free(struct journal *journal); /* accepts nullptr; writes nothing */
 
 /*
  * As engine_journal_load, _append and _replace. -EBADMSG corrupt, though REPLACE overwrites a

@@ -134,7 +134,7 @@ static int read_header(struct reader *reader, const struct uuid *store, bool *re
 {
 	uint8_t bytes[JOURNAL_HEADER_SIZE];
 	size_t got;
-	int r = disk_read_around(reader->file, bytes, sizeof(bytes), 0, &got, NULL);
+	int r = disk_read_around(reader->file, bytes, sizeof(bytes), 0, &got, nullptr);
 	if (r < 0)
 		return r;
 	r = journal_decode_header((struct slice){.data = bytes, .size = got}, &reader->scan.header);
@@ -151,7 +151,7 @@ static int read_record(struct reader *reader, struct journal_record *ret)
 	uint8_t bytes[JOURNAL_RECORD_HEADER_SIZE];
 	size_t got;
 
-	int r = disk_read_around(reader->file, bytes, sizeof(bytes), scan->end, &got, NULL);
+	int r = disk_read_around(reader->file, bytes, sizeof(bytes), scan->end, &got, nullptr);
 	if (r < 0)
 		return r;
 	r = journal_decode_record((struct slice){.data = bytes, .size = got}, scan->header.seed,
@@ -166,7 +166,7 @@ static int read_record(struct reader *reader, struct journal_record *ret)
 	r = array_reserve(&reader->payload, &reader->capacity, ret->size, 1);
 	if (r == 0 && ret->size)
 		r = disk_read_around(reader->file, reader->payload, ret->size,
-				     scan->end + JOURNAL_RECORD_HEADER_SIZE, &got, NULL);
+				     scan->end + JOURNAL_RECORD_HEADER_SIZE, &got, nullptr);
 	if (r < 0)
 		return r;
 	if (ret->size && got < ret->size)

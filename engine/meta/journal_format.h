@@ -76,7 +76,7 @@ struct journal_scan {
 };
 
 /*
- * Calls FN (may be NULL) for each valid record in order. Returns 0 even if the file is torn or
+ * Calls FN (may be nullptr) for each valid record in order. Returns 0 even if the file is torn or
  * corrupt; or FN's error, -ENOTSUP, -ENOMEM, or the disk's error.
  */
 MUST_CHECK int journal_scan(struct disk_file *file, const struct uuid *store, engine_journal_fn *fn,

@@ -138,7 +138,7 @@ int log_file_replace(struct log_file *log, struct log_file *draft)
 	log->state = LOG_FILE_READY;
 	log->end = draft->end;
 	log->allocated = draft->allocated;
-	draft->file = NULL;
+	draft->file = nullptr;
 	return 0;
 }
 

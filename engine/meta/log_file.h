@@ -42,7 +42,7 @@ struct log_file {
 	bool read_only;
 	bool unflushed; /* appends are not flushed, as in a draft */
 
-	struct disk_file *file; /* NULL: not open */
+	struct disk_file *file; /* nullptr: not open */
 	enum log_file_state state;
 	uint64_t end;            /* where the next append goes */
 	atomic_ullong allocated; /* preallocated size */

@@ -25,7 +25,7 @@ int lost_found_path(struct disk *disk, const char *name, char path[static DISK_P
 int lost_found_copy(struct disk *disk, struct disk_file *file, uint64_t from, uint64_t to,
 		    const char *path)
 {
-	struct disk_file *copy = NULL;
+	struct disk_file *copy = nullptr;
 	uint8_t *piece = malloc(PIECE_SIZE);
 	uint64_t at = from;
 
@@ -33,7 +33,7 @@ int lost_found_copy(struct disk *disk, struct disk_file *file, uint64_t from, ui
 		      : -ENOMEM;
 	while (r == 0 && at < to) {
 		size_t got, want = to - at < PIECE_SIZE ? (size_t)(to - at) : PIECE_SIZE;
-		r = disk_read_around(file, piece, want, at, &got, NULL);
+		r = disk_read_around(file, piece, want, at, &got, nullptr);
 		if (r < 0 || got == 0)
 			break;
 		if (!slice_is_zero((struct slice){.data = piece, .size = got}))

@@ -170,7 +170,8 @@ static int draw_seed(struct superblock *sb)
 int superblock_decode_conf(struct slice text, struct superblock *ret, struct reterr *err)
 {
 	const size_t key_size = strlen(spare_key);
-	const uint8_t *key = text.size ? memmem(text.data, text.size, spare_key, key_size) : NULL;
+	const uint8_t *key = text.size ? memmem(text.data, text.size, spare_key, key_size)
+				       : nullptr;
 	uint8_t bytes[SUPERBLOCK_COPY_SIZE] = {0}, spare[SPARE_SIZE];
 
 	if (!key || text.size - (size_t)(key - text.data) < key_size + 2 * sizeof(spare))
@@ -276,7 +277,7 @@ static int format_conf(const struct superblock *sb, struct buf *conf)
 int superblock_update_conf(struct disk *disk, const struct superblock *sb)
 {
 	CLEANUP(buf_done) struct buf conf = {.max = SUPERBLOCK_CONF_SIZE_MAX};
-	void *old = NULL;
+	void *old = nullptr;
 	size_t size;
 
 	int r = format_conf(sb, &conf);
@@ -318,7 +319,7 @@ static int read_bytes(struct disk *disk, uint8_t bytes[static FILE_SIZE], size_t
 	if (r < 0)
 		return reterr_set(err, r, "cannot open %s: %s", SUPERBLOCK_PATH, strerror(-r));
 
-	r = disk_read_around(file, bytes, FILE_SIZE, 0, ret_size, NULL);
+	r = disk_read_around(file, bytes, FILE_SIZE, 0, ret_size, nullptr);
 	disk_close(file);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read %s: %s", SUPERBLOCK_PATH, strerror(-r));
@@ -374,7 +375,7 @@ static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_vali
 int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err)
 {
 	struct reterr why = {0}, spare_why = {0};
-	void *text = NULL;
+	void *text = nullptr;
 	bool valid = false;
 	size_t size;
 

@@ -16,7 +16,7 @@ void block_sums_write(struct disk *disk, const struct uuid *segment,
 		      const struct part_checksums *sums)
 {
 	const size_t count = (size_t)(sums->length / PART_PAGE_SIZE) * PAGE_BLOCKS;
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	struct disk_space space;
 
 	if (!sums->blocks || sums->length < PART_SIZE_MIN || disk->ops->space(disk, &space) < 0 ||

@@ -28,7 +28,7 @@ struct block_votes {
 	uint64_t entries[PAGE_BLOCKS], votes[PAGE_BLOCKS];
 };
 
-/* DATA is the whole page PAGE. False if FILE is NULL, or lacks that page. */
+/* DATA is the whole page PAGE. False if FILE is nullptr, or lacks that page. */
 bool block_votes_load(struct disk_file *file, uint64_t page, const uint8_t *data,
 		      struct block_votes *ret);
 /* The blocks that vote for CHECKSUM, a bit each. */

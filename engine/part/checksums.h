@@ -28,7 +28,7 @@ struct part_checksums {
 
 /*
  * HEAD are the bytes of the segment from the last MiB boundary up to START: start % MiB of them.
- * -ENOMEM. Freed by part_checksums_free (accepts NULL).
+ * -ENOMEM. Freed by part_checksums_free (accepts nullptr).
  */
 MUST_CHECK int part_checksums_new(uint64_t start, uint64_t length_max, const void *head,
 				  struct part_checksums **ret);

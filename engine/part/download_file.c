@@ -51,7 +51,7 @@ int download_file_load(struct disk *disk, const struct uuid *segment, uint8_t *d
 		       uint64_t offset)
 {
 	char path[DISK_PATH_MAX];
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 
 	download_file_path(segment, true, path);
 	int r = disk_open(disk, path, DISK_READ, &file);

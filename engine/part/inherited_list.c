@@ -16,7 +16,7 @@ static int measure(struct disk *disk, const struct uuid *segment, const struct p
 	int r;
 
 	if (part_is_remote(found)) {
-		r = sealed_load_table(disk, segment, found->start, NULL, &header, &table);
+		r = sealed_load_table(disk, segment, found->start, nullptr, &header, &table);
 		if (r < 0)
 			return r;
 		free(table);

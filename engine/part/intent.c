@@ -74,7 +74,7 @@ int intent_replay(const struct intent_map *map, struct disk_file *file, uint64_t
 		const size_t size = (size_t)(open_part_block_ceil(map->extents[i].to) - from);
 		size_t got;
 
-		int r = disk_read_around(file, blocks, size, from, &got, NULL);
+		int r = disk_read_around(file, blocks, size, from, &got, nullptr);
 		if (r == 0)
 			r = intent_read(map, file, blocks, (size_t)min_u64(size, length - from),
 					from);

@@ -115,7 +115,7 @@ bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct pa
 static int read_part(struct disk *disk, const struct uuid *segment, const struct part_list *list,
 		     uint64_t offset, void *data, size_t size, size_t *ret)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	size_t i = list->count;
 
 	*ret = 0;
@@ -195,7 +195,7 @@ int part_list_has_dir(struct disk *disk, const struct uuid *segment)
 	char path[DISK_PATH_MAX];
 
 	part_dir(PART_DATA, segment, path);
-	const int r = disk_list(disk, path, stop_listing, NULL);
+	const int r = disk_list(disk, path, stop_listing, nullptr);
 	return r == 0 || r == -EEXIST ? 1 : r == -ENOENT ? 0 : r;
 }
 
@@ -204,7 +204,7 @@ int part_dirs_create(struct disk *disk, struct reterr *err)
 	static const char *const dirs[] = {"segments", "sealed", "staging"};
 
 	for (size_t i = 0; i < ARRAY_SIZE(dirs); i++) {
-		int r = disk_list(disk, dirs[i], stop_listing, NULL);
+		int r = disk_list(disk, dirs[i], stop_listing, nullptr);
 		if (r == 0 || r == -EEXIST)
 			continue;
 		if (r != -ENOENT)
@@ -225,7 +225,7 @@ int part_file_nonzero_end(struct disk_file *file, uint64_t size, uint64_t *ret)
 	*ret = 0;
 	for (uint64_t at = 0; at < size; at = disk_next_data(file, at + sizeof(block))) {
 		size_t got;
-		int r = disk_read_around(file, block, sizeof(block), at, &got, NULL);
+		int r = disk_read_around(file, block, sizeof(block), at, &got, nullptr);
 		if (r < 0)
 			return r;
 		if (slice_is_zero((struct slice){block, got}))
@@ -282,12 +282,12 @@ int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 int part_list_class(struct disk *disk, const struct uuid *segment)
 {
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	size_t got;
 
 	int r = part_file_open(disk, PART_DATA, segment, 0, DISK_READ, &file);
 	if (r == 0)
-		r = disk_read_around(file, header, sizeof(header), 0, &got, NULL);
+		r = disk_read_around(file, header, sizeof(header), 0, &got, nullptr);
 	disk_close(file);
 	if (r < 0 && r != -ENOENT)
 		return r;

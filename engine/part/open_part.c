@@ -22,7 +22,7 @@ static int make_memory(struct open_part *open_part, const void *head)
 	const size_t block_size = logs ? INTENT_CELL_SIZE_MAX : DISK_BLOCK_SIZE;
 	const size_t slots_size =
 		DISK_BLOCK_SIZE + (logs ? (size_t)INTENT_CELLS * PART_ENTRY_SIZE : 0);
-	void *blocks = NULL;
+	void *blocks = nullptr;
 
 	if (posix_memalign(&blocks, DISK_BLOCK_SIZE, block_size + slots_size) != 0)
 		return -ENOMEM;
@@ -178,7 +178,8 @@ static int recovered_gap(void *arg, const struct part_scan *scan, const struct p
 		/* Retrying many bad sectors can take hours, so read only the shared pages. */
 		if (!gap->unreadable || at - gap->from < PART_PAGE_SIZE ||
 		    gap->to - at < 2 * PART_PAGE_SIZE)
-			r = disk_read_around(scan->file, block, size, at - scan->start, &got, NULL);
+			r = disk_read_around(scan->file, block, size, at - scan->start, &got,
+					     nullptr);
 		if (r == 0)
 			r = recovered_bytes(recovering, block, size);
 	}
@@ -198,7 +199,7 @@ static int recover_tail(struct open_part *open_part, uint64_t length)
 				   open_part->buffered);
 	size_t got = 0;
 	const int r = disk_read_around(open_part->file, open_part->tail, size, open_part->buffered,
-				       &got, NULL);
+				       &got, nullptr);
 	if (r < 0 || got < size)
 		return r < 0 ? r : -EIO;
 	/* A block that has failed only now would pass for data. */
@@ -224,7 +225,7 @@ int open_part_recover(struct disk *disk, struct pool *pool, struct part_scan *sc
 		r = disk_open(disk, path, DISK_READ, &open_part->file); /* sealing reads it again */
 	scan->file = open_part->file;
 	scan->bytes = recovered_bytes;
-	scan->gap = pass_gaps ? recovered_gap : NULL;
+	scan->gap = pass_gaps ? recovered_gap : nullptr;
 	scan->arg = &recovering;
 	if (r == 0)
 		r = part_scan(scan);
@@ -304,7 +305,7 @@ static int rewrite_commit(const struct open_part *open_part, struct disk_file *f
 
 int open_part_rewrite_last(struct open_part *open_part)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	char path[DISK_PATH_MAX];
 	uint8_t *piece = malloc(OPEN_PART_ZERO_SLICE);
 
@@ -401,7 +402,7 @@ int open_part_buffer(struct open_part *open_part, uint64_t size)
 	open_part->accepted = open_part->buffered;
 	open_part_accept(open_part, open_part->tail, tail_size);
 	free(open_part->tail);
-	open_part->tail = NULL;
+	open_part->tail = nullptr;
 	return 0;
 }
 

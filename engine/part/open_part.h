@@ -73,7 +73,7 @@ struct open_part_zeros {
 struct open_part {
 	struct disk *disk;
 	struct pool *pool;
-	struct recent *recent; /* NULL if it was recovered */
+	struct recent *recent; /* nullptr if it was recovered */
 	struct disk_file *file;
 	struct part_geometry geometry;
 	uint64_t window; /* the largest preallocation */
@@ -184,7 +184,8 @@ MUST_CHECK int open_part_recover(struct disk *disk, struct pool *pool, struct pa
  */
 MUST_CHECK int open_part_rewrite_last(struct open_part *open_part);
 void open_part_free(
-	struct open_part *open_part); /* accepts NULL; closes the file, drops what is not durable */
+	struct open_part
+		*open_part); /* accepts nullptr; closes the file, drops what is not durable */
 
 /* Segment locked: the disk space that the part occupies. */
 uint64_t open_part_disk_size(const struct open_part *open_part);

@@ -318,7 +318,7 @@ int open_part_write_aside(const struct open_part *open_part, struct disk_job *jo
 			  bool whole)
 {
 	const unsigned flags = DISK_WRITE | DISK_DIRECT | (whole ? DISK_WRITE_WHOLE : 0);
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 
 	int r = part_file_open(open_part->disk, PART_DATA, &open_part->segment, open_part->start,
 			       flags, &file);

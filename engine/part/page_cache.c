@@ -78,7 +78,7 @@ const struct page *page_cache_find(struct page_cache *cache, const struct page_k
 		cache->misses++;
 	}
 	mutex_unlock(&cache->lock);
-	return slot ? &slot->page : NULL;
+	return slot ? &slot->page : nullptr;
 }
 
 bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key, unsigned near_max)
@@ -106,7 +106,7 @@ static void release_locked(struct page_cache *cache, struct slot *slot)
 	*slot = (struct slot){0};
 }
 
-/* An empty slot; NULL if everything is pinned. */
+/* An empty slot; nullptr if everything is pinned. */
 static struct slot *evict_locked(struct page_cache *cache)
 {
 	mutex_assert_held(&cache->lock);
@@ -125,7 +125,7 @@ static struct slot *evict_locked(struct page_cache *cache)
 		release_locked(cache, slot);
 		return slot;
 	}
-	return NULL;
+	return nullptr;
 }
 
 int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t *data, size_t size,

@@ -27,9 +27,9 @@ struct page {
 struct page_cache;
 
 MUST_CHECK int page_cache_new(uint64_t size_max, struct page_cache **ret);
-void page_cache_free(struct page_cache *cache); /* accepts NULL; no page may be pinned */
+void page_cache_free(struct page_cache *cache); /* accepts nullptr; no page may be pinned */
 
-/* The page, pinned until page_unpin; NULL if it is not cached. */
+/* The page, pinned until page_unpin; nullptr if it is not cached. */
 const struct page *page_cache_find(struct page_cache *cache, const struct page_key *key);
 /* Records a read of KEY. True unless it is cached, or over NEAR_MAX recent reads were at or right before it. */
 bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key,

@@ -18,7 +18,7 @@ enum {
 struct pool;
 
 MUST_CHECK int pool_new(struct pool **ret);
-void pool_free(struct pool *pool); /* accepts NULL; all chunks must be back */
+void pool_free(struct pool *pool); /* accepts nullptr; all chunks must be back */
 
 /*
  * A chunk aligned for direct I/O, its content undefined. -EAGAIN at the limit; -ENOMEM. Any thread.

@@ -122,13 +122,13 @@ static struct slot *find(struct recent *recent, uint32_t segment, uint64_t offse
 		    (offset - chunk->start) / PART_PAGE_SIZE < chunk->page_count)
 			return slot;
 	}
-	return NULL;
+	return nullptr;
 }
 
 bool recent_has(struct recent *recent, uint32_t segment, uint64_t offset)
 {
 	mutex_lock(&recent->lock);
-	const bool has = find(recent, segment, offset) != NULL;
+	const bool has = find(recent, segment, offset) != nullptr;
 	mutex_unlock(&recent->lock);
 	return has;
 }

@@ -9,7 +9,7 @@
 #include "engine/part/list.h"
 
 struct survey {
-	struct disk_file *table, *blocks; /* NULL if they do not open */
+	struct disk_file *table, *blocks; /* nullptr if they do not open */
 	struct part_checksums *sums;      /* of the data as it is; borrowed */
 	struct remains_page *pages;
 	size_t page_count;
@@ -137,7 +137,7 @@ int remains_survey(struct disk *disk, const struct uuid *segment, struct disk_fi
 			s.pages[i].verdict = judge_in_context(&s, i);
 	if (r == 0) {
 		*ret = s.pages;
-		s.pages = NULL;
+		s.pages = nullptr;
 	}
 	survey_done(&s);
 	return r;

@@ -90,7 +90,7 @@ static int tables_load(const struct part_scan *scan, struct tables *tables, uint
 		size = (size_t)(scan->geometry.table_size - at);
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
 		int r = read_padded(scan->file, tables->copy[copy], size,
-				    part_table_offset(&scan->geometry, copy) + at, NULL);
+				    part_table_offset(&scan->geometry, copy) + at, nullptr);
 		if (r < 0)
 			return r;
 	}
@@ -104,7 +104,7 @@ static int records_load(struct part_scan *scan, struct tables *tables)
 
 	for (uint32_t i = 0; r == 0 && !scan->has_intent && i < INTENT_CELLS; i++)
 		r = read_padded(scan->file, tables->records[i], PART_ENTRY_SIZE,
-				intent_cell_offset(&scan->geometry, i), NULL);
+				intent_cell_offset(&scan->geometry, i), nullptr);
 	scan->has_intent = true;
 	return r;
 }
@@ -270,7 +270,7 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 	enum { IN_CELL = RECORD + 1 }; /* the record's entry is first tried on the data area */
 	struct part_entry entry[IN_CELL + 1] = {0};
 	bool usable[IN_CELL + 1];
-	const struct part_entry *unreadable = NULL;
+	const struct part_entry *unreadable = nullptr;
 
 	for (unsigned copy = 0; copy <= RECORD; copy++)
 		usable[copy] = candidate(scan, tables, copy, slot, &entry[copy]);
@@ -391,7 +391,7 @@ static int pass_invalid(struct part_scan *scan, struct tables *tables, uint32_t 
 		.position = has_entry   ? entry.position
 			    : is_record ? record_position(scan, *slot)
 					: scan->length,
-		.checksum = has_entry ? &entry.hash : NULL,
+		.checksum = has_entry ? &entry.hash : nullptr,
 		.unreadable = scan->unreadable,
 	};
 	r = scan->gap(scan->arg, scan, &gap);
@@ -440,7 +440,7 @@ static int check_cut(struct part_scan *scan)
 	if (r < 0 ||
 	    size >= scan->geometry.data_size + PART_TABLE_COPIES * scan->geometry.table_size)
 		return r;
-	r = read_padded(scan->file, bytes, sizeof(bytes), scan->length, NULL);
+	r = read_padded(scan->file, bytes, sizeof(bytes), scan->length, nullptr);
 	if (r < 0)
 		return r;
 	for (size_t i = 0; i < sizeof(bytes); i++)
@@ -454,7 +454,7 @@ int part_scan(struct part_scan *scan)
 	size_t table_bytes = (size_t)SLOTS_PER_READ * PART_ENTRY_SIZE;
 	size_t data_max = scan->geometry.data_size < DATA_MAX ? (size_t)scan->geometry.data_size
 							      : DATA_MAX;
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 
 	scan->length = 0;
 	scan->entries = 0;

@@ -9,7 +9,7 @@
 struct part_gap {
 	uint64_t from, to;
 	uint64_t position;           /* of what is left of them in the file */
-	const struct hash *checksum; /* NULL without an entry */
+	const struct hash *checksum; /* nullptr without an entry */
 	bool unreadable;
 };
 

@@ -69,7 +69,7 @@ int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t st
 {
 	char path[DISK_PATH_MAX];
 	struct sealed_header header;
-	void *table = NULL;
+	void *table = nullptr;
 	size_t size = 0;
 
 	part_path(PART_TABLE, segment, start, path);
@@ -94,7 +94,7 @@ int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t st
 int sealed_peek_length(struct disk *disk, const struct uuid *segment, uint64_t start, uint64_t *ret)
 {
 	uint8_t header[SEALED_HEADER_SIZE];
-	struct disk_file *table = NULL;
+	struct disk_file *table = nullptr;
 
 	int r = part_file_open(disk, PART_TABLE, segment, start, DISK_READ_EXACT, &table);
 	if (r == 0)
@@ -125,7 +125,7 @@ static int open_index(struct sealed *sealed, struct disk *disk, struct reterr *e
 	const struct sealed_header *h = &sealed->header;
 	enum { PIECE = 64 << 10 };
 	char path[DISK_PATH_MAX];
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 	uint8_t *piece = malloc(PIECE);
 
 	part_path(PART_INDEX, &h->segment, h->start, path);
@@ -246,7 +246,7 @@ int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start, b
 int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start,
 			  struct sealed **ret)
 {
-	return open_files(disk, segment, start, WITH_DATA, NULL, ret);
+	return open_files(disk, segment, start, WITH_DATA, nullptr, ret);
 }
 
 int sealed_reopen(struct disk *disk, const struct sealed_header *header, struct sealed **ret)
@@ -262,7 +262,7 @@ int sealed_reopen(struct disk *disk, const struct sealed_header *header, struct 
 		r = part_file_open(disk, PART_INDEX, &header->segment, header->start, DISK_READ,
 				   &sealed->index);
 	if (r == 0)
-		r = open_data(sealed, disk, NULL);
+		r = open_data(sealed, disk, nullptr);
 	if (r < 0) {
 		sealed_close(sealed);
 		return r;

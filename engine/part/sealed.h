@@ -97,13 +97,13 @@ MUST_CHECK int sealed_peek_length(struct disk *disk, const struct uuid *segment,
 /* A sealed part, ready to be read. Immutable; any thread. */
 struct sealed {
 	struct sealed_header header;
-	struct disk_file *data;   /* NULL if not requested, or evicted */
+	struct disk_file *data;   /* nullptr if not requested, or evicted */
 	struct disk_file *marker; /* the eviction marker: holds the bytes from LOCAL_FROM on */
 	uint64_t local_from;      /* bytes below it are remote; page-aligned */
 	uint64_t missing;         /* bytes cut off the end of DATA; the rest can be read */
 	struct disk_file *table;
 	struct disk_file *index;
-	struct disk_file *blocks; /* see block_sums.h; NULL without it, or without DATA */
+	struct disk_file *blocks; /* see block_sums.h; nullptr without it, or without DATA */
 };
 
 /*
@@ -118,7 +118,7 @@ MUST_CHECK int sealed_open_unindexed(struct disk *disk, const struct uuid *segme
 /* Opens the same files, with the data, after sealed_open() has returned HEADER. Reads nothing. */
 MUST_CHECK int sealed_reopen(struct disk *disk, const struct sealed_header *header,
 			     struct sealed **ret);
-void sealed_close(struct sealed *sealed); /* accepts NULL */
+void sealed_close(struct sealed *sealed); /* accepts nullptr */
 
 MUST_CHECK int sealed_page_checksum(const struct sealed *sealed, uint64_t page, struct hash *ret);
 /* MIB is a number from mib_first on, below mib_first + mib_count. */

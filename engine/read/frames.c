@@ -37,7 +37,7 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 {
 	walk->gap = 0;
 	walk->bad = damage_find(walk->segment, ENGINE_DAMAGE_LOST, offset,
-				offset + ENGINE_FRAME_HEADER_SIZE, NULL);
+				offset + ENGINE_FRAME_HEADER_SIZE, nullptr);
 	if (walk->bad)
 		return -EBADMSG;
 	if (offset < walk->window_at ||
@@ -47,11 +47,11 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 		const unsigned flags = walk->purpose == WALK_LIST_RECENT ? ENGINE_READ_RECENT : 0U;
 		int r = engine_read(walk->e, walk->segment, walk->window,
 				    rest < ENGINE_FRAME_HEADER_SIZE ? WALK_WINDOW : rest, offset,
-				    flags, &walk->window_size, NULL);
+				    flags, &walk->window_size, nullptr);
 		if (r == -EBADMSG) /* perhaps only the read-ahead reached a corrupt chunk */
 			r = engine_read(walk->e, walk->segment, walk->window,
 					ENGINE_FRAME_HEADER_SIZE, offset, 0, &walk->window_size,
-					NULL);
+					nullptr);
 		walk->window_at = offset;
 		if (r < 0) {
 			walk->window_size = 0;
@@ -128,7 +128,7 @@ static int part_frames(struct walk *walk, struct part *part, uint64_t end, uint6
 
 	if (part->open_part)
 		return open_part_frames(walk, part, end, from, frames, count, ret);
-	int r = part_acquire_sealed(walk->e, &walk->segment->uuid, part, NULL, &sealed);
+	int r = part_acquire_sealed(walk->e, &walk->segment->uuid, part, nullptr, &sealed);
 	if (r < 0)
 		return r;
 	r = sealed_frames(sealed, from, frames, count, ret);
@@ -136,11 +136,11 @@ static int part_frames(struct walk *walk, struct part *part, uint64_t end, uint6
 	return r;
 }
 
-/* The part with number AT, counted from the one that holds FROM; NULL at the end. Referenced. */
+/* The part with number AT, counted from the one that holds FROM; nullptr at the end. Referenced. */
 static struct part *part_from(struct engine_segment *segment, uint64_t from, size_t at,
 			      uint64_t *ret_end)
 {
-	struct part *found = NULL;
+	struct part *found = nullptr;
 
 	segment_lock(segment);
 	size_t i = 0;
@@ -169,14 +169,14 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	const uint64_t mark =
 		frame_marks_find(&walk->e->frame_marks, engine_segment_number(segment), low, from);
 	const bool near = mark > low &&
-			  !damage_find(segment, ENGINE_DAMAGE_LOST, mark, from + 1, NULL);
+			  !damage_find(segment, ENGINE_DAMAGE_LOST, mark, from + 1, nullptr);
 
 	*ret = near ? mark : 0;
 	if (near || low == 0 || !reader || !segment_parts_are_copies(segment))
 		return 0;
-	int r = reader->ops->frame_before(reader, &segment->uuid, from, &hint, NULL);
+	int r = reader->ops->frame_before(reader, &segment->uuid, from, &hint, nullptr);
 	if ((r == -ENOENT || r == -EBADMSG) &&
-	    damage_find(segment, ENGINE_DAMAGE_LOST, 0, from + 1, NULL))
+	    damage_find(segment, ENGINE_DAMAGE_LOST, 0, from + 1, nullptr))
 		return 0; /* the hint was lost with its object */
 	if (r < 0)
 		return r == -ENOENT ? -EBADMSG : r;
@@ -190,7 +190,7 @@ bool engine_is_indexable(struct engine_segment *segment)
 {
 	return !engine_class_is_tree(segment->class) && !uuid_is_root_batch(&segment->uuid) &&
 	       !(segment->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&segment->uuid)) &&
-	       !damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL);
+	       !damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, nullptr);
 }
 
 /*
@@ -247,7 +247,7 @@ static bool lacks_index(struct engine_segment *segment)
 {
 	return segment_parts_are_copies(segment) &&
 	       (engine_bytes_in(segment, ENGINE_ABSENT) > 0 ||
-		damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, NULL));
+		damage_find(segment, ENGINE_DAMAGE_LOST, 0, UINT64_MAX, nullptr));
 }
 
 static int frames_after_gap(struct walk *walk, uint64_t from, struct engine_frame *frames,
@@ -275,7 +275,7 @@ static int list_frames(struct engine *e, struct engine_segment *segment, enum wa
 	size_t n = 0;
 
 	*ret = 0;
-	int r = segment_load_parts(segment, NULL);
+	int r = segment_load_parts(segment, nullptr);
 	bool absent = lacks_index(segment);
 	for (size_t at = 0; r == 0 && n < count && !absent; at++) {
 		uint64_t end;
@@ -420,7 +420,7 @@ static int stored_frame_at(struct engine *e, struct engine_segment *segment, uin
 	if (n == 0 && segment_is_damaged(segment))
 		return -EIO;
 	if (n == 0 &&
-	    damage_find(segment, ENGINE_DAMAGE_LOST, 0, offset + ENGINE_FRAME_HEADER_SIZE, NULL))
+	    damage_find(segment, ENGINE_DAMAGE_LOST, 0, offset + ENGINE_FRAME_HEADER_SIZE, nullptr))
 		return frame_after_loss(&walk, offset, ret);
 	if (n == 0 || frame.offset != offset)
 		return -ENOENT;
@@ -527,7 +527,7 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 				  last, header->start);
 	if (header->frames_bad) {
 		/* The frames may already have ended in an earlier part. */
-		frame_scan_init(ret, end, end, NULL);
+		frame_scan_init(ret, end, end, nullptr);
 		ret->current = ret->next =
 			header->frames_next == header->start ? last : header->frames_next;
 		ret->bad = true;
@@ -562,12 +562,12 @@ int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 	segment_lock(segment);
 	bool known = segment->loaded == LOADED_FRAMES;
 	uint64_t last = segment->frames_end;
-	struct part *part = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
+	struct part *part = segment->part_count ? segment->parts[segment->part_count - 1] : nullptr;
 	if (part)
 		part_ref(part);
 	segment_unlock(segment);
 
-	frame_scan_init(&scan, 0, 0, NULL);
+	frame_scan_init(&scan, 0, 0, nullptr);
 	if (!known && part) {
 		invariant(!part->open_part && part->location != ENGINE_ABSENT);
 		r = part_acquire_sealed(e, &segment->uuid, part, err, &sealed);

@@ -32,7 +32,7 @@ static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports th
 struct source {
 	struct engine_segment *segment;
 	struct part *part;     /* referenced */
-	struct sealed *sealed; /* NULL: the part's open part, or an absent part */
+	struct sealed *sealed; /* nullptr: the part's open part, or an absent part */
 	bool remote;           /* the bytes come from the reader */
 	bool unverified;       /* ... which may leave their verification to the part's table */
 	uint64_t readable;     /* length of the part's prefix that this source serves */
@@ -118,14 +118,14 @@ static bool has_copy(const struct source *source)
 		!(source->flags & (ENGINE_READ_DISK | ENGINE_READ_LOCAL)));
 }
 
-/* Fetches a page from READER (may be NULL), and verifies it against the local checksum WANTED. */
+/* Fetches a page from READER (may be nullptr), and verifies it against the local checksum WANTED. */
 static bool read_copy_of(struct remote_reader *reader, const struct source *source, uint64_t page,
 			 uint8_t *data, const struct hash *wanted)
 {
 	size_t size = page_size(source, page);
 
 	if (!reader || remote_read(reader, source->segment, data, size,
-				   source->part->start + page * PART_PAGE_SIZE, NULL) < 0)
+				   source->part->start + page * PART_PAGE_SIZE, nullptr) < 0)
 		return false;
 	struct hash got = hash_of(data, size);
 	return hash_equal(&got, wanted);
@@ -349,8 +349,8 @@ static bool has_block_sums(const struct source *source, uint64_t end)
 {
 	if (end > source->readable - source->readable % PART_PAGE_SIZE)
 		return false;
-	return source->sealed ? source->sealed->blocks != NULL
-			      : source->part->open_part->sums->blocks != NULL;
+	return source->sealed ? source->sealed->blocks != nullptr
+			      : source->part->open_part->sums->blocks != nullptr;
 }
 
 /* Whether a read should take only its blocks. Reads near each other gain more from the cache. */
@@ -494,12 +494,12 @@ static bool read_elsewhere(const struct source *source, uint64_t offset, uint8_t
 	atomic_store(&source->segment->asks, true);
 	atomic_store(&source->segment->table_failed, true);
 	if (e->options.others &&
-	    remote_read(e->options.others, source->segment, data, size, offset, NULL) == 0) {
+	    remote_read(e->options.others, source->segment, data, size, offset, nullptr) == 0) {
 		report_peer_read(source, why);
 		return true;
 	}
 	if (!e->options.reader ||
-	    remote_read(e->options.reader, source->segment, data, size, offset, NULL) < 0)
+	    remote_read(e->options.reader, source->segment, data, size, offset, nullptr) < 0)
 		return false;
 	if (!atomic_exchange(&source->part->copy_reported, true)) {
 		reterr_set(&event, -EBADMSG,
@@ -572,7 +572,7 @@ static struct part *find_gap(struct engine_segment *segment, const struct segmen
 		if (part->open_part && segment_ranges_find(&part->open_part->gaps, range, ret))
 			return part;
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Drops the reference to SOURCE's part. */
@@ -730,7 +730,7 @@ void engine_read_ahead(struct engine_segment *segment, uint64_t from, uint64_t t
 {
 	struct engine *e = segment_engine(segment);
 
-	while (from < to && segment_load_parts(segment, NULL) == 0) {
+	while (from < to && segment_load_parts(segment, nullptr) == 0) {
 		struct source source;
 		size_t buffered;
 		uint8_t byte;
@@ -745,7 +745,7 @@ void engine_read_ahead(struct engine_segment *segment, uint64_t from, uint64_t t
 		struct part *part = source.part;
 		if (part->open_part ||
 		    (part->location != ENGINE_ABSENT &&
-		     part_acquire_sealed(e, &segment->uuid, part, NULL, &source.sealed) == 0))
+		     part_acquire_sealed(e, &segment->uuid, part, nullptr, &source.sealed) == 0))
 			read_ahead_source(&source, from - part->start, to - part->start);
 		if (source.sealed)
 			part_release_sealed(e, part, source.sealed);

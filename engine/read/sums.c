@@ -14,7 +14,7 @@ static int computed_checksum(struct engine *e, struct engine_segment *segment, u
 	if (!data)
 		return -ENOMEM;
 	const unsigned gaps = engine_is_compacted(segment) ? ENGINE_READ_GAPS : 0U;
-	int r = engine_read(e, segment, data, size, offset, ENGINE_READ_FILL | gaps, &got, NULL);
+	int r = engine_read(e, segment, data, size, offset, ENGINE_READ_FILL | gaps, &got, nullptr);
 	if (r == 0 && got != size)
 		r = -EIO;
 	if (r == 0)
@@ -30,7 +30,7 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 	struct sealed *sealed;
 
 	if (damage_find(segment, ENGINE_DAMAGE_LOST, mib * ENGINE_SUM_SIZE,
-			(mib + 1) * ENGINE_SUM_SIZE, NULL))
+			(mib + 1) * ENGINE_SUM_SIZE, nullptr))
 		return computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
 
 	segment_lock(segment);
@@ -44,7 +44,7 @@ static int whole_checksum(struct engine *e, struct engine_segment *segment, uint
 	} else if (part->open_part) {
 		*ret = part->open_part->sums->mibs[mib - part->open_part->sums->mib_first];
 	} else {
-		r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
+		r = part_acquire_sealed(e, &segment->uuid, part, nullptr, &sealed);
 		if (r == 0) {
 			r = sealed_mib_checksum(sealed, mib, ret);
 			part_release_sealed(e, part, sealed);
@@ -64,7 +64,7 @@ int engine_sums(struct engine *e, struct engine_segment *segment, uint64_t from,
 	size_t n = 0;
 
 	*ret = 0;
-	int r = segment_load_parts(segment, NULL);
+	int r = segment_load_parts(segment, nullptr);
 	engine_segment_info(e, segment, &info);
 	if (info.state == ENGINE_SEGMENT_REMOVED)
 		r = -ENOENT;

@@ -24,7 +24,7 @@
 
 struct point {
 	struct engine_point public; /* first; only LAST can change, under points.lock */
-	struct engine *engine;      /* NULL once that is closed */
+	struct engine *engine;      /* nullptr once that is closed */
 	enum engine_pin pin;
 	atomic_bool broken;
 	struct point *older; /* under points.lock */
@@ -66,10 +66,10 @@ static bool contains(const struct point *point, const struct engine_segment *seg
 	       (retired == 0 || point->public.number < retired);
 }
 
-/* Under points.lock: the oldest point of kind PIN that contains SEGMENT, or NULL. */
+/* Under points.lock: the oldest point of kind PIN that contains SEGMENT, or nullptr. */
 static struct point *pinned_by(const struct engine_segment *segment, enum engine_pin pin)
 {
-	struct point *oldest = NULL;
+	struct point *oldest = nullptr;
 
 	for (struct point *point = segment_engine(segment)->points.newest; point;
 	     point = point->older)
@@ -109,7 +109,7 @@ bool points_retire(struct engine_segment *segment)
 /* Under points.lock, which it drops: deletes the retired segments that no point contains. */
 static void purge_unpinned(struct engine *e)
 {
-	struct engine_segment *unpinned = NULL, *segment;
+	struct engine_segment *unpinned = nullptr, *segment;
 
 	mutex_assert_held(&e->points.lock);
 	for (struct engine_segment **link = &e->points.retired; (segment = *link);) {
@@ -161,9 +161,9 @@ void points_close(struct engine *e, bool purge)
 	points_lock(e);
 	for (struct point *point = e->points.newest; point; point = point->older) {
 		atomic_store(&point->broken, true);
-		point->engine = NULL;
+		point->engine = nullptr;
 	}
-	e->points.newest = NULL;
+	e->points.newest = nullptr;
 	if (purge)
 		purge_unpinned(e);
 	points_unlock(e);
@@ -212,11 +212,11 @@ uint64_t engine_pinned_size(struct engine *e)
 
 /*
  * Under points.lock: the earliest retired segment whose space returns if its points are broken, or
- * NULL. RET_UPLOAD: the uploader pins space.
+ * nullptr. RET_UPLOAD: the uploader pins space.
  */
 static struct engine_segment *reclaimable(struct engine *e, bool *ret_upload)
 {
-	struct engine_segment *earliest = NULL;
+	struct engine_segment *earliest = nullptr;
 
 	mutex_assert_held(&e->points.lock);
 	*ret_upload = false;
@@ -273,7 +273,7 @@ void points_begin_log(struct engine_segment *segment)
 	points_unlock(e);
 }
 
-/* The durable length of SEGMENT (may be NULL) now, or 0 if POINT does not contain it. */
+/* The durable length of SEGMENT (may be nullptr) now, or 0 if POINT does not contain it. */
 static uint64_t current_length(const struct point *point, struct engine_segment *segment)
 {
 	if (!segment || !contains(point, segment))
@@ -294,7 +294,7 @@ static uint64_t current_length(const struct point *point, struct engine_segment 
 static void cut_log(struct point *point)
 {
 	point->log = point->engine->points.log;
-	struct engine_segment *log = point->log ? slot_at(point->engine, point->log) : NULL;
+	struct engine_segment *log = point->log ? slot_at(point->engine, point->log) : nullptr;
 	if (!log)
 		return;
 	segment_lock(log);
@@ -365,7 +365,7 @@ void engine_point_release(struct engine_point *handle)
 
 void engine_point_pin_up_to(struct engine_point *handle, uint32_t last)
 {
-	struct engine *e = handle ? ((struct point *)handle)->engine : NULL;
+	struct engine *e = handle ? ((struct point *)handle)->engine : nullptr;
 
 	if (!e)
 		return;
@@ -380,7 +380,7 @@ bool engine_point_is_broken(const struct engine_point *handle)
 	return atomic_load(&((const struct point *)handle)->broken);
 }
 
-/* The first frozen position above segment number AFTER, or NULL. */
+/* The first frozen position above segment number AFTER, or nullptr. */
 static const struct engine_position *frozen_after(const struct point *point, uint32_t after)
 {
 	size_t low = 0, high = point->count;
@@ -392,7 +392,7 @@ static const struct engine_position *frozen_after(const struct point *point, uin
 		else
 			high = middle;
 	}
-	return low < point->count ? &point->positions[low] : NULL;
+	return low < point->count ? &point->positions[low] : nullptr;
 }
 
 bool engine_point_at(const struct engine_point *handle, uint32_t number,
@@ -426,7 +426,7 @@ bool engine_point_next(const struct engine_point *handle, uint32_t after,
 		const struct engine_position *found = frozen_after(point, after);
 		if (found)
 			*ret = *found;
-		return found != NULL;
+		return found != nullptr;
 	}
 	while (after < handle->last && (segment = segment_next_readable(point->engine, after))) {
 		after = engine_segment_number(segment);
@@ -440,7 +440,7 @@ bool engine_point_find(const struct engine_point *handle, const struct uuid *uui
 		       struct engine_position *ret)
 {
 	struct engine *e = ((const struct point *)handle)->engine;
-	const struct engine_segment *segment = e ? engine_segment_find_readable(e, uuid) : NULL;
+	const struct engine_segment *segment = e ? engine_segment_find_readable(e, uuid) : nullptr;
 
 	return segment && engine_point_at(handle, engine_segment_number(segment), ret);
 }

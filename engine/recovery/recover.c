@@ -58,12 +58,12 @@ static int adopt_sealed(struct engine_segment *segment, const struct sealed *sea
 	uint64_t end = header->start + header->length;
 
 	uint64_t last = frame_scan_end(&segment->frames);
-	int r = adopt(segment, header->start, end, NULL, remote);
+	int r = adopt(segment, header->start, end, nullptr, remote);
 	segment->loaded = remote && header->frames_next < end ? LOADED_PARTS : LOADED_FRAMES;
 	segment->frames_end = header->frames_next;
 	if (r < 0 || segment->loaded != LOADED_FRAMES)
 		return r;
-	r = segment_frames_behind(segment, sealed, last, &segment->frames, NULL);
+	r = segment_frames_behind(segment, sealed, last, &segment->frames, nullptr);
 	if (header->frames_next > end)
 		return r; /* no page was read for it */
 	/*
@@ -183,7 +183,7 @@ static int recover_segment(struct engine_segment *segment)
 
 	segment->length = segment->durable = segment->sealed = segment->needed = 0;
 	segment->loaded = LOADED_FRAMES;
-	frame_scan_init(&segment->frames, 0, 0, NULL);
+	frame_scan_init(&segment->frames, 0, 0, nullptr);
 	int r = part_list_load(segment_engine(segment)->disk, &segment->uuid, &list);
 	if (r < 0)
 		return r;

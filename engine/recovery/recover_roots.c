@@ -96,8 +96,8 @@ static bool read_header(struct audit *audit, struct engine_segment *segment, uin
 	/* Do not fetch evicted bytes: the network may be down. */
 	if (!engine_is_here(segment, offset, end))
 		return false;
-	return engine_read(e, segment, header, ENGINE_FRAME_HEADER_SIZE, offset, 0, &got, NULL) ==
-		       0 &&
+	return engine_read(e, segment, header, ENGINE_FRAME_HEADER_SIZE, offset, 0, &got,
+			   nullptr) == 0 &&
 	       got == ENGINE_FRAME_HEADER_SIZE;
 }
 
@@ -255,6 +255,6 @@ void recover_roots_restore(struct engine *e)
 		segment->needed = 0;
 		/* This reports its own failures, and marks short segments if read-only. */
 		if (needed)
-			(void)!engine_restore_tail(e, &segment->uuid, needed, NULL);
+			(void)!engine_restore_tail(e, &segment->uuid, needed, nullptr);
 	}
 }

@@ -71,7 +71,7 @@ int restore_tail_probe(struct engine_segment *segment, uint64_t length, struct r
 	uint64_t at = segment->durable;
 
 	int r = compare_ends(segment, at, length, err);
-	return r < 0 ? r : fetch_range(&cloud, &at, length, NULL, NULL, err);
+	return r < 0 ? r : fetch_range(&cloud, &at, length, nullptr, nullptr, err);
 }
 
 /* Commits and seals the restored tail. On a full disk, sealing is deferred. */

@@ -126,7 +126,7 @@ void engine_set_keeper(struct engine *e, struct remote_keeper *keeper)
 
 bool engine_has_barrier(struct engine *e)
 {
-	return atomic_load(&e->keeper) != NULL;
+	return atomic_load(&e->keeper) != nullptr;
 }
 
 uint64_t engine_barrier_block_size(struct engine *e)
@@ -169,7 +169,7 @@ int engine_commit_for(struct engine *e, const struct engine_position *positions,
 int engine_commit(struct engine *e, const struct engine_position *positions, size_t count,
 		  struct reterr *err)
 {
-	return engine_commit_for(e, positions, count, NULL, err);
+	return engine_commit_for(e, positions, count, nullptr, err);
 }
 
 int engine_commit_here(struct engine *e, const struct engine_position *positions, size_t count,
@@ -191,5 +191,5 @@ int engine_sync_here(struct engine *e, struct reterr *err)
 
 int engine_sync(struct engine *e, struct reterr *err)
 {
-	return engine_sync_for(e, NULL, err);
+	return engine_sync_for(e, nullptr, err);
 }

@@ -30,11 +30,11 @@ enum {
 
 struct part_download {
 	struct engine_segment *segment;
-	struct part *part, *before; /* referenced; BEFORE may be NULL */
+	struct part *part, *before; /* referenced; BEFORE may be nullptr */
 	const struct engine_download *how;
 	uint64_t at, end; /* what is left to copy */
 	struct disk_file *file;
-	struct part_checksums *sums; /* NULL for an evicted part */
+	struct part_checksums *sums; /* nullptr for an evicted part */
 	struct frame_scan frames;    /* at the start of the part */
 	struct reterr *err;
 };
@@ -122,7 +122,7 @@ static int continue_before(struct part_download *download)
 	const uint64_t start = download->part->start;
 	struct reterr why = {0};
 	struct sealed *sealed;
-	uint8_t *head = NULL;
+	uint8_t *head = nullptr;
 
 	int r = segment_read_head(segment, start, &head, download->err);
 	if (r == 0)
@@ -268,7 +268,7 @@ static int publish(void *arg)
 		.written = download->sums,
 		.epoch = segment->epoch,
 	};
-	struct disk_file *uncached = NULL;
+	struct disk_file *uncached = nullptr;
 	struct sealed_header header;
 
 	const int r = seal_part(&request, &header, download->err);

@@ -75,7 +75,7 @@ static struct part *find_part(struct engine_segment *segment, uint64_t start)
 	for (size_t i = 0; i < segment->part_count; i++)
 		if (segment->parts[i]->start == start)
 			return segment->parts[i];
-	return NULL;
+	return nullptr;
 }
 
 /* Segment locked: 0 if PART may be evicted. */
@@ -320,11 +320,11 @@ static uint64_t last_use(const struct engine_segment *segment, const struct part
 	return atomic_load(&part->used_ns) | (by_mounts ? USED_LAST : 0);
 }
 
-/* Segment locked: false if PART, which may be NULL, is no candidate. */
+/* Segment locked: false if PART, which may be nullptr, is no candidate. */
 static bool describe_part(struct engine_segment *segment, const struct part *part, bool final,
 			  struct engine_part *ret)
 {
-	if (!part || check_part(segment, part, final, NULL) < 0)
+	if (!part || check_part(segment, part, final, nullptr) < 0)
 		return false;
 	const uint64_t away = kept_from(segment, part, final);
 	*ret = (struct engine_part){.segment = segment,
@@ -385,7 +385,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 static uint64_t open_surplus(const struct engine_segment *segment)
 {
 	const struct open_part *open_part =
-		segment->open_state == OPEN_PART_FAILED ? NULL : segment->open_part;
+		segment->open_state == OPEN_PART_FAILED ? nullptr : segment->open_part;
 	uint64_t needed = open_part ? needed_from(segment, segment->durable) : 0;
 
 	segment_assert_locked(segment);
@@ -407,7 +407,7 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 		large |= is_old_replica(list[i]) &&
 			 list[i]->modified_ns + OLD_IDLE_NS < e->clock->wall_ns(e->clock);
 		segment_unlock(list[i]);
-		int r = large ? engine_seal(e, list[i], result == 0 ? err : NULL) : 0;
+		int r = large ? engine_seal(e, list[i], result == 0 ? err : nullptr) : 0;
 		if (r < 0 && result == 0)
 			result = r;
 	}
@@ -417,11 +417,11 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 
 /* ---- Replicas that grow after all ------------------------------------------------------------ */
 
-/* The part with number AT, referenced; NULL if there is none. */
+/* The part with number AT, referenced; nullptr if there is none. */
 static struct part *part_at(struct engine_segment *segment, size_t at)
 {
 	segment_lock(segment);
-	struct part *part = at < segment->part_count ? segment->parts[at] : NULL;
+	struct part *part = at < segment->part_count ? segment->parts[at] : nullptr;
 	if (part)
 		part_ref(part);
 	segment_unlock(segment);

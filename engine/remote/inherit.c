@@ -159,7 +159,7 @@ static int record_inherited(void *arg)
 /* Owns SEALING. The mark keeps damage to the record from passing for a torn write. */
 static int drop_parts(void *arg)
 {
-	const int r = catalogue_mark(segment_engine(arg)->catalogue, NULL);
+	const int r = catalogue_mark(segment_engine(arg)->catalogue, nullptr);
 
 	return r < 0 ? r : inherited_parts_drop(arg);
 }

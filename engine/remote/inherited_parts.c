@@ -10,7 +10,7 @@
 static int new_part(const struct engine_segment *segment, enum engine_location location,
 		    uint64_t start, uint64_t end, struct part **ret)
 {
-	const int r = part_new(start, end, NULL, ret);
+	const int r = part_new(start, end, nullptr, ret);
 	if (r < 0)
 		return r;
 	(*ret)->location = location;
@@ -47,7 +47,7 @@ static size_t index_of(const struct engine_segment *segment, const struct part *
 static int push_range(void *arg, enum engine_location location, uint64_t start, uint64_t end)
 {
 	struct engine_segment *segment = arg;
-	struct part *part = NULL;
+	struct part *part = nullptr;
 
 	int r = new_part(segment, location, start, end, &part);
 	if (r == 0)
@@ -84,7 +84,7 @@ int inherited_parts_load(struct engine_segment *segment)
 
 int inherited_parts_add(struct engine_segment *segment, struct part *absent, uint64_t end)
 {
-	struct part *local = NULL, *rest = NULL;
+	struct part *local = nullptr, *rest = nullptr;
 
 	segment_lock(segment);
 	const size_t at = index_of(segment, absent);
@@ -123,7 +123,7 @@ int inherited_parts_extend(struct engine_segment *segment)
 int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
 			   const struct reterr *why)
 {
-	struct part *bad = *part, *absent = NULL;
+	struct part *bad = *part, *absent = nullptr;
 
 	segment_lock(segment);
 	const int r = new_part(segment, ENGINE_ABSENT, bad->start, bad->end, &absent);

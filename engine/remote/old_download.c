@@ -13,7 +13,7 @@
 
 static bool may_exist(struct engine *e, const struct uuid *segment, bool complete)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	char path[DISK_PATH_MAX];
 
 	download_file_path(segment, complete, path);
@@ -52,7 +52,7 @@ static bool is_converted(struct engine *e, struct engine_segment *segment)
 	int r = piece ? 0 : -ENOMEM;
 
 	for (uint64_t at = 0; r == 0 && got > 0; at += got)
-		r = engine_read(e, segment, piece, APPEND_PIECE_MAX, at, flags, &got, NULL);
+		r = engine_read(e, segment, piece, APPEND_PIECE_MAX, at, flags, &got, nullptr);
 	free(piece);
 	return r == 0;
 }
@@ -64,7 +64,7 @@ void old_download_convert_all(struct engine *e)
 	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;
 	     segment = engine_segment_next(e, engine_segment_number(segment))) {
 		/* After a failure, the tree downloads the rest, and reports its errors. */
-		if (!segment->has_old_download || engine_download(segment, &how, NULL) < 0 ||
+		if (!segment->has_old_download || engine_download(segment, &how, nullptr) < 0 ||
 		    !is_converted(e, segment))
 			continue;
 		segment->has_old_download = !delete_file(e, &segment->uuid, true);

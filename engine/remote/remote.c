@@ -15,7 +15,7 @@ int remote_read(struct remote_reader *reader, struct engine_segment *segment, vo
 	const struct fetch fetch = {
 		.copies = &reader, .count = 1, .segment = &segment->uuid, .lost = &lost};
 
-	if (damage_find(segment, ENGINE_DAMAGE_LOST, offset, offset + size, NULL) &&
+	if (damage_find(segment, ENGINE_DAMAGE_LOST, offset, offset + size, nullptr) &&
 	    engine_damage_list(segment_engine(segment), ENGINE_DAMAGE_LOST, &lost) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	return fetch_bytes(&fetch, data, size, offset, err);
@@ -50,5 +50,6 @@ int remote_read_part(struct engine_segment *segment, unsigned flags, bool unveri
 				  .unverified = unverified,
 				  .exact = flags & ENGINE_READ_EXACT};
 
-	return remote_read(adapter.real ? &adapter.base : NULL, segment, data, size, offset, err);
+	return remote_read(adapter.real ? &adapter.base : nullptr, segment, data, size, offset,
+			   err);
 }

@@ -45,7 +45,7 @@ static bool may_shed(struct engine_segment *segment)
 	return segment->state == SEGMENT_SEALED && segment->full && !segment_is_removed(segment) &&
 	       (engine_is_own(segment) || segment->has_parts) && segment->length > 0 &&
 	       segment->remote == segment->length &&
-	       !damage_find(segment, ENGINE_DAMAGE_ANY, 0, UINT64_MAX, NULL);
+	       !damage_find(segment, ENGINE_DAMAGE_ANY, 0, UINT64_MAX, nullptr);
 }
 
 /* Owns SHED_LATCHES. Closes the part's files. -ENOTEMPTY its marker holds bytes. */
@@ -56,7 +56,7 @@ static int close_part(struct engine_segment *segment, struct part *part)
 
 	if (part->location == ENGINE_ABSENT)
 		return 0;
-	int r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
+	int r = part_acquire_sealed(e, &segment->uuid, part, nullptr, &sealed);
 	if (r < 0)
 		return r;
 	if (sealed->data || sealed->local_from != part->end - part->start)
@@ -94,7 +94,7 @@ static int make_absent(struct engine_segment *segment)
 /* The mark flushes the mirror, and keeps damage to the record from passing for a torn write. */
 static int delete_files(struct engine_segment *segment)
 {
-	int r = catalogue_mark(segment_engine(segment)->catalogue, NULL);
+	int r = catalogue_mark(segment_engine(segment)->catalogue, nullptr);
 	if (r == 0)
 		r = segment_remove_dir(segment, PART_TABLE);
 	return r < 0 ? r : segment_remove_dir(segment, PART_DATA);
@@ -103,7 +103,8 @@ static int delete_files(struct engine_segment *segment)
 /* Owns SHED_LATCHES. */
 static int shed_latched(struct engine_segment *segment)
 {
-	int r = superblock_require(segment_engine(segment), SUPERBLOCK_COMPAT_INHERITS, 0, 0, NULL);
+	int r = superblock_require(segment_engine(segment), SUPERBLOCK_COMPAT_INHERITS, 0, 0,
+				   nullptr);
 
 	for (size_t i = 0; r == 0 && i < segment->part_count; i++)
 		r = close_part(segment, segment->parts[i]);
@@ -113,7 +114,7 @@ static int shed_latched(struct engine_segment *segment)
 	r = make_absent(segment);
 	segment_unlock(segment);
 	if (r == 0)
-		r = segment_record(segment, CATALOGUE_SEALED, NULL);
+		r = segment_record(segment, CATALOGUE_SEALED, nullptr);
 	return r < 0 ? r : delete_files(segment);
 }
 
@@ -203,7 +204,7 @@ static bool is_over_budget(struct engine *e)
 bool shed_step(struct engine *e)
 {
 	struct shed_queue *queue = &e->shed;
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 
 	if (!atomic_load(&queue->enabled))
 		return false;
@@ -233,7 +234,7 @@ bool shed_step(struct engine *e)
 
 void engine_shed_evicted(struct engine *e, engine_verifies_fn *remote_verifies, void *arg)
 {
-	if (e->options.member != ENGINE_ALONE || engine_check_writable(e, NULL) < 0)
+	if (e->options.member != ENGINE_ALONE || engine_check_writable(e, nullptr) < 0)
 		return;
 	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;
 	     segment = engine_segment_next(e, engine_segment_number(segment))) {

@@ -20,18 +20,18 @@ enum { FILE_TABLE, FILE_INDEX, FILE_MARKER, FILES };
 
 /* ---- The sender ------------------------------------------------------------------------------ */
 
-/* The sealed part that holds OFFSET, referenced; NULL if there is none. */
+/* The sealed part that holds OFFSET, referenced; nullptr if there is none. */
 static struct part *sealed_part_at(struct engine_segment *segment, uint64_t offset)
 {
-	if (segment_load_parts(segment, NULL) < 0)
-		return NULL;
+	if (segment_load_parts(segment, nullptr) < 0)
+		return nullptr;
 	segment_lock(segment);
-	struct part *part = offset < segment->sealed ? segment_part_at(segment, offset) : NULL;
+	struct part *part = offset < segment->sealed ? segment_part_at(segment, offset) : nullptr;
 	segment_unlock(segment);
 	if (!part || (!part->open_part && part->location != ENGINE_ABSENT))
 		return part;
 	part_unref(part);
-	return NULL;
+	return nullptr;
 }
 
 static int append_file(struct buf *to, struct disk_file *file)
@@ -93,7 +93,7 @@ int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf 
 	struct part *part = sealed_part_at(segment, start);
 	struct sealed_header header;
 	struct slice files[FILES];
-	struct sealed *sealed = NULL;
+	struct sealed *sealed = nullptr;
 
 	buf_clear(ret);
 	int r = part && part->start == start
@@ -197,7 +197,7 @@ static int add_part(struct engine_segment *segment, const struct sealed *sealed,
 	int r = split_header ? 0 : segment_frames_behind(segment, sealed, last, &frames, err);
 	if (r < 0)
 		return r;
-	r = part_new(header->start, end, NULL, &part);
+	r = part_new(header->start, end, nullptr, &part);
 	if (r < 0)
 		return r;
 	part->location = ENGINE_EVICTED;
@@ -228,7 +228,7 @@ static int commit_part(struct engine_segment *segment, uint64_t start, const cha
 {
 	struct engine *e = segment_engine(segment);
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
-	struct sealed *sealed = NULL;
+	struct sealed *sealed = nullptr;
 	struct reterr reason;
 
 	part_path(PART_TABLE, &segment->uuid, start, path);

@@ -13,7 +13,7 @@ static void mark(struct engine_segment *segment, uint64_t offset, bool spare)
 	const struct engine *e = segment_engine(segment);
 
 	segment_lock(segment);
-	struct part *part = offset < segment->length ? segment_part_at(segment, offset) : NULL;
+	struct part *part = offset < segment->length ? segment_part_at(segment, offset) : nullptr;
 	segment_unlock(segment);
 	if (!part)
 		return;

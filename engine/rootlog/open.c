@@ -86,7 +86,7 @@ static int load_kept(struct root_log *log, struct reterr *err)
 	size_t size = 0;
 	int r = disk_open(log->disk, ROOT_LOG_KEPT_PATH, DISK_READ, &file);
 	if (r == 0) {
-		r = disk_read_around(file, bytes, sizeof(bytes), 0, &size, NULL);
+		r = disk_read_around(file, bytes, sizeof(bytes), 0, &size, nullptr);
 		disk_close(file);
 	}
 	if (r < 0 && r != -ENOENT)
@@ -151,7 +151,7 @@ static int probe(const struct tail *tail, uint64_t slot, struct root_log_entry *
 	uint8_t bytes[ROOT_LOG_RECORD_SIZE];
 	size_t size;
 	int r = disk_read_around(tail->file, bytes, sizeof(bytes), slot * ROOT_LOG_RECORD_SIZE,
-				 &size, NULL);
+				 &size, nullptr);
 	if (r < 0)
 		return r;
 	return audit(tail, slot, (struct slice){.data = bytes, .size = size}, ret);
@@ -252,7 +252,7 @@ static int scan_tail(struct tail *tail, uint64_t from)
 		size_t size;
 		struct slice bytes;
 		r = disk_read_around(tail->file, chunk, CHUNK_SIZE, slot * ROOT_LOG_RECORD_SIZE,
-				     &size, NULL);
+				     &size, nullptr);
 		struct slice rest = {.data = chunk, .size = r < 0 ? 0 : size};
 		if (r == 0 && rest.size < ROOT_LOG_RECORD_SIZE)
 			r = -EIO; /* the file shrank under us */
@@ -284,7 +284,7 @@ static int find_last(struct root_log *log, struct tail *tail)
 	if (r == 0)
 		r = scan_tail(tail, end);
 	disk_close(tail->file);
-	tail->file = NULL;
+	tail->file = nullptr;
 	return r;
 }
 
@@ -486,7 +486,7 @@ static int root_log_new(struct disk *disk, bool read_only, struct root_log **ret
 	log->disk = disk;
 	log->read_only = read_only;
 	mutex_init(&log->lock, "engine.root_log");
-	(void)pthread_cond_init(&log->changed, NULL);
+	(void)pthread_cond_init(&log->changed, nullptr);
 	log->block = aligned_alloc(DISK_BLOCK_SIZE, DISK_BLOCK_SIZE);
 	if (!log->block) {
 		root_log_close(log);
@@ -539,7 +539,7 @@ static int load(struct root_log *log, struct reterr *err)
 int root_log_open(struct disk *disk, bool read_only, struct reterr *err, struct root_log **ret)
 {
 	struct root_log *log;
-	*ret = NULL;
+	*ret = nullptr;
 	int r = root_log_new(disk, read_only, &log);
 	if (r < 0)
 		return reterr_set(err, r, "out of memory for the root log");

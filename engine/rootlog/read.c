@@ -251,7 +251,7 @@ static int check_records(struct checker *c, struct disk_file *file, uint64_t fir
 		size_t want = end - from < CHUNK_RECORDS ? (size_t)(end - from) : CHUNK_RECORDS;
 		size_t size;
 		r = disk_read_around(file, chunk, want * ROOT_LOG_RECORD_SIZE,
-				     (from - first) * ROOT_LOG_RECORD_SIZE, &size, NULL);
+				     (from - first) * ROOT_LOG_RECORD_SIZE, &size, nullptr);
 		if (r < 0)
 			break;
 		/* Slots past the end of a short file count as unwritten. */

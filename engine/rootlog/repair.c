@@ -104,7 +104,7 @@ static int step_back(const struct repairer *p, uint64_t seq, struct engine_root 
 static int reopen(struct repairer *p)
 {
 	root_log_close(p->log);
-	const int r = root_log_open(p->disk, true, NULL, &p->log);
+	const int r = root_log_open(p->disk, true, nullptr, &p->log);
 	return p->log ? 0 : r;
 }
 
@@ -144,7 +144,7 @@ static int overwrite_unreadable(const struct repairer *p, struct disk_file *file
 		if (first + from + i < end && !is_given_up(p, first + from + i))
 			return -EIO;
 	int r = disk_read_around(file, block, sizeof(block), from * ROOT_LOG_RECORD_SIZE, &size,
-				 NULL);
+				 nullptr);
 	if (r < 0)
 		return r;
 	uint8_t *own = block + (slot - from) * ROOT_LOG_RECORD_SIZE;
@@ -179,7 +179,7 @@ static int overwrite(const struct repairer *p, uint64_t seq,
 	int r = disk_open(p->disk, root_log_path(first, path), DISK_WRITE, &file);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r; /* in lost+found/ */
-	r = disk_read_around(file, old, sizeof(old), offset, &size, NULL);
+	r = disk_read_around(file, old, sizeof(old), offset, &size, nullptr);
 	if (r == 0 && disk_is_refused(old, sizeof(old))) {
 		r = overwrite_unreadable(p, file, first, end, seq - first, bytes);
 		disk_close(file);
@@ -418,7 +418,7 @@ static int find_end(const struct repairer *p, uint64_t *ret)
 	r = chunk ? 0 : -ENOMEM;
 	for (uint64_t at = (p->last + 1 - first) * ROOT_LOG_RECORD_SIZE;
 	     r == 0 && size == CHUNK_SIZE && at < ROOT_LOG_FILE_SIZE; at += size) {
-		r = disk_read_around(file, chunk, CHUNK_SIZE, at, &size, NULL);
+		r = disk_read_around(file, chunk, CHUNK_SIZE, at, &size, nullptr);
 		for (size_t i = 0; r == 0 && i < size; i += ROOT_LOG_RECORD_SIZE) {
 			size_t left = size - i;
 			struct slice slot = {.data = chunk + i, .size = left};
@@ -569,7 +569,7 @@ static int repair(struct repairer *p, struct reterr *err)
 static int is_sound(struct root_log *log)
 {
 	struct root_log_checked checked;
-	int r = root_log_check(log, true, NULL, NULL, &checked);
+	int r = root_log_check(log, true, nullptr, nullptr, &checked);
 	return r < 0 ? r : checked.problems == 0;
 }
 

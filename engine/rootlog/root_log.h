@@ -46,7 +46,7 @@ MUST_CHECK int root_log_create(struct disk *disk);
  * barrier (root_log_cut_last).
  *  -EBADMSG  corrupt; ERR has seq, file and offset. RET is set, but read-only
  *  -ENOENT   no such directory
- * RET is NULL after any other failure.
+ * RET is nullptr after any other failure.
  */
 MUST_CHECK int root_log_open(struct disk *disk, bool read_only, struct reterr *err,
 			     struct root_log **ret);
@@ -170,7 +170,7 @@ struct root_log_checked {
 typedef void root_log_found_fn(void *arg, const struct reterr *finding);
 
 /*
- * Checks every record (DEEP), or the first and last of each file. Calls FOUND (may be NULL),
+ * Checks every record (DEEP), or the first and last of each file. Calls FOUND (may be nullptr),
  * without a lock, for each that is corrupt, out of order or unchained. Returns 0 or a disk error.
  */
 MUST_CHECK int root_log_check(struct root_log *log, bool deep, root_log_found_fn *found, void *arg,
@@ -187,8 +187,8 @@ typedef int root_copy_fn(void *arg, uint64_t seq, const struct engine_root *late
 /*
  * Repairs a closed log with minimal loss: unreadable records become placeholders, or are dropped at
  * the end, and history before a missing file is discarded. Saves what it changes as
- * lost+found/rootlog.<seq>, and reports it to FIXED (may be NULL). After a crash, run it again.
- * COPY (may be NULL) supplies earlier roots that would be lost.
+ * lost+found/rootlog.<seq>, and reports it to FIXED (may be nullptr). After a crash, run it again.
+ * COPY (may be nullptr) supplies earlier roots that would be lost.
  * Returns 0 if the log is now sound, though possibly empty; -EAGAIN if a read error proved
  * transient, and nothing was discarded; or the disk's error.
  */
@@ -211,7 +211,7 @@ MUST_CHECK int root_log_prepare_ahead(struct root_log *log);
 /* Approximate disk usage. */
 uint64_t root_log_disk_size(struct root_log *log);
 
-/* Frees LOG and writes nothing. Accepts NULL. */
+/* Frees LOG and writes nothing. Accepts nullptr. */
 void root_log_close(struct root_log *log);
 
 #endif

@@ -59,7 +59,7 @@ struct root_log {
 	uint64_t block_seq; /* of its first slot; lock */
 
 	/* publisher: */
-	struct disk_file *file; /* the current one; NULL when read-only */
+	struct disk_file *file; /* the current one; nullptr when read-only */
 	uint64_t first;         /* its first seq */
 	struct root_log_entry pending;
 	uint64_t gap_end; /* open: the end of trailing placeholders, or 0 */

@@ -86,10 +86,10 @@ static void count_open(void *arg, struct engine_segment *segment)
 	if (!stats || segment_is_removed(segment))
 		return;
 	stats->bytes_pending += segment->length - segment->durable;
-	stats->open_parts += segment->open_part != NULL;
+	stats->open_parts += segment->open_part != nullptr;
 }
 
-/* Adds what only open segments have to STATS, which may be NULL. */
+/* Adds what only open segments have to STATS, which may be nullptr. */
 static struct segment_totals current_totals(struct engine *e, struct engine_stats *stats)
 {
 	segment_each_open(e, count_open, stats);
@@ -111,7 +111,7 @@ void change_log_stats(struct engine *e, struct engine_stats *stats)
 
 struct engine_shares engine_shares(struct engine *e)
 {
-	const struct segment_totals totals = current_totals(e, NULL);
+	const struct segment_totals totals = current_totals(e, nullptr);
 
 	return (struct engine_shares){.file_bytes = totals.file_bytes,
 				      .other_bytes =

@@ -11,7 +11,7 @@ enum { RECENT_MEMORY_PART = 8 };
 void listeners_init(struct listeners *listeners)
 {
 	mutex_init(&listeners->lock, "engine.listen");
-	(void)pthread_cond_init(&listeners->idle, NULL);
+	(void)pthread_cond_init(&listeners->idle, nullptr);
 }
 
 void listeners_done(struct listeners *listeners)
@@ -37,7 +37,7 @@ void engine_listen_as(struct engine *e, enum engine_listener who, engine_changed
 	mutex_lock(&e->listeners.lock);
 	e->listeners.slots[who] = (struct listener){fn, arg};
 	for (size_t i = 0; i < ENGINE_LISTENERS; i++)
-		any |= e->listeners.slots[i].fn != NULL;
+		any |= e->listeners.slots[i].fn != nullptr;
 	atomic_store(&e->listeners.any, any);
 	recent_set_limit(e->recent, any ? size_max : 0);
 	while (e->listeners.calls > 0)

@@ -9,7 +9,7 @@
 #include "engine/engine.h"
 
 struct listener {
-	engine_changed_fn *fn; /* may be NULL */
+	engine_changed_fn *fn; /* may be nullptr */
 	void *arg;
 };
 

@@ -7,12 +7,12 @@
 
 int engine_locate(struct engine_segment *segment, uint64_t offset, struct engine_range *ret)
 {
-	int r = segment_load_parts(segment, NULL);
+	int r = segment_load_parts(segment, nullptr);
 	if (r < 0)
 		return r;
 	segment_lock(segment);
 	const bool exists = offset < segment->length && segment->state != SEGMENT_REMOVED;
-	struct part *part = exists ? segment_part_at(segment, offset) : NULL;
+	struct part *part = exists ? segment_part_at(segment, offset) : nullptr;
 	if (part)
 		*ret = (struct engine_range){
 			.start = part->start,
@@ -50,7 +50,7 @@ bool engine_is_local(struct engine_segment *segment)
 
 bool engine_is_here(struct engine_segment *segment, uint64_t from, uint64_t to)
 {
-	bool here = segment_load_parts(segment, NULL) == 0;
+	bool here = segment_load_parts(segment, nullptr) == 0;
 	segment_lock(segment);
 	for (size_t i = 0; i < segment->part_count && here; i++) {
 		const struct part *part = segment->parts[i];

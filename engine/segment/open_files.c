@@ -15,7 +15,7 @@ void open_files_done(struct open_files *files)
 	while (files->count) {
 		struct part *part = files->parts[--files->count];
 		sealed_close(part->sealed);
-		part->sealed = NULL;
+		part->sealed = nullptr;
 		part_unref(part);
 	}
 	mutex_done(&files->lock);
@@ -31,7 +31,7 @@ static struct part *take_out_locked(struct engine *e, size_t at, struct sealed *
 
 	e->files.parts[at] = e->files.parts[--e->files.count];
 	*ret_sealed = part->sealed;
-	part->sealed = NULL;
+	part->sealed = nullptr;
 	return part;
 }
 
@@ -48,7 +48,7 @@ static void keep_header_locked(struct part *part)
 		*part->verified = part->sealed->header;
 }
 
-/* Evicts the least recently used idle entry. NULL if all are in use. */
+/* Evicts the least recently used idle entry. nullptr if all are in use. */
 static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
 {
 	size_t at = e->files.count;
@@ -59,7 +59,7 @@ static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
 		     e->files.parts[i]->sealed_used < e->files.parts[at]->sealed_used))
 			at = i;
 	if (at == e->files.count)
-		return NULL;
+		return nullptr;
 	keep_header_locked(e->files.parts[at]);
 	return take_out_locked(e, at, ret_sealed);
 }
@@ -69,7 +69,7 @@ static struct part *drop_unwanted_locked(struct engine *e, struct part *part,
 					 struct sealed **ret_sealed)
 {
 	if (!(part->removed || part->retiring) || !part->sealed || part->sealed_users)
-		return NULL;
+		return nullptr;
 	part->retiring = false;
 	size_t at = 0;
 	while (e->files.parts[at] != part)
@@ -107,8 +107,8 @@ static bool use_locked(struct engine *e, struct part *part, struct sealed **ret)
 int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct part *part,
 			struct reterr *err, struct sealed **ret)
 {
-	struct part *evicted_part = NULL;
-	struct sealed *evicted = NULL, *mine, *unused = NULL;
+	struct part *evicted_part = nullptr;
+	struct sealed *evicted = nullptr, *mine, *unused = nullptr;
 
 	mutex_lock(&e->files.lock);
 	bool open = use_locked(e, part, ret);
@@ -122,7 +122,7 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 
 	mutex_lock(&e->files.lock);
 	/* Files opened before an eviction pin the part's space, and before a download lack its bytes. */
-	bool outdated = (mine->data != NULL) != (part->location == ENGINE_LOCAL);
+	bool outdated = (mine->data != nullptr) != (part->location == ENGINE_LOCAL);
 	if (!part->sealed && !part->removed && !outdated) {
 		if (e->files.count == SEALED_OPEN_MAX)
 			evicted_part = evict_locked(e, &evicted);
@@ -130,7 +130,7 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 			part_ref(part);
 			e->files.parts[e->files.count++] = part;
 			part->sealed = mine;
-			mine = NULL;
+			mine = nullptr;
 		}
 	}
 	if (use_locked(e, part, ret))
@@ -147,13 +147,13 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 
 void part_release_sealed(struct engine *e, struct part *part, struct sealed *sealed)
 {
-	struct part *dropped = NULL;
+	struct part *dropped = nullptr;
 
 	mutex_lock(&e->files.lock);
 	if (sealed == part->sealed) {
 		invariant(part->sealed_users > 0);
 		part->sealed_users--;
-		sealed = NULL;
+		sealed = nullptr;
 		dropped = drop_unwanted_locked(e, part, &sealed);
 	}
 	mutex_unlock(&e->files.lock);
@@ -163,7 +163,7 @@ void part_release_sealed(struct engine *e, struct part *part, struct sealed *sea
 
 void part_files_removed(struct engine *e, struct part *part)
 {
-	struct sealed *sealed = NULL;
+	struct sealed *sealed = nullptr;
 
 	mutex_lock(&e->files.lock);
 	part->removed = true;
@@ -175,12 +175,12 @@ void part_files_removed(struct engine *e, struct part *part)
 
 static void retire_files(struct engine *e, struct part *part, bool evicted)
 {
-	struct sealed *sealed = NULL;
+	struct sealed *sealed = nullptr;
 
 	mutex_lock(&e->files.lock);
 	if (evicted)
 		part->location = ENGINE_EVICTED;
-	part->retiring = part->sealed != NULL;
+	part->retiring = part->sealed != nullptr;
 	struct part *dropped = drop_unwanted_locked(e, part, &sealed);
 	mutex_unlock(&e->files.lock);
 	sealed_close(sealed);

@@ -27,7 +27,7 @@ int origin_record_inherited(struct engine_segment *segment)
 	segment->loaded = LOADED_PARTS;
 	change_log_note(segment);
 	segment_unlock(segment);
-	const int r = segment_record(segment, CATALOGUE_SEALED, NULL);
+	const int r = segment_record(segment, CATALOGUE_SEALED, nullptr);
 	if (r < 0) { /* so that the caller's next attempt records it */
 		segment_lock(segment);
 		segment->origin = before;

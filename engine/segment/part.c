@@ -21,7 +21,7 @@ int part_new(uint64_t start, uint64_t end, struct open_part *open_part, struct p
 
 int part_new_absent(uint64_t length, struct part **ret)
 {
-	int r = part_new(0, length, NULL, ret);
+	int r = part_new(0, length, nullptr, ret);
 	if (r < 0)
 		return r;
 	(*ret)->location = ENGINE_ABSENT;
@@ -96,10 +96,10 @@ static int push_listed(struct engine_segment *segment, const struct part_list *l
 	segment_assert_locked(segment);
 	for (size_t i = next_sealed(list, 0, segment->sealed); i < list->count && r == 0;) {
 		const struct part_found *found = &list->items[i];
-		struct part *part = NULL;
+		struct part *part = nullptr;
 		i = next_sealed(list, i + 1, segment->sealed);
 		uint64_t end = i < list->count ? list->items[i].start : segment->sealed;
-		r = part_new(found->start, end, NULL, &part);
+		r = part_new(found->start, end, nullptr, &part);
 		if (r == 0) {
 			part->location = part_is_remote(found) ? ENGINE_EVICTED : ENGINE_LOCAL;
 			atomic_store(&part->used_ns, segment->modified_ns);
@@ -170,11 +170,11 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset)
 			high = middle;
 	}
 	if (low == 0)
-		return NULL;
+		return nullptr;
 	struct part *part = segment->parts[low - 1];
 	if (part->open_part != segment->open_part || !part->open_part) {
 		if (offset >= part->end)
-			return NULL;
+			return nullptr;
 	}
 	part_ref(part);
 	return part;

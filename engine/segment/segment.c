@@ -7,7 +7,7 @@
 static struct catalogue_record record_of(struct engine_segment *segment, enum catalogue_state state)
 {
 	segment_assert_locked(segment);
-	struct part *last = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
+	struct part *last = segment->part_count ? segment->parts[segment->part_count - 1] : nullptr;
 	/* Without an open part an OPEN record announces the next one. */
 	bool announced = state == CATALOGUE_OPEN && !segment->open_part;
 	bool begun = state == CATALOGUE_OPEN && segment->open_part &&
@@ -76,7 +76,7 @@ void segment_record_durable(struct engine_segment *segment)
 	const struct catalogue_record record = record_of(segment, CATALOGUE_OPEN);
 	segment_take(segment, SEGMENT_RECORDING);
 	segment_unlock(segment);
-	(void)!catalogue_put(segment_engine(segment)->catalogue, &record, NULL);
+	(void)!catalogue_put(segment_engine(segment)->catalogue, &record, nullptr);
 	segment_lock(segment);
 	segment_release(segment, SEGMENT_RECORDING);
 }
@@ -165,7 +165,7 @@ void engine_segment_info(struct engine *e, struct engine_segment *segment,
 
 int engine_segment_create(struct engine *e, const struct uuid *uuid, struct engine_segment **ret)
 {
-	int r = engine_check_running(e, NULL);
+	int r = engine_check_running(e, nullptr);
 	return r < 0 ? r : segment_add(e, uuid, 0, ENGINE_CLASS_FOREIGN, ret);
 }
 
@@ -180,7 +180,7 @@ void engine_segment_set_time(struct engine *e, struct engine_segment *segment, u
 int engine_segment_begin(struct engine *e, enum engine_class class, const struct uuid *uuid,
 			 struct engine_segment **ret)
 {
-	int r = engine_class_is_tree(class) ? engine_check_writable(e, NULL) : -EINVAL;
+	int r = engine_class_is_tree(class) ? engine_check_writable(e, nullptr) : -EINVAL;
 	return r < 0 ? r : segment_add(e, uuid, 0, class, ret);
 }
 

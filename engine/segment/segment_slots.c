@@ -72,10 +72,10 @@ struct slot_lock *slot_lock_of(const struct engine_segment *segment)
 
 static struct slot_arena *arena_new(struct engine *e, uint32_t first)
 {
-	char *mapped = mmap(NULL, (size_t)2 * ARENA_SIZE, PROT_READ | PROT_WRITE,
+	char *mapped = mmap(nullptr, (size_t)2 * ARENA_SIZE, PROT_READ | PROT_WRITE,
 			    MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 	if (mapped == MAP_FAILED)
-		return NULL;
+		return nullptr;
 	const size_t before = -(uintptr_t)mapped % ARENA_SIZE;
 	struct slot_arena *arena = (void *)(mapped + before);
 
@@ -105,7 +105,7 @@ void segment_slots_init(struct segment_slots *slots)
 {
 	for (size_t i = 0; i < SLOT_LOCKS; i++) {
 		mutex_init(&slots->locks[i].mutex, "engine.segment");
-		(void)pthread_cond_init(&slots->locks[i].changed, NULL);
+		(void)pthread_cond_init(&slots->locks[i].changed, nullptr);
 	}
 }
 
@@ -146,38 +146,38 @@ void slot_hide(struct engine_segment *segment)
 struct engine_segment *slot_at(struct engine *e, uint32_t number)
 {
 	if (number > ENGINE_NUMBER_MAX)
-		return NULL;
+		return nullptr;
 	struct slot_arena *arena = atomic_load(&e->slots.arenas[number / ARENA_SLOTS]);
 	const uint32_t index = number % ARENA_SLOTS;
 
-	return arena && bits_from(arena, SLOTS_USED, index) & 1 ? slot_in(arena, index) : NULL;
+	return arena && bits_from(arena, SLOTS_USED, index) & 1 ? slot_in(arena, index) : nullptr;
 }
 
 static struct engine_segment *next_in(struct slot_arena *arena, enum slot_set set, uint32_t index,
 				      uint32_t last)
 {
 	if (!arena || atomic_load(&arena->used) == 0)
-		return NULL;
+		return nullptr;
 	for (; index < ARENA_SLOTS && arena->first + index <= last;
 	     index += WORD_BITS - index % WORD_BITS) {
 		const uint64_t bits = bits_from(arena, set, index);
 		if (bits)
 			return slot_in(arena, index + (size_t)__builtin_ctzll(bits));
 	}
-	return NULL;
+	return nullptr;
 }
 
 struct engine_segment *slot_next(struct engine *e, enum slot_set set, uint32_t after)
 {
 	const uint32_t last = engine_number_last(e);
-	struct engine_segment *found = NULL;
+	struct engine_segment *found = nullptr;
 
 	for (uint32_t number = after + 1; !found && number <= last;
 	     number += ARENA_SLOTS - number % ARENA_SLOTS)
 		found = next_in(atomic_load(&e->slots.arenas[number / ARENA_SLOTS]), set,
 				number % ARENA_SLOTS, last);
 	/* A newer one may have a predecessor that appeared behind this search. */
-	return found && engine_segment_number(found) <= last ? found : NULL;
+	return found && engine_segment_number(found) <= last ? found : nullptr;
 }
 
 /* ---- Slots ---------------------------------------------------------------------------------- */
@@ -190,7 +190,7 @@ struct engine_segment *slot_new(struct engine *e, uint32_t number)
 		arena = arena_new(e, number - number % ARENA_SLOTS);
 		atomic_store(&e->slots.arenas[number / ARENA_SLOTS], arena);
 	}
-	return arena ? slot_in(arena, number % ARENA_SLOTS) : NULL;
+	return arena ? slot_in(arena, number % ARENA_SLOTS) : nullptr;
 }
 
 void slot_publish(struct engine_segment *segment)

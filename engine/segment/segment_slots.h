@@ -46,7 +46,7 @@ enum slot_set {
 void segment_slots_init(struct segment_slots *slots);
 void segment_slots_done(struct segment_slots *slots);
 
-/* These three require segment_table.lock. NUMBER must be new; NULL without memory. */
+/* These three require segment_table.lock. NUMBER must be new; nullptr without memory. */
 struct engine_segment *slot_new(struct engine *e, uint32_t number);
 void slot_publish(struct engine_segment *segment);
 void slot_free(struct engine_segment *segment);
@@ -56,8 +56,8 @@ bool slot_is_idle(const struct engine_segment *segment);
 
 /* The rest is lock-free. */
 void slot_hide(struct engine_segment *segment);
-struct engine_segment *slot_at(struct engine *e, uint32_t number); /* NULL unless it is used */
-/* The first segment of SET above number AFTER, or NULL. */
+struct engine_segment *slot_at(struct engine *e, uint32_t number); /* nullptr unless it is used */
+/* The first segment of SET above number AFTER, or nullptr. */
 struct engine_segment *slot_next(struct engine *e, enum slot_set set, uint32_t after);
 struct slot_lock *slot_lock_of(const struct engine_segment *segment);
 struct engine *segment_engine(const struct engine_segment *segment);

@@ -141,11 +141,11 @@ struct commit_waiter {
 
 static void wake_commit_queue(struct engine_segment *segment)
 {
-	struct sleeper *woken = NULL;
+	struct sleeper *woken = nullptr;
 
 	for (struct commit_waiter *waiter = segment->commit_queue; waiter; waiter = waiter->next)
 		sleepers_add(&woken, &waiter->sleeper);
-	segment->commit_queue = NULL;
+	segment->commit_queue = nullptr;
 	sleepers_wake(woken);
 }
 
@@ -211,8 +211,8 @@ void segment_await_commit(struct engine_segment *segment, uint64_t length)
 
 struct sleeper *segment_end_commit(struct engine_segment *segment)
 {
-	struct commit_waiter *leader = NULL;
-	struct sleeper *woken = NULL;
+	struct commit_waiter *leader = nullptr;
+	struct sleeper *woken = nullptr;
 
 	invariant(segment_latched(segment, SEGMENT_COMMITTING));
 	segment->latches &= ~(unsigned)SEGMENT_COMMITTING;

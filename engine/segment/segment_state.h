@@ -113,7 +113,7 @@ void segment_set_full(struct engine_segment *segment);
 /* The state as engine.h exposes it. */
 enum engine_segment_state segment_public_state(const struct engine_segment *segment);
 
-/* OPEN_PART is the open part from now on; NULL: there is none. FAILED stays. */
+/* OPEN_PART is the open part from now on; nullptr: there is none. FAILED stays. */
 void segment_set_open_part(struct engine_segment *segment, struct open_part *open_part);
 /*
  * Handles a failed write: POISONED, or FAILED if the previous part just failed too. -ENOSPC never

@@ -6,7 +6,7 @@
 #include "engine/age.h"
 #include "engine/core.h"
 
-/* Iterates over the segments with UUID, from AFTER = NULL. Removed ones linger in the table, and a UUID may be reused. */
+/* Iterates over the segments with UUID, from AFTER = nullptr. Removed ones linger in the table, and a UUID may be reused. */
 static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
 					const struct engine_segment *after)
 {
@@ -17,8 +17,8 @@ static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uui
 
 static struct engine_segment *find_locked(struct engine *e, const struct uuid *uuid)
 {
-	struct engine_segment *newest = NULL;
-	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
+	struct engine_segment *newest = nullptr;
+	for (struct engine_segment *s = nullptr; (s = with_uuid(e, uuid, s));)
 		if (!newest || engine_segment_number(s) > engine_segment_number(newest))
 			newest = s;
 	return newest;
@@ -42,7 +42,7 @@ static struct engine_segment *segment_new(struct engine *e, const struct uuid *u
 {
 	struct engine_segment *segment = slot_new(e, number);
 	if (!segment)
-		return NULL;
+		return nullptr;
 	segment->uuid = *uuid;
 	segment->node = e->superblock.node;
 	segment->class = class;
@@ -242,7 +242,7 @@ void segment_unlist_open(struct engine_segment *segment)
 			e->table.open_list = segment->open_next;
 		if (segment->open_next)
 			segment->open_next->open_prev = segment->open_prev;
-		segment->open_prev = NULL;
+		segment->open_prev = nullptr;
 		e->table.open_count--;
 	}
 	mutex_unlock(&e->table.lock);
@@ -288,7 +288,7 @@ static struct engine_segment *with_origin(struct engine *e, const struct uuid *o
 					  const struct engine_segment *after)
 {
 	if (e->table.remnants.count == 0)
-		return NULL;
+		return nullptr;
 	const uint64_t key = remnant_key_of_origin(origin);
 	struct hash_link *link = after ? hash_table_find_next(&after->by_origin)
 				       : hash_table_find(&e->table.remnants, &key, sizeof(key));
@@ -297,7 +297,7 @@ static struct engine_segment *with_origin(struct engine *e, const struct uuid *o
 
 static bool has_remnants_locked(struct engine *e, const struct uuid *origin, bool retired)
 {
-	for (struct engine_segment *s = NULL; (s = with_origin(e, origin, s));)
+	for (struct engine_segment *s = nullptr; (s = with_origin(e, origin, s));)
 		if (retired ? is_readable(s) : is_visible(s))
 			return true;
 	return false;
@@ -311,19 +311,20 @@ bool engine_has_remnants(struct engine *e, const struct uuid *origin)
 	return has;
 }
 
-/* NULL if UUID has no remnants, or if memory or numbers have run out. */
+/* nullptr if UUID has no remnants, or if memory or numbers have run out. */
 static struct engine_segment *compacted_locked(struct engine *e, const struct uuid *uuid,
 					       bool retired)
 {
 	if (!has_remnants_locked(e, uuid, retired))
-		return NULL;
+		return nullptr;
 	struct hash_link *link = hash_table_find(&e->table.compacted, uuid, sizeof(*uuid));
 	if (link)
 		return HASH_ENTRY(link, struct engine_segment, by_uuid);
 	const uint32_t number = atomic_load(&e->table.number_last) + 1;
-	struct engine_segment *segment = number <= ENGINE_NUMBER_MAX ? slot_new(e, number) : NULL;
+	struct engine_segment *segment = number <= ENGINE_NUMBER_MAX ? slot_new(e, number)
+								     : nullptr;
 	if (!segment)
-		return NULL;
+		return nullptr;
 	segment->uuid = *uuid;
 	atomic_store(&segment->compacted, segment);
 	hash_table_insert(&e->table.compacted, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
@@ -364,9 +365,9 @@ int engine_holders(struct engine *e, const struct uuid *origin, bool retired,
 	int r = 0;
 
 	mutex_lock(&e->table.lock);
-	for (struct engine_segment *s = NULL; r == 0 && (s = with_uuid(e, origin, s));)
+	for (struct engine_segment *s = nullptr; r == 0 && (s = with_uuid(e, origin, s));)
 		r = add_holder(ret, s, retired);
-	for (struct engine_segment *s = NULL; r == 0 && (s = with_origin(e, origin, s));)
+	for (struct engine_segment *s = nullptr; r == 0 && (s = with_origin(e, origin, s));)
 		r = add_holder(ret, s, retired);
 	mutex_unlock(&e->table.lock);
 	return r;
@@ -420,7 +421,7 @@ struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *
 	struct engine_segment *segment = compacted_locked(e, uuid, false);
 	if (!segment) {
 		segment = find_locked(e, uuid);
-		segment = segment && is_visible(segment) ? segment : NULL;
+		segment = segment && is_visible(segment) ? segment : nullptr;
 	}
 	mutex_unlock(&e->table.lock);
 	return segment;
@@ -431,16 +432,16 @@ struct engine_segment *engine_segment_find_stored(struct engine *e, const struct
 	mutex_lock(&e->table.lock);
 	struct engine_segment *segment = find_locked(e, uuid);
 	mutex_unlock(&e->table.lock);
-	return segment && is_visible(segment) ? segment : NULL;
+	return segment && is_visible(segment) ? segment : nullptr;
 }
 
 struct engine_segment *engine_segment_find_readable(struct engine *e, const struct uuid *uuid)
 {
-	struct engine_segment *oldest = NULL;
+	struct engine_segment *oldest = nullptr;
 
 	/* A successor with the same UUID is empty for as long as the retired segment exists. */
 	mutex_lock(&e->table.lock);
-	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
+	for (struct engine_segment *s = nullptr; (s = with_uuid(e, uuid, s));)
 		if ((!oldest || engine_segment_number(s) < engine_segment_number(oldest)) &&
 		    is_readable(s))
 			oldest = s;
@@ -451,7 +452,7 @@ struct engine_segment *engine_segment_find_readable(struct engine *e, const stru
 bool segment_is_known(struct engine *e, const struct uuid *uuid)
 {
 	mutex_lock(&e->table.lock);
-	bool known = find_locked(e, uuid) != NULL;
+	bool known = find_locked(e, uuid) != nullptr;
 	mutex_unlock(&e->table.lock);
 	return known;
 }
@@ -459,7 +460,7 @@ bool segment_is_known(struct engine *e, const struct uuid *uuid)
 struct engine_segment *engine_segment_at(struct engine *e, uint32_t number)
 {
 	struct engine_segment *segment = slot_at(e, number);
-	return segment && (engine_is_compacted(segment) || is_visible(segment)) ? segment : NULL;
+	return segment && (engine_is_compacted(segment) || is_visible(segment)) ? segment : nullptr;
 }
 
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)
@@ -495,7 +496,7 @@ struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid
 	struct engine_segment *s;
 
 	mutex_lock(&e->table.lock);
-	for (s = NULL; (s = with_uuid(e, uuid, s));) {
+	for (s = nullptr; (s = with_uuid(e, uuid, s));) {
 		segment_lock(s);
 		if (matches(s))
 			break;
@@ -511,7 +512,7 @@ bool segment_uuid_is_reused(struct engine_segment *segment)
 	bool found = false;
 
 	mutex_lock(&e->table.lock);
-	for (struct engine_segment *s = NULL; !found && (s = with_uuid(e, &segment->uuid, s));)
+	for (struct engine_segment *s = nullptr; !found && (s = with_uuid(e, &segment->uuid, s));)
 		found = s != segment;
 	mutex_unlock(&e->table.lock);
 	return found;

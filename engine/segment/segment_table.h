@@ -51,14 +51,14 @@ void segment_discard(struct engine_segment *segment);
 bool segment_is_known(struct engine *e, const struct uuid *uuid);
 /* Whether another segment in the table has the UUID of SEGMENT. */
 bool segment_uuid_is_reused(struct engine_segment *segment);
-/* A segment with UUID, removed or not, that MATCHES under its lock. Returns it locked, or NULL. */
+/* A segment with UUID, removed or not, that MATCHES under its lock. Returns it locked, or nullptr. */
 struct engine_segment *segment_find_and_lock(struct engine *e, const struct uuid *uuid,
 					     bool (*matches)(const struct engine_segment *));
 
 /* Adds to or removes from the background threads' work list. */
 void segment_list_open(struct engine_segment *segment);
 void segment_unlist_open(struct engine_segment *segment);
-/* A malloc'ed copy of that list, newest first; returns its length. RET is NULL without memory. */
+/* A malloc'ed copy of that list, newest first; returns its length. RET is nullptr without memory. */
 size_t segment_open_list(struct engine *e, struct engine_segment ***ret);
 /* Calls VISIT for each of them, with the table and the segment locked. */
 typedef void segment_visit_fn(void *arg, struct engine_segment *segment);

@@ -350,7 +350,7 @@ uint64_t engine_room(struct engine *e)
 
 int engine_await_room(struct engine *e)
 {
-	return engine_room(e) > 0 || await_eviction(e) ? 0 : give_up(e, NULL);
+	return engine_room(e) > 0 || await_eviction(e) ? 0 : give_up(e, nullptr);
 }
 
 bool engine_await_disk(struct engine *e)

@@ -20,8 +20,8 @@
 struct disk_limit {
 	atomic_uint_least64_t bytes;
 	atomic_uint_least64_t floor;                      /* see engine_limit_leave() */
-	_Atomic(const struct engine_eviction *) eviction; /* may be NULL */
-	_Atomic(const struct engine_cache *) cache;       /* may be NULL */
+	_Atomic(const struct engine_eviction *) eviction; /* may be nullptr */
+	_Atomic(const struct engine_cache *) cache;       /* may be nullptr */
 	atomic_uint_least64_t pinned;  /* in the cache; it lowers a fixed limit */
 	atomic_uint_least64_t fitting; /* the most that free_min leaves of a fixed limit, or 0 */
 	atomic_bool exceeded;          /* a wait has failed, and no append has found room since */

@@ -93,7 +93,7 @@ void engine_reserve_set(struct engine *e, uint64_t size)
 						    : (size + step - 1) / step * step;
 	uint64_t total;
 
-	if (!e->reserve.file || wanted == old || engine_check_writable(e, NULL) < 0)
+	if (!e->reserve.file || wanted == old || engine_check_writable(e, nullptr) < 0)
 		return;
 	/* Growing must not take the space that accepted writes need. */
 	if (wanted > old && wanted - old > engine_disk_available(e, &total) / 4)

@@ -10,7 +10,7 @@
 
 struct reserve {
 	struct mutex lock;      /* held while the file is resized */
-	struct disk_file *file; /* set during the open; may be NULL */
+	struct disk_file *file; /* set during the open; may be nullptr */
 	atomic_ullong size;     /* changes under the lock */
 	atomic_ullong wanted;
 	/* Bytes ever released, and that total at the last restore. They change under the lock. */

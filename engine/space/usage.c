@@ -97,7 +97,7 @@ static bool count_part(struct engine_segment *segment, size_t at, enum usage_kin
 		       struct usage_bytes *bytes)
 {
 	segment_lock(segment);
-	struct part *part = at < segment->part_count ? segment->parts[at] : NULL;
+	struct part *part = at < segment->part_count ? segment->parts[at] : nullptr;
 	const bool sealed = part && !part->open_part;
 	if (sealed)
 		part_ref(part);
@@ -105,7 +105,7 @@ static bool count_part(struct engine_segment *segment, size_t at, enum usage_kin
 		bytes->of[kind] += open_part_disk_size(part->open_part);
 	segment_unlock(segment);
 	if (!sealed)
-		return part != NULL;
+		return part != nullptr;
 
 	const uint64_t sidecars = part_measure(segment, part);
 	if (part->location != ENGINE_LOCAL) {
@@ -125,7 +125,7 @@ static struct usage_bytes count_segment(struct engine_segment *segment)
 
 	if (engine_is_resident(segment))
 		kind = segment->class == ENGINE_CLASS_TREE_LOG ? USAGE_LOG : USAGE_METADATA;
-	(void)!segment_load_parts(segment, NULL); /* a read will return the error */
+	(void)!segment_load_parts(segment, nullptr); /* a read will return the error */
 	for (size_t at = 0; count_part(segment, at, kind, &bytes); at++)
 		;
 	bytes.of[USAGE_METADATA] += old_download_size(segment);

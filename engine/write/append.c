@@ -151,7 +151,7 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 		return 0;
 	struct part *part = segment->parts[segment->part_count - 1];
 	part->end = segment->length;
-	segment_set_open_part(segment, NULL);
+	segment_set_open_part(segment, nullptr);
 	open_part_shrink(open_part);
 	if (part->start == part->end)
 		drop_empty_part(segment);
@@ -370,7 +370,7 @@ static int check_foreign(const struct engine_segment *segment, uint64_t size)
 {
 	if (segment_is_removed(segment))
 		return -ENOENT;
-	int r = check_takes_bytes(segment, NULL);
+	int r = check_takes_bytes(segment, nullptr);
 	if (r < 0)
 		return r;
 	if (segment->open_state == OPEN_PART_FAILED)
@@ -384,7 +384,7 @@ static int append_piece(struct engine_segment *segment, const struct iovec *iov,
 {
 	segment_assert_locked(segment);
 	if (!fits_now(segment, size)) {
-		int r = ensure_space(segment, size, NULL);
+		int r = ensure_space(segment, size, nullptr);
 		if (r < 0)
 			return r;
 	}
@@ -402,7 +402,7 @@ static int append_iov(struct engine *e, struct engine_segment *segment, const st
 	uint64_t size = iov_total(iov, iov_count);
 	unsigned wanted = 0;
 
-	int r = engine_check_writable(e, NULL);
+	int r = engine_check_writable(e, nullptr);
 	if (r < 0)
 		return r;
 	if (size > APPEND_PIECE_MAX && iov_count > 1)
@@ -463,7 +463,7 @@ int engine_segment_append(struct engine *e, struct engine_segment *segment, cons
 int engine_segment_append_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
 			     const struct iovec *iov, int iov_count)
 {
-	return append_within_quota(e, segment, iov, iov_count, offset, NULL);
+	return append_within_quota(e, segment, iov, iov_count, offset, nullptr);
 }
 
 int segment_append_owned(struct engine_segment *segment, const void *data, size_t size)
@@ -508,7 +508,7 @@ static int new_own_segment(struct engine *e, enum engine_class class, struct eng
 	return r < 0 ? r : segment_add(e, &uuid, 0, class, ret);
 }
 
-/* The current segment for atoms of CLASS. Rolls over if that is OLD (may be NULL). */
+/* The current segment for atoms of CLASS. Rolls over if that is OLD (may be nullptr). */
 static int current_segment(struct engine *e, enum engine_class class, struct engine_segment *old,
 			   struct engine_segment **ret)
 {
@@ -550,7 +550,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 static int lock_current(struct engine *e, enum engine_class class, uint64_t size,
 			struct engine_segment **ret)
 {
-	struct engine_segment *old = NULL;
+	struct engine_segment *old = nullptr;
 
 	for (;;) {
 		struct engine_segment *segment;
@@ -567,7 +567,7 @@ static int lock_current(struct engine *e, enum engine_class class, uint64_t size
 			r = -EIO;
 		/* META segments form one log, so the old one must be durable first. */
 		else if (class == ENGINE_CLASS_META)
-			r = segment_commit(segment, segment->length, false, NULL);
+			r = segment_commit(segment, segment->length, false, nullptr);
 		segment_unlock(segment);
 		if (r < 0)
 			return r;
@@ -596,7 +596,7 @@ static int check_append(struct engine *e, enum engine_class class, uint8_t forma
 		return -EINVAL;
 	if (size > ENGINE_FRAME_PAYLOAD_MAX)
 		return -EFBIG;
-	return engine_check_writable(e, NULL);
+	return engine_check_writable(e, nullptr);
 }
 
 /* Segment locked, no other append in progress: appends one atom, all or nothing. */
@@ -609,7 +609,7 @@ static int append_atom(struct engine_segment *segment, uint8_t format, const str
 	segment_assert_locked(segment);
 	if (!fits_now(segment, size)) {
 		segment_take(segment, SEGMENT_APPENDING);
-		int r = ensure_space(segment, size, NULL);
+		int r = ensure_space(segment, size, nullptr);
 		segment_release(segment, SEGMENT_APPENDING);
 		if (r < 0)
 			return r;
@@ -653,7 +653,7 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 	uint64_t size = iov_total(iov, iov_count);
 	unsigned wanted;
 
-	int r = engine_check_writable(e, NULL);
+	int r = engine_check_writable(e, nullptr);
 	if (r < 0)
 		return r;
 	if (!engine_class_is_tree(segment->class) || format < ENGINE_FORMAT_OURS_MIN ||
@@ -677,7 +677,7 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 
 int engine_segment_prepare(struct engine *e, struct engine_segment *segment)
 {
-	int r = engine_check_writable(e, NULL);
+	int r = engine_check_writable(e, nullptr);
 	if (r < 0)
 		return r;
 	segment_lock(segment);
@@ -685,7 +685,7 @@ int engine_segment_prepare(struct engine *e, struct engine_segment *segment)
 	if (segment->state == SEGMENT_NEW) {
 		segment_take(segment, SEGMENT_APPENDING);
 		segment_unlock(segment);
-		r = begin_part(segment, NULL);
+		r = begin_part(segment, nullptr);
 		segment_lock(segment);
 		segment_release(segment, SEGMENT_APPENDING);
 	}

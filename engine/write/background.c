@@ -86,7 +86,7 @@ static void shrink_idle(struct engine *e)
 static void forget_failed(struct engine *e)
 {
 	roots_invalidate_failed(e);
-	if (atomic_load(&e->space.removal_refused) && catalogue_mark(e->catalogue, NULL) == 0)
+	if (atomic_load(&e->space.removal_refused) && catalogue_mark(e->catalogue, nullptr) == 0)
 		atomic_store(&e->space.removal_refused, false);
 	if (atomic_load(&e->space.root_refused) || atomic_load(&e->space.removal_refused))
 		atomic_store(&e->background.dirty, true); /* retry in the next round */
@@ -96,9 +96,10 @@ static void flush_all(struct engine *e)
 {
 	forget_failed(e);
 	/* Failures were reported at their source, and a later commit returns them again. */
-	if (commit_all(e, NULL) == -ENOSPC)
+	if (commit_all(e, nullptr) == -ENOSPC)
 		atomic_store(&e->background.dirty, true);
-	(void)!damage_save(e, NULL); /* the next round retries, and the close returns the error */
+	(void)!damage_save(e,
+			   nullptr); /* the next round retries, and the close returns the error */
 }
 
 uint64_t engine_flush_interval_ms(const struct engine *e)
@@ -144,7 +145,7 @@ static void *flusher_main(void *arg)
 		mutex_lock(&e->background.lock);
 	}
 	mutex_unlock(&e->background.lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Writer --------------------------------------------------------------------------------- */
@@ -161,13 +162,13 @@ static bool zero_slice(struct engine_segment *segment)
 		       open_part_zero_latch(open_part, &slice);
 	if (latched)
 		part_ref(segment->parts[segment->part_count - 1]);
-	struct part *part = latched ? segment->parts[segment->part_count - 1] : NULL;
+	struct part *part = latched ? segment->parts[segment->part_count - 1] : nullptr;
 	segment_unlock(segment);
 	if (!latched)
 		return false;
 
 	if (slice.area == OPEN_PART_ZERO_INTENT)
-		r = superblock_require(segment_engine(segment), 0, FEATURE_INTENT, 0, NULL);
+		r = superblock_require(segment_engine(segment), 0, FEATURE_INTENT, 0, nullptr);
 	if (r == 0)
 		r = open_part_zero_write(open_part, &slice);
 	segment_lock(segment);
@@ -205,7 +206,7 @@ static void *writer_main(void *arg)
 		e->background.write_now |= more;
 	}
 	mutex_unlock(&e->background.lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Sealer --------------------------------------------------------------------------------- */
@@ -230,7 +231,7 @@ static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 static void end_part(struct engine_segment *segment)
 {
 	segment_take(segment, SEGMENT_APPENDING);
-	(void)!segment_end_part(segment, NULL);
+	(void)!segment_end_part(segment, nullptr);
 	segment_release(segment, SEGMENT_APPENDING);
 }
 
@@ -290,18 +291,18 @@ static void seal_ended(struct engine_segment *segment)
 		engine_report(segment_engine(segment), &err);
 }
 
-/* The least recently used open part if there are more than MAX, or NULL. */
+/* The least recently used open part if there are more than MAX, or nullptr. */
 static struct engine_segment *find_surplus(struct engine_segment **list, size_t count, size_t max)
 {
-	struct engine_segment *oldest = NULL;
+	struct engine_segment *oldest = nullptr;
 	uint64_t oldest_ms = UINT64_MAX;
 	size_t open = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
 		const struct open_part *open_part =
-			list[i]->open_state == OPEN_PART_FAILED ? NULL : list[i]->open_part;
-		open += open_part != NULL;
+			list[i]->open_state == OPEN_PART_FAILED ? nullptr : list[i]->open_part;
+		open += open_part != nullptr;
 		/* A part without a timestamp is new. The list starts with the newest. */
 		uint64_t seen_ms = open_part && open_part->seen_ms ? open_part->seen_ms
 								   : UINT64_MAX;
@@ -313,7 +314,7 @@ static struct engine_segment *find_surplus(struct engine_segment **list, size_t 
 		}
 		segment_unlock(list[i]);
 	}
-	return open > max ? oldest : NULL;
+	return open > max ? oldest : nullptr;
 }
 
 static void end_surplus(struct engine_segment **list, size_t count, size_t max)
@@ -381,7 +382,7 @@ static void *sealer_main(void *arg)
 		e->background.seal_now = false;
 	}
 	mutex_unlock(&e->background.lock);
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Start and stop ------------------------------------------------------------------------- */
@@ -411,7 +412,7 @@ void background_stop(struct engine *e)
 	(void)pthread_cond_signal(&e->background.writer_wake);
 	mutex_unlock(&e->background.lock);
 	for (unsigned i = 0; i < e->background.thread_count; i++)
-		(void)pthread_join(e->background.threads[i], NULL);
+		(void)pthread_join(e->background.threads[i], nullptr);
 	e->background.thread_count = 0;
 }
 
@@ -420,7 +421,7 @@ int background_start(struct engine *e)
 	void *(*const mains[])(void *) = {flusher_main, sealer_main, writer_main};
 
 	for (unsigned i = 0; i < ARRAY_SIZE(mains); i++) {
-		const int r = -pthread_create(&e->background.threads[i], NULL, mains[i], e);
+		const int r = -pthread_create(&e->background.threads[i], nullptr, mains[i], e);
 		if (r < 0) {
 			background_stop(e);
 			return r;

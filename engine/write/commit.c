@@ -227,7 +227,7 @@ static int swap_part(struct engine_segment *segment, struct open_part *fresh)
 	if (r == 0)
 		r = segment_push_part(segment, part);
 	if (r < 0) {
-		part->open_part = NULL; /* stays the caller's */
+		part->open_part = nullptr; /* stays the caller's */
 		part_unref(part);
 		return r;
 	}
@@ -253,7 +253,7 @@ int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **re
 	size_t size = (size_t)(end % ENGINE_SUM_SIZE);
 	size_t got;
 
-	*ret = NULL;
+	*ret = nullptr;
 	if (size == 0)
 		return 0;
 	uint8_t *head = malloc(size);
@@ -306,7 +306,7 @@ static int open_fresh(struct engine *e, const struct open_part_origin *origin, u
 static int replace_poisoned(struct engine_segment *segment, struct part *old, struct reterr *err)
 {
 	struct engine *e = segment_engine(segment);
-	struct open_part *fresh = NULL;
+	struct open_part *fresh = nullptr;
 	uint8_t *head;
 
 	segment_lock(segment);
@@ -530,7 +530,7 @@ static size_t merge_positions(struct engine_position *sorted, size_t count)
 {
 	size_t kept = 0;
 	for (size_t i = 0; i < count; i++) {
-		struct engine_position *last = kept ? &sorted[kept - 1] : NULL;
+		struct engine_position *last = kept ? &sorted[kept - 1] : nullptr;
 		if (!last || last->segment != sorted[i].segment)
 			sorted[kept++] = sorted[i];
 		else if (last->length < sorted[i].length)
@@ -553,7 +553,7 @@ static int commit_batch(struct engine *e, const struct engine_position *position
 		segment_unlock(sorted[i].segment);
 	}
 	qsort(sorted, count, sizeof(*sorted), compare_positions);
-	(void)!commit_together(e, sorted, merge_positions(sorted, count), NULL, NULL);
+	(void)!commit_together(e, sorted, merge_positions(sorted, count), nullptr, nullptr);
 
 	int result = 0;
 	for (size_t i = 0; i < count; i++) {
@@ -592,7 +592,7 @@ size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_positio
 	if (!list || !positions) {
 		free(list);
 		free(positions);
-		*ret = NULL;
+		*ret = nullptr;
 		return SIZE_MAX;
 	}
 	for (size_t i = 0; i < count; i++) {

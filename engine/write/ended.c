@@ -45,7 +45,7 @@ int segment_frames_before(struct engine_segment *segment, struct part *before,
 static struct part *next_ended(struct engine_segment *segment, struct part **ret_before)
 {
 	segment_assert_locked(segment);
-	*ret_before = NULL;
+	*ret_before = nullptr;
 	for (size_t i = 0; i < segment->part_count; i++) {
 		struct part *part = segment->parts[i];
 		if (!part->open_part || part->open_part == segment->open_part)
@@ -57,7 +57,7 @@ static struct part *next_ended(struct engine_segment *segment, struct part **ret
 		part_ref(part);
 		return part;
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Recovered bytes may be only in the page cache. Sealing waits until they can be rewritten. */
@@ -88,7 +88,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 {
 	struct engine *e = segment_engine(segment);
 	uint8_t carry[ENGINE_FRAME_HEADER_SIZE];
-	uint8_t *head = NULL;
+	uint8_t *head = nullptr;
 	struct sealed_header header;
 	struct reterr damage = {0};
 	struct seal_request request = {.disk = e->disk,
@@ -136,7 +136,7 @@ static int replace_part(struct engine_segment *segment, struct part *ended)
 	segment_assert_locked(segment);
 	const struct clock *clock = segment_engine(segment)->clock;
 	struct part *sealed;
-	int r = part_new(ended->start, ended->end, NULL, &sealed);
+	int r = part_new(ended->start, ended->end, nullptr, &sealed);
 	if (r < 0)
 		return r;
 	atomic_store(&sealed->used_ns, clock->wall_ns(clock));
@@ -287,7 +287,7 @@ int engine_seal(struct engine *e, struct engine_segment *segment, struct reterr 
 		return -ENOMEM;
 	int result = 0;
 	for (size_t i = 0; i < count; i++) {
-		int r = seal_segment(list[i], result == 0 ? err : NULL);
+		int r = seal_segment(list[i], result == 0 ? err : nullptr);
 		if (r < 0 && result == 0)
 			result = r;
 	}

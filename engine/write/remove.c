@@ -54,7 +54,7 @@ int segment_remove_files(struct engine_segment *segment)
 	if (r == 0)
 		r = damage_drop(segment);
 	if (r == 0)
-		r = segment_record(segment, CATALOGUE_FORGOTTEN, NULL);
+		r = segment_record(segment, CATALOGUE_FORGOTTEN, nullptr);
 	return r;
 }
 
@@ -133,8 +133,8 @@ static void forget_parts(struct engine_segment *segment)
 		segment_wait(segment);
 	struct part **parts = segment->parts;
 	size_t count = segment->part_count;
-	segment_set_open_part(segment, NULL);
-	segment->parts = NULL;
+	segment_set_open_part(segment, nullptr);
+	segment->parts = nullptr;
 	segment->part_count = segment->part_capacity = 0;
 	segment_enter(segment, SEGMENT_REMOVED);
 	segment_unlock(segment);
@@ -203,7 +203,7 @@ static int record_removal(struct engine_segment *segment, struct reterr *err)
 
 int engine_segment_remove(struct engine *e, struct engine_segment *segment)
 {
-	int r = engine_check_writable(e, NULL);
+	int r = engine_check_writable(e, nullptr);
 	return r < 0 ? r : segment_remove(segment);
 }
 
@@ -216,9 +216,9 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 {
 	struct engine *e = segment_engine(segment);
 	struct reterr cause = {0};
-	int r = engine_check_running(e, NULL);
+	int r = engine_check_running(e, nullptr);
 	if (r == 0)
-		r = segment_load_parts(segment, NULL);
+		r = segment_load_parts(segment, nullptr);
 	if (r == 0)
 		r = take_for_removal(segment, length_max);
 	if (r < 0)
@@ -249,7 +249,7 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 void segment_purge(struct engine_segment *segment)
 {
 	struct engine *e = segment_engine(segment);
-	const bool writable = engine_check_running(e, NULL) == 0;
+	const bool writable = engine_check_running(e, nullptr) == 0;
 
 	segment_lock(segment);
 	segment_take(segment, REMOVAL_LATCHES);

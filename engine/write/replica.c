@@ -50,14 +50,14 @@ static int check_end(struct engine_segment *segment, const struct engine_copied 
 		       : 0;
 }
 
-/* *RET is NULL, or an empty segment that a local client created. */
+/* *RET is nullptr, or an empty segment that a local client created. */
 static int begin_copy(struct engine *e, const struct engine_copied *copied,
 		      struct engine_segment **ret, struct reterr *err)
 {
 	int r = engine_class_is_tree(copied->class) ? engine_require_tree(e, err) : 0;
 	if (r == 0 && *ret && (*ret)->class != copied->class) {
 		r = segment_remove(*ret);
-		*ret = NULL;
+		*ret = nullptr;
 	}
 	if (r == 0 && !*ret)
 		r = segment_add(e, &copied->uuid, 0, copied->class, ret);
@@ -268,7 +268,7 @@ int engine_copy_cut_roots(struct engine *e, uint64_t seq, struct reterr *err)
 	if (r < 0 || last <= seq)
 		return r;
 	seq = newest_up_to(e, seq);
-	r = engine_seal(e, NULL, err);
+	r = engine_seal(e, nullptr, err);
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(e, number));
 	     number = engine_segment_number(segment))
 		r = lower_born_root(segment, seq, err);
@@ -282,5 +282,5 @@ int engine_copy_cut_roots(struct engine *e, uint64_t seq, struct reterr *err)
 int engine_copy_prune_roots(struct engine *e, uint64_t keep_from, struct reterr *err)
 {
 	const int r = check_follower(e, err);
-	return r < 0 ? r : roots_prune(e, keep_from, false, NULL, err);
+	return r < 0 ? r : roots_prune(e, keep_from, false, nullptr, err);
 }

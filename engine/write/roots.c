@@ -18,7 +18,7 @@
 void publisher_init(struct publisher *publisher)
 {
 	mutex_init(&publisher->lock, "engine.roots");
-	(void)pthread_cond_init(&publisher->changed, NULL);
+	(void)pthread_cond_init(&publisher->changed, nullptr);
 }
 
 void publisher_done(struct publisher *publisher)
@@ -82,7 +82,7 @@ static void await_unlinks(struct engine *e)
 static struct engine_segment *find_target(struct engine *e, const struct engine_pointer *pointer)
 {
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
-	return segment && atomic_load(&segment->removers) == 0 ? segment : NULL;
+	return segment && atomic_load(&segment->removers) == 0 ? segment : nullptr;
 }
 
 /* 0: a complete frame starts at POINTER; 1: it is incomplete; -EINVAL: an invalid header. */
@@ -400,7 +400,8 @@ int engine_root_publish(struct engine *e, uint64_t expected, const struct engine
 			const void *payload, size_t payload_size, struct engine_root *ret,
 			struct reterr *err)
 {
-	return engine_root_publish_for(e, expected, pointer, payload, payload_size, ret, NULL, err);
+	return engine_root_publish_for(e, expected, pointer, payload, payload_size, ret, nullptr,
+				       err);
 }
 
 int engine_root_publish_for(struct engine *e, uint64_t expected,
@@ -638,7 +639,7 @@ int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_
 {
 	struct engine *e = segment_engine(segment);
 
-	int r = engine_check_writable(e, NULL);
+	int r = engine_check_writable(e, nullptr);
 	if (r < 0)
 		return r;
 	begin_sweeping(&e->publisher, segment);

@@ -277,7 +277,7 @@ int seal_set_checksum(struct disk *disk, const struct sealed_header *part, uint6
 	struct sealed_header h;
 	void *table;
 
-	int r = sealed_load_table(disk, &part->segment, part->start, NULL, &h, &table);
+	int r = sealed_load_table(disk, &part->segment, part->start, nullptr, &h, &table);
 	if (r < 0)
 		return r;
 	invariant(page < h.page_count);
@@ -411,8 +411,8 @@ static int seal_fresh(const struct seal_request *request, struct disk_file *data
 
 int seal_part(const struct seal_request *request, struct sealed_header *ret, struct reterr *err)
 {
-	struct disk_file *data = NULL;
-	struct sealed *sealed = NULL;
+	struct disk_file *data = nullptr;
+	struct sealed *sealed = nullptr;
 	char path[DISK_PATH_MAX];
 
 	part_path(PART_DATA, &request->segment, request->start, path);
@@ -421,7 +421,7 @@ int seal_part(const struct seal_request *request, struct sealed_header *ret, str
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", path, strerror(-r));
 
-	r = sealed_open(request->disk, &request->segment, request->start, false, NULL, &sealed);
+	r = sealed_open(request->disk, &request->segment, request->start, false, nullptr, &sealed);
 	if (r == 0) {
 		*ret = sealed->header;
 		sealed_close(sealed);

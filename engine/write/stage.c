@@ -21,7 +21,7 @@ int engine_stage_new(struct engine *e, struct engine_stage **ret)
 {
 	char path[DISK_PATH_MAX];
 
-	int r = engine_check_running(e, NULL);
+	int r = engine_check_running(e, nullptr);
 	if (r < 0)
 		return r;
 	struct engine_stage *stage = calloc(1, sizeof(*stage));

@@ -39,7 +39,7 @@ static struct alias *first_stale(const struct aliases *aliases, uint64_t serial_
 
 	while (alias && !alias->stale)
 		alias = TAILQ_NEXT(alias, link);
-	return alias && alias->serial <= serial_max ? alias : NULL;
+	return alias && alias->serial <= serial_max ? alias : nullptr;
 }
 
 static void dequeue(struct aliases *aliases, struct alias *alias)

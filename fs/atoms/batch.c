@@ -34,7 +34,7 @@ const char *batch_name_problem(const char *name)
 		return "a name has at most 255 bytes";
 	if (strncmp(name, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0)
 		return "names that begin with " ATOMS_IN_TRANSIENT " are reserved";
-	return NULL;
+	return nullptr;
 }
 
 const char *batch_path_problem(const char *path)
@@ -96,7 +96,7 @@ static int append_payload(struct fs_request *request, const char *name, struct s
 
 	if (item->format != ENGINE_FORMAT_RAW &&
 	    ((item->format != ENGINE_FORMAT_JSON && item->format != ENGINE_FORMAT_MSGPACK) ||
-	     format_check(content.format, content.size, content.read, content.arg, NULL) < 0))
+	     format_check(content.format, content.size, content.read, content.arg, nullptr) < 0))
 		return -EINVAL;
 	if (!is_pending(pending, name) && in_resolve(request, name, &item->pointer) == 0 &&
 	    staging_presence(in_of(request->fs)->staging, name) != STAGING_SHOWN &&
@@ -161,7 +161,7 @@ static int put_item(struct fs_request *request, struct batch_call *call, struct 
 		pending->entries[pending->count++] = entry;
 	else if (r > 0)
 		r = link_name(request, name, &entry.atom);
-	naming_end(fs_naming(request->fs), NULL);
+	naming_end(fs_naming(request->fs), nullptr);
 	return r < 0 ? r : 0;
 }
 
@@ -196,7 +196,7 @@ static int resume_put(struct fs_request *request, struct batch_call *call)
 	char key[NAME_KEY_SIZE];
 	uint64_t mark = 0;
 
-	const int r = name_update_send(request, NULL, 0, &mark);
+	const int r = name_update_send(request, nullptr, 0, &mark);
 	for (call->count = 0; call->count < mark; call->count++) {
 		struct batch_item *item = &call->items[call->count];
 		if (locate_item(request, call, item, &entry) == 0)

@@ -42,7 +42,7 @@ struct batch_call {
 /* Fills in the items, given their names. */
 #define BATCH_GET _IOWR(0xb7, 0x75, struct batch_call)
 
-/* Why BATCH_PUT refuses NAME, or NULL if it does not. */
+/* Why BATCH_PUT refuses NAME, or nullptr if it does not. */
 const char *batch_name_problem(const char *name);
 /* The same for each name in PATH, which is relative to atoms/by-name. */
 const char *batch_path_problem(const char *path);

@@ -57,7 +57,8 @@ static int by_name_lookup(struct fs_request *request, const char *name, struct e
 static int by_name_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
-	listing_show_links_as_files(listing, in_may_cache(request) ? record_list : NULL, request);
+	listing_show_links_as_files(listing, in_may_cache(request) ? record_list : nullptr,
+				    request);
 	return view_in.readdir(as_in(request), handle, offset, listing);
 }
 
@@ -79,9 +80,9 @@ static int by_name_fsyncdir(struct fs_request *request)
 static int by_name_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			  struct entry *ret, struct opened *ret_opened)
 {
-	in_draft_arrived(request, NULL, true); /* if the record has just been removed */
+	in_draft_arrived(request, nullptr, true); /* if the record has just been removed */
 	const int r = view_in.create(as_in(request), name, mode, flags, ret, ret_opened);
-	struct node *node = r < 0 ? NULL : node_get(fs_nodes(request->fs), ret->id);
+	struct node *node = r < 0 ? nullptr : node_get(fs_nodes(request->fs), ret->id);
 
 	if (node) {
 		in_file_make_regular(staging_file_of(node));
@@ -94,7 +95,7 @@ static int by_name_mknod(struct fs_request *request, const char *name, mode_t mo
 			 struct entry *ret)
 {
 	(void)device;
-	return by_name_create(request, name, mode, 0, ret, NULL);
+	return by_name_create(request, name, mode, 0, ret, nullptr);
 }
 
 static int by_name_mkdir(struct fs_request *request, const char *name, mode_t mode,

@@ -208,7 +208,7 @@ static int in_create(struct fs_request *request, const char *name, mode_t mode, 
 	if (r == 0)
 		r = staging_create(request, name, mode, flags, ret, ret_opened);
 	struct node *node = r == 0 && claim.ticket ? node_get(fs_nodes(request->fs), ret->id)
-						   : NULL;
+						   : nullptr;
 	if (node) {
 		struct staging_file *file = staging_file_of(node);
 		mutex_lock(&file->content_lock);
@@ -306,7 +306,7 @@ static int in_fsyncdir(struct fs_request *request)
 		return 0;
 	request_block(request);
 	const int r = names_commit(request);
-	return r < 0 ? r : change_commit(request, NULL, 0);
+	return r < 0 ? r : change_commit(request, nullptr, 0);
 }
 
 static const struct view view_directory = {
@@ -357,12 +357,12 @@ static void drop_aliases(struct atoms_in *in)
 	aliases_free(in->in_aliases);
 	aliases_free(in->copy_aliases);
 	aliases_free(in->by_name_aliases);
-	in->in_aliases = in->copy_aliases = in->by_name_aliases = NULL;
+	in->in_aliases = in->copy_aliases = in->by_name_aliases = nullptr;
 }
 
 static void drop_staged(struct fs *fs, struct atoms_in *in)
 {
-	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));) {
+	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));) {
 		node->is_kept = false;
 		if (node->view == &view_in_file && staging_file_of(node)->claim.ticket != 0)
 			locks_forget_handle(fs, staging_file_of(node)->claim.directory,
@@ -372,7 +372,7 @@ static void drop_staged(struct fs *fs, struct atoms_in *in)
 	LIST_INIT(&in->drafts);
 	LIST_INIT(&in->redirects);
 	staging_free(in->staging);
-	in->staging = NULL;
+	in->staging = nullptr;
 }
 
 static void module_atoms_in_stop(struct fs *fs, void *state)
@@ -392,7 +392,7 @@ static bool keep_staged(struct fs *fs)
 	uint64_t budget = PARKED_MAX;
 	struct named_atom unused;
 
-	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));) {
+	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));) {
 		const bool is_file = node->view == &view_in_file;
 		if (is_file && blob_park(&staging_file_of(node)->content, &budget) < 0)
 			return false;
@@ -408,7 +408,7 @@ static void module_atoms_in_suspend(struct fs *fs, void *state)
 
 	drop_aliases(in);
 	for (size_t i = 0; i < RECORDS_RECENT; i++)
-		in->recent[i] = NULL; /* the table frees them */
+		in->recent[i] = nullptr; /* the table frees them */
 	memset(in->removed, 0, sizeof(in->removed));
 	if (!client_will_resume(fs->client) || !keep_staged(fs))
 		drop_staged(fs, in);
@@ -417,7 +417,7 @@ static void module_atoms_in_suspend(struct fs *fs, void *state)
 static void resume_staged(struct fs *fs, struct atoms_in *in)
 {
 	staging_resume(in->staging);
-	for (struct node *node = NULL; (node = node_table_next(fs_nodes(fs), node));)
+	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));)
 		if (node->view == &view_in_file)
 			staging_file_of(node)->content.engine = fs_engine(fs);
 }

@@ -196,7 +196,7 @@ int in_convert(struct fs_request *request, const char *from, const char *to,
 		return 0;
 	naming_begin(fs_naming(request->fs));
 	const int r = convert(request, from, to, file, reuse);
-	naming_end(fs_naming(request->fs), NULL);
+	naming_end(fs_naming(request->fs), nullptr);
 	if (r >= 0)
 		return r;
 	const struct reterr why = request->err;

@@ -117,7 +117,7 @@ void in_draft_closed(const struct fs *fs, struct staging_file *file)
 	mutex_lock(&in->drafts_lock);
 	struct in_draft *draft = draft_of(in, file);
 	if (draft && staging_file_is_open(file))
-		draft = NULL;
+		draft = nullptr;
 	if (draft)
 		LIST_REMOVE(draft, link);
 	mutex_unlock(&in->drafts_lock);
@@ -132,7 +132,7 @@ struct staging_file *in_draft_any(const struct fs *fs, bool (*match)(const struc
 
 	while (draft && !match(draft->file))
 		draft = LIST_NEXT(draft, link);
-	return draft ? draft->file : NULL;
+	return draft ? draft->file : nullptr;
 }
 
 bool in_draft_exists(const struct fs *fs, const char *name)
@@ -144,7 +144,7 @@ bool in_draft_exists(const struct fs *fs, const char *name)
 	while (draft && strcmp(draft->name, name) != 0)
 		draft = LIST_NEXT(draft, link);
 	mutex_unlock(&in->drafts_lock);
-	return draft != NULL;
+	return draft != nullptr;
 }
 
 bool in_draft_has_appender(const struct fs *fs, uint64_t name_hash)
@@ -159,7 +159,7 @@ bool in_draft_has_appender(const struct fs *fs, uint64_t name_hash)
 	return draft || staging_has_log(in->staging, in_name_hash, name_hash);
 }
 
-/* Ends staging_file_hold(). FILE may be NULL. */
+/* Ends staging_file_hold(). FILE may be nullptr. */
 static void let_go(const struct fs *fs, struct staging_file *file)
 {
 	if (!file)
@@ -186,7 +186,7 @@ static struct staging_file *join(const struct fs *fs, const char *name, int flag
 	if (file && (staging_file_shown(file) || is_joinable(file, flags)))
 		return file;
 	let_go(fs, file);
-	file = NULL;
+	file = nullptr;
 	mutex_lock(&in->drafts_lock);
 	for (struct in_draft *at = LIST_FIRST(&in->drafts); at && !file; at = LIST_NEXT(at, link))
 		if (strcmp(at->name, name) == 0 && is_joinable(at->file, flags))
@@ -199,7 +199,7 @@ static struct staging_file *join(const struct fs *fs, const char *name, int flag
 static int begin_draft(struct fs_request *request, const char *name, struct staging_file **ret)
 {
 	struct atoms_in *in = in_of(request->fs);
-	struct staging_file *file = NULL;
+	struct staging_file *file = nullptr;
 	struct named_atom atom = {0};
 	struct entry link = {0};
 
@@ -244,7 +244,7 @@ static struct in_redirect *redirect_of(const struct fs_request *request, uint64_
 	return at;
 }
 
-/* Removes REDIRECT, which may be NULL, and unlocks. */
+/* Removes REDIRECT, which may be nullptr, and unlocks. */
 static void end_redirect(const struct fs *fs, struct in_redirect *redirect)
 {
 	if (redirect)
@@ -293,7 +293,7 @@ bool in_draft_lacks_name(const struct fs_request *request)
 	struct atoms_in *in = in_of(request->fs);
 
 	mutex_lock(&in->drafts_lock);
-	const bool lacks = redirect_of(request, 0) != NULL;
+	const bool lacks = redirect_of(request, 0) != nullptr;
 	mutex_unlock(&in->drafts_lock);
 	return lacks;
 }
@@ -348,7 +348,7 @@ static bool awaits_release(const struct atoms_in *in, const char *name)
 	while (draft && (strcmp(draft->name, name) != 0 || draft->file->size > 0 ||
 			 !was_just_closed(draft->file)))
 		draft = LIST_NEXT(draft, link);
-	return draft != NULL;
+	return draft != nullptr;
 }
 
 /* A replacement must not join a log that its last appender has closed: it would no longer be atomic. */
@@ -365,7 +365,7 @@ static void await_appender(const struct fs *fs, const char *name, int flags)
 	}
 }
 
-/* Holds the file for an open with FLAGS. RET stays NULL if a reader is to get the record. */
+/* Holds the file for an open with FLAGS. RET stays nullptr if a reader is to get the record. */
 static int hold_file(struct fs_request *request, const char *name, int flags,
 		     struct staging_file **ret)
 {
@@ -394,7 +394,7 @@ int in_draft_lookup(struct fs_request *request, const char *name, struct entry *
 {
 	const uint64_t name_hash = in_name_hash(name);
 	struct atoms_in *in = in_of(request->fs);
-	struct staging_file *file = NULL, *outdated = NULL;
+	struct staging_file *file = nullptr, *outdated = nullptr;
 	int r = 0;
 
 	mutex_lock(&in->drafts_lock);
@@ -408,7 +408,7 @@ int in_draft_lookup(struct fs_request *request, const char *name, struct entry *
 	if (redirect && redirect->file && redirect->thread == 0 &&
 	    is_outdated(in, redirect->file, name)) {
 		outdated = redirect->file;
-		redirect->file = NULL;
+		redirect->file = nullptr;
 	}
 	if (redirect && !redirect->file) {
 		const int flags = redirect->flags;
@@ -419,10 +419,10 @@ int in_draft_lookup(struct fs_request *request, const char *name, struct entry *
 	}
 	if (redirect && !redirect->file) {
 		redirect->file = file;
-		file = NULL;
+		file = nullptr;
 	}
 	const uint64_t id = redirect && redirect->file ? redirect->file->node.id : 0;
-	end_redirect(request->fs, r < 0 && r != -ENOENT ? redirect : NULL);
+	end_redirect(request->fs, r < 0 && r != -ENOENT ? redirect : nullptr);
 	let_go(request->fs, file);
 	let_go(request->fs, outdated);
 	if (id == 0)

@@ -164,7 +164,7 @@ MUST_CHECK static int append_and_link(struct fs_request *request, struct staging
 		r = link_name(request, file);
 		in_unlock(request->fs);
 	}
-	naming_end(fs_naming(request->fs), NULL);
+	naming_end(fs_naming(request->fs), nullptr);
 	return r;
 }
 
@@ -418,7 +418,7 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 static bool has_failed(struct staging_file *file)
 {
 	waiting_lock(&file->content_lock);
-	const bool failed = staging_file_check_whole(file, NULL) < 0;
+	const bool failed = staging_file_check_whole(file, nullptr) < 0;
 	mutex_unlock(&file->content_lock);
 	return failed;
 }
@@ -539,8 +539,8 @@ int in_file_finish_all(struct fs *fs, struct reterr *err)
 	struct staging_file *file;
 	int result = 0;
 
-	while ((file = staging_any_file(in_of(fs)->staging, is_left)) != NULL ||
-	       (file = in_draft_any(fs, is_left)) != NULL) {
+	while ((file = staging_any_file(in_of(fs)->staging, is_left)) != nullptr ||
+	       (file = in_draft_any(fs, is_left)) != nullptr) {
 		node_ref(&file->node, 1);
 		mutex_lock(&file->content_lock);
 		int r = settle(&request, file);

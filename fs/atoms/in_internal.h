@@ -157,7 +157,7 @@ bool in_draft_exists(const struct fs *fs, const char *name);
 MUST_CHECK int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret);
 /* Call before an open of the draft FILE that changes it. Fails as in_draft_redirect() if it is another writer's. */
 MUST_CHECK int in_draft_take(struct fs_request *request, struct staging_file *file, int flags);
-/* Ends the caller's redirect. It has opened FILE, or else NULL. CHANGES is from open_changes(). */
+/* Ends the caller's redirect. It has opened FILE, or else nullptr. CHANGES is from open_changes(). */
 void in_draft_arrived(const struct fs_request *request, const struct staging_file *file,
 		      bool changes);
 /* As staging_file_name(), also for a draft. */
@@ -170,7 +170,7 @@ void in_draft_follow(const struct fs *fs, const char *from, const char *to, bool
  * The open files of TO lose their name, so that their close does not bring the old contents back.
  */
 void in_draft_detach(const struct fs *fs, const char *from, const char *to);
-/* NAME has got the contents of WINNER, which may be NULL. With in_lock. */
+/* NAME has got the contents of WINNER, which may be nullptr. With in_lock. */
 void in_draft_supersede(const struct fs *fs, const char *name, const struct staging_file *winner);
 /* Call after staging_file_release(). */
 void in_draft_closed(const struct fs *fs, struct staging_file *file);

@@ -93,7 +93,7 @@ MUST_CHECK static int link_new(struct fs *fs, const struct named_atom *atom, str
 
 int in_link_show(struct fs *fs, struct staging_file *file, const struct named_atom *atom)
 {
-	struct node *link = NULL;
+	struct node *link = nullptr;
 
 	const int r = link_new(fs, atom, &link);
 	if (r == 0 && !staging_replace(file, link))
@@ -103,7 +103,7 @@ int in_link_show(struct fs *fs, struct staging_file *file, const struct named_at
 
 int in_link_replace(struct fs *fs, const char *name, const struct named_atom *atom)
 {
-	struct node *link = NULL;
+	struct node *link = nullptr;
 
 	const int r = link_new(fs, atom, &link);
 	if (r < 0 || staging_replace_result(in_of(fs)->staging, name, link))

@@ -13,7 +13,8 @@
 struct rename {
 	const char *from, *to;
 	unsigned flags;
-	struct staging_file *file; /* the staged file that FROM shows, with content_lock; or NULL */
+	struct staging_file
+		*file; /* the staged file that FROM shows, with content_lock; or nullptr */
 	bool has_atom;
 	struct named_atom atom;
 };
@@ -43,7 +44,7 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 	r = names_lookup(request, rename->from, &shadowed);
 	if (r == 0)
 		r = names_unlink_moved(request, rename->from,
-				       stores ? &rename->atom.pointer : NULL);
+				       stores ? &rename->atom.pointer : nullptr);
 	if (r == 0 || r == -ENOENT)
 		r = staging_rename(request, rename->from, rename->to, rename->flags);
 	if (r == 0 && !stores)
@@ -75,14 +76,14 @@ MUST_CHECK static int rename_locked(struct fs_request *request, struct rename *r
 	if (!node)
 		return rename_stored(request, rename);
 	if (rename->file && node != &rename->file->node)
-		rename->file = NULL; /* it has become a link */
+		rename->file = nullptr; /* it has become a link */
 	rename->has_atom = rename->file ? in_file_describe(rename->file, &rename->atom)
 					: in_link_describe(node, &rename->atom);
 	node_unref(fs_nodes(request->fs), node, 1);
 	return rename_staged(request, rename);
 }
 
-/* Returns the staged file of NAME with content_lock, or NULL. The atom of NAME then cannot change. */
+/* Returns the staged file of NAME with content_lock, or nullptr. The atom of NAME then cannot change. */
 static struct staging_file *hold_file(const struct fs *fs, const char *name)
 {
 	struct staging_file *file = staging_find_file(in_of(fs)->staging, name);

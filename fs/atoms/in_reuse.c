@@ -51,7 +51,7 @@ bool in_atom_equals(struct engine *engine, const struct engine_pointer *atom,
 								 : CHUNK_SIZE;
 		size_t n = 0;
 		if (engine_read(engine, segment, old, size,
-				atom->offset + ENGINE_FRAME_HEADER_SIZE + at, 0, &n, NULL) < 0 ||
+				atom->offset + ENGINE_FRAME_HEADER_SIZE + at, 0, &n, nullptr) < 0 ||
 		    n < size || content->read(content->arg, new, size, at) < 0 ||
 		    memcmp(old, new, size) != 0)
 			return false;

@@ -88,7 +88,7 @@ MUST_CHECK static int copy_appended(struct staging_file *file, struct blob *to)
 	return r;
 }
 
-/* Replaces the base of FILE by the record at POINTER, or by nothing if that is NULL. */
+/* Replaces the base of FILE by the record at POINTER, or by nothing if that is nullptr. */
 MUST_CHECK static int rebase(struct fs_request *request, struct staging_file *file,
 			     const struct engine_pointer *pointer)
 {
@@ -112,7 +112,7 @@ MUST_CHECK static int rebase(struct fs_request *request, struct staging_file *fi
 	blob_done(&file->content);
 	file->content = merged;
 	file->size = merged.size;
-	file->base = (struct staging_base){pointer != NULL, atom.pointer, atom.size};
+	file->base = (struct staging_base){pointer != nullptr, atom.pointer, atom.size};
 	return 0;
 }
 
@@ -144,7 +144,7 @@ int in_reconcile(struct fs_request *request, struct staging_file *file)
 	     (!exists || pointer_equal(&present, &file->base.pointer))))
 		return r;
 	if (!file->is_overwritten)
-		return rebase(request, file, exists ? &present : NULL);
+		return rebase(request, file, exists ? &present : nullptr);
 	return reterr_set(&request->err, -ESTALE,
 			  ".protofs/atoms/in/%s lacks its last change, since another writer has "
 			  "changed it meanwhile: repeat that change",

@@ -86,7 +86,7 @@ int links_make(struct engine *engine, struct tree *tree, uint64_t directory, con
 	if (r != -EEXIST)
 		return r;
 	const struct former former = links_find_former(tree, directory, name);
-	wanted.name = NULL;
+	wanted.name = nullptr;
 	r = tree_make(tree, &wanted, &made);
 	if (r == 0)
 		r = tree_hold(tree, made.inode);
@@ -108,6 +108,6 @@ int names_make_link(struct engine *engine, struct tree *tree, const char *path,
 
 	int r = nested_descend(tree, &path, &directory);
 	if (r == 0)
-		r = links_make(engine, tree, directory, path, atom, NULL);
+		r = links_make(engine, tree, directory, path, atom, nullptr);
 	return r < 0 ? r : 0;
 }

@@ -27,12 +27,12 @@ bool names_parse_target(const char *target, struct engine_pointer *ret);
 
 /*
  * Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory
- * exist. ENGINE counts a replaced atom, and may be NULL.
+ * exist. ENGINE counts a replaced atom, and may be nullptr.
  */
 MUST_CHECK int names_make_link(struct engine *engine, struct tree *tree, const char *path,
 			       const struct named_atom *atom);
 
-/* The same for NAME in DIRECTORY. RECEIPT may be NULL. Returns 1 if it has replaced a file. */
+/* The same for NAME in DIRECTORY. RECEIPT may be nullptr. Returns 1 if it has replaced a file. */
 MUST_CHECK int links_make(struct engine *engine, struct tree *tree, uint64_t directory,
 			  const char *name, const struct named_atom *atom, struct receipt *receipt);
 
@@ -47,7 +47,7 @@ MUST_CHECK int links_read_former(struct tree *tree, uint64_t directory, const ch
 				 struct former *ret);
 /* Likewise if it is unreadable. */
 struct former links_find_former(struct tree *tree, uint64_t directory, const char *name);
-/* Call after the change, for engine_unnamed(). KEPT is an atom that it has named, or NULL. */
+/* Call after the change, for engine_unnamed(). KEPT is an atom that it has named, or nullptr. */
 void links_count_former(struct engine *engine, const struct former *former,
 			const struct engine_pointer *kept);
 

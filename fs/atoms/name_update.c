@@ -148,7 +148,7 @@ MUST_CHECK static int name_atom(const struct applying *self, const struct name_e
 	if (r == 0)
 		r = link_entry(self, entry);
 	mutex_unlock(&fs->names_lock);
-	naming_end(&fs->naming, r == 0 ? &entry->atom.pointer : NULL);
+	naming_end(&fs->naming, r == 0 ? &entry->atom.pointer : nullptr);
 	return r;
 }
 
@@ -188,10 +188,10 @@ MUST_CHECK static int remove_or_move(const struct applying *self)
 	receipt_end();
 	if (r == 0 && !exchanges)
 		links_count_former(fs->engine, moves ? &to : &from,
-				   moves && from.is_atom ? &from.pointer : NULL);
+				   moves && from.is_atom ? &from.pointer : nullptr);
 	mutex_unlock(&fs->names_lock);
-	naming_end(&fs->naming, exchanges && to.is_atom ? &to.pointer : NULL);
-	naming_end(&fs->naming, moves && from.is_atom ? &from.pointer : NULL);
+	naming_end(&fs->naming, exchanges && to.is_atom ? &to.pointer : nullptr);
+	naming_end(&fs->naming, moves && from.is_atom ? &from.pointer : nullptr);
 	return r;
 }
 

@@ -200,7 +200,7 @@ static int change_link(struct fs_request *request, const char *name, const struc
 	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
 		r = links_make(request->engine, tree_of(request), name_key_directory(name),
-			       name_key_leaf(name), atom, NULL);
+			       name_key_leaf(name), atom, nullptr);
 	change_end(request, &change, r > 0);
 	return r < 0 ? r : 0;
 }
@@ -217,7 +217,7 @@ static int send_link(struct fs_request *request, const char *name, const struct 
 
 	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
-		r = name_update_send(request, &entry, 1, NULL);
+		r = name_update_send(request, &entry, 1, nullptr);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -243,7 +243,7 @@ int names_put_if(struct fs_request *request, const char *name, const struct name
 	r = end.segment ? tree_depend_on(tree, &end, &caller, &request->err) : -ENOENT;
 	if (r == 0)
 		r = change_link(request, name, atom);
-	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : NULL);
+	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : nullptr);
 	return r;
 }
 
@@ -278,7 +278,7 @@ int names_symlink(struct fs_request *request, const char *name,
 	if (r == 0)
 		in_draft_detach(request->fs, "", name);
 	in_unlock(request->fs);
-	naming_end(fs_naming(request->fs), r == 0 ? pointer : NULL);
+	naming_end(fs_naming(request->fs), r == 0 ? pointer : nullptr);
 	r = in_await_other_tops(request, r);
 	return r < 0 ? r : names_lookup(request, name, ret);
 }
@@ -297,7 +297,7 @@ int names_reserve(struct fs_request *request, const char *name, mode_t mode, int
 
 int names_unlink(struct fs_request *request, const char *name)
 {
-	return names_unlink_moved(request, name, NULL);
+	return names_unlink_moved(request, name, nullptr);
 }
 
 int names_unlink_moved(struct fs_request *request, const char *name,
@@ -338,7 +338,7 @@ MUST_CHECK static int moving_begin(struct fs_request *request, const char *name,
 
 static void moving_end(struct fs_request *request, const struct moving *moving)
 {
-	naming_end(fs_naming(request->fs), moving->is_atom ? &moving->pointer : NULL);
+	naming_end(fs_naming(request->fs), moving->is_atom ? &moving->pointer : nullptr);
 }
 
 /* A link that has moved to another depth has a new target, and the kernel caches the old one. */
@@ -375,7 +375,7 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	}
 	if (r == 0 && !exchange && !names_are_sent(request))
 		links_count_former(request->engine, &former,
-				   source.is_atom ? &source.pointer : NULL);
+				   source.is_atom ? &source.pointer : nullptr);
 	if (r == 0 && name_key_directory(from) != name_key_directory(to)) {
 		refresh_target(request, to);
 		if (exchange)
@@ -503,7 +503,7 @@ int names_directory_setattr(struct fs_request *request, const uint64_t *handle,
 	if (r < 0)
 		return r;
 	const uint64_t id = enter(request, directory);
-	r = leave(request, id, view_tree.setattr(request, NULL, setting, ret));
+	r = leave(request, id, view_tree.setattr(request, nullptr, setting, ret));
 	fs_invalidate_attr(request->fs, node_of_names(NODE_ATOMS_IN, directory));
 	fs_invalidate_attr(request->fs, node_of_names(NODE_BY_NAME, directory));
 	return r < 0 ? r : names_directory_getattr(request, handle, ret);

@@ -53,7 +53,7 @@ MUST_CHECK int names_symlink(struct fs_request *request, const char *name,
 MUST_CHECK int names_reserve(struct fs_request *request, const char *name, mode_t mode, int flags,
 			     struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int names_unlink(struct fs_request *request, const char *name);
-/* The same, after the atom MOVED has got another name. It may be NULL. */
+/* The same, after the atom MOVED has got another name. It may be nullptr. */
 MUST_CHECK int names_unlink_moved(struct fs_request *request, const char *name,
 				  const struct engine_pointer *moved);
 MUST_CHECK int names_rename(struct fs_request *request, const char *from, const char *to,

@@ -58,12 +58,13 @@ struct target_node {
 	struct node *node;
 };
 
-/* Redirects REQUEST to the node ID until leave(). Returns its view, or NULL if ID is stale. */
+/* Redirects REQUEST to the node ID until leave(). Returns its view, or nullptr if ID is stale. */
 static const struct view *enter(struct fs_request *request, uint64_t id, struct target_node *ret)
 {
 	*ret = (struct target_node){request->id, request->node};
 	request->id = id;
-	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(request->fs->nodes, id) : NULL;
+	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(request->fs->nodes, id)
+							: nullptr;
 	return fs_view_of(request->fs, id, request->node);
 }
 
@@ -103,7 +104,7 @@ int record_set_link(struct fs_request *request, uint64_t link, const struct sett
 	if (r < 0 || kept.valid == 0)
 		return r;
 	const struct view *view = enter(request, link, &own);
-	r = leave(request, &own, view ? view->setattr(request, NULL, &kept, &entry) : -ESTALE);
+	r = leave(request, &own, view ? view->setattr(request, nullptr, &kept, &entry) : -ESTALE);
 	fs_invalidate_attr(request->fs, link);
 	if (r < 0 || names_are_sent(request) ||
 	    !(fs_mount_flags(request->fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
@@ -171,7 +172,7 @@ static int record_open(struct fs_request *request, int flags, struct opened *ret
 		return record->read_only
 			       ? -EROFS
 			       : in_draft_redirect_record(request, &record->name_hash, flags);
-	in_draft_arrived(request, NULL, false);
+	in_draft_arrived(request, nullptr, false);
 	if (record->content == CONTENT_LOST)
 		return record_report_lost(request, &record->atom.pointer);
 	node_ref(request->node, 1);
@@ -353,7 +354,7 @@ int record_show(struct fs_request *request, const char *name, struct entry *entr
 	struct record wanted = {.node.ephemeral = true,
 				.link = *entry,
 				.content = is_link ? CONTENT_ATOM : CONTENT_STAGED};
-	struct node *node = NULL;
+	struct node *node = nullptr;
 
 	if (!is_link && node_kind(entry->id) != NODE_ALLOCATED)
 		return 0; /* the placeholder of a restore */
@@ -401,14 +402,14 @@ bool record_list(void *arg, const char *leaf, struct entry *entry)
 struct node *record_revive(struct fs_request *request)
 {
 	const uint64_t inode = request->id % NODE_CHOSEN_MIN;
-	struct node *node = NULL;
+	struct node *node = nullptr;
 	struct record wanted;
 	struct entry link;
 
 	if (request->id != node_of_record(inode) || !in_may_cache(request) ||
 	    fs_entry_of(request, node_of_tree(inode) | NODE_AUXILIARY, &link) < 0 ||
 	    !describe(request, &link, &wanted) || get_node(request, &wanted, &node) != 0)
-		return NULL;
+		return nullptr;
 	/* NODE has another id if the atom is lost, or if another request was faster. */
 	struct node *revived = node_get(request->fs->nodes, request->id);
 	keep_recent(request->fs, node);

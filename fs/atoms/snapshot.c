@@ -154,7 +154,7 @@ static int place_lookup(struct fs_request *request, const char *name, struct ent
 	const struct engine_segment *segment =
 		place == ATOMS && uuid_parse(name, &uuid) == 0
 			? engine_segment_find_atoms(request->engine, &uuid)
-			: NULL;
+			: nullptr;
 	return segment ? entry_of(request, SEGMENTS + engine_segment_number(segment), ret)
 		       : -ENOENT;
 }
@@ -166,7 +166,7 @@ static int place_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	struct entry entry;
 
 	if (place == RECORDS)
-		listing_show_links_as_files(listing, NULL, NULL);
+		listing_show_links_as_files(listing, nullptr, nullptr);
 	if (place == LINKS || place == RECORDS) {
 		const int r = enter_names(request)->readdir(request, handle, offset, listing);
 		request->id = id;

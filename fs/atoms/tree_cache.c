@@ -60,7 +60,7 @@ static void slot_clear(struct tree_cache *cache, struct kept **slot)
 {
 	mutex_assert_held(&cache->lock);
 	struct kept *kept = *slot;
-	*slot = NULL;
+	*slot = nullptr;
 	cache->size -= kept->size;
 	kept->listed = false;
 	if (kept->users == 0)
@@ -72,7 +72,7 @@ static struct kept **slot_make(struct tree_cache *cache, size_t size)
 {
 	mutex_assert_held(&cache->lock);
 	for (;;) {
-		struct kept **empty = NULL, **oldest = NULL;
+		struct kept **empty = nullptr, **oldest = nullptr;
 		for (size_t i = 0; i < SLOTS; i++) {
 			struct kept **slot = &cache->slots[i];
 			if (!*slot)
@@ -89,7 +89,7 @@ static struct kept **slot_make(struct tree_cache *cache, size_t size)
 const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segment,
 					 uint64_t address)
 {
-	struct kept *found = NULL;
+	struct kept *found = nullptr;
 
 	mutex_lock(&cache->lock);
 	for (size_t i = 0; i < SLOTS && !found; i++) {
@@ -103,7 +103,7 @@ const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segm
 		found->used = ++cache->tick;
 	}
 	mutex_unlock(&cache->lock);
-	return found ? &found->shown : NULL;
+	return found ? &found->shown : nullptr;
 }
 
 int tree_cache_add(struct tree_cache *cache, const struct cached_tree *wanted,

@@ -19,14 +19,14 @@ struct cached_tree {
 
 struct tree_cache;
 MUST_CHECK int tree_cache_new(struct tree_cache **ret);
-void tree_cache_free(struct tree_cache *cache); /* accepts NULL; no tree may be in use */
+void tree_cache_free(struct tree_cache *cache); /* accepts nullptr; no tree may be in use */
 
-/* The tree of the atom whose frame contains ADDRESS, or NULL on a miss. */
+/* The tree of the atom whose frame contains ADDRESS, or nullptr on a miss. */
 const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segment,
 					 uint64_t address);
 /* Takes ownership of WANTED.tree, also on failure, and returns it pinned. -ENOMEM. */
 MUST_CHECK int tree_cache_add(struct tree_cache *cache, const struct cached_tree *wanted,
 			      const struct cached_tree **ret);
-void tree_cache_put(struct tree_cache *cache, const struct cached_tree *tree); /* accepts NULL */
+void tree_cache_put(struct tree_cache *cache, const struct cached_tree *tree); /* accepts nullptr */
 
 #endif

@@ -29,7 +29,7 @@ MUST_CHECK int values_entry(struct fs_request *request, struct engine_segment *s
  * is read-only if that view is. For listings, see listing_show_links_as_files(). May block.
  */
 MUST_CHECK int record_show(struct fs_request *request, const char *name, struct entry *entry);
-/* The kernel caches a record for longer than its node lasts. Returns REQUEST's node with a reference, or NULL. */
+/* The kernel caches a record for longer than its node lasts. Returns REQUEST's node with a reference, or nullptr. */
 struct node *record_revive(struct fs_request *request);
 
 /* snapshot.c serves snap/NAME/.protofs/: the records and the root of a snapshot. */

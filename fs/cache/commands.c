@@ -133,9 +133,9 @@ static int refuse_pinned(struct job *job, const char *pin)
 
 static void next_pin(const struct buf *pins, char path[static CACHE_PATH_SIZE])
 {
-	const char *next = NULL;
+	const char *next = nullptr;
 
-	for (const char *pin = NULL; (pin = pin_list_next(pins, pin));)
+	for (const char *pin = nullptr; (pin = pin_list_next(pins, pin));)
 		if (strcmp(pin, path) > 0 && (!next || strcmp(pin, next) < 0))
 			next = pin;
 	(void)snprintf(path, CACHE_PATH_SIZE, "%s", next ? next : "");

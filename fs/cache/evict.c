@@ -41,7 +41,7 @@ struct eviction {
 	struct footprint named, others;
 	uint64_t room;        /* what may still be copied to the cache */
 	uint64_t size, left;  /* bytes of the named files: all, and those still on the disk */
-	const char *obstacle; /* why a part has stayed; NULL: none has */
+	const char *obstacle; /* why a part has stayed; nullptr: none has */
 };
 
 /* ---- The named files ---- */
@@ -96,7 +96,7 @@ static int take_batch(struct eviction *job, uint64_t batch)
 			r = inodes_add(&job->roots, all->items[i].inode);
 	}
 	all->count = kept;
-	for (const char *pin = NULL;
+	for (const char *pin = nullptr;
 	     r == 0 && job->roots.count > 0 && (pin = pin_list_next(&retainer->pins, pin));)
 		if (tree_resolve(retainer_tree(retainer), pin, &inode) == 0)
 			r = inodes_add(&job->pins, inode);
@@ -179,7 +179,7 @@ static int measure_others(struct eviction *job)
 	job->others =
 		(struct footprint){.block_size = job->retainer->block_size, .size_max = UINT64_MAX};
 	int r = retainer_walk(&walk, TREE_TOP);
-	walk.filter = NULL;
+	walk.filter = nullptr;
 	for (size_t i = 0; (r == 0 || r == -EBADMSG) && i < job->pins.count; i++)
 		r = retainer_walk(&walk, job->pins.items[i]);
 	footprint_sort(&job->others);

@@ -24,7 +24,7 @@ static bool is_intact(const struct buf *file)
 int pin_list_load(const char *store, struct buf *ret)
 {
 	*ret = (struct buf){.max = FILE_MAX};
-	int r = io_load(store, PINS_FILE, ret, NULL);
+	int r = io_load(store, PINS_FILE, ret, nullptr);
 	if (r == 0 && !is_intact(ret))
 		r = -EBADMSG;
 	ret->size = r < 0 ? 0 : ret->size - sizeof(struct hash);
@@ -39,7 +39,7 @@ int pin_list_save(const char *store, const struct buf *list)
 	if (buf_append(&file, list->data, list->size) < 0 ||
 	    buf_append(&file, &hash, sizeof(hash)) < 0)
 		return -ENOMEM;
-	return io_save(store, PINS_FILE, file.data, file.size, NULL);
+	return io_save(store, PINS_FILE, file.data, file.size, nullptr);
 }
 
 const char *pin_list_next(const struct buf *list, const char *pin)
@@ -47,7 +47,7 @@ const char *pin_list_next(const struct buf *list, const char *pin)
 	const char *paths = (const char *)list->data;
 	const size_t at = pin ? (size_t)(pin - paths) + strlen(pin) + 1 : 0;
 
-	return at < list->size ? paths + at : NULL;
+	return at < list->size ? paths + at : nullptr;
 }
 
 int pin_list_edit(const struct buf *list, const char *path, bool pinned, struct buf *ret)
@@ -56,7 +56,7 @@ int pin_list_edit(const struct buf *list, const char *path, bool pinned, struct 
 	int r = 0;
 
 	*ret = (struct buf){.max = LIST_MAX};
-	for (const char *pin = NULL; r == 0 && (pin = pin_list_next(list, pin));) {
+	for (const char *pin = nullptr; r == 0 && (pin = pin_list_next(list, pin));) {
 		const bool same = strcmp(pin, path) == 0;
 		found |= same;
 		if (pinned || !same)
@@ -67,9 +67,9 @@ int pin_list_edit(const struct buf *list, const char *path, bool pinned, struct 
 
 const char *pin_list_covering(const struct buf *list, const char *path)
 {
-	const char *nearest = NULL, *top = NULL;
+	const char *nearest = nullptr, *top = nullptr;
 
-	for (const char *pin = NULL; (pin = pin_list_next(list, pin));) {
+	for (const char *pin = nullptr; (pin = pin_list_next(list, pin));) {
 		const size_t length = strlen(pin);
 		if (strcmp(pin, ".") == 0)
 			top = pin;

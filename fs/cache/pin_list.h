@@ -14,9 +14,9 @@ MUST_CHECK int pin_list_save(const char *store, const struct buf *list);
 /* Initializes RET as LIST with PATH, or without it. -EFBIG: the paths exceed 1 MiB. */
 MUST_CHECK int pin_list_edit(const struct buf *list, const char *path, bool pinned,
 			     struct buf *ret);
-/* Iterates, oldest first. Starts and ends with NULL. */
+/* Iterates, oldest first. Starts and ends with nullptr. */
 const char *pin_list_next(const struct buf *list, const char *pin);
-/* PATH if it is in LIST, or else the nearest pinned directory above it, or NULL. */
+/* PATH if it is in LIST, or else the nearest pinned directory above it, or nullptr. */
 const char *pin_list_covering(const struct buf *list, const char *path);
 
 #endif

@@ -112,7 +112,7 @@ static int fetch_missing(struct retainer *retainer, const struct footprint *foot
 		cloud->cache->verify(cloud->arg, &cell->needed);
 		if (cell->local || retainer_has_cached(retainer, cell))
 			continue;
-		const int r = retainer_cache(retainer, cell, result < 0 ? NULL : err);
+		const int r = retainer_cache(retainer, cell, result < 0 ? nullptr : err);
 		fetched |= r == 0 && retainer_has_cached(retainer, cell);
 		if (result == 0 &&
 		    engine_segment_find_stored(retainer->engine, &cell->needed.segment))
@@ -183,7 +183,7 @@ static uint64_t keep_pinned(struct retainer *retainer)
 	retainer->resurvey = false;
 	retainer->generation = tree_generation(retainer_tree(retainer));
 	retainer->losses = retainer->cloud->cache->losses(retainer->cloud->arg);
-	int r = retainer_survey(retainer, NULL, &footprint, &err);
+	int r = retainer_survey(retainer, nullptr, &footprint, &err);
 	mutex_unlock(&retainer->lock);
 	retainer->survey_ms = cpu_ms() - began_ms;
 	retainer->surveyed_ms = clock_now_ms();
@@ -198,7 +198,7 @@ static uint64_t keep_pinned(struct retainer *retainer)
 	if (r == 0)
 		r = fetch_missing(retainer, &footprint, &err);
 	else if (r == -EBADMSG)
-		(void)fetch_missing(retainer, &footprint, NULL);
+		(void)fetch_missing(retainer, &footprint, nullptr);
 	report_once(retainer, r, &err);
 	return TICK_MS;
 }

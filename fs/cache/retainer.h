@@ -27,7 +27,7 @@ struct retainer {
 	struct engine *engine;
 	const struct fs_cloud *cloud;
 	uint64_t block_size;
-	struct periodic *thread; /* NULL if the cache ends with the mount */
+	struct periodic *thread; /* nullptr if the cache ends with the mount */
 	atomic_bool stopping;
 	atomic_bool list_lost; /* the stored pins were unreadable, and have not been replaced */
 	atomic_int reported;   /* the trouble that .ctl/errors already has, or 0 */
@@ -58,11 +58,12 @@ bool retainer_pins_fail(struct fs *fs);
 
 struct retainer_walk {
 	const struct retainer *retainer;
-	const struct fs_request *request; /* whose interruption ends the walk; may be NULL */
-	uint64_t file_max;              /* unless 0, larger files and all directories are skipped */
-	const struct footprint *within; /* unless NULL, only the segments of this sorted one count */
+	const struct fs_request *request; /* whose interruption ends the walk; may be nullptr */
+	uint64_t file_max; /* unless 0, larger files and all directories are skipped */
+	const struct footprint
+		*within; /* unless nullptr, only the segments of this sorted one count */
 	int (*filter)(void *arg,
-		      const struct tree_attr *attr); /* as tree_walk.inode; may be NULL */
+		      const struct tree_attr *attr); /* as tree_walk.inode; may be nullptr */
 	located_fn *fn;
 	void *arg;
 
@@ -83,7 +84,7 @@ bool retainer_has_cached(const struct retainer *retainer, const struct cell *cel
 MUST_CHECK int retainer_cache(const struct retainer *retainer, const struct cell *cell,
 			      struct reterr *err);
 
-/* The rest require the lock. REQUEST may be NULL. */
+/* The rest require the lock. REQUEST may be nullptr. */
 
 /* Initializes RET, also after a failure. -EFBIG, -EBADMSG: it holds only some of the files. */
 MUST_CHECK int retainer_measure(const struct retainer *retainer, const struct buf *pins,

@@ -24,7 +24,7 @@ int retainer_measure(const struct retainer *retainer, const struct buf *pins,
 
 	*ret = (struct footprint){.block_size = retainer->block_size,
 				  .size_max = budget / PINNED_SHARE};
-	for (const char *pin = NULL; (pin = pin_list_next(pins, pin));) {
+	for (const char *pin = nullptr; (pin = pin_list_next(pins, pin));) {
 		struct retainer_walk walk = {
 			.retainer = retainer, .request = request, .fn = footprint_add, .arg = ret};
 		const int r = retainer_walk_path(&walk, pin);

@@ -138,7 +138,7 @@ struct call_host {
 	int (*record_scrub)(const struct call_site *site, const struct call_scrubbed *scrubbed,
 			    struct reterr *err);
 
-	/* The rest is NULL in a command. */
+	/* The rest is nullptr in a command. */
 	bool (*is_cancelled)(const struct call_site *site);
 	int (*write_back)(
 		const struct call_site *site); /* what programs have changed through mmap */
@@ -152,8 +152,8 @@ struct call_site {
 	const struct call_host *host;
 	void *arg; /* the host's */
 	struct engine *engine;
-	const char *directory;                  /* of the store; NULL if it has none */
-	const struct fs_properties *properties; /* may be NULL */
+	const char *directory;                  /* of the store; nullptr if it has none */
+	const struct fs_properties *properties; /* may be nullptr */
 	const struct fs_cloud *cloud;           /* likewise */
 	const struct remote_caller *caller;     /* likewise; for waits */
 };

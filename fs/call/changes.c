@@ -45,7 +45,7 @@ MUST_CHECK static int read_atom(struct batch *batch, struct call_change *change)
 	r = frame.size > RENDER_PAYLOAD_MAX ? -EFBIG : buf_reserve(&batch->payload, frame.size);
 	if (r == 0 && frame.size > 0)
 		r = engine_read(engine, segment, batch->payload.data, frame.size,
-				frame.offset + ENGINE_FRAME_HEADER_SIZE, 0, &size, NULL);
+				frame.offset + ENGINE_FRAME_HEADER_SIZE, 0, &size, nullptr);
 	change->format = frame.format;
 	change->payload_size = r == 0 ? (uint32_t)size : 0;
 	return r;

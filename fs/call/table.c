@@ -68,7 +68,7 @@ static int snapshot_create(const struct call_site *site, struct call *call)
 {
 	const struct call_snapshot *params = call->params;
 	struct tree_snapshot snapshot;
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
 	int r = begin_snapshot_change(site, call, params->undo && has_undo(site), &tree);
 	if (r <= 0)
@@ -83,7 +83,7 @@ static int snapshot_create(const struct call_site *site, struct call *call)
 
 static int snapshot_delete(const struct call_site *site, struct call *call)
 {
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
 	int r = begin_snapshot_change(site, call, false, &tree);
 	if (r <= 0)
@@ -171,7 +171,7 @@ static uint64_t watch_collection(void *arg)
 int call_collect(struct collection *run, struct call *call, struct reterr *err)
 {
 	struct watched_collection watched = {run, call};
-	struct periodic *watcher = NULL;
+	struct periodic *watcher = nullptr;
 
 	if (call->progress) /* without the thread, only the progress is missing */
 		(void)!periodic_start("progress", watch_collection, &watched, 0, &watcher);

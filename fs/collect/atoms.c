@@ -24,7 +24,7 @@ enum { FREEZE_WAIT_MS = 30000 };
 
 struct victim {
 	struct engine_segment_info info;
-	struct marked_segment *marked; /* NULL: it is removed whole */
+	struct marked_segment *marked; /* nullptr: it is removed whole */
 	uint64_t live, dead;           /* bytes of atoms */
 	uint64_t stored, kept; /* lengths of its holders, and of the remnant to replace them */
 };
@@ -55,7 +55,7 @@ static int commit_unlinks(struct collection *run, struct reterr *err)
 
 	int r = tree_drop_held_back(run->tree);
 	if (r == 0)
-		r = tree_sync(run->tree, TREE_NAMES, run->cancelled ? &caller : NULL, NULL);
+		r = tree_sync(run->tree, TREE_NAMES, run->cancelled ? &caller : nullptr, nullptr);
 	if (r == 0 || r == -ENOSPC) /* a full disk needs the removals more */
 		return 0;
 	return reterr_set(err, r, "cannot commit the names in .protofs/atoms/in: %s", strerror(-r));
@@ -118,7 +118,7 @@ static bool may_hold_files(struct engine *e, struct engine_segment *segment,
 	size_t got;
 
 	return uuid_is_ordered(&info->uuid) &&
-	       (engine_read(e, segment, header, sizeof(header), 0, 0, &got, NULL) < 0 ||
+	       (engine_read(e, segment, header, sizeof(header), 0, 0, &got, nullptr) < 0 ||
 		class_by_first_frame(&info->uuid, header) != ENGINE_CLASS_FOREIGN);
 }
 
@@ -349,7 +349,7 @@ static int commit(struct sweep *sweep, struct engine_segment *segment)
 
 	return segment ? engine_commit_for(run->engine,
 					   &(struct engine_position){segment, UINT64_MAX}, 1,
-					   run->cancelled ? &caller : NULL, sweep->err)
+					   run->cancelled ? &caller : nullptr, sweep->err)
 		       : 0;
 }
 
@@ -408,7 +408,7 @@ static int replace(struct sweep *sweep, struct victim *victim)
 	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
 	struct engine *e = sweep->run->engine;
 	const uint32_t last = engine_number_last(e);
-	struct engine_segment *remnant = NULL;
+	struct engine_segment *remnant = nullptr;
 
 	int r = engine_holders(e, &victim->info.uuid, false, &holders);
 	if (r == 0 && victim->live > 0)

@@ -74,7 +74,7 @@ static int key_of(struct marks *marks, const struct engine_pointer *pointer, str
 
 static bool contains(const struct marks *marks, const struct mark_key *key)
 {
-	return hash_table_find(&marks->table, key, sizeof(*key)) != NULL;
+	return hash_table_find(&marks->table, key, sizeof(*key)) != nullptr;
 }
 
 static int add_pointer(struct marks *marks, const struct engine_pointer *pointer)
@@ -398,7 +398,7 @@ struct name_trace {
 	struct reterr *err;
 };
 
-/* NAME is NULL if ATOM was named during the run, or is in the feed. */
+/* NAME is nullptr if ATOM was named during the run, or is in the feed. */
 static int trace_name(void *arg, const struct scanned_name *name, const struct engine_pointer *atom)
 {
 	const struct name_trace *trace = arg;
@@ -489,7 +489,7 @@ static int trace_feed(struct name_trace *trace)
 		versions.count = 0;
 		r = tree_feed_scan(tree, versions.after, last.number, note_version, &versions);
 		for (size_t i = 0; r == 0 && i < versions.count; i++)
-			r = trace_name(trace, NULL, &versions.atoms[i]);
+			r = trace_name(trace, nullptr, &versions.atoms[i]);
 	} while (r == 0 && versions.count == VERSIONS_MAX);
 	return r;
 }
@@ -498,7 +498,7 @@ static uint64_t live_bytes(const struct marks *marks)
 {
 	uint64_t size = 0;
 
-	for (struct hash_link *link = NULL; (link = hash_table_next(&marks->segments, link));)
+	for (struct hash_link *link = nullptr; (link = hash_table_next(&marks->segments, link));)
 		size += engine_extents_merge(&HASH_ENTRY(link, struct marked_segment, link)->live);
 	return size;
 }
@@ -535,7 +535,7 @@ int marks_update_names(struct marks *marks, struct reterr *err)
 	int r;
 
 	while ((r = naming_take(marks->run->naming, &atom)) > 0) {
-		r = trace_name(&(struct name_trace){marks, err}, NULL, &atom);
+		r = trace_name(&(struct name_trace){marks, err}, nullptr, &atom);
 		if (r < 0)
 			return r;
 	}
@@ -547,7 +547,7 @@ int marks_update_names(struct marks *marks, struct reterr *err)
 
 void marks_done(struct marks *marks)
 {
-	struct hash_link *link = hash_table_next(&marks->table, NULL);
+	struct hash_link *link = hash_table_next(&marks->table, nullptr);
 
 	while (link) {
 		struct mark *mark = HASH_ENTRY(link, struct mark, link);
@@ -555,7 +555,7 @@ void marks_done(struct marks *marks)
 		free(mark);
 	}
 	hash_table_done(&marks->table);
-	for (link = hash_table_next(&marks->segments, NULL); link;) {
+	for (link = hash_table_next(&marks->segments, nullptr); link;) {
 		struct marked_segment *segment = HASH_ENTRY(link, struct marked_segment, link);
 		link = hash_table_next(&marks->segments, link);
 		engine_extents_done(&segment->live);

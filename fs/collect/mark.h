@@ -37,7 +37,7 @@ struct marked_segment {
 	bool awaited; /* by a dangling root, whose atoms are unknown */
 };
 
-/* NULL if nothing in the segment UUID is reachable. */
+/* nullptr if nothing in the segment UUID is reachable. */
 struct marked_segment *marks_find(const struct marks *marks, const struct uuid *uuid);
 void marks_done(struct marks *marks);
 

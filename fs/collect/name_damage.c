@@ -34,14 +34,14 @@ static int compare_ends(const void *a, const void *b)
 	return order ? order : (left->to > right->to) - (left->to < right->to);
 }
 
-/* The first range in the segment of ATOM that ends after its start, or NULL. */
+/* The first range in the segment of ATOM that ends after its start, or nullptr. */
 static const struct segment_range *next_range(const struct segment_ranges *ranges,
 					      const struct engine_pointer *atom)
 {
 	struct segment_range rest = {atom->segment, atom->offset, UINT64_MAX}, overlap;
 
 	if (!segment_ranges_find(ranges, &rest, &overlap))
-		return NULL;
+		return nullptr;
 	return bsearch(&overlap, ranges->items, ranges->count, sizeof(overlap), compare_ends);
 }
 
@@ -55,7 +55,7 @@ static bool has_lost_its_table(const struct search *search, const struct engine_
 		struct engine_segment *remnant =
 			uuid_is_remnant_of(uuid, &atom->segment)
 				? engine_segment_find_stored(search->engine, uuid)
-				: NULL;
+				: nullptr;
 		const int r = remnant ? engine_holder_locate(remnant, atom->offset, &(uint64_t){0})
 				      : 0;
 		if (r == -EBADMSG || r == -EIO)
@@ -97,7 +97,7 @@ static int is_affected(const struct search *search, const struct engine_pointer 
 	if (intact < sizeof(header))
 		return 1;
 	const int r = engine_read(search->engine, segment, header, sizeof(header), atom->offset, 0,
-				  &got, NULL);
+				  &got, nullptr);
 	if (r < 0)
 		return r == -EBADMSG ? 0 : r; /* that damage belongs to another report */
 	return got < sizeof(header) || load_le64(header) > intact - sizeof(header);

@@ -37,7 +37,7 @@ void naming_done(struct naming *naming);
 
 /*
  * These enclose each change that creates or moves a name, and the append of its atom. Changes may
- * overlap, nest and block. NAMED is the atom that has got a name, or NULL.
+ * overlap, nest and block. NAMED is the atom that has got a name, or nullptr.
  */
 void naming_begin(struct naming *naming);
 void naming_end(struct naming *naming, const struct engine_pointer *named);

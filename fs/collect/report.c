@@ -16,11 +16,11 @@ const char *collect_command(const struct collect_options *options, char text[COL
 
 int collect_command_parse(const char *text, struct collect_options *ret)
 {
-	const struct collect_options options = {.atoms = strstr(text, "atoms") != NULL,
-						.compact = strstr(text, "compact") != NULL,
-						.all = strstr(text, "all") != NULL,
-						.dry_run = strstr(text, "dry-run") != NULL,
-						.force = strstr(text, "force") != NULL};
+	const struct collect_options options = {.atoms = strstr(text, "atoms") != nullptr,
+						.compact = strstr(text, "compact") != nullptr,
+						.all = strstr(text, "all") != nullptr,
+						.dry_run = strstr(text, "dry-run") != nullptr,
+						.force = strstr(text, "force") != nullptr};
 	char canonical[COLLECT_COMMAND_SIZE];
 
 	if (strcmp(text, collect_command(&options, canonical)) != 0)
@@ -82,8 +82,8 @@ int collect_report_print(const struct collect_report *report, struct buf *out)
 
 int collect_report_parse(const char *text, struct collect_report *ret)
 {
-	yajl_val map = yajl_tree_parse(text, NULL, 0);
-	yajl_val error = yajl_tree_get(map, (const char *[]){"error", NULL}, yajl_t_string);
+	yajl_val map = yajl_tree_parse(text, nullptr, 0);
+	yajl_val error = yajl_tree_get(map, (const char *[]){"error", nullptr}, yajl_t_string);
 	const bool valid = error && json_get_uint(map, "phase") < COLLECT_PHASES;
 
 	if (valid) {

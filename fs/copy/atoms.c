@@ -28,7 +28,7 @@ static int leased_holders(struct fs_request *request, const struct uuid *origin,
 static int listed_holders(struct fs_request *request, const struct uuid *origin, uint64_t lease,
 			  struct engine_holders *ret)
 {
-	const bool has_lease = leases_length(copy_state_of(request)->leases, lease, NULL) == 0;
+	const bool has_lease = leases_length(copy_state_of(request)->leases, lease, nullptr) == 0;
 
 	if (!has_lease && engine_segment_find(request->engine, origin))
 		return engine_holders(request->engine, origin, false, ret);
@@ -67,7 +67,7 @@ int copy_atoms_name(struct fs_request *request, uint64_t lease, const struct pie
 		r = listed_holders(request, ret, lease, &holders);
 	for (size_t i = 0; r == 0 && i < holders.count && holders.items[i] != holder->segment;
 	     i++) {
-		piece_source_init(&earlier, request->engine, holders.items[i], NULL);
+		piece_source_init(&earlier, request->engine, holders.items[i], nullptr);
 		if (earlier.loose && earlier.length > 0 &&
 		    engine_holder_origin(earlier.segment, &(struct uuid){0}) == 0)
 			r = -ENOENT;

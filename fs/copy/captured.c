@@ -15,7 +15,7 @@
 #include "fs/posix/view_tree.h"
 #include "tree/hidden.h"
 
-/* FOUND may be NULL. */
+/* FOUND may be nullptr. */
 MUST_CHECK static int begin_read(struct fs_request *request, const struct capture *found)
 {
 	if (!found)
@@ -53,7 +53,8 @@ int captured_directory(struct fs_request *request, uint64_t inode, struct entry 
 	const struct copy_state *copy = copy_state_of(request);
 	const uint64_t lease = leases_own(copy->leases, request, LEASE_WALK_NONE);
 	CLEANUP(capture_put)
-	struct capture *capture = lease ? captures_find(copy->captures, lease, TREE_NAMES) : NULL;
+	struct capture *capture = lease ? captures_find(copy->captures, lease, TREE_NAMES)
+					: nullptr;
 	struct tree_attr attr;
 
 	int r = capture ? begin_read(request, capture) : -ESTALE;
@@ -247,7 +248,7 @@ static int captured_setattr(struct fs_request *request, const uint64_t *handle,
 		return r;
 	request->id = revoked_current_id(&request->fs->revoked,
 					 node_of_tree(inode_of(id)) | NODE_AUXILIARY);
-	r = view_tree.setattr(request, NULL, setting, ret);
+	r = view_tree.setattr(request, nullptr, setting, ret);
 	fs_invalidate_attr(request->fs, request->id);
 	request->id = id;
 	return r < 0 ? r : captured_getattr(request, handle, ret);

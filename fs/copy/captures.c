@@ -43,7 +43,7 @@ static void row_put(struct row *row)
 {
 	if (!row || atomic_fetch_sub(&row->users, 1) > 1)
 		return;
-	(void)!tree_close(row->capture.tree, NULL); /* nothing was written to it */
+	(void)!tree_close(row->capture.tree, nullptr); /* nothing was written to it */
 	free(row);
 }
 
@@ -95,11 +95,11 @@ static void move_to(struct captures *captures, struct row *row, struct rows *row
 	TAILQ_INSERT_HEAD(rows, row, link);
 }
 
-/* ROW may be NULL. */
+/* ROW may be nullptr. */
 static struct capture *use(struct captures *captures, struct row *row)
 {
 	if (!row)
-		return NULL;
+		return nullptr;
 	move_to(captures, row, &captures->rows);
 	atomic_fetch_add(&row->users, 1);
 	return &row->capture;

@@ -19,17 +19,17 @@ struct capture {
 
 struct captures;
 MUST_CHECK int captures_new(struct captures **ret);
-void captures_free(struct captures *captures); /* accepts NULL */
+void captures_free(struct captures *captures); /* accepts nullptr */
 
 /* Captures TREE, unless there is a capture for LEASE and DIRECTORY. May block. */
 MUST_CHECK int captures_take(struct captures *captures, struct tree *tree, uint64_t lease,
 			     uint64_t directory);
 void captures_end(struct captures *captures, uint64_t lease);
 
-/* Both return a reference, or NULL. */
+/* Both return a reference, or nullptr. */
 struct capture *captures_find(struct captures *captures, uint64_t lease, uint64_t directory);
 struct capture *captures_of_node(struct captures *captures, uint64_t id);
-void capture_put(struct capture **capture); /* for CLEANUP; *CAPTURE may be NULL */
+void capture_put(struct capture **capture); /* for CLEANUP; *CAPTURE may be nullptr */
 /* Whether the record KEY is INODE, or absent, in each capture of TREE_NAMES. May block. */
 bool captures_agree(struct captures *captures, const char *key, uint64_t inode);
 

@@ -63,7 +63,7 @@ static int segment_getattr(struct fs_request *request, const uint64_t *handle, s
 	const bool exists = node_offset(request->id) == NODE_SUBTYPE_COPY_ATOMS
 				    ? copy_atoms_origin(request, &info.uuid) == 0
 				    : leases_segment(copy_state_of(request)->leases,
-						     node_number(request->id), &info) != NULL;
+						     node_number(request->id), &info) != nullptr;
 	if (!exists)
 		return -ESTALE;
 	*ret = (struct entry){.generation = load_le32(info.uuid.bytes)};
@@ -152,7 +152,7 @@ static struct engine_segment *revive(struct fs_request *request, const struct uu
 {
 	const struct incoming_dir dir = {
 		request->id == NODE_COPY_LOG ? INCOMING_LOG : INCOMING_ATOMS, *uuid};
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 
 	request_block(request);
 	if (!fs_follows(request->fs) &&
@@ -245,7 +245,7 @@ static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_
 			segment = engine_segment_next(request->engine, after);
 		if (!segment)
 			break;
-		piece_source_init(&source, request->engine, segment, NULL);
+		piece_source_init(&source, request->engine, segment, nullptr);
 		if (!copy_includes(request->fs, &source.info) || source.length == 0)
 			continue;
 		struct uuid uuid = source.info.uuid;
@@ -313,7 +313,7 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 				"the store is damaged, so a copy of .protofs/data could lack atoms "
 				"or the root"),
 			REMEDY_CHECK_STORE);
-	int r = stats.bytes_pending > 0 ? engine_sync_here(request->engine, NULL) : 0;
+	int r = stats.bytes_pending > 0 ? engine_sync_here(request->engine, nullptr) : 0;
 	if (r < 0 && r != -EROFS) {
 		(void)reterr_set(&event, r, ".protofs/data lacks the latest atoms: %s",
 				 strerror(-r));

@@ -22,7 +22,7 @@ void copy_check_lease(struct fs *fs, uint64_t lease)
 {
 	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
 
-	if (leases_length(copy->leases, lease, NULL) == UINT64_MAX)
+	if (leases_length(copy->leases, lease, nullptr) == UINT64_MAX)
 		captures_end(copy->captures, lease);
 }
 
@@ -125,7 +125,8 @@ static void resume(struct fs *fs, struct tree *tree, struct copy_state *copy)
 	int r = restore_mark_load(tree);
 	atomic_store(&copy->restore_incomplete, r > 0);
 	if (r >= 0)
-		r = import_resume(copy->import, tree, engine_check_writable(fs->engine, NULL) == 0);
+		r = import_resume(copy->import, tree,
+				  engine_check_writable(fs->engine, nullptr) == 0);
 	if (r >= 0)
 		return;
 	(void)reterr_set(&event, r, "cannot check whether a restore is incomplete: %s",

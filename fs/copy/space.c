@@ -119,7 +119,7 @@ static int files_mknod(struct fs_request *request, const char *name, mode_t mode
 		       struct entry *ret)
 {
 	(void)device;
-	return files_create(request, name, mode, O_EXCL, ret, NULL);
+	return files_create(request, name, mode, O_EXCL, ret, nullptr);
 }
 
 static int files_unlink(struct fs_request *request, const char *name)

@@ -117,7 +117,7 @@ int copy_file_rename(struct fs_request *request, const char *from, const char *t
 
 /* ---- atoms.c ---- */
 
-/* The segment whose number identifies atoms/ORIGIN/, or NULL; and the ORIGIN of a request to that node. */
+/* The segment whose number identifies atoms/ORIGIN/, or nullptr; and the ORIGIN of a request to that node. */
 struct engine_segment *copy_atoms_directory(struct fs_request *request, const struct uuid *origin);
 MUST_CHECK int copy_atoms_origin(struct fs_request *request, struct uuid *ret);
 /* The name under which atoms/ lists HOLDER. -ENOENT it is not loose, or an earlier holder has that name. */

@@ -28,7 +28,7 @@ void copy_whiteout_add(const struct fs_request *request, uint64_t id)
 	mutex_unlock(&copy->lock);
 }
 
-/* Whether ID is hidden from the caller's user in PROCESS, or in any process if that is NULL. */
+/* Whether ID is hidden from the caller's user in PROCESS, or in any process if that is nullptr. */
 static bool is_hidden(const struct fs_request *request, uint64_t id, const pid_t *process)
 {
 	struct copy_state *copy = copy_state_of(request);
@@ -47,7 +47,7 @@ static bool is_hidden(const struct fs_request *request, uint64_t id, const pid_t
 
 bool copy_whiteout_hides(const struct fs_request *request, uint64_t id)
 {
-	if (!is_hidden(request, id, NULL)) /* saves a read of /proc */
+	if (!is_hidden(request, id, nullptr)) /* saves a read of /proc */
 		return false;
 	const pid_t process = process_of(request);
 	return is_hidden(request, id, &process);

@@ -44,7 +44,7 @@ struct interrupt_watch;
 struct fs {
 	/* ---- Per role. A standalone mount has a single role, unless its disk was full. */
 	struct fs_options options; /* defaults filled in; immutable */
-	struct engine *engine;     /* NULL between two roles */
+	struct engine *engine;     /* nullptr between two roles */
 	bool had_role[FS_ROLES]; /* earlier in this mount; the kernel may still cache their data */
 
 	/* Dispatch tables. Immutable once the modules have started, so read without locks. */
@@ -55,8 +55,8 @@ struct fs {
 	const struct call_host *call_host;
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
-	struct periodic *follower;   /* NULL unless fs_follows() */
-	struct orphans *orphans;     /* NULL outside of clusters */
+	struct periodic *follower;   /* nullptr unless fs_follows() */
+	struct orphans *orphans;     /* nullptr outside of clusters */
 	struct periodic *sender;     /* of BUFFERS */
 	bool serves_updates;         /* see update_server.h */
 	atomic_bool has_own_changes; /* it has accepted some that are no updates */
@@ -70,7 +70,7 @@ struct fs {
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 	uint64_t atoms_began_ms;        /* when that segment did; likewise */
 
-	struct tree *placeholder;     /* the role began with this empty tree (reload.c), or NULL */
+	struct tree *placeholder; /* the role began with this empty tree (reload.c), or nullptr */
 	atomic_bool lacks_properties; /* they were unreachable; reload.c retries */
 	struct unlinked unlinked;
 	struct mappings mappings;
@@ -78,7 +78,7 @@ struct fs {
 
 	/* ---- Per mount */
 	const struct module *const *modules;             /* FS_MODULES of them */
-	void (*wrap_ops)(struct fuse_lowlevel_ops *ops); /* adapts dispatch_ops; may be NULL */
+	void (*wrap_ops)(struct fuse_lowlevel_ops *ops); /* adapts dispatch_ops; may be nullptr */
 	uint64_t started_ns;
 	uint64_t errors_before; /* errors that engines had counted before their role began */
 	uid_t uid;              /* of all files */
@@ -93,11 +93,11 @@ struct fs {
 	struct mount_flags *mount_flags;
 	struct bulk bulk;
 	struct readdir_cache *readdir_cache;
-	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
-	struct lock_table *locks;   /* NULL unless the mount began with writers=any */
-	struct followed *followed;  /* NULL with LOCKS, and on a mount that never follows */
-	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
-	struct client *client;      /* NULL unless the mount began with writers=any */
+	struct flock_table *flocks; /* nullptr outside of clusters: the kernel keeps the locks */
+	struct lock_table *locks;   /* nullptr unless the mount began with writers=any */
+	struct followed *followed;  /* nullptr with LOCKS, and on a mount that never follows */
+	struct handle_list *opens;  /* the open-file table; nullptr if the role cannot change */
+	struct client *client;      /* nullptr unless the mount began with writers=any */
 	struct buffers *buffers;    /* likewise */
 	struct moves *moves;        /* likewise */
 	struct cached_pages *cached_pages; /* likewise */
@@ -156,7 +156,7 @@ void session_end(struct fs *fs);
 /* Aborts the FUSE connection, which fails all pending requests. */
 void session_abort(void *fs);
 
-/* The view that serves ID, or NULL if ID is stale. For an allocated id, NODE is its node. */
+/* The view that serves ID, or nullptr if ID is stale. For an allocated id, NODE is its node. */
 const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *node);
 
 #endif

@@ -144,7 +144,7 @@ static struct caller_error *find_caller(struct error_ring *ring, pid_t thread, u
 		if (ring->callers[i].thread == thread && ring->callers[i].uid == uid &&
 		    ring->callers[i].what.code != 0)
 			return &ring->callers[i];
-	return NULL;
+	return nullptr;
 }
 
 void error_ring_note_caller(struct error_ring *ring, pid_t thread, uid_t uid,
@@ -184,7 +184,7 @@ static int event_print(const struct error_event *event, struct buf *out)
 {
 	char when[UTC_TEXT_SIZE];
 
-	const char *name = event->what.code ? strerrorname_np(-event->what.code) : NULL;
+	const char *name = event->what.code ? strerrorname_np(-event->what.code) : nullptr;
 	int r = buf_printf(out, "%.*sZ %s: %s", (int)strlen("1970-01-01T00:00:00.000"),
 			   utc_format(event->time_ns, when), name ? name : "OK", event->what.text);
 	if (r < 0)

@@ -12,7 +12,7 @@
 struct error_ring;
 
 MUST_CHECK int error_ring_new(struct error_ring **ret);
-void error_ring_free(struct error_ring *ring); /* accepts NULL */
+void error_ring_free(struct error_ring *ring); /* accepts nullptr */
 
 enum { FS_ERRORS_MAX = 64 }; /* that .ctl/errors shows */
 

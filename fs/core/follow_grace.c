@@ -7,13 +7,13 @@
 
 enum { GRACE_MS = 1000 };
 
-/* Pins all present and future segments. Returns NULL without memory. */
+/* Pins all present and future segments. Returns nullptr without memory. */
 static struct engine_point *pin(struct engine *e)
 {
 	struct engine_point *point;
 
 	if (engine_point_take(e, ENGINE_PIN_BREAKABLE, &point) < 0)
-		return NULL;
+		return nullptr;
 	engine_point_pin_up_to(point, UINT32_MAX);
 	return point;
 }
@@ -31,7 +31,7 @@ uint64_t follow_grace_renew(struct follow_grace *grace, struct engine *e, uint64
 	if (grace->next && now_ms >= grace->until_ms) {
 		engine_point_release(grace->held);
 		grace->held = grace->next;
-		grace->next = NULL;
+		grace->next = nullptr;
 	}
 	if (!grace->next && removals != grace->removals) {
 		grace->next = pin(e);

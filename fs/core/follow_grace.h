@@ -14,8 +14,8 @@ struct engine;
 struct engine_point;
 
 struct follow_grace {
-	struct engine_point *held; /* NULL without memory */
-	struct engine_point *next; /* replaces HELD at UNTIL_MS; NULL if nothing was removed */
+	struct engine_point *held; /* nullptr without memory */
+	struct engine_point *next; /* replaces HELD at UNTIL_MS; nullptr if nothing was removed */
 	uint64_t until_ms;
 	uint64_t removals; /* engine_segments_removed(), before the newer point was taken */
 };

@@ -26,7 +26,7 @@ struct handle_list {
 
 MUST_CHECK int handle_list_new(void (*free_link)(struct handle_link *link),
 			       struct handle_list **ret); /* -ENOMEM */
-void handle_list_free(struct handle_list *list);          /* accepts NULL */
+void handle_list_free(struct handle_list *list);          /* accepts nullptr */
 
 void handle_list_add(struct handle_list *list, struct handle_link *link);
 /* Takes LINK out, and frees it. */

@@ -29,7 +29,7 @@ static uint64_t *find(const struct mappings *mappings, uint64_t id)
 	for (size_t i = mappings->count; i-- > 0;)
 		if (mappings->ids[i] == id)
 			return &mappings->ids[i];
-	return NULL;
+	return nullptr;
 }
 
 int mappings_track(struct mappings *mappings, uint64_t id, int flags)
@@ -63,7 +63,7 @@ void mappings_reset(struct mappings *mappings)
 bool mappings_is_tracked(struct mappings *mappings, uint64_t id)
 {
 	mutex_lock(&mappings->lock);
-	const bool tracked = find(mappings, id) != NULL;
+	const bool tracked = find(mappings, id) != nullptr;
 	mutex_unlock(&mappings->lock);
 	return tracked;
 }
@@ -89,7 +89,7 @@ MUST_CHECK static int invalidate(struct fs *fs, const struct invalidation *pages
 	mutex_unlock(&mappings->lock);
 
 	if (occasion == FOR_CALLER)
-		r = notifier_send(fs, pages, NULL);
+		r = notifier_send(fs, pages, nullptr);
 	else
 		notifier_send_directly(fs, pages);
 
@@ -107,7 +107,7 @@ MUST_CHECK static int invalidate_tracked(struct fs *fs, enum occasion occasion)
 
 	mutex_lock(&mappings->lock);
 	const size_t count = mappings->count;
-	uint64_t *ids = count ? calloc(count, sizeof(*ids)) : NULL;
+	uint64_t *ids = count ? calloc(count, sizeof(*ids)) : nullptr;
 	if (ids)
 		memcpy(ids, mappings->ids, count * sizeof(*ids));
 	mutex_unlock(&mappings->lock);

@@ -13,7 +13,7 @@
 struct mount_flags {
 	int mounts; /* /proc/self/mountinfo: it polls as exceptional when a mount has changed */
 	unsigned long unlisted;                       /* see mount_flags_add() */
-	bool (*implies_dirsync)(const struct fs *fs); /* may be NULL */
+	bool (*implies_dirsync)(const struct fs *fs); /* may be nullptr */
 	const struct fs *fs;
 	struct mutex lock; /* a leaf; protects the fields below */
 	bool current;
@@ -45,9 +45,9 @@ void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned
 {
 	CLEANUP(mountinfo_done) struct mountinfo there = {0};
 
-	if (added &&
-	    (mountinfo_at(mountpoint, &there) < 0 ||
-	     mount(NULL, mountpoint, NULL, MS_REMOUNT | MS_BIND | there.flags | added, NULL) < 0))
+	if (added && (mountinfo_at(mountpoint, &there) < 0 ||
+		      mount(nullptr, mountpoint, nullptr,
+			    MS_REMOUNT | MS_BIND | there.flags | added, nullptr) < 0))
 		flags->unlisted = added;
 }
 

@@ -13,9 +13,9 @@
 struct fs;
 struct mount_flags;
 
-/* OPTIONS are those that FUSE mounts with, or NULL. */
+/* OPTIONS are those that FUSE mounts with, or nullptr. */
 MUST_CHECK int mount_flags_new(const char *options, struct mount_flags **ret);
-void mount_flags_free(struct mount_flags *flags); /* accepts NULL */
+void mount_flags_free(struct mount_flags *flags); /* accepts nullptr */
 
 /*
  * Adds flags that libfuse cannot mount with, before requests are served. Only root can put them

@@ -90,19 +90,19 @@ static void *run_job(void *arg)
 	notifier->threads--;
 	(void)pthread_cond_broadcast(&notifier->changed);
 	mutex_unlock(&notifier->lock);
-	return NULL;
+	return nullptr;
 }
 
-/* Lock held. NULL: there is no memory or thread for it. */
+/* Lock held. nullptr: there is no memory or thread for it. */
 static struct job *start_job(struct fs *fs, const struct invalidation *what, bool is_watched)
 {
 	const size_t name_size = what->name ? strlen(what->name) + 1 : 0;
 	struct job *job = fs->notifier->threads < THREADS_MAX ? malloc(sizeof(*job) + name_size)
-							      : NULL;
+							      : nullptr;
 	pthread_t thread;
 
 	if (!job)
-		return NULL;
+		return nullptr;
 	*job = (struct job){.fs = fs,
 			    .state = JOB_RUNNING,
 			    .what = *what,
@@ -110,9 +110,9 @@ static struct job *start_job(struct fs *fs, const struct invalidation *what, boo
 			    .stat_fd = -1};
 	if (what->name)
 		job->what.name = memcpy(job->name, what->name, name_size);
-	if (pthread_create(&thread, NULL, run_job, job) != 0) {
+	if (pthread_create(&thread, nullptr, run_job, job) != 0) {
 		free(job);
-		return NULL;
+		return nullptr;
 	}
 	(void)pthread_detach(thread);
 	fs->notifier->threads++;
@@ -152,8 +152,8 @@ int notifier_send(struct fs *fs, const struct invalidation *what, const struct f
 		return send_here(fs, what);
 	mutex_lock(&notifier->lock);
 	const bool is_stopped = notifier->is_stopped;
-	struct job *job = is_stopped ? NULL : start_job(fs, what, false);
-	const bool has_started = job != NULL;
+	struct job *job = is_stopped ? nullptr : start_job(fs, what, false);
+	const bool has_started = job != nullptr;
 	const int r = has_started ? await_job(notifier, job, request) : -ECANCELED;
 	mutex_unlock(&notifier->lock);
 	return has_started || is_stopped ? r : send_here(fs, what);
@@ -195,12 +195,12 @@ void notifier_drop_refused(struct fs *fs, const struct invalidation *what)
 
 void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name)
 {
-	(void)!notifier_send(fs, &(struct invalidation){.id = parent, .name = name}, NULL);
+	(void)!notifier_send(fs, &(struct invalidation){.id = parent, .name = name}, nullptr);
 }
 
 void fs_invalidate_data(struct fs *fs, uint64_t id)
 {
-	(void)!notifier_send(fs, &(struct invalidation){.id = id}, NULL);
+	(void)!notifier_send(fs, &(struct invalidation){.id = id}, nullptr);
 }
 
 void fs_invalidate_attr(struct fs *fs, uint64_t id)

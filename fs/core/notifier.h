@@ -13,7 +13,7 @@
 
 struct notifier;
 
-/* NAME in the directory ID, or if that is NULL, the pages of the file. SIZE 0 extends to its end. */
+/* NAME in the directory ID, or if that is nullptr, the pages of the file. SIZE 0 extends to its end. */
 struct invalidation {
 	uint64_t id;
 	const char *name;
@@ -21,10 +21,10 @@ struct invalidation {
 };
 
 MUST_CHECK int notifier_new(struct notifier **ret);
-void notifier_free(struct notifier *notifier); /* accepts NULL */
+void notifier_free(struct notifier *notifier); /* accepts nullptr */
 
 /*
- * Returns once the kernel has done it. Any mount. REQUEST is blocked, or NULL. After -ECANCELED (the
+ * Returns once the kernel has done it. Any mount. REQUEST is blocked, or nullptr. After -ECANCELED (the
  * role is ending) or -EINTR (of REQUEST), the kernel may still do it.
  */
 MUST_CHECK int notifier_send(struct fs *fs, const struct invalidation *what,

@@ -220,14 +220,14 @@ const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *nod
 {
 	enum node_kind kind = node_kind(id);
 	if (kind == NODE_ALLOCATED)
-		return node ? node->view : NULL;
+		return node ? node->view : nullptr;
 	if (kind == NODE_NESTED)
-		return node ? node->view->nested : NULL;
+		return node ? node->view->nested : nullptr;
 	if (kind == NODE_SEGMENT)
 		return fs->subtypes[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
 									  : NODE_SUBTYPE_VALUES];
 	if (kind == NODE_TREE && revoked_has(&fs->revoked, id))
-		return NULL;
+		return nullptr;
 	return kind == NODE_TREE && (id & NODE_INCOMING) ? fs->incoming : fs->kinds[kind];
 }
 
@@ -250,7 +250,7 @@ int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 	int r = -ENOENT;
 	*ret = (struct entry){.id = id, .entry_timeout = FS_FOREVER};
 	if (view)
-		r = view->getattr(request, NULL, ret);
+		r = view->getattr(request, nullptr, ret);
 	if (request->node)
 		node_unref(request->fs->nodes, request->node, 1);
 	request->id = own_id;

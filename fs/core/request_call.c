@@ -13,7 +13,7 @@ int request_call(struct fs_request *request, struct call *call)
 		.arg = request,
 		.engine = request->engine,
 		.directory = options->lineage ? options->store
-					      : NULL, /* otherwise it is in memory */
+					      : nullptr, /* otherwise it is in memory */
 		.properties = options->properties,
 		.cloud = options->cloud,
 		.caller = &caller,

@@ -9,7 +9,7 @@
  * request_block() so that another worker reads further requests. From then on a killed caller gets
  * EINTR at once; the operation still completes, and its result is discarded.
  *
- * An operation can be NULL. Its comment gives the default.
+ * An operation can be nullptr. Its comment gives the default.
  */
 #ifndef PROTOFS_FS_CORE_VIEW_H
 #define PROTOFS_FS_CORE_VIEW_H
@@ -52,7 +52,7 @@ struct fs_request {
 	struct engine *engine;
 	uint64_t id; /* the target node */
 	struct node *
-		node; /* referenced, if the target or its top (name_key.h) is an allocated node; otherwise NULL */
+		node; /* referenced, if the target or its top (name_key.h) is an allocated node; otherwise nullptr */
 	uid_t uid; /* the caller's */
 	gid_t gid;
 	pid_t pid; /* a thread's id: see request_process() */
@@ -184,7 +184,7 @@ struct entry listing_unreadable(mode_t type);
 bool listing_wants_attr(const struct listing *listing);
 /*
  * From now on, links are listed as regular files. CONVERT may replace the ENTRY of one by that of its file.
- * If it returns false, or is NULL, the name has no node id, so the kernel looks it up.
+ * If it returns false, or is nullptr, the name has no node id, so the kernel looks it up.
  */
 typedef bool listing_convert_fn(void *arg, const char *name, struct entry *entry);
 void listing_show_links_as_files(struct listing *listing, listing_convert_fn *convert, void *arg);
@@ -198,27 +198,27 @@ struct view {
 	/* Serves the directories of records below this one. Both views get keys for names (name_key.h). */
 	const struct view *nested;
 
-	/* Every view must have it. HANDLE is that of the open file, or NULL. */
+	/* Every view must have it. HANDLE is that of the open file, or nullptr. */
 	int (*getattr)(struct fs_request *request, const uint64_t *handle, struct entry *ret);
 	/*
-	 * NULL: owners, modes and times are ignored, as by view_access_ignore(). A change of the size
+	 * nullptr: owners, modes and times are ignored, as by view_access_ignore(). A change of the size
 	 * fails with EROFS if `read_only`, else EPERM.
 	 */
 	int (*setattr)(struct fs_request *request, const uint64_t *handle,
 		       const struct setting *setting, struct entry *ret);
 
 	/*
-	 * ---- Directories. If lookup is NULL: ENOTDIR. If an operation that changes something is NULL: EROFS if
+	 * ---- Directories. If lookup is nullptr: ENOTDIR. If an operation that changes something is nullptr: EROFS if
 	 * `read_only`, else EPERM.
 	 */
 	int (*lookup)(struct fs_request *request, const char *name, struct entry *ret);
-	int (*opendir)(struct fs_request *request, struct opened *ret); /* NULL: 0, no handle */
+	int (*opendir)(struct fs_request *request, struct opened *ret); /* nullptr: 0, no handle */
 	int (*readdir)(struct fs_request *request, uint64_t handle, uint64_t offset,
 		       struct listing *listing); /* "." and ".." included, or not */
 	void (*releasedir)(struct fs_request *request, uint64_t handle);
-	int (*fsyncdir)(struct fs_request *request); /* NULL: commits everything */
+	int (*fsyncdir)(struct fs_request *request); /* nullptr: commits everything */
 	/*
-	 * Creates and opens a file with the FLAGS of open(2). NAME is NULL for O_TMPFILE, if the
+	 * Creates and opens a file with the FLAGS of open(2). NAME is nullptr for O_TMPFILE, if the
 	 * view sets `unnamed`.
 	 */
 	int (*create)(struct fs_request *request, const char *name, mode_t mode, int flags,
@@ -231,7 +231,7 @@ struct view {
 	int (*rmdir)(struct fs_request *request, const char *name);
 	int (*symlink)(struct fs_request *request, const char *name, const char *target,
 		       struct entry *ret);
-	/* Creates a hard link to node ID. NULL: not supported. */
+	/* Creates a hard link to node ID. nullptr: not supported. */
 	int (*link)(struct fs_request *request, uint64_t id, const char *name, struct entry *ret);
 	/* Within one directory and its `nested` ones; otherwise the core answers EXDEV. FLAGS are renameat2(2)'s. */
 	int (*rename)(struct fs_request *request, const char *from, const char *to, unsigned flags);
@@ -249,45 +249,45 @@ struct view {
 	 */
 	int (*read)(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		    uint64_t offset, struct slice *ret);
-	/* For allocated nodes and ordinary files: whether READ may have to wait for the cloud. NULL: never. */
+	/* For allocated nodes and ordinary files: whether READ may have to wait for the cloud. nullptr: never. */
 	bool (*is_remote)(struct fs_request *request);
-	/* Writes all of it or nothing. NULL: EROFS. */
+	/* Writes all of it or nothing. nullptr: EROFS. */
 	int (*write)(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		     size_t size, uint64_t offset);
-	int (*flush)(struct fs_request *request, uint64_t handle); /* NULL: 0 */
-	int (*fsync)(struct fs_request *request, uint64_t handle); /* NULL: commits everything */
+	int (*flush)(struct fs_request *request, uint64_t handle); /* nullptr: 0 */
+	int (*fsync)(struct fs_request *request, uint64_t handle); /* nullptr: commits everything */
 	/*
-	 * May be NULL. The uid, gid and pid of REQUEST are 0. Must not commit, because RELEASE is
+	 * May be nullptr. The uid, gid and pid of REQUEST are 0. Must not commit, because RELEASE is
 	 * asynchronous. If an update makes REQUEST resumable, the view must leave the file open, and
 	 * is called again in the next role.
 	 */
 	void (*release)(struct fs_request *request, uint64_t handle, int flags);
 	/*
 	 * After a role change, returns whether a file or directory opened with FLAGS keeps its
-	 * handle. REQUEST is as for `release`. NULL: it does if the view has nothing to release.
+	 * handle. REQUEST is as for `release`. nullptr: it does if the view has nothing to release.
 	 */
 	bool (*resume)(struct fs_request *request, int flags);
 	int (*allocate)(struct fs_request *request, int mode, uint64_t offset,
-			uint64_t size); /* fallocate(2). NULL: EOPNOTSUPP */
-	/* SEEK_DATA and SEEK_HOLE. NULL: EINVAL, and tools read all of it */
+			uint64_t size); /* fallocate(2). nullptr: EOPNOTSUPP */
+	/* SEEK_DATA and SEEK_HOLE. nullptr: EINVAL, and tools read all of it */
 	int (*seek)(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret);
-	/* As tree_extents(), for fs/warm.h. NULL: ENOTTY */
+	/* As tree_extents(), for fs/warm.h. nullptr: ENOTTY */
 	int (*extents)(struct fs_request *request, uint64_t offset, struct tree_extents *ret);
 	/*
-	 * copy_file_range(2) to the node TO, which is a file of the tree. RET: how many bytes. NULL or EXDEV: the kernel reads and
+	 * copy_file_range(2) to the node TO, which is a file of the tree. RET: how many bytes. nullptr or EXDEV: the kernel reads and
 	 * writes.
 	 */
 	int (*copy)(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,
 		    uint64_t size, uint64_t *ret);
-	/* Symbolic links. RET must hold the whole target. NULL: EINVAL */
+	/* Symbolic links. RET must hold the whole target. nullptr: EINVAL */
 	int (*readlink)(struct fs_request *request, struct buf *ret);
 
-	/* ---- Extended attributes. NULL: ENODATA, and an empty list. The core checks the sizes. */
+	/* ---- Extended attributes. nullptr: ENODATA, and an empty list. The core checks the sizes. */
 	int (*getxattr)(struct fs_request *request, const char *name, struct buf *ret);
 	/* Appends each name with its NUL. */
 	int (*listxattr)(struct fs_request *request, struct buf *ret);
 	/*
-	 * NULL: ENOTSUP, except that user.protofs.* is accepted and ignored. FLAGS are those of
+	 * nullptr: ENOTSUP, except that user.protofs.* is accepted and ignored. FLAGS are those of
 	 * setxattr(2).
 	 */
 	int (*setxattr)(struct fs_request *request, const char *name, const void *value,
@@ -302,7 +302,7 @@ struct view {
 	 * themselves.
 	 */
 	bool masks;
-	/* If a changing operation is NULL, the answer is EROFS instead of EPERM. */
+	/* If a changing operation is nullptr, the answer is EROFS instead of EPERM. */
 	bool read_only;
 	/*
 	 * Modifications reach the view on followers too. It forwards them (change.h), or calls
@@ -358,12 +358,12 @@ void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t ta
 /* The time of mounting, shown by nodes that have no time of their own. */
 uint64_t fs_started_ns(const struct fs *fs);
 
-/* The segment to which a computed node id belongs. NULL: it was removed, and the answer is ENOENT. */
+/* The segment to which a computed node id belongs. nullptr: it was removed, and the answer is ENOENT. */
 struct engine_segment *request_segment(const struct fs_request *request);
 /* Describes that segment. -ESTALE it was removed. */
 MUST_CHECK int request_segment_info(const struct fs_request *request,
 				    struct engine_segment_info *ret);
-/* Whether some bytes of SEGMENT are only in the cloud. SEGMENT can be NULL. */
+/* Whether some bytes of SEGMENT are only in the cloud. SEGMENT can be nullptr. */
 bool request_is_remote(const struct fs_request *request, struct engine_segment *segment);
 
 /*
@@ -408,22 +408,22 @@ struct module {
 	int (*start)(struct fs *fs, struct reterr *err, void **ret_state);
 	/*
 	 * Called after the last request, to pass buffered data to the engine. Idempotent. Can be
-	 * NULL.
+	 * nullptr.
 	 */
 	int (*finish)(struct fs *fs, void *state, struct reterr *err);
 	/*
-	 * Called after all modules have finished. Frees STATE, which is not NULL. Nodes that are left are freed afterwards, and
-	 * must not use STATE then. Can be NULL.
+	 * Called after all modules have finished. Frees STATE, which is not nullptr. Nodes that are left are freed afterwards, and
+	 * must not use STATE then. Can be nullptr.
 	 */
 	void (*stop)(struct fs *fs, void *state);
 	/*
 	 * Called instead of `stop` between two roles. STATE drops its references to the engine and
-	 * to other modules, and the next `start` finds it in RET_STATE. Can be NULL.
+	 * to other modules, and the next `start` finds it in RET_STATE. Can be nullptr.
 	 */
 	void (*suspend)(struct fs *fs, void *state);
-	/* Called after REQUEST has modified a file or directory of the tree. Can be NULL. */
+	/* Called after REQUEST has modified a file or directory of the tree. Can be nullptr. */
 	void (*changed)(const struct fs_request *request);
-	/* Called by an fsync of the mountpoint, to commit what the module buffers. Can be NULL. */
+	/* Called by an fsync of the mountpoint, to commit what the module buffers. Can be nullptr. */
 	int (*sync)(struct fs_request *request);
 };
 

@@ -48,7 +48,7 @@ static bool is_allowed(struct fs *fs, struct tree *tree)
 		return false;
 	tree_undo_status(tree, &undo);
 	return undo.rescues == TREE_RESCUES_ON && tree_has_own_log(tree) &&
-	       !tree_is_damaged(tree) && engine_check_writable(fs->engine, NULL) != -EROFS;
+	       !tree_is_damaged(tree) && engine_check_writable(fs->engine, nullptr) != -EROFS;
 }
 
 static bool is_due(struct fs *fs)

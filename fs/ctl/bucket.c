@@ -80,7 +80,7 @@ int ctl_bucket_lookup(struct ctl_bucket *bucket, struct fs_request *request, con
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 
-	if (!cloud || !cloud->relay || cloud->relay(cloud->arg, name, NULL) < 0)
+	if (!cloud || !cloud->relay || cloud->relay(cloud->arg, name, nullptr) < 0)
 		return -ENOENT;
 	struct bucket_file *file = malloc(sizeof(*file) + strlen(name) + 1);
 	if (!file)
@@ -96,5 +96,5 @@ int ctl_bucket_lookup(struct ctl_bucket *bucket, struct fs_request *request, con
 	request->node = &file->node; /* the request holds the first reference */
 	ret->id = file->node.id;
 	ret->entry_timeout = FS_FOREVER;
-	return bucket_getattr(request, NULL, ret);
+	return bucket_getattr(request, nullptr, ret);
 }

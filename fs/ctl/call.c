@@ -237,7 +237,7 @@ static void call_release(struct fs_request *request, uint64_t handle, int flags)
 static bool call_resume(struct fs_request *request, int flags)
 {
 	(void)flags;
-	return request->fs->client != NULL;
+	return request->fs->client != nullptr;
 }
 
 /* The open is allowed in every role. The row decides later. */

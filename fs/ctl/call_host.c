@@ -109,7 +109,7 @@ static int send_snapshot(const struct call_site *site, enum call_id id, const ch
 	int r = creates ? write_back(site) : 0;
 	if (r < 0)
 		return r == -ECANCELED ? client_postpone(request) : r;
-	r = client_update(request, &update, NULL);
+	r = client_update(request, &update, nullptr);
 	if (r == 0)
 		snapshot_changed(site, name);
 	return r < 0 ? r : bucket_sync_wait(request);

@@ -47,12 +47,12 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection 
 
 	run->tree = fs_state(request->fs, FS_MODULE_TREE);
 	run->naming = &request->fs->naming;
-	run->member = cluster != NULL;
+	run->member = cluster != nullptr;
 	run->cancelled = is_cancelled;
 	run->removed = invalidate;
 	run->arg = request;
 	mutex_lock(&gc->lock);
-	const bool busy = gc->running != NULL;
+	const bool busy = gc->running != nullptr;
 	if (!busy)
 		gc->running = run;
 	mutex_unlock(&gc->lock);
@@ -68,7 +68,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection 
 		r = call_collect(run, call, &err);
 
 	mutex_lock(&gc->lock);
-	gc->running = NULL;
+	gc->running = nullptr;
 	gc->has_run = true;
 	gc->last.result = run->result;
 	memcpy(gc->last.error, err.text, sizeof(gc->last.error));

@@ -87,8 +87,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.settings_missing = !options->cloud && options->settings_missing &&
 				    options->settings_missing(options->store),
 		.restore_incomplete = copy_restore_is_incomplete(fs),
-		.has_cloud = options->cloud != NULL,
-		.has_members = options->cluster != NULL,
+		.has_cloud = options->cloud != nullptr,
+		.has_members = options->cluster != nullptr,
 	};
 	run_table_problems(fs_supervisors(fs), clock_now_ms(), &ret->run_failing,
 			   &ret->run_missing);

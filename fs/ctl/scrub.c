@@ -22,11 +22,12 @@ int ctl_scrub_start(struct fs *fs, struct scrubber **ret)
 	const bool writes = follower || (!mount->read_only && mount->role != FS_ROLE_DISK_FULL);
 	const struct scrubber_options options = {
 		.engine = fs_engine(fs),
-		.store = mount->store && mount->store[0] == '/' ? mount->store : NULL, /* or mem: */
-		.properties = writes ? mount->properties : NULL,
-		.cloud = follower ? NULL : mount->cloud,
+		.store = mount->store && mount->store[0] == '/' ? mount->store
+								: nullptr, /* or mem: */
+		.properties = writes ? mount->properties : nullptr,
+		.cloud = follower ? nullptr : mount->cloud,
 		.has_copies = mount->cloud || mount->cluster,
-		.member = mount->cluster != NULL,
+		.member = mount->cluster != nullptr,
 		.report = report,
 		.arg = fs,
 	};

@@ -91,5 +91,5 @@ int ctl_snapshots_lookup(struct fs_request *request, const char *name, struct en
 	request->node = &query->node;
 	ret->id = query->node.id;
 	ret->entry_timeout = FS_FOREVER;
-	return query_getattr(request, NULL, ret);
+	return query_getattr(request, nullptr, ret);
 }

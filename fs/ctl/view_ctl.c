@@ -213,7 +213,7 @@ MUST_CHECK static int sync_locally(struct fs_request *request)
 {
 	engine_history_sync(request->engine);
 	int flushed = view_tree_flush(request->fs);
-	int r = engine_sync_here(request->engine, flushed < 0 ? NULL : &request->err);
+	int r = engine_sync_here(request->engine, flushed < 0 ? nullptr : &request->err);
 	return flushed < 0 ? flushed : r;
 }
 
@@ -226,7 +226,8 @@ static int do_sync(struct fs_request *request, const char *text)
 
 static int do_seal(struct fs_request *request, const char *text)
 {
-	return strcmp(text, "1") == 0 ? engine_seal(request->engine, NULL, &request->err) : -EINVAL;
+	return strcmp(text, "1") == 0 ? engine_seal(request->engine, nullptr, &request->err)
+				      : -EINVAL;
 }
 
 /* Unlike allow-data-loss, this never abandons data that only a previous bucket has. */
@@ -268,7 +269,7 @@ static int do_flush(struct fs_request *request, const char *text)
 	if (cloud && uuid_parse_typed(text, &uuid) == 0)
 		return cloud->note_gaps(cloud->arg, &uuid, &request->err);
 	if (cloud && strcmp(text, "audit") == 0)
-		return cloud->note_gaps(cloud->arg, NULL, &request->err);
+		return cloud->note_gaps(cloud->arg, nullptr, &request->err);
 	if (cloud && strcmp(text, "checkpoint") == 0) {
 		view_snap_prepare_stop(request->fs, &caller);
 		tree_prepare_stop(fs_state(request->fs, FS_MODULE_TREE), &caller);

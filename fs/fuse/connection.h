@@ -33,7 +33,7 @@ struct connection {
 
 /*
  * Waits for a request, and returns its size, or 0 after an unmount. -EAGAIN: call again. Allocates
- * REQUEST->mem if that is NULL. The thread can be cancelled during the wait, and not afterwards.
+ * REQUEST->mem if that is nullptr. The thread can be cancelled during the wait, and not afterwards.
  */
 MUST_CHECK int connection_receive(const struct connection *connection, struct fuse_buf *request);
 

@@ -29,7 +29,7 @@ int interrupt_watch_new(const struct interrupt_watch_options *options, struct in
 		return -ENOMEM;
 	watch->options = *options;
 	mutex_init(&watch->lock, "fs.interrupt");
-	pthread_cond_init(&watch->removed, NULL);
+	pthread_cond_init(&watch->removed, nullptr);
 	*ret = watch;
 	return 0;
 }
@@ -82,7 +82,7 @@ static void watch_add(struct interrupt_watch *watch, struct interrupt_wait *wait
 {
 	wait->signalled_ms = clock_now_ms();
 	mutex_lock(&watch->lock);
-	bool is_first = watch->first == NULL;
+	bool is_first = watch->first == nullptr;
 	wait->next = watch->first;
 	wait->link = &watch->first;
 	if (wait->next)
@@ -99,7 +99,7 @@ static void watch_remove(struct interrupt_wait *wait)
 	*wait->link = wait->next;
 	if (wait->next)
 		wait->next->link = wait->link;
-	wait->link = NULL;
+	wait->link = nullptr;
 }
 
 bool interrupt_poll(struct interrupt_watch *watch)
@@ -115,7 +115,7 @@ bool interrupt_poll(struct interrupt_watch *watch)
 			continue;
 		/* WAIT stays valid: interrupt_take_reply() blocks until it has left the list. */
 		mutex_unlock(&watch->lock);
-		fuse_req_interrupt_func(wait->req, NULL, NULL);
+		fuse_req_interrupt_func(wait->req, nullptr, nullptr);
 		(void)fuse_reply_err(wait->req, EINTR);
 		mutex_lock(&watch->lock);
 		next = wait->next;
@@ -123,7 +123,7 @@ bool interrupt_poll(struct interrupt_watch *watch)
 		pthread_cond_broadcast(&watch->removed);
 		any = true;
 	}
-	bool again = watch->first != NULL;
+	bool again = watch->first != nullptr;
 	mutex_unlock(&watch->lock);
 	if (any)
 		watch->options.answered(watch->options.arg);
@@ -169,7 +169,7 @@ void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, s
 	if (interrupt_move(wait, INTERRUPT_ARMING, INTERRUPT_WAITING))
 		return;
 
-	fuse_req_interrupt_func(req, NULL, NULL);
+	fuse_req_interrupt_func(req, nullptr, nullptr);
 	atomic_store(&wait->state, INTERRUPT_ANSWERED);
 	(void)fuse_reply_err(req, EINTR);
 }
@@ -181,7 +181,7 @@ bool interrupt_take_reply(struct interrupt_wait *wait)
 	bool ours = interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED);
 	/* Unregistering waits for a callback that lost the race and still uses WAIT. */
 	if (ours)
-		fuse_req_interrupt_func(wait->req, NULL, NULL);
+		fuse_req_interrupt_func(wait->req, nullptr, nullptr);
 	if (atomic_load(&wait->signalled)) {
 		mutex_lock(&wait->watch->lock);
 		if (ours)

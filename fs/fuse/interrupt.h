@@ -59,7 +59,7 @@ struct interrupt_watch;
 MUST_CHECK int interrupt_watch_new(const struct interrupt_watch_options *options,
 				   struct interrupt_watch **ret);
 void interrupt_watch_free(
-	struct interrupt_watch *watch); /* accepts NULL; no request may be waiting */
+	struct interrupt_watch *watch); /* accepts nullptr; no request may be waiting */
 
 /* Answers the requests of callers that are being killed. Returns false when no caller is left to watch. */
 bool interrupt_poll(struct interrupt_watch *watch);

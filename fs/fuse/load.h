@@ -14,7 +14,7 @@ enum { LOAD_NAME_SIZE = 16 };
 struct load;
 
 MUST_CHECK int load_new(struct load **ret);
-void load_free(struct load *load); /* accepts NULL */
+void load_free(struct load *load); /* accepts nullptr */
 /* Call for each raw REQUEST, before its reply. */
 void load_note(struct load *load, const void *request);
 /* Returns RET: the command name of THREAD's process, or "unknown". It is cached, and can predate an exec(2). */

@@ -46,7 +46,7 @@ static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 static uint64_t status_number(const char *text, const char *key, int base)
 {
 	const char *line = strstr(text, key);
-	return line ? strtoull(line + strlen(key), NULL, base) : 0;
+	return line ? strtoull(line + strlen(key), nullptr, base) : 0;
 }
 
 int process_of_thread(pid_t tid, pid_t *ret)
@@ -137,7 +137,7 @@ bool process_was_killed(pid_t tid)
 	const char *at = strrchr(text, ')');
 	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
 		at = strchr(at + 1, ' ');
-	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
+	return at && strtoul(at + 1, nullptr, 10) & SIGNALED;
 }
 
 /* A FUSE file handle consists of the node id, high half first, and the generation. */
@@ -180,7 +180,7 @@ bool process_directory_is_dead(pid_t tid, dev_t device)
 	char path[32];
 
 	snprintf(path, sizeof(path), "/proc/%d/cwd", (int)tid);
-	return mountinfo_find(tid, &(struct mountinfo_query){.device = device}, NULL) < 0 &&
+	return mountinfo_find(tid, &(struct mountinfo_query){.device = device}, nullptr) < 0 &&
 	       statfs(path, &unused) < 0 && errno == ENOTCONN;
 }
 

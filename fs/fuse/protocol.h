@@ -26,7 +26,7 @@
 size_t protocol_translate(void *request, bool long_setxattr);
 
 /*
- * Whether the kernel has found that the caller of REQUEST may keep set-id bits. False for NULL, and
+ * Whether the kernel has found that the caller of REQUEST may keep set-id bits. False for nullptr, and
  * for a request without such a verdict. That of a SETXATTR needs SETXATTR_EXT.
  */
 bool protocol_keeps_setid(const void *request);

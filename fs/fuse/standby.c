@@ -27,7 +27,7 @@ static void *standby_run(void *arg)
 		if (epoll_wait(standby->epoll, &event, 1, -1) < 0)
 			invariant(errno == EINTR);
 		else if (event.data.fd == standby->stop)
-			return NULL;
+			return nullptr;
 		else
 			standby->on_request(standby->arg);
 	}
@@ -60,7 +60,7 @@ int standby_start(int device, void (*on_request)(void *arg), void *arg, struct s
 
 	int r = standby->stop < 0 ? -errno : watch(standby, standby->stop);
 	if (r == 0)
-		r = -pthread_create(&standby->thread, NULL, standby_run, standby);
+		r = -pthread_create(&standby->thread, nullptr, standby_run, standby);
 	if (r != 0) {
 		standby_free(standby);
 		return r;
@@ -74,7 +74,7 @@ void standby_stop(struct standby *standby)
 	if (!standby)
 		return;
 	(void)eventfd_write(standby->stop, 1);
-	pthread_join(standby->thread, NULL);
+	pthread_join(standby->thread, nullptr);
 	standby_free(standby);
 }
 
@@ -86,5 +86,5 @@ int standby_arm(struct standby *standby)
 /* An empty event mask is not enough: the device would still wake the thread for each request. */
 void standby_disarm(struct standby *standby)
 {
-	(void)epoll_ctl(standby->epoll, EPOLL_CTL_DEL, standby->device, NULL);
+	(void)epoll_ctl(standby->epoll, EPOLL_CTL_DEL, standby->device, nullptr);
 }

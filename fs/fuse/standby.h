@@ -14,7 +14,7 @@ struct standby;
 /* Starts the thread, unarmed. It calls ON_REQUEST, possibly just after standby_disarm(). -errno. */
 MUST_CHECK int standby_start(int device, void (*on_request)(void *arg), void *arg,
 			     struct standby **ret);
-void standby_stop(struct standby *standby); /* joins the thread; accepts NULL */
+void standby_stop(struct standby *standby); /* joins the thread; accepts nullptr */
 
 /*
  * Requests one call of ON_REQUEST, as soon as the device has a request or has failed. The caller

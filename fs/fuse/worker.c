@@ -43,7 +43,7 @@ void workers_dismiss(struct workers *workers)
 	(void)pthread_cond_broadcast(&workers->large_freed);
 	for (struct worker *worker = workers->idle; worker; worker = worker->next_idle)
 		(void)sem_post(&worker->wake);
-	workers->idle = NULL;
+	workers->idle = nullptr;
 }
 
 static void workers_end(struct workers *workers, int result)
@@ -59,10 +59,10 @@ static void workers_end(struct workers *workers, int result)
 void worker_free_buffers(struct worker *worker)
 {
 	free(worker->request.mem);
-	worker->request.mem = NULL;
-	worker->served = NULL;
+	worker->request.mem = nullptr;
+	worker->served = nullptr;
 	free(worker->scratch);
-	worker->scratch = NULL;
+	worker->scratch = nullptr;
 	worker->scratch_size = 0;
 }
 
@@ -116,7 +116,7 @@ static void workers_count_listener(struct workers *workers)
 /* Lock held, and released here. Wakes or starts a worker if fewer than COUNT are listening. */
 static void workers_fill_and_unlock(struct workers *workers, unsigned count)
 {
-	struct worker *wake = NULL;
+	struct worker *wake = nullptr;
 
 	mutex_assert_held(&workers->lock);
 	if (workers->listening < count && !workers->ending) {
@@ -223,7 +223,7 @@ static bool worker_repeat(struct worker *worker)
 	struct workers *workers = worker->workers;
 
 	mutex_lock(&workers->lock);
-	struct postponed *request = atomic_load(&workers->ended) ? NULL : workers->postponed;
+	struct postponed *request = atomic_load(&workers->ended) ? nullptr : workers->postponed;
 	if (request)
 		workers->postponed = request->next;
 	else
@@ -280,7 +280,7 @@ CANCELLED_FRAME static void *worker_run(void *arg)
 		if (worker->listening)
 			worker_adjust_spares(worker);
 	}
-	return NULL;
+	return nullptr;
 }
 
 int workers_add(struct workers *workers)
@@ -412,7 +412,7 @@ void workers_observe_waits(void)
 {
 	static const struct waiting_observer observer = {.begin = begin_wait,
 							 .for_disk = workers_block};
-	waiting_observe(&observer, NULL);
+	waiting_observe(&observer, nullptr);
 }
 
 const void *workers_request(void)

@@ -17,7 +17,7 @@ struct worker {
 	struct workers *workers;
 	pthread_t thread;
 	struct fuse_buf request;
-	const void *served; /* the current request; NULL once freed */
+	const void *served; /* the current request; nullptr once freed */
 	void *scratch;
 	size_t scratch_size;
 	bool is_large;         /* its operation uses more than WORKERS_LARGE_SIZE of its buffers */
@@ -70,7 +70,7 @@ struct workers {
 	struct postponed *postponed; /* lock */
 };
 
-/* NULL if the calling thread is not a worker. */
+/* nullptr if the calling thread is not a worker. */
 struct worker *worker_current(void);
 void worker_free_buffers(struct worker *worker);
 /* Lock held. Starts a listening worker. On failure the pool continues at its current size. */

@@ -27,7 +27,7 @@ int workers_new(const struct workers_options *options, struct workers **ret)
 	workers->options = *options;
 	workers->spin.limit_ns = (int64_t)options->spin_us * 1000;
 	mutex_init(&workers->lock, "fs.worker_pool");
-	pthread_cond_init(&workers->large_freed, NULL);
+	pthread_cond_init(&workers->large_freed, nullptr);
 	cond_init_monotonic(&workers->notified);
 	sem_init(&workers->wake, 0, 0);
 	*ret = workers;
@@ -59,7 +59,7 @@ void workers_resume(struct workers *workers)
 {
 	mutex_lock(&workers->lock);
 	workers->quiescing = workers->ending = false;
-	atomic_store(&workers->repeats, workers->postponed != NULL);
+	atomic_store(&workers->repeats, workers->postponed != nullptr);
 	mutex_unlock(&workers->lock);
 	atomic_store(&workers->ended, false);
 	atomic_store(&workers->is_ready, false);
@@ -177,7 +177,7 @@ static void *drain_run(void *arg)
 	struct workers *workers = arg;
 	workers->options.drain(workers->options.arg);
 	workers_notified(workers);
-	return NULL;
+	return nullptr;
 }
 
 /* Ends all notifications. The drain is the last one, and has its own thread so that this one can time it out. */
@@ -190,7 +190,7 @@ static void workers_quiesce(struct workers *workers)
 	bool draining = !workers->ending; /* otherwise the connection is gone */
 	workers->notifying += draining ? 1 : 0;
 	mutex_unlock(&workers->lock);
-	if (draining && pthread_create(&drain, NULL, drain_run, workers) != 0) {
+	if (draining && pthread_create(&drain, nullptr, drain_run, workers) != 0) {
 		draining = false;
 		(void)drain_run(workers);
 	}
@@ -201,7 +201,7 @@ static void workers_quiesce(struct workers *workers)
 	if (!await_notifications(workers, WORKERS_NOTIFY_S) && workers->options.stuck)
 		workers->options.stuck(workers->options.arg);
 	if (draining)
-		pthread_join(drain, NULL);
+		pthread_join(drain, nullptr);
 }
 
 static void workers_wait(struct workers *workers)
@@ -214,13 +214,13 @@ static void workers_wait(struct workers *workers)
 	workers_dismiss(workers);
 	/* No thread starts once it is ending, so the list is complete. */
 	struct worker *all = workers->all;
-	workers->all = NULL;
+	workers->all = nullptr;
 	mutex_unlock(&workers->lock);
 
 	for (struct worker *worker = all; worker; worker = worker->next)
 		pthread_cancel(worker->thread);
 	for (struct worker *worker = all; worker; worker = worker->next)
-		pthread_join(worker->thread, NULL);
+		pthread_join(worker->thread, nullptr);
 	standby_stop(workers->standby);
 	while (all) {
 		struct worker *worker = all;

@@ -32,7 +32,7 @@ struct workers_options {
 	unsigned listeners; /* listening workers; at least 1 */
 	unsigned spares;    /* further listeners while callers are concurrent */
 	unsigned spin_us;
-	struct load *load; /* counts the requests; may be NULL */
+	struct load *load; /* counts the requests; may be nullptr */
 	/* Called by a worker once per run, after the first request has been answered. */
 	void (*ready)(void *arg);
 	/*
@@ -41,24 +41,24 @@ struct workers_options {
 	 */
 	bool (*tick)(void *arg);
 	unsigned tick_ms;
-	/* Called periodically after workers_stop(). The run goes on while it returns true. May be NULL. */
+	/* Called periodically after workers_stop(). The run goes on while it returns true. May be nullptr. */
 	bool (*delays_stop)(void *arg);
 	/* Called after that, in a thread of its own, while requests are still served. May notify the kernel. */
 	void (*drain)(void *arg);
 	/*
 	 * Called once at shutdown, by the thread of workers_run(), to cancel the remote waits of
-	 * operations. May be NULL.
+	 * operations. May be nullptr.
 	 */
 	void (*ending)(void *arg);
 	/* Called after that if a notification is stuck in the kernel. Must abort the connection. */
 	void (*stuck)(void *arg);
-	/* Called after a postponed request has been served again. May be NULL. */
+	/* Called after a postponed request has been served again. May be nullptr. */
 	void (*repeated)(void *arg, uint64_t unique);
 	void *arg;
 };
 
 MUST_CHECK int workers_new(const struct workers_options *options, struct workers **ret);
-void workers_free(struct workers *workers); /* accepts NULL */
+void workers_free(struct workers *workers); /* accepts nullptr */
 
 /*
  * Serves CONNECTION until it is unmounted, its device fails or workers_stop() is called. Operations in
@@ -106,7 +106,7 @@ void workers_wait_long(void);
 /* Makes waiting_begin() in the calling thread call workers_wait_long(), and nothing else. */
 void workers_observe_waits(void);
 
-/* The raw request that the calling worker serves. NULL after workers_drop_buffers(). */
+/* The raw request that the calling worker serves. nullptr after workers_drop_buffers(). */
 const void *workers_request(void);
 
 /*
@@ -116,7 +116,7 @@ const void *workers_request(void);
 void workers_drop_buffers(void);
 
 /*
- * Returns a buffer of at least SIZE bytes, valid until the operation ends, or NULL without memory.
+ * Returns a buffer of at least SIZE bytes, valid until the operation ends, or nullptr without memory.
  * After workers_block(), a request for more than 64 KiB blocks while too many workers have such a
  * buffer.
  */

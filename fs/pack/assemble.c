@@ -16,7 +16,7 @@ struct assembly {
 	struct copy_files incoming;
 	struct piece_source holder; /* of the one open file that is not incoming */
 	char uuid[UUID_TEXT_LENGTH + 1];
-	struct engine_segment *segment; /* NULL until the first append */
+	struct engine_segment *segment; /* nullptr until the first append */
 	uint64_t length;
 	struct unpack unpack; /* its span has the byte at LENGTH */
 	struct reterr *why;
@@ -87,7 +87,7 @@ static int open_segment(struct assembly *a)
 	int r = engine_segment_create(e, &a->log.segment, &a->segment);
 	if (r < 0 && r != -EEXIST)
 		return r;
-	if (engine_segment_check(e, a->segment, NULL) == 0)
+	if (engine_segment_check(e, a->segment, nullptr) == 0)
 		return 0;
 	return reterr_set(a->why, -EROFS,
 			  "the copy has more of the segment %s, which cannot grow in this "
@@ -166,8 +166,8 @@ static int check_overlap(struct assembly *a)
 	CLEANUP(buf_done) struct buf present = {.max = PACK_WINDOW};
 	CLEANUP(buf_done) struct buf copied = {.max = PACK_WINDOW};
 
-	if (size == 0 || segment_ranges_find(&a->unpack.lost, &range, NULL) ||
-	    engine_damage_find(e, ENGINE_DAMAGE_LOST, &range, NULL))
+	if (size == 0 || segment_ranges_find(&a->unpack.lost, &range, nullptr) ||
+	    engine_damage_find(e, ENGINE_DAMAGE_LOST, &range, nullptr))
 		return 0;
 	int r = a->segment ? 0 : open_segment(a);
 	if (r == 0)

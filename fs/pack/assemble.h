@@ -13,7 +13,7 @@ struct tree;
 struct import_target {
 	struct engine *engine;
 	struct tree *tree;
-	const struct remote_caller *caller; /* may be NULL */
+	const struct remote_caller *caller; /* may be nullptr */
 };
 
 /* 0 if there is no such segment. */

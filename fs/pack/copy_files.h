@@ -38,7 +38,7 @@ struct copy_files {
 	/* Reads exactly SIZE bytes. -EBADMSG the file is unreadable, or has changed since its open. */
 	int (*read)(void *self, const struct copy_file *file, void *data, size_t size,
 		    uint64_t offset);
-	void (*close)(const struct copy_file *file); /* may be NULL */
+	void (*close)(const struct copy_file *file); /* may be nullptr */
 	void *self;
 };
 

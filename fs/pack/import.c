@@ -125,12 +125,12 @@ static bool has_arrived(struct engine *e, const struct point_segment *segment)
 }
 
 /*
- * A segment of FILE that is too short, or NULL. Choosing by hash makes it independent of the order
+ * A segment of FILE that is too short, or nullptr. Choosing by hash makes it independent of the order
  * of the walk, so that the file is read only log(N) times.
  */
 static const struct point_segment *find_missing(struct engine *e, const struct point_file *file)
 {
-	const struct point_segment *found = NULL;
+	const struct point_segment *found = nullptr;
 	uint64_t highest = 0;
 
 	for (size_t i = 0; i < file->count; i++) {
@@ -222,8 +222,8 @@ static int publish(struct import *import, const struct import_target *target,
 		r = tree_sync_files(target->tree, TREE_SPACE, target->caller, err);
 	if (r == 0)
 		r = engine_root_publish_for(target->engine, current.seq, &root->pointer,
-					    root->payload, root->payload_size, NULL, target->caller,
-					    err);
+					    root->payload, root->payload_size, nullptr,
+					    target->caller, err);
 	import->published |= r == 0;
 	return r < 0 ? r : 0;
 }
@@ -376,7 +376,7 @@ int import_changed(struct import *import, const struct import_target *target,
 	const int r = dir->area == INCOMING_POINTS
 			      ? list_points(target->tree, &import->points)
 			      : continue_segments(import, target, dir, name, err);
-	const int reviewed = review(import, target, r < 0 ? NULL : err);
+	const int reviewed = review(import, target, r < 0 ? nullptr : err);
 	return end(import, r < 0 ? r : reviewed);
 }
 

@@ -27,7 +27,7 @@ struct import;
 /* REPORT receives the reason why the root of a copy was not published. */
 MUST_CHECK int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
 			  struct import **ret);
-void import_free(struct import *import); /* accepts NULL */
+void import_free(struct import *import); /* accepts nullptr */
 
 /* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
 MUST_CHECK int import_resume(struct import *import, struct tree *tree, bool writable);

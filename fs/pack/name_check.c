@@ -204,16 +204,16 @@ bool name_check_add(struct name_check *check, uint32_t checksum)
 	return true;
 }
 
-/* Advances CURSOR to the next missing name, and returns the end of that, or NULL. */
+/* Advances CURSOR to the next missing name, and returns the end of that, or nullptr. */
 static const char *find_missing(const struct name_check *check, struct name_cursor *cursor)
 {
 	for (; cursor->rest && cursor->index < check->wanted.count; cursor->index++) {
 		const char *end = strchr(cursor->rest, '/');
 		if (end && !check->found[cursor->index])
 			return end;
-		cursor->rest = end ? end + 1 : NULL;
+		cursor->rest = end ? end + 1 : nullptr;
 	}
-	return NULL;
+	return nullptr;
 }
 
 bool name_check_next_missing(const struct name_check *check, struct name_cursor *cursor,

@@ -25,7 +25,7 @@ void piece_source_init(struct piece_source *ret, struct engine *e, struct engine
 	ret->length = ret->info.length;
 	ret->loose = (class_is_marked_log(&all.segment) || uuid_is_loose_remnant(&all.segment)) &&
 		     ret->length >> LOOSE_BITS == 0 &&
-		     !engine_damage_find(e, ENGINE_DAMAGE_LOST, &all, NULL);
+		     !engine_damage_find(e, ENGINE_DAMAGE_LOST, &all, nullptr);
 }
 
 int piece_read(const struct piece_source *source, void *data, size_t size, uint64_t offset)
@@ -150,7 +150,7 @@ int piece_find_atom(struct engine *e, const struct engine_holders *holders, cons
 	if (decimal_parse(name, &offset) < 0)
 		return -ENOENT;
 	for (size_t i = 0; i < holders->count; i++) {
-		piece_source_init(ret_source, e, holders->items[i], NULL);
+		piece_source_init(ret_source, e, holders->items[i], nullptr);
 		int r = ret_source->loose ? engine_holder_locate(holders->items[i], offset, &stored)
 					  : -ENOENT;
 		if (r == 0)

@@ -59,7 +59,7 @@ static struct slot *slot_find(const struct snap_handles *handles, uint32_t numbe
 
 static struct slot *slot_next(const struct snap_handles *handles, const struct slot *slot)
 {
-	return HASH_ENTRY(hash_table_next(&handles->by_slot, slot ? &slot->by_slot : NULL),
+	return HASH_ENTRY(hash_table_next(&handles->by_slot, slot ? &slot->by_slot : nullptr),
 			  struct slot, by_slot);
 }
 
@@ -67,8 +67,8 @@ static void close_idle(struct snap_handles *handles, struct slot *slot)
 {
 	TAILQ_REMOVE(&handles->idle, slot, idle);
 	handles->idle_count--;
-	(void)!tree_close(slot->handle.tree, NULL); /* nothing was written to it */
-	slot->handle.tree = NULL;
+	(void)!tree_close(slot->handle.tree, nullptr); /* nothing was written to it */
+	slot->handle.tree = nullptr;
 }
 
 static void slot_free(struct snap_handles *handles, struct slot *slot)
@@ -93,7 +93,7 @@ static void free_deleted(struct snap_handles *handles, struct tree *live)
 
 	if (handles->by_slot.count < count + count / 4 + DELETED_MIN)
 		return;
-	for (struct slot *slot = slot_next(handles, NULL), *next; slot; slot = next) {
+	for (struct slot *slot = slot_next(handles, nullptr), *next; slot; slot = next) {
 		next = slot_next(handles, slot);
 		if (slot->users == 0 && slot->pins == 0 &&
 		    tree_snapshot_check(live, &slot->handle.snapshot) == -ESTALE)
@@ -124,7 +124,7 @@ static struct slot *slot_find_snapshot(const struct snap_handles *handles,
 		if (slot->handle.snapshot.time_ns == snapshot->time_ns)
 			return slot;
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Finds or adds the slot of SNAPSHOT. */
@@ -289,7 +289,7 @@ void snap_handles_free(struct snap_handles *handles)
 {
 	if (!handles)
 		return;
-	for (struct slot *slot = slot_next(handles, NULL), *next; slot; slot = next) {
+	for (struct slot *slot = slot_next(handles, nullptr), *next; slot; slot = next) {
 		next = slot_next(handles, slot);
 		slot_free(handles, slot);
 	}

@@ -22,7 +22,7 @@ struct snap_handle {
 };
 
 MUST_CHECK int snap_handles_new(struct snap_handles **ret);
-void snap_handles_free(struct snap_handles *handles); /* accepts NULL */
+void snap_handles_free(struct snap_handles *handles); /* accepts nullptr */
 /* Closes all trees at the end of a role. The slots stay, so that readers continue in the next. */
 void snap_handles_suspend(struct snap_handles *handles);
 /* Whether any request has accessed a snapshot, so that the kernel may have cached their names. */

@@ -145,7 +145,7 @@ static bool may_write(const struct snap_schedule *schedule, const struct plan *p
 
 	/* A restored store keeps its snapshots until its first change. A fenced store reports itself. */
 	return tree_has_own_log(tree) && !lacks_majority(schedule->fs->options.cluster) &&
-	       engine_check_writable(schedule->fs->engine, NULL) != -EROFS &&
+	       engine_check_writable(schedule->fs->engine, nullptr) != -EROFS &&
 	       (!plan->policy.undo || (tree_undo_is_allowed(tree) && !tree_is_damaged(tree)));
 }
 
@@ -264,7 +264,8 @@ static uint64_t tick(void *arg)
 
 void snap_schedule_prepare_stop(struct snap_schedule *schedule, const struct remote_caller *caller)
 {
-	const struct fs_properties *properties = schedule ? schedule->fs->options.properties : NULL;
+	const struct fs_properties *properties = schedule ? schedule->fs->options.properties
+							  : nullptr;
 
 	if (!properties || !properties->schedule(properties->arg).undo)
 		return;

@@ -156,7 +156,7 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 		   struct listing *listing)
 {
-	return view_tree_list_filtered(request, base, offset, NULL, 0, listing);
+	return view_tree_list_filtered(request, base, offset, nullptr, 0, listing);
 }
 
 int view_tree_list_filtered(struct fs_request *request, uint64_t base, uint64_t offset,
@@ -234,7 +234,7 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 int tree_node_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened)
 {
-	int r = make(request, name, S_IFREG | (mode & 07777), 0, NULL, flags, ret);
+	int r = make(request, name, S_IFREG | (mode & 07777), 0, nullptr, flags, ret);
 	if (r < 0)
 		return r;
 	ret_opened->keep_cache = true;
@@ -246,12 +246,12 @@ int tree_node_create(struct fs_request *request, const char *name, mode_t mode, 
 int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 		    struct entry *ret)
 {
-	return make(request, name, mode, device, NULL, O_EXCL, ret);
+	return make(request, name, mode, device, nullptr, O_EXCL, ret);
 }
 
 int tree_node_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
-	return make(request, name, S_IFDIR | (mode & 07777), 0, NULL, O_EXCL, ret);
+	return make(request, name, S_IFDIR | (mode & 07777), 0, nullptr, O_EXCL, ret);
 }
 
 int tree_node_symlink(struct fs_request *request, const char *name, const char *target,

@@ -120,7 +120,7 @@ int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void 
 /* Only the read itself finds out where the data is, and even the extent map may be remote. */
 bool tree_node_is_remote(struct fs_request *request)
 {
-	return fs_options(request->fs)->cloud != NULL;
+	return fs_options(request->fs)->cloud != nullptr;
 }
 
 /* Clears the set-id bits of node ID before a kind of write for which the kernel does not. */

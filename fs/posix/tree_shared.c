@@ -110,7 +110,7 @@ int tree_shared_link(struct fs_request *request, uint64_t inode, const char *nam
 	if (r == 0 && may_be_incomplete(request, UPDATE_LINK))
 		r = incomplete_check(request, inode);
 	if (r == 0)
-		r = client_update(request, &update, NULL);
+		r = client_update(request, &update, nullptr);
 	return r < 0 ? r : tree_attr(tree_of(request), inode, ret);
 }
 
@@ -125,7 +125,7 @@ int tree_shared_remove(struct fs_request *request, enum update_kind kind, const 
 				.program = program_of(request, program)};
 
 	const int r = buffers_drain_all(request);
-	return r < 0 ? r : client_update(request, &update, NULL);
+	return r < 0 ? r : client_update(request, &update, nullptr);
 }
 
 int tree_shared_rename(struct fs_request *request, const char *from, uint64_t directory,
@@ -147,7 +147,7 @@ int tree_shared_rename(struct fs_request *request, const char *from, uint64_t di
 		if (r == 0 && flags & RENAME_EXCHANGE)
 			r = check_complete(request, directory, to);
 	}
-	return r < 0 ? r : client_update(request, &update, NULL);
+	return r < 0 ? r : client_update(request, &update, nullptr);
 }
 
 /* ---- Attributes and contents ----------------------------------------------------------------- */
@@ -168,12 +168,12 @@ int tree_shared_set(struct fs_request *request, uint64_t id, unsigned set,
 		.inode = inode_of(id),
 		.flags = set,
 		.attr = *wanted,
-		.program = set & TREE_SET_SIZE ? program_of(request, program) : NULL,
+		.program = set & TREE_SET_SIZE ? program_of(request, program) : nullptr,
 	};
 
 	int r = buffers_carry(request, &update);
 	if (r == BUFFERS_BYPASSED)
-		r = update_file(request, &update, NULL);
+		r = update_file(request, &update, nullptr);
 	if (r == 0 && set & TREE_SET_SIZE)
 		(void)incomplete_remove(request->fs->incomplete, update.inode, update.attr.size);
 	return r < 0 ? r : tree_attr(tree_of(request), inode_of(id), ret);
@@ -202,18 +202,18 @@ int tree_shared_write(struct fs_request *request, uint64_t handle, int flags, st
 		.offset = offset,
 		.data = data,
 		.write_flags = how,
-		.program = offset == 0 ? program_of(request, program) : NULL,
+		.program = offset == 0 ? program_of(request, program) : nullptr,
 	};
 
 	if (request->writeback)
-		return update_file(request, &update, NULL);
+		return update_file(request, &update, nullptr);
 	const bool syncs = fs_writes_synchronously(request->fs, flags);
 	const bool is_urgent = appends || flags & O_DIRECT || syncs;
 	int r = is_urgent ? buffers_bypass(request, handle)
 			  : buffers_write(request, handle, &update);
 	if (r != BUFFERS_BYPASSED)
 		return r;
-	r = client_update(request, &update, NULL);
+	r = client_update(request, &update, nullptr);
 	return r == 0 && syncs ? bucket_sync_wait(request) : r;
 }
 
@@ -225,7 +225,7 @@ int tree_shared_allocate(struct fs_request *request, int mode, uint64_t offset, 
 				.size = size,
 				.flags = (uint32_t)mode};
 
-	return update_file(request, &update, NULL);
+	return update_file(request, &update, nullptr);
 }
 
 int tree_shared_copy(struct fs_request *request, struct tree *source, uint64_t from,
@@ -254,5 +254,5 @@ int tree_shared_xattr(struct fs_request *request, enum update_kind kind, const c
 				.data = value,
 				.flags = (uint32_t)flags};
 
-	return update_file(request, &update, NULL);
+	return update_file(request, &update, nullptr);
 }

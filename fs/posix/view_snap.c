@@ -27,7 +27,7 @@
 
 struct snaps {
 	struct snap_handles *handles;
-	struct snap_schedule *schedule; /* NULL if this role runs none */
+	struct snap_schedule *schedule; /* nullptr if this role runs none */
 };
 
 static struct snap_handles *handles_of(const struct fs_request *request)
@@ -387,7 +387,7 @@ static int fill_snapshot(struct fs_request *request, const struct tree_snapshot 
 			 struct entry *ret)
 {
 	struct tree_attr attr;
-	struct snap_handle *snap = NULL; /* gcc does not see that it is set */
+	struct snap_handle *snap = nullptr; /* gcc does not see that it is set */
 
 	int r = snap_handle_of(handles_of(request), live_tree(request), snapshot, &snap);
 	if (r < 0)
@@ -483,7 +483,7 @@ void view_snap_prepare_stop(struct fs *fs, const struct remote_caller *caller)
 {
 	const struct snaps *snaps = fs->states[FS_MODULE_SNAP];
 
-	snap_schedule_prepare_stop(snaps ? snaps->schedule : NULL, caller);
+	snap_schedule_prepare_stop(snaps ? snaps->schedule : nullptr, caller);
 }
 
 static int module_snap_finish(struct fs *fs, void *state, struct reterr *err)
@@ -493,7 +493,7 @@ static int module_snap_finish(struct fs *fs, void *state, struct reterr *err)
 	(void)fs;
 	(void)err;
 	snap_schedule_stop(snaps->schedule);
-	snaps->schedule = NULL;
+	snaps->schedule = nullptr;
 	return 0;
 }
 

@@ -100,7 +100,7 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 
 static bool may_write(const struct fs *fs)
 {
-	return !fs->options.read_only && engine_check_writable(fs->engine, NULL) == 0;
+	return !fs->options.read_only && engine_check_writable(fs->engine, nullptr) == 0;
 }
 
 void view_tree_reconcile(struct fs *fs, struct tree *tree)
@@ -109,7 +109,8 @@ void view_tree_reconcile(struct fs *fs, struct tree *tree)
 
 	if (properties)
 		atomic_store(&fs->lacks_properties,
-			     properties->reconcile(properties->arg, tree, may_write(fs), NULL) < 0);
+			     properties->reconcile(properties->arg, tree, may_write(fs), nullptr) <
+				     0);
 }
 
 static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
@@ -118,7 +119,7 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 	int r = view_tree_open(fs, err, &tree);
 	if (r < 0)
 		return r;
-	fs->placeholder = tree_log_is_unreachable(tree) ? tree : NULL;
+	fs->placeholder = tree_log_is_unreachable(tree) ? tree : nullptr;
 	view_tree_reconcile(fs, tree);
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
@@ -156,7 +157,7 @@ bool view_tree_is_damaged(const struct fs *fs)
 	const struct tree *tree = fs->states[FS_MODULE_TREE];
 
 	/* If the engine is read-only as well, its reason is the more useful one. */
-	return engine_check_writable(fs->engine, NULL) == 0 && tree_is_damaged(tree) &&
+	return engine_check_writable(fs->engine, nullptr) == 0 && tree_is_damaged(tree) &&
 	       !tree_log_is_unreachable(tree);
 }
 
@@ -215,10 +216,10 @@ static void module_tree_stop(struct fs *fs, void *state)
 {
 	unlinked_drop_all(&fs->unlinked, state); /* other modules may have replaced names since */
 	if (fs->placeholder != state)
-		(void)!tree_close(fs->placeholder, NULL); /* never modified */
-	fs->placeholder = NULL;
+		(void)!tree_close(fs->placeholder, nullptr); /* never modified */
+	fs->placeholder = nullptr;
 	mappings_reset(&fs->mappings);
-	(void)!tree_close(state, NULL); /* module_tree_finish() has reported any error */
+	(void)!tree_close(state, nullptr); /* module_tree_finish() has reported any error */
 }
 
 const struct module module_tree = {

@@ -122,7 +122,7 @@ static struct pending *find(struct pending_table *pending_table, const char *nam
 		if (strcmp(pending_table->list[i]->name, name) == 0)
 			return pending_table->list[i];
 	}
-	return NULL;
+	return nullptr;
 }
 
 uint64_t pending_table_changed_ns(struct pending_table *pending_table)
@@ -216,7 +216,7 @@ int pending_rename(struct pending_table *pending_table, struct pending *pending,
 	mutex_lock(&pending_table->lock);
 	struct pending *there = find(pending_table, to);
 	if (there == pending)
-		there = NULL;
+		there = nullptr;
 	int r = there && stay ? -EEXIST : 0;
 	if (r == 0) {
 		if (there)

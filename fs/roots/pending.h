@@ -21,7 +21,7 @@ struct pending;
 struct pending_table;
 
 MUST_CHECK int pending_table_new(struct fs *fs, struct pending_table **ret);
-void pending_table_free(struct pending_table *pending_table); /* accepts NULL */
+void pending_table_free(struct pending_table *pending_table); /* accepts nullptr */
 
 /*
  * Creates a link. BASE is the seq of the newest root, or 0. -EEXIST the name is taken; -ENOSPC
@@ -31,7 +31,7 @@ MUST_CHECK int pending_make(struct fs_request *request, struct pending_table *pe
 			    const char *name, const struct root_spec *root_spec, const char *target,
 			    uint64_t base, struct entry *ret);
 
-/* The link called NAME, with a reference that pending_put() gives back; NULL if there is none. */
+/* The link called NAME, with a reference that pending_put() gives back; nullptr if there is none. */
 struct pending *pending_get(struct pending_table *pending_table, const char *name);
 void pending_put(struct pending_table *pending_table, struct pending *pending);
 

@@ -77,7 +77,7 @@ static int prune_slice(struct fs_request *request, uint64_t first, uint64_t keep
 		else if (found != -ENOENT && first + i < engine_logged_first(request->engine))
 			i = root_batch_end(first + i) - first - 1;
 	}
-	int r = engine_root_prune(request->engine, first + count, false, NULL, &request->err);
+	int r = engine_root_prune(request->engine, first + count, false, nullptr, &request->err);
 	for (uint64_t i = 0; r == 0 && i < count; i++)
 		forget(request, first + i, times[i]);
 	pending_table_changed(fs_state(request->fs, FS_MODULE_ROOTS));

@@ -21,7 +21,7 @@ int scrub_record_load(const char *store, struct scrub_record *ret)
 	uint64_t fields[FIELDS];
 
 	*ret = (struct scrub_record){0};
-	const int r = store ? io_load(store, RECORD_FILE, &file, NULL) : -ENOENT;
+	const int r = store ? io_load(store, RECORD_FILE, &file, nullptr) : -ENOENT;
 	if (r < 0 || file.size != FILE_SIZE)
 		return r < 0 ? r : -EBADMSG;
 	const struct hash hash = hash_of(file.data, FIELDS_SIZE);
@@ -48,7 +48,7 @@ int scrub_record_save(const char *store, const struct scrub_record *record, stru
 	const struct hash hash = hash_of(file, FIELDS_SIZE);
 	memcpy(file + FIELDS_SIZE, &hash, sizeof(hash));
 
-	const int r = io_save(store, RECORD_FILE, file, sizeof(file), NULL);
+	const int r = io_save(store, RECORD_FILE, file, sizeof(file), nullptr);
 	return r < 0 ? reterr_set(err, r,
 				  "cannot record the scrub in '%.300s': %s. It will be repeated",
 				  store, strerror(-r))

@@ -29,7 +29,7 @@ struct scrub_record {
 };
 
 /*
- * STORE is the directory. NULL stands for a store in memory, which keeps no record. RET is zeroed after
+ * STORE is the directory. nullptr stands for a store in memory, which keeps no record. RET is zeroed after
  * an error. -ENOENT; -EBADMSG.
  */
 int scrub_record_load(const char *store, struct scrub_record *ret);

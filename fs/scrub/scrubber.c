@@ -41,7 +41,7 @@ enum {
 
 struct scrubber {
 	struct scrubber_options options;
-	struct periodic *worker; /* NULL without properties */
+	struct periodic *worker; /* nullptr without properties */
 	uint64_t started_ms;
 	uint64_t oldest_ns; /* of the data at the start; a first scrub is due an interval later */
 
@@ -96,7 +96,7 @@ MUST_CHECK static int save(struct scrubber *scrubber, struct reterr *err)
 
 /* ---- A pass --------------------------------------------------------------------------------- */
 
-/* Moves PASS to its next durable byte, and returns that segment. NULL at the end of the phase. */
+/* Moves PASS to its next durable byte, and returns that segment. nullptr at the end of the phase. */
 static struct engine_segment *seek(struct engine *e, struct scrub_pass *pass,
 				   struct engine_segment_info *ret)
 {
@@ -110,7 +110,7 @@ static struct engine_segment *seek(struct engine *e, struct scrub_pass *pass,
 		}
 		segment = engine_segment_next(e, (uint32_t)pass->segment);
 		if (!segment || engine_segment_number(segment) > pass->segment_last)
-			return NULL;
+			return nullptr;
 		pass->segment = engine_segment_number(segment);
 		pass->offset = 0;
 	}
@@ -258,7 +258,7 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 	scrubber->record.pass = pass;
 	mutex_unlock(&scrubber->lock);
 	if (began_ms - scrubber->saved_ms >= MINUTE_MS) {
-		(void)!save(scrubber, NULL); /* the end of the pass reports a lasting failure */
+		(void)!save(scrubber, nullptr); /* the end of the pass reports a lasting failure */
 		scrubber->saved_ms = began_ms;
 	}
 	if (!done)
@@ -333,9 +333,9 @@ static bool heal_range(struct scrubber *scrubber, const struct segment_range *ra
 		struct engine_scrubbed found = {0};
 
 		/* After one failure, the rest of the range waits for the next attempt. */
-		if (engine_scrub(e, segment, at, at + 1, false, &found, NULL) < 0 ||
+		if (engine_scrub(e, segment, at, at + 1, false, &found, nullptr) < 0 ||
 		    found.repaired + found.verified == 0)
-			segment = NULL;
+			segment = nullptr;
 		if (!periodic_sleep(scrubber->worker,
 				    rest_ms(scrubber, true, ENGINE_PAGE_SIZE, began_ms)))
 			return false;
@@ -448,7 +448,7 @@ void scrubber_stop(struct scrubber *scrubber)
 		return;
 	do_share(scrubber);
 	if (record_now(scrubber).pass.phase != SCRUB_IDLE)
-		(void)!save(scrubber, NULL); /* otherwise the next mount repeats some steps */
+		(void)!save(scrubber, nullptr); /* otherwise the next mount repeats some steps */
 }
 
 void scrubber_free(struct scrubber *scrubber)

@@ -18,8 +18,8 @@ struct scrubber;
 struct scrubber_options {
 	struct engine *engine;
 	const char *store;                      /* as for scrub_record_load() */
-	const struct fs_properties *properties; /* NULL: only show the record, and write nothing */
-	const struct fs_cloud *cloud;           /* may be NULL */
+	const struct fs_properties *properties; /* nullptr: only show the record, and write nothing */
+	const struct fs_cloud *cloud;           /* may be nullptr */
 	bool has_copies;                        /* a bucket, or other members */
 	bool member; /* of a cluster, whose change of role must not wait */
 	void (*report)(void *arg, const struct reterr *event);
@@ -37,6 +37,6 @@ MUST_CHECK int scrubber_note_command(struct scrubber *scrubber, uint64_t verifie
 
 /* Finishes the current step, and saves the position. Idempotent. */
 void scrubber_stop(struct scrubber *scrubber);
-void scrubber_free(struct scrubber *scrubber); /* accepts NULL */
+void scrubber_free(struct scrubber *scrubber); /* accepts nullptr */
 
 #endif

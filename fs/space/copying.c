@@ -28,7 +28,7 @@ static bool copying_parse(const char *name, struct space_copying *ret)
 	return true;
 }
 
-/* Returns the slot of NAME, or NULL. The caller holds space.lock. */
+/* Returns the slot of NAME, or nullptr. The caller holds space.lock. */
 static struct space_copying *copying_find(struct space *space, const struct space_copying *name)
 {
 	mutex_assert_held(&space->lock);
@@ -38,7 +38,7 @@ static struct space_copying *copying_find(struct space *space, const struct spac
 		    memcmp(other->suffix, name->suffix, sizeof(name->suffix)) == 0)
 			return other;
 	}
-	return NULL;
+	return nullptr;
 }
 
 bool space_copying_begin(struct space *space, const char *name, struct uuid *ret)
@@ -63,7 +63,7 @@ bool space_copying_get(struct space *space, const char *name, struct uuid *ret)
 	if (!copying_parse(name, &copying))
 		return false;
 	mutex_lock(&space->lock);
-	bool found = copying_find(space, &copying) != NULL;
+	bool found = copying_find(space, &copying) != nullptr;
 	mutex_unlock(&space->lock);
 	*ret = copying.segment;
 	return found;

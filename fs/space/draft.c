@@ -167,7 +167,7 @@ static int draft_publish(struct fs_request *request, struct space_draft *draft)
 	if (r != 0)
 		return r == 1 ? 0 : r;
 	request_block_unrepeatable(request);
-	r = space_root_publish(request, buf_slice(&text), NULL, false);
+	r = space_root_publish(request, buf_slice(&text), nullptr, false);
 	space_root_changed(request);
 	return r;
 }

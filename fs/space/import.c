@@ -88,7 +88,7 @@ MUST_CHECK static int read_change(struct import *import, struct engine_segment *
 	return 1;
 }
 
-/* Replays SEGMENT or, if FIRST is not NULL, only finds the seq of its first readable record. */
+/* Replays SEGMENT or, if FIRST is not nullptr, only finds the seq of its first readable record. */
 MUST_CHECK static int read_segment(struct import *import, struct engine_segment *segment,
 				   uint64_t *first)
 {
@@ -136,12 +136,12 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 	engine_segment_info(import->space->engine, segment, &info);
 	if (!info.small_files || (info.frames_end == 0 && info.state != ENGINE_SEGMENT_DAMAGED))
 		return 0;
-	int r = read_change(import, segment, 0, &change, &content, NULL);
+	int r = read_change(import, segment, 0, &change, &content, nullptr);
 	/* Only a clone's inherited segment can lack a frame at offset 0. */
 	if (info.class == ENGINE_CLASS_RESTORED &&
 	    (r == 0 || (r == -ENOENT && !engine_is_own(segment)))) {
 		/* Spares later mounts this read. It fails harmlessly on a read-only store. */
-		(void)!engine_segment_fileless(import->space->engine, segment, NULL);
+		(void)!engine_segment_fileless(import->space->engine, segment, nullptr);
 		return 0;
 	}
 	struct source source = {.segment = segment, .first_seq = UINT64_MAX};
@@ -163,20 +163,20 @@ static int source_compare(const void *a, const void *b)
 MUST_CHECK static int read_all(struct import *import)
 {
 	struct engine *e = import->space->engine;
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	struct engine_segment_info info;
 	struct engine_stats stats;
 	int r = 0;
 
 	while (r == 0 && (segment = engine_segment_next(e, segment ? engine_segment_number(segment)
-								   : 0)) != NULL)
+								   : 0)) != nullptr)
 		r = consider(import, segment);
 	SORT(import->sources, import->count, source_compare);
 	for (size_t i = 0; r == 0 && i < import->count; i++) {
 		segment = import->sources[i].segment;
 		engine_segment_info(e, segment, &info);
 		import->table.restored = info.class == ENGINE_CLASS_RESTORED;
-		r = read_segment(import, segment, NULL);
+		r = read_segment(import, segment, nullptr);
 		if (info.state == ENGINE_SEGMENT_DAMAGED)
 			report_unreadable(import, segment, info.frames_end, -EIO,
 					  "the segment is damaged");

@@ -51,7 +51,7 @@ static int space_publish(struct fs_request *request, enum space_name kind, const
 {
 	struct space *space = space_of(request);
 	uint8_t text[ROOT_JSON_SIZE_MAX + 1];
-	struct space_text *file = NULL;
+	struct space_text *file = nullptr;
 	size_t size;
 	int r = 0;
 

@@ -102,7 +102,7 @@ static struct space_text *root_get(struct space *space, const struct buf *text)
 	struct space_text *file = space->root;
 	if (file && (file->bytes.size != text->size ||
 		     memcmp(file->bytes.data, text->data, text->size) != 0))
-		file = NULL;
+		file = nullptr;
 	if (file)
 		node_ref(&file->node, 1);
 	mutex_unlock(&space->lock);

@@ -172,7 +172,7 @@ struct rewrite {
 
 static struct rewrite *rewrite_of(uint64_t handle)
 {
-	return handle > HANDLE_WRITER ? (struct rewrite *)(uintptr_t)handle : NULL;
+	return handle > HANDLE_WRITER ? (struct rewrite *)(uintptr_t)handle : nullptr;
 }
 
 static int rewrite_new(uint64_t length, uint64_t *ret)
@@ -207,9 +207,9 @@ static int segment_open(struct fs_request *request, int flags, struct opened *re
 		return r;
 	if (!open_changes(flags)) {
 		segment_file_open(&info, ret);
-		ret->direct_io |=
-			engine_damage_find(request->engine, ENGINE_DAMAGE_LOST,
-					   &(struct segment_range){info.uuid, 0, UINT64_MAX}, NULL);
+		ret->direct_io |= engine_damage_find(
+			request->engine, ENGINE_DAMAGE_LOST,
+			&(struct segment_range){info.uuid, 0, UINT64_MAX}, nullptr);
 		return 0;
 	}
 	if (!segment_is_writable(&info) || engine_is_compacted(segment))
@@ -449,7 +449,7 @@ static void prepare_removal(const struct fs_cluster *cluster)
 		return;
 	cluster->status(cluster->arg, &status);
 	if (status.majority)
-		(void)cluster->commit_point(cluster->arg, &timer, NULL);
+		(void)cluster->commit_point(cluster->arg, &timer, nullptr);
 }
 
 static int commit_removal(struct fs_request *request)

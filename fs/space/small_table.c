@@ -21,7 +21,7 @@ static struct small_entry *list_find(const struct small_list *list, const char *
 		if (entry->hash == hash && strcmp(entry->name, name) == 0)
 			return entry;
 	}
-	return NULL;
+	return nullptr;
 }
 
 static void list_remove(struct small_list *list, struct small_entry *entry)

@@ -126,7 +126,7 @@ bool space_segment_is_listed(const struct engine_segment_info *info);
 /* Returns the file of the newest root, with a reference. -ENOENT if there is no root. */
 MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **ret);
 /*
- * Publishes the pointer in TEXT. FILE, if not NULL, holds TEXT and becomes space_root. LIKE_CLIENT: it had a
+ * Publishes the pointer in TEXT. FILE, if not nullptr, holds TEXT and becomes space_root. LIKE_CLIENT: it had a
  * temporary name of ProtoBase.
  */
 MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
@@ -162,7 +162,7 @@ bool space_lock_is_removed(struct space *space);
 void space_lock_set_removed(struct space *space, bool removed);
 
 /* ---- draft.c --------------------------------------------------------------------------------- */
-/* Opens space_root for writing. BEFORE is the current root, or NULL. */
+/* Opens space_root for writing. BEFORE is the current root, or nullptr. */
 MUST_CHECK int space_draft_open(struct fs_request *request, struct space_text *before, int flags,
 				struct opened *ret);
 /* Serves such descriptors. The handle is the draft, and never 0. */
@@ -195,11 +195,11 @@ void space_copying_end(struct space *space, const char *name);
 extern const struct view view_space_text;
 /* Creates an unnamed text. The caller holds its only reference. */
 MUST_CHECK int space_text_new(struct space *space, uint32_t mode, struct space_text **ret);
-/* Drops a reference. Accepts NULL. */
+/* Drops a reference. Accepts nullptr. */
 void space_text_put(struct space *space, struct space_text *text);
-/* The text called NAME, with a reference, or NULL. */
+/* The text called NAME, with a reference, or nullptr. */
 struct space_text *space_text_get(struct space *space, const char *name);
-/* The first named text at or after ORDER, with a reference, or NULL. */
+/* The first named text at or after ORDER, with a reference, or nullptr. */
 struct space_text *space_text_from(struct space *space, uint64_t order,
 				   char name[static TREE_NAME_MAX + 1]);
 void space_text_entry(const struct fs_request *request, struct space_text *text, struct entry *ret);

@@ -192,7 +192,7 @@ int space_text_unlink(struct space *space, const char *name)
 
 int space_text_rename(struct space *space, const char *from, const char *to, unsigned flags)
 {
-	struct space_text *replaced = NULL;
+	struct space_text *replaced = nullptr;
 	int r = 0;
 
 	mutex_lock(&space->lock);
@@ -241,7 +241,7 @@ int space_text_copy_file(struct fs_request *request, const char *name, struct sp
 	struct space *space = space_of(request);
 	struct entry entry;
 
-	*ret = NULL;
+	*ret = nullptr;
 	int r = space_file_lookup(request, name, &entry);
 	if (r < 0)
 		return r;

@@ -185,7 +185,7 @@ static int root_create(struct fs_request *request, int flags, struct entry *ret,
 				  "space_root cannot be empty: write a root to it");
 	int r = fs_entry_of(request, NODE_ROOT_DRAFT, ret);
 	ret->entry_timeout = FS_NEVER;
-	return r < 0 ? r : space_draft_open(request, NULL, flags, ret_opened);
+	return r < 0 ? r : space_draft_open(request, nullptr, flags, ret_opened);
 }
 
 static int lock_create(struct fs_request *request, int flags, struct entry *ret,
@@ -250,7 +250,7 @@ static int space_mknod(struct fs_request *request, const char *name, mode_t mode
 		       struct entry *ret)
 {
 	(void)device;
-	return space_changed(request, space_create_any(request, name, mode, 0, ret, NULL));
+	return space_changed(request, space_create_any(request, name, mode, 0, ret, nullptr));
 }
 
 static int space_unlink_any(struct fs_request *request, const char *name)
@@ -334,7 +334,7 @@ static bool list_texts(struct fs_request *request, uint64_t order, struct listin
 	struct space_text *text;
 	bool added = true;
 
-	while (added && (text = space_text_from(space_of(request), order, name)) != NULL) {
+	while (added && (text = space_text_from(space_of(request), order, name)) != nullptr) {
 		struct entry entry;
 		order = text->order + 1;
 		entry_of_text(request, text, &entry);
@@ -438,7 +438,7 @@ static void space_stop(struct fs *fs, void *state)
 	space_held_stop(space);
 	/* The nodes outlive this module, until the node table is cleared. */
 	for (struct space_text *text = space->texts; text; text = text->next)
-		text->space = NULL;
+		text->space = nullptr;
 	periodic_stop(&space->held.watcher);
 	mutex_done(&space->lock);
 	mutex_done(&space->importing);

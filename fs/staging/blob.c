@@ -19,7 +19,7 @@ static bool memory_take(struct blob *blob)
 		blob->memory = malloc(BLOB_MEMORY_MAX);
 	if (!blob->memory)
 		atomic_fetch_sub(&blob_memory_total, BLOB_MEMORY_MAX);
-	return blob->memory != NULL;
+	return blob->memory != nullptr;
 }
 
 static const uint8_t *bytes_of(const struct blob *blob)
@@ -30,11 +30,11 @@ static const uint8_t *bytes_of(const struct blob *blob)
 static void memory_give(struct blob *blob)
 {
 	free(blob->parked);
-	blob->parked = NULL;
+	blob->parked = nullptr;
 	if (!blob->memory)
 		return;
 	free(blob->memory);
-	blob->memory = NULL;
+	blob->memory = nullptr;
 	atomic_fetch_sub(&blob_memory_total, BLOB_MEMORY_MAX);
 }
 
@@ -163,6 +163,6 @@ void blob_done(struct blob *blob)
 {
 	memory_give(blob);
 	engine_stage_free(blob->stage);
-	blob->stage = NULL;
+	blob->stage = nullptr;
 	blob->size = 0;
 }

@@ -25,7 +25,7 @@ struct blob {
 	struct engine *engine;
 	uint64_t size_max;
 	uint64_t size;
-	uint8_t *memory; /* BLOB_MEMORY_MAX bytes; NULL if empty or spilled */
+	uint8_t *memory; /* BLOB_MEMORY_MAX bytes; nullptr if empty or spilled */
 	struct engine_stage *stage;
 	uint8_t *parked; /* SIZE bytes in place of STAGE, from blob_park() until the next change */
 };

@@ -23,7 +23,7 @@ static bool writes(int flags)
 void staging_name_set_file(struct staging_name *name, struct staging_file *file)
 {
 	if (name->file)
-		name->file->name = NULL;
+		name->file->name = nullptr;
 	name->file = file;
 	if (file)
 		file->name = name;
@@ -43,7 +43,7 @@ static void file_free(struct node *node)
 	struct staging_file *file = staging_file_of(node);
 	mutex_lock(&file->dir->lock);
 	if (file->name)
-		staging_name_set_file(file->name, NULL);
+		staging_name_set_file(file->name, nullptr);
 	mutex_unlock(&file->dir->lock);
 	blob_done(&file->content);
 	mutex_done(&file->content_lock);
@@ -153,7 +153,7 @@ void staging_file_release(struct staging_file *file, int flags)
 		remove_writer(file);
 	struct node *dropped = left == 0 && file->name && file->name->hidden
 				       ? staging_take_out(file->dir, file->name)
-				       : NULL;
+				       : nullptr;
 	mutex_unlock(&file->dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(file->dir->fs), dropped, 1);
@@ -176,7 +176,7 @@ void staging_file_attr(struct staging_file *file, struct stat *ret)
 int staging_file_name(struct staging_file *file, char text[static STAGING_NAME_SIZE])
 {
 	mutex_lock(&file->dir->lock);
-	bool named = file->name != NULL;
+	bool named = file->name != nullptr;
 	if (named)
 		memcpy(text, file->name->text, STAGING_NAME_SIZE);
 	mutex_unlock(&file->dir->lock);

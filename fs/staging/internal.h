@@ -35,7 +35,7 @@ struct staging {
 	uint64_t next_position;
 };
 
-/* Associates NAME with FILE, which may be NULL. The caller holds the lock. */
+/* Associates NAME with FILE, which may be nullptr. The caller holds the lock. */
 void staging_name_set_file(struct staging_name *name, struct staging_file *file);
 
 /* Removes NAME, and returns its node with the name's reference. The caller holds the lock. */

@@ -50,7 +50,7 @@ static void enlist(struct staging *dir, struct staging_name *name)
 	hash_table_insert(&dir->by_text, &name->link, name->text, strlen(name->text));
 	name->position = ++dir->next_position;
 	name->prev = dir->last;
-	name->next = NULL;
+	name->next = nullptr;
 	*(dir->last ? &dir->last->next : &dir->first) = name;
 	dir->last = name;
 	dir->count++;
@@ -61,7 +61,7 @@ struct node *staging_take_out(struct staging *dir, struct staging_name *name)
 	mutex_assert_held(&dir->lock);
 	struct node *node = name->node;
 	dir->done -= is_done(name) ? 1 : 0;
-	staging_name_set_file(name, NULL);
+	staging_name_set_file(name, nullptr);
 	unlist(dir, name);
 	free(name);
 	return node;
@@ -111,7 +111,7 @@ struct node *staging_find(struct staging *dir, const char *text)
 {
 	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
-	struct node *node = name && !name->hidden ? name->node : NULL;
+	struct node *node = name && !name->hidden ? name->node : nullptr;
 	if (node)
 		node_ref(node, 1);
 	mutex_unlock(&dir->lock);
@@ -122,9 +122,9 @@ static struct staging_file *find_file(struct staging *dir, const char *text, uns
 {
 	mutex_lock(&dir->lock);
 	const struct staging_name *name = find(dir, text);
-	struct staging_file *file = name ? name->file : NULL;
+	struct staging_file *file = name ? name->file : nullptr;
 	if (file && is_done(name) && file->opens == 0)
-		file = NULL; /* its last reference may be gone */
+		file = nullptr; /* its last reference may be gone */
 	if (file) {
 		node_ref(&file->node, 1);
 		file->opens += opens;
@@ -146,7 +146,7 @@ struct staging_file *staging_hold(struct staging *dir, const char *text)
 bool staging_replace(struct staging_file *file, struct node *node)
 {
 	struct staging *dir = file->dir;
-	struct node *old = NULL;
+	struct node *old = nullptr;
 
 	mutex_lock(&dir->lock);
 	if (file->name) {
@@ -158,12 +158,12 @@ bool staging_replace(struct staging_file *file, struct node *node)
 	mutex_unlock(&dir->lock);
 	if (old)
 		node_unref(fs_nodes(dir->fs), old, 1);
-	return old != NULL;
+	return old != nullptr;
 }
 
 bool staging_replace_result(struct staging *dir, const char *text, struct node *node)
 {
-	struct node *old = NULL;
+	struct node *old = nullptr;
 
 	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
@@ -174,12 +174,12 @@ bool staging_replace_result(struct staging *dir, const char *text, struct node *
 	mutex_unlock(&dir->lock);
 	if (old)
 		node_unref(fs_nodes(dir->fs), old, 1);
-	return old != NULL;
+	return old != nullptr;
 }
 
 void staging_drop(struct staging *dir, const char *text, const struct node *node)
 {
-	struct node *dropped = NULL;
+	struct node *dropped = nullptr;
 
 	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
@@ -193,10 +193,10 @@ void staging_drop(struct staging *dir, const char *text, const struct node *node
 
 bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE])
 {
-	struct node *dropped = NULL;
+	struct node *dropped = nullptr;
 
 	mutex_lock(&dir->lock);
-	struct staging_name *name = dir->done > dir->options.done_max ? dir->first : NULL;
+	struct staging_name *name = dir->done > dir->options.done_max ? dir->first : nullptr;
 	while (name && !(is_done(name) && !(name->file && name->file->opens > 0)))
 		name = name->next;
 	if (name) {
@@ -206,7 +206,7 @@ bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]
 	mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(dir->fs), dropped, 1);
-	return dropped != NULL;
+	return dropped != nullptr;
 }
 
 size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE])
@@ -240,7 +240,7 @@ enum staging_presence staging_presence(struct staging *dir, const char *text)
 
 void staging_hide(struct staging *dir, const char *text)
 {
-	struct node *dropped = NULL;
+	struct node *dropped = nullptr;
 
 	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
@@ -260,7 +260,7 @@ struct staging_file *staging_any_file(struct staging *dir,
 	struct staging_name *name = dir->first;
 	while (name && !(name->file && match(name->file)))
 		name = name->next;
-	struct staging_file *file = name ? name->file : NULL;
+	struct staging_file *file = name ? name->file : nullptr;
 	mutex_unlock(&dir->lock);
 	return file;
 }
@@ -272,7 +272,7 @@ bool staging_has_log(struct staging *dir, uint64_t (*hash_name)(const char *name
 	while (name && !(name->file && name->file->is_log && hash_name(name->text) == hash))
 		name = name->next;
 	mutex_unlock(&dir->lock);
-	return name != NULL;
+	return name != nullptr;
 }
 
 bool staging_has_names_in(struct staging *dir, uint64_t directory)
@@ -282,7 +282,7 @@ bool staging_has_names_in(struct staging *dir, uint64_t directory)
 	while (name && (name->hidden || name_key_directory(name->text) != directory))
 		name = name->next;
 	mutex_unlock(&dir->lock);
-	return name != NULL;
+	return name != nullptr;
 }
 
 /* ---- The directory -------------------------------------------------------------------------- */
@@ -421,10 +421,10 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 
 	mutex_lock(&dir->lock);
 	struct staging_name *there = find(dir, text);
-	struct node *dropped = NULL;
+	struct node *dropped = nullptr;
 	if (there && there->hidden) { /* the lookup has found its result gone */
 		dropped = staging_take_out(dir, there);
-		there = NULL;
+		there = nullptr;
 	}
 	int r = there ? -EEXIST : 0;
 	if (there) {
@@ -436,7 +436,7 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 		staging_name_set_file(name, file);
 		enlist(dir, name);
 		node_ref(&file->node, 1); /* the name's */
-		name = NULL;
+		name = nullptr;
 	}
 	mutex_unlock(&dir->lock);
 	if (dropped)
@@ -445,7 +445,7 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 	return r;
 }
 
-/* open(2) of a name that another process made since the kernel looked. mknod(2) opens nothing: RET_OPENED is NULL. */
+/* open(2) of a name that another process made since the kernel looked. mknod(2) opens nothing: RET_OPENED is nullptr. */
 MUST_CHECK static int open_existing(struct fs_request *request, struct node *node, int flags,
 				    struct entry *ret, struct opened *ret_opened)
 {
@@ -464,7 +464,7 @@ int staging_create(struct fs_request *request, const char *text, mode_t mode, in
 {
 	struct staging *dir = dir_of(request);
 	struct staging_file *file;
-	struct node *there = NULL;
+	struct node *there = nullptr;
 
 	if (strlen(name_key_leaf(text)) > NAME_MAX)
 		return -ENAMETOOLONG;
@@ -497,13 +497,13 @@ int staging_mknod(struct fs_request *request, const char *text, mode_t mode, dev
 		  struct entry *ret)
 {
 	(void)device;
-	return staging_create(request, text, mode, 0, ret, NULL);
+	return staging_create(request, text, mode, 0, ret, nullptr);
 }
 
 int staging_unlink(struct fs_request *request, const char *text)
 {
 	struct staging *dir = dir_of(request);
-	struct node *node = NULL;
+	struct node *node = nullptr;
 
 	mutex_lock(&dir->lock);
 	struct staging_name *name = find(dir, text);
@@ -523,8 +523,8 @@ static void swap(struct staging_name *a, struct staging_name *b)
 	struct staging_file *file = a->file, *other = b->file;
 	a->node = b->node;
 	b->node = node;
-	staging_name_set_file(a, NULL);
-	staging_name_set_file(b, NULL);
+	staging_name_set_file(a, nullptr);
+	staging_name_set_file(b, nullptr);
 	staging_name_set_file(a, other);
 	staging_name_set_file(b, file);
 }
@@ -542,14 +542,14 @@ static void rename_to(struct staging *dir, struct staging_name *name, const char
 static struct node *move(struct staging *dir, const char *from, const char *to, bool exchange)
 {
 	struct staging_name *source = find(dir, from), *target = find(dir, to);
-	struct node *dropped = NULL;
+	struct node *dropped = nullptr;
 
 	mutex_assert_held(&dir->lock);
 	if (source == target)
-		return NULL;
+		return nullptr;
 	if (exchange && source && target) {
 		swap(source, target);
-		return NULL;
+		return nullptr;
 	}
 	if (target && exchange)
 		rename_to(dir, target, from);
@@ -572,7 +572,7 @@ void staging_follow_rename(struct staging *dir, const char *from, const char *to
 int staging_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	struct staging *dir = dir_of(request);
-	struct node *dropped = NULL;
+	struct node *dropped = nullptr;
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;

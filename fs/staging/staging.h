@@ -125,7 +125,7 @@ struct staging_options {
 	uint64_t size_max; /* of a file */
 	mode_t mode;       /* initial mode of the directory */
 	bool ephemeral;    /* only its name and its descriptors keep a file: see struct node */
-	/* Returns 0 if a file may get NAME, else -errno. NULL allows any name. */
+	/* Returns 0 if a file may get NAME, else -errno. nullptr allows any name. */
 	int (*allow)(struct fs_request *request, const char *name);
 	/* Returns 0 if a write may end at offset END, else -errno. Called with content_lock. */
 	int (*admit)(struct fs_request *request, uint64_t end);
@@ -136,7 +136,7 @@ MUST_CHECK int staging_new(struct fs *fs, const struct staging_options *options,
 			   struct staging **ret);
 /* Adds it to the mount again, in a later role. */
 void staging_resume(struct staging *dir);
-/* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts NULL. */
+/* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts nullptr. */
 void staging_free(struct staging *dir);
 
 /* ---- Operations for the view of the directory ----------------------------------------------- */
@@ -180,7 +180,7 @@ bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle
 bool staging_file_abort_if_killed(const struct fs_request *request);
 /* Call in WRITE, before it blocks, if a process that has survived the killed writer may complete the file. */
 void staging_file_resume(struct staging_file *file);
-/* Returns 0, or why the content is incomplete. WHY can be NULL. The caller holds content_lock. */
+/* Returns 0, or why the content is incomplete. WHY can be nullptr. The caller holds content_lock. */
 MUST_CHECK int staging_file_check_whole(const struct staging_file *file, struct reterr *why);
 /* What stat(2) shows of it. */
 void staging_file_attr(struct staging_file *file, struct stat *ret);
@@ -213,9 +213,9 @@ MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
 /* The same for NAME. Returns false if NAME is absent, or its file has not been converted. */
 MUST_CHECK bool staging_replace_result(struct staging *dir, const char *name, struct node *node);
 
-/* Returns the node of NAME with a new reference, or NULL if it is absent or hidden. */
+/* Returns the node of NAME with a new reference, or nullptr if it is absent or hidden. */
 struct node *staging_find(struct staging *dir, const char *name);
-/* Returns the file of NAME with a new reference, if NAME shows it or it is open. Otherwise NULL. */
+/* Returns the file of NAME with a new reference, if NAME shows it or it is open. Otherwise nullptr. */
 struct staging_file *staging_find_file(struct staging *dir, const char *name);
 /* The same with staging_file_hold(), which keeps a hidden name. */
 struct staging_file *staging_hold(struct staging *dir, const char *name);
@@ -232,7 +232,7 @@ size_t staging_count_done(struct staging *dir);
  */
 MUST_CHECK bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]);
 
-/* Returns the first named file for which MATCH returns true, or NULL. Only at the unmount, since it takes no reference. */
+/* Returns the first named file for which MATCH returns true, or nullptr. Only at the unmount, since it takes no reference. */
 struct staging_file *staging_any_file(struct staging *dir,
 				      bool (*match)(const struct staging_file *file));
 

@@ -85,7 +85,7 @@ static uint64_t covered(struct fs_request *request, const struct engine_segment_
 	if (info->durable > 0 || info->length == 0 || !segment)
 		return info->durable;
 	request_block(request);
-	(void)!engine_sync_here(request->engine, NULL); /* a failure is reported to writers */
+	(void)!engine_sync_here(request->engine, nullptr); /* a failure is reported to writers */
 	engine_segment_info(request->engine, segment, &now);
 	return now.durable;
 }
@@ -183,7 +183,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 		if (r < 0)
 			return r;
 		/* If a concurrent open has won the race, use its text. */
-		struct checksum_text *unused = NULL;
+		struct checksum_text *unused = nullptr;
 		mutex_lock(&sums->lock);
 		struct checksum_text *theirs = sums_find(sums, text->number);
 		if (theirs) {
@@ -196,7 +196,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 			sums->count++;
 		} else {
 			unused = text;
-			text = NULL;
+			text = nullptr;
 		}
 		mutex_unlock(&sums->lock);
 		checksum_text_free(unused);

@@ -162,13 +162,13 @@ static uint64_t present_time(struct leases *leases, struct fs_request *request)
 			      ARRAY_SIZE(state));
 }
 
-/* Under the lock. NULL if there were too many. */
+/* Under the lock. nullptr if there were too many. */
 static struct opener *opener_numbered(struct leases *leases, uint64_t number)
 {
 	for (size_t i = 0; i < LEASES_MAX; i++)
 		if (leases->openers[i].number == number)
 			return &leases->openers[i];
-	return NULL;
+	return nullptr;
 }
 
 uint64_t leases_opendir(struct leases *leases, struct fs_request *request)
@@ -195,14 +195,14 @@ void leases_releasedir(struct leases *leases, uint64_t lease)
 	mutex_unlock(&leases->lock);
 }
 
-/* Under the lock: the newest lease of PROCESS, or NULL. */
+/* Under the lock: the newest lease of PROCESS, or nullptr. */
 static struct lease *lease_of(struct leases *leases, pid_t process)
 {
 	for (size_t i = leases->count; i-- > 0;)
 		if (leases->all[i].process == process ||
 		    (process && leases->all[i].reader == process))
 			return &leases->all[i];
-	return NULL;
+	return nullptr;
 }
 
 /* The time that PROCESS sees for the directory, or BELOW it. */
@@ -265,7 +265,7 @@ static struct pin *pin_named(const struct leases *leases, uint64_t time_ns)
 		if (pin->file.time_ns == time_ns && !engine_point_is_broken(pin->point))
 			return pin;
 	}
-	return NULL;
+	return nullptr;
 }
 
 static int describe(const struct leases *leases, const struct engine_point *point,
@@ -328,7 +328,7 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 	pin->details = file.details;
 	file.details = (struct point_details){0};
 	pin->point = *point;
-	*point = NULL;
+	*point = nullptr;
 	*ret = pin;
 	return 0;
 }
@@ -360,10 +360,10 @@ static void add_lease(struct leases *leases, uint64_t number, pid_t process, str
 	periodic_wake(leases->reaper);
 }
 
-/* Returns the point of the caller's running walk with a reference, or NULL. */
+/* Returns the point of the caller's running walk with a reference, or nullptr. */
 static struct leased_point *join_walk(struct leases *leases, pid_t process)
 {
-	struct leased_point *point = NULL;
+	struct leased_point *point = nullptr;
 
 	mutex_lock(&leases->lock);
 	struct lease *lease = lease_of(leases, process);
@@ -391,12 +391,12 @@ static void choose_time(struct leases *leases, uint64_t number, bool is_new)
 	leases->last_changed_ns = clock_wall_ns();
 }
 
-/* Returns the point file with a reference, or NULL. */
+/* Returns the point file with a reference, or nullptr. */
 static int take(struct leases *leases, pid_t process, uint64_t lease,
 		const struct point_names *names, struct leased_point **ret)
 {
-	struct engine_point *point = NULL;
-	struct pin *pin = NULL;
+	struct engine_point *point = nullptr;
+	struct pin *pin = nullptr;
 
 	mutex_lock(&leases->lock);
 	int r = leases->reaper ? 0
@@ -416,7 +416,7 @@ static int take(struct leases *leases, pid_t process, uint64_t lease,
 	}
 	mutex_unlock(&leases->lock);
 	engine_point_release(point);
-	*ret = pin ? &pin->file : NULL;
+	*ret = pin ? &pin->file : nullptr;
 	return r;
 }
 
@@ -446,7 +446,7 @@ static struct lease *lease_numbered(struct leases *leases, uint64_t number)
 	for (size_t i = leases->count; i-- > 0;)
 		if (leases->all[i].number == number)
 			return &leases->all[i];
-	return NULL;
+	return nullptr;
 }
 
 /* Under the lock: renews the lease of PROCESS and advances it to STATE. Returns its number, or 0. */
@@ -477,7 +477,7 @@ static void lease_again(struct leases *leases, struct fs_request *request, uint6
 	if (!has_expired || present_time(leases, request) != changed_ns)
 		return;
 	const uint64_t lease = leases_opendir(leases, request);
-	if (leases->options.begin(request, lease, NULL) < 0)
+	if (leases->options.begin(request, lease, nullptr) < 0)
 		leases->unsummarized++;
 	leases_releasedir(leases, lease);
 }
@@ -596,9 +596,9 @@ bool leases_next(struct leases *leases, uint64_t lease, uint32_t after, struct e
 	const struct lease *found = lease_numbered(leases, lease);
 	struct engine_position at;
 
-	*ret = found && engine_point_next(found->pin->point, after, &at) ? at.segment : NULL;
+	*ret = found && engine_point_next(found->pin->point, after, &at) ? at.segment : nullptr;
 	mutex_unlock(&leases->lock);
-	return found != NULL;
+	return found != nullptr;
 }
 
 struct engine_segment *leases_segment(struct leases *leases, uint32_t number,
@@ -615,9 +615,9 @@ struct engine_segment *leases_segment(struct leases *leases, uint32_t number,
 		mutex_unlock(&leases->lock);
 	}
 	if (!segment)
-		return NULL;
+		return nullptr;
 	engine_segment_info(fs_engine(leases->fs), segment, ret);
-	return ret->state == ENGINE_SEGMENT_REMOVED ? NULL : segment;
+	return ret->state == ENGINE_SEGMENT_REMOVED ? nullptr : segment;
 }
 
 /* ---- Life cycle ----------------------------------------------------------------------------- */
@@ -639,7 +639,7 @@ void leases_finish(struct leases *leases)
 {
 	mutex_lock(&leases->lock);
 	struct periodic *reaper = leases->reaper;
-	leases->reaper = NULL;
+	leases->reaper = nullptr;
 	while (leases->count > 0)
 		end_lease(leases, 0);
 	mutex_unlock(&leases->lock);

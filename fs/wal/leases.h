@@ -36,7 +36,7 @@ struct leases;
 MUST_CHECK int leases_new(struct fs *fs, const struct leases_options *options, struct leases **ret);
 /* Ends all leases, after the last request. Idempotent. */
 void leases_finish(struct leases *leases);
-void leases_free(struct leases *leases); /* accepts NULL */
+void leases_free(struct leases *leases); /* accepts nullptr */
 
 /* Call when the directory is opened. Returns a new lease number, which is its handle. */
 uint64_t leases_opendir(struct leases *leases, struct fs_request *request);
@@ -51,7 +51,7 @@ void leases_set_time(struct leases *leases, struct fs_request *request, struct e
 /*
  * Leases the current point to the caller under the number LEASE, and lists its file with the offset
  * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
- * LISTING may be NULL.
+ * LISTING may be nullptr.
  */
 MUST_CHECK int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
 				 const struct point_names *names, struct listing *listing);
@@ -66,7 +66,7 @@ MUST_CHECK int leases_describe(struct leases *leases, const struct node *node,
 /* Finds the first segment above AFTER in the point of LEASE. False if LEASE does not exist. */
 bool leases_next(struct leases *leases, uint64_t lease, uint32_t after,
 		 struct engine_segment **ret);
-/* The length of SEGMENT (may be NULL) in that point, or UINT64_MAX if LEASE does not exist. */
+/* The length of SEGMENT (may be nullptr) in that point, or UINT64_MAX if LEASE does not exist. */
 uint64_t leases_length(struct leases *leases, uint64_t lease, const struct engine_segment *segment);
 
 /*
@@ -90,7 +90,7 @@ enum lease_walk {
 /* Renews the caller's own lease, and advances it to WALK. Returns it, or 0 if none applies. */
 uint64_t leases_own(struct leases *leases, struct fs_request *request, enum lease_walk walk);
 
-/* Returns segment NUMBER and fills RET, if the segment is live or leased. Otherwise NULL. */
+/* Returns segment NUMBER and fills RET, if the segment is live or leased. Otherwise nullptr. */
 struct engine_segment *leases_segment(struct leases *leases, uint32_t number,
 				      struct engine_segment_info *ret);
 

@@ -45,7 +45,7 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 	const struct segment_range all = {.segment = listed->uuid, .to = listed->length};
 
 	/* With a checksum, older versions would skip the .sum, and restore lost bytes as zeros. */
-	if (!segment || engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &all, NULL))
+	if (!segment || engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &all, nullptr))
 		return;
 	engine_segment_info(request->engine, segment, &info);
 	const bool needs_remote = info.remote > 0 && info.state != ENGINE_SEGMENT_OPEN;
@@ -70,7 +70,7 @@ static int point_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	CLEANUP(point_file_done) struct point_file file = {0};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 
 	(void)flags;
 	request_block(request);

@@ -183,7 +183,7 @@ static void commit_writes(struct fs_request *request)
 	if (fs_options(request->fs)->read_only)
 		return;
 	int r = view_tree_flush(request->fs);
-	const int synced = engine_sync_here(request->engine, NULL);
+	const int synced = engine_sync_here(request->engine, nullptr);
 	atomic_store(&wal_state_of(request)->unsynced, synced < 0);
 	if (r == 0)
 		r = synced;
@@ -217,7 +217,7 @@ static bool wal_next(struct fs_request *request, uint64_t lease, uint32_t after,
 	}
 	if (pinned)
 		engine_segment_info(request->engine, pinned, ret);
-	return pinned != NULL;
+	return pinned != nullptr;
 }
 
 static uint64_t summarize(struct fs_request *request)

@@ -20,7 +20,7 @@
  *
  * Ownership: arguments are borrowed, results copied. No other call may run during FREE.
  *
- * Errors of every method, with details in ERR (may be NULL):
+ * Errors of every method, with details in ERR (may be nullptr):
  *   -EINVAL     an invalid key
  *   -EAGAIN     transient; retry after ERR->retry_after_ms. A put may still take effect
  *   -EACCES     denied; retrying does not help
@@ -222,7 +222,7 @@ struct block_store_ops {
 
 	void (*free)(struct block_store *store);
 
-	/* This header is installed: new methods go last, and may be NULL. */
+	/* This header is installed: new methods go last, and may be nullptr. */
 
 	/* Optional. Asks once whether a put would be permitted, and stores nothing. -EACCES; -ENOSPC. */
 	int (*check_write)(struct block_store *store, struct reterr *err);
@@ -355,7 +355,7 @@ static inline void block_store_stop(struct block_store *store)
 	store->ops->stop(store);
 }
 
-/* Accepts NULL. */
+/* Accepts nullptr. */
 static inline void block_store_free(struct block_store *store)
 {
 	if (store)

@@ -138,7 +138,7 @@ struct remote_keeper_ops {
 	/*
 	 * Waits, without a timeout, until the locally durable LENGTHS are durable remotely.
 	 * -EROFS they never will be: the store is fenced, or the bytes are corrupt. -ECANCELED
-	 * after STOP, -EINTR CALLER (may be NULL) is gone: the outcome is unknown.
+	 * after STOP, -EINTR CALLER (may be nullptr) is gone: the outcome is unknown.
 	 */
 	int (*wait_bytes)(struct remote_keeper *keeper, const struct remote_length *lengths,
 			  size_t count, const struct remote_caller *caller, struct reterr *err);

@@ -5,7 +5,7 @@
  * A shared register for the newest root, with compare-and-swap, a watch and a lock. Methods are
  * thread-safe and copy their results. Call STOP, and let all calls return, before FREE.
  *
- * Errors of every method, with details in ERR (may be NULL):
+ * Errors of every method, with details in ERR (may be nullptr):
  *   -EAGAIN    the backend is unreachable; nothing changed
  *   -EIO       the backend failed; the outcome of a publication is unknown
  *   -EBADMSG   the stored root is corrupt
@@ -54,7 +54,7 @@ struct shared_root_log_ops {
 	/*
 	 * Durably publishes NEXT, whose seq is EXPECTED + 1, if the newest seq is still EXPECTED
 	 * (0: none). EPOCH is the caller's lock, or 0.
-	 * -ESTALE  the root moved to RET (may be NULL); with NEXT's nonce, an earlier attempt won
+	 * -ESTALE  the root moved to RET (may be nullptr); with NEXT's nonce, an earlier attempt won
 	 * -ENOLCK  EPOCH is not the current lock
 	 * -EPERM   EPOCH is 0 while the lock is held
 	 * -EINVAL  a wrong seq, or more than SHARED_ROOT_ACKED_MAX lengths
@@ -129,7 +129,7 @@ static inline void shared_root_log_stop(struct shared_root_log *log)
 	log->ops->stop(log);
 }
 
-/* Accepts NULL. */
+/* Accepts nullptr. */
 static inline void shared_root_log_free(struct shared_root_log *log)
 {
 	if (log)

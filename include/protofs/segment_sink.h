@@ -5,7 +5,7 @@
  * One thread calls the methods, but a second may call COMMIT concurrently, so that flushing
  * overlaps receiving. They block only on the local disk.
  *
- * Any method can return -EIO, -ENOSPC, -EROFS or -ENOMEM, with details in ERR (may be NULL).
+ * Any method can return -EIO, -ENOSPC, -EROFS or -ENOMEM, with details in ERR (may be nullptr).
  */
 #ifndef PROTOFS_SEGMENT_SINK_H
 #define PROTOFS_SEGMENT_SINK_H
@@ -42,7 +42,7 @@ struct segment_sink_ops {
 	int (*root_prune)(struct segment_sink *sink, uint64_t keep_from, struct reterr *err);
 
 	/*
-	 * NULL without a cloud. Takes the PIECE at AT of a summary of SIZE bytes. After the last one,
+	 * nullptr without a cloud. Takes the PIECE at AT of a summary of SIZE bytes. After the last one,
 	 * durably appends that part at offset SEGMENT->length, without its bytes. Fails as APPEND, or
 	 * -EBADMSG.
 	 */
@@ -50,7 +50,7 @@ struct segment_sink_ops {
 		     const void *piece, size_t piece_size, uint64_t at, uint64_t size,
 		     struct reterr *err);
 	/*
-	 * NULL without a cloud. Durably adds 1 to SINK_INHERIT_MAX SEGMENTS, whose bytes only the cloud
+	 * nullptr without a cloud. Durably adds 1 to SINK_INHERIT_MAX SEGMENTS, whose bytes only the cloud
 	 * has. -ESTALE one of them has bytes here.
 	 */
 	int (*inherit)(struct segment_sink *sink, const struct source_segment *segments,

@@ -5,7 +5,7 @@
  * Methods are thread-safe and block only on the local disk. Do not call them with a lock held that
  * the listener takes. Results are copies, and the source outlives its users.
  *
- * Any int method can return -EIO, -EBADMSG (corrupt) or -ENOMEM, with details in ERR (may be NULL).
+ * Any int method can return -EIO, -EBADMSG (corrupt) or -ENOMEM, with details in ERR (may be nullptr).
  */
 #ifndef PROTOFS_SEGMENT_SOURCE_H
 #define PROTOFS_SEGMENT_SOURCE_H
@@ -72,7 +72,7 @@ struct source_point {
 	uint64_t number, time_ns;
 	uint32_t last; /* segments with higher numbers were created later */
 	struct source_root root;
-	void *pin; /* the source's own; NULL: no point is held */
+	void *pin; /* the source's own; nullptr: no point is held */
 };
 
 enum source_pin { SOURCE_PIN_BREAKABLE, SOURCE_PIN_UPLOAD };
@@ -113,7 +113,7 @@ struct segment_source_ops {
 	bool (*removed)(struct segment_source *source, const struct uuid *uuid);
 	/* A counter of removals, for change detection. */
 	uint64_t (*removals)(struct segment_source *source);
-	/* See segment_source_changes(). May be NULL. */
+	/* See segment_source_changes(). May be nullptr. */
 	int (*changes)(struct segment_source *source, uint64_t *cursor,
 		       segment_source_change_fn *fn, void *arg);
 
@@ -144,7 +144,7 @@ struct segment_source_ops {
 			   uint64_t to, uint64_t *ret);
 
 	/*
-	 * FN is called soon after durable bytes, roots or the set of segments change. NULL
+	 * FN is called soon after durable bytes, roots or the set of segments change. nullptr
 	 * unregisters it and waits for running calls.
 	 */
 	void (*listen)(struct segment_source *source, segment_source_changed_fn *fn, void *arg);
@@ -201,13 +201,13 @@ struct segment_source_ops {
 	/*
 	 * Adds the lost ranges (engine/damage.h) to RET, without I/O. All reads and checksums have
 	 * zeros in their place, so a copy must record a range before it stores those. No range is
-	 * added below a length that NEXT or FIND has shown. May be NULL: there are none.
+	 * added below a length that NEXT or FIND has shown. May be nullptr: there are none.
 	 */
 	int (*lost)(struct segment_source *source, struct segment_ranges *ret);
-	/* Reports that the remote lacks RANGE, of which it had the only copy. May be NULL. */
+	/* Reports that the remote lacks RANGE, of which it had the only copy. May be nullptr. */
 	void (*note_missing)(struct segment_source *source, const struct segment_range *range);
 
-	/* For members of a cluster that has a cloud; otherwise they may be NULL. */
+	/* For members of a cluster that has a cloud; otherwise they may be nullptr. */
 
 	/* Like READ, from this disk only. -EREMOTE some of the bytes are evicted. */
 	int (*read_local)(struct segment_source *source, const struct uuid *segment, void *data,
@@ -228,7 +228,7 @@ struct segment_source_ops {
 	 */
 	bool (*inheritable)(struct segment_source *source, const struct source_segment *segment);
 
-	/* For a store that may have root batches; otherwise both may be NULL. */
+	/* For a store that may have root batches; otherwise both may be nullptr. */
 
 	/* The oldest retained root, which may precede ROOT_FIRST. 0: there is none. */
 	uint64_t (*root_oldest)(struct segment_source *source);

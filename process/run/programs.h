@@ -56,7 +56,7 @@ struct programs {
 	atomic_uint tripwire_count;      /* written under LOCK */
 	struct export_record export;     /* under LOCK */
 	struct run_table supervisors;
-	struct run_lease *lease; /* of a leader, or NULL; constant while requests are served */
+	struct run_lease *lease; /* of a leader, or nullptr; constant while requests are served */
 };
 
 void programs_init(struct programs *programs, const struct programs_host *host);

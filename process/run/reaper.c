@@ -49,7 +49,7 @@ static long parent_of(long pid)
 	(void)snprintf(path, sizeof(path), "/proc/%ld/status", pid);
 	(void)io_read_start(AT_FDCWD, path, text, sizeof(text));
 	const char *line = strstr(text, label);
-	return line ? strtol(line + strlen(label), NULL, 10) : 0;
+	return line ? strtol(line + strlen(label), nullptr, 10) : 0;
 }
 
 static bool is_descendant(long pid)
@@ -70,7 +70,7 @@ static void sweep(void)
 
 	int r = dir_iter_open(AT_FDCWD, "/proc", &it);
 	while (dir_iter_next(&it, &r)) { /* after an error, the caller keeps waiting for them */
-		const long pid = strtol(it.name, NULL, 10);
+		const long pid = strtol(it.name, nullptr, 10);
 		if (pid > 0 && (is_child(pid) || (sees_parents && is_descendant(pid))))
 			(void)kill((pid_t)pid, SIGKILL);
 	}
@@ -82,7 +82,7 @@ static void kill_descendants(void)
 	uint64_t pause_ms = SWEEP_PAUSE_MS;
 	pid_t reaped;
 
-	while ((reaped = waitpid(-1, NULL, WNOHANG)) >= 0) {
+	while ((reaped = waitpid(-1, nullptr, WNOHANG)) >= 0) {
 		if (reaped > 0)
 			continue;
 		sweep();
@@ -136,7 +136,7 @@ static int execute(const struct reaper_command *command, const int sockets[stati
 	for (int number = 1; number < NSIG; number++)
 		(void)signal(number, SIG_DFL);
 	(void)sigemptyset(&none);
-	(void)sigprocmask(SIG_SETMASK, &none, NULL);
+	(void)sigprocmask(SIG_SETMASK, &none, nullptr);
 	(void)execvp(command->argv[0], command->argv);
 	return -errno;
 }
@@ -153,7 +153,7 @@ static bool has_exited(pid_t command)
 			return true;
 		if (child.si_pid == 0)
 			return false;
-		(void)waitpid(child.si_pid, NULL, 0);
+		(void)waitpid(child.si_pid, nullptr, 0);
 	}
 }
 
@@ -164,18 +164,19 @@ static const char *watch(pid_t parent, const struct reaper_command *options, pid
 	const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
 
 	while (getppid() == parent && !has_exited(command)) {
-		const char *reason = options->must_end ? options->must_end(options->arg) : NULL;
+		const char *reason = options->must_end ? options->must_end(options->arg) : nullptr;
 		if (reason)
 			return reason;
 		siginfo_t info;
-		const int number = sigtimedwait(signals, &info, options->must_end ? &pause : NULL);
+		const int number =
+			sigtimedwait(signals, &info, options->must_end ? &pause : nullptr);
 		if (number < 0 || number == SIGCHLD || number == SIGCONT || info.si_pid != parent)
 			continue;
 		if (number == SIGNAL_KILL_COMMAND)
 			break;
 		(void)kill(command, number);
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Returns the exit status of the command. */
@@ -230,7 +231,7 @@ int reaper_start(const struct reaper_command *command, pid_t *ret)
 	if (reaper == 0)
 		_exit(run_reaper(parent, command, &all));
 	const int r = reaper < 0 ? -errno : 0;
-	(void)sigprocmask(SIG_SETMASK, &before, NULL);
+	(void)sigprocmask(SIG_SETMASK, &before, nullptr);
 	if (r == 0)
 		*ret = reaper;
 	return r;

@@ -25,11 +25,11 @@ enum { REAPER_CANNOT_EXECUTE = 127, REAPER_SIGNALLED = 128 /* plus the signal */
 
 struct reaper_command {
 	char *const *argv;
-	const struct passwd *user; /* NULL: the caller's */
+	const struct passwd *user; /* nullptr: the caller's */
 	int tripwire;              /* a trigger of tripwire.h, or negative */
-	/* The reaper polls this, and kills the command if it returns a reason. May be NULL. */
+	/* The reaper polls this, and kills the command if it returns a reason. May be nullptr. */
 	const char *(*must_end)(const void *arg);
-	/* Runs in the command's process, before it changes its user. False: it fails. May be NULL. */
+	/* Runs in the command's process, before it changes its user. False: it fails. May be nullptr. */
 	bool (*prepare)(const void *arg);
 	const void *arg;
 };

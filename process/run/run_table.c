@@ -25,7 +25,7 @@ static struct run_command *find(struct run_table *table, const char *name)
 	for (size_t i = 0; i < table->count; i++)
 		if (strcmp(table->commands[i].name, name) == 0)
 			return &table->commands[i];
-	return NULL;
+	return nullptr;
 }
 
 static bool is_heard(const struct run_command *command, uint64_t now_ms)
@@ -95,14 +95,14 @@ static struct run_command *add(struct run_table *table, const char *name, uint64
 			if (table->commands[i].heard_ms < slot->heard_ms)
 				slot = &table->commands[i];
 		if (is_heard(slot, now_ms))
-			return NULL;
+			return nullptr;
 	}
 	*slot = (struct run_command){.state = RUN_IDLE};
 	(void)snprintf(slot->name, sizeof(slot->name), "%s", name);
 	return slot;
 }
 
-/* Returns the name in REPORT, or NULL. */
+/* Returns the name in REPORT, or nullptr. */
 static const char *parse(const char *report, enum run_event *ret)
 {
 	for (enum run_event event = 0; event < RUN_EVENTS; event++) {
@@ -112,7 +112,7 @@ static const char *parse(const char *report, enum run_event *ret)
 			return report + strlen(prefix);
 		}
 	}
-	return NULL;
+	return nullptr;
 }
 
 int run_table_hear(struct run_table *table, const char *report, uint64_t now_ms)

@@ -59,7 +59,7 @@ struct registration {
 	int tripwire;             /* its trigger; negative without kill_before_error */
 	bool leased;              /* the daemon holds a lease that is visible here */
 	uint64_t clock_offset_ms; /* from this clock to the daemon's, modulo 2^64 */
-	struct relay *relay;      /* of a lease that is not visible here, or NULL */
+	struct relay *relay;      /* of a lease that is not visible here, or nullptr */
 };
 
 struct supervisor {
@@ -81,7 +81,7 @@ static void enter(struct supervisor *self, enum state state)
 {
 	self->state = state;
 	self->since_ms = clock_now_ms();
-	self->obstacle = NULL;
+	self->obstacle = nullptr;
 }
 
 /* ---- The daemon ------------------------------------------------------------------------------ */
@@ -113,7 +113,7 @@ static int read_order(int fd)
 /* The command does not depend on reports: an older daemon takes none, and a newer one logs a refusal. */
 static void send_report(const char *mountpoint, const char *line)
 {
-	if (mountinfo_at(mountpoint, NULL) < 0)
+	if (mountinfo_at(mountpoint, nullptr) < 0)
 		return;
 	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_WRONLY);
 	if (fd >= 0)
@@ -198,7 +198,7 @@ static int begin_relay(struct registration *registration)
 	const int r = read_lease_end(registration->orders, &until_ms);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
-	void *shared = mmap(NULL, sizeof(*registration->relay), PROT_READ | PROT_WRITE,
+	void *shared = mmap(nullptr, sizeof(*registration->relay), PROT_READ | PROT_WRITE,
 			    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (shared == MAP_FAILED)
 		return -errno;
@@ -251,7 +251,7 @@ static const char *check_lease(const void *arg)
 	const struct supervisor *self = arg;
 
 	if (!has_expired(&self->registration, self->options->mountpoint))
-		return NULL;
+		return nullptr;
 	return "its lease has expired: the daemon is frozen, cut off or gone, or is no longer the leader";
 }
 
@@ -271,7 +271,7 @@ static void registration_done(struct registration *registration)
 	registration->leased = false;
 	if (registration->relay)
 		(void)munmap(registration->relay, sizeof(*registration->relay));
-	registration->relay = NULL;
+	registration->relay = nullptr;
 }
 
 static int make_inheritable(int *fd)
@@ -301,7 +301,7 @@ static int lock_name(int orders, const char *name)
 static int enroll(const struct supervisor_options *options, struct registration *ret)
 {
 	/* A copy of a mount has the file too. */
-	if (mountinfo_at(options->mountpoint, NULL) < 0)
+	if (mountinfo_at(options->mountpoint, nullptr) < 0)
 		return -ENOENT;
 	ret->orders = open_control(options->mountpoint, ".ctl/run", O_RDWR);
 	if (ret->orders == -EAGAIN || ret->orders == -EROFS)
@@ -343,7 +343,7 @@ static const char *why_no_orders(const struct supervisor_options *options)
 		      : "its daemon is just starting, or older than 0.3.0";
 }
 
-/* RESULT is that of enroll(). NULL: waiting may help. */
+/* RESULT is that of enroll(). nullptr: waiting may help. */
 static const char *refusal_of(int result)
 {
 	switch (result) {
@@ -358,7 +358,7 @@ static const char *refusal_of(int result)
 	case -EPROTO:
 		return "its daemon is of another version. Mount it again with this one";
 	default:
-		return NULL;
+		return nullptr;
 	}
 }
 
@@ -390,7 +390,7 @@ static void try_to_start(struct supervisor *self)
 	fd_close(&reader);
 	if (r >= 0)
 		report(self, RUN_EVENT_PRESENT);
-	if (r == -EACCES && mountinfo_at(options->mountpoint, NULL) < 0)
+	if (r == -EACCES && mountinfo_at(options->mountpoint, nullptr) < 0)
 		r = -ENOENT;    /* the bare directory may be closed */
 	if (r != RUN_ORDER_RUN) /* failures in an earlier leadership do not delay the next */
 		self->restart_ms = self->start_after_ms = 0;
@@ -406,8 +406,8 @@ static void try_to_start(struct supervisor *self)
 						       .user = options->user,
 						       .tripwire = self->registration.tripwire,
 						       .prepare = options->service ? prepare_service
-										   : NULL,
-						       .must_end = leased ? check_lease : NULL,
+										   : nullptr,
+						       .must_end = leased ? check_lease : nullptr,
 						       .arg = self};
 		r = reaper_start(&command, &self->reaper);
 		report(self, RUN_EVENT_STARTED);
@@ -518,7 +518,7 @@ int supervisor_run(const struct supervisor_options *options)
 	(void)sigemptyset(&signals);
 	for (size_t i = 0; i < ARRAY_SIZE(handled); i++)
 		(void)sigaddset(&signals, handled[i]);
-	(void)sigprocmask(SIG_BLOCK, &signals, NULL);
+	(void)sigprocmask(SIG_BLOCK, &signals, nullptr);
 
 	for (;;) {
 		if (self.state != WAITING)
@@ -527,7 +527,7 @@ int supervisor_run(const struct supervisor_options *options)
 			try_to_start(&self);
 		if (self.state == WAITING && self.exits)
 			break;
-		const int number = sigtimedwait(&signals, NULL, &pause);
+		const int number = sigtimedwait(&signals, nullptr, &pause);
 		if (number == SIGTERM || number == SIGINT || number == SIGQUIT)
 			self.exits = true;
 		else if (number > 0 && number != SIGCHLD && self.state == RUNNING)

@@ -25,13 +25,13 @@ struct supervisor_service {
 struct supervisor_options {
 	const char *mountpoint;    /* canonical; need not be mounted */
 	const char *name;          /* a mount runs one command of each name */
-	char *const *argv;         /* ends with NULL */
-	const struct passwd *user; /* NULL: the caller's */
+	char *const *argv;         /* ends with nullptr */
+	const struct passwd *user; /* nullptr: the caller's */
 	int stop_signal;
 	uint64_t stop_timeout_ms;                 /* at most RUN_STOP_TIMEOUT_MAX_MS */
 	bool kill_before_error;                   /* with a tripwire.h */
-	const struct supervisor_service *service; /* may be NULL */
-	bool (*is_store)(const char *path);       /* explains a wrong MOUNTPOINT; may be NULL */
+	const struct supervisor_service *service; /* may be nullptr */
+	bool (*is_store)(const char *path);       /* explains a wrong MOUNTPOINT; may be nullptr */
 };
 
 /*

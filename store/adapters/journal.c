@@ -33,7 +33,7 @@ int store_journal_init(struct store_journal *self, struct disk *disk, const stru
 void store_journal_done(struct store_journal *self)
 {
 	journal_free(self->journal);
-	self->journal = NULL;
+	self->journal = nullptr;
 }
 
 int store_journal_position(struct disk *disk, struct attach_store *store, struct reterr *err)

@@ -10,7 +10,7 @@ struct fs_cloud;
 struct store_requests {
 	struct request_server server;
 	struct engine *engine;
-	const struct fs_cloud *cloud; /* NULL: there is none */
+	const struct fs_cloud *cloud; /* nullptr: there is none */
 };
 
 /* ENGINE and CLOUD are borrowed for as long as RET is used. Nothing to release. */

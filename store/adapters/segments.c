@@ -315,7 +315,7 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 		begin = info.frames_end;
 		if (info.frames_bad || begin < from || begin >= info.length ||
 		    engine_damage_find(e, ENGINE_DAMAGE_LOST,
-				       &(struct segment_range){*uuid, 0, begin}, NULL))
+				       &(struct segment_range){*uuid, 0, begin}, nullptr))
 			return -ENOENT;
 	}
 	if (begin >= to)
@@ -397,7 +397,7 @@ static size_t sealed_parts(struct engine *e, struct engine_part *parts, size_t c
 	if (n == count || 2 * bytes >= engine_disk_evictable(e))
 		return n;
 	/* What cannot be sealed now is reported by the engine. */
-	(void)!engine_seal_large(e, NULL);
+	(void)!engine_seal_large(e, nullptr);
 	return engine_parts(e, parts, count);
 }
 

@@ -49,7 +49,7 @@ int acquire_replace_refilled(const struct acquire *how, struct reterr *err)
 	const int r = store_begin(how->path, how->settings, STORE_FOR_DISK, err, &store);
 	if (r < 0)
 		return r;
-	(void)!store_attach_claim(&store, 0, &bucket, &decision, NULL);
+	(void)!store_attach_claim(&store, 0, &bucket, &decision, nullptr);
 	return is_refilled(decision) ? acquire_replace(how, ACQUIRE_REFILLED, err) : 0;
 }
 
@@ -157,7 +157,7 @@ static bool may_repair(const struct store *store)
 {
 	struct attach_store self;
 
-	return store_attach_journal(store, &self, NULL) == 0 && !self.fenced;
+	return store_attach_journal(store, &self, nullptr) == 0 && !self.fenced;
 }
 
 /*
@@ -173,7 +173,7 @@ static int check_take_back(const struct store *store, struct reterr *err)
 
 	const int r = store_attach_claim(store, 0, &bucket, &decision, &why);
 	if (decision.found == CASE_ROLLED_BACK && may_repair(store) &&
-	    store_attach_check(store, &candidate, NULL) < 0)
+	    store_attach_check(store, &candidate, nullptr) < 0)
 		return refuse_take_over(&why, r, err);
 	warn_of_take_back(store);
 	return 0;
@@ -312,9 +312,9 @@ int acquire_new_bucket(const char *path, struct reterr *err)
 {
 	struct store store;
 
-	int r = store_begin(path, NULL, STORE_FOR_CREATE, err, &store);
+	int r = store_begin(path, nullptr, STORE_FOR_CREATE, err, &store);
 	if (r == 0) /* a flush would wait for ever if another creator has won, with another key */
-		r = store_cloud_claim(store.cloud, NULL, err);
+		r = store_cloud_claim(store.cloud, nullptr, err);
 	/* No manifest has the layout, and another machine may be the first to mount. */
 	if (r == 0 && store.settings->saved.values.of[PROPERTY_LAYOUT].stamp) {
 		r = properties_publish(store.properties, store.engine, err);

@@ -45,13 +45,13 @@ static bool looks_unmounted(const char *url)
 
 /*
  * Fails only if the settings are unusable. The first mount creates a missing directory. Unless
- * RET_DENIAL is NULL, it is set if a readable bucket refuses writes.
+ * RET_DENIAL is nullptr, it is set if a readable bucket refuses writes.
  */
 static int survey(const struct settings *settings, const struct attach_store *store, bool patient,
 		  struct attach_bucket *ret, struct reterr *ret_denial)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	*ret = (struct attach_bucket){.content = ATTACH_UNREADABLE,
 				      .detail = settings->format.unusable};
@@ -99,11 +99,11 @@ static uint64_t warn_of_silence(void *url)
 void store_attach_survey(const struct settings *settings, const struct attach_store *store,
 			 struct attach_bucket *ret)
 {
-	struct periodic *timer = NULL;
+	struct periodic *timer = nullptr;
 
 	(void)!periodic_start("survey", warn_of_silence, settings->cloud,
 			      (timeout_s(settings) + 1) * UINT64_C(1000), &timer);
-	(void)survey(settings, store, false, ret, NULL);
+	(void)survey(settings, store, false, ret, nullptr);
 	periodic_stop(&timer);
 }
 
@@ -112,7 +112,7 @@ int store_attach_reach(const struct settings *settings, struct reterr *err)
 	const struct attach_store writer = {.role = ATTACH_WRITER};
 	struct attach_bucket bucket;
 
-	(void)survey(settings, &writer, true, &bucket, NULL);
+	(void)survey(settings, &writer, true, &bucket, nullptr);
 	if (bucket.content != ATTACH_UNREADABLE)
 		return 0;
 	return reterr_set(err, bucket.detail.code, "%s",
@@ -150,7 +150,7 @@ int store_attach_check_server(struct block_store *remote, struct reterr *err)
 int store_attach_precheck_server(const struct settings *settings, struct reterr *err)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 	struct reterr why = {0};
 
 	options.retry.deadline_ms = PRECHECK_DEADLINE_MS;
@@ -172,7 +172,7 @@ void store_attach_warn_of_outer(const struct settings *settings)
 	/* An error ends the search, since credentials often cover only their own prefix. */
 	while (kind == BUCKET_EMPTY && (slash = strrchr(url, '/')) && slash[-1] != '/') {
 		*slash = '\0';
-		kind = looks_unmounted(url) ? BUCKET_EMPTY : bucket_keys_kind(&outer, NULL);
+		kind = looks_unmounted(url) ? BUCKET_EMPTY : bucket_keys_kind(&outer, nullptr);
 	}
 	if (kind > BUCKET_EMPTY)
 		log_warning(
@@ -184,7 +184,7 @@ void store_attach_warn_of_outer(const struct settings *settings)
 void store_attach_warn_of_foreign(const struct settings *settings)
 {
 	const struct cloud_options options = store_cloud_backend_options(settings);
-	struct block_store *remote = NULL;
+	struct block_store *remote = nullptr;
 	struct reterr why = {0};
 
 	store_attach_warn_of_outer(settings);
@@ -244,12 +244,12 @@ static int describe(const struct store *store, enum view view, struct attach_sto
 	if (view != VIEW_CLAIMANT ||
 	    !found.fixed) /* no verdict may replace a clone of a chosen state */
 		r = lineage_load_intact(store->path, &ret->lineage, err);
-	if (view == VIEW_WRITER && position_load(store->path, ret_cloned, NULL) == 0)
+	if (view == VIEW_WRITER && position_load(store->path, ret_cloned, nullptr) == 0)
 		ret->seen = ret_cloned->n;
 	if (r < 0 || view != VIEW_CLAIMANT || ret->position.n > 0)
 		return r;
 	if (as_clone) {
-		r = dormant_position(ret->released ? store->disk : NULL, ret, err);
+		r = dormant_position(ret->released ? store->disk : nullptr, ret, err);
 		if (found.moved) /* a manifest with its UUID may be the original's */
 			ret->uuid = (struct uuid){{0}};
 		return r;
@@ -286,12 +286,12 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 
 	*store = (struct attach_store){.role = ATTACH_NEW_STORE};
 	if (!store_is_memory(probe->path) &&
-	    (store_begin(probe->path, NULL, STORE_FOR_DISK, NULL, &local) < 0 ||
-	     describe(&local, VIEW_WRITER, store, &cloned, NULL) < 0))
+	    (store_begin(probe->path, nullptr, STORE_FOR_DISK, nullptr, &local) < 0 ||
+	     describe(&local, VIEW_WRITER, store, &cloned, nullptr) < 0))
 		return -ECANCELED;
 	const bool uploads = !probe->read_only && settings_uploads(probe->settings) &&
 			     (probe->purpose == STORE_ATTACH_SHARED || store->role != ATTACH_CLONE);
-	if (survey(probe->settings, store, false, bucket, uploads ? ret_denial : NULL) < 0 &&
+	if (survey(probe->settings, store, false, bucket, uploads ? ret_denial : nullptr) < 0 &&
 	    probe->purpose != STORE_ATTACH_INIT)
 		return -ECANCELED;
 	*ret = attach_decide(store, bucket, ATTACH_WRITE);
@@ -299,7 +299,7 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 	if (ret->found == CASE_FOREIGN)
 		store->position = cloned;
 	if (ret->found == CASE_FOREIGN && cloned.n > 0 &&
-	    survey(probe->settings, store, false, bucket, NULL) == 0)
+	    survey(probe->settings, store, false, bucket, nullptr) == 0)
 		*ret = attach_decide(store, bucket, ATTACH_WRITE);
 	return attach_explain(store, bucket, *ret, err);
 }
@@ -317,7 +317,7 @@ static void warn_of_bucket(const struct settings *settings, const char *what, co
 /* The first upload of a new store makes the owner of those objects read-only. */
 static void warn_of_remains(const struct settings *settings)
 {
-	if (store_attach_new(settings, ATTACH_WRITE, true, NULL) == -ERR_BUCKET_EMPTY)
+	if (store_attach_new(settings, ATTACH_WRITE, true, nullptr) == -ERR_BUCKET_EMPTY)
 		log_warning(
 			"'%s' holds objects of a filesystem, but no manifest (roots/). Once this store uploads "
 			"there, the owner of that filesystem cannot repair it. Unless it is obsolete, choose an empty prefix",
@@ -386,7 +386,7 @@ static int is_deposed(void *arg, struct reterr *err)
 	struct attach_store store;
 	struct attach_bucket bucket;
 
-	if (run_probe(probe, &store, &bucket, &decision, NULL, err) == -ECANCELED)
+	if (run_probe(probe, &store, &bucket, &decision, nullptr, err) == -ECANCELED)
 		return 0;
 	if (decision.found != CASE_OURS && decision.found != CASE_FOREIGN)
 		return decision.verdict == VERDICT_DEPOSED;
@@ -460,9 +460,9 @@ int store_attach_refuse_deposed(const char *path, struct reterr *err)
 	CLEANUP(store_abandon) struct store store = {0};
 	struct attach_store self;
 
-	if (store_begin(path, NULL, STORE_FOR_LOOK, NULL, &store) != 0 ||
-	    store.opened.role != STORE_OWNER || store_load_settings(&store, NULL) != 0 ||
-	    !store.settings->cloud || store_attach_journal(&store, &self, NULL) < 0)
+	if (store_begin(path, nullptr, STORE_FOR_LOOK, nullptr, &store) != 0 ||
+	    store.opened.role != STORE_OWNER || store_load_settings(&store, nullptr) != 0 ||
+	    !store.settings->cloud || store_attach_journal(&store, &self, nullptr) < 0)
 		return 0;
 	if (!self.fenced && !store_attach_is_deposed(path, store.settings, false))
 		return 0;
@@ -566,7 +566,7 @@ int store_attach_identify(const struct store *store, struct block_store *remote,
 	if (description.role == STORE_MEMBER || description.role == STORE_LOCAL)
 		return attach_identify(remote, &self, refusals, err);
 	/* A position can only prove a relation, so the check is stricter without it. */
-	(void)!store_attach_position(store, &self.position, NULL);
+	(void)!store_attach_position(store, &self.position, nullptr);
 	r = lineage_load_intact(store->path, &self.lineage, err);
 	return r < 0 ? r : attach_identify(remote, &self, refusals, err);
 }
@@ -600,14 +600,14 @@ bool store_attach_is_outdated(const struct store *store, struct block_store *rem
 	struct attach_store self;
 
 	if (store->opened.role != STORE_OWNER ||
-	    describe(store, VIEW_WRITER, &self, &cloned, NULL) < 0)
+	    describe(store, VIEW_WRITER, &self, &cloned, nullptr) < 0)
 		return false;
 	attach_survey(remote, &self, &bucket);
 	const struct attach_decision decision = attach_decide(&self, &bucket, ATTACH_WRITE);
 	if (decision.verdict == VERDICT_DEPOSED || decision.verdict == VERDICT_FENCE)
 		return attach_explain(&self, &bucket, decision, why) < 0;
 	/* Only a writable open has restored the tails and roots that a mount would. */
-	return self.position.n == 0 && engine_check_writable(store->engine, NULL) == 0 &&
+	return self.position.n == 0 && engine_check_writable(store->engine, nullptr) == 0 &&
 	       store_attach_check(store, &candidate, why) == -EROFS;
 }
 
@@ -616,11 +616,11 @@ bool store_attach_is_own_state(const struct store *store, const struct restore_p
 	struct attach_store owner;
 	struct cloud_position shown;
 
-	(void)!store_attach_journal(store, &owner, NULL); /* a damaged one has no position */
+	(void)!store_attach_journal(store, &owner, nullptr); /* a damaged one has no position */
 	const uint64_t written = owner.position.n;
 	if (point->manifest < written)
 		return false;
-	if (position_load(store->path, &shown, NULL) == 0 &&
+	if (position_load(store->path, &shown, nullptr) == 0 &&
 	    hash_equal(&shown.hash, &point->position.hash))
 		return true;
 	/* The journal may lack the confirmation of the last manifest. */

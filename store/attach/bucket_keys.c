@@ -60,7 +60,7 @@ int bucket_keys_survey(const struct settings *settings, bool patient, struct buc
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct reterr cause = {0};
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	*ret = (struct bucket_survey){.kind = BUCKET_EMPTY};
 	options.codec = (struct codec_options){0};
@@ -142,7 +142,7 @@ int bucket_keys_unlock(const struct bucket_survey *found, struct slice secret,
 	if (r == -ENOMSG)
 		r = try_passphrase(found, secret, &format, err);
 	else if (r < 0 && !recovery_key_has_prefix(secret) &&
-		 try_passphrase(found, secret, &format, NULL) == 0)
+		 try_passphrase(found, secret, &format, nullptr) == 0)
 		r = 0; /* a passphrase that resembles a recovery key */
 	if (r == 0)
 		*ret = format;
@@ -151,7 +151,7 @@ int bucket_keys_unlock(const struct bucket_survey *found, struct slice secret,
 
 static int read_log(const struct settings *settings, struct key_log *ret, struct reterr *err)
 {
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
 	return r < 0 ? r : key_log_read(remote, ret, err);

@@ -32,6 +32,6 @@ int clone_fetch(const char *path, const struct settings *settings, struct reterr
 		r = check_fits(store.engine, err);
 	if (r == 0)
 		r = downloader_run(store.cloud, err);
-	const int closed = store_end(&store, 0, r < 0 ? NULL : err); /* keeps what was fetched */
+	const int closed = store_end(&store, 0, r < 0 ? nullptr : err); /* keeps what was fetched */
 	return r < 0 ? r : closed;
 }

@@ -23,7 +23,7 @@ static int find_corrupt(struct block_store *remote, uint64_t last, uint64_t *ret
 	const int r = manifest_find_last(remote, last, err, ret);
 	if (r < 0 || *ret == 0 || *ret > last)
 		return r;
-	return manifest_get(remote, *ret, NULL, &manifest, &hash, NULL) == -EBADMSG;
+	return manifest_get(remote, *ret, nullptr, &manifest, &hash, nullptr) == -EBADMSG;
 }
 
 /* Copies the stored bytes, unverified and still encrypted. An unreadable object leaves an empty copy. */

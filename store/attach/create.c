@@ -43,10 +43,10 @@ int store_create_check(const struct store_recipe *recipe, struct reterr *err)
 	if (r == 0)
 		r = settings_check_pause(
 			settings, effective_durability(settings, &settings->saved.values, false),
-			recipe->membership != NULL, err);
+			recipe->membership != nullptr, err);
 	/* A clone that recovers a cluster inherits a member's durability before it is one. */
 	if (r == 0 && settings->options.of[PROPERTY_DURABILITY].stamp)
-		r = settings_check_member(settings, recipe->membership != NULL, err);
+		r = settings_check_member(settings, recipe->membership != nullptr, err);
 	return r < 0 ? r : store_cloud_check_sizes(settings, block_size_of(recipe), err);
 }
 
@@ -107,7 +107,7 @@ static int format(const struct store_recipe *recipe, const struct destination *t
 	if (r == 0 && to->state == DESTINATION_BESIDE)
 		r = mkdir(to->partial, 0700) < 0 ? -errno : io_sync_parent(to->partial);
 	if (r == 0)
-		r = store_begin(to->partial, NULL, STORE_FOR_DISK, &cause, &store);
+		r = store_begin(to->partial, nullptr, STORE_FOR_DISK, &cause, &store);
 	if (r == 0)
 		r = engine_format(store.disk, &options, &cause);
 	if (r == 0)

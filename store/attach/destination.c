@@ -34,7 +34,7 @@ static int failed(int r, struct reterr *err)
 /* Rejects a NAME (no trailing slash) that rename(2) cannot replace. -ENOENT it does not exist. */
 static int check_name(const char *name, struct reterr *err)
 {
-	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name, *what = NULL;
+	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name, *what = nullptr;
 	struct statx attr;
 
 	if (statx(AT_FDCWD, name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, STATX_TYPE, &attr) < 0)
@@ -330,7 +330,7 @@ void destination_close(struct destination *destination)
 
 	if (destination->state == DESTINATION_CLOSED)
 		return;
-	if (destination_clear(destination, NULL) == 0) {
+	if (destination_clear(destination, nullptr) == 0) {
 		if (destination->made_site)
 			(void)unlinkat(destination->directory, "lock", 0);
 		(void)unlinkat(destination->directory, STORE_UNFINISHED_PATH, 0);

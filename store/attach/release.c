@@ -89,7 +89,7 @@ int release_put_mark(const struct settings *settings, const struct attach_bucket
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {
 		.store = bucket->newest.owner, .host = timeline_host(host), .mark = mark};
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 	struct hash hash;
 
 	options.retry.deadline_ms = RETRY_DEADLINE_MS;
@@ -99,7 +99,7 @@ int release_put_mark(const struct settings *settings, const struct attach_bucket
 	int r = cloud_open(settings->cloud, &options, err, &remote);
 	if (r < 0)
 		return r;
-	r = manifest_get(remote, bucket->newest.n, err, &last, &hash, NULL);
+	r = manifest_get(remote, bucket->newest.n, err, &last, &hash, nullptr);
 	if (r == 0)
 		r = hash_equal(&hash, &bucket->hash)
 			    ? timeline_claim(remote, &last, &hash, &writer, err)
@@ -170,7 +170,7 @@ static int upload_all(struct store *store, struct reterr *err)
 	if (r == 0)
 		r = engine_check_writable(store->engine, err);
 	if (r == 0)
-		r = store_cloud_claim(store->cloud, NULL, err);
+		r = store_cloud_claim(store->cloud, nullptr, err);
 	if (r == 0)
 		r = release_check_server(store, err);
 	if (r == 0)
@@ -179,7 +179,7 @@ static int upload_all(struct store *store, struct reterr *err)
 		r = engine_sync_here(store->engine, err);
 	if (r == 0)
 		r = flush(store->cloud, err);
-	if (r == -EROFS && release_check_uploaded(store, NULL) == -ERR_BUCKET_HELD)
+	if (r == -EROFS && release_check_uploaded(store, nullptr) == -ERR_BUCKET_HELD)
 		r = -ERR_BUCKET_HELD;
 	if (r == 0)
 		r = release_check_uploaded(store, err);

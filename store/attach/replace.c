@@ -31,7 +31,7 @@ static int check_covers(const struct acquire *how, struct reterr *err)
 
 static void name_aside(const char *store, char ret[static PATH_MAX])
 {
-	time_t now = time(NULL);
+	time_t now = time(nullptr);
 	char date[32];
 	struct tm utc;
 
@@ -62,7 +62,7 @@ static bool is_empty_clone(const char *store)
 	struct store_description description;
 
 	(void)snprintf(path, sizeof(path), "%s/segments", store);
-	return store_describe_at(store, &description, NULL) == 0 &&
+	return store_describe_at(store, &description, nullptr) == 0 &&
 	       store_role_follows(description.role) && io_dir_is_empty(path) > 0;
 }
 
@@ -71,7 +71,7 @@ static bool has_no_backlog(const struct acquire *how)
 	CLEANUP(store_abandon) struct store store = {0};
 	struct status_report report;
 
-	if (store_begin(how->path, how->settings, STORE_FOR_READ, NULL, &store) < 0)
+	if (store_begin(how->path, how->settings, STORE_FOR_READ, nullptr, &store) < 0)
 		return false;
 	store_report(store.engine, store.settings, false, &report);
 	return !report.stats.damaged && report.cloud.manifest > 0 &&
@@ -85,8 +85,8 @@ static bool is_succeeded(const struct acquire *how)
 	struct attach_decision decision = {.found = CASE_UNREADABLE};
 	struct attach_bucket bucket = {0};
 
-	if (store_begin(how->path, how->settings, STORE_FOR_DISK, NULL, &store) == 0)
-		(void)!store_attach_claim(&store, 0, &bucket, &decision, NULL);
+	if (store_begin(how->path, how->settings, STORE_FOR_DISK, nullptr, &store) == 0)
+		(void)!store_attach_claim(&store, 0, &bucket, &decision, nullptr);
 	return (decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED) &&
 	       !bucket.has_losses;
 }

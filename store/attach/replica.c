@@ -49,7 +49,7 @@ int replica_check(const struct store *store, struct reterr *err)
 
 static struct disk *disk_if_released(const struct store *store)
 {
-	return store->opened.role == STORE_RELEASED ? store->disk : NULL;
+	return store->opened.role == STORE_RELEASED ? store->disk : nullptr;
 }
 
 int replica_start(const struct store *store, void (*applied)(void *arg), struct reterr *err)
@@ -110,7 +110,7 @@ static int inherit(struct catch_up *clone, struct properties *properties, struct
 
 	if (clone->newest.n != clone->applied) {
 		const int r =
-			manifest_get(clone->remote, clone->applied, err, &fetched, &hash, NULL);
+			manifest_get(clone->remote, clone->applied, err, &fetched, &hash, nullptr);
 		if (r < 0)
 			return r;
 		clone->newest = manifest_head(&fetched);
@@ -123,7 +123,7 @@ int replica_repair_bucket(const struct settings *settings, const struct restore_
 {
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {.store = *store, .host = timeline_host(host)};
-	CLEANUP(store_cloud_close_remote) struct block_store *remote = NULL;
+	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &remote);
 	return r < 0 ? r : rebuild_claim(remote, point, &writer, err);

@@ -111,7 +111,7 @@ static int may_refill(const struct wake *wake, enum acquire_scope scope, struct 
 	if (r < 0 || shown.epoch != wake->owner.position.epoch)
 		return r;
 	if (wake->decision.found == CASE_EMPTIED)
-		return scope == ACQUIRE_EMPTY || cloud_check_remote(wake->remote, NULL) == 0;
+		return scope == ACQUIRE_EMPTY || cloud_check_remote(wake->remote, nullptr) == 0;
 	return wake->decision.found == CASE_ROLLED_BACK &&
 	       attach_may_roll_forward(&wake->owner, &wake->bucket.newest);
 }
@@ -168,7 +168,7 @@ static bool holds_bucket(const struct store *store)
 	struct attach_bucket bucket;
 
 	return store->settings->cloud &&
-	       store_attach_claim(store, 0, &bucket, &decision, NULL) == 0 &&
+	       store_attach_claim(store, 0, &bucket, &decision, nullptr) == 0 &&
 	       decision.found == CASE_OURS &&
 	       uuid_equal(&bucket.newest.owner, &store->opened.uuid) &&
 	       bucket.newest.mark != MARK_RELEASED;
@@ -179,7 +179,7 @@ int acquire_after_repair(struct store *store, const struct acquire *how, struct 
 	struct store_description description;
 
 	/* Opening the store reports a failure. */
-	if (store_describe(store, &description, NULL) < 0 || !description.in_repair)
+	if (store_describe(store, &description, nullptr) < 0 || !description.in_repair)
 		return 0;
 	const int r = store_lock(store, true, err);
 	if (r < 0 || !store->opened.in_repair) /* the repair may have ended before the lock */

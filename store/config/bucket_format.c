@@ -163,7 +163,7 @@ int bucket_format_share(const struct bucket_format *format, struct buf *text, st
 
 int bucket_format_take(struct slice *text, struct bucket_format *ret, struct reterr *err)
 {
-	const uint8_t *begin = text->size ? memchr(text->data, '\0', text->size) : NULL;
+	const uint8_t *begin = text->size ? memchr(text->data, '\0', text->size) : nullptr;
 	struct slice fixed;
 
 	*ret = (struct bucket_format){0};

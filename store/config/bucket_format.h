@@ -27,7 +27,7 @@ struct bucket_format {
 void bucket_format_done(struct bucket_format *format);
 
 /*
- * Reads STORE's superblock, and its key from KEY_PATH or, if that is NULL, from KEY_FILE. A failure
+ * Reads STORE's superblock, and its key from KEY_PATH or, if that is nullptr, from KEY_FILE. A failure
  * sets UNUSABLE, since commands that do not open the bucket need no key.
  */
 void bucket_format_load(const char *store, const char *key_path, struct bucket_format *ret);

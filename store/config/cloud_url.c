@@ -23,8 +23,8 @@ static bool begins(const char *text, const char *with)
 bool cloud_url_has_password(const char *url)
 {
 	const char *authority = strstr(url, "://");
-	const char *at = authority ? strchr(authority, '@') : NULL;
-	const char *path = authority ? strchr(authority + 3, '/') : NULL;
+	const char *at = authority ? strchr(authority, '@') : nullptr;
+	const char *path = authority ? strchr(authority + 3, '/') : nullptr;
 	const bool has_sas = authority && !backend_is_directory(url) &&
 			     strstr(strchrnul(url, '?'), "sig=");
 	return has_sas || (at && (!path || at < path));
@@ -91,7 +91,7 @@ static const char *path_of(const char *rest)
 
 	if (strncmp(rest, "//", 2) == 0)
 		rest += begins(rest + 2, localhost) ? 2 + strlen(localhost) - 1 : 2;
-	return *rest == '/' ? rest : NULL;
+	return *rest == '/' ? rest : nullptr;
 }
 
 static int read_directory(const char *typed, const char *prefix, char **ret, struct reterr *err)

@@ -50,7 +50,7 @@ enum option_durability effective_durability(const struct settings *settings,
 	/* Only a setting that another member has changed can meet `local` here. */
 	if (is_member && property_set_is_shared(values) && strcmp(level, "local") == 0)
 		return DURABILITY_QUORUM;
-	if (*level && check_durability(settings, level, is_member, NULL) == 0)
+	if (*level && check_durability(settings, level, is_member, nullptr) == 0)
 		return option_durability_find(level);
 	return is_member ? DURABILITY_QUORUM : DURABILITY_LOCAL;
 }

@@ -90,7 +90,7 @@ static int check_block_size(const struct option_row *option, const char *value, 
 	uint64_t size;
 
 	/* The parser reports what is no size at all. */
-	if (value_read(option->unit, value, option->min, option->max, &size, NULL) < 0 ||
+	if (value_read(option->unit, value, option->min, option->max, &size, nullptr) < 0 ||
 	    size % ENGINE_BLOCK_SIZE_MIN == 0)
 		return 0;
 	return reterr_set(err, -EINVAL, "the block size must be a multiple of 64K, not '%s'",
@@ -102,7 +102,7 @@ static int check_disk_max(const struct option_row *option, const char *value, st
 	uint64_t size;
 
 	/* store_cloud_check_sizes() applies the exact minimum, once the block size is known. */
-	if (value_read(option->unit, value, 1, option->min - 1, &size, NULL) < 0)
+	if (value_read(option->unit, value, 1, option->min - 1, &size, nullptr) < 0)
 		return 0;
 	return reterr_set(
 		err, -EINVAL,
@@ -132,7 +132,7 @@ static int check_disk_max(const struct option_row *option, const char *value, st
 #define TIME(from, to) NUMBER(VALUE_TIME, "TIME", from, to)
 #define AGE NUMBER(VALUE_AGE, "AGE", 1000, 3650 * DAY_MS)
 
-#define VARIABLES(...) .variables = ((const char *const[]){__VA_ARGS__, NULL})
+#define VARIABLES(...) .variables = ((const char *const[]){__VA_ARGS__, nullptr})
 #define HELP(heading, text) .section = SECTION_##heading, .help = (text)
 
 /* clang-format off */
@@ -167,7 +167,7 @@ const struct option_row option_table[] = {
 	{"scrub_bucket", FILESYSTEM(PROPERTY_SCRUB_BUCKET), ANSWER("yes|no"), .fallback = "no",
 	 .traits = NEEDS_WRITER,
 	 HELP(SCRUB, "The background scrub also downloads and verifies the bucket")},
-	{"portable", FILESYSTEM(PROPERTY_PORTABLE), ANSWER(NULL),
+	{"portable", FILESYSTEM(PROPERTY_PORTABLE), ANSWER(nullptr),
 	 .field = offsetof(struct options, portable), .fallback = "yes",
 	 .traits = TRAIT_PERMANENT | TRAIT_RETIRED},
 	{"sse", FILESYSTEM(PROPERTY_SSE), CHOICE("AES256|aws:kms|aws:kms:dsse"), .fallback = "none",
@@ -197,7 +197,7 @@ const struct option_row option_table[] = {
 	{"collect_atoms", FILESYSTEM(PROPERTY_COLLECT_ATOMS), ANSWER("yes|no"), .fallback = "no",
 	 .traits = NEEDS_WRITER,
 	 HELP(RECORDS, "Free replaced records, and all other unreachable atoms, without `gc --atoms`. It needs undo=yes")},
-	{"claim", FILESYSTEM(PROPERTY_CLAIM), ANSWER(NULL), .field = offsetof(struct options, claim_given),
+	{"claim", FILESYSTEM(PROPERTY_CLAIM), ANSWER(nullptr), .field = offsetof(struct options, claim_given),
 	 .fallback = "no", .traits = TRAIT_PERMANENT | TRAIT_ALWAYS,
 	 HELP(OWNERSHIP, "Wait until the previous machine has released the bucket, and release it at unmount. With always, every mount does, and the holder works offline")},
 
@@ -249,7 +249,7 @@ const struct option_row option_table[] = {
 	 .traits = TRAIT_CONNECTS | TRAIT_LITERAL | NEEDS_S3,
 	 VARIABLES("AWS_REGION", "AWS_DEFAULT_REGION"),
 	 HELP(BUCKET, "The bucket's region, which the profile may also name")},
-	{"virtual_host", MACHINE(virtual_host), ANSWER(NULL), .fallback = "no",
+	{"virtual_host", MACHINE(virtual_host), ANSWER(nullptr), .fallback = "no",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(BUCKET, "Force virtual-hosted URLs: BUCKET.HOST instead of HOST/BUCKET")},
 	{"profile", MACHINE(profile), TEXT("NAME"), .fallback = "${AWS_PROFILE:-default}",
@@ -263,7 +263,7 @@ const struct option_row option_table[] = {
 		   "AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_ID",
 		   "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_OAUTH_ACCESS_TOKEN", "GS_ACCESS_KEY_ID"),
 	 HELP(CREDENTIALS, "A file like ~/.aws/credentials, or with Azure's or Google's, readable by its owner only")},
-	{"instance_role", MACHINE(instance_role), ANSWER(NULL), .fallback = "no",
+	{"instance_role", MACHINE(instance_role), ANSWER(nullptr), .fallback = "no",
 	 .traits = TRAIT_CONNECTS | NEEDS_S3,
 	 HELP(CREDENTIALS, "Allow credentials from the metadata service of EC2, Azure or Google Cloud")},
 	{"ca_bundle", MACHINE(ca_bundle), PATH("FILE"), .fallback = "${AWS_CA_BUNDLE:-system}",
@@ -320,13 +320,13 @@ const struct option_row option_table[] = {
 	 HELP(USERS, "With allow_other: allow id-mapped mounts, as for containers; needs Linux 6.12")},
 	{"force_owner", MOUNT(force_owner), FLAG,
 	 HELP(USERS, "Show all files as yours, or with -o force_owner=USER:GROUP as that user's")},
-	{"private_views", MOUNT(private_views), ANSWER(NULL), .fallback = "yes",
+	{"private_views", MOUNT(private_views), ANSWER(nullptr), .fallback = "yes",
 	 HELP(ATOMS, "With allow_other: close records and snapshots to other users; -o private_views=no opens them")},
 	{"auto_unmount", MOUNT(auto_unmount), FLAG,
 	 HELP(UNATTENDED, "Unmount automatically if the daemon dies")},
-	{"restart", MOUNT(restart), ANSWER(NULL), .fallback = "only in fstab",
+	{"restart", MOUNT(restart), ANSWER(nullptr), .fallback = "only in fstab",
 	 HELP(UNATTENDED, "Mount again if the daemon dies")},
-	{"guard", MOUNT(guard), ANSWER(NULL), .fallback = "only in fstab",
+	{"guard", MOUNT(guard), ANSWER(nullptr), .fallback = "only in fstab",
 	 HELP(UNATTENDED, "Block writes to the mountpoint while nothing is mounted")},
 	{"mkdir", MOUNT(makes_mountpoint), FLAG,
 	 HELP(UNATTENDED, "Create the mountpoint if it is missing")},
@@ -402,7 +402,7 @@ const struct option_row *option_find(const char *name)
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (is_name(name, row->name) || (row->alias && is_name(name, row->alias)))
 			return row;
-	return NULL;
+	return nullptr;
 }
 
 const struct option_row *option_of_property(enum property_id id)

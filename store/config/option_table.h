@@ -104,7 +104,7 @@ enum option_kind {
 	OPTION_LIMIT,  /* as OPTION_NUMBER, or enum option_limit */
 	OPTION_USER,   /* struct option_owner */
 	OPTION_GROUP,  /* struct option_owner */
-	OPTION_TEXT,   /* char *, owned, as are those below; NULL is "not set" */
+	OPTION_TEXT,   /* char *, owned, as are those below; nullptr is "not set" */
 	OPTION_ID,     /* a number between MIN and MAX, or a name; safe as part of a file name */
 	OPTION_PATH,   /* made absolute */
 	OPTION_CLOUD,  /* a URL as cloud_url.h reads it */
@@ -132,13 +132,13 @@ struct option_row {
 	const char *name; /* with '_' between words */
 	enum option_section section;
 	unsigned traits;
-	/* The default; NULL for a plain switch. One word, if `config get` shows it. */
+	/* The default; nullptr for a plain switch. One word, if `config get` shows it. */
 	const char *fallback;
-	const char *initial; /* what a new filesystem stores instead of that; or NULL */
+	const char *initial; /* what a new filesystem stores instead of that; or nullptr */
 	const char *help;
-	const char *alias; /* another name, with '-' between words; or NULL */
+	const char *alias; /* another name, with '-' between words; or nullptr */
 
-	const char *const *variables; /* those that decide it while it is unset; ends with NULL */
+	const char *const *variables; /* those that decide it while it is unset; ends with nullptr */
 	enum option_scope scope;
 	enum property_id property;
 	size_t field; /* an offset */
@@ -146,7 +146,7 @@ struct option_row {
 	enum option_kind kind;
 	enum value_unit unit;
 	uint64_t min, max;
-	const char *argument; /* for --help; NULL: it takes none */
+	const char *argument; /* for --help; nullptr: it takes none */
 	/* Optional: validates VALUE before it is parsed. -EINVAL. */
 	int (*check)(const struct option_row *option, const char *value, struct reterr *err);
 };
@@ -156,13 +156,13 @@ enum {
 	OPTION_LINE_MAX = 180, /* the longest value in cloud.conf, in bytes */
 };
 
-/* Ends with a NULL name. */
+/* Ends with a nullptr name. */
 extern const struct option_row option_table[];
 
-/* Ignores case, and treats '-' as '_'. NULL if there is no such setting. */
+/* Ignores case, and treats '-' as '_'. nullptr if there is no such setting. */
 const struct option_row *option_find(const char *name);
 const struct option_row *option_of_property(enum property_id id);
-/* What a new filesystem has, unless it is told otherwise. NULL for a plain switch. */
+/* What a new filesystem has, unless it is told otherwise. nullptr for a plain switch. */
 const char *option_default(const struct option_row *option);
 /* Whether `config set` can change it. */
 bool option_is_stored(const struct option_row *option);
@@ -174,7 +174,7 @@ MUST_CHECK int option_refuse(const char *name, struct reterr *err);
 /* ---- Values (option_value.c). RECORD is the struct that has the option's field. --------------- */
 
 /*
- * Parses VALUE (NULL: none was given) into the field. `none` and `off` unset it, unless they are
+ * Parses VALUE (nullptr: none was given) into the field. `none` and `off` unset it, unless they are
  * values of this option. -EINVAL, with the valid forms in ERR; -ENOMEM.
  */
 MUST_CHECK int option_set(const struct option_row *option, void *record, const char *value,

@@ -54,7 +54,7 @@ static int read_path(const char *path, char **ret, struct reterr *err)
 	char room[PATH_MAX];
 
 	path = home_expand(path, room);
-	char *directory = path[0] == '/' ? strdup("") : realpath(".", NULL);
+	char *directory = path[0] == '/' ? strdup("") : realpath(".", nullptr);
 	int n = directory ? asprintf(ret, "%s%s%s", directory, *directory ? "/" : "", path) : -1;
 	free(directory);
 	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;
@@ -334,7 +334,8 @@ void option_unset(const struct option_row *option, void *record)
 	memset(field_of(option, record), 0, size_of(option));
 	if (option->kind == OPTION_NUMBER &&
 	    option->min == 0) { /* 0 cannot stand for the default */
-		const int r = read_number(option, option->fallback, field_of(option, record), NULL);
+		const int r =
+			read_number(option, option->fallback, field_of(option, record), nullptr);
 		invariant(r == 0);
 	}
 }

@@ -157,7 +157,7 @@ static int set_generic(struct options *options, const char *name, const char *va
 		return 0;
 	}
 	if (strcmp(name, "exec") == 0 || strcmp(name, "async") == 0)
-		return options_add_fuse(options, name, NULL) < 0
+		return options_add_fuse(options, name, nullptr) < 0
 			       ? reterr_set(err, -EFBIG, "too many options")
 			       : 0;
 	if (value && (strcmp(name, "atime") == 0 || strcmp(name, "noatime") == 0))
@@ -179,7 +179,7 @@ static int set_forced_owner(struct options *options, const char *value, struct r
 
 	/* "0" and "1" are answers too, but here they would be meant as users. */
 	if (!colon && !isdigit((unsigned char)*value) &&
-	    option_set(option_find("force_owner"), options, value, NULL) == 0)
+	    option_set(option_find("force_owner"), options, value, nullptr) == 0)
 		return 0;
 	if (!colon || colon == value || !colon[1])
 		return reterr_set(err, -EINVAL,

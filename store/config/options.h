@@ -33,7 +33,7 @@ struct options {
 	bool follow, take_over, take_back;
 	enum option_answer claim_given;
 	bool claim; /* no option: this mount claims before it starts; see mount_claim_choose() */
-	char *claim_from; /* owned; 16 hexadecimal digits, or NULL */
+	char *claim_from; /* owned; 16 hexadecimal digits, or nullptr */
 	uint64_t claim_timeout_ms;
 	bool new_store; /* no option: this command has created or cloned the store */
 	bool makes_mountpoint, no_create, repair, reconfigure;
@@ -50,11 +50,11 @@ struct options {
 	uint64_t election_ms;
 	uint64_t stop_timeout_ms; /* 0: a stop uploads nothing */
 	enum option_answer portable;
-	char *log_path; /* owned; NULL: syslog */
-	char *http;     /* owned; NULL: no HTTP server */
+	char *log_path; /* owned; nullptr: syslog */
+	char *http;     /* owned; nullptr: no HTTP server */
 	bool http_public;
 	/* For a store that the mount creates; the strings are owned. */
-	char *store; /* NULL: in the state directory */
+	char *store; /* nullptr: in the state directory */
 	bool encrypt;
 	bool recommended; /* unused, as is PORTABLE */
 	char *key_file, *compression, *layout;
@@ -70,7 +70,7 @@ struct options {
 void options_init(struct options *options);
 void options_done(struct options *options);
 
-/* VALUE is NULL if none was given. -EINVAL unknown name or invalid value. */
+/* VALUE is nullptr if none was given. -EINVAL unknown name or invalid value. */
 MUST_CHECK int options_set(struct options *options, const char *name, const char *value,
 			   struct reterr *err);
 
@@ -80,7 +80,7 @@ unsigned options_count(const struct options *options, const char *name);
 /* Parses a list such as "ro,flush_interval=500ms". A backslash escapes a comma. */
 MUST_CHECK int options_parse(struct options *options, const char *list, struct reterr *err);
 
-/* Appends an option to those of FUSE, unchecked. VALUE may be NULL. -ENOMEM, -EFBIG. */
+/* Appends an option to those of FUSE, unchecked. VALUE may be nullptr. -ENOMEM, -EFBIG. */
 MUST_CHECK int options_add_fuse(struct options *options, const char *name, const char *value);
 
 #endif

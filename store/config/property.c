@@ -35,7 +35,7 @@ uint64_t property_ms(enum property_id id, const char *value)
 	uint64_t ms;
 
 	int r = value_read(VALUE_PERIOD, *value ? value : property_default(id), 0, UINT64_MAX, &ms,
-			   NULL);
+			   nullptr);
 	return r < 0 ? 0 : ms;
 }
 
@@ -166,7 +166,7 @@ static int parse_line(char *line, struct property_set *set)
 		return -EBADMSG;
 	*equals = '\0';
 	const enum property_id id = property_find(at + 1);
-	int r = id < PROPERTY_COUNT ? property_set_put(set, id, equals + 1, NULL) : -EINVAL;
+	int r = id < PROPERTY_COUNT ? property_set_put(set, id, equals + 1, nullptr) : -EINVAL;
 	if (r == 0)
 		set->of[id].stamp = stamp;
 	return r == -EINVAL ? 0 : r;

@@ -25,7 +25,7 @@ int property_file_load(const char *store, struct property_file *ret)
 	char sum[HASH_TEXT_LENGTH + 1];
 
 	*ret = (struct property_file){0};
-	const int r = io_load(store, PROPERTY_FILE, &text, NULL);
+	const int r = io_load(store, PROPERTY_FILE, &text, nullptr);
 	if (r < 0)
 		return r;
 	struct slice rest = buf_slice(&text);

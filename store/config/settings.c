@@ -36,8 +36,9 @@ int settings_set(struct settings *settings, const char *name, const char *value,
 
 	if (!option || !option_has_line(option))
 		return option_refuse(name, err);
-	struct property *property =
-		option->scope == SCOPE_FILESYSTEM ? &settings->options.of[option->property] : NULL;
+	struct property *property = option->scope == SCOPE_FILESYSTEM
+					    ? &settings->options.of[option->property]
+					    : nullptr;
 	int r = property ? option_normalize(option, value, property->value, err)
 			 : option_set(option, settings, value, err);
 	if (r < 0)
@@ -89,7 +90,7 @@ const struct option_row *settings_first_given(const struct settings *settings,
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (row->scope == scope && settings->given[row - option_table])
 			return row;
-	return NULL;
+	return nullptr;
 }
 
 int settings_check_changes(const struct settings *changes, bool mounted, struct reterr *err)
@@ -125,9 +126,9 @@ const struct live_value *settings_live(const struct settings *settings,
 				       const struct option_row *option)
 {
 	const struct live_value *live = settings->live ? &settings->live[option - option_table]
-						       : NULL;
+						       : nullptr;
 
-	return live && live->changed ? live : NULL;
+	return live && live->changed ? live : nullptr;
 }
 
 static uint64_t number_now(const struct settings *settings, const char *name)
@@ -259,7 +260,7 @@ static const char *variable(const char *name, const char *fallback)
 
 	if ((!value || !*value) && fallback)
 		value = getenv(fallback);
-	return value && *value ? value : NULL;
+	return value && *value ? value : nullptr;
 }
 
 bool settings_is_s3(const struct settings *settings)
@@ -274,7 +275,7 @@ const char *settings_endpoint(const struct settings *settings, struct s3_url *ro
 	const struct s3_options s3 = settings_route(settings);
 
 	if (!backend_uses_s3_client(settings->cloud))
-		return NULL;
+		return nullptr;
 	return settings->endpoint ? settings->endpoint : s3_environment_endpoint(&s3, room);
 }
 
@@ -297,7 +298,7 @@ struct s3_options settings_route(const struct settings *settings)
 static void take_proxy(struct settings *settings)
 {
 	const struct s3_options s3 = settings_route(settings);
-	const char *bypass = settings->proxy_bypass ? NULL : variable("no_proxy", "NO_PROXY");
+	const char *bypass = settings->proxy_bypass ? nullptr : variable("no_proxy", "NO_PROXY");
 	char url[S3_PROXY_URL_SIZE];
 	struct reterr why;
 
@@ -330,11 +331,11 @@ static int take_environment(struct settings *settings, struct reterr *err)
 	} rows[] = {
 		{"region", settings->region, variable("AWS_REGION", "AWS_DEFAULT_REGION")},
 		{"profile", settings->profile,
-		 has_credentials ? NULL : variable("AWS_PROFILE", "AWS_DEFAULT_PROFILE")},
-		{"ca_bundle", settings->ca_bundle, variable("AWS_CA_BUNDLE", NULL)},
+		 has_credentials ? nullptr : variable("AWS_PROFILE", "AWS_DEFAULT_PROFILE")},
+		{"ca_bundle", settings->ca_bundle, variable("AWS_CA_BUNDLE", nullptr)},
 	};
 	struct s3_url room;
-	const char *endpoint = settings->endpoint ? NULL : settings_endpoint(settings, &room);
+	const char *endpoint = settings->endpoint ? nullptr : settings_endpoint(settings, &room);
 	int r = endpoint ? settings_set(settings, "endpoint", endpoint, err) : 0;
 
 	for (size_t i = 0; r == 0 && settings_is_s3(settings) && i < ARRAY_SIZE(rows); i++)
@@ -367,7 +368,7 @@ void settings_note_environment(struct settings *settings)
 static bool is_in_environment(const struct option_row *option)
 {
 	for (const char *const *name = option->variables; name && *name; name++)
-		if (variable(*name, NULL))
+		if (variable(*name, nullptr))
 			return true;
 	return false;
 }
@@ -380,7 +381,7 @@ void settings_yield(struct settings *settings)
 	for (const struct option_row *row = option_table; row->name; row++)
 		if (settings->yields[row - option_table] &&
 		    (strcmp(row->name, "endpoint") == 0
-			     ? s3_environment_endpoint(&route, &room) != NULL
+			     ? s3_environment_endpoint(&route, &room) != nullptr
 			     : is_in_environment(row)))
 			option_unset(row, settings);
 }
@@ -454,7 +455,7 @@ bool settings_any(const struct settings *settings)
 
 	while (row->name && !*settings_line(settings, row, value))
 		row++;
-	return row->name != NULL;
+	return row->name != nullptr;
 }
 
 static enum option_durability durability_of(const struct settings *settings)

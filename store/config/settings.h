@@ -34,7 +34,7 @@ struct live_value {
 
 #define LIVE_VALUES_SIZE (OPTION_ROWS_MAX * sizeof(struct live_value))
 
-/* 0 and NULL mean "unset". */
+/* 0 and nullptr mean "unset". */
 struct settings {
 	char *cloud; /* URL; owned, as are all strings */
 	char *endpoint, *sts_endpoint;
@@ -51,7 +51,7 @@ struct settings {
 	uint64_t disk_max;                      /* or enum option_limit */
 	uint64_t cache_max, free_min;
 	char *server_id;
-	char *key_path; /* absolute; NULL: KEY_FILE in the store */
+	char *key_path; /* absolute; nullptr: KEY_FILE in the store */
 	/* Not in cloud.conf. settings_load() and settings_resolve() read it from the store. */
 	struct bucket_format format;
 	struct file_owner user; /* likewise: the store's owner; for a new store, that of its source */
@@ -73,14 +73,14 @@ struct settings {
 
 void settings_done(struct settings *settings);
 
-/* VALUE is NULL if none was given. -EINVAL unknown name or invalid value; -ENOMEM. */
+/* VALUE is nullptr if none was given. -EINVAL unknown name or invalid value; -ENOMEM. */
 MUST_CHECK int settings_set(struct settings *settings, const char *name, const char *value,
 			    struct reterr *err);
 
 /* For the "NAME=VALUE" of `config set`. Also refuses ambiguous units. An empty VALUE unsets. */
 MUST_CHECK int settings_assign(struct settings *settings, const char *assignment,
 			       struct reterr *err);
-/* The first setting of SCOPE that was given, or NULL. */
+/* The first setting of SCOPE that was given, or nullptr. */
 const struct option_row *settings_first_given(const struct settings *settings,
 					      enum option_scope scope);
 
@@ -89,7 +89,7 @@ MUST_CHECK int settings_check_changes(const struct settings *changes, bool mount
 				      struct reterr *err);
 /* Makes the given values of CHANGES the live values of resolved SETTINGS. Others may be reading. */
 void settings_change_live(const struct settings *settings, const struct settings *changes);
-/* NULL unless OPTION was changed so. */
+/* nullptr unless OPTION was changed so. */
 const struct live_value *settings_live(const struct settings *settings,
 				       const struct option_row *option);
 uint64_t settings_bandwidth(const struct settings *settings);
@@ -97,7 +97,7 @@ uint64_t settings_download_bandwidth(const struct settings *settings);
 bool settings_uploads(const struct settings *settings);
 /*
  * For a step that must write to the bucket: -ERR_UPLOAD_OFF unless settings_uploads(). The advice names
- * STORE, which is NULL if the pause is an option.
+ * STORE, which is nullptr if the pause is an option.
  */
 MUST_CHECK int settings_check_uploads(const struct settings *settings, const char *store,
 				      struct reterr *err);
@@ -126,7 +126,7 @@ void settings_warn_of_retention(enum property_id id, const char *value,
 bool settings_is_s3(const struct settings *settings);
 /* The settings that select a profile, and the servers to contact. Borrows their strings. */
 struct s3_options settings_route(const struct settings *settings);
-/* The endpoint that the option or else the environment names, or NULL. It may lie in ROOM. */
+/* The endpoint that the option or else the environment names, or nullptr. It may lie in ROOM. */
 const char *settings_endpoint(const struct settings *settings, struct s3_url *room);
 /*
  * For a STORE that its URL alone must find again. Fills endpoints, region, profile, proxy and CA bundle
@@ -169,7 +169,7 @@ bool settings_name_url(const char *store, const char *url);
 bool settings_exist(const char *store);
 typedef int settings_uploaded_fn(const char *store, struct reterr *err); /* 1, 0 or -errno */
 /*
- * Completes GIVEN from the saved settings of STORE (NULL for mem:). -EINVAL the settings conflict,
+ * Completes GIVEN from the saved settings of STORE (nullptr for mem:). -EINVAL the settings conflict,
  * or GIVEN changes the URL although the store HAS_UPLOADED to the old one.
  */
 MUST_CHECK int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded,

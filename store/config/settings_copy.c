@@ -51,7 +51,7 @@ static bool is_cut(struct slice text, struct slice copy)
 	       copy.data[text.size] != '\n';
 }
 
-/* Names damage that no edit explains; NULL if there is none. */
+/* Names damage that no edit explains; nullptr if there is none. */
 static const char *damage_of(struct slice text, struct slice copy)
 {
 	bool blank = true;
@@ -64,7 +64,7 @@ static const char *damage_of(struct slice text, struct slice copy)
 	}
 	if (blank)
 		return "empty";
-	return is_cut(text, copy) ? "cut short" : NULL;
+	return is_cut(text, copy) ? "cut short" : nullptr;
 }
 
 bool settings_copy_continues(int directory, struct slice text)
@@ -129,7 +129,7 @@ int settings_copy_check(const char *store)
 	return r < 0 && r != -ENOENT && settings_copy_is_orphaned(store) ? 0 : r;
 }
 
-/* What is wrong with cloud.conf, if the copy can replace it; otherwise NULL. */
+/* What is wrong with cloud.conf, if the copy can replace it; otherwise nullptr. */
 static const char *fault_of(const char *store)
 {
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
@@ -138,13 +138,13 @@ static const char *fault_of(const char *store)
 	struct slice copy = {0};
 
 	if (directory < 0 || read_copy(directory, &file, &copy) < 0)
-		return NULL;
+		return nullptr;
 	const int r = io_read_file(directory, SETTINGS_FILE, &text);
 	if (r == -ENOENT)
 		return "missing";
 	if (r == -EIO)
 		return "unreadable";
-	return r < 0 ? NULL : damage_of(buf_slice(&text), copy);
+	return r < 0 ? nullptr : damage_of(buf_slice(&text), copy);
 }
 
 int settings_copy_diagnose(const char *store, struct reterr *why)

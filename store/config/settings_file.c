@@ -81,7 +81,7 @@ static char *next_line(char *line, int size, void *arg)
 	size_t skip = match(*rest, 0, BYTE_ORDER_MARK);
 
 	if (length == 0)
-		return NULL;
+		return nullptr;
 	while (skip < length && is_blank((char)rest->data[skip]))
 		skip++;
 	reading->marked = match(*rest, skip, SINCE_MARK) > 0;
@@ -91,7 +91,7 @@ static char *next_line(char *line, int size, void *arg)
 		skip = end ? length - 1 : length;
 	if (length - skip > LINE_MAX_SIZE - 1 || length - skip >= (size_t)size) {
 		reading->too_long = true;
-		return NULL;
+		return nullptr;
 	}
 	memcpy(line, rest->data + skip, length - skip);
 	line[length - skip] = '\0';
@@ -108,7 +108,7 @@ static bool exists(const char *value)
 	return *value == '/' && access(value, F_OK) == 0;
 }
 
-/* The start of a trailing comment, including the blanks before it; NULL if there is none. */
+/* The start of a trailing comment, including the blanks before it; nullptr if there is none. */
 static char *comment_in(char *value)
 {
 	for (char *at = strchr(value, '#'); at; at = strchr(at + 1, '#')) {
@@ -118,10 +118,10 @@ static char *comment_in(char *value)
 			at--;
 		return at;
 	}
-	return NULL;
+	return nullptr;
 }
 
-/* Finds the match of VALUE's opening quote, which only a comment may follow; else NULL. */
+/* Finds the match of VALUE's opening quote, which only a comment may follow; else nullptr. */
 static char *closing_quote(char *value)
 {
 	char *end = value;
@@ -134,7 +134,7 @@ static char *closing_quote(char *value)
 /* Strips quotes and a trailing comment. */
 static char *plain_value(char *value)
 {
-	char *end = *value == '"' || *value == '\'' ? closing_quote(value) : NULL;
+	char *end = *value == '"' || *value == '\'' ? closing_quote(value) : nullptr;
 	if (end) {
 		*end = '\0';
 		return value + 1;
@@ -162,7 +162,7 @@ static int on_value(void *arg, const char *section, const char *name, const char
 		return 1; /* the operator's own line wins, wherever it is */
 	if (option)
 		reading->settings->yields[option - option_table] = strstr(value, YIELD_MARK) !=
-								   NULL;
+								   nullptr;
 	(void)snprintf(text, sizeof(text), "%s", value);
 	return settings_set(reading->settings, name, plain_value(text), &reading->err) == 0;
 }
@@ -259,7 +259,7 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 bool settings_exist(const char *store)
 {
 	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
-	CLEANUP(fd_close) int fd = open_store(store, NULL);
+	CLEANUP(fd_close) int fd = open_store(store, nullptr);
 	size_t at = 0;
 
 	int r = fd < 0 ? -ENOENT : io_read_file(fd, SETTINGS_FILE, &text);
@@ -278,7 +278,7 @@ static int print_value(const struct option_row *option, const char *value, struc
 	uint64_t number;
 
 	if ((is_time || option->unit == VALUE_SIZE || option->unit == VALUE_RATE) &&
-	    value_read(option->unit, value, 0, UINT64_MAX, &number, NULL) == 0)
+	    value_read(option->unit, value, 0, UINT64_MAX, &number, nullptr) == 0)
 		return buf_printf(out, "%" PRIu64 "%s", number, is_time ? "ms" : "");
 	int r = buf_append_text(out, quote);
 	if (r == 0)
@@ -400,7 +400,7 @@ int settings_save_properties(const char *store, const struct settings *settings,
 
 static bool has_file(const char *store)
 {
-	CLEANUP(fd_close) int fd = open_store(store, NULL);
+	CLEANUP(fd_close) int fd = open_store(store, nullptr);
 	return fd >= 0 && faccessat(fd, SETTINGS_FILE, F_OK, 0) == 0;
 }
 
@@ -446,9 +446,9 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 	if (r == 0)
 		r = check_url(store, has_uploaded, &stored, given, err);
 	if (r == 0) {
-		void *live = mmap(NULL, LIVE_VALUES_SIZE, PROT_READ | PROT_WRITE,
+		void *live = mmap(nullptr, LIVE_VALUES_SIZE, PROT_READ | PROT_WRITE,
 				  MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-		stored.live = live == MAP_FAILED ? NULL : live;
+		stored.live = live == MAP_FAILED ? nullptr : live;
 		r = stored.live ? settings_override(&stored, given) : -ENOMEM;
 		if (r < 0)
 			(void)reterr_set(err, r, "out of memory");
@@ -487,7 +487,7 @@ bool settings_name_url(const char *store, const char *url)
 {
 	struct settings saved = {0};
 
-	const bool same = settings_load(store, &saved, NULL) == 0 && saved.cloud &&
+	const bool same = settings_load(store, &saved, nullptr) == 0 && saved.cloud &&
 			  strcmp(saved.cloud, url) == 0;
 	settings_done(&saved);
 	return same;

@@ -22,7 +22,7 @@ static int read_copies(int directory, struct superblock *ret)
 		const ssize_t n = pread(fd, bytes, sizeof(bytes), i * SUPERBLOCK_COPY_SIZE);
 		r = n < 0 ? -errno
 			  : superblock_decode((struct slice){.data = bytes, .size = (size_t)n}, ret,
-					      NULL);
+					      nullptr);
 	}
 	return r;
 }
@@ -36,5 +36,5 @@ int superblock_file_read(int directory, struct superblock *ret)
 		return r;
 	if (io_read_file(directory, SUPERBLOCK_CONF_PATH, &conf) < 0)
 		return r;
-	return superblock_decode_conf(buf_slice(&conf), ret, NULL) < 0 ? r : 0;
+	return superblock_decode_conf(buf_slice(&conf), ret, nullptr) < 0 ? r : 0;
 }

@@ -74,7 +74,7 @@ int catch_up_describe(const struct restore_point *point, struct engine_inherited
 
 int catch_up_inherit(struct engine *engine, const struct restore_point *point, struct reterr *err)
 {
-	struct engine_inherited *all = NULL;
+	struct engine_inherited *all = nullptr;
 	size_t count = 0;
 
 	int r = catch_up_describe(point, &all, &count, err);
@@ -174,7 +174,7 @@ static struct attach_store store_of(const struct catch_up *clone)
 
 	engine_stats(clone->engine, &stats);
 	return (struct attach_store){.role = ATTACH_CLONE,
-				     .released = clone->released != NULL,
+				     .released = clone->released != nullptr,
 				     .path = clone->path,
 				     .uuid = stats.store,
 				     .block_size = stats.block_size,
@@ -284,7 +284,7 @@ static int become_clone(struct catch_up *clone, struct reterr *err)
 	const int r = clone->released ? dormant_end(clone->released, err) : 0;
 
 	if (r == 0)
-		clone->released = NULL;
+		clone->released = nullptr;
 	return r;
 }
 

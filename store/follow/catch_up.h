@@ -12,7 +12,7 @@ struct catch_up {
 	struct engine *engine;
 	struct block_store *remote;
 	const char *path;      /* of the clone */
-	struct disk *released; /* its disk while it is a released store; otherwise NULL */
+	struct disk *released; /* its disk while it is a released store; otherwise nullptr */
 	enum attach_intent intent;
 	uint64_t claim_from;    /* as in struct attach_store */
 	uint64_t applied;       /* the manifest whose state the clone is known to have; 0: none */

@@ -15,7 +15,7 @@ int dormant_position(struct disk *released, struct attach_store *store, struct r
 
 	const int r = position_load(store->path, &store->position, &why);
 	if (released && store->position.n == 0 &&
-	    store_journal_position(released, &owner, NULL) == 0)
+	    store_journal_position(released, &owner, nullptr) == 0)
 		store->position = owner.position;
 	return r < 0 && store->position.n == 0 ? reterr_set(err, r, "%s", why.text) : 0;
 }

@@ -10,7 +10,7 @@
 
 struct disk;
 
-/* Sets STORE's position from its file. If that is lost, the journal on RELEASED stands in, unless that is NULL. */
+/* Sets STORE's position from its file. If that is lost, the journal on RELEASED stands in, unless that is nullptr. */
 MUST_CHECK int dormant_position(struct disk *released, struct attach_store *store,
 				struct reterr *err);
 

@@ -24,7 +24,7 @@ struct poller_options {
 
 /* Waits a few seconds at most for the first poll, which may fail. -ENOMEM; -EAGAIN no thread. */
 MUST_CHECK int poller_start(const struct poller_options *options, struct poller **ret);
-/* Accepts NULL. Stop the block store first, or this waits for a request in progress. */
+/* Accepts nullptr. Stop the block store first, or this waits for a request in progress. */
 void poller_free(struct poller *poller);
 /* Fills in the state, the lag, the newest manifest and the error. Any thread. */
 void poller_status(struct poller *poller, struct cloud_status *ret);

@@ -38,7 +38,7 @@ int position_load(const char *store, struct cloud_position *ret, struct reterr *
 	CLEANUP(buf_done) struct buf bytes = {.max = 2 * (size_t)SIZE};
 
 	*ret = (struct cloud_position){0};
-	int r = io_load(store, POSITION_FILE, &bytes, NULL);
+	int r = io_load(store, POSITION_FILE, &bytes, nullptr);
 	if (r == 0)
 		r = parse(buf_slice(&bytes), ret);
 	if (r == 0 || r == -ENOENT)

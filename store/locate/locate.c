@@ -92,7 +92,7 @@ static int find_mounted(const char *url, const char *searched, char **ret, struc
 
 static int find_path(const char *name, char **ret, struct reterr *err)
 {
-	char *url = NULL, *store = NULL;
+	char *url = nullptr, *store = nullptr;
 
 	if (store_is_memory(name))
 		return asprintf(ret, "%s", name) < 0 ? -ENOMEM : 0;
@@ -181,7 +181,7 @@ static int find_mount(const char *path, bool as_files, struct mountinfo *ret,
 static int find(const char *name, bool as_files, struct location *ret, struct reterr *err)
 {
 	struct mountinfo *mount = &ret->mount, whole;
-	char *path = NULL;
+	char *path = nullptr;
 
 	*ret = (struct location){0};
 	int r = find_path(name, &path, err);
@@ -264,7 +264,7 @@ const char *locate_top(const char *name, char ret[static PATH_MAX])
 
 int locate_files(const char *path, struct location *ret)
 {
-	return find(path, true, ret, NULL);
+	return find(path, true, ret, nullptr);
 }
 
 int locate_mounted(const char *name, struct location *ret, struct reterr *err)
@@ -314,8 +314,8 @@ int locate_bucket(const char *name, enum locate_key key, struct settings *settin
 	if (r != 0)
 		return r;
 	if (is_url) { /* which must also work if its store is lost or damaged */
-		if (locate(name, &location, NULL) < 0 ||
-		    settings_load(location.store, &saved, NULL) < 0 ||
+		if (locate(name, &location, nullptr) < 0 ||
+		    settings_load(location.store, &saved, nullptr) < 0 ||
 		    !settings_mean_same_bucket(settings, &saved))
 			return 0;
 		memset(saved.yields, true, sizeof(saved.yields));

@@ -24,11 +24,11 @@ void locate_relay(const char *name, struct settings *settings)
 {
 	CLEANUP(location_done) struct location at = {0};
 	struct bucket_format *format = &settings->format;
-	char views[PATH_MAX], *ctl = NULL;
+	char views[PATH_MAX], *ctl = nullptr;
 	bool encoded = false;
 
 	if (!settings->cloud || settings->relay || has_connection_options(settings) ||
-	    locate(name, &at, NULL) < 0 || at.kind == LOCATION_DIRECTORY ||
+	    locate(name, &at, nullptr) < 0 || at.kind == LOCATION_DIRECTORY ||
 	    !location_is_filesystem(&at))
 		return;
 	CLEANUP(fd_close) int fd = views_open(at.mount.mountpoint, views);

@@ -20,19 +20,19 @@ static bool take(const char **path, const char *name)
 	return true;
 }
 
-/* Returns what follows VIEW in PATH, in a part of BUFFER, or NULL if PATH is not in that view. */
+/* Returns what follows VIEW in PATH, in a part of BUFFER, or nullptr if PATH is not in that view. */
 static const char *below_view(const char *path, const struct mountinfo *mount, const char *view,
 			      char buffer[static PATH_MAX])
 {
 	const char *rest = buffer;
 
 	if (!mountinfo_is_below(path, mount->mountpoint))
-		return NULL;
+		return nullptr;
 	(void)snprintf(buffer, PATH_MAX, "%s%s", mount->partial ? mount->partial : "",
 		       strcmp(mount->mountpoint, "/") == 0 ? path
 							   : path + strlen(mount->mountpoint));
 	(void)take(&rest, LAYOUT_DIRECTORY);
-	return take(&rest, view) ? rest : NULL;
+	return take(&rest, view) ? rest : nullptr;
 }
 
 enum snapshot_path snapshot_path_find(const char *path, const struct mountinfo *mount,

@@ -35,14 +35,14 @@ static const char *own_directory(const char *variable)
 	struct stat st;
 
 	if (!path || *path != '/')
-		return NULL;
-	return geteuid() != 0 || stat(path, &st) < 0 || st.st_uid == 0 ? path : NULL;
+		return nullptr;
+	return geteuid() != 0 || stat(path, &st) < 0 || st.st_uid == 0 ? path : nullptr;
 }
 
 static const char *home_directory(void)
 {
 	const char *home = own_directory("HOME");
-	const struct passwd *user = home ? NULL : getpwuid(geteuid());
+	const struct passwd *user = home ? nullptr : getpwuid(geteuid());
 
 	return user && user->pw_dir[0] == '/' ? user->pw_dir : home;
 }
@@ -134,7 +134,7 @@ int state_dir_path(const char *url, char **ret, struct reterr *err)
 {
 	const char *state = own_directory("XDG_STATE_HOME");
 	const char *preferred = getenv("PROTOFS_STATE_DIR");
-	char *path = NULL;
+	char *path = nullptr;
 
 	if (state)
 		return path_in(state, "/protofs", url, ret, err);
@@ -155,7 +155,7 @@ int state_dir_path(const char *url, char **ret, struct reterr *err)
 
 int state_dir_store(const char *url, char **ret, struct reterr *err)
 {
-	char *path = NULL;
+	char *path = nullptr;
 
 	int r = state_dir_path(url, &path, err);
 	if (path)
@@ -182,9 +182,9 @@ static void forget_deleted(const char *directory)
 
 void state_dir_remember(const char *store)
 {
-	char link[PATH_MAX], *path = NULL;
+	char link[PATH_MAX], *path = nullptr;
 
-	if (state_dir_store("file:///", &path, NULL) < 0 || !path)
+	if (state_dir_store("file:///", &path, nullptr) < 0 || !path)
 		return;
 	const char *directory = dirname(path);
 	forget_deleted(directory);

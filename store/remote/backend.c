@@ -72,7 +72,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 
 	if (format->unusable.code)
 		return reterr_set(err, format->unusable.code, "%s", format->unusable.text);
-	options.s3.storage = properties ? storage_now : NULL;
+	options.s3.storage = properties ? storage_now : nullptr;
 	options.s3.storage_arg = properties;
 	options.make = how == STORE_CLOUD_CREATE;
 	options.user = settings->user;
@@ -89,7 +89,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 int store_cloud_open_remote(const struct settings *settings, enum store_cloud_open_mode how,
 			    struct reterr *err, struct block_store **ret)
 {
-	return store_cloud_open_live(settings, NULL, how, err, ret);
+	return store_cloud_open_live(settings, nullptr, how, err, ret);
 }
 
 void store_cloud_close_remote(struct block_store **remote)

@@ -115,7 +115,7 @@ static int backend_evict(void *arg, const struct engine_part *part, struct reter
 	if (!options.uploader && !cloud->evictor)
 		return reterr_set(err, -EROFS, "a read-only mount evicts only from its cache");
 	/* As for any eviction, the bucket must be known to be this store's. */
-	const int r = options.uploader ? store_cloud_claim(cloud, NULL, err) : 0;
+	const int r = options.uploader ? store_cloud_claim(cloud, nullptr, err) : 0;
 	return r < 0 ? r
 		     : evictor_evict(&cloud->source.source, cloud->remote, &options, &described,
 				     err);

@@ -43,7 +43,7 @@ static void load(struct cloud_checksums *checksums, struct block_store *remote, 
 	if (!is_due(checksums, generation, clock_now_ms()))
 		return;
 	struct manifest_chain *chain = calloc(1, sizeof(*chain));
-	bool read = chain && manifest_chain_read(remote, NULL, chain) == 0;
+	bool read = chain && manifest_chain_read(remote, nullptr, chain) == 0;
 	mutex_lock(&checksums->lock);
 	if (read && generation >= checksums->generation) {
 		struct manifest_chain *old = checksums->chain;
@@ -61,7 +61,7 @@ static bool look_up(struct cloud_checksums *checksums, const struct uuid *segmen
 {
 	mutex_lock(&checksums->lock);
 	const struct chain_segment *found =
-		checksums->chain ? manifest_chain_find(checksums->chain, segment) : NULL;
+		checksums->chain ? manifest_chain_find(checksums->chain, segment) : nullptr;
 	bool known = found && found->segment.summed && found->segment.length == length;
 	if (known)
 		*ret = found->segment.sum;

@@ -16,7 +16,7 @@ struct manifest_chain;
 
 struct cloud_checksums {
 	struct mutex lock;            /* a leaf lock; guards the rest */
-	struct manifest_chain *chain; /* NULL: not loaded yet */
+	struct manifest_chain *chain; /* nullptr: not loaded yet */
 	uint64_t generation;          /* in which CHAIN was read */
 	uint64_t retry_ms;            /* earliest next attempt after a failed load */
 };

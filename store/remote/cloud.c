@@ -71,12 +71,12 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 	char number[DECIMAL_SIZE];
 	const struct block_cache_options options = {
 		.dir = cache_directory(cloud),
-		.lent = temporary ? cloud->options.store : NULL,
+		.lent = temporary ? cloud->options.store : nullptr,
 		.temporary = temporary,
 		.server = settings_server_id(settings, cloud->options.node, number),
 		.size_max = temporary ? CACHE_TEMPORARY_BLOCKS * cloud->options.block_size
 				      : store_cloud_cache_max(settings, cloud->store),
-		.budget = temporary || settings->cache_max ? NULL : store_cloud_cache_budget,
+		.budget = temporary || settings->cache_max ? nullptr : store_cloud_cache_budget,
 		.is_removed = is_removed,
 		.budget_arg = cloud,
 		.block_size = cloud->options.block_size,
@@ -92,9 +92,9 @@ static void disconnect(struct store_cloud *cloud)
 	cloud_reader_free(cloud->blocks);
 	block_cache_close(cloud->cache);
 	block_store_free(cloud->remote);
-	cloud->blocks = NULL;
-	cloud->cache = NULL;
-	cloud->remote = NULL;
+	cloud->blocks = nullptr;
+	cloud->cache = nullptr;
+	cloud->remote = nullptr;
 }
 
 /* The cache's workers call this, and they outlive the engine. */
@@ -103,11 +103,12 @@ static bool find_segment(struct store_cloud *cloud, const struct uuid *uuid,
 {
 	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
-	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
+	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid)
+						: nullptr;
 	if (segment)
 		engine_segment_info(engine, segment, ret);
 	mutex_unlock(&cloud->engine_lock);
-	return segment != NULL;
+	return segment != nullptr;
 }
 
 static uint64_t segment_length(void *arg, const struct uuid *uuid)
@@ -121,7 +122,7 @@ static bool has_lost(struct store_cloud *cloud, const struct segment_range *rang
 {
 	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
-	const bool lost = engine && engine_damage_find(engine, ENGINE_DAMAGE_LOST, range, NULL);
+	const bool lost = engine && engine_damage_find(engine, ENGINE_DAMAGE_LOST, range, nullptr);
 	mutex_unlock(&cloud->engine_lock);
 	return lost;
 }
@@ -131,7 +132,7 @@ static bool table_has_failed(struct store_cloud *cloud, const struct uuid *uuid)
 	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
 	const struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid)
-						      : NULL;
+						      : nullptr;
 	const bool failed = segment && engine_table_has_failed(segment);
 	mutex_unlock(&cloud->engine_lock);
 	return failed;
@@ -158,7 +159,7 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 
 	/* A restore has no store yet, and verifies as it copies. */
 	if (!find_segment(cloud, uuid, &info))
-		return cloud->store != NULL;
+		return cloud->store != nullptr;
 	*ret_length = info.durable;
 	*ret_generation = info.inherited ? store_cloud_generation(cloud) : 0;
 	/* A manifest's checksum cannot verify the bytes around a lost range. */
@@ -205,16 +206,16 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 	if (r == 0)
 		r = manifest_verifier_new(cloud->remote, lacks_checksums, cloud, &cloud->remote);
 	if (r < 0) {
-		cloud->remote = NULL;
+		cloud->remote = nullptr;
 		return r;
 	}
 	r = open_cache(cloud, err);
 	if (r < 0)
-		cloud->cache = NULL;
+		cloud->cache = nullptr;
 	if (r == 0)
 		r = cloud_reader_new(cloud->cache, cloud->remote, &options, &cloud->blocks);
 	if (r < 0) {
-		cloud->blocks = NULL;
+		cloud->blocks = nullptr;
 		disconnect(cloud);
 		return err && err->code
 			       ? r
@@ -269,7 +270,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 		return r;
 
 	struct store_cloud *cloud = calloc(1, sizeof(*cloud));
-	char *store = options->store ? strdup(options->store) : NULL;
+	char *store = options->store ? strdup(options->store) : nullptr;
 	if (!cloud || (options->store && !store)) {
 		free(store);
 		free(cloud);
@@ -323,7 +324,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	if (stats.read_only)
 		return 0;
 	/* If this fails, the uploader stays held until the mount has its metadata. */
-	(void)!properties_learn(cloud->options.properties, engine, NULL);
+	(void)!properties_learn(cloud->options.properties, engine, nullptr);
 	(void)snprintf(remote, sizeof(remote), "%s %s", settings->cloud,
 		       settings->endpoint ? settings->endpoint : "");
 	const struct uploader_options options = {
@@ -346,7 +347,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.report_arg = cloud->options.report_arg,
 	};
 	store_segments_init(&cloud->source, engine);
-	struct uploader *uploader = NULL;
+	struct uploader *uploader = nullptr;
 	int r = uploader_start(&cloud->source.source, cloud->remote, &options, err, &uploader);
 	if (r < 0)
 		return r;
@@ -373,7 +374,7 @@ int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
 {
 	cloud->member = *member;
 	cloud->options.report = report;
-	cloud->options.report_arg = NULL;
+	cloud->options.report_arg = nullptr;
 	return store_cloud_start(cloud, engine, take_over, take_back, err);
 }
 
@@ -420,7 +421,7 @@ int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peer
 						.uploader = cloud->uploader,
 						.report = cloud->options.report,
 						.report_arg = cloud->options.report_arg};
-	struct evictor *evictor = NULL;
+	struct evictor *evictor = nullptr;
 
 	block_cache_set_peers(cloud->cache, peers);
 	if (!settings_evict(cloud->options.settings))
@@ -448,14 +449,14 @@ uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segmen
 void store_cloud_end_upload(struct store_cloud *cloud)
 {
 	mutex_lock(&cloud->backpressure.lock);
-	struct evictor *evictor = atomic_exchange(&cloud->evictor, NULL);
-	struct uploader *uploader = atomic_exchange(&cloud->uploader, NULL);
+	struct evictor *evictor = atomic_exchange(&cloud->evictor, nullptr);
+	struct uploader *uploader = atomic_exchange(&cloud->uploader, nullptr);
 	mutex_unlock(&cloud->backpressure.lock);
 
 	evictor_free(evictor);
 	if (!uploader)
 		return;
-	properties_attach_uploader(cloud->options.properties, cloud->engine, NULL);
+	properties_attach_uploader(cloud->options.properties, cloud->engine, nullptr);
 	uploader_free(uploader);
 	if (cloud->store)
 		metering_save(cloud->remote, cloud->store);
@@ -467,13 +468,13 @@ void store_cloud_stop(struct store_cloud *cloud)
 		return;
 	cloud->fs.stop(cloud);
 	shed_probe_stop(cloud);
-	downloader_free(atomic_exchange(&cloud->downloader, NULL));
+	downloader_free(atomic_exchange(&cloud->downloader, nullptr));
 	poller_free(cloud->poller);
-	cloud->poller = NULL;
+	cloud->poller = nullptr;
 	store_cloud_end_upload(cloud);
 	if (atomic_load(&cloud->connected)) /* a short mount has had no sweep */
 		block_cache_sweep(cloud->cache);
-	store_cloud_set_engine(cloud, NULL);
+	store_cloud_set_engine(cloud, nullptr);
 }
 
 void store_cloud_free(struct store_cloud *cloud)

@@ -31,9 +31,10 @@ struct uuid;
 
 struct store_cloud_options {
 	const struct settings *settings; /* borrowed; cloud is set */
-	struct properties *properties; /* borrowed; NULL if the cloud is only read, without a mount */
-	const char *store;             /* the directory. NULL: a mem: store */
-	uint64_t block_size;           /* of the store */
+	struct properties
+		*properties; /* borrowed; nullptr if the cloud is only read, without a mount */
+	const char *store;   /* the directory. nullptr: a mem: store */
+	uint64_t block_size; /* of the store */
 	uint32_t node;
 	bool in_cloud; /* the store has uploaded data, or may have */
 	/* Never write to the store's directory: read its cache, and fetch into a temporary one. */
@@ -52,7 +53,7 @@ MUST_CHECK int store_cloud_check_sizes(const struct settings *settings, uint64_t
 				       struct reterr *err);
 
 /*
- * Fails if REMOTE may be the wrong bucket for the directory STORE, which has uploaded and may be NULL:
+ * Fails if REMOTE may be the wrong bucket for the directory STORE, which has uploaded and may be nullptr:
  * -ERR_BUCKET_EMPTY it is empty; -EROFS it holds another filesystem; or the remote's errors.
  */
 MUST_CHECK int store_cloud_check_bucket(struct block_store *remote, const char *store,
@@ -97,7 +98,7 @@ MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engin
 bool store_cloud_must_claim(struct store_cloud *cloud);
 /*
  * Waits until this session owns the bucket. Call it before the first write. -ECANCELED WAIT, which
- * sleeps and may be NULL, has returned false; -EROFS the engine is read-only or fenced; as uploader_claim().
+ * sleeps and may be nullptr, has returned false; -EROFS the engine is read-only or fenced; as uploader_claim().
  */
 MUST_CHECK int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms),
 				 struct reterr *err);
@@ -149,9 +150,9 @@ MUST_CHECK int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *e
 /* For the mount. Lives as long as CLOUD. */
 const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud);
 
-/* Cancels every wait for the remote, and stops the uploader. Accepts NULL; idempotent. */
+/* Cancels every wait for the remote, and stops the uploader. Accepts nullptr; idempotent. */
 void store_cloud_stop(struct store_cloud *cloud);
-/* Accepts NULL. */
+/* Accepts nullptr. */
 void store_cloud_free(struct store_cloud *cloud);
 
 /* The options of cloud_open() that SETTINGS imply. The strings are borrowed. */

@@ -18,7 +18,7 @@ struct corruption {
 void corruption_init(struct corruption *corruption);
 void corruption_done(struct corruption *corruption);
 
-/* Takes the result R of a read. The record ends when the same bytes can be read. ERR may be NULL. */
+/* Takes the result R of a read. The record ends when the same bytes can be read. ERR may be nullptr. */
 void corruption_note(struct corruption *corruption, const struct uuid *segment, uint64_t offset,
 		     uint64_t size, int r, const struct reterr *err);
 /* Returns the segment that RET is about. */

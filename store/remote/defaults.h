@@ -4,7 +4,7 @@
 
 #include "store/config/effective.h"
 
-/* STORE is NULL for mem:. Reads ~/.aws, which a mount may cover, so call it when the store opens. */
+/* STORE is nullptr for mem:. Reads ~/.aws, which a mount may cover, so call it when the store opens. */
 void defaults_resolve(const struct settings *settings, const char *store,
 		      struct resolved_defaults *ret);
 void defaults_set_node(struct resolved_defaults *defaults, uint32_t node);

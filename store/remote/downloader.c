@@ -33,7 +33,7 @@ struct downloader {
 	struct store_cloud *cloud;
 	struct engine *engine;
 	struct engine_download how;
-	struct periodic *worker;           /* NULL in downloader_run() */
+	struct periodic *worker;           /* nullptr in downloader_run() */
 	_Atomic enum cloud_download state; /* applies while the engine has a backlog */
 	atomic_uint_least64_t downloaded;  /* bytes */
 
@@ -91,7 +91,7 @@ static int download_segment(struct downloader *downloader, struct engine_segment
 /* Damage in the bucket stops only its own segment. */
 static int download_all(struct downloader *downloader, struct reterr *err)
 {
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	int result = 0;
 
 	cloud_download_set_running(downloader->cloud->blocks, true);
@@ -149,7 +149,7 @@ static void downloader_init(struct downloader *downloader, struct store_cloud *c
 
 static uint64_t count_remote(struct engine *e)
 {
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	uint64_t bytes = 0;
 
 	while ((segment = segment_after(e, segment)))
@@ -178,7 +178,7 @@ int downloader_run(struct store_cloud *cloud, struct reterr *err)
 /* A member that evicts gets no old data when it joins either. */
 static bool is_wanted(const struct store_cloud *cloud)
 {
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 
 	if (cloud->options.settings->download == OPTION_NO ||
 	    (cloud->options.member ? engine_evicts(cloud->engine) : !cloud->uploader))

@@ -17,7 +17,7 @@ MUST_CHECK int downloader_run(struct store_cloud *cloud, struct reterr *err);
  */
 MUST_CHECK int downloader_start(struct store_cloud *cloud, struct reterr *err);
 
-/* The rest accept NULL. */
+/* The rest accept nullptr. */
 void downloader_status(const struct downloader *downloader, struct cloud_status *ret);
 /* No further request begins. Does not wait. */
 void downloader_cancel(struct downloader *downloader);

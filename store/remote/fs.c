@@ -170,7 +170,7 @@ static bool fs_knows(void *arg, const struct uuid *segment)
 bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
 			  struct hash *ret)
 {
-	return store_cloud_connect(cloud, NULL) == 0 &&
+	return store_cloud_connect(cloud, nullptr) == 0 &&
 	       cloud_checksums_find(&cloud->checksums, cloud->remote, store_cloud_generation(cloud),
 				    segment, length, ret);
 }
@@ -198,7 +198,7 @@ int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err)
 	int r;
 
 	do {
-		r = flush(cloud, FLUSH_SLICE_MS, NULL, err);
+		r = flush(cloud, FLUSH_SLICE_MS, nullptr, err);
 		fs_status(cloud, &status);
 	} while (r == -ETIMEDOUT && status.state != CLOUD_PAUSED && status.state != CLOUD_FAILED);
 	if (r != -ETIMEDOUT)
@@ -342,10 +342,11 @@ void store_cloud_cancel(struct store_cloud *cloud)
 
 struct uploader *store_cloud_uploader(struct store_cloud *cloud)
 {
-	struct uploader *uploader = cloud ? atomic_load(&cloud->uploader) : NULL;
+	struct uploader *uploader = cloud ? atomic_load(&cloud->uploader) : nullptr;
 
-	return uploader && properties_check_known(cloud->options.properties, NULL) == 0 ? uploader
-											: NULL;
+	return uploader && properties_check_known(cloud->options.properties, nullptr) == 0
+		       ? uploader
+		       : nullptr;
 }
 
 const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud)

@@ -101,7 +101,7 @@ static int sample_oldest(void *arg, const struct block_object *manifest)
 {
 	struct sample *sample = arg;
 
-	(void)sample_manifest(sample, manifest->text, NULL);
+	(void)sample_manifest(sample, manifest->text, nullptr);
 	return sample->bucket == BUCKET_OURS || ++sample->tried == SAMPLE_MAX ? -ERANGE : 0;
 }
 
@@ -133,10 +133,10 @@ static uint64_t check(void *arg)
 	struct key_audit audit;
 
 	const uint64_t ticket = recall(monitor, &known);
-	if (key_audit_check(monitor->wrapper.below, &monitor->id, &known, &audit, NULL) < 0)
+	if (key_audit_check(monitor->wrapper.below, &monitor->id, &known, &audit, nullptr) < 0)
 		return PAUSE_MS;
 	/* Another filesystem's bucket never had this key. The uploader reports that bucket. */
-	if (audit.problem.code && identify(monitor->wrapper.below, 0, NULL) == BUCKET_FOREIGN)
+	if (audit.problem.code && identify(monitor->wrapper.below, 0, nullptr) == BUCKET_FOREIGN)
 		audit.problem = (struct reterr){0};
 	publish(monitor, ticket, &audit);
 	block_store_status(monitor->wrapper.below, &status);

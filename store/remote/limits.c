@@ -105,7 +105,7 @@ static uint64_t cache_share(const struct store_cloud *cloud)
 {
 	const struct settings *settings = cloud->options.settings;
 
-	return settings_disk_size(settings) ? store_cloud_cache_max(settings, NULL)
+	return settings_disk_size(settings) ? store_cloud_cache_max(settings, nullptr)
 					    : cloud->cache_min;
 }
 

@@ -27,7 +27,7 @@ struct restoring {
 /* The engine reports a failure. Continue, so that every short segment is restored or marked. */
 static void restore(struct restoring *restoring, const struct uuid *segment, uint64_t length)
 {
-	if (engine_restore_tail(restoring->engine, segment, length, NULL) < 0)
+	if (engine_restore_tail(restoring->engine, segment, length, nullptr) < 0)
 		restoring->all = false;
 }
 
@@ -93,11 +93,12 @@ static int restore_roots(struct engine *engine, struct store_cloud *cloud,
 	if (r < 0)
 		return r;
 	engine_root_range(engine, &first, &last);
-	if (root->seq > last + 1 && engine_history_check_root(engine, &copies.journal, NULL) == 0)
+	if (root->seq > last + 1 &&
+	    engine_history_check_root(engine, &copies.journal, nullptr) == 0)
 		r = read_uploaded(engine, cloud, &chain, &copies, &why);
 	if (r == 0)
-		r = lost_roots_restore(engine, &copies, NULL, &why);
-	if (r == 0 || engine_check_writable(engine, NULL) < 0)
+		r = lost_roots_restore(engine, &copies, nullptr, &why);
+	if (r == 0 || engine_check_writable(engine, nullptr) < 0)
 		return 0;
 	(void)reterr_set(
 		&reason, r,
@@ -221,9 +222,9 @@ static int restore_manifest(struct restoring *restoring, const struct manifest_c
 		restore(restoring, &chain->segments[i].segment.uuid,
 			chain->segments[i].segment.length);
 	const struct root_copies copies = {.own = {*root, chain->newest.history}};
-	return engine_history_check_root(engine, root, NULL) < 0
+	return engine_history_check_root(engine, root, nullptr) < 0
 		       ? 0
-		       : lost_roots_restore(engine, &copies, NULL, err);
+		       : lost_roots_restore(engine, &copies, nullptr, err);
 }
 
 static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, bool tails)
@@ -233,7 +234,7 @@ static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, b
 	struct engine_root root = {0};
 	struct reterr why = {0};
 
-	if (engine_check_writable(engine, NULL) < 0)
+	if (engine_check_writable(engine, nullptr) < 0)
 		return;
 	int r = read_bucket(cloud, &chain, &root, &why);
 	if (r == 0 && has_written(engine, &chain.newest))
@@ -267,11 +268,11 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
 			       &restoring, &root, err);
 	if (cloud && (journal != WITNESS_JOURNAL_KEPT || truncated || r == -EBADMSG))
 		ask_bucket(&restoring, cloud, journal == WITNESS_JOURNAL_LOST_IN_FSCK);
-	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
+	if (r == 0 && root.seq && engine_check_writable(engine, nullptr) == 0)
 		r = restore_roots(engine, cloud, &root, err);
 	if (engine_segment_find(engine, &root.segment))
 		engine_history_expect(engine, root.seq);
-	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
+	if (r == -EBADMSG || engine_check_writable(engine, nullptr) < 0)
 		return is_current(&restoring);
 	if (r == 0 && restoring.all)
 		r = engine_tails_restored(engine, err);

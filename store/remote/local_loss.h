@@ -15,7 +15,7 @@ enum witness_journal {
 };
 
 /*
- * Restores lost tails and roots from CLOUD, which may be NULL. It is contacted only if data is missing,
+ * Restores lost tails and roots from CLOUD, which may be nullptr. It is contacted only if data is missing,
  * or if the journal cannot tell, because it is lost, corrupt or truncated. Returns 1 if the store was
  * then compared with its last manifest, and lacks neither its atoms nor its root.
  *

@@ -30,7 +30,7 @@ struct root_repair {
 	bool lost_history;    /* set if no copy has some of the earlier roots */
 };
 
-/* Extends the root log of ENGINE, and logs what it has restored. REPAIR is NULL for a mount. */
+/* Extends the root log of ENGINE, and logs what it has restored. REPAIR is nullptr for a mount. */
 MUST_CHECK int lost_roots_restore(struct engine *engine, const struct root_copies *copies,
 				  struct root_repair *repair, struct reterr *err);
 

@@ -60,13 +60,13 @@ struct store_cloud {
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
 	struct uploader_member member;
-	_Atomic(struct uploader *) uploader;     /* NULL: nothing is uploaded */
+	_Atomic(struct uploader *) uploader;     /* nullptr: nothing is uploaded */
 	_Atomic(struct evictor *) evictor;       /* of a member with disk_max */
 	_Atomic(struct downloader *) downloader; /* of a standalone owner */
 	struct poller *poller;                   /* of a read replica */
 };
 
-/* As store_cloud_open_remote(). Unless PROPERTIES is NULL, each PUT uses their current values. */
+/* As store_cloud_open_remote(). Unless PROPERTIES is nullptr, each PUT uses their current values. */
 MUST_CHECK int store_cloud_open_live(const struct settings *settings, struct properties *properties,
 				     enum store_cloud_open_mode how, struct reterr *err,
 				     struct block_store **ret);
@@ -91,7 +91,7 @@ void store_cloud_init_fs(struct store_cloud *cloud);
 extern const struct fs_cache_backend store_cloud_cache_backend;
 bool store_cloud_cache_is_temporary(const struct store_cloud *cloud);
 
-/* limits.c. The size with which the cache starts. STORE is NULL for mem:. */
+/* limits.c. The size with which the cache starts. STORE is nullptr for mem:. */
 uint64_t store_cloud_cache_max(const struct settings *settings, const char *store);
 void store_cloud_init_budget(struct store_cloud *cloud);
 /* In these two, ARG is the cloud. */

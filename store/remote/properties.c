@@ -32,7 +32,7 @@
 struct properties {
 	struct fs_properties fs;
 	const struct settings *settings;
-	char *store; /* NULL: the file is not written */
+	char *store; /* nullptr: the file is not written */
 	bool is_member, follows, is_writable;
 	atomic_bool known; /* no copy has newer values */
 	_Atomic(enum option_durability) durability;
@@ -42,7 +42,7 @@ struct properties {
 	enum layout initial_layout; /* that of the UUID */
 	struct engine *opened;      /* for its superblock */
 	struct resolved_defaults defaults;
-	properties_limits_fn *change_limits; /* NULL without a bucket */
+	properties_limits_fn *change_limits; /* nullptr without a bucket */
 	void *limits_arg;
 
 	struct mutex changing;       /* serializes changes, and guards the fields up to BOTH */
@@ -95,7 +95,7 @@ static struct remote_keeper *barrier_for(struct properties *p, enum option_durab
 {
 	if (level == DURABILITY_CLOUD && p->uploader)
 		return p->majority ? &p->both.keeper : uploader_keeper(p->uploader);
-	return level == DURABILITY_LOCAL ? NULL : p->majority;
+	return level == DURABILITY_LOCAL ? nullptr : p->majority;
 }
 
 static void apply_writers(struct properties *p)
@@ -134,7 +134,7 @@ static void apply_quota(const struct properties *p, struct tree *tree)
 	const char *value = effective_value(p->settings, &p->values, PROPERTY_QUOTA);
 	uint64_t limit;
 
-	int r = value_read(VALUE_SIZE, value, 0, UINT64_MAX, &limit, NULL);
+	int r = value_read(VALUE_SIZE, value, 0, UINT64_MAX, &limit, nullptr);
 	tree_set_quota(tree, r < 0 ? 0 : limit);
 	/* After `undo` is turned off, its snapshots remain, and must still give way. */
 	if (p->values.of[PROPERTY_UNDO].stamp || p->settings->options.of[PROPERTY_UNDO].stamp)
@@ -157,7 +157,8 @@ void properties_attach_majority(struct properties *p, struct engine *engine,
 {
 	/* Forwarded requests arrive before the mount has read the tree. */
 	if (properties_durability(p) == DURABILITY_LOCAL)
-		(void)!properties_learn(p, engine, NULL); /* without a bucket, the tree is local */
+		(void)!properties_learn(p, engine,
+					nullptr); /* without a bucket, the tree is local */
 	mutex_lock(&p->changing);
 	p->engine = engine;
 	p->majority = majority;
@@ -277,7 +278,8 @@ enum layout properties_layout_in(struct tree *tree, enum layout initial)
 {
 	struct property_set stored;
 
-	return read_tree(tree, &stored, NULL) < 0 ? initial : property_set_layout(&stored, initial);
+	return read_tree(tree, &stored, nullptr) < 0 ? initial
+						     : property_set_layout(&stored, initial);
 }
 
 static int write_tree(struct tree *tree, const struct property_set *values)
@@ -446,7 +448,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	property_set_merge(&values, &stored);
 	p->in_tree = stored;
 	if (!p->has_changed)
-		keep_retentions(&values, &stored, p->store != NULL);
+		keep_retentions(&values, &stored, p->store != nullptr);
 	if (writes) {
 		keep_options(p->settings, &values);
 		keep_writers(p, &values, &stored);
@@ -490,7 +492,7 @@ int properties_learn(struct properties *p, struct engine *engine, struct reterr 
 	if (r < 0)
 		return r;
 	r = reconcile(p, tree, false, err);
-	(void)!tree_close(tree, NULL); /* it was only read */
+	(void)!tree_close(tree, nullptr); /* it was only read */
 	return r;
 }
 
@@ -533,7 +535,7 @@ int properties_publish(struct properties *p, struct engine *engine, struct reter
 		property_set_merge(&values, &stored);
 	if (r == 0 && !property_set_equal(&values, &stored))
 		r = write_tree(tree, &values);
-	const int closed = tree_close(tree, r < 0 ? NULL : err);
+	const int closed = tree_close(tree, r < 0 ? nullptr : err);
 	return r < 0 ? r : closed;
 }
 
@@ -764,7 +766,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 {
 	const bool saves = store && !options->read_only;
 	struct properties *p = calloc(1, sizeof(*p));
-	char *path = saves ? strdup(store) : NULL;
+	char *path = saves ? strdup(store) : nullptr;
 
 	if (!p || (saves && !path)) {
 		free(path);

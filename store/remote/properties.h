@@ -28,10 +28,10 @@ struct remote_keeper;
 struct tree;
 struct uploader;
 
-/* STORE is NULL for mem:. SETTINGS is borrowed. OPTIONS are those of the engine. -ENOMEM. */
+/* STORE is nullptr for mem:. SETTINGS is borrowed. OPTIONS are those of the engine. -ENOMEM. */
 MUST_CHECK int properties_new(const char *store, bool is_member, const struct settings *settings,
 			      const struct engine_options *options, struct properties **ret);
-void properties_free(struct properties *properties); /* accepts NULL */
+void properties_free(struct properties *properties); /* accepts nullptr */
 
 /* Call once ENGINE is open, and before all that follows. */
 void properties_attach_superblock(struct properties *properties, struct engine *engine);
@@ -57,7 +57,7 @@ void properties_attach_cluster(struct properties *properties, struct cluster *cl
 /* From now on, fsync on ENGINE waits for what the durability demands. MAJORITY is borrowed. */
 void properties_attach_majority(struct properties *properties, struct engine *engine,
 				struct remote_keeper *majority);
-/* Likewise. UPLOADER was started held, and is released once the values are known. NULL detaches it. */
+/* Likewise. UPLOADER was started held, and is released once the values are known. nullptr detaches it. */
 void properties_attach_uploader(struct properties *properties, struct engine *engine,
 				struct uploader *uploader);
 

@@ -54,7 +54,7 @@ static int connection_for(struct store_cloud *cloud, const struct relay_request 
 int store_cloud_relay(void *arg, const char *name, struct buf *out)
 {
 	struct relay_request request;
-	struct block_store *store = NULL;
+	struct block_store *store = nullptr;
 	struct reterr why = {0};
 
 	int r = relay_parse_request(name, &request);

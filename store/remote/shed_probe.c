@@ -21,9 +21,9 @@ static int ask_bucket(struct block_store *remote, const struct uuid *segment)
 	char key[BLOCK_KEY_MAX + 1] = "";
 	struct block_head head = {0};
 
-	int r = block_list_segment(remote, segment, "", take_first, key, NULL);
+	int r = block_list_segment(remote, segment, "", take_first, key, nullptr);
 	if (key[0])
-		r = block_store_head(remote, key, &head, NULL);
+		r = block_store_head(remote, key, &head, nullptr);
 	if (r == -ENOENT || r == -EBADMSG)
 		return 0;
 	return r < 0 ? -EAGAIN : head.recorded;
@@ -78,7 +78,7 @@ void shed_probe_stop(struct store_cloud *cloud)
 {
 	mutex_lock(&cloud->engine_lock);
 	struct periodic *worker = cloud->shed_probe.worker;
-	cloud->shed_probe.worker = NULL;
+	cloud->shed_probe.worker = nullptr;
 	cloud->shed_probe.stopped = true;
 	mutex_unlock(&cloud->engine_lock);
 	periodic_stop(&worker);

@@ -13,7 +13,7 @@ void store_cloud_on_stop(struct store_cloud *cloud, bool (*stays_open)(void *arg
 /* Fails all current and later requests with -ECANCELED. Any thread. */
 void store_cloud_cancel(struct store_cloud *cloud);
 
-/* NULL if CLOUD is NULL, only reads, or still waits for its properties. */
+/* nullptr if CLOUD is nullptr, only reads, or still waits for its properties. */
 struct uploader *store_cloud_uploader(struct store_cloud *cloud);
 
 #endif

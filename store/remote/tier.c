@@ -54,14 +54,14 @@ static int summarize(struct segment_source *source, const struct source_segment 
 		return -ENOENT;
 	if (offset == info.sealed && info.length - offset >= SEAL_SIZE_MIN &&
 	    uploaded_length(tier, &info) >= info.length)
-		(void)!engine_seal(e, segment, NULL); /* otherwise its bytes are sent */
+		(void)!engine_seal(e, segment, nullptr); /* otherwise its bytes are sent */
 	if (engine_locate(segment, offset, &part) < 0 || !part.sealed)
 		return -ENOENT;
 	*ret_end = part.end;
 	if (part.start != offset ||
 	    (part.location == ENGINE_LOCAL && uploaded_length(tier, &info) < part.end))
 		return -ENOENT;
-	return engine_summarize(segment, offset, ret, NULL);
+	return engine_summarize(segment, offset, ret, nullptr);
 }
 
 static int adopt(struct segment_sink *sink, const struct source_segment *segment, const void *piece,

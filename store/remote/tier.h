@@ -15,7 +15,7 @@ struct store_tier {
 	struct buf summary; /* the pieces that have arrived of one; only the sink's caller uses it */
 };
 
-/* ENGINE and CLOUD (may be NULL) are borrowed. RET must not move. */
+/* ENGINE and CLOUD (may be nullptr) are borrowed. RET must not move. */
 void store_tier_init(struct store_tier *ret, struct engine *engine, struct store_cloud *cloud);
 void store_tier_done(struct store_tier *tier);
 

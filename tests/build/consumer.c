@@ -11,8 +11,8 @@ int main(void)
 	static char text[] = "an immutable atom";
 	char back[sizeof(text)];
 	const struct iovec iov = {.iov_base = text, .iov_len = sizeof(text)};
-	struct disk *disk = NULL;
-	struct engine *engine = NULL;
+	struct disk *disk = nullptr;
+	struct engine *engine = nullptr;
 	struct engine_pointer pointer;
 	struct engine_root root;
 	struct reterr err = {0};
@@ -20,20 +20,20 @@ int main(void)
 
 	int r = disk_memory_new((uint64_t)1 << 30, &disk);
 	if (r == 0)
-		r = engine_format(disk, NULL, &err);
+		r = engine_format(disk, nullptr, &err);
 	if (r == 0)
-		r = engine_open(disk, NULL, &err, &engine);
+		r = engine_open(disk, nullptr, &err, &engine);
 	if (r == 0)
 		r = engine_append(engine, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer);
 	if (r == 0)
-		r = engine_root_publish(engine, 0, &pointer, NULL, 0, &root, &err);
+		r = engine_root_publish(engine, 0, &pointer, nullptr, 0, &root, &err);
 	if (r == 0)
 		r = engine_read(engine, engine_segment_find(engine, &pointer.segment), back,
 				sizeof(back), pointer.offset + ENGINE_FRAME_HEADER_SIZE, 0, &count,
 				&err);
 	if (r == 0 && (root.seq != 1 || count != sizeof(text) || memcmp(text, back, count) != 0))
 		r = -EBADMSG;
-	if (engine != NULL && engine_close(engine, &err) < 0 && r == 0)
+	if (engine != nullptr && engine_close(engine, &err) < 0 && r == 0)
 		r = -EIO;
 	disk_free(disk);
 	if (r < 0)

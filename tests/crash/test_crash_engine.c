@@ -120,17 +120,17 @@ static bool past(const struct timespec *end)
 	       (now.tv_sec == end->tv_sec && now.tv_nsec > end->tv_nsec);
 }
 
-/* END NULL: to the last operation. */
+/* END nullptr: to the last operation. */
 static bool sweep(uint64_t seed, const struct timespec *end)
 {
 	uint64_t total;
 	uint64_t ignored;
-	if (!run((struct trial){.seed = seed, .cut = UINT64_MAX}, NULL, &total))
+	if (!run((struct trial){.seed = seed, .cut = UINT64_MAX}, nullptr, &total))
 		return false;
 	for (uint64_t cut = 0; cut <= total; cut++) {
 		if (end && past(end))
 			return true;
-		if (!run((struct trial){.seed = seed, .cut = cut}, NULL, &ignored))
+		if (!run((struct trial){.seed = seed, .cut = cut}, nullptr, &ignored))
 			return false;
 	}
 	return true;
@@ -149,23 +149,23 @@ static bool run_one(struct trial trial)
 int main(int argc, char **argv)
 {
 	if (argc > 2) {
-		struct trial trial = {.seed = strtoull(argv[1], NULL, 10),
-				      .cut = strtoull(argv[2], NULL, 10)};
+		struct trial trial = {.seed = strtoull(argv[1], nullptr, 10),
+				      .cut = strtoull(argv[2], nullptr, 10)};
 		if (argc > 3)
-			trial.crash = strtoull(argv[3], NULL, 10);
+			trial.crash = strtoull(argv[3], nullptr, 10);
 		return !run_one(trial);
 	}
 	if (argc > 1)
-		return !sweep(strtoull(argv[1], NULL, 10), NULL);
+		return !sweep(strtoull(argv[1], nullptr, 10), nullptr);
 
 	const char *text = getenv("PROTOFS_CRASH_SECONDS");
 	struct timespec end;
 	(void)clock_gettime(CLOCK_MONOTONIC, &end);
-	end.tv_sec += text ? strtol(text, NULL, 10) : SECONDS_DEFAULT;
+	end.tv_sec += text ? strtol(text, nullptr, 10) : SECONDS_DEFAULT;
 	bool good = true;
 	uint64_t seed = 1;
 	for (; good && !past(&end); seed++)
-		good = sweep(seed, seed == 1 ? NULL : &end);
+		good = sweep(seed, seed == 1 ? nullptr : &end);
 	(void)printf("%llu power cuts in the work of %llu seeds, %llu crashes compared\n",
 		     cuts_done, (unsigned long long)seed - 1, crashes_done);
 	return !good;

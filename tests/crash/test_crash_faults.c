@@ -135,7 +135,7 @@ static bool past(const struct timespec *end)
 	return now.tv_sec > end->tv_sec;
 }
 
-/* Every STRIDE-th call of KIND, failing in each way. END NULL: to the last. */
+/* Every STRIDE-th call of KIND, failing in each way. END nullptr: to the last. */
 static bool sweep_kind(uint64_t seed, enum sim_kind kind, unsigned stride,
 		       const struct timespec *end)
 {
@@ -143,7 +143,7 @@ static bool sweep_kind(uint64_t seed, enum sim_kind kind, unsigned stride,
 	uint64_t calls = 0;
 	uint64_t ignored;
 
-	if (!run(&trial, NULL, &calls))
+	if (!run(&trial, nullptr, &calls))
 		return false;
 	for (size_t m = 0; m < sizeof(modes) / sizeof(modes[0]); m++) {
 		trial.mode = &modes[m];
@@ -152,7 +152,7 @@ static bool sweep_kind(uint64_t seed, enum sim_kind kind, unsigned stride,
 		for (trial.nth = 1 + m % stride; trial.nth <= calls; trial.nth += stride) {
 			if (end && past(end))
 				return true;
-			if (!run(&trial, NULL, &ignored))
+			if (!run(&trial, nullptr, &ignored))
 				return false;
 		}
 	}
@@ -168,7 +168,7 @@ static bool sweep_space(uint64_t seed, unsigned stride, const struct timespec *e
 	for (trial.nth = 512; trial.nth < 40 << 10; trial.nth += stride * 256) {
 		if (end && past(end))
 			return true;
-		if (!run(&trial, NULL, &ignored))
+		if (!run(&trial, nullptr, &ignored))
 			return false;
 	}
 	return true;
@@ -185,9 +185,9 @@ static bool sweep(uint64_t seed, unsigned stride, const struct timespec *end)
 
 static int run_one(char **argv)
 {
-	struct trial trial = {.seed = strtoull(argv[1], NULL, 10),
+	struct trial trial = {.seed = strtoull(argv[1], nullptr, 10),
 			      .kind = SIM_KINDS,
-			      .nth = strtoull(argv[3], NULL, 10),
+			      .nth = strtoull(argv[3], nullptr, 10),
 			      .mode = &modes[0]};
 	uint64_t ignored;
 	for (enum sim_kind kind = 0; kind < SIM_KINDS; kind++) {
@@ -210,14 +210,14 @@ int main(int argc, char **argv)
 	if (argc > 4)
 		return run_one(argv);
 	if (argc > 1)
-		return !sweep(strtoull(argv[1], NULL, 10), 1, NULL);
+		return !sweep(strtoull(argv[1], nullptr, 10), 1, nullptr);
 
 	const char *text = getenv("PROTOFS_CRASH_SECONDS");
 	struct timespec end;
 	(void)clock_gettime(CLOCK_MONOTONIC, &end);
-	end.tv_sec += text ? strtol(text, NULL, 10) : is_long_run() ? SECONDS_LONG : 0;
+	end.tv_sec += text ? strtol(text, nullptr, 10) : is_long_run() ? SECONDS_LONG : 0;
 	uint64_t seed = 1;
-	bool good = sweep(seed++, STRIDE, NULL);
+	bool good = sweep(seed++, STRIDE, nullptr);
 	for (; good && !past(&end); seed++)
 		good = sweep(seed, STRIDE, &end);
 	(void)printf("%llu faults in the work of %llu seeds, %llu errors seen\n", trials_done,

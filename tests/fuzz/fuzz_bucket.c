@@ -78,7 +78,7 @@ static void upload(struct segment_source *source, struct block_store *remote,
 	unsigned idle = 0;
 
 	invariant(plan && upload_plan_init(plan, &options) == 0);
-	int r = upload_load_journal(source, plan, NULL);
+	int r = upload_load_journal(source, plan, nullptr);
 	for (unsigned i = 0; r == 0 && i < steps && idle < 4; i++) {
 		struct upload_step step;
 		struct upload_result result;
@@ -104,7 +104,7 @@ static struct engine *open_store(struct disk *disk, struct engine_options option
 {
 	struct engine *e;
 	options.flush_interval_ms = options.idle_seal_ms = 3600000;
-	return engine_open(disk, &options, NULL, &e) == 0 ? e : NULL;
+	return engine_open(disk, &options, nullptr, &e) == 0 ? e : nullptr;
 }
 
 static struct engine_pointer put_atoms(struct engine *e, unsigned count, size_t size)
@@ -130,10 +130,10 @@ static void a_day(struct engine *e, struct engine_segment *foreign, unsigned n)
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 	store_le64(frame, sizeof(frame) - ENGINE_FRAME_HEADER_SIZE);
 	for (unsigned i = 0; i < 50 * n; i++)
-		invariant(engine_segment_append(e, foreign, &iov, 1, NULL) == 0);
+		invariant(engine_segment_append(e, foreign, &iov, 1, nullptr) == 0);
 	struct engine_pointer pointer = put_atoms(e, 30 * n + 1, n);
-	invariant(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, "p", 1, NULL, NULL) ==
-		  0);
+	invariant(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, "p", 1, nullptr,
+				      nullptr) == 0);
 }
 
 static void make_bucket(void)
@@ -148,7 +148,7 @@ static void make_bucket(void)
 	remote_model_init(&genuine);
 	hostile_store_init(&honest);
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
-	invariant(engine_format(disk, &format, NULL) == 0);
+	invariant(engine_format(disk, &format, nullptr) == 0);
 	struct engine *e = open_store(disk, (struct engine_options){0});
 	invariant(e && engine_segment_create(e, &uuid, &foreign) == 0);
 	store_segments_init(&source, e);
@@ -164,7 +164,7 @@ static void make_bucket(void)
 	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment)))
 		remote_model_copy(&genuine, e, segment);
 	a_day(e, foreign, 1); /* not yet there */
-	invariant(engine_close(e, NULL) == 0);
+	invariant(engine_close(e, nullptr) == 0);
 	store_image_take(&store, disk);
 	disk_free(disk);
 	invariant(honest.count > 20);
@@ -215,7 +215,7 @@ static uint64_t take_number(struct enemy *enemy)
 static struct hostile_block *take_block(struct enemy *enemy)
 {
 	uint64_t n = take(enemy, 1);
-	return enemy->remote->count ? &enemy->remote->blocks[n % enemy->remote->count] : NULL;
+	return enemy->remote->count ? &enemy->remote->blocks[n % enemy->remote->count] : nullptr;
 }
 
 /* Any key that is one, of a segment that is known or not. */
@@ -286,7 +286,7 @@ static void change_member(struct enemy *enemy, struct manifest *m)
 	unsigned which = (unsigned)take(enemy, 1);
 	uint64_t value = take_number(enemy);
 	struct manifest_segment *segment = m->segment_count ? &m->segments[value % m->segment_count]
-							    : NULL;
+							    : nullptr;
 	switch (which % 14) {
 	case 0:
 		m->n = value;
@@ -346,7 +346,7 @@ static void put_manifest(struct hostile_store *remote, const char *key, const st
 
 static int parse_block(const struct hostile_block *block, struct manifest *m)
 {
-	return manifest_parse((struct slice){.data = block->data, .size = block->size}, m, NULL);
+	return manifest_parse((struct slice){.data = block->data, .size = block->size}, m, nullptr);
 }
 
 static void change_manifest(struct enemy *enemy)
@@ -440,7 +440,7 @@ static void read_segment(struct engine *e, struct engine_segment *segment, bool 
 	for (unsigned i = 0; i < READS_MAX && at < info.length; i++) {
 		size_t got = 0;
 		int r = engine_read(e, segment, bytes, i % 2 ? 7000 : sizeof(bytes), at, 0, &got,
-				    NULL);
+				    nullptr);
 		invariant(r < 0 || (got > 0 && got <= info.length - at));
 		if (r == 0 && !forged)
 			invariant(memcmp(copy->data + at, bytes, got) == 0);
@@ -481,9 +481,9 @@ static int fill_clone(struct engine *e, const struct restore_point *point)
 		if (segment->class > ENGINE_CLASS_RESTORED)
 			return -EBADMSG; /* as the program does */
 		if (segment->length > 0)
-			r = engine_inherit(e, &inherited, NULL);
+			r = engine_inherit(e, &inherited, nullptr);
 	}
-	return r == 0 ? engine_make_clone(e, root.seq ? &root : NULL, NULL) : r;
+	return r == 0 ? engine_make_clone(e, root.seq ? &root : nullptr, nullptr) : r;
 }
 
 static void read_clone(struct disk *disk, struct block_store *remote, const char *dir,
@@ -492,21 +492,21 @@ static void read_clone(struct disk *disk, struct block_store *remote, const char
 	const struct block_cache_options cache_options = {
 		.dir = dir, .server = "1", .size_max = 1 << 20, .block_size = block_size};
 	const struct cloud_reader_options reader_options = {.block_size = block_size};
-	struct remote_reader *reader = NULL;
-	struct block_cache *cache = NULL;
+	struct remote_reader *reader = nullptr;
+	struct block_cache *cache = nullptr;
 	struct engine_root root;
 
-	invariant(block_cache_open(&cache_options, remote, NULL, &cache) == 0);
+	invariant(block_cache_open(&cache_options, remote, nullptr, &cache) == 0);
 	invariant(cloud_reader_new(cache, remote, &reader_options, &reader) == 0);
 	struct engine *e = open_store(disk, (struct engine_options){.reader = reader});
-	struct engine_segment *segment = e ? engine_segment_next(e, 0) : NULL;
+	struct engine_segment *segment = e ? engine_segment_next(e, 0) : nullptr;
 	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment)))
 		read_segment(e, segment, forged);
 	if (e)
 		(void)!engine_root_current(e, &root);
 	reader->ops->stop(reader);
 	block_cache_stop(cache);
-	(void)engine_close(e, NULL);
+	(void)engine_close(e, nullptr);
 	cloud_reader_free(reader);
 	block_cache_close(cache);
 }
@@ -518,15 +518,15 @@ static void make_clone(struct hostile_store *remote, unsigned flags, bool forged
 	struct disk *disk;
 	char dir[TEMP_DIR_SIZE];
 
-	if (restore_point_find(&remote->base, flags & TAILS, NULL, &point) < 0)
+	if (restore_point_find(&remote->base, flags & TAILS, nullptr, &point) < 0)
 		return;
 	const struct engine_format_options format = {.block_size = point.block_size};
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
-	int r = engine_format(disk, &format, NULL);
-	struct engine *e = r == 0 ? open_store(disk, (struct engine_options){0}) : NULL;
+	int r = engine_format(disk, &format, nullptr);
+	struct engine *e = r == 0 ? open_store(disk, (struct engine_options){0}) : nullptr;
 	if (e) {
 		r = fill_clone(e, &point);
-		invariant(engine_close(e, NULL) == 0);
+		invariant(engine_close(e, nullptr) == 0);
 	}
 	if (e && r == 0) {
 		invariant(block_store_verifying_new(&remote->base, &verifying) == 0);
@@ -561,10 +561,10 @@ static void check_and_upload(struct hostile_store *remote, unsigned flags)
 	struct engine *e = open_store(disk, (struct engine_options){0});
 	invariant(e);
 	store_segments_init(&source, e);
-	(void)!cloud_check(&source.source, &remote->base, BLOCK, &options, &result, NULL);
+	(void)!cloud_check(&source.source, &remote->base, BLOCK, &options, &result, nullptr);
 	upload(&source.source, &remote->base, flags & STRANGER ? &stranger : &store_uuid,
 	       flags & TAKE_OVER, UPLOAD_STEPS_MAX);
-	(void)engine_close(e, NULL);
+	(void)engine_close(e, nullptr);
 	disk_free(disk);
 }
 

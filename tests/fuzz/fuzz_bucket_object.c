@@ -20,9 +20,9 @@ static uint8_t stored[2 * INPUT_MAX], plain[OBJECT_CHUNK_SIZE];
 static int decode(struct object_coder *coder, size_t size)
 {
 	struct object_header header;
-	int r = object_open(coder, NAME, (struct slice){stored, size}, NULL, &header);
+	int r = object_open(coder, NAME, (struct slice){stored, size}, nullptr, &header);
 	if (r == 0 && header.size <= sizeof(plain))
-		r = object_decode(coder, NAME, &header, stored, size, plain, NULL);
+		r = object_decode(coder, NAME, &header, stored, size, plain, nullptr);
 	invariant(r == 0 || r == -EBADMSG || r == -ENOKEY || r == -EKEYREJECTED ||
 		  r == -ERR_WRONG_ENCODING || r == -EPROTONOSUPPORT || r == -ERR_DESTROYED);
 	return r;
@@ -33,7 +33,7 @@ static size_t forge(const uint8_t *master, const uint8_t *data, size_t size)
 {
 	const struct slice parts[] = {
 		{data, HEADER_SIZE}, {data + HEADER_SIZE, size - HEADER_SIZE}, {data, 0}};
-	struct cipher *cipher = NULL;
+	struct cipher *cipher = nullptr;
 	size_t at = OBJECT_PREFIX_SIZE;
 
 	int r = cipher_new(master, &cipher);
@@ -56,7 +56,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	for (int encrypt = 0; encrypt < 2; encrypt++) {
 		const struct codec_options options = {.encrypt = encrypt, .compress = true};
-		struct object_coder *coder = NULL;
+		struct object_coder *coder = nullptr;
 		size_t written = 0;
 
 		int r = object_coder_new(&options, &coder);
@@ -69,7 +69,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		r = decode(coder, written);
 		invariant(r == 0 && memcmp(plain, data, size) == 0);
 		if (size >= HEADER_SIZE)
-			(void)decode(coder, forge(encrypt ? options.key : NULL, data, size));
+			(void)decode(coder, forge(encrypt ? options.key : nullptr, data, size));
 		object_coder_free(coder);
 	}
 	return 0;

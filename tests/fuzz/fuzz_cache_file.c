@@ -23,7 +23,7 @@ static void judge(struct slice bytes)
 	if (r < 0)
 		return;
 	const struct cache_file file = header.file;
-	invariant(block_key_parse(file.key, NULL) == 0);
+	invariant(block_key_parse(file.key, nullptr) == 0);
 	invariant(file.head.size <= BLOCK_STORE_SIZE_MAX);
 	invariant(file.head.first_frame == BLOCK_NO_FRAME ||
 		  file.head.first_frame < file.head.size);

@@ -30,7 +30,7 @@ static int see(void *arg, const struct catalogue_record *record)
 	uint8_t bytes[CATALOGUE_RECORD_SIZE + HASH_SIZE];
 	struct catalogue_entry entry = {.record = *record};
 	invariant(record->number > seen->number);
-	invariant(catalogue_check(record, NULL) == 0);
+	invariant(catalogue_check(record, nullptr) == 0);
 	catalogue_encode(&entry, &store, bytes);
 	memcpy(bytes + CATALOGUE_RECORD_SIZE, seen->hash.bytes, HASH_SIZE);
 	seen->hash = hash_of(bytes, sizeof(bytes));
@@ -78,7 +78,7 @@ static int look(struct disk *disk, bool read_only, struct seen *ret, struct cata
 	*ret = (struct seen){0};
 	int r = catalogue_open(disk, &store, read_only, see, ret, &err, ret_c);
 	invariant(r == 0 || r == -EBADMSG || r == -ENOTSUP);
-	invariant((*ret_c != NULL) == (r == 0 || r == -EBADMSG));
+	invariant((*ret_c != nullptr) == (r == 0 || r == -EBADMSG));
 	invariant(r == 0 || (err.code == r && err.text[0]));
 	return r;
 }
@@ -103,7 +103,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			.number = CATALOGUE_NUMBER_MAX,
 			.state = CATALOGUE_OPEN,
 		};
-		bool added = catalogue_put(c, &record, NULL) == 0;
+		bool added = catalogue_put(c, &record, nullptr) == 0;
 		catalogue_close(c);
 		/* A UUID that was there under another number makes this damage. */
 		r = look(disk, true, &after, &c);

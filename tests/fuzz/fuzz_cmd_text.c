@@ -37,14 +37,14 @@ static void try_numbers(const char *text)
 	uint64_t value, plain;
 
 	if (decimal_parse_digits(text, &plain) == 0) {
-		invariant(value_read(VALUE_SIZE, text, 0, UINT64_MAX, &value, NULL) == 0 &&
+		invariant(value_read(VALUE_SIZE, text, 0, UINT64_MAX, &value, nullptr) == 0 &&
 			  value == plain);
-		invariant(value_read(VALUE_TIME, text, 0, UINT64_MAX, &value, NULL) == 1 &&
+		invariant(value_read(VALUE_TIME, text, 0, UINT64_MAX, &value, nullptr) == 1 &&
 			  value == plain);
 	}
-	int r = value_read(VALUE_RATE, text, 10, 1 << 20, &value, NULL);
+	int r = value_read(VALUE_RATE, text, 10, 1 << 20, &value, nullptr);
 	invariant(r < 0 || (value >= 10 && value <= 1 << 20));
-	r = value_read(VALUE_AGE, text, 0, UINT64_MAX, &value, NULL);
+	r = value_read(VALUE_AGE, text, 0, UINT64_MAX, &value, nullptr);
 	invariant(r <= 0);
 	r = text_parse_time(text, &value);
 	invariant(r <= 0);
@@ -107,7 +107,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	struct slice rest = {.data = data + 1, .size = size - 1};
 	char *text = malloc(size);
-	invariant(text != NULL);
+	invariant(text != nullptr);
 	memcpy(text, rest.data, rest.size);
 	text[rest.size] = '\0';
 
@@ -117,7 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	case 1:
 		try_numbers(text);
-		(void)!time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){0}, NULL);
+		(void)!time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){0}, nullptr);
 		break;
 	case 2:
 		try_options(text);

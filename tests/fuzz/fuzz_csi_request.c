@@ -15,9 +15,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (wire_unpack(body, type, &message) < 0)
 		return 0;
 	const Csi__CreateVolumeRequest *request = (const Csi__CreateVolumeRequest *)message;
-	invariant(utf8_valid(slice_of_text(request->name), NULL));
+	invariant(utf8_valid(slice_of_text(request->name), nullptr));
 	for (size_t i = 0; i < request->n_secrets; i++)
-		invariant(utf8_valid(slice_of_text(request->secrets[i]->value), NULL));
-	protobuf_c_message_free_unpacked(message, NULL);
+		invariant(utf8_valid(slice_of_text(request->secrets[i]->value), nullptr));
+	protobuf_c_message_free_unpacked(message, nullptr);
 	return 0;
 }

@@ -16,10 +16,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (buf_append(&text, data, size) < 0 || buf_append_zeros(&text, 1) < 0)
 		return 0;
-	if (etcd_json_read_login((const char *)text.data, token, NULL) == 0)
+	if (etcd_json_read_login((const char *)text.data, token, nullptr) == 0)
 		invariant(!strpbrk(token, "\r\n"));
 	for (enum etcd_call call = ETCD_GRANT; call <= ETCD_TXN; call++) {
-		if (etcd_json_read(call, "/p/", (const char *)text.data, &reply, NULL) < 0)
+		if (etcd_json_read(call, "/p/", (const char *)text.data, &reply, nullptr) < 0)
 			continue;
 		for (unsigned i = 0; i < reply.snapshot.count; i++)
 			invariant(memchr(reply.snapshot.entries[i].key, '\0', ETCD_KEY_SIZE) &&

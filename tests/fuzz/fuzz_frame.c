@@ -47,9 +47,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	data++;
 	size--;
 	check_entry(data, size);
-	frame_scan_init(&whole, 0, 0, NULL);
+	frame_scan_init(&whole, 0, 0, nullptr);
 	frame_scan_feed(&whole, data, size, on_frame, &in_whole);
-	frame_scan_init(&pieces, 0, 0, NULL);
+	frame_scan_init(&pieces, 0, 0, nullptr);
 	for (size_t done = 0; done < size; done += step)
 		frame_scan_feed(&pieces, data + done, size - done < step ? size - done : step,
 				on_frame, &in_pieces);

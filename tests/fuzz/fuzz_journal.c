@@ -88,7 +88,7 @@ static int look(struct disk *disk, bool append, struct seen *ret)
 	invariant(r == 0 || r == -EBADMSG || r == -ENOTSUP);
 	invariant(r == 0 || (err.code == r && err.text[0]));
 	if (append)
-		invariant(journal_append(journal, "one", 3, NULL) == r);
+		invariant(journal_append(journal, "one", 3, nullptr) == r);
 	journal_free(journal);
 	return r;
 }
@@ -109,7 +109,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (r == 0)
 		invariant(after.count == before.count + 1 && after.bytes == before.bytes + 3);
 	if (r == -EBADMSG) {
-		invariant(journal_repair(disk, &store, NULL) == 0);
+		invariant(journal_repair(disk, &store, nullptr) == 0);
 		invariant(look(disk, false, &after) == 0);
 		invariant(after.count <= before.count + 1);
 	}

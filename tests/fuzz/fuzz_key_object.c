@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		parse_with_checksum(data);
 	parse_record(in);
 	parse_recovery_key(key_secret_trim(in));
-	if (bucket_format_take(&in, &format, NULL) == 0)
+	if (bucket_format_take(&in, &format, nullptr) == 0)
 		invariant(in.size == 0 || !memchr(in.data, '\0', in.size));
 	return 0;
 }

@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	CLEANUP(buf_done) struct buf same = {.max = MANIFEST_SIZE_MAX};
 	invariant(manifest_print(&first, &text) == 0);
 	invariant(manifest_parse((struct slice){.data = text.data, .size = text.size}, &again,
-				 NULL) == 0);
+				 nullptr) == 0);
 	invariant(manifest_print(&again, &same) == 0);
 	invariant(text.size == same.size && memcmp(text.data, same.data, text.size) == 0);
 	manifest_done(&first);

@@ -36,9 +36,9 @@ static int check_bytes(struct slice payload)
 	invariant(r == 0);
 	for (size_t i = 0; r == 0 && i < payload.size; i++)
 		r = format_check_feed(check, (struct slice){.data = payload.data + i, .size = 1},
-				      NULL);
+				      nullptr);
 	if (r == 0)
-		r = format_check_end(check, NULL);
+		r = format_check_end(check, nullptr);
 	format_check_free(check);
 	return r;
 }
@@ -49,7 +49,7 @@ static void check_tree(struct slice json)
 	struct atom_tree *tree;
 	const struct value *value;
 
-	invariant(atom_tree_new(json, &tree, NULL) == 0);
+	invariant(atom_tree_new(json, &tree, nullptr) == 0);
 	for (uint64_t number = 0; (value = atom_tree_value(tree, number)); number++) {
 		uint32_t entry;
 		for (uint64_t i = 0; (entry = atom_tree_entry(tree, value, i)); i++) {
@@ -68,23 +68,23 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf first = {.max = TEXT_MAX}, second = {.max = TEXT_MAX};
 	struct slice payload = {.data = data, .size = size};
 	struct reterr err = {0};
-	int checked = format_check(ENGINE_FORMAT_JSON, size, read_slice, &payload, NULL);
+	int checked = format_check(ENGINE_FORMAT_JSON, size, read_slice, &payload, nullptr);
 	invariant(check_bytes(payload) == checked);
-	const bool renders = render_atom(ENGINE_FORMAT_JSON, payload, NULL, NULL) == 0;
+	const bool renders = render_atom(ENGINE_FORMAT_JSON, payload, nullptr, nullptr) == 0;
 	/* Only rendering accepts Python's non-finite numbers. */
 	invariant((checked == 0) == renders ||
 		  (renders && (memmem(data, size, "NaN", 3) || memmem(data, size, "Infinity", 8))));
 	const bool is_searched =
-		atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, NULL, NULL) == 0;
+		atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, nullptr, nullptr) == 0;
 	invariant(is_searched == renders ||
-		  render_atom(ENGINE_FORMAT_JSON, payload, NULL, NULL) == -EFBIG);
+		  render_atom(ENGINE_FORMAT_JSON, payload, nullptr, nullptr) == -EFBIG);
 
 	int r = render_atom(ENGINE_FORMAT_JSON, payload, &first, &err);
 	invariant(r == 0 || err.code == r);
 	if (r == 0) {
-		invariant(render_atom(ENGINE_FORMAT_JSON, payload, NULL, NULL) == 0);
+		invariant(render_atom(ENGINE_FORMAT_JSON, payload, nullptr, nullptr) == 0);
 		struct slice text = {.data = first.data, .size = first.size};
-		r = render_atom(ENGINE_FORMAT_JSON, text, &second, NULL);
+		r = render_atom(ENGINE_FORMAT_JSON, text, &second, nullptr);
 		invariant(r == 0 && second.size == first.size);
 		invariant(memcmp(first.data, second.data, first.size) == 0);
 		check_tree(text);

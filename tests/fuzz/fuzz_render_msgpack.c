@@ -35,9 +35,9 @@ static int check_bytes(struct slice payload)
 	invariant(r == 0);
 	for (size_t i = 0; r == 0 && i < payload.size; i++)
 		r = format_check_feed(check, (struct slice){.data = payload.data + i, .size = 1},
-				      NULL);
+				      nullptr);
 	if (r == 0)
-		r = format_check_end(check, NULL);
+		r = format_check_end(check, nullptr);
 	format_check_free(check);
 	return r;
 }
@@ -48,19 +48,20 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf out = {.max = TEXT_MAX};
 	struct slice payload = {.data = data, .size = size};
 	struct reterr err = {0};
-	int checked = format_check(ENGINE_FORMAT_MSGPACK, size, read_slice, &payload, NULL);
+	int checked = format_check(ENGINE_FORMAT_MSGPACK, size, read_slice, &payload, nullptr);
 	invariant(check_bytes(payload) == checked);
-	invariant((checked == 0) == (render_atom(ENGINE_FORMAT_MSGPACK, payload, NULL, NULL) == 0));
+	invariant((checked == 0) ==
+		  (render_atom(ENGINE_FORMAT_MSGPACK, payload, nullptr, nullptr) == 0));
 	const int searched =
-		atom_pointers(ENGINE_FORMAT_MSGPACK, payload, ignore_pointer, NULL, NULL);
+		atom_pointers(ENGINE_FORMAT_MSGPACK, payload, ignore_pointer, nullptr, nullptr);
 	invariant(checked == -EFBIG || (checked == 0) == (searched == 0));
 
 	int r = render_atom(ENGINE_FORMAT_MSGPACK, payload, &out, &err);
 	invariant(r == 0 || err.code == r);
 	if (r == 0) {
-		invariant(render_atom(ENGINE_FORMAT_MSGPACK, payload, NULL, NULL) == 0);
+		invariant(render_atom(ENGINE_FORMAT_MSGPACK, payload, nullptr, nullptr) == 0);
 		struct slice text = {.data = out.data, .size = out.size};
-		invariant(render_atom(ENGINE_FORMAT_JSON, text, NULL, NULL) == 0);
+		invariant(render_atom(ENGINE_FORMAT_JSON, text, nullptr, nullptr) == 0);
 	}
 	buf_done(&out);
 	return 0;

@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 	invariant(root_json_print(&pointer, &text) == 0);
 	invariant(root_json_parse((struct slice){.data = text.data, .size = text.size}, &again,
-				  NULL) == 0);
+				  nullptr) == 0);
 	invariant(again.offset == pointer.offset && uuid_equal(&again.segment, &pointer.segment));
 	buf_done(&text);
 	return 0;

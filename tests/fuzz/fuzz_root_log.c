@@ -79,7 +79,7 @@ static void read_all(struct root_log *log)
 		invariant(r != 0 || record.root.payload_size <= ENGINE_ROOT_PAYLOAD_MAX);
 		invariant(r != 0 || record.barrier_count <= ENGINE_ROOT_BARRIER_MAX);
 	}
-	invariant(root_log_check(log, true, NULL, NULL, &checked) == 0);
+	invariant(root_log_check(log, true, nullptr, nullptr, &checked) == 0);
 	invariant(checked.problems >= unreadable);
 	int r = root_log_since(log, 1, &record);
 	invariant(r == 0 || r == -ENOENT);
@@ -129,14 +129,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		root_log_close(log);
 		invariant(open_log(disk, false, &log) == 0);
 		invariant(last_of(log) == last + 1);
-		r = root_log_cut_last(log, NULL);
+		r = root_log_cut_last(log, nullptr);
 		invariant(last_of(log) == (r == 0 ? last : last + 1));
 		read_all(log);
 	}
 	root_log_close(log);
 
 	/* A log that opens with errors can be repaired, unless nothing is left of it. */
-	if (damaged && root_log_repair(disk, NULL, NULL, NULL, NULL) == 0) {
+	if (damaged && root_log_repair(disk, nullptr, nullptr, nullptr, nullptr) == 0) {
 		invariant(open_log(disk, false, &log) == 0);
 		publish(disk, log, last_of(log) + 1);
 		read_all(log);

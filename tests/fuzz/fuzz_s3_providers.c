@@ -13,7 +13,7 @@ static void parse_replies(struct slice text)
 {
 	struct s3_credentials json = {0}, xml = {0};
 	struct s3_xml_session session = {.credentials = &xml};
-	const char *why = NULL;
+	const char *why = nullptr;
 
 	int r = s3_document_parse(text, text.size % 2 == 0, &json, &why);
 	invariant(r == 0 ? s3_credentials_usable(&json) : r == -EBADMSG && why);
@@ -21,7 +21,7 @@ static void parse_replies(struct slice text)
 	r = s3_token_parse(text, &json);
 	invariant(r == 0 ? json.token[0] && s3_is_printable(json.token) : r == -EBADMSG);
 	char lines[40] = "";
-	r = s3_members_parse(text, &(struct s3_member){NULL, lines, sizeof(lines), 1}, 1);
+	r = s3_members_parse(text, &(struct s3_member){nullptr, lines, sizeof(lines), 1}, 1);
 	invariant((r == 0 || r == -EBADMSG) && strlen(lines) < sizeof(lines));
 	r = s3_xml_session_parse(text.data, text.size, &session);
 	invariant(r == 0 || r == -EBADMSG);

@@ -29,7 +29,7 @@ static int on_entry(void *arg, const char *key, uint64_t size, const char *stora
 static int parse(const uint8_t *data, size_t size, size_t piece, struct seen *seen,
 		 struct s3_xml_page *page)
 {
-	struct s3_xml_list *list = NULL;
+	struct s3_xml_list *list = nullptr;
 	int r = s3_xml_list_new(on_entry, seen, &list);
 	invariant(r == 0);
 	for (size_t done = 0; done < size && r == 0; done += piece)

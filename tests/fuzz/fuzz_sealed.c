@@ -81,7 +81,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	write_file(disk, path, table, table_size);
 	part_path(PART_INDEX, &segment, 0, path);
 	write_file(disk, path, data, size);
-	if (sealed_open(disk, &segment, 0, false, NULL, &sealed) == 0) {
+	if (sealed_open(disk, &segment, 0, false, nullptr, &sealed) == 0) {
 		walk(sealed);
 		sealed_close(sealed);
 	}

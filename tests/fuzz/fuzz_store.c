@@ -47,7 +47,7 @@ static struct engine *open_store(struct disk *disk, struct engine_options option
 	/* Nothing happens by itself. */
 	options.flush_interval_ms = options.idle_seal_ms = 3600000;
 	options.segment_size_max = 1 << 20;
-	return engine_open(disk, &options, NULL, &e) == 0 ? e : NULL;
+	return engine_open(disk, &options, nullptr, &e) == 0 ? e : nullptr;
 }
 
 static struct engine_pointer put_atom(struct engine *e, enum engine_class class, size_t size,
@@ -75,8 +75,8 @@ static void put_foreign(struct engine *e, struct engine_segment *segment, size_t
 				store_le64(bytes + at, frame - ENGINE_FRAME_HEADER_SIZE);
 			}
 		struct iovec iov = {.iov_base = bytes, .iov_len = sizeof(bytes)};
-		invariant(engine_segment_append(e, segment, &iov, 1, NULL) == 0);
-		invariant(engine_sync(e, NULL) == 0);
+		invariant(engine_segment_append(e, segment, &iov, 1, nullptr) == 0);
+		invariant(engine_sync(e, nullptr) == 0);
 	}
 }
 
@@ -84,7 +84,7 @@ static void publish(struct engine *e, struct engine_pointer pointer)
 {
 	struct engine_root *root = &roots[root_count++];
 	invariant(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, "payload", 7, root,
-				      NULL) == 0);
+				      nullptr) == 0);
 	invariant(root->seq == root_count);
 }
 
@@ -117,7 +117,7 @@ static void inherit(struct engine *e)
 	invariant(copy->data);
 	for (uint64_t at = 0; at + 1000 <= inherited.length; at += 1000)
 		store_le64(copy->data + at, 1000 - ENGINE_FRAME_HEADER_SIZE);
-	invariant(engine_inherit(e, &inherited, NULL) == 0);
+	invariant(engine_inherit(e, &inherited, nullptr) == 0);
 }
 
 static void first_day(struct engine *e, struct engine_segment *foreign)
@@ -128,7 +128,7 @@ static void first_day(struct engine *e, struct engine_segment *foreign)
 	put_foreign(e, foreign, 18 * PIECE, 4096);
 	publish(e, put_atom(e, ENGINE_CLASS_LOG, 10, 1));
 	publish(e, put_atom(e, ENGINE_CLASS_LOG, 20, 2));
-	invariant(engine_seal(e, NULL, NULL) == 0);
+	invariant(engine_seal(e, nullptr, nullptr) == 0);
 }
 
 static void second_day(struct engine *e, struct engine_segment *foreign)
@@ -137,20 +137,20 @@ static void second_day(struct engine *e, struct engine_segment *foreign)
 	const char *record = "what the uploader noted";
 	struct engine_segment *segment;
 	copy_all(e);
-	invariant(engine_import_from(e, &restored, 70000, zeros, NULL, NULL) == 0);
-	invariant(engine_evict(e, foreign, 0, UINT64_MAX, NULL) == 0);
+	invariant(engine_import_from(e, &restored, 70000, zeros, nullptr, nullptr) == 0);
+	invariant(engine_evict(e, foreign, 0, UINT64_MAX, nullptr) == 0);
 	copy_all(e);
-	invariant(engine_evict(e, engine_segment_find(e, &restored), 0, UINT64_MAX, NULL) == 0);
+	invariant(engine_evict(e, engine_segment_find(e, &restored), 0, UINT64_MAX, nullptr) == 0);
 	put_foreign(e, foreign, 2 * PIECE, 1 << 14);
 	invariant(engine_segment_create(e, &noise, &segment) == 0);
 	put_foreign(e, segment, PIECE, 0);
 	for (unsigned i = 0; i < 3; i++)
-		invariant(engine_journal_append(e, record, strlen(record) - i, NULL) == 0);
+		invariant(engine_journal_append(e, record, strlen(record) - i, nullptr) == 0);
 	for (unsigned i = 0; i < 20; i++)
 		publish(e, put_atom(e, ENGINE_CLASS_LOG, i * 797, (uint8_t)i));
 	(void)put_atom(e, ENGINE_CLASS_META, 500, 2);
 	inherit(e);
-	invariant(engine_sync(e, NULL) == 0);
+	invariant(engine_sync(e, nullptr) == 0);
 }
 
 static void make_store(void)
@@ -162,7 +162,7 @@ static void make_store(void)
 
 	remote_model_init(&cloud);
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
-	invariant(engine_format(disk, &format, NULL) == 0);
+	invariant(engine_format(disk, &format, nullptr) == 0);
 	struct engine *e = open_store(disk, (struct engine_options){.reader = &cloud.reader});
 	invariant(e && engine_segment_create(e, &uuid, &foreign) == 0);
 	first_day(e, foreign);
@@ -170,7 +170,7 @@ static void make_store(void)
 	second_day(e, foreign);
 	copy_all(e);
 	store_image_take(&crashed, disk);
-	invariant(engine_close(e, NULL) == 0);
+	invariant(engine_close(e, nullptr) == 0);
 	store_image_take(&closed, disk);
 	disk_free(disk);
 }
@@ -191,7 +191,7 @@ static void look_at_bytes(const struct view *v, struct engine_segment *segment,
 	for (unsigned i = 0; i < PIECES_MAX && at < info->length; i++) {
 		size_t got = 0, size = i % 3 ? sizeof(bytes) : 5000;
 		int r = engine_read(v->e, segment, bytes, size, at, i % 2 ? ENGINE_READ_DISK : 0,
-				    &got, NULL);
+				    &got, nullptr);
 		invariant(r < 0 || got > 0);
 		if (r == 0 && copy)
 			invariant(at + got <= copy->length &&
@@ -269,7 +269,7 @@ static bool relies_on_cloud(const struct view *v, struct engine_segment *segment
 	static uint8_t bytes[PIECE];
 	size_t got;
 	for (uint64_t at = 0; at < info->length && at < PIECES_MAX * PIECE; at += PIECE)
-		(void)!engine_read(v->e, segment, bytes, PIECE, at, 0, &got, NULL);
+		(void)!engine_read(v->e, segment, bytes, PIECE, at, 0, &got, nullptr);
 	return info->inherited || engine_table_has_failed(segment);
 }
 
@@ -281,7 +281,7 @@ static void look(const struct view *v)
 	for (; segment; segment = engine_segment_next(v->e, engine_segment_number(segment))) {
 		struct engine_segment_info info;
 		engine_segment_info(v->e, segment, &info);
-		const struct remote_copy *copy = NULL;
+		const struct remote_copy *copy = nullptr;
 		if (v->genuine && !(v->lies && relies_on_cloud(v, segment, &info))) {
 			copy = remote_model_find(&cloud, &info.uuid);
 			invariant(copy && info.length <= copy->length);
@@ -291,7 +291,7 @@ static void look(const struct view *v)
 		look_at_sums(v, segment, copy);
 	}
 	look_at_roots(v);
-	(void)!engine_journal_load(v->e, no_record, NULL, NULL);
+	(void)!engine_journal_load(v->e, no_record, nullptr, nullptr);
 	(void)engine_parts(v->e, parts, ARRAY_SIZE(parts));
 	(void)engine_disk_used(v->e);
 	engine_stats(v->e, &stats);
@@ -314,22 +314,22 @@ static void use(struct engine *e, bool forged, struct promise *promise)
 	const struct uuid uuid = {{0x0e, 4}};
 	struct iovec iov = {.iov_base = (void *)(uintptr_t)promised, .iov_len = sizeof(promised)};
 	struct engine_segment *foreign = engine_segment_find(e, &uuid);
-	if (engine_check_writable(e, NULL) < 0)
+	if (engine_check_writable(e, nullptr) < 0)
 		return;
 	if (foreign)
-		(void)!engine_segment_append(e, foreign, &iov, 1, NULL);
+		(void)!engine_segment_append(e, foreign, &iov, 1, nullptr);
 	int r = engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &promise->pointer);
 	if (r == 0)
-		r = engine_sync(e, NULL);
+		r = engine_sync(e, nullptr);
 	if (r == 0)
 		r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &promise->pointer, "p", 1,
-					&promise->root, NULL);
+					&promise->root, nullptr);
 	/* Nothing is wrong with the disk: a store that says that it is writable is. */
-	invariant(r == 0 || forged || engine_check_writable(e, NULL) < 0);
+	invariant(r == 0 || forged || engine_check_writable(e, nullptr) < 0);
 	promise->given = r == 0;
-	(void)!engine_root_prune(e, 3, false, NULL, NULL);
-	(void)!engine_journal_append(e, "more", 4, NULL);
-	(void)!engine_seal(e, foreign, NULL);
+	(void)!engine_root_prune(e, 3, false, nullptr, nullptr);
+	(void)!engine_journal_append(e, "more", 4, nullptr);
+	(void)!engine_seal(e, foreign, nullptr);
 }
 
 static void check_promise(struct engine *e, const struct promise *promise)
@@ -343,7 +343,7 @@ static void check_promise(struct engine *e, const struct promise *promise)
 	invariant(segment);
 	invariant(engine_read(e, segment, bytes, sizeof(bytes),
 			      promise->pointer.offset + ENGINE_FRAME_HEADER_SIZE, 0, &got,
-			      NULL) == 0);
+			      nullptr) == 0);
 	invariant(got == sizeof(bytes) && memcmp(bytes, promised, sizeof(bytes)) == 0);
 	invariant(engine_root_current(e, &root) == 0 && root.seq == promise->root.seq);
 }
@@ -358,7 +358,7 @@ static void bring_back(struct engine *e, bool genuine)
 	for (unsigned i = 0; i < cloud.copy_count; i++) {
 		const struct remote_copy *copy = &cloud.copies[i];
 		struct engine_segment_info info;
-		int r = engine_restore_tail(e, &copy->uuid, copy->length, NULL);
+		int r = engine_restore_tail(e, &copy->uuid, copy->length, nullptr);
 		struct engine_segment *segment = engine_segment_find(e, &copy->uuid);
 		all = all && r == 0;
 		if (r < 0 || !segment || !genuine)
@@ -367,9 +367,9 @@ static void bring_back(struct engine *e, bool genuine)
 		invariant(info.durable == copy->length);
 	}
 	if (all)
-		(void)!engine_restore_root(e, &roots[root_count - 1], NULL);
+		(void)!engine_restore_root(e, &roots[root_count - 1], nullptr);
 	if (all)
-		(void)!engine_tails_restored(e, NULL);
+		(void)!engine_tails_restored(e, nullptr);
 }
 
 static void found(void *arg, const struct reterr *finding, bool fixed)
@@ -386,16 +386,16 @@ static void check_and_repair(struct disk *disk, unsigned flags, bool genuine)
 	struct engine_fsck_options options = {
 		.deep = !(flags & SHALLOW),
 		.found = found,
-		.reader = flags & ALONE ? NULL : &cloud.reader,
+		.reader = flags & ALONE ? nullptr : &cloud.reader,
 		.arg = &told,
 	};
-	int r = engine_fsck(disk, &options, &result, NULL);
+	int r = engine_fsck(disk, &options, &result, nullptr);
 	invariant(r == 0 || result.problems <= told);
 	options.repair = true;
-	if (engine_fsck(disk, &options, &result, NULL) < 0)
+	if (engine_fsck(disk, &options, &result, nullptr) < 0)
 		return;
 	bool all = result.fixed == result.problems;
-	r = engine_fsck(disk, &options, &again, NULL);
+	r = engine_fsck(disk, &options, &again, nullptr);
 	if (all && genuine && !(flags & LIES))
 		invariant(r == 0 && again.problems == 0);
 }
@@ -404,7 +404,7 @@ static void live(struct disk *disk, unsigned flags, bool genuine)
 {
 	const struct engine_options options = {
 		.read_only = flags & READ_ONLY,
-		.reader = flags & ALONE ? NULL : &cloud.reader,
+		.reader = flags & ALONE ? nullptr : &cloud.reader,
 		.take_over = flags & TAKE_OVER,
 		.witnesses = flags & WITNESS,
 	};
@@ -418,7 +418,7 @@ static void live(struct disk *disk, unsigned flags, bool genuine)
 		bring_back(v.e, genuine && !(flags & LIES));
 	use(v.e, !genuine, &promise);
 	if (flags & CLEAN)
-		(void)engine_close(v.e, NULL);
+		(void)engine_close(v.e, nullptr);
 	else
 		engine_abandon(v.e);
 
@@ -428,7 +428,7 @@ static void live(struct disk *disk, unsigned flags, bool genuine)
 		check_promise(v.e, &promise);
 	if (v.e)
 		look(&v);
-	(void)engine_close(v.e, NULL);
+	(void)engine_close(v.e, nullptr);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -457,7 +457,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		look(&(struct view){.e = e});
 		use(e, true, &promise);
 	}
-	(void)engine_close(e, NULL);
+	(void)engine_close(e, nullptr);
 	disk_free(disk);
 	return 0;
 }

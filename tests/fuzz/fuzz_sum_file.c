@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		  checksum_file_size(file.length) + file.lost.count * CHECKSUM_FILE_LOST_SIZE);
 
 	struct checksum_file second;
-	invariant(checksum_file_parse(buf_slice(&again), &second, NULL) == 0);
+	invariant(checksum_file_parse(buf_slice(&again), &second, nullptr) == 0);
 	invariant(segment_ranges_bytes(&second.lost) == segment_ranges_bytes(&file.lost));
 	invariant(second.count == file.count && second.length == file.length);
 	invariant(file.count == 0 ||

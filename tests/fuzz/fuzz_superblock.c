@@ -25,7 +25,7 @@ static void judge(struct slice in)
 	/* What was understood is written as it was read. */
 	superblock_encode(&sb, bytes);
 	struct slice copy = {.data = bytes, .size = sizeof(bytes)};
-	invariant(superblock_decode(copy, &again, NULL) == 0);
+	invariant(superblock_decode(copy, &again, nullptr) == 0);
 	invariant(again.version == sb.version && again.node == sb.node);
 	invariant(again.block_size == sb.block_size && again.ro_compat == sb.ro_compat);
 	invariant(uuid_equal(&again.store, &sb.store) && again.read_only == sb.read_only);

@@ -52,7 +52,7 @@ static void keep(const uint8_t *data, size_t size)
 	if (kept_count == INPUTS_MAX || size > SIZE_MAX_MADE)
 		return;
 	uint8_t *copy = malloc(size + 1);
-	if (copy == NULL)
+	if (copy == nullptr)
 		fail("memory");
 	if (size > 0)
 		memcpy(copy, data, size);
@@ -64,7 +64,7 @@ static void run_file(const char *path, size_t size)
 	/* Exactly as large as the input, so that AddressSanitizer sees a read beyond it. */
 	uint8_t *data = malloc(size > 0 ? size : 1);
 	FILE *file = fopen(path, "rb");
-	if (data == NULL || file == NULL)
+	if (data == nullptr || file == nullptr)
 		fail(path);
 	if (fread(data, 1, size, file) != size) {
 		errno = EIO;
@@ -90,7 +90,7 @@ static void run_path(const char *path)
 	}
 
 	struct dirent **names;
-	int count = scandir(path, &names, NULL, alphasort);
+	int count = scandir(path, &names, nullptr, alphasort);
 	if (count < 0)
 		fail(path);
 	for (int i = 0; i < count; i++) {
@@ -177,7 +177,7 @@ static void run_made(uint64_t rounds, uint64_t seed)
 	static const int deaths[] = {SIGABRT, SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGALRM, SIGTERM};
 	now.data = malloc(SIZE_MAX_MADE);
 	keep((const uint8_t *)"", 0);
-	if (now.data == NULL)
+	if (now.data == nullptr)
 		fail("memory");
 	for (size_t i = 0; i < sizeof(deaths) / sizeof(deaths[0]); i++)
 		(void)signal(deaths[i], on_death);
@@ -191,7 +191,7 @@ static void run_made(uint64_t rounds, uint64_t seed)
 			change(&now, &state);
 		/* Exactly as large as the input, for AddressSanitizer. */
 		uint8_t *data = malloc(now.size > 0 ? now.size : 1);
-		if (data == NULL)
+		if (data == nullptr)
 			fail("memory");
 		memcpy(data, now.data, now.size);
 		run(data, now.size);
@@ -206,9 +206,9 @@ static void run_made(uint64_t rounds, uint64_t seed)
 static bool take_option(const char *arg, uint64_t *rounds, uint64_t *seed)
 {
 	if (strncmp(arg, "-rounds=", 8) == 0)
-		*rounds = strtoull(arg + 8, NULL, 10);
+		*rounds = strtoull(arg + 8, nullptr, 10);
 	else if (strncmp(arg, "-seed=", 6) == 0)
-		*seed = strtoull(arg + 6, NULL, 10);
+		*seed = strtoull(arg + 6, nullptr, 10);
 	else if (strncmp(arg, "-artifact_prefix=", 17) == 0)
 		(void)snprintf(artifact, sizeof(artifact), "%scrash", arg + 17);
 	else
@@ -219,7 +219,7 @@ static bool take_option(const char *arg, uint64_t *rounds, uint64_t *seed)
 int main(int argc, char **argv)
 {
 	uint64_t rounds = 0, seed = 1;
-	if (LLVMFuzzerInitialize != NULL)
+	if (LLVMFuzzerInitialize != nullptr)
 		(void)LLVMFuzzerInitialize(&argc, &argv);
 
 	run((const uint8_t *)"", 0);

@@ -67,9 +67,9 @@ static inline void mount_forged(struct slice run, uint64_t tail, struct slice tr
 	struct engine *e;
 	struct tree *tree;
 
-	int r = engine_format(disk, NULL, NULL);
+	int r = engine_format(disk, nullptr, nullptr);
 	invariant(r == 0);
-	r = engine_open(disk, NULL, NULL, &e);
+	r = engine_open(disk, nullptr, nullptr, &e);
 	invariant(r == 0);
 	if (run.size > 0) {
 		forge_frame(e, forge_segment(e, ENGINE_CLASS_TREE_RUN, &header.runs[0].uuid),
@@ -85,14 +85,14 @@ static inline void mount_forged(struct slice run, uint64_t tail, struct slice tr
 	if (transaction.size > 0)
 		forge_frame(e, log, FORMAT_TRANSACTION, transaction);
 	engine_fence(e, &(struct reterr){.code = -EROFS, .text = "read-only, as in fsck"});
-	if (tree_open(e, &(struct tree_options){.no_flusher = true}, NULL, &tree) == 0) {
+	if (tree_open(e, &(struct tree_options){.no_flusher = true}, nullptr, &tree) == 0) {
 		CLEANUP(buf_done) struct buf path = {.max = 4096};
 		(void)!tree_path(tree, TREE_TOP + 1, &path); /* reads the block summaries */
-		(void)!tree_check(tree, NULL, NULL, &problems);
+		(void)!tree_check(tree, nullptr, nullptr, &problems);
 		(void)!tree_all_names(tree, read_entry, tree);
-		(void)tree_close(tree, NULL);
+		(void)tree_close(tree, nullptr);
 	}
-	(void)engine_close(e, NULL);
+	(void)engine_close(e, nullptr);
 	disk_free(disk);
 }
 

@@ -53,7 +53,7 @@ static void bad_close(struct disk_file *file)
 	(void)pthread_mutex_lock(&lock);
 	for (unsigned i = 0; i < OPEN_MAX_HERE; i++)
 		if (holding[i] == file)
-			holding[i] = NULL;
+			holding[i] = nullptr;
 	(void)pthread_mutex_unlock(&lock);
 	plain->close(file);
 }

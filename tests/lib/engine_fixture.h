@@ -11,7 +11,7 @@
 /* The flusher runs once a minute, so the test decides what is committed. */
 extern const struct engine_options slow_flusher;
 
-/* OPTIONS may be NULL. */
+/* OPTIONS may be nullptr. */
 struct engine *open_engine(struct disk *disk, const struct engine_options *options);
 
 #endif

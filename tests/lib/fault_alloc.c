@@ -87,22 +87,22 @@ bool fault_alloc_available(void)
 
 void *__wrap_malloc(size_t size)
 {
-	return must_fail() ? NULL : __real_malloc(size);
+	return must_fail() ? nullptr : __real_malloc(size);
 }
 
 void *__wrap_calloc(size_t count, size_t size)
 {
-	return must_fail() ? NULL : __real_calloc(count, size);
+	return must_fail() ? nullptr : __real_calloc(count, size);
 }
 
 void *__wrap_realloc(void *data, size_t size)
 {
-	return must_fail() ? NULL : __real_realloc(data, size);
+	return must_fail() ? nullptr : __real_realloc(data, size);
 }
 
 void *__wrap_aligned_alloc(size_t alignment, size_t size)
 {
-	return must_fail() ? NULL : __real_aligned_alloc(alignment, size);
+	return must_fail() ? nullptr : __real_aligned_alloc(alignment, size);
 }
 
 int __wrap_posix_memalign(void **ret, size_t alignment, size_t size)
@@ -113,9 +113,9 @@ int __wrap_posix_memalign(void **ret, size_t alignment, size_t size)
 char *__wrap_strndup(const char *text, size_t size_max)
 {
 	size_t length = strnlen(text, size_max);
-	char *copy = must_fail() ? NULL : __real_malloc(length + 1);
+	char *copy = must_fail() ? nullptr : __real_malloc(length + 1);
 	if (!copy)
-		return NULL;
+		return nullptr;
 	memcpy(copy, text, length);
 	copy[length] = '\0';
 	return copy;

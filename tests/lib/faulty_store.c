@@ -83,15 +83,15 @@ static int again(const struct faulty_options *options, const char *why, struct r
 static void happen(struct faulty *faulty, struct late *late)
 {
 	int r = late->data ? block_store_put(faulty->below, late->key, late->data, late->size,
-					     late->first_frame, NULL)
-			   : block_store_delete(faulty->below, late->key, NULL);
+					     late->first_frame, nullptr)
+			   : block_store_delete(faulty->below, late->key, nullptr);
 	(void)r; /* no caller waits for the result */
 }
 
 static void forget(struct late *late)
 {
 	sim_free(late->data);
-	late->data = NULL;
+	late->data = nullptr;
 }
 
 /* Takes the AT-th out. The lock is held. */
@@ -383,7 +383,7 @@ static int faulty_delete(struct block_store *base, const char *key, struct reter
 	if (r < 0)
 		return r;
 	if (fate == LATE)
-		hold_back(faulty, key, NULL, 0, 0);
+		hold_back(faulty, key, nullptr, 0, 0);
 	else
 		r = block_store_delete(faulty->below, key, err);
 	return end(faulty, BLOCK_REQUEST_DELETE, key, fate, r, err);
@@ -482,8 +482,8 @@ int faulty_store_new(struct block_store *below, const struct faulty_options *opt
 	faulty->options = *options;
 	faulty->random = options->seed;
 	faulty->effects_left = UINT64_MAX;
-	(void)pthread_mutex_init(&faulty->lock, NULL);
-	(void)pthread_cond_init(&faulty->wake, NULL);
+	(void)pthread_mutex_init(&faulty->lock, nullptr);
+	(void)pthread_cond_init(&faulty->wake, nullptr);
 	*ret = &faulty->base;
 	return 0;
 }

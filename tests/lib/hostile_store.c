@@ -24,7 +24,7 @@ struct hostile_block *hostile_store_find(struct hostile_store *remote, const cha
 {
 	size_t i = lower_bound(remote, key);
 	return i < remote->count && strcmp(remote->blocks[i].key, key) == 0 ? &remote->blocks[i]
-									    : NULL;
+									    : nullptr;
 }
 
 void hostile_block_give(struct hostile_block *block, const void *data, size_t size)
@@ -45,7 +45,7 @@ struct hostile_block *hostile_store_set(struct hostile_store *remote, const char
 	struct hostile_block *block = &remote->blocks[i];
 	if (i == remote->count || strcmp(block->key, key) != 0) {
 		if (remote->count == HOSTILE_BLOCKS_MAX)
-			return NULL;
+			return nullptr;
 		memmove(block + 1, block, (remote->count - i) * sizeof(*block));
 		remote->count++;
 		*block = (struct hostile_block){0};
@@ -74,7 +74,7 @@ static int begin(struct hostile_store *remote, const char *key, struct reterr *e
 		 struct hostile_block **ret)
 {
 	(void)pthread_mutex_lock(&remote->lock);
-	*ret = key ? hostile_store_find(remote, key) : NULL;
+	*ret = key ? hostile_store_find(remote, key) : nullptr;
 	if (remote->requests++ >= remote->requests_max)
 		return reterr_set(err, -EACCES, "no more requests");
 	if (*ret && (*ret)->error)
@@ -170,7 +170,7 @@ static int hostile_list(struct block_store *store, const char *prefix, const cha
 	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
 	char key[BLOCK_KEY_MAX + 1] = "";
-	int r = begin(remote, NULL, err, &block);
+	int r = begin(remote, nullptr, err, &block);
 	strncpy(key, strcmp(after, prefix) > 0 ? after : prefix, BLOCK_KEY_MAX);
 	size_t i = lower_bound(remote, key);
 	while (r == 0 && i < remote->count &&
@@ -231,7 +231,7 @@ void hostile_store_init(struct hostile_store *remote)
 		.free = hostile_free,
 	};
 	*remote = (struct hostile_store){.base = {&ops}, .requests_max = UINT64_MAX};
-	(void)pthread_mutex_init(&remote->lock, NULL);
+	(void)pthread_mutex_init(&remote->lock, nullptr);
 }
 
 void hostile_store_done(struct hostile_store *remote)
@@ -249,7 +249,7 @@ void hostile_store_copy(const struct hostile_store *from, struct hostile_store *
 	to->count = from->count;
 	for (size_t i = 0; i < from->count; i++) {
 		to->blocks[i] = from->blocks[i];
-		to->blocks[i].data = NULL;
+		to->blocks[i].data = nullptr;
 		hostile_block_give(&to->blocks[i], from->blocks[i].data, from->blocks[i].size);
 	}
 }

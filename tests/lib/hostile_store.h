@@ -35,9 +35,9 @@ void hostile_store_init(struct hostile_store *remote);
 void hostile_store_done(struct hostile_store *remote);
 void hostile_store_copy(const struct hostile_store *from, struct hostile_store *to);
 
-/* NULL: there is none. */
+/* nullptr: there is none. */
 struct hostile_block *hostile_store_find(struct hostile_store *remote, const char *key);
-/* Honest, instead of what was there. NULL: it is full. */
+/* Honest, instead of what was there. nullptr: it is full. */
 struct hostile_block *hostile_store_set(struct hostile_store *remote, const char *key,
 					const void *data, size_t size);
 /* Replaces the block's data, but not its metadata. */

@@ -19,8 +19,8 @@ struct seeds seeds_to_run(uint64_t first, uint64_t count)
 		seeds.count *= LONG_FACTOR;
 	if (seed)
 		seeds = (struct seeds){
-			.first = strtoull(seed, NULL, 10), .count = 1, .selected = true};
+			.first = strtoull(seed, nullptr, 10), .count = 1, .selected = true};
 	if (number)
-		seeds.count = strtoull(number, NULL, 10);
+		seeds.count = strtoull(number, nullptr, 10);
 	return seeds;
 }

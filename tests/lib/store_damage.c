@@ -31,13 +31,13 @@ static unsigned take(struct damage *d, unsigned bytes)
 	return value;
 }
 
-/* NULL: it is a directory, or there is none. */
+/* nullptr: it is a directory, or there is none. */
 static const struct store_image_file *take_file(struct damage *d)
 {
 	unsigned n = take(d, 1);
 	const struct store_image_file *file =
-		d->image->count ? &d->image->files[n % d->image->count] : NULL;
-	return file && !file->is_dir ? file : NULL;
+		d->image->count ? &d->image->files[n % d->image->count] : nullptr;
+	return file && !file->is_dir ? file : nullptr;
 }
 
 static uint64_t take_offset(struct damage *d, uint64_t size)
@@ -119,7 +119,7 @@ static int damage_bytes(struct damage *d, unsigned kind)
 	return r;
 }
 
-/* Replaces PATH with the image's file FROM. If FROM is NULL, removes PATH. */
+/* Replaces PATH with the image's file FROM. If FROM is nullptr, removes PATH. */
 static int put_file(struct disk *disk, const char *path, const struct store_image_file *from)
 {
 	struct disk_file *file;

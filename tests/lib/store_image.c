@@ -118,7 +118,7 @@ const struct store_image_file *store_image_find(const struct store_image *image,
 	for (size_t i = 0; i < image->count; i++)
 		if (strcmp(image->files[i].path, path) == 0)
 			return &image->files[i];
-	return NULL;
+	return nullptr;
 }
 
 void store_image_done(struct store_image *image)

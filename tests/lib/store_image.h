@@ -33,7 +33,7 @@ void store_image_take(struct store_image *image, struct disk *disk);
 void store_image_names(struct store_image *image, struct disk *disk);
 /* DISK is empty. */
 void store_image_put(const struct store_image *image, struct disk *disk);
-/* NULL: there is none. */
+/* nullptr: there is none. */
 const struct store_image_file *store_image_find(const struct store_image *image, const char *path);
 void store_image_done(struct store_image *image);
 

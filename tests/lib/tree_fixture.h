@@ -8,7 +8,7 @@
 static inline struct tree *open_tree(struct engine *engine, const struct tree_options *options)
 {
 	struct reterr err = {0};
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 
 	const int r = tree_open(engine, options, &err, &tree);
 	ck_assert_msg(r == 0, "tree_open: %d %s", r, err.text);
@@ -23,8 +23,8 @@ static inline struct tree *open_idle_tree(struct engine *engine)
 
 static inline void close_tree_and_engine(struct tree *tree, struct engine *engine)
 {
-	OK(tree_close(tree, NULL));
-	OK(engine_close(engine, NULL));
+	OK(tree_close(tree, nullptr));
+	OK(engine_close(engine, nullptr));
 }
 
 #endif

@@ -15,7 +15,7 @@ void let_time_pass_us(uint64_t us, const char *why)
 				      .tv_nsec = (long)(us % 1000000) * 1000};
 
 	(void)why;
-	(void)nanosleep(&time, NULL); /* sleeps: for all tests */
+	(void)nanosleep(&time, nullptr); /* sleeps: for all tests */
 }
 
 void poll_pause(void)
@@ -35,8 +35,8 @@ static bool is_asleep(const char *path, uint64_t *switches)
 	while (fgets(line, sizeof(line), file)) {
 		const char *count = strstr(line, "switches:");
 		if (count)
-			*switches += strtoull(count + strlen("switches:"), NULL, 10);
-		asleep |= strstr(line, "State:\tS") != NULL;
+			*switches += strtoull(count + strlen("switches:"), nullptr, 10);
+		asleep |= strstr(line, "State:\tS") != nullptr;
 	}
 	(void)fclose(file);
 	return asleep;
@@ -49,7 +49,7 @@ static bool are_others_asleep(uint64_t *switches)
 	bool asleep = true;
 
 	(void)snprintf(own, sizeof(own), "/proc/self/task/%d/status", gettid());
-	const int r = glob("/proc/self/task/*/status", 0, NULL, &threads);
+	const int r = glob("/proc/self/task/*/status", 0, nullptr, &threads);
 	invariant(r == 0);
 	for (size_t i = 0; asleep && i < threads.gl_pathc; i++)
 		asleep = strcmp(threads.gl_pathv[i], own) == 0 ||

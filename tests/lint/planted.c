@@ -41,7 +41,7 @@ void double_free(int *value)
 
 int null_dereference(int *value)
 {
-	int *found = step(0) < 0 ? NULL : value;
+	int *found = step(0) < 0 ? nullptr : value;
 	return *found; /* tidy: core.NullDereference */
 }
 

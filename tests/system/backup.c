@@ -37,25 +37,25 @@ static int describe_point(struct target *target, struct point_file *ret, struct 
 {
 	const int r = engine_ops->point(target, ret, err);
 
-	ret->of_follower = machine_current()->daemon.tree == NULL;
+	ret->of_follower = machine_current()->daemon.tree == nullptr;
 	return r;
 }
 
 static void backup_once(struct machine *m)
 {
 	const struct backup_options options = {.copied = segment_copied};
-	const bool leads = m->daemon.tree != NULL;
+	const bool leads = m->daemon.tree != nullptr;
 	const unsigned oldest = leads ? m->daemon.acknowledged : m->oldest;
 	char uuid[UUID_TEXT_LENGTH + 1], path[PATH_MAX];
 	struct backup_result result;
 	struct engine_stats stats;
-	struct target *target = NULL;
+	struct target *target = nullptr;
 	struct reterr err = {0};
 
 	engine_stats(m->daemon.engine, &stats);
 	(void)snprintf(path, sizeof(path), "%s/%s", world.directory,
 		       uuid_format(&stats.store, uuid));
-	require(target_of_engine(m->daemon.engine, &target), "backing up", NULL);
+	require(target_of_engine(m->daemon.engine, &target), "backing up", nullptr);
 	engine_ops = target->ops;
 	struct target_ops ops = *engine_ops;
 	ops.point = describe_point;
@@ -89,7 +89,7 @@ void *backup_repeat(void *arg)
 	}
 	if (!d->closing)
 		backup_once(m);
-	return NULL;
+	return nullptr;
 }
 
 void backup_follower(struct machine *m)
@@ -113,17 +113,17 @@ bool backup_take_changed(void)
 
 struct disk *backup_restore(unsigned *ret_oldest)
 {
-	struct restore_from *from = NULL;
+	struct restore_from *from = nullptr;
 	struct restore_result result;
 	struct reterr err = {0};
 
 	if (!latest[0])
-		return NULL;
+		return nullptr;
 	require(restore_from_backup(latest, &(struct restore_options){0}, &err, &from),
 		"opening the backup", &err);
 	struct disk *disk = machine_format(1);
 	struct engine *engine = machine_open_offline("restoring", disk, false);
-	require(restore_run(from, engine, NULL, &result, &err), "restoring", &err);
+	require(restore_run(from, engine, nullptr, &result, &err), "restoring", &err);
 	require(engine_close(engine, &err), "restoring", &err);
 	from->ops->close(from);
 	*ret_oldest = latest_oldest;
@@ -144,9 +144,10 @@ uint64_t backup_size(void)
 
 	if (!latest[0])
 		return UINT64_MAX;
-	require(backup_dir_open(latest, &dir, NULL), "opening the backup", NULL);
-	require(backup_dir_list(&dir, add_size, &size, NULL), "listing the backup", NULL);
-	require(backup_dir_list_others(&dir, add_size, &size, NULL), "listing the backup", NULL);
+	require(backup_dir_open(latest, &dir, nullptr), "opening the backup", nullptr);
+	require(backup_dir_list(&dir, add_size, &size, nullptr), "listing the backup", nullptr);
+	require(backup_dir_list_others(&dir, add_size, &size, nullptr), "listing the backup",
+		nullptr);
 	backup_dir_close(&dir);
 	return size;
 }

@@ -26,13 +26,13 @@ void bucket_create(void)
 	const struct faulty_options options = {.seed = random_below(UINT64_MAX),
 					       .step = on_request};
 
-	require(block_store_memory_new(1 << 30, &bucket), "the bucket", NULL);
-	require(faulty_store_new(bucket, &options, &wire), "the bucket", NULL);
+	require(block_store_memory_new(1 << 30, &bucket), "the bucket", nullptr);
+	require(faulty_store_new(bucket, &options, &wire), "the bucket", nullptr);
 	/* One bucket in four is compressed, and half of those are encrypted. */
 	const struct codec_options codec = {.compress = options.seed % 4 == 0,
 					    .encrypt = options.seed % 8 == 0};
-	require(block_store_codec_new(wire, &codec, &connection), "the bucket", NULL);
-	require(block_store_codec_new(bucket, &codec, &bucket), "the bucket", NULL);
+	require(block_store_codec_new(wire, &codec, &connection), "the bucket", nullptr);
+	require(block_store_codec_new(bucket, &codec, &bucket), "the bucket", nullptr);
 	changed = true;
 }
 
@@ -70,7 +70,8 @@ uint64_t bucket_size(void)
 {
 	uint64_t size = 0;
 
-	require(block_store_list(bucket, "wal/", "", add_size, &size, NULL), "the bucket", NULL);
+	require(block_store_list(bucket, "wal/", "", add_size, &size, nullptr), "the bucket",
+		nullptr);
 	return size;
 }
 
@@ -88,12 +89,12 @@ static int read_object(void *arg, const char *name, uint64_t size)
 	struct block_key key;
 	size_t got = 0;
 
-	require(block_key_parse(name, &key), name, NULL);
+	require(block_key_parse(name, &key), name, nullptr);
 	const uint64_t start = key.position + (key.kind == BLOCK_KEY_DELTA ? key.from : 0);
 	if (range->left == 0 || range->offset < start || range->offset >= start + size)
 		return 0;
 	int r = block_store_get_range(bucket, name, range->data, range->left, range->offset - start,
-				      &got, NULL);
+				      &got, nullptr);
 	*range = (struct range){range->data + got, range->offset + got, range->left - got};
 	return r;
 }
@@ -150,7 +151,7 @@ static void inherit(struct engine *engine, const struct restore_segment *segment
 		.epoch = (uint32_t)epoch};
 
 	if (segment->length > 0)
-		require(engine_inherit(engine, &inherited, NULL), "cloning", NULL);
+		require(engine_inherit(engine, &inherited, nullptr), "cloning", nullptr);
 }
 
 struct disk *bucket_clone(uint64_t *ret_time_ms)
@@ -161,18 +162,18 @@ struct disk *bucket_clone(uint64_t *ret_time_ms)
 
 	int r = restore_point_find(bucket, true, &err, &point);
 	if (r == -ENOENT)
-		return NULL;
+		return nullptr;
 	require(r, "cloning", &err);
 	if (point.time_ns == 0) {
 		restore_point_done(&point);
-		return NULL;
+		return nullptr;
 	}
 	struct disk *disk = machine_format(1);
 	struct engine *engine = machine_open_offline("the clone", disk, false);
 	for (size_t i = 0; i < point.segment_count; i++)
 		inherit(engine, &point.segments[i], point.position.epoch);
 	require(store_segments_root(&point.root, &root, &err), "cloning", &err);
-	require(engine_make_clone(engine, point.root.seq ? &root : NULL, &err), "cloning", &err);
+	require(engine_make_clone(engine, point.root.seq ? &root : nullptr, &err), "cloning", &err);
 	require(engine_close(engine, &err), "cloning", &err);
 	*ret_time_ms = point.time_ns / 1000000;
 	restore_point_done(&point);

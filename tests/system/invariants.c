@@ -20,12 +20,12 @@ void mount_copy(const char *copy, struct disk *disk, bool member, struct state *
 	const struct tree_options options = {
 		.no_flusher = true, .follows = member, .member = member, .report = report};
 	struct engine *engine = machine_open_offline(copy, disk, true);
-	struct tree *tree = NULL;
+	struct tree *tree = nullptr;
 	struct reterr err = {0};
 
 	require(tree_open(engine, &options, &err, &tree), copy, &err);
 	state_read_from(copy, engine, tree, ret);
-	(void)tree_close(tree, NULL);
+	(void)tree_close(tree, nullptr);
 	engine_abandon(engine);
 }
 
@@ -63,7 +63,7 @@ static int read_replica(void *arg, void *data, size_t size, uint64_t offset)
 	const struct replica *replica = arg;
 	size_t got;
 
-	return engine_read(replica->engine, replica->segment, data, size, offset, 0, &got, NULL);
+	return engine_read(replica->engine, replica->segment, data, size, offset, 0, &got, nullptr);
 }
 
 /* Imports into TO the segments that it lacks, and of which OTHER has no more than FROM. */
@@ -81,8 +81,8 @@ static void import_longest(struct engine *to, struct engine *from, struct engine
 		if (info.length > 0 && info.length >= rival.length &&
 		    !engine_segment_find(to, &info.uuid))
 			require(engine_import_from(to, &info.uuid, info.length, read_replica,
-						   &replica, NULL),
-				"merging two disks", NULL);
+						   &replica, nullptr),
+				"merging two disks", nullptr);
 	}
 }
 
@@ -102,7 +102,7 @@ static bool have_together(const struct machine *const pair[2], unsigned state)
 	}
 	import_longest(merged, engines[0], engines[1]);
 	import_longest(merged, engines[1], engines[0]);
-	require(engine_close(merged, NULL), "merging", NULL);
+	require(engine_close(merged, nullptr), "merging", nullptr);
 	for (unsigned i = 0; i < 2; i++) {
 		engine_abandon(engines[i]);
 		disk_free(images[i]);
@@ -179,7 +179,7 @@ const char *find_stale_copy(void)
 	for (unsigned i = 0; i < world.count; i++)
 		if (!history_has(&world.machines[i].seen, acknowledged))
 			return member_names[i];
-	return history_has(&in_bucket, acknowledged) ? NULL : "the bucket";
+	return history_has(&in_bucket, acknowledged) ? nullptr : "the bucket";
 }
 
 /* The collector leaves a small open data segment alone. */
@@ -218,5 +218,5 @@ const char *find_garbage(void)
 	}
 	if (bucket_size() > limit)
 		return "the bucket";
-	return backup_size() > limit ? "the backup" : NULL;
+	return backup_size() > limit ? "the backup" : nullptr;
 }

@@ -20,7 +20,7 @@ struct disk *machine_format(uint32_t node)
 	const struct engine_format_options options = {.block_size = BLOCK_BYTES, .node = node};
 	struct disk *disk = sim_disk_new(random_below(UINT64_MAX));
 
-	require(engine_format(disk, &options, NULL), "format", NULL);
+	require(engine_format(disk, &options, nullptr), "format", nullptr);
 	return disk;
 }
 
@@ -28,7 +28,7 @@ struct engine *machine_open_offline(const char *copy, struct disk *disk, bool re
 {
 	const struct engine_options options = {
 		.read_only = read_only, .cache_size_max = CACHE_BYTES, .reader = bucket_reader()};
-	struct engine *engine = NULL;
+	struct engine *engine = nullptr;
 	struct reterr err = {0};
 
 	require(engine_open(disk, &options, &err, &engine), copy, &err);
@@ -79,7 +79,7 @@ static void lead(struct machine *m)
 	store_segments_init(&segments, d->engine);
 	start_upload(m, &segments.source, status.term);
 	const struct tree_options options = {.data_size = DATA_SEGMENT_BYTES,
-					     .member = d->cluster != NULL,
+					     .member = d->cluster != nullptr,
 					     .term = status.term,
 					     .report = report};
 	require(tree_open(d->engine, &options, &err, &d->tree), "mounting", &err);
@@ -91,10 +91,10 @@ static void lead(struct machine *m)
 	thread_join(backup);
 
 	struct uploader *uploader = d->uploader;
-	d->uploader = NULL;
-	(void)tree_close(d->tree, NULL);
-	d->tree = NULL;
-	engine_set_keeper(d->engine, NULL);
+	d->uploader = nullptr;
+	(void)tree_close(d->tree, nullptr);
+	d->tree = nullptr;
+	engine_set_keeper(d->engine, nullptr);
 	uploader_free(uploader);
 }
 
@@ -125,7 +125,8 @@ static void run_role(struct machine *m, enum cluster_role role)
 	require(engine_open(m->disk, &options, &err, &d->engine), "recovery", &err);
 	store_segments_init_cluster(&segments, d->engine);
 	if (d->cluster)
-		cluster_attach(d->cluster, role, &segments.source, leads ? NULL : &segments.sink);
+		cluster_attach(d->cluster, role, &segments.source,
+			       leads ? nullptr : &segments.sink);
 	if (leads)
 		lead(m);
 	else
@@ -133,7 +134,7 @@ static void run_role(struct machine *m, enum cluster_role role)
 	cluster_detach(d->cluster);
 	struct engine *engine = d->engine;
 	*d = (struct daemon){.process = d->process, .cluster = d->cluster};
-	(void)engine_close(engine, NULL);
+	(void)engine_close(engine, nullptr);
 }
 
 static void *run_daemon(void *arg)
@@ -145,7 +146,7 @@ static void *run_daemon(void *arg)
 		d->cluster = network_join(m);
 	while (d->process != 0)
 		run_role(m, d->cluster ? cluster_role(d->cluster) : CLUSTER_LEADER);
-	return NULL;
+	return nullptr;
 }
 
 const struct machine *machine_current(void)

@@ -77,11 +77,11 @@ static void check_root(const char *copy, struct engine *engine)
 	int r = engine_root_current(engine, &root);
 	if (r == -ENOENT)
 		return;
-	require(r, copy, NULL);
+	require(r, copy, nullptr);
 	struct engine_segment *segment = engine_segment_find(engine, &root.pointer.segment);
 	if (!segment ||
 	    engine_read(engine, segment, atom, root.payload_size,
-			root.pointer.offset + ENGINE_FRAME_HEADER_SIZE, 0, &size, NULL) < 0 ||
+			root.pointer.offset + ENGINE_FRAME_HEADER_SIZE, 0, &size, nullptr) < 0 ||
 	    size != root.payload_size || memcmp(atom, root.payload, size) != 0)
 		finding("%s lacks the atom of its root", copy);
 }
@@ -95,14 +95,14 @@ void state_read_from(const char *copy, struct engine *engine, struct tree *tree,
 		finding("%s mounts as damaged", copy);
 	check_root(copy, engine);
 	read_directory(copy, tree, &ret->top);
-	require(tree_snapshots(tree, note_snapshot, snapshots), copy, NULL);
+	require(tree_snapshots(tree, note_snapshot, snapshots), copy, nullptr);
 	for (unsigned i = 0; i < SNAPSHOTS; i++) {
-		struct tree *snapshot = NULL;
+		struct tree *snapshot = nullptr;
 		if (!snapshots[i].name[0])
 			continue;
-		require(tree_snapshot_open(tree, &snapshots[i], &snapshot), copy, NULL);
+		require(tree_snapshot_open(tree, &snapshots[i], &snapshot), copy, nullptr);
 		read_directory(copy, snapshot, &ret->snapshots[i]);
-		(void)tree_close(snapshot, NULL);
+		(void)tree_close(snapshot, nullptr);
 	}
 }
 

@@ -112,7 +112,7 @@ struct cluster *network_join(struct machine *m)
 	const struct identity identity = {
 		.cluster.bytes = {1}, .node = m->node, .block_size = BLOCK_BYTES};
 	const struct net net = memory_net(&hub, m->node);
-	struct cluster *cluster = NULL;
+	struct cluster *cluster = nullptr;
 	struct reterr err = {0};
 
 	require(cluster_run(&options, &identity, &net, &err, &cluster), "joining", &err);

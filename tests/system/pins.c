@@ -7,7 +7,7 @@ void pin_renew(struct daemon *d)
 		pin_release(d);
 	if (!d->pin)
 		require(engine_point_take(d->engine, ENGINE_PIN_BREAKABLE, &d->pin), "pinning",
-			NULL);
+			nullptr);
 }
 
 /* Inherited segments are skipped: they take no space here, and the bucket does not know the pin. */
@@ -40,10 +40,11 @@ void pin_release(struct daemon *d)
 	size_t size;
 
 	while (d->pin && next_local(d, &at)) {
-		int r = engine_read(d->engine, at.segment, &byte, 1, at.length - 1, 0, &size, NULL);
+		int r = engine_read(d->engine, at.segment, &byte, 1, at.length - 1, 0, &size,
+				    nullptr);
 		if (!engine_point_is_broken(d->pin))
-			require(r, "reading a pinned segment", NULL);
+			require(r, "reading a pinned segment", nullptr);
 	}
 	engine_point_release(d->pin);
-	d->pin = NULL;
+	d->pin = nullptr;
 }

@@ -37,7 +37,7 @@ static void crowd(struct machine *m)
 	if (!m->daemon.engine)
 		return;
 	trace("the disk of member %u fills up", m->node);
-	require(m->disk->ops->space(m->disk, &space), "statfs", NULL);
+	require(m->disk->ops->space(m->disk, &space), "statfs", nullptr);
 	sim_disk_set_space(m->disk, space.total - space.available + random_below(2 << 20));
 	m->crowded = true;
 }

@@ -106,8 +106,8 @@ static void switch_thread(void)
 	if (current == previous)
 		return;
 	if (!locals)
-		(void)dl_iterate_phdr(find_locals, NULL);
-	invariant(locals != NULL);
+		(void)dl_iterate_phdr(find_locals, nullptr);
+	invariant(locals != nullptr);
 	memcpy(saved, locals, locals_size);
 	memset(locals, 0, locals_size);
 	(void)swapcontext(&contexts[previous], &contexts[current]);
@@ -135,7 +135,7 @@ __attribute__((noinline)) static void context_init(ucontext_t *context, void *st
 /* Not from the heap, whose huge pages would make all of it resident. */
 static void *stack_new(void)
 {
-	void *stack = mmap(NULL, STACK_SIZE, PROT_READ | PROT_WRITE,
+	void *stack = mmap(nullptr, STACK_SIZE, PROT_READ | PROT_WRITE,
 			   MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
 
 	invariant(stack != MAP_FAILED);
@@ -217,7 +217,7 @@ void thread_wake_one(const void *channel)
 
 void thread_sleep(uint64_t ms)
 {
-	(void)thread_wait(NULL, time_ms + ms);
+	(void)thread_wait(nullptr, time_ms + ms);
 }
 
 void io_delay(uint64_t max_ms)

@@ -39,7 +39,7 @@ void io_await(uint64_t count, uint64_t max_ms);
 void trace(const char *format, ...) PRINTF_LIKE(1, 2);
 /* Reports a finding with its seed, and exits. */
 [[noreturn]] void finding(const char *format, ...) PRINTF_LIKE(1, 2);
-/* A negative R is a finding. ERR may be NULL. */
+/* A negative R is a finding. ERR may be nullptr. */
 void require(int r, const char *what, const struct reterr *err);
 
 #endif

@@ -54,13 +54,13 @@ static void prepare_heap(void)
 
 int main(int argc, char **argv)
 {
-	const uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
-	const uint64_t count = argc > 2   ? strtoull(argv[2], NULL, 10)
+	const uint64_t first = argc > 1 ? strtoull(argv[1], nullptr, 10) : 1;
+	const uint64_t count = argc > 2   ? strtoull(argv[2], nullptr, 10)
 			       : argc > 1 ? 1
 					  : DEFAULT_SEEDS;
 	uint64_t failed = 0;
 
-	(void)setvbuf(stdout, NULL, _IOLBF, 0);
+	(void)setvbuf(stdout, nullptr, _IOLBF, 0);
 	log_adjust(-1);
 	prepare_heap();
 	for (uint64_t i = 0; i < count; i++)

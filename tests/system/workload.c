@@ -22,7 +22,7 @@ static bool succeeded(const struct machine *m, int r, const char *what)
 	if (r < 0)
 		trace("%s: %s", what, strerror(-r));
 	if (!(r == -ENOSPC && m->crowded) && !(r == -EROFS && m->daemon.cluster))
-		require(r, what, NULL);
+		require(r, what, nullptr);
 	return r >= 0;
 }
 
@@ -37,7 +37,7 @@ static uint64_t inode_of(struct client *c, uint64_t index)
 {
 	struct tree_attr attr;
 
-	require(tree_lookup(c->tree, TREE_TOP, model_name(index), &attr), "lookup", NULL);
+	require(tree_lookup(c->tree, TREE_TOP, model_name(index), &attr), "lookup", nullptr);
 	return attr.inode;
 }
 
@@ -117,7 +117,8 @@ static bool finish(struct client *c, int r, bool sync)
 	c->state = c->next;
 	while (!succeeded(c->machine, tree_flush(c->tree), "writeback"))
 		thread_sleep(RETRY_MS);
-	if (!sync || !succeeded(c->machine, tree_sync(c->tree, TREE_TOP, NULL, NULL), "fsync"))
+	if (!sync ||
+	    !succeeded(c->machine, tree_sync(c->tree, TREE_TOP, nullptr, nullptr), "fsync"))
 		return false;
 	history_acknowledge(c->number);
 	c->machine->daemon.acknowledged = c->number;
@@ -134,7 +135,7 @@ static void publish_root(struct machine *m)
 			      &pointer);
 	if (r == 0)
 		r = engine_root_publish(m->daemon.engine, ENGINE_ROOT_EXPECT_ANY, &pointer, &stamp,
-					sizeof(stamp), NULL, NULL);
+					sizeof(stamp), nullptr, nullptr);
 	(void)succeeded(m, r, "publishing a root");
 }
 
@@ -211,7 +212,7 @@ void *workload_write(void *arg)
 		sample_lag(d, mounted);
 	}
 	pin_release(d);
-	return NULL;
+	return nullptr;
 }
 
 void *workload_collect(void *arg)
@@ -222,7 +223,7 @@ void *workload_collect(void *arg)
 	for (;;) {
 		(void)thread_wait(&d->closing, now_ms() + random_below(COLLECT_MS));
 		if (d->closing || world.phase != PHASE_RANDOM)
-			return NULL;
+			return nullptr;
 		const bool collects = random_below(4) != 0;
 		trace("%s", collects ? "collection" : "checkpoint");
 		(void)succeeded(

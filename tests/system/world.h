@@ -84,7 +84,7 @@ struct remote_reader *bucket_reader(void);
 void bucket_set_weather(uint64_t delay_ms, unsigned faults_per_mille);
 /* Whether an object may have been put or deleted since the last call. */
 bool bucket_take_changed(void);
-/* Returns a new clone and the time that it reports, or NULL before the first recovery point. */
+/* Returns a new clone and the time that it reports, or nullptr before the first recovery point. */
 struct disk *bucket_clone(uint64_t *ret_time_ms);
 uint64_t bucket_size(void);
 
@@ -92,14 +92,14 @@ uint64_t bucket_size(void);
 void *backup_repeat(void *arg);          /* a thread of the leader, like the workload's */
 void backup_follower(struct machine *m); /* returns when the role changes */
 bool backup_take_changed(void);
-/* Returns a restored store and the oldest state allowed in it, or NULL if there is no backup. */
+/* Returns a restored store and the oldest state allowed in it, or nullptr if there is no backup. */
 struct disk *backup_restore(unsigned *ret_oldest);
 uint64_t backup_size(void);
 
 /* invariants.c */
 void mount_copy(const char *copy, struct disk *disk, bool member, struct state *ret);
 void check_copies(void);
-/* These return the name of a copy that is still behind, or still holds garbage; or NULL. */
+/* These return the name of a copy that is still behind, or still holds garbage; or nullptr. */
 const char *find_stale_copy(void);
 const char *find_garbage(void);
 

@@ -50,7 +50,7 @@ static bool check_snapshot(void *arg, const struct tree_snapshot *snapshot)
 		return false;
 	check->snapshot = snapshot->name;
 	run_passes(check);
-	(void)tree_close(check->tree, NULL); /* a snapshot has nothing to flush */
+	(void)tree_close(check->tree, nullptr); /* a snapshot has nothing to flush */
 	check->tree = live;
 	return check->error == 0;
 }

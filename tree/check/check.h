@@ -16,7 +16,7 @@ typedef void tree_finding_fn(void *arg, const char *pass, const char *text);
 /*
  * Checks the live namespace and every snapshot, and stores the number of inconsistencies in
  * RET_PROBLEMS. Reads no file contents and writes nothing. Needs 32 bytes of memory per inode. TREE
- * must not change during the call. REPORT may be NULL.
+ * must not change during the call. REPORT may be nullptr.
  *
  * Inconsistencies are not errors. An error means that the check is incomplete.
  */

@@ -22,7 +22,7 @@ MUST_CHECK static int check_name(const struct entry_scan *scan, const char *name
 	if (!name[0] || strchr(name, '/') || strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
 		check_report(scan->check, directory, "has an entry with the invalid name '%s'",
 			     name);
-	int r = dirent_find(scan->check->tree->index, NULL, directory, name, &found);
+	int r = dirent_find(scan->check->tree->index, nullptr, directory, name, &found);
 	if (r < 0 && r != -ENOENT)
 		return r;
 	/* A listing position is the hash of the entry plus one. */

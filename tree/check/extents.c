@@ -17,7 +17,7 @@ struct extent_scan {
 /* A segment's length includes evicted bytes and those that a clone has not fetched. */
 static bool is_within_segment(struct tree *tree, const struct extent *extent)
 {
-	struct engine_segment *segment = segment_of_pointer(tree->index, extent->pointer, NULL);
+	struct engine_segment *segment = segment_of_pointer(tree->index, extent->pointer, nullptr);
 	struct engine_segment_info info;
 
 	if (!segment)
@@ -36,7 +36,7 @@ static bool is_within_file(const struct inode *inode, uint64_t chunk, const stru
 	       end <= inode->size - chunk * CHUNK_SIZE;
 }
 
-/* Adds the extents of ITEM to the current inode. Returns what is wrong with them, or NULL. */
+/* Adds the extents of ITEM to the current inode. Returns what is wrong with them, or nullptr. */
 static const char *add_extents(struct extent_scan *scan, const struct item *item)
 {
 	const uint64_t chunk = key_rest(item->key);
@@ -52,7 +52,7 @@ static const char *add_extents(struct extent_scan *scan, const struct item *item
 			return "an extent whose segment is missing or too short";
 	}
 	scan->stored += map_stored(&map);
-	return NULL;
+	return nullptr;
 }
 
 static void finish_inode(const struct extent_scan *scan)

@@ -36,7 +36,7 @@ MUST_CHECK static int check_symlink(struct check *check, uint64_t number, uint64
 	return 0;
 }
 
-/* Appends a row to the inode table. INODE is NULL if the item does not decode. */
+/* Appends a row to the inode table. INODE is nullptr if the item does not decode. */
 MUST_CHECK static int add_inode(struct check *check, uint64_t number, const struct inode *inode)
 {
 	int r = array_reserve(&check->inodes, &check->inode_capacity, check->inode_count + 1,
@@ -59,7 +59,7 @@ MUST_CHECK static int add_root(struct check *check, uint64_t number)
 	struct inode inode;
 
 	int r = index_inode(check->tree->index, number, &inode);
-	return r == 0 || r == -EBADMSG ? add_inode(check, number, r == 0 ? &inode : NULL) : r;
+	return r == 0 || r == -EBADMSG ? add_inode(check, number, r == 0 ? &inode : nullptr) : r;
 }
 
 static bool visit_inode(void *arg, const struct item *item)
@@ -74,7 +74,7 @@ static bool visit_inode(void *arg, const struct item *item)
 		check_report(check, number, "has an invalid key");
 	else if (!tree_is_root(number))
 		check->error = add_inode(check, number,
-					 inode_parse(item->value, &inode) == 0 ? &inode : NULL);
+					 inode_parse(item->value, &inode) == 0 ? &inode : nullptr);
 	return check->error == 0;
 }
 

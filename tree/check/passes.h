@@ -22,7 +22,7 @@ struct check_inode {
 
 struct check {
 	struct tree *tree;    /* the live tree, or the snapshot being checked */
-	const char *snapshot; /* name of that snapshot, or NULL */
+	const char *snapshot; /* name of that snapshot, or nullptr */
 	const char *pass;
 	struct check_inode *inodes; /* sorted by number */
 	size_t inode_count, inode_capacity;
@@ -35,7 +35,7 @@ struct check {
 /* Counts and reports an inconsistency. The text is prefixed with the number and path of INODE. */
 void check_report(struct check *check, uint64_t inode, const char *format, ...) PRINTF_LIKE(3, 4);
 
-/* Looks NUMBER up in the inode table. Returns NULL if there is no such inode. */
+/* Looks NUMBER up in the inode table. Returns nullptr if there is no such inode. */
 struct check_inode *check_find(const struct check *check, uint64_t number);
 
 /* The passes; see check.c. A pass fails by returning an error or by setting check->error. */

@@ -121,15 +121,15 @@ struct file_table {
 	/* Oldest first. A file stays queued until its writeback ends. */
 	TAILQ_HEAD(file_queue, file) written;
 	size_t dirty_count, written_count;
-	uint64_t *opened; /* for files_take_in_use(), or NULL: inodes by their low bits; 0 is none */
+	uint64_t *opened; /* for files_take_in_use(), or nullptr: inodes by their low bits; 0 is none */
 	struct file_streams streams, scattered_streams, contiguous_streams;
 };
 
 /* ---- The table (table.c): file.lock is not required ------------------------------------------ */
 
 MUST_CHECK int files_new(struct tree_log *log, struct file_table **ret);
-void files_free(struct file_table *files); /* accepts NULL */
-/* Each returns a reference for file_put(). Only the first creates one; the others may be NULL. */
+void files_free(struct file_table *files); /* accepts nullptr */
+/* Each returns a reference for file_put(). Only the first creates one; the others may be nullptr. */
 MUST_CHECK int file_get(struct file_table *files, uint64_t inode, struct file **ret);
 struct file *file_find(struct file_table *files, uint64_t inode);
 struct file *files_oldest(struct file_table *files); /* dequeues it for writeback */
@@ -152,7 +152,7 @@ void files_touch(struct file_table *files, uint64_t number, struct inode *inode)
 /* ---- Dirty pages (table.c) ------------------------------------------------------------------- */
 
 void file_set_written(struct file_table *files, struct file *file, bool written);
-struct page *file_page(const struct file *file, uint64_t page); /* NULL if clean */
+struct page *file_page(const struct file *file, uint64_t page); /* nullptr if clean */
 /* Gives a page that is not NEW its memory, with undefined contents. One of the next two follows. */
 MUST_CHECK int file_page_make(struct file_table *files, struct file *file, uint64_t page,
 			      struct page **ret);
@@ -171,7 +171,7 @@ typedef bool file_page_fn(void *arg, uint64_t number, struct page *page);
 void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg);
 /* Drops the pages before END, which extent maps now cover. */
 void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end);
-/* Discards the pages from FIRST on for which FN returns true; all of them if it is NULL. */
+/* Discards the pages from FIRST on for which FN returns true; all of them if it is nullptr. */
 void file_drop_pages(struct file_table *files, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg);
 
@@ -281,8 +281,8 @@ MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mo
 
 /* ---- Read buffers (read_buffers.c) ----------------------------------------------------------- */
 
-struct read_buffers *read_buffers_new(struct engine *e); /* NULL: out of memory */
-void read_buffers_free(struct read_buffers *pool);       /* accepts NULL */
+struct read_buffers *read_buffers_new(struct engine *e); /* nullptr: out of memory */
+void read_buffers_free(struct read_buffers *pool);       /* accepts nullptr */
 /* Advice that SIZE bytes at POINTER will be read once: later if AHEAD, and otherwise now. */
 void read_buffers_announce(struct file_table *files, uint64_t pointer, uint64_t size, bool ahead);
 /* Wakes enough loader threads for SIZE announced bytes. */

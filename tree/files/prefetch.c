@@ -51,7 +51,7 @@ static void announce_run(const struct walk *walk)
 	if (walk->run_from == walk->run_to)
 		return;
 	struct engine_segment *segment =
-		segment_of_pointer(walk->files->index, walk->run_from, NULL);
+		segment_of_pointer(walk->files->index, walk->run_from, nullptr);
 	if (segment)
 		engine_prefetch(segment, pointer_offset(walk->run_from),
 				pointer_offset(walk->run_to), walk->flags);

@@ -68,7 +68,7 @@ MUST_CHECK static int read_piece(struct reading *reading, uint64_t pointer, uint
 	const uint64_t from = begin > reading->offset ? begin : reading->offset;
 	const uint64_t to = begin + size < reading->end ? begin + size : reading->end;
 	const struct piece piece = {.pointer = pointer + (from - begin), .from = from, .to = to};
-	struct piece *last = reading->count ? &reading->span[reading->count - 1] : NULL;
+	struct piece *last = reading->count ? &reading->span[reading->count - 1] : nullptr;
 	int r = 0;
 
 	if (from >= to)
@@ -248,7 +248,7 @@ MUST_CHECK static int read_followed(struct file_table *files, struct file *file,
 		int r = read_locked(files, file, data, size, offset, ret);
 		if (r != -ENOENT && r != -ERR_RUN_REPLACED)
 			return r;
-		r = log_follow(files->log->present, NULL);
+		r = log_follow(files->log->present, nullptr);
 		if (r < 0 && r != -EAGAIN)
 			return r;
 	}

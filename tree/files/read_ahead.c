@@ -106,7 +106,7 @@ bool files_read_ahead(struct file_table *files, uint64_t inode, uint64_t offset,
 		uint64_t to = from;
 		for (; i < set.count && pointer_follows(set.spans[i].pointer, to, GAP_MAX); i++)
 			to = set.spans[i].pointer + set.spans[i].size;
-		struct engine_segment *segment = segment_of_pointer(files->index, from, NULL);
+		struct engine_segment *segment = segment_of_pointer(files->index, from, nullptr);
 		if (segment)
 			engine_read_ahead(segment, pointer_offset(from), pointer_offset(to));
 	}

@@ -45,10 +45,10 @@ struct read_buffers *read_buffers_new(struct engine *e)
 {
 	struct read_buffers *pool = calloc(1, sizeof(*pool));
 	if (!pool)
-		return NULL;
+		return nullptr;
 	pool->engine = e;
 	mutex_init(&pool->lock, "tree.files.buffers");
-	pthread_cond_init(&pool->loaded, NULL);
+	pthread_cond_init(&pool->loaded, nullptr);
 	return pool;
 }
 
@@ -77,7 +77,7 @@ static uint64_t buffer_end(const struct read_buffer *buffer)
 /* The buffer for which AT is announced, or else one that has its page. */
 static struct read_buffer *find(struct read_buffers *pool, struct engine_segment *in, uint64_t at)
 {
-	struct read_buffer *found = NULL;
+	struct read_buffer *found = nullptr;
 
 	for (struct read_buffer *b = pool->slots; b < pool->slots + BUFFERS; b++)
 		if (b->unread > 0 && b->segment == in && b->from <= at && at < buffer_end(b))
@@ -89,7 +89,7 @@ static struct read_buffer *take_buffer(struct read_buffers *pool, struct engine_
 				       uint64_t at, unsigned count)
 {
 	if (!pool->memory && huge_buffers_new(CAPACITY, BUFFERS, 0, &pool->memory) < 0)
-		return NULL;
+		return nullptr;
 	for (struct read_buffer *b = pool->slots; b < pool->slots + count; b++) {
 		if (b->users > 0 || (b->unread > 0 && b->expiry > pool->asked))
 			continue;
@@ -97,7 +97,7 @@ static struct read_buffer *take_buffer(struct read_buffers *pool, struct engine_
 		*b = (struct read_buffer){segment, at, at, bytes, .expiry = pool->asked + LIFETIME};
 		return b;
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Unlocks the pool while it waits. An error leaves the buffer empty. */
@@ -109,7 +109,7 @@ static void load(struct read_buffers *pool, struct read_buffer *b)
 		b->state = LOADING;
 		mutex_unlock(&pool->lock);
 		if (engine_read(pool->engine, b->segment, b->bytes, (size_t)(end - start), start,
-				ENGINE_READ_LOCAL, &b->size, NULL) < 0)
+				ENGINE_READ_LOCAL, &b->size, nullptr) < 0)
 			b->size = 0;
 		mutex_lock(&pool->lock);
 		b->state = LOADED;
@@ -124,7 +124,7 @@ static void load(struct read_buffers *pool, struct read_buffer *b)
 
 void read_buffers_announce(struct file_table *files, uint64_t pointer, uint64_t size, bool ahead)
 {
-	struct engine_segment *segment = segment_of_pointer(files->index, pointer, NULL);
+	struct engine_segment *segment = segment_of_pointer(files->index, pointer, nullptr);
 	struct read_buffers *pool = files->buffers;
 	struct engine_segment_info info;
 
@@ -150,7 +150,7 @@ void read_buffers_announce(struct file_table *files, uint64_t pointer, uint64_t 
 static uint64_t load_oldest(void *arg)
 {
 	struct read_buffers *pool = arg;
-	struct read_buffer *next = NULL;
+	struct read_buffer *next = nullptr;
 
 	mutex_lock(&pool->lock);
 	for (struct read_buffer *b = pool->slots; b < pool->slots + AHEAD_BUFFERS; b++)
@@ -175,7 +175,7 @@ void read_buffers_start(struct read_buffers *pool, uint64_t size)
 
 size_t read_buffers_copy(struct file_table *files, uint64_t pointer, uint8_t *data, size_t size)
 {
-	struct engine_segment *segment = segment_of_pointer(files->index, pointer, NULL);
+	struct engine_segment *segment = segment_of_pointer(files->index, pointer, nullptr);
 	struct read_buffers *pool = files->buffers;
 	size_t done = 0;
 

@@ -37,7 +37,7 @@ static const uint8_t *find(const struct recent_pages *recent, const struct recen
 	if (!page || page->key.serial != key->serial ||
 	    page->key.stored.pointer != key->stored.pointer ||
 	    page->key.stored.missing != key->stored.missing)
-		return NULL;
+		return nullptr;
 	return page->bytes;
 }
 
@@ -60,7 +60,7 @@ bool recent_get(struct recent_pages *recent, const struct recent_key *key, size_
 {
 	mutex_lock(&recent->lock);
 	const uint8_t *copy = find(recent, key);
-	const bool found = copy != NULL;
+	const bool found = copy != nullptr;
 	if (found)
 		memcpy(ret_bytes, copy + offset, size);
 	mutex_unlock(&recent->lock);

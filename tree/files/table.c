@@ -46,7 +46,8 @@ void files_free(struct file_table *files)
 {
 	if (!files)
 		return;
-	for (struct hash_link *at = hash_table_next(&files->by_inode, NULL), *next; at; at = next) {
+	for (struct hash_link *at = hash_table_next(&files->by_inode, nullptr), *next; at;
+	     at = next) {
 		next = hash_table_next(&files->by_inode, at);
 		file_free(HASH_ENTRY(at, struct file, link));
 	}
@@ -100,7 +101,7 @@ int file_get(struct file_table *files, uint64_t inode, struct file **ret)
 					  sizeof(inode));
 			made->serial = ++files->serial_last;
 			file = made;
-			made = NULL;
+			made = nullptr;
 		}
 		file->users++;
 		mutex_unlock(&files->lock);
@@ -150,12 +151,12 @@ void files_note_reader(struct file_table *files, uint64_t inode)
 
 size_t files_take_in_use(struct file_table *files, uint64_t *ret, size_t max)
 {
-	struct hash_link *link = NULL;
+	struct hash_link *link = nullptr;
 	size_t count = 0;
 
 	mutex_lock(&files->lock);
 	uint64_t *opened = files->opened;
-	files->opened = NULL;
+	files->opened = nullptr;
 	while (count < max && (link = hash_table_next(&files->by_inode, link))) {
 		const struct file *file = HASH_ENTRY(link, struct file, link);
 		if (file->has_reader && file->holders > 0)
@@ -221,7 +222,7 @@ void file_note_dirty(struct file_table *files, struct file *file)
 	mutex_lock(&files->lock);
 	if (!file->dirty) {
 		file->dirty = true;
-		file->dirty_next = NULL;
+		file->dirty_next = nullptr;
 		*files->dirty_end = file;
 		files->dirty_end = &file->dirty_next;
 		files->dirty_count++;
@@ -316,9 +317,9 @@ struct page *file_page(const struct file *file, uint64_t page)
 {
 	size_t at = chunk_at(file, page / CHUNK_PAGES);
 	if (!is_chunk(file, at, page / CHUNK_PAGES))
-		return NULL;
+		return nullptr;
 	struct page *found = &file->chunks[at]->pages[page % CHUNK_PAGES];
-	return is_dirty(found) ? found : NULL;
+	return is_dirty(found) ? found : nullptr;
 }
 
 /* If the chunk stays empty, a later drop_pages() frees it. */
@@ -479,7 +480,7 @@ void file_drop_pages(struct file_table *files, struct file *file, uint64_t first
 
 void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end)
 {
-	drop_pages(files, file, 0, end, NULL, NULL, page_clear);
+	drop_pages(files, file, 0, end, nullptr, nullptr, page_clear);
 }
 
 static bool is_unfilled(void *arg, uint64_t number, struct page *page)
@@ -504,7 +505,7 @@ static void page_restore(struct file_table *files, struct file *file, struct chu
 
 void file_drop_unfilled(struct file_table *files, struct file *file, uint64_t first)
 {
-	drop_pages(files, file, first, UINT64_MAX, is_unfilled, NULL, page_restore);
+	drop_pages(files, file, first, UINT64_MAX, is_unfilled, nullptr, page_restore);
 }
 
 bool file_recent_key(const struct file *file, const struct extent_map *map, uint64_t page,

@@ -340,7 +340,7 @@ static void cut_pages(struct file_table *files, struct file *file, uint64_t size
 {
 	uint64_t first = (size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	struct range gone = {.offset = first, .size = UINT64_MAX - first};
-	struct page *last = size % PAGE_SIZE_ ? file_page(file, size / PAGE_SIZE_) : NULL;
+	struct page *last = size % PAGE_SIZE_ ? file_page(file, size / PAGE_SIZE_) : nullptr;
 
 	file_drop_pages(files, file, first, is_in, &gone);
 	const uint16_t cut = (uint16_t)(PAGE_SIZE_ - size % PAGE_SIZE_);

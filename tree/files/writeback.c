@@ -366,7 +366,7 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file, size
 
 static void discard_writes(struct file_table *files, struct file *file)
 {
-	file_drop_pages(files, file, 0, NULL, NULL);
+	file_drop_pages(files, file, 0, nullptr, nullptr);
 	file_set_written(files, file, false);
 }
 
@@ -431,7 +431,7 @@ static bool let_requests_pass(struct file_table *files, struct file *file, uint6
 	if (atomic_load(&files->writeback_waiters) > 0)
 		return false;
 	rwlock_unlock(&file->lock);
-	(void)nanosleep(&pause, NULL);
+	(void)nanosleep(&pause, nullptr);
 	waiting_wrlock(&file->lock);
 	return true;
 }

@@ -32,7 +32,7 @@ static void seal_ended(struct collector *gc)
 		const bool ended = segment != gc->log->data && segment != gc->log->segment;
 		mutex_unlock(&gc->log->lock);
 		if (ended && segment->engine)
-			(void)!engine_seal(gc->engine, segment->engine, NULL);
+			(void)!engine_seal(gc->engine, segment->engine, nullptr);
 	}
 }
 

@@ -48,7 +48,7 @@ static void check_damage(struct collector *gc, const struct extent *extent,
 	const uint64_t from = pointer_offset(extent->pointer);
 	const struct segment_range range = {candidate->segment->uuid, from,
 					    from + extent_stored(extent)};
-	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &range, NULL))
+	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &range, nullptr))
 		candidate->damage = DAMAGE_LIVE;
 }
 

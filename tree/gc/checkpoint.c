@@ -45,7 +45,7 @@ bool checkpoint_has_changes(const struct collector *gc)
 
 bool checkpoint_is_possible(struct collector *gc)
 {
-	return !gc->log->read_only && engine_check_writable(gc->engine, NULL) == 0 &&
+	return !gc->log->read_only && engine_check_writable(gc->engine, nullptr) == 0 &&
 	       free_space_fits_checkpoint(gc);
 }
 
@@ -292,7 +292,7 @@ MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, co
 	return r;
 }
 
-/* RET is NULL if no item survives. */
+/* RET is nullptr if no item survives. */
 MUST_CHECK static int compact(struct collector *gc, const struct job *job, struct run **ret)
 {
 	const struct version_key first = {.seq = UINT64_MAX};
@@ -302,10 +302,10 @@ MUST_CHECK static int compact(struct collector *gc, const struct job *job, struc
 	unsigned started = 0;
 	int r = 0;
 
-	*ret = NULL;
+	*ret = nullptr;
 	memtable_iterator_start(&frozen, gc->index->frozen, (struct key){0});
 	for (; r == 0 && started < job->count; started++) {
-		r = run_iterator_start(&runs[started], gc->engine, NULL,
+		r = run_iterator_start(&runs[started], gc->engine, nullptr,
 				       gc->index->run_set->runs[started], &first);
 		merge.inputs[merge.count++] = &runs[started].base;
 	}
@@ -321,10 +321,10 @@ MUST_CHECK static int compact(struct collector *gc, const struct job *job, struc
 /* Step 3: durably replaces the frozen memtable and the newest COUNT runs by RUN, if any. */
 MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned count)
 {
-	struct memtable *frozen = NULL;
+	struct memtable *frozen = nullptr;
 	struct run_set *set;
 
-	int r = log_commit(gc->log, true, NULL, NULL); /* includes relocated data */
+	int r = log_commit(gc->log, true, nullptr, nullptr); /* includes relocated data */
 	if (r == 0)
 		r = run_set_new(run, gc->index->run_set, count, &set);
 	if (r < 0)
@@ -347,7 +347,7 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	memtable_free(frozen);
 	run_set_put(set);
 	if (r == 0)
-		r = log_commit(gc->log, true, NULL, NULL);
+		r = log_commit(gc->log, true, nullptr, nullptr);
 	if (r == 0)
 		report_failure(
 			gc->log, second, "the second record of a checkpoint cannot be written",
@@ -417,7 +417,7 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 	       (info->class == ENGINE_CLASS_META && index_has_space(gc->index));
 }
 
-/* Under log.lock, after gc_count_live(). KNOWN is the segment's table entry, or NULL. */
+/* Under log.lock, after gc_count_live(). KNOWN is the segment's table entry, or nullptr. */
 static bool is_live(const struct collector *gc, const struct engine_segment_info *info,
 		    const struct tree_segment *known)
 {
@@ -482,7 +482,7 @@ static void remove_dead_segments(struct collector *gc)
 
 int checkpoint(struct collector *gc, enum compaction compaction, struct relocation *relocation)
 {
-	struct run *run = NULL;
+	struct run *run = nullptr;
 
 	mutex_assert_held(&gc->lock);
 	int r = begin(gc);
@@ -497,7 +497,7 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 	/* No crash may leave a run without any log: a mount takes that for damage. */
 	r = gc->index->run_set->count == 0 ? log_flush(gc->log) : 0;
 	if (r == 0)
-		r = engine_require_runs(gc->engine, NULL);
+		r = engine_require_runs(gc->engine, nullptr);
 	if (r == 0)
 		r = compact(gc, &job, &run);
 	struct run_set *old = run_set_get(gc->index->run_set);
@@ -538,7 +538,7 @@ int checkpoint_run(struct collector *gc, bool always)
 		waiting_lock(&gc->lock);
 	else if (!lock_if_due(gc))
 		return 0;
-	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, nullptr) : 0;
 	if (r == -ECANCELED && !always && gc_is_interrupted(gc)) /* the stop writes a smaller one */
 		r = 0;
 	segments_free_retired(gc->index);
@@ -554,7 +554,7 @@ int checkpoint_purge(struct collector *gc)
 	mutex_lock(&gc->lock);
 	const bool all = atomic_load(&gc->runs_size) <= purge_size(gc);
 	gc->purged = 0;
-	int r = checkpoint(gc, all ? COMPACT_ALL : COMPACT_PURGE, NULL);
+	int r = checkpoint(gc, all ? COMPACT_ALL : COMPACT_PURGE, nullptr);
 	const bool is_futile = !all && gc->purged < TOMBSTONES_MANY;
 	atomic_store(&gc->purge_size, is_futile ? GROWTH * purge_size(gc) : 0);
 	if (!all) /* the older runs may have more */
@@ -570,5 +570,5 @@ int gc_keep_up(struct collector *gc)
 	/* The collector thread reports and retries a checkpoint that has failed. */
 	if (gc->index->frozen || !(checkpoint_is_due(gc) || checkpoint_is_old(gc, clock_now_ms())))
 		return 0;
-	return checkpoint_is_ours(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	return checkpoint_is_ours(gc) ? checkpoint(gc, COMPACT_NEWEST, nullptr) : 0;
 }

@@ -188,7 +188,7 @@ static void drop_victims(const struct goal *goal, struct plan *plan)
 /* Steps 2 to 4. */
 MUST_CHECK static int empty_victims(struct collector *gc, const struct goal *goal)
 {
-	struct relocation *relocation = NULL;
+	struct relocation *relocation = nullptr;
 
 	int r = relocation_new(gc, goal, &relocation);
 	atomic_store(&gc->step_left, 0);
@@ -198,7 +198,7 @@ MUST_CHECK static int empty_victims(struct collector *gc, const struct goal *goa
 	if (r == 0 && changed)
 		r = relocate_changed(relocation);
 	relocation_free(relocation);
-	return r == 0 && changed ? checkpoint(gc, COMPACT_NEWEST, NULL) : r;
+	return r == 0 && changed ? checkpoint(gc, COMPACT_NEWEST, nullptr) : r;
 }
 
 /* Copies must not go into a victim. */
@@ -376,7 +376,7 @@ MUST_CHECK static int reclaim(struct collector *gc, const struct goal *goal, str
 		return 0;
 	if (compacted || plan->count > 0 || gc_reaches(gc, goal))
 		return follow_plan(gc, goal, plan);
-	return checkpoint(gc, COMPACT_ALL, NULL);
+	return checkpoint(gc, COMPACT_ALL, nullptr);
 }
 
 /* If the collection was IDLE to its end, the next idle one waits for more garbage than it has left. */
@@ -402,9 +402,9 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 	gc->idle_recount_at = gc->retry_ms = gc->forgone = gc->allocated_peak = 0;
 	gc->partly_sorted = false;
 	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
-	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, nullptr) : 0;
 	if (r == 0)
-		r = checkpoint(gc, compacts ? COMPACT_ALL : COMPACT_NEWEST, NULL);
+		r = checkpoint(gc, compacts ? COMPACT_ALL : COMPACT_NEWEST, nullptr);
 	if (r == 0)
 		r = plan_make(gc, goal, &plan);
 	if (r == 0) {

@@ -177,7 +177,7 @@ bool undo_yield_room(struct collector *gc);
 
 /* collector.c. gc_run() implements tree_collect(). */
 MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
-void gc_free(struct collector *gc); /* accepts NULL */
+void gc_free(struct collector *gc); /* accepts nullptr */
 MUST_CHECK int gc_run(struct collector *gc, bool always);
 MUST_CHECK int gc_run_all(struct collector *gc);   /* implements tree_collect_all() */
 MUST_CHECK int gc_run_short(struct collector *gc); /* until the disk is no longer full */
@@ -244,7 +244,8 @@ struct census_request {
 	struct candidate *segments; /* their LIVE, SPANS, DAMAGE and SCATTER are updated */
 	size_t count;
 	bool exact; /* even in a large tree, where that may take many scans */
-	int (*pause)(struct collector *gc); /* called often, unless NULL; an error ends the census */
+	int (*pause)(
+		struct collector *gc); /* called often, unless nullptr; an error ends the census */
 };
 
 /* Also saves its result in log.census. */
@@ -284,7 +285,7 @@ MUST_CHECK int layout_find_fixable(struct collector *gc, struct candidate *segme
 struct relocation;
 MUST_CHECK int relocation_new(struct collector *gc, const struct goal *goal,
 			      struct relocation **ret);
-void relocation_free(struct relocation *relocation); /* accepts NULL */
+void relocation_free(struct relocation *relocation); /* accepts nullptr */
 /* If ITEM points to data that was copied, rebuilds ITEM in VALUE[INODE_SIZE_MAX]. */
 void relocate_item(const struct relocation *relocation, struct item *item, uint8_t *value);
 /* Likewise for the items in the memtable, with a transaction each. Requires gc.lock. */
@@ -298,7 +299,7 @@ enum compaction {
 	COMPACT_PURGE,  /* those within gc.purge_size, and drops their needless tombstones */
 	COMPACT_ALL,
 };
-/* Writes a run, and removes dead segments. RELOCATION may be NULL. Requires gc.lock. */
+/* Writes a run, and removes dead segments. RELOCATION may be nullptr. Requires gc.lock. */
 MUST_CHECK int checkpoint(struct collector *gc, enum compaction compaction,
 			  struct relocation *relocation);
 /* Implements tree_checkpoint(). */

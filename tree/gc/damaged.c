@@ -24,7 +24,7 @@ static uint64_t count_damaged(struct collector *gc)
 	while ((segment = engine_segment_next(gc->engine, info.number))) {
 		engine_segment_info(gc->engine, segment, &info);
 		const struct segment_range all = {.segment = info.uuid, .to = UINT64_MAX};
-		if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &all, NULL) &&
+		if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &all, nullptr) &&
 		    gc_owns(gc, segment, &info, segment_by_uuid(gc->index, &info.uuid, &at)))
 			count++;
 	}

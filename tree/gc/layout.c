@@ -19,7 +19,7 @@ enum { RANKS = 1 << 25 };
 struct layout_scan {
 	struct collector *gc;
 	struct span_set *spans;
-	struct span_set *present; /* also gets the extents of the present; may be NULL */
+	struct span_set *present; /* also gets the extents of the present; may be nullptr */
 	uint64_t items;
 	uint32_t rank; /* of the maps that point into a victim; a wrap-around only costs order */
 };
@@ -78,7 +78,7 @@ int layout_spans(struct collector *gc, bool cuts, struct span_set *spans)
 	CLEANUP(span_set_done) struct span_set present = *spans;
 	CLEANUP(span_set_done) struct span_set whole = *spans;
 	struct layout_scan scan = {
-		.gc = gc, .spans = cuts ? &whole : spans, .present = cuts ? &present : NULL};
+		.gc = gc, .spans = cuts ? &whole : spans, .present = cuts ? &present : nullptr};
 
 	int r = index_retained(gc->index, add_extents, &scan);
 	if (r < 0 || !cuts)

@@ -48,7 +48,7 @@ MUST_CHECK static int download(struct collector *gc, struct engine_segment *run)
 {
 	const struct engine_download how = {.scope = ENGINE_DOWNLOAD_ALL, .stop = &gc->stopping};
 
-	return engine_download(run, &how, NULL);
+	return engine_download(run, &how, nullptr);
 }
 
 int localize_runs(struct collector *gc)
@@ -92,7 +92,7 @@ MUST_CHECK static int rewrite(struct collector *gc)
 		return 0;
 	if (!free_space_fits_checkpoint(gc))
 		return -ENOSPC;
-	int r = checkpoint(gc, COMPACT_SMALL, NULL);
+	int r = checkpoint(gc, COMPACT_SMALL, nullptr);
 	(void)localize_is_due(gc);
 	return r;
 }

@@ -33,7 +33,7 @@ static void describe(struct collector *gc, struct tree_segment *segment, struct 
 	};
 	mutex_unlock(&gc->log->lock);
 	const struct segment_range all = {.segment = info.uuid, .to = UINT64_MAX};
-	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &all, NULL))
+	if (engine_damage_find(gc->engine, ENGINE_DAMAGE_ANY, &all, nullptr))
 		ret->damage = DAMAGE_DEAD; /* until the census finds otherwise */
 }
 
@@ -100,7 +100,7 @@ static int by_priority(const void *left, const void *right)
 MUST_CHECK static int list_candidates(struct collector *gc, struct plan *plan, size_t *ret_count)
 {
 	size_t count = 0, capacity = 0;
-	const struct tree_segment *last = NULL;
+	const struct tree_segment *last = nullptr;
 
 	for (;;) {
 		if (array_reserve_zeroed(&plan->victims, &capacity, count + 1,
@@ -110,7 +110,7 @@ MUST_CHECK static int list_candidates(struct collector *gc, struct plan *plan, s
 		if (!segment)
 			break;
 		describe(gc, segment, &plan->victims[count]);
-		count += plan->victims[count].segment != NULL;
+		count += plan->victims[count].segment != nullptr;
 		last = segment;
 	}
 	*ret_count = count;

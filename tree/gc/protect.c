@@ -41,12 +41,12 @@ int checkpoint_if_damaged(struct collector *gc)
 		return r;
 	if (gc->log->read_only)
 		return -EROFS;
-	r = free_space_fits_checkpoint(gc) ? checkpoint(gc, COMPACT_REPAIR, NULL) : -ENOSPC;
+	r = free_space_fits_checkpoint(gc) ? checkpoint(gc, COMPACT_REPAIR, nullptr) : -ENOSPC;
 	/* The first checkpoint may have its replay point in the damaged segment. */
 	if (r == 0)
 		r = find_damage(gc);
 	if (r == 1)
-		r = checkpoint(gc, COMPACT_REPAIR, NULL);
+		r = checkpoint(gc, COMPACT_REPAIR, nullptr);
 	return r < 0 ? r : 1;
 }
 
@@ -85,7 +85,7 @@ int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 	segments_free_retired(gc->index); /* what other checkpoints have detached */
 	if (!checkpoint_is_old(gc, now_ms) || !checkpoint_is_possible(gc))
 		return 0;
-	int r = checkpoint(gc, COMPACT_NEWEST, NULL);
+	int r = checkpoint(gc, COMPACT_NEWEST, nullptr);
 	if (r == 0)
 		merge_small_logs(gc);
 	return r;
@@ -94,16 +94,16 @@ int checkpoint_if_old(struct collector *gc, uint64_t now_ms)
 int checkpoint_for_stop(struct collector *gc, bool collects)
 {
 	mutex_lock(&gc->log->lock);
-	const bool has_logged = gc->log->segment != NULL;
+	const bool has_logged = gc->log->segment != nullptr;
 	mutex_unlock(&gc->log->lock);
 	if (!has_logged || !checkpoint_has_changes(gc) || !checkpoint_is_possible(gc) ||
 	    index_is_remote(gc->index))
 		return 0;
-	int r = log_commit(gc->log, true, NULL, NULL); /* in case of a kill below */
+	int r = log_commit(gc->log, true, nullptr, nullptr); /* in case of a kill below */
 	if (r == 0 && gc->index->frozen)
-		r = checkpoint(gc, COMPACT_SMALL, NULL);
+		r = checkpoint(gc, COMPACT_SMALL, nullptr);
 	if (r == 0 && checkpoint_has_changes(gc))
-		r = checkpoint(gc, COMPACT_SMALL, NULL);
+		r = checkpoint(gc, COMPACT_SMALL, nullptr);
 	if (r == 0 && collects)
 		(void)!gc_run_share(gc); /* after a failure, the garbage waits for the next mount */
 	return r;

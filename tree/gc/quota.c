@@ -23,7 +23,7 @@ bool quota_is_set(const struct collector *gc)
 	return atomic_load(&gc->quota.limit) > 0;
 }
 
-/* ESTIMATE, unless NULL, stands in for log.allocated. */
+/* ESTIMATE, unless nullptr, stands in for log.allocated. */
 static uint64_t used(const struct collector *gc, const uint64_t *estimate)
 {
 	uint64_t sum = atomic_load(&gc->files->growth);
@@ -51,7 +51,7 @@ static bool fits(struct collector *gc, uint64_t size)
 		return limit == 0;
 	if (allocated_is_known(gc->log)) {
 		gc->quota.provisional = 0;
-		return size <= size_minus(limit, used(gc, NULL));
+		return size <= size_minus(limit, used(gc, nullptr));
 	}
 	return gc->quota.provisional > 0 &&
 	       size <= size_minus(limit, used(gc, &gc->quota.provisional));
@@ -190,7 +190,7 @@ void quota_attach(struct collector *gc)
 void quota_detach(struct collector *gc)
 {
 	if (gc->quota.appends.arg)
-		engine_set_quota(gc->engine, NULL);
+		engine_set_quota(gc->engine, nullptr);
 }
 
 int quota_get(struct collector *gc, struct tree_quota *ret)
@@ -218,7 +218,7 @@ int quota_get(struct collector *gc, struct tree_quota *ret)
 	int r = allocated_count(gc->log);
 	if (r < 0)
 		return r;
-	*ret = (struct tree_quota){.limit = limit, .used = used(gc, NULL)};
+	*ret = (struct tree_quota){.limit = limit, .used = used(gc, nullptr)};
 	return 0;
 }
 

@@ -13,7 +13,7 @@ struct references;
 
 /* Owners are numbers below OWNERS. The caller frees RET, also after a failure. */
 MUST_CHECK int references_new(size_t owners, size_t count_max, struct references **ret);
-void references_free(struct references *references); /* accepts NULL */
+void references_free(struct references *references); /* accepts nullptr */
 /* Add the shared extents last: only those near another reference are kept. */
 MUST_CHECK int references_add(struct references *references, const struct extent *extent,
 			      uint32_t owner);

@@ -241,11 +241,11 @@ MUST_CHECK static int await_upload(struct relocation *relocation, const struct p
 	if (relocation->apart) {
 		const struct engine_position all = {relocation->survivors.segment->engine,
 						    UINT64_MAX};
-		const int r = engine_commit_for(gc->engine, &all, 1, NULL, NULL);
+		const int r = engine_commit_for(gc->engine, &all, 1, nullptr, nullptr);
 		if (r < 0)
 			return r;
 	}
-	return log_commit(gc->log, true, NULL, NULL);
+	return log_commit(gc->log, true, nullptr, nullptr);
 }
 
 /* Eviction may fail, and an automatic limit then stops no append. The compaction must still fit. */
@@ -265,13 +265,13 @@ static uint64_t await_window(struct collector *gc)
 static uint64_t read_request(struct relocation *relocation, const struct read_request *request)
 {
 	struct collector *gc = relocation->gc;
-	struct engine_segment *segment = segment_of_pointer(gc->index, request->from, NULL);
+	struct engine_segment *segment = segment_of_pointer(gc->index, request->from, nullptr);
 	const size_t size = (size_t)min_u64(request->to - request->from, REQUEST_SIZE_MAX);
 	size_t got = 0;
 
 	if (!segment || engine_read(gc->engine, segment, relocation->buffer, size,
 				    pointer_offset(request->from),
-				    ENGINE_READ_LOCAL | ENGINE_READ_BLOCKS, &got, NULL) < 0)
+				    ENGINE_READ_LOCAL | ENGINE_READ_BLOCKS, &got, nullptr) < 0)
 		return request->from;
 	share_disk(relocation, request_cost(request));
 	return request->from + got;

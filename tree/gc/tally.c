@@ -36,7 +36,7 @@ struct tally *tally_of(struct tallies *tallies, uint32_t number)
 	if (!tally) {
 		tally = malloc(sizeof(*tally));
 		if (!tally)
-			return NULL;
+			return nullptr;
 		*tally = (struct tally){.number = number, .next = tallies->first};
 		tallies->first = tally;
 		hash_table_insert(&tallies->by_number, &tally->link, &tally->number,

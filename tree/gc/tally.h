@@ -36,7 +36,7 @@ struct tallies {
 
 void tallies_init(struct tallies *tallies, uint64_t stored); /* the size of all segments */
 void tallies_done(struct tallies *tallies);
-/* Finds or creates the tally of segment NUMBER. NULL: out of memory. */
+/* Finds or creates the tally of segment NUMBER. nullptr: out of memory. */
 struct tally *tally_of(struct tallies *tallies, uint32_t number);
 MUST_CHECK int tally_add(const struct tallies *tallies, struct tally *tally,
 			 const struct extent *extent, bool present);

@@ -82,12 +82,12 @@ MUST_CHECK static int refresh(struct collector *gc)
 		return has_totals || census.time_s != 0 ? 0 : -EREMOTE;
 	/* On a follower, a log header may have replaced the result by an older one. */
 	if (last.generation == 0 || memcmp(&last.result, &census, sizeof(census)) != 0)
-		return recount(gc, NULL, &unused);
+		return recount(gc, nullptr, &unused);
 	if (last.generation == generation(gc) ||
 	    (!is_tiny(gc, size) && last.collections == atomic_load(&gc->collections) &&
 	     clock_now_ms() < last.next_ms))
 		return 0;
-	return recount(gc, NULL, &unused);
+	return recount(gc, nullptr, &unused);
 }
 
 int usage_get(struct collector *gc, struct tree_usage *ret)

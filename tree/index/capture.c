@@ -9,7 +9,7 @@ MUST_CHECK static int share_tables(struct tree_index *capture)
 
 	run_set_put(capture->run_set);
 	capture->run_set = run_set_get(present->run_set);
-	capture->frozen = present->frozen ? memtable_share(present->frozen) : NULL;
+	capture->frozen = present->frozen ? memtable_share(present->frozen) : nullptr;
 	if (memtable_last_seq(present->memtable) == 0)
 		return memtable_new(&capture->memtable);
 	capture->at = memtable_last_seq(present->memtable);

@@ -68,7 +68,7 @@ int index_new(struct engine *e, const struct tree_options *options, struct tree_
 	index->jitter_ns = jitter_ns();
 	rwlock_init(&index->lock, "tree.index");
 	mutex_init(&index->segments_lock, "tree.index.segments");
-	int r = run_set_new(NULL, NULL, 0, &index->run_set);
+	int r = run_set_new(nullptr, nullptr, 0, &index->run_set);
 	if (r < 0 || options->is_snapshot)
 		return r;
 	r = memtable_new(&index->memtable);
@@ -138,7 +138,7 @@ struct memtable *index_install(struct tree_index *index, struct run_set **set)
 
 	rwlock_wrlock(&index->lock);
 	index->run_set = *set;
-	index->frozen = NULL;
+	index->frozen = nullptr;
 	rwlock_unlock(&index->lock);
 	*set = old;
 	return frozen;

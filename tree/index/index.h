@@ -21,7 +21,7 @@ struct tree_segment {
 	struct uuid uuid;
 	uint32_t number;
 	enum engine_class class;
-	_Atomic(struct engine_segment *) engine; /* NULL if removed or missing */
+	_Atomic(struct engine_segment *) engine; /* nullptr if removed or missing */
 	bool declared;           /* replay would learn its number from the log; log.lock */
 	uint64_t last_reference; /* the last transaction that points into it; log.lock */
 	atomic_size_t staged;    /* file pages in it that no extent map covers yet */
@@ -65,7 +65,7 @@ struct tree_index {
 
 	struct rwlock lock; /* protects this group */
 	struct memtable *memtable;
-	struct memtable *frozen; /* being written by a checkpoint, or NULL */
+	struct memtable *frozen; /* being written by a checkpoint, or nullptr */
 	struct run_set *run_set;
 	uint64_t *snapshots; /* their sequence numbers, newest first */
 	size_t snapshot_count;
@@ -91,7 +91,7 @@ static inline struct tree_index *index_contents(struct tree_index *index)
 /* Borrows OPTIONS. The caller frees RET, also after a failure. */
 MUST_CHECK int index_new(struct engine *e, const struct tree_options *options,
 			 struct tree_index **ret);
-void index_free(struct tree_index *index); /* accepts NULL */
+void index_free(struct tree_index *index); /* accepts nullptr */
 
 /* The time for timestamps. As in Linux, it is never before an mtime from the same tick of the clock. */
 int64_t index_now_ns(const struct tree_index *index);
@@ -213,14 +213,14 @@ MUST_CHECK int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid
 /* Enters an existing segment. -EBADMSG: NUMBER belongs to another UUID. */
 MUST_CHECK int segment_register(struct tree_index *index, uint32_t number, const struct uuid *uuid,
 				enum engine_class class);
-/* Both return NULL for an unknown segment. The search by UUID starts after *AT, and updates it. */
+/* Both return nullptr for an unknown segment. The search by UUID starts after *AT, and updates it. */
 struct tree_segment *segment_by_number(struct tree_index *index, uint32_t number);
 struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
 				     uint32_t *at);
-/* NULL if the segment is unknown or missing. RET_UUID (may be NULL) is zero if it is unknown. */
+/* nullptr if the segment is unknown or missing. RET_UUID (may be nullptr) is zero if it is unknown. */
 struct engine_segment *segment_of_pointer(struct tree_index *index, uint64_t pointer,
 					  struct uuid *ret_uuid);
-/* Iterates by number, from 0, and skips detached segments. Returns NULL after the last. */
+/* Iterates by number, from 0, and skips detached segments. Returns nullptr after the last. */
 struct tree_segment *segment_after(struct tree_index *index, uint32_t number);
 size_t segments_after(struct tree_index *index, uint32_t number); /* how many that would visit */
 /* Under gc.lock and log.lock: removes a dead segment from the table, and retires it. */
@@ -255,7 +255,7 @@ MUST_CHECK int run_write_start(struct run_writer *writer, struct tree_index *ind
 			       unsigned replaced);
 /* Versions must arrive in sorted order. */
 MUST_CHECK int run_write(struct run_writer *writer, const struct version *version);
-/* Makes the run durable, but not the data to which it points. RET is NULL for an empty run. */
+/* Makes the run durable, but not the data to which it points. RET is nullptr for an empty run. */
 MUST_CHECK int run_write_end(struct run_writer *writer, struct run **ret);
 /* Must always be called. Removes the segments unless run_write_end() has returned a run. */
 void run_write_done(struct run_writer *writer);

@@ -89,7 +89,7 @@ int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 	int r = 0;
 
 	do {
-		struct run_set *set = NULL;
+		struct run_set *set = nullptr;
 		rwlock_rdlock(&index->lock);
 		if (get_from_memtables(contents, key, at, &version))
 			r = copy_item(&version, ret);
@@ -112,8 +112,8 @@ struct batch {
 	struct tree_index *index, *contents;
 	struct key from, to; /* inclusive */
 	uint64_t at;
-	version_fn *every; /* if not NULL, it receives all versions, and AT is ignored */
-	const struct selection *selection; /* if not NULL, it restricts those versions */
+	version_fn *every; /* if not nullptr, it receives all versions, and AT is ignored */
+	const struct selection *selection; /* if not nullptr, it restricts those versions */
 	uint64_t skipped;                  /* tombstones, in all batches so far */
 	struct buf items, frozen;          /* copied from the memtables */
 	struct run_set *set;
@@ -305,7 +305,7 @@ int index_versions(struct tree_index *index, version_fn *fn, void *arg)
 
 int index_versions_from(struct tree_index *index, struct key from, version_fn *fn, void *arg)
 {
-	return scan(index, (struct batch){.from = from, .to = KEY_LAST, .every = fn}, NULL, arg);
+	return scan(index, (struct batch){.from = from, .to = KEY_LAST, .every = fn}, nullptr, arg);
 }
 
 int index_select(struct tree_index *index, const struct selection *selection, version_fn *fn,
@@ -313,7 +313,7 @@ int index_select(struct tree_index *index, const struct selection *selection, ve
 {
 	const struct batch batch = {
 		.from = selection->from, .to = selection->to, .every = fn, .selection = selection};
-	return scan(index, batch, NULL, arg);
+	return scan(index, batch, nullptr, arg);
 }
 
 struct retained {
@@ -429,7 +429,7 @@ int index_load_maps(struct tree_index *index, uint64_t inode, uint64_t first, ui
 		return 0;
 	return first == last ? index_extent_map(index, inode, first, &map)
 			     : index_range(index, key_of(ITEM_MAP, inode, first),
-					   key_of(ITEM_MAP, inode, last), NULL, NULL);
+					   key_of(ITEM_MAP, inode, last), nullptr, nullptr);
 }
 
 bool index_has_space(struct tree_index *index)

@@ -49,7 +49,7 @@ MUST_CHECK static int commit(const struct run_writer *writer)
 	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX},
 					      {.segment = writer->copies[1], .length = UINT64_MAX}};
 
-	return engine_commit(writer->index->engine, all, ARRAY_SIZE(all), NULL);
+	return engine_commit(writer->index->engine, all, ARRAY_SIZE(all), nullptr);
 }
 
 /*
@@ -220,7 +220,7 @@ int run_write_end(struct run_writer *writer, struct run **ret)
 {
 	struct engine *e = writer->index->engine;
 
-	*ret = NULL;
+	*ret = nullptr;
 	if (writer->block_index.size == 0)
 		return 0;
 	int r = end_block(writer);
@@ -237,10 +237,10 @@ int run_write_end(struct run_writer *writer, struct run **ret)
 		r = commit(writer);
 	if (r == 0)
 		r = run_open(writer->index->engine, writer->index->options->report,
-			     writer->index->options->arg, &writer->name, ret, NULL);
+			     writer->index->options->arg, &writer->name, ret, nullptr);
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(writer->copies); i++) {
 		engine_segment_end(e, writer->copies[i]);
-		writer->copies[i] = NULL;
+		writer->copies[i] = nullptr;
 	}
 	return r;
 }

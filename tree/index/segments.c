@@ -27,7 +27,7 @@ static struct tree_segment *find(const struct tree_index *index, uint32_t number
 
 	mutex_assert_held(&index->segments_lock);
 	return next > 0 && index->attached[next - 1]->number == number ? index->attached[next - 1]
-								       : NULL;
+								       : nullptr;
 }
 
 /* Under segments_lock: adds SEGMENT to the table. */
@@ -131,7 +131,7 @@ struct engine_segment *segment_of_pointer(struct tree_index *of, uint64_t pointe
 
 	mutex_lock(&index->segments_lock);
 	const struct tree_segment *segment = find(index, pointer_segment(pointer));
-	struct engine_segment *engine = segment ? segment->engine : NULL;
+	struct engine_segment *engine = segment ? segment->engine : nullptr;
 	if (ret_uuid)
 		*ret_uuid = segment ? segment->uuid : (struct uuid){0};
 	mutex_unlock(&index->segments_lock);
@@ -150,7 +150,7 @@ struct tree_segment *segment_after(struct tree_index *index, uint32_t number)
 {
 	mutex_lock(&index->segments_lock);
 	const size_t at = rank_of(index, number);
-	struct tree_segment *segment = at < index->attached_count ? index->attached[at] : NULL;
+	struct tree_segment *segment = at < index->attached_count ? index->attached[at] : nullptr;
 	mutex_unlock(&index->segments_lock);
 	return segment;
 }
@@ -162,7 +162,7 @@ void segment_detach(struct tree_index *index, struct tree_segment *segment)
 	invariant(next > 0 && index->attached[next - 1] == segment);
 	memmove(&index->attached[next - 1], &index->attached[next],
 		(index->attached_count-- - next) * sizeof(struct tree_segment *));
-	segment->engine = NULL;
+	segment->engine = nullptr;
 	segment->next_retired = index->retired;
 	index->retired = segment;
 	mutex_unlock(&index->segments_lock);
@@ -179,7 +179,7 @@ uint32_t segments_count(struct tree_index *index)
 struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
 				     uint32_t *at)
 {
-	struct tree_segment *found = NULL;
+	struct tree_segment *found = nullptr;
 
 	mutex_lock(&index->segments_lock);
 	const size_t first = rank_of(index, *at), count = index->attached_count;
@@ -234,7 +234,7 @@ void segments_free(struct tree_index *index)
 
 int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data, size_t size)
 {
-	struct engine_segment *engine = segment_of_pointer(index, pointer, NULL);
+	struct engine_segment *engine = segment_of_pointer(index, pointer, nullptr);
 
 	return engine ? segment_read(index->engine, engine, data, size, pointer_offset(pointer))
 		      : -ENOENT;

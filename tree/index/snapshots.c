@@ -103,7 +103,7 @@ int index_note_snapshot(struct tree_index *index, const struct item *item)
 
 void snapshots_free(struct tree_index *index)
 {
-	struct hash_link *next = hash_table_next(&index->snapshot_numbers, NULL);
+	struct hash_link *next = hash_table_next(&index->snapshot_numbers, nullptr);
 
 	while (next) {
 		struct snapshot_entry *entry = HASH_ENTRY(next, struct snapshot_entry, by_number);
@@ -121,7 +121,7 @@ bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_sn
 	const struct snapshot_entry *entry =
 		HASH_ENTRY(hash_table_find(&index->snapshot_names, name, strlen(name)),
 			   struct snapshot_entry, by_name);
-	const bool found = entry != NULL;
+	const bool found = entry != nullptr;
 	if (found)
 		*ret = entry->snapshot;
 	rwlock_unlock(&index->lock);
@@ -132,7 +132,7 @@ bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_s
 {
 	rwlock_rdlock(&index->lock);
 	const struct snapshot_entry *entry = entry_of(index, number);
-	const bool found = entry != NULL;
+	const bool found = entry != nullptr;
 	if (found)
 		*ret = entry->snapshot;
 	rwlock_unlock(&index->lock);
@@ -157,7 +157,7 @@ bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_sn
 
 size_t snapshots_count_rescues(struct tree_index *index, struct tree_snapshot *ret_oldest)
 {
-	const struct snapshot_entry *oldest = NULL;
+	const struct snapshot_entry *oldest = nullptr;
 	size_t count = 0;
 
 	rwlock_rdlock(&index->lock);
@@ -193,7 +193,8 @@ size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns)
 {
 	rwlock_rdlock(&index->lock);
 	const size_t count = index->snapshot_count;
-	const struct snapshot_entry *newest = count ? entry_of(index, index->snapshots[0]) : NULL;
+	const struct snapshot_entry *newest = count ? entry_of(index, index->snapshots[0])
+						    : nullptr;
 	*ret_newest_ns = newest ? newest->snapshot.time_ns : 0;
 	rwlock_unlock(&index->lock);
 	return count;

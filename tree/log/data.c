@@ -15,13 +15,13 @@ MUST_CHECK static int end_segment(struct tree_log *log, struct tree_segment **op
 	if (!*open)
 		return 0;
 	const struct engine_position all = {.segment = (*open)->engine, .length = UINT64_MAX};
-	int r = engine_commit_here(log->engine, &all, 1, NULL);
+	int r = engine_commit_here(log->engine, &all, 1, nullptr);
 	if (r < 0)
 		return r;
 	engine_segment_end(log->engine, all.segment);
 	waiting_lock(&log->lock);
 	log_note_ended(log, (*open)->number);
-	*open = NULL;
+	*open = nullptr;
 	if (!log->data)
 		log->data_referenced = 0;
 	mutex_unlock(&log->lock);
@@ -39,7 +39,7 @@ int data_segment_end(struct tree_log *log)
 
 void data_prepare_next(struct tree_log *log)
 {
-	struct tree_segment *next = NULL;
+	struct tree_segment *next = nullptr;
 
 	mutex_lock(&log->data_lock);
 	mutex_lock(&log->lock);
@@ -55,10 +55,10 @@ void data_drop_next(struct tree_log *log)
 {
 	mutex_lock(&log->data_lock);
 	mutex_lock(&log->lock);
-	struct engine_segment *unused = log->data_next ? log->data_next->engine : NULL;
+	struct engine_segment *unused = log->data_next ? log->data_next->engine : nullptr;
 	if (unused)
 		segment_detach(log->index, log->data_next);
-	log->data_next = NULL;
+	log->data_next = nullptr;
 	mutex_unlock(&log->lock);
 	mutex_unlock(&log->data_lock);
 	if (unused) /* after a failure, the next checkpoint retries */
@@ -107,7 +107,7 @@ MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct t
 		return r;
 	waiting_lock(&log->lock);
 	log->data = *ret;
-	log->data_next = NULL;
+	log->data_next = nullptr;
 	log->data_max = size_max;
 	log->data_referenced = 0;
 	mutex_unlock(&log->lock);
@@ -191,7 +191,7 @@ int data_end_survivors(struct tree_log *log, struct survivors *survivors)
 
 	if (survivors->segment) /* the next checkpoint removes it */
 		engine_segment_end(log->engine, survivors->segment->engine);
-	survivors->segment = NULL;
+	survivors->segment = nullptr;
 	return r;
 }
 
@@ -203,9 +203,9 @@ void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages)
 void data_commit_local(struct tree_log *log)
 {
 	waiting_lock(&log->lock);
-	const struct engine_position all = {.segment = log->data ? log->data->engine : NULL,
+	const struct engine_position all = {.segment = log->data ? log->data->engine : nullptr,
 					    .length = UINT64_MAX};
 	mutex_unlock(&log->lock);
 	if (all.segment)
-		(void)!engine_commit_here(log->engine, &all, 1, NULL);
+		(void)!engine_commit_here(log->engine, &all, 1, nullptr);
 }

@@ -105,7 +105,7 @@ int dependency_is_met(struct tree_log *log, struct slice payload, bool restored)
 	const bool is_met = info.length >= load_le64(payload.data + LENGTH_OFFSET) ||
 			    info.class != (restored ? ENGINE_CLASS_RESTORED : ENGINE_CLASS_LOG) ||
 			    info.state == ENGINE_SEGMENT_DAMAGED ||
-			    engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &all, NULL);
+			    engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &all, nullptr);
 	log->is_held_back |= !is_met;
 	return is_met;
 }

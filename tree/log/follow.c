@@ -88,8 +88,8 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 			     struct reterr *err)
 {
 	struct chain chain = {0};
-	struct tree_log *fresh = NULL;
-	struct run_set *set = NULL;
+	struct tree_log *fresh = nullptr;
+	struct run_set *set = nullptr;
 
 	int r = chain_find(log, newest, &newest->replay.segment, &chain, err);
 	if (r == 1)
@@ -163,7 +163,7 @@ MUST_CHECK static int follow_header(struct tree_log *log, const struct log_heade
 	/* A checkpoint ahead of the visible state saves the replay of all that it contains. */
 	const bool lags = !uuid_is_zero(&log->previous) && header->run_count > 0 &&
 			  header->replay.seq > log->seq;
-	int r = lags ? reload(log, header, false, NULL) : 0;
+	int r = lags ? reload(log, header, false, nullptr) : 0;
 	if (r == 1 || (r == -EINPROGRESS && is_superseded(log, header)))
 		return r;
 	r = catch_up(log, header, err);
@@ -226,14 +226,14 @@ static bool may_keep_pin(const struct tree_log *log)
 	       options->replica(options->arg) == TREE_REPLICA_IN_SYNC;
 }
 
-/* Returns a pin without the segments that were removed since log.shown was taken, or NULL. */
+/* Returns a pin without the segments that were removed since log.shown was taken, or nullptr. */
 static struct engine_point *take_next_pin(struct tree_log *log, uint64_t removals)
 {
 	struct engine_point *next;
 
 	if (!log->options->member || (log->shown && log->shown_removals == removals))
-		return NULL;
-	return engine_point_take(log->engine, ENGINE_PIN_BREAKABLE, &next) < 0 ? NULL : next;
+		return nullptr;
+	return engine_point_take(log->engine, ENGINE_PIN_BREAKABLE, &next) < 0 ? nullptr : next;
 }
 
 /*
@@ -311,7 +311,7 @@ int log_check_whole(struct tree_log *log)
 	const enum tree_replica replica = options->replica(options->arg);
 	if (replica != TREE_REPLICA_IN_SYNC)
 		return replica == TREE_REPLICA_NEW || has_tree_segments(log->engine) ? -EIO : 0;
-	int r = log_follow(log, NULL); /* the data may have arrived only just now */
+	int r = log_follow(log, nullptr); /* the data may have arrived only just now */
 	if (r < 0 && r != -EAGAIN)
 		return -EIO;
 	atomic_store(&log->whole, true);

@@ -14,7 +14,7 @@ MUST_CHECK static int read_start(struct tree_log *log, struct engine_segment *se
 
 	int r = engine_read(log->engine, segment, bytes, size, 0, 0, ret, &why);
 	if (r == -EBADMSG &&
-	    engine_read(log->engine, segment, bytes, PREFIX, 0, 0, ret, NULL) == 0 &&
+	    engine_read(log->engine, segment, bytes, PREFIX, 0, 0, ret, nullptr) == 0 &&
 	    *ret == PREFIX && load_le64(bytes) <= size - PREFIX)
 		return engine_read(log->engine, segment, bytes, PREFIX + (size_t)load_le64(bytes),
 				   0, 0, ret, err);
@@ -91,7 +91,7 @@ int header_newest(struct tree_log *log, const struct uuid *below, struct log_hea
 
 int header_readable(struct tree_log *log, const struct uuid *below, struct log_header *ret)
 {
-	return header_below(log, true, below, ret, NULL);
+	return header_below(log, true, below, ret, nullptr);
 }
 
 enum engine_class class_by_format(struct engine *e, struct engine_segment *segment)
@@ -120,7 +120,7 @@ struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid
 {
 	const bool owned = atomic_load(&log->owned);
 	struct engine_segment_info info = {.number = 0};
-	struct engine_segment *segment, *oldest = NULL;
+	struct engine_segment *segment, *oldest = nullptr;
 
 	while ((segment = engine_segment_next(log->engine, info.number))) {
 		engine_segment_info(log->engine, segment, &info);
@@ -147,7 +147,7 @@ bool header_is_last(struct tree_log *log, const struct log_header *header)
 
 	while ((segment = log_segment_after(log, &info.uuid))) {
 		engine_segment_info(log->engine, segment, &info);
-		const int r = header_read(log, segment, may_be_log(&info, true), &unused, NULL);
+		const int r = header_read(log, segment, may_be_log(&info, true), &unused, nullptr);
 		if (r != 0 && (!is_unreadable(r, &info) || info.length != size ||
 			       info.state == ENGINE_SEGMENT_DAMAGED || ++repeats > 1))
 			return false;
@@ -162,7 +162,7 @@ static bool is_misfiled_log(struct tree_log *log, struct engine_segment *segment
 	struct log_header unused;
 
 	return info->class == ENGINE_CLASS_FOREIGN && uuid_is_ordered(&info->uuid) &&
-	       info->remote == 0 && header_read(log, segment, true, &unused, NULL) == 1;
+	       info->remote == 0 && header_read(log, segment, true, &unused, nullptr) == 1;
 }
 
 /* Data may precede the first header: on the disk at a crash, in a restore, and on a member. */

@@ -120,7 +120,7 @@ MUST_CHECK static int name_next(struct tree_log *log)
 {
 	if (log->next)
 		return 0;
-	int r = engine_require_tree(log->engine, NULL);
+	int r = engine_require_tree(log->engine, nullptr);
 	return r < 0 ? r : segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &log->next);
 }
 
@@ -134,7 +134,7 @@ MUST_CHECK static int log_begin(struct tree_log *log)
 	if (r < 0)
 		return r;
 	struct tree_segment *segment = log->next;
-	log->next = NULL;
+	log->next = nullptr;
 	struct log_header header = {
 		.tree = log->uuid,
 		.previous = log->previous,
@@ -147,7 +147,7 @@ MUST_CHECK static int log_begin(struct tree_log *log)
 		.number = segment->number,
 		.run_count = (uint16_t)log->index->run_set->count,
 		.has_usage = true,
-		.totals = totals_to_log(log, NULL),
+		.totals = totals_to_log(log, nullptr),
 		.census = log_census(log),
 	};
 	if (uuid_is_zero(&header.replay.segment))
@@ -288,7 +288,7 @@ int log_commit_locked(struct tree_log *log)
 	if (r < 0)
 		return r;
 	const size_t count = open_positions(log, log->data_referenced, positions);
-	return count ? engine_commit_here(log->engine, positions, count, NULL) : 0;
+	return count ? engine_commit_here(log->engine, positions, count, nullptr) : 0;
 }
 
 int log_flush(struct tree_log *log)
@@ -298,7 +298,7 @@ int log_flush(struct tree_log *log)
 	waiting_lock(&log->lock);
 	const size_t count = open_positions(log, log->data_referenced, positions);
 	mutex_unlock(&log->lock);
-	return count ? engine_commit_here(log->engine, positions, count, NULL) : 0;
+	return count ? engine_commit_here(log->engine, positions, count, nullptr) : 0;
 }
 
 void log_note_ended(struct tree_log *log, uint32_t number)
@@ -328,7 +328,7 @@ static size_t ended_positions(struct tree_log *log, uint32_t first, size_t max,
 	return count;
 }
 
-/* MAJORITY is NULL for the configured barrier. */
+/* MAJORITY is nullptr for the configured barrier. */
 MUST_CHECK static int commit(struct tree_log *log, bool all_data, struct remote_keeper *majority,
 			     const struct remote_caller *caller, struct reterr *err)
 {
@@ -367,7 +367,7 @@ MUST_CHECK static int commit(struct tree_log *log, bool all_data, struct remote_
 int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
 	       struct reterr *err)
 {
-	return commit(log, all_data, NULL, caller, err);
+	return commit(log, all_data, nullptr, caller, err);
 }
 
 int log_replicate(struct tree_log *log, struct remote_keeper *majority,
@@ -407,7 +407,7 @@ int log_prepare_rotation(struct tree_log *log)
 	/* The next rotation starts with a fresh segment. */
 	if (r < 0 && log->next) {
 		engine_segment_end(log->engine, log->next->engine);
-		log->next = NULL;
+		log->next = nullptr;
 	}
 	return r;
 }
@@ -419,7 +419,7 @@ int log_rotate(struct tree_log *log)
 		log->previous_end = log->end;
 		log_note_ended(log, log->segment->number);
 		engine_segment_end(log->engine, log->segment->engine);
-		log->segment = NULL;
+		log->segment = nullptr;
 	}
 	return log_begin(log);
 }

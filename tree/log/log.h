@@ -46,14 +46,14 @@ struct tree_log {
 	struct mutex follow_lock;   /* serializes log_follow() */
 	struct rwlock apply_lock;   /* shared by a follower's file reads; exclusive for replay */
 	atomic_bool whole;          /* a follower shows a state that its leader once had */
-	struct engine_point *shown; /* pins that state until a newer one is loaded; may be NULL */
+	struct engine_point *shown; /* pins that state until a newer one is loaded; may be nullptr */
 	uint64_t shown_removals;    /* the engine's counter before SHOWN was taken */
 
 	struct mutex lock; /* serializes transactions, and protects this group */
 	struct uuid uuid;  /* identifies the tree */
 	uint64_t seq;      /* sequence number of the last transaction */
 	uint64_t inode_last;
-	struct tree_segment *segment; /* the open log segment; NULL until one is needed */
+	struct tree_segment *segment; /* the open log segment; nullptr until one is needed */
 	struct tree_segment *next;    /* its successor, only during a rotation */
 	uint64_t end;                 /* of its last transaction */
 	uint64_t end_max;             /* the log is rotated beyond this */
@@ -73,7 +73,7 @@ struct tree_log {
 
 	struct mutex data_lock;         /* serializes appends to DATA */
 	struct tree_segment *data;      /* the open data segment; changed under both locks */
-	struct tree_segment *data_next; /* its empty successor, or NULL; changed likewise */
+	struct tree_segment *data_next; /* its empty successor, or nullptr; changed likewise */
 	uint64_t data_max;              /* its size limit */
 };
 
@@ -140,7 +140,7 @@ MUST_CHECK int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, 
 
 /* Creates an empty log and index. Borrows OPTIONS. The caller frees RET, also after a failure. */
 MUST_CHECK int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret);
-void log_free(struct tree_log *log); /* accepts NULL */
+void log_free(struct tree_log *log); /* accepts nullptr */
 void report_event(struct tree_log *log, const struct reterr *event);
 /* If R is an error, reports "WHAT: cause. THEN". */
 void report_failure(struct tree_log *log, int r, const char *what, const char *then);
@@ -264,7 +264,7 @@ MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
 /* Takes over the replayed state of FRESH, which can then only be freed. */
 void log_swap(struct tree_log *log, struct tree_log *fresh);
 
-/* The segment of POINTER, or NULL. Most extents of a map lie in that of the PREVIOUS one. */
+/* The segment of POINTER, or nullptr. Most extents of a map lie in that of the PREVIOUS one. */
 static inline struct tree_segment *log_segment_of(struct tree_log *log, uint64_t pointer,
 						  struct tree_segment *previous)
 {

@@ -21,7 +21,7 @@ void receipt_begin(struct receipt *receipt)
 
 void receipt_end(void)
 {
-	pending = NULL;
+	pending = nullptr;
 }
 
 void receipt_set_result(uint64_t result)
@@ -50,7 +50,7 @@ void receipt_note_logged(const struct transaction *txn)
 		pending->progress = txn->progress;
 	if (pending && txn->completes) {
 		pending->is_logged = true;
-		pending = NULL;
+		pending = nullptr;
 	}
 }
 

@@ -148,7 +148,7 @@ MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *h
 	bool there = true;
 	struct run_set *set;
 
-	int r = run_set_new(NULL, NULL, 0, &set);
+	int r = run_set_new(nullptr, nullptr, 0, &set);
 	if (r < 0)
 		return r;
 	for (; r == 0 && there && set->count < header->run_count; set->count++) {
@@ -381,7 +381,7 @@ int chain_find(struct tree_log *log, const struct log_header *newest, const stru
 		/* The runs contain everything before such a header. */
 		const bool enough = header.run_count > 0 && header.seq == newest->replay.seq;
 		if (segment)
-			r = header_read(log, segment, false, &header, enough ? NULL : err);
+			r = header_read(log, segment, false, &header, enough ? nullptr : err);
 		if (enough && (r == 0 || is_damage(r)))
 			return 1;
 		if (r == 0) {
@@ -416,7 +416,7 @@ int chain_replay(struct tree_log *log, const struct chain *chain, uint64_t from,
 
 	for (size_t i = chain->count; i-- > 0; from = 0) {
 		const struct log_header *header = &chain->headers[i],
-					*next = i > 0 ? header - 1 : NULL;
+					*next = i > 0 ? header - 1 : nullptr;
 		struct reterr why = {0};
 		uint64_t end = from;
 		int r = 0;
@@ -532,7 +532,7 @@ MUST_CHECK static int header_open(struct tree_log *log, const struct log_header 
 MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, struct chain *chain,
 				  struct run_set **ret_set, struct reterr *err)
 {
-	const struct uuid *below = NULL;
+	const struct uuid *below = nullptr;
 	uint64_t checkpoint = 0; /* never fall back to a state older than this */
 	struct uuid last;
 
@@ -542,7 +542,7 @@ MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, 
 			return -EBADMSG; /* ERR describes the newest header's problem */
 		if (r <= 0)
 			return r;
-		r = header_open(log, ret, chain, ret_set, &checkpoint, below ? NULL : err);
+		r = header_open(log, ret, chain, ret_set, &checkpoint, below ? nullptr : err);
 		if (r != 0)
 			return r;
 		if (!is_copied(log, ret) && !log_is_damaged(log))
@@ -580,7 +580,7 @@ MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *n
 		.segment = log->previous, .from = log->previous_end, .to = UINT64_MAX};
 	uint64_t length, unused;
 	bool cut = is_cut(log, newest->segment, &length) ||
-		   engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &rest, NULL);
+		   engine_damage_find(log->engine, ENGINE_DAMAGE_LOST, &rest, nullptr);
 
 	for (const struct tree_segment *segment = segment_after(log->index, 0);
 	     segment && !cut && log->previous_end < length;
@@ -624,9 +624,9 @@ MUST_CHECK static int begin_with_runs(struct tree_log *log)
 	struct log_header newest;
 	struct run_set *set;
 
-	int r = header_newest(log, NULL, &newest, NULL);
+	int r = header_newest(log, nullptr, &newest, nullptr);
 	if (r == 1)
-		r = newest.run_count ? open_runs(log, &newest, false, &set, NULL) : 0;
+		r = newest.run_count ? open_runs(log, &newest, false, &set, nullptr) : 0;
 	if (r != 1)
 		return r;
 	r = replay_begin(log, &newest, &(struct chain){.headers = &newest, .count = 1}, set);
@@ -634,9 +634,9 @@ MUST_CHECK static int begin_with_runs(struct tree_log *log)
 	struct engine_segment *segment = engine_segment_find(log->engine, &newest.replay.segment);
 	struct log_header first;
 	uint64_t end;
-	if (r < 0 || !segment || header_read(log, segment, false, &first, NULL) != 1)
+	if (r < 0 || !segment || header_read(log, segment, false, &first, nullptr) != 1)
 		return r;
-	return replay_segment(log, &first, newest.replay.offset, UINT64_MAX, &end, NULL);
+	return replay_segment(log, &first, newest.replay.offset, UINT64_MAX, &end, nullptr);
 }
 
 int log_replay(struct tree_log *log, struct reterr *err)
@@ -651,7 +651,7 @@ int log_replay(struct tree_log *log, struct reterr *err)
 	if (is_damage(r) && !begun) {
 		log->state = TREE_PARTIAL;
 		log->read_only = true;
-		int again = replay_newest(log, NULL, &begun);
+		int again = replay_newest(log, nullptr, &begun);
 		if (!begun && again != -ENOMEM)
 			again = begin_with_runs(log);
 		if (again == -ENOMEM || !log_is_damaged(log))

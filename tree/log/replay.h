@@ -14,7 +14,7 @@ static inline bool is_damage(int r)
 /* Finds nothing in a torn or just removed segment; with MAY_BE_DATA, nor in a data segment. */
 MUST_CHECK int header_read(struct tree_log *log, struct engine_segment *segment, bool may_be_data,
 			   struct log_header *ret, struct reterr *err);
-/* Finds the newest header with a UUID below BELOW (NULL: any). Prefers the store's own log. */
+/* Finds the newest header with a UUID below BELOW (nullptr: any). Prefers the store's own log. */
 MUST_CHECK int header_newest(struct tree_log *log, const struct uuid *below, struct log_header *ret,
 			     struct reterr *err);
 /* The same, but skips unreadable headers even if the log is not damaged. */
@@ -24,7 +24,7 @@ MUST_CHECK int header_readable(struct tree_log *log, const struct uuid *below,
 bool header_is_last(struct tree_log *log, const struct log_header *header);
 /* For a store without a log header. -EBADMSG: its other segments show that it had files. */
 MUST_CHECK int headers_check_none(struct tree_log *log, struct reterr *err);
-/* Returns the segment with the least UUID above AFTER that may be part of the log, or NULL. */
+/* Returns the segment with the least UUID above AFTER that may be part of the log, or nullptr. */
 struct engine_segment *log_segment_after(struct tree_log *log, const struct uuid *after);
 /* Makes new UUIDs exceed those of all log segments, also of invalid ones. Sets log.owned. */
 void headers_note_newest(struct tree_log *log);

@@ -22,7 +22,7 @@ void txn_start(struct tree_log *log, struct transaction *ret)
 
 int txn_begin(struct tree_log *log, struct transaction *ret)
 {
-	int r = log->read_only ? -EROFS : engine_check_writable(log->engine, NULL);
+	int r = log->read_only ? -EROFS : engine_check_writable(log->engine, nullptr);
 	if (r < 0)
 		return r;
 	waiting_lock(&log->lock);
@@ -36,7 +36,7 @@ int txn_begin(struct tree_log *log, struct transaction *ret)
 static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, uint64_t seq,
 			     uint64_t self)
 {
-	struct tree_segment *segment = NULL;
+	struct tree_segment *segment = nullptr;
 
 	for (size_t at = 0; at + EXTENT_SIZE <= size; at += EXTENT_SIZE) {
 		uint64_t pointer = load_le64(map + at + 4);

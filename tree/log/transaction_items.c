@@ -61,7 +61,7 @@ static int declare_segment(struct transaction *txn, struct tree_segment *segment
 int txn_put(struct transaction *txn, struct key key, const void *value, size_t size)
 {
 	const struct item item = {.key = key, .value = {.data = value, .size = size}};
-	struct tree_segment *segment = NULL;
+	struct tree_segment *segment = nullptr;
 	struct extent_map map;
 	int r = 0;
 

@@ -11,7 +11,7 @@
 struct selection {
 	struct key from, to;    /* inclusive */
 	uint64_t after;         /* versions with a greater sequence number */
-	const uint64_t *inodes; /* unless NULL: only directory entries of these; sorted */
+	const uint64_t *inodes; /* unless nullptr: only directory entries of these; sorted */
 	size_t inode_count;
 };
 

@@ -112,7 +112,7 @@ void map_cut(struct extent_map *map, uint64_t size)
 
 	if (pages < CHUNK_PAGES)
 		map_clear(map, pages, CHUNK_PAGES - pages);
-	struct extent *last = map->count ? &map->extents[map->count - 1] : NULL;
+	struct extent *last = map->count ? &map->extents[map->count - 1] : nullptr;
 	if (last && (unsigned)last->first + last->pages == pages && last->missing < beyond)
 		last->missing = beyond;
 }
@@ -132,7 +132,7 @@ const struct extent *map_find(const struct extent_map *map, unsigned page)
 		if (page >= extent->first && page < (unsigned)extent->first + extent->pages)
 			return extent;
 	}
-	return NULL;
+	return nullptr;
 }
 
 bool map_is_scattered(const struct extent_map *map)

@@ -91,7 +91,7 @@ uint64_t map_stored(const struct extent_map *map);
  */
 enum { SCATTERED_FRAGMENTS = 3, FRAGMENT_GAP = 64 };
 bool map_is_scattered(const struct extent_map *map);
-/* Returns the extent that covers PAGE, or NULL. */
+/* Returns the extent that covers PAGE, or nullptr. */
 const struct extent *map_find(const struct extent_map *map, unsigned page);
 
 #endif

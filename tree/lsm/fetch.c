@@ -22,7 +22,7 @@ struct fetched {
 	unsigned attempt; /* the last one that asked for it */
 };
 
-/* The thread's loop, or NULL. Every lookup of the index would otherwise have to pass it on. */
+/* The thread's loop, or nullptr. Every lookup of the index would otherwise have to pass it on. */
 static thread_local struct fetches *current;
 
 MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segment, void *data,
@@ -30,7 +30,7 @@ MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segm
 {
 	size_t got = 0;
 
-	int r = engine_read(e, segment, data, size, offset, flags, &got, NULL);
+	int r = engine_read(e, segment, data, size, offset, flags, &got, nullptr);
 	if (r == 0 && got == size)
 		return 0;
 	/* A removed segment can be fetched while it is pinned, and a capture has no other. */
@@ -64,7 +64,7 @@ static const struct fetched *find(struct fetches *fetches, const struct fetched 
 			return item;
 		}
 	}
-	return NULL;
+	return nullptr;
 }
 
 MUST_CHECK static int note(struct fetches *fetches, const struct fetched *item)
@@ -88,7 +88,7 @@ int segment_read(struct engine *e, struct engine_segment *segment, void *data, s
 				       .segment = segment,
 				       .offset = offset,
 				       .size = size,
-				       .bytes = in_place ? data : NULL,
+				       .bytes = in_place ? data : nullptr,
 				       .in_place = in_place,
 				       .attempt = fetches->attempts};
 	const struct fetched *item = find(fetches, &wanted);
@@ -168,6 +168,6 @@ bool fetches_retry(struct fetches *fetches, int *result)
 		if (!fetches->items[i].in_place)
 			free(fetches->items[i].bytes);
 	free(fetches->items);
-	current = NULL;
+	current = nullptr;
 	return false;
 }

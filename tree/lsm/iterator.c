@@ -66,7 +66,7 @@ int merge_start(struct merge *merge)
 {
 	int r = 0;
 
-	merge->last = NULL;
+	merge->last = nullptr;
 	for (unsigned i = 0; r == 0 && i < merge->count; i++)
 		r = advance(merge->inputs[i]);
 	return r;
@@ -80,7 +80,7 @@ static int version_compare(const struct version *a, const struct version *b)
 
 int merge_next(struct merge *merge, struct version *ret)
 {
-	struct iterator *first = NULL;
+	struct iterator *first = nullptr;
 
 	if (merge->last) {
 		int r = advance(merge->last);
@@ -95,7 +95,7 @@ int merge_next(struct merge *merge, struct version *ret)
 	merge->last = first;
 	if (first)
 		*ret = first->now;
-	return first != NULL;
+	return first != nullptr;
 }
 
 /* ---- The compaction filter ------------------------------------------------------------------- */

@@ -97,7 +97,7 @@ static struct memtable_leaf *leaf_new(struct memtable *table)
 {
 	struct memtable_leaf *leaf = allocate(table, sizeof(*leaf));
 	leaf->count = 0;
-	leaf->next = NULL;
+	leaf->next = nullptr;
 	leaf->summary = (struct leaf_summary){.target_min = UINT64_MAX};
 	return leaf;
 }
@@ -197,7 +197,7 @@ static const struct entry *entry_at(struct memtable_cursor *cursor)
 		cursor->leaf = cursor->leaf->next;
 		cursor->at = 0;
 	}
-	return cursor->leaf ? &cursor->leaf->entries[cursor->at] : NULL;
+	return cursor->leaf ? &cursor->leaf->entries[cursor->at] : nullptr;
 }
 
 void memtable_seek(const struct memtable *table, struct key key, struct memtable_cursor *ret)
@@ -207,7 +207,7 @@ void memtable_seek(const struct memtable *table, struct key key, struct memtable
 
 static void version_of(const struct entry *entry, struct version *ret)
 {
-	static const uint8_t no_value[1]; /* pointer arithmetic on NULL would be undefined */
+	static const uint8_t no_value[1]; /* pointer arithmetic on nullptr would be undefined */
 
 	*ret = (struct version){
 		.item = {.key = entry->position.key,
@@ -294,11 +294,11 @@ static struct memtable_leaf *leaf_split(struct memtable *table, struct memtable_
 	return right;
 }
 
-/* Returns the new right sibling if LEAF was split, or NULL. */
+/* Returns the new right sibling if LEAF was split, or nullptr. */
 static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable_leaf *leaf,
 					 const struct entry *entry)
 {
-	struct memtable_leaf *right = NULL;
+	struct memtable_leaf *right = nullptr;
 	unsigned at = leaf_search(leaf, &entry->position);
 
 	if (leaf->count == NODE_ENTRIES) {
@@ -321,7 +321,7 @@ static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable
 static struct inner *inner_insert(struct memtable *table, struct inner *inner, unsigned at,
 				  const struct version_key *first, void *child)
 {
-	struct inner *right = NULL;
+	struct inner *right = nullptr;
 
 	if (inner->count == NODE_ENTRIES) {
 		unsigned cut = cut_of(at);

@@ -14,7 +14,7 @@ struct memtable;
 MUST_CHECK int memtable_new(struct memtable **ret);
 /* Adds a user, for whom the present versions are kept. A shared lock suffices. Returns TABLE. */
 struct memtable *memtable_share(struct memtable *table);
-void memtable_free(struct memtable *table); /* takes effect with the last user; accepts NULL */
+void memtable_free(struct memtable *table); /* takes effect with the last user; accepts nullptr */
 unsigned memtable_users(const struct memtable *table);
 uint64_t memtable_last_seq(const struct memtable *table); /* 0 if it is empty */
 

@@ -35,10 +35,10 @@ static struct engine_segment *find_twin(struct engine *e, const struct uuid *uui
 	struct engine_segment_info info;
 
 	if (!segment)
-		return NULL;
+		return nullptr;
 	engine_segment_info(e, segment, &info);
 	return info.class == ENGINE_CLASS_TREE_DATA || info.class == ENGINE_CLASS_TREE_LOG
-		       ? NULL
+		       ? nullptr
 		       : segment;
 }
 
@@ -57,14 +57,14 @@ static uint64_t length_of(struct engine *e, struct engine_segment *segment)
 	return info.length;
 }
 
-/* Whether COPY, which may be NULL, has LENGTH bytes, and no damage of these KINDS. */
+/* Whether COPY, which may be nullptr, has LENGTH bytes, and no damage of these KINDS. */
 static bool is_whole(struct engine *e, struct engine_segment *copy, uint64_t length,
 		     enum engine_damage kinds)
 {
 	if (!copy || length_of(e, copy) < length)
 		return false;
 	const struct segment_range all = {.segment = *engine_segment_uuid(copy), .to = UINT64_MAX};
-	return !engine_damage_find(e, kinds, &all, NULL);
+	return !engine_damage_find(e, kinds, &all, nullptr);
 }
 
 static bool has_inner_copy(struct engine *e, const struct run *run)
@@ -91,7 +91,7 @@ void run_remove(struct engine *e, const struct run *run)
 		(void)!engine_segment_remove(e, spare);
 }
 
-/* Returns the copy to read first, or NULL. It is short only if neither copy is long enough. */
+/* Returns the copy to read first, or nullptr. It is short only if neither copy is long enough. */
 static struct engine_segment *best_copy(struct engine *e, const struct run_handle *name)
 {
 	struct engine_segment *first = engine_segment_find(e, &name->uuid);
@@ -115,7 +115,7 @@ MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *
 	if (failure == -EIO && info.remote > 0 && (!spare || !engine_is_local(spare))) {
 		size_t got = 0;
 		const int r = spare ? engine_read(e, spare, data, size, offset, ENGINE_READ_LOCAL,
-						  &got, NULL)
+						  &got, nullptr)
 				    : failure;
 		return r == 0 && got == size ? 0 : failure;
 	}
@@ -291,7 +291,7 @@ void run_put(struct run *run)
 	if (!run || atomic_fetch_sub(&run->users, 1) > 1)
 		return;
 	for (size_t i = 0; i < run->block_count; i++) {
-		filter_count -= run->blocks[i].keys != NULL;
+		filter_count -= run->blocks[i].keys != nullptr;
 		free(run->blocks[i].keys);
 	}
 	free(run->blocks);
@@ -385,7 +385,7 @@ MUST_CHECK static int load_summaries(struct engine *e, struct run *run)
 {
 	const struct run_block *last = &run->blocks[run->block_count - 1];
 	const uint64_t from = last->offset + last->size;
-	struct run_summaries *summaries, *none = NULL;
+	struct run_summaries *summaries, *none = nullptr;
 
 	if (atomic_load(&run->summaries) || from >= run->name.tail)
 		return 0;
@@ -436,7 +436,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 	const struct run_block *position = &iter->run->blocks[number];
 	uint32_t run = engine_segment_number(iter->run->segment);
 
-	*ret = iter->cache ? run_cache_get(iter->cache, run, (uint32_t)number) : NULL;
+	*ret = iter->cache ? run_cache_get(iter->cache, run, (uint32_t)number) : nullptr;
 	if (*ret)
 		return 0;
 	struct block *block = block_new(iter->cache, run, (uint32_t)number, (size_t)position->size);
@@ -457,7 +457,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 MUST_CHECK static int next_block(struct run_iterator *iter)
 {
 	block_put(iter->block);
-	iter->block = NULL;
+	iter->block = nullptr;
 	iter->rest = (struct slice){0};
 	if (iter->selection)
 		iter->next = next_selected(iter->run, iter->next, iter->selection);
@@ -534,23 +534,23 @@ int run_iterator_select(struct run_iterator *iter, struct engine *e, struct run_
 		     : seek(iter, &(struct version_key){.key = selection->from, .seq = UINT64_MAX});
 }
 
-/* The block of one directory's entries that alone can hold KEY, or NULL. */
+/* The block of one directory's entries that alone can hold KEY, or nullptr. */
 static struct run_block *block_of_name(const struct run *run, struct key key)
 {
 	if (key_type(key) != ITEM_NAME)
-		return NULL;
+		return nullptr;
 	struct run_block *block =
 		&run->blocks[block_of(run, &(struct version_key){.key = key, .seq = UINT64_MAX})];
 	const struct key from = block->first.key, to = block[1].first.key;
 	return from.object == to.object && key_compare(from, key) < 0 && key_compare(key, to) < 0
 		       ? block
-		       : NULL;
+		       : nullptr;
 }
 
 static void add_filter(struct run_block *entry, const struct block *block)
 {
-	uint8_t *keys = filter_count < FILTERS_MAX ? calloc(1, BLOCK_KEYS_SIZE) : NULL,
-		*none = NULL;
+	uint8_t *keys = filter_count < FILTERS_MAX ? calloc(1, BLOCK_KEYS_SIZE) : nullptr,
+		*none = nullptr;
 
 	if (keys && block_keys_fill(keys, (struct slice){block->bytes, block->size}) == 0 &&
 	    atomic_compare_exchange_strong(&entry->keys, &none, keys))
@@ -563,9 +563,9 @@ int run_find(struct run_iterator *iter, struct engine *e, struct run_cache *cach
 	     const struct version_key *position, struct version *ret)
 {
 	struct run_block *entry = block_of_name(run, position->key);
-	const uint8_t *keys = entry ? entry->keys : NULL;
+	const uint8_t *keys = entry ? entry->keys : nullptr;
 
-	iter->block = NULL;
+	iter->block = nullptr;
 	if (keys && !block_keys_admit(keys, position->key))
 		return 0;
 	int r = run_iterator_start(iter, e, cache, run, position);
@@ -581,5 +581,5 @@ int run_find(struct run_iterator *iter, struct engine *e, struct run_cache *cach
 void run_iterator_done(struct run_iterator *iter)
 {
 	block_put(iter->block);
-	iter->block = NULL;
+	iter->block = nullptr;
 }

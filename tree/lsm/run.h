@@ -23,7 +23,7 @@ struct run_block {
 	struct version_key first;
 	uint64_t offset;
 	uint64_t size;
-	_Atomic(uint8_t *) keys; /* see run_find(); or NULL */
+	_Atomic(uint8_t *) keys; /* see run_find(); or nullptr */
 };
 
 /* The references of a run into one segment. */
@@ -45,10 +45,10 @@ struct run {
 	/* Upper bounds on the sequence numbers in this run, and in all older ones. */
 	_Atomic uint64_t newest;
 	uint64_t newest_below;
-	_Atomic(struct run_summaries *) summaries; /* NULL until a search needs them */
+	_Atomic(struct run_summaries *) summaries; /* nullptr until a search needs them */
 	struct segment_ref *refs;
 	size_t ref_count;
-	run_report_fn *report; /* receives the first corruption found; may be NULL */
+	run_report_fn *report; /* receives the first corruption found; may be nullptr */
 	void *report_arg;
 	atomic_bool fell_back; /* a read has needed the other copy */
 };
@@ -63,12 +63,12 @@ static inline bool run_reaches(const struct run *run, struct key from, struct ke
 MUST_CHECK int run_open(struct engine *e, run_report_fn *report, void *arg,
 			const struct run_handle *name, struct run **ret, struct reterr *err);
 struct run *run_get(struct run *run);
-void run_put(struct run *run); /* accepts NULL */
+void run_put(struct run *run); /* accepts nullptr */
 
 /* Returns the UUID of either copy, given that of the other. Log headers name only the first. */
 struct uuid run_twin(const struct uuid *uuid);
 struct engine_segment *run_spare(struct engine *e,
-				 const struct run *run); /* the other copy, or NULL */
+				 const struct run *run); /* the other copy, or nullptr */
 enum run_redundancy {
 	RUN_REDUNDANT,
 	RUN_ONE_SEGMENT, /* an earlier version has put both copies there */
@@ -84,22 +84,22 @@ struct run_set {
 	struct run *runs[RUNS_MAX];
 };
 
-/* Builds a set of FIRST and all but the newest SKIPPED runs of OLD. Both may be NULL. */
+/* Builds a set of FIRST and all but the newest SKIPPED runs of OLD. Both may be nullptr. */
 MUST_CHECK int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 			   struct run_set **ret);
 /* No version in SET is newer than SEQ. Runs of earlier versions do not record such a bound. */
 void run_set_bound(const struct run_set *set, uint64_t seq);
 bool run_set_has(const struct run_set *set, const struct uuid *segment); /* as either copy */
 struct run_set *run_set_get(struct run_set *set);
-void run_set_put(struct run_set *set); /* accepts NULL */
+void run_set_put(struct run_set *set); /* accepts nullptr */
 
 /* The versions of a run, in order. */
 struct run_iterator {
 	struct iterator base;
 	struct engine *engine;
-	struct run_cache *cache; /* NULL bypasses the cache */
+	struct run_cache *cache; /* nullptr bypasses the cache */
 	struct run *run;
-	const struct selection *selection; /* NULL: all blocks */
+	const struct selection *selection; /* nullptr: all blocks */
 	struct block *block;
 	struct slice rest; /* unread part of BLOCK */
 	size_t next;       /* number of the next block */

@@ -65,7 +65,7 @@ static void to_front(struct set *set, unsigned at, struct block *block)
 struct block *run_cache_get(struct run_cache *cache, uint32_t run, uint32_t number)
 {
 	struct set *set = set_of(cache, run, number);
-	struct block *found = NULL;
+	struct block *found = nullptr;
 
 	mutex_lock(&set->lock);
 	for (unsigned i = 0; i < WAYS && !found; i++) {
@@ -85,9 +85,9 @@ static struct block *take_victim(struct set *set)
 {
 	mutex_lock(&set->lock);
 	struct block *victim = set->blocks[WAYS - 1];
-	set->blocks[WAYS - 1] = NULL;
+	set->blocks[WAYS - 1] = nullptr;
 	mutex_unlock(&set->lock);
-	return victim && atomic_fetch_sub(&victim->users, 1) == 1 ? victim : NULL;
+	return victim && atomic_fetch_sub(&victim->users, 1) == 1 ? victim : nullptr;
 }
 
 /*
@@ -97,12 +97,12 @@ static struct block *take_victim(struct set *set)
 struct block *block_new(struct run_cache *cache, uint32_t run, uint32_t number, size_t size)
 {
 	enum { GRAIN = 512 }; /* so that most blocks fit without a move */
-	struct block *victim = cache ? take_victim(set_of(cache, run, number)) : NULL;
+	struct block *victim = cache ? take_victim(set_of(cache, run, number)) : nullptr;
 	struct block *block = realloc(victim, sizeof(*block) + (size + GRAIN - 1) / GRAIN * GRAIN);
 
 	if (!block) {
 		free(victim);
-		return NULL;
+		return nullptr;
 	}
 	atomic_init(&block->users, 1);
 	block->run = run;
@@ -131,7 +131,7 @@ void run_cache_drop(struct run_cache *cache, uint32_t run, size_t block_count)
 		mutex_lock(&set->lock);
 		for (unsigned i = 0; i < WAYS; i++) {
 			struct block *block = set->blocks[i];
-			set->blocks[i] = NULL;
+			set->blocks[i] = nullptr;
 			if (block && block->run == run)
 				block_put(block);
 			else

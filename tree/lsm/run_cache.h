@@ -18,16 +18,16 @@ struct block {
 
 struct run_cache;
 MUST_CHECK int run_cache_new(struct run_cache **ret);
-void run_cache_free(struct run_cache *cache); /* accepts NULL */
+void run_cache_free(struct run_cache *cache); /* accepts nullptr */
 
-/* Returns a reference for block_put(), or NULL on a miss. */
+/* Returns a reference for block_put(), or nullptr on a miss. */
 struct block *run_cache_get(struct run_cache *cache, uint32_t run, uint32_t number);
 /* The cache takes its own reference. */
 void run_cache_add(struct run_cache *cache, struct block *block);
 /* Evicts the blocks of a run that compaction has replaced. */
 void run_cache_drop(struct run_cache *cache, uint32_t run, size_t block_count);
-void block_put(struct block *block); /* accepts NULL */
-/* Allocates a block with one user, for CACHE unless that is NULL. Returns NULL without memory. */
+void block_put(struct block *block); /* accepts nullptr */
+/* Allocates a block with one user, for CACHE unless that is nullptr. Returns nullptr without memory. */
 struct block *block_new(struct run_cache *cache, uint32_t run, uint32_t number, size_t size);
 
 #endif

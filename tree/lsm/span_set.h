@@ -26,7 +26,7 @@ void span_set_done(struct span_set *set);
 MUST_CHECK int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size, uint32_t order);
 /* Sorts the spans, and joins those that overlap (not those that only touch). Returns their bytes. */
 uint64_t span_set_merge(struct span_set *set);
-/* After a merge: returns the span that contains POINTER, or NULL. */
+/* After a merge: returns the span that contains POINTER, or nullptr. */
 const struct span *span_set_find(const struct span_set *set, uint64_t pointer);
 
 #endif

@@ -26,7 +26,7 @@ struct slice nested_skip_parents(struct slice target)
 	return target;
 }
 
-/* As nested_path(). TXN may be NULL. */
+/* As nested_path(). TXN may be nullptr. */
 static int path_in(struct tree_index *index, struct transaction *txn, uint64_t directory,
 		   const char *name, char ret[static NESTED_PATH_SIZE])
 {
@@ -51,7 +51,7 @@ static int path_in(struct tree_index *index, struct transaction *txn, uint64_t d
 int nested_path(struct tree *tree, uint64_t directory, const char *name,
 		char ret[static NESTED_PATH_SIZE])
 {
-	return path_in(tree->index, NULL, directory, name, ret);
+	return path_in(tree->index, nullptr, directory, name, ret);
 }
 
 /* ---- Within a transaction ------------------------------------------------------------------- */

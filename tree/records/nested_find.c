@@ -13,7 +13,7 @@ int nested_descend(struct tree *tree, const char **path, uint64_t *ret)
 	struct tree_attr attr = {.inode = TREE_NAMES};
 	char name[TREE_NAME_MAX + 1];
 
-	for (const char *slash; (slash = strchr(*path, '/')) != NULL; *path = slash + 1) {
+	for (const char *slash; (slash = strchr(*path, '/')) != nullptr; *path = slash + 1) {
 		if (slash - *path > TREE_NAME_MAX)
 			return -ENOENT;
 		(void)snprintf(name, sizeof(name), "%.*s", (int)(slash - *path), *path);

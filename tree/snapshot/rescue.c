@@ -98,7 +98,7 @@ static bool is_within(const struct tree *tree, int64_t time_ns, int64_t from_ms,
 static bool is_saved(struct tree *tree, const struct tree_attr *victim)
 {
 	struct tree_snapshot newest;
-	struct tree *past = NULL;
+	struct tree *past = nullptr;
 	struct tree_attr then;
 
 	const bool saved = tree_snapshots_newest(tree, &newest, 1) == 1 && newest.undo &&

@@ -67,7 +67,7 @@ MUST_CHECK static int exempt_hidden(struct rollback *rollback, struct tree *stat
 
 	for (uint64_t root = TREE_HIDDEN_MIN; rollback->result == 0 && tree_is_hidden(root); root++)
 		if (!is_reverted_root(rollback, root))
-			(void)add_exempt(rollback, NULL, root, S_IFDIR, 0);
+			(void)add_exempt(rollback, nullptr, root, S_IFDIR, 0);
 	while (rollback->result == 0 && next < rollback->exempt_count) {
 		int r = tree_list(state, rollback->exempt[next++], 0, add_exempt, rollback);
 		if (r < 0 && r != -ENOTDIR)
@@ -78,7 +78,7 @@ MUST_CHECK static int exempt_hidden(struct rollback *rollback, struct tree *stat
 
 static bool is_exempt(const struct rollback *rollback, uint64_t inode)
 {
-	return SEARCH(&inode, rollback->exempt, rollback->exempt_count, compare_u64) != NULL;
+	return SEARCH(&inode, rollback->exempt, rollback->exempt_count, compare_u64) != nullptr;
 }
 
 /* The other items of an inode that does not survive need no tombstones. */
@@ -199,7 +199,7 @@ static int revert_version(void *arg, const struct version *version)
 	return is_newest && !rollback->revived ? 0 : put(rollback, item);
 }
 
-/* Step 2. RET is NULL if nothing has changed. */
+/* Step 2. RET is nullptr if nothing has changed. */
 MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
 {
 	SORT(rollback->exempt, rollback->exempt_count, compare_u64);
@@ -236,7 +236,7 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	atomic_fetch_add(&tree->index->changes, 1);
 	mutex_unlock(&tree->log->lock);
 	run_set_put(set);
-	r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
+	r = checkpoint(tree->gc, COMPACT_NEWEST, nullptr);
 	if (r < 0)
 		tree->log->read_only = true;
 	else
@@ -248,8 +248,8 @@ MUST_CHECK static int roll_back(struct tree *tree, const struct tree_snapshot *s
 				bool with_names)
 {
 	struct rollback rollback = {.tree = tree, .at = snapshot->number, .with_names = with_names};
-	struct tree *past = NULL;
-	struct run *run = NULL;
+	struct tree *past = nullptr;
+	struct run *run = nullptr;
 
 	if (tree->log->read_only)
 		return -EROFS;
@@ -269,7 +269,7 @@ MUST_CHECK static int roll_back(struct tree *tree, const struct tree_snapshot *s
 	tree_free(past);
 	mutex_lock(&tree->gc->lock);
 	if (r == 0)
-		r = checkpoint(tree->gc, COMPACT_NEWEST, NULL);
+		r = checkpoint(tree->gc, COMPACT_NEWEST, nullptr);
 	if (r == 0)
 		r = write_run(&rollback, &run);
 	atomic_fetch_add(&tree->log->garbage, rollback.freed);

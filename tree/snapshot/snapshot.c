@@ -78,7 +78,7 @@ static bool skip(void *arg, const struct tree_snapshot *snapshot)
 /* The table of a damaged tree is incomplete if its SNAPSHOT items cannot be read. */
 MUST_CHECK static int why_absent(struct tree *tree, int otherwise)
 {
-	int r = tree_is_damaged(tree) ? tree_snapshots(tree, skip, NULL) : 0;
+	int r = tree_is_damaged(tree) ? tree_snapshots(tree, skip, nullptr) : 0;
 	return r < 0 ? r : otherwise;
 }
 
@@ -244,7 +244,7 @@ static int compare_version(void *arg, const struct version *version)
 MUST_CHECK static int root_has_changed(struct tree *tree, uint64_t number)
 {
 	struct engine_root now, then;
-	struct tree *past = NULL;
+	struct tree *past = nullptr;
 
 	int r = engine_root_current(tree->engine, &now);
 	if (r < 0)

@@ -167,7 +167,7 @@ int tree_snapshots_held(struct tree *tree, tree_held_fn *fn, void *arg)
 	int r = tree_open_past(tree, oldest, &scan.past);
 	for (uint64_t seq = oldest; r == 0 && snapshot_since(tree->index, seq, &snapshot);
 	     seq = snapshot.number + 1)
-		r = visit(&scan, &snapshot, NULL, 0);
+		r = visit(&scan, &snapshot, nullptr, 0);
 	const struct key from = {.object = TREE_NESTED};
 	if (r == 0)
 		r = index_changes_from(tree->index, from, oldest, visit_if_replaced, &scan);

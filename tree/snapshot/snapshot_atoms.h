@@ -27,7 +27,7 @@ MUST_CHECK int tree_rollback_with_names(struct tree *tree, const struct tree_sna
 struct tree_held {
 	const struct tree_snapshot *snapshot; /* the oldest one that holds it */
 	struct tree *state;                   /* of SNAPSHOT */
-	const char *name;                     /* without its directory; NULL for the root */
+	const char *name;                     /* without its directory; nullptr for the root */
 	uint64_t inode;                       /* of NAME */
 };
 

@@ -25,7 +25,7 @@ struct pending {
 struct diff {
 	struct tree *trees[SIDES];
 	int64_t earlier_ns;          /* when the earlier state was captured */
-	const struct key_set *trail; /* NULL if it is too large */
+	const struct key_set *trail; /* nullptr if it is too large */
 	struct pending *stack;
 	const struct pending *directory; /* being listed */
 	enum side side;                  /* on this side */
@@ -127,7 +127,7 @@ static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t 
 
 	(void)position;
 	inodes[diff->side] = inode;
-	int r = parent ? dirent_find(diff->trees[other]->index, NULL, parent, name, &entry)
+	int r = parent ? dirent_find(diff->trees[other]->index, nullptr, parent, name, &entry)
 		       : -ENOENT;
 	if (r == 0 && entry.mode == mode)
 		inodes[other] = entry.inode;
@@ -212,10 +212,10 @@ MUST_CHECK static int compare(struct diff *diff)
 
 	int r = trail_find(diff->trees[OLD]->index, diff->trees[NEW]->index, inode_is_modified,
 			   diff, &trail);
-	diff->trail = r == 0 ? &trail : NULL;
+	diff->trail = r == 0 ? &trail : nullptr;
 	if (r == 0 || r == -E2BIG)
 		r = walk(diff);
-	diff->trail = NULL;
+	diff->trail = nullptr;
 	free(trail.keys);
 	return r;
 }

@@ -26,7 +26,7 @@ enum { REFERENCES_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
 enum { ATOM_NUMBERS = 1 << (63 - POINTER_OFFSET_BITS) };
 
 struct survey {
-	struct engine *engine;           /* NULL to omit the records */
+	struct engine *engine;           /* nullptr to omit the records */
 	struct tree_snapshot *snapshots; /* oldest first */
 	size_t count, capacity;
 	struct filter filter;
@@ -210,7 +210,7 @@ MUST_CHECK static int list(struct tree *tree, bool with_sizes, struct buf *ret)
 MUST_CHECK static int measure_set(struct tree *tree, bool with_records, tree_snapshot_fn *choose,
 				  void *arg, uint64_t *ret)
 {
-	struct survey survey = {.engine = with_records ? tree->engine : NULL};
+	struct survey survey = {.engine = with_records ? tree->engine : nullptr};
 
 	int r = tree_snapshots(tree, add_snapshot, &survey);
 	uint64_t *exclusive = calloc(survey.count + 2, sizeof(*exclusive));

@@ -134,7 +134,7 @@ MUST_CHECK static int trim_rescues(struct tree *tree)
 	uint64_t held = usage.only_snapshots; /* an upper bound */
 	const uint64_t share = share_of(tree, held + usage.garbage, usage.live - held) / SHARE;
 	for (size_t count; r == 0 && held > share && (count = tree_undo_count_rescues(tree)) > 1;) {
-		r = tree_snapshots_exclusive(tree, is_rescue, NULL, &held);
+		r = tree_snapshots_exclusive(tree, is_rescue, nullptr, &held);
 		if (r == 0 && held > share)
 			r = undo_drop_rescues(tree->gc, (count + 3) / 4);
 	}
@@ -151,7 +151,7 @@ MUST_CHECK static int trim_all(struct tree *tree, uint64_t *baseline)
 	int r = stored > share_of(tree, 0, 0) ? tree_usage(tree, &usage) : 0;
 	uint64_t held = usage.only_snapshots; /* with other snapshots, only an upper bound */
 	if (r == 0 && held > share_of(tree, held + usage.garbage, usage.live - held))
-		r = tree_snapshots_exclusive(tree, is_undo, NULL, &held);
+		r = tree_snapshots_exclusive(tree, is_undo, nullptr, &held);
 	if (r < 0)
 		return r == -EREMOTE ? 0 : r;
 	const uint64_t needed = size_minus(usage.live, held);
@@ -166,7 +166,7 @@ MUST_CHECK static int trim_all(struct tree *tree, uint64_t *baseline)
 		r = rescues > 0 ? undo_drop_rescues(tree->gc, (rescues + 3) / 4)
 				: undo_drop(tree->gc, oldest.number);
 		if (r == 0)
-			r = tree_snapshots_exclusive(tree, is_undo, NULL, &held);
+			r = tree_snapshots_exclusive(tree, is_undo, nullptr, &held);
 	}
 	*baseline = needed + held + 1;
 	return r;

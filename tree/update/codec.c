@@ -63,7 +63,7 @@ int update_encode(const struct update *update, struct buf *out)
 
 MUST_CHECK static int take_text(struct slice *in, size_t length_max, const char **ret)
 {
-	const uint8_t *end = in->size ? memchr(in->data, '\0', in->size) : NULL;
+	const uint8_t *end = in->size ? memchr(in->data, '\0', in->size) : nullptr;
 	struct slice text;
 
 	if (!end || (size_t)(end - in->data) > length_max ||

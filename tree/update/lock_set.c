@@ -50,7 +50,7 @@ const struct file_lock *lock_set_conflict(const struct lock_set *set,
 		    (held->mode == LOCK_MODE_EXCLUSIVE || wanted->mode == LOCK_MODE_EXCLUSIVE))
 			return held;
 	}
-	return NULL;
+	return nullptr;
 }
 
 bool lock_set_covers(const struct lock_set *set, const struct file_lock *lock)

@@ -52,7 +52,7 @@ struct lock_set {
 void lock_set_done(struct lock_set *set);
 MUST_CHECK int lock_set_append(struct lock_set *set, const struct file_lock *lock);
 MUST_CHECK int lock_set_append_all(struct lock_set *set, const struct lock_set *more);
-/* The oldest lock of another owner that excludes WANTED, or NULL. */
+/* The oldest lock of another owner that excludes WANTED, or nullptr. */
 const struct file_lock *lock_set_conflict(const struct lock_set *set,
 					  const struct file_lock *wanted);
 /* Whether a single lock of any owner excludes all that LOCK does. */

@@ -28,7 +28,7 @@ void senders_init(struct senders *senders)
 {
 	mutex_init(&senders->sticky_lock, "tree.sticky");
 	mutex_init(&senders->lock, "tree.senders");
-	pthread_cond_init(&senders->finished, NULL);
+	pthread_cond_init(&senders->finished, nullptr);
 }
 
 void senders_done(struct senders *senders)
@@ -54,7 +54,7 @@ static struct sender *find_sender(struct senders *senders, uint32_t node)
 	return sender;
 }
 
-/* NULL: out of memory. */
+/* nullptr: out of memory. */
 static struct slot *slot_of(struct senders *senders, const struct update *update)
 {
 	const uint32_t node = registration_node(update->registration);
@@ -65,7 +65,7 @@ static struct slot *slot_of(struct senders *senders, const struct update *update
 		sender->next = senders->first;
 		senders->first = sender;
 	}
-	return sender ? &sender->slots[update->slot] : NULL;
+	return sender ? &sender->slots[update->slot] : nullptr;
 }
 
 int update_compare(const struct update *update, uint64_t registration, uint64_t sequence)

@@ -91,13 +91,13 @@ MUST_CHECK static int make(struct tree *tree, const struct update *update)
 {
 	const struct tree_new wanted = {
 		.parent = update->inode,
-		.name = *text_of(update->name) ? update->name : NULL,
+		.name = *text_of(update->name) ? update->name : nullptr,
 		.mode = update->attr.mode,
 		.uid = update->attr.uid,
 		.gid = update->attr.gid,
 		.device = update->attr.device,
 		.umask = update->umask,
-		.target = update->data.size ? (const char *)update->data.data : NULL,
+		.target = update->data.size ? (const char *)update->data.data : nullptr,
 	};
 	struct tree_attr attr;
 
@@ -107,7 +107,7 @@ MUST_CHECK static int make(struct tree *tree, const struct update *update)
 MUST_CHECK static int copy(struct tree *tree, const struct update *update, struct receipt *receipt)
 {
 	struct tree_snapshot snapshot;
-	struct tree *past = NULL;
+	struct tree *past = nullptr;
 	uint64_t copied;
 
 	if (update->snapshot && !snapshot_by_number(tree->index, update->snapshot, &snapshot))
@@ -117,8 +117,8 @@ MUST_CHECK static int copy(struct tree *tree, const struct update *update, struc
 		r = tree_copy_from(tree, past ? past : tree, update->other, update->other_offset,
 				   update->inode, update->offset, update->size,
 				   (update->write_flags & TREE_KEEP_SETID) | WRITE_LOGGED, &copied);
-	(void)!tree_close(past, NULL); /* read-only */
-	if (receipt->progress > 0) {   /* a copy may be short, so each interim receipt is final */
+	(void)!tree_close(past, nullptr); /* read-only */
+	if (receipt->progress > 0) { /* a copy may be short, so each interim receipt is final */
 		receipt->result = receipt->progress;
 		receipt->is_logged = true;
 	}
@@ -178,7 +178,7 @@ MUST_CHECK static int apply(struct tree *tree, const struct update *update, stru
 	struct tree_snapshot snapshot;
 	struct tree_attr attr;
 
-	receipt_begin(update_is_idempotent(update->kind) ? NULL : receipt);
+	receipt_begin(update_is_idempotent(update->kind) ? nullptr : receipt);
 	switch (update->kind) {
 	case UPDATE_NOTHING:
 	case UPDATE_SYNC:

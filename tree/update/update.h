@@ -64,7 +64,7 @@ struct update {
 	uint64_t registration, sequence;
 
 	uint64_t inode, other;
-	const char *name, *other_name; /* NULL is the same as empty */
+	const char *name, *other_name; /* nullptr is the same as empty */
 	uint64_t offset, other_offset, size;
 	uint64_t snapshot; /* its number; 0 is the present */
 	uint32_t flags, umask;
@@ -73,7 +73,7 @@ struct update {
 	struct slice data;
 
 	uint32_t uid;        /* of the caller, for the sticky bit; 0 passes that check */
-	const char *program; /* of the caller, for tree_rescue(); may be NULL */
+	const char *program; /* of the caller, for tree_rescue(); may be nullptr */
 };
 
 /*

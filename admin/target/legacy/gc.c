@@ -63,7 +63,7 @@ int legacy_gc(struct target *target, struct call *call)
 	struct collect_options options = call_gc_options(params->flags);
 	struct watch watch = {target_mount_of(target)->top, call};
 	struct collect_report report = {0};
-	struct periodic *poller = NULL;
+	struct periodic *poller = nullptr;
 	CLEANUP(fd_close) int fd = openat(watch.top, control, O_WRONLY | O_CLOEXEC);
 
 	/* The lock keeps a second command from replacing the report before it is read. */

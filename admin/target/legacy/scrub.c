@@ -53,7 +53,7 @@ int legacy_scrub_bucket(struct target *target, struct call *call)
 {
 	struct call_bucket *params = call->params;
 	struct watch watch = {.target = target, .call = call};
-	struct periodic *poller = NULL;
+	struct periodic *poller = nullptr;
 
 	int r = uuid_random(&watch.id);
 	struct scrub_bucket check = {.id = watch.id, .deep = params->deep != 0};

@@ -34,12 +34,12 @@ static const struct s3_meaning errors[] = {
 	{"AuthenticationFailed", 0, -EACCES, ADVICE_LOGIN},
 	{"AuthorizationPermissionMismatch", 0, -EACCES,
 	 "an identity needs the role Storage Blob Data Contributor, and a SAS the permissions rwdl"},
-	{NULL, 401, -EACCES, ADVICE_LOGIN},
-	{NULL, 403, -EACCES,
+	{nullptr, 401, -EACCES, ADVICE_LOGIN},
+	{nullptr, 403, -EACCES,
 	 "check the credentials, their permissions and expiry, and the account's name and firewall"},
-	{NULL, 404, -EACCES, "check the account's name and the endpoint"},
-	{NULL, 409, -EACCES, ""},
-	{NULL, 412, -EACCES, ""},
+	{nullptr, 404, -EACCES, "check the account's name and the endpoint"},
+	{nullptr, 409, -EACCES, ""},
+	{nullptr, 412, -EACCES, ""},
 	{0},
 };
 
@@ -124,7 +124,7 @@ static int sign_with_key(const struct s3_signing *signing, struct buf *ret)
 
 	const int size = s3_azure_key_decode(signing->credentials, key);
 	int r = size < 0 ? size : string_to_sign(signing, &text);
-	if (r == 0 && !HMAC(EVP_sha256(), key, size, text.data, text.size, sum, NULL))
+	if (r == 0 && !HMAC(EVP_sha256(), key, size, text.data, text.size, sum, nullptr))
 		r = crypto_error();
 	explicit_bzero(key, sizeof(key));
 	if (r != 0)

@@ -33,7 +33,7 @@ struct s3_dialect {
 	 * of Authorization to RET. Errors as sigv4_authorization().
 	 */
 	int (*sign)(struct s3_signing *signing, struct buf *ret);
-	const struct s3_login *login;    /* NULL: AWS's profiles and roles */
+	const struct s3_login *login;    /* nullptr: AWS's profiles and roles */
 	const struct s3_meaning *errors; /* as in struct s3_error */
 
 	/* Headers of a PUT */
@@ -45,12 +45,12 @@ struct s3_dialect {
 		struct sigv4_pair fixed[2];
 		const char *page_max, *token;
 		const char *start;         /* the server may also list this key, or earlier ones */
-		const char *archive_class; /* unreadable, as GLACIER is; may be NULL */
+		const char *archive_class; /* unreadable, as GLACIER is; may be nullptr */
 		bool omits_empty_prefix;
 	} list; /* parameters of a listing */
 
 	const char *
-		config_advice; /* where to see versioning and lifecycle rules; NULL: by a request */
+		config_advice; /* where to see versioning and lifecycle rules; nullptr: by a request */
 	bool signs_body;       /* by its SHA-256 */
 	bool deletes_batches;
 	bool has_storage_options; /* those of struct cloud_storage */

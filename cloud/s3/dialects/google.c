@@ -10,7 +10,7 @@ static const struct s3_meaning errors[] = {
 	{"AccessDenied", 0, -EACCES,
 	 "the identity needs roles/storage.objectUser on the bucket, and a VM needs the scope storage-rw"},
 	{"InvalidSecurity", 0, -EACCES, "check the HMAC key and its secret"},
-	{NULL, 401, -EACCES, "the access token is invalid or has expired"},
+	{nullptr, 401, -EACCES, "the access token is invalid or has expired"},
 	{0},
 };
 

@@ -18,7 +18,7 @@
 #define PUBLIC_SUFFIX "core.windows.net"
 #define RESOURCE "https://storage.azure.com/"
 
-/* The value of NAME in a list of "Name=value". Empty if it is absent, or LIST is NULL. */
+/* The value of NAME in a list of "Name=value". Empty if it is absent, or LIST is nullptr. */
 static struct slice find_value(const char *list, const char *separators, const char *name)
 {
 	const size_t length = strlen(name);
@@ -102,7 +102,8 @@ static uint64_t sas_time(const char *sas, const char *name)
 	     from < value.size && value.data[from] != 'Z' && to + 1 < sizeof(text); to++) {
 		const char *at = (const char *)value.data + from;
 		const bool escaped = *at == '%' && value.size - from >= 3;
-		text[to] = (char)(escaped ? strtol((char[]){at[1], at[2], '\0'}, NULL, 16) : *at);
+		text[to] =
+			(char)(escaped ? strtol((char[]){at[1], at[2], '\0'}, nullptr, 16) : *at);
 		from += escaped ? 3 : 1;
 	}
 	return s3_time_parse(text, &time_s) == 0 ? time_s : 0;
@@ -127,7 +128,7 @@ static int grant_sas(struct slice sas, struct reterr *err, struct s3_grant *ret)
 	return r;
 }
 
-/* Asks Microsoft Entra ID with the application's SECRET or, if that is NULL, with the token in FILE. */
+/* Asks Microsoft Entra ID with the application's SECRET or, if that is nullptr, with the token in FILE. */
 static int grant_application(const struct s3_variables *variables, const char *secret,
 			     const char *file, struct reterr *err, struct s3_grant *ret)
 {
@@ -149,7 +150,7 @@ static int grant_application(const struct s3_variables *variables, const char *s
 		{"client_id", client},
 		{"client_secret", secret},
 		{"client_assertion_type",
-		 secret ? NULL : "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"},
+		 secret ? nullptr : "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"},
 		{"client_assertion", (const char *)assertion.data},
 	};
 	(void)snprintf(path, sizeof(path), "/%s/oauth2/v2.0/token", tenant);

@@ -84,8 +84,8 @@ static int take_web_identity(struct walk *walk, const struct s3_profile *profile
 			     bool environment)
 {
 	struct s3_role role = profile->role;
-	const char *arn = environment ? s3_variable("AWS_ROLE_ARN") : NULL;
-	const char *session = environment ? s3_variable("AWS_ROLE_SESSION_NAME") : NULL;
+	const char *arn = environment ? s3_variable("AWS_ROLE_ARN") : nullptr;
+	const char *session = environment ? s3_variable("AWS_ROLE_SESSION_NAME") : nullptr;
 	int r = arn ? s3_copy_setting(walk->err, role.arn, sizeof(role.arn), arn, "AWS_ROLE_ARN")
 		    : 0;
 	if (r == 0 && session)
@@ -222,9 +222,9 @@ static int take_profile(struct walk *walk, const struct s3_loaded_profile *loade
 	/* The keys of a source profile come before its own role. */
 	if (profile->role.arn[0] && !profile->token_file[0] && (first || !loaded->names_keys))
 		return take_role(walk, loaded);
-	const char *file = environment ? s3_variable("AWS_WEB_IDENTITY_TOKEN_FILE") : NULL;
+	const char *file = environment ? s3_variable("AWS_WEB_IDENTITY_TOKEN_FILE") : nullptr;
 	if (loaded->keys && !profile->role.arn[0] && !s3_variable("AWS_ROLE_ARN"))
-		file = NULL; /* without a role, the variable is meant for another program */
+		file = nullptr; /* without a role, the variable is meant for another program */
 	if (file || profile->token_file[0])
 		return take_web_identity(walk, profile, file ? file : profile->token_file,
 					 environment);
@@ -235,7 +235,7 @@ static int take_profile(struct walk *walk, const struct s3_loaded_profile *loade
 		chain->keys = s3_credentials_ref(loaded->keys);
 		chain->source = loaded->source;
 		chain->lifetime.end_s = chain->keys->end_s;
-		chain->lifetime.token = chain->keys->token[0] ? "the session token" : NULL;
+		chain->lifetime.token = chain->keys->token[0] ? "the session token" : nullptr;
 		chain->lifetime.in_file = chain->lifetime.token || chain->keys->end_s != 0;
 		return s3_keys_check_pair(chain->keys, chain->source.path, walk->err);
 	}

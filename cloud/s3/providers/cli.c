@@ -50,7 +50,7 @@ int s3_token_parse(struct slice text, struct s3_credentials *ret)
 
 static int parse_keys(struct slice text, struct s3_credentials *ret)
 {
-	const char *why = NULL;
+	const char *why = nullptr;
 
 	return s3_document_parse(text, true, ret, &why);
 }
@@ -63,7 +63,7 @@ static const struct {
 	const char *otherwise; /* the CLI leaves the trace of a login even if there was none */
 } clis[] = {
 	[S3_CLI_AWS] = {"aws configure export-credentials --format process",
-			"AWS_EC2_METADATA_DISABLED=true", NULL, parse_keys, ""},
+			"AWS_EC2_METADATA_DISABLED=true", nullptr, parse_keys, ""},
 	[S3_CLI_AZURE] =
 		{"az account get-access-token --resource https://storage.azure.com/ --output json",
 		 "AZURE_CORE_COLLECT_TELEMETRY=false", "AZURE_LOGGING_ENABLE_LOG_FILE=false",
@@ -88,7 +88,7 @@ static int run_aws(const struct s3_fetch *fetch, struct s3_program *program, str
 
 	(void)snprintf(directory, sizeof(directory), "%s/protofs-aws-XXXXXX",
 		       temporary && temporary[0] == '/' ? temporary : "/tmp");
-	const bool made = mkdtemp(directory) != NULL;
+	const bool made = mkdtemp(directory) != nullptr;
 	(void)snprintf(history, sizeof(history), "AWS_CLI_HISTORY_FILE=%s/history.db",
 		       made ? directory : "/proc");
 	diverted.variables[1] = history;
@@ -114,7 +114,7 @@ int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *logi
 	struct s3_program program = {.kind = "the CLI",
 				     .is_cli = true,
 				     .command = clis[cli].command,
-				     .last_word = cli == S3_CLI_AWS ? profile : NULL,
+				     .last_word = cli == S3_CLI_AWS ? profile : nullptr,
 				     .variables = {clis[cli].no_contact, clis[cli].no_log}};
 	struct reterr why = {0};
 

@@ -17,7 +17,7 @@ struct document {
 	const struct s3_member *members;
 	size_t count;
 	unsigned depth;
-	char *to; /* where the next value belongs; NULL: it is of no interest */
+	char *to; /* where the next value belongs; nullptr: it is of no interest */
 	size_t size;
 };
 
@@ -25,7 +25,7 @@ static int on_key(void *arg, const unsigned char *name, size_t size)
 {
 	struct document *document = arg;
 	const struct s3_member *members = document->members;
-	document->to = NULL;
+	document->to = nullptr;
 	for (size_t i = 0; i < document->count && !document->to; i++) {
 		const struct s3_member *member = &members[i];
 		size_t used = 0;
@@ -67,14 +67,14 @@ static int on_open(void *arg)
 {
 	struct document *document = arg;
 	document->depth++;
-	return document->to == NULL;
+	return document->to == nullptr;
 }
 
 static int on_close(void *arg)
 {
 	struct document *document = arg;
 	document->depth--;
-	document->to = NULL;
+	document->to = nullptr;
 	return 1;
 }
 
@@ -90,7 +90,7 @@ int s3_members_parse(struct slice text, const struct s3_member *members, size_t 
 		.yajl_end_array = on_close,
 	};
 	struct document document = {.members = members, .count = count};
-	yajl_handle parser = yajl_alloc(&callbacks, NULL, &document);
+	yajl_handle parser = yajl_alloc(&callbacks, nullptr, &document);
 	if (!parser)
 		return -ENOMEM;
 	const bool parsed = text.size > 0 &&
@@ -126,6 +126,6 @@ int s3_document_parse(struct slice text, bool versioned, struct s3_credentials *
 	else if (expiration[0] && s3_time_parse(expiration, &ret->expires_s) < 0)
 		*ret_why = "has an Expiration that is not an RFC 3339 time";
 	else
-		*ret_why = NULL;
+		*ret_why = nullptr;
 	return *ret_why ? -EBADMSG : 0;
 }

@@ -55,7 +55,7 @@ int s3_fetch_metadata(const struct s3_fetch *fetch, const struct http_request *r
 		const int r = s3_fetch_http(fetch->metadata, request, who, err, ret);
 		if (r < 0 || ret->headers.status != 404 || attempt == ATTEMPTS)
 			return r;
-		(void)poll(NULL, 0, attempt * PAUSE_MS);
+		(void)poll(nullptr, 0, attempt * PAUSE_MS);
 	}
 }
 
@@ -102,7 +102,7 @@ int s3_fetch_token_file(const char *path, struct reterr *err, struct buf *ret)
 	return size > 0 ? 0 : reterr_set(err, -EAGAIN, "the token file %.200s is empty", path);
 }
 
-/* RET is NULL for a web identity, which has no keys. */
+/* RET is nullptr for a web identity, which has no keys. */
 static int fetch_origin(const struct s3_fetch *fetch, struct reterr *err,
 			struct s3_credentials **ret)
 {
@@ -113,7 +113,7 @@ static int fetch_origin(const struct s3_fetch *fetch, struct reterr *err,
 		return s3_source_read(&chain->source, err, ret);
 	if (chain->origin == S3_ORIGIN_KEYS) {
 		/* The keys may have been rotated. If their file is unreadable, try the old ones. */
-		if (!chain->source.again || s3_source_read(&chain->source, NULL, ret) < 0)
+		if (!chain->source.again || s3_source_read(&chain->source, nullptr, ret) < 0)
 			*ret = s3_credentials_ref(chain->keys);
 		return 0;
 	}
@@ -132,10 +132,10 @@ static int fetch_origin(const struct s3_fetch *fetch, struct reterr *err,
 int s3_fetch_credentials(const struct s3_fetch *fetch, struct reterr *err,
 			 struct s3_credentials **ret)
 {
-	struct s3_credentials *held = NULL;
+	struct s3_credentials *held = nullptr;
 	int r = fetch_origin(fetch, err, &held);
 	for (unsigned i = fetch->chain->role_count; i > 0 && r == 0; i--) {
-		struct s3_credentials *assumed = NULL;
+		struct s3_credentials *assumed = nullptr;
 		r = s3_credentials_new(&assumed) < 0
 			    ? reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM))
 			    : s3_sts_assume(fetch, &fetch->chain->roles[i - 1], held, err, assumed);

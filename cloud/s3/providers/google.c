@@ -57,7 +57,7 @@ static int parse_account(struct slice text, struct account *ret)
 		{"environment_id", ret->environment, sizeof(ret->environment), 2},
 		{"type", ret->token_format, sizeof(ret->token_format), 3}, /* in its format */
 		{"subject_token_field_name", ret->token_field, TEXT_SIZE, 3},
-		{NULL, ret->source_headers, sizeof(ret->source_headers), 3},
+		{nullptr, ret->source_headers, sizeof(ret->source_headers), 3},
 	};
 
 	strcpy(ret->token_url, TOKEN_URL);
@@ -88,11 +88,12 @@ static int append_signature(struct buf *jwt, const char *pem)
 	size_t size = sizeof(signature);
 	char passphrase[] = ""; /* or OpenSSL would prompt for one */
 	BIO *text = BIO_new_mem_buf(pem, -1);
-	EVP_PKEY *key = text ? PEM_read_bio_PrivateKey(text, NULL, NULL, passphrase) : NULL;
+	EVP_PKEY *key = text ? PEM_read_bio_PrivateKey(text, nullptr, nullptr, passphrase)
+			     : nullptr;
 	EVP_MD_CTX *context = EVP_MD_CTX_new();
 
 	const bool done = key && context && EVP_PKEY_is_a(key, "RSA") &&
-			  EVP_DigestSignInit(context, NULL, EVP_sha256(), NULL, key) == 1 &&
+			  EVP_DigestSignInit(context, nullptr, EVP_sha256(), nullptr, key) == 1 &&
 			  EVP_DigestSign(context, signature, &size, jwt->data, jwt->size) == 1;
 	EVP_MD_CTX_free(context);
 	EVP_PKEY_free(key);
@@ -182,10 +183,10 @@ static int download_subject(const struct s3_fetch *fetch, struct account *accoun
 			    struct reterr *err, struct s3_reply *ret)
 {
 	struct http_request request = {.method = "GET", .url = account->source_url};
-	char *rest = NULL;
+	char *rest = nullptr;
 
 	for (const char *line = strtok_r(account->source_headers, "\n", &rest); line;
-	     line = strtok_r(NULL, "\n", &rest)) {
+	     line = strtok_r(nullptr, "\n", &rest)) {
 		if (request.header_count == HTTP_HEADERS_MAX || !s3_is_printable(line))
 			return reterr_set(
 				err, -EACCES,
@@ -195,7 +196,7 @@ static int download_subject(const struct s3_fetch *fetch, struct account *accoun
 	return ask(fetch, &request, err, ret);
 }
 
-/* RET is zeroed, and then a secret C string. Without FETCH, a token at a URL stays NULL. */
+/* RET is zeroed, and then a secret C string. Without FETCH, a token at a URL stays nullptr. */
 static int read_subject(const struct s3_variables *variables, const struct s3_fetch *fetch,
 			struct account *account, struct reterr *err, struct buf *ret)
 {
@@ -381,8 +382,8 @@ static int grant(const struct s3_variables *variables, struct reterr *err, struc
 				: "the environment or in -o credentials=FILE, or run `gcloud auth login`");
 	ret->metadata_header = "Metadata-Flavor: Google";
 	return s3_grant_request(ret, host ? host : "169.254.169.254",
-				"/computeMetadata/v1/instance/service-accounts/default/token", NULL,
-				0, err);
+				"/computeMetadata/v1/instance/service-accounts/default/token",
+				nullptr, 0, err);
 }
 
 static void find_endpoint(const struct s3_variables *variables, char ret[static S3_URL_SIZE])

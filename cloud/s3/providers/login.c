@@ -20,13 +20,13 @@ enum { LIFE_MAX_S = 24 * 3600 };
 
 static const char *from_file(const struct s3_variables *variables, const char *name)
 {
-	const char *found = NULL;
+	const char *found = nullptr;
 
 	for (size_t at = 0; at < variables->file.size;) {
 		const char *key = (const char *)variables->file.data + at;
 		const char *value = key + strlen(key) + 1;
 		if (strcasecmp(key, name) == 0)
-			found = *value ? value : NULL;
+			found = *value ? value : nullptr;
 		at += strlen(key) + strlen(value) + 2;
 	}
 	return found;
@@ -147,7 +147,7 @@ int s3_grant_token(struct s3_grant *grant, enum s3_credentials_kind kind, struct
 int s3_grant_request(struct s3_grant *grant, const char *base, const char *path,
 		     const struct sigv4_pair *fields, size_t count, struct reterr *err)
 {
-	const bool metadata = grant->metadata_header != NULL;
+	const bool metadata = grant->metadata_header != nullptr;
 	int length = (int)strlen(base);
 
 	while (*path && length > 0 && base[length - 1] == '/')
@@ -207,7 +207,7 @@ static bool quotes_secret(const char *text, const struct buf *form)
 static int refusal(const struct s3_grant *grant, unsigned status, const struct answer *answer,
 		   const char *who, struct reterr *err)
 {
-	const bool metadata = grant->metadata_header != NULL;
+	const bool metadata = grant->metadata_header != nullptr;
 	char why[256];
 
 	(void)snprintf(why, sizeof(why), "%.40s%s%.200s", answer->error,
@@ -253,7 +253,7 @@ static int take_reply(const struct s3_grant *grant, const struct s3_reply *reply
 int s3_grant_exchange(struct s3_grant *grant, struct reterr *err)
 {
 	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
-	const bool metadata = grant->metadata_header != NULL;
+	const bool metadata = grant->metadata_header != nullptr;
 	struct http_request request = {.method = "GET",
 				       .url = grant->url,
 				       .headers = {grant->metadata_header},
@@ -359,6 +359,6 @@ void s3_login_environment_endpoint(const struct s3_login *login, const struct s3
 	struct s3_chain chain = {0};
 
 	ret[0] = '\0';
-	if (init_chain(login, options, NULL, &chain) == 0)
+	if (init_chain(login, options, nullptr, &chain) == 0)
 		login->endpoint(&(struct s3_variables){.chain = &chain}, ret);
 }

@@ -20,12 +20,12 @@ struct s3_variables {
 
 struct s3_grant {
 	struct s3_credentials *credentials; /* complete unless there is a URL */
-	const struct s3_fetch *fetch; /* NULL while settings are resolved: run and send nothing */
-	const char *login, *token;    /* as in struct s3_lifetime, or NULL */
+	const struct s3_fetch *fetch; /* nullptr while settings are resolved: run and send nothing */
+	const char *login, *token;    /* as in struct s3_lifetime, or nullptr */
 	uint64_t now_s;
 	char url[S3_URL_SIZE];
 	struct s3_endpoint server;   /* of URL */
-	const char *metadata_header; /* for a GET from a metadata service; NULL: POST the form */
+	const char *metadata_header; /* for a GET from a metadata service; nullptr: POST the form */
 	bool awaits_404;             /* that service has another status for a missing identity */
 	struct buf form;             /* secret */
 };
@@ -58,7 +58,7 @@ MUST_CHECK int s3_azure_key_decode(const struct s3_credentials *credentials,
 /* A field of a SAS, still percent-encoded; empty if it is absent. */
 struct slice s3_azure_sas_field(const char *sas, const char *name);
 
-/* ---- For azure.c and google.c. A variable that is unset or empty is NULL ---- */
+/* ---- For azure.c and google.c. A variable that is unset or empty is nullptr ---- */
 
 /* A part of the identity: from the file if there is one, or else from the environment. */
 const char *s3_login_identity(const struct s3_variables *variables, const char *name);

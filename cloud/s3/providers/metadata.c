@@ -34,7 +34,7 @@ static int token_header(const char *name, const char *token, const char *who, st
 	return r < 0 ? reterr_set(err, r, "%s: %s", who, strerror(-r)) : 0;
 }
 
-/* HEADER may be NULL. Any status but 200 is an error. */
+/* HEADER may be nullptr. Any status but 200 is an error. */
 static int ask(const struct s3_fetch *fetch, const char *method, const char *path,
 	       const char *header, struct reterr *err, struct s3_reply *ret)
 {
@@ -60,7 +60,7 @@ static int ask(const struct s3_fetch *fetch, const char *method, const char *pat
 static int take_reply(const struct s3_reply *reply, const char *who, struct reterr *err,
 		      struct s3_credentials *ret)
 {
-	const char *why = NULL;
+	const char *why = nullptr;
 	int r = s3_document_parse(buf_slice(&reply->body), false, ret, &why);
 	return r < 0 ? reterr_set(err, r, "the reply from %s %s", who, why) : 0;
 }
@@ -89,7 +89,8 @@ static bool is_container_url(const char *url)
 		return false;
 	host += 3;
 	(void)snprintf(base, sizeof(base), "%.*s", (int)(host + strcspn(host, "/?") - url), url);
-	return s3_endpoint_parse(base, "", false, true, NULL, &server) == 0 && is_allowed(&server);
+	return s3_endpoint_parse(base, "", false, true, nullptr, &server) == 0 &&
+	       is_allowed(&server);
 }
 
 int s3_container_locate(struct s3_chain *chain, struct reterr *err)

@@ -53,7 +53,7 @@ int s3_command_split(char *command, char *ret[static S3_WORDS_MAX + 1])
 		if (!take_word(&command))
 			return -EINVAL;
 	}
-	ret[count] = NULL;
+	ret[count] = nullptr;
 	return count > 0 ? 0 : -EINVAL;
 }
 
@@ -77,7 +77,7 @@ static char **environment_of(const struct s3_program *program)
 		count++;
 	char **all = calloc(count + S3_PROGRAM_VARIABLES_MAX + 1, sizeof(*all));
 	if (!all)
-		return NULL;
+		return nullptr;
 	for (size_t i = 0; i < count; i++)
 		if (!is_set_by(program, environ[i]))
 			all[kept++] = environ[i];
@@ -195,7 +195,7 @@ int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3
 	CLEANUP(s3_secret_buf_done) struct buf output = {0};
 	struct s3_program program = {.kind = "credential_process",
 				     .command = fetch->chain->command};
-	const char *why = NULL;
+	const char *why = nullptr;
 
 	int r = s3_program_run(fetch, &program, err, &output);
 	if (r == -ECHILD)

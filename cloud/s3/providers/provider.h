@@ -58,7 +58,7 @@ MUST_CHECK int s3_fetch_token_file(const char *path, struct reterr *err, struct 
 
 /* Where to copy a string or number of a JSON document. */
 struct s3_member {
-	const char *name; /* NULL, in the last member: all others, each as "\nNAME: VALUE" */
+	const char *name; /* nullptr, in the last member: all others, each as "\nNAME: VALUE" */
 	char *to;
 	size_t size;
 	unsigned depth; /* 1: in the outermost object */
@@ -87,8 +87,9 @@ enum { S3_PROGRAM_VARIABLES_MAX = 3 };
 struct s3_program {
 	const char *kind; /* precedes its name in messages */
 	const char *command;
-	char *last_word;                                 /* follows COMMAND's words, or NULL */
-	const char *variables[S3_PROGRAM_VARIABLES_MAX]; /* NAME=VALUE for its environment, or NULL */
+	char *last_word; /* follows COMMAND's words, or nullptr */
+	const char *
+		variables[S3_PROGRAM_VARIABLES_MAX]; /* NAME=VALUE for its environment, or nullptr */
 	bool is_cli;     /* it cannot be waiting for the user, so it fails sooner, with -ETIME */
 	char name[256];  /* set by the run: KIND and the first word */
 	int exit_status; /* set by the run, if the program has exited */
@@ -122,7 +123,7 @@ MUST_CHECK int s3_instance_fetch(const struct s3_fetch *fetch, struct reterr *er
 
 /* ---- sts.c ---- */
 
-/* Assumes ROLE as CALLER or, if that is NULL, with the chain's web identity. */
+/* Assumes ROLE as CALLER or, if that is nullptr, with the chain's web identity. */
 MUST_CHECK int s3_sts_assume(const struct s3_fetch *fetch, const struct s3_role *role,
 			     const struct s3_credentials *caller, struct reterr *err,
 			     struct s3_credentials *ret);

@@ -42,10 +42,10 @@ struct s3_renewer {
 	struct s3_fetch fetch;
 	struct mutex lock; /* guards the rest */
 	pthread_cond_t changed;
-	struct periodic *worker; /* NULL while UNSTARTED */
+	struct periodic *worker; /* nullptr while UNSTARTED */
 	enum renewer_state state;
 	uint64_t attempts;                    /* that have ended */
-	struct s3_credentials *held;          /* NULL before the first success */
+	struct s3_credentials *held;          /* nullptr before the first success */
 	uint64_t renew_wall_ms, ends_wall_ms; /* of HELD */
 	struct reterr error;                  /* of the latest attempt */
 	uint64_t backoff_ms, retry_ms;        /* while ERROR is set */
@@ -61,7 +61,7 @@ static struct {
 
 void s3_renewer_share(void)
 {
-	void *memory = mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE,
+	void *memory = mmap(nullptr, sizeof(*shared), PROT_READ | PROT_WRITE,
 			    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (memory == MAP_FAILED)
 		return;
@@ -167,7 +167,7 @@ static uint64_t renew_if_due(void *arg)
 	struct s3_renewer *renewer = arg;
 	mutex_lock(&renewer->lock);
 	if (!is_stopped(renewer) && (renewer->state == FETCHING || is_due(renewer))) {
-		struct s3_credentials *fresh = NULL;
+		struct s3_credentials *fresh = nullptr;
 		struct reterr cause = {0};
 		renewer->state = FETCHING;
 		const bool is_shared = !renewer->held && take_shared(renewer, &fresh);
@@ -272,14 +272,14 @@ static int open_transport(const char *ca_bundle, const struct http_proxy *proxy,
 			  uint64_t timeout_ms, struct http_transport **ret)
 {
 	const struct http_curl_options options = {
-		.ca_bundle = ca_bundle[0] ? ca_bundle : NULL,
+		.ca_bundle = ca_bundle[0] ? ca_bundle : nullptr,
 		.proxy = proxy,
 		.connect_timeout_ms = timeout_ms,
 		.stall_timeout_ms = timeout_ms,
 		.timeout_ms = timeout_ms,
 		.connections_max = 1,
 	};
-	return http_curl_new(&options, NULL, ret);
+	return http_curl_new(&options, nullptr, ret);
 }
 
 int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle, const struct clock *clock,
@@ -296,7 +296,7 @@ int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle, const st
 	int r = open_transport(ca_bundle, &chain->sts_proxy, STS_TIMEOUT_MS, &renewer->fetch.sts);
 	/* A proxy would see the credentials, or answer with its own machine's. */
 	if (r == 0)
-		r = open_transport("", NULL, METADATA_TIMEOUT_MS, &renewer->fetch.metadata);
+		r = open_transport("", nullptr, METADATA_TIMEOUT_MS, &renewer->fetch.metadata);
 	if (r < 0) {
 		s3_renewer_free(renewer);
 		return r;

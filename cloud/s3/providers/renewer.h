@@ -26,7 +26,7 @@ MUST_CHECK int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundl
 			      const struct clock *clock, struct s3_renewer **ret);
 /* Ends the attempt in progress and all calls, now and later, with -ECANCELED. */
 void s3_renewer_stop(struct s3_renewer *renewer);
-void s3_renewer_free(struct s3_renewer *renewer); /* accepts NULL */
+void s3_renewer_free(struct s3_renewer *renewer); /* accepts nullptr */
 
 /* Returns a reference to valid credentials. -EAGAIN; -EACCES; -ECANCELED; -ENOMEM. */
 MUST_CHECK int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err,

@@ -19,7 +19,7 @@ enum {
 
 struct assumption {
 	const struct s3_fetch *fetch;
-	const struct s3_credentials *caller; /* NULL: TOKEN is the identity */
+	const struct s3_credentials *caller; /* nullptr: TOKEN is the identity */
 	char who[256];                       /* starts each message */
 	struct buf token, form;
 	struct s3_reply reply;

@@ -25,7 +25,7 @@ void upload_io_done(struct upload_io *io)
 	upload_unpin(io);
 	upload_tails_done(&io->tails);
 	free(io->buffer);
-	io->buffer = NULL;
+	io->buffer = nullptr;
 }
 
 void upload_gate_resize(struct upload_gate *gate, unsigned width)
@@ -394,7 +394,7 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	}
 	if (step->indexed && io->source->ops->boundaries)
 		ret->r = upload_delete_index(io, &step->segment, 0, &ret->err);
-	struct victims *victims = ret->r < 0 ? NULL : new_victims(step, ret);
+	struct victims *victims = ret->r < 0 ? nullptr : new_victims(step, ret);
 	if (!victims)
 		return;
 	victims->all = true;

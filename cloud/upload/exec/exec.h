@@ -31,7 +31,7 @@ struct upload_io {
 	const char *directory; /* as in struct uploader_options */
 
 	/*
-	 * Shared by all threads; NULL if there is only one. One thread at a time reads the source,
+	 * Shared by all threads; nullptr if there is only one. One thread at a time reads the source,
 	 * in pieces, so a commit never queues behind more than one piece. SENDING limits the
 	 * concurrent requests, while further threads read ahead.
 	 */
@@ -120,7 +120,7 @@ enum upload_title {
 MUST_CHECK int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,
 			    struct upload_result *ret);
 
-/* exec_scan.c. MAJORITY is NULL outside a cluster. -ENOMEM, -E2BIG. */
+/* exec_scan.c. MAJORITY is nullptr outside a cluster. -ENOMEM, -E2BIG. */
 MUST_CHECK int upload_run_scan(struct upload_io *io, struct upload_scan *scan,
 			       struct remote_keeper *majority);
 void upload_unpin(struct upload_io *io);

@@ -44,7 +44,7 @@ static int withdraw(struct upload_io *io, const struct upload_draft *draft, stru
 
 	if (draft->state < DRAFT_PRINTED || !upload_may_be_early(&draft->manifest))
 		return 0;
-	int r = probe_manifest(io->store, n + 1, NULL, err);
+	int r = probe_manifest(io->store, n + 1, nullptr, err);
 	if (r == 0)
 		r = probe_manifest(io->store, n, &draft->hash, err);
 	if (r > 0)
@@ -71,8 +71,8 @@ static int excuse_corrupt(struct upload_io *io, const struct upload_plan *plan, 
 	struct hash hash;
 
 	if ((found != -EEXIST && found != -EBADMSG) || !plan->audit.enabled || chain->n < 2 ||
-	    manifest_get(io->store, chain->n, NULL, &manifest, &hash, NULL) != -EBADMSG ||
-	    manifest_get(io->store, chain->n - 1, NULL, &manifest, &hash, NULL) < 0)
+	    manifest_get(io->store, chain->n, nullptr, &manifest, &hash, nullptr) != -EBADMSG ||
+	    manifest_get(io->store, chain->n - 1, nullptr, &manifest, &hash, nullptr) < 0)
 		return found;
 	ret->corrupt_end = uuid_equal(&manifest.owner, &plan->store) &&
 			   (manifest.session == chain->claim.session || chain->claim.n == chain->n);
@@ -82,12 +82,13 @@ static int excuse_corrupt(struct upload_io *io, const struct upload_plan *plan, 
 /* Returns 0 if the chain ends with the confirmed manifest or the draft; -EEXIST if it goes on. */
 static int check_end(struct upload_io *io, const struct upload_plan *plan, struct reterr *err)
 {
-	const struct hash *pending = plan->draft.state >= DRAFT_PRINTED ? &plan->draft.hash : NULL;
+	const struct hash *pending = plan->draft.state >= DRAFT_PRINTED ? &plan->draft.hash
+									: nullptr;
 
 	int r = probe_manifest(io->store, plan->chain.n + 1, pending, err);
 	/* Until its own claim, the store may be a stale copy whose next number was pruned. */
 	if (r >= 0 && plan->phase != PHASE_RUN)
-		r = timeline_check_end(io->store, plan->chain.n + (pending != NULL), err);
+		r = timeline_check_end(io->store, plan->chain.n + (pending != nullptr), err);
 	return r < 0 ? r : 0;
 }
 
@@ -109,7 +110,7 @@ void upload_verify(struct upload_io *io, const struct upload_plan *plan,
 /* ---- The requests that upload a manifest ---- */
 
 struct request {
-	int (*send)(struct request *request); /* NULL: it is not needed */
+	int (*send)(struct request *request); /* nullptr: it is not needed */
 	struct block_store *store;
 	const struct upload_draft *draft;
 	const struct manifest_delta *delta;
@@ -172,7 +173,7 @@ static int send_manifest(struct request *request)
 static int send_yield(struct request *request)
 {
 	struct block_head head;
-	if (block_store_head(request->store, "owner", &head, NULL) == 0)
+	if (block_store_head(request->store, "owner", &head, nullptr) == 0)
 		request->hash = head.hash;
 	return 0;
 }
@@ -189,7 +190,7 @@ static void *run_request(void *arg)
 {
 	struct request *request = arg;
 	request->r = request->send(request);
-	return NULL;
+	return nullptr;
 }
 
 /*
@@ -201,9 +202,9 @@ static void send_all(const struct upload_io *io, struct request *requests, size_
 	const size_t start = requests[MANIFEST].draft->hash.bytes[0];
 
 	for (size_t i = count; io->sending && i-- > 0;)
-		requests[i].threaded =
-			i != MANIFEST && requests[i].send &&
-			pthread_create(&requests[i].thread, NULL, run_request, &requests[i]) == 0;
+		requests[i].threaded = i != MANIFEST && requests[i].send &&
+				       pthread_create(&requests[i].thread, nullptr, run_request,
+						      &requests[i]) == 0;
 	for (size_t i = 0; i < count; i++) {
 		struct request *request = &requests[(start + i) % count];
 		if (request->send && !request->threaded)
@@ -211,7 +212,7 @@ static void send_all(const struct upload_io *io, struct request *requests, size_
 	}
 	for (size_t i = 0; i < count; i++)
 		if (requests[i].threaded)
-			(void)pthread_join(requests[i].thread, NULL);
+			(void)pthread_join(requests[i].thread, nullptr);
 }
 
 /* -EEXIST the predecessor is lost. */
@@ -260,7 +261,7 @@ static int put_draft(struct upload_io *io, const struct upload_plan *plan,
 		requests[i].delta = &draft->manifest.carried[i - DELTAS];
 	}
 	requests[MANIFEST].send = send_manifest;
-	requests[YIELD].send = step->listens ? send_yield : NULL;
+	requests[YIELD].send = step->listens ? send_yield : nullptr;
 	block_store_status(io->store, &status);
 	if (step->early) {
 		requests[PREDECESSOR].send = status.encoded ? send_get : send_head;

@@ -49,7 +49,7 @@ static int read_removals(struct block_store *store, uint64_t from, struct upload
 			expired->count = 0;
 			expired->to = n;
 		}
-		r = manifest_get_until(store, n, err, &manifest, &hash, NULL);
+		r = manifest_get_until(store, n, err, &manifest, &hash, nullptr);
 		if (r == 0)
 			r = add_removals(&manifest, from, expired);
 		n = manifest.since > 0 ? manifest.since : manifest.n - 1;

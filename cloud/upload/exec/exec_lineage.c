@@ -28,7 +28,7 @@ static int load(const struct upload_io *io, struct upload_plan *plan, struct upl
 static void save(const struct upload_io *io, struct upload_plan *plan)
 {
 	plan->lineage_saved = !io->directory ||
-			      lineage_record(io->directory, &plan->lineage, NULL) == 0;
+			      lineage_record(io->directory, &plan->lineage, nullptr) == 0;
 }
 
 int upload_lineage_recover(const struct upload_io *io, struct upload_plan *plan,
@@ -51,7 +51,7 @@ static int fetch(const struct upload_io *io, struct upload_plan *plan, struct re
 	struct reterr why = {0};
 	struct hash hash;
 
-	const int r = manifest_get(io->store, plan->chain.n, &why, &last, &hash, NULL);
+	const int r = manifest_get(io->store, plan->chain.n, &why, &last, &hash, nullptr);
 	if (r == 0 && hash_equal(&hash, &plan->chain.hash))
 		plan->lineage = last.lineage;
 	if (r == 0 || r == -ENOENT || r == -EBADMSG)

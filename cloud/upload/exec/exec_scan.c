@@ -108,7 +108,7 @@ static void hold_back_root(struct segment_source *source, struct remote_keeper *
 	uint64_t safe = majority->ops->safe_root(majority);
 
 	scan->held_back = safe < scan->root.seq;
-	if (scan->held_back && source->ops->root_at(source, safe, &scan->root, NULL) < 0)
+	if (scan->held_back && source->ops->root_at(source, safe, &scan->root, nullptr) < 0)
 		scan->root = (struct source_root){.seq = 0};
 }
 

@@ -76,7 +76,7 @@ static int read_carried(struct upload_io *io, struct manifest_delta *delta)
 	const uint64_t from = key->position + key->from, to = key->position + key->to;
 
 	delta->first_frame = upload_first_frame(io->source, &key->segment, from, to);
-	return upload_read(io->source, &key->segment, from, to, delta->bytes, NULL);
+	return upload_read(io->source, &key->segment, from, to, delta->bytes, nullptr);
 }
 
 /* Adds the times of the segments with atoms, and the earlier roots. */
@@ -126,7 +126,7 @@ static void make_sums(struct upload_io *io, struct upload_draft *draft, struct u
 		}
 		entry->summed = upload_sum(io->source, &io->tails, &entry->uuid, entry->length,
 					   io->buffer, (size_t)io->block_size, &entry->sum,
-					   NULL) == 0;
+					   nullptr) == 0;
 	}
 	for (size_t i = 0; i < draft->manifest.carried_count && !ret->unreadable; i++)
 		ret->unreadable = read_carried(io, &draft->manifest.carried[i]) < 0;

@@ -61,7 +61,7 @@ void upload_audit_listed(struct upload_audit *audit, bool full);
 
 /*
  * Counts the segments with missing or corrupt objects. A broken chain counts as one more, and so do
- * archived objects. Says WHY (may be NULL).
+ * archived objects. Says WHY (may be nullptr).
  */
 uint64_t upload_audit_unrepaired(const struct upload_plan *plan, struct reterr *why);
 /* Whether a repair is pending or running. */

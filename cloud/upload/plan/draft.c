@@ -490,7 +490,7 @@ void upload_draft_done(struct upload_draft *draft)
 {
 	manifest_done(&draft->manifest);
 	free(draft->sum);
-	draft->sum = NULL;
+	draft->sum = nullptr;
 	draft->state = DRAFT_NONE;
 	draft->closes = draft->restarts = false;
 }

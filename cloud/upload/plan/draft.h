@@ -37,7 +37,7 @@ struct upload_draft_sum {
 struct upload_draft {
 	enum upload_draft_state state;
 	struct manifest manifest;
-	struct upload_draft_sum *sum; /* per entry; NULL if the draft was loaded */
+	struct upload_draft_sum *sum; /* per entry; nullptr if the draft was loaded */
 	uint64_t roots_from;          /* the first earlier root that it lists */
 	bool closes;                  /* it completes the round */
 	bool restarts;                /* it begins to replace a broken chain */
@@ -84,7 +84,7 @@ void upload_draft_done(struct upload_draft *draft);
 
 /* Replays a journaled CHAIN, and drops a draft that it includes. */
 void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain);
-/* Continues the chain READ from the remote or, if NULL, the journaled one. The table is loaded. */
+/* Continues the chain READ from the remote or, if nullptr, the journaled one. The table is loaded. */
 void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *read);
 /* Resets the chain and the draft. */
 void upload_chain_forget(struct upload_plan *plan);

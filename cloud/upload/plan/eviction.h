@@ -52,7 +52,7 @@ void upload_eviction_hasten(struct upload_eviction *eviction);
 void upload_eviction_list(struct upload_eviction *eviction);
 void upload_eviction_evict(struct upload_eviction *eviction);
 
-/* Reduces PARTS to those that an owner's TABLE allows. A member passes NULL. */
+/* Reduces PARTS to those that an owner's TABLE allows. A member passes nullptr. */
 void upload_eviction_listed(struct upload_eviction *eviction, const struct upload_table *table,
 			    bool unreachable, uint64_t now_ms);
 /* The pass has ended. Returns true if there is new trouble, which RET describes. */

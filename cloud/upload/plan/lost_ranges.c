@@ -58,7 +58,7 @@ int upload_lost_list(const struct upload_plan *plan, struct segment_ranges *ret)
 
 bool upload_lost_any(const struct segment_ranges *lost, const struct uuid *segment)
 {
-	return segment_ranges_find(lost, &(struct segment_range){*segment, 0, UINT64_MAX}, NULL);
+	return segment_ranges_find(lost, &(struct segment_range){*segment, 0, UINT64_MAX}, nullptr);
 }
 
 uint64_t upload_lost_skip(const struct segment_ranges *lost, const struct uuid *segment,

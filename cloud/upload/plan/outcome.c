@@ -253,7 +253,7 @@ static void note_fence(struct upload_plan *plan, const struct upload_result *res
 		remedy_adapt(&plan->backoff.error, REMEDY_CLAIMANT);
 }
 
-/* Handles a failed step that is no longer in flight. S is a transfer's segment, or NULL. */
+/* Handles a failed step that is no longer in flight. S is a transfer's segment, or nullptr. */
 static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 			     const struct upload_step *step, struct upload_segment *s,
 			     const struct upload_result *result)
@@ -316,7 +316,7 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 	}
 	const bool transfer = step->kind >= UPLOAD_BLOCK;
 	struct upload_result result = *told;
-	struct upload_segment *s = transfer ? &plan->table.segments[step->index] : NULL;
+	struct upload_segment *s = transfer ? &plan->table.segments[step->index] : nullptr;
 
 	judge_remote(plan, &result);
 	plan->bytes_uploaded += result.bytes;

@@ -325,13 +325,13 @@ static bool is_passed_over(const struct upload_segment *s, uint64_t now_ms)
 }
 
 /*
- * The oldest segment with a block to send, or NULL. Only whole parts can be evicted, so a backlog is
+ * The oldest segment with a block to send, or nullptr. Only whole parts can be evicted, so a backlog is
  * uploaded in order. With URGENT, skips the blocks that the round's point does not need.
  */
 static const struct upload_segment *oldest_with_block(const struct upload_table *table, bool urgent,
 						      uint64_t now_ms)
 {
-	const struct upload_segment *oldest = NULL;
+	const struct upload_segment *oldest = nullptr;
 	uint64_t position, end;
 
 	for (size_t i = 0; i < table->active_count; i++) {
@@ -348,7 +348,7 @@ static const struct upload_segment *oldest_with_block(const struct upload_table 
 static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	const size_t count = plan->table.active_count;
-	const struct upload_segment *oldest = NULL;
+	const struct upload_segment *oldest = nullptr;
 	bool passed = false;
 	/* Two passes while a point is incomplete: its blocks go first. */
 	const size_t urgent = plan->round.open && plan->round.left > 0 ? count : 0;

@@ -368,7 +368,7 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 			 const struct upload_result *result)
 {
 	struct upload_removals *removals = &plan->removals;
-	struct upload_segment *s = NULL;
+	struct upload_segment *s = nullptr;
 	if (step->removal == REMOVAL_SEGMENT)
 		s = &plan->table.segments[step->index];
 	removals->out = false;

@@ -401,7 +401,7 @@ static void skip_dead_data(struct upload_plan *plan)
 		const struct upload_segment *s =
 			scan->seen[i] == SEEN_RETIRED
 				? upload_table_find(&plan->table, &scan->segments[i].uuid)
-				: NULL;
+				: nullptr;
 		if (s && s->pending && s->needed > upload_covered(s))
 			dead += s->needed - upload_covered(s);
 	}

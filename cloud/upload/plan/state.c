@@ -152,7 +152,7 @@ int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 		s->doubt = s->full + UPLOAD_AHEAD * table->block_size;
 		s->intent_saved = s->intent_tried = s->intent_to > 0;
 	}
-	upload_chain_resume(plan, NULL);
+	upload_chain_resume(plan, nullptr);
 	upload_removals_restart(plan);
 	int r = plan->draft.state >= DRAFT_PRINTED ? upload_draft_parse(&plan->draft, err) : 0;
 	return r < 0 ? r : 1;
@@ -299,7 +299,7 @@ void upload_records_done(struct upload_state *journal)
 	for (size_t i = 0; i < journal->record_count; i++)
 		buf_done(&journal->records[i]);
 	free(journal->records);
-	journal->records = NULL;
+	journal->records = nullptr;
 	journal->record_count = 0;
 }
 
@@ -331,7 +331,7 @@ int upload_compact_prepare(struct upload_plan *plan)
 		if (r == 0)
 			r = upload_record_end(&plan->journal.record);
 		plan->journal.records[i] = plan->journal.record;
-		plan->journal.record = (struct buf){.data = NULL};
+		plan->journal.record = (struct buf){.data = nullptr};
 	}
 	return r;
 }

@@ -30,7 +30,7 @@ struct upload_segment *upload_table_find(const struct upload_table *table, const
 {
 	const struct hash_link *link = hash_table_find(&table->by_uuid, uuid, sizeof(*uuid));
 	invariant(!link || table->segments);
-	return link ? &table->segments[link - table->links] : NULL;
+	return link ? &table->segments[link - table->links] : nullptr;
 }
 
 /* Doubles a table that has no vacant entry. Links and keys move, so they are indexed again even after a failure. */

@@ -149,7 +149,7 @@ void upload_table_init(struct upload_table *table, uint64_t block_size);
 /* Forgets all segments. The table can be used again. */
 void upload_table_done(struct upload_table *table);
 
-/* NULL: there is none. Pointers live until the next upload_table_add. */
+/* nullptr: there is none. Pointers live until the next upload_table_add. */
 struct upload_segment *upload_table_find(const struct upload_table *table, const struct uuid *uuid);
 /* Finds or adds an entry. -ENOMEM; -E2BIG more than UPLOAD_SEGMENTS_MAX. */
 MUST_CHECK int upload_table_add(struct upload_table *table, const struct uuid *uuid,

@@ -55,7 +55,7 @@ static int send_sync(struct fs_request *request, struct bucket_sync *sync)
 	sync->is_running = true;
 	sync->begun++;
 	mutex_unlock(&sync->lock);
-	const int r = client_update_alone(request->fs, &update, NULL, &request->err);
+	const int r = client_update_alone(request->fs, &update, nullptr, &request->err);
 	mutex_lock(&sync->lock);
 	sync->is_running = false;
 	if (r == 0)

@@ -13,7 +13,7 @@
 struct bucket_sync;
 
 MUST_CHECK int bucket_sync_new(struct bucket_sync **ret);
-void bucket_sync_free(struct bucket_sync *sync); /* accepts NULL */
+void bucket_sync_free(struct bucket_sync *sync); /* accepts nullptr */
 
 /* Whether this mount sends updates, and has durability=cloud. */
 bool bucket_sync_is_needed(const struct fs *fs);

@@ -165,7 +165,7 @@ static struct buffer *find(struct buffers *buffers, uint64_t inode)
 	for (struct buffer *buffer = buffers->of; buffer < buffers->of + BUFFERS_MAX; buffer++)
 		if (buffer->state != BUFFER_FREE && buffer->update.inode == inode)
 			return buffer;
-	return NULL;
+	return nullptr;
 }
 
 static void note_loss(struct fs *fs, const struct buffer *buffer, int r, const char *cause)
@@ -179,7 +179,7 @@ static void note_loss(struct fs *fs, const struct buffer *buffer, int r, const c
 	incomplete_add(fs->incomplete, buffer->update.inode, buffer->update.offset, r);
 }
 
-/* Releases the lock meanwhile. REQUEST may be NULL. Fails only with -ECANCELED. */
+/* Releases the lock meanwhile. REQUEST may be nullptr. Fails only with -ECANCELED. */
 static int send_buffer(struct fs *fs, struct fs_request *request, struct buffer *buffer)
 {
 	struct buffers *buffers = fs->buffers;
@@ -216,7 +216,7 @@ static int await_sender(struct buffers *buffers, struct fs_request *request,
 	return request && request_interrupted(request) ? -EINTR : 0;
 }
 
-/* Returns once the bytes that BUFFER has now are answered. Accepts NULL for it. */
+/* Returns once the bytes that BUFFER has now are answered. Accepts nullptr for it. */
 static int drain(struct fs *fs, struct fs_request *request, struct buffer *buffer)
 {
 	const uint64_t serial = buffer ? buffer->serial : 0;
@@ -244,7 +244,7 @@ static int drain_older(struct fs *fs, struct fs_request *request, uint64_t age_m
 	return r;
 }
 
-/* Returns the error of WRITER, which may be NULL. */
+/* Returns the error of WRITER, which may be nullptr. */
 static int flush(struct fs_request *request, const struct writer *writer)
 {
 	struct buffer *buffer = find(request->fs->buffers, node_tree_inode(request->id));
@@ -266,7 +266,7 @@ static int flush_and_tell(struct fs_request *request, struct writer *writer)
 /* A program takes the error of a write for that of this write alone, so its fsync gets it again. */
 static int flush_for_write(struct fs_request *request, struct writer *writer)
 {
-	const int r = flush(request, NULL);
+	const int r = flush(request, nullptr);
 
 	if (r < 0 || !writer || writer->is_told)
 		return r;
@@ -285,7 +285,7 @@ static bool extends(const struct buffer *buffer, const struct update *write)
 /* A carrier that never returns only makes its buffer the last choice. */
 static struct buffer *find_free(struct buffers *buffers)
 {
-	struct buffer *found = NULL;
+	struct buffer *found = nullptr;
 
 	for (struct buffer *buffer = buffers->of; buffer < buffers->of + BUFFERS_MAX; buffer++)
 		if (buffer->state == BUFFER_FREE && (!found || found->carrier != 0))
@@ -319,7 +319,7 @@ static int begin(struct fs *fs, const struct update *write)
 	return 0;
 }
 
-/* The buffer that has gone, or now goes, with SET of the request UNIQUE; or NULL. */
+/* The buffer that has gone, or now goes, with SET of the request UNIQUE; or nullptr. */
 static struct buffer *load_carrier(struct buffers *buffers, uint64_t unique,
 				   const struct update *set)
 {
@@ -328,7 +328,7 @@ static struct buffer *load_carrier(struct buffers *buffers, uint64_t unique,
 			return buffer;
 	struct buffer *buffer = find(buffers, set->inode);
 	if (!buffer || buffer->state != BUFFER_FILLING || set->flags & TREE_SET_SIZE)
-		return NULL;
+		return nullptr;
 	buffer->update.kind = UPDATE_SET;
 	buffer->update.flags = set->flags;
 	buffer->update.attr = set->attr;
@@ -414,7 +414,7 @@ int buffers_send(struct fs *fs, uint64_t age_ms)
 	if (are_unused(fs))
 		return 0;
 	mutex_lock(&fs->buffers->lock);
-	const int r = drain_older(fs, NULL, age_ms);
+	const int r = drain_older(fs, nullptr, age_ms);
 	mutex_unlock(&fs->buffers->lock);
 	return r;
 }

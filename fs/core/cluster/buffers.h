@@ -23,7 +23,7 @@ struct buffers;
 enum { BUFFERS_BYPASSED = 1 }; /* the caller must send its update itself */
 
 MUST_CHECK int buffers_new(struct buffers **ret);
-void buffers_free(struct buffers *buffers); /* accepts NULL */
+void buffers_free(struct buffers *buffers); /* accepts nullptr */
 
 /* Adds a writer of INODE, whose handle is RET. -ENOMEM. */
 MUST_CHECK int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret);

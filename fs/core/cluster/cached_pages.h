@@ -18,7 +18,7 @@
 struct cached_pages;
 
 MUST_CHECK int cached_pages_new(struct cached_pages **ret);
-void cached_pages_free(struct cached_pages *pages); /* accepts NULL */
+void cached_pages_free(struct cached_pages *pages); /* accepts nullptr */
 
 /* The ticket of a reader of node ID. Its VERSION must never recur. 0: it has to drop the pages. */
 uint64_t cached_pages_ticket(const struct cached_pages *pages, uint64_t id, uint64_t version);

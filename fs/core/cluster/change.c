@@ -60,7 +60,7 @@ int change_check_segment(struct fs_request *request, struct engine_segment *segm
 	if (r < 0 || !follows(request) || forwarded.at.length == 0)
 		return r;
 	request_block(request);
-	return forward(request, &forwarded, NULL);
+	return forward(request, &forwarded, nullptr);
 }
 
 int change_append(struct fs_request *request, struct engine_segment *segment, uint64_t offset,
@@ -71,14 +71,14 @@ int change_append(struct fs_request *request, struct engine_segment *segment, ui
 
 	if (!follows(request))
 		return offset == CHANGE_AT_END
-			       ? engine_segment_append(request->engine, segment, &iov, 1, NULL)
+			       ? engine_segment_append(request->engine, segment, &iov, 1, nullptr)
 			       : engine_segment_append_at(request->engine, segment, offset, &iov,
 							  1);
 	struct request forwarded = {
 		.kind = REQUEST_APPEND, .at = end_of(request, segment), .data = {data, size}};
 	if (offset != CHANGE_AT_END)
 		forwarded.at.length = offset;
-	int r = forward(request, &forwarded, NULL);
+	int r = forward(request, &forwarded, nullptr);
 	if (r == -ESTALE)
 		return reterr_set(&request->err, -EPERM,
 				  "a program on another member of the cluster is also appending to "
@@ -103,7 +103,7 @@ int change_commit(struct fs_request *request, struct engine_segment *segment, ui
 	/* With nothing to commit, succeed even if there is no leader. */
 	if (segment ? forwarded.at.length == 0 : !atomic_load(&request->fs->has_forwarded))
 		return 0;
-	return forward(request, &forwarded, NULL);
+	return forward(request, &forwarded, nullptr);
 }
 
 /* ---- Atoms on a follower, which appends them to a client segment of its own ----------------- */
@@ -119,7 +119,7 @@ static int choose_segment(struct fs_request *request, struct remote_length *end)
 			    clock_now_ms() - fs->atoms_began_ms > ATOMS_SEGMENT_AGE_MS;
 
 	if (end->length > 0 && end->length < ATOMS_SEGMENT_SIZE && !is_old &&
-	    forward(request, &forwarded, NULL) == 0)
+	    forward(request, &forwarded, nullptr) == 0)
 		return 0;
 	request->err.code = 0;
 	end->length = 0;
@@ -150,7 +150,7 @@ static int send_atom(struct fs_request *request, struct remote_length *end, uint
 		r = read(arg, piece + header, count - header,
 			 done + header - ENGINE_FRAME_HEADER_SIZE);
 		if (r == 0)
-			r = forward(request, &forwarded, NULL);
+			r = forward(request, &forwarded, nullptr);
 		end->length += count;
 	}
 	free(piece);

@@ -27,7 +27,7 @@ MUST_CHECK int change_append(struct fs_request *request, struct engine_segment *
 MUST_CHECK int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
 				  engine_source_fn *read, void *arg, struct engine_pointer *ret);
 
-/* engine_commit_for, and engine_sync_for if SEGMENT is NULL. */
+/* engine_commit_for, and engine_sync_for if SEGMENT is nullptr. */
 MUST_CHECK int change_commit(struct fs_request *request, struct engine_segment *segment,
 			     uint64_t length);
 

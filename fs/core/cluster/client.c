@@ -73,7 +73,7 @@ struct client {
 struct sending {
 	struct fs *fs;
 	struct client *client;
-	const struct fs_request *request; /* may be NULL */
+	const struct fs_request *request; /* may be nullptr */
 	struct reterr *err;
 };
 
@@ -228,7 +228,7 @@ static void set_state(struct client *client, uint32_t slot, enum slot_state stat
 {
 	mutex_assert_held(&client->lock);
 	client->slots[slot].state = state;
-	client->slots[slot].request = NULL;
+	client->slots[slot].request = nullptr;
 	(void)pthread_cond_broadcast(&client->changed);
 }
 
@@ -242,7 +242,7 @@ static int fence(struct sending *self, uint32_t slot)
 	struct sending quietly = *self;
 	uint64_t unused;
 
-	quietly.err = NULL; /* any reply will do */
+	quietly.err = nullptr; /* any reply will do */
 	set_state(client, slot, SLOT_FENCING);
 	const int r = exchange(&quietly, &nothing, &unused);
 	const bool failed = is_unanswered(r) || r == -ENOMEM;
@@ -303,7 +303,7 @@ static int begin(struct sending *self, struct update *update)
 	client->sequence += 2;
 	update->sequence = client->sequence;
 	update->registration = client->registration;
-	client->slots[update->slot] = (struct slot){SLOT_BUSY, client->registration, NULL};
+	client->slots[update->slot] = (struct slot){SLOT_BUSY, client->registration, nullptr};
 	return 0;
 }
 
@@ -358,7 +358,7 @@ static void drop_parked(struct client *client, struct parked **link)
 	free(parked);
 }
 
-/* Lets REQUEST be served again, and takes over the slot of PENDING, which may be NULL. */
+/* Lets REQUEST be served again, and takes over the slot of PENDING, which may be nullptr. */
 static void park(struct client *client, struct fs_request *request, struct update *pending)
 {
 	const uint64_t unique = protocol_unique(workers_request());
@@ -384,7 +384,7 @@ static void park(struct client *client, struct fs_request *request, struct updat
 static bool unpark(struct client *client, struct update *update, uint64_t *ret)
 {
 	struct parked *parked =
-		client->parked ? *find_parked(client, protocol_unique(workers_request())) : NULL;
+		client->parked ? *find_parked(client, protocol_unique(workers_request())) : nullptr;
 
 	if (parked && parked->progress.has_finished && parked->progress.kind == update->kind) {
 		*ret = parked->progress.result;
@@ -460,7 +460,7 @@ int client_postpone(struct fs_request *request)
 	struct client *client = request->fs->client;
 
 	mutex_lock(&client->lock);
-	park(client, request, NULL);
+	park(client, request, nullptr);
 	mutex_unlock(&client->lock);
 	return -ECANCELED;
 }
@@ -472,7 +472,8 @@ int client_postpone_if_deposed(struct fs_request *request, int r)
 
 	if (!request->fs->client || (r != -EROFS && r != -ECANCELED))
 		return r;
-	const int probed = client_update(request, &(struct update){.kind = UPDATE_NOTHING}, NULL);
+	const int probed =
+		client_update(request, &(struct update){.kind = UPDATE_NOTHING}, nullptr);
 	request->err = cause;
 	return probed == -ECANCELED ? probed : r;
 }
@@ -485,7 +486,7 @@ bool client_resumes(const struct fs_request *request, enum update_kind kind)
 		return false;
 	mutex_lock(&client->lock);
 	const struct parked *parked =
-		client->parked ? *find_parked(client, protocol_unique(workers_request())) : NULL;
+		client->parked ? *find_parked(client, protocol_unique(workers_request())) : nullptr;
 	const bool resumes = parked &&
 			     ((parked->progress.has_finished && parked->progress.kind == kind) ||
 			      (parked->pending.sequence != 0 && parked->pending.kind == kind));

@@ -13,12 +13,12 @@
 struct client;
 
 MUST_CHECK int client_new(struct client **ret);
-void client_free(struct client *client); /* accepts NULL */
+void client_free(struct client *client); /* accepts nullptr */
 
 /*
  * Runs UPDATE exactly once, and returns when it is durable and this member's tree shows it. That
  * holds for the state behind an error, too. It registers if necessary, and resends after a failover.
- * It blocks REQUEST. RET may be NULL. Fails as tree_update(), or:
+ * It blocks REQUEST. RET may be nullptr. Fails as tree_update(), or:
  *
  * -ECANCELED: the role is ending. Return that from the operation, with its other effects undone. The
  * request is then served again in the next role, where the same call resumes the same update. Of
@@ -52,7 +52,7 @@ uint64_t client_count_updates(const struct client *client);
 
 /* The role is ending: all waits end with -ECANCELED. RESUMES: updates continue in the next role. */
 void client_stop(struct client *client, bool resumes);
-/* From then until client_resume(): that RESUMES. CLIENT may be NULL. */
+/* From then until client_resume(): that RESUMES. CLIENT may be nullptr. */
 bool client_will_resume(struct client *client);
 /* Between two roles. Returns that RESUMES. Without it, the registration is given up. */
 bool client_resume(struct client *client);

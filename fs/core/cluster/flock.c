@@ -253,7 +253,7 @@ bool flock_has_root(struct fs *fs, pid_t process)
 bool flock_get_base(struct fs *fs, struct flock_base *ret)
 {
 	mutex_lock(&fs->flocks->lock);
-	const bool held = root_holder(fs->flocks) != NULL;
+	const bool held = root_holder(fs->flocks) != nullptr;
 	*ret = fs->flocks->base;
 	mutex_unlock(&fs->flocks->lock);
 	return held;

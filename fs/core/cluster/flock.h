@@ -22,7 +22,7 @@ enum {
 struct flock_table;
 
 MUST_CHECK int flock_table_new(struct flock_table **ret);
-void flock_table_free(struct flock_table *table); /* accepts NULL */
+void flock_table_free(struct flock_table *table); /* accepts nullptr */
 /* While it is STOPPED, all waits end with -ECANCELED. The locks stay. */
 void flock_table_stop(struct flock_table *table, bool stopped);
 

@@ -213,7 +213,7 @@ static void check_pin(struct followed_file *file, const struct tree_attr *now)
 		file->pin = PIN_BROKEN;
 }
 
-/* With the mutex, which is released meanwhile. Returns the file of node ID, or NULL. */
+/* With the mutex, which is released meanwhile. Returns the file of node ID, or nullptr. */
 static struct followed_file *find_checked(struct fs *fs, uint64_t id, int *ret_error)
 {
 	struct followed *table = fs->followed;

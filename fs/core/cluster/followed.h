@@ -55,7 +55,7 @@ struct followed {
 };
 
 MUST_CHECK int followed_new(struct followed **ret);
-void followed_free(struct followed *table); /* accepts NULL */
+void followed_free(struct followed *table); /* accepts nullptr */
 /* While it is STOPPED, all waits end. The locks stay. */
 void followed_stop(struct fs *fs, bool stopped);
 /* Call at the end and at the start of a role, while the tree is open and no request is served. */
@@ -94,7 +94,7 @@ MUST_CHECK int followed_pin(struct fs_request *request, struct followed_file *fi
 /* Returns ERROR, with a broken pin of the request's node as its cause. */
 int followed_refuse_broken(struct fs_request *request, int error);
 
-/* The rest requires the mutex. NULL: node ID is not open. */
+/* The rest requires the mutex. nullptr: node ID is not open. */
 struct followed_file *followed_find(struct followed *table, uint64_t id);
 /* Waits briefly for a change. -ECANCELED: the role is ending; -EINTR; -ENOLCK: too many wait. */
 MUST_CHECK int followed_await(struct fs_request *request);

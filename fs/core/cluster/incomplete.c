@@ -54,7 +54,7 @@ static struct gap *find(struct incomplete *files, uint64_t inode)
 	for (size_t i = 0; i < files->count; i++)
 		if (files->gaps[i].inode == inode)
 			return &files->gaps[i];
-	return NULL;
+	return nullptr;
 }
 
 void incomplete_add(struct incomplete *files, uint64_t inode, uint64_t offset, int error)

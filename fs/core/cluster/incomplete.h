@@ -15,7 +15,7 @@ enum { INCOMPLETE_MAX = 64 };
 struct incomplete;
 
 MUST_CHECK int incomplete_new(struct incomplete **ret);
-void incomplete_free(struct incomplete *files); /* accepts NULL */
+void incomplete_free(struct incomplete *files); /* accepts nullptr */
 
 size_t incomplete_count(const struct incomplete *files);
 /* The write at OFFSET of INODE has failed with ERROR. The caller has ensured that there is room. */

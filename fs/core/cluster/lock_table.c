@@ -30,7 +30,7 @@ void lock_table_free(struct lock_table *table)
 {
 	if (!table)
 		return;
-	for (struct locked_file *file = lock_table_next(table, NULL), *next; file; file = next) {
+	for (struct locked_file *file = lock_table_next(table, nullptr), *next; file; file = next) {
 		next = lock_table_next(table, file);
 		remove_file(table, file);
 	}
@@ -98,7 +98,7 @@ void lock_table_put(struct lock_table *table, struct locked_file *file)
 
 struct locked_file *lock_table_next(struct lock_table *table, const struct locked_file *file)
 {
-	return HASH_ENTRY(hash_table_next(&table->files, file ? &file->link : NULL),
+	return HASH_ENTRY(hash_table_next(&table->files, file ? &file->link : nullptr),
 			  struct locked_file, link);
 }
 
@@ -128,7 +128,7 @@ static int check_lost(struct lock_table *table, uint64_t valid, struct reterr *e
 	size_t size = 0;
 	bool is_undrained = false;
 
-	for (const struct locked_file *file = NULL; (file = lock_table_next(table, file));) {
+	for (const struct locked_file *file = nullptr; (file = lock_table_next(table, file));) {
 		const bool is_lost = file->registration != 0 && file->registration != valid;
 		is_undrained |= is_lost && file->is_undrained;
 		for (size_t i = 0; is_lost && i < file->locks.count; i++)

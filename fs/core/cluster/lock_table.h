@@ -37,8 +37,8 @@ struct lock_table {
 uint64_t lock_table_inode(uint64_t id);
 
 MUST_CHECK int lock_table_new(struct lock_table **ret);
-void lock_table_free(struct lock_table *table); /* accepts NULL */
-/* While it is STOPPED, all waits end with -ECANCELED. The locks stay. Accepts NULL. */
+void lock_table_free(struct lock_table *table); /* accepts nullptr */
+/* While it is STOPPED, all waits end with -ECANCELED. The locks stay. Accepts nullptr. */
 void lock_table_stop(struct lock_table *table, bool stopped);
 
 /*
@@ -50,12 +50,12 @@ MUST_CHECK int lock_table_retire(struct lock_table *table, uint64_t registration
 /* The same test alone, for the locks of all registrations but VALID. */
 MUST_CHECK int lock_table_check(struct lock_table *table, uint64_t valid, struct reterr *err);
 
-/* The rest requires the mutex. These return the file of node ID with one more user, or NULL. */
+/* The rest requires the mutex. These return the file of node ID with one more user, or nullptr. */
 struct locked_file *lock_table_find(struct lock_table *table, uint64_t id);
 struct locked_file *lock_table_add(struct lock_table *table, uint64_t id);
 /* Frees FILE if nothing is left of it, and wakes the waiters. */
 void lock_table_put(struct lock_table *table, struct locked_file *file);
-/* Iterates, starting and ending with NULL. */
+/* Iterates, starting and ending with nullptr. */
 struct locked_file *lock_table_next(struct lock_table *table, const struct locked_file *file);
 
 #endif

@@ -32,7 +32,7 @@ static struct tree *tree_in(const struct fs *fs)
 	return fs_state(fs, FS_MODULE_TREE);
 }
 
-/* With the mutex: waits for a change of the table. REQUEST may be NULL. */
+/* With the mutex: waits for a change of the table. REQUEST may be nullptr. */
 static int await_change(struct lock_table *table, const struct fs_request *request,
 			uint64_t wait_ms)
 {
@@ -57,7 +57,7 @@ static int find_foreign(struct fs *fs, uint64_t inode, const struct file_lock *w
 
 	own.owner = client_registration(fs->client);
 	const int r = tree_locks_of(tree_in(fs), inode, &held);
-	const struct file_lock *conflict = r < 0 ? NULL : lock_set_conflict(&held, &own);
+	const struct file_lock *conflict = r < 0 ? nullptr : lock_set_conflict(&held, &own);
 	if (conflict)
 		*ret = *conflict;
 	return conflict ? 1 : r;
@@ -75,7 +75,7 @@ static uint64_t valid_registration(struct fs *fs)
 
 int locks_check_lost(struct fs *fs, struct reterr *err)
 {
-	if (lock_table_check(fs->locks, 0, NULL) == 0) /* there is no lock to lose */
+	if (lock_table_check(fs->locks, 0, nullptr) == 0) /* there is no lock to lose */
 		return 0;
 	return lock_table_check(fs->locks, valid_registration(fs), err);
 }
@@ -121,7 +121,7 @@ static int drain(struct fs *fs, struct fs_request *request, struct locked_file *
 
 /*
  * Replaces the mount's locks in the tree by LOCKS. The caller has made FILE busy, and holds the
- * mutex, which is released meanwhile. REQUEST may be NULL.
+ * mutex, which is released meanwhile. REQUEST may be nullptr.
  */
 static int publish(struct fs *fs, struct fs_request *request, struct locked_file *file,
 		   const struct lock_set *locks, uint64_t *ret_registration, struct reterr *err)
@@ -140,8 +140,8 @@ static int publish(struct fs *fs, struct fs_request *request, struct locked_file
 	r = releases ? drain(fs, request, file) : 0;
 	if (r == 0) {
 		mutex_unlock(&fs->locks->lock);
-		r = request ? client_update(request, &update, NULL)
-			    : client_update_alone(fs, &update, NULL, err);
+		r = request ? client_update(request, &update, nullptr)
+			    : client_update_alone(fs, &update, nullptr, err);
 		mutex_lock(&fs->locks->lock);
 	}
 	/* After any other error, the outcome is unknown. */
@@ -315,7 +315,7 @@ static int acquire(struct fs_request *request, struct locked_file *file,
 			r = await_change(request->fs->locks, request, POLL_MS);
 			continue;
 		}
-		const bool is_local = lock_set_conflict(&file->locks, wanted) != NULL;
+		const bool is_local = lock_set_conflict(&file->locks, wanted) != nullptr;
 		r = is_local ? -EAGAIN : attempt(request, file, wanted);
 		if (r != -EAGAIN || !waits)
 			return r;
@@ -343,7 +343,7 @@ static int set_on(struct fs_request *request, uint64_t id, const struct file_loc
 	r = file ? acquire(request, file, wanted, waits) : -ENOMEM;
 	/* The release of a lost lock can be published only now that it is gone. */
 	if (r == 0 && wanted->mode == LOCK_MODE_NONE && file->is_stale) {
-		(void)settle(request->fs, request, file, NULL); /* rule 4 */
+		(void)settle(request->fs, request, file, nullptr); /* rule 4 */
 		request->err.code = 0;
 	}
 	if (file)
@@ -378,7 +378,7 @@ static int confirm_conflict(struct fs_request *request, uint64_t inode,
 				.inode = inode,
 				.flags = TREE_LOCKS_TEST,
 				.data = buf_slice(&bytes)};
-	r = client_update(request, &update, NULL);
+	r = client_update(request, &update, nullptr);
 	return r == -EAGAIN ? 1 : r;
 }
 
@@ -389,7 +389,7 @@ int locks_test(struct fs_request *request, const struct file_lock *wanted, struc
 
 	mutex_lock(&table->lock);
 	struct locked_file *file = lock_table_find(table, request->id);
-	const struct file_lock *local = file ? lock_set_conflict(&file->locks, wanted) : NULL;
+	const struct file_lock *local = file ? lock_set_conflict(&file->locks, wanted) : nullptr;
 	*ret = local ? *local : (struct file_lock){.mode = LOCK_MODE_NONE};
 	if (file)
 		lock_table_put(table, file);
@@ -519,7 +519,7 @@ int locks_close(struct fs_request *request, uint64_t owner)
 		return 0;
 	const struct reterr before = request->err;
 	request_block(request);
-	const int r = settle_node(request->fs, request, request->id, NULL);
+	const int r = settle_node(request->fs, request, request->id, nullptr);
 	request->err = before; /* rule 4 */
 	return r == -ECANCELED && client_postpone(request) < 0 && request->progress.is_resumable
 		       ? r
@@ -542,7 +542,7 @@ void locks_settle(struct fs *fs, uint64_t id)
 	if (!is_stale)
 		return;
 	workers_block();
-	(void)settle_node(fs, NULL, id, NULL); /* rule 4 */
+	(void)settle_node(fs, nullptr, id, nullptr); /* rule 4 */
 }
 
 int locks_settle_all(struct fs *fs, struct reterr *err)
@@ -554,13 +554,13 @@ int locks_settle_all(struct fs *fs, struct reterr *err)
 	int result = 0;
 
 	mutex_lock(&fs->locks->lock);
-	for (const struct locked_file *file = NULL; (file = lock_table_next(fs->locks, file));) {
+	for (const struct locked_file *file = nullptr; (file = lock_table_next(fs->locks, file));) {
 		if (result == 0 && file->is_stale && !file->is_busy)
 			result = ARRAY_APPEND(&stale, ids, file->key);
 	}
 	mutex_unlock(&fs->locks->lock);
 	for (size_t i = 0; i < stale.count; i++) {
-		const int r = settle_node(fs, NULL, stale.ids[i], result < 0 ? NULL : err);
+		const int r = settle_node(fs, nullptr, stale.ids[i], result < 0 ? nullptr : err);
 		if (result == 0)
 			result = r;
 	}

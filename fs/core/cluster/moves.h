@@ -21,7 +21,7 @@
 
 struct moves;
 
-/* -ENOMEM. moves_free() accepts NULL. */
+/* -ENOMEM. moves_free() accepts nullptr. */
 MUST_CHECK int moves_new(struct moves **ret);
 void moves_free(struct moves *moves);
 

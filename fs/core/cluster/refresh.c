@@ -43,7 +43,7 @@ static int await_lease(struct fs *fs, const struct remote_caller *caller)
 }
 
 /*
- * REQUEST may be NULL. Concurrent callers may store an older count, which only repeats a replay that
+ * REQUEST may be nullptr. Concurrent callers may store an older count, which only repeats a replay that
  * finds nothing.
  */
 static int replay(struct fs *fs, struct fs_request *request, struct reterr *err)
@@ -95,7 +95,7 @@ int refresh_until(struct fs *fs, uint64_t position, const struct remote_caller *
 	while (fs_follows(fs)) {
 		int r = refresh_has_lease(fs) ? 0 : await_lease(fs, caller);
 		if (r == 0)
-			r = replay(fs, NULL, err);
+			r = replay(fs, nullptr, err);
 		if (r < 0 || tree_position(fs_state(fs, FS_MODULE_TREE)) >= position)
 			return r;
 		if (caller->gone(caller->arg))

@@ -24,7 +24,7 @@ void long_text_spill(void *arg)
 	if (text->fd < 0)
 		text->fd = open(text->directory, O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
 	if (text->fd < 0 || fd_write(text->fd, text->tail.data, text->tail.size) < 0) {
-		text->directory = NULL;
+		text->directory = nullptr;
 		return;
 	}
 	text->spilled += text->tail.size;

@@ -20,7 +20,7 @@ MUST_CHECK int text_open(struct fs_request *request, struct buf *text, struct op
 
 /* A text that may be too long for memory. Its start is in an unnamed file, and the rest in TAIL. */
 struct long_text {
-	const char *directory; /* for that file; NULL after a failure there */
+	const char *directory; /* for that file; nullptr after a failure there */
 	int fd;                /* at first -1 */
 	uint64_t spilled;      /* bytes in it */
 	struct buf tail;

@@ -143,7 +143,7 @@ static int get_lineage(struct fs_request *request, struct buf *ret)
 	if (!options->lineage)
 		return -ENODATA;
 	request_block(request);
-	const int r = options->lineage(options->store, request->engine, &lineage, NULL);
+	const int r = options->lineage(options->store, request->engine, &lineage, nullptr);
 	return r < 0 ? r : buf_append_text(ret, lineage_format(&lineage, text));
 }
 

@@ -22,7 +22,7 @@ const char *name_key(uint64_t directory, const char *name, char ret[static NAME_
 
 uint64_t name_key_directory(const char *key)
 {
-	return strchr(key, '/') ? strtoull(key, NULL, 10) : TREE_NAMES;
+	return strchr(key, '/') ? strtoull(key, nullptr, 10) : TREE_NAMES;
 }
 
 const char *name_key_leaf(const char *key)
@@ -52,5 +52,5 @@ struct node *node_get_top(struct node_table *table, uint64_t id)
 {
 	const uint64_t top = node_top(id);
 
-	return node_kind(top) == NODE_ALLOCATED ? node_get(table, top) : NULL;
+	return node_kind(top) == NODE_ALLOCATED ? node_get(table, top) : nullptr;
 }

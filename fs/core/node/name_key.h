@@ -25,7 +25,7 @@ uint64_t node_of_names(uint64_t top, uint64_t directory);
 /* The two parts of such an id. Any other node is its own top. */
 uint64_t node_top(uint64_t id);
 uint64_t node_names_directory(uint64_t id);
-/* As node_get() of the top of ID, or NULL if that is a computed id. */
+/* As node_get() of the top of ID, or nullptr if that is a computed id. */
 struct node *node_get_top(struct node_table *table, uint64_t id);
 
 #endif

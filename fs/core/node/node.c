@@ -52,14 +52,14 @@ int node_table_new(struct node_table **ret)
 
 struct node *node_table_next(struct node_table *table, struct node *after)
 {
-	struct hash_link *at = hash_table_next(&table->by_id, after ? &after->link : NULL);
+	struct hash_link *at = hash_table_next(&table->by_id, after ? &after->link : nullptr);
 
-	return at ? HASH_ENTRY(at, struct node, link) : NULL;
+	return at ? HASH_ENTRY(at, struct node, link) : nullptr;
 }
 
 static void free_nodes(struct node_table *table, bool spares_kept)
 {
-	for (struct node *node = node_table_next(table, NULL), *next; node; node = next) {
+	for (struct node *node = node_table_next(table, nullptr), *next; node; node = next) {
 		next = node_table_next(table, node);
 		if (spares_kept && node->is_kept)
 			continue;
@@ -67,7 +67,7 @@ static void free_nodes(struct node_table *table, bool spares_kept)
 		if (node->free)
 			node->free(node);
 	}
-	if (!node_table_next(table, NULL))
+	if (!node_table_next(table, nullptr))
 		hash_table_done(&table->by_id);
 }
 
@@ -92,7 +92,7 @@ void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *n
 	invariant(id > 0 && id < NODE_FIXED_MAX && !table->fixed[id]);
 	node->id = id;
 	node->view = view;
-	node->free = NULL;
+	node->free = nullptr;
 	table->fixed[id] = node;
 }
 
@@ -143,7 +143,7 @@ struct node *node_get_for_kernel(struct node_table *table, uint64_t id)
 	if (!node || !node->ephemeral)
 		return node;
 	node_unref(table, node, 1);
-	return NULL;
+	return nullptr;
 }
 
 void node_ref(struct node *node, uint64_t count)

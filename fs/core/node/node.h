@@ -222,11 +222,11 @@ struct node {
 
 struct node_table;
 MUST_CHECK int node_table_new(struct node_table **ret);
-/* Accepts NULL. Every node that is left is freed, whatever its references. */
+/* Accepts nullptr. Every node that is left is freed, whatever its references. */
 void node_table_free(struct node_table *table);
 /* Frees the nodes that are not kept, while no request is being served. Their ids are not reused. */
 void node_table_clear(struct node_table *table);
-/* At such a time, returns the allocated node after AFTER, which may be NULL, or NULL after the last. */
+/* At such a time, returns the allocated node after AFTER, which may be nullptr, or nullptr after the last. */
 struct node *node_table_next(struct node_table *table, struct node *after);
 
 /*
@@ -250,9 +250,9 @@ static inline uint64_t node_of_record(uint64_t inode)
 void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *node,
 		    const struct view *view);
 
-/* The node with a new reference, or NULL. */
+/* The node with a new reference, or nullptr. */
 struct node *node_get(struct node_table *table, uint64_t id);
-/* Likewise for the kernel's references: NULL for an ephemeral node. */
+/* Likewise for the kernel's references: nullptr for an ephemeral node. */
 struct node *node_get_for_kernel(struct node_table *table, uint64_t id);
 void node_ref(struct node *node, uint64_t count);
 void node_unref(struct node_table *table, struct node *node, uint64_t count);

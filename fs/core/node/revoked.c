@@ -42,7 +42,7 @@ static struct open_id *find(const struct revoked *revoked, uint64_t id, bool is_
 		if (open->is_revoked == is_revoked && (!is_revoked || open->id == id))
 			return open;
 	}
-	return NULL;
+	return nullptr;
 }
 
 uint64_t revoked_current_id(struct revoked *revoked, uint64_t id)
@@ -63,14 +63,14 @@ bool revoked_has(struct revoked *revoked, uint64_t id)
 	if (!revoked->per_file)
 		return (id & NODE_INCARNATION_MASK) != revoked->incarnation;
 	mutex_lock(&revoked->lock);
-	const bool has = find(revoked, id, true) != NULL;
+	const bool has = find(revoked, id, true) != nullptr;
 	mutex_unlock(&revoked->lock);
 	return has;
 }
 
 int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret)
 {
-	*ret = NULL;
+	*ret = nullptr;
 	if (!revoked->per_file || node_kind(id) != NODE_TREE)
 		return 0;
 	if (id != first_id(id))

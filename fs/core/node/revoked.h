@@ -48,7 +48,7 @@ uint64_t revoked_current_id(struct revoked *revoked, uint64_t id);
 bool revoked_has(struct revoked *revoked, uint64_t id);
 
 /*
- * Counts an open of a regular file. RET is NULL if ID needs no tracking; the next two functions
+ * Counts an open of a regular file. RET is nullptr if ID needs no tracking; the next two functions
  * accept that. -ESTALE: the file is open under another id. -ENOMEM.
  */
 MUST_CHECK int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret);

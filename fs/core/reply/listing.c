@@ -52,7 +52,7 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 		 uint64_t next)
 {
 	struct entry plain = *entry;
-	struct node *node = NULL;
+	struct node *node = nullptr;
 
 	if (plain.attr.st_ino == 0)
 		plain.attr.st_ino = inode_number_of(entry->id);

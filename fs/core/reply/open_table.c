@@ -23,7 +23,7 @@ struct open_file {
 	struct handle_link link; /* first */
 	uint64_t id, handle;
 	uint64_t ticket;         /* as in struct opened */
-	struct open_id *open_id; /* or NULL */
+	struct open_id *open_id; /* or nullptr */
 	int flags;
 	enum open_state state;
 	bool flushes_only_locks;
@@ -141,7 +141,7 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 /* Allocated nodes, except the fixed and the kept ones, were freed with the previous role. */
 static struct node *lasting_node(struct fs *fs, uint64_t id)
 {
-	struct node *node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : NULL;
+	struct node *node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : nullptr;
 
 	if (node)
 		node_unref(fs->nodes, node, 1); /* no request can drop the other references */

@@ -58,7 +58,7 @@ typedef void readdir_cache_drop_fn(void *arg, uint64_t id);
 
 MUST_CHECK int readdir_cache_new(readdir_cache_drop_fn *drop, void *arg,
 				 struct readdir_cache **ret);
-void readdir_cache_free(struct readdir_cache *cache); /* accepts NULL */
+void readdir_cache_free(struct readdir_cache *cache); /* accepts nullptr */
 
 /* Returns whether a new handle may use the cache. If so, call readdir_cache_release() when it is closed. */
 bool readdir_cache_acquire(struct readdir_cache *cache, uint64_t id, uint64_t now_ms);

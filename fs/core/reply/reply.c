@@ -75,7 +75,7 @@ static void request_done(struct fs_request *request)
 {
 	if (request->node)
 		node_unref(request->fs->nodes, request->node, 1);
-	request->node = NULL;
+	request->node = nullptr;
 }
 
 /* Takes the right to reply. Returns false if an interrupt has already answered the request. */
@@ -229,7 +229,7 @@ struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *ent
 static struct node *entry_ref(struct fs_request *request, const struct entry *entry)
 {
 	if (entry->id == 0 || node_kind(entry->id) != NODE_ALLOCATED)
-		return NULL;
+		return nullptr;
 	return node_get_for_kernel(request->fs->nodes, entry->id);
 }
 

@@ -83,11 +83,11 @@ __attribute__((constructor)) static void begin(void)
 	int fd = NEXT(open64)(path, O_RDWR | O_CLOEXEC);
 	if (fd < 0)
 		return;
-	void *map = mmap(NULL, sizeof(*control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	void *map = mmap(nullptr, sizeof(*control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 	(void)NEXT(close)(fd);
 	(void)snprintf(log_path, sizeof(log_path), "%s.log", path);
 	log_fd = NEXT(open64)(log_path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-	control = map == MAP_FAILED ? NULL : map;
+	control = map == MAP_FAILED ? nullptr : map;
 }
 
 static bool fd_is_inside(int fd)
@@ -251,7 +251,7 @@ int linkat(int from_fd, const char *from, int to_fd, const char *to, int flags)
 /* The size that a call may have: 0 if it is to fail, and errno is set. An empty call is let through. */
 static size_t size_allowed(enum call_kind kind, int fd, size_t size, bool *ret_fails)
 {
-	int error = fd_is_inside(fd) ? verdict(kind, fd, NULL) : 0;
+	int error = fd_is_inside(fd) ? verdict(kind, fd, nullptr) : 0;
 	*ret_fails = error > 0;
 	if (error > 0)
 		errno = error;
@@ -287,7 +287,7 @@ ssize_t pwrite64(int fd, const void *data, size_t size, off64_t offset)
 static int vector_allowed(enum call_kind kind, int fd, const struct iovec *iov, int count,
 			  struct iovec *ret_first)
 {
-	int error = fd_is_inside(fd) ? verdict(kind, fd, NULL) : 0;
+	int error = fd_is_inside(fd) ? verdict(kind, fd, nullptr) : 0;
 	if (error > 0) {
 		errno = error;
 		return -1;
@@ -325,7 +325,7 @@ static bool sync_fails(int fd)
 	if (!fd_is_inside(fd))
 		return false;
 	bool is_dir = fstat(fd, &status) == 0 && S_ISDIR(status.st_mode);
-	return fails(is_dir ? CALL_SYNC_DIR : CALL_SYNC, fd, NULL);
+	return fails(is_dir ? CALL_SYNC_DIR : CALL_SYNC, fd, nullptr);
 }
 
 int fsync(int fd)
@@ -368,22 +368,22 @@ int unlinkat(int dir_fd, const char *path, int flags)
 
 int ftruncate64(int fd, off64_t size)
 {
-	if (fd_is_inside(fd) && fails(CALL_TRUNCATE, fd, NULL))
+	if (fd_is_inside(fd) && fails(CALL_TRUNCATE, fd, nullptr))
 		return -1;
 	return NEXT(ftruncate64)(fd, size);
 }
 
 int fallocate64(int fd, int mode, off64_t offset, off64_t size)
 {
-	if (fd_is_inside(fd) && fails(CALL_RESERVE, fd, NULL))
+	if (fd_is_inside(fd) && fails(CALL_RESERVE, fd, nullptr))
 		return -1;
 	return NEXT(fallocate64)(fd, mode, offset, size);
 }
 
 struct dirent64 *readdir64(DIR *dir)
 {
-	if (fd_is_inside(dirfd(dir)) && fails(CALL_LIST, dirfd(dir), NULL))
-		return NULL;
+	if (fd_is_inside(dirfd(dir)) && fails(CALL_LIST, dirfd(dir), nullptr))
+		return nullptr;
 	struct dirent64 *entry = NEXT(readdir64)(dir);
 	return entry;
 }

@@ -141,9 +141,9 @@ static int fail_readdir(const char *path, void *list, fuse_fill_dir_t fill, off_
 	(void)offset;
 	(void)info;
 	(void)flags;
-	(void)fill(list, ".", NULL, 0, 0);
-	(void)fill(list, "..", NULL, 0, 0);
-	(void)fill(list, image_path + 1, NULL, 0, 0);
+	(void)fill(list, ".", nullptr, 0, 0);
+	(void)fill(list, "..", nullptr, 0, 0);
+	(void)fill(list, image_path + 1, nullptr, 0, 0);
 	return 0;
 }
 
@@ -214,11 +214,11 @@ int main(int argc, char **argv)
 			      strerror(errno));
 		return 1;
 	}
-	control = mmap(NULL, sizeof(*control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	control = mmap(nullptr, sizeof(*control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 	if (control == MAP_FAILED) {
 		(void)fprintf(stderr, "failfs: cannot map '%s': %s\n", argv[2], strerror(errno));
 		return 1;
 	}
-	char *fuse_argv[] = {argv[0], argv[3], (char[]){"-f"}, (char[]){"-s"}, NULL};
-	return fuse_main(4, fuse_argv, &operations, NULL);
+	char *fuse_argv[] = {argv[0], argv[3], (char[]){"-f"}, (char[]){"-s"}, nullptr};
+	return fuse_main(4, fuse_argv, &operations, nullptr);
 }

@@ -124,7 +124,7 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
 	    ((const struct fuse_out_header *)parts[0].iov_base)->unique == pending.header.unique) {
 		const struct fuse_init_out *reply = parts[1].iov_base;
 		const char *path = getenv("INIT_FLAGS");
-		FILE *file = path ? fopen(path, "we") : NULL;
+		FILE *file = path ? fopen(path, "we") : nullptr;
 		if (!file || fprintf(file, "%u %u\n", pending.flags, reply->flags) < 0 ||
 		    fclose(file) != 0)
 			abort();

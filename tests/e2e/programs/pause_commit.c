@@ -21,7 +21,8 @@ static bool holds_manifests(int dir_fd)
 	char name[64], path[PATH_MAX] = "";
 
 	(void)snprintf(name, sizeof(name), "/proc/self/fd/%d", dir_fd);
-	const char *last = readlink(name, path, sizeof(path) - 1) > 0 ? strrchr(path, '/') : NULL;
+	const char *last = readlink(name, path, sizeof(path) - 1) > 0 ? strrchr(path, '/')
+								      : nullptr;
 	return last && strcmp(last, "/roots") == 0;
 }
 

@@ -123,7 +123,7 @@ static int save(const char *path, const void *data, size_t size)
 
 static int do_put(struct probe *p)
 {
-	void *data = NULL;
+	void *data = nullptr;
 	size_t size = 0;
 	uint64_t first_frame = BLOCK_NO_FRAME;
 
@@ -243,7 +243,7 @@ static void *stop_later(void *arg)
 	if (fd >= 0)
 		(void)close(fd);
 	block_store_stop(stop->store);
-	return NULL;
+	return nullptr;
 }
 
 /* The store must live until then. */
@@ -254,7 +254,7 @@ static int do_stop(struct probe *p)
 
 	(void)snprintf(stop.fifo, sizeof(stop.fifo), "%s", p->words[1]);
 	stop.store = p->store;
-	int r = pthread_create(&thread, NULL, stop_later, &stop);
+	int r = pthread_create(&thread, nullptr, stop_later, &stop);
 	return r == 0 ? -pthread_detach(thread) : -r;
 }
 
@@ -289,7 +289,7 @@ static void *many_work(void *arg)
 
 	if (!data) {
 		many_failed(m, -ENOMEM, &(struct reterr){.code = -ENOMEM});
-		return NULL;
+		return nullptr;
 	}
 	while ((i = atomic_fetch_add(&m->next, 1)) < m->count) {
 		struct reterr err = {.code = 0};
@@ -303,7 +303,7 @@ static void *many_work(void *arg)
 			many_failed(m, r, &err);
 	}
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 static int do_many(struct probe *p)
@@ -315,10 +315,10 @@ static int do_many(struct probe *p)
 	if (p->count < 5 || number(p->words[2], &m.count) < 0 || number(p->words[3], &m.size) < 0 ||
 	    number(p->words[4], &count) < 0 || count > THREADS_MAX || m.size == 0)
 		return -EINVAL;
-	while (started < count && pthread_create(&threads[started], NULL, many_work, &m) == 0)
+	while (started < count && pthread_create(&threads[started], nullptr, many_work, &m) == 0)
 		started++;
 	for (uint64_t i = 0; i < started; i++)
-		(void)pthread_join(threads[i], NULL);
+		(void)pthread_join(threads[i], nullptr);
 	print_number("failed", m.failed);
 	p->err = m.err;
 	return started ? m.first_error : -EAGAIN;
@@ -441,23 +441,23 @@ static int take_option(struct arguments *a, int c, char *text)
 static int take_options(int argc, char **argv, struct arguments *ret)
 {
 	static const struct option known[] = {
-		{"bare", required_argument, NULL, 'b'},
-		{"endpoint", required_argument, NULL, 'e'},
-		{"region", required_argument, NULL, 'r'},
-		{"profile", required_argument, NULL, 'p'},
-		{"credentials", required_argument, NULL, 'c'},
-		{"ca", required_argument, NULL, 'a'},
-		{"virtual-host", required_argument, NULL, 'v'},
-		{"instance-role", required_argument, NULL, 'i'},
-		{"connect-ms", required_argument, NULL, 'C'},
-		{"stall-ms", required_argument, NULL, 'S'},
-		{"deadline-ms", required_argument, NULL, 'D'},
-		{"delay-ms", required_argument, NULL, 'd'},
-		{NULL, 0, NULL, 0},
+		{"bare", required_argument, nullptr, 'b'},
+		{"endpoint", required_argument, nullptr, 'e'},
+		{"region", required_argument, nullptr, 'r'},
+		{"profile", required_argument, nullptr, 'p'},
+		{"credentials", required_argument, nullptr, 'c'},
+		{"ca", required_argument, nullptr, 'a'},
+		{"virtual-host", required_argument, nullptr, 'v'},
+		{"instance-role", required_argument, nullptr, 'i'},
+		{"connect-ms", required_argument, nullptr, 'C'},
+		{"stall-ms", required_argument, nullptr, 'S'},
+		{"deadline-ms", required_argument, nullptr, 'D'},
+		{"delay-ms", required_argument, nullptr, 'd'},
+		{nullptr, 0, nullptr, 0},
 	};
 	int c;
 
-	while ((c = getopt_long(argc, argv, "+", known, NULL)) != -1) {
+	while ((c = getopt_long(argc, argv, "+", known, nullptr)) != -1) {
 		if (take_option(ret, c, optarg) < 0)
 			return -EINVAL;
 	}
@@ -467,7 +467,7 @@ static int take_options(int argc, char **argv, struct arguments *ret)
 int main(int argc, char **argv)
 {
 	struct arguments arguments = {.bare = false};
-	struct probe probe = {.store = NULL};
+	struct probe probe = {.store = nullptr};
 
 	if (take_options(argc, argv, &arguments) < 0) {
 		(void)fprintf(stderr, "usage: s3_probe [--OPTION VALUE]... URL COMMAND...|-\n");

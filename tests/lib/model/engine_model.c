@@ -61,7 +61,7 @@ void model_problem(struct engine_model *model, const char *format, ...)
 
 const char *engine_model_problem(const struct engine_model *model)
 {
-	return *model->problem ? model->problem : NULL;
+	return *model->problem ? model->problem : nullptr;
 }
 
 unsigned engine_model_errors(const struct engine_model *model)
@@ -81,7 +81,7 @@ int model_open(struct engine_model *model, struct reterr *err)
 		.flush_interval_ms = NEVER_MS,
 		.idle_seal_ms = NEVER_MS,
 		.segment_size_max = 1 << 20,
-		.reader = guest ? guest->reader : NULL,
+		.reader = guest ? guest->reader : nullptr,
 		.witnesses = guest && guest->witnesses,
 	};
 	int r = engine_open(model->disk, &options, err, &model->engine);
@@ -98,7 +98,7 @@ void model_abandon(struct engine_model *model)
 	if (model->guest)
 		model->guest->closing(model->guest);
 	engine_abandon(model->engine);
-	model->engine = NULL;
+	model->engine = nullptr;
 }
 
 unsigned model_segment_of(struct engine_model *model, const struct uuid *uuid, bool foreign)

@@ -60,7 +60,7 @@ struct engine_model_step {
  * thread.
  */
 struct engine_model_guest {
-	struct remote_reader *reader; /* of the engine and of fsck; may be NULL */
+	struct remote_reader *reader; /* of the engine and of fsck; may be nullptr */
 	/* Called after the engine was opened, before any append. Returns -errno like an open. */
 	int (*opened)(struct engine_model_guest *guest, struct engine *engine, struct disk *disk,
 		      struct reterr *err);
@@ -73,7 +73,7 @@ struct engine_model_guest {
 /* Never fails: a test without memory stops. */
 struct engine_model *engine_model_new(uint64_t seed);
 struct engine_model *engine_model_clone(const struct engine_model *model);
-void engine_model_free(struct engine_model *model); /* accepts NULL */
+void engine_model_free(struct engine_model *model); /* accepts nullptr */
 
 /* Makes the store on DISK. -errno. */
 MUST_CHECK int engine_model_format(struct engine_model *model, struct disk *disk);
@@ -96,7 +96,7 @@ void engine_model_plan(uint64_t seed, const unsigned weights[MODEL_KINDS],
 int engine_model_do(struct engine_model *model, struct disk *disk,
 		    const struct engine_model_step *steps, unsigned count, unsigned flags);
 
-/* GUEST is borrowed, and may be NULL. A clone of the model starts with the same guest. */
+/* GUEST is borrowed, and may be nullptr. A clone of the model starts with the same guest. */
 void engine_model_set_guest(struct engine_model *model, struct engine_model_guest *guest);
 
 /* Lets an open of DISK happen, and nothing else. Its error. */
@@ -114,7 +114,7 @@ void engine_model_glance(struct engine_model *model, struct disk *disk);
  */
 void engine_model_go_on(struct engine_model *model, struct disk *disk, bool leftovers);
 
-/* The first problem found; NULL: none. */
+/* The first problem found; nullptr: none. */
 const char *engine_model_problem(const struct engine_model *model);
 /* How many operations failed, as a faulty disk makes them. */
 unsigned engine_model_errors(const struct engine_model *model);

@@ -78,7 +78,7 @@ static void accept_leftovers(struct engine_model *model, struct model_segment *s
 		r = buf_append_zeros(&segment->bytes, more);
 		if (r == 0)
 			r = engine_read(model->engine, segment->segment, segment->bytes.data + end,
-					more, end, 0, &got, NULL);
+					more, end, 0, &got, nullptr);
 	}
 	if (r < 0)
 		model_problem(model, "what a failed append left cannot be read: %d", r);
@@ -158,7 +158,7 @@ static struct model_root *find_root(struct engine_model *model, const struct eng
 		if (root_equal(&model->roots[i], found))
 			return &model->roots[i];
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Rule 3. */
@@ -256,7 +256,7 @@ void model_acknowledge_found(struct engine_model *model)
 	model_acknowledge_all(model);
 	engine_root_range(model->engine, &first, &last);
 	for (uint64_t seq = first; seq && seq <= last; seq++) {
-		struct model_root *root = NULL;
+		struct model_root *root = nullptr;
 		if (engine_root_get(model->engine, seq, &found) == 0)
 			root = find_root(model, &found);
 		if (root)
@@ -309,7 +309,7 @@ static void fsck(struct engine_model *model, struct disk *disk)
 	const struct engine_fsck_options options = {.deep = true,
 						    .found = note_finding,
 						    .reader = model->guest ? model->guest->reader
-									   : NULL,
+									   : nullptr,
 						    .arg = model};
 	struct engine_fsck_result result = {0};
 	struct reterr err = {0};
@@ -393,7 +393,7 @@ static int compare_names(const void *a, const void *b)
  */
 static bool is_leftover(const struct engine_model *model, const char *name, size_t length)
 {
-	return model->leftovers && strtoull(name, NULL, 10) >= length;
+	return model->leftovers && strtoull(name, nullptr, 10) >= length;
 }
 
 /* `cat segments/UUID/` followed by a star is the segment. */
@@ -412,7 +412,7 @@ static void cat_segment(struct engine_model *model, const struct model_segment *
 	for (size_t i = 0; i < parts.count; i++) {
 		if (is_leftover(model, parts.names[i], segment->bytes.size))
 			continue;
-		void *data = NULL;
+		void *data = nullptr;
 		size_t size = 0;
 		(void)snprintf(path, sizeof(path), "segments/%s/%s", uuid, parts.names[i]);
 		int r = disk_read_file(model->disk, path, SIZE_MAX, &data, &size);
@@ -442,12 +442,13 @@ void engine_model_go_on(struct engine_model *model, struct disk *disk, bool left
 	int r = engine_append(model->engine, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer);
 	if (r == 0) {
 		what = "publish";
-		r = engine_root_publish(model->engine, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0,
-					NULL, &err);
+		r = engine_root_publish(model->engine, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0,
+					nullptr, &err);
 	}
 	if (r == 0 && model->segments[0].segment) {
 		what = "append to a foreign segment";
-		r = engine_segment_append(model->engine, model->segments[0].segment, &iov, 1, NULL);
+		r = engine_segment_append(model->engine, model->segments[0].segment, &iov, 1,
+					  nullptr);
 	}
 	if (r == 0) {
 		unsigned index = model_segment_of(model, &pointer.segment, false);
@@ -464,7 +465,7 @@ void engine_model_go_on(struct engine_model *model, struct disk *disk, bool left
 	if (model->guest)
 		model->guest->closing(model->guest);
 	r = engine_close(model->engine, &err);
-	model->engine = NULL;
+	model->engine = nullptr;
 	if (r < 0)
 		model_problem(model, "the store cannot be closed: %d %s", r, err.text);
 	/* Evicted parts have no local files. */

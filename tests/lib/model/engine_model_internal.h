@@ -51,7 +51,7 @@ struct engine_model {
 	struct sim_random random;
 	struct disk *disk;
 	struct engine *engine;
-	struct engine_model_guest *guest; /* may be NULL */
+	struct engine_model_guest *guest; /* may be nullptr */
 	unsigned segment_count;
 	struct model_segment segments[MODEL_SEGMENTS_MAX];
 	unsigned frame_count;

@@ -76,7 +76,7 @@ static int append_own(struct engine_model *model)
 	}
 	sim_free(data);
 	model->own_append_failed |= r < 0;
-	return r < 0 ? failed(model, "append", r, NULL) : 0;
+	return r < 0 ? failed(model, "append", r, nullptr) : 0;
 }
 
 static void keep_failed(struct model_segment *segment, const void *data, size_t size)
@@ -116,7 +116,7 @@ static int append_bytes(struct engine_model *model, unsigned index, const uint8_
 				      &offset);
 	if (r < 0) {
 		append_failed(model, index, data, size);
-		return failed(model, "append to a foreign segment", r, NULL);
+		return failed(model, "append to a foreign segment", r, nullptr);
 	}
 	model_accepted(model, index, data, size, offset);
 	return 0;
@@ -208,7 +208,7 @@ static int publish(struct engine_model *model)
 		return 0;
 	int r = engine_root_current(model->engine, &current);
 	if (r < 0 && r != -ENOENT)
-		return failed(model, "current root", r, NULL);
+		return failed(model, "current root", r, nullptr);
 
 	struct model_root *root = &model->roots[model->root_count++];
 	*root = (struct model_root){.seq = current.seq + 1};
@@ -238,7 +238,7 @@ static int seal(struct engine_model *model)
 	if (!all && (!model->segments[index].segment || model->segments[index].removed ||
 		     model->segments[index].partial))
 		return 0;
-	int r = engine_seal(model->engine, all ? NULL : model->segments[index].segment, &err);
+	int r = engine_seal(model->engine, all ? nullptr : model->segments[index].segment, &err);
 	if (r < 0)
 		return failed(model, "seal", r, &err);
 	if (all)
@@ -286,7 +286,7 @@ static int remove_segment(struct engine_model *model)
 	}
 	segment->removed = true;
 	int r = engine_segment_remove(model->engine, segment->segment);
-	return r < 0 ? failed(model, "remove", r, NULL) : 0;
+	return r < 0 ? failed(model, "remove", r, nullptr) : 0;
 }
 
 /* A segment that is copied in: whole or not at all. */
@@ -301,7 +301,7 @@ static int import(struct engine_model *model)
 		return 0;
 	int r = engine_stage_new(model->engine, &stage);
 	if (r < 0)
-		return failed(model, "stage", r, NULL);
+		return failed(model, "stage", r, nullptr);
 	uint8_t *data = sim_malloc(size);
 	fill(model, data, size);
 	store_le64(data, size - ENGINE_FRAME_HEADER_SIZE);
@@ -322,7 +322,7 @@ static int import(struct engine_model *model)
 	}
 	engine_stage_free(stage);
 	sim_free(data);
-	return r < 0 ? failed(model, "import", r, NULL) : 0;
+	return r < 0 ? failed(model, "import", r, nullptr) : 0;
 }
 
 static int prune(struct engine_model *model)
@@ -337,7 +337,7 @@ static int prune(struct engine_model *model)
 	uint64_t keep_from = last - below(model, 3);
 	if (keep_from > model->pruned_to)
 		model->pruned_to = keep_from;
-	int r = engine_root_prune(model->engine, keep_from, false, NULL, &err);
+	int r = engine_root_prune(model->engine, keep_from, false, nullptr, &err);
 	return r < 0 ? failed(model, "prune", r, &err) : 0;
 }
 
@@ -357,7 +357,7 @@ static int create_foreign(struct engine_model *model)
 			continue;
 		int r = engine_segment_create(model->engine, &segment->uuid, &segment->segment);
 		if (r < 0)
-			return failed(model, "create a segment", r, NULL);
+			return failed(model, "create a segment", r, nullptr);
 	}
 	return 0;
 }
@@ -380,7 +380,7 @@ static int reopen(struct engine_model *model)
 	if (model->guest)
 		model->guest->closing(model->guest);
 	int r = engine_close(model->engine, &err);
-	model->engine = NULL;
+	model->engine = nullptr;
 	if (r < 0)
 		(void)failed(model, "close", r, &err);
 	else
@@ -588,7 +588,7 @@ static int stop(struct engine_model *model, bool clean)
 	if (model->guest)
 		model->guest->closing(model->guest);
 	int r = engine_close(model->engine, &err);
-	model->engine = NULL;
+	model->engine = nullptr;
 	if (r < 0)
 		return failed(model, "close", r, &err);
 	model_acknowledge_all(model);

@@ -36,7 +36,7 @@ const struct remote_copy *remote_model_find(struct remote_model *model, const st
 	for (unsigned i = 0; i < model->copy_count; i++)
 		if (uuid_equal(&model->copies[i].uuid, uuid))
 			return &model->copies[i];
-	return NULL;
+	return nullptr;
 }
 
 static int model_read(struct remote_reader *reader, const struct uuid *segment, void *data,
@@ -202,8 +202,8 @@ void remote_model_init(struct remote_model *model)
 
 	*model = (struct remote_model){
 		.reader = {&reader_ops}, .keeper = {&keeper_ops}, .flip_at = UINT64_MAX};
-	(void)pthread_mutex_init(&model->lock, NULL);
-	(void)pthread_cond_init(&model->changed, NULL);
+	(void)pthread_mutex_init(&model->lock, nullptr);
+	(void)pthread_cond_init(&model->changed, nullptr);
 }
 
 void remote_model_done(struct remote_model *model)
@@ -217,7 +217,7 @@ void remote_model_done(struct remote_model *model)
 void remote_model_copy(struct remote_model *model, struct engine *e, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
-	struct remote_copy *copy = NULL;
+	struct remote_copy *copy = nullptr;
 	size_t got = 0;
 
 	engine_segment_info(e, segment, &info);
@@ -230,7 +230,7 @@ void remote_model_copy(struct remote_model *model, struct engine *e, struct engi
 	}
 	uint8_t *data = malloc((size_t)info.durable + 1);
 	invariant(data);
-	int r = engine_read(e, segment, data, (size_t)info.durable, 0, 0, &got, NULL);
+	int r = engine_read(e, segment, data, (size_t)info.durable, 0, 0, &got, nullptr);
 	invariant(r == 0 && got == info.durable);
 	free(copy->data);
 	*copy = (struct remote_copy){.uuid = info.uuid, .data = data, .length = info.durable};

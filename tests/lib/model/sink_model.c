@@ -39,7 +39,7 @@ static struct sink_model_segment *find(const struct sink_model *m, const struct 
 	for (uint32_t i = 0; i < m->count; i++)
 		if (m->segments[i].info.number > 0 && uuid_equal(&m->segments[i].info.uuid, uuid))
 			return &m->segments[i];
-	return NULL;
+	return nullptr;
 }
 
 /* Also finds a removed segment that a point pins. */
@@ -87,7 +87,7 @@ static void model_newest_root(struct segment_source *source, struct source_root 
 static const struct source_root *find_root(const struct sink_model *m, uint64_t seq)
 {
 	if (m->root_count == 0 || seq < m->roots[0].seq || seq > newest(m))
-		return NULL;
+		return nullptr;
 	return &m->roots[seq - m->roots[0].seq];
 }
 
@@ -223,7 +223,7 @@ static int model_point_take(struct segment_source *source, enum source_pin pin,
 
 	(void)pin;
 	pthread_mutex_lock(&m->lock);
-	struct sink_model_point *p = grown(NULL, sizeof(*p) + m->count * sizeof(*p->segments));
+	struct sink_model_point *p = grown(nullptr, sizeof(*p) + m->count * sizeof(*p->segments));
 	p->older = m->points;
 	p->number = ++m->points_taken;
 	p->count = m->count;
@@ -325,7 +325,7 @@ static int begin(struct sink_model *m, struct reterr *err)
 /* Releases the lock and, if the call succeeded, notifies the listener. */
 static int end(struct sink_model *m, int r)
 {
-	segment_source_changed_fn *fn = r < 0 ? NULL : m->changed;
+	segment_source_changed_fn *fn = r < 0 ? nullptr : m->changed;
 	void *arg = m->changed_arg;
 
 	pthread_mutex_unlock(&m->lock);
@@ -398,7 +398,7 @@ static int model_inherit(struct segment_sink *sink, const struct source_segment 
 		s->info.inherited = true;
 		s->info.length = s->info.durable = segments[i].length;
 		s->capacity = (size_t)segments[i].length;
-		s->data = memset(grown(NULL, s->capacity), 0, s->capacity);
+		s->data = memset(grown(nullptr, s->capacity), 0, s->capacity);
 		s->changed = m->calls;
 	}
 	return end(m, 0);
@@ -439,7 +439,7 @@ static int model_remove(struct segment_sink *sink, const struct uuid *uuid, stru
 	if (r < 0)
 		return r;
 	struct sink_model_segment *s = find(m, uuid);
-	m->removals += s != NULL;
+	m->removals += s != nullptr;
 	if (s)
 		s->changed = m->calls;
 	if (s && m->points)
@@ -509,7 +509,7 @@ void sink_model_init(struct sink_model *model)
 {
 	*model = (struct sink_model){
 		.source.ops = &source_ops, .sink.ops = &sink_ops, .calls_left = UINT64_MAX};
-	(void)pthread_mutex_init(&model->lock, NULL);
+	(void)pthread_mutex_init(&model->lock, nullptr);
 }
 
 void sink_model_done(struct sink_model *model)
@@ -541,7 +541,7 @@ void sink_model_crash(struct sink_model *model, uint64_t seed)
 			forget(s);
 	}
 	model->calls_left = UINT64_MAX;
-	model->changed = NULL;
+	model->changed = nullptr;
 }
 
 /* ---- Comparing ------------------------------------------------------------------------------ */
@@ -579,7 +579,7 @@ bool sink_model_agree(const struct sink_model *a, const struct sink_model *b, st
 	for (uint32_t i = 0; i < a->count; i++) {
 		const struct sink_model_segment *s = &a->segments[i];
 		const struct sink_model_segment *other = s->info.number > 0 ? find(b, &s->info.uuid)
-									    : NULL;
+									    : nullptr;
 		if (other && !same_segment(s, other, err))
 			return false;
 	}

@@ -2,7 +2,7 @@
  * An in-memory store for a cluster member, which is both a segment_sink and a segment_source and survives the member's
  * restarts. A crash loses some or all uncommitted appends. Calls can fail on demand, and two stores can be compared.
  *
- * A store that writes is filled through its sink, too. Of the source, the methods are missing (NULL) that only the uploader
+ * A store that writes is filled through its sink, too. Of the source, the methods are missing (nullptr) that only the uploader
  * needs: sums, first_frame, the journal, parts, disk_used, evict, fence.
  *
  * Thread-safe, but for the functions below. Aborts if memory runs out.

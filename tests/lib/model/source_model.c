@@ -34,7 +34,7 @@ static struct source_model_segment *find(const struct source_model *model, const
 	for (unsigned i = 0; i < m->count; i++)
 		if (uuid_equal(&m->segments[i].info.uuid, uuid) && !m->segments[i].removed)
 			return &m->segments[i];
-	return NULL;
+	return nullptr;
 }
 
 const struct source_model_segment *source_model_find(const struct source_model *model,
@@ -152,7 +152,7 @@ static const struct source_model_segment *look(struct source_model *m, const str
 	if (s)
 		*copy = *s;
 	pthread_mutex_unlock(&m->lock);
-	return s ? copy : NULL;
+	return s ? copy : nullptr;
 }
 
 static int model_read(struct segment_source *source, const struct uuid *segment, void *data,
@@ -479,7 +479,7 @@ void source_model_init(struct source_model *model, uint64_t part_size)
 {
 	*model = (struct source_model){
 		.source.ops = &model_ops, .part_size = part_size, .journal_left = UINT64_MAX};
-	(void)pthread_mutex_init(&model->lock, NULL);
+	(void)pthread_mutex_init(&model->lock, nullptr);
 }
 
 void source_model_done(struct source_model *model)

@@ -9,7 +9,7 @@
 
 void *sim_malloc(size_t size)
 {
-	return sim_realloc(NULL, size);
+	return sim_realloc(nullptr, size);
 }
 
 void *sim_calloc(size_t size)

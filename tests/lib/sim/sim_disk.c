@@ -121,7 +121,7 @@ static int create(struct sim_disk *disk, struct sim_lookup *lookup, bool is_dir)
 		return r;
 	disk->used += INODE_COST;
 	lookup->inode = sim_inode_new(disk, is_dir);
-	sim_change_make(disk, lookup->dir, lookup->name, lookup->inode, NULL, NULL);
+	sim_change_make(disk, lookup->dir, lookup->name, lookup->inode, nullptr, nullptr);
 	return 0;
 }
 
@@ -164,7 +164,7 @@ static int remove_name(struct disk *base, enum sim_kind kind, const char *path)
 	if (r == 0)
 		r = remove_check(&lookup, kind == SIM_RMDIR);
 	if (r == 0) {
-		sim_change_make(disk, lookup.dir, lookup.name, NULL, NULL, NULL);
+		sim_change_make(disk, lookup.dir, lookup.name, nullptr, nullptr, nullptr);
 		release_if_unused(disk, lookup.inode);
 	}
 	trace(disk, kind, path, 0, 0, r);
@@ -303,7 +303,7 @@ static int open_locked(struct sim_disk *disk, const char *path, unsigned flags,
 static int sim_open(struct disk *base, const char *path, unsigned flags, struct disk_file **ret)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	struct sim_inode *inode = NULL;
+	struct sim_inode *inode = nullptr;
 
 	lock_disk(disk);
 	int r = open_locked(disk, path, flags, &inode);
@@ -590,7 +590,7 @@ struct disk *sim_disk_new(uint64_t seed)
 {
 	struct sim_disk *disk = sim_calloc(sizeof(*disk));
 	disk->base.ops = &sim_ops;
-	(void)pthread_mutex_init(&disk->mutex, NULL);
+	(void)pthread_mutex_init(&disk->mutex, nullptr);
 	disk->random.state = seed;
 	disk->cut_at = UINT64_MAX;
 	disk->kill_at = UINT64_MAX;

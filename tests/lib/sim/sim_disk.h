@@ -104,7 +104,7 @@ void sim_disk_fail_own(struct disk *disk, enum sim_kind kind, uint64_t nth, int 
 uint64_t sim_disk_failures(struct disk *disk);
 /* Files and directories may take SIZE bytes, then -ENOSPC. Unbounded at first. */
 void sim_disk_set_space(struct disk *disk, uint64_t size);
-/* A line for each call to OUT; NULL ends it. */
+/* A line for each call to OUT; nullptr ends it. */
 void sim_disk_set_trace(struct disk *disk, FILE *out);
 
 /* ---- Damage: on the medium and in what reads show. The file must be that long. ---- */

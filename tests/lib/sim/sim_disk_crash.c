@@ -8,7 +8,7 @@
 /* One power cut's fate. */
 struct crash {
 	struct sim_random random;
-	struct sim_choices *choices; /* they decide, not RANDOM; NULL: it does */
+	struct sim_choices *choices; /* they decide, not RANDOM; nullptr: it does */
 	struct sim_disk *to;
 	unsigned names_percent;
 	bool names_in_order; /* like a journal: a prefix of the changes survives */
@@ -24,7 +24,7 @@ static unsigned any_percent(struct sim_random *random)
 static void crash_names_begin(struct sim_disk *disk)
 {
 	for (struct sim_inode *inode = disk->inodes; inode; inode = inode->next) {
-		inode->crash_copy = NULL;
+		inode->crash_copy = nullptr;
 		if (inode->is_dir)
 			sim_names_copy(&inode->crash_names, &inode->stable_names);
 	}
@@ -50,7 +50,7 @@ static void crash_names_decide(struct sim_disk *disk, struct crash *crash)
 			continue;
 		sim_names_set(&change->dir->crash_names, change->name, change->inode);
 		if (change->from_dir)
-			sim_names_set(&change->from_dir->crash_names, change->from_name, NULL);
+			sim_names_set(&change->from_dir->crash_names, change->from_name, nullptr);
 	}
 }
 
@@ -100,7 +100,7 @@ static struct disk *run_crash(struct sim_disk *disk, struct crash *crash)
 	(void)pthread_mutex_lock(&disk->mutex);
 	crash_names_begin(disk);
 	crash_names_decide(disk, crash);
-	disk->root->crash_copy = NULL;
+	disk->root->crash_copy = nullptr;
 	crash->to->root = copy_inode(disk->root, crash);
 	crash->to->space = disk->space;
 	(void)pthread_mutex_unlock(&disk->mutex);
@@ -186,7 +186,7 @@ static void edit_flip(struct sim_image *image, uint64_t offset, uint64_t mask, u
 static void edit_zero(struct sim_image *image, uint64_t offset, uint64_t b, uint64_t size)
 {
 	(void)b;
-	sim_image_write(image, NULL, (size_t)size, offset);
+	sim_image_write(image, nullptr, (size_t)size, offset);
 }
 
 static void edit_swap(struct sim_image *image, uint64_t a, uint64_t b, uint64_t size)

@@ -39,7 +39,7 @@ struct sim_fate {
 	struct sim_random random;
 	unsigned sectors_percent;
 	unsigned sizes_percent; /* 0: the stable size, 100: the newest, else any of those it had */
-	/* ... or by these choices; NULL: at random. */
+	/* ... or by these choices; nullptr: at random. */
 	struct sim_choices *choices;
 };
 
@@ -55,7 +55,7 @@ struct sim_event {
 	enum sim_event_kind kind;
 	uint64_t offset; /* of a write */
 	size_t length;   /* of a write */
-	uint8_t *data;   /* NULL: zeros */
+	uint8_t *data;   /* nullptr: zeros */
 	uint64_t size;   /* of the file afterwards */
 };
 
@@ -109,13 +109,13 @@ void sim_inode_free(struct sim_inode *inode);
 struct sim_change {
 	struct sim_inode *dir;
 	char *name;
-	struct sim_inode *inode; /* NULL: the name is removed */
+	struct sim_inode *inode; /* nullptr: the name is removed */
 	/* For a rename: the old name, which it removes. */
 	struct sim_inode *from_dir;
 	char *from_name;
 };
 
-/* NULL if there is none. */
+/* nullptr if there is none. */
 struct sim_inode *sim_names_find(const struct sim_names *names, const char *name, size_t length);
 void sim_names_set(struct sim_names *names, const char *name, struct sim_inode *inode);
 void sim_names_copy(struct sim_names *to, const struct sim_names *from);
@@ -160,16 +160,16 @@ static inline struct sim_disk *sim_disk_of(struct disk *disk)
 
 struct sim_inode *sim_inode_new(struct sim_disk *disk, bool is_dir);
 
-/* Shows the change, and remembers that it is not stable. FROM_DIR and FROM_NAME may be NULL. */
+/* Shows the change, and remembers that it is not stable. FROM_DIR and FROM_NAME may be nullptr. */
 void sim_change_make(struct sim_disk *disk, struct sim_inode *dir, const char *name,
 		     struct sim_inode *inode, struct sim_inode *from_dir, const char *from_name);
 /* Makes the changes of DIR stable, and what they depend on. */
 void sim_changes_sync(struct sim_disk *disk, const struct sim_inode *dir);
 /* The result of a path lookup: the parent directory, the last component and its inode. */
 struct sim_lookup {
-	struct sim_inode *dir; /* NULL: the path is the store's own directory */
+	struct sim_inode *dir; /* nullptr: the path is the store's own directory */
 	const char *name;
-	struct sim_inode *inode; /* NULL if there is none */
+	struct sim_inode *inode; /* nullptr if there is none */
 };
 MUST_CHECK int sim_lookup_find(struct sim_disk *disk, const char *path, struct sim_lookup *ret);
 

@@ -43,7 +43,7 @@ static void table_unref(struct sim_table *table)
 	sim_free(table);
 }
 
-/* FROM may be NULL. */
+/* FROM may be nullptr. */
 static struct sim_table *table_copy(const struct sim_table *from)
 {
 	struct sim_table *table = sim_calloc(sizeof(*table));
@@ -66,12 +66,12 @@ static void tables_extend(struct sim_image *image, size_t count)
 	image->table_count = count;
 }
 
-/* NULL in a hole. */
+/* nullptr in a hole. */
 static const struct page *page_find(const struct sim_image *image, size_t index)
 {
 	const size_t table = index / TABLE_PAGES;
 	if (table >= image->table_count || !image->tables[table])
-		return NULL;
+		return nullptr;
 	return image->tables[table]->pages[index % TABLE_PAGES];
 }
 
@@ -187,7 +187,7 @@ void sim_image_write(struct sim_image *image, const void *data, size_t size, uin
 	while (size) {
 		const size_t piece = page_piece(offset, size);
 		page_write(image, in, piece, offset);
-		in = in ? in + piece : NULL;
+		in = in ? in + piece : nullptr;
 		offset += piece;
 		size -= piece;
 	}
@@ -221,11 +221,11 @@ void sim_image_resize(struct sim_image *image, uint64_t size)
 
 	image->size = size;
 	if (size % SIM_PAGE_SIZE)
-		page_write(image, NULL, page_piece(size, SIM_PAGE_SIZE), size);
+		page_write(image, nullptr, page_piece(size, SIM_PAGE_SIZE), size);
 	for (size_t i = page_next(image, kept); i != SIZE_MAX; i = page_next(image, i + 1)) {
 		struct page **page = page_entry(image, i);
 		page_unref(*page);
-		*page = NULL;
+		*page = nullptr;
 		image->allocated -= SIM_PAGE_SIZE;
 	}
 }

@@ -106,7 +106,7 @@ static void write_survive(const struct sim_event *event, struct sim_image *image
 		uint64_t next = (at / DISK_SECTOR_SIZE + 1) * DISK_SECTOR_SIZE;
 		if (next > end)
 			next = end;
-		const uint8_t *data = event->data ? event->data + (at - event->offset) : NULL;
+		const uint8_t *data = event->data ? event->data + (at - event->offset) : nullptr;
 		size_t size = (size_t)(next - at);
 		if (sector_survives(image, data, size, at, fate))
 			sim_image_write(image, data, size, at);
@@ -184,7 +184,7 @@ void sim_inode_flush_failed(struct sim_inode *inode, struct sim_random *random)
 		if (event.kind == SIM_EVENT_WRITE) {
 			write_survive(&event, &inode->stable, &fate);
 			sim_free(event.data);
-			event.data = NULL;
+			event.data = nullptr;
 			event.kind = SIM_EVENT_EXTEND;
 		}
 		inode->events[kept++] = event;

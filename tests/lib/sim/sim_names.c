@@ -14,13 +14,13 @@ static struct sim_entry *entry_find(const struct sim_names *names, const char *n
 		if (strncmp(entry->name, name, length) == 0 && !entry->name[length])
 			return entry;
 	}
-	return NULL;
+	return nullptr;
 }
 
 struct sim_inode *sim_names_find(const struct sim_names *names, const char *name, size_t length)
 {
 	const struct sim_entry *entry = entry_find(names, name, length);
-	return entry ? entry->inode : NULL;
+	return entry ? entry->inode : nullptr;
 }
 
 void sim_names_set(struct sim_names *names, const char *name, struct sim_inode *inode)
@@ -78,7 +78,7 @@ void sim_change_make(struct sim_disk *disk, struct sim_inode *dir, const char *n
 		.name = sim_strdup(name),
 		.inode = inode,
 		.from_dir = from_dir,
-		.from_name = from_name ? sim_strdup(from_name) : NULL,
+		.from_name = from_name ? sim_strdup(from_name) : nullptr,
 	};
 
 	links_drop(sim_names_find(&dir->names, name, strlen(name)));
@@ -87,7 +87,7 @@ void sim_change_make(struct sim_disk *disk, struct sim_inode *dir, const char *n
 	sim_names_set(&dir->names, name, inode);
 	if (from_dir) {
 		links_drop(sim_names_find(&from_dir->names, from_name, strlen(from_name)));
-		sim_names_set(&from_dir->names, from_name, NULL);
+		sim_names_set(&from_dir->names, from_name, nullptr);
 	}
 }
 
@@ -112,7 +112,7 @@ static void change_apply(const struct sim_change *change)
 {
 	sim_names_set(&change->dir->stable_names, change->name, change->inode);
 	if (change->from_dir)
-		sim_names_set(&change->from_dir->stable_names, change->from_name, NULL);
+		sim_names_set(&change->from_dir->stable_names, change->from_name, nullptr);
 }
 
 void sim_changes_sync(struct sim_disk *disk, const struct sim_inode *dir)

@@ -135,7 +135,7 @@ static bool run_trial(uint64_t seed, FILE *trace, struct counts *counts)
 	counts->trials++;
 	disk_free(trial.disk);
 	engine_model_free(trial.model);
-	return problem == NULL;
+	return problem == nullptr;
 }
 
 static void print_counts(const struct counts *counts)
@@ -160,7 +160,7 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	struct counts counts = {0};
-	uint64_t seed = strtoull(argv[1], NULL, 10);
+	uint64_t seed = strtoull(argv[1], nullptr, 10);
 	if (argc == 2) {
 		FILE *trace = fopen("disks.trace", "w");
 		bool good = run_trial(seed, trace, &counts);
@@ -168,11 +168,11 @@ int main(int argc, char **argv)
 			(void)fclose(trace);
 		return !good;
 	}
-	uint64_t count = strtoull(argv[2], NULL, 10);
-	time_t end = now() + (time_t)strtol(argv[3], NULL, 10);
+	uint64_t count = strtoull(argv[2], nullptr, 10);
+	time_t end = now() + (time_t)strtol(argv[3], nullptr, 10);
 	bool good = true;
 	for (uint64_t i = 0; good && (i < count || now() < end); i++)
-		good = run_trial(seed + i, NULL, &counts);
+		good = run_trial(seed + i, nullptr, &counts);
 	print_counts(&counts);
 	return !good;
 }

@@ -74,7 +74,7 @@ static int append_some(struct writer *writer, struct append *append, int flags)
 {
 	if (append->tally && append->tally->written >= POWER_ROLL_SIZE) {
 		close_segment(append);
-		append->tally = NULL;
+		append->tally = nullptr;
 		append->index++;
 	}
 	int r = append->tally ? 0 : begin_segment(writer, append);
@@ -119,7 +119,7 @@ static int ended(struct append *append, int r)
 {
 	if (r < 0) {
 		close_segment(append);
-		append->tally = NULL;
+		append->tally = nullptr;
 	}
 	return r;
 }

@@ -80,7 +80,7 @@ struct work {
 	uint64_t seed;
 	unsigned phase;
 	unsigned ops;        /* of all writers together */
-	const char *writers; /* the names of the active writers; NULL: all */
+	const char *writers; /* the names of the active writers; nullptr: all */
 	const char *cut; /* the command that injects the fault, after two thirds of the operations */
 	struct ack ack;
 	int sent_fd;
@@ -107,7 +107,7 @@ struct writer {
 bool work_continues(struct writer *writer);
 /* A number below LIMIT. */
 unsigned work_random(struct writer *writer, unsigned limit);
-/* The entry of this UUID, created if necessary. NULL: the table is full. */
+/* The entry of this UUID, created if necessary. nullptr: the table is full. */
 struct tally *work_tally(struct work *work, const char *uuid, uint64_t written);
 /* MNT/NAME, opened as open(2) does. A descriptor or -errno. */
 MUST_CHECK int work_open(const struct work *work, const char *name, int flags);

@@ -211,7 +211,7 @@ static int publish(struct writer *writer, bool syncs)
 		(void)close(lock);
 	if (r < 0) {
 		(void)close(own->fd);
-		own->tally = NULL;
+		own->tally = nullptr;
 	}
 	return r;
 }

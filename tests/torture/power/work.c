@@ -50,7 +50,7 @@ unsigned work_random(struct writer *writer, unsigned limit)
 
 struct tally *work_tally(struct work *work, const char *uuid, uint64_t written)
 {
-	struct tally *found = NULL;
+	struct tally *found = nullptr;
 
 	pthread_mutex_lock(&work->tallies_lock);
 	unsigned count = work->tallies_count;
@@ -117,7 +117,7 @@ static void *run_writer(void *context)
 		}
 	}
 	free(writer->own); /* its descriptor closes with the process */
-	return NULL;
+	return nullptr;
 }
 
 static const struct writer all_writers[] = {
@@ -130,7 +130,7 @@ static const struct writer all_writers[] = {
 
 enum { WRITERS = sizeof(all_writers) / sizeof(all_writers[0]) };
 
-/* LIST is NAME,NAME...; NULL is all of them. */
+/* LIST is NAME,NAME...; nullptr is all of them. */
 static bool takes_part(const char *list, const char *name)
 {
 	size_t length = strlen(name);
@@ -158,11 +158,11 @@ static int run_all(struct work *work)
 		writer->number = i;
 		writer->random = (work->seed << 16) + 64 * work->phase + i;
 		(void)work_random(writer, 2);
-		if (pthread_create(&threads[count++], NULL, run_writer, writer) != 0)
+		if (pthread_create(&threads[count++], nullptr, run_writer, writer) != 0)
 			abort();
 	}
 	for (unsigned i = 0; i < count; i++)
-		(void)pthread_join(threads[i], NULL);
+		(void)pthread_join(threads[i], nullptr);
 	return work->failed || count == 0 ? 1 : 0;
 }
 
@@ -174,11 +174,11 @@ static bool option(struct work *work, const char *name, const char *value)
 	if (strcmp(name, "--mnt") == 0)
 		(void)snprintf(work->mnt, sizeof(work->mnt), "%s", value);
 	else if (strcmp(name, "--seed") == 0)
-		work->seed = strtoull(value, NULL, 10);
+		work->seed = strtoull(value, nullptr, 10);
 	else if (strcmp(name, "--phase") == 0)
-		work->phase = (unsigned)strtoul(value, NULL, 10);
+		work->phase = (unsigned)strtoul(value, nullptr, 10);
 	else if (strcmp(name, "--ops") == 0)
-		work->ops = (unsigned)strtoul(value, NULL, 10);
+		work->ops = (unsigned)strtoul(value, nullptr, 10);
 	else if (strcmp(name, "--writers") == 0)
 		work->writers = value;
 	else if (strcmp(name, "--cut") == 0)

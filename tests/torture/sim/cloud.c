@@ -36,7 +36,7 @@ struct sim_cloud {
 	struct engine *engine;
 	struct disk *disk;
 	struct store_segments source;
-	struct upload_plan *plan; /* NULL: it uploads nothing */
+	struct upload_plan *plan; /* nullptr: it uploads nothing */
 	struct upload_io io;
 };
 
@@ -72,7 +72,7 @@ static int gather_one(void *arg, const char *text, uint64_t size)
 		return 0;
 	uint64_t to = from + size < g->end ? from + size : g->end;
 	r = block_store_get_range(g->remote, text, g->data + (g->at - g->offset),
-				  (size_t)(to - g->at), g->at - from, &got, NULL);
+				  (size_t)(to - g->at), g->at - from, &got, nullptr);
 	invariant(r == 0 && got == to - g->at);
 	g->at = to;
 	return 0;
@@ -122,7 +122,7 @@ static const struct model_segment *model_find(const struct engine_model *model,
 		if (uuid_equal(&model->segments[i].uuid, uuid))
 			return &model->segments[i];
 	}
-	return NULL;
+	return nullptr;
 }
 
 static bool was_removed(const struct sim_cloud *cloud, const struct uuid *uuid)
@@ -166,12 +166,12 @@ static void check_segment(struct sim_cloud *cloud, const struct uuid *uuid)
 		engine_segment_info(cloud->engine, segment, &info);
 	size_t size = (size_t)info.durable + 1;
 	uint8_t *data = sim_malloc(2 * size);
-	int r = remote_read(&cloud->reader, uuid, data, size, 0, &there, NULL);
+	int r = remote_read(&cloud->reader, uuid, data, size, 0, &there, nullptr);
 	if (r == 0 && there == size)
 		model_problem(cloud->model, "segment %s: the remote has more than its %zu bytes",
 			      uuid_format(uuid, text), size - 1);
 	else if (r == 0)
-		r = engine_read(cloud->engine, segment, data + size, there, 0, 0, &here, NULL);
+		r = engine_read(cloud->engine, segment, data + size, there, 0, 0, &here, nullptr);
 	if (r == -EIO && cloud->model->lenient)
 		cloud->model->errors++;
 	else if (r < 0 || (there < size && here != there))
@@ -205,7 +205,7 @@ static int check_key(void *arg, const char *text, uint64_t size)
 	return 0;
 }
 
-/* Rule 3. RET may be NULL. 0: there is a manifest. */
+/* Rule 3. RET may be nullptr. 0: there is a manifest. */
 static int check_root(struct sim_cloud *cloud, struct restore_point *ret)
 {
 	struct restore_point point;
@@ -238,9 +238,9 @@ static int check_root(struct sim_cloud *cloud, struct restore_point *ret)
 static void check_remote(struct sim_cloud *cloud)
 {
 	struct listing listing = {.cloud = cloud};
-	int r = block_store_list(cloud->remote, "wal/", "", check_key, &listing, NULL);
+	int r = block_store_list(cloud->remote, "wal/", "", check_key, &listing, nullptr);
 	invariant(r == 0);
-	(void)check_root(cloud, NULL);
+	(void)check_root(cloud, nullptr);
 }
 
 /* ---- The uploader ---- */
@@ -274,8 +274,8 @@ static void closing(struct engine_model_guest *guest)
 		upload_plan_done(cloud->plan);
 	sim_free(cloud->plan);
 	upload_io_done(&cloud->io);
-	cloud->plan = NULL;
-	cloud->engine = NULL;
+	cloud->plan = nullptr;
+	cloud->engine = nullptr;
 }
 
 static int opened(struct engine_model_guest *guest, struct engine *engine, struct disk *disk,
@@ -289,9 +289,9 @@ static int opened(struct engine_model_guest *guest, struct engine *engine, struc
 	store_segments_init(&cloud->source, engine);
 	engine_stats(engine, &stats);
 	int r = upload_witness(&cloud->source.source, &stats.store, stats.block_size, check_witness,
-			       cloud, NULL, err);
+			       cloud, nullptr, err);
 	if (r == 0)
-		r = cloud_witness_restore(engine, NULL, WITNESS_JOURNAL_KEPT, err);
+		r = cloud_witness_restore(engine, nullptr, WITNESS_JOURNAL_KEPT, err);
 	if (r < 0)
 		return r;
 	check_remote(cloud);
@@ -378,11 +378,11 @@ static int copy_one(void *arg, const char *key, uint64_t size)
 	struct block_head head;
 	uint8_t *data = sim_malloc((size_t)size);
 
-	int r = block_store_get(c->from, key, data, (size_t)size, &head, NULL);
+	int r = block_store_get(c->from, key, data, (size_t)size, &head, nullptr);
 	if (r == 0 && strcmp(key, "owner") == 0)
-		r = block_store_replace(c->to, key, data, (size_t)size, NULL);
+		r = block_store_replace(c->to, key, data, (size_t)size, nullptr);
 	else if (r == 0)
-		r = block_store_put(c->to, key, data, (size_t)size, head.first_frame, NULL);
+		r = block_store_put(c->to, key, data, (size_t)size, head.first_frame, nullptr);
 	sim_free(data);
 	return r;
 }
@@ -396,7 +396,7 @@ struct sim_cloud *sim_cloud_clone(const struct sim_cloud *from)
 	cloud->now_ms = from->now_ms;
 	cloud->session = from->session + 1000;
 	cloud->disk_max = from->disk_max;
-	int r = block_store_list(from->remote, "", "", copy_one, &copying, NULL);
+	int r = block_store_list(from->remote, "", "", copy_one, &copying, nullptr);
 	invariant(r == 0);
 	return cloud;
 }
@@ -463,7 +463,7 @@ static void check_whole(struct sim_cloud *cloud)
 	struct engine_root root = {0};
 	char text[UUID_TEXT_LENGTH + 1];
 
-	int r = block_store_list(cloud->remote, "wal/", "", check_left, cloud, NULL);
+	int r = block_store_list(cloud->remote, "wal/", "", check_left, cloud, nullptr);
 	invariant(r == 0);
 	if (check_root(cloud, &point) < 0) {
 		model_problem(cloud->model, "there is no manifest after all was uploaded");

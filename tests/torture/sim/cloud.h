@@ -20,7 +20,7 @@ struct sim_cloud;
 struct sim_cloud *sim_cloud_new(uint64_t seed, uint64_t disk_max);
 /* Copies the remote too. No engine may be open. */
 struct sim_cloud *sim_cloud_clone(const struct sim_cloud *cloud);
-void sim_cloud_free(struct sim_cloud *cloud); /* accepts NULL */
+void sim_cloud_free(struct sim_cloud *cloud); /* accepts nullptr */
 
 /* Becomes MODEL's guest, and reports problems to it. */
 void sim_cloud_join(struct sim_cloud *cloud, struct engine_model *model);

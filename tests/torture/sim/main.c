@@ -117,7 +117,7 @@ struct options {
 	unsigned seconds, runs;
 	bool no_shrink;
 	struct sim_budget budget;
-	const struct sim_world *world; /* NULL: all */
+	const struct sim_world *world; /* nullptr: all */
 	/* Of one crash. */
 	uint64_t disk;
 	char *steps;
@@ -174,10 +174,10 @@ static void print_counts(void)
 
 static void parse_state(char *text, struct sim_choices *ret)
 {
-	char *rest = NULL;
+	char *rest = nullptr;
 	for (char *one = strtok_r(text, ".", &rest); one && ret->count < SIM_DECISIONS_MAX;
-	     one = strtok_r(NULL, ".", &rest))
-		ret->chosen[ret->count++] = (uint16_t)strtoul(one, NULL, 10);
+	     one = strtok_r(nullptr, ".", &rest))
+		ret->chosen[ret->count++] = (uint16_t)strtoul(one, nullptr, 10);
 }
 
 static void parse_step(char *text, struct engine_model_step *ret)
@@ -188,7 +188,7 @@ static void parse_step(char *text, struct engine_model_step *ret)
 	for (unsigned kind = 0; kind < MODEL_KINDS && seed; kind++) {
 		if (strcmp(engine_model_kind_name(kind), text) != 0)
 			continue;
-		*ret = (struct engine_model_step){kind, strtoull(seed, NULL, 10)};
+		*ret = (struct engine_model_step){kind, strtoull(seed, nullptr, 10)};
 		return;
 	}
 	(void)fprintf(stderr, "sim: '%s' is no step\n", text);
@@ -197,32 +197,32 @@ static void parse_step(char *text, struct engine_model_step *ret)
 
 static void parse_steps(char *text, struct sim_plan *plan)
 {
-	char *rest = NULL;
+	char *rest = nullptr;
 	for (char *one = strtok_r(text, ",", &rest); one && plan->count < SIM_STEPS_MAX;
-	     one = strtok_r(NULL, ",", &rest))
+	     one = strtok_r(nullptr, ",", &rest))
 		parse_step(one, &plan->steps[plan->count++]);
 }
 
 static void parse(int argc, char **argv, struct options *o)
 {
 	static const struct option list[] = {
-		{"seed", required_argument, NULL, 's'},
-		{"seconds", required_argument, NULL, 't'},
-		{"runs", required_argument, NULL, 'r'},
-		{"states", required_argument, NULL, 'n'},
-		{"world", required_argument, NULL, 'w'},
-		{"disk", required_argument, NULL, 'd'},
-		{"steps", required_argument, NULL, 'l'},
-		{"cut", required_argument, NULL, 'c'},
-		{"state", required_argument, NULL, 'x'},
-		{"chance", required_argument, NULL, 'y'},
-		{"trace", required_argument, NULL, 'z'},
-		{"no-shrink", no_argument, NULL, 'k'},
-		{NULL, 0, NULL, 0},
+		{"seed", required_argument, nullptr, 's'},
+		{"seconds", required_argument, nullptr, 't'},
+		{"runs", required_argument, nullptr, 'r'},
+		{"states", required_argument, nullptr, 'n'},
+		{"world", required_argument, nullptr, 'w'},
+		{"disk", required_argument, nullptr, 'd'},
+		{"steps", required_argument, nullptr, 'l'},
+		{"cut", required_argument, nullptr, 'c'},
+		{"state", required_argument, nullptr, 'x'},
+		{"chance", required_argument, nullptr, 'y'},
+		{"trace", required_argument, nullptr, 'z'},
+		{"no-shrink", no_argument, nullptr, 'k'},
+		{nullptr, 0, nullptr, 0},
 	};
 	int c;
-	while ((c = getopt_long(argc, argv, "", list, NULL)) != -1) {
-		uint64_t number = optarg ? strtoull(optarg, NULL, 10) : 0;
+	while ((c = getopt_long(argc, argv, "", list, nullptr)) != -1) {
+		uint64_t number = optarg ? strtoull(optarg, nullptr, 10) : 0;
 		switch (c) {
 		case 'k':
 			o->no_shrink = true;

@@ -19,7 +19,7 @@ enum {
 struct run {
 	struct engine_model *model;
 	struct disk *disk;
-	struct sim_cloud *cloud; /* NULL: none */
+	struct sim_cloud *cloud; /* nullptr: none */
 	uint64_t operations;
 };
 
@@ -73,7 +73,7 @@ static bool run_work(const struct sim_plan *plan, const struct sim_crash *crash,
 	if (plan->seed & 4)
 		flags |= ENGINE_MODEL_CLOSE;
 	r = engine_model_do(run->model, run->disk, plan->steps, plan->count, flags);
-	sim_disk_set_trace(run->disk, NULL);
+	sim_disk_set_trace(run->disk, nullptr);
 	run->operations = sim_disk_operations(run->disk) - before;
 	if (failed(run->model, crash, false, ret))
 		return false;
@@ -200,7 +200,7 @@ static bool try_cut(const struct sim_plan *plan, uint64_t cut, const struct sim_
 	struct sim_crash crash = {.cut = cut};
 	struct run run;
 
-	bool good = run_work(plan, &crash, NULL, &run, ret);
+	bool good = run_work(plan, &crash, nullptr, &run, ret);
 	counts->cuts++;
 	count_run(&run, counts);
 	*ret_operations = run.operations;
@@ -238,7 +238,7 @@ bool sim_try(const struct sim_plan *plan, const struct sim_crash *crash, const c
 	     struct sim_counts *counts, struct sim_failure *ret)
 {
 	struct sim_crash one = *crash;
-	FILE *trace = trace_path ? fopen(trace_path, "w") : NULL;
+	FILE *trace = trace_path ? fopen(trace_path, "w") : nullptr;
 	struct run run;
 
 	bool good = run_work(plan, &one, trace, &run, ret);

@@ -65,7 +65,7 @@ void sim_plan_make(struct sim_plan *plan, const struct sim_world *world, uint64_
 /* All cuts of PLAN, as BUDGET allows. False: RET is the first failure. */
 bool sim_sweep(const struct sim_plan *plan, const struct sim_budget *budget,
 	       struct sim_counts *counts, struct sim_failure *ret);
-/* One crash. TRACE_PATH (may be NULL) gets a line for each call of the disk. */
+/* One crash. TRACE_PATH (may be nullptr) gets a line for each call of the disk. */
 bool sim_try(const struct sim_plan *plan, const struct sim_crash *crash, const char *trace_path,
 	     struct sim_counts *counts, struct sim_failure *ret);
 

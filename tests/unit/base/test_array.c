@@ -10,7 +10,7 @@
 
 START_TEST(test_grows)
 {
-	uint32_t *items = NULL;
+	uint32_t *items = nullptr;
 	size_t capacity = 0;
 
 	for (uint32_t i = 0; i < 1000; i++) {
@@ -31,7 +31,7 @@ END_TEST
 
 START_TEST(test_fails)
 {
-	uint32_t *items = NULL;
+	uint32_t *items = nullptr;
 	size_t capacity = 0;
 
 	ck_assert_int_eq(array_reserve(&items, &capacity, 10, sizeof(*items)), 0);

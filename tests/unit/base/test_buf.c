@@ -11,7 +11,7 @@ START_TEST(test_append)
 {
 	struct buf buf = {.max = 100};
 	ck_assert_int_eq(buf_append(&buf, "abc", 3), 0);
-	ck_assert_int_eq(buf_append(&buf, NULL, 0), 0);
+	ck_assert_int_eq(buf_append(&buf, nullptr, 0), 0);
 	ck_assert_int_eq(buf_append_zeros(&buf, 2), 0);
 	ck_assert_int_eq(buf_append_text(&buf, "xyz"), 0);
 	ck_assert_int_eq(buf_printf(&buf, "%d-%s", 42, "!"), 0);

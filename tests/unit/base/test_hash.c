@@ -52,7 +52,7 @@ END_TEST
 /* In any two pieces, and after a reset. */
 START_TEST(test_stream)
 {
-	struct hash_stream *stream = NULL;
+	struct hash_stream *stream = nullptr;
 	fill();
 	ck_assert_int_eq(hash_stream_new(&stream), 0);
 	struct hash whole = hash_of(data, SIZE);
@@ -67,7 +67,7 @@ START_TEST(test_stream)
 		ck_assert(hash_equal(&sum, &whole));
 	}
 	hash_stream_free(stream);
-	hash_stream_free(NULL);
+	hash_stream_free(nullptr);
 }
 END_TEST
 

@@ -37,7 +37,7 @@ START_TEST(test_insert_find_remove)
 	for (unsigned key = 0; key <= KEYS; key++)
 		ck_assert_uint_eq(count_with(&table, key), key < KEYS ? ENTRIES / KEYS : 0);
 
-	for (struct hash_link *at = hash_table_next(&table, NULL), *next; at; at = next) {
+	for (struct hash_link *at = hash_table_next(&table, nullptr), *next; at; at = next) {
 		next = hash_table_next(&table, at);
 		if (HASH_ENTRY(at, struct entry, link)->key % 2)
 			hash_table_remove(&table, at);
@@ -47,7 +47,7 @@ START_TEST(test_insert_find_remove)
 		ck_assert_uint_eq(count_with(&table, key), key % 2 ? 0 : ENTRIES / KEYS);
 
 	hash_table_done(&table);
-	ck_assert_ptr_null(HASH_ENTRY(hash_table_next(&table, NULL), struct entry, link));
+	ck_assert_ptr_null(HASH_ENTRY(hash_table_next(&table, nullptr), struct entry, link));
 }
 END_TEST
 

@@ -130,7 +130,7 @@ int main(void)
 #endif
 	Suite *suite = suite_create("lock");
 	TCase *tests = tcase_create("all");
-	tcase_add_checked_fixture(tests, setup, NULL);
+	tcase_add_checked_fixture(tests, setup, nullptr);
 	tcase_add_test(tests, the_stated_order_passes);
 	tcase_add_loop_test(tests, a_broken_rule_aborts, 0, ARRAY_SIZE(faults));
 	suite_add_tcase(suite, tests);

@@ -18,7 +18,7 @@ static const struct machine {
 	const char *cgroup;
 	const char *files[6][2];
 } machines[] = {
-	{8192, "0::/\n", {{NULL}}},
+	{8192, "0::/\n", {{nullptr}}},
 	{8192, "0::/\n", {{V2 "memory.max", "99000\n"}, {V2 "memory.current", "1\n"}}},
 	{0, "0::/\n", {{V2 "memory.high", "500\n"}, {V2 "memory.current", "600\n"}}},
 	/* The parent has the limit. */

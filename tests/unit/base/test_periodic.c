@@ -26,7 +26,7 @@ static uint64_t job(void *arg)
 
 	probe->runs++;
 	(void)pthread_getname_np(pthread_self(), probe->name, sizeof(probe->name));
-	(void)pthread_sigmask(SIG_BLOCK, NULL, &probe->blocked);
+	(void)pthread_sigmask(SIG_BLOCK, nullptr, &probe->blocked);
 	(void)sem_post(&probe->began);
 	(void)sem_wait(&probe->permits);
 	probe->slept = periodic_sleep(probe->worker, probe->sleep_ms);
@@ -129,7 +129,7 @@ START_TEST(test_nothing_runs_after_a_cancel)
 	periodic_wake(probe.worker);
 	ck_assert(periodic_join(probe.worker));
 	ck_assert(!periodic_join(probe.worker));
-	for (int i = 0; i < 2; i++) { /* joined, and then NULL */
+	for (int i = 0; i < 2; i++) { /* joined, and then nullptr */
 		periodic_wake(probe.worker);
 		stop(&probe);
 	}
@@ -143,13 +143,13 @@ START_TEST(test_name_and_signals)
 	sigset_t own;
 
 	(void)sigemptyset(&own);
-	(void)pthread_sigmask(SIG_SETMASK, &own, NULL);
+	(void)pthread_sigmask(SIG_SETMASK, &own, nullptr);
 	start(&probe, 0);
 	await_run(&probe);
 	stop(&probe);
 	ck_assert_str_eq(probe.name, "probe");
 	ck_assert(sigismember(&probe.blocked, SIGTERM) && !sigismember(&probe.blocked, SIGSEGV));
-	(void)pthread_sigmask(SIG_BLOCK, NULL, &own);
+	(void)pthread_sigmask(SIG_BLOCK, nullptr, &own);
 	ck_assert(!sigismember(&own, SIGTERM));
 }
 END_TEST

@@ -47,7 +47,7 @@ static void *lock_and_unlock(void *arg)
 		ck_assert_int_eq(flock(fd, i % 2 ? LOCK_EX : LOCK_UN), 0);
 		let_time_pass_us(20, "the change lands anywhere in a scan");
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(a_lock_is_found_while_others_are_released)
@@ -59,11 +59,11 @@ START_TEST(a_lock_is_found_while_others_are_released)
 
 	for (unsigned i = 0; i < LOCKS; i++)
 		(void)new_lock(LOCK_EX, &held[i]);
-	ck_assert_int_eq(pthread_create(&thread, NULL, lock_and_unlock, &done), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, lock_and_unlock, &done), 0);
 	for (unsigned i = 0; i < ROUNDS * LOCKS; i++)
 		ck_assert(proc_locks_has_flock(getpid(), 0, held[i % LOCKS].st_ino));
 	atomic_store(&done, true);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 }
 END_TEST
 

@@ -19,7 +19,7 @@ END_TEST
 
 START_TEST(test_null_reterr)
 {
-	ck_assert_int_eq(reterr_set(NULL, -ENOSPC, "%s", "x"), -ENOSPC);
+	ck_assert_int_eq(reterr_set(nullptr, -ENOSPC, "%s", "x"), -ENOSPC);
 }
 END_TEST
 

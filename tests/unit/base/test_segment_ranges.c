@@ -31,8 +31,8 @@ static void assert_agrees(const struct segment_range *range)
 	const size_t size = (size_t)(range->to - range->from);
 	uint8_t data[LENGTH];
 
-	ck_assert(segment_ranges_find(&set, range, NULL) == (memchr(marks, 1, size) != NULL));
-	ck_assert(segment_ranges_cover(&set, range) == (memchr(marks, 0, size) == NULL));
+	ck_assert(segment_ranges_find(&set, range, nullptr) == (memchr(marks, 1, size) != nullptr));
+	ck_assert(segment_ranges_cover(&set, range) == (memchr(marks, 0, size) == nullptr));
 	memset(data, 1, sizeof(data));
 	segment_ranges_zero(&set, range, data);
 	for (size_t i = 0; i < size; i++)
@@ -95,7 +95,7 @@ int main(void)
 	Suite *suite = suite_create("segment ranges");
 	TCase *tcase = tcase_create("all");
 
-	tcase_add_checked_fixture(tcase, NULL, teardown);
+	tcase_add_checked_fixture(tcase, nullptr, teardown);
 	tcase_add_test(tcase, random_changes_match_the_model);
 	tcase_add_test(tcase, only_a_whole_list_decodes);
 	tcase_add_test(tcase, a_full_set_only_merges);

@@ -17,7 +17,7 @@ START_TEST(test_take_every_size)
 			ck_assert_int_eq(r, take <= size ? 0 : -ENODATA);
 			ck_assert_ptr_eq(in.data, bytes + (r == 0 ? take : 0));
 			ck_assert_uint_eq(in.size, r == 0 ? size - take : size);
-			ck_assert_ptr_eq(out.data, r == 0 ? bytes : NULL);
+			ck_assert_ptr_eq(out.data, r == 0 ? bytes : nullptr);
 			ck_assert_uint_eq(out.size, r == 0 ? take : 0);
 		}
 	}

@@ -81,7 +81,7 @@ START_TEST(test_random)
 		ck_assert_int_eq(uuid_parse(uuid_format(&fresh, out), &parsed), 0);
 		ck_assert(uuid_equal(&fresh, &parsed));
 		ck_assert_int_eq(out[14], '4');
-		ck_assert(strchr("89ab", out[19]) != NULL);
+		ck_assert(strchr("89ab", out[19]) != nullptr);
 		last = fresh;
 	}
 }

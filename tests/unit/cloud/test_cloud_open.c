@@ -46,16 +46,17 @@ START_TEST(memory)
 	char data[8];
 	struct block_head head;
 	ck_assert_str_eq(place_of("mem:"), "memory");
-	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
+	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, nullptr), 0);
 	block_store_status(store, &status);
 	ck_assert_uint_eq(status.requests[BLOCK_REQUEST_PUT], 1);
 	ck_assert_uint_eq(status.requests[BLOCK_REQUEST_GET], 1);
 	block_store_free(store);
 
 	const struct cloud_options small = {.memory_size_max = 2};
-	ck_assert_int_eq(cloud_open("mem:", &small, NULL, &store), 0);
-	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), -ENOSPC);
+	ck_assert_int_eq(cloud_open("mem:", &small, nullptr, &store), 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr),
+			 -ENOSPC);
 	block_store_free(store);
 }
 END_TEST
@@ -67,7 +68,7 @@ START_TEST(a_directory)
 	struct stat st;
 	(void)snprintf(url, sizeof(url), "file://%s", dir);
 	ck_assert_str_eq(place_of(url), "directory");
-	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
 	block_store_free(store);
 	(void)snprintf(path, sizeof(path), "%s/owner", dir);
 	ck_assert_int_eq(stat(path, &st), 0);
@@ -104,10 +105,10 @@ START_TEST(a_directory_that_is_awaited)
 				 -EIO);
 		ck_assert_ptr_nonnull(strstr(err.text, "is its filesystem mounted?"));
 		ck_assert_ptr_nonnull(strstr(err.text, path));
-		ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, NULL), -EIO);
-		ck_assert_int_eq(block_store_head(store, "owner", &head, NULL), -EIO);
-		ck_assert_int_eq(block_store_delete(store, "owner", NULL), -EIO);
-		ck_assert_int_eq(block_store_list(store, "", "", NULL, NULL, NULL), -EIO);
+		ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, nullptr), -EIO);
+		ck_assert_int_eq(block_store_head(store, "owner", &head, nullptr), -EIO);
+		ck_assert_int_eq(block_store_delete(store, "owner", nullptr), -EIO);
+		ck_assert_int_eq(block_store_list(store, "", "", nullptr, nullptr, nullptr), -EIO);
 		ck_assert_int_eq(access(path, F_OK), i == 0 ? -1 : 0);
 		(void)mkdir(path, 0700);
 		if (i == 1)
@@ -118,8 +119,8 @@ START_TEST(a_directory_that_is_awaited)
 	struct block_store *other;
 	ck_assert_int_eq(cloud_open(url, &make, &err, &other), 0);
 	block_store_free(other);
-	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
+	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, nullptr), 0);
 	block_store_free(store);
 }
 END_TEST
@@ -143,18 +144,19 @@ START_TEST(a_directory_that_vanished_and_came_back)
 	ck_assert_int_eq(mkdir(path, 0700), 0);
 	ck_assert_int_eq(mkdir(roots, 0700), 0);
 	ck_assert_int_eq(block_store_dir_await(path, &err, &store), 0);
-	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
 
 	kill_filesystem();
 	ck_assert_int_eq(rename(path, aside), 0);
-	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, NULL), -EIO);
+	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, nullptr), -EIO);
 	for (unsigned i = 0; i < 2; i++) {
 		ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, &err), -EIO);
 		ck_assert_ptr_nonnull(strstr(err.text, "is its filesystem mounted?"));
 	}
 	ck_assert_int_eq(rename(aside, path), 0);
-	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, NULL), 0);
-	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), -EEXIST);
+	ck_assert_int_eq(block_store_get(store, "owner", data, 8, &head, nullptr), 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr),
+			 -EEXIST);
 	block_store_free(store);
 }
 END_TEST
@@ -216,7 +218,7 @@ START_TEST(invalid_urls)
 	for (size_t i = 0; i < ARRAY_SIZE(beginnings); i++) {
 		char url[4000];
 		(void)snprintf(url, sizeof(url), "%s%03900d", beginnings[i], 1);
-		ck_assert_int_eq(cloud_open(url, &options, NULL, &store), -EINVAL);
+		ck_assert_int_eq(cloud_open(url, &options, nullptr, &store), -EINVAL);
 	}
 }
 END_TEST
@@ -234,7 +236,7 @@ START_TEST(no_memory)
 		for (uint64_t n = 1; failed; n++) {
 			fault_alloc_fail(n);
 			const struct cloud_options *how = i == 3 ? &await : &options;
-			int r = cloud_open(urls[i], how, NULL, &store);
+			int r = cloud_open(urls[i], how, nullptr, &store);
 			failed = fault_alloc_stop();
 			ck_assert_msg(r == (failed ? -ENOMEM : 0), "%s: %d", urls[i], r);
 			if (r == 0)

@@ -87,7 +87,7 @@ static int memory_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_t
 	while (!pipe->first && !l->wire->shut && clock_now_ms() < until_ms)
 		wait_until(&l->wire->moved, &l->wire->lock, until_ms);
 	const bool cut = memory_lingers ? l->wire->shut_by[l->side] : l->wire->shut;
-	struct memory_frame *frame = cut ? NULL : pipe->first;
+	struct memory_frame *frame = cut ? nullptr : pipe->first;
 	int r = frame ? 0 : l->wire->shut ? -EPIPE : -ETIMEDOUT;
 	if (frame) {
 		pipe->first = frame->next;

@@ -73,7 +73,7 @@ static void attach(struct node *node)
 	enum cluster_role role = cluster_role(node->cluster);
 
 	cluster_attach(node->cluster, role, &node->store.source,
-		       role == CLUSTER_LEADER ? NULL : &node->store.sink);
+		       role == CLUSTER_LEADER ? nullptr : &node->store.sink);
 	mutex_lock(&node->world->lock);
 	node->role = role;
 	(void)pthread_cond_broadcast(&node->world->moved);
@@ -99,7 +99,7 @@ static void *serve(void *arg)
 		mutex_lock(&world->lock);
 	}
 	mutex_unlock(&world->lock);
-	return NULL;
+	return nullptr;
 }
 
 static int dial_if_candidate(void *arg, const struct member *to, struct link **ret,
@@ -125,7 +125,7 @@ static void start(struct node *node)
 	int r = cluster_run(&options, &node->identity, &net, &err, &node->cluster);
 	ck_assert_msg(r == 0, "%s", err.text);
 	attach(node);
-	ck_assert_int_eq(pthread_create(&node->thread, NULL, serve, node), 0);
+	ck_assert_int_eq(pthread_create(&node->thread, nullptr, serve, node), 0);
 }
 
 static void stop(struct node *node)
@@ -136,11 +136,11 @@ static void stop(struct node *node)
 	node->ends = true;
 	(void)pthread_cond_broadcast(&node->world->moved);
 	mutex_unlock(&node->world->lock);
-	(void)pthread_join(node->thread, NULL);
+	(void)pthread_join(node->thread, nullptr);
 	node->role = CLUSTER_FOLLOWER; /* Until it has ended, its thread may set another role. */
 	cluster_detach(node->cluster);
 	cluster_close(node->cluster);
-	node->cluster = NULL;
+	node->cluster = nullptr;
 }
 
 static void place(struct node *node, const struct cluster_config *config)
@@ -206,7 +206,7 @@ static void end(struct world *world)
 static struct node *leader_besides(struct world *world, const struct node *other)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
-	struct node *leader = NULL;
+	struct node *leader = nullptr;
 
 	mutex_lock(&world->lock);
 	while (!leader && clock_now_ms() < until_ms) {
@@ -233,8 +233,8 @@ static void write_bytes(struct node *node, size_t size, struct remote_length *re
 	memset(data, (int)node->segments, size);
 	store_le32(segment.uuid.bytes, segment.node);
 	store_le64(segment.uuid.bytes + 8, segment.created_ns);
-	ck_assert_int_eq(sink->ops->append(sink, &segment, data, size, 0, NULL), 0);
-	ck_assert_int_eq(sink->ops->commit(sink, NULL), 0);
+	ck_assert_int_eq(sink->ops->append(sink, &segment, data, size, 0, nullptr), 0);
+	ck_assert_int_eq(sink->ops->commit(sink, nullptr), 0);
 	*ret = (struct remote_length){.segment = segment.uuid, .length = size};
 	free(data);
 }
@@ -243,7 +243,7 @@ static int keep(struct node *node, const struct remote_length *length, struct re
 {
 	struct remote_keeper *keeper = cluster_barrier(node->cluster);
 
-	return keeper->ops->wait_bytes(keeper, length, 1, NULL, err);
+	return keeper->ops->wait_bytes(keeper, length, 1, nullptr, err);
 }
 
 /* A slow machine can cause an election at any time. LEADER is then set to the winner. */
@@ -253,7 +253,7 @@ static bool was_deposed(struct node **leader, int r, const struct reterr *err)
 		ck_assert_msg(r == 0, "%s", err->text);
 		return false;
 	}
-	*leader = leader_besides((*leader)->world, NULL);
+	*leader = leader_besides((*leader)->world, nullptr);
 	return true;
 }
 
@@ -275,8 +275,8 @@ static int publish_once(struct node *node, struct reterr *err)
 	node->store.source.ops->root(&node->store.source, &root);
 	root.seq++;
 	root.time_ns = root.seq;
-	ck_assert_int_eq(node->store.sink.ops->root_put(&node->store.sink, &root, NULL), 0);
-	return keeper->ops->wait_root(keeper, root.seq, NULL, err);
+	ck_assert_int_eq(node->store.sink.ops->root_put(&node->store.sink, &root, nullptr), 0);
+	return keeper->ops->wait_root(keeper, root.seq, nullptr, err);
 }
 
 static void publish(struct node **leader)
@@ -342,7 +342,7 @@ START_TEST(a_removed_segment_is_not_waited_for)
 	};
 
 	ck_assert_int_eq(world->nodes[1].role, CLUSTER_LEADER);
-	ck_assert_int_eq(keeper->ops->wait_bytes(keeper, lengths, 2, NULL, NULL), 0);
+	ck_assert_int_eq(keeper->ops->wait_bytes(keeper, lengths, 2, nullptr, nullptr), 0);
 	end(world);
 }
 END_TEST
@@ -350,7 +350,7 @@ END_TEST
 START_TEST(three_members_converge)
 {
 	struct world *world = begin(3, ANYBODY);
-	struct node *leader = leader_besides(world, NULL);
+	struct node *leader = leader_besides(world, nullptr);
 
 	for (unsigned i = 0; i < 20; i++)
 		write_and_keep(&leader, 1000 * i + 1);
@@ -365,13 +365,13 @@ END_TEST
 START_TEST(another_member_takes_over)
 {
 	struct world *world = begin(3, ANYBODY);
-	struct node *first = leader_besides(world, NULL);
+	struct node *first = leader_besides(world, nullptr);
 
 	write_and_keep(&first, 5000);
 	publish(&first);
 	stop(first);
 	struct node *second = leader_besides(world, first);
-	ck_assert(has_all(second, first, NULL));
+	ck_assert(has_all(second, first, nullptr));
 	write_and_keep(&second, 3000);
 	publish(&second);
 	start(first);
@@ -388,11 +388,12 @@ static bool is_accepted_as_leader(struct node *from, const struct node *to, uint
 	struct message message = {.type = MESSAGE_LEAD, .term = term};
 	struct link *link;
 
-	while (memory_dial(&from->world->hub.ports[from->identity.node], &member, &link, NULL) < 0)
+	while (memory_dial(&from->world->hub.ports[from->identity.node], &member, &link, nullptr) <
+	       0)
 		poll_pause();
-	ck_assert_int_eq(machines_handshake(from->cluster, link, NULL, NULL), 0);
-	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, NULL), 0);
-	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, NULL);
+	ck_assert_int_eq(machines_handshake(from->cluster, link, nullptr, nullptr), 0);
+	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, nullptr), 0);
+	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, nullptr);
 	link->ops->free(link);
 	return r == 0 && message.type != MESSAGE_REFUSED;
 }
@@ -517,7 +518,7 @@ END_TEST
 START_TEST(a_hung_member_blocks_no_other)
 {
 	struct world *world = begin(3, 1);
-	struct node *leader = leader_besides(world, NULL);
+	struct node *leader = leader_besides(world, nullptr);
 	struct node *slow = &world->nodes[leader->identity.node % 3 + 1];
 
 	write_and_keep(&leader, 10);
@@ -564,7 +565,7 @@ static void *wait_for_majority(void *arg)
 	const struct remote_caller caller = {.gone = is_gone, .arg = &wait->gone};
 
 	wait->result = keeper->ops->wait_bytes(keeper, &wait->length, 1, &caller, &wait->err);
-	return NULL;
+	return nullptr;
 }
 
 /* LEADER will not step down for lack of a quorum. */
@@ -580,7 +581,7 @@ static void begin_wait(struct node *leader, struct wait *wait)
 {
 	*wait = (struct wait){.node = leader};
 	write_bytes(leader, 10, &wait->length);
-	ck_assert_int_eq(pthread_create(&wait->thread, NULL, wait_for_majority, wait), 0);
+	ck_assert_int_eq(pthread_create(&wait->thread, nullptr, wait_for_majority, wait), 0);
 }
 
 static void cut(struct node *node, bool is_cut)
@@ -609,7 +610,7 @@ static void cut(struct node *node, bool is_cut)
 START_TEST(waits_end_when_they_cannot_succeed)
 {
 	struct world *world = begin(3, 1);
-	struct node *leader = leader_besides(world, NULL);
+	struct node *leader = leader_besides(world, nullptr);
 	struct remote_keeper *keeper = cluster_barrier(leader->cluster);
 	struct wait left, deposed;
 
@@ -622,14 +623,14 @@ START_TEST(waits_end_when_they_cannot_succeed)
 	begin_wait(leader, &deposed);
 	atomic_store(&left.gone, true);
 	keeper->ops->caller_left(keeper);
-	(void)pthread_join(left.thread, NULL);
+	(void)pthread_join(left.thread, nullptr);
 	ck_assert_int_eq(left.result, -EINTR);
 
 	struct node *second = leader_besides(world, leader);
 	write_and_keep(&second, 20);
 	atomic_store(&candidate, ANYBODY);
 	cut(leader, false);
-	(void)pthread_join(deposed.thread, NULL);
+	(void)pthread_join(deposed.thread, nullptr);
 	/* Its store may be closed before the wait sees why. */
 	ck_assert_msg(deposed.result == -EROFS || deposed.result == -ECANCELED, "%d: %s",
 		      deposed.result, deposed.err.text);
@@ -641,7 +642,7 @@ END_TEST
 START_TEST(a_wait_ends_when_the_store_is_closed)
 {
 	struct world *world = begin(3, 1);
-	struct node *leader = leader_besides(world, NULL);
+	struct node *leader = leader_besides(world, nullptr);
 	struct wait wait;
 
 	make_patient(leader);
@@ -650,7 +651,7 @@ START_TEST(a_wait_ends_when_the_store_is_closed)
 			stop(&world->nodes[i]);
 	begin_wait(leader, &wait);
 	cluster_detach(leader->cluster);
-	(void)pthread_join(wait.thread, NULL);
+	(void)pthread_join(wait.thread, nullptr);
 	ck_assert_int_eq(wait.result, -ECANCELED);
 	end(world);
 }
@@ -681,7 +682,7 @@ static int serve_update(void *arg, const struct update_request *request,
 
 static struct node *serve_updates(struct world *world, struct mount *mount)
 {
-	struct node *leader = leader_besides(world, NULL);
+	struct node *leader = leader_besides(world, nullptr);
 
 	make_patient(leader);
 	cluster_serve(leader->cluster, &mount->other);
@@ -736,7 +737,7 @@ START_TEST(the_reply_to_an_earlier_attempt_is_never_delivered)
 		poll_pause();
 	ck_assert_uint_eq(reply.result, 'n');
 	atomic_store(&mount.may_reply, true);
-	cluster_serve_updates(leader->cluster, NULL, NULL);
+	cluster_serve_updates(leader->cluster, nullptr, nullptr);
 	end(world);
 }
 END_TEST
@@ -745,7 +746,7 @@ END_TEST
 START_TEST(a_repair_read_skips_no_peer)
 {
 	struct world *world = begin(2, 1);
-	struct node *leader = leader_besides(world, NULL), *follower = &world->nodes[2];
+	struct node *leader = leader_besides(world, nullptr), *follower = &world->nodes[2];
 	struct remote_reader *reader = cluster_peer_reader(leader->cluster);
 	struct remote_length at;
 	uint8_t byte = 0;
@@ -753,13 +754,13 @@ START_TEST(a_repair_read_skips_no_peer)
 
 	write_bytes(leader, 100, &at);
 	wait_for_copy(leader, follower);
-	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 100, &size, NULL),
+	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 100, &size, nullptr),
 			 -ENOENT);
 	atomic_store(&candidate, NODES); /* no member can dial */
-	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 99, &size, NULL),
+	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 99, &size, nullptr),
 			 -ENOENT);
 	atomic_store(&candidate, 1);
-	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 99, &size, NULL), 0);
+	ck_assert_int_eq(reader->ops->read(reader, &at.segment, &byte, 1, 99, &size, nullptr), 0);
 	ck_assert_uint_eq(size, 1);
 	ck_assert_uint_eq(byte, 1);
 	end(world);
@@ -773,13 +774,13 @@ static int record_new_hardware(struct cluster *cluster)
 	const struct link link = {.peer = 2};
 
 	const int r = machine_table_write(&table, &bytes);
-	return r < 0 ? r : machines_record(cluster, &link, buf_slice(&bytes), NULL);
+	return r < 0 ? r : machines_record(cluster, &link, buf_slice(&bytes), nullptr);
 }
 
 static void *fail_to_record(void *cluster)
 {
 	invariant(record_new_hardware(cluster) < 0);
-	return NULL;
+	return nullptr;
 }
 
 /* The temporary file is a FIFO: open() hangs until there is a reader, and then fsync() fails. */
@@ -793,7 +794,7 @@ START_TEST(saving_the_machine_table_blocks_no_other_thread)
 
 	(void)snprintf(path, sizeof(path), "%s/1/machines.tmp", world->directory);
 	ck_assert_int_eq(mkfifo(path, 0600), 0);
-	ck_assert_int_eq(pthread_create(&thread, NULL, fail_to_record, cluster), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, fail_to_record, cluster), 0);
 	while (table.count == 0) {
 		poll_pause();
 		mutex_lock(&cluster->lock);
@@ -802,11 +803,11 @@ START_TEST(saving_the_machine_table_blocks_no_other_thread)
 	}
 	const int fd = open(path, O_RDONLY | O_CLOEXEC);
 	ck_assert_int_ge(fd, 0);
-	(void)pthread_join(thread, NULL);
+	(void)pthread_join(thread, nullptr);
 	(void)close(fd);
 
 	ck_assert_int_eq(record_new_hardware(cluster), 0);
-	ck_assert_int_eq(machine_table_load(&cluster->identity, &table, NULL), 0);
+	ck_assert_int_eq(machine_table_load(&cluster->identity, &table, nullptr), 0);
 	ck_assert_uint_eq(table.count, 1);
 	end(world);
 }

@@ -40,8 +40,8 @@ START_TEST(versions_one_apart_work_together)
 {
 	const struct uuid ours = cluster.identity.cluster;
 
-	ck_assert_int_eq(greet(ours, MESSAGE_VERSION, MESSAGE_VERSION, NULL), 0);
-	ck_assert_int_eq(greet(ours, MESSAGE_VERSION, MESSAGE_VERSION + 1, NULL), 0);
+	ck_assert_int_eq(greet(ours, MESSAGE_VERSION, MESSAGE_VERSION, nullptr), 0);
+	ck_assert_int_eq(greet(ours, MESSAGE_VERSION, MESSAGE_VERSION + 1, nullptr), 0);
 }
 END_TEST
 
@@ -50,9 +50,9 @@ START_TEST(versions_with_nothing_in_common_are_named)
 	const struct uuid ours = cluster.identity.cluster;
 	struct reterr err = {0};
 
-	ck_assert_int_eq(greet(ours, 0, MESSAGE_VERSION_OLDEST - 1, NULL), -EPROTO);
+	ck_assert_int_eq(greet(ours, 0, MESSAGE_VERSION_OLDEST - 1, nullptr), -EPROTO);
 	ck_assert_int_eq(greet(ours, MESSAGE_VERSION + 1, MESSAGE_VERSION + 2, &err), -EPROTO);
-	ck_assert_msg(strstr(err.text, "member 2 runs an incompatible version") != NULL, "%s",
+	ck_assert_msg(strstr(err.text, "member 2 runs an incompatible version") != nullptr, "%s",
 		      err.text);
 }
 END_TEST
@@ -80,13 +80,13 @@ START_TEST(a_feature_of_the_store_refuses_older_members)
 	struct reterr err = {0};
 
 	mutex_init(&cluster.clock_lock, "cluster.clock");
-	pthread_cond_init(&cluster.clock_wake, NULL);
-	ck_assert_int_eq(greet(ours, 1, version - 1, NULL), 0);
+	pthread_cond_init(&cluster.clock_wake, nullptr);
+	ck_assert_int_eq(greet(ours, 1, version - 1, nullptr), 0);
 	cluster.options.features = features;
 	cluster.options.arg = &feature;
-	ck_assert_int_eq(greet(ours, 1, version, NULL), 0);
+	ck_assert_int_eq(greet(ours, 1, version, nullptr), 0);
 	ck_assert_int_eq(greet(ours, 1, version - 1, &err), -EPROTO);
-	ck_assert_msg(strstr(err.text, "member 2 is refused") != NULL, "%s", err.text);
+	ck_assert_msg(strstr(err.text, "member 2 is refused") != nullptr, "%s", err.text);
 }
 END_TEST
 

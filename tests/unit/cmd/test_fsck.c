@@ -25,12 +25,12 @@ static int fsck_with_file(uint32_t mode)
 	temp_dir_make(dir);
 	(void)snprintf(path, sizeof(path), "%s/store", dir);
 	empty_store_make(path);
-	ck_assert_int_eq(store_begin(path, NULL, STORE_FOR_FILL, NULL, &store), 0);
+	ck_assert_int_eq(store_begin(path, nullptr, STORE_FOR_FILL, nullptr, &store), 0);
 	tree = open_tree(store.engine, &(struct tree_options){0});
 	ck_assert_int_eq(tree_make(tree, &file, &attr), 0);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(store_end(&store, 0, NULL), 0);
-	int code = command_fsck.run(2, (char *[]){name, path, NULL});
+	ck_assert_int_eq(tree_close(tree, nullptr), 0);
+	ck_assert_int_eq(store_end(&store, 0, nullptr), 0);
+	int code = command_fsck.run(2, (char *[]){name, path, nullptr});
 	temp_dir_remove(dir);
 	return code;
 }

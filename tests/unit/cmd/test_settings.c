@@ -48,7 +48,8 @@ static void parse_mount(char *option)
 {
 	char program[] = "protofs mount", store[] = "store", mountpoint[] = "mnt";
 
-	args_parse(&command_mount, 4, (char *[]){program, store, mountpoint, option, NULL}, &mount);
+	args_parse(&command_mount, 4, (char *[]){program, store, mountpoint, option, nullptr},
+		   &mount);
 }
 
 /* As Notepad saves it. The result must also survive a rewrite of the file. */

@@ -95,7 +95,7 @@ static void expect(const char *json, const char *text)
 {
 	struct buf out = {.max = 4096};
 	struct atom_tree *tree;
-	ck_assert_int_eq(atom_tree_new(text_slice(json), &tree, NULL), 0);
+	ck_assert_int_eq(atom_tree_new(text_slice(json), &tree, nullptr), 0);
 	print(tree, atom_tree_value(tree, 0), &out);
 	ck_assert_int_eq(buf_append(&out, "", 1), 0);
 	ck_assert_str_eq((const char *)out.data, text);
@@ -191,7 +191,7 @@ START_TEST(test_failing_allocations)
 	do {
 		struct atom_tree *tree;
 		fault_alloc_fail(++n);
-		int r = atom_tree_new(text_slice(json), &tree, NULL);
+		int r = atom_tree_new(text_slice(json), &tree, nullptr);
 		failed = fault_alloc_stop();
 		ck_assert_int_eq(r, failed ? -ENOMEM : 0);
 		if (r == 0)

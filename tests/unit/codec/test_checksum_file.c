@@ -49,7 +49,7 @@ START_TEST(test_round_trip)
 		size_t size;
 		char *text = make_file(lengths[i], &size);
 		struct checksum_file file;
-		ck_assert_int_eq(parse(text, size, &file, NULL), 0);
+		ck_assert_int_eq(parse(text, size, &file, nullptr), 0);
 		ck_assert_uint_eq(file.length, lengths[i]);
 		ck_assert_uint_eq(file.count, (lengths[i] + MIB - 1) / MIB);
 		for (size_t n = 0; n < file.count; n++) {
@@ -103,10 +103,10 @@ START_TEST(test_every_flipped_byte)
 	size_t size;
 	char *text = make_file(MIB + 5, &size);
 	struct checksum_file good, file;
-	ck_assert_int_eq(parse(text, size, &good, NULL), 0);
+	ck_assert_int_eq(parse(text, size, &good, nullptr), 0);
 	for (size_t n = 0; n < size; n++) {
 		text[n] ^= 0x10; /* a digit becomes none; a hex letter another or none */
-		if (parse(text, size, &file, NULL) == 0) {
+		if (parse(text, size, &file, nullptr) == 0) {
 			ck_assert_uint_eq(file.count, good.count);
 			/* The first zero of a number may become a space: it means the same. */
 			ck_assert(text[n] == ' ' ||
@@ -123,8 +123,8 @@ END_TEST
 
 START_TEST(test_without_zeros)
 {
-	ck_assert_int_eq(parse_text("0 1048576 " HEX "\n1048576 1 " HEX "\n", NULL), 0);
-	ck_assert_int_eq(parse_text("0 1 " HEX "\n", NULL), 0);
+	ck_assert_int_eq(parse_text("0 1048576 " HEX "\n1048576 1 " HEX "\n", nullptr), 0);
+	ck_assert_int_eq(parse_text("0 1 " HEX "\n", nullptr), 0);
 }
 END_TEST
 
@@ -183,8 +183,8 @@ START_TEST(test_refused)
 	for (size_t i = 0; i < ARRAY_SIZE(cases); i++) {
 		struct reterr err = {0};
 		ck_assert_msg(parse_text(cases[i].text, &err) == -EBADMSG, "%s", cases[i].text);
-		ck_assert_msg(strstr(err.text, cases[i].message) != NULL, "%s: %s", cases[i].text,
-			      err.text);
+		ck_assert_msg(strstr(err.text, cases[i].message) != nullptr, "%s: %s",
+			      cases[i].text, err.text);
 	}
 }
 END_TEST
@@ -194,8 +194,8 @@ START_TEST(test_too_many_lines)
 	size_t size;
 	char *text = make_file((uint64_t)(CHECKSUM_FILE_LINES_MAX + 1) * MIB, &size);
 	struct checksum_file file = {0};
-	ck_assert_int_eq(parse(text, size, &file, NULL), -EFBIG);
-	ck_assert_int_eq(parse(text, size - CHECKSUM_FILE_LINE_SIZE, &file, NULL), 0);
+	ck_assert_int_eq(parse(text, size, &file, nullptr), -EFBIG);
+	ck_assert_int_eq(parse(text, size - CHECKSUM_FILE_LINE_SIZE, &file, nullptr), 0);
 	ck_assert_uint_eq(file.count, CHECKSUM_FILE_LINES_MAX);
 	checksum_file_done(&file);
 	free(text);
@@ -214,7 +214,7 @@ START_TEST(test_lost_range)
 
 	ck_assert_int_eq(checksum_file_print(&file, &text), 0);
 	ck_assert_uint_eq(text.size, CHECKSUM_FILE_LOST_SIZE + CHECKSUM_FILE_LINE_SIZE);
-	ck_assert_int_eq(checksum_file_parse(buf_slice(&text), &parsed, NULL), 0);
+	ck_assert_int_eq(checksum_file_parse(buf_slice(&text), &parsed, nullptr), 0);
 	data[1] = data[2] = 9;
 	ck_assert(checksum_file_verify(&parsed, 0, data));
 	data[3] = 9;
@@ -222,7 +222,7 @@ START_TEST(test_lost_range)
 	checksum_file_done(&parsed);
 	for (size_t i = 0; i < CHECKSUM_FILE_LOST_SIZE; i++) {
 		text.data[i] ^= 1;
-		ck_assert_int_eq(checksum_file_parse(buf_slice(&text), &parsed, NULL), -EBADMSG);
+		ck_assert_int_eq(checksum_file_parse(buf_slice(&text), &parsed, nullptr), -EBADMSG);
 		text.data[i] ^= 1;
 	}
 }

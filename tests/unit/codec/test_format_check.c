@@ -24,8 +24,8 @@ static int read_slice(void *arg, void *data, size_t size, uint64_t offset)
 static int judge(uint8_t format, const void *data, size_t size)
 {
 	struct slice payload = {.data = data, .size = size};
-	int r = format_check(format, size, read_slice, &payload, NULL);
-	int rendered = render_atom(format, payload, NULL, NULL);
+	int r = format_check(format, size, read_slice, &payload, nullptr);
+	int rendered = render_atom(format, payload, nullptr, nullptr);
 	ck_assert_msg((r == 0) == (rendered == 0), "%d, rendered %d", r, rendered);
 	return r;
 }
@@ -47,17 +47,17 @@ static const struct {
 	uint8_t format;
 	const char *bytes;
 	size_t size;
-	const char *says; /* NULL: it is valid */
+	const char *says; /* nullptr: it is valid */
 } payloads[] = {
 #define JSON(text, says)                                                                           \
 	{                                                                                          \
 		ENGINE_FORMAT_JSON, text, sizeof(text) - 1, says                                   \
 	}
-	JSON("{\"a\": [1, 2.5e300, null, true, \"\\u00e4\\n\"]}", NULL),
-	JSON("123456789012345678901234567890", NULL),
-	JSON(" \"text\" \n", NULL),
-	JSON("{\"\": \"\xf0\x9f\x98\x80\"}", NULL),
-	JSON("\xef\xbb\xbf{\"a\": 1}\r\n", NULL), /* as Windows writes it */
+	JSON("{\"a\": [1, 2.5e300, null, true, \"\\u00e4\\n\"]}", nullptr),
+	JSON("123456789012345678901234567890", nullptr),
+	JSON(" \"text\" \n", nullptr),
+	JSON("{\"\": \"\xf0\x9f\x98\x80\"}", nullptr),
+	JSON("\xef\xbb\xbf{\"a\": 1}\r\n", nullptr), /* as Windows writes it */
 	JSON("", "byte 0"),
 	JSON("   ", "byte 3"),
 	JSON("\xef\xbb\xbf", "byte 3"),
@@ -88,13 +88,13 @@ static const struct {
 	{                                                                                          \
 		ENGINE_FORMAT_MSGPACK, text, sizeof(text) - 1, says                                \
 	}
-	PACKED("\x01", NULL),
+	PACKED("\x01", nullptr),
 	PACKED("\x82\xa1"
 	       "a\x01\xa1"
 	       "b\x92\x01\x02",
-	       NULL),
-	PACKED("\xdd\x00\x00\x00\x00", NULL),
-	PACKED("\xc4\x03xyz", NULL),
+	       nullptr),
+	PACKED("\xdd\x00\x00\x00\x00", nullptr),
+	PACKED("\xc4\x03xyz", nullptr),
 	PACKED("", "at byte 0"),
 	PACKED("\xc1", "at byte 0"),
 	PACKED("\x92\x01\xc1", "at byte 2"),
@@ -216,20 +216,22 @@ START_TEST(test_huge)
 	struct endless binary = {THOROUGH ? "\xc6\xff\xff\xff\xff" : "\xc6\x00\xff\xff\xff", 5,
 				 'x'};
 	uint64_t size = 5 + (uint64_t)(THOROUGH ? UINT32_MAX : UINT32_MAX >> 8);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, size, read_endless, &binary, NULL), 0);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, size - 1, read_endless, &binary, NULL),
-			 -EBADMSG);
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, size, read_endless, &binary, nullptr),
+			 0);
+	ck_assert_int_eq(
+		format_check(ENGINE_FORMAT_MSGPACK, size - 1, read_endless, &binary, nullptr),
+		-EBADMSG);
 
 	/* 20 MiB of spaces are JSON's, 20 MiB of one string would be if they ended; of a number they are too much. */
 	struct endless spaces = {"[]", 2, ' '}, string = {"\"", 1, 'x'}, open = {"", 0, '['};
 	struct endless number = {"", 0, '1'};
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &spaces, NULL),
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &spaces, nullptr),
 			 0);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &string, NULL),
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &string, nullptr),
 			 -EBADMSG);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &number, NULL),
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &number, nullptr),
 			 -EFBIG);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &open, NULL),
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 20 << 20, read_endless, &open, nullptr),
 			 -EFBIG);
 }
 END_TEST
@@ -245,16 +247,18 @@ static int read_fails(void *arg, void *data, size_t size, uint64_t offset)
 
 START_TEST(test_errors)
 {
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 5, read_fails, NULL, NULL), -EIO);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, 5, read_fails, NULL, NULL), -EIO);
-	ck_assert_int_eq(format_check(ENGINE_FORMAT_RAW, 0, read_fails, NULL, NULL), -EBADMSG);
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_JSON, 5, read_fails, nullptr, nullptr), -EIO);
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_MSGPACK, 5, read_fails, nullptr, nullptr),
+			 -EIO);
+	ck_assert_int_eq(format_check(ENGINE_FORMAT_RAW, 0, read_fails, nullptr, nullptr),
+			 -EBADMSG);
 
 	struct endless payload = {"[1]", 3, ' '};
 	bool failed;
 	uint64_t n = 0;
 	do {
 		fault_alloc_fail(++n);
-		int r = format_check(ENGINE_FORMAT_JSON, 5, read_endless, &payload, NULL);
+		int r = format_check(ENGINE_FORMAT_JSON, 5, read_endless, &payload, nullptr);
 		failed = fault_alloc_stop();
 		ck_assert_int_eq(r, failed ? -ENOMEM : 0);
 	} while (failed);

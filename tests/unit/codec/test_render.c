@@ -30,7 +30,7 @@ static void expect(uint8_t format, const void *data, size_t size, const char *te
 	ck_assert_int_eq(buf_append(&out, "", 1), 0);
 	ck_assert_str_eq((const char *)out.data, text);
 	buf_done(&out);
-	ck_assert_int_eq(render(format, data, size, NULL, NULL), 0);
+	ck_assert_int_eq(render(format, data, size, nullptr, nullptr), 0);
 }
 
 static void expect_error(uint8_t format, const void *data, size_t size, int code,
@@ -42,9 +42,9 @@ static void expect_error(uint8_t format, const void *data, size_t size, int code
 	ck_assert_int_eq(render(format, data, size, &out, &err), code);
 	ck_assert_uint_eq(out.size, 6);
 	ck_assert_int_eq(err.code, code);
-	ck_assert_msg(strstr(err.text, message) != NULL, "\"%s\" in \"%s\"", message, err.text);
+	ck_assert_msg(strstr(err.text, message) != nullptr, "\"%s\" in \"%s\"", message, err.text);
 	buf_done(&out);
-	ck_assert_int_eq(render(format, data, size, NULL, NULL), code);
+	ck_assert_int_eq(render(format, data, size, nullptr, nullptr), code);
 }
 
 #define JSON(text) ENGINE_FORMAT_JSON, text, sizeof(text) - 1
@@ -109,8 +109,9 @@ START_TEST(test_json_every_prefix)
 	static const char sample[] =
 		"{\"key\": [1.5e3, -7, \"\\u00e9\xc3\xa9\", true, false, null, {}, []], \"b\": \"\"}";
 	for (size_t n = 0; n < sizeof(sample) - 1; n++)
-		ck_assert_int_eq(render(ENGINE_FORMAT_JSON, sample, n, NULL, NULL), -EBADMSG);
-	ck_assert_int_eq(render(ENGINE_FORMAT_JSON, sample, sizeof(sample) - 1, NULL, NULL), 0);
+		ck_assert_int_eq(render(ENGINE_FORMAT_JSON, sample, n, nullptr, nullptr), -EBADMSG);
+	ck_assert_int_eq(render(ENGINE_FORMAT_JSON, sample, sizeof(sample) - 1, nullptr, nullptr),
+			 0);
 }
 END_TEST
 
@@ -217,8 +218,9 @@ START_TEST(test_msgpack_every_prefix)
 		"\x00\x01\xa1k\xc0\xa2no\xc2";
 	size_t size = sizeof(sample) - 1;
 	for (size_t n = 0; n < size; n++)
-		ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, sample, n, NULL, NULL), -EBADMSG);
-	ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, sample, size, NULL, NULL), 0);
+		ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, sample, n, nullptr, nullptr),
+				 -EBADMSG);
+	ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, sample, size, nullptr, nullptr), 0);
 }
 END_TEST
 
@@ -244,7 +246,7 @@ static void nest(uint8_t format, char open, char core, char close, unsigned dept
 		size += depth;
 	}
 	if (code == 0)
-		ck_assert_int_eq(render(format, text, size, NULL, NULL), 0);
+		ck_assert_int_eq(render(format, text, size, nullptr, nullptr), 0);
 	else
 		expect_error(format, text, size, code, "nested deeper than 128");
 }
@@ -259,7 +261,8 @@ START_TEST(test_depth)
 	char keys[2 * 200 + 1];
 	memset(keys, 0x81, 200);
 	memset(keys + 200, 0x01, 201);
-	ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, keys + 200 - 128, 128 + 129, NULL, NULL), 0);
+	ck_assert_int_eq(
+		render(ENGINE_FORMAT_MSGPACK, keys + 200 - 128, 128 + 129, nullptr, nullptr), 0);
 	expect_error(ENGINE_FORMAT_MSGPACK, keys + 200 - 129, 129 + 130, -EFBIG,
 		     "nested deeper than 128");
 	/* Quotes double at each level of keys within keys: the text, not the memory, is what ends. */
@@ -267,7 +270,7 @@ START_TEST(test_depth)
 	keys[201] = '"';
 	keys[202] = 1;
 	struct buf out = {.max = 1 << 20};
-	ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, keys + 200 - 60, 60 + 62, &out, NULL),
+	ck_assert_int_eq(render(ENGINE_FORMAT_MSGPACK, keys + 200 - 60, 60 + 62, &out, nullptr),
 			 -EFBIG);
 	buf_done(&out);
 }
@@ -307,9 +310,9 @@ START_TEST(test_allocations_fail)
 		struct buf out = {.max = RENDER_TEXT_MAX};
 		fault_alloc_fail(++n);
 		struct slice payload = {.data = (const uint8_t *)json, .size = sizeof(json) - 1};
-		int r = render_atom(ENGINE_FORMAT_JSON, payload, &out, NULL);
+		int r = render_atom(ENGINE_FORMAT_JSON, payload, &out, nullptr);
 		payload = (struct slice){.data = (const uint8_t *)keys, .size = sizeof(keys) - 1};
-		int r2 = render_atom(ENGINE_FORMAT_MSGPACK, payload, &out, NULL);
+		int r2 = render_atom(ENGINE_FORMAT_MSGPACK, payload, &out, nullptr);
 		failed = fault_alloc_stop();
 		ck_assert(r == 0 || r == -ENOMEM);
 		ck_assert(r2 == 0 || r2 == -ENOMEM);

@@ -92,7 +92,7 @@ START_TEST(test_every_prefix)
 	for (size_t size = 0; size < strlen(GOOD); size++) {
 		struct engine_pointer pointer;
 		struct slice in = {.data = (const uint8_t *)GOOD, .size = size};
-		ck_assert_int_eq(root_json_parse(in, &pointer, NULL), -EINVAL);
+		ck_assert_int_eq(root_json_parse(in, &pointer, nullptr), -EINVAL);
 	}
 }
 END_TEST
@@ -106,7 +106,7 @@ START_TEST(test_offsets)
 		ck_assert_int_eq(uuid_parse(UUID, &pointer.segment), 0);
 		ck_assert_int_eq(root_json_print(&pointer, &text), 0);
 		struct slice in = {.data = text.data, .size = text.size};
-		ck_assert_int_eq(root_json_parse(in, &again, NULL), 0);
+		ck_assert_int_eq(root_json_parse(in, &again, nullptr), 0);
 		ck_assert_uint_eq(again.offset, offsets[i]);
 		buf_done(&text);
 	}
@@ -126,9 +126,9 @@ START_TEST(test_size)
 	memset(text, ' ', sizeof(text));
 	for (size_t i = 0; i < strlen(GOOD); i++)
 		text[i] = GOOD[i];
-	ck_assert_int_eq(root_json_parse(in, &pointer, NULL), 0);
+	ck_assert_int_eq(root_json_parse(in, &pointer, nullptr), 0);
 	in.size++;
-	ck_assert_int_eq(root_json_parse(in, &pointer, NULL), -EINVAL);
+	ck_assert_int_eq(root_json_parse(in, &pointer, nullptr), -EINVAL);
 }
 END_TEST
 

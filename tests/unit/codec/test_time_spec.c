@@ -159,8 +159,8 @@ START_TEST(a_printed_time_is_read_back)
 	uint64_t ns = 0;
 
 	ck_assert_str_eq(time_spec_format(time_ns, printed[_i].digits, text), printed[_i].text);
-	ck_assert_int_eq(time_spec_parse(time_spec_format(time_ns, 9, text), utc(NOW), &ns, NULL),
-			 0);
+	ck_assert_int_eq(
+		time_spec_parse(time_spec_format(time_ns, 9, text), utc(NOW), &ns, nullptr), 0);
 	ck_assert_uint_eq(ns, time_ns);
 }
 END_TEST

@@ -26,14 +26,14 @@ static void start_engine(void)
 	const struct engine_options options = {.reader = &model.reader, .disk_max = disk_max};
 
 	e = open_engine(disk, &options);
-	ck_assert_int_eq(engine_check_writable(e, NULL), 0);
+	ck_assert_int_eq(engine_check_writable(e, nullptr), 0);
 	background_stop(e);
 }
 
 static void close_engine(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 
 static void setup_on(struct disk *fresh)
@@ -43,9 +43,9 @@ static void setup_on(struct disk *fresh)
 	disk = fresh;
 	disk_max = 0;
 	remote_model_init(&model);
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	start_engine();
-	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
+	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 }
 
 static void setup(void)
@@ -86,7 +86,7 @@ static struct engine_segment *sealed(void)
 
 	ck_assert_int_eq(append(segment), 0);
 	engine_segment_end(e, segment);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	return segment;
 }
 
@@ -95,7 +95,7 @@ static int read_payload(struct engine_segment *segment)
 	char bytes[SIZE];
 	size_t got;
 
-	int r = engine_read(e, segment, bytes, SIZE, ENGINE_FRAME_HEADER_SIZE, 0, &got, NULL);
+	int r = engine_read(e, segment, bytes, SIZE, ENGINE_FRAME_HEADER_SIZE, 0, &got, nullptr);
 	return r == 0 && (got != SIZE || strcmp(bytes, "payload") != 0) ? -EILSEQ : r;
 }
 
@@ -109,7 +109,7 @@ static void check_fsck(void)
 {
 	struct engine_fsck_result result;
 
-	ck_assert_int_eq(engine_fsck(disk, &(struct engine_fsck_options){0}, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &(struct engine_fsck_options){0}, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 0);
 }
 
@@ -145,7 +145,7 @@ START_TEST(memory_and_the_catalogue_level_off)
 	engine_free_removed(e);
 	engine_skip_numbers(e, 28000);
 	for (size_t i = 0; i < COUNT; i++) {
-		struct engine_point *point = NULL;
+		struct engine_point *point = nullptr;
 		all[i] = sealed();
 		if (i % 2)
 			ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_UPLOAD, &point), 0);
@@ -183,11 +183,11 @@ START_TEST(an_old_handle_is_a_removed_segment)
 	ck_assert_uint_eq(info.number, 1);
 	ck_assert_int_eq(read_payload(old), -ENOENT);
 	ck_assert_int_lt(append(old), 0);
-	ck_assert_int_eq(engine_commit(e, &(struct engine_position){old, LENGTH}, 1, NULL), 0);
-	ck_assert_int_eq(engine_seal(e, old, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &(struct engine_position){old, LENGTH}, 1, nullptr), 0);
+	ck_assert_int_eq(engine_seal(e, old, nullptr), 0);
 	ck_assert_int_eq(engine_frame_at(e, old, 0, &frame), -ENOENT);
 	ck_assert_int_eq(engine_sums(e, old, 0, LENGTH, &sum, 1, &count), -ENOENT);
-	ck_assert_int_eq(engine_evict(e, old, 0, LENGTH, NULL), -ENOENT);
+	ck_assert_int_eq(engine_evict(e, old, 0, LENGTH, nullptr), -ENOENT);
 	ck_assert_int_eq(engine_segment_remove(e, old), -ENOENT);
 	engine_segment_end(e, old);
 	engine_segment_forget(e, old);
@@ -201,7 +201,7 @@ static void *use_contended(void *arg)
 {
 	for (struct engine_segment *segment; (segment = atomic_load(&contended));) {
 		engine_writer_add(e, segment);
-		invariant(engine_seal(e, segment, NULL) == 0);
+		invariant(engine_seal(e, segment, nullptr) == 0);
 		engine_writer_drop(e, segment);
 		invariant(read_payload(segment) == -ENOENT);
 	}
@@ -218,11 +218,12 @@ START_TEST(a_handle_is_used_while_its_memory_is_returned)
 		engine_segment_forget(e, segment);
 		atomic_store(&contended, segment);
 		if (i == 0)
-			ck_assert_int_eq(pthread_create(&thread, NULL, use_contended, NULL), 0);
+			ck_assert_int_eq(pthread_create(&thread, nullptr, use_contended, nullptr),
+					 0);
 		churn(2 * DISCARDED_KEPT);
 	}
-	atomic_store(&contended, NULL);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	atomic_store(&contended, nullptr);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 }
 END_TEST
 
@@ -234,16 +235,16 @@ START_TEST(renumbering_frees_the_numbers_and_keeps_the_order)
 	churn(5);
 	const struct uuid first = *engine_segment_uuid(sealed());
 	close_engine();
-	ck_assert_int_eq(engine_renumber(disk, NULL), 0);
+	ck_assert_int_eq(engine_renumber(disk, nullptr), 0);
 	start_engine();
 	engine_skip_numbers(e, ENGINE_NUMBER_MAX - 1);
 	segment = begin();
 	ck_assert_int_eq(append(segment), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_int_eq(engine_segment_create(e, &fresh, &segment), -EMFILE);
 	engine_abandon(e);
 
-	ck_assert_int_eq(engine_renumber(disk, NULL), 1);
+	ck_assert_int_eq(engine_renumber(disk, nullptr), 1);
 	start_engine();
 	ck_assert_ptr_eq(engine_segment_at(e, 1), engine_segment_find(e, &first));
 	ck_assert_int_eq(read_payload(engine_segment_at(e, 1)), 0);
@@ -277,7 +278,7 @@ START_TEST(the_feed_and_the_totals_follow_each_change)
 	struct engine_stats stats;
 	uint64_t cursor = 0;
 
-	ck_assert_int_eq(engine_changes(e, &cursor, note_number, NULL), -ESTALE);
+	ck_assert_int_eq(engine_changes(e, &cursor, note_number, nullptr), -ESTALE);
 	ck_assert_uint_eq(changed(&cursor), 0);
 	struct engine_segment *second = begin();
 	ck_assert_uint_eq(changed(&cursor), 1 << 2);
@@ -290,12 +291,12 @@ START_TEST(the_feed_and_the_totals_follow_each_change)
 	ck_assert_uint_eq(stats.segments, 1);
 	ck_assert_uint_eq(stats.bytes_stored, 2 * LENGTH);
 	ck_assert_uint_eq(engine_shares(e).file_bytes, 2 * LENGTH);
-	ck_assert_int_eq(engine_seal(e, second, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, second, nullptr), 0);
 	ck_assert_uint_eq(changed(&cursor), 1 << 1 | 1 << 2);
 	engine_segment_end(e, second);
 	ck_assert_uint_eq(changed(&cursor), 1 << 2);
 	churn(CHANGE_LOG_SIZE / 2 + 1);
-	ck_assert_int_eq(engine_changes(e, &cursor, note_number, NULL), -ESTALE);
+	ck_assert_int_eq(engine_changes(e, &cursor, note_number, nullptr), -ESTALE);
 	ck_assert_uint_eq(changed(&cursor), 0);
 }
 END_TEST
@@ -314,7 +315,7 @@ static unsigned asked_by_sync(int result)
 {
 	asked = 0;
 	model.keep_error = result;
-	ck_assert_int_eq(engine_sync(e, NULL), result);
+	ck_assert_int_eq(engine_sync(e, nullptr), result);
 	return asked;
 }
 
@@ -346,7 +347,7 @@ static struct engine_segment *evicted(bool readable)
 
 	if (readable)
 		remote_model_copy(&model, e, segment);
-	ck_assert_int_eq(engine_evict(e, segment, 0, LENGTH, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, LENGTH, nullptr), 0);
 	return segment;
 }
 
@@ -383,7 +384,7 @@ static void open_small(void)
 {
 	disk_max = 64 << 10;
 	start_engine();
-	engine_shed_evicted(e, remote_verifies, NULL);
+	engine_shed_evicted(e, remote_verifies, nullptr);
 }
 
 START_TEST(the_files_of_evicted_segments_level_off)
@@ -391,7 +392,7 @@ START_TEST(the_files_of_evicted_segments_level_off)
 	struct engine_stats stats;
 	struct engine_frame frame;
 
-	engine_shed_evicted(e, remote_verifies, NULL);
+	engine_shed_evicted(e, remote_verifies, nullptr);
 	struct engine_segment *oldest = evicted(true);
 	for (int i = 0; i < SHED_KEPT_MAX + 9; i++)
 		(void)evicted(false);
@@ -425,7 +426,7 @@ START_TEST(a_shed_segment_is_downloaded_only_on_request_and_then_stays)
 	ck_assert_uint_eq(shed_all(), 0);
 	ck_assert_uint_eq(engine_download_pending(engine_segment_at(e, 1), ENGINE_DOWNLOAD_SPARE),
 			  0);
-	ck_assert_int_eq(engine_download(engine_segment_at(e, 1), &all, NULL), 0);
+	ck_assert_int_eq(engine_download(engine_segment_at(e, 1), &all, nullptr), 0);
 	engine_abandon(e);
 	open_small();
 	model.read_error = -EIO;
@@ -440,8 +441,8 @@ START_TEST(a_tail_damage_or_a_reader_keeps_the_files)
 	while (segment->length <= PART_PAGE_SIZE)
 		ck_assert_int_eq(append(segment), 0);
 	engine_segment_end(e, segment);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
-	ck_assert_int_eq(engine_evict(e, segment, 0, PART_PAGE_SIZE, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, PART_PAGE_SIZE, nullptr), 0);
 	damage_set_corrupt(evicted(false), 0, LENGTH);
 	(void)evicted(false);
 	close_engine();
@@ -527,7 +528,7 @@ START_TEST(tables_that_are_never_shed_leave_room_for_writes)
 	ck_assert_uint_eq(engine_disk_charged(e), disk_max / 2);
 	ck_assert_int_eq(engine_await_room(e), 0);
 	ck_assert_int_eq(engine_segment_create(e, &(struct uuid){{1}}, &segment), 0);
-	ck_assert_int_eq(limit_check(segment, NULL), 0);
+	ck_assert_int_eq(limit_check(segment, nullptr), 0);
 }
 END_TEST
 
@@ -544,7 +545,7 @@ START_TEST(renumbering_and_shedding_survive_a_power_cut)
 		if (_i)
 			open_small();
 		sim_disk_cut_after(disk, cut);
-		done = _i ? shed_step(e) : engine_renumber(disk, NULL) == 1;
+		done = _i ? shed_step(e) : engine_renumber(disk, nullptr) == 1;
 		engine_abandon(e);
 
 		struct disk *before = disk;

@@ -29,7 +29,7 @@ static const struct uuid uuid = {{0xf0, 3}}, whole = {{0xf0, 4}};
 static void stop_hard(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 }
 
 static void append(const struct uuid *to, uint8_t nth)
@@ -42,14 +42,15 @@ static void append(const struct uuid *to, uint8_t nth)
 	store_le64(bytes, PIECE - ENGINE_FRAME_HEADER_SIZE);
 	if (!segment)
 		ck_assert_int_eq(engine_segment_create(e, to, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 }
 
 static int publish(const struct uuid *in)
 {
 	struct engine_pointer pointer = {.segment = *in};
-	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, NULL, NULL);
+	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, nullptr,
+				   nullptr);
 }
 
 /* A killed store: an open part of three commits, a sealed one, two blocks of roots. */
@@ -58,10 +59,10 @@ static void setup(void)
 	const struct engine_format_options format = {.block_size = BLOCK};
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	e = open_engine(disk, &slow_flusher);
 	append(&whole, 0);
-	ck_assert_int_eq(engine_seal(e, engine_segment_find(e, &whole), NULL), 0);
+	ck_assert_int_eq(engine_seal(e, engine_segment_find(e, &whole), nullptr), 0);
 	for (unsigned nth = 0; nth < PIECES; nth++)
 		append(&uuid, (uint8_t)nth);
 	for (unsigned i = 0; i < ROOTS; i++)
@@ -72,7 +73,7 @@ static void setup(void)
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 }
 
@@ -100,9 +101,9 @@ static void assert_holds(const struct uuid *in, unsigned count)
 	ck_assert_uint_eq(info.length, (uint64_t)count * PIECE);
 	for (unsigned nth = 0; nth < count; nth++) {
 		size_t got;
-		ck_assert_int_eq(
-			engine_read(e, segment, bytes, PIECE, (uint64_t)nth * PIECE, 0, &got, NULL),
-			0);
+		ck_assert_int_eq(engine_read(e, segment, bytes, PIECE, (uint64_t)nth * PIECE, 0,
+					     &got, nullptr),
+				 0);
 		ck_assert_uint_eq(got, PIECE);
 		ck_assert_uint_eq(bytes[PIECE - 1], nth);
 	}
@@ -121,8 +122,8 @@ static void assert_goes_on(void)
 	ck_assert_uint_eq(root.seq, ROOTS);
 	append(&uuid, PIECES);
 	ck_assert_int_eq(publish(&uuid), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 
 /* ---- The superblock ------------------------------------------------------------------------- */
@@ -150,7 +151,7 @@ START_TEST(without_a_copy_the_error_says_why)
 	ck_assert_int_eq(disk_write_flush(file, "x", 1, 100), 0);
 	disk_close(file);
 	bad_sector_make(disk, SUPERBLOCK_PATH, SUPERBLOCK_COPY_SIZE, BAD_SECTOR_FOREVER);
-	ck_assert_int_eq(engine_open(disk, NULL, &err, &e), -EIO);
+	ck_assert_int_eq(engine_open(disk, nullptr, &err, &e), -EIO);
 	ck_assert_msg(strstr(err.text, "byte 4096: the disk cannot read it"), "%s", err.text);
 	(void)bad_sector_end(disk);
 }
@@ -227,8 +228,8 @@ START_TEST(a_bad_area_is_not_read_through)
 	e = open_engine(disk, &slow_flusher);
 	store_le64(bytes, SIZE - ENGINE_FRAME_HEADER_SIZE);
 	ck_assert_int_eq(engine_segment_create(e, &large, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	stop_hard();
 
 	part_path(PART_DATA, &large, 0, path);
@@ -313,8 +314,8 @@ START_TEST(roots_that_cannot_be_read_are_damage)
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.seq, left[_i]);
 	ck_assert_int_eq(publish(&uuid), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 	(void)bad_sector_end(disk);
 }
 END_TEST
@@ -356,10 +357,10 @@ START_TEST(a_journal_that_cannot_be_read_is_cut)
 	struct superblock sb;
 	struct journal *journal;
 
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_int_eq(journal_new(disk, &sb.store, false, &journal), 0);
 	for (unsigned i = 0; i < 3; i++)
-		ck_assert_int_eq(journal_append(journal, record, sizeof(record), NULL), 0);
+		ck_assert_int_eq(journal_append(journal, record, sizeof(record), nullptr), 0);
 	journal_free(journal);
 	bad_sector_make(disk, JOURNAL_PATH, (uint64_t)_i * DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);
 	ck_assert_uint_eq(fsck(false).problems, 1);
@@ -385,16 +386,17 @@ START_TEST(a_sealed_part_lacks_one_page)
 	e = open_engine(disk, &slow_flusher);
 	for (unsigned i = 0; i < PAGES * PAGE / PIECE; i++)
 		append(&large, (uint8_t)i);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	part_path(PART_DATA, &large, 0, path);
 	bad_sector_make(disk, path, 5 * PAGE + PIECE, BAD_SECTOR_FOREVER);
 	e = open_engine(disk, &slow_flusher);
 	ck_assert(!stats().read_only);
 	struct engine_segment *segment = engine_segment_find(e, &large);
-	ck_assert_int_eq(engine_read(e, segment, bytes, 5 * PAGE, 0, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(e, segment, bytes, 5 * PAGE, 0, 0, &got, nullptr), 0);
 	ck_assert_uint_eq(got, 5 * PAGE);
-	ck_assert_int_eq(engine_read(e, segment, bytes, 1, 5 * PAGE + PIECE, 0, &got, NULL), -EIO);
-	ck_assert_int_eq(engine_read(e, segment, bytes, 2 * PAGE, 6 * PAGE, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(e, segment, bytes, 1, 5 * PAGE + PIECE, 0, &got, nullptr),
+			 -EIO);
+	ck_assert_int_eq(engine_read(e, segment, bytes, 2 * PAGE, 6 * PAGE, 0, &got, nullptr), 0);
 	ck_assert_uint_eq(got, 2 * PAGE);
 	stop_hard();
 	ck_assert_uint_eq(fsck(true).problems, 1);
@@ -480,7 +482,7 @@ static void repair_until_done(void)
 	int r = -EAGAIN;
 
 	for (unsigned i = 0; i < 4 && r == -EAGAIN; i++)
-		r = engine_fsck(disk, &options, &result, NULL);
+		r = engine_fsck(disk, &options, &result, nullptr);
 	ck_assert_int_eq(r, 0);
 }
 
@@ -539,7 +541,7 @@ START_TEST(a_dead_disk_is_not_reported_as_corruption)
 		failing.read = read_until_gone;
 		disk->ops = &failing;
 		reads_left = nth;
-		int r = engine_fsck(disk, &options, &result, NULL);
+		int r = engine_fsck(disk, &options, &result, nullptr);
 		gone = reads_left == 0;
 		disk->ops = well;
 		ck_assert_msg(r < 0 || !gone || result.problems == 0, "read %u", nth);

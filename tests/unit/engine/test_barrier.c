@@ -30,7 +30,7 @@ static void setup(void)
 {
 	struct engine_format_options options = {.block_size = BLOCK};
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	remote_model_init(&model);
 	start_engine();
 	engine_set_keeper(e, &model.keeper);
@@ -38,7 +38,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 	remote_model_done(&model);
 }
@@ -69,9 +69,9 @@ START_TEST(a_commit_waits_for_the_barrier_with_the_requested_lengths)
 	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
 	struct engine_position some = {.segment = segment, .length = 10};
 
-	ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
-	ck_assert_int_eq(engine_commit(e, &some, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
+	ck_assert_int_eq(engine_commit(e, &some, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_str_eq(model.log, "bytes 21;bytes 10;bytes 21;");
 }
 END_TEST
@@ -97,7 +97,7 @@ START_TEST(the_barrier_is_notified_before_the_disk_flushes)
 	struct engine_options options = {.flush_interval_ms = 1000 * 1000};
 	struct engine_root root;
 
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	e = open_engine(disk, &options);
 	ops.expect = expect;
 	model.keeper.ops = &ops;
@@ -105,14 +105,14 @@ START_TEST(the_barrier_is_notified_before_the_disk_flushes)
 	struct engine_pointer pointer = append("x");
 	const struct engine_position all = {.segment = engine_segment_find(e, &pointer.segment),
 					    .length = UINT64_MAX};
-	ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
 	(void)append("y");
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	pointer = append("z");
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 0);
 	ck_assert_uint_eq(atomic_load(&expected), 3);
 	ck_assert_uint_eq(atomic_load(&early), 3);
-	engine_set_keeper(e, NULL);
+	engine_set_keeper(e, nullptr);
 }
 END_TEST
 
@@ -125,7 +125,7 @@ START_TEST(locally_durable_bytes_still_wait_for_the_barrier)
 		engine_segment_info(e, engine_segment_find(e, &pointer.segment), &info);
 	} while (info.durable < info.length);
 	ck_assert_str_eq(model.log, "");
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_str_eq(model.log, "bytes 10;");
 }
 END_TEST
@@ -134,11 +134,11 @@ START_TEST(a_root_goes_out_between_its_bytes_and_itself)
 {
 	struct engine_root root = {0};
 	struct engine_pointer pointer = append("x");
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 0);
 	ck_assert_uint_eq(root.seq, 1);
 	ck_assert_str_eq(model.log, "bytes 10;root 1;");
 	/* Refused without a wait. */
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), -ESTALE);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), -ESTALE);
 	ck_assert_str_eq(model.log, "bytes 10;root 1;");
 }
 END_TEST
@@ -160,9 +160,9 @@ static void *publish_main(void *arg)
 {
 	struct publication *p = arg;
 	const struct remote_caller caller = {.gone = is_gone, .arg = &p->gone};
-	p->result = engine_root_publish_for(e, p->expected, &p->pointer, NULL, 0, &p->root, &caller,
-					    NULL);
-	return NULL;
+	p->result = engine_root_publish_for(e, p->expected, &p->pointer, nullptr, 0, &p->root,
+					    &caller, nullptr);
+	return nullptr;
 }
 
 static void *commit_main(void *arg)
@@ -171,9 +171,9 @@ static void *commit_main(void *arg)
 	const struct remote_caller caller = {.gone = is_gone, .arg = &p->gone};
 	const struct engine_position all = {.segment = engine_segment_find(e, &p->pointer.segment),
 					    .length = UINT64_MAX};
-	p->result = p->expected ? engine_sync_for(e, &caller, NULL)
-				: engine_commit_for(e, &all, 1, &caller, NULL);
-	return NULL;
+	p->result = p->expected ? engine_sync_for(e, &caller, nullptr)
+				: engine_commit_for(e, &all, 1, &caller, nullptr);
+	return nullptr;
 }
 
 /*
@@ -189,13 +189,13 @@ START_TEST(the_wait_of_a_departed_caller_ends)
 	for (unsigned i = 0; i < 4; i++) {
 		p[i].pointer = p[0].pointer;
 		p[i].expected = i == 1;
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, mains[i], &p[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, mains[i], &p[i]), 0);
 	}
 	remote_model_await(&model, 4);
 	for (unsigned i = 0; i < 3; i++) {
 		atomic_store(&p[i].gone, true);
 		engine_caller_left(e);
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 		ck_assert_int_eq(p[i].result, -EINTR);
 	}
 	ck_assert_uint_eq(p[2].root.seq, 0);
@@ -204,9 +204,9 @@ START_TEST(the_wait_of_a_departed_caller_ends)
 	engine_segment_info(e, engine_segment_find(e, &p[0].pointer.segment), &info);
 	ck_assert_uint_eq(info.durable, info.length);
 	remote_model_stall(&model, false);
-	ck_assert_int_eq(pthread_join(threads[3], NULL), 0);
+	ck_assert_int_eq(pthread_join(threads[3], nullptr), 0);
 	ck_assert_int_eq(p[3].result, 0);
-	engine_set_keeper(e, NULL);
+	engine_set_keeper(e, nullptr);
 	engine_caller_left(e); /* no caller is waiting */
 }
 END_TEST
@@ -217,15 +217,15 @@ START_TEST(a_stalled_barrier_delays_only_the_root)
 	pthread_t a, b;
 
 	remote_model_stall(&model, true);
-	ck_assert_int_eq(pthread_create(&a, NULL, publish_main, &first), 0);
-	ck_assert_int_eq(pthread_create(&b, NULL, publish_main, &second), 0);
+	ck_assert_int_eq(pthread_create(&a, nullptr, publish_main, &first), 0);
+	ck_assert_int_eq(pthread_create(&b, nullptr, publish_main, &second), 0);
 	remote_model_await(&model, 2); /* both at their bytes: no flag is held */
 	ck_assert_uint_eq(newest(), 0);
 	(void)append("y");
-	ck_assert_int_eq(engine_root_prune(e, 1, false, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(e, 1, false, nullptr, nullptr), 0);
 	remote_model_stall(&model, false);
-	ck_assert_int_eq(pthread_join(a, NULL), 0);
-	ck_assert_int_eq(pthread_join(b, NULL), 0);
+	ck_assert_int_eq(pthread_join(a, nullptr), 0);
+	ck_assert_int_eq(pthread_join(b, nullptr), 0);
 	/* Compare-and-swap still decides: one of them came first. */
 	ck_assert_int_eq(first.result + second.result, -ESTALE);
 	ck_assert_uint_eq(newest(), 1);
@@ -238,10 +238,10 @@ START_TEST(stop_ends_the_wait_and_says_that_nothing_was_published)
 	pthread_t thread;
 
 	remote_model_stall(&model, true);
-	ck_assert_int_eq(pthread_create(&thread, NULL, publish_main, &p), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, publish_main, &p), 0);
 	remote_model_await(&model, 1);
 	model.keeper.ops->stop(&model.keeper);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_int_eq(p.result, -ECANCELED);
 	ck_assert_uint_eq(p.root.seq, 0);
 	ck_assert_uint_eq(newest(), 0);
@@ -256,14 +256,14 @@ START_TEST(a_failed_barrier_reports_the_state_of_the_root)
 	struct reterr err = {0};
 
 	model.keep_error = -EROFS; /* the wait for bytes fails: no root is published */
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, &err), -EROFS);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, &err), -EROFS);
 	ck_assert_str_eq(err.text, "the model says -30");
 	ck_assert_uint_eq(root.seq, 0);
 	ck_assert_uint_eq(newest(), 0);
 
 	model.keep_error = 0;
 	model.keep_root_error = -EROFS; /* the wait for the root fails: it is only local */
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), -EROFS);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), -EROFS);
 	ck_assert_uint_eq(root.seq, 1);
 	ck_assert_uint_eq(newest(), 1);
 }
@@ -279,11 +279,11 @@ START_TEST(no_caller_waits_for_a_dangling_root)
 	struct engine_root root;
 
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	remote_model_stall(&model, true);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 1);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 1);
 	iov = (struct iovec){.iov_base = header, .iov_len = 4};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	while (newest() == 0)
 		poll_pause();
 	ck_assert_str_eq(model.log, "");
@@ -298,12 +298,12 @@ START_TEST(removed_segments_and_empty_ones_are_not_waited_for)
 	struct iovec iov = {.iov_base = &byte, .iov_len = 1};
 
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-	ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
 	ck_assert_str_eq(model.log, "");
 }
 END_TEST
@@ -323,29 +323,29 @@ START_TEST(a_listener_is_notified_of_bytes_roots_and_segments_until_removed)
 	/* A flusher that commits first may notify the listener only after our sync has returned. */
 	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
 
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	e = open_engine(disk, &options);
 	engine_listen(e, count_change, &changes);
 	struct engine_pointer pointer = append("x");
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_uint_gt(atomic_load(&changes), 0);
 
 	unsigned before = atomic_load(&changes);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, nullptr, nullptr), 0);
 	ck_assert_uint_gt(atomic_load(&changes), before);
 
 	before = atomic_load(&changes);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	ck_assert_uint_gt(atomic_load(&changes), before);
 
 	before = atomic_load(&changes);
 	ck_assert_int_eq(engine_segment_remove(e, engine_segment_find(e, &pointer.segment)), 0);
 	ck_assert_uint_gt(atomic_load(&changes), before);
 
-	engine_listen(e, NULL, NULL);
+	engine_listen(e, nullptr, nullptr);
 	before = atomic_load(&changes);
 	(void)append("y");
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_uint_eq(atomic_load(&changes), before);
 }
 END_TEST
@@ -364,28 +364,28 @@ static void *append_main(void *arg)
 	(void)arg;
 	while (!atomic_load(&appender_done)) {
 		(void)append("z");
-		(void)!engine_sync(e, NULL);
+		(void)!engine_sync(e, nullptr);
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(no_call_runs_after_the_listener_has_left)
 {
 	pthread_t threads[3];
-	engine_set_keeper(e, NULL);
+	engine_set_keeper(e, nullptr);
 	atomic_store(&appender_done, false);
 	for (unsigned i = 0; i < 3; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, append_main, NULL), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, append_main, nullptr), 0);
 	for (unsigned i = 0; i < 50; i++) {
 		atomic_store(&listener_gone, false);
-		engine_listen(e, slow_listener, NULL);
+		engine_listen(e, slow_listener, nullptr);
 		let_time_pass_us(1000, "the removal lands anywhere in a call");
-		engine_listen(e, NULL, NULL);
+		engine_listen(e, nullptr, nullptr);
 		atomic_store(&listener_gone, true);
 	}
 	atomic_store(&appender_done, true);
 	for (unsigned i = 0; i < 3; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 }
 END_TEST
 
@@ -400,13 +400,13 @@ START_TEST(a_fenced_engine_refuses_and_still_keeps_what_it_accepted)
 	(void)reterr_set(&reason, -EROFS, "node 7 took over");
 	engine_fence(e, &reason);
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &late), -EROFS);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, NULL, &err), -EROFS);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, nullptr, &err), -EROFS);
 	ck_assert_ptr_nonnull(strstr(err.text, "node 7 took over"));
 	engine_stats(e, &stats);
 	ck_assert(stats.read_only);
 	ck_assert_str_eq(stats.read_only_reason, "node 7 took over");
 
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	start_engine();
 	struct engine_frame frame;
 	ck_assert_int_eq(engine_frame_at(e, engine_segment_find(e, &pointer.segment),

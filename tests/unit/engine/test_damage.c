@@ -32,8 +32,8 @@ static void start_engine(struct remote_reader *reader)
 
 static void close_engine(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 
 static void setup(void)
@@ -41,8 +41,9 @@ static void setup(void)
 	disk = sim_disk_new(3);
 	remote_model_init(&bucket);
 	ck_assert_int_eq(
-		engine_format(disk, &(struct engine_format_options){.block_size = CHUNK}, NULL), 0);
-	start_engine(NULL);
+		engine_format(disk, &(struct engine_format_options){.block_size = CHUNK}, nullptr),
+		0);
+	start_engine(nullptr);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	for (size_t i = 0; i < ATOMS; i++) {
 		const struct iovec iov = {.iov_base = original + i * ATOM, .iov_len = ATOM};
@@ -50,8 +51,8 @@ static void setup(void)
 		memset(iov.iov_base, 'a' + (int)i, ATOM);
 		frame_header_store(iov.iov_base, ATOM - ENGINE_FRAME_HEADER_SIZE,
 				   ENGINE_FORMAT_RAW);
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_sync(e, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	}
 	remote_model_copy(&bucket, e, segment);
 }
@@ -71,7 +72,7 @@ static struct segment_range stop_and_damage(bool sealed)
 	if (sealed)
 		close_engine();
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	part_path(PART_DATA, &uuid, 0, path);
 	sim_disk_flip(disk, path, VICTIM * ATOM, 1);
 	return sealed ? (struct segment_range){uuid, CHUNK, 2 * CHUNK}
@@ -84,7 +85,7 @@ static int repair(struct disk *of)
 		.deep = true, .repair = true, .allow_data_loss = true};
 	struct engine_fsck_result result;
 
-	int r = engine_fsck(of, &options, &result, NULL);
+	int r = engine_fsck(of, &options, &result, nullptr);
 	return r == 0 && result.problems > result.fixed ? -EBADMSG : r;
 }
 
@@ -92,7 +93,8 @@ static int read_range(uint64_t from, uint64_t to, unsigned flags)
 {
 	size_t got;
 
-	int r = engine_read(e, segment, copy + from, (size_t)(to - from), from, flags, &got, NULL);
+	int r = engine_read(e, segment, copy + from, (size_t)(to - from), from, flags, &got,
+			    nullptr);
 	ck_assert(r < 0 || got == to - from);
 	return r;
 }
@@ -133,21 +135,21 @@ START_TEST(a_finding_survives_a_restart_until_a_scrub_heals_it)
 	struct engine_scrubbed scrubbed = {0};
 
 	(void)stop_and_damage(true);
-	start_engine(NULL);
+	start_engine(nullptr);
 	ck_assert_int_eq(read_range(0, LENGTH, 0), -EBADMSG);
 	close_engine();
 
 	start_engine(&bucket.reader);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_CORRUPT), CHUNK);
 	bucket.read_error = -ETIMEDOUT;
-	ck_assert_int_eq(engine_scrub(e, segment, 0, UINT64_MAX, false, &scrubbed, NULL), 0);
+	ck_assert_int_eq(engine_scrub(e, segment, 0, UINT64_MAX, false, &scrubbed, nullptr), 0);
 	ck_assert(scrubbed.verified == LENGTH - CHUNK && scrubbed.corrupt == CHUNK);
 	bucket.read_error = 0;
-	ck_assert_int_eq(engine_scrub(e, segment, 0, UINT64_MAX, false, &scrubbed, NULL), 0);
+	ck_assert_int_eq(engine_scrub(e, segment, 0, UINT64_MAX, false, &scrubbed, nullptr), 0);
 	ck_assert_uint_eq(scrubbed.repaired, CHUNK);
 	close_engine();
 
-	start_engine(NULL);
+	start_engine(nullptr);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_ANY), 0);
 	ck_assert_int_eq(read_range(0, LENGTH, 0), 0);
 	ck_assert(memcmp(copy, original, LENGTH) == 0);
@@ -167,7 +169,7 @@ START_TEST(an_interrupted_repair_loses_the_same_bytes)
 		disk = sim_disk_crash(during, n);
 		disk_free(during);
 		ck_assert_int_eq(repair(disk), 0);
-		start_engine(NULL);
+		start_engine(nullptr);
 		assert_only_lost(&lost);
 		close_engine();
 		disk_free(disk);
@@ -184,7 +186,7 @@ START_TEST(a_dry_run_loses_the_same_bytes_and_writes_nothing)
 	ck_assert_int_eq(disk_overlay_new(lower, &disk), 0);
 	sim_disk_cut_after(lower, 1); /* a write would switch it off */
 	ck_assert_int_eq(repair(disk), 0);
-	start_engine(NULL);
+	start_engine(nullptr);
 	assert_only_lost(&lost);
 	close_engine();
 	ck_assert(!sim_disk_is_off(lower));
@@ -199,13 +201,13 @@ START_TEST(one_copy_of_the_record_is_enough_and_necessary)
 	ck_assert_int_eq(repair(disk), 0);
 	for (size_t i = 0; i < ARRAY_SIZE(paths); i++) {
 		sim_disk_flip(disk, paths[i], 40, 1);
-		start_engine(NULL);
+		start_engine(nullptr);
 		assert_only_lost(&lost);
 		close_engine();
 	}
 	for (size_t i = 0; i < ARRAY_SIZE(paths); i++)
 		ck_assert_int_eq(disk_unlink(disk, paths[i]), 0);
-	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), -EBADMSG);
+	ck_assert_int_eq(engine_open(disk, nullptr, nullptr, &e), -EBADMSG);
 }
 END_TEST
 
@@ -217,7 +219,7 @@ static int read_from(void *arg, void *data, size_t size, uint64_t offset)
 
 static void import(uint8_t *bytes)
 {
-	ck_assert_int_eq(engine_import_from(e, &uuid, LENGTH, read_from, bytes, NULL), 0);
+	ck_assert_int_eq(engine_import_from(e, &uuid, LENGTH, read_from, bytes, nullptr), 0);
 	segment = engine_segment_find(e, &uuid);
 }
 
@@ -228,13 +230,13 @@ START_TEST(the_ranges_belong_to_one_segment_of_a_uuid)
 	struct engine_point *point;
 
 	ck_assert_int_eq(repair(disk), 0);
-	start_engine(NULL);
+	start_engine(nullptr);
 	assert_only_lost(&lost);
 	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_BREAKABLE, &point), 0);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
-	ck_assert_int_eq(
-		engine_damage_lose(e, &(struct segment_ranges){.items = &lost, .count = 1}, NULL),
-		0);
+	ck_assert_int_eq(engine_damage_lose(e, &(struct segment_ranges){.items = &lost, .count = 1},
+					    nullptr),
+			 0);
 	import(copy);
 	engine_point_release(point);
 	assert_only_lost(&lost);
@@ -242,7 +244,7 @@ START_TEST(the_ranges_belong_to_one_segment_of_a_uuid)
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
 	import(original);
 	engine_abandon(e);
-	start_engine(NULL);
+	start_engine(nullptr);
 	ck_assert_int_eq(read_range(0, LENGTH, 0), 0);
 }
 END_TEST
@@ -265,11 +267,11 @@ START_TEST(an_inherited_segment_loses_only_what_no_copy_has)
 	struct engine_fsck_result result;
 
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
-	ck_assert_int_eq(engine_inherit(e, &inherited, NULL), 0);
+	ck_assert_int_eq(engine_inherit(e, &inherited, nullptr), 0);
 	close_engine();
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	ck_assert(result.problems > 0 && result.fixed == result.problems);
-	start_engine(_i ? &bucket.reader : NULL);
+	start_engine(_i ? &bucket.reader : nullptr);
 	if (_i)
 		assert_only_lost(&missing);
 	else

@@ -44,7 +44,7 @@ static void setup(void)
 
 	fake_clock_init(&fake);
 	disk = sim_disk_new(disk_seed);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	e = open_at(disk);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 }
@@ -52,7 +52,7 @@ static void setup(void)
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 }
 
@@ -76,13 +76,13 @@ static void append(struct engine_segment *segment, char byte)
 	struct iovec iov = {.iov_base = bytes, .iov_len = sizeof(bytes)};
 
 	memset(bytes, byte, sizeof(bytes));
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 }
 
 static int commit(struct engine_segment *segment)
 {
 	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-	return engine_commit(e, &all, 1, NULL);
+	return engine_commit(e, &all, 1, nullptr);
 }
 
 /* An atom of our own and a root that points at it. */
@@ -95,7 +95,8 @@ static int publish(struct engine_root *ret)
 
 	int r = engine_append(e, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer);
 	return r < 0 ? r
-		     : engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, ret, &err);
+		     : engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, ret,
+					   &err);
 }
 
 static void check_sound(struct engine *opened)
@@ -120,7 +121,8 @@ static void check_pieces(struct engine *opened, unsigned count)
 	engine_segment_info(opened, segment, &info);
 	ck_assert_uint_ge(info.durable, (uint64_t)count * SIZE);
 	for (uint64_t at = 0; at < info.length; at += SIZE) {
-		ck_assert_int_eq(engine_read(opened, segment, bytes, SIZE, at, 0, &got, NULL), 0);
+		ck_assert_int_eq(engine_read(opened, segment, bytes, SIZE, at, 0, &got, nullptr),
+				 0);
 		ck_assert_uint_eq(got, SIZE);
 		for (size_t i = 0; i < SIZE; i++)
 			ck_assert_int_eq(bytes[i], (char)('a' + at / SIZE));
@@ -226,7 +228,7 @@ START_TEST(either_copy_of_the_table_will_do)
 	append(segment, 'b');
 	ck_assert_int_eq(commit(segment), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	part_path(PART_DATA, &uuid, 0, path);
 	sim_disk_zero(disk, path, table_at((unsigned)_i), DISK_BLOCK_SIZE);
 	e = open_at(disk);
@@ -272,7 +274,7 @@ START_TEST(an_older_epoch_is_ignored)
 	engine_segment_info(e, segment, &info);
 	uint32_t epoch = info.epoch;
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	forge_entry(_i == 0 ? epoch : epoch - 1);
 	e = open_at(disk);
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
@@ -336,7 +338,7 @@ START_TEST(a_part_survives_each_step_of_sealing)
 		append(segment, 'a');
 		ck_assert_int_eq(commit(segment), 0);
 		sim_disk_cut_after(disk, cut);
-		done = engine_seal(e, segment, NULL) == 0;
+		done = engine_seal(e, segment, nullptr) == 0;
 		check_crashes_of(done ? 10 * CRASHES : CRASHES, 1, 0);
 	}
 }
@@ -353,9 +355,9 @@ START_TEST(a_sealed_part_is_cut_by_the_next_start)
 	append(segment, 'a');
 	ck_assert_int_eq(commit(segment), 0);
 	sim_disk_fail(disk, SIM_TRUNCATE, 1, -EIO, true);
-	ck_assert_int_lt(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_lt(engine_seal(e, segment, nullptr), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	sim_disk_fail(disk, SIM_TRUNCATE, 0, 0, false);
 	e = open_at(disk);
 	part_path(PART_DATA, &uuid, 0, path);
@@ -381,7 +383,7 @@ START_TEST(a_removed_part_stays_removed)
 	part_dir(PART_DATA, &segment->uuid, dir);
 	part_path(PART_DATA, &segment->uuid, 7, path);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	ck_assert_int_eq(disk_open(disk, path, DISK_CREATE | DISK_WRITE, &file), 0);
 	disk_close(file);
 	ck_assert_int_eq(disk_sync_dir(disk, dir), 0);
@@ -410,9 +412,9 @@ START_TEST(a_recovered_table_is_made_durable)
 		ck_assert_int_eq(commit(segment), 0);
 		/* From then on, since the background may seal, too. */
 		sim_disk_fail(disk, SIM_SYNC_DIR, nth, -EIO, true);
-		done = engine_seal(e, segment, NULL) == 0;
+		done = engine_seal(e, segment, nullptr) == 0;
 		engine_abandon(e);
-		e = NULL;
+		e = nullptr;
 		sim_disk_fail(disk, SIM_SYNC_DIR, 0, 0, false);
 		e = open_at(disk);
 		check_pieces(e, 1);
@@ -437,7 +439,7 @@ START_TEST(a_table_never_comes_without_its_index)
 		uint64_t renames = sim_disk_calls(disk, SIM_RENAME);
 		/* From then on, since the background may seal, too. */
 		sim_disk_fail(disk, SIM_SYNC_DIR, nth, -EIO, true);
-		done = engine_seal(e, segment, NULL) == 0;
+		done = engine_seal(e, segment, nullptr) == 0;
 		renamed = sim_disk_calls(disk, SIM_RENAME) > renames;
 	}
 	ck_assert(renamed && !done);
@@ -463,7 +465,7 @@ static void find_a_tail(void)
 	sim_disk_fail(disk, SIM_FLUSH, 1, -EIO, true);
 	ck_assert_int_lt(commit(segment), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	sim_disk_fail(disk, SIM_FLUSH, 0, 0, false);
 	e = open_at(disk);
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
@@ -488,7 +490,7 @@ static void find_a_root(void)
 	sim_disk_fail(disk, SIM_FLUSH, 1, -EIO, true);
 	ck_assert_int_lt(publish(&root), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	sim_disk_fail(disk, SIM_FLUSH, 0, 0, false);
 	e = open_at(disk);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
@@ -607,9 +609,10 @@ START_TEST(a_root_that_failed_is_not_found_later)
 		sim_disk_fail_own(disk, SIM_FLUSH, 1, -EIO);
 		if (_i) /* until then, the log cannot continue in a new file either */
 			sim_disk_fail_own(disk, SIM_RENAME, 1, -EIO);
-		ck_assert_int_lt(engine_root_publish(e, 1, &pointer, NULL, 0, &root, NULL), 0);
+		ck_assert_int_lt(engine_root_publish(e, 1, &pointer, nullptr, 0, &root, nullptr),
+				 0);
 		if (_i) {
-			ck_assert_int_eq(engine_close(e, NULL), 0);
+			ck_assert_int_eq(engine_close(e, nullptr), 0);
 			e = open_at(disk);
 		}
 		struct disk *after = sim_disk_crash(disk, disk_seed);
@@ -629,8 +632,8 @@ START_TEST(a_root_replaces_the_one_that_its_publisher_saw)
 
 	ck_assert_int_eq(publish(&root), 0);
 	struct engine_pointer pointer = root.pointer;
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), -ESTALE);
-	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), -ESTALE);
+	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, nullptr, 0, &root, nullptr), 0);
 }
 END_TEST
 
@@ -641,8 +644,9 @@ START_TEST(a_root_without_its_bytes_is_held)
 	ck_assert_int_eq(publish(&root), 0);
 	struct engine_pointer pointer = {.segment = root.pointer.segment,
 					 .offset = root.pointer.offset + 1000};
-	ck_assert_int_eq(
-		engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, &root, NULL), 1);
+	ck_assert_int_eq(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, &root,
+					     nullptr),
+			 1);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.seq, 1);
 }
@@ -673,7 +677,7 @@ START_TEST(a_root_and_a_seal_fit_on_a_full_disk)
 	for (unsigned i = 0; i < 1100; i++) {
 		struct reterr err = {0};
 		struct engine_pointer pointer = root.pointer;
-		int r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, &root,
+		int r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, &root,
 					    &err);
 		ck_assert_msg(r == 0, "root %u: %s", i, err.text);
 	}
@@ -714,14 +718,14 @@ START_TEST(damage_of_a_sealed_part_is_found)
 	size_t got;
 
 	append(segment, 'a');
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	part_path(flips[_i].file, &uuid, 0, path);
 	sim_disk_flip(disk, path, flips[_i].at, 1);
 	e = open_at(disk);
 	segment = engine_segment_find(e, &uuid);
-	ck_assert_int_eq(engine_read(e, segment, bytes, SIZE, 0, 0, &got, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_read(e, segment, bytes, SIZE, 0, 0, &got, nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -736,7 +740,7 @@ START_TEST(damage_is_not_sealed)
 	part_path(PART_DATA, &uuid, 0, path);
 	sim_disk_flip(disk, path, 100, 1);
 	uint64_t size = size_of(PART_DATA);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), -EBADMSG);
 	ck_assert_uint_eq(size_of(PART_DATA), size);
 	ck_assert_uint_eq(size_of(PART_TABLE), 0);
 }
@@ -756,7 +760,7 @@ START_TEST(a_removal_is_recorded_first)
 		ck_assert_uint_lt(cut, 100);
 		struct engine_segment *segment = create();
 		append(segment, 'a');
-		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 		sim_disk_cut_after(disk, cut);
 		(void)!engine_segment_remove(e, segment);
 		done = !sim_disk_is_off(disk);
@@ -791,7 +795,8 @@ START_TEST(a_failed_removal_has_no_later_effect)
 	int removed = engine_segment_remove(e, segment);
 	ck_assert_int_eq(removed, _i ? -EIO : 0);
 	memset(bytes, 'b', sizeof(bytes));
-	bool grown = engine_segment_append(e, segment, &iov, 1, NULL) == 0 && commit(segment) == 0;
+	bool grown = engine_segment_append(e, segment, &iov, 1, nullptr) == 0 &&
+		     commit(segment) == 0;
 	check_crashes(grown ? 2 : 0, 0);
 }
 END_TEST
@@ -807,7 +812,7 @@ static void fill_catalogue(void)
 	sim_disk_set_space(disk, space.total - space.available);
 	int r = 0;
 	while (r == 0)
-		r = catalogue_put(e->catalogue, &filler, NULL);
+		r = catalogue_put(e->catalogue, &filler, nullptr);
 	ck_assert_int_eq(r, -ENOSPC);
 }
 
@@ -819,7 +824,7 @@ static int read_until_cut(void *arg, void *data, size_t size, uint64_t offset)
 	memset(data, 'a', size);
 	if (offset == 0)
 		return 0;
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	fill_catalogue();
 	*after = sim_disk_crash(disk, 1);
 	return -ECANCELED;
@@ -827,11 +832,11 @@ static int read_until_cut(void *arg, void *data, size_t size, uint64_t offset)
 
 START_TEST(a_partial_import_is_never_a_segment)
 {
-	struct disk *after = NULL;
+	struct disk *after = nullptr;
 	struct disk_space space;
 	struct engine_segment_info info;
 
-	ck_assert_int_eq(engine_import_from(e, &uuid, 2 << 20, read_until_cut, &after, NULL),
+	ck_assert_int_eq(engine_import_from(e, &uuid, 2 << 20, read_until_cut, &after, nullptr),
 			 -ECANCELED);
 	ck_assert_int_eq(after->ops->space(after, &space), 0);
 	sim_disk_set_space(after, space.total - space.available);
@@ -839,10 +844,10 @@ START_TEST(a_partial_import_is_never_a_segment)
 	struct engine_segment *segment = engine_segment_find(opened, &uuid);
 	ck_assert_ptr_nonnull(segment); /* it could not be removed */
 	sim_disk_set_space(after, UINT64_MAX);
-	ck_assert_int_eq(engine_seal(opened, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(opened, segment, nullptr), 0);
 	engine_segment_info(opened, segment, &info);
 	ck_assert_int_ne(info.state, ENGINE_SEGMENT_SEALED);
-	ck_assert_int_eq(engine_close(opened, NULL), 0);
+	ck_assert_int_eq(engine_close(opened, nullptr), 0);
 	opened = open_at(after);
 	ck_assert_ptr_null(engine_segment_find(opened, &uuid));
 	engine_abandon(opened);
@@ -860,7 +865,7 @@ static void check_evicted(void)
 		struct disk *after = sim_disk_crash(disk, seed);
 		struct superblock superblock;
 
-		ck_assert_int_eq(superblock_read(after, &superblock, NULL), 0);
+		ck_assert_int_eq(superblock_read(after, &superblock, nullptr), 0);
 		ck_assert_uint_eq(superblock.bad_copies, 0);
 		if (!is_there(after, PART_DATA)) {
 			ck_assert(is_there(after, PART_MARKER));
@@ -883,10 +888,10 @@ START_TEST(an_eviction_is_recorded_first)
 		ck_assert_uint_lt(cut, 100);
 		struct engine_segment *segment = create();
 		struct iovec iov = {.iov_base = bytes, .iov_len = sizeof(bytes)};
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 		sim_disk_cut_after(disk, cut);
-		done = engine_evict(e, segment, 0, UINT64_MAX, NULL) == 0;
+		done = engine_evict(e, segment, 0, UINT64_MAX, nullptr) == 0;
 		ck_assert(done || sim_disk_is_off(disk));
 		check_evicted();
 	}
@@ -911,7 +916,7 @@ START_TEST(a_failed_file_is_abandoned)
 		char byte = 'a';
 		struct iovec iov = {.iov_base = &byte, .iov_len = 1};
 		struct engine_segment *segment = create();
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	}
 	ck_assert_uint_gt(sim_disk_calls(disk, SIM_RENAME), renames);
 }
@@ -932,9 +937,9 @@ static void find_a_record(int before)
 	}
 	struct engine_segment *segment = create();
 	sim_disk_fail(disk, SIM_FLUSH, 1, -EIO, true);
-	ck_assert_int_lt(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_lt(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	sim_disk_fail(disk, SIM_FLUSH, 0, 0, false);
 	/* Keeps the open from replacing the whole file, which it tries because the mirror lags. */
 	ck_assert_int_eq(disk_mkdir(disk, CATALOGUE_PATH ".new"), 0);
@@ -974,12 +979,12 @@ START_TEST(a_torn_record_of_the_journal_is_cut)
 	size_t size;
 
 	memset(large, 'x', sizeof(large));
-	ck_assert_int_eq(engine_journal_append(e, "one", 3, NULL), 0);
+	ck_assert_int_eq(engine_journal_append(e, "one", 3, nullptr), 0);
 	sim_disk_fail_own(disk, SIM_WRITE, 1, -EIO);
-	ck_assert_int_lt(engine_journal_append(e, large, sizeof(large), NULL), 0);
+	ck_assert_int_lt(engine_journal_append(e, large, sizeof(large), nullptr), 0);
 	kill_and_open();
-	ck_assert_int_eq(engine_journal_append(e, "two", 3, NULL), 0);
-	ck_assert_int_eq(engine_journal_load(e, take_record, &end, NULL), 0);
+	ck_assert_int_eq(engine_journal_append(e, "two", 3, nullptr), 0);
+	ck_assert_int_eq(engine_journal_load(e, take_record, &end, nullptr), 0);
 	ck_assert_int_eq(disk_read_file(disk, JOURNAL_PATH, 1 << 20, &bytes, &size), 0);
 	for (size_t i = (size_t)end; i < size; i++)
 		ck_assert_uint_eq(((uint8_t *)bytes)[i], 0);

@@ -27,7 +27,7 @@ static void close_engine(void)
 	struct reterr err = {0};
 	int r = engine_close(e, &err);
 	ck_assert_msg(r == 0, "close: %d %s", r, err.text);
-	e = NULL;
+	e = nullptr;
 }
 
 static void setup(void)
@@ -36,7 +36,7 @@ static void setup(void)
 	struct engine_format_options options = {.block_size = BLOCK};
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_msg(engine_format(disk, &options, &err) == 0, "%s", err.text);
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 }
 
 static void teardown(void)
@@ -83,7 +83,7 @@ START_TEST(an_atom_is_readable_at_once_and_after_reopen)
 	struct engine_pointer pointer = append_text("{\"a\": 1}");
 	check_text(&pointer, "{\"a\": 1}");
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	check_text(&pointer, "{\"a\": 1}");
 }
 END_TEST
@@ -93,9 +93,9 @@ START_TEST(committed_atoms_survive_an_abandoned_engine)
 	struct engine_pointer pointer = append_text("committed");
 	struct engine_position position = {.segment = engine_segment_find(e, &pointer.segment),
 					   .length = UINT64_MAX};
-	ck_assert_int_eq(engine_commit(e, &position, 1, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &position, 1, nullptr), 0);
 	engine_abandon(e);
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	check_text(&pointer, "committed");
 	struct engine_stats stats;
 	engine_stats(e, &stats);
@@ -179,13 +179,13 @@ START_TEST(a_stream_over_several_parts_reads_back)
 
 	append_stream(segment, 0, length, 100001);
 	check_stream(segment, length, 70001);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	check_stream(segment, length, 1 << 20);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	check_stream(segment, length, 999);
 	check_stream(segment, length, 3 << 20);
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	segment = engine_segment_find(e, &uuid);
 	ck_assert_ptr_nonnull(segment);
 	check_stream(segment, length, 1 << 20);
@@ -201,7 +201,7 @@ START_TEST(a_stream_survives_an_abandoned_engine)
 	uint64_t length = (uint64_t)PART_DATA_SIZE + 300000;
 
 	append_stream(segment, 0, length, 100001);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	engine_abandon(e);
 	struct engine_options read_only = {.read_only = true};
 	open_engine_with(&read_only);
@@ -209,7 +209,7 @@ START_TEST(a_stream_survives_an_abandoned_engine)
 	ck_assert_ptr_nonnull(segment);
 	check_stream(segment, length, 1 << 20);
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	segment = engine_segment_find(e, &uuid);
 	check_stream(segment, length, 1 << 20);
 }
@@ -224,7 +224,7 @@ START_TEST(sums_cover_the_stream)
 	size_t n;
 
 	append_stream(segment, 0, length, 1 << 20);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	for (int sealed = 0; sealed < 2; sealed++) {
 		ck_assert_int_eq(engine_sums(e, segment, 0, UINT64_MAX, sums, 16, &n), 0);
 		ck_assert_uint_eq(n, (length + (1 << 20) - 1) >> 20);
@@ -233,7 +233,7 @@ START_TEST(sums_cover_the_stream)
 			struct hash hash = hash_of(mib, (size_t)sums[i].length);
 			ck_assert_mem_eq(hash.bytes, sums[i].hash.bytes, HASH_SIZE);
 		}
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	}
 }
 END_TEST
@@ -269,13 +269,13 @@ START_TEST(all_atoms_are_listed_open_sealed_and_reopened)
 	}
 	struct engine_segment *segment = engine_segment_find(e, &first.segment);
 	ck_assert_uint_eq(count_frames(segment), ATOMS);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	ck_assert_uint_eq(count_frames(segment), ATOMS);
 	struct engine_frame frame;
 	ck_assert_int_eq(engine_frame_at(e, segment, pointer.offset, &frame), 0);
 	ck_assert_int_eq(engine_frame_at(e, segment, pointer.offset + 1, &frame), -ENOENT);
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	segment = engine_segment_find(e, &first.segment);
 	ck_assert_uint_eq(count_frames(segment), ATOMS);
 	check_text(&first, "0");
@@ -297,11 +297,11 @@ START_TEST(an_atom_larger_than_a_part_is_one_frame)
 
 	(void)append_text("before");
 	ck_assert_int_eq(
-		engine_append_from(e, ENGINE_CLASS_LOG, 0, size, read_fill, NULL, &pointer), 0);
+		engine_append_from(e, ENGINE_CLASS_LOG, 0, size, read_fill, nullptr, &pointer), 0);
 	struct engine_pointer after = append_text("after");
 	struct engine_segment *segment = engine_segment_find(e, &pointer.segment);
 	ck_assert_uint_eq(count_frames(segment), 3);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	ck_assert_uint_eq(count_frames(segment), 3);
 	ck_assert_int_eq(engine_frame_at(e, segment, pointer.offset, &frame), 0);
 	ck_assert_uint_eq(frame.size, size);
@@ -319,9 +319,9 @@ static int read_failing(void *arg, void *data, size_t size, uint64_t offset)
 START_TEST(a_source_that_fails_leaves_no_atom)
 {
 	struct engine_pointer before = append_text("before"), pointer;
-	ck_assert_int_eq(
-		engine_append_from(e, ENGINE_CLASS_LOG, 0, 4 << 20, read_failing, NULL, &pointer),
-		-EIO);
+	ck_assert_int_eq(engine_append_from(e, ENGINE_CLASS_LOG, 0, 4 << 20, read_failing, nullptr,
+					    &pointer),
+			 -EIO);
 	struct engine_pointer after = append_text("after");
 	ck_assert(!uuid_equal(&before.segment, &after.segment));
 	ck_assert_uint_eq(count_frames(engine_segment_find(e, &before.segment)), 1);
@@ -335,13 +335,13 @@ START_TEST(a_root_is_published_by_compare_and_swap)
 	struct engine_pointer one = append_text("one"), two = append_text("two");
 
 	ck_assert_int_eq(engine_root_current(e, &root), -ENOENT);
-	ck_assert_int_eq(engine_root_publish(e, 0, &one, "x", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &one, "x", 1, &root, nullptr), 0);
 	ck_assert_uint_eq(root.seq, 1);
-	ck_assert_int_eq(engine_root_publish(e, 0, &two, NULL, 0, &root, NULL), -ESTALE);
+	ck_assert_int_eq(engine_root_publish(e, 0, &two, nullptr, 0, &root, nullptr), -ESTALE);
 	ck_assert_uint_eq(root.seq, 1);
-	ck_assert_int_eq(engine_root_publish(e, 1, &two, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 1, &two, nullptr, 0, &root, nullptr), 0);
 	engine_abandon(e);
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.seq, 2);
 	ck_assert_uint_eq(root.pointer.offset, two.offset);
@@ -358,11 +358,11 @@ START_TEST(a_dangling_root_is_held_until_its_bytes_come)
 	struct engine_root root;
 	uint8_t frame[] = {3, 0, 0, 0, 0, 0, 0, 0, 0, 'a', 'b', 'c'};
 
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 1);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 1);
 	ck_assert_int_eq(engine_root_current(e, &root), -ENOENT);
 	ck_assert_int_eq(engine_root_dangling(e, &root), 0);
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	/* The flusher shows the root first, and then stops holding it. */
 	while (engine_root_dangling(e, &root) == 0)
 		poll_pause();
@@ -382,8 +382,8 @@ START_TEST(a_dangling_root_is_dropped_unless_its_bytes_are_there)
 	uint8_t frame[] = {3, 0, 0, 0, 0, 0, 0, 0, 0, 'a', 'b', 'c'};
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_root_publish(e, 0, &second, NULL, 0, &root, NULL), 1);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &second, nullptr, 0, &root, nullptr), 1);
 	engine_root_drop_dangling(e, &first); /* another one */
 	ck_assert_int_eq(engine_root_dangling(e, &root), 0);
 	engine_root_drop_dangling(e, &second);
@@ -392,8 +392,8 @@ START_TEST(a_dangling_root_is_dropped_unless_its_bytes_are_there)
 	ck_assert_uint_eq(stats.roots_dropped, 1);
 	ck_assert_uint_eq(stats.root_dropped.offset, second.offset);
 
-	ck_assert_int_eq(engine_root_publish(e, 0, &second, NULL, 0, &root, NULL), 1);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &second, nullptr, 0, &root, nullptr), 1);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	engine_root_drop_dangling(e, &second);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.pointer.offset, second.offset);
@@ -409,7 +409,8 @@ START_TEST(strict_root_refuses_a_dangling_one)
 	open_engine_with(&options);
 	struct engine_segment *segment = new_foreign();
 	struct engine_pointer pointer = {.segment = *engine_segment_uuid(segment), .offset = 0};
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, NULL, NULL), -ENODATA);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, nullptr, nullptr),
+			 -ENODATA);
 }
 END_TEST
 
@@ -424,12 +425,12 @@ static void *race(void *arg)
 		struct iovec iov = {.iov_base = text, .iov_len = 4};
 		struct engine_root root = {0};
 		if (engine_append(e, ENGINE_CLASS_LOG, 1, &iov, 1, &pointer) < 0)
-			return NULL;
+			return nullptr;
 		(void)!engine_root_current(e, &root);
-		if (engine_root_publish(e, root.seq, &pointer, NULL, 0, NULL, NULL) == 0)
+		if (engine_root_publish(e, root.seq, &pointer, nullptr, 0, nullptr, nullptr) == 0)
 			(*won)++;
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(a_partial_frame_survives_seal_and_crash)
@@ -446,23 +447,23 @@ START_TEST(a_partial_frame_survives_seal_and_crash)
 
 	/* A sealed part that ends inside a frame, and an open one behind it. */
 	struct iovec iov = {.iov_base = header, .iov_len = sizeof(header)};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	iov = (struct iovec){.iov_base = payload, .iov_len = 40};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	engine_abandon(e); /* before a byte of the second part was committed */
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	segment = engine_segment_find(e, &uuid);
 	engine_segment_info(e, segment, &info);
 	ck_assert_uint_eq(info.length, sizeof(header));
 	ck_assert_uint_eq(info.frames_end, 0);
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	segment = engine_segment_find(e, &uuid);
 	engine_segment_info(e, segment, &info);
 	ck_assert_uint_eq(info.frames_end, 0);
 	iov = (struct iovec){.iov_base = payload, .iov_len = sizeof(payload)};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	ck_assert_uint_eq(count_frames(segment), 1);
 }
 END_TEST
@@ -473,9 +474,9 @@ START_TEST(one_publisher_wins_each_race)
 	uint64_t won[RACERS] = {0}, total = 0, first, last;
 
 	for (int i = 0; i < RACERS; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, race, &won[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, race, &won[i]), 0);
 	for (int i = 0; i < RACERS; i++) {
-		(void)pthread_join(threads[i], NULL);
+		(void)pthread_join(threads[i], nullptr);
 		total += won[i];
 	}
 	engine_root_range(e, &first, &last);
@@ -497,10 +498,10 @@ static void *commit_many(void *arg)
 		struct engine_position position = {
 			.segment = engine_segment_find(e, &pointer.segment),
 			.length = pointer.offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len};
-		if (engine_commit(e, &position, 1, NULL) < 0)
+		if (engine_commit(e, &position, 1, nullptr) < 0)
 			return arg;
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(concurrent_committers_all_return)
@@ -509,7 +510,7 @@ START_TEST(concurrent_committers_all_return)
 	struct engine_stats stats;
 
 	for (int i = 0; i < RACERS; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, commit_many, threads), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, commit_many, threads), 0);
 	for (int i = 0; i < RACERS; i++) {
 		void *failed;
 		(void)pthread_join(threads[i], &failed);
@@ -544,15 +545,15 @@ START_TEST(an_imported_segment_is_read_only)
 		fill(data, sizeof(data), offset);
 		ck_assert_int_eq(engine_stage_write(stage, data, sizeof(data), offset), 0);
 	}
-	ck_assert_int_eq(engine_import(e, &uuid, stage, NULL), 0);
-	ck_assert_int_eq(engine_import(e, &uuid, stage, NULL), -EEXIST);
+	ck_assert_int_eq(engine_import(e, &uuid, stage, nullptr), 0);
+	ck_assert_int_eq(engine_import(e, &uuid, stage, nullptr), -EEXIST);
 	engine_stage_free(stage);
 	struct engine_segment *segment = engine_segment_find(e, &uuid);
 	check_stream(segment, length, 1 << 20);
 	struct iovec iov = {.iov_base = data, .iov_len = 1};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EROFS);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), -EROFS);
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	check_stream(engine_segment_find(e, &uuid), length, 1 << 20);
 }
 END_TEST
@@ -568,7 +569,7 @@ START_TEST(a_removed_segment_is_gone_and_its_uuid_free)
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &again), 0);
 	append_stream(again, 0, 500, 100);
 	close_engine();
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	check_stream(engine_segment_find(e, &uuid), 500, 100);
 }
 END_TEST
@@ -601,9 +602,9 @@ START_TEST(after_a_roll_atoms_go_to_a_new_segment)
 	struct engine_segment *old = engine_segment_find(e, &first.segment);
 	ck_assert_uint_lt(engine_segment_number(old),
 			  engine_segment_number(engine_segment_find(e, &third.segment)));
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	engine_abandon(e);
-	open_engine_with(NULL);
+	open_engine_with(nullptr);
 	check_text(&first, "first");
 	check_text(&second, "second");
 	check_text(&third, "third");
@@ -617,16 +618,17 @@ START_TEST(a_newer_root_stays_when_old_ones_are_pruned)
 	uint64_t dropped, first, last;
 
 	for (uint64_t i = 0; i < 10; i++)
-		ck_assert_int_eq(engine_root_publish(e, i, &pointer, NULL, 0, NULL, NULL), 0);
-	ck_assert_int_eq(engine_root_prune(e, 6, true, &dropped, NULL), 0);
+		ck_assert_int_eq(engine_root_publish(e, i, &pointer, nullptr, 0, nullptr, nullptr),
+				 0);
+	ck_assert_int_eq(engine_root_prune(e, 6, true, &dropped, nullptr), 0);
 	ck_assert_uint_eq(dropped, 5);
 	engine_root_range(e, &first, &last);
 	ck_assert_uint_eq(first, 1);
-	ck_assert_int_eq(engine_root_prune(e, 6, false, &dropped, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(e, 6, false, &dropped, nullptr), 0);
 	engine_root_range(e, &first, &last);
 	ck_assert_uint_eq(first, 6);
 	ck_assert_uint_eq(last, 10);
-	ck_assert_int_eq(engine_root_prune(e, 1000, false, &dropped, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(e, 1000, false, &dropped, nullptr), 0);
 	engine_root_range(e, &first, &last);
 	ck_assert_uint_eq(first, 10);
 }

@@ -72,7 +72,7 @@ static void allow_only(const char *text)
 static bool is_allowed(const char *path)
 {
 	(void)pthread_mutex_lock(&lock);
-	bool allowed = strstr(path, only) != NULL;
+	bool allowed = strstr(path, only) != nullptr;
 	(void)pthread_mutex_unlock(&lock);
 	return allowed;
 }
@@ -126,13 +126,13 @@ static void setup(void)
 	hooked_ops.rename = hooked_rename;
 	hooked_ops.commit = hooked_commit;
 	disk->ops = &hooked_ops;
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	start_engine();
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 
@@ -147,7 +147,7 @@ static void *read_piece(void *arg)
 	int r = engine_read(e, segment, data, PIECE, at * PIECE, ENGINE_READ_DISK, &got, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	ck_assert_uint_eq(got, PIECE);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(more_readers_of_parts_than_open_files)
@@ -161,21 +161,21 @@ START_TEST(more_readers_of_parts_than_open_files)
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	for (unsigned i = 0; i < READERS; i++) {
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	}
 	(void)pthread_mutex_lock(&lock);
 	gather = true;
 	(void)pthread_mutex_unlock(&lock);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	start_engine();
 	segment = engine_segment_find(e, &uuid);
 	for (unsigned i = 0; i < READERS; i++) {
 		numbers[i] = i;
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, read_piece, &numbers[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, read_piece, &numbers[i]), 0);
 	}
 	for (unsigned i = 0; i < READERS; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	ck_assert_uint_ge(gathered, READERS);
 }
 END_TEST
@@ -189,7 +189,7 @@ static struct engine_segment *append_to_new(void)
 
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &made), 0);
-	ck_assert_int_eq(engine_segment_append(e, made, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, made, &iov, 1, nullptr), 0);
 	return made;
 }
 
@@ -197,7 +197,7 @@ static struct engine_segment *new_segment(void)
 {
 	struct engine_segment *made = append_to_new();
 	struct engine_position all = {.segment = made, .length = UINT64_MAX};
-	ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
 	return made;
 }
 
@@ -235,7 +235,7 @@ static unsigned count_open_parts(void)
 	ck_assert_ptr_nonnull(list);
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
-		open += list[i]->open_part != NULL;
+		open += list[i]->open_part != nullptr;
 		segment_unlock(list[i]);
 	}
 	free(list);
@@ -252,7 +252,7 @@ static void *create_many(void *arg)
 		if (open > *most_open)
 			*most_open = open;
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Each costs a descriptor and memory, and the next start would have to scan them all. */
@@ -263,9 +263,10 @@ START_TEST(open_parts_stay_few_when_sealing_is_slow)
 
 	slow_ms = 5;
 	for (unsigned i = 0; i < CREATORS; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, create_many, &most_open[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, create_many, &most_open[i]),
+				 0);
 	for (unsigned i = 0; i < CREATORS; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	for (unsigned i = 0; i < CREATORS; i++)
 		ck_assert_uint_le(most_open[i], OPEN_MAX);
 	slow_ms = 0;
@@ -291,7 +292,7 @@ START_TEST(a_foreign_segment_ends_at_its_limit)
 	segment->length = 0;
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, &offset), 0);
 	ck_assert_uint_eq(offset, 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 }
 END_TEST
 
@@ -299,7 +300,7 @@ static int append_size(size_t size)
 {
 	static char bytes[POOL_CHUNK_SIZE];
 	struct iovec iov = {.iov_base = bytes, .iov_len = size};
-	return engine_segment_append(e, segment, &iov, 1, NULL);
+	return engine_segment_append(e, segment, &iov, 1, nullptr);
 }
 
 /* All others that have memory wait for more, as this one does. */

@@ -56,7 +56,7 @@ static void setup(void)
 	faulty_ops.commit = faulty_commit;
 	faulty_ops.rename = faulty_rename;
 	disk->ops = &faulty_ops;
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	e = open_engine(disk, &slow_flusher);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
@@ -65,7 +65,7 @@ static void setup(void)
 static void teardown(void)
 {
 	atomic_store(&no_renames, false);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 
@@ -86,7 +86,7 @@ static void append_up_to(size_t end)
 	while (appended < end) {
 		size_t piece = end - appended < (1 << 20) ? end - appended : 1 << 20;
 		struct iovec iov = {.iov_base = stream + appended, .iov_len = piece};
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 		appended += piece;
 	}
 }
@@ -119,7 +119,7 @@ START_TEST(frames_behind_a_header_across_parts_stay_listed)
 	add_frame(200);
 	add_frame(300);
 	append_up_to(frames[1] + 4);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	append_up_to(stream_size);
 	atomic_store(&failing_commits, 1);
 	commit();

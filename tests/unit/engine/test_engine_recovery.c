@@ -36,7 +36,7 @@ static void setup(void)
 	struct engine_format_options format = {.block_size = BLOCK};
 
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	start_engine();
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 }
@@ -44,14 +44,14 @@ static void setup(void)
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 }
 
 static void stop_hard(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 }
 
 static void append(struct engine_segment *segment, char byte, size_t size)
@@ -60,13 +60,13 @@ static void append(struct engine_segment *segment, char byte, size_t size)
 	struct iovec iov = {.iov_base = bytes, .iov_len = size};
 
 	memset(bytes, byte, size);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 }
 
 static void commit(struct engine_segment *segment)
 {
 	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-	ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
 }
 
 static struct engine_segment *create(void)
@@ -92,9 +92,10 @@ static void check_damaged(const char *word)
 	engine_stats(e, &stats);
 	ck_assert(stats.damaged);
 	ck_assert(stats.read_only);
-	ck_assert_msg(strstr(stats.read_only_reason, uuid_format(&uuid, text)) != NULL, "%s",
+	ck_assert_msg(strstr(stats.read_only_reason, uuid_format(&uuid, text)) != nullptr, "%s",
 		      stats.read_only_reason);
-	ck_assert_msg(strstr(stats.read_only_reason, word) != NULL, "%s", stats.read_only_reason);
+	ck_assert_msg(strstr(stats.read_only_reason, word) != nullptr, "%s",
+		      stats.read_only_reason);
 }
 
 /* A root whose barrier was met, but whose bytes have rotted since. */
@@ -113,7 +114,7 @@ START_TEST(damage_removes_no_root)
 	append(segment, 'c', SIZE);
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer),
 			 0);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 0);
 	stop_hard();
 	part_name(path, "segments", 0, "");
 	sim_disk_flip(disk, path, SIZE + 100, 1);
@@ -142,7 +143,7 @@ START_TEST(missing_parts_are_damage_even_when_no_part_is_left)
 	struct engine_segment *segment = create();
 
 	append(segment, 'a', SIZE);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	append(segment, 'b', SIZE);
 	commit(segment);
 	stop_hard();
@@ -190,7 +191,7 @@ static void check_end_is_an_error(void)
 
 	engine_segment_info(e, segment, &info);
 	ck_assert_int_eq(engine_read(e, segment, &byte, 1, info.length, 0, &got, &err), -EIO);
-	ck_assert_msg(strstr(err.text, "damaged") != NULL, "%s", err.text);
+	ck_assert_msg(strstr(err.text, "damaged") != nullptr, "%s", err.text);
 	ck_assert_int_eq(engine_frame_at(e, segment, info.length, &frame), -EIO);
 }
 
@@ -224,7 +225,7 @@ static int seal_and_die(void *arg, void *data, size_t size, uint64_t offset)
 	memset(data, 'i', size);
 	if (offset == 0)
 		return 0;
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	sim_disk_cut_after(disk, 0);
 	return 0;
 }
@@ -233,7 +234,7 @@ START_TEST(an_interrupted_copy_is_not_a_segment)
 {
 	struct reterr err = {0};
 
-	ck_assert_int_lt(engine_import_from(e, &uuid, 3 << 20, seal_and_die, NULL, &err), 0);
+	ck_assert_int_lt(engine_import_from(e, &uuid, 3 << 20, seal_and_die, nullptr, &err), 0);
 	stop_hard();
 	struct disk *after = sim_disk_crash(disk, 7);
 	disk_free(disk);
@@ -255,7 +256,7 @@ static void forge(void (*change)(uint8_t *table))
 	size_t size;
 
 	append(segment, 'a', SIZE);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	part_name(path, "sealed", 0, ".table");
 	ck_assert_int_eq(disk_read_file(disk, path, 1 << 20, &table, &size), 0);
 	ck_assert_int_eq(sealed_header_load(table, size, &header), 0);
@@ -301,7 +302,7 @@ START_TEST(damage_is_reported_to_a_reader_too)
 	stop_hard();
 	part_name(path, "segments", 0, "");
 	sim_disk_flip(disk, path, 100, 1);
-	ck_assert_int_eq(open_with(&options, NULL), 0);
+	ck_assert_int_eq(open_with(&options, nullptr), 0);
 	check_damaged("damage at byte 0");
 }
 END_TEST
@@ -314,8 +315,8 @@ START_TEST(a_record_that_contradicts_its_segment_is_damage)
 	struct engine_segment *segment = create();
 	struct engine_stats stats;
 
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	engine_stats(e, &stats);
 	stop_hard();
 	struct catalogue_record record = {.uuid = uuid,
@@ -325,17 +326,17 @@ START_TEST(a_record_that_contradicts_its_segment_is_damage)
 					  .class = ENGINE_CLASS_FOREIGN,
 					  .state = CATALOGUE_SEALED,
 					  .length = sizeof(bytes)};
-	ck_assert_int_eq(catalogue_rebuild(disk, &stats.store, &record, 1, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &stats.store, &record, 1, nullptr), 0);
 	start_engine();
 	segment = engine_segment_find(e, &uuid);
 	ck_assert_ptr_nonnull(segment);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), -EBADMSG);
 }
 END_TEST
 
 START_TEST(nothing_is_abandoned)
 {
-	engine_abandon(NULL);
+	engine_abandon(nullptr);
 }
 END_TEST
 

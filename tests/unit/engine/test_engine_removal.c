@@ -112,7 +112,7 @@ static void setup(void)
 	hooked_ops.mkdir = hooked_mkdir;
 	hooked_ops.commit = hooked_commit;
 	disk->ops = &hooked_ops;
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	start_engine();
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 }
@@ -120,8 +120,8 @@ static void setup(void)
 static void teardown(void)
 {
 	if (e)
-		ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+		ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 	disk_free(disk);
 }
 
@@ -131,7 +131,7 @@ static int append_bytes(struct engine_segment *segment, uint8_t byte, size_t siz
 	struct iovec iov = {.iov_base = bytes, .iov_len = size};
 
 	memset(bytes, byte, size);
-	return engine_segment_append(e, segment, &iov, 1, NULL);
+	return engine_segment_append(e, segment, &iov, 1, nullptr);
 }
 
 static struct engine_segment *create(uint8_t byte, size_t size)
@@ -141,7 +141,7 @@ static struct engine_segment *create(uint8_t byte, size_t size)
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	ck_assert_int_eq(append_bytes(segment, byte, size), 0);
 	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-	ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
+	ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
 	return segment;
 }
 
@@ -165,7 +165,7 @@ static void make_leftovers(void)
 {
 	struct engine_segment *old = create('o', OLD_SIZE);
 
-	ck_assert_int_eq(engine_seal(e, old, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, old, nullptr), 0);
 	atomic_store(&no_unlinks, true);
 	ck_assert_int_eq(engine_segment_remove(e, old), 0);
 }
@@ -175,7 +175,7 @@ START_TEST(an_old_table_never_cuts_the_new_segment)
 	make_leftovers();
 	atomic_store(&no_unlinks, false);
 	struct engine_segment *segment = create('n', NEW_SIZE);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -200,7 +200,7 @@ START_TEST(nothing_is_appended_while_old_files_stay)
 	ck_assert_int_eq(append_bytes(segment, 'n', NEW_SIZE), -EIO);
 	atomic_store(&no_unlinks, false);
 	ck_assert_int_eq(append_bytes(segment, 'n', NEW_SIZE), 0);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -208,7 +208,7 @@ END_TEST
 static void *remove_it(void *arg)
 {
 	ck_assert_int_eq(engine_segment_remove(e, arg), 0);
-	return NULL;
+	return nullptr;
 }
 
 static void *make_it(void *arg)
@@ -229,13 +229,13 @@ START_TEST(a_slow_removal_does_not_hit_the_new_segment)
 	struct engine_segment *old = create('o', OLD_SIZE);
 
 	close_gate(GATE_UNLINK);
-	ck_assert_int_eq(pthread_create(&remover, NULL, remove_it, old), 0);
+	ck_assert_int_eq(pthread_create(&remover, nullptr, remove_it, old), 0);
 	await_gate_reached();
-	ck_assert_int_eq(pthread_create(&maker, NULL, make_it, NULL), 0);
+	ck_assert_int_eq(pthread_create(&maker, nullptr, make_it, nullptr), 0);
 	wait_until_others_block();
 	open_gate();
-	ck_assert_int_eq(pthread_join(remover, NULL), 0);
-	ck_assert_int_eq(pthread_join(maker, NULL), 0);
+	ck_assert_int_eq(pthread_join(remover, nullptr), 0);
+	ck_assert_int_eq(pthread_join(maker, nullptr), 0);
 	engine_abandon(e);
 	start_engine();
 	check_bytes('n', NEW_SIZE);
@@ -244,8 +244,8 @@ END_TEST
 
 static void *seal_it(void *arg)
 {
-	(void)!engine_seal(e, arg, NULL);
-	return NULL;
+	(void)!engine_seal(e, arg, nullptr);
+	return nullptr;
 }
 
 START_TEST(a_seal_under_way_leaves_no_table_of_a_removed_segment)
@@ -254,15 +254,15 @@ START_TEST(a_seal_under_way_leaves_no_table_of_a_removed_segment)
 	struct engine_segment *old = create('o', OLD_SIZE);
 
 	close_gate(GATE_MKDIR);
-	ck_assert_int_eq(pthread_create(&sealer, NULL, seal_it, old), 0);
+	ck_assert_int_eq(pthread_create(&sealer, nullptr, seal_it, old), 0);
 	await_gate_reached();
-	ck_assert_int_eq(pthread_create(&remover, NULL, remove_it, old), 0);
+	ck_assert_int_eq(pthread_create(&remover, nullptr, remove_it, old), 0);
 	wait_until_others_block();
 	open_gate();
-	ck_assert_int_eq(pthread_join(sealer, NULL), 0);
-	ck_assert_int_eq(pthread_join(remover, NULL), 0);
+	ck_assert_int_eq(pthread_join(sealer, nullptr), 0);
+	ck_assert_int_eq(pthread_join(remover, nullptr), 0);
 	struct engine_segment *segment = create('n', NEW_SIZE);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	check_bytes('n', NEW_SIZE);
 }
 END_TEST
@@ -273,7 +273,7 @@ START_TEST(removal_frees_the_space_of_recently_read_files)
 	struct engine_stats before, after;
 	struct engine_segment *segment = create('o', NEW_SIZE);
 
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	check_bytes('o', NEW_SIZE);
 	background_stop(
 		e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
@@ -303,9 +303,9 @@ START_TEST(a_first_part_that_could_not_be_made_leaves_no_record)
 	atomic_store(&no_directories, true);
 	for (int attempt = 0; attempt < 2; attempt++) {
 		if (_i) {
-			ck_assert_int_eq(
-				engine_import_from(e, &uuid, OLD_SIZE, read_import, NULL, NULL),
-				-ENOSPC);
+			ck_assert_int_eq(engine_import_from(e, &uuid, OLD_SIZE, read_import,
+							    nullptr, nullptr),
+					 -ENOSPC);
 			continue;
 		}
 		ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
@@ -317,7 +317,7 @@ START_TEST(a_first_part_that_could_not_be_made_leaves_no_record)
 	engine_abandon(e);
 	start_engine();
 	check_bytes('n', NEW_SIZE);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	start_engine();
 	check_bytes('n', NEW_SIZE);
 }
@@ -334,7 +334,8 @@ START_TEST(an_import_whose_segment_is_removed_ends)
 {
 	const uint64_t size = (uint64_t)2 << 20; /* it comes in pieces of 1 MiB */
 
-	ck_assert_int_eq(engine_import_from(e, &uuid, size, read_and_remove, NULL, NULL), -ENOENT);
+	ck_assert_int_eq(engine_import_from(e, &uuid, size, read_and_remove, nullptr, nullptr),
+			 -ENOENT);
 	ck_assert_ptr_null(engine_segment_find(e, &uuid));
 	(void)create('n', NEW_SIZE);
 	engine_abandon(e);
@@ -356,7 +357,7 @@ START_TEST(a_root_outlives_a_recreated_segment)
 	ck_assert_int_eq(append_bytes(old, 'o', NEW_SIZE), 0);
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer),
 			 0);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 0);
 	ck_assert_int_eq(engine_segment_remove(e, old), 0);
 	(void)create('n', OLD_SIZE);
 	engine_abandon(e);
@@ -371,7 +372,7 @@ static void *publish_it(void *arg)
 	const struct engine_pointer pointer = {.segment = uuid};
 
 	publishing = true;
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, nullptr, nullptr), 0);
 	return arg;
 }
 
@@ -384,17 +385,17 @@ START_TEST(a_root_in_flight_does_not_depend_on_a_recreated_segment)
 	struct engine_segment *old;
 
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &old), 0);
-	ck_assert_int_eq(engine_segment_append(e, old, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, old, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	close_gate(GATE_PUBLISH);
-	ck_assert_int_eq(pthread_create(&publisher, NULL, publish_it, NULL), 0);
+	ck_assert_int_eq(pthread_create(&publisher, nullptr, publish_it, nullptr), 0);
 	await_gate_reached();
 	ck_assert_int_eq(engine_segment_remove(e, old), 0);
-	ck_assert_int_eq(pthread_create(&maker, NULL, make_small, NULL), 0);
+	ck_assert_int_eq(pthread_create(&maker, nullptr, make_small, nullptr), 0);
 	wait_until_others_block();
 	open_gate();
-	ck_assert_int_eq(pthread_join(publisher, NULL), 0);
-	ck_assert_int_eq(pthread_join(maker, NULL), 0);
+	ck_assert_int_eq(pthread_join(publisher, nullptr), 0);
+	ck_assert_int_eq(pthread_join(maker, nullptr), 0);
 	engine_abandon(e);
 	start_engine();
 	check_bytes('n', 1);

@@ -46,7 +46,7 @@ static int flush_after_failure(struct disk_file *file)
 {
 	int r = untold == file ? -EIO : 0;
 	if (r < 0)
-		untold = NULL;
+		untold = nullptr;
 	return r;
 }
 
@@ -119,7 +119,7 @@ static void setup(void)
 	gated_ops = *memory_ops;
 	gated_ops.commit = gated_commit;
 	disk->ops = &gated_ops;
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	e = open_engine(disk, &slow_flusher);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
@@ -137,8 +137,8 @@ static void commit_bytes(unsigned commits)
 
 	for (unsigned i = 0; i < commits; i++) {
 		struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_commit(e, &all, 1, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_commit(e, &all, 1, nullptr), 0);
 	}
 }
 
@@ -175,7 +175,7 @@ static uint64_t length_of(void)
 
 static void *seal_it(void *arg)
 {
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	return arg;
 }
 
@@ -189,12 +189,12 @@ START_TEST(zeros_ahead_of_the_table_never_land_behind_a_sealed_part)
 	uint64_t size;
 
 	commit_until_gate_is_reached();
-	ck_assert_int_eq(pthread_create(&sealer, NULL, seal_it, NULL), 0);
+	ck_assert_int_eq(pthread_create(&sealer, nullptr, seal_it, nullptr), 0);
 	wait_until_others_block();
 	open_gate();
-	ck_assert_int_eq(pthread_join(sealer, NULL), 0);
+	ck_assert_int_eq(pthread_join(sealer, nullptr), 0);
 	uint64_t length = length_of();
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 
 	(void)snprintf(path, sizeof(path), "segments/%s/%020d", uuid_format(&uuid, text), 0);
 	ck_assert_int_eq(disk_open(disk, path, DISK_READ, &file), 0);
@@ -211,7 +211,7 @@ static void *commit_beyond_the_window(void *arg)
 	(void)arg;
 	commit_bytes(2 * WINDOW_MAX / ENTRY);
 	atomic_store(&committer_done, true);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
@@ -221,7 +221,7 @@ START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
 
 	atomic_store(&committer_done, false);
 	commit_until_gate_is_reached();
-	ck_assert_int_eq(pthread_create(&committer, NULL, commit_beyond_the_window, NULL), 0);
+	ck_assert_int_eq(pthread_create(&committer, nullptr, commit_beyond_the_window, nullptr), 0);
 	/* Either all is committed while the zeros are on their way, or the commits wait for them. */
 	for (uint64_t seen = 0; !atomic_load(&committer_done);) {
 		struct engine_segment_info info;
@@ -232,7 +232,7 @@ START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
 		seen = info.durable;
 	}
 	open_gate();
-	ck_assert_int_eq(pthread_join(committer, NULL), 0);
+	ck_assert_int_eq(pthread_join(committer, nullptr), 0);
 	uint64_t length = length_of();
 	engine_abandon(e);
 
@@ -240,7 +240,7 @@ START_TEST(zeros_ahead_of_the_table_never_hide_a_commit)
 	segment = engine_segment_find(e, &uuid);
 	ck_assert_ptr_nonnull(segment);
 	ck_assert_uint_eq(length_of(), length);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 END_TEST
 
@@ -254,7 +254,7 @@ START_TEST(zeroing_never_consumes_the_error_of_a_commit)
 	commit_bytes(1);
 	engine_stats(e, &stats);
 	ck_assert_uint_eq(stats.parts_poisoned, 1); /* the byte was rewritten to a new part */
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 END_TEST
 
@@ -274,12 +274,12 @@ START_TEST(no_zeroing_is_in_flight_for_a_removed_part)
 
 	atomic_store(&removed, false);
 	commit_until_gate_is_reached();
-	ck_assert_int_eq(pthread_create(&remover, NULL, remove_it, NULL), 0);
+	ck_assert_int_eq(pthread_create(&remover, nullptr, remove_it, nullptr), 0);
 	wait_until_others_block();
 	ck_assert(!atomic_load(&removed));
 	open_gate();
-	ck_assert_int_eq(pthread_join(remover, NULL), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(pthread_join(remover, nullptr), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 END_TEST
 
@@ -291,8 +291,8 @@ static uint64_t zeros_after_commit(size_t size)
 	uint64_t zeros = 0;
 	struct open_part_zeros slice;
 
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	while (open_part_zero_latch(segment->open_part, &slice)) {
 		open_part_zero_done(segment->open_part, &slice, 0);
 		zeros += slice.area == OPEN_PART_ZERO_DATA ? slice.size : 0;

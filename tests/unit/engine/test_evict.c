@@ -35,7 +35,7 @@ static int try_open(bool with_reader)
 {
 	struct reterr err = {0};
 	struct engine_options options = {.clock = &fake.clock,
-					 .reader = with_reader ? &model.reader : NULL,
+					 .reader = with_reader ? &model.reader : nullptr,
 					 .flush_interval_ms = 100000,
 					 .disk_max = disk_max,
 					 .wait_for_room = evict_all};
@@ -52,14 +52,14 @@ static void close_engine(void)
 	struct reterr err = {0};
 	int r = engine_close(e, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
-	e = NULL;
+	e = nullptr;
 }
 
 static void setup_on(struct disk *new)
 {
 	struct engine_format_options options = {.block_size = block_size};
 	disk = new;
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	remote_model_init(&model);
 	fake_clock_init(&fake);
 	start_engine(true);
@@ -75,7 +75,7 @@ static void setup(void)
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 	remote_model_done(&model);
 	disk_max = 0;
@@ -123,7 +123,7 @@ static struct engine_segment *make_final(void)
 {
 	struct engine_segment *segment = append_atoms(ATOMS, ATOM);
 	engine_roll(e, ENGINE_CLASS_LOG);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
 	ck_assert(info.final);
@@ -139,7 +139,7 @@ static int append_foreign(struct engine_segment *segment, uint64_t size)
 	engine_segment_info(e, segment, &info);
 	fill(data, size, info.length);
 	struct iovec iov = {.iov_base = data, .iov_len = size};
-	int r = engine_segment_append(e, segment, &iov, 1, NULL);
+	int r = engine_segment_append(e, segment, &iov, 1, nullptr);
 	free(data);
 	return r;
 }
@@ -221,7 +221,7 @@ START_TEST(an_evicted_part_is_gone_and_reads_as_before)
 	check_all(segment);
 	ck_assert_uint_eq(model.reads, 0);
 	ck_assert(engine_is_here(segment, 0, 2 * PART + 1));
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	ck_assert(engine_is_here(segment, 0, PART));
 	ck_assert(!engine_is_here(segment, PART - 1, PART + 1));
 	ck_assert(!engine_is_here(segment, 2 * PART - 1, 2 * PART));
@@ -239,10 +239,10 @@ START_TEST(an_evicted_part_is_gone_and_reads_as_before)
 
 	check_all(segment);
 	ck_assert_uint_gt(model.reads, 0);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), -ENOENT);
-	ck_assert_int_eq(engine_evict(e, segment, 5, UINT64_MAX, NULL), -ENOENT);
-	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
-	ck_assert_int_eq(engine_evict(e, segment, 2 * PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), -ENOENT);
+	ck_assert_int_eq(engine_evict(e, segment, 5, UINT64_MAX, nullptr), -ENOENT);
+	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 2 * PART, UINT64_MAX, nullptr), 0);
 	check_all(segment);
 }
 END_TEST
@@ -251,7 +251,7 @@ START_TEST(long_reads_are_few_and_short_ones_are_cached)
 {
 	struct engine_segment *segment = make_final();
 	for (uint64_t start = 0; start < 3 * PART; start += PART)
-		ck_assert_int_eq(engine_evict(e, segment, start, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, segment, start, UINT64_MAX, nullptr), 0);
 	check_bytes(segment, 0, PART, 0);
 	ck_assert_uint_eq(model.reads, 1);
 	ck_assert_uint_eq(model.read_largest, PART);
@@ -271,7 +271,7 @@ END_TEST
 START_TEST(a_reader_may_return_short_reads)
 {
 	struct engine_segment *segment = make_final();
-	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 	model.read_size_max = 7777;
 	check_all(segment);
 }
@@ -281,7 +281,7 @@ START_TEST(wrong_or_missing_remote_data_is_an_error)
 {
 	struct engine_segment *segment = make_final();
 	struct reterr err = {0};
-	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 
 	model.flip_at = 70000;
 	ck_assert_int_eq(read_byte(segment, 65536, &err), -EBADMSG);
@@ -371,7 +371,7 @@ START_TEST(without_a_reader_the_error_names_the_cloud)
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
 	struct reterr err = {0};
-	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 	close_engine();
 	start_engine(false);
 	segment = again(&uuid);
@@ -392,7 +392,7 @@ START_TEST(atoms_and_sums_of_an_evicted_part_are_local)
 	ck_assert_int_eq(engine_sums(e, segment, 0, 9 << 20, before, 9, &n), 0);
 	ck_assert_uint_eq(n, 9);
 	for (uint64_t start = 0; start < 3 * PART; start += PART)
-		ck_assert_int_eq(engine_evict(e, segment, start, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, segment, start, UINT64_MAX, nullptr), 0);
 	ck_assert_int_eq(engine_frames(e, segment, 0, frames, 200, &n), 0);
 	ck_assert_uint_eq(n, ATOMS);
 	ck_assert_int_eq(engine_sums(e, segment, 0, 9 << 20, after, 9, &n), 0);
@@ -409,10 +409,10 @@ START_TEST(open_or_needed_parts_are_not_evicted)
 {
 	struct engine_segment *segment = make_foreign(PART + (300 << 10));
 	struct reterr err = {0};
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, &err), -EBUSY);
 	ck_assert_ptr_nonnull(strstr(err.text, "not sealed"));
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	/* Its 300 KiB are all of the last MiB. */
 	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, &err), -EBUSY);
 	ck_assert_ptr_nonnull(strstr(err.text, "append"));
@@ -432,10 +432,10 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		setup();
 		struct engine_segment *segment = make_foreign(sizes[i]);
 		uint64_t last = (sizes[i] - 1) / PART * PART;
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		remote_model_copy(&model, e, segment);
 		for (uint64_t start = 0; start <= last; start += PART) {
-			int r = engine_evict(e, segment, start, UINT64_MAX, NULL);
+			int r = engine_evict(e, segment, start, UINT64_MAX, nullptr);
 			ck_assert(r == 0 || (r == -EBUSY && start == last));
 		}
 		ck_assert_uint_gt(remote_of(segment), 0);
@@ -444,12 +444,12 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		start_engine(false);
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(append_foreign(segment, 3000), 0);
-		ck_assert_int_eq(engine_sync(e, NULL), 0);
+		ck_assert_int_eq(engine_sync(e, nullptr), 0);
 		engine_abandon(e);
 		start_engine(false); /* recovery, and sealing of the new part */
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(append_foreign(segment, 2 << 20), 0);
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		struct engine_stats stats;
 		engine_stats(e, &stats);
 		ck_assert(!stats.read_only);
@@ -461,7 +461,7 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		uint64_t length = sizes[i] + 3000 + (2 << 20);
 		uint8_t *data = malloc(length);
 		size_t got;
-		ck_assert_int_eq(engine_read(e, segment, data, length, 0, 0, &got, NULL), 0);
+		ck_assert_int_eq(engine_read(e, segment, data, length, 0, 0, &got, nullptr), 0);
 		ck_assert_uint_eq(got, length);
 		check_filled(data, length);
 		/* The checksum of a MiB that spans several parts is correct too. */
@@ -500,11 +500,11 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		block_size = BIG;
 		setup();
 		struct engine_segment *segment = make_foreign(sizes[i]);
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		remote_model_copy(&model, e, segment);
 		ck_assert_uint_eq(engine_parts(e, &part, 1), 1);
 		ck_assert_uint_le(part.away, sizes[i] - sizes[i] % BIG);
-		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 		check_local(segment, sizes[i] - sizes[i] % BIG);
 		check_all(segment);
 
@@ -515,15 +515,15 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		start_engine(true);
 		segment = again(&foreign_uuid);
 		ck_assert_int_eq(append_foreign(segment, 2 * BIG), 0);
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		remote_model_copy(&model, e, segment);
 		background_stop(
 			e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
 		uint64_t used = engine_disk_used(e);
-		int r = engine_evict(e, segment, 0, UINT64_MAX, NULL);
+		int r = engine_evict(e, segment, 0, UINT64_MAX, nullptr);
 		ck_assert_int_eq(r, 0);
 		ck_assert_uint_lt(engine_disk_used(e), used);
-		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), -ENOENT);
+		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), -ENOENT);
 		ck_assert_uint_eq(remote_of(segment), sizes[i]);
 		check_all(segment);
 		check_local(segment, (sizes[i] + 2 * BIG) / BIG * BIG);
@@ -540,15 +540,15 @@ START_TEST(no_more_is_evicted_than_requested)
 	struct engine_part part;
 	struct engine_segment *segment = make_foreign(PART - 5);
 
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	ck_assert_uint_eq(engine_parts(e, &part, 1), 1);
 	ck_assert_int_eq(append_foreign(segment, PART), 0);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	remote_model_copy(&model, e, segment);
-	ck_assert_int_eq(engine_evict(e, segment, 0, part.away, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, part.away, nullptr), 0);
 	check_local(segment, part.away);
 	check_all(segment);
-	ck_assert_int_eq(engine_evict(e, segment, 0, part.away, NULL), -EBUSY);
+	ck_assert_int_eq(engine_evict(e, segment, 0, part.away, nullptr), -EBUSY);
 }
 END_TEST
 
@@ -567,7 +567,7 @@ START_TEST(many_open_parts_take_little_of_a_small_disk_max)
 		ck_assert_int_eq(engine_segment_create(e, &name, &segment), 0);
 		ck_assert_int_eq(append_foreign(segment, 1000), 0);
 	}
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_uint_lt(engine_disk_used(e), disk_max / 2);
 }
 END_TEST
@@ -577,8 +577,8 @@ START_TEST(only_large_open_parts_are_sealed_for_eviction)
 	struct engine_segment *large = make_foreign(3 << 20), *small = append_atoms(1, ATOM);
 	struct engine_segment_info info;
 
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
-	ck_assert_int_eq(engine_seal_large(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
+	ck_assert_int_eq(engine_seal_large(e, nullptr), 0);
 	engine_segment_info(e, large, &info);
 	ck_assert_int_eq(info.state, ENGINE_SEGMENT_SEALED);
 	engine_segment_info(e, small, &info);
@@ -598,22 +598,22 @@ START_TEST(a_frame_header_across_the_end_of_an_evicted_part)
 		memcpy(frame, &size, sizeof(size));
 		struct iovec iov[2] = {{frame, (1u << 20) - over}, {header, over}};
 		ck_assert_int_eq(engine_segment_create(e, &foreign_uuid, &segment), 0);
-		ck_assert_int_eq(engine_segment_append(e, segment, iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov[1], 1, NULL), 0);
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov[1], 1, nullptr), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		remote_model_copy(&model, e, segment);
-		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 		close_engine();
 		start_engine(false);
 		segment = again(&foreign_uuid);
 		iov[0] = (struct iovec){header + over, ENGINE_FRAME_HEADER_SIZE - over};
 		iov[1] = (struct iovec){frame, 1};
-		ck_assert_int_eq(engine_segment_append(e, segment, iov, 2, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, iov, 2, nullptr), 0);
 		engine_abandon(e);
 		start_engine(false);
 		segment = again(&foreign_uuid);
-		ck_assert_int_eq(engine_segment_append(e, segment, iov, 2, NULL) < 0, 0);
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, iov, 2, nullptr) < 0, 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		struct engine_segment_info info;
 		engine_segment_info(e, segment, &info);
 		ck_assert(info.state == ENGINE_SEGMENT_SEALED);
@@ -637,7 +637,7 @@ static void check_only_remote(struct engine_segment *segment, struct reterr *err
 	ck_assert_int_eq(read_byte(segment, PART + 5, err), -EBADMSG);
 	model.read_error = 0;
 	check_bytes(segment, PART, 1000, 0);
-	ck_assert(damage_find(segment, ENGINE_DAMAGE_CORRUPT, PART, PART + 1, NULL));
+	ck_assert(damage_find(segment, ENGINE_DAMAGE_CORRUPT, PART, PART + 1, nullptr));
 }
 
 START_TEST(a_missing_part_without_a_marker_is_damage)
@@ -645,7 +645,7 @@ START_TEST(a_missing_part_without_a_marker_is_damage)
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
 	struct reterr err = {0};
-	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL),
+	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr),
 			 0); /* its neighbour is no excuse */
 	close_engine();
 	start_engine(true);
@@ -657,7 +657,7 @@ START_TEST(a_missing_part_without_a_marker_is_damage)
 	segment = again(&uuid);
 	check_only_remote(segment, &err);
 	ck_assert_ptr_nonnull(strstr(err.text, "missing"));
-	ck_assert_int_eq(engine_check_writable(e, NULL), -EROFS);
+	ck_assert_int_eq(engine_check_writable(e, nullptr), -EROFS);
 	ck_assert_uint_eq(remote_of(segment), PART);
 }
 END_TEST
@@ -676,7 +676,7 @@ START_TEST(a_part_with_a_damaged_table_is_not_evicted)
 	disk_close(file);
 	start_engine(true);
 	segment = again(&uuid);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), -EBADMSG);
 	ck_assert(has_file("segments", segment, PART, ""));
 }
 END_TEST
@@ -694,7 +694,7 @@ START_TEST(parts_are_listed_in_lru_order)
 	for (unsigned i = 0; i < 3; i++) {
 		static const uint64_t order[] = {PART, 0, 2 * PART};
 		fake_clock_advance_ms(&fake, 10);
-		ck_assert_int_eq(engine_read(e, segment, &byte, 1, order[i], 0, &got, NULL), 0);
+		ck_assert_int_eq(engine_read(e, segment, &byte, 1, order[i], 0, &got, nullptr), 0);
 	}
 	ck_assert_uint_eq(engine_parts(e, parts, 8), 3);
 	ck_assert_uint_eq(parts[0].start, PART);
@@ -706,7 +706,7 @@ START_TEST(parts_are_listed_in_lru_order)
 	ck_assert_uint_eq(engine_parts(e, parts, 1), 1);
 	ck_assert_uint_eq(parts[0].start, PART);
 	ck_assert_uint_eq(engine_parts(e, parts, 0), 0);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	ck_assert_uint_eq(engine_parts(e, parts, 8), 2);
 	ck_assert_uint_eq(parts[0].start, 0);
 }
@@ -720,7 +720,7 @@ START_TEST(a_newly_sealed_part_is_evicted_last)
 	check_all(old);
 	fake_clock_advance_ms(&fake, 10);
 	struct engine_segment *young = make_foreign(PART);
-	ck_assert_int_eq(engine_seal(e, young, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, young, nullptr), 0);
 	ck_assert_uint_eq(engine_parts(e, parts, 4), 4);
 	ck_assert_ptr_eq(parts[0].segment, old);
 	ck_assert_ptr_eq(parts[3].segment, young);
@@ -768,8 +768,8 @@ START_TEST(reported_usage_approximates_the_disk)
 		ck_assert_uint_lt(used, usage.bytes + (64 << 10));
 		ck_assert_uint_gt(used, usage.bytes - (64 << 10));
 		if (round < 2)
-			ck_assert_int_eq(engine_evict(e, segment, round * PART, UINT64_MAX, NULL),
-					 0);
+			ck_assert_int_eq(
+				engine_evict(e, segment, round * PART, UINT64_MAX, nullptr), 0);
 	}
 }
 END_TEST
@@ -781,7 +781,7 @@ static void *count_evictable(void *arg)
 	struct engine_part part;
 
 	*(uint64_t *)arg = engine_parts(e, &part, 1) == 1 ? engine_disk_evictable(e) : 0;
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(totals_follow_changes_without_visiting_evicted_segments)
@@ -790,14 +790,14 @@ START_TEST(totals_follow_changes_without_visiting_evicted_segments)
 	struct engine_part part;
 
 	while (engine_parts(e, &part, 1) == 1)
-		ck_assert_int_eq(engine_evict(e, part.segment, part.start, part.away, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, part.segment, part.start, part.away, nullptr), 0);
 	ck_assert_uint_eq(engine_disk_evictable(e), 0);
 	struct engine_segment *local = make_final();
 	uint64_t evictable = 0;
 	pthread_t counter;
 	segment_lock(evicted); /* a walk would block */
-	ck_assert_int_eq(pthread_create(&counter, NULL, count_evictable, &evictable), 0);
-	ck_assert_int_eq(pthread_join(counter, NULL), 0);
+	ck_assert_int_eq(pthread_create(&counter, nullptr, count_evictable, &evictable), 0);
+	ck_assert_int_eq(pthread_join(counter, nullptr), 0);
 	segment_unlock(evicted);
 	ck_assert_uint_gt(evictable, 2 * PART);
 	engine_set_resident(local, true);
@@ -811,10 +811,10 @@ END_TEST
 START_TEST(a_removed_segment_leaves_no_marker)
 {
 	struct engine_segment *segment = make_final();
-	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
 	ck_assert(!has_file("sealed", segment, 0, ".remote"));
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), -ENOENT);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), -ENOENT);
 	struct engine_stats stats;
 	engine_stats(e, &stats);
 	ck_assert_uint_eq(stats.bytes_remote, 0);
@@ -834,8 +834,8 @@ static struct engine_fsck_result check(bool deep, bool repair, bool with_reader)
 	struct engine_fsck_options options = {.deep = deep,
 					      .repair = repair,
 					      .found = print_finding,
-					      .reader = with_reader ? &model.reader : NULL};
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+					      .reader = with_reader ? &model.reader : nullptr};
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	return result;
 }
 
@@ -844,7 +844,7 @@ START_TEST(fsck_recognizes_evicted_parts)
 	struct engine_segment *segment = make_final();
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	close_engine();
 
 	struct engine_fsck_result result = check(false, false, false);
@@ -884,7 +884,7 @@ START_TEST(repair_of_the_catalogue_finds_evicted_parts)
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
 	for (uint64_t start = 0; start < 3 * PART; start += PART)
-		ck_assert_int_eq(engine_evict(e, segment, start, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, segment, start, UINT64_MAX, nullptr), 0);
 	/* A first append that failed leaves this. */
 	ck_assert_int_eq(disk_mkdir(disk, "segments/00000000-0000-4000-8000-000000000001"), 0);
 	close_engine();
@@ -919,7 +919,7 @@ START_TEST(repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one)
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
 	char text[UUID_TEXT_LENGTH + 1], path[DISK_PATH_MAX];
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	close_engine();
 	(void)snprintf(path, sizeof(path), "sealed/%s/%020d.table", uuid_format(&uuid, text), PART);
 	overwrite(path, 140);
@@ -930,7 +930,7 @@ START_TEST(repair_does_not_take_a_remote_part_with_a_bad_table_for_an_open_one)
 	segment = again(&uuid);
 	check_bytes(segment, 0, PART, 0);
 	check_bytes(segment, 2 * PART, 1000, 0);
-	check_only_remote(segment, NULL);
+	check_only_remote(segment, nullptr);
 }
 END_TEST
 
@@ -939,9 +939,9 @@ START_TEST(a_marker_of_the_wrong_size_is_damage)
 	struct engine_segment *segment = make_foreign(3 * PART / 2);
 	char text[UUID_TEXT_LENGTH + 1], path[DISK_PATH_MAX];
 	struct disk_file *file;
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	remote_model_copy(&model, e, segment);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	close_engine();
 	(void)snprintf(path, sizeof(path), "sealed/%s/%020d.remote",
 		       uuid_format(&foreign_uuid, text), PART);
@@ -950,7 +950,7 @@ START_TEST(a_marker_of_the_wrong_size_is_damage)
 	disk_close(file);
 	ck_assert_uint_eq(check(false, false, false).problems, 1);
 	start_engine(true);
-	check_only_remote(again(&foreign_uuid), NULL);
+	check_only_remote(again(&foreign_uuid), nullptr);
 }
 END_TEST
 
@@ -967,11 +967,11 @@ static void *read_main(void *arg)
 	while (!atomic_load(&stop_reading)) {
 		size_t got, size = (size_t)rand_r(&seed) % 300000;
 		uint64_t at = (uint64_t)rand_r(&seed) % (copy->length - size);
-		ck_assert_int_eq(engine_read(e, segment, data, size, at, 0, &got, NULL), 0);
+		ck_assert_int_eq(engine_read(e, segment, data, size, at, 0, &got, nullptr), 0);
 		ck_assert_mem_eq(data, copy->data + at, size);
 	}
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(eviction_during_reads)
@@ -982,13 +982,15 @@ START_TEST(eviction_during_reads)
 	for (unsigned i = 0; i < 4; i++)
 		segments[i] = make_final();
 	for (unsigned i = 0; i < 4; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, read_main, segments[i / 2]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, read_main, segments[i / 2]),
+				 0);
 	for (unsigned i = 0; i < 4; i++)
 		for (uint64_t start = 0; start < 3 * PART; start += PART)
-			ck_assert_int_eq(engine_evict(e, segments[i], start, UINT64_MAX, NULL), 0);
+			ck_assert_int_eq(engine_evict(e, segments[i], start, UINT64_MAX, nullptr),
+					 0);
 	atomic_store(&stop_reading, true);
 	for (unsigned i = 0; i < 4; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	/* No removed file stays open: the memory disk holds only files that have names. */
 	for (unsigned i = 0; i < 4; i++)
 		ck_assert_uint_eq(
@@ -1004,13 +1006,13 @@ START_TEST(eviction_on_a_full_disk)
 	teardown();
 	setup_on(sim_disk_new(3));
 	struct engine_segment *segment = make_final(), *foreign = make_foreign(2 * PART);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	remote_model_copy(&model, e, foreign);
 	ck_assert_int_eq(disk->ops->space(disk, &space), 0);
 	sim_disk_set_space(disk, space.total - space.available);
 	ck_assert_int_eq(append_foreign(foreign, 1 << 20), -ENOSPC);
-	ck_assert_int_eq(engine_evict(e, foreign, PART, UINT64_MAX, NULL), 0);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, foreign, PART, UINT64_MAX, nullptr), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	ck_assert_int_eq(append_foreign(foreign, 1 << 20), 0);
 	check_all(segment);
 	check_all(foreign);
@@ -1026,7 +1028,7 @@ START_TEST(eviction_is_atomic_under_enomem)
 	while (failed) {
 		struct engine_part part;
 		fault_alloc_fail(++n);
-		int r = engine_evict(e, segment, PART, UINT64_MAX, NULL);
+		int r = engine_evict(e, segment, PART, UINT64_MAX, nullptr);
 		failed = fault_alloc_stop();
 		ck_assert_msg(r == 0 || r == -ENOMEM || (r == -ENOENT && n > 1), "%d", r);
 		check_all(segment);
@@ -1054,10 +1056,10 @@ static void *grow_main(void *arg)
 			poll_pause();
 		ck_assert_int_eq(append_foreign(segment, 1 << 20), 0);
 		if (i % 4 == 3)
-			ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+			ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	}
 	atomic_store(&stop_reading, true);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(eviction_during_appends)
@@ -1066,17 +1068,17 @@ START_TEST(eviction_during_appends)
 	pthread_t thread;
 	atomic_store(&stop_reading, false);
 	atomic_store(&evicted, 0);
-	ck_assert_int_eq(pthread_create(&thread, NULL, grow_main, segment), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, grow_main, segment), 0);
 	while (!atomic_load(&stop_reading)) {
 		struct engine_part parts[4];
 		size_t n = engine_parts(e, parts, 4);
 		for (size_t i = 0; i < n; i++) {
-			int r = engine_evict(e, segment, parts[i].start, UINT64_MAX, NULL);
+			int r = engine_evict(e, segment, parts[i].start, UINT64_MAX, nullptr);
 			ck_assert(r == 0 || r == -EBUSY);
 			atomic_fetch_add(&evicted, r == 0);
 		}
 	}
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_uint_gt(atomic_load(&evicted), 0);
 	close_engine();
 	start_engine(false);
@@ -1099,15 +1101,15 @@ static bool work(struct uuid *own, uint64_t *foreign_length)
 	struct engine_segment *segment = again(own), *foreign = again(&foreign_uuid);
 	static const uint64_t starts[] = {PART, 0, 2 * PART};
 	for (unsigned i = 0; i < 3; i++) {
-		if (engine_evict(e, segment, starts[i], UINT64_MAX, NULL) < 0)
+		if (engine_evict(e, segment, starts[i], UINT64_MAX, nullptr) < 0)
 			return false;
-		int r = engine_evict(e, foreign, i == 1 ? PART : 0, UINT64_MAX, NULL);
+		int r = engine_evict(e, foreign, i == 1 ? PART : 0, UINT64_MAX, nullptr);
 		if (r < 0 && r != -ENOENT)
 			return false;
-		if (append_foreign(foreign, 70000) < 0 || engine_sync(e, NULL) < 0)
+		if (append_foreign(foreign, 70000) < 0 || engine_sync(e, nullptr) < 0)
 			return false;
 		*foreign_length += 70000;
-		if (i == 1 && engine_seal(e, NULL, NULL) < 0)
+		if (i == 1 && engine_seal(e, nullptr, nullptr) < 0)
 			return false;
 	}
 	return true;
@@ -1153,7 +1155,7 @@ START_TEST(a_power_cut_leaves_every_part_or_its_marker)
 		own = *engine_segment_uuid(segment);
 		own_length = remote_model_find(&model, &own)->length;
 		segment = make_foreign(foreign_length);
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		remote_model_copy(&model, e, segment);
 		sim_disk_cut_after(disk, cut);
 		done = work(&own, &foreign_length);
@@ -1193,13 +1195,13 @@ static int evict_all(void *arg)
 
 	(void)arg;
 	engine_roll(e, ENGINE_CLASS_LOG);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	size_t n = engine_parts(e, parts, 8);
 	for (size_t i = 0; i < n; i++) {
 		note_final(parts[i].segment);
 		remote_model_copy(&model, e, parts[i].segment);
 		ck_assert_int_eq(
-			engine_evict(e, parts[i].segment, parts[i].start, UINT64_MAX, NULL), 0);
+			engine_evict(e, parts[i].segment, parts[i].start, UINT64_MAX, nullptr), 0);
 	}
 	return n ? 0 : -ENOSPC;
 }
@@ -1217,10 +1219,10 @@ START_TEST(waiting_for_space_blocks_nothing_else)
 	start_engine(true);
 	struct engine_segment *segment = make_foreign(size);
 	if (!_i)
-		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	ck_assert_int_eq(append_foreign(segment, PART / 2), 0);
 	ck_assert_uint_gt(remote_of(segment), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	remote_model_copy(&model, e, segment);
 	const struct remote_copy *copy = remote_model_find(&model, &foreign_uuid);
 	ck_assert_uint_eq(copy->length, size + PART / 2);
@@ -1250,12 +1252,12 @@ START_TEST(a_segment_being_imported_is_not_evicted)
 	disk_max = PART;
 	close_engine();
 	start_engine(true);
-	ck_assert_int_eq(engine_import_from(e, &foreign_uuid, 4 * PART, read_import, NULL, NULL),
-			 0);
+	ck_assert_int_eq(
+		engine_import_from(e, &foreign_uuid, 4 * PART, read_import, nullptr, nullptr), 0);
 	struct engine_segment *segment = again(&foreign_uuid);
 	ck_assert_uint_eq(remote_of(segment), 0);
 	remote_model_copy(&model, e, segment);
-	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, nullptr), 0);
 	check_all(segment);
 }
 END_TEST
@@ -1271,9 +1273,9 @@ START_TEST(a_final_segment_gets_no_atom_that_waited_for_space)
 	start_engine(true);
 	for (unsigned i = 0; i < 10; i++) {
 		struct engine_segment *segment = append_atoms(ATOMS / 10, ATOM);
-		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	}
-	struct engine_segment *segment = NULL;
+	struct engine_segment *segment = nullptr;
 	unsigned noted = 0;
 	while ((segment = engine_segment_next(e, segment ? engine_segment_number(segment) : 0))) {
 		noted += final_length[engine_segment_number(segment)] != 0;
@@ -1306,7 +1308,7 @@ START_TEST(surveys_decide_which_parts_may_go)
 	ck_assert_uint_eq(engine_parts(e, parts, 4), 2);
 
 	engine_survey_begin(e);
-	ck_assert_int_eq(engine_evict(e, segment, 0, PART, NULL), -EBUSY);
+	ck_assert_int_eq(engine_evict(e, segment, 0, PART, nullptr), -EBUSY);
 	engine_survey_end(e, 0);
 	ck_assert_uint_eq(engine_parts(e, parts, 4), 3);
 	ck_assert_uint_eq(parts[2].start, 0); /* it was touched */

@@ -45,7 +45,7 @@ static void begin(uint64_t seed, uint64_t flush_interval_ms)
 	const struct engine_format_options format = {.block_size = ENGINE_BLOCK_SIZE_MIN};
 
 	disk = sim_disk_new(seed);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	start_engine(flush_interval_ms);
 	root = refused = 0;
 	memset(streams, 0, sizeof(streams));
@@ -83,7 +83,7 @@ static void append(struct stream *stream)
 		return;
 	for (size_t i = 0; i < PIECE; i++)
 		data[i] = byte_at(stream, stream->accepted + i);
-	if (done("append", engine_segment_append(e, stream->segment, &iov, 1, NULL), NULL))
+	if (done("append", engine_segment_append(e, stream->segment, &iov, 1, nullptr), nullptr))
 		stream->accepted += PIECE;
 }
 
@@ -111,7 +111,7 @@ static void publish(const struct stream *stream)
 	if (stream->accepted < FRAME)
 		return;
 	if (!done("publish",
-		  engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, &ret, &err),
+		  engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, &ret, &err),
 		  &err))
 		return;
 	root = ret.seq;
@@ -137,7 +137,7 @@ static void work(void)
 		commit(&streams[1]);
 		seal(&streams[round % 2]);
 	}
-	streams[2].removed = done("remove", engine_segment_remove(e, streams[2].segment), NULL);
+	streams[2].removed = done("remove", engine_segment_remove(e, streams[2].segment), nullptr);
 	streams[2].refused = !streams[2].removed;
 }
 
@@ -180,7 +180,7 @@ static void check_after_power_cut(uint64_t seed)
 	disk = sim_disk_crash(disk, seed);
 	start_engine(60 * 1000);
 	check_store();
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 	disk = live_disk;
 	e = live;
@@ -231,7 +231,7 @@ START_TEST(the_engine_resumes_when_there_is_space_again)
 		set_full(kind, 0);
 		check_goes_on();
 		check_after_power_cut(nth);
-		ck_assert_int_eq(engine_close(e, NULL), 0);
+		ck_assert_int_eq(engine_close(e, nullptr), 0);
 		disk_free(disk);
 	} while (failures);
 	ck_assert_uint_gt(nth, 5);
@@ -256,7 +256,7 @@ START_TEST(pending_bytes_become_durable_without_a_sync)
 		engine_segment_info(e, streams[0].segment, &info);
 	}
 	ck_assert_uint_eq(info.durable, streams[0].accepted);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 END_TEST
@@ -280,12 +280,12 @@ START_TEST(full_write_buffers_count_as_a_full_disk)
 		ck_assert_uint_lt(++count, 1000);
 		ck_assert_int_eq(uuid_random(&uuid), 0);
 		ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-		r = engine_segment_append(e, segment, &iov, 1, NULL);
+		r = engine_segment_append(e, segment, &iov, 1, nullptr);
 	}
 	ck_assert_int_eq(r, -ENOSPC);
 	set_full(SIM_WRITE, 0);
 	check_goes_on();
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 END_TEST
@@ -305,7 +305,7 @@ START_TEST(many_small_segments_fit_on_a_small_disk)
 		commit(&stream);
 		ck_assert_msg(refused == 0, "segment %u of %d bytes", i, PIECE);
 	}
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 END_TEST
@@ -320,7 +320,7 @@ START_TEST(a_quota_that_is_used_up_is_a_full_disk)
 	ck_assert_uint_gt(refused, 0);
 	sim_disk_fail(disk, SIM_WRITE, 0, 0, false);
 	check_goes_on();
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 END_TEST

@@ -29,11 +29,12 @@ static void publish(struct engine *e, unsigned count)
 	int r = 0;
 
 	for (unsigned i = 0; r == 0 && i < count; i++)
-		r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &atom, &i, i % 5, NULL, NULL);
+		r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &atom, &i, i % 5, nullptr,
+					nullptr);
 	ck_assert_int_eq(r, 0);
 }
 
-/* NULL if the store has fewer. */
+/* nullptr if the store has fewer. */
 static struct engine_segment *nth_batch(struct engine *e, unsigned n)
 {
 	struct engine_segment_info info = {0};
@@ -57,7 +58,7 @@ static void make_copy(void)
 	disk_free(copy_disk);
 	root_history_done(&history);
 	copy_disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(copy_disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(copy_disk, nullptr, nullptr), 0);
 	copy = open_on(copy_disk);
 	ck_assert_int_eq(engine_point_take(owner, ENGINE_PIN_BREAKABLE, &point), 0);
 	ck_assert_int_eq(engine_point_history(owner, point, &history), 0);
@@ -67,14 +68,14 @@ static void make_copy(void)
 		remote_model_copy(&remote, owner, at.segment);
 		const struct engine_inherited inherited = {
 			.uuid = info.uuid, .class = info.class, .length = at.length};
-		ck_assert_int_eq(engine_inherit(copy, &inherited, NULL), 0);
+		ck_assert_int_eq(engine_inherit(copy, &inherited, nullptr), 0);
 	}
 	engine_point_release(point);
 }
 
 static int adopt(void)
 {
-	return engine_history_adopt(copy, &history, &newest, NULL);
+	return engine_history_adopt(copy, &history, &newest, nullptr);
 }
 
 static void check_same_roots(void)
@@ -91,16 +92,16 @@ static void setup(void)
 {
 	remote_model_init(&remote);
 	ck_assert_int_eq(disk_memory_new(1u << 30, &owner_disk), 0);
-	ck_assert_int_eq(engine_format(owner_disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(owner_disk, nullptr, nullptr), 0);
 	owner = open_on(owner_disk);
 	ck_assert_int_eq(
 		engine_append(owner, ENGINE_CLASS_LOG, 0, &(struct iovec){&atom, 1}, 1, &atom), 0);
 	publish(owner, ROOTS);
-	ck_assert_int_eq(engine_root_prune(owner, 3, false, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(owner, 3, false, nullptr, nullptr), 0);
 	engine_history_sync(owner);
-	ck_assert_int_eq(engine_root_prune(owner, 7, false, NULL, NULL), 0);
-	copy = NULL;
-	copy_disk = NULL;
+	ck_assert_int_eq(engine_root_prune(owner, 7, false, nullptr, nullptr), 0);
+	copy = nullptr;
+	copy_disk = nullptr;
 	make_copy();
 }
 
@@ -138,8 +139,8 @@ END_TEST
 START_TEST(pruning_removes_batches_and_survives_a_restart)
 {
 	ck_assert_int_eq(adopt(), 0);
-	ck_assert_int_eq(engine_root_prune(owner, BATCH + 5, false, NULL, NULL), 0);
-	ck_assert_int_eq(engine_root_prune(copy, BATCH + 5, false, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(owner, BATCH + 5, false, nullptr, nullptr), 0);
+	ck_assert_int_eq(engine_root_prune(copy, BATCH + 5, false, nullptr, nullptr), 0);
 	engine_history_sync(copy);
 	ck_assert_ptr_null(nth_batch(copy, 1));
 	engine_abandon(copy);
@@ -153,7 +154,7 @@ START_TEST(a_batch_of_dropped_roots_is_replaced)
 	/* Fingerprints have 16 bits, so new roots may by chance pass for the old ones. */
 	const struct uuid stale = *engine_segment_uuid(nth_batch(owner, 1));
 	for (unsigned tries = 0; tries < 3 && engine_segment_find(owner, &stale); tries++) {
-		ck_assert_int_eq(roots_cut(owner, ROOTS - 20, NULL), 0);
+		ck_assert_int_eq(roots_cut(owner, ROOTS - 20, nullptr), 0);
 		publish(owner, 20);
 		engine_history_sync(owner);
 	}
@@ -170,14 +171,14 @@ START_TEST(a_lost_batch_costs_only_its_roots_unless_the_log_has_them)
 	struct engine_root root;
 
 	ck_assert_int_eq(segment_ranges_add(&lost, &range), 0);
-	ck_assert_int_eq(engine_damage_lose(copy, &lost, NULL), 0);
+	ck_assert_int_eq(engine_damage_lose(copy, &lost, nullptr), 0);
 	ck_assert_int_eq(adopt(), 0);
 	engine_history_sync(copy);
 	ck_assert_int_eq(engine_root_get(copy, 7, &root), 0);
 	ck_assert_int_eq(engine_root_get(copy, 100, &root), -ENOENT);
 	ck_assert_int_eq(engine_root_get(copy, BATCH, &root), 0);
 
-	ck_assert_int_eq(engine_damage_lose(owner, &lost, NULL), 0);
+	ck_assert_int_eq(engine_damage_lose(owner, &lost, nullptr), 0);
 	engine_history_sync(owner);
 	ck_assert_ptr_null(engine_segment_find(owner, &range.segment));
 	make_copy();

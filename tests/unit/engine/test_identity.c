@@ -55,8 +55,8 @@ static void start_engine(bool take_over, bool read_only)
 
 static void close_engine(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 
 static void setup(void)
@@ -65,7 +65,7 @@ static void setup(void)
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
 	hook();
 	move_to(10, 1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	start_engine(false, false);
 }
 
@@ -77,7 +77,7 @@ static void teardown(void)
 
 static void start_uploading(void)
 {
-	ck_assert_int_eq(engine_journal_append(e, "x", 1, NULL), 0);
+	ck_assert_int_eq(engine_journal_append(e, "x", 1, nullptr), 0);
 }
 
 static void check_copied(const char *where)
@@ -114,7 +114,7 @@ START_TEST(a_moved_uploading_store_is_read_only_until_take_over)
 		move_to(moves[i].inode, moves[i].machine);
 		start_engine(false, false);
 		check_copied(moves[i].where);
-		ck_assert_int_eq(engine_journal_append(e, "x", 1, NULL), -EROFS);
+		ck_assert_int_eq(engine_journal_append(e, "x", 1, nullptr), -EROFS);
 		close_engine();
 		move_to(10, 1); /* back home nothing has happened */
 		start_engine(false, false);
@@ -167,8 +167,8 @@ START_TEST(a_damaged_copy_names_the_likely_cause)
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer),
 			 0);
 	for (unsigned i = 0; i < 2; i++)
-		ck_assert_int_eq(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0,
-						     NULL, NULL),
+		ck_assert_int_eq(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr,
+						     0, nullptr, nullptr),
 				 0);
 	close_engine();
 	ck_assert_int_eq(disk_unlink(disk, "catalogue.mirror"), 0);
@@ -277,13 +277,13 @@ START_TEST(a_power_cut_during_the_takeover)
 		const struct disk_ops *ops = disk->ops;
 		hook();
 		move_to(10, 1);
-		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+		ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 		start_engine(false, false);
 		start_uploading();
 		close_engine();
 		move_to(11, 2);
 		sim_disk_cut_after(disk, cut);
-		done = engine_open(disk, &options, NULL, &e) == 0;
+		done = engine_open(disk, &options, nullptr, &e) == 0;
 		if (done)
 			engine_abandon(e);
 		sim->ops = ops;
@@ -307,19 +307,19 @@ START_TEST(older_versions_refuse_clones_and_evicted_parts)
 {
 	struct engine_inherited inherited = {.uuid = {{1}}, .length = 10};
 	struct superblock sb;
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.compat, SUPERBLOCK_COMPAT_FILES);
 	ck_assert_uint_eq(sb.incompat, 0);
 	ck_assert_uint_eq(sb.ro_compat, 0);
-	ck_assert_int_eq(engine_inherit(e, &inherited, NULL), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(engine_inherit(e, &inherited, nullptr), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);
-	ck_assert_int_eq(engine_make_clone(e, NULL, NULL), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(engine_make_clone(e, nullptr, nullptr), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.ro_compat, SUPERBLOCK_RO_COMPAT_CLONE);
 	close_engine();
 	start_engine(true, false);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.ro_compat, 0);
 	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);
 }

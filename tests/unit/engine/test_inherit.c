@@ -50,7 +50,7 @@ static void close_engine(void)
 	struct reterr err = {0};
 	int r = engine_close(e, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
-	e = NULL;
+	e = nullptr;
 }
 
 static struct engine_pointer append(enum engine_class class, size_t size, uint8_t fill)
@@ -81,8 +81,8 @@ static void make_original(void)
 	uint8_t noise[5000];
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &original), 0);
-	ck_assert_int_eq(engine_format(original, NULL, NULL), 0);
-	open_on(original, NULL);
+	ck_assert_int_eq(engine_format(original, nullptr, nullptr), 0);
+	open_on(original, nullptr);
 	for (unsigned i = 0; i < ATOMS; i++) {
 		pointer = append(ENGINE_CLASS_LOG, atom_size(i), (uint8_t)i);
 		offsets[i] = pointer.offset;
@@ -92,10 +92,11 @@ static void make_original(void)
 	memset(noise, 0xff, sizeof(noise));
 	struct iovec iov = {.iov_base = noise, .iov_len = sizeof(noise)};
 	ck_assert_int_eq(engine_segment_create(e, &foreign_uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	for (unsigned i = 0; i < 5; i++)
 		ck_assert_int_eq(
-			engine_root_publish(e, i, &pointer, "payload", 7, &original_root, NULL), 0);
+			engine_root_publish(e, i, &pointer, "payload", 7, &original_root, nullptr),
+			0);
 	remote_model_copy(&model, e, segment);
 	remote_model_copy(&model, e, engine_segment_find(e, &log_uuid));
 	remote_model_copy(&model, e, engine_segment_find(e, &meta_uuid));
@@ -110,7 +111,7 @@ static int inherit(const struct uuid *uuid, enum engine_class class)
 					     .length = remote_model_find(&model, uuid)->length,
 					     .node = 7,
 					     .epoch = 3};
-	return engine_inherit(e, &inherited, NULL);
+	return engine_inherit(e, &inherited, nullptr);
 }
 
 static void inherit_all(void)
@@ -125,10 +126,10 @@ static void make_clone_on(struct disk *on)
 	struct engine_format_options options = {.block_size = BLOCK};
 	struct engine_options open_options = {.reader = &model.reader};
 	disk = on;
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	open_on(disk, &open_options);
 	inherit_all();
-	ck_assert_int_eq(engine_make_clone(e, &original_root, NULL), 0);
+	ck_assert_int_eq(engine_make_clone(e, &original_root, nullptr), 0);
 }
 
 static void setup(void)
@@ -143,7 +144,7 @@ static void setup(void)
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 	remote_model_done(&model);
 }
@@ -160,7 +161,7 @@ static void check_bytes(const struct uuid *uuid)
 	const struct remote_copy *copy = remote_model_find(&model, uuid);
 	uint8_t *data = malloc(copy->length);
 	size_t got;
-	ck_assert_int_eq(engine_read(e, find(uuid), data, copy->length, 0, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(e, find(uuid), data, copy->length, 0, 0, &got, nullptr), 0);
 	ck_assert_uint_eq(got, copy->length);
 	ck_assert_mem_eq(data, copy->data, got);
 	free(data);
@@ -238,7 +239,7 @@ START_TEST(a_clone_shows_the_original_and_is_read_only)
 		check_frames();
 		ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_LOG), -EROFS);
 		ck_assert_int_eq(engine_root_publish(e, original_root.seq, &original_root.pointer,
-						     NULL, 0, NULL, &err),
+						     nullptr, 0, nullptr, &err),
 				 -EROFS);
 	}
 }
@@ -256,17 +257,18 @@ START_TEST(after_a_takeover_it_writes_its_own_segments)
 	open_clone(true);
 	engine_stats(e, &stats);
 	ck_assert(!stats.clone && !stats.read_only);
-	ck_assert_int_eq(engine_segment_append(e, find(&foreign_uuid), &iov, 1, NULL), -EROFS);
+	ck_assert_int_eq(engine_segment_append(e, find(&foreign_uuid), &iov, 1, nullptr), -EROFS);
 	pointer = append(ENGINE_CLASS_META, 10, 9);
 	ck_assert(!uuid_equal(&pointer.segment, &meta_uuid));
 	pointer = append(ENGINE_CLASS_LOG, 10, 9);
 	ck_assert(!uuid_equal(&pointer.segment, &log_uuid));
-	ck_assert_int_eq(engine_root_publish(e, original_root.seq, &pointer, NULL, 0, &root, NULL),
-			 0);
+	ck_assert_int_eq(
+		engine_root_publish(e, original_root.seq, &pointer, nullptr, 0, &root, nullptr), 0);
 	ck_assert_uint_eq(root.seq, original_root.seq + 1);
 	/* Publish the inherited root again. */
-	ck_assert_int_eq(
-		engine_root_publish(e, root.seq, &original_root.pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, root.seq, &original_root.pointer, nullptr, 0, &root,
+					     nullptr),
+			 0);
 	close_engine();
 
 	open_clone(false); /* once is enough */
@@ -368,7 +370,7 @@ START_TEST(a_segment_that_ends_in_the_middle_of_a_frame)
 	model.copies[model.copy_count++] = (struct remote_copy){
 		.uuid = {{5}}, .data = malloc(inherited.length), .length = inherited.length};
 	memcpy(model.copies[model.copy_count - 1].data, copy->data, inherited.length);
-	ck_assert_int_eq(engine_inherit(e, &inherited, NULL), 0);
+	ck_assert_int_eq(engine_inherit(e, &inherited, nullptr), 0);
 	struct engine_segment *segment = find(&inherited.uuid);
 	ck_assert_int_eq(engine_frames(e, segment, 0, frames, 10, &n), 0);
 	ck_assert_uint_eq(n, 4);
@@ -395,17 +397,17 @@ START_TEST(invalid_inheritance_is_refused)
 	struct engine_inherited wrong = {.uuid = {{1}}, .length = 1};
 	ck_assert_int_eq(inherit(&log_uuid, ENGINE_CLASS_LOG), -EEXIST);
 	wrong.class = (enum engine_class)4;
-	ck_assert_int_eq(engine_inherit(e, &wrong, NULL), -EINVAL);
+	ck_assert_int_eq(engine_inherit(e, &wrong, nullptr), -EINVAL);
 	wrong.class = ENGINE_CLASS_LOG;
 	wrong.length = 0;
-	ck_assert_int_eq(engine_inherit(e, &wrong, NULL), -EINVAL);
+	ck_assert_int_eq(engine_inherit(e, &wrong, nullptr), -EINVAL);
 	wrong.length = UINT64_MAX;
-	ck_assert_int_eq(engine_inherit(e, &wrong, NULL), -EINVAL);
+	ck_assert_int_eq(engine_inherit(e, &wrong, nullptr), -EINVAL);
 	wrong.length = 1;
 	wrong.uuid = (struct uuid){{0}};
-	ck_assert_int_eq(engine_inherit(e, &wrong, NULL), -EINVAL);
+	ck_assert_int_eq(engine_inherit(e, &wrong, nullptr), -EINVAL);
 
-	ck_assert_int_eq(engine_make_clone(e, &original_root, NULL),
+	ck_assert_int_eq(engine_make_clone(e, &original_root, nullptr),
 			 -ENOTEMPTY); /* it has a root */
 }
 END_TEST
@@ -417,12 +419,12 @@ START_TEST(inheritance_is_atomic_under_enomem)
 		struct engine_inherited more = {
 			.uuid = {{9, (uint8_t)n}}, .class = ENGINE_CLASS_LOG, .length = 5};
 		fault_alloc_fail(n);
-		int r = engine_inherit(e, &more, NULL);
+		int r = engine_inherit(e, &more, nullptr);
 		failed = fault_alloc_stop();
 		ck_assert(r == 0 || r == -ENOMEM);
-		ck_assert((engine_segment_find(e, &more.uuid) != NULL) == (r == 0));
+		ck_assert((engine_segment_find(e, &more.uuid) != nullptr) == (r == 0));
 		if (r < 0)
-			ck_assert_int_eq(engine_inherit(e, &more, NULL), 0);
+			ck_assert_int_eq(engine_inherit(e, &more, nullptr), 0);
 		ck_assert_ptr_nonnull(engine_segment_find(e, &more.uuid));
 	}
 	struct engine_stats before, after;
@@ -444,17 +446,17 @@ START_TEST(only_an_empty_store_becomes_a_clone)
 	make_original();
 	ck_assert_int_eq(disk_memory_new(1u << 30, &memory), 0);
 	disk = memory;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	open_clone(false);
-	ck_assert_int_eq(engine_make_clone(e, &root, NULL), -EINVAL); /* no such segment */
+	ck_assert_int_eq(engine_make_clone(e, &root, nullptr), -EINVAL); /* no such segment */
 	inherit_all();
 	root.pointer.offset = remote_model_find(&model, &log_uuid)->length;
-	ck_assert_int_eq(engine_make_clone(e, &root, NULL), -EINVAL);
+	ck_assert_int_eq(engine_make_clone(e, &root, nullptr), -EINVAL);
 	root = original_root;
 	root.seq = 0;
-	ck_assert_int_eq(engine_make_clone(e, &root, NULL), -EINVAL);
+	ck_assert_int_eq(engine_make_clone(e, &root, nullptr), -EINVAL);
 	(void)append(ENGINE_CLASS_LOG, 10, 1);
-	ck_assert_int_eq(engine_make_clone(e, &original_root, NULL), -ENOTEMPTY);
+	ck_assert_int_eq(engine_make_clone(e, &original_root, nullptr), -ENOTEMPTY);
 	close_engine();
 	open_clone(false); /* and none of that made it one */
 	struct engine_stats stats;
@@ -473,11 +475,11 @@ START_TEST(a_clone_without_a_root_and_one_with_a_late_one)
 		disk_free(disk);
 		ck_assert_int_eq(disk_memory_new(1u << 30, &memory), 0);
 		disk = memory;
-		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+		ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 		open_clone(false);
 		inherit_all();
 		root.seq = seqs[i];
-		ck_assert_int_eq(engine_make_clone(e, seqs[i] ? &root : NULL, NULL), 0);
+		ck_assert_int_eq(engine_make_clone(e, seqs[i] ? &root : nullptr, nullptr), 0);
 		if (i % 2)
 			close_engine();
 		else
@@ -487,8 +489,8 @@ START_TEST(a_clone_without_a_root_and_one_with_a_late_one)
 		engine_stats(e, &stats);
 		ck_assert_msg(!stats.read_only, "%s", stats.read_only_reason);
 		ck_assert_uint_eq(stats.roots_last, seqs[i]);
-		ck_assert_int_eq(engine_root_publish(e, seqs[i], &original_root.pointer, NULL, 0,
-						     &found, NULL),
+		ck_assert_int_eq(engine_root_publish(e, seqs[i], &original_root.pointer, nullptr, 0,
+						     &found, nullptr),
 				 0);
 		ck_assert_uint_eq(found.seq, seqs[i] + 1);
 		close_engine();
@@ -502,7 +504,7 @@ static struct engine_fsck_result check(bool repair)
 {
 	struct engine_fsck_result result;
 	struct engine_fsck_options options = {.deep = true, .repair = repair};
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	return result;
 }
 
@@ -524,9 +526,9 @@ END_TEST
 static void forget_compat(void)
 {
 	struct superblock sb;
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	sb.compat = 0;
-	ck_assert_int_eq(superblock_write(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_write(disk, &sb, nullptr), 0);
 }
 
 /*
@@ -574,7 +576,7 @@ START_TEST(fsck_remembers_that_a_store_began_as_a_clone)
 	close_engine();
 	open_clone(false);
 	remote_model_copy(&model, e, find(&own));
-	ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, nullptr), 0);
 	close_engine();
 	memset(ones, 0xff, sizeof(ones));
 	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_MIRROR_PATH), 0);
@@ -603,7 +605,7 @@ START_TEST(inherited_segments_are_removed_like_others)
 	check_bytes(&log_uuid);
 	struct engine_part part;
 	ck_assert_uint_eq(engine_parts(e, &part, 1), 0);
-	ck_assert_int_eq(engine_evict(e, find(&log_uuid), 0, UINT64_MAX, NULL), -ENOENT);
+	ck_assert_int_eq(engine_evict(e, find(&log_uuid), 0, UINT64_MAX, nullptr), -ENOENT);
 }
 END_TEST
 
@@ -627,10 +629,10 @@ START_TEST(many_segments_are_inherited_at_once)
 		engine_abandon(e);
 		disk_free(disk);
 		disk = sim;
-		ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+		ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 		open_clone(false);
 		sim_disk_cut_after(sim, cut);
-		done = engine_inherit_all(e, many, ARRAY_SIZE(many), NULL) == 0;
+		done = engine_inherit_all(e, many, ARRAY_SIZE(many), nullptr) == 0;
 		engine_abandon(e);
 		disk = sim_disk_crash(sim, cut + 1);
 		disk_free(sim);
@@ -651,14 +653,14 @@ START_TEST(a_power_cut_while_a_clone_is_made)
 		unsigned inherited = 0;
 		struct disk *sim = sim_disk_new(cut);
 		disk = sim;
-		ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+		ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 		open_clone(false);
 		sim_disk_cut_after(sim, cut);
 		if (inherit(&log_uuid, ENGINE_CLASS_LOG) == 0)
 			inherited++;
 		if (inherit(&foreign_uuid, ENGINE_CLASS_FOREIGN) == 0)
 			inherited++;
-		done = engine_make_clone(e, &original_root, NULL) == 0;
+		done = engine_make_clone(e, &original_root, nullptr) == 0;
 		engine_abandon(e);
 		disk = sim_disk_crash(sim, cut + 1);
 		disk_free(sim);
@@ -697,9 +699,9 @@ START_TEST(fsck_discards_what_the_bucket_of_a_clone_has_lost)
 	struct engine_segment_info info;
 
 	close_engine();
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 1);
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 0);
 
 	open_clone(false);
@@ -719,7 +721,7 @@ static const struct engine_download all = {.scope = ENGINE_DOWNLOAD_ALL};
 
 static int download(const struct uuid *uuid)
 {
-	return engine_download(find(uuid), &spare, NULL);
+	return engine_download(find(uuid), &spare, nullptr);
 }
 
 static void own_on_sim_disk(void)
@@ -744,7 +746,7 @@ static void check_fsck(uint64_t problems, const struct engine_fsck_options *opti
 {
 	struct engine_fsck_result result;
 
-	ck_assert_int_eq(engine_fsck(disk, options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, options, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, problems);
 }
 
@@ -756,7 +758,7 @@ START_TEST(an_owner_downloads_runs_too)
 	close_engine();
 	disk_free(disk);
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	open_clone(false);
 	ck_assert_int_eq(inherit(&meta_uuid, ENGINE_CLASS_TREE_RUN), 0);
 	ck_assert_uint_eq(engine_download_pending(find(&meta_uuid), spare.scope),
@@ -817,13 +819,13 @@ static void make_remote_run(enum engine_location location)
 	engine_abandon(e);
 	disk_free(disk);
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	open_clone(false);
 	ck_assert_int_eq(inherit(&foreign_uuid, ENGINE_CLASS_TREE_RUN), 0);
 	if (location == ENGINE_EVICTED) {
-		ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, NULL), 0);
+		ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, nullptr), 0);
 		engine_set_resident(find(&foreign_uuid), false);
-		ck_assert_int_eq(engine_evict(e, find(&foreign_uuid), 0, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, find(&foreign_uuid), 0, UINT64_MAX, nullptr), 0);
 	}
 	check_location(&foreign_uuid, location);
 }
@@ -839,22 +841,22 @@ START_TEST(an_evicted_part_returns_through_a_power_cut)
 		close_engine();
 		open_clone(false);
 		remote_model_copy(&model, e, find(&own));
-		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, nullptr), 0);
 		ck_assert_int_eq(download(&own), 0);
-		ck_assert_int_eq(
-			engine_download(find(&own), &(struct engine_download){.stop = &stop}, NULL),
-			-ECANCELED);
+		ck_assert_int_eq(engine_download(find(&own),
+						 &(struct engine_download){.stop = &stop}, nullptr),
+				 -ECANCELED);
 		check_location(&own, ENGINE_EVICTED);
 		sim_disk_cut_after(disk, operations);
-		r = engine_download(find(&own), &all, NULL);
+		r = engine_download(find(&own), &all, nullptr);
 		crash(operations);
 		check_fsck(0, &(struct engine_fsck_options){.deep = true});
 		open_clone(false);
 		if (r < 0)
-			ck_assert_int_eq(engine_download(find(&own), &all, NULL), 0);
+			ck_assert_int_eq(engine_download(find(&own), &all, nullptr), 0);
 		check_location(&own, ENGINE_LOCAL);
 		check_offline(&own);
-		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, NULL), 0);
+		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, nullptr), 0);
 		check_bytes(&own);
 	}
 }
@@ -893,14 +895,14 @@ START_TEST(an_old_download_is_converted_without_the_bucket)
 		close_engine();
 		write_old_download(true);
 		sim_disk_cut_after(disk, operations);
-		converted = engine_open(disk, NULL, NULL, &e) == 0 &&
+		converted = engine_open(disk, nullptr, nullptr, &e) == 0 &&
 			    engine_is_local(find(&foreign_uuid)) &&
 			    !find(&foreign_uuid)->has_old_download;
 		crash(operations);
 		open_on(disk, &(struct engine_options){.read_only = true});
 		check_bytes(&foreign_uuid);
 		close_engine();
-		open_on(disk, NULL);
+		open_on(disk, nullptr);
 		check_location(&foreign_uuid, ENGINE_LOCAL);
 		ck_assert(!has_old_download());
 		check_bytes(&foreign_uuid);
@@ -925,7 +927,7 @@ START_TEST(fsck_verifies_an_old_download)
 		struct engine_fsck_result result;
 
 		write_old_download(!corrupt);
-		ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+		ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 		ck_assert_int_eq(findings, corrupt);
 		ck_assert_int_eq(result.bytes_unverified > 0, corrupt);
 	}
@@ -940,7 +942,7 @@ START_TEST(a_corrupt_old_download_stays_until_the_bucket_has_replaced_it)
 	open_clone(false);
 	check_location(&foreign_uuid, (enum engine_location)_i);
 	ck_assert(has_old_download());
-	ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, NULL), 0);
+	ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, nullptr), 0);
 	close_engine();
 	open_clone(false);
 	ck_assert(!has_old_download());
@@ -958,17 +960,17 @@ START_TEST(a_followed_segment_keeps_its_parts_unless_it_shrinks)
 
 	close_engine();
 	open_on(disk, &follower);
-	ck_assert_int_eq(engine_download(find(&log_uuid), &all, NULL), 0);
-	ck_assert_int_eq(engine_follow_segment(e, &state, NULL), 0);
+	ck_assert_int_eq(engine_download(find(&log_uuid), &all, nullptr), 0);
+	ck_assert_int_eq(engine_follow_segment(e, &state, nullptr), 0);
 	ck_assert_uint_eq(engine_download_pending(find(&log_uuid), all.scope), cut);
-	ck_assert_int_eq(engine_download(find(&log_uuid), &all, NULL), 0);
+	ck_assert_int_eq(engine_download(find(&log_uuid), &all, nullptr), 0);
 	for (state.length = length - 1; state.length <= length; state.length++)
-		ck_assert_int_eq(engine_follow_segment(e, &state, NULL), 0);
+		ck_assert_int_eq(engine_follow_segment(e, &state, nullptr), 0);
 	check_bytes(&log_uuid);
 	ck_assert_uint_eq(engine_download_pending(find(&log_uuid), all.scope), length - cut);
-	ck_assert_int_eq(engine_download(find(&log_uuid), &all, NULL), 0);
+	ck_assert_int_eq(engine_download(find(&log_uuid), &all, nullptr), 0);
 	close_engine();
-	open_on(disk, NULL);
+	open_on(disk, nullptr);
 	check_bytes(&log_uuid);
 	check_frames();
 }
@@ -993,7 +995,7 @@ START_TEST(a_removal_ends_a_download_and_leaves_no_file)
 	own_on_sim_disk();
 	ck_assert_int_eq(engine_download_part(find(&foreign_uuid),
 					      &(struct engine_download){.from = &reader}, &end,
-					      NULL),
+					      nullptr),
 			 -ENOENT);
 	ck_assert_int_eq(part_list_load(disk, &foreign_uuid, &list), 0);
 	ck_assert_uint_eq(list.count, 0);
@@ -1018,12 +1020,12 @@ START_TEST(fsck_keeps_a_partial_download)
 	uint64_t end;
 
 	own_on_sim_disk();
-	ck_assert_int_eq(engine_download_part(find(&log_uuid), &spare, &end, NULL), 0);
+	ck_assert_int_eq(engine_download_part(find(&log_uuid), &spare, &end, nullptr), 0);
 	const uint64_t pending = engine_download_pending(find(&log_uuid), spare.scope);
 	ck_assert_uint_gt(pending, 0);
 	close_engine();
 	struct engine_fsck_result result;
-	ck_assert_int_eq(engine_fsck(disk, &repair, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &repair, &result, nullptr), 0);
 	model.read_error = -EIO;
 	open_clone(false);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_LOST), _i ? 0 : pending);
@@ -1045,17 +1047,18 @@ START_TEST(a_former_owner_disowns_a_segment_through_a_power_cut)
 		own_on_sim_disk();
 		const struct uuid own = append(ENGINE_CLASS_LOG, 1000, 1).segment;
 		remote_model_copy(&model, e, find(&own));
-		ck_assert_int_eq(superblock_require(e, 0, 0, SUPERBLOCK_RO_COMPAT_CLONE, NULL), 0);
+		ck_assert_int_eq(superblock_require(e, 0, 0, SUPERBLOCK_RO_COMPAT_CLONE, nullptr),
+				 0);
 		close_engine();
 		open_on(disk, &follower);
 		sim_disk_cut_after(disk, operations);
-		r = engine_follow_disown(e, find(&own), keep, NULL);
+		r = engine_follow_disown(e, find(&own), keep, nullptr);
 		crash(operations);
 		check_fsck(0, &deep);
 		open_on(disk, &follower);
 		check_bytes(&own);
 		if (r < 0)
-			ck_assert_int_eq(engine_follow_disown(e, find(&own), keep, NULL), 0);
+			ck_assert_int_eq(engine_follow_disown(e, find(&own), keep, nullptr), 0);
 		ck_assert(!engine_is_own(find(&own)));
 		ck_assert(engine_is_here(find(&own), 0, 1000) == keep);
 	}

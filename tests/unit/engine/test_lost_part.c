@@ -37,7 +37,7 @@ static void setup(void)
 
 	fake_clock_init(&fake);
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	start_engine();
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
@@ -53,7 +53,7 @@ static void append(void)
 {
 	static char bytes[SIZE] = "bytes";
 	struct iovec iov = {.iov_base = bytes, .iov_len = SIZE};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 }
 
 /*
@@ -85,7 +85,7 @@ static struct engine_fsck_result fsck(bool repair)
 {
 	const struct engine_fsck_options options = {.repair = repair};
 	struct engine_fsck_result result;
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	return result;
 }
 
@@ -99,10 +99,10 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 
 	if (_i) {
 		append();
-		ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	}
 	append();
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	await_witness();
 	lose_part(start);
 
@@ -113,14 +113,14 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 		ck_assert(stats.read_only && stats.damaged);
 		ck_assert_ptr_nonnull(strstr(stats.read_only_reason, uuid_format(&uuid, text)));
 		ck_assert_ptr_nonnull(strstr(stats.read_only_reason, "once held data"));
-		ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, NULL), -EIO);
+		ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, nullptr), -EIO);
 		engine_abandon(e);
 	}
 	ck_assert_uint_eq(fsck(true).fixed, 1);
 	start_engine();
 	engine_stats(e, &stats);
 	ck_assert(!stats.read_only);
-	ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_read(e, segment, &byte, 1, start, 0, &got, nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -142,7 +142,7 @@ START_TEST(the_last_commit_before_a_rest_is_no_torn_write)
 		ck_assert_int_eq(
 			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
 			0);
-		ck_assert_int_eq(engine_sync(e, NULL), 0);
+		ck_assert_int_eq(engine_sync(e, nullptr), 0);
 		await_witness();
 	}
 	engine_abandon(e);
@@ -151,11 +151,11 @@ START_TEST(the_last_commit_before_a_rest_is_no_torn_write)
 	disk_close(file);
 
 	start_engine();
-	ck_assert_int_eq(engine_check_writable(e, NULL), -EROFS);
+	ck_assert_int_eq(engine_check_writable(e, nullptr), -EROFS);
 	engine_abandon(e);
 	ck_assert_uint_eq(fsck(true).fixed, 1);
 	start_engine();
-	ck_assert_int_eq(engine_read(e, segment, bytes, SIZE, 0, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(e, segment, bytes, SIZE, 0, 0, &got, nullptr), 0);
 	ck_assert_uint_eq(engine_damage_bytes(e, ENGINE_DAMAGE_LOST),
 			  ENGINE_FRAME_HEADER_SIZE + SIZE);
 }
@@ -184,10 +184,10 @@ static void append_frame(bool publish)
 	const struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 	struct engine_root root;
 
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	if (publish)
-		ck_assert_int_eq(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0,
-						     &root, NULL),
+		ck_assert_int_eq(engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr,
+						     0, &root, nullptr),
 				 0);
 }
 
@@ -204,7 +204,7 @@ static struct engine_stats reopened(void)
 START_TEST(a_sealed_part_that_is_gone_is_damage)
 {
 	append_frame(_i);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	ck_assert(!reopened().read_only);
 	lose_part(0);
 
@@ -220,7 +220,7 @@ START_TEST(a_sealed_part_that_is_gone_is_damage)
 	engine_abandon(e);
 	const struct engine_fsck_options lossy = {.repair = true, .allow_data_loss = true};
 	struct engine_fsck_result result;
-	ck_assert_int_eq(engine_fsck(disk, &lossy, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &lossy, &result, nullptr), 0);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 
 	stats = reopened();
@@ -238,7 +238,7 @@ START_TEST(no_segment_is_younger_than_a_repaired_log_of_roots)
 	ck_assert_int_eq(uuid_random(&uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	append();
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_DIR "/00000000000000000001"), 0);
 	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_DIR "/newest"), 0);
 
@@ -268,15 +268,15 @@ START_TEST(a_store_that_is_read_only_from_the_start_seals_nothing)
 	ck_assert_int_eq(engine_segment_create(e, &other, &kept), 0);
 	struct iovec iov = {.iov_base = path, .iov_len = sizeof(path)};
 	memset(path, 'x', sizeof(path));
-	ck_assert_int_eq(engine_segment_append(e, kept, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, kept, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	await_witness();
 	lose_part(0);
 
 	start_engine();
-	ck_assert_int_eq(engine_seal(e, NULL, &err), -EROFS);
+	ck_assert_int_eq(engine_seal(e, nullptr, &err), -EROFS);
 	ck_assert_msg(strstr(err.text, uuid_format(&lost, path)), "%s", err.text);
-	ck_assert_int_eq(engine_seal(e, engine_segment_find(e, &other), NULL), -EROFS);
+	ck_assert_int_eq(engine_seal(e, engine_segment_find(e, &other), nullptr), -EROFS);
 	part_path(PART_TABLE, &other, 0, path);
 	ck_assert_int_eq(disk_read_file(disk, path, SIZE_MAX, &table, &size), -ENOENT);
 }

@@ -29,9 +29,9 @@ static void setup(void)
 	counting_ops = *plain_ops;
 	counting_ops.read = counting_read;
 	disk->ops = &counting_ops;
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	e = open_engine(disk, NULL);
-	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
+	e = open_engine(disk, nullptr);
+	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 }
 
 static void teardown(void)
@@ -54,7 +54,7 @@ static struct engine_segment *sealed_segment(unsigned atoms)
 		ck_assert_int_eq(
 			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
 			0);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	return segment;
 }
 
@@ -64,7 +64,7 @@ static int read_in_page(struct engine_segment *segment, uint64_t page)
 	size_t got;
 
 	bytes_read = 0;
-	return engine_read(e, segment, &byte, 1, page * PART_PAGE_SIZE, 0, &got, NULL);
+	return engine_read(e, segment, &byte, 1, page * PART_PAGE_SIZE, 0, &got, nullptr);
 }
 
 START_TEST(reopening_a_part_with_file_data_reads_nothing)

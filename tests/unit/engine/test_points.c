@@ -25,9 +25,9 @@ static struct engine_segment *append(const struct uuid *uuid, char fill)
 	memset(data, fill, SIZE);
 	if (!segment)
 		ck_assert_int_eq(engine_segment_create(e, uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &(struct iovec){data, SIZE}, 1, NULL),
+	ck_assert_int_eq(engine_segment_append(e, segment, &(struct iovec){data, SIZE}, 1, nullptr),
 			 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	return segment;
 }
 
@@ -36,7 +36,7 @@ static int first_byte(struct engine_segment *segment)
 {
 	unsigned char byte;
 	size_t got;
-	int r = engine_read(e, segment, &byte, 1, 0, ENGINE_READ_DISK, &got, NULL);
+	int r = engine_read(e, segment, &byte, 1, 0, ENGINE_READ_DISK, &got, nullptr);
 	return r < 0 ? r : byte;
 }
 
@@ -59,10 +59,11 @@ static void crash(void)
 
 	engine_abandon(e);
 	ck_assert_int_eq(
-		engine_fsck(disk, &(struct engine_fsck_options){.deep = true}, &result, NULL), 0);
+		engine_fsck(disk, &(struct engine_fsck_options){.deep = true}, &result, nullptr),
+		0);
 	ck_assert_uint_eq(result.problems, 0);
-	e = open_engine(disk, NULL);
-	ck_assert_int_eq(engine_check_writable(e, NULL), 0);
+	e = open_engine(disk, nullptr);
+	ck_assert_int_eq(engine_check_writable(e, nullptr), 0);
 }
 
 /* Hooks into the disk, for the thread that sets them. */
@@ -96,14 +97,14 @@ static void setup(void)
 	hooked.read = hooked_read;
 	hooked.reserve = hooked_reserve;
 	disk->ops = &hooked;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	e = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	e = open_engine(disk, nullptr);
 	old = append(&first, 'o');
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 
@@ -131,7 +132,8 @@ START_TEST(a_retired_segment_is_readable_until_its_last_point_goes)
 	struct engine_point *later = take(ENGINE_PIN_BREAKABLE);
 	ck_assert(!engine_segment_find(e, &first) && !engine_segment_next(e, 0));
 	ck_assert_int_eq(engine_segment_remove(e, old), -ENOENT);
-	ck_assert_int_eq(engine_segment_append(e, old, &(struct iovec){&a, 1}, 1, NULL), -ENOENT);
+	ck_assert_int_eq(engine_segment_append(e, old, &(struct iovec){&a, 1}, 1, nullptr),
+			 -ENOENT);
 	ck_assert_uint_eq(length_in(later, &first), 0);
 	engine_point_release(a);
 	ck_assert_uint_eq(length_in(b, &first), SIZE);
@@ -151,7 +153,7 @@ START_TEST(a_retired_segment_stays_removed_after_a_seal_and_a_crash)
 	struct engine_point *point = take(ENGINE_PIN_BREAKABLE);
 
 	ck_assert_int_eq(engine_segment_remove(e, old), 0);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	ck_assert_int_eq(first_byte(old), 'o');
 	crash();
 	ck_assert_ptr_null(engine_segment_find_readable(e, &first));
@@ -176,7 +178,7 @@ END_TEST
 static void *release(void *point)
 {
 	engine_point_release(point);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(a_full_disk_waits_for_the_uploader_and_breaks_other_pins)
@@ -189,9 +191,9 @@ START_TEST(a_full_disk_waits_for_the_uploader_and_breaks_other_pins)
 	struct engine_point *later = take(ENGINE_PIN_BREAKABLE);
 	ck_assert_int_eq(engine_pins_reclaim(e, 1), -EAGAIN);
 	ck_assert(!engine_point_is_broken(backup) && !engine_point_is_broken(upload));
-	ck_assert_int_eq(pthread_create(&uploader, NULL, release, upload), 0);
+	ck_assert_int_eq(pthread_create(&uploader, nullptr, release, upload), 0);
 	ck_assert_int_eq(engine_pins_reclaim(e, LONG_WAIT_MS), 1);
-	ck_assert_int_eq(pthread_join(uploader, NULL), 0);
+	ck_assert_int_eq(pthread_join(uploader, nullptr), 0);
 	ck_assert(engine_point_is_broken(backup) && !engine_point_is_broken(later));
 	ck_assert_int_eq(first_byte(old), -ENOENT);
 	engine_point_release(backup);
@@ -209,7 +211,7 @@ static sem_t reading, may_read;
 static int append_mebibyte(struct engine_segment *segment)
 {
 	return engine_segment_append(e, segment, &(struct iovec){mebibyte, sizeof(mebibyte)}, 1,
-				     NULL);
+				     nullptr);
 }
 
 static void fill_with_a_retired_segment(void)
@@ -238,7 +240,7 @@ END_TEST
 
 static void pause_reader(void)
 {
-	before_read = NULL;
+	before_read = nullptr;
 	ck_assert_int_eq(sem_post(&reading), 0);
 	ck_assert_int_eq(sem_wait(&may_read), 0);
 }
@@ -247,7 +249,7 @@ static void *read_slowly(void *segment)
 {
 	before_read = pause_reader;
 	ck_assert_int_eq(first_byte(segment), 'o');
-	return NULL;
+	return nullptr;
 }
 
 static void resume_reader_after_the_purge(void)
@@ -262,20 +264,20 @@ START_TEST(an_append_waits_until_a_deleted_file_is_closed)
 
 	ck_assert(sem_init(&reading, 0, 0) == 0 && sem_init(&may_read, 0, 0) == 0);
 	fill_with_a_retired_segment();
-	ck_assert_int_eq(pthread_create(&reader, NULL, read_slowly, old), 0);
+	ck_assert_int_eq(pthread_create(&reader, nullptr, read_slowly, old), 0);
 	ck_assert_int_eq(sem_wait(&reading), 0);
 	after_refusal = resume_reader_after_the_purge;
 	append_a_third_of_the_disk();
-	after_refusal = NULL;
+	after_refusal = nullptr;
 	ck_assert_int_eq(sem_post(&may_read), 0);
-	ck_assert_int_eq(pthread_join(reader, NULL), 0);
+	ck_assert_int_eq(pthread_join(reader, nullptr), 0);
 	engine_point_release(pinning);
 }
 END_TEST
 
 static void release_the_pin(void)
 {
-	after_refusal = NULL;
+	after_refusal = nullptr;
 	engine_point_release(pinning);
 }
 

@@ -24,15 +24,15 @@ static void setup(void)
 	const struct engine_format_options format = {.block_size = ENGINE_BLOCK_SIZE_MIN};
 
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	e = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
+	e = open_engine(disk, nullptr);
 	for (unsigned i = 0; i < ATOMS; i++)
 		ck_assert_int_eq(engine_append(e, ENGINE_CLASS_META, ENGINE_FORMAT_SMALL_FILE, &iov,
 					       1, &atoms[i]),
 				 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 }
 
 static void teardown(void)
@@ -65,7 +65,7 @@ START_TEST(failed_listing_of_uncatalogued_segments)
 	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_MIRROR_PATH), 0);
 	ck_assert_int_eq(disk_unlink(disk, CATALOGUE_PATH), 0);
 	sim_disk_fail(disk, SIM_LIST, 1, -EBADMSG, false);
-	ck_assert_int_eq(engine_open(disk, &read_only, NULL, &e), -EBADMSG);
+	ck_assert_int_eq(engine_open(disk, &read_only, nullptr, &e), -EBADMSG);
 	e = open_engine(disk, &read_only);
 	ck_assert_ptr_nonnull(engine_segment_find(e, &atoms[0].segment));
 }

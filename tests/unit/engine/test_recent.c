@@ -36,7 +36,7 @@ static void start_engine(enum engine_member member)
 					       .idle_seal_ms = 600 * 1000};
 
 	e = open_engine(disk, &options);
-	engine_listen(e, ignore_change, NULL);
+	engine_listen(e, ignore_change, nullptr);
 }
 
 /* A part has 4 MiB. */
@@ -50,7 +50,7 @@ static void setup(void)
 	fake_clock_init(&fake);
 	disk = sim_disk_new(1);
 	sim_ops = disk->ops;
-	OK(engine_format(disk, &options, NULL));
+	OK(engine_format(disk, &options, nullptr));
 	start_engine(ENGINE_ALONE);
 	OK(engine_segment_create(e, &uuid, &segment));
 }
@@ -66,14 +66,14 @@ static void append(size_t size)
 {
 	const struct iovec iov = {.iov_base = written + length, .iov_len = size};
 
-	OK(engine_segment_append(e, segment, &iov, 1, NULL));
+	OK(engine_segment_append(e, segment, &iov, 1, nullptr));
 	length += size;
 }
 
 static void commit(size_t size)
 {
 	append(size);
-	OK(engine_sync(e, NULL));
+	OK(engine_sync(e, nullptr));
 }
 
 static void check_bytes(uint64_t from, uint64_t to, unsigned flags)
@@ -83,7 +83,7 @@ static void check_bytes(uint64_t from, uint64_t to, unsigned flags)
 
 	for (size_t got; from < to; from += got) {
 		OK(engine_read(e, segment, data, to - from < PIECE ? (size_t)(to - from) : PIECE,
-			       from, flags, &got, NULL));
+			       from, flags, &got, nullptr));
 		ck_assert(got > 0 && memcmp(data, written + from, got) == 0);
 	}
 	free(data);
@@ -103,7 +103,7 @@ static int read_byte(uint64_t offset, unsigned flags)
 	uint8_t byte;
 	size_t got;
 
-	return engine_read(e, segment, &byte, 1, offset, flags, &got, NULL);
+	return engine_read(e, segment, &byte, 1, offset, flags, &got, nullptr);
 }
 
 /* The address of a byte that has not been committed yet. It stays valid while the engine is open. */
@@ -139,7 +139,7 @@ START_TEST(atoms_and_their_headers_are_not_read_back)
 	struct engine_frame frame;
 	size_t count;
 
-	OK(engine_require_tree(e, NULL));
+	OK(engine_require_tree(e, nullptr));
 	if (engine_class_is_tree(classes[_i]))
 		OK(engine_segment_begin(e, classes[_i], &pointer.segment, &segment));
 	for (unsigned i = 0; i < 200; i++) {
@@ -152,7 +152,7 @@ START_TEST(atoms_and_their_headers_are_not_read_back)
 		frame_header_store(written + length, sizeof(payload), ENGINE_FORMAT_OURS_MIN);
 		memcpy(written + length + ENGINE_FRAME_HEADER_SIZE, payload, sizeof(payload));
 		length += ENGINE_FRAME_HEADER_SIZE + sizeof(payload);
-		OK(engine_sync(e, NULL));
+		OK(engine_sync(e, nullptr));
 	}
 	segment = engine_segment_find_stored(e, &pointer.segment);
 	const uint64_t reads = sim_disk_calls(disk, SIM_READ);
@@ -167,9 +167,9 @@ END_TEST
 START_TEST(sealed_parts_are_not_read_back_but_for_their_last_page)
 {
 	commit(MIB + 5);
-	OK(engine_seal(e, segment, NULL));
+	OK(engine_seal(e, segment, nullptr));
 	commit(MIB);
-	OK(engine_seal(e, segment, NULL));
+	OK(engine_seal(e, segment, nullptr));
 	ck_assert_uint_eq(ship(0, MIB), 0);
 	ck_assert_uint_eq(ship(MIB + 5, length), 0);
 	check_bytes(0, length, ENGINE_READ_RECENT);
@@ -187,7 +187,7 @@ START_TEST(other_reads_test_the_disk)
 	ck_assert_int_eq(read_byte(FLIPPED, 0), -EBADMSG);
 	ck_assert_int_eq(read_byte(FLIPPED, ENGINE_READ_DISK), -EBADMSG);
 	ck_assert_uint_eq(ship(0, length), 0);
-	ck_assert(damage_find(segment, ENGINE_DAMAGE_CORRUPT, FLIPPED, FLIPPED + 1, NULL));
+	ck_assert(damage_find(segment, ENGINE_DAMAGE_CORRUPT, FLIPPED, FLIPPED + 1, nullptr));
 }
 END_TEST
 
@@ -199,9 +199,9 @@ START_TEST(a_removed_segment_is_not_served_under_its_name)
 	OK(engine_segment_create(e, &uuid, &segment));
 	written[0] ^= 1;
 	length = 0;
-	engine_listen(e, NULL, NULL);
+	engine_listen(e, nullptr, nullptr);
 	commit(PART_PAGE_SIZE);
-	OK(engine_seal(e, segment, NULL));
+	OK(engine_seal(e, segment, nullptr));
 	ck_assert_uint_gt(ship(0, length), 0);
 }
 END_TEST
@@ -213,7 +213,7 @@ START_TEST(the_bytes_of_a_failed_write_are_not_kept)
 	commit(MIB + 5);
 	append(MIB / 2);
 	sim_disk_fail(disk, SIM_FLUSH, 1, -EIO, true);
-	ck_assert_int_eq(engine_sync(e, NULL), -EIO);
+	ck_assert_int_eq(engine_sync(e, nullptr), -EIO);
 	ck_assert(engine_is_recent(segment, 0));
 	for (uint64_t at = MIB; at < length; at += PART_PAGE_SIZE)
 		ck_assert(!engine_is_recent(segment, at));
@@ -237,7 +237,7 @@ START_TEST(a_flipped_bit_sends_the_reader_to_the_disk)
 {
 	append(_i ? POOL_CHUNK_SIZE : 3 * POOL_CHUNK_SIZE);
 	uint8_t *byte = buffer_of(FLIPPED);
-	OK(engine_sync(e, NULL));
+	OK(engine_sync(e, nullptr));
 	ck_assert_int_eq(engine_is_recent(segment, FLIPPED), !_i);
 	*byte ^= 1;
 	ck_assert_uint_gt(ship(0, length), 0);
@@ -249,7 +249,7 @@ static _Atomic(uint8_t *) to_flip;
 static int commit_and_flip(struct disk *on, struct disk_job *jobs, size_t count)
 {
 	const int r = sim_ops->commit(on, jobs, count);
-	uint8_t *byte = gettid() == getpid() ? atomic_exchange(&to_flip, NULL) : NULL;
+	uint8_t *byte = gettid() == getpid() ? atomic_exchange(&to_flip, nullptr) : nullptr;
 
 	if (byte)
 		*byte ^= 1;
@@ -269,7 +269,7 @@ START_TEST(a_bit_that_flips_before_its_checksum_is_not_shipped)
 	OK(engine_segment_create(e, &uuid, &segment));
 	append(_i ? POOL_CHUNK_SIZE : 3 * POOL_CHUNK_SIZE);
 	atomic_store(&to_flip, buffer_of(FLIPPED));
-	OK(engine_sync(e, NULL));
+	OK(engine_sync(e, nullptr));
 	ck_assert_int_eq(read_byte(FLIPPED, ENGINE_READ_RECENT), -EBADMSG);
 }
 END_TEST
@@ -283,7 +283,7 @@ START_TEST(a_lagging_consumer_reads_the_disk)
 		commit(MIB / 2);
 		ck_assert_uint_le(recent_bytes(e->recent), LIMIT);
 	}
-	OK(engine_seal(e, segment, NULL));
+	OK(engine_seal(e, segment, nullptr));
 	ck_assert_uint_eq(pool_bytes(e->pool), 0);
 	ck_assert_uint_eq(ship(length - LIMIT, length), 0);
 	ck_assert_uint_gt(ship(0, length), 0);
@@ -306,7 +306,7 @@ END_TEST
 START_TEST(old_commits_are_freed)
 {
 	commit(MIB);
-	OK(engine_seal(e, segment, NULL));
+	OK(engine_seal(e, segment, nullptr));
 	fake_clock_advance_ms(&fake, RECENT_KEEP_MS - 1);
 	ck_assert(recent_expire(e->recent));
 	background_seal(e);
@@ -320,10 +320,10 @@ END_TEST
 
 START_TEST(nothing_is_kept_without_a_consumer)
 {
-	engine_listen(e, NULL, NULL);
+	engine_listen(e, nullptr, nullptr);
 	commit(MIB);
 	ck_assert_uint_eq(recent_bytes(e->recent), 0);
-	OK(engine_close(e, NULL));
+	OK(engine_close(e, nullptr));
 	start_engine(ENGINE_FOLLOWER);
 	ck_assert(!recent_is_enabled(e->recent));
 }
@@ -340,7 +340,7 @@ static void *consume(void *arg)
 		if (info.durable > at)
 			check_bytes(at > lag ? at - lag : 0, info.durable, ENGINE_READ_RECENT);
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Some read the oldest chunk, which the writer is about to reuse. */
@@ -350,13 +350,13 @@ START_TEST(consumers_race_with_a_writer)
 
 	recent_set_limit(e->recent, MIB / 2);
 	for (size_t i = 0; i < ARRAY_SIZE(threads); i++)
-		OK(pthread_create(&threads[i], NULL, consume, (void *)(i * POOL_CHUNK_SIZE)));
+		OK(pthread_create(&threads[i], nullptr, consume, (void *)(i * POOL_CHUNK_SIZE)));
 	while (length < sizeof(written)) {
 		commit(sizeof(written) / 128);
 		ck_assert_uint_le(recent_bytes(e->recent), MIB / 2);
 	}
 	for (size_t i = 0; i < ARRAY_SIZE(threads); i++)
-		OK(pthread_join(threads[i], NULL));
+		OK(pthread_join(threads[i], nullptr));
 }
 END_TEST
 

@@ -32,7 +32,7 @@ static uint8_t bytes[PIECE_MAX], others[PIECE_MAX];
 static struct engine *open_as(struct disk *on, enum engine_member member)
 {
 	const struct engine_options options = {.member = member, .flush_interval_ms = 1000 * 1000};
-	struct engine *ret = NULL;
+	struct engine *ret = nullptr;
 
 	ret = open_engine(on, &options);
 	return ret;
@@ -43,7 +43,7 @@ static struct disk *new_store(uint64_t seed)
 	const struct engine_format_options format = {.block_size = BLOCK};
 	struct disk *ret = sim_disk_new(seed);
 
-	ck_assert_int_eq(engine_format(ret, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(ret, &format, nullptr), 0);
 	return ret;
 }
 
@@ -67,10 +67,10 @@ static struct engine_segment *client_segment(uint8_t name, size_t size)
 	ck_assert_int_eq(engine_segment_create(original, &uuid, &ret), 0);
 	for (; size > sizeof(bytes); size -= sizeof(bytes)) {
 		iov.iov_len = sizeof(bytes);
-		ck_assert_int_eq(engine_segment_append(original, ret, &iov, 1, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(original, ret, &iov, 1, nullptr), 0);
 	}
 	iov.iov_len = size;
-	ck_assert_int_eq(engine_segment_append(original, ret, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(original, ret, &iov, 1, nullptr), 0);
 	return ret;
 }
 
@@ -89,7 +89,8 @@ static int read_restored(void *arg, void *data, size_t size, uint64_t offset)
 static void restored_segment(uint8_t name, uint8_t format)
 {
 	const struct uuid uuid = {{name}};
-	ck_assert_int_eq(engine_import_from(original, &uuid, 49, read_restored, &format, NULL), 0);
+	ck_assert_int_eq(engine_import_from(original, &uuid, 49, read_restored, &format, nullptr),
+			 0);
 }
 
 static void tree_segment(uint8_t name, enum engine_class class)
@@ -109,9 +110,9 @@ static void tree_segment(uint8_t name, enum engine_class class)
 static void publish(struct engine *of, const struct engine_pointer *pointer)
 {
 	struct engine_root root;
-	ck_assert_int_eq(
-		engine_root_publish(of, ENGINE_ROOT_EXPECT_ANY, pointer, "payload", 7, &root, NULL),
-		0);
+	ck_assert_int_eq(engine_root_publish(of, ENGINE_ROOT_EXPECT_ANY, pointer, "payload", 7,
+					     &root, nullptr),
+			 0);
 }
 
 static void make_original_with(size_t large)
@@ -120,7 +121,7 @@ static void make_original_with(size_t large)
 
 	for (size_t i = 0; i < sizeof(bytes); i++)
 		bytes[i] = (uint8_t)(i * 7 + i / 256 * 13 + i / 65536);
-	ck_assert_int_eq(engine_require_tree(original, NULL), 0);
+	ck_assert_int_eq(engine_require_tree(original, nullptr), 0);
 	for (unsigned i = 0; i < ROOTS; i++) {
 		pointer = atom(ENGINE_CLASS_LOG, ENGINE_FORMAT_JSON, 100 + 30000 * i);
 		(void)atom(ENGINE_CLASS_META, ENGINE_FORMAT_SMALL_FILE, 200);
@@ -135,7 +136,7 @@ static void make_original_with(size_t large)
 	tree_segment(7, ENGINE_CLASS_TREE_RUN);
 	engine_roll(original, ENGINE_CLASS_LOG);
 	(void)atom(ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, 10);
-	ck_assert_int_eq(engine_sync(original, NULL), 0);
+	ck_assert_int_eq(engine_sync(original, nullptr), 0);
 }
 
 static void make_original(void)
@@ -176,10 +177,10 @@ static int copy_piece(struct engine *from, struct engine_segment *segment, size_
 	uint64_t at = length_in(e, &copied.uuid);
 	size_t got;
 
-	ck_assert_int_eq(engine_read(from, segment, others, size, at, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(from, segment, others, size, at, 0, &got, nullptr), 0);
 	if (got == 0)
 		return 0;
-	int r = engine_copy_append(e, &copied, others, got, at, NULL);
+	int r = engine_copy_append(e, &copied, others, got, at, nullptr);
 	return r < 0 ? r : 1;
 }
 
@@ -187,7 +188,7 @@ static int copy_root(struct engine *from, uint64_t seq)
 {
 	struct engine_root root;
 	ck_assert_int_eq(engine_root_get(from, seq, &root), 0);
-	return engine_copy_root(e, &root, NULL);
+	return engine_copy_root(e, &root, nullptr);
 }
 
 static void copy_all(struct engine *from, size_t piece)
@@ -202,7 +203,7 @@ static void copy_all(struct engine *from, size_t piece)
 			;
 		ck_assert_int_eq(r, 0);
 	}
-	ck_assert_int_eq(engine_sync_here(e, NULL), 0);
+	ck_assert_int_eq(engine_sync_here(e, nullptr), 0);
 	engine_root_range(from, &first, &last);
 	engine_root_range(e, &(uint64_t){0}, &here);
 	for (uint64_t seq = here ? here + 1 : first; seq && seq <= last; seq++)
@@ -216,9 +217,9 @@ static void check_bytes(struct engine_segment *segment, struct engine_segment *c
 	size_t got, there;
 
 	do {
-		ck_assert_int_eq(engine_read(e, copy, others, sizeof(others), at, 0, &got, NULL),
+		ck_assert_int_eq(engine_read(e, copy, others, sizeof(others), at, 0, &got, nullptr),
 				 0);
-		ck_assert_int_eq(engine_read(original, segment, bytes, got, at, 0, &there, NULL),
+		ck_assert_int_eq(engine_read(original, segment, bytes, got, at, 0, &there, nullptr),
 				 0);
 		ck_assert_uint_eq(got, there);
 		ck_assert_mem_eq(bytes, others, got);
@@ -289,7 +290,7 @@ static void check_sound(void)
 	const struct engine_fsck_options options = {.deep = true};
 	struct engine_fsck_result result;
 
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 0);
 }
 
@@ -313,7 +314,7 @@ static void teardown(void)
 
 static void reopen(enum engine_member member)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	e = open_as(disk, member);
 }
 
@@ -332,10 +333,10 @@ START_TEST(a_copy_opens_as_a_store_like_the_original)
 	struct engine_pointer pointer;
 	struct engine_root root;
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer), 0);
-	ck_assert_int_eq(engine_root_publish(e, ROOTS, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, ROOTS, &pointer, nullptr, 0, &root, nullptr), 0);
 	ck_assert_uint_eq(root.seq, ROOTS + 1);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 	check_sound();
 }
 END_TEST
@@ -354,7 +355,7 @@ START_TEST(a_copy_resumes_after_a_restart)
 			reopen(ENGINE_FOLLOWER);
 			continue;
 		}
-		ck_assert_int_eq(engine_sync_here(e, NULL), 0);
+		ck_assert_int_eq(engine_sync_here(e, nullptr), 0);
 		engine_abandon(e);
 		e = open_as(disk, ENGINE_FOLLOWER);
 	}
@@ -397,23 +398,23 @@ START_TEST(mismatched_input_is_refused)
 	struct engine_segment *segment = engine_segment_find(original, &(struct uuid){{1}});
 	struct engine_copied copied = copied_of(original, segment);
 
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 5, NULL), -ESTALE);
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 0, NULL), 0);
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 0, NULL), -ESTALE);
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 6, NULL), -ESTALE);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 5, nullptr), -ESTALE);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 0, nullptr), 0);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 0, nullptr), -ESTALE);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 6, nullptr), -ESTALE);
 	copied.created_ns++;
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 5, NULL), -ESTALE);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 5, nullptr), -ESTALE);
 	copied.created_ns--;
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 5, NULL), 0);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 5, nullptr), 0);
 	copied.class = (enum engine_class)4;
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 10, NULL), -EINVAL);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 5, 10, nullptr), -EINVAL);
 
-	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, NULL), 0);
+	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, nullptr), 0);
 	ck_assert_ptr_null(engine_segment_find(e, &copied.uuid));
-	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, NULL), 0);
+	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, nullptr), 0);
 	/* Another one of that name. */
 	copied.class = ENGINE_CLASS_TREE_DATA;
-	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 7, 0, NULL), 0);
+	ck_assert_int_eq(engine_copy_append(e, &copied, bytes, 7, 0, nullptr), 0);
 	reopen(ENGINE_FOLLOWER);
 	ck_assert_uint_eq(length_in(e, &copied.uuid), 7);
 }
@@ -427,13 +428,14 @@ static void *commit_and_read(void *arg)
 	size_t got;
 
 	while (!atomic_load(done)) {
-		ck_assert_int_eq(engine_sync_here(e, NULL), 0);
+		ck_assert_int_eq(engine_sync_here(e, nullptr), 0);
 		for (uint32_t number = 0; (segment = engine_segment_next(e, number));
 		     number = engine_segment_number(segment))
 			ck_assert_int_eq(
-				engine_read(e, segment, piece, sizeof(piece), 0, 0, &got, NULL), 0);
+				engine_read(e, segment, piece, sizeof(piece), 0, 0, &got, nullptr),
+				0);
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* Bytes come while the disk flushes others, and while programs read. */
@@ -444,13 +446,13 @@ START_TEST(one_thread_copies_and_others_commit_and_read)
 
 	make_original();
 	for (size_t i = 0; i < ARRAY_SIZE(threads); i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, commit_and_read, &done), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, commit_and_read, &done), 0);
 	copy_all(original, 50000);
-	ck_assert_int_eq(engine_copy_cut_roots(e, 1, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, 1, nullptr), 0);
 	copy_all(original, 50000);
 	atomic_store(&done, true);
 	for (size_t i = 0; i < ARRAY_SIZE(threads); i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	check_same();
 }
 END_TEST
@@ -469,29 +471,30 @@ START_TEST(a_follower_writes_nothing_by_itself)
 	make_original();
 	copy_all(original, PIECE_MAX);
 	ck_assert_int_eq(engine_check_writable(e, &err), -EROFS);
-	ck_assert_msg(strstr(err.text, "another member") != NULL, "%s", err.text);
+	ck_assert_msg(strstr(err.text, "another member") != nullptr, "%s", err.text);
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer), -EROFS);
 	/*
 	 * A follower may know a segment whose bytes the leader will accept, but stores none itself.
 	 */
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EROFS);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), -EROFS);
 	engine_segment_forget(e, segment);
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), -EROFS);
 	segment = engine_segment_find(e, &(struct uuid){{1}});
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EROFS);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), -EROFS);
 	ck_assert_int_eq(engine_segment_remove(e, segment), -EROFS);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
-	ck_assert_int_eq(engine_root_publish(e, root.seq, &root.pointer, NULL, 0, NULL, NULL),
-			 -EROFS);
-	ck_assert_int_eq(engine_root_prune(e, root.seq, false, NULL, NULL), -EROFS);
+	ck_assert_int_eq(
+		engine_root_publish(e, root.seq, &root.pointer, nullptr, 0, nullptr, nullptr),
+		-EROFS);
+	ck_assert_int_eq(engine_root_prune(e, root.seq, false, nullptr, nullptr), -EROFS);
 	reopen(ENGINE_FOLLOWER);
 	check_same();
 
 	/* Only a follower accepts replicated data. */
 	const struct engine_copied copied = {.uuid = uuid, .class = ENGINE_CLASS_FOREIGN};
-	ck_assert_int_eq(engine_copy_append(original, &copied, bytes, 5, 0, NULL), -EINVAL);
-	ck_assert_int_eq(engine_copy_cut_roots(original, 0, NULL), -EINVAL);
+	ck_assert_int_eq(engine_copy_append(original, &copied, bytes, 5, 0, nullptr), -EINVAL);
+	ck_assert_int_eq(engine_copy_cut_roots(original, 0, nullptr), -EINVAL);
 }
 END_TEST
 
@@ -543,8 +546,8 @@ static bool grows_in_two_stores(enum engine_member member, struct reterr *err)
 	uint8_t here = 0;
 	size_t got;
 
-	ck_assert_int_eq(engine_sync(original, NULL), 0);
-	ck_assert_int_eq(engine_segment_append(original, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_sync(original, nullptr), 0);
+	ck_assert_int_eq(engine_segment_append(original, segment, &iov, 1, nullptr), 0);
 	copy_all(original, PIECE_MAX);
 
 	/* The leader loses power, and with it data that it had sent before its own disk had it. */
@@ -557,9 +560,9 @@ static bool grows_in_two_stores(enum engine_member member, struct reterr *err)
 	ck_assert_uint_eq(length_in(original, &(struct uuid){{1}}), 10);
 	(void)!engine_segment_check(original, segment, err);
 	iov.iov_base = "y";
-	int r = engine_segment_append(original, segment, &iov, 1, NULL);
+	int r = engine_segment_append(original, segment, &iov, 1, nullptr);
 	ck_assert(r == 0 || r == -EROFS);
-	ck_assert_int_eq(engine_read(original, segment, &here, 1, 10, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(original, segment, &here, 1, 10, 0, &got, nullptr), 0);
 	return got == 1 && here != 'x';
 }
 
@@ -569,7 +572,7 @@ START_TEST(a_writer_appends_to_no_old_segment)
 
 	ck_assert(!grows_in_two_stores(ENGINE_WRITER, &err));
 	ck_assert_int_eq(err.code, -EROFS);
-	ck_assert_msg(strstr(err.text, "open a new segment") != NULL, "%s", err.text);
+	ck_assert_msg(strstr(err.text, "open a new segment") != nullptr, "%s", err.text);
 	/* New ones are as always. */
 	(void)client_segment(2, 10);
 	(void)atom(ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, 10);
@@ -599,38 +602,38 @@ START_TEST(roots_begin_anywhere_and_are_cut)
 	struct engine_root root = {.seq = (uint64_t)1 << 40, .time_ns = 5, .node = 3};
 	const uint64_t first = root.seq;
 
-	ck_assert_int_eq(engine_copy_cut_roots(e, 0, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, 0, nullptr), 0);
 	for (; root.seq < first + 5; root.seq++)
-		ck_assert_int_eq(engine_copy_root(e, &root, NULL), 0);
+		ck_assert_int_eq(engine_copy_root(e, &root, nullptr), 0);
 	root.seq++;
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), -EINVAL);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), -EINVAL);
 	check_range(first, first + 4);
 	reopen(ENGINE_FOLLOWER);
 	check_range(first, first + 4);
 
-	ck_assert_int_eq(engine_copy_cut_roots(e, first + 4, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, first + 4, nullptr), 0);
 	check_range(first, first + 4);
-	ck_assert_int_eq(engine_copy_cut_roots(e, first + 2, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, first + 2, nullptr), 0);
 	check_range(first, first + 2);
 	root.seq = first + 3;
 	root.time_ns = 77;
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), 0);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), 0);
 	reopen(ENGINE_FOLLOWER);
 	check_range(first, first + 3);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.time_ns, 77);
 
-	ck_assert_int_eq(engine_copy_cut_roots(e, first - 1, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, first - 1, nullptr), 0);
 	check_range(0, 0);
 	root.seq = 7;
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), 0);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), 0);
 	reopen(ENGINE_FOLLOWER);
 	check_range(7, 7);
-	ck_assert_int_eq(engine_copy_cut_roots(e, 0, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, 0, nullptr), 0);
 	reopen(ENGINE_FOLLOWER);
 	check_range(0, 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 	check_sound();
 }
 END_TEST
@@ -643,11 +646,11 @@ START_TEST(a_root_that_points_behind_the_end_is_refused)
 	ck_assert_int_eq(engine_root_get(original, ROOTS, &root), 0);
 	struct engine_segment *segment = engine_segment_find(original, &root.pointer.segment);
 	ck_assert_int_eq(copy_piece(original, segment, 20), 1);
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), -ENODATA);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), -ENODATA);
 	root.pointer.offset = UINT64_MAX - 2;
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), -ENODATA);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), -ENODATA);
 	root.payload_size = ENGINE_ROOT_PAYLOAD_MAX + 1;
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), -EINVAL);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), -EINVAL);
 }
 END_TEST
 
@@ -663,9 +666,9 @@ START_TEST(a_segment_is_needed_by_a_root_that_replaced_another)
 	ck_assert_int_eq(copy_piece(original, segment, 100), 1);
 	struct engine_root root;
 	ck_assert_int_eq(engine_root_get(original, ROOTS, &root), 0);
-	ck_assert_int_eq(engine_copy_cut_roots(e, ROOTS - 1, NULL), 0);
+	ck_assert_int_eq(engine_copy_cut_roots(e, ROOTS - 1, nullptr), 0);
 	root.pointer = (struct engine_pointer){.segment = *engine_segment_uuid(segment)};
-	ck_assert_int_eq(engine_copy_root(e, &root, NULL), 0);
+	ck_assert_int_eq(engine_copy_root(e, &root, nullptr), 0);
 	reopen(ENGINE_WRITER);
 	segment = engine_segment_find(e, &root.pointer.segment);
 	ck_assert_int_eq(engine_segment_remove_unneeded(e, segment), -EPERM);
@@ -689,7 +692,7 @@ static int commit(struct acked *acked)
 	     number = engine_segment_number(segment))
 		lengths[engine_segment_number(segment)] =
 			length_in(e, engine_segment_uuid(segment));
-	int r = engine_sync_here(e, NULL);
+	int r = engine_sync_here(e, nullptr);
 	if (r == 0)
 		memcpy(acked->lengths, lengths, sizeof(lengths));
 	return r;
@@ -707,7 +710,7 @@ static int put_root(struct acked *acked, uint64_t seq)
 static int cut_roots(struct acked *acked, uint64_t seq)
 {
 	acked->roots_min = seq;
-	int r = engine_copy_cut_roots(e, seq, NULL);
+	int r = engine_copy_cut_roots(e, seq, nullptr);
 	if (r == 0)
 		acked->roots_max = seq;
 	return r;
@@ -799,16 +802,16 @@ START_TEST(recent_commits_are_read_from_memory)
 	uint8_t byte;
 	size_t got;
 
-	ck_assert_int_eq(engine_sync(original, NULL), 0);
+	ck_assert_int_eq(engine_sync(original, nullptr), 0);
 	part_path(PART_DATA, engine_segment_uuid(segment), 0, path);
 	sim_disk_flip(original_disk, path, 0, 1);
 	sim_disk_flip(original_disk, path, RECENT, 1);
-	ck_assert_int_eq(engine_read(original, segment, &byte, 1, RECENT, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_read(original, segment, &byte, 1, RECENT, 0, &got, nullptr), 0);
 	ck_assert_uint_eq(byte, bytes[RECENT]);
 	ck_assert_int_eq(
-		engine_read(original, segment, &byte, 1, RECENT, ENGINE_READ_DISK, &got, NULL),
+		engine_read(original, segment, &byte, 1, RECENT, ENGINE_READ_DISK, &got, nullptr),
 		-EBADMSG);
-	ck_assert_int_eq(engine_read(original, segment, &byte, 1, 0, 0, &got, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_read(original, segment, &byte, 1, 0, 0, &got, nullptr), -EBADMSG);
 	sim_disk_flip(original_disk, path, 0, 1);
 	sim_disk_flip(original_disk, path, RECENT, 1);
 }

@@ -46,7 +46,7 @@ static void format_on(struct disk *new)
 {
 	const struct engine_format_options format = {.block_size = BLOCK};
 	disk = new;
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	e = open_engine(disk, &options);
 }
 
@@ -66,7 +66,7 @@ static void setup(void)
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 	remote_model_done(&model);
 }
@@ -93,9 +93,9 @@ static void append_foreign(uint64_t from, uint64_t to)
 	for (uint64_t i = from; i < to; i++)
 		data[i - from] = byte_at(i);
 	struct iovec iov = {.iov_base = data, .iov_len = to - from};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	free(data);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 }
 
 static void make_foreign(unsigned frames)
@@ -114,7 +114,7 @@ static struct uuid append_atom(uint64_t number)
 	struct iovec iov = {.iov_base = payload, .iov_len = sizeof(payload)};
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer),
 			 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	return pointer.segment;
 }
 
@@ -180,7 +180,7 @@ static void check_fsck(void)
 {
 	const struct engine_fsck_options fsck = {.deep = true, .found = print_finding};
 	struct engine_fsck_result result;
-	ck_assert_int_eq(engine_fsck(disk, &fsck, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &fsck, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 0);
 }
 
@@ -218,14 +218,14 @@ START_TEST(a_foreign_tail_is_restored)
 
 	/* A second restore has nothing to do, and does not read from the remote. */
 	model.reads = 0;
-	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, nullptr), 0);
 	ck_assert_uint_eq(model.reads, 0);
 	ck_assert_uint_eq(reports, 1);
 
 	/* Appends continue at the restored end. */
 	append_foreign(WHOLE, WHOLE + FRAME);
 	check_frames(&foreign_uuid, FRAMES + 1);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, WHOLE + FRAME);
@@ -263,10 +263,10 @@ START_TEST(an_own_tail_is_restored_and_final)
 
 	struct engine_pointer pointer = {.segment = uuid, .offset = WHOLE - FRAME};
 	struct engine_root root;
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 0);
 	struct uuid next = append_atom(0);
 	ck_assert(!uuid_equal(&next, &uuid));
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	check_frames(&uuid, FRAMES);
@@ -290,7 +290,7 @@ START_TEST(a_tail_of_many_parts_is_restored)
 	check_restored(&foreign_uuid, length);
 	check_frames(&foreign_uuid, 1300);
 	append_foreign(length, length + FRAME);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, length + FRAME);
@@ -314,7 +314,7 @@ START_TEST(a_completely_lost_segment_is_restored)
 	e = open_engine(disk, &options);
 	check_restored(&foreign_uuid, FRAME);
 	check_frames(&foreign_uuid, 1);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, FRAME);
@@ -326,10 +326,10 @@ START_TEST(an_empty_segment_without_a_witness_is_removed)
 	make_foreign(1);
 	die_and_tear(&foreign_uuid, 100);
 	e = open_engine(disk, &options);
-	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
+	ck_assert_int_eq(engine_tails_restored(e, nullptr), 0);
 	ck_assert_ptr_null(engine_segment_find(e, &foreign_uuid));
 	append_foreign(0, 2 * FRAME);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	check_bytes(&foreign_uuid, 2 * FRAME);
@@ -342,14 +342,14 @@ START_TEST(complete_and_removed_segments_are_untouched)
 	const struct engine_inherited inherited = {
 		.uuid = {{2}}, .class = ENGINE_CLASS_LOG, .length = 100, .node = 1, .epoch = 1};
 	make_foreign(2);
-	ck_assert_int_eq(engine_inherit(e, &inherited, NULL), 0);
+	ck_assert_int_eq(engine_inherit(e, &inherited, nullptr), 0);
 	model.reads = 0;
-	ck_assert_int_eq(restore(&unknown, 1000, NULL), 0);
-	ck_assert_int_eq(restore(&inherited.uuid, 1000, NULL), 0);
-	ck_assert_int_eq(restore(&foreign_uuid, 2 * FRAME, NULL), 0);
-	ck_assert_int_eq(restore(&foreign_uuid, 5, NULL), 0);
+	ck_assert_int_eq(restore(&unknown, 1000, nullptr), 0);
+	ck_assert_int_eq(restore(&inherited.uuid, 1000, nullptr), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, 2 * FRAME, nullptr), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, 5, nullptr), 0);
 	ck_assert_int_eq(engine_segment_remove(e, engine_segment_find(e, &foreign_uuid)), 0);
-	ck_assert_int_eq(restore(&foreign_uuid, 2 * FRAME, NULL), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, 2 * FRAME, nullptr), 0);
 	ck_assert_ptr_null(engine_segment_find(e, &foreign_uuid));
 	ck_assert_uint_eq(model.reads, 0);
 	ck_assert_uint_eq(reports, 0);
@@ -383,26 +383,26 @@ START_TEST(a_root_is_restored_after_its_bytes)
 	uint8_t data[FRAME];
 
 	make_foreign(FRAMES - 1);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, nullptr), 0);
 	for (unsigned i = 0; i < FRAME; i++)
 		data[i] = byte_at(WHOLE - FRAME + i);
 	struct iovec iov = {.iov_base = data, .iov_len = FRAME};
 	segment = engine_segment_find(e, &foreign_uuid);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	pointer.offset = WHOLE - FRAME;
-	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "bc", 2, &published, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "bc", 2, &published, nullptr), 0);
 	remote_model_copy(&model, e, segment);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 
 	e = open_engine(disk, &options);
 	ck_assert_uint_eq(root_of().seq, 1);
 	/* Not while its bytes are missing. */
-	ck_assert_int_eq(engine_restore_root(e, &published, NULL), 0);
+	ck_assert_int_eq(engine_restore_root(e, &published, nullptr), 0);
 	ck_assert_uint_eq(root_of().seq, 1);
-	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, nullptr), 0);
 	reports = 0;
 	for (unsigned i = 0; i < 2; i++) {
-		ck_assert_int_eq(engine_restore_root(e, &published, NULL), 0);
+		ck_assert_int_eq(engine_restore_root(e, &published, nullptr), 0);
 		root = root_of();
 		ck_assert_uint_eq(root.seq, 2);
 		ck_assert_uint_eq(root.pointer.offset, WHOLE - FRAME);
@@ -412,8 +412,8 @@ START_TEST(a_root_is_restored_after_its_bytes)
 		ck_assert_uint_eq(reports, 1);
 		ck_assert_ptr_nonnull(strstr(reported.text, "root 2"));
 	}
-	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_tails_restored(e, nullptr), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	ck_assert_uint_eq(root_of().seq, 2);
@@ -449,19 +449,20 @@ START_TEST(a_root_is_restored_after_lost_ones)
 			make_foreign(1);
 			for (unsigned i = 0; i < before; i++)
 				ck_assert_int_eq(
-					engine_root_publish(e, i, &pointer, "", 0, &root, NULL), 0);
+					engine_root_publish(e, i, &pointer, "", 0, &root, nullptr),
+					0);
 			reports = 0;
-			ck_assert_int_eq(engine_restore_root(e, &far, NULL), 0);
+			ck_assert_int_eq(engine_restore_root(e, &far, nullptr), 0);
 			ck_assert_uint_eq(reports, 1);
 			check_gap(seq, before);
 			engine_abandon(e);
 			check_fsck();
 			e = open_engine(disk, &options);
 			check_gap(seq, before);
-			ck_assert_int_eq(engine_root_publish(e, seq, &pointer, "", 0, &root, NULL),
-					 0);
+			ck_assert_int_eq(
+				engine_root_publish(e, seq, &pointer, "", 0, &root, nullptr), 0);
 			ck_assert_uint_eq(root.seq, seq + 1);
-			ck_assert_int_eq(engine_close(e, NULL), 0);
+			ck_assert_int_eq(engine_close(e, nullptr), 0);
 			check_fsck();
 			e = open_engine(disk, &options);
 			ck_assert_uint_eq(root_of().seq, seq + 1);
@@ -489,9 +490,10 @@ START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 			make_foreign(1);
 			for (unsigned i = 0; i < before; i++)
 				ck_assert_int_eq(
-					engine_root_publish(e, i, &pointer, "", 0, &root, NULL), 0);
+					engine_root_publish(e, i, &pointer, "", 0, &root, nullptr),
+					0);
 			sim_disk_cut_after(disk, cut);
-			done = engine_restore_root(e, &far, NULL) == 0 && !sim_disk_is_off(disk);
+			done = engine_restore_root(e, &far, nullptr) == 0 && !sim_disk_is_off(disk);
 			engine_abandon(e);
 			struct disk *whole = disk;
 			for (uint64_t crash = 0; crash < (THOROUGH ? 6 : 2); crash++) {
@@ -508,19 +510,20 @@ START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 				 */
 				if (crash % 2)
 					(void)!engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
-								   &pointer, "far", 3, &root, NULL);
+								   &pointer, "far", 3, &root,
+								   nullptr);
 				engine_abandon(e);
 				e = open_engine(disk, &options);
 				ck_assert_msg(!stats_of().read_only, "%s",
 					      stats_of().read_only_reason);
-				ck_assert_int_eq(engine_restore_root(e, &far, NULL), 0);
+				ck_assert_int_eq(engine_restore_root(e, &far, nullptr), 0);
 				ck_assert_uint_ge(root_of().seq, 11);
-				ck_assert_int_eq(engine_close(e, NULL), 0);
+				ck_assert_int_eq(engine_close(e, nullptr), 0);
 				check_fsck();
 				disk_free(disk);
 			}
 			disk = whole;
-			e = NULL;
+			e = nullptr;
 		}
 	}
 	ck_assert_uint_gt(cuts, 20);
@@ -533,10 +536,10 @@ START_TEST(a_root_that_cannot_be_written_leaves_the_store_read_only)
 	struct engine_root root = {.seq = 1, .pointer = {.segment = foreign_uuid}};
 	make_foreign(1);
 	sim_disk_fail(disk, SIM_FLUSH, 1, -EIO, true);
-	ck_assert_int_lt(engine_restore_root(e, &root, NULL), 0);
+	ck_assert_int_lt(engine_restore_root(e, &root, nullptr), 0);
 	ck_assert(stats_of().read_only);
 	ck_assert_ptr_nonnull(strstr(stats_of().read_only_reason, "root 1"));
-	ck_assert_int_eq(engine_restore_root(e, &root, NULL), -EROFS);
+	ck_assert_int_eq(engine_restore_root(e, &root, nullptr), -EROFS);
 }
 END_TEST
 
@@ -552,9 +555,9 @@ static void lose_what_a_root_needs(void)
 	struct engine_root root;
 
 	make_foreign(FRAMES);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, nullptr), 0);
 	pointer.offset = 0;
-	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "b", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "b", 1, &root, nullptr), 0);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 }
 
@@ -567,8 +570,8 @@ static void check_whole_again(void)
 	check_bytes(&foreign_uuid, WHOLE);
 	check_frames(&foreign_uuid, FRAMES);
 	append_foreign(WHOLE, WHOLE + FRAME);
-	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_tails_restored(e, nullptr), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	check_fsck();
 	e = open_engine(disk, &options);
 	check_frames(&foreign_uuid, FRAMES + 1);
@@ -589,9 +592,9 @@ START_TEST(the_bytes_of_the_newest_root_are_restored)
 	struct engine_root root;
 
 	make_foreign(FRAMES);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, nullptr), 0);
 	pointer.offset = WHOLE - FRAME;
-	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "b", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "b", 1, &root, nullptr), 0);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 	check_whole_again();
 }
@@ -608,15 +611,15 @@ START_TEST(the_barrier_of_an_acknowledged_root_is_restored)
 	uint8_t data[FRAME];
 
 	make_foreign(FRAMES - 1);
-	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, "a", 1, &root, nullptr), 0);
 	for (unsigned i = 0; i < FRAME; i++)
 		data[i] = byte_at(WHOLE - FRAME + i);
 	struct iovec iov = {.iov_base = data, .iov_len = FRAME};
 	struct engine_segment *segment = engine_segment_find(e, &foreign_uuid);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	pointer.offset = WHOLE - FRAME;
-	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "b", 1, &root, NULL), 0);
-	ck_assert_int_eq(engine_root_prune(e, 2, false, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 1, &pointer, "b", 1, &root, nullptr), 0);
+	ck_assert_int_eq(engine_root_prune(e, 2, false, nullptr, nullptr), 0);
 	remote_model_copy(&model, e, segment);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 	check_whole_again();
@@ -647,7 +650,7 @@ START_TEST(unavailable_data_of_a_root_leaves_the_store_unchanged)
 	model.flip_at = 20;
 	check_not_now(0, true, "differ in the bucket");
 	model.flip_at = UINT64_MAX;
-	options.reader = NULL;
+	options.reader = nullptr;
 	check_not_now(0, true, "missing");
 	options.reader = &model.reader;
 	options.read_only = true;
@@ -673,7 +676,7 @@ START_TEST(recovers_from_a_power_cut_while_a_root_gets_its_bytes)
 		struct reterr err = {0};
 		int r = engine_open(disk, &options, &err, &e);
 		done = r == 0 && !sim_disk_is_off(disk);
-		engine_abandon(r == 0 ? e : NULL);
+		engine_abandon(r == 0 ? e : nullptr);
 		struct disk *before = disk;
 		for (uint64_t crash = 0; crash < STATES; crash++) {
 			disk = sim_disk_crash(before, cut * 3 + crash);
@@ -681,12 +684,12 @@ START_TEST(recovers_from_a_power_cut_while_a_root_gets_its_bytes)
 			ck_assert_msg(!stats_of().read_only, "%s", stats_of().read_only_reason);
 			check_restored(&foreign_uuid, WHOLE); /* the journal is a witness, too */
 			ck_assert_uint_eq(root_of().seq, 2);
-			ck_assert_int_eq(engine_close(e, NULL), 0);
+			ck_assert_int_eq(engine_close(e, nullptr), 0);
 			check_fsck();
 			disk_free(disk);
 		}
 		disk = before;
-		e = NULL;
+		e = nullptr;
 	}
 	ck_assert_uint_gt(cuts, 10);
 }
@@ -705,7 +708,7 @@ START_TEST(recovers_from_no_memory_while_a_root_gets_its_bytes)
 		done = !fault_alloc_stop();
 		ck_assert(r == 0 || r == -ENOMEM);
 		ck_assert(r < 0 || !stats_of().damaged);
-		engine_abandon(r == 0 ? e : NULL);
+		engine_abandon(r == 0 ? e : nullptr);
 		e = open_engine(disk, &options);
 		check_restored(&foreign_uuid, WHOLE); /* the journal is a witness, too */
 		ck_assert_uint_eq(root_of().seq, 2);
@@ -740,8 +743,8 @@ static void check_refused(int code, bool damaged, const char *why)
 	ck_assert_uint_eq(reports, 1);
 	check_reason(&err, why);
 	ck_assert_int_eq(info_of(&foreign_uuid).state, ENGINE_SEGMENT_DAMAGED);
-	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), -EROFS);
-	ck_assert_int_eq(engine_tails_restored(e, NULL), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, nullptr), -EROFS);
+	ck_assert_int_eq(engine_tails_restored(e, nullptr), 0);
 	check_bytes(&foreign_uuid, WHOLE - FRAME);
 	engine_abandon(e);
 }
@@ -766,7 +769,7 @@ START_TEST(unavailable_data_leaves_the_store_read_only)
 		check_refused(-EBADMSG, true, "differ in the bucket");
 	}
 	model.flip_at = UINT64_MAX;
-	options.reader = NULL;
+	options.reader = nullptr;
 	check_refused(-EIO, false, "cloud.conf");
 	options.reader = &model.reader;
 
@@ -787,12 +790,12 @@ START_TEST(available_data_is_restored_and_the_rest_refused)
 			model.copies[0].length = length;
 			options.repair = repair;
 			e = open_engine(disk, &options);
-			ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), -EBADMSG);
+			ck_assert_int_eq(restore(&foreign_uuid, WHOLE, nullptr), -EBADMSG);
 			ck_assert_uint_eq(info_of(&foreign_uuid).durable, length);
 			ck_assert_int_eq(stats_of().read_only, !repair);
 			ck_assert_int_eq(stats_of().damaged, !repair);
 			check_bytes(&foreign_uuid, length);
-			ck_assert_int_eq(engine_close(e, NULL), 0);
+			ck_assert_int_eq(engine_close(e, nullptr), 0);
 			check_fsck();
 			e = open_engine(disk, &options);
 			check_bytes(&foreign_uuid, length);
@@ -811,10 +814,10 @@ START_TEST(a_read_only_store_knows_of_each_segment_that_is_short)
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 	e = open_engine(disk, &options);
 	model.read_error = -ETIMEDOUT;
-	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), -ETIMEDOUT);
-	ck_assert_int_eq(restore(&uuid, FRAME, NULL), 0);
+	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, nullptr), -ETIMEDOUT);
+	ck_assert_int_eq(restore(&uuid, FRAME, nullptr), 0);
 	ck_assert_int_ne(info_of(&uuid).state, ENGINE_SEGMENT_DAMAGED);
-	ck_assert_int_eq(restore(&uuid, FRAME + 1, NULL), -EROFS);
+	ck_assert_int_eq(restore(&uuid, FRAME + 1, nullptr), -EROFS);
 	ck_assert_int_eq(info_of(&uuid).state, ENGINE_SEGMENT_DAMAGED);
 }
 END_TEST
@@ -841,7 +844,7 @@ END_TEST
 START_TEST(an_impossible_length_in_the_journal)
 {
 	make_foreign(FRAMES);
-	ck_assert_int_eq(restore(&foreign_uuid, UINT64_MAX, NULL), -EBADMSG);
+	ck_assert_int_eq(restore(&foreign_uuid, UINT64_MAX, nullptr), -EBADMSG);
 	ck_assert(stats_of().read_only);
 }
 END_TEST
@@ -863,7 +866,8 @@ START_TEST(the_next_start_recovers_from_a_power_cut_in_the_middle)
 			die_and_tear(&foreign_uuid, whole - 100);
 			e = open_engine(disk, &options);
 			sim_disk_cut_after(disk, cut);
-			done = restore(&foreign_uuid, whole, NULL) == 0 && !sim_disk_is_off(disk);
+			done = restore(&foreign_uuid, whole, nullptr) == 0 &&
+			       !sim_disk_is_off(disk);
 			engine_abandon(e);
 			struct disk *before = disk;
 			for (uint64_t crash = 0; crash < STATES; crash++) {
@@ -875,12 +879,12 @@ START_TEST(the_next_start_recovers_from_a_power_cut_in_the_middle)
 					ck_assert_uint_eq(info_of(&foreign_uuid).durable, whole);
 				check_restored(&foreign_uuid, whole);
 				check_frames(&foreign_uuid, frames);
-				ck_assert_int_eq(engine_close(e, NULL), 0);
+				ck_assert_int_eq(engine_close(e, nullptr), 0);
 				check_fsck();
 				disk_free(disk);
 			}
 			disk = before;
-			e = NULL;
+			e = nullptr;
 		}
 	}
 	ck_assert_uint_gt(cuts, 20);
@@ -897,7 +901,7 @@ START_TEST(no_memory_is_an_error_and_the_next_start_recovers)
 		die_and_tear(&foreign_uuid, WHOLE - 100);
 		e = open_engine(disk, &options);
 		fault_alloc_fail(nth);
-		int r = restore(&foreign_uuid, WHOLE, NULL);
+		int r = restore(&foreign_uuid, WHOLE, nullptr);
 		done = !fault_alloc_stop();
 		ck_assert(r == 0 || (r == -ENOMEM && stats_of().read_only));
 		engine_abandon(e);

@@ -70,10 +70,10 @@ static void check_watched(void)
 static int test_commit(struct disk *d, struct disk_job *jobs, size_t count)
 {
 	check_watched();
-	struct engine_segment *segment = has_root(jobs, count) ? atomic_exchange(&removed, NULL)
-							       : NULL;
+	struct engine_segment *segment = has_root(jobs, count) ? atomic_exchange(&removed, nullptr)
+							       : nullptr;
 	if (segment) {
-		ck_assert_int_eq(pthread_create(&remover, NULL, remove_segment, segment), 0);
+		ck_assert_int_eq(pthread_create(&remover, nullptr, remove_segment, segment), 0);
 		wait_until_others_block();
 	}
 	if (atomic_load(&flusher_is_slow) && !pthread_equal(pthread_self(), test_thread))
@@ -100,13 +100,13 @@ static void setup(void)
 	test_thread = pthread_self();
 	atomic_store(&flusher_is_slow, false);
 	atomic_store(&failing_roots, 0);
-	atomic_store(&removed, NULL);
+	atomic_store(&removed, nullptr);
 	disk = sim_disk_new(1);
 	sim_ops = disk->ops;
 	test_ops = *sim_ops;
 	test_ops.commit = test_commit;
 	disk->ops = &test_ops;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	start_engine();
 }
 
@@ -129,7 +129,7 @@ static void append_frame(struct engine_segment *segment)
 {
 	uint8_t frame[FRAME] = {3, 0, 0, 0, 0, 0, 0, 0, ENGINE_FORMAT_RAW, 'a', 'b', 'c'};
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 }
 
 /* As a rename does it: whatever is current is the base. */
@@ -137,7 +137,8 @@ static int publish(struct engine_segment *segment, uint64_t offset)
 {
 	struct engine_pointer pointer = {.segment = *engine_segment_uuid(segment),
 					 .offset = offset};
-	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, NULL, NULL);
+	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, nullptr,
+				   nullptr);
 }
 
 static void check_current(uint64_t seq, uint64_t offset)
@@ -151,7 +152,7 @@ static void check_current(uint64_t seq, uint64_t offset)
 /* What does not fit into the record's barrier is committed first, and that fails. */
 START_TEST(a_root_after_many_segments_that_fail_is_refused)
 {
-	struct engine_segment *last = NULL;
+	struct engine_segment *last = nullptr;
 
 	for (unsigned i = 0; i < SEGMENTS; i++) {
 		last = create();
@@ -182,7 +183,7 @@ START_TEST(a_held_root_whose_bytes_have_come_is_not_replaced)
 
 	/* The second one is based on the first, and follows it. */
 	append_frame(segment);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	start_engine();
 	check_current(3, 2 * FRAME);
 }
@@ -215,7 +216,7 @@ START_TEST(a_held_root_whose_bytes_have_come_is_published_by_a_close)
 
 		ck_assert_int_eq(publish(segment, 0), 1);
 		append_frame(segment);
-		ck_assert_int_eq(engine_close(e, NULL), 0);
+		ck_assert_int_eq(engine_close(e, nullptr), 0);
 		start_engine();
 		check_current(seq, 0);
 	}
@@ -234,7 +235,7 @@ START_TEST(a_late_write_of_a_killed_process_hits_no_root)
 
 	append_frame(segment);
 	append_frame(segment);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	for (int i = 0; i < _i; i++)
 		ck_assert_int_eq(publish(segment, 0), 0);
 	ck_assert_int_eq(disk_open(disk, "rootlog/00000000000000000001", DISK_WRITE, &old), 0);
@@ -258,7 +259,7 @@ START_TEST(a_root_in_flight_protects_its_segment)
 	void *result;
 
 	append_frame(segment);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	atomic_store(&removed, segment);
 	ck_assert_int_eq(publish(segment, 0), 0);
 	ck_assert_int_eq(pthread_join(remover, &result), 0);
@@ -283,14 +284,14 @@ START_TEST(a_publication_outlasts_an_earlier_removal)
 
 	append_frame(kept);
 	append_frame(segment);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	atomic_store(&flusher_is_slow, true);
-	ck_assert_int_eq(pthread_create(&remover, NULL, remove_segment, segment), 0);
+	ck_assert_int_eq(pthread_create(&remover, nullptr, remove_segment, segment), 0);
 	while (atomic_load(&segment->removers) == 0 && engine_segment_find(e, &uuid))
 		poll_pause();
 	ck_assert_int_eq(publish(kept, 0), 0);
 	ck_assert_ptr_null(engine_segment_find(e, &uuid));
-	ck_assert_int_eq(pthread_join(remover, NULL), 0);
+	ck_assert_int_eq(pthread_join(remover, nullptr), 0);
 }
 END_TEST
 
@@ -305,8 +306,8 @@ START_TEST(readers_have_a_root_while_roots_are_skipped)
 	append_frame(segment);
 	ck_assert_int_eq(publish(segment, 0), 0);
 	atomic_store(&watched, segment);
-	ck_assert_int_eq(roots_skip_to(e, &root, NULL), 0);
-	atomic_store(&watched, NULL);
+	ck_assert_int_eq(roots_skip_to(e, &root, nullptr), 0);
+	atomic_store(&watched, nullptr);
 	check_current(root.seq, FRAME);
 	engine_abandon(e);
 	start_engine();

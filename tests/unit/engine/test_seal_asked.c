@@ -79,8 +79,8 @@ static void setup(void)
 	hooked_ops = *memory_ops;
 	hooked_ops.rename = hooked_rename;
 	disk->ops = &hooked_ops;
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
-	e = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
+	e = open_engine(disk, nullptr);
 }
 
 static void teardown(void)
@@ -97,12 +97,12 @@ START_TEST(an_import_is_done_when_the_catalogue_says_so)
 
 		held = false;
 		ck_assert_int_eq(uuid_random(&uuid), 0);
-		int r = engine_import_from(e, &uuid, SIZE, read_source, NULL, &err);
+		int r = engine_import_from(e, &uuid, SIZE, read_source, nullptr, &err);
 		ck_assert_msg(r == 0, "round %u: %d %s", i, r, err.text);
 		engine_abandon(e);
-		e = open_engine(disk, NULL);
+		e = open_engine(disk, nullptr);
 		struct engine_segment *segment = engine_segment_find(e, &uuid);
-		ck_assert_msg(segment != NULL, "round %u: what was imported is gone", i);
+		ck_assert_msg(segment != nullptr, "round %u: what was imported is gone", i);
 		engine_segment_info(e, segment, &info);
 		ck_assert_int_eq(info.state, ENGINE_SEGMENT_SEALED);
 		ck_assert_uint_eq(info.length, SIZE);

@@ -30,9 +30,9 @@ static void setup(void)
 	const struct engine_format_options options = {.block_size = 64 << 10};
 
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	e = start_engine(disk);
-	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
+	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 }
 
 static void teardown(void)
@@ -54,7 +54,7 @@ static void append(unsigned from, unsigned to)
 						     &offsets[i]),
 				 0);
 	}
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 }
 
 /* A table includes the checksum of its index. */
@@ -76,8 +76,8 @@ static void check_same_as_recovered(uint64_t start)
 {
 	struct disk *crashed = sim_disk_crash(disk, 1);
 
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
-	ck_assert_int_eq(engine_close(start_engine(crashed), NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
+	ck_assert_int_eq(engine_close(start_engine(crashed), nullptr), 0);
 	const struct hash written = table_hash(disk, start), scanned = table_hash(crashed, start);
 	ck_assert(hash_equal(&written, &scanned));
 	disk_free(crashed);
@@ -135,9 +135,9 @@ START_TEST(corruption_before_the_seal_is_found_by_a_read)
 	append(0, ATOMS);
 	part_path(PART_DATA, &uuid, 0, path);
 	sim_disk_flip(disk, path, 100, 1);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
-	ck_assert_int_eq(engine_read(e, segment, &byte, 1, 100, 0, &got, NULL), -EBADMSG);
-	ck_assert_int_eq(engine_read(e, segment, &byte, 1, PART_PAGE_SIZE, 0, &got, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
+	ck_assert_int_eq(engine_read(e, segment, &byte, 1, 100, 0, &got, nullptr), -EBADMSG);
+	ck_assert_int_eq(engine_read(e, segment, &byte, 1, PART_PAGE_SIZE, 0, &got, nullptr), 0);
 }
 END_TEST
 

@@ -69,7 +69,7 @@ START_TEST(the_second_open_part_in_a_row_that_fails_ends_the_segment)
 	ck_assert_int_eq(segment->open_state, OPEN_PART_OPEN);
 	segment_poison(segment, -EIO);
 	ck_assert_int_eq(segment->open_state, OPEN_PART_FAILED);
-	segment_set_open_part(segment, NULL);
+	segment_set_open_part(segment, nullptr);
 	ck_assert_int_eq(segment->open_state, OPEN_PART_FAILED);
 }
 END_TEST
@@ -97,7 +97,7 @@ static void *take_both(void *arg)
 	*in_time = all_given;
 	segment_release(segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	segment_unlock(segment);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(latches_are_taken_when_all_of_them_are_free)
@@ -107,7 +107,7 @@ START_TEST(latches_are_taken_when_all_of_them_are_free)
 
 	all_given = false;
 	segment_take(segment, SEGMENT_APPENDING | SEGMENT_SEALING);
-	ck_assert_int_eq(pthread_create(&thread, NULL, take_both, &in_time), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, take_both, &in_time), 0);
 	segment_take(segment, SEGMENT_COMMITTING); /* no thread waits for this state */
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
@@ -116,7 +116,7 @@ START_TEST(latches_are_taken_when_all_of_them_are_free)
 	all_given = true;
 	segment_release(segment, SEGMENT_SEALING);
 	segment_unlock(segment);
-	(void)pthread_join(thread, NULL);
+	(void)pthread_join(thread, nullptr);
 	segment_lock(segment);
 	ck_assert(in_time && segment->latches == SEGMENT_COMMITTING);
 }
@@ -136,7 +136,7 @@ static void *await_commit(void *arg)
 	segment_lock(segment);
 	segment_await_commit(segment, committer->length);
 	segment_unlock(segment);
-	return NULL;
+	return nullptr;
 }
 
 /* A commit is under way, and COUNT threads sleep, which wait for 10, 20, 30 ... bytes. */
@@ -149,9 +149,9 @@ static void queue_up(struct committer *committers, unsigned count)
 	for (unsigned i = 0; i < count; i++) {
 		const struct commit_waiter *before = segment->commit_queue;
 		committers[i].length = 10 * ((uint64_t)i + 1);
-		ck_assert_int_eq(
-			pthread_create(&committers[i].thread, NULL, await_commit, &committers[i]),
-			0);
+		ck_assert_int_eq(pthread_create(&committers[i].thread, nullptr, await_commit,
+						&committers[i]),
+				 0);
 		while (segment->commit_queue == before) {
 			segment_unlock(segment);
 			(void)sched_yield();
@@ -164,7 +164,7 @@ static void join(struct committer *committers, unsigned count)
 {
 	segment_unlock(segment);
 	for (unsigned i = 0; i < count; i++)
-		(void)pthread_join(committers[i].thread, NULL);
+		(void)pthread_join(committers[i].thread, nullptr);
 	segment_lock(segment);
 }
 

@@ -25,12 +25,12 @@ static char dir[TEMP_DIR_SIZE];
 static void setup(void)
 {
 	temp_dir_make(dir);
-	ck_assert_int_eq(disk_posix_open(dir, DISK_PATH_AUTO, NULL, &disk), 0);
+	ck_assert_int_eq(disk_posix_open(dir, DISK_PATH_AUTO, nullptr, &disk), 0);
 	posix_ops = disk->ops;
 	counting_ops = *posix_ops;
 	counting_ops.read = counting_read;
 	disk->ops = &counting_ops;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 }
 
 static void teardown(void)
@@ -47,8 +47,8 @@ static struct engine_segment *append(struct engine *e, struct uuid *uuid)
 
 	ck_assert_int_eq(uuid_random(uuid), 0);
 	ck_assert_int_eq(engine_segment_create(e, uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	return segment;
 }
 
@@ -58,20 +58,20 @@ START_TEST(sealing_and_recovery_read_what_was_written)
 	struct engine_segment_info info;
 	struct uuid uuid;
 
-	struct engine *e = open_engine(disk, NULL);
+	struct engine *e = open_engine(disk, nullptr);
 	struct engine_segment *segment = append(e, &uuid);
 	atomic_store(&bytes_read, 0);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	ck_assert_uint_lt(atomic_load(&bytes_read), few);
 
 	(void)append(e, &uuid);
 	engine_abandon(e);
 	atomic_store(&bytes_read, 0);
-	e = open_engine(disk, NULL);
+	e = open_engine(disk, nullptr);
 	ck_assert_uint_lt(atomic_load(&bytes_read), few);
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
 	ck_assert_uint_eq(info.length, 16);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 END_TEST
 

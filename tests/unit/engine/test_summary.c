@@ -37,7 +37,7 @@ static struct engine *open_as(struct disk *on, enum engine_member member)
 					       .reader = &model.reader,
 					       .disk_max = disk_max,
 					       .flush_interval_ms = 1000 * 1000};
-	struct engine *ret = NULL;
+	struct engine *ret = nullptr;
 
 	ret = open_engine(on, &options);
 	return ret;
@@ -48,7 +48,8 @@ static struct disk *new_store(uint64_t seed)
 	struct disk *ret = sim_disk_new(seed);
 
 	ck_assert_int_eq(
-		engine_format(ret, &(struct engine_format_options){.block_size = BLOCK}, NULL), 0);
+		engine_format(ret, &(struct engine_format_options){.block_size = BLOCK}, nullptr),
+		0);
 	return ret;
 }
 
@@ -71,10 +72,10 @@ static void setup(void)
 	ck_assert_int_eq(engine_segment_create(leader, &(struct uuid){{1}}, &segment), 0);
 	for (unsigned i = 0; i < PARTS; i++) {
 		const struct iovec iov = {bytes + starts[i], (size_t)(starts[i + 1] - starts[i])};
-		ck_assert_int_eq(engine_segment_append(leader, segment, &iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_seal(leader, segment, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(leader, segment, &iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_seal(leader, segment, nullptr), 0);
 		summaries[i] = (struct buf){.max = 1 << 20};
-		ck_assert_int_eq(engine_summarize(segment, starts[i], &summaries[i], NULL), 0);
+		ck_assert_int_eq(engine_summarize(segment, starts[i], &summaries[i], nullptr), 0);
 	}
 	remote_model_copy(&model, leader, segment);
 	engine_segment_info(leader, segment, &info);
@@ -99,13 +100,14 @@ static void teardown(void)
 
 static int adopt(unsigned part)
 {
-	return engine_copy_part(e, &copied, buf_slice(&summaries[part]), starts[part], NULL);
+	return engine_copy_part(e, &copied, buf_slice(&summaries[part]), starts[part], nullptr);
 }
 
 static int append(uint64_t from, uint64_t to)
 {
-	const int r = engine_copy_append(e, &copied, bytes + from, (size_t)(to - from), from, NULL);
-	return r < 0 ? r : engine_sync_here(e, NULL);
+	const int r =
+		engine_copy_append(e, &copied, bytes + from, (size_t)(to - from), from, nullptr);
+	return r < 0 ? r : engine_sync_here(e, nullptr);
 }
 
 static uint64_t length_here(void)
@@ -122,7 +124,7 @@ static int read_all(unsigned flags)
 {
 	size_t size = 0;
 	return engine_read(e, engine_segment_find(e, &copied.uuid), got, LENGTH, 0, flags, &size,
-			   NULL);
+			   nullptr);
 }
 
 /* The replica has all bytes and atoms, before and after a restart, and fsck finds nothing. */
@@ -140,9 +142,9 @@ static void check_replica(void)
 					       FRAMES + 1, &count),
 				 0);
 		ck_assert_uint_eq(count, FRAMES);
-		ck_assert_int_eq(engine_close(e, NULL), 0);
+		ck_assert_int_eq(engine_close(e, nullptr), 0);
 		ck_assert_int_eq(engine_fsck(disk, &(struct engine_fsck_options){.deep = true},
-					     &result, NULL),
+					     &result, nullptr),
 				 0);
 		ck_assert_uint_eq(result.problems, 0);
 		e = open_as(disk, ENGINE_FOLLOWER);
@@ -178,17 +180,17 @@ START_TEST(the_tail_in_a_marker_is_part_of_the_summary)
 	size_t size = 0;
 
 	/* After a restart the leader's segment cannot grow, so all of it may be evicted. */
-	ck_assert_int_eq(engine_close(leader, NULL), 0);
+	ck_assert_int_eq(engine_close(leader, nullptr), 0);
 	leader = open_as(leader_disk, ENGINE_WRITER);
 	struct engine_segment *segment = engine_segment_find(leader, &copied.uuid);
-	ck_assert_int_eq(engine_evict(leader, segment, 0, ENGINE_PAGE_SIZE, NULL), 0);
-	ck_assert_int_eq(engine_summarize(segment, 0, summary, NULL), 0);
+	ck_assert_int_eq(engine_evict(leader, segment, 0, ENGINE_PAGE_SIZE, nullptr), 0);
+	ck_assert_int_eq(engine_summarize(segment, 0, summary, nullptr), 0);
 	summary->data[summary->size - 1] ^= 1;
 	ck_assert_int_eq(adopt(0), -EBADMSG);
 	summary->data[summary->size - 1] ^= 1;
 	ck_assert_int_eq(adopt(0), 0);
 	ck_assert_int_eq(engine_read(e, engine_segment_find(e, &copied.uuid), got, LENGTH,
-				     ENGINE_PAGE_SIZE, ENGINE_READ_LOCAL, &size, NULL),
+				     ENGINE_PAGE_SIZE, ENGINE_READ_LOCAL, &size, nullptr),
 			 0);
 	ck_assert_uint_eq(size, starts[1] - ENGINE_PAGE_SIZE);
 	ck_assert_int_eq(append(starts[1], LENGTH), 0);
@@ -205,10 +207,11 @@ START_TEST(a_bad_summary_is_refused)
 		ck_assert_int_eq(adopt(0), -EBADMSG);
 		summary->data[at] ^= 0x10;
 		ck_assert_int_eq(
-			engine_copy_part(e, &copied, (struct slice){summary->data, at}, 0, NULL),
+			engine_copy_part(e, &copied, (struct slice){summary->data, at}, 0, nullptr),
 			-EBADMSG);
 	}
-	ck_assert_int_eq(engine_copy_part(e, &copied, buf_slice(&summaries[1]), 0, NULL), -EBADMSG);
+	ck_assert_int_eq(engine_copy_part(e, &copied, buf_slice(&summaries[1]), 0, nullptr),
+			 -EBADMSG);
 	ck_assert_int_eq(adopt(1), -ESTALE);
 	copied.uuid.bytes[0]++;
 	ck_assert_int_eq(adopt(0), -EBADMSG);
@@ -263,7 +266,7 @@ static void add_successors(unsigned count)
 
 	for (unsigned i = 0; i < count; i++) {
 		other.uuid.bytes[1]++;
-		ck_assert_int_eq(engine_copy_append(e, &other, bytes, FRAME, 0, NULL), 0);
+		ck_assert_int_eq(engine_copy_append(e, &other, bytes, FRAME, 0, nullptr), 0);
 	}
 }
 
@@ -271,18 +274,18 @@ START_TEST(an_old_replica_loses_its_tail_and_fetches_it_before_it_grows)
 {
 	ck_assert_int_eq(append(0, starts[2]), 0);
 	struct engine_segment *segment = engine_segment_find(e, &copied.uuid);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
-	ck_assert_int_eq(engine_evict(e, segment, 0, starts[2], NULL), -EBUSY);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, starts[2], nullptr), -EBUSY);
 	add_successors(4);
-	ck_assert_int_eq(engine_evict(e, segment, 0, starts[2], NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, starts[2], nullptr), 0);
 
 	model.read_error = -ETIMEDOUT;
 	ck_assert_int_eq(append(starts[2], LENGTH), -ETIMEDOUT);
 	model.read_error = 0;
 	ck_assert_int_eq(append(starts[2], LENGTH), 0);
 	model.read_error = -ETIMEDOUT;
-	ck_assert_int_eq(engine_evict(e, segment, 0, starts[2], NULL), -EBUSY);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_evict(e, segment, 0, starts[2], nullptr), -EBUSY);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	model.read_error = 0;
 	check_replica();
 }
@@ -297,7 +300,7 @@ START_TEST(a_follower_refuses_bytes_only_at_twice_its_limit)
 	disk_max = 2 << 20;
 	e = open_as(disk, ENGINE_FOLLOWER);
 	for (; r == 0 && length < 4 * disk_max; length += LENGTH)
-		r = engine_copy_append(e, &copied, bytes, LENGTH, length, NULL);
+		r = engine_copy_append(e, &copied, bytes, LENGTH, length, nullptr);
 	ck_assert_int_eq(r, -ENOSPC);
 	ck_assert_uint_gt(engine_disk_used(e), 2 * disk_max);
 }
@@ -314,7 +317,7 @@ static int inherit(size_t count)
 		segments[i].uuid.bytes[1] = (uint8_t)i;
 		lengths[i] = LENGTH;
 	}
-	return engine_copy_inherited(e, segments, lengths, count, NULL);
+	return engine_copy_inherited(e, segments, lengths, count, nullptr);
 }
 
 START_TEST(inherited_segments_share_a_flush_and_survive_a_power_cut)
@@ -328,7 +331,7 @@ START_TEST(inherited_segments_share_a_flush_and_survive_a_power_cut)
 	ck_assert_int_eq(inherit(1), 0);
 	ck_assert_int_eq(inherit(1), -ESTALE);
 	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_BREAKABLE, &point), 0);
-	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, NULL), 0);
+	ck_assert_int_eq(engine_copy_remove(e, &copied.uuid, nullptr), 0);
 	ck_assert_int_eq(engine_segment_create(e, &copied.uuid, &segment), 0);
 
 	const uint64_t flushes = sim_disk_calls(disk, SIM_FLUSH);

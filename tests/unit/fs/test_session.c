@@ -19,8 +19,8 @@
 static bool can_abort(void)
 {
 	return access("/dev/fuse", R_OK | W_OK) == 0 && unshare(CLONE_NEWNS) == 0 &&
-	       mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) == 0 &&
-	       (mount("none", CONNECTIONS, "fusectl", 0, NULL) == 0 || errno == EBUSY);
+	       mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0 &&
+	       (mount("none", CONNECTIONS, "fusectl", 0, nullptr) == 0 || errno == EBUSY);
 }
 
 static dev_t device_of(const char *path)
@@ -43,15 +43,15 @@ START_TEST(test_an_aborted_mount_is_detached)
 	ck_assert_ptr_nonnull(mkdtemp(mountpoint));
 	const dev_t before = device_of(mountpoint);
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	ck_assert_int_eq(fs_new(engine, &options, &err, &fs), 0);
 	ck_assert_msg(fs_mount(fs, &err) == 0, "%s", err.text);
 	session_abort(fs);
 	ck_assert_int_eq(fs_unmount(fs, &err), 0);
 	ck_assert(device_of(mountpoint) == before);
 	fs_free(fs);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 	disk_free(disk);
 	ck_assert_int_eq(rmdir(mountpoint), 0);
 }

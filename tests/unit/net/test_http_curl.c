@@ -67,7 +67,7 @@ static bool read_head(int fd, char *head, size_t *size)
 static bool read_body(int fd, const char *head, struct hash *hash)
 {
 	const char *length = strcasestr(head, "\r\nContent-Length:");
-	size_t size = length ? strtoul(length + 17, NULL, 10) : 0, done = 0;
+	size_t size = length ? strtoul(length + 17, nullptr, 10) : 0, done = 0;
 	char *body = malloc(size + 1);
 	while (done < size) {
 		ssize_t got = read(fd, body + done, size - done);
@@ -127,13 +127,13 @@ static void *serve(void *arg)
 	(void)shutdown(fd, step_count && steps[0].after == RESET ? SHUT_RD : SHUT_RDWR);
 	(void)close(fd);
 	(void)atomic_fetch_add(&closed, 1);
-	return NULL;
+	return nullptr;
 }
 
 static bool was_asked(const char *text)
 {
 	pthread_mutex_lock(&lock);
-	bool found = strcasestr(last_request, text) != NULL;
+	bool found = strcasestr(last_request, text) != nullptr;
 	pthread_mutex_unlock(&lock);
 	return found;
 }
@@ -150,14 +150,14 @@ static void *accept_all(void *arg)
 {
 	(void)arg;
 	for (;;) {
-		int fd = accept(listener, NULL, NULL);
+		int fd = accept(listener, nullptr, nullptr);
 		if (fd < 0)
-			return NULL;
+			return nullptr;
 		size_t i = atomic_load(&connections);
 		ck_assert_uint_lt(i, CONNECTIONS_MAX);
 		sockets[i] = fd;
 		atomic_store(&connections, i + 1); /* It is counted before it is answered. */
-		ck_assert_int_eq(pthread_create(&servants[i], NULL, serve, &sockets[i]), 0);
+		ck_assert_int_eq(pthread_create(&servants[i], nullptr, serve, &sockets[i]), 0);
 	}
 }
 
@@ -187,7 +187,7 @@ static void start(const struct step *script, size_t count, unsigned connections_
 	ck_assert_int_eq(getsockname(listener, (struct sockaddr *)&address, &size), 0);
 	port = ntohs(address.sin_port);
 	(void)snprintf(url, sizeof(url), "http://127.0.0.1:%u/a/../b%%20c?x=1", port);
-	ck_assert_int_eq(pthread_create(&acceptor, NULL, accept_all, NULL), 0);
+	ck_assert_int_eq(pthread_create(&acceptor, nullptr, accept_all, nullptr), 0);
 	ck_assert_int_eq(http_curl_new(&options, &err, &transport), 0);
 }
 
@@ -195,9 +195,9 @@ static void finish(void)
 {
 	transport->ops->free(transport); /* closes its connections, which ends the servants */
 	(void)shutdown(listener, SHUT_RDWR);
-	ck_assert_int_eq(pthread_join(acceptor, NULL), 0);
+	ck_assert_int_eq(pthread_join(acceptor, nullptr), 0);
 	for (size_t i = 0; i < atomic_load(&connections); i++)
-		ck_assert_int_eq(pthread_join(servants[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(servants[i], nullptr), 0);
 	(void)close(listener);
 }
 
@@ -260,7 +260,7 @@ static void reply_done(struct reply *reply)
 static int ask(const char *method)
 {
 	struct reply reply = {0};
-	int r = ask_with(method, NULL, 0, &reply);
+	int r = ask_with(method, nullptr, 0, &reply);
 	if (r == 0 && reply.body.size)
 		r = reply.body.data[0] - '0';
 	reply_done(&reply);
@@ -273,7 +273,7 @@ START_TEST(a_request)
 {
 	START({OK("5\r\nETag: \"x\"\r\n\r\n7ello"), KEEP});
 	struct reply reply = {0};
-	ck_assert_int_eq(ask_with("GET", NULL, 0, &reply), 0);
+	ck_assert_int_eq(ask_with("GET", nullptr, 0, &reply), 0);
 	ck_assert_uint_eq(reply.body.size, 5);
 	ck_assert_mem_eq(reply.body.data, "7ello", 5);
 	ck_assert_ptr_nonnull(memmem(reply.lines.data, reply.lines.size, "ETag: \"x\"\r\n", 11));
@@ -331,7 +331,7 @@ START_TEST(uploads)
 			poll_pause();
 	}
 	ck_assert_uint_eq(atomic_load(&connections), 2);
-	ck_assert_int_eq(ask_with("PUT", NULL, 0, &reply), 0);
+	ck_assert_int_eq(ask_with("PUT", nullptr, 0, &reply), 0);
 	ck_assert(was_asked("Content-Length: 0\r\n"));
 	ck_assert(!was_asked("Expect:"));
 	reply_done(&reply);
@@ -610,11 +610,11 @@ START_TEST(the_sink_decides)
 {
 	START({OK("1000000000\r\n\r\n12345"), HANG}, {OK("5\r\n\r\n12345"), KEEP});
 	struct reply reply = {.enough_at = 5};
-	ck_assert_int_eq(ask_with("GET", NULL, 0, &reply), 0);
+	ck_assert_int_eq(ask_with("GET", nullptr, 0, &reply), 0);
 	ck_assert_uint_eq(reply.body.size, 5);
 	reply_done(&reply);
 	reply.enough_at = -1;
-	ck_assert_int_eq(ask_with("GET", NULL, 0, &reply), -EDOM);
+	ck_assert_int_eq(ask_with("GET", nullptr, 0, &reply), -EDOM);
 	reply_done(&reply);
 	finish();
 }
@@ -642,7 +642,7 @@ END_TEST
 static void *ask_in_thread(void *arg)
 {
 	*(int *)arg = ask("GET");
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(stop_ends_all_calls)
@@ -654,7 +654,8 @@ START_TEST(stop_ends_all_calls)
 	sleeps = true;
 	start(script, 1, 1);
 	for (unsigned i = 0; i < 3; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, ask_in_thread, &results[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, ask_in_thread, &results[i]),
+				 0);
 	while (atomic_load(&requests) == 0)
 		poll_pause();
 	let_time_pass_us(300000, "libcurl's timers for connecting run out");
@@ -662,7 +663,7 @@ START_TEST(stop_ends_all_calls)
 	uint64_t begin_ms = now_ms();
 	transport->ops->stop(transport);
 	for (unsigned i = 0; i < 3; i++) {
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 		ck_assert_int_eq(results[i], -ECANCELED);
 	}
 	/* Long before curl would have looked by itself. */
@@ -677,7 +678,7 @@ static void *ask_often(void *arg)
 	int *good = arg;
 	for (unsigned i = 0; i < 50; i++)
 		*good += ask("GET") == 6;
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(many_callers)
@@ -686,9 +687,9 @@ START_TEST(many_callers)
 	pthread_t threads[12];
 	int good[12] = {0};
 	for (unsigned i = 0; i < 12; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, ask_often, &good[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, ask_often, &good[i]), 0);
 	for (unsigned i = 0; i < 12; i++) {
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 		ck_assert_int_eq(good[i], 50);
 	}
 	ck_assert_uint_le(atomic_load(&connections), 4);

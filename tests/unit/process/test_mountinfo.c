@@ -25,14 +25,14 @@ static const struct {
 	 MOUNTINFO_NO_USER},
 	{"36 35 0:40 / /a\\04 rw - fuse.protofs mem: rw\n", 0, "/a\\04", "mem:", MOUNTINFO_NO_USER},
 	{"36 35 0:40 / /- rw - fuse.protofs - rw\n", 0, "/-", "-", MOUNTINFO_NO_USER},
-	{"36 35 98:0 / / rw - ext4 /dev/vda rw\n", -ENOENT, NULL, NULL, 0},
-	{"36 35 0:40 / /mnt rw - fuse.protofs2 /srv/store rw\n", -ENOENT, NULL, NULL, 0},
-	{"36 35 0:40 / /mnt rw - fuse.protofs\n", -EINVAL, NULL, NULL, 0},
-	{"36 35 0:40 / /mnt rw -\n", -EINVAL, NULL, NULL, 0},
-	{"36 35 0:40 / /mnt rw\n", -EINVAL, NULL, NULL, 0},
-	{"- fuse.protofs /srv/store rw\n", -EINVAL, NULL, NULL, 0},
-	{"\n", -EINVAL, NULL, NULL, 0},
-	{"", -EINVAL, NULL, NULL, 0},
+	{"36 35 98:0 / / rw - ext4 /dev/vda rw\n", -ENOENT, nullptr, nullptr, 0},
+	{"36 35 0:40 / /mnt rw - fuse.protofs2 /srv/store rw\n", -ENOENT, nullptr, nullptr, 0},
+	{"36 35 0:40 / /mnt rw - fuse.protofs\n", -EINVAL, nullptr, nullptr, 0},
+	{"36 35 0:40 / /mnt rw -\n", -EINVAL, nullptr, nullptr, 0},
+	{"36 35 0:40 / /mnt rw\n", -EINVAL, nullptr, nullptr, 0},
+	{"- fuse.protofs /srv/store rw\n", -EINVAL, nullptr, nullptr, 0},
+	{"\n", -EINVAL, nullptr, nullptr, 0},
+	{"", -EINVAL, nullptr, nullptr, 0},
 };
 
 static int search(char *table, struct mountinfo_query query, struct mountinfo *ret)
@@ -57,9 +57,9 @@ START_TEST(a_path_finds_the_topmost_mount_and_a_device_its_first)
 	ck_assert_int_eq(search(table, (struct mountinfo_query){.holding = "/mnt/x"}, &mount), 0);
 	ck_assert_str_eq(mount.source, "/b");
 	mountinfo_done(&mount);
-	ck_assert_int_eq(search(table, (struct mountinfo_query){.holding = "/mntx"}, NULL),
+	ck_assert_int_eq(search(table, (struct mountinfo_query){.holding = "/mntx"}, nullptr),
 			 -ENOENT);
-	ck_assert_int_eq(search(table, (struct mountinfo_query){.device = makedev(0, 39)}, NULL),
+	ck_assert_int_eq(search(table, (struct mountinfo_query){.device = makedev(0, 39)}, nullptr),
 			 0);
 	ck_assert_int_eq(search(table, (struct mountinfo_query){.device = makedev(0, 40)}, &mount),
 			 0);
@@ -96,7 +96,7 @@ START_TEST(every_prefix_of_a_line_is_refused_or_whole)
 		char line[sizeof(whole)];
 		memcpy(line, whole, length);
 		line[length] = '\0';
-		int r = search(line, (struct mountinfo_query){0}, NULL);
+		int r = search(line, (struct mountinfo_query){0}, nullptr);
 		ck_assert_msg(length >= known ? r == 0 : r < 0, "%zu bytes: %d", length, r);
 	}
 }

@@ -42,7 +42,7 @@ static const char *text_of(struct buf *out)
 
 static void has(const char *text, const char *part)
 {
-	ck_assert_msg(strstr(text, part) != NULL, "\"%s\" is not in:\n%s", part, text);
+	ck_assert_msg(strstr(text, part) != nullptr, "\"%s\" is not in:\n%s", part, text);
 }
 
 START_TEST(lag_is_shown_in_bytes_and_seconds)
@@ -175,7 +175,7 @@ START_TEST(the_json_is_valid)
 		.stats = stats, .growth = growth, .has_cloud = true, .cloud = status};
 	ck_assert_int_eq(status_as_json(&report, &out), 0);
 	struct slice json = {.data = out.data, .size = out.size};
-	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, NULL, NULL), 0);
+	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, nullptr, nullptr), 0);
 	const char *text = text_of(&out);
 	has(text, "\"url\": \"s3://bucket/a \\\"b\\\"\"");
 	has(text, "\"state\": \"busy\"");

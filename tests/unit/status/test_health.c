@@ -144,7 +144,7 @@ int main(void)
 {
 	Suite *suite = suite_create("status/health");
 	TCase *tests = tcase_create("all");
-	tcase_add_checked_fixture(tests, reset, NULL);
+	tcase_add_checked_fixture(tests, reset, nullptr);
 	tcase_add_test(tests, the_store);
 	tcase_add_test(tests, the_cloud);
 	tcase_add_test(tests, the_cluster);

@@ -109,7 +109,7 @@ START_TEST(test_json_and_metrics)
 	ck_assert_int_eq(members_status_as_json(&status, &w), 0);
 	ck_assert_int_eq(json_close(&w, JSON_MAP), 0);
 	struct slice json = {.data = out.data, .size = out.size};
-	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, NULL, NULL), 0);
+	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, nullptr, nullptr), 0);
 	const char *text = text_of(&out);
 	ck_assert_ptr_nonnull(strstr(text, "\"role\":\"writer\""));
 	ck_assert_ptr_nonnull(strstr(text, "\"bytes_behind\":1048576"));

@@ -82,7 +82,7 @@ START_TEST(test_text_of_trouble)
 	buf_clear(&out);
 	ck_assert_int_eq(status_as_json(report_of(&stats, &growth), &out), 0);
 	struct slice json = {.data = out.data, .size = out.size};
-	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, NULL, NULL), 0);
+	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, nullptr, nullptr), 0);
 	text = text_of(&out);
 	ck_assert_ptr_nonnull(strstr(text, "\"read_only\": true,\n"));
 	ck_assert_ptr_nonnull(strstr(text, "\"read_only_reason\": \"the disk \\\"failed\\\"\",\n"));

@@ -11,8 +11,8 @@ static inline void empty_store_make(const char *path)
 	struct settings none = {0};
 	struct destination to;
 
-	ck_assert_int_eq(destination_open_in_place(path, &to, NULL), 0);
-	ck_assert_int_eq(store_create(&(struct store_recipe){.settings = &none}, &to, NULL), 0);
+	ck_assert_int_eq(destination_open_in_place(path, &to, nullptr), 0);
+	ck_assert_int_eq(store_create(&(struct store_recipe){.settings = &none}, &to, nullptr), 0);
 }
 
 #endif

@@ -32,7 +32,7 @@ static int role(void)
 {
 	struct store_description description;
 
-	const int r = store_describe_at(path, &description, NULL);
+	const int r = store_describe_at(path, &description, nullptr);
 	return r < 0 ? r : (int)description.role;
 }
 
@@ -41,10 +41,10 @@ static void set_clone_bit(void)
 	struct superblock superblock;
 	struct store store;
 
-	ck_assert_int_eq(store_begin(path, NULL, STORE_FOR_DISK, NULL, &store), 0);
-	ck_assert_int_eq(superblock_read(store.disk, &superblock, NULL), 0);
+	ck_assert_int_eq(store_begin(path, nullptr, STORE_FOR_DISK, nullptr, &store), 0);
+	ck_assert_int_eq(superblock_read(store.disk, &superblock, nullptr), 0);
 	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
-	ck_assert_int_eq(superblock_write(store.disk, &superblock, NULL), 0);
+	ck_assert_int_eq(superblock_write(store.disk, &superblock, nullptr), 0);
 	store_abandon(&store);
 }
 

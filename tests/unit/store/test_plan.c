@@ -30,7 +30,7 @@ START_TEST(each_purpose_in_each_role)
 
 		const int r = store_plan(rows[_i].purpose, role, &options, &use, &err);
 		ck_assert_int_eq(r, wanted == '-' ? -EROFS : 0);
-		ck_assert_int_eq(strstr(err.text, "--claim") != NULL,
+		ck_assert_int_eq(strstr(err.text, "--claim") != nullptr,
 				 r < 0 && role != STORE_MEMBER);
 		ck_assert_int_eq(options.read_only, wanted == 'r');
 		ck_assert_int_eq(options.member, wanted == 'f' ? ENGINE_FOLLOWER : ENGINE_ALONE);

@@ -50,7 +50,7 @@ struct message_in_flight {
 	struct frame frame;
 	struct call *call;
 	uint32_t node;
-	struct connection *connection; /* NULL once the mount has closed it */
+	struct connection *connection; /* nullptr once the mount has closed it */
 };
 
 /* The parts of a member that updates and reads use. None has a thread. */
@@ -110,7 +110,7 @@ static void catch_up(struct sim_member *m)
 
 static void open_leader(void)
 {
-	leader->fs.engine = world.engine = open_engine(world.disk, NULL);
+	leader->fs.engine = world.engine = open_engine(world.disk, nullptr);
 	leader->fs.states[FS_MODULE_TREE] = world.tree =
 		open_tree(world.engine, &(struct tree_options){.no_flusher = true, .member = true});
 	leader->cluster.core.state.term++;
@@ -120,7 +120,7 @@ static void open_leader(void)
 static void fail_over(void)
 {
 	if (draw(4) == 0)
-		OK(tree_sync(world.tree, TREE_TOP, NULL, NULL));
+		OK(tree_sync(world.tree, TREE_TOP, nullptr, nullptr));
 	struct disk *next = sim_disk_crash(world.disk, world.random);
 	close_tree_and_engine(world.tree, world.engine);
 	disk_free(world.disk);
@@ -152,7 +152,7 @@ static void run_without_commit(const struct request *request, uint32_t node)
 
 	OK(update_decode(request->data, &update));
 	if (request->base_seq == leader->cluster.core.state.term)
-		(void)!tree_update(world.tree, &sender, &update, &result, NULL);
+		(void)!tree_update(world.tree, &sender, &update, &result, nullptr);
 }
 
 static void serve(const struct request *request, struct message_in_flight *message)
@@ -170,7 +170,8 @@ static void serve(const struct request *request, struct message_in_flight *messa
 			catch_up(&world.members[node]);
 	if (message->connection)
 		OK(answer_send(&message->connection->link,
-			       &(struct answer){reply.error, reply.position, reply.result}, NULL));
+			       &(struct answer){reply.error, reply.position, reply.result},
+			       nullptr));
 	message->frame.size = 0;
 }
 
@@ -291,7 +292,7 @@ static void link_free(struct link *link)
 {
 	for (size_t i = 0; i < MESSAGES_MAX; i++)
 		if (world.messages[i].connection == (struct connection *)link)
-			world.messages[i].connection = NULL;
+			world.messages[i].connection = nullptr;
 	free(link);
 }
 
@@ -416,7 +417,7 @@ static void attempt(void)
 	if (cluster_send_update(&m->cluster, buf_slice(&bytes),
 				&(struct remote_caller){.gone = gives_up}, &reply) == 0) {
 		end_call(m, *call, &reply);
-		*call = NULL;
+		*call = nullptr;
 	}
 }
 
@@ -483,7 +484,7 @@ static uint64_t make_file(const char *name)
 
 	OK(tree_make(world.tree,
 		     &(struct tree_new){.parent = TREE_TOP, .name = name, .mode = S_IFREG}, &attr));
-	OK(tree_sync(world.tree, TREE_TOP, NULL, NULL));
+	OK(tree_sync(world.tree, TREE_TOP, nullptr, nullptr));
 	return attr.inode;
 }
 
@@ -492,7 +493,7 @@ static void begin(uint64_t seed)
 	memset(&world, 0, sizeof(world));
 	world.random = seed;
 	world.disk = sim_disk_new(1);
-	OK(engine_format(world.disk, NULL, NULL));
+	OK(engine_format(world.disk, nullptr, nullptr));
 	for (uint32_t node = 1; node <= LEADER; node++)
 		init_member(node);
 	open_leader();

@@ -19,8 +19,8 @@ static struct tree *tree;
 static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new((uint64_t)96 << 20, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &(struct tree_options){0});
 }
 
@@ -51,7 +51,7 @@ START_TEST(listings_get_rid_of_tombstones)
 	int listings = 0;
 	for (bool skips = true; skips; listings++) {
 		const uint64_t before = atomic_load(&tree->index->skipped);
-		ck_assert_int_eq(tree_list(tree, TREE_TOP, 0, NULL, NULL), 0);
+		ck_assert_int_eq(tree_list(tree, TREE_TOP, 0, nullptr, nullptr), 0);
 		skips = atomic_load(&tree->index->skipped) != before;
 	}
 	ck_assert_int_gt(listings, 1);
@@ -67,7 +67,7 @@ START_TEST(a_full_disk_recovers_after_a_deletion)
 	for (uint64_t offset = 0; !tree_is_full(tree); offset += sizeof(data)) {
 		int r = tree_write(tree, inode, data, sizeof(data), offset, 0);
 		ck_assert(r == 0 || r == -ENOSPC);
-		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	}
 	const uint64_t runs_size = atomic_load(&tree->gc->runs_size);
 	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "large"), 0);

@@ -82,8 +82,8 @@ static void setup(void)
 	struct tree_attr attr;
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
@@ -102,7 +102,7 @@ START_TEST(the_keeper_goes_away_during_a_checkpoint)
 	ck_assert_int_eq(tree_checkpoint(tree, true), _i <= WAITS ? -ECANCELED : 0);
 	fails_at = 0;
 	write_byte();
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	check_all_are_kept(ENGINE_CLASS_TREE_LOG);
 }
 END_TEST
@@ -115,9 +115,9 @@ START_TEST(writes_go_on_in_new_segments_while_the_keeper_is_away)
 	for (uint64_t i = 0; i < 20; i++)
 		ck_assert_int_eq(tree_write(tree, inode, data, sizeof(data), i * sizeof(data), 0),
 				 0);
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), -ECANCELED);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), -ECANCELED);
 	away = false;
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	check_all_are_kept(ENGINE_CLASS_TREE_DATA);
 }
 END_TEST
@@ -132,7 +132,7 @@ START_TEST(the_collector_stays_one_window_ahead_of_the_bucket)
 		ck_assert_int_eq(
 			tree_write(tree, inode, data, sizeof(data), i * 2 / 3 * sizeof(data), 0),
 			0);
-		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	}
 	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert_uint_gt(most_awaited, 8 << 20);

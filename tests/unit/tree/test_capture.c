@@ -25,8 +25,8 @@ static void setup(void)
 	const struct tree_new wanted = {.parent = TREE_SPACE, .name = "file", .mode = S_IFREG};
 
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
-	engine = open_engine(disk, NULL);
+	OK(engine_format(disk, nullptr, nullptr));
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 	OK(tree_make(tree, &wanted, &file));
 }
@@ -106,7 +106,7 @@ START_TEST(captures_outlast_checkpoints_and_collections)
 		ck_assert_int_eq(letter_of_name(captures[i]), 'a' + i);
 		ck_assert_int_eq(letter_of_file(captures[i]), 'a' + i);
 		ck_assert_int_eq(tree_unlink(captures[i], TREE_NAMES, "name"), -EROFS);
-		OK(tree_close(captures[i], NULL));
+		OK(tree_close(captures[i], nullptr));
 	}
 }
 END_TEST
@@ -120,7 +120,7 @@ START_TEST(a_broken_pin_is_an_error_and_no_absence)
 	change('h');
 	ck_assert_int_eq(engine_pins_reclaim(engine, 0), 1);
 	ck_assert_int_eq(tree_read(capture, file.inode, &(char){0}, 1, 0, &(size_t){0}), -EIO);
-	OK(tree_close(capture, NULL));
+	OK(tree_close(capture, nullptr));
 }
 END_TEST
 
@@ -137,16 +137,16 @@ START_TEST(captures_race_with_a_writer)
 	pthread_t writer;
 
 	change('a');
-	OK(pthread_create(&writer, NULL, change_up_to_z, NULL));
+	OK(pthread_create(&writer, nullptr, change_up_to_z, nullptr));
 	for (int letter = 'a'; letter != 'z';) {
 		OK(tree_capture(tree, &capture));
 		letter = letter_of_name(capture);
 		const int ahead = letter_of_file(capture) - letter;
 		ck_assert(ahead == 0 || ahead == 1);
 		ck_assert_int_eq(letter_of_name(capture), letter);
-		OK(tree_close(capture, NULL));
+		OK(tree_close(capture, nullptr));
 	}
-	OK(pthread_join(writer, NULL));
+	OK(pthread_join(writer, nullptr));
 }
 END_TEST
 

@@ -42,7 +42,7 @@ static struct tree *start_tree(bool follows)
 /* Writes no checkpoint, like a crash. */
 static void remount(void)
 {
-	OK(tree_close(tree, NULL));
+	OK(tree_close(tree, nullptr));
 	tree = start_tree(false);
 }
 
@@ -77,7 +77,7 @@ static int put(uint64_t inode, uint64_t size)
 static void setup_on(uint64_t disk_size)
 {
 	OK(disk_memory_new(disk_size, &disk));
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	remote_model_init(&bucket);
 	engine = open_engine(disk, &(struct engine_options){.reader = &bucket.reader});
 	tree = start_tree(false);
@@ -150,7 +150,7 @@ START_TEST(mounts_and_followers_know_the_usage_without_a_scan)
 	ck_assert_uint_eq(background(), 0);
 	OK(put(make("new"), SIZE / 2));
 	remount();
-	OK(tree_follow(follower, NULL));
+	OK(tree_follow(follower, nullptr));
 	for (int i = 0; i < 2; i++) {
 		struct tree *of = i ? follower : tree;
 		ck_assert(allocated_is_known(of->log));
@@ -160,7 +160,7 @@ START_TEST(mounts_and_followers_know_the_usage_without_a_scan)
 		OK(tree_quota(of, &quota));
 		ck_assert_uint_eq(quota.used, SIZE + SIZE / 2);
 	}
-	OK(tree_close(follower, NULL));
+	OK(tree_close(follower, nullptr));
 }
 END_TEST
 
@@ -246,11 +246,11 @@ START_TEST(an_evicted_segment_stays_until_half_of_it_is_garbage)
 {
 	struct engine_part parts[16];
 
-	OK(engine_seal(engine, NULL, NULL));
+	OK(engine_seal(engine, nullptr, nullptr));
 	for (size_t i = engine_parts(engine, parts, ARRAY_SIZE(parts)); i-- > 0;) {
 		remote_model_copy(&bucket, engine, parts[i].segment);
 		if (parts[i].size >= MIB)
-			OK(engine_evict(engine, parts[i].segment, 0, parts[i].away, NULL));
+			OK(engine_evict(engine, parts[i].segment, 0, parts[i].away, nullptr));
 	}
 	for (uint64_t at = 0; at < SIZE; at += MIB)
 		OK(tree_allocate(tree, big, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, at,
@@ -359,7 +359,7 @@ END_TEST
 static bool listing_skips(void)
 {
 	atomic_store(&tree->index->skipped, 0);
-	OK(index_each(tree->index, key_of(ITEM_NAME, TREE_TOP, 0), NULL, NULL));
+	OK(index_each(tree->index, key_of(ITEM_NAME, TREE_TOP, 0), nullptr, nullptr));
 	return atomic_load(&tree->index->skipped) > 0;
 }
 

@@ -39,7 +39,7 @@ static void close_store(void)
 static void setup(void)
 {
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	open_store();
 }
 
@@ -54,7 +54,7 @@ static void teardown(void)
 	uint64_t problems;
 
 	OK(tree_flush(tree));
-	OK(tree_check(tree, fail_finding, NULL, &problems));
+	OK(tree_check(tree, fail_finding, nullptr, &problems));
 	close_store();
 	disk_free(disk);
 }
@@ -63,7 +63,7 @@ static void compact_all(void)
 {
 	OK(tree_flush(tree));
 	mutex_lock(&tree->gc->lock);
-	OK(checkpoint(tree->gc, COMPACT_ALL, NULL));
+	OK(checkpoint(tree->gc, COMPACT_ALL, nullptr));
 	mutex_unlock(&tree->gc->lock);
 }
 
@@ -157,17 +157,17 @@ static size_t expect(struct tree *const states[2], const uint64_t parents[2], co
 static size_t check_diff(const struct tree_snapshot *from, const struct tree_snapshot *to)
 {
 	CLEANUP(buf_done) struct buf changes = {.max = TREE_REPORT_MAX};
-	struct tree *states[] = {NULL, tree};
+	struct tree *states[] = {nullptr, tree};
 
 	OK(tree_flush(tree));
 	OK(tree_snapshot_open(tree, from, &states[0]));
 	if (to)
 		OK(tree_snapshot_open(tree, to, &states[1]));
-	OK(tree_snapshot_diff(tree, from->number, to ? to->number : 0, NULL, NULL, &changes));
+	OK(tree_snapshot_diff(tree, from->number, to ? to->number : 0, nullptr, nullptr, &changes));
 	ck_assert_uint_eq(expect(states, (uint64_t[]){TREE_TOP, TREE_TOP}, "", &changes),
 			  changes.size);
-	OK(tree_close(states[0], NULL));
-	OK(tree_close(to ? states[1] : NULL, NULL));
+	OK(tree_close(states[0], nullptr));
+	OK(tree_close(to ? states[1] : nullptr, nullptr));
 	return changes.size;
 }
 
@@ -189,7 +189,7 @@ START_TEST(a_diff_equals_a_walk_of_both_trees)
 	for (int round = 0; round < 60; round++) {
 		const int i = round < NAMES ? round : rand_r(&seed) % NAMES;
 		if (round >= NAMES) {
-			(void)check_diff(&snapshots[i], NULL);
+			(void)check_diff(&snapshots[i], nullptr);
 			(void)check_diff(&snapshots[i], &snapshots[round % NAMES]);
 			OK(tree_snapshot_remove(tree, names[i]));
 		}
@@ -198,7 +198,7 @@ START_TEST(a_diff_equals_a_walk_of_both_trees)
 			(void)random_change(&seed);
 		if (round % 13 == 12) {
 			OK(tree_rollback(tree, &snapshots[round % NAMES]));
-			ck_assert_uint_eq(check_diff(&snapshots[round % NAMES], NULL), 0);
+			ck_assert_uint_eq(check_diff(&snapshots[round % NAMES], nullptr), 0);
 			check_totals();
 		} else if (round % 11 == 10) {
 			compact_all();
@@ -232,7 +232,7 @@ START_TEST(two_changes_in_a_large_run_take_few_reads)
 
 	/* Each page takes another read for its checksum. The seed decides about false positives. */
 	uint64_t reads = sim_disk_calls(disk, SIM_READ);
-	OK(tree_snapshot_diff(tree, snapshot.number, 0, NULL, NULL, &changes));
+	OK(tree_snapshot_diff(tree, snapshot.number, 0, nullptr, nullptr, &changes));
 	ck_assert_uint_eq(changes.size, sizeof("Md/a") + sizeof("Md/b"));
 	ck_assert_uint_lt(sim_disk_calls(disk, SIM_READ) - reads, 2 * READS_MAX);
 
@@ -415,7 +415,7 @@ START_TEST(a_large_run_keeps_pace_with_the_upload)
 	}
 	ck_assert_uint_gt(writer.name.length, 10 << 20);
 	run_write_done(&writer);
-	engine_set_keeper(engine, NULL);
+	engine_set_keeper(engine, nullptr);
 	remote_model_done(&model);
 }
 END_TEST
@@ -428,7 +428,7 @@ START_TEST(a_stop_abandons_a_long_compaction)
 	tree->gc->large_size = 1;
 	atomic_store(&tree->gc->stop_wanted, true);
 	mutex_lock(&tree->gc->lock);
-	ck_assert_int_eq(checkpoint(tree->gc, COMPACT_ALL, NULL), -ECANCELED);
+	ck_assert_int_eq(checkpoint(tree->gc, COMPACT_ALL, nullptr), -ECANCELED);
 	mutex_unlock(&tree->gc->lock);
 	close_store();
 	open_store();

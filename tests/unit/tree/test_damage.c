@@ -36,7 +36,7 @@ static void report(void *arg, const struct reterr *event)
 	(void)arg;
 	reports++;
 	last_report = *event;
-	second_copies += strstr(event->text, "second copy") != NULL;
+	second_copies += strstr(event->text, "second copy") != nullptr;
 }
 
 static void open_store(void)
@@ -45,7 +45,7 @@ static void open_store(void)
 		.no_flusher = true, .only_copy = only_copy, .report = report};
 
 	second_copies = reports = 0;
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &options);
 }
 
@@ -98,7 +98,7 @@ static void setup(void)
 {
 	only_copy = false;
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	open_store();
 	for (unsigned i = 0; i < FILES; i++) {
 		(void)make(name_of(i));
@@ -114,7 +114,7 @@ static void begin_anew(void)
 {
 	disk_free(disk);
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 }
 
 static void teardown(void)
@@ -188,7 +188,7 @@ START_TEST(no_state_is_shown_that_is_older_than_the_checkpoint)
 	/* A transaction lies between the replay point and the headers, as in a busy store. */
 	engine_set_keeper(engine, &busy);
 	ck_assert_int_eq(tree_checkpoint(tree, true), 0);
-	engine_set_keeper(engine, NULL);
+	engine_set_keeper(engine, nullptr);
 	note_pieces();
 	close_store();
 
@@ -292,9 +292,9 @@ static bool cut_short(uint64_t count, bool accepts)
 {
 	sim_disk_cut_after(disk, count);
 	if (accepts)
-		(void)!tree_accept_loss(tree, NULL);
-	(void)!tree_close(tree, NULL);
-	(void)!engine_close(engine, NULL);
+		(void)!tree_accept_loss(tree, nullptr);
+	(void)!tree_close(tree, nullptr);
+	(void)!engine_close(engine, nullptr);
 	const bool was_cut = sim_disk_is_off(disk);
 	struct disk *crashed = sim_disk_crash(disk, count);
 	disk_free(disk);
@@ -313,7 +313,7 @@ START_TEST(the_power_fails_during_an_unmount)
 		(void)make("first");
 		close_store();
 		open_store();
-		ck_assert_int_eq(tree_sync(tree, make("synced"), NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, make("synced"), nullptr, nullptr), 0);
 		was_cut = cut_short(count, false);
 		open_store();
 		ck_assert(!tree_is_damaged(tree) && is_there("first") && is_there("synced"));
@@ -361,7 +361,7 @@ START_TEST(the_power_fails_while_a_loss_is_accepted)
 		was_cut = cut_short(count, true);
 		open_store();
 		ck_assert(was_cut || !tree_is_damaged(tree));
-		ck_assert_int_eq(tree_accept_loss(tree, NULL), tree_is_damaged(tree));
+		ck_assert_int_eq(tree_accept_loss(tree, nullptr), tree_is_damaged(tree));
 		close_store();
 		open_store();
 		ck_assert(is_there("before") && !is_there("behind"));
@@ -380,7 +380,7 @@ START_TEST(a_checkpoint_reports_each_file_that_it_cannot_create)
 	for (uint64_t nth = 1;; nth++) {
 		begin_anew();
 		open_store();
-		ck_assert_int_eq(tree_sync(tree, make("file"), NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, make("file"), nullptr, nullptr), 0);
 		sim_disk_fail_own(disk, SIM_CREATE, nth, -EMFILE);
 		const int r = tree_checkpoint(tree, true);
 		const bool failed = sim_disk_failures(disk) > 0;
@@ -401,7 +401,7 @@ START_TEST(a_new_leader_reports_that_it_cannot_start_its_log)
 {
 	const struct tree_options options = {.no_flusher = true, .member = true, .report = report};
 
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	sim_disk_fail_own(disk, SIM_CREATE, 1, -EMFILE);
 	tree = open_tree(engine, &options);
 	ck_assert_uint_eq(reports, 1);
@@ -425,7 +425,7 @@ static const char *write_long(uint64_t inode)
 	for (size_t at = 0; at < LONG_SIZE; at += PIECE) {
 		const size_t size = LONG_SIZE - at < PIECE ? LONG_SIZE - at : PIECE;
 		ck_assert_int_eq(tree_write(tree, inode, long_bytes + at, size, at, 0), 0);
-		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	}
 	note_pieces();
 	const struct piece *piece = pieces;
@@ -485,13 +485,14 @@ START_TEST(changes_count_though_their_file_has_lost_bytes)
 	disk = crashed;
 	sim_disk_flip(disk, path, 0, 1);
 	ck_assert_int_eq(
-		engine_fsck(disk, &(struct engine_fsck_options){.repair = true}, &result, NULL), 0);
+		engine_fsck(disk, &(struct engine_fsck_options){.repair = true}, &result, nullptr),
+		0);
 
 	open_store();
 	ck_assert_uint_gt(count_unreadable(inode), 0);
 	ck_assert_int_eq(
 		tree_set(tree, inode, TREE_SET_MODE, &(struct tree_attr){.mode = 0644}, &attr), 0);
-	ck_assert_int_eq(tree_sync(tree, make("synced"), NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, make("synced"), nullptr, nullptr), 0);
 	close_store();
 	open_store();
 	ck_assert(is_there("synced"));

@@ -30,7 +30,7 @@ static void add(const char *name)
 	atoms = engine_segment_find(engine, &pointer.segment);
 	const struct engine_position end = {atoms, pointer.offset + ENGINE_FRAME_HEADER_SIZE +
 							   sizeof(payload)};
-	ck_assert_int_eq(tree_depend_on(tree, &end, NULL, NULL), 0);
+	ck_assert_int_eq(tree_depend_on(tree, &end, nullptr, nullptr), 0);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 }
 
@@ -42,7 +42,7 @@ static void commit_only_the_log(void)
 	while ((all.segment = engine_segment_next(engine, info.number))) {
 		engine_segment_info(engine, all.segment, &info);
 		if (info.class == ENGINE_CLASS_TREE_LOG)
-			ck_assert_int_eq(engine_commit(engine, &all, 1, NULL), 0);
+			ck_assert_int_eq(engine_commit(engine, &all, 1, nullptr), 0);
 	}
 }
 
@@ -53,7 +53,7 @@ static bool survives(const char *name)
 	struct tree *replayed;
 	struct tree_attr attr;
 
-	recovered = open_engine(crashed, NULL);
+	recovered = open_engine(crashed, nullptr);
 	replayed = open_tree(recovered, &tree_options);
 	ck_assert(!tree_is_damaged(replayed));
 	const int r = tree_lookup(replayed, TREE_TOP, name, &attr);
@@ -66,7 +66,7 @@ static bool survives(const char *name)
 static void set_up(void)
 {
 	disk = sim_disk_new(7);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	engine = open_engine(disk, &engine_options);
 	tree = open_tree(engine, &tree_options);
 	add("first");
@@ -85,7 +85,7 @@ START_TEST(replay_stops_at_a_missing_atom)
 	commit_only_the_log();
 	ck_assert(survives("first"));
 	ck_assert(!survives("second"));
-	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);
 	ck_assert(survives("second") && survives("renamed"));
 }
 END_TEST
@@ -110,7 +110,7 @@ START_TEST(a_sync_covers_earlier_segments)
 	engine_roll(engine, ENGINE_CLASS_LOG);
 	add("third");
 	add("fourth");
-	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);
 	ck_assert(survives("fourth"));
 }
 END_TEST
@@ -131,12 +131,12 @@ START_TEST(a_removed_segment_holds_nothing_back)
 	const struct iovec iov = {.iov_base = &(char){0}, .iov_len = 1};
 
 	ck_assert_int_eq(engine_segment_remove(engine, atoms), 0);
-	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);
 	ck_assert(survives("second"));
 	/* Nor does a shorter copy of it. */
 	ck_assert_int_eq(engine_segment_create(engine, &uuid, &atoms), 0);
-	ck_assert_int_eq(engine_segment_append(engine, atoms, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(engine, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(engine, atoms, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(engine, nullptr), 0);
 	ck_assert(survives("second"));
 }
 END_TEST
@@ -158,13 +158,13 @@ START_TEST(a_point_has_no_later_name)
 {
 	struct engine_point *point;
 
-	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);
 	/* Such a point reads its lengths at each lookup, like any other whose thread is delayed. */
 	ck_assert_int_eq(engine_point_take(engine, ENGINE_PIN_UPLOAD, &point), 0);
 	const uint64_t before = log_length(point);
 	ck_assert_uint_gt(before, 0);
 	add("third");
-	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);
 	ck_assert_uint_eq(log_length(point), before);
 	engine_point_release(point);
 }

@@ -29,10 +29,10 @@ static void setup(void)
 	struct tree_attr attr;
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &options);
-	ck_assert_int_eq(tree_adopt(tree, NULL, 0), 0);
+	ck_assert_int_eq(tree_adopt(tree, nullptr, 0), 0);
 	for (int i = 0; i < DEPTH; i++) {
 		ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 		deepest = wanted.parent = attr.inode;
@@ -53,7 +53,7 @@ static void fail_each_read(int (*operation)(void), int expected)
 
 	ck_assert(fault_alloc_available());
 	for (uint64_t n = 1; failed; n++) {
-		ck_assert_int_eq(tree_close(tree, NULL), 0);
+		ck_assert_int_eq(tree_close(tree, nullptr), 0);
 		tree = open_tree(engine, &options);
 		fault_alloc_fail(n);
 		int r = operation();
@@ -83,7 +83,7 @@ START_TEST(a_missing_attribute_is_never_replaced)
 {
 	/* Scanning the memtable for this one allocates a batch. */
 	ck_assert_int_eq(tree_setxattr(tree, deepest, "user.other", "", 0, 0), 0);
-	ck_assert_int_eq(tree_sync(tree, deepest, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, deepest, nullptr, nullptr), 0);
 	fail_each_read(replace_missing_xattr, -ENODATA);
 }
 END_TEST

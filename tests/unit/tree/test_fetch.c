@@ -23,13 +23,13 @@ static void open_new(void)
 	const struct engine_options options = {.reader = &model.reader};
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	e = open_engine(disk, &options);
 }
 
 static void close_store(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	disk_free(disk);
 }
 
@@ -56,12 +56,12 @@ static void setup(void)
 	remote_model_init(&model);
 	open_new();
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	remote_model_copy(&model, e, segment);
 	close_store();
 	open_new();
-	ck_assert_int_eq(engine_inherit(e, &inherited, NULL), 0);
+	ck_assert_int_eq(engine_inherit(e, &inherited, nullptr), 0);
 	segment = engine_segment_find(e, &uuid);
 	fetches_begin(&fetches);
 	ck_assert(attempt(0, true));

@@ -62,7 +62,7 @@ static void tree_start(struct member *member, bool follows)
 
 static void member_open(struct member *member, bool follows)
 {
-	member->engine = open_engine(member->disk, NULL);
+	member->engine = open_engine(member->disk, nullptr);
 	tree_start(member, follows);
 }
 
@@ -74,7 +74,7 @@ static void member_close(struct member *member)
 static void member_new(struct member *member, uint64_t seed, bool follows)
 {
 	member->disk = sim_disk_new(seed);
-	ck_assert_int_eq(engine_format(member->disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(member->disk, nullptr, nullptr), 0);
 	member_open(member, follows);
 }
 
@@ -135,7 +135,7 @@ static void change_something(struct history *history)
 				 0);
 		break;
 	case 2:
-		ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, attr.inode, nullptr, nullptr), 0);
 		break;
 	default:
 		write_file(history, attr.inode);
@@ -182,7 +182,8 @@ static bool copy_atoms(struct history *history, struct engine_segment *from, siz
 	for (size_t i = 0; i < count; i++) {
 		size_t size = ENGINE_FRAME_HEADER_SIZE + (size_t)frames[i].size;
 		ck_assert_int_eq(
-			engine_read(source, from, bytes, size, frames[i].offset, 0, &got, NULL), 0);
+			engine_read(source, from, bytes, size, frames[i].offset, 0, &got, nullptr),
+			0);
 		const struct iovec iov = {.iov_base = bytes + ENGINE_FRAME_HEADER_SIZE,
 					  .iov_len = (size_t)frames[i].size};
 		ck_assert_int_eq(engine_segment_atom(target, to, bytes[8], &iov, 1, &offset), 0);
@@ -233,20 +234,20 @@ static void check_follower(struct history *history)
 	history->shown = i;
 
 	uint64_t problems;
-	ck_assert_int_eq(tree_check(history->follower.tree, NULL, NULL, &problems), 0);
+	ck_assert_int_eq(tree_check(history->follower.tree, nullptr, nullptr, &problems), 0);
 	ck_assert_uint_eq(problems, 0);
 }
 
 static void catch_up(struct history *history)
 {
 	copy(history, true);
-	int r = tree_follow(history->follower.tree, NULL);
+	int r = tree_follow(history->follower.tree, nullptr);
 	ck_assert(r == 0 || r == -EAGAIN);
 	remove_gone(history);
-	r = tree_follow(history->follower.tree, NULL);
+	r = tree_follow(history->follower.tree, nullptr);
 	ck_assert(r == 0 || r == -EAGAIN);
 	ck_assert_uint_eq(state_of(history->follower.tree), history->states[history->count - 1]);
-	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), -EAGAIN);
+	ck_assert_int_eq(tree_follow(history->follower.tree, nullptr), -EAGAIN);
 	history->lost = false;
 }
 
@@ -267,7 +268,7 @@ static void step(struct history *history)
 		break;
 	case 4:
 		/* Keep the engine open: a new one could not append to these segments. */
-		ck_assert_int_eq(tree_close(history->follower.tree, NULL), 0);
+		ck_assert_int_eq(tree_close(history->follower.tree, nullptr), 0);
 		tree_start(&history->follower, true);
 		history->lost = true; /* the rebuilt state may be incomplete */
 		break;
@@ -298,7 +299,7 @@ START_TEST(a_follower_shows_the_leaders_state)
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "x", .mode = S_IFREG | 0600};
 	struct tree_attr attr;
 	ck_assert_int_eq(tree_make(history->follower.tree, &wanted, &attr), -EROFS);
-	ck_assert_int_eq(tree_follow(history->leader.tree, NULL), -EINVAL);
+	ck_assert_int_eq(tree_follow(history->leader.tree, nullptr), -EINVAL);
 	member_close(&history->leader);
 	member_close(&history->follower);
 	disk_free(history->leader.disk);
@@ -321,9 +322,9 @@ START_TEST(unreplicated_changes_of_a_lost_leader_are_discarded)
 	struct member *leader = &history->leader;
 	member_new(leader, 1, false);
 	member_new(&history->follower, 2, true);
-	struct disk *next = _i == LOST_WHOLE_LOG ? sim_disk_crash(leader->disk, 1) : NULL;
+	struct disk *next = _i == LOST_WHOLE_LOG ? sim_disk_crash(leader->disk, 1) : nullptr;
 	ck_assert_int_eq(tree_make(leader->tree, &wanted, &attr), 0);
-	ck_assert_int_eq(tree_sync(leader->tree, attr.inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(leader->tree, attr.inode, nullptr, nullptr), 0);
 	if (!next)
 		next = sim_disk_crash(leader->disk, 1);
 	const size_t size = _i == LOST_NAME_OF_SEGMENT ? sizeof(bytes) : 1;
@@ -332,7 +333,7 @@ START_TEST(unreplicated_changes_of_a_lost_leader_are_discarded)
 	/* Only the log is replicated, without data segments. */
 	while (copy_atoms(history, engine_segment_next(leader->engine, 0), 8))
 		;
-	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
+	ck_assert_int_eq(tree_follow(history->follower.tree, nullptr), 0);
 
 	member_close(leader);
 	disk_free(leader->disk);
@@ -366,7 +367,7 @@ START_TEST(a_merge_reaches_followers_without_a_change)
 	     i++) { /* no reads in between: they would cache blocks of removed runs */
 		ck_assert_int_eq(tree_collect(history->leader.tree, true), 0);
 		copy(history, true);
-		ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
+		ck_assert_int_eq(tree_follow(history->follower.tree, nullptr), 0);
 		remove_gone(history);
 	}
 	catch_up(history);
@@ -413,7 +414,7 @@ static void make_files(struct history *history, unsigned first, unsigned count)
 static void replicate(struct history *history)
 {
 	copy(history, true);
-	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
+	ck_assert_int_eq(tree_follow(history->follower.tree, nullptr), 0);
 }
 
 /* The segments that a follower examines for ten transactions, if it has OLD more log segments. */
@@ -506,13 +507,13 @@ START_TEST(a_follower_keeps_a_whole_state_between_two_points)
 		if (info.class == ENGINE_CLASS_TREE_LOG)
 			(void)copy_atoms(history, segment, 1);
 	}
-	ck_assert_int_eq(tree_close(history->follower.tree, NULL), 0);
+	ck_assert_int_eq(tree_close(history->follower.tree, nullptr), 0);
 	tree_start(&history->follower, true);
 	check_follower(history);
 
 	/* The deletions arrive before it has replayed the replacement. */
 	copy(history, true);
-	ck_assert_int_eq(engine_sync(history->follower.engine, NULL), 0);
+	ck_assert_int_eq(engine_sync(history->follower.engine, nullptr), 0);
 	remove_gone(history);
 	ck_assert_uint_eq(state_of(history->follower.tree), history->states[history->shown]);
 	ck_assert_uint_gt(engine_pinned_size(history->follower.engine), 0);
@@ -536,7 +537,7 @@ static void replicate_next_point(struct history *history, uint64_t inode)
 {
 	rewrite_and_collect(history, inode);
 	copy(history, true);
-	ck_assert_int_eq(engine_sync(history->follower.engine, NULL), 0);
+	ck_assert_int_eq(engine_sync(history->follower.engine, nullptr), 0);
 	remove_gone(history);
 }
 
@@ -568,7 +569,7 @@ START_TEST(the_shown_state_stays_pinned_until_a_replay_replaces_it)
 		if (info.class == ENGINE_CLASS_TREE_RUN)
 			ck_assert_int_eq(engine_segment_remove(follower->engine, segment), 0);
 	}
-	ck_assert_int_eq(tree_follow(follower->tree, NULL), 0);
+	ck_assert_int_eq(tree_follow(follower->tree, nullptr), 0);
 	ck_assert_uint_eq(state_of(follower->tree), state_of(history->leader.tree));
 	ck_assert_uint_gt(engine_pinned_size(follower->engine), 0);
 
@@ -655,9 +656,9 @@ START_TEST(a_read_has_the_bytes_of_one_change)
 	member_new(&history->follower, 2, true);
 	ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
 	copy(history, true);
-	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
+	ck_assert_int_eq(tree_follow(history->follower.tree, nullptr), 0);
 	struct reading reading = {.tree = history->follower.tree, .inode = attr.inode};
-	ck_assert_int_eq(pthread_create(&thread, NULL, read_always, &reading), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, read_always, &reading), 0);
 	for (int i = 1; i <= (THOROUGH ? 200 : 40); i++) {
 		memset(bytes, i, sizeof(bytes));
 		ck_assert_int_eq(
@@ -667,7 +668,7 @@ START_TEST(a_read_has_the_bytes_of_one_change)
 		if (i % 20 == 0)
 			ck_assert_int_eq(tree_collect(history->leader.tree, true), 0);
 		copy(history, true);
-		int r = tree_follow(history->follower.tree, NULL);
+		int r = tree_follow(history->follower.tree, nullptr);
 		ck_assert(r == 0 || r == -EAGAIN); /* the reader may have done it */
 		if (i % 3 == 0)
 			remove_gone(history);

@@ -18,8 +18,8 @@ static struct tree *tree;
 static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 }
 
@@ -93,7 +93,7 @@ START_TEST(the_next_mount_knows_what_was_overwritten)
 	ck_assert_int_eq(tree_collect(tree, true), 0);
 	check_garbage(0);
 	fill(inode);
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(tree_close(tree, nullptr), 0);
 	tree = open_idle_tree(engine);
 	check_garbage(SIZE);
 }
@@ -145,7 +145,7 @@ START_TEST(each_stop_copies_only_its_share)
 		ck_assert_int_lt(stops, 10);
 		mutex_lock(&tree->gc->lock);
 		tree->gc->stored_at_open = census_stored(tree->gc);
-		ck_assert_int_eq(checkpoint(tree->gc, COMPACT_SMALL, NULL), 0);
+		ck_assert_int_eq(checkpoint(tree->gc, COMPACT_SMALL, nullptr), 0);
 		(void)!gc_run_share(tree->gc); /* it may run out of time */
 		mutex_unlock(&tree->gc->lock);
 		ck_assert_uint_le(atomic_load(&tree->gc->copied) / PIECE, 32);

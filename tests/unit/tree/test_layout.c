@@ -53,15 +53,15 @@ static int hooked_read(struct disk_file *part, void *data, size_t size, uint64_t
 			   offset + size <= announced[i].to;
 	unannounced_reads += !covered;
 	if (during_long_read && size >= MIB / 2) {
-		OK(pthread_create(&thread, NULL, during_long_read, NULL));
-		OK(pthread_join(thread, NULL));
+		OK(pthread_create(&thread, nullptr, during_long_read, nullptr));
+		OK(pthread_join(thread, nullptr));
 	}
 	return plain_ops->read(part, data, size, offset, ret);
 }
 
 static void store_open(void)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 	announced_count = unannounced_reads = 0;
 }
@@ -96,7 +96,7 @@ static void write_pages(struct model *model, unsigned first, unsigned step)
 		fill(page, model->stamps[i] = ++stamp);
 		OK(tree_write(tree, model->inode, page, PAGE, (uint64_t)i * PAGE, 0));
 	}
-	OK(tree_sync(tree, model->inode, NULL, NULL));
+	OK(tree_sync(tree, model->inode, nullptr, nullptr));
 }
 
 /* Leaves no page next to its neighbour, and no dead byte in a data segment. */
@@ -108,7 +108,7 @@ static void make_scattered(unsigned pages, uint64_t disk_mib)
 	hooked_ops.read = hooked_read;
 	hooked_ops.read_ahead = hooked_read_ahead;
 	disk->ops = &hooked_ops;
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	store_open();
 	file = (struct model){.inode = make_file("file"), .pages = pages};
 	for (unsigned i = 0; i < BATCHES; i++)
@@ -148,7 +148,7 @@ static void check_snapshot(const struct tree_snapshot *snapshot, const struct mo
 
 	OK(tree_snapshot_open(tree, snapshot, &past));
 	check_contents(past, model);
-	OK(tree_close(past, NULL));
+	OK(tree_close(past, nullptr));
 }
 
 static unsigned count_fragments(void)
@@ -365,7 +365,7 @@ START_TEST(collect_all_ends_beside_commits)
 	make_scattered(SMALL, 4096);
 	during_long_read = commit_a_page;
 	ck_assert_uint_eq(collect_all(), SMALL);
-	during_long_read = NULL;
+	during_long_read = nullptr;
 	ck_assert_uint_gt(commits, 0);
 	ck_assert_uint_eq(count_fragments(), 1 + 2 * commits);
 	check_contents(tree, &file);
@@ -377,7 +377,7 @@ int main(void)
 	Suite *suite = suite_create("layout");
 	TCase *tests = tcase_create("all");
 	tcase_set_timeout(tests, 120);
-	tcase_add_checked_fixture(tests, NULL, teardown);
+	tcase_add_checked_fixture(tests, nullptr, teardown);
 	tcase_add_test(tests, a_scan_takes_one_request_for_each_writeback_and_window);
 	tcase_add_test(tests, a_random_read_does_not_read_ahead);
 	tcase_add_test(tests, a_collection_writes_in_file_order);

@@ -89,7 +89,8 @@ static void check_summary(const struct lock_set *set)
 	OK(lock_set_summarize(set, UINT64_MAX, &summary));
 	OK(lock_set_encode(&summary, &bytes));
 	OK(lock_set_decode(buf_slice(&bytes), &decoded));
-	ck_assert((lock_set_conflict(&decoded, &stranger) != NULL) == model_conflicts(&stranger));
+	ck_assert((lock_set_conflict(&decoded, &stranger) != nullptr) ==
+		  model_conflicts(&stranger));
 }
 
 START_TEST(random_locks_match_the_model)
@@ -101,7 +102,7 @@ START_TEST(random_locks_match_the_model)
 	for (unsigned step = 0; step < STEPS; step++) {
 		const struct file_lock wanted = draw_lock();
 		const bool conflicts = model_conflicts(&wanted);
-		bool is_right = (lock_set_conflict(&set, &wanted) != NULL) == conflicts;
+		bool is_right = (lock_set_conflict(&set, &wanted) != nullptr) == conflicts;
 		if (draw(20) == 0) {
 			(void)lock_set_drop_owner(&set, wanted.owner);
 			memset(model[wanted.owner], 0, sizeof(model[0]));

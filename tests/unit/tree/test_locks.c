@@ -29,7 +29,7 @@ static int send(uint32_t node, struct update update, uint64_t *ret)
 	update.registration = registrations[node];
 	update.sequence = ++sequence;
 	return tree_update(tree, &(struct update_sender){.node = node, .is_silent = is_silent},
-			   &update, ret, NULL);
+			   &update, ret, nullptr);
 }
 
 static void mount_on(uint32_t node)
@@ -39,7 +39,7 @@ static void mount_on(uint32_t node)
 
 static void open_leader(void)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(
 		engine,
 		&(struct tree_options){.no_flusher = true, .member = true, .keeps_orphans = true});
@@ -50,7 +50,7 @@ static void set_up(void)
 	struct tree_attr attr;
 
 	OK(disk_memory_new(DISK_SIZE, &disk));
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	open_leader();
 	OK(tree_make(tree, &(struct tree_new){.parent = TREE_TOP, .name = "file", .mode = S_IFREG},
 		     &attr));

@@ -20,7 +20,7 @@ static uint8_t expected[FILE_SIZE], got[READ_SIZE_MAX];
 
 static void store_open(void)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 }
 
@@ -76,7 +76,7 @@ START_TEST(pieces_holes_and_newer_pages)
 	struct tree_attr attr;
 
 	disk = sim_disk_new(3);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	store_open();
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;

@@ -45,15 +45,15 @@ static void open_tree_with(struct tree_options options)
 static void close_tree(void)
 {
 	close_tree_and_engine(tree, engine);
-	engine = open_engine(disk, NULL);
-	tree = NULL;
+	engine = open_engine(disk, nullptr);
+	tree = nullptr;
 }
 
 static void new_store(void)
 {
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 }
 
 static void setup(void)
@@ -127,7 +127,7 @@ static int read_original(void *arg, void *data, size_t size, uint64_t offset)
 	return segment_read(from->engine, from->segment, data, size, offset);
 }
 
-/* Replaces the store by a restored one, in which the segment HALVED (may be NULL) is short. */
+/* Replaces the store by a restored one, in which the segment HALVED (may be nullptr) is short. */
 static void restore(const struct uuid *halved)
 {
 	struct original from = {.engine = engine};
@@ -140,10 +140,10 @@ static void restore(const struct uuid *halved)
 		const uint64_t size = halved && uuid_equal(halved, &info.uuid) ? info.length / 2
 									       : info.length;
 		ck_assert_int_eq(
-			engine_import_from(engine, &info.uuid, size, read_original, &from, NULL),
+			engine_import_from(engine, &info.uuid, size, read_original, &from, nullptr),
 			0);
 	}
-	ck_assert_int_eq(engine_close(from.engine, NULL), 0);
+	ck_assert_int_eq(engine_close(from.engine, nullptr), 0);
 	disk_free(old);
 }
 
@@ -153,13 +153,13 @@ static void strike(enum fault fault, struct segment_range range)
 
 	close_tree();
 	if (fault >= FAULT_LOST_RESTORED)
-		restore(fault == FAULT_SHORT_RESTORED ? &range.segment : NULL);
+		restore(fault == FAULT_SHORT_RESTORED ? &range.segment : nullptr);
 	if (fault == FAULT_ABSENT)
 		ck_assert_int_eq(
 			engine_segment_remove(engine, engine_segment_find(engine, &range.segment)),
 			0);
 	else if (fault != FAULT_SHORT_RESTORED)
-		ck_assert_int_eq(engine_damage_lose(engine, &set, NULL), 0);
+		ck_assert_int_eq(engine_damage_lose(engine, &set, nullptr), 0);
 	open_tree_with((struct tree_options){.no_flusher = true});
 }
 
@@ -212,7 +212,7 @@ START_TEST(after_a_checkpoint_a_log_segment_costs_only_its_files)
 	(void)put("more", 1);
 	close_tree();
 	open_tree_with((struct tree_options){.no_flusher = true});
-	ck_assert_int_eq(tree_describe_loss(tree, note_line, NULL), 0);
+	ck_assert_int_eq(tree_describe_loss(tree, note_line, nullptr), 0);
 	ck_assert(read_file("large") == LARGE && read_file("more") == 1);
 	ck_assert(n == 0 ? read_file("small") < 0 : read_file("small") == 10);
 }
@@ -226,7 +226,7 @@ START_TEST(replay_passes_over_lost_data)
 	(void)put("later", 10);
 	strike(_i ? FAULT_LOST_RESTORED : FAULT_LOST, nth(ENGINE_CLASS_TREE_DATA, 0));
 	ck_assert(!tree_is_damaged(tree) && read_file("large") < 0 && read_file("later") == 10);
-	ck_assert_int_eq(tree_check(tree, no_finding, NULL, &problems), 0);
+	ck_assert_int_eq(tree_check(tree, no_finding, nullptr, &problems), 0);
 }
 END_TEST
 
@@ -295,11 +295,11 @@ START_TEST(a_gap_in_the_log_is_described_and_accepted)
 	const uint64_t log_end = tree->log->end;
 
 	strike(_i ? FAULT_LOST_RESTORED : FAULT_LOST, gap);
-	ck_assert_int_eq(tree_describe_loss(tree, note_line, NULL), 1);
+	ck_assert_int_eq(tree_describe_loss(tree, note_line, nullptr), 1);
 	for (size_t i = 0; i < ARRAY_SIZE(lines); i++)
 		ck_assert_msg(strstr(said, lines[i]), "no %s in: %s", lines[i], said);
 	ck_assert_ptr_null(strstr(said, "'whole'"));
-	ck_assert_int_eq(tree_accept_loss(tree, NULL), 1);
+	ck_assert_int_eq(tree_accept_loss(tree, nullptr), 1);
 	check_set_aside(&gap.segment, 0, log_end);
 	check_set_aside(&data.segment, data.to, data.to);
 	close_tree();

@@ -80,7 +80,7 @@ static void cut_power(struct disk *disk, uint64_t seed, const uint32_t synced[FI
 	struct engine *engine;
 	struct tree *tree;
 
-	engine = open_engine(crashed, NULL);
+	engine = open_engine(crashed, nullptr);
 	tree = open_tree(engine, &options);
 	for (unsigned i = 0; i < FILES; i++) {
 		uint32_t found = read_file(tree, i);
@@ -103,8 +103,8 @@ START_TEST(changes_go_on_during_checkpoints)
 	void *failed;
 	char name[16];
 
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	worker.tree = open_tree(engine, &options);
 	for (unsigned i = 0; i < FILES; i++) {
 		const struct tree_new wanted = {
@@ -112,8 +112,8 @@ START_TEST(changes_go_on_during_checkpoints)
 		ck_assert_int_eq(tree_make(worker.tree, &wanted, &attr), 0);
 		inodes[i] = attr.inode;
 	}
-	ck_assert_int_eq(tree_sync(worker.tree, TREE_TOP, NULL, NULL), 0);
-	ck_assert_int_eq(pthread_create(&thread, NULL, write_runs, &worker), 0);
+	ck_assert_int_eq(tree_sync(worker.tree, TREE_TOP, nullptr, nullptr), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, write_runs, &worker), 0);
 	for (uint32_t i = 1; i <= ROUNDS; i++) {
 		unsigned file = i * 7 % FILES;
 		write_file(worker.tree, inodes[file], i);
@@ -121,7 +121,7 @@ START_TEST(changes_go_on_during_checkpoints)
 		ck_assert_uint_eq(read_file(worker.tree, (i + 3) % FILES),
 				  written[(i + 3) % FILES]);
 		if (i % 5 == 0) {
-			ck_assert_int_eq(tree_sync(worker.tree, TREE_TOP, NULL, NULL), 0);
+			ck_assert_int_eq(tree_sync(worker.tree, TREE_TOP, nullptr, nullptr), 0);
 			memcpy(synced, written, sizeof(synced));
 		}
 		if (i % CUT_EVERY == 0)
@@ -177,7 +177,7 @@ static void *overwrite(void *arg)
 			o->result = tree_flush(o->tree);
 		atomic_store(&o->writes, number + 1);
 	}
-	return NULL;
+	return nullptr;
 }
 
 static struct uuid first_data_segment(struct engine *engine)
@@ -200,8 +200,8 @@ START_TEST(space_is_reclaimed_during_overwrites)
 	struct tree_attr attr;
 	pthread_t thread;
 
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	o.tree = open_tree(engine, &large);
 	ck_assert_int_eq(tree_make(o.tree, &wanted, &attr), 0);
 	o.inode = attr.inode;
@@ -210,13 +210,13 @@ START_TEST(space_is_reclaimed_during_overwrites)
 		ck_assert_int_eq(i % PAGES == PAGES - 1 ? tree_flush(o.tree) : 0, 0);
 	}
 	const struct uuid garbage = first_data_segment(engine);
-	ck_assert_int_eq(pthread_create(&thread, NULL, overwrite, &o), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, overwrite, &o), 0);
 	for (unsigned i = 0; i < SWEEPS && engine_segment_find(engine, &garbage); i++) {
 		atomic_store(&o.allowed, atomic_load(&o.writes) + 20000);
 		ck_assert_int_eq(tree_collect(o.tree, true), 0);
 	}
 	atomic_store(&o.end, true);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_int_eq(o.result, 0);
 	ck_assert(!engine_segment_find(engine, &garbage));
 	for (int mount = 0; mount < 2; mount++) {
@@ -228,10 +228,10 @@ START_TEST(space_is_reclaimed_during_overwrites)
 					 0);
 			ck_assert_uint_eq(word, o.numbers[page]);
 		}
-		ck_assert_int_eq(tree_close(o.tree, NULL), 0);
-		ck_assert_int_eq(mount == 0 ? tree_open(engine, &large, NULL, &o.tree) : 0, 0);
+		ck_assert_int_eq(tree_close(o.tree, nullptr), 0);
+		ck_assert_int_eq(mount == 0 ? tree_open(engine, &large, nullptr, &o.tree) : 0, 0);
 	}
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 	disk_free(disk);
 }
 END_TEST
@@ -251,25 +251,25 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	uint32_t word;
 	size_t size;
 
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	o.tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(o.tree, &wanted, &attr), 0);
 	o.inode = attr.inode;
 	for (unsigned page = 0; page < CHUNK_PAGES; page++)
 		ck_assert_int_eq(write_page(&o, page, page), 0);
-	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(o.tree, o.inode, nullptr, nullptr), 0);
 	o.tree->log->data->victim = true;
 	ck_assert_int_eq(data_segment_end(o.tree->log), 0);
 
 	/* A failed checkpoint leaves its memtable frozen, so the next write comes after it. */
 	sim_disk_fail_own(disk, SIM_MKDIR, 1, -ENOSPC);
 	mutex_lock(&o.tree->gc->lock);
-	ck_assert_int_lt(checkpoint(o.tree->gc, true, NULL), 0);
+	ck_assert_int_lt(checkpoint(o.tree->gc, true, nullptr), 0);
 	mutex_unlock(&o.tree->gc->lock);
 	ck_assert_ptr_nonnull(o.tree->index->frozen);
 	ck_assert_int_eq(write_page(&o, 1, 1000), 0);
-	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(o.tree, o.inode, nullptr, nullptr), 0);
 	ck_assert_int_eq(relocation_new(o.tree->gc, &(struct goal){0}, &moves), 0);
 	mutex_lock(&o.tree->gc->lock);
 	ck_assert_int_eq(checkpoint(o.tree->gc, true, moves), 0);
@@ -278,7 +278,7 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 
 	struct disk *crashed = sim_disk_crash(disk, 1);
 	close_tree_and_engine(o.tree, engine);
-	engine = open_engine(crashed, NULL);
+	engine = open_engine(crashed, nullptr);
 	o.tree = open_tree(engine, &options);
 	for (unsigned page = 0; page < CHUNK_PAGES; page++) {
 		ck_assert_int_eq(tree_read(o.tree, o.inode, &word, sizeof(word),

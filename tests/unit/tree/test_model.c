@@ -217,17 +217,18 @@ static void tell_event(void *arg, const struct reterr *event)
 static bool is_consistent(struct tree *tree)
 {
 	uint64_t problems;
-	return tree_check(tree, NULL, NULL, &problems) == 0 && problems == 0;
+	return tree_check(tree, nullptr, nullptr, &problems) == 0 && problems == 0;
 }
 
 static void start_tree(struct model *model)
 {
 	const struct tree_options options = {.no_flusher = true,
 					     .data_size = 300000,
-					     .clock = model->rescues ? &model->clock.clock : NULL,
+					     .clock = model->rescues ? &model->clock.clock
+								     : nullptr,
 					     .report = tell_event};
 	struct reterr err = {0};
-	int r = engine_open(model->disk, NULL, &err, &model->engine);
+	int r = engine_open(model->disk, nullptr, &err, &model->engine);
 	if (r == 0)
 		r = tree_open(model->engine, &options, &err, &model->tree);
 	if (r < 0)
@@ -386,7 +387,7 @@ static void op_write(struct model *model)
 	if (offset + size > SIZE_MAX_)
 		return;
 	uint8_t *data = malloc(size + 1);
-	invariant(data != NULL);
+	invariant(data != nullptr);
 	const uint64_t first = draw(model, 255);
 	for (size_t i = 0; i < size; i++)
 		data[i] = (uint8_t)((first + i / 509) % 255 + 1);
@@ -405,7 +406,7 @@ static void flush(struct model *model, int node)
 /* Syncs operations of several transactions, so that no crash exposes a partial one. */
 static void sync_node(struct model *model, int node)
 {
-	CHECK(model, tree_sync(model->tree, model->nodes[node].inode, NULL, NULL) == 0);
+	CHECK(model, tree_sync(model->tree, model->nodes[node].inode, nullptr, nullptr) == 0);
 	log_node(&model->nodes[node]);
 	note_state(model);
 	model->synced = model->state_count - 1;
@@ -648,7 +649,7 @@ static void op_commit_one(struct model *model)
 	struct engine_segment *segment = engine_segment_next(model->engine, number);
 	const struct engine_position all = {.segment = segment, .length = UINT64_MAX};
 	tell(model, "commit", (int)number, 0, 0);
-	CHECK(model, !segment || engine_commit(model->engine, &all, 1, NULL) == 0);
+	CHECK(model, !segment || engine_commit(model->engine, &all, 1, nullptr) == 0);
 }
 
 static void op_sweep(struct model *model)
@@ -685,7 +686,7 @@ static void op_snapshot(struct model *model)
 	for (int i = DIRECTORIES; i < NODES; i++)
 		log_node(&model->nodes[i]);
 	/* Each file was one transaction. */
-	CHECK(model, tree_sync(model->tree, TREE_TOP, NULL, NULL) == 0);
+	CHECK(model, tree_sync(model->tree, TREE_TOP, nullptr, nullptr) == 0);
 	note_state(model);
 	model->synced = model->state_count - 1;
 }
@@ -711,7 +712,7 @@ struct checking {
 static bool check_snapshot(void *arg, const struct tree_snapshot *snapshot)
 {
 	struct checking *checking = arg;
-	struct tree *past = NULL;
+	struct tree *past = nullptr;
 	int number = 0;
 
 	while (number + 1 < checking->model->snapshot_count &&
@@ -720,7 +721,7 @@ static bool check_snapshot(void *arg, const struct tree_snapshot *snapshot)
 	checking->count++;
 	checking->wrong = tree_snapshot_open(checking->tree, snapshot, &past) < 0 ||
 			  tree_state(past, TREE_TOP, 1) != checking->model->snapshots[number];
-	(void)tree_close(past, NULL);
+	(void)tree_close(past, nullptr);
 	return !checking->wrong;
 }
 
@@ -793,8 +794,8 @@ static void op_rewrite(struct model *model)
 static void op_remount(struct model *model)
 {
 	tell(model, "remount", 0, 0, 0);
-	CHECK(model, tree_close(model->tree, NULL) == 0);
-	CHECK(model, engine_close(model->engine, NULL) == 0);
+	CHECK(model, tree_close(model->tree, nullptr) == 0);
+	CHECK(model, engine_close(model->engine, nullptr) == 0);
 	for (int i = DIRECTORIES; i < NODES; i++)
 		log_node(&model->nodes[i]);
 	start_tree(model);
@@ -838,9 +839,9 @@ static void change_and_sync(struct model *after)
 
 	CHECK(after, tree_make(after->tree, &wanted, &attr) == 0);
 	CHECK(after, tree_write(after->tree, attr.inode, "x", 1, 0, 0) == 0);
-	CHECK(after, tree_sync(after->tree, attr.inode, NULL, NULL) == 0);
+	CHECK(after, tree_sync(after->tree, attr.inode, nullptr, nullptr) == 0);
 	CHECK(after, tree_unlink(after->tree, TREE_TOP, "new") == 0);
-	CHECK(after, tree_sync(after->tree, TREE_TOP, NULL, NULL) == 0);
+	CHECK(after, tree_sync(after->tree, TREE_TOP, nullptr, nullptr) == 0);
 }
 
 /* Cuts the power during a checkpoint or collection, neither of which changes visible state. */
@@ -855,8 +856,8 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 	if (seed % 3 == 0)
 		(void)!tree_checkpoint(after->tree, true);
 	(void)!(seed / 3 % 2 ? tree_collect_all(after->tree) : tree_collect(after->tree, true));
-	(void)!tree_close(after->tree, NULL);
-	(void)!engine_close(after->engine, NULL);
+	(void)!tree_close(after->tree, nullptr);
+	(void)!engine_close(after->engine, nullptr);
 	struct disk *crashed = sim_disk_crash(after->disk, seed);
 	struct model last = {.disk = crashed};
 	start_tree(&last);
@@ -867,8 +868,8 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 		CHECK(&last, tree_collect(last.tree, true) == 0);
 		CHECK(&last, tree_state(last.tree, TREE_TOP, 1) == state);
 		CHECK(&last, check_snapshots(model, last.tree) == snapshots);
-		CHECK(&last, tree_close(last.tree, NULL) == 0);
-		CHECK(&last, engine_close(last.engine, NULL) == 0);
+		CHECK(&last, tree_close(last.tree, nullptr) == 0);
+		CHECK(&last, engine_close(last.engine, nullptr) == 0);
 	}
 	after->problem = last.problem;
 	disk_free(crashed);
@@ -899,7 +900,7 @@ static void check_cut(struct model *model, uint64_t seed)
 static struct model *model_new(uint64_t seed, bool told)
 {
 	struct model *model = calloc(1, sizeof(*model));
-	invariant(model != NULL);
+	invariant(model != nullptr);
 	model->random = seed * 7919 + 88172645463325252u;
 	model->told = told;
 	model->rescues = seed >= RESCUE_SEED;
@@ -940,7 +941,7 @@ static bool run(uint64_t seed, bool told)
 	struct reterr err = {0};
 	int at = 0;
 
-	CHECK(model, engine_format(model->disk, NULL, &err) == 0);
+	CHECK(model, engine_format(model->disk, nullptr, &err) == 0);
 	start_tree(model);
 	note_state(model);
 	for (; at < STEPS && !model->problem; at++) {
@@ -953,8 +954,8 @@ static bool run(uint64_t seed, bool told)
 		(void)printf("FAILED: seed %llu, step %d: %s\n", (unsigned long long)seed, at,
 			     model->problem);
 	if (model->tree)
-		(void)tree_close(model->tree, NULL);
-	(void)engine_close(model->engine, NULL);
+		(void)tree_close(model->tree, nullptr);
+	(void)engine_close(model->engine, nullptr);
 	model_free(model);
 	return good;
 }
@@ -965,7 +966,7 @@ int main(int argc, char **argv)
 	bool good = true;
 
 	if (argc > 1)
-		return !run(strtoull(argv[1], NULL, 10), true);
+		return !run(strtoull(argv[1], nullptr, 10), true);
 	for (uint64_t seed = 1; seed <= seeds && good; seed++)
 		good = run(seed, false) && run(RESCUE_SEED + seed, false);
 	(void)printf("%llu histories of %d operations, each with %d power cuts\n",

@@ -21,8 +21,8 @@ static struct tree *tree;
 static void setup(void)
 {
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
-	engine = open_engine(disk, NULL);
+	OK(engine_format(disk, nullptr, nullptr));
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 }
 
@@ -65,7 +65,7 @@ static int64_t top_ctime(void)
 
 START_TEST(a_rename_adjusts_links_and_refuses_directories)
 {
-	const uint64_t a = make(TREE_NAMES, "a", NULL), b = make(a, "b", NULL);
+	const uint64_t a = make(TREE_NAMES, "a", nullptr), b = make(a, "b", nullptr);
 
 	(void)make(TREE_NAMES, "x", "../x/0");
 	(void)make(a, "y", "../../y/0");
@@ -101,20 +101,20 @@ END_TEST
 
 START_TEST(a_replay_continues_the_inode_numbers)
 {
-	const uint64_t directory = make(TREE_NAMES, "a", NULL);
+	const uint64_t directory = make(TREE_NAMES, "a", nullptr);
 	uint64_t next = 0;
 
-	OK(tree_sync(tree, TREE_TOP, NULL, NULL));
-	OK(tree_close(tree, NULL));
+	OK(tree_sync(tree, TREE_TOP, nullptr, nullptr));
+	OK(tree_close(tree, nullptr));
 	tree = open_idle_tree(engine);
 	ck_assert_uint_eq(make(TREE_TOP, "file", "x"), directory - TREE_NESTED + 1);
-	const uint64_t second = make(directory, "b", NULL);
+	const uint64_t second = make(directory, "b", nullptr);
 	OK(tree_rmdir(tree, directory, "b"));
 	OK(nested_next(tree, TREE_NAMES, &next));
 	ck_assert_uint_eq(next, directory);
 	OK(nested_next(tree, directory, &next));
 	ck_assert_uint_eq(next, 0);
-	OK(nested_list(tree, second, 0, NULL, NULL));
+	OK(nested_list(tree, second, 0, nullptr, nullptr));
 }
 END_TEST
 
@@ -135,7 +135,7 @@ static int note_held(void *arg, const struct tree_held *name)
 
 	if (!name->name)
 		return 0;
-	held->seen[strtoul(name->name, NULL, 10)] = true;
+	held->seen[strtoul(name->name, nullptr, 10)] = true;
 	if (held->removes)
 		remove_and_compact();
 	held->removes = false;
@@ -144,7 +144,7 @@ static int note_held(void *arg, const struct tree_held *name)
 
 START_TEST(a_snapshot_holds_the_names_of_a_removed_directory)
 {
-	const uint64_t directory = make(TREE_NAMES, "a", NULL);
+	const uint64_t directory = make(TREE_NAMES, "a", nullptr);
 	struct held held = {.removes = _i};
 	struct tree_snapshot snapshot;
 	char name[16];

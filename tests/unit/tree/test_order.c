@@ -24,7 +24,7 @@ static void commit_class(struct engine *engine, enum engine_class class)
 		number = engine_segment_number(segment);
 		engine_segment_info(engine, segment, &info);
 		if (info.class == class)
-			ck_assert_int_eq(engine_commit(engine, &all, 1, NULL), 0);
+			ck_assert_int_eq(engine_commit(engine, &all, 1, nullptr), 0);
 	}
 }
 
@@ -38,7 +38,7 @@ static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 	struct tree_attr attr;
 	size_t got = 0;
 
-	engine = open_engine(crashed, NULL);
+	engine = open_engine(crashed, nullptr);
 	tree = open_idle_tree(engine);
 	int r = tree_lookup(tree, TREE_TOP, "new", &attr);
 	if (r == 0) {
@@ -64,7 +64,7 @@ START_TEST(names_wait_for_their_bytes)
 
 	ck_assert_ptr_nonnull(data);
 	memset(data, 'x', SIZE);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	engine = open_engine(disk, &idle);
 	tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
@@ -96,20 +96,20 @@ START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 	struct tree_attr attr;
 
 	memset(data, 'x', SIZE);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	/* Garbage in the same segment makes it a victim. */
 	for (int i = 0; i < 8; i++) {
 		ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
-		ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, attr.inode, nullptr, nullptr), 0);
 	}
 	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, wanted.name), 0);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
 	ck_assert_int_eq(tree_collect(tree, true), 0);
-	ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, attr.inode, nullptr, nullptr), 0);
 	ck_assert_int_eq(size_after_cut(disk, 1), SIZE);
 	close_tree_and_engine(tree, engine);
 	disk_free(disk);

@@ -14,7 +14,7 @@ static struct tree *tree;
 
 static void open_member(bool keeps_orphans)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &(struct tree_options){.no_flusher = true,
 							.member = true,
 							.keeps_orphans = keeps_orphans});
@@ -23,7 +23,7 @@ static void open_member(bool keeps_orphans)
 static void set_up(void)
 {
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	open_member(true);
 }
 

@@ -25,8 +25,8 @@ static void setup(void)
 {
 	memset(bytes, 'x', sizeof(bytes));
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 }
 
@@ -151,7 +151,7 @@ START_TEST(a_restored_ordered_segment_is_named_if_it_begins_with_an_atom)
 	ck_assert(uuid_is_ordered(&uuid));
 	ck_assert_int_eq(engine_stage_new(engine, &stage), 0);
 	ck_assert_int_eq(engine_stage_write(stage, frame, sizeof(frame), 0), 0);
-	ck_assert_int_eq(engine_import(engine, &uuid, stage, NULL), 0);
+	ck_assert_int_eq(engine_import(engine, &uuid, stage, nullptr), 0);
 	engine_stage_free(stage);
 	hit_everything();
 	check_owners(_i ? "" : "'wal/00000000-0000-7000-8000-000000000000', from byte 0 on\n");
@@ -160,7 +160,7 @@ END_TEST
 
 static int count_owner(void *arg, const struct tree_owner *owner)
 {
-	((unsigned *)arg)[owner->snapshot != NULL]++;
+	((unsigned *)arg)[owner->snapshot != nullptr]++;
 	return 0;
 }
 

@@ -44,8 +44,8 @@ START_TEST(only_streams_are_paced)
 	struct disk_ops ops = *disk->ops;
 	ops.pace_ms = count_paced;
 	disk->ops = &ops;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(tree, &wanted, &file), 0);
 	ck_assert_int_eq(tree_hold(tree, file.inode), 0);
@@ -57,7 +57,7 @@ START_TEST(only_streams_are_paced)
 		ck_assert_int_eq(tree_write(tree, file.inode, data, writers[_i].size, offset, 0),
 				 0);
 		if ((i + 1) % writers[_i].per_fsync == 0)
-			ck_assert_int_eq(tree_sync(tree, file.inode, NULL, NULL), 0);
+			ck_assert_int_eq(tree_sync(tree, file.inode, nullptr, nullptr), 0);
 	}
 	ck_assert_uint_eq(paced, writers[_i].paced_mib * MIB);
 

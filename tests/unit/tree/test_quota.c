@@ -24,7 +24,7 @@ static uint8_t bytes[LIMIT];
 
 static void mount(void)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 	tree_set_quota(tree, LIMIT);
 }
@@ -38,7 +38,7 @@ static void setup(void)
 {
 	memset(bytes, 1, sizeof(bytes));
 	OK(disk_memory_new(128 * MIB, &disk));
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	mount();
 }
 
@@ -214,7 +214,7 @@ static void *fill(void *arg)
 	while ((writer->result = writer->inode ? put(writer->inode, writer->size, PAGE)
 					       : put_atom(PAGE)) == 0)
 		writer->size += PAGE;
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(racing_writers_share_exactly_the_quota)
@@ -223,11 +223,11 @@ START_TEST(racing_writers_share_exactly_the_quota)
 	uint64_t sum = 0;
 
 	for (int i = 1; i < THREADS; i++)
-		writers[i].inode = make(NULL, 0);
+		writers[i].inode = make(nullptr, 0);
 	for (int i = 0; i < THREADS; i++)
-		OK(pthread_create(&writers[i].thread, NULL, fill, &writers[i]));
+		OK(pthread_create(&writers[i].thread, nullptr, fill, &writers[i]));
 	for (int i = 0; i < THREADS; i++)
-		OK(pthread_join(writers[i].thread, NULL));
+		OK(pthread_join(writers[i].thread, nullptr));
 	for (int i = 0; i < THREADS; i++) {
 		REFUSED(writers[i].result);
 		(void)fill(&writers[i]); /* a write in progress may have counted twice */
@@ -246,7 +246,7 @@ static void *count_until(void *arg)
 		allocated_forget(tree->log);
 		mutex_unlock(&tree->log->lock);
 	} while (allocated_count(tree->log) == 0 && !atomic_load(stop));
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(the_scan_is_exact_while_files_change)
@@ -257,15 +257,15 @@ START_TEST(the_scan_is_exact_while_files_change)
 
 	tree_set_quota(tree, 0);
 	for (size_t i = 0; i < FILES; i++)
-		inodes[i] = make(NULL, PAGE + 1);
+		inodes[i] = make(nullptr, PAGE + 1);
 	OK(tree_flush(tree));
 	OK(tree_checkpoint(tree, true));
-	OK(pthread_create(&thread, NULL, count_until, &stop));
+	OK(pthread_create(&thread, nullptr, count_until, &stop));
 	for (size_t i = 0; i < FILES; i++) {
 		resize(inodes[i * 7 % FILES], 1);
 		atomic_store(&stop, i > FILES / 10);
 	}
-	OK(pthread_join(thread, NULL));
+	OK(pthread_join(thread, nullptr));
 	tree_set_quota(tree, LIMIT);
 	ck_assert_uint_eq(used(), FILES * PAGE);
 }

@@ -28,7 +28,7 @@ static int hooked_read(struct disk_file *part, void *data, size_t size, uint64_t
 		       size_t *ret)
 {
 	const int r = plain_ops->read(part, data, size, offset, ret);
-	uint8_t *found = r == 0 && corrupt ? memmem(data, *ret, corrupt, 16) : NULL;
+	uint8_t *found = r == 0 && corrupt ? memmem(data, *ret, corrupt, 16) : nullptr;
 
 	if (found)
 		*found ^= 1;
@@ -42,7 +42,7 @@ static int hooked_read(struct disk_file *part, void *data, size_t size, uint64_t
 
 static void store_open(bool threads)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &(struct tree_options){.no_flusher = !threads});
 	requests = loaded = ahead = 0;
 }
@@ -75,13 +75,13 @@ static void write_range(size_t offset, size_t size)
 static void make_store(bool threads, size_t gap)
 {
 	model = malloc(SIZE);
-	corrupt = NULL;
+	corrupt = nullptr;
 	OK(disk_memory_new((uint64_t)4096 * MIB, &disk));
 	plain_ops = disk->ops;
 	hooked_ops = *plain_ops;
 	hooked_ops.read = hooked_read;
 	disk->ops = &hooked_ops;
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	store_open(false);
 	inode = make_file("file");
 	const uint64_t other = make_file("other");
@@ -135,9 +135,9 @@ START_TEST(threads_load_one_window_ahead)
 	scan(0, 4);
 	while (loaded < 4 * MIB + READ_WINDOW_MAX)
 		poll_pause();
-	OK(tree_close(tree, NULL));
+	OK(tree_close(tree, nullptr));
 	ck_assert_uint_le(loaded, 5 * MIB + READ_WINDOW_MAX);
-	tree = NULL;
+	tree = nullptr;
 }
 END_TEST
 
@@ -174,7 +174,7 @@ START_TEST(a_reader_sees_changes_within_its_window)
 	write_range((size_t)5 * MIB, MIB);
 	write_range(7 * MIB + 800, 80);
 	scan(4, 7);
-	OK(tree_sync(tree, inode, NULL, NULL));
+	OK(tree_sync(tree, inode, nullptr, nullptr));
 	scan(7, 9);
 	OK(tree_collect_all(tree));
 	scan(9, FILE_MIB);
@@ -214,12 +214,12 @@ START_TEST(readers_share_buffers_during_a_collection)
 
 	make_store(true, 0);
 	write_range(0, SIZE / 4);
-	OK(tree_sync(tree, inode, NULL, NULL));
+	OK(tree_sync(tree, inode, nullptr, nullptr));
 	for (size_t i = 0; i < ARRAY_SIZE(threads); i++)
-		OK(pthread_create(&threads[i], NULL, scan_all, NULL));
+		OK(pthread_create(&threads[i], nullptr, scan_all, nullptr));
 	OK(tree_collect_all(tree));
 	for (size_t i = 0; i < ARRAY_SIZE(threads); i++)
-		OK(pthread_join(threads[i], NULL));
+		OK(pthread_join(threads[i], nullptr));
 }
 END_TEST
 
@@ -228,7 +228,7 @@ int main(void)
 	Suite *suite = suite_create("read_ahead");
 	TCase *tests = tcase_create("all");
 	tcase_set_timeout(tests, 120);
-	tcase_add_checked_fixture(tests, NULL, teardown);
+	tcase_add_checked_fixture(tests, nullptr, teardown);
 	tcase_add_loop_test(tests, a_scan_loads_its_own_bytes_once_in_long_requests, 0, 2);
 	tcase_add_test(tests, threads_load_one_window_ahead);
 	tcase_add_test(tests, random_reads_load_nothing_ahead);

@@ -34,8 +34,8 @@ static void set_up(void)
 	fake_clock_init(&fake);
 	disk = sim_disk_new(1);
 	sim_disk_set_space(disk, DISK_SIZE);
-	OK(engine_format(disk, NULL, NULL));
-	engine = open_engine(disk, NULL);
+	OK(engine_format(disk, nullptr, nullptr));
+	engine = open_engine(disk, nullptr);
 	start_tree();
 }
 
@@ -43,7 +43,7 @@ static void tear_down(void)
 {
 	uint64_t problems;
 
-	OK(tree_check(tree, NULL, NULL, &problems));
+	OK(tree_check(tree, nullptr, nullptr, &problems));
 	ck_assert_uint_eq(problems, 0);
 	close_tree_and_engine(tree, engine);
 	disk_free(disk);
@@ -220,7 +220,7 @@ START_TEST(large_temporary_files_cost_no_older_history)
 	ck_assert(before.dropped > 0 && before.dropped_ns > 0 && before.dropped_until_ns > 0);
 
 	OK(tree_undo_save_status(tree));
-	OK(tree_close(tree, NULL));
+	OK(tree_close(tree, nullptr));
 	start_tree();
 	ck_assert_int_eq(status().dropped_ns, before.dropped_ns);
 	ck_assert_int_eq(status().dropped_until_ns, before.dropped_until_ns);
@@ -283,7 +283,7 @@ START_TEST(a_file_that_is_linked_after_a_snapshot_survives)
 	uint8_t byte = 0;
 	size_t count;
 
-	const uint64_t inode = create(NULL, 4 * MIB);
+	const uint64_t inode = create(nullptr, 4 * MIB);
 	OK(tree_hold(tree, inode));
 	OK(tree_snapshot_make(tree, "unnamed", &unnamed));
 	ck_assert_uint_eq(live_mib(), 4);

@@ -45,15 +45,15 @@ static void make_store(void)
 	memset(snapshots, 0, sizeof(snapshots));
 	inode_last = writes = 0;
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	open_store();
 }
 
 /* Without power, closing fails. */
 static void free_store(void)
 {
-	(void)tree_close(tree, NULL);
-	(void)engine_close(engine, NULL);
+	(void)tree_close(tree, nullptr);
+	(void)engine_close(engine, nullptr);
 	disk_free(disk);
 }
 
@@ -113,7 +113,7 @@ static void copy_back(unsigned i, unsigned from, unsigned to)
 	OK(tree_snapshot_open(tree, &snapshots[i], &past));
 	OK(tree_copy_from(tree, past, saved[i].inodes[from], 0, now.inodes[to], 0, 1 << 30, 0,
 			  &copied));
-	OK(tree_close(past, NULL));
+	OK(tree_close(past, nullptr));
 	memcpy(now.pages[to], saved[i].pages[from], sizeof(now.pages[to]));
 }
 
@@ -179,10 +179,10 @@ static void check_all(void)
 			continue;
 		OK(tree_snapshot_open(tree, &snapshots[i], &past));
 		ck_assert(matches(past, &saved[i]));
-		OK(tree_close(past, NULL));
+		OK(tree_close(past, nullptr));
 		check_exclusive(i);
 	}
-	OK(tree_check(tree, fail_finding, NULL, &problems));
+	OK(tree_check(tree, fail_finding, nullptr, &problems));
 }
 
 static void random_step(unsigned *seed)
@@ -238,7 +238,7 @@ START_TEST(a_power_cut_leaves_the_old_state_or_the_new)
 		write_page(1, 2);
 		take_snapshot(1);
 		write_page(2, 0);
-		OK(tree_sync(tree, now.inodes[2], NULL, NULL));
+		OK(tree_sync(tree, now.inodes[2], nullptr, nullptr));
 		sim_disk_cut_after(disk, operations);
 		const int r = tree_rollback(tree, &snapshots[0]);
 		cut = sim_disk_is_off(disk);
@@ -265,7 +265,7 @@ START_TEST(hidden_files_stay_and_orphans_do_not_return)
 	take_snapshot(0);
 	tree_release(tree, orphan);
 	OK(tree_unlink(tree, hidden, "gone"));
-	OK(tree_sync(tree, hidden, NULL, NULL));
+	OK(tree_sync(tree, hidden, nullptr, nullptr));
 	crash(1); /* replay must not count on from the number of HIDDEN */
 	(void)create(hidden, "kept");
 	OK(tree_rollback(tree, &snapshots[0]));
@@ -313,7 +313,7 @@ START_TEST(a_deleted_snapshot_shares_nothing)
 						PAGE_SIZE_, 0, &copied),
 				 -ESTALE);
 	ck_assert(matches(tree, &now));
-	OK(tree_close(past, NULL));
+	OK(tree_close(past, nullptr));
 	free_store();
 }
 END_TEST
@@ -328,8 +328,8 @@ START_TEST(diff_sees_an_overwrite_within_one_clock_tick)
 		take_snapshot(0);
 		write_page(1, 3);
 		take_snapshot(1);
-		OK(tree_snapshot_diff(tree, snapshots[0].number, snapshots[1].number, NULL, NULL,
-				      &changes));
+		OK(tree_snapshot_diff(tree, snapshots[0].number, snapshots[1].number, nullptr,
+				      nullptr, &changes));
 		ck_assert_uint_eq(changes.size, sizeof("Mb"));
 		ck_assert_str_eq((const char *)changes.data, "Mb");
 	}

@@ -53,7 +53,7 @@ static void setup(void)
 	counting_ops = *plain_ops;
 	counting_ops.read = counting_read;
 	disk->ops = &counting_ops;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	store_open();
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
@@ -111,7 +111,7 @@ START_TEST(a_file_written_at_random_is_read_in_three_times_its_size)
 		if (i % batches[_i] == 0)
 			ck_assert_int_eq(tree_flush(tree), 0);
 	}
-	ck_assert_int_eq(engine_sync(engine, NULL), 0);
+	ck_assert_int_eq(engine_sync(engine, nullptr), 0);
 	check_read_in_order();
 	store_close();
 	store_open();

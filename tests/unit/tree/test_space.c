@@ -25,7 +25,7 @@ static void mount(void)
 {
 	const struct tree_options options = {.no_flusher = true, .garbage_min = MIB};
 
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &options);
 }
 
@@ -37,7 +37,7 @@ static void unmount(void)
 static void start(uint64_t size)
 {
 	OK(disk_memory_new(size, &disk));
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	mount();
 }
 
@@ -79,7 +79,7 @@ static uint64_t fill(uint64_t inode, uint64_t size)
 	while (done < size && (r = write_piece(inode, done / PIECE)) == 0)
 		done += PIECE;
 	ck_assert(r == 0 || r == -ENOSPC);
-	OK(tree_sync(tree, inode, NULL, NULL));
+	OK(tree_sync(tree, inode, nullptr, nullptr));
 	return done;
 }
 
@@ -355,7 +355,7 @@ int main(void)
 	Suite *suite = suite_create("tree");
 	TCase *tcase = tcase_create("space"), *spans = tcase_create("spans");
 	tcase_set_timeout(tcase, 240);
-	tcase_add_checked_fixture(tcase, NULL, teardown);
+	tcase_add_checked_fixture(tcase, nullptr, teardown);
 	tcase_add_test(tcase, a_write_cannot_take_the_released_reserve);
 	tcase_add_test(tcase, most_of_the_disk_can_be_overwritten);
 	tcase_add_test(tcase, a_full_disk_takes_overwrites);

@@ -98,7 +98,7 @@ static int write_and_sync(void)
 {
 	const int r = write_bytes(PAGE);
 
-	return r < 0 ? r : tree_sync(tree, inode, NULL, NULL);
+	return r < 0 ? r : tree_sync(tree, inode, nullptr, nullptr);
 }
 
 static int write_long(void)
@@ -139,13 +139,13 @@ static void *task_main(void *arg)
 
 	task->result = task->run();
 	atomic_store(&task->done, true);
-	return NULL;
+	return nullptr;
 }
 
 static void task_start(struct task *task)
 {
 	atomic_store(&is_slow, true);
-	ck_assert_int_eq(pthread_create(&task->thread, NULL, task_main, task), 0);
+	ck_assert_int_eq(pthread_create(&task->thread, nullptr, task_main, task), 0);
 	wait_until_others_block();
 }
 
@@ -156,7 +156,7 @@ static unsigned task_finish(struct task *task)
 
 	for (; !atomic_load(&task->done); count++)
 		tick();
-	ck_assert_int_eq(pthread_join(task->thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(task->thread, nullptr), 0);
 	ck_assert_int_eq(task->result, 0);
 	return count;
 }
@@ -202,14 +202,14 @@ static void setup(void)
 	slow_ops.flush = slow_flush;
 	slow_ops.sync_dir = slow_sync_dir;
 	disk->ops = &slow_ops;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	engine = open_engine(disk, &quiet);
 	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	for (int i = 0; i < 4; i++) {
 		ck_assert_int_eq(write_long(), 0);
-		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	}
 	wait_until_others_block();
 }
@@ -255,7 +255,7 @@ START_TEST(a_chmod_while_a_nearly_full_log_is_rotated)
 		ck_assert_int_eq(rotate_early(), 0);
 		memset(bytes, ++written, sizeof(bytes));
 		ck_assert_int_eq(tree_write(tree, inode, bytes, sizeof(bytes), 0, 0), 0);
-		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 		ck_assert_ptr_eq(tree->log->segment, first);
 	}
 	ck_assert_uint_le(longest_during(rotate_early, change_mode), 2);
@@ -331,7 +331,7 @@ END_TEST
 
 START_TEST(a_chmod_while_the_sealer_records_the_log)
 {
-	ck_assert_int_eq(engine_seal(engine, tree->log->data->engine, NULL), 0);
+	ck_assert_int_eq(engine_seal(engine, tree->log->data->engine, nullptr), 0);
 	atomic_store(&has_recorded, false);
 	ck_assert_int_eq(write_and_sync(), 0);
 	wait_until_others_block();
@@ -352,7 +352,7 @@ static void check_power_cut(void)
 	uint8_t first;
 	size_t size;
 
-	recovered = open_engine(crashed, NULL);
+	recovered = open_engine(crashed, nullptr);
 	files = open_tree(recovered, &options);
 	ck_assert(!tree_is_damaged(files));
 	ck_assert_int_eq(tree_read(files, inode, &first, 1, 0, &size), 0);
@@ -383,7 +383,7 @@ START_TEST(prepared_segments_may_be_sealed_while_empty)
 	ck_assert_int_eq(log_prepare_rotation(tree->log), 0);
 	mutex_unlock(&tree->log->lock);
 	check_power_cut();
-	ck_assert_int_eq(engine_seal(engine, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(engine, nullptr, nullptr), 0);
 	check_power_cut();
 	ck_assert_int_eq(collect(), 0);
 	ck_assert_int_eq(write_and_sync(), 0);

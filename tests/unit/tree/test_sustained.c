@@ -43,8 +43,8 @@ static void start(bool member)
 
 	seed = 1;
 	ck_assert_int_eq(disk_memory_new((uint64_t)128 * MIB, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &options);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
@@ -65,7 +65,7 @@ static uint64_t collect(void)
 	for (const struct tree_segment *segment = segment_after(tree->index, 0); segment;
 	     segment = segment_after(tree->index, segment->number)) {
 		if (segment != tree->log->data && segment != tree->log->segment)
-			ck_assert_int_ge(engine_seal(engine, segment->engine, NULL), 0);
+			ck_assert_int_ge(engine_seal(engine, segment->engine, nullptr), 0);
 	}
 	ck_assert_int_eq(tree_collect(tree, false), 0);
 	return atomic_load(&tree->gc->copied);
@@ -200,7 +200,7 @@ int main(void)
 	Suite *suite = suite_create("tree");
 	TCase *tcase = tcase_create("sustained");
 	tcase_set_timeout(tcase, 120);
-	tcase_add_checked_fixture(tcase, NULL, teardown);
+	tcase_add_checked_fixture(tcase, nullptr, teardown);
 	tcase_add_test(tcase, overwrites_copy_little_and_level_off);
 	tcase_add_test(tcase, a_member_defers_nothing);
 	tcase_add_test(tcase, a_nearly_dead_segment_is_not_deferred);

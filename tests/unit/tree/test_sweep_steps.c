@@ -66,7 +66,7 @@ static void make_store(void)
 
 	store.disk = sim_disk_new(1);
 	store.writes = 0;
-	ck_assert_int_eq(engine_format(store.disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(store.disk, nullptr, nullptr), 0);
 	store.engine = open_engine(store.disk, &idle);
 	store.tree = open_tree(store.engine, &options);
 	ck_assert_int_eq(tree_make(store.tree, &wanted, &attr), 0);
@@ -76,7 +76,7 @@ static void make_store(void)
 			ck_assert_int_eq(write_page(page), 0);
 			store.synced[page] = store.written[page];
 		}
-		ck_assert_int_eq(tree_sync(store.tree, store.inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(store.tree, store.inode, nullptr, nullptr), 0);
 	}
 	engine_set_keeper(store.engine, &keeper);
 }
@@ -92,8 +92,8 @@ static int sweep(void)
 /* Without power, closing fails. */
 static void free_store(void)
 {
-	(void)tree_close(store.tree, NULL);
-	(void)engine_close(store.engine, NULL);
+	(void)tree_close(store.tree, nullptr);
+	(void)engine_close(store.engine, nullptr);
 	disk_free(store.disk);
 }
 
@@ -118,7 +118,7 @@ static void check_after_cut(uint64_t seed)
 	struct engine *engine;
 	struct tree *tree;
 
-	engine = open_engine(crashed, NULL);
+	engine = open_engine(crashed, nullptr);
 	tree = open_tree(engine, &options);
 	ck_assert(!tree_is_damaged(tree));
 	check_pages(tree, store.synced);

@@ -43,13 +43,13 @@ START_TEST(a_size_never_decreases)
 	void *wrong;
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	shared.tree = open_idle_tree(engine);
 	ck_assert_int_eq(tree_make(shared.tree, &wanted, &attr), 0);
 	shared.inode = attr.inode;
 
-	ck_assert_int_eq(pthread_create(&thread, NULL, look, &shared), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, look, &shared), 0);
 	for (uint64_t i = 0; i < (THOROUGH ? 100000 : 10000); i++) {
 		ck_assert_int_eq(tree_write(shared.tree, shared.inode, "line\n", 5, i * 5, 0), 0);
 		atomic_store(&shared.written, (i + 1) * 5);

@@ -25,7 +25,7 @@ static uint8_t large[UPDATE_DATA_MAX];
 
 static void open_leader(void)
 {
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(
 		engine,
 		&(struct tree_options){.no_flusher = true, .member = true, .keeps_orphans = true});
@@ -42,7 +42,7 @@ static void lead_with(struct disk *next)
 /* The successor has what was committed, and nothing of its predecessor's memory. */
 static void fail_over(void)
 {
-	OK(tree_sync(tree, TREE_TOP, NULL, NULL));
+	OK(tree_sync(tree, TREE_TOP, nullptr, nullptr));
 	lead_with(sim_disk_crash(disk, 1));
 }
 
@@ -56,7 +56,7 @@ static int deliver(uint32_t node, const struct update *update, uint64_t *ret)
 	OK(update_encode(update, &bytes));
 	OK(update_decode(buf_slice(&bytes), &decoded));
 	return tree_update(tree, &(struct update_sender){.node = node}, &decoded,
-			   ret ? ret : &unused, NULL);
+			   ret ? ret : &unused, nullptr);
 }
 
 static void register_node(uint32_t node)
@@ -74,7 +74,7 @@ static struct update numbered(uint32_t node, struct update update)
 static int send_new(uint32_t node, struct update update)
 {
 	update = numbered(node, update);
-	return deliver(node, &update, NULL);
+	return deliver(node, &update, nullptr);
 }
 
 static struct update making(uint64_t parent, const char *name, uint32_t mode, uint32_t uid)
@@ -109,7 +109,7 @@ static uint64_t inode_of(const char *name)
 static void set_up(void)
 {
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	open_leader();
 	register_node(NODE);
 	register_node(OTHER_NODE);
@@ -200,11 +200,11 @@ START_TEST(a_failed_update_never_takes_effect)
 	const struct update update = numbered(NODE, making(TREE_TOP, "file", S_IFDIR, 0));
 	struct tree_attr attr;
 
-	ck_assert_int_eq(deliver(NODE, &update, NULL), -EEXIST);
+	ck_assert_int_eq(deliver(NODE, &update, nullptr), -EEXIST);
 	OK(send_new(OTHER_NODE, (struct update){UPDATE_UNLINK, .inode = TREE_TOP, .name = "file"}));
-	ck_assert_int_eq(deliver(NODE, &update, NULL), -EEXIST);
+	ck_assert_int_eq(deliver(NODE, &update, nullptr), -EEXIST);
 	OK(send_new(NODE, (struct update){.kind = UPDATE_NOTHING}));
-	ck_assert_int_eq(deliver(NODE, &update, NULL), -EALREADY);
+	ck_assert_int_eq(deliver(NODE, &update, nullptr), -EALREADY);
 	ck_assert_int_eq(tree_lookup(tree, TREE_TOP, "file", &attr), -ENOENT);
 }
 END_TEST
@@ -215,7 +215,7 @@ START_TEST(a_late_update_does_not_pass_a_later_one)
 
 	OK(send_new(NODE, appending("next")));
 	fail_over();
-	ck_assert_int_eq(deliver(NODE, &late, NULL), -EALREADY);
+	ck_assert_int_eq(deliver(NODE, &late, nullptr), -EALREADY);
 	ck_assert_uint_eq(attr_of_file().size, 12);
 }
 END_TEST
@@ -230,14 +230,14 @@ START_TEST(a_write_travels_with_a_change_of_attributes)
 	both.flags = TREE_SET_MTIME;
 	both.attr.mtime_ns = 42;
 	if (_i) { /* only the write has survived, and another member has undone it */
-		OK(deliver(NODE, &write, NULL));
+		OK(deliver(NODE, &write, nullptr));
 		fail_over();
 		OK(send_new(OTHER_NODE,
 			    (struct update){UPDATE_SET, .inode = file, .flags = TREE_SET_SIZE}));
 	}
 	for (int leader = 0; leader < 2; leader++) {
-		OK(deliver(NODE, &both, NULL));
-		OK(deliver(NODE, &both, NULL));
+		OK(deliver(NODE, &both, nullptr));
+		OK(deliver(NODE, &both, nullptr));
 		ck_assert_uint_eq(attr_of_file().size, _i ? 0 : 13);
 		ck_assert_int_eq(attr_of_file().mtime_ns, 42);
 		fail_over();
@@ -282,7 +282,7 @@ START_TEST(slots_are_independent)
 	}
 	for (int leader = 0; leader < 2; leader++) {
 		for (size_t slot = UPDATE_SLOTS; slot-- > 0;)
-			OK(deliver(NODE, &updates[slot], NULL));
+			OK(deliver(NODE, &updates[slot], nullptr));
 		fail_over();
 	}
 	ck_assert_uint_eq(attr_of_file().size, 8 + UPDATE_SLOTS);
@@ -324,12 +324,12 @@ START_TEST(a_shielded_thread_writes_although_its_caller_has_left)
 	static const struct waiting_observer killed = {.begin = ignore_wait,
 						       .is_abandoned = has_left};
 
-	waiting_observe(&killed, NULL);
+	waiting_observe(&killed, nullptr);
 	waiting_shield(true);
 	OK(send_new(NODE, appending("theirs")));
 	waiting_shield(false);
 	ck_assert_int_eq(send_new(NODE, appending("own")), -EINTR);
-	waiting_observe(NULL, NULL);
+	waiting_observe(nullptr, nullptr);
 }
 END_TEST
 
@@ -447,7 +447,7 @@ START_TEST(the_next_leader_repeats_no_part_of_an_update)
 	write_probes(update.other, long_kinds[_i].chunks, 's');
 	prefixes.count = 0;
 	prefixes.are_taken = true;
-	OK(deliver(NODE, &update, NULL));
+	OK(deliver(NODE, &update, nullptr));
 	prefixes.are_taken = false;
 	ck_assert_uint_gt(prefixes.count, 0);
 	for (size_t i = 0; i < prefixes.count; i++) {
@@ -465,13 +465,13 @@ START_TEST(an_update_that_an_ended_registration_has_begun_fails)
 
 	prefixes.count = 0;
 	prefixes.are_taken = true;
-	OK(deliver(NODE, &update, NULL));
+	OK(deliver(NODE, &update, nullptr));
 	prefixes.are_taken = false;
 	ck_assert_uint_eq(prefixes.count, 2);
 	for (size_t i = 0; i < prefixes.count; i++) {
 		lead_with(prefixes.disks[i]);
 		register_node(NODE);
-		ck_assert_int_eq(deliver(NODE, &update, NULL), i == 0 ? -EIO : 0);
+		ck_assert_int_eq(deliver(NODE, &update, nullptr), i == 0 ? -EIO : 0);
 	}
 }
 END_TEST
@@ -485,20 +485,20 @@ START_TEST(an_ended_registration_keeps_only_its_receipts)
 	const uint64_t old = registrations[NODE];
 
 	late.slot = 1;
-	OK(deliver(NODE, &done, NULL));
+	OK(deliver(NODE, &done, nullptr));
 	register_node(NODE);
 	ck_assert_uint_gt(registrations[NODE], old);
 	for (int leader = 0; leader < 2; leader++) {
 		ck_assert_int_eq(tree_check_registration(tree, old), -ERR_UNREGISTERED);
 		OK(tree_check_registration(tree, registrations[OTHER_NODE]));
-		OK(deliver(NODE, &done, NULL));
-		ck_assert_int_eq(deliver(NODE, &late, NULL), -ERR_UNREGISTERED);
+		OK(deliver(NODE, &done, nullptr));
+		ck_assert_int_eq(deliver(NODE, &late, nullptr), -ERR_UNREGISTERED);
 		fail_over();
 	}
 	sequences[NODE] = 0; /* as in a new mount */
 	OK(send_new(NODE, appending("next")));
 	ck_assert_uint_eq(attr_of_file().size, 16);
-	ck_assert_int_eq(deliver(OTHER_NODE, &late, NULL), -EINVAL);
+	ck_assert_int_eq(deliver(OTHER_NODE, &late, nullptr), -EINVAL);
 }
 END_TEST
 
@@ -506,7 +506,7 @@ static int try_to_register(void *arg, const struct update *update, struct reterr
 {
 	(void)update;
 	(void)err;
-	*(int *)arg = deliver(NODE, &(struct update){.kind = UPDATE_REGISTER}, NULL);
+	*(int *)arg = deliver(NODE, &(struct update){.kind = UPDATE_REGISTER}, nullptr);
 	return 0;
 }
 
@@ -517,7 +517,7 @@ START_TEST(a_registration_does_not_end_during_its_update)
 	uint64_t result;
 
 	OK(tree_update(tree, &(struct update_sender){NODE, try_to_register, .arg = &registered},
-		       &update, &result, NULL));
+		       &update, &result, nullptr));
 	ck_assert_int_eq(registered, -EBUSY);
 }
 END_TEST
@@ -552,10 +552,10 @@ static void *append_lines(void *arg)
 		const struct update update = {
 			UPDATE_APPEND,     .slot = 1,     .registration = registrations[node],
 			.sequence = n + 1, .inode = file, .data = {line, sizeof(line)}};
-		const int r = deliver(node, &update, NULL);
+		const int r = deliver(node, &update, nullptr);
 		ck_assert(r == 0 || r == -EALREADY);
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(concurrent_appends_are_whole_and_in_order)
@@ -567,9 +567,9 @@ START_TEST(concurrent_appends_are_whole_and_in_order)
 	size_t size;
 
 	for (size_t i = 0; i < ARRAY_SIZE(nodes); i++)
-		OK(pthread_create(&threads[i], NULL, append_lines, &nodes[i]));
+		OK(pthread_create(&threads[i], nullptr, append_lines, &nodes[i]));
 	for (size_t i = 0; i < ARRAY_SIZE(nodes); i++)
-		OK(pthread_join(threads[i], NULL));
+		OK(pthread_join(threads[i], nullptr));
 	ck_assert_uint_eq(attr_of_file().size, 8 + 2 * APPENDS * LINE_SIZE);
 	for (uint64_t n = 0; n < 2 * (uint64_t)APPENDS; n++) {
 		OK(tree_read(tree, file, line, sizeof(line), 8 + n * LINE_SIZE, &size));

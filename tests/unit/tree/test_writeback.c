@@ -28,13 +28,13 @@ static void setup(void)
 	struct tree_attr attr;
 
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	engine = open_engine(disk, &options);
 	tree = open_tree(engine, &manual);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	ck_assert_int_eq(tree_write(tree, inode, "old", 3, 0, 0), 0);
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 }
 
 static void teardown(void)
@@ -71,12 +71,12 @@ START_TEST(a_rewritten_file_is_not_empty_after_a_crash)
 	tree_release(tree, inode);
 	ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
 	tree_release(tree, inode);
-	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);
 	struct disk *crashed = sim_disk_crash(disk, 1);
 	tree_release(tree, inode);
 	teardown();
 	disk = crashed;
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &manual);
 	check_bytes(0, "new");
 }
@@ -93,7 +93,7 @@ START_TEST(dirty_pages_are_counted_until_they_are_logged)
 	ck_assert_uint_eq(dirty().files, 1);
 	ck_assert_uint_eq(dirty().bytes, sizeof(data) + 4096);
 	ck_assert_uint_gt(dirty().age_ms, 0);
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	ck_assert_uint_eq(dirty().files + dirty().bytes + dirty().age_ms, 0);
 }
 END_TEST
@@ -101,7 +101,7 @@ END_TEST
 /* Each write follows a writeback, and so waits for a whole period. A busy machine only needs more tries. */
 START_TEST(writeback_follows_the_flush_interval)
 {
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(tree_close(tree, nullptr), 0);
 	tree = open_tree(engine, &(struct tree_options){0});
 	for (int tries = 0;; tries++) {
 		const uint64_t start_ms = clock_now_ms();
@@ -173,7 +173,7 @@ START_TEST(short_appends_are_staged_a_chunk_at_a_time)
 		check_bytes(CHUNK - 2, "bxb");
 		for (unsigned i = 1; i < COUNT; i++)
 			check_bytes(i * sizeof(bytes) - 1, i % 2 ? "abb" : "baa");
-		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	}
 }
 END_TEST
@@ -198,7 +198,7 @@ static uint64_t commit(void)
 {
 	const uint64_t before = stats().bytes_appended;
 
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	return stats().bytes_appended - before;
 }
 
@@ -207,7 +207,7 @@ static struct engine_segment *hide(struct tree_segment *segment)
 {
 	struct engine_segment *hidden = segment->engine;
 
-	segment->engine = NULL;
+	segment->engine = nullptr;
 	return hidden;
 }
 
@@ -320,13 +320,14 @@ START_TEST(a_throttled_write_does_not_fail_for_another_file)
 	engine = open_engine(disk, &limited);
 	tree = open_tree(engine, &manual);
 	ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
-	ck_assert_int_eq(engine_seal(engine, NULL, NULL), 0); /* a writeback must create a part */
+	ck_assert_int_eq(engine_seal(engine, nullptr, nullptr),
+			 0); /* a writeback must create a part */
 	engine_set_eviction(engine, &eviction);
 	sim_disk_fail_own(disk, SIM_CREATE, 1, -EMFILE);
 	ck_assert_int_eq(tree_write(tree, other.inode, "any", 3, 0, 0), 0);
 	ck_assert_uint_eq(sim_disk_failures(disk), 1);
 	ck_assert_uint_eq(dirty().files, 2);
-	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, nullptr, nullptr), 0);
 	check_bytes(0, "new");
 }
 END_TEST

@@ -27,7 +27,7 @@ struct store {
 
 static void store_open(struct store *store)
 {
-	store->engine = open_engine(store->disk, NULL);
+	store->engine = open_engine(store->disk, nullptr);
 	store->tree = open_idle_tree(store->engine);
 }
 
@@ -39,7 +39,7 @@ static void store_close(struct store *store)
 static struct store store_new(void)
 {
 	struct store store = {.disk = sim_disk_new(3)};
-	ck_assert_int_eq(engine_format(store.disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(store.disk, nullptr, nullptr), 0);
 	store_open(&store);
 	return store;
 }

@@ -54,7 +54,7 @@ static void setup_kind(int kind)
 {
 	const struct faulty_options shaky = {.seed = 7, .before = 250};
 	dir[0] = '\0';
-	remote = NULL;
+	remote = nullptr;
 	if (kind == STACK || kind == SHAKY) {
 		ck_assert_int_eq(block_store_memory_new(64 << 20, &store), 0);
 		if (kind == SHAKY) {
@@ -102,7 +102,7 @@ static void check_get(const char *key, const char *text, const struct block_head
 {
 	char data[256] = "";
 	struct block_head got;
-	ck_assert_int_eq(block_store_get(store, key, data, sizeof(data), &got, NULL), 0);
+	ck_assert_int_eq(block_store_get(store, key, data, sizeof(data), &got, nullptr), 0);
 	ck_assert_mem_eq(data, text, strlen(text));
 	ck_assert_uint_eq(got.size, head->size);
 	ck_assert_uint_eq(got.first_frame, head->first_frame);
@@ -118,10 +118,11 @@ static void check_content(const char *key, const char *text)
 	size_t size;
 	struct block_head head;
 	struct hash hash = hash_of(text, strlen(text));
-	ck_assert_int_eq(block_store_get_range(store, key, data, sizeof(data), 0, &size, NULL), 0);
+	ck_assert_int_eq(block_store_get_range(store, key, data, sizeof(data), 0, &size, nullptr),
+			 0);
 	ck_assert_uint_eq(size, strlen(text));
 	ck_assert_mem_eq(data, text, size);
-	ck_assert_int_eq(block_store_head(store, key, &head, NULL), 0);
+	ck_assert_int_eq(block_store_head(store, key, &head, nullptr), 0);
 	ck_assert_uint_eq(head.size, strlen(text));
 	ck_assert(hash_equal(&head.hash, &hash));
 	check_get(key, text, &head);
@@ -146,7 +147,7 @@ static int note(void *arg, const char *key, uint64_t size)
 static size_t list(const char *prefix, const char *after)
 {
 	listed_count = 0;
-	ck_assert_int_eq(block_store_list(store, prefix, after, note, NULL, NULL), 0);
+	ck_assert_int_eq(block_store_list(store, prefix, after, note, nullptr, nullptr), 0);
 	return listed_count;
 }
 
@@ -158,12 +159,13 @@ START_TEST(a_block_is_stored_once)
 	const char *key = "wal/" U1 "/" P0;
 	put(key, "first");
 	check_content(key, "first");
-	ck_assert_int_eq(block_store_put(store, key, "second", 6, BLOCK_NO_FRAME, NULL), -EEXIST);
-	int r = block_store_put(store, key, "first", 5, BLOCK_NO_FRAME, NULL);
+	ck_assert_int_eq(block_store_put(store, key, "second", 6, BLOCK_NO_FRAME, nullptr),
+			 -EEXIST);
+	int r = block_store_put(store, key, "first", 5, BLOCK_NO_FRAME, nullptr);
 	ck_assert(r == -EEXIST || (_i == SHAKY && r == 0)); /* equal bytes are as good as done */
 	check_content(key, "first");
-	ck_assert_int_eq(block_store_delete(store, key, NULL), 0);
-	ck_assert_int_eq(block_store_delete(store, key, NULL), 0);
+	ck_assert_int_eq(block_store_delete(store, key, nullptr), 0);
+	ck_assert_int_eq(block_store_delete(store, key, nullptr), 0);
 	put(key, "third");
 	check_content(key, "third");
 	teardown_kind();
@@ -177,9 +179,9 @@ START_TEST(a_get_returns_the_whole_block_or_fails)
 	char data[16] = "untouched";
 	struct block_head head = {.size = 77};
 	put(key, "0123456789");
-	ck_assert_int_eq(block_store_get(store, key, data, 9, &head, NULL), -EFBIG);
+	ck_assert_int_eq(block_store_get(store, key, data, 9, &head, nullptr), -EFBIG);
 	ck_assert_uint_eq(head.size, 77);
-	ck_assert_int_eq(block_store_get(store, key, data, 10, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(store, key, data, 10, &head, nullptr), 0);
 	ck_assert_uint_eq(head.size, 10);
 	ck_assert(head.recorded);
 	ck_assert_uint_gt(head.modified_ns, 0);
@@ -196,10 +198,10 @@ START_TEST(the_first_frame_is_kept)
 		struct block_head head;
 		char key[BLOCK_KEY_MAX + 1], data[8];
 		(void)snprintf(key, sizeof(key), "roots/%020zu", i);
-		ck_assert_int_eq(block_store_put(store, key, "abcde", 5, frames[i], NULL), 0);
-		ck_assert_int_eq(block_store_head(store, key, &head, NULL), 0);
+		ck_assert_int_eq(block_store_put(store, key, "abcde", 5, frames[i], nullptr), 0);
+		ck_assert_int_eq(block_store_head(store, key, &head, nullptr), 0);
 		ck_assert_uint_eq(head.first_frame, frames[i]);
-		ck_assert_int_eq(block_store_get(store, key, data, 8, &head, NULL), 0);
+		ck_assert_int_eq(block_store_get(store, key, data, 8, &head, nullptr), 0);
 		ck_assert_uint_eq(head.first_frame, frames[i]);
 	}
 	teardown_kind();
@@ -209,12 +211,12 @@ END_TEST
 START_TEST(only_the_owner_is_replaced)
 {
 	setup_kind(_i);
-	ck_assert_int_eq(block_store_replace(store, "owner", "first", 5, NULL), 0);
+	ck_assert_int_eq(block_store_replace(store, "owner", "first", 5, nullptr), 0);
 	check_content("owner", "first");
-	ck_assert_int_eq(block_store_replace(store, "owner", "the second", 10, NULL), 0);
+	ck_assert_int_eq(block_store_replace(store, "owner", "the second", 10, nullptr), 0);
 	check_content("owner", "the second");
-	ck_assert_int_eq(block_store_replace(store, "roots/" P0, "x", 1, NULL), -EINVAL);
-	ck_assert_int_eq(block_store_replace(store, "../owner", "x", 1, NULL), -EINVAL);
+	ck_assert_int_eq(block_store_replace(store, "roots/" P0, "x", 1, nullptr), -EINVAL);
+	ck_assert_int_eq(block_store_replace(store, "../owner", "x", 1, nullptr), -EINVAL);
 	ck_assert_uint_eq(list("", ""), 1);
 	teardown_kind();
 }
@@ -242,17 +244,17 @@ START_TEST(stop_ends_every_call)
 	put("roots/" P0, "x");
 	block_store_status(store, &status);
 	ck_assert(status.conditional);
-	ck_assert_int_eq(block_store_list(store, "", "", stop_it, &calls, NULL), -ECANCELED);
+	ck_assert_int_eq(block_store_list(store, "", "", stop_it, &calls, nullptr), -ECANCELED);
 	ck_assert_uint_eq(calls, 1);
-	ck_assert_int_eq(block_store_put(store, "roots/" P5, "x", 1, BLOCK_NO_FRAME, NULL),
+	ck_assert_int_eq(block_store_put(store, "roots/" P5, "x", 1, BLOCK_NO_FRAME, nullptr),
 			 -ECANCELED);
-	ck_assert_int_eq(block_store_replace(store, "owner", "x", 1, NULL), -ECANCELED);
-	ck_assert_int_eq(block_store_get(store, "owner", data, 4, &head, NULL), -ECANCELED);
-	ck_assert_int_eq(block_store_get_range(store, "owner", data, 4, 0, &size, NULL),
+	ck_assert_int_eq(block_store_replace(store, "owner", "x", 1, nullptr), -ECANCELED);
+	ck_assert_int_eq(block_store_get(store, "owner", data, 4, &head, nullptr), -ECANCELED);
+	ck_assert_int_eq(block_store_get_range(store, "owner", data, 4, 0, &size, nullptr),
 			 -ECANCELED);
-	ck_assert_int_eq(block_store_head(store, "owner", &head, NULL), -ECANCELED);
-	ck_assert_int_eq(block_store_delete(store, "owner", NULL), -ECANCELED);
-	ck_assert_int_eq(block_store_list(store, "", "", stop_it, &calls, NULL), -ECANCELED);
+	ck_assert_int_eq(block_store_head(store, "owner", &head, nullptr), -ECANCELED);
+	ck_assert_int_eq(block_store_delete(store, "owner", nullptr), -ECANCELED);
+	ck_assert_int_eq(block_store_list(store, "", "", stop_it, &calls, nullptr), -ECANCELED);
 	ck_assert_uint_eq(calls, 1);
 	teardown_kind();
 }
@@ -268,14 +270,14 @@ START_TEST(ranges)
 		for (size_t want = 0; want < 14; want++) {
 			size_t there = offset < 10 ? 10 - (size_t)offset : 0;
 			ck_assert_int_eq(block_store_get_range(store, "owner", data, want, offset,
-							       &size, NULL),
+							       &size, nullptr),
 					 0);
 			ck_assert_uint_eq(size, want < there ? want : there);
 			ck_assert_mem_eq(data, &"0123456789"[offset < 10 ? offset : 0],
 					 size ? size : 0);
 		}
 	}
-	ck_assert_int_eq(block_store_get_range(store, "owner", data, 4, UINT64_MAX, &size, NULL),
+	ck_assert_int_eq(block_store_get_range(store, "owner", data, 4, UINT64_MAX, &size, nullptr),
 			 0);
 	ck_assert_uint_eq(size, 0);
 	teardown_kind();
@@ -349,14 +351,16 @@ START_TEST(no_path_from_a_hostile_key)
 	size_t size;
 	struct block_head head;
 	for (size_t i = 0; i < ARRAY_SIZE(bad_keys); i++) {
-		ck_assert_int_eq(block_store_put(store, bad_keys[i], "x", 1, BLOCK_NO_FRAME, NULL),
+		ck_assert_int_eq(
+			block_store_put(store, bad_keys[i], "x", 1, BLOCK_NO_FRAME, nullptr),
+			-EINVAL);
+		ck_assert_int_eq(
+			block_store_get_range(store, bad_keys[i], data, 4, 0, &size, nullptr),
+			-EINVAL);
+		ck_assert_int_eq(block_store_head(store, bad_keys[i], &head, nullptr), -EINVAL);
+		ck_assert_int_eq(block_store_get(store, bad_keys[i], data, 4, &head, nullptr),
 				 -EINVAL);
-		ck_assert_int_eq(block_store_get_range(store, bad_keys[i], data, 4, 0, &size, NULL),
-				 -EINVAL);
-		ck_assert_int_eq(block_store_head(store, bad_keys[i], &head, NULL), -EINVAL);
-		ck_assert_int_eq(block_store_get(store, bad_keys[i], data, 4, &head, NULL),
-				 -EINVAL);
-		ck_assert_int_eq(block_store_delete(store, bad_keys[i], NULL), -EINVAL);
+		ck_assert_int_eq(block_store_delete(store, bad_keys[i], nullptr), -EINVAL);
 	}
 	ck_assert_uint_eq(list("", ""), 0);
 	teardown_kind();
@@ -447,7 +451,7 @@ static int delete_it(void *arg, const char *key, uint64_t size)
 {
 	(void)arg;
 	(void)size;
-	return block_store_delete(store, key, NULL);
+	return block_store_delete(store, key, nullptr);
 }
 
 START_TEST(a_listing_can_be_ended_and_can_delete)
@@ -457,9 +461,9 @@ START_TEST(a_listing_can_be_ended_and_can_delete)
 	put("roots/00000000000000000001", "a");
 	put("roots/00000000000000000002", "b");
 	put("roots/00000000000000000003", "c");
-	ck_assert_int_eq(block_store_list(store, "", "", stop_at_two, &calls, NULL), -ECANCELED);
+	ck_assert_int_eq(block_store_list(store, "", "", stop_at_two, &calls, nullptr), -ECANCELED);
 	ck_assert_uint_eq(calls, 2);
-	ck_assert_int_eq(block_store_list(store, "roots/", "", delete_it, NULL, NULL), 0);
+	ck_assert_int_eq(block_store_list(store, "roots/", "", delete_it, nullptr, nullptr), 0);
 	ck_assert_uint_eq(list("", ""), 0);
 	teardown_kind();
 }
@@ -471,7 +475,7 @@ START_TEST(too_large)
 	void *data = calloc(1, BLOCK_STORE_OBJECT_MAX + 1);
 	ck_assert_ptr_nonnull(data);
 	ck_assert_int_eq(block_store_put(store, "owner", data, BLOCK_STORE_OBJECT_MAX + 1,
-					 BLOCK_NO_FRAME, NULL),
+					 BLOCK_NO_FRAME, nullptr),
 			 -EFBIG);
 	ck_assert_uint_eq(list("", ""), 0);
 	free(data);
@@ -504,10 +508,10 @@ START_TEST(memory_has_a_limit)
 {
 	ck_assert_int_eq(block_store_memory_new(10, &store), 0);
 	put("owner", "123456");
-	ck_assert_int_eq(block_store_put(store, "roots/" P0, "12345", 5, BLOCK_NO_FRAME, NULL),
+	ck_assert_int_eq(block_store_put(store, "roots/" P0, "12345", 5, BLOCK_NO_FRAME, nullptr),
 			 -ENOSPC);
 	put("roots/" P0, "1234");
-	ck_assert_int_eq(block_store_delete(store, "owner", NULL), 0);
+	ck_assert_int_eq(block_store_delete(store, "owner", nullptr), 0);
 	put("owner", "654321");
 	block_store_free(store);
 }
@@ -547,7 +551,7 @@ START_TEST(a_directory_keeps_plain_bytes)
 	/* Without the attribute the hash is that of the bytes, and head says so. */
 	struct block_head head;
 	(void)removexattr(path_of("wal/" U1 "/" P0, path), "user.protofs.xxh3");
-	ck_assert_int_eq(block_store_head(store, "wal/" U1 "/" P0, &head, NULL), 0);
+	ck_assert_int_eq(block_store_head(store, "wal/" U1 "/" P0, &head, nullptr), 0);
 	ck_assert(!head.recorded);
 	check_content("wal/" U1 "/" P0, "hello, ");
 	teardown_kind();
@@ -570,12 +574,13 @@ START_TEST(a_directory_with_foreign_entries)
 	ck_assert_int_eq(mkdir(path_of("roots/00000000000000000008", path), 0700), 0);
 	ck_assert_int_eq(symlink(path_of("wal/" U1, target), path_of("wal/" U2, path)), 0);
 	ck_assert_uint_eq(list("", ""), 2);
-	ck_assert_int_lt(block_store_head(store, "owner", &head, NULL), 0);
-	ck_assert_int_lt(block_store_head(store, "roots/00000000000000000007", &head, NULL), 0);
-	ck_assert_int_lt(block_store_head(store, "roots/00000000000000000008", &head, NULL), 0);
-	ck_assert_int_lt(block_store_head(store, "wal/" U2 "/" P0, &head, NULL), 0);
-	ck_assert_int_lt(block_store_put(store, "wal/" U2 "/" P5, "x", 1, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(block_store_put(store, "owner", "x", 1, BLOCK_NO_FRAME, NULL), -EEXIST);
+	ck_assert_int_lt(block_store_head(store, "owner", &head, nullptr), 0);
+	ck_assert_int_lt(block_store_head(store, "roots/00000000000000000007", &head, nullptr), 0);
+	ck_assert_int_lt(block_store_head(store, "roots/00000000000000000008", &head, nullptr), 0);
+	ck_assert_int_lt(block_store_head(store, "wal/" U2 "/" P0, &head, nullptr), 0);
+	ck_assert_int_lt(block_store_put(store, "wal/" U2 "/" P5, "x", 1, BLOCK_NO_FRAME, nullptr),
+			 0);
+	ck_assert_int_eq(block_store_put(store, "owner", "x", 1, BLOCK_NO_FRAME, nullptr), -EEXIST);
 	teardown_kind();
 }
 END_TEST
@@ -604,10 +609,10 @@ START_TEST(a_directory_says_whether_it_keeps_checksums)
 	setup_kind(DIRECTORY);
 	put("roots/00000000000000000001", "a manifest");
 	block_store_free(store);
-	ck_assert_int_eq(block_store_dir_await(dir, NULL, &store), 0);
+	ck_assert_int_eq(block_store_dir_await(dir, nullptr, &store), 0);
 	block_store_status(store, &status);
 	ck_assert(status.lacks_checksums);
-	ck_assert_int_eq(block_store_head(store, "roots/00000000000000000001", &head, NULL), 0);
+	ck_assert_int_eq(block_store_head(store, "roots/00000000000000000001", &head, nullptr), 0);
 	block_store_status(store, &status);
 	ck_assert_int_eq(status.lacks_checksums, !head.recorded);
 	teardown_kind();

@@ -209,9 +209,9 @@ START_TEST(a_put_that_outlasts_the_deadline_is_retried_once)
 		say(-EAGAIN, false, 0);
 		script.answers[i].takes_ms = 90000;
 	}
-	ck_assert_int_eq(put("x", NULL), -ETIMEDOUT);
+	ck_assert_int_eq(put("x", nullptr), -ETIMEDOUT);
 	ck_assert_uint_eq(script.calls, 2);
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	block_store_free(store);
 }
 END_TEST
@@ -221,7 +221,7 @@ START_TEST(transient_errors_are_retried)
 	setup_retrying(1, 0);
 	say(-EAGAIN, false, 0);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	ck_assert_uint_eq(script.calls, 3);
 	ck_assert_uint_eq(sleeps, 2);
 	struct block_store_status status;
@@ -261,7 +261,7 @@ START_TEST(the_delays_are_full_jitter)
 		setup_retrying(seed, 3600000);
 		for (size_t i = 0; i < ARRAY_SIZE(most); i++)
 			say(-EAGAIN, false, 0);
-		ck_assert_int_eq(put("x", NULL), 0);
+		ck_assert_int_eq(put("x", nullptr), 0);
 		ck_assert_uint_eq(sleeps, ARRAY_SIZE(most));
 		for (size_t i = 0; i < ARRAY_SIZE(most); i++) {
 			ck_assert_uint_le(slept[i], most[i]);
@@ -284,7 +284,7 @@ START_TEST(the_remote_may_ask_for_a_retry_delay)
 	setup_retrying(3, 0);
 	say(-EAGAIN, false, 7000);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	ck_assert_uint_ge(slept[0], 7000);
 	ck_assert_uint_le(slept[0], 8000);
 	ck_assert_uint_le(slept[1], 2000);
@@ -323,7 +323,7 @@ START_TEST(a_short_deadline_leaves_time_for_retries)
 		setup_retrying(seed, 500);
 		for (unsigned i = 0; i < 3; i++)
 			say(-EAGAIN, false, 0);
-		ck_assert_int_eq(put("x", NULL), 0);
+		ck_assert_int_eq(put("x", nullptr), 0);
 		block_store_free(store);
 	}
 }
@@ -333,7 +333,7 @@ START_TEST(a_failed_put_that_took_effect_succeeds)
 {
 	setup_retrying(1, 0);
 	say(-EAGAIN, true, 0); /* it is stored, but the answer was lost */
-	ck_assert_int_eq(put("mine", NULL), 0);
+	ck_assert_int_eq(put("mine", nullptr), 0);
 	ck_assert_uint_eq(script.calls, 2);
 	ck_assert_uint_eq(script.heads, 1);
 	block_store_free(store);
@@ -347,14 +347,14 @@ START_TEST(another_clients_put_is_a_conflict)
 		struct reterr err = {0};
 		setup_retrying(1, 0);
 		ck_assert_int_eq(block_store_put(script.remote, KEY, others[i], strlen(others[i]),
-						 BLOCK_NO_FRAME, NULL),
+						 BLOCK_NO_FRAME, nullptr),
 				 0);
 		say(-EAGAIN, false, 0);
 		ck_assert_int_eq(put("mine", &err), -EEXIST);
 		ck_assert_int_eq(err.code, -EEXIST);
 		ck_assert_uint_eq(script.heads, 1);
 		/* At the first attempt, comparing the existing object is left to the caller. */
-		ck_assert_int_eq(put(others[i], NULL), -EEXIST);
+		ck_assert_int_eq(put(others[i], nullptr), -EEXIST);
 		ck_assert_uint_eq(script.heads, 1);
 		block_store_free(store);
 	}
@@ -371,25 +371,25 @@ START_TEST(retries_slow_down_without_tokens)
 			say(-EAGAIN, false, 0);
 		say(-EACCES, false, 0); /* not a success: nothing comes back */
 		sleeps = 0;
-		ck_assert_int_eq(put("x", NULL), -EACCES);
+		ck_assert_int_eq(put("x", nullptr), -EACCES);
 	}
 	script.count = script.at = 0;
 	sleeps = 0;
 	say(-EAGAIN, false, 0);
 	say(-EAGAIN, false, 0);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	for (unsigned i = 0; i < 3; i++) {
 		ck_assert_uint_ge(slept[i], 10000);
 		ck_assert_uint_le(slept[i], 20000);
 	}
 	/* Five successes are worth a retry. */
 	for (unsigned i = 0; i < 5; i++)
-		ck_assert_int_eq(block_store_delete(store, KEY, NULL), 0);
+		ck_assert_int_eq(block_store_delete(store, KEY, nullptr), 0);
 	script.count = script.at = 0;
 	sleeps = 0;
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	ck_assert_uint_le(slept[0], 1000);
 	block_store_free(store);
 }
@@ -416,19 +416,20 @@ START_TEST(a_listing_resumes_where_it_failed)
 	for (unsigned i = 0; i < 10; i++) {
 		char key[64];
 		(void)snprintf(key, sizeof(key), "roots/%020u", i);
-		ck_assert_int_eq(block_store_put(store, key, "", 0, BLOCK_NO_FRAME, NULL), 0);
+		ck_assert_int_eq(block_store_put(store, key, "", 0, BLOCK_NO_FRAME, nullptr), 0);
 	}
 	script.list_fails = 5;
 	script.calls = 0;
 	struct told told = {0};
-	ck_assert_int_eq(block_store_list(store, "roots/", "", count_keys, &told, NULL), 0);
+	ck_assert_int_eq(block_store_list(store, "roots/", "", count_keys, &told, nullptr), 0);
 	ck_assert_uint_eq(told.count, 10);
 	ck_assert_uint_eq(script.calls, 6);
 
 	/* The caller's own end is not tried again, whatever it returns. */
 	told = (struct told){.r = -EAGAIN};
 	script.calls = 0;
-	ck_assert_int_eq(block_store_list(store, "roots/", "", count_keys, &told, NULL), -EAGAIN);
+	ck_assert_int_eq(block_store_list(store, "roots/", "", count_keys, &told, nullptr),
+			 -EAGAIN);
 	ck_assert_uint_eq(script.calls, 1);
 	block_store_free(store);
 }
@@ -441,17 +442,17 @@ START_TEST(every_call_is_retried)
 	struct block_head head;
 	setup_retrying(1, 0);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	say(0, true, 0);
 	script.at = script.count = 0;
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(block_store_get(store, KEY, data, 8, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(store, KEY, data, 8, &head, nullptr), 0);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(block_store_get_range(store, KEY, data, 8, 0, &size, NULL), 0);
+	ck_assert_int_eq(block_store_get_range(store, KEY, data, 8, 0, &size, nullptr), 0);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(block_store_replace(store, "owner", "x", 1, NULL), 0);
+	ck_assert_int_eq(block_store_replace(store, "owner", "x", 1, nullptr), 0);
 	say(-EAGAIN, false, 0);
-	ck_assert_int_eq(block_store_delete(store, KEY, NULL), 0);
+	ck_assert_int_eq(block_store_delete(store, KEY, nullptr), 0);
 	ck_assert_uint_eq(sleeps, 5);
 	block_store_free(store);
 }
@@ -460,8 +461,8 @@ END_TEST
 static void *put_it(void *arg)
 {
 	int *r = arg;
-	*r = put("x", NULL);
-	return NULL;
+	*r = put("x", nullptr);
+	return nullptr;
 }
 
 START_TEST(stop_ends_a_sleep)
@@ -473,16 +474,16 @@ START_TEST(stop_ends_a_sleep)
 	say(-EAGAIN, false, 3000000);
 	int r = 1;
 	pthread_t thread;
-	ck_assert_int_eq(pthread_create(&thread, NULL, put_it, &r), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, put_it, &r), 0);
 	struct block_store_status status = {0};
 	while (!status.retrying) {
 		poll_pause();
 		block_store_status(store, &status);
 	}
 	block_store_stop(store);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_int_eq(r, -ECANCELED);
-	ck_assert_int_eq(put("x", NULL), -ECANCELED);
+	ck_assert_int_eq(put("x", nullptr), -ECANCELED);
 	block_store_free(store);
 }
 END_TEST
@@ -506,17 +507,18 @@ START_TEST(requests_are_counted)
 	script = (struct scripted){.base = {.ops = &scripted_ops}};
 	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.remote), 0);
 	ck_assert_int_eq(block_store_counting_new(&script.base, &store), 0);
-	ck_assert_int_eq(put("12345", NULL), 0);
-	ck_assert_int_eq(put("12345", NULL), -EEXIST);
-	ck_assert_int_eq(block_store_replace(store, "owner", "123", 3, NULL), 0);
-	ck_assert_int_eq(block_store_get(store, KEY, data, 8, &head, NULL), 0);
-	ck_assert_int_eq(block_store_get_range(store, KEY, data, 2, 0, &size, NULL), 0);
-	ck_assert_int_eq(block_store_get(store, "roots/00000000000000000001", data, 8, &head, NULL),
-			 -ENOENT);
-	ck_assert_int_eq(block_store_head(store, KEY, &head, NULL), 0);
-	ck_assert_int_eq(block_store_list(store, "", "", nothing, NULL, NULL), 0);
-	ck_assert_int_eq(block_store_delete(store, KEY, NULL), 0);
-	ck_assert_int_eq(block_store_head(store, "../x", &head, NULL), -EINVAL);
+	ck_assert_int_eq(put("12345", nullptr), 0);
+	ck_assert_int_eq(put("12345", nullptr), -EEXIST);
+	ck_assert_int_eq(block_store_replace(store, "owner", "123", 3, nullptr), 0);
+	ck_assert_int_eq(block_store_get(store, KEY, data, 8, &head, nullptr), 0);
+	ck_assert_int_eq(block_store_get_range(store, KEY, data, 2, 0, &size, nullptr), 0);
+	ck_assert_int_eq(
+		block_store_get(store, "roots/00000000000000000001", data, 8, &head, nullptr),
+		-ENOENT);
+	ck_assert_int_eq(block_store_head(store, KEY, &head, nullptr), 0);
+	ck_assert_int_eq(block_store_list(store, "", "", nothing, nullptr, nullptr), 0);
+	ck_assert_int_eq(block_store_delete(store, KEY, nullptr), 0);
+	ck_assert_int_eq(block_store_head(store, "../x", &head, nullptr), -EINVAL);
 	block_store_status(store, &s);
 	ck_assert_str_eq(s.place, "memory");
 	ck_assert(s.conditional);
@@ -533,15 +535,15 @@ START_TEST(requests_are_counted)
 	script.at = script.count = 0;
 	say(-EAGAIN, false, 0);
 	say(-EACCES, false, 0);
-	ck_assert_int_eq(put("x", NULL), -EAGAIN);
-	ck_assert_int_eq(put("x", NULL), -EACCES);
+	ck_assert_int_eq(put("x", nullptr), -EAGAIN);
+	ck_assert_int_eq(put("x", nullptr), -EACCES);
 	block_store_status(store, &s);
 	ck_assert_uint_eq(s.failures, 2);
 	ck_assert_int_eq(s.last_error.code, -EACCES);
 	ck_assert_str_eq(s.last_error.text, "the script says -13");
 	ck_assert_uint_gt(s.failing_since_ms, 0);
 	ck_assert_uint_eq(s.moved_ms, 0); /* nothing is in progress */
-	ck_assert_int_eq(put("x", NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
 	block_store_status(store, &s);
 	ck_assert_uint_eq(s.failures, 2);
 	ck_assert_int_eq(s.last_error.code, 0);
@@ -573,7 +575,7 @@ START_TEST(a_flipped_bit_is_found)
 	struct block_head head = {.size = 77};
 	struct reterr err = {0};
 	setup_verifying(&options);
-	ck_assert_int_eq(put("0123456789", NULL), 0);
+	ck_assert_int_eq(put("0123456789", nullptr), 0);
 	ck_assert_int_eq(block_store_get(store, KEY, data, sizeof(data), &head, &err), -EBADMSG);
 	ck_assert_uint_eq(head.size, 77);
 	ck_assert_ptr_nonnull(strstr(err.text, KEY));
@@ -587,11 +589,11 @@ START_TEST(data_corrupted_in_transit_is_refetched)
 	const struct faulty_options options = {.seed = 5, .corrupt = 125, .cut = 125};
 	unsigned failed = 0;
 	setup_verifying(&options);
-	ck_assert_int_eq(put("0123456789", NULL), 0);
+	ck_assert_int_eq(put("0123456789", nullptr), 0);
 	for (unsigned i = 0; i < 1000; i++) {
 		char data[16];
 		struct block_head head;
-		int r = block_store_get(store, KEY, data, sizeof(data), &head, NULL);
+		int r = block_store_get(store, KEY, data, sizeof(data), &head, nullptr);
 		ck_assert(r == 0 || r == -EBADMSG);
 		failed += r < 0;
 		if (r == 0)
@@ -610,8 +612,8 @@ START_TEST(a_missing_checksum_is_computed_from_the_bytes)
 	struct block_head head;
 	struct hash hash = hash_of("0123456789", 10);
 	setup_verifying(&options);
-	ck_assert_int_eq(put("0123456789", NULL), 0);
-	ck_assert_int_eq(block_store_get(store, KEY, data, sizeof(data), &head, NULL), 0);
+	ck_assert_int_eq(put("0123456789", nullptr), 0);
+	ck_assert_int_eq(block_store_get(store, KEY, data, sizeof(data), &head, nullptr), 0);
 	ck_assert(!head.recorded);
 	ck_assert(hash_equal(&head.hash, &hash));
 	teardown_verifying();
@@ -643,7 +645,8 @@ START_TEST(a_retried_put_is_done_once)
 		(void)snprintf(key, sizeof(key), "roots/%020u", i);
 		int length = snprintf(text, sizeof(text), "text %u", i);
 		ck_assert_int_eq(
-			block_store_put(store, key, text, (size_t)length, BLOCK_NO_FRAME, NULL), 0);
+			block_store_put(store, key, text, (size_t)length, BLOCK_NO_FRAME, nullptr),
+			0);
 	}
 	ck_assert_uint_gt(faulty_store_faults(faulty), 0);
 	(void)faulty_store_settle(faulty, true);
@@ -652,7 +655,8 @@ START_TEST(a_retried_put_is_done_once)
 		struct block_head head;
 		(void)snprintf(key, sizeof(key), "roots/%020u", i);
 		(void)snprintf(text, sizeof(text), "text %u", i);
-		ck_assert_int_eq(block_store_get(remote, key, data, sizeof(data), &head, NULL), 0);
+		ck_assert_int_eq(block_store_get(remote, key, data, sizeof(data), &head, nullptr),
+				 0);
 		ck_assert_uint_eq(head.size, strlen(text));
 		ck_assert_mem_eq(data, text, head.size);
 	}
@@ -668,12 +672,12 @@ START_TEST(down_and_cut_off)
 	ck_assert_int_eq(block_store_memory_new(1 << 20, &remote), 0);
 	ck_assert_int_eq(faulty_store_new(remote, &none, &store), 0);
 	faulty_store_set_down(store, -EACCES);
-	ck_assert_int_eq(put("x", NULL), -EACCES);
+	ck_assert_int_eq(put("x", nullptr), -EACCES);
 	faulty_store_set_down(store, 0);
 	faulty_store_cut_after(store, 1);
-	ck_assert_int_eq(put("x", NULL), 0);
-	ck_assert_int_eq(block_store_delete(store, KEY, NULL), -ECANCELED);
-	ck_assert_int_eq(block_store_head(remote, KEY, &head, NULL), 0);
+	ck_assert_int_eq(put("x", nullptr), 0);
+	ck_assert_int_eq(block_store_delete(store, KEY, nullptr), -ECANCELED);
+	ck_assert_int_eq(block_store_head(remote, KEY, &head, nullptr), 0);
 	block_store_free(store);
 	block_store_free(remote);
 }
@@ -696,7 +700,7 @@ START_TEST(enomem_frees_the_wrapped_store)
 	if (!fault_alloc_available())
 		return;
 	for (size_t i = 0; i < ARRAY_SIZE(constructors); i++) {
-		struct block_store *below, *none = NULL;
+		struct block_store *below, *none = nullptr;
 		ck_assert_int_eq(block_store_memory_new(1, &below), 0);
 		fault_alloc_fail(1);
 		int r = constructors[i](below, &none);

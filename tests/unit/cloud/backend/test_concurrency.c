@@ -215,7 +215,7 @@ START_TEST(the_uploader_follows_the_limit)
 
 	source_model_init(&source, 2 * BLOCK);
 	source_model_append(&source, source_model_add(&source, &segment, 1, false), BLOCKS * BLOCK);
-	ck_assert_int_eq(uploader_start(&source.source, store, &options, NULL, &uploader), 0);
+	ck_assert_int_eq(uploader_start(&source.source, store, &options, nullptr, &uploader), 0);
 	while (requests == 0) { /* the planner pauses between its scans */
 		fake_clock_advance_ms(&fake, 1);
 		poll_pause();
@@ -235,10 +235,10 @@ START_TEST(the_cache_follows_the_limit)
 	struct block_cache *cache;
 	char key[BLOCK_KEY_MAX + 1];
 
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 	for (uint64_t i = 0; i < BLOCKS; i++) {
 		(void)block_key_of_block(&segment, i * BLOCK, key);
-		ck_assert_int_eq(block_store_put(memory, key, data, BLOCK, 0, NULL), 0);
+		ck_assert_int_eq(block_store_put(memory, key, data, BLOCK, 0, nullptr), 0);
 		block_cache_want(cache, key);
 	}
 	check_rounds(10, 18); /* the workers that write to disk fetch too */

@@ -65,7 +65,7 @@ static void teardown(void)
 {
 	block_store_free(store);
 	block_store_free(remote);
-	store = NULL;
+	store = nullptr;
 	free(plain);
 	free(got);
 	free(raw);
@@ -395,7 +395,7 @@ START_TEST(test_without_the_wrapper)
 	if (modes[_i].encrypt)
 		ck_assert_int_eq(codec_key_id(modes[_i].key, id), 0);
 	ck_assert_mem_eq(format.key_id, id, sizeof(id));
-	ck_assert_int_eq(manifest_get(remote, 2, &err, &manifest, &hash, NULL),
+	ck_assert_int_eq(manifest_get(remote, 2, &err, &manifest, &hash, nullptr),
 			 modes[_i].encrypt ? -ENOKEY : -ERR_WRONG_ENCODING);
 
 	/* Released versions hand the object to this parser. */

@@ -40,7 +40,7 @@ static size_t take_hex(const char *at, uint8_t out[static STORED_MAX])
 	size_t size = 0;
 	for (; *at != '`'; at += 2 + strspn(at + 2, " \n")) {
 		ck_assert_uint_lt(size, STORED_MAX);
-		out[size++] = (uint8_t)strtoul((const char[]){at[0], at[1], '\0'}, NULL, 16);
+		out[size++] = (uint8_t)strtoul((const char[]){at[0], at[1], '\0'}, nullptr, 16);
 	}
 	return size;
 }
@@ -69,7 +69,7 @@ START_TEST(test_object)
 	(void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(at, "\n"), at);
 	const char *text = after(at, "\ntext ");
 	const size_t length = strcspn(text, "\n");
-	const size_t size = length * strtoul(after(at, "\nrepeat "), NULL, 10);
+	const size_t size = length * strtoul(after(at, "\nrepeat "), nullptr, 10);
 	ck_assert_uint_le(size, PLAIN_MAX);
 	for (size_t i = 0; i < size; i++)
 		plain[i] = (uint8_t)text[i % length];
@@ -88,9 +88,9 @@ START_TEST(test_object)
 		ck_assert_mem_eq(out, stored, stored_size);
 	}
 	ck_assert_int_eq(
-		object_open(coder, name, (struct slice){stored, stored_size}, NULL, &header), 0);
+		object_open(coder, name, (struct slice){stored, stored_size}, nullptr, &header), 0);
 	ck_assert_uint_eq(header.size, size);
-	ck_assert_int_eq(object_decode(coder, name, &header, stored, stored_size, out, NULL), 0);
+	ck_assert_int_eq(object_decode(coder, name, &header, stored, stored_size, out, nullptr), 0);
 	ck_assert(memcmp(out, plain, size) == 0);
 	object_coder_free(coder);
 }
@@ -101,7 +101,7 @@ int main(void)
 	Suite *suite = suite_create("codec vectors");
 	TCase *tcase = tcase_create("vectors");
 	tcase_set_timeout(tcase, 60);
-	tcase_add_checked_fixture(tcase, setup, NULL);
+	tcase_add_checked_fixture(tcase, setup, nullptr);
 	tcase_add_test(tcase, test_key_id);
 	tcase_add_loop_test(tcase, test_object, 0, VECTORS);
 	suite_add_tcase(suite, tcase);

@@ -56,7 +56,7 @@ static struct key_ring ring_of(const struct key_id *id)
 {
 	struct key_ring ring;
 
-	ck_assert_int_eq(key_ring_read(store, id, &ring, NULL), 0);
+	ck_assert_int_eq(key_ring_read(store, id, &ring, nullptr), 0);
 	return ring;
 }
 
@@ -65,7 +65,7 @@ static int put(enum block_key_kind kind, uint64_t number)
 	char name[BLOCK_KEY_MAX + 1];
 
 	(void)block_key_format(&(struct block_key){.kind = kind, .position = number}, name);
-	return block_store_put(store, name, "x", 1, BLOCK_NO_FRAME, NULL);
+	return block_store_put(store, name, "x", 1, BLOCK_NO_FRAME, nullptr);
 }
 
 START_TEST(the_test_vector_opens_with_its_passphrase_only)
@@ -88,9 +88,9 @@ START_TEST(fips_mode_is_named)
 	struct master_key key;
 	struct reterr why;
 
-	ck_assert_int_eq(EVP_default_properties_enable_fips(NULL, 1), 1);
+	ck_assert_int_eq(EVP_default_properties_enable_fips(nullptr, 1), 1);
 	const int r = key_object_unwrap(&object, text_of("passphrase"), &key);
-	ck_assert_int_eq(EVP_default_properties_enable_fips(NULL, 0), 1);
+	ck_assert_int_eq(EVP_default_properties_enable_fips(nullptr, 0), 1);
 	ck_assert_int_eq(key_object_explain(r, "open it", object.cost, &why), -ENOSYS);
 	ck_assert_ptr_nonnull(strstr(why.text, "no scrypt, as in FIPS mode"));
 }
@@ -142,14 +142,14 @@ static struct key_object other_object(uint8_t number)
 static void add(const struct key_object *added)
 {
 	const struct key_ring ring = ring_of(&object.id);
-	ck_assert_int_eq(key_ring_add(store, &ring, added, NULL), 0);
+	ck_assert_int_eq(key_ring_add(store, &ring, added, nullptr), 0);
 }
 
 static struct key_audit audit_by(const struct key_record *known)
 {
 	struct key_audit audit;
 
-	ck_assert_int_eq(key_audit_read(store, &object.id, known, &audit, NULL), 0);
+	ck_assert_int_eq(key_audit_read(store, &object.id, known, &audit, nullptr), 0);
 	return audit;
 }
 
@@ -159,7 +159,7 @@ static struct key_audit repaired(void)
 	const struct key_record known = key_record_of(&object);
 	struct key_audit audit = audit_by(&known);
 
-	ck_assert_int_eq(key_audit_repair(store, &audit, NULL), 0);
+	ck_assert_int_eq(key_audit_repair(store, &audit, nullptr), 0);
 	return audit;
 }
 
@@ -177,13 +177,13 @@ START_TEST(a_new_object_replaces_only_those_of_its_key)
 	ck_assert_int_eq(parse_forged(8, 0, &foreign), 0);
 	add(&foreign);
 	struct key_audit audit = repaired(), outdated = audit;
-	ck_assert_int_eq(key_audit_replace(store, &audit, &next, NULL), 0);
-	ck_assert_int_eq(key_audit_repair(store, &audit, NULL), 0);
+	ck_assert_int_eq(key_audit_replace(store, &audit, &next, nullptr), 0);
+	ck_assert_int_eq(key_audit_repair(store, &audit, nullptr), 0);
 	check_only(&next);
 	ck_assert_uint_eq(ring_of(&object.id).number_last, 3);
 	ck_assert_uint_eq(ring_of(&foreign.id).count, 1);
 	const struct key_object late = other_object(2);
-	ck_assert_int_eq(key_audit_replace(store, &outdated, &late, NULL), -EAGAIN);
+	ck_assert_int_eq(key_audit_replace(store, &outdated, &late, nullptr), -EAGAIN);
 }
 END_TEST
 
@@ -210,9 +210,9 @@ START_TEST(an_edit_of_any_byte_is_found_without_the_passphrase)
 	ck_assert_int_eq(repaired().problem.code, 0);
 	for (size_t i = 0; i < KEY_OBJECT_SIZE - KEY_CHECKSUM_SIZE; i++) {
 		(void)parse_forged(i, object.bytes[i] ^ 1, &forged);
-		ck_assert_int_eq(key_ring_delete(store, 1, NULL), 0);
+		ck_assert_int_eq(key_ring_delete(store, 1, nullptr), 0);
 		ck_assert_int_eq(block_store_put(store, "keys/00000000000000000001", bytes,
-						 sizeof(bytes), BLOCK_NO_FRAME, NULL),
+						 sizeof(bytes), BLOCK_NO_FRAME, nullptr),
 				 0);
 		ck_assert_int_lt(audit_by(&none).problem.code, 0);
 	}
@@ -235,8 +235,8 @@ START_TEST(an_interrupted_change_leaves_a_passphrase_and_any_store_completes_it)
 	store = block_wrapper_new(sizeof(struct block_wrapper), &ops, store);
 	ck_assert_ptr_nonnull(store);
 	calls_left = _i;
-	ck_assert(key_audit_replace(store, &audit, &next, NULL) < 0 ||
-		  key_audit_repair(store, &audit, NULL) < 0);
+	ck_assert(key_audit_replace(store, &audit, &next, nullptr) < 0 ||
+		  key_audit_repair(store, &audit, nullptr) < 0);
 	ck_assert_uint_ge(ring_of(&object.id).count, 1);
 	ck_assert_int_eq(repaired().problem.code, 0);
 	check_only(_i == 0 ? &object : &next);
@@ -252,11 +252,11 @@ START_TEST(a_change_by_an_earlier_version_is_never_undone)
 	if (logged)
 		(void)repaired();
 	add(&next);
-	ck_assert_int_eq(key_ring_delete(store, 1, NULL), 0);
+	ck_assert_int_eq(key_ring_delete(store, 1, nullptr), 0);
 	struct key_audit audit = repaired();
 	check_only(&next);
 	ck_assert(audit.unverifiable == !logged && (audit.problem.code < 0) == logged);
-	ck_assert_int_eq(key_ring_delete(store, 2, NULL), 0);
+	ck_assert_int_eq(key_ring_delete(store, 2, nullptr), 0);
 	audit = audit_by(&audit.record);
 	ck_assert(audit.problem.code == -ENOKEY && !key_audit_can_repair(&audit));
 }

@@ -26,12 +26,12 @@ static const char *key_of(size_t i)
 
 static void put_object(size_t i)
 {
-	ck_assert_int_eq(block_store_put(remote, key_of(i), "x", 1, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(remote, key_of(i), "x", 1, BLOCK_NO_FRAME, nullptr), 0);
 }
 
 static void lose(size_t i)
 {
-	ck_assert_int_eq(block_store_delete(remote, key_of(i), NULL), 0);
+	ck_assert_int_eq(block_store_delete(remote, key_of(i), nullptr), 0);
 }
 
 /* Its time is its number. */
@@ -50,7 +50,7 @@ static void put_manifest(struct manifest m, size_t first, size_t count)
 	ck_assert_int_eq(manifest_print(&m, &text), 0);
 	hashes[m.n] = hash_of(text.data, text.size);
 	ck_assert_int_eq(block_store_put(remote, block_key_of_manifest(m.n, key), text.data,
-					 text.size, BLOCK_NO_FRAME, NULL),
+					 text.size, BLOCK_NO_FRAME, nullptr),
 			 0);
 }
 
@@ -58,7 +58,7 @@ static void fill(size_t count, int loop)
 {
 	const struct cloud_options options = {.codec.compress = loop % 2};
 
-	ck_assert_int_eq(cloud_open("mem:", &options, NULL, &remote), 0);
+	ck_assert_int_eq(cloud_open("mem:", &options, nullptr, &remote), 0);
 	for (size_t i = 0; i < count; i++)
 		entries[i] = (struct manifest_segment){.uuid = uuid_of(i),
 						       .length = 1,
@@ -88,7 +88,7 @@ static size_t count_missing(unsigned flags)
 {
 	restore_point_done(&point);
 	ck_assert_int_eq(
-		restore_point_find_holes(remote, flags | RESTORE_CHECK_TAILS, NULL, &point), 0);
+		restore_point_find_holes(remote, flags | RESTORE_CHECK_TAILS, nullptr, &point), 0);
 	return point.missing.count;
 }
 
@@ -140,9 +140,9 @@ START_TEST(an_expired_state_of_a_large_remote_is_refused)
 {
 	fill(LARGE, 0);
 	expire(2, 2);
-	ck_assert_int_eq(history_find(remote, 1, RESTORE_BOUNDED, NULL, &point), -ERANGE);
+	ck_assert_int_eq(history_find(remote, 1, RESTORE_BOUNDED, nullptr, &point), -ERANGE);
 	put_object(5);
-	ck_assert_int_eq(history_find(remote, 1, RESTORE_BOUNDED, NULL, &point), 0);
+	ck_assert_int_eq(history_find(remote, 1, RESTORE_BOUNDED, nullptr, &point), 0);
 	ck_assert_uint_eq(point.segment_count, LARGE);
 }
 END_TEST
@@ -154,7 +154,7 @@ START_TEST(history_begins_exactly_where_expiry_ends)
 
 	fill(SMALL, _i);
 	expire(ends[_i], 1000);
-	ck_assert_int_eq(history_range(remote, NULL, &range), 0);
+	ck_assert_int_eq(history_range(remote, nullptr, &range), 0);
 	ck_assert_uint_eq(range.oldest_ns, ends[_i]);
 }
 END_TEST
@@ -170,8 +170,8 @@ START_TEST(history_begins_with_the_last_slice_of_a_full_list)
 	for (uint64_t n = 4; n < 10; n++)
 		put_manifest((struct manifest){.n = n, .since = n - 1, .base = 2, .pruned = 2}, 0,
 			     0);
-	ck_assert_int_eq(block_store_delete(remote, block_key_of_manifest(1, key), NULL), 0);
-	ck_assert_int_eq(history_range(remote, NULL, &range), 0);
+	ck_assert_int_eq(block_store_delete(remote, block_key_of_manifest(1, key), nullptr), 0);
+	ck_assert_int_eq(history_range(remote, nullptr, &range), 0);
 	ck_assert_uint_eq(range.oldest_ns, 3);
 }
 END_TEST
@@ -181,7 +181,7 @@ int main(void)
 	Suite *suite = suite_create("coverage");
 	TCase *tcase = tcase_create("coverage");
 	tcase_set_timeout(tcase, 120);
-	tcase_add_checked_fixture(tcase, NULL, teardown);
+	tcase_add_checked_fixture(tcase, nullptr, teardown);
 	tcase_add_loop_test(tcase, a_small_remote_is_checked_in_full, 0, 2);
 	tcase_add_test(tcase, a_hole_in_the_sample_reveals_all_holes);
 	tcase_add_test(tcase, an_expired_state_of_a_large_remote_is_refused);

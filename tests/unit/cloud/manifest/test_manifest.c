@@ -248,7 +248,7 @@ START_TEST(test_archive_and_slices)
 	*numbers[_i] = m.n;
 	struct buf text = print(&m);
 	ck_assert_mem_eq(text.data, _i < 2 ? "{\"version\":2," : "{\"version\":4,", 13);
-	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), 0);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, nullptr), 0);
 	const uint64_t read[] = {got.segments[1].gone_n, got.archive.to, got.slice, got.base};
 	ck_assert_uint_eq(read[_i], m.n);
 	manifest_done(&got);
@@ -256,7 +256,7 @@ START_TEST(test_archive_and_slices)
 
 	*numbers[_i] = m.n + 1;
 	text = print(&m);
-	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), -EBADMSG);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, nullptr), -EBADMSG);
 	buf_done(&text);
 }
 END_TEST
@@ -268,7 +268,7 @@ START_TEST(test_lost)
 	m.lost = (struct segment_ranges){.items = ranges, .count = 2};
 	struct buf text = print(&m);
 	ck_assert_int_eq(strncmp((char *)text.data, "{\"version\":4,", 13), 0);
-	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), 0);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, nullptr), 0);
 	ck_assert_uint_eq(got.lost.count, 2);
 	ck_assert_mem_eq(got.lost.items, ranges, sizeof(ranges));
 	manifest_done(&got);
@@ -276,7 +276,7 @@ START_TEST(test_lost)
 
 	ranges[1].to = ranges[1].from;
 	text = print(&m);
-	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, NULL), -EBADMSG);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &got, nullptr), -EBADMSG);
 	buf_done(&text);
 }
 END_TEST
@@ -286,7 +286,7 @@ START_TEST(test_refused)
 	struct manifest got;
 	struct reterr err = {0};
 	ck_assert_int_eq(parse(refused[_i].text, &got, &err), -EBADMSG);
-	ck_assert_msg(strstr(err.text, refused[_i].why) != NULL, "%s: %s", refused[_i].text,
+	ck_assert_msg(strstr(err.text, refused[_i].why) != nullptr, "%s: %s", refused[_i].text,
 		      err.text);
 }
 END_TEST
@@ -324,7 +324,7 @@ START_TEST(test_no_memory)
 	uint64_t n = 0;
 	do {
 		fault_alloc_fail(++n);
-		int r = manifest_parse((struct slice){text.data, text.size}, &got, NULL);
+		int r = manifest_parse((struct slice){text.data, text.size}, &got, nullptr);
 		failed = fault_alloc_stop();
 		ck_assert_int_eq(r, failed ? -ENOMEM : 0);
 	} while (failed);
@@ -383,7 +383,7 @@ START_TEST(test_older_record_of_a_segment)
 	enum { SIZE_AT = 8, CREATED_SIZE = 8 };
 	struct seen seen = {.items = 0};
 	const struct upload_record_visitor visitor = {see_chain,  see_segment, see_manifest,
-						      see_fenced, NULL,        &seen};
+						      see_fenced, nullptr,     &seen};
 	const struct upload_segment segment = {.full = 65536, .tail_count = 3, .created_ns = 77};
 	CLEANUP(buf_done) struct buf record = {.max = 0};
 	ck_assert_int_eq(upload_record_begin(&record), 0);
@@ -403,7 +403,7 @@ START_TEST(test_record)
 {
 	struct seen seen = {.items = 0};
 	const struct upload_record_visitor visitor = {see_chain,  see_segment, see_manifest,
-						      see_fenced, NULL,        &seen};
+						      see_fenced, nullptr,     &seen};
 	struct upload_chain chain = {.block_size = 65536, .n = 5, .epoch = 2, .run_count = 2};
 	chain.root = (struct source_root){.seq = 8, .payload_size = 3};
 	chain.runs[1] = (struct manifest_run){.n = 4, .entries = 9};

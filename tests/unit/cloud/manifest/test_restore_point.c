@@ -45,7 +45,7 @@ static void put_manifest_of(struct manifest m, uint64_t n, const struct manifest
 	ck_assert_int_eq(manifest_print(&m, &text), 0);
 	hashes[n] = hash_of(text.data, text.size);
 	(void)snprintf(key, sizeof(key), "roots/%020" PRIu64, n);
-	ck_assert_int_eq(block_store_put(store, key, text.data, text.size, BLOCK_NO_FRAME, NULL),
+	ck_assert_int_eq(block_store_put(store, key, text.data, text.size, BLOCK_NO_FRAME, nullptr),
 			 0);
 	buf_done(&text);
 }
@@ -68,7 +68,7 @@ static void put_object(const char *rest, size_t size, char fill)
 	char *data = malloc(size);
 	memset(data, fill, size);
 	(void)snprintf(key, sizeof(key), "wal/%s/%s", uuid_format(&segment, uuid), rest);
-	ck_assert_int_eq(block_store_put(store, key, data, size, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, key, data, size, BLOCK_NO_FRAME, nullptr), 0);
 	free(data);
 }
 
@@ -81,7 +81,7 @@ static const char *key_of_manifest(uint64_t n)
 
 static void delete_manifest(uint64_t n)
 {
-	ck_assert_int_eq(block_store_delete(store, key_of_manifest(n), NULL), 0);
+	ck_assert_int_eq(block_store_delete(store, key_of_manifest(n), nullptr), 0);
 }
 
 #define P0 "00000000000000000000"
@@ -99,7 +99,7 @@ static int64_t find(const char *text)
 		ck_assert_msg(text && strstr(err.text, text), "%s", err.text);
 		return r;
 	}
-	ck_assert_msg(text == NULL, "it was taken");
+	ck_assert_msg(text == nullptr, "it was taken");
 	int64_t length = point.segment_count > 0 ? (int64_t)point.segments[0].length : 0;
 	restore_point_done(&point);
 	return length;
@@ -111,14 +111,14 @@ START_TEST(test_whole)
 	put_round(2, BLOCK + 10);
 	put_object(P0, BLOCK, 'a');
 	put_object(P1 "+0000000000-0000000010", 10, 'b');
-	ck_assert_int_eq(find(NULL), BLOCK + 10);
+	ck_assert_int_eq(find(nullptr), BLOCK + 10);
 	/* What follows without a gap is there, too. */
 	put_object(P1 "+0000000010-0000000015", 5, 'b');
 	put_object(P1 "+0000000016-0000000020", 4, 'b');
-	ck_assert_int_eq(find(NULL), BLOCK + 15);
+	ck_assert_int_eq(find(nullptr), BLOCK + 15);
 	/* A block takes precedence over its deltas. */
 	put_object(P1, BLOCK, 'b');
-	ck_assert_int_eq(find(NULL), 2 * BLOCK);
+	ck_assert_int_eq(find(nullptr), 2 * BLOCK);
 }
 END_TEST
 
@@ -134,7 +134,7 @@ START_TEST(test_block_of_another)
 	ck_assert_int_eq(find("two owners wrote to this bucket"), -EBADMSG);
 	/* The block is counted: what deltas say does not count any more. */
 	put_round(3, 2 * BLOCK);
-	ck_assert_int_eq(find(NULL), 2 * BLOCK);
+	ck_assert_int_eq(find(nullptr), 2 * BLOCK);
 }
 END_TEST
 
@@ -144,7 +144,7 @@ START_TEST(test_short_block_of_another)
 	put_object(P0, 15, 'a');
 	put_object(P0 "+0000000000-0000000010", 10, 'a');
 	put_object(P0 "+0000000010-0000000020", 10, 'a');
-	ck_assert_int_eq(find(NULL), 20);
+	ck_assert_int_eq(find(nullptr), 20);
 	put_object(P0 "+0000000012-0000000020", 8, 'x');
 	ck_assert_int_eq(find("overlap and differ"), -EBADMSG);
 }
@@ -155,7 +155,7 @@ START_TEST(test_ended)
 	put_manifest((struct manifest){.since = 0}, 1, 10, true);
 	put_object(P0 "+0000000000-0000000010", 10, 'b');
 	put_object(P0 "+0000000010-0000000020", 10, 'x');
-	ck_assert_int_eq(find(NULL), 10);
+	ck_assert_int_eq(find(nullptr), 10);
 }
 END_TEST
 
@@ -169,7 +169,7 @@ START_TEST(test_missing)
 	put_object(P1 "+0000000000-0000000010", 10, 'b');
 	ck_assert_int_eq(find(P1 " is missing"), -EBADMSG);
 	put_object(P1, BLOCK, 'b');
-	ck_assert_int_eq(find(NULL), 2 * BLOCK);
+	ck_assert_int_eq(find(nullptr), 2 * BLOCK);
 }
 END_TEST
 
@@ -177,7 +177,7 @@ END_TEST
 static void check_left(uint64_t first, uint64_t lost)
 {
 	struct restore_point point;
-	ck_assert_int_eq(restore_point_find_left(stack, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find_left(stack, nullptr, &point), 0);
 	ck_assert_uint_eq(point.segment_count, 1);
 	const struct restore_segment *left = &point.segments[0];
 	ck_assert_uint_eq(left->length, 2 * BLOCK + 10);
@@ -225,16 +225,16 @@ START_TEST(test_recorded_loss)
 	put_object(P2, BLOCK, 'c');
 	ck_assert_int_eq(find(P0 " is missing"), -EBADMSG);
 	put_object(P0, BLOCK, 'a');
-	ck_assert_int_eq(find(NULL), 3 * BLOCK);
-	ck_assert_int_eq(manifest_chain_read(stack, NULL, &chain), 0);
-	ck_assert_int_eq(coverage_find(stack, &chain, &(struct coverage_query){0}, NULL, &coverage),
-			 0);
+	ck_assert_int_eq(find(nullptr), 3 * BLOCK);
+	ck_assert_int_eq(manifest_chain_read(stack, nullptr, &chain), 0);
+	ck_assert_int_eq(
+		coverage_find(stack, &chain, &(struct coverage_query){0}, nullptr, &coverage), 0);
 	ck_assert_uint_eq(coverage.segments->blocks, 3 * BLOCK);
 	coverage_done(&coverage);
 	manifest_chain_done(&chain);
 	/* An older state must not read the filler. */
 	put_object(P1, BLOCK, 0);
-	ck_assert_int_eq(history_find(stack, 1, 0, NULL, &point), 0);
+	ck_assert_int_eq(history_find(stack, 1, 0, nullptr, &point), 0);
 	ck_assert_uint_eq(point.manifest, 1);
 	ck_assert(segment_ranges_cover(&point.lost, &range));
 	ck_assert_uint_eq(point.missing.count, 0);
@@ -252,7 +252,7 @@ START_TEST(test_lost_full_manifest)
 	put_manifest((struct manifest){.since = 40, .pruned = 40}, 41, 0, false);
 	put_object(P0, BLOCK, 'a');
 	ck_assert_int_eq(find("manifest 40 is missing"), -EBADMSG);
-	ck_assert_int_eq(restore_point_find_left(stack, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find_left(stack, nullptr, &point), 0);
 	ck_assert_uint_eq(point.gap, 40);
 	ck_assert_uint_eq(point.segment_count, 1);
 	ck_assert(point.segments[0].unlisted && point.segments[0].length == BLOCK);
@@ -290,7 +290,7 @@ START_TEST(test_overlap)
 	put_round(1, 10);
 	put_object(P0 "+0000000000-0000000010", 10, 'a');
 	put_object(P0 "+0000000000-0000000020", 20, 'a');
-	ck_assert_int_eq(find(NULL), 20);
+	ck_assert_int_eq(find(nullptr), 20);
 	put_object(P0 "+0000000005-0000000030", 25, 'b');
 	ck_assert_int_eq(find("overlap and differ"), -EBADMSG);
 }
@@ -317,11 +317,11 @@ START_TEST(test_gaps)
 		put_manifest((struct manifest){.since = n == full ? 0 : n - 1}, n, 0, false);
 	delete_manifest(2);
 	remote->requests = 0;
-	ck_assert_int_eq(find(NULL), 0);
+	ck_assert_int_eq(find(nullptr), 0);
 	ck_assert_uint_le(remote->requests, last - full + 1 + 40);
 	for (uint64_t n = 1; n < full; n += 1 + n % 3)
 		delete_manifest(n);
-	ck_assert_int_eq(restore_point_find(stack, true, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find(stack, true, nullptr, &point), 0);
 	ck_assert_uint_eq(point.manifest, last);
 	restore_point_done(&point);
 	/*
@@ -367,10 +367,11 @@ START_TEST(test_no_manifest)
 {
 	static char junk[MANIFEST_SIZE_MAX + 1];
 	const char *key = "roots/00000000000000000001";
-	ck_assert_int_eq(block_store_put(store, key, "hello", 5, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, key, "hello", 5, BLOCK_NO_FRAME, nullptr), 0);
 	ck_assert_int_eq(find("not JSON"), -EBADMSG);
-	ck_assert_int_eq(block_store_delete(store, key, NULL), 0);
-	ck_assert_int_eq(block_store_put(store, key, junk, sizeof(junk), BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_delete(store, key, nullptr), 0);
+	ck_assert_int_eq(block_store_put(store, key, junk, sizeof(junk), BLOCK_NO_FRAME, nullptr),
+			 0);
 	ck_assert_int_eq(find("exceed the maximum"), -EBADMSG);
 }
 END_TEST
@@ -382,7 +383,7 @@ START_TEST(test_number)
 	struct manifest m = {.n = 7, .since = 6, .owner = owner, .block_size = BLOCK};
 	ck_assert_int_eq(manifest_print(&m, &text), 0);
 	ck_assert_int_eq(block_store_put(store, "roots/00000000000000000001", text.data, text.size,
-					 BLOCK_NO_FRAME, NULL),
+					 BLOCK_NO_FRAME, nullptr),
 			 0);
 	ck_assert_int_eq(find("wrong manifest number, 7"), -EBADMSG);
 	buf_done(&text);
@@ -404,7 +405,7 @@ START_TEST(test_probing)
 	for (uint64_t n = 1; n <= 8000; n++)
 		put_manifest((struct manifest){.since = n % 64 == 0 ? 0 : n - 1}, n, 0, false);
 	remote->requests = 0;
-	ck_assert_int_eq(find(NULL), 0);
+	ck_assert_int_eq(find(nullptr), 0);
 	ck_assert_uint_le(remote->requests, 64 + 40);
 }
 END_TEST

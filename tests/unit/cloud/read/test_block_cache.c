@@ -52,7 +52,8 @@ static void put_blocks(unsigned count)
 	char key[BLOCK_KEY_MAX + 1];
 	for (unsigned i = 0; i < count; i++) {
 		fill(i, data);
-		ck_assert_int_eq(block_store_put(memory, key_of(i, key), data, BLOCK, i, NULL), 0);
+		ck_assert_int_eq(block_store_put(memory, key_of(i, key), data, BLOCK, i, nullptr),
+				 0);
 	}
 }
 
@@ -124,7 +125,7 @@ static bool is_kept(const char *key)
 {
 	struct hash id = hash_of(key, strlen(key));
 	mutex_lock(&cache->lock);
-	bool kept = cache_table_find(&cache->table, &id) != NULL;
+	bool kept = cache_table_find(&cache->table, &id) != nullptr;
 	mutex_unlock(&cache->lock);
 	return kept;
 }
@@ -133,7 +134,7 @@ static char *path_of(unsigned number, char path[static 512])
 {
 	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
 	if (!is_kept(key_of(number, key)))
-		return NULL;
+		return nullptr;
 	(void)snprintf(path, 512, "%s/cloud_page_cache/%s/%s", dir, cache->name,
 		       cache_file_name(key, name));
 	return path;
@@ -149,7 +150,7 @@ static uint64_t disk_bytes(unsigned *ret_files)
 	DIR *d = opendir(path);
 	ck_assert_ptr_nonnull(d);
 	const struct dirent *entry;
-	while ((entry = readdir(d)) != NULL) {
+	while ((entry = readdir(d)) != nullptr) {
 		struct stat st;
 		if (entry->d_name[0] == '.' || strstr(entry->d_name, "mappings") ||
 		    fstatat(dirfd(d), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
@@ -181,7 +182,7 @@ START_TEST(a_block_is_fetched_once)
 	ck_assert_uint_eq(status.hits, 6);
 	ck_assert_uint_eq(status.blocks, 1);
 	ck_assert_uint_eq(status.bytes, DISK);
-	ck_assert_uint_eq(disk_bytes(NULL), DISK);
+	ck_assert_uint_eq(disk_bytes(nullptr), DISK);
 }
 END_TEST
 
@@ -202,7 +203,7 @@ START_TEST(it_survives_a_restart)
 	block_cache_close(cache);
 	open_cache(2);
 	ck_assert_uint_eq(status_now().blocks, 2);
-	ck_assert_uint_le(disk_bytes(NULL), 2 * DISK);
+	ck_assert_uint_le(disk_bytes(nullptr), 2 * DISK);
 }
 END_TEST
 
@@ -231,16 +232,16 @@ START_TEST(missing_objects)
 	struct reterr err = {0};
 	open_cache(10);
 	const char *key = "wal/" U "/00000000009999999999";
-	ck_assert_int_eq(block_cache_read(cache, key, data, 4, 0, &got, NULL, &err), -ENOENT);
+	ck_assert_int_eq(block_cache_read(cache, key, data, 4, 0, &got, nullptr, &err), -ENOENT);
 	ck_assert_uint_eq(got, 7);
 	ck_assert_ptr_nonnull(strstr(err.text, key));
-	ck_assert_int_eq(block_cache_read(cache, "../x", data, 4, 0, &got, NULL, &err), -EINVAL);
+	ck_assert_int_eq(block_cache_read(cache, "../x", data, 4, 0, &got, nullptr, &err), -EINVAL);
 	block_cache_want(cache, "../x");
 	ck_assert(!is_kept(key));
 	ck_assert_uint_eq(status_now().blocks, 0);
 	/* Nothing remembers that: once it is there, it is read. */
-	ck_assert_int_eq(block_store_put(memory, key, "abc", 3, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(block_cache_read(cache, key, data, 4, 0, &got, NULL, &err), 0);
+	ck_assert_int_eq(block_store_put(memory, key, "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
+	ck_assert_int_eq(block_cache_read(cache, key, data, 4, 0, &got, nullptr, &err), 0);
 	ck_assert_uint_eq(got, 3);
 }
 END_TEST
@@ -261,7 +262,7 @@ START_TEST(errors_pass)
 		struct reterr err = {0};
 		faulty_store_set_down(faulty, codes[i]);
 		ck_assert_int_eq(
-			block_cache_read(cache, key_of(1, key), data, 4, 0, &got, NULL, &err),
+			block_cache_read(cache, key_of(1, key), data, 4, 0, &got, nullptr, &err),
 			codes[i]);
 		ck_assert_str_eq(err.text, "simulated: the remote is unreachable");
 	}
@@ -276,8 +277,8 @@ START_TEST(an_object_larger_than_a_block)
 	size_t got;
 	struct reterr err = {0};
 	open_cache(10);
-	ck_assert_int_eq(block_store_put(memory, "owner", data, sizeof(data), 0, NULL), 0);
-	ck_assert_int_eq(block_cache_read(cache, "owner", data, 4, 0, &got, NULL, &err), -EFBIG);
+	ck_assert_int_eq(block_store_put(memory, "owner", data, sizeof(data), 0, nullptr), 0);
+	ck_assert_int_eq(block_cache_read(cache, "owner", data, 4, 0, &got, nullptr, &err), -EFBIG);
 }
 END_TEST
 
@@ -288,7 +289,7 @@ START_TEST(the_limit_holds)
 	open_cache(7);
 	for (unsigned i = 0; i < 40; i++) {
 		check_read(i, 0, 100);
-		ck_assert_uint_le(disk_bytes(NULL), 7 * DISK);
+		ck_assert_uint_le(disk_bytes(nullptr), 7 * DISK);
 	}
 	ck_assert_uint_eq(status_now().blocks, 7);
 	ck_assert_uint_eq(status_now().evictions, 33);
@@ -305,7 +306,7 @@ START_TEST(reads_work_without_cache_space)
 	block_cache_close(cache);
 	const struct block_cache_options options = {
 		.dir = dir, .server = "1", .size_max = BLOCK, .block_size = BLOCK};
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 	for (unsigned i = 0; i < 20; i++) {
 		for (uint64_t at = 0; at < BLOCK; at += 4096)
 			check_read(i, at, 4096);
@@ -333,7 +334,7 @@ START_TEST(a_full_disk_does_not_fail_reads)
 	ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &before), 0);
 	ck_assert_uint_eq(status_now().blocks, 1);
 	ck_assert_uint_eq(status_now().bytes, DISK);
-	ck_assert_uint_eq(disk_bytes(NULL), DISK);
+	ck_assert_uint_eq(disk_bytes(nullptr), DISK);
 	check_read(20, 0, BLOCK);
 	ck_assert_uint_eq(status_now().blocks, 2);
 }
@@ -368,7 +369,7 @@ START_TEST(corrupt_blocks_are_refetched)
 		ck_assert_uint_eq(gets(), before + 1);
 		ck_assert_uint_eq(status_now().damaged, 1);
 		ck_assert_uint_eq(status_now().blocks, 1);
-		ck_assert_uint_eq(disk_bytes(NULL), DISK);
+		ck_assert_uint_eq(disk_bytes(nullptr), DISK);
 	}
 }
 END_TEST
@@ -390,7 +391,7 @@ START_TEST(corruption_at_run_time_is_detected)
 			check_read(1, 5, 100);
 			ck_assert_uint_eq(gets(), before + 1);
 			ck_assert_uint_eq(status_now().damaged, damaged + 1);
-			ck_assert_uint_eq(disk_bytes(NULL), DISK);
+			ck_assert_uint_eq(disk_bytes(nullptr), DISK);
 		}
 		block_cache_close(cache);
 	}
@@ -414,7 +415,7 @@ START_TEST(a_borrowed_cache_is_read_only)
 	temp_dir_make(own);
 	const struct block_cache_options options = {
 		.dir = own, .lent = dir, .server = "1", .size_max = 2 * DISK, .block_size = BLOCK};
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 	ck_assert_int_eq(unlink(gone), 0); /* by the other one */
 	for (unsigned i = 0; i < 3; i++)
 		check_read(i, 0, BLOCK);
@@ -440,12 +441,12 @@ START_TEST(a_temporary_cache_has_no_names)
 	char own[TEMP_DIR_SIZE];
 
 	temp_dir_make(own);
-	const struct block_cache_options options = {.dir = _i ? own : NULL,
+	const struct block_cache_options options = {.dir = _i ? own : nullptr,
 						    .server = "1",
 						    .size_max = 4 * DISK,
 						    .block_size = BLOCK,
 						    .temporary = true};
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 	for (unsigned i = 0; i < 9; i++)
 		check_read(i % 3, 0, BLOCK);
 	ck_assert_uint_eq(gets(), 3);
@@ -513,7 +514,7 @@ START_TEST(no_directory)
 	struct reterr err = {0};
 	const struct block_cache_options options = {
 		.dir = "/nonexistent/x", .server = "1", .block_size = BLOCK};
-	cache = NULL;
+	cache = nullptr;
 	ck_assert_int_eq(block_cache_open(&options, store, &err, &cache), -ENOENT);
 	ck_assert_ptr_nonnull(strstr(err.text, "/nonexistent/x"));
 }
@@ -535,15 +536,15 @@ START_TEST(a_killed_process)
 		}
 		let_time_pass_us(5000 + round * 3000, "the kill lands anywhere");
 		ck_assert_int_eq(kill(child, SIGKILL), 0);
-		ck_assert_int_eq(waitpid(child, NULL, 0), child);
+		ck_assert_int_eq(waitpid(child, nullptr, 0), child);
 		open_cache(6);
-		ck_assert_uint_le(disk_bytes(NULL), 6 * DISK);
+		ck_assert_uint_le(disk_bytes(nullptr), 6 * DISK);
 		for (unsigned i = 0; i < 40; i++)
 			check_read(i, 0, BLOCK);
 		ck_assert_uint_eq(status_now().damaged, 0);
 		block_cache_close(cache);
 	}
-	cache = NULL;
+	cache = nullptr;
 }
 END_TEST
 
@@ -555,7 +556,7 @@ static char *mappings(void)
 	(void)snprintf(path, sizeof(path), "%s/cloud_page_cache/server_1/cache_mappings.json", dir);
 	FILE *file = fopen(path, "re");
 	if (!file)
-		return NULL;
+		return nullptr;
 	char *text = calloc(1, 100000);
 	ck_assert_uint_gt(fread(text, 1, 99999, file), 0);
 	(void)fclose(file);
@@ -570,12 +571,12 @@ START_TEST(mappings_are_exported)
 	size_t got;
 	open_cache(10);
 	check_read(2, 0, 10);
-	ck_assert_int_eq(block_store_put(memory, delta, "abc", 3, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(block_cache_read(cache, delta, data, 8, 0, &got, NULL, NULL), 0);
-	ck_assert_int_eq(block_store_put(memory, "owner", "abc", 3, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(block_cache_read(cache, "owner", data, 8, 0, &got, NULL, NULL), 0);
+	ck_assert_int_eq(block_store_put(memory, delta, "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
+	ck_assert_int_eq(block_cache_read(cache, delta, data, 8, 0, &got, nullptr, nullptr), 0);
+	ck_assert_int_eq(block_store_put(memory, "owner", "abc", 3, BLOCK_NO_FRAME, nullptr), 0);
+	ck_assert_int_eq(block_cache_read(cache, "owner", data, 8, 0, &got, nullptr, nullptr), 0);
 	block_cache_close(cache);
-	cache = NULL;
+	cache = nullptr;
 
 	char *text = mappings();
 	(void)snprintf(want, sizeof(want),
@@ -585,7 +586,7 @@ START_TEST(mappings_are_exported)
 		       "        \"size\": 65536,\n"
 		       "        \"file\": \"%s\"\n    }",
 		       cache_file_name("wal/" U "/00000000000000131072", name));
-	ck_assert_msg(strstr(text, want) != NULL, "%s", text);
+	ck_assert_msg(strstr(text, want) != nullptr, "%s", text);
 	ck_assert_ptr_nonnull(strstr(text, "\"offset\": 65546"));
 	ck_assert_ptr_null(strstr(text, "owner"));
 	free(text);
@@ -598,7 +599,7 @@ START_TEST(mappings_are_exported)
 	open_cache(10);
 	ck_assert_uint_eq(status_now().blocks, 3);
 	block_cache_close(cache);
-	cache = NULL;
+	cache = nullptr;
 	text = mappings();
 	ck_assert_ptr_nonnull(strstr(text, want));
 	free(text);
@@ -609,7 +610,7 @@ START_TEST(mappings_are_added_at_run_time)
 {
 	open_cache(10);
 	check_read(2, 0, 10);
-	char *text = NULL;
+	char *text = nullptr;
 	while (!text) {
 		poll_pause();
 		text = mappings();
@@ -657,7 +658,7 @@ START_TEST(excessive_prefetch)
 	for (unsigned i = 0; i < 10000; i++)
 		block_cache_want(cache, key_of(i, key));
 	check_read(39, 0, BLOCK);
-	ck_assert_uint_le(disk_bytes(NULL), 5 * DISK);
+	ck_assert_uint_le(disk_bytes(nullptr), 5 * DISK);
 }
 END_TEST
 
@@ -679,16 +680,17 @@ static void *read_randomly(void *arg)
 		if (i % 50 == 0)
 			ck_assert_uint_le(status_now().bytes, status_now().size_max);
 	}
-	return NULL;
+	return nullptr;
 }
 
 static void run_threads(void *(*function)(void *))
 {
 	pthread_t threads[THREADS];
 	for (size_t i = 0; i < THREADS; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, function, (void *)(i + 1)), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, function, (void *)(i + 1)),
+				 0);
 	for (size_t i = 0; i < THREADS; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 }
 
 static atomic_bool watching;
@@ -699,10 +701,10 @@ static void *watch_disk(void *arg)
 	/* Measures once more at the end, since this thread may not have run before. */
 	for (bool again = true; again;) {
 		again = atomic_load(&watching);
-		uint64_t bytes = disk_bytes(NULL);
+		uint64_t bytes = disk_bytes(nullptr);
 		*most = bytes > *most ? bytes : *most;
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(the_limit_holds_under_races)
@@ -711,10 +713,10 @@ START_TEST(the_limit_holds_under_races)
 	pthread_t watcher;
 	open_cache(6);
 	atomic_store(&watching, true);
-	ck_assert_int_eq(pthread_create(&watcher, NULL, watch_disk, &most), 0);
+	ck_assert_int_eq(pthread_create(&watcher, nullptr, watch_disk, &most), 0);
 	run_threads(read_randomly);
 	atomic_store(&watching, false);
-	ck_assert_int_eq(pthread_join(watcher, NULL), 0);
+	ck_assert_int_eq(pthread_join(watcher, nullptr), 0);
 	ck_assert_uint_gt(most, 0);
 	ck_assert_uint_le(most, 6 * DISK);
 	ck_assert_uint_eq(status_now().damaged, 0);
@@ -731,13 +733,13 @@ static void *read_together(void *arg)
 		(void)pthread_barrier_wait(&barrier);
 		check_read(i, 0, BLOCK);
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(concurrent_readers_share_one_fetch)
 {
 	open_cache(50);
-	ck_assert_int_eq(pthread_barrier_init(&barrier, NULL, THREADS), 0);
+	ck_assert_int_eq(pthread_barrier_init(&barrier, nullptr, THREADS), 0);
 	run_threads(read_together);
 	ck_assert_uint_eq(gets(), 40);
 	(void)pthread_barrier_destroy(&barrier);
@@ -757,7 +759,7 @@ START_TEST(damage_under_races)
 		ck_assert_int_eq(unlink(path_of(i, path)), 0);
 	block_cache_close(cache);
 	open_cache(50);
-	ck_assert_int_eq(pthread_barrier_init(&barrier, NULL, THREADS), 0);
+	ck_assert_int_eq(pthread_barrier_init(&barrier, nullptr, THREADS), 0);
 	run_threads(read_together);
 	(void)pthread_barrier_destroy(&barrier);
 	ck_assert_uint_eq(status_now().damaged, 14);
@@ -797,7 +799,7 @@ static void *vandalise(void *arg)
 		else
 			shorten(path);
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(files_vanish_under_races)
@@ -805,14 +807,14 @@ START_TEST(files_vanish_under_races)
 	pthread_t vandal;
 	open_cache(20);
 	atomic_store(&watching, true);
-	ck_assert_int_eq(pthread_create(&vandal, NULL, vandalise, NULL), 0);
+	ck_assert_int_eq(pthread_create(&vandal, nullptr, vandalise, nullptr), 0);
 	do /* The readers may be done before the vandal has had its turn. */
 		run_threads(read_randomly);
 	while (status_now().damaged == 0);
 	atomic_store(&watching, false);
-	ck_assert_int_eq(pthread_join(vandal, NULL), 0);
+	ck_assert_int_eq(pthread_join(vandal, nullptr), 0);
 	ck_assert_uint_gt(status_now().damaged, 0);
-	ck_assert_uint_le(disk_bytes(NULL), 20 * DISK);
+	ck_assert_uint_le(disk_bytes(nullptr), 20 * DISK);
 }
 END_TEST
 
@@ -859,7 +861,7 @@ static void open_large(unsigned blocks)
 		.block_size = LARGE,
 		.transfers = CACHE_FETCHES_MIN,
 	};
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 }
 
 static uint8_t *large_bytes(unsigned number)
@@ -878,7 +880,7 @@ static void check_large(unsigned number)
 	size_t got;
 
 	const int r = block_cache_read(cache, key_of(1000 + number, key), have, LARGE, 0, &got,
-				       NULL, NULL);
+				       nullptr, nullptr);
 	ck_assert_int_eq(r, 0);
 	ck_assert_uint_eq(got, LARGE);
 	ck_assert(memcmp(have, large_bytes(number), LARGE) == 0);
@@ -902,14 +904,14 @@ static void put_large(unsigned count)
 	char key[BLOCK_KEY_MAX + 1];
 	for (unsigned i = 0; i < count; i++)
 		ck_assert_int_eq(block_store_put(memory, key_of(1000 + i, key), large_bytes(i),
-						 LARGE, BLOCK_NO_FRAME, NULL),
+						 LARGE, BLOCK_NO_FRAME, nullptr),
 				 0);
 }
 
 static bool the_last_is_kept(void)
 {
 	char path[512];
-	return path_of(1030, path) != NULL;
+	return path_of(1030, path) != nullptr;
 }
 
 /* Only bytes are limited: a large clone has many small objects, and all of them are to stay. */
@@ -942,7 +944,7 @@ static struct fetch *hold_large(unsigned number)
 	struct fetch *fetch = cache_fetch_of_whole(cache, &id, key);
 	ck_assert_ptr_nonnull(fetch);
 	fetch->refs++;
-	ck_assert_int_eq(cache_fetch_await(cache, fetch, NULL), 0);
+	ck_assert_int_eq(cache_fetch_await(cache, fetch, nullptr), 0);
 	mutex_unlock(&cache->lock);
 	return fetch;
 }
@@ -1010,8 +1012,8 @@ START_TEST(a_scan_larger_than_the_cache)
 	/* Read in part, it has to be somewhere. */
 	char key[BLOCK_KEY_MAX + 1], byte;
 	size_t got;
-	ck_assert_int_eq(block_cache_read(cache, key_of(1030, key), &byte, 1, 0, &got, NULL, NULL),
-			 0);
+	ck_assert_int_eq(
+		block_cache_read(cache, key_of(1030, key), &byte, 1, 0, &got, nullptr, nullptr), 0);
 	wait_for(no_buffer_is_used);
 	ck_assert_ptr_nonnull(path_of(1030, path));
 }
@@ -1032,7 +1034,7 @@ static void *read_large_randomly(void *arg)
 		if (i % 5 == 0)
 			block_cache_want(cache, key_of(1000 + (number + 1) % 30, key));
 		ck_assert_int_eq(block_cache_read(cache, key_of(1000 + number, key), have, BLOCK,
-						  (uint64_t)piece * BLOCK, &got, NULL, NULL),
+						  (uint64_t)piece * BLOCK, &got, nullptr, nullptr),
 				 0);
 		fill(number * 1000 + piece, want);
 		ck_assert_uint_eq(got, BLOCK);
@@ -1040,7 +1042,7 @@ static void *read_large_randomly(void *arg)
 	}
 	free(have);
 	free(want);
-	return NULL;
+	return nullptr;
 }
 
 /* Every reader gets a buffer eventually, whatever other threads read, write or wait for. */
@@ -1051,9 +1053,10 @@ START_TEST(large_blocks_under_races)
 	open_large(10);
 	for (size_t i = 0; i < READERS; i++)
 		ck_assert_int_eq(
-			pthread_create(&threads[i], NULL, read_large_randomly, (void *)(i + 1)), 0);
+			pthread_create(&threads[i], nullptr, read_large_randomly, (void *)(i + 1)),
+			0);
 	for (size_t i = 0; i < READERS; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	ck_assert_uint_eq(status_now().damaged, 0);
 	ck_assert_uint_le(status_now().bytes, status_now().size_max);
 }
@@ -1129,11 +1132,11 @@ START_TEST(the_read_ahead_of_a_compressed_bucket_fits_in_memory)
 	struct block_store encoded = {.ops = &ops};
 	const struct block_cache_options options = {.dir = dir, .server = "1", .block_size = LARGE};
 
-	ck_assert_int_eq(block_cache_open(&options, &encoded, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, &encoded, nullptr, &cache), 0);
 	ck_assert_uint_ge(cache_buffers_limit(cache),
 			  READER_AHEAD_DEFAULT + 3 + CACHE_DISK_WRITERS_MAX);
 	block_cache_close(cache);
-	cache = NULL;
+	cache = nullptr;
 }
 END_TEST
 
@@ -1145,9 +1148,9 @@ static void *read_hanging(void *arg)
 	size_t got;
 	/* Two of each block: one fetches, one waits for it; more than there are buffers. */
 	unsigned number = (unsigned)(uintptr_t)arg / 2;
-	int r = block_cache_read(cache, key_of(number, key), data, 4, 0, &got, NULL, NULL);
+	int r = block_cache_read(cache, key_of(number, key), data, 4, 0, &got, nullptr, nullptr);
 	ck_assert_int_eq(r, -ECANCELED);
-	return NULL;
+	return nullptr;
 }
 
 static void *stop_soon(void *arg)
@@ -1156,7 +1159,7 @@ static void *stop_soon(void *arg)
 	wait_until_others_block();
 	block_cache_stop(cache);
 	block_store_stop(store);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(stop_ends_every_wait)
@@ -1170,11 +1173,12 @@ START_TEST(stop_ends_every_wait)
 	open_cache(10);
 	for (unsigned i = 20; i < 40; i++)
 		block_cache_want(cache, key_of(i, key));
-	ck_assert_int_eq(pthread_create(&stopper, NULL, stop_soon, NULL), 0);
+	ck_assert_int_eq(pthread_create(&stopper, nullptr, stop_soon, nullptr), 0);
 	run_threads(read_hanging);
-	ck_assert_int_eq(pthread_join(stopper, NULL), 0);
-	ck_assert_int_eq(block_cache_read(cache, key_of(1, key), data, 4, 0, &got, NULL, NULL),
-			 -ECANCELED);
+	ck_assert_int_eq(pthread_join(stopper, nullptr), 0);
+	ck_assert_int_eq(
+		block_cache_read(cache, key_of(1, key), data, 4, 0, &got, nullptr, nullptr),
+		-ECANCELED);
 }
 END_TEST
 
@@ -1194,14 +1198,14 @@ START_TEST(without_memory)
 	for (uint64_t n = 1; failed; n++) {
 		size_t got;
 		int r_read = 0, r_verify = 0;
-		cache = NULL;
+		cache = nullptr;
 		fault_alloc_fail(n);
-		int r = block_cache_open(&options, store, NULL, &cache);
+		int r = block_cache_open(&options, store, nullptr, &cache);
 		if (r == 0) {
-			r_verify = block_cache_read(cache, key_of(1, key), data, 100, 0, &got, NULL,
-						    NULL);
-			r_read = block_cache_read(cache, key_of(2, key), data, 100, 0, &got, NULL,
-						  NULL);
+			r_verify = block_cache_read(cache, key_of(1, key), data, 100, 0, &got,
+						    nullptr, nullptr);
+			r_read = block_cache_read(cache, key_of(2, key), data, 100, 0, &got,
+						  nullptr, nullptr);
 		}
 		failed = fault_alloc_stop();
 		ck_assert(r == 0 || r == -ENOMEM);

@@ -56,7 +56,7 @@ static void open_cache(void)
 						    .budget = budget,
 						    .is_removed = is_removed};
 
-	OK(block_cache_open(&options, store, NULL, &cache));
+	OK(block_cache_open(&options, store, nullptr, &cache));
 	block_cache_fit(cache, 0);
 }
 
@@ -222,12 +222,12 @@ START_TEST(lent_chunks_stay_readable_beside_new_ones)
 
 	put_chunks(0, 1, 1);
 	block_cache_close(cache);
-	OK(block_cache_open(&options, store, NULL, &cache));
+	OK(block_cache_open(&options, store, nullptr, &cache));
 	put_chunks(0, 0, 1);
 	put_chunks(0, 2, 1);
 	ck_assert_uint_eq(held(0), sizeof(data));
 	OK(cloud_reader_new(cache, store, &reading, &reader));
-	OK(reader->ops->read(reader, &segment, data, sizeof(data), 0, &got, NULL));
+	OK(reader->ops->read(reader, &segment, data, sizeof(data), 0, &got, nullptr));
 	ck_assert(got == sizeof(data) && memcmp(data, bytes, got) == 0);
 	cloud_reader_free(reader);
 }
@@ -245,7 +245,7 @@ START_TEST(a_lack_of_descriptors_removes_no_file)
 	OK(getrlimit(RLIMIT_NOFILE, &before));
 	for (struct rlimit few = {0, before.rlim_max}; r == -EMFILE; few.rlim_cur++) {
 		OK(setrlimit(RLIMIT_NOFILE, &few));
-		r = block_cache_open(&options, store, NULL, &cache);
+		r = block_cache_open(&options, store, nullptr, &cache);
 	}
 	OK(setrlimit(RLIMIT_NOFILE, &before));
 	OK(r);

@@ -33,7 +33,7 @@ static struct hash id_of(unsigned number)
 static bool has(unsigned number)
 {
 	struct hash id = id_of(number);
-	return cache_table_find(&table, &id) != NULL;
+	return cache_table_find(&table, &id) != nullptr;
 }
 
 static void reserve_space(void)
@@ -52,8 +52,8 @@ static void use(unsigned number, uint64_t offset, uint64_t size)
 {
 	struct hash id = id_of(number);
 	struct cache_entry *entry = cache_table_find(&table, &id);
-	hits += entry != NULL;
-	misses += entry == NULL;
+	hits += entry != nullptr;
+	misses += entry == nullptr;
 	if (!entry) {
 		reserve_space();
 		entry = cache_entry_new(&id, &(struct block_key){.position = number});
@@ -158,7 +158,7 @@ static unsigned scan_large(unsigned first, unsigned count, unsigned rate, bool f
 		if (has(number) || !(forced || cache_table_is_reread(&table, &id, LARGE) ||
 				     cache_table_admits(&table, fits, now_ms * 1000000)))
 			continue;
-		struct cache_entry *entry = fits ? NULL : cache_table_victim(&table);
+		struct cache_entry *entry = fits ? nullptr : cache_table_victim(&table);
 		if (entry)
 			cache_table_remove(&table, entry, true);
 		free(entry);
@@ -218,9 +218,9 @@ START_TEST(blocks_in_use_are_not_evicted)
 	for (unsigned i = 1000; i < 1000 + 10 * ROOM; i++)
 		scan(i);
 	ck_assert(has(0) && has(1));
-	struct cache_entry *entry = NULL;
+	struct cache_entry *entry = nullptr;
 	size_t count = 0;
-	while ((entry = cache_table_next(&table, entry)) != NULL) {
+	while ((entry = cache_table_next(&table, entry)) != nullptr) {
 		entry->readers = 1;
 		count++;
 	}

@@ -80,7 +80,7 @@ static void setup(void)
 	store = block_wrapper_new(sizeof(struct block_wrapper), &ops, store);
 	ck_assert_int_eq(block_store_counting_new(store, &store), 0);
 	ck_assert_int_eq(limiting_new(store, 0, &store), 0);
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 	ck_assert_int_eq(cloud_reader_new(cache, store, &reading, &reader), 0);
 }
 
@@ -127,7 +127,7 @@ static int read_chunk(uint64_t number)
 	size_t got = 0;
 
 	const int r = reader->ops->optional.read_exact(reader, &segment, false, data, CHUNK,
-						       number * CHUNK, &got, NULL);
+						       number * CHUNK, &got, nullptr);
 	ck_assert(r < 0 ||
 		  (got == CHUNK &&
 		   memcmp(data, bytes + number / CHUNKS + number % CHUNKS * CHUNK, CHUNK) == 0));
@@ -189,7 +189,7 @@ START_TEST(warming_fetches_the_missing_runs)
 	ck_assert_int_eq(read_chunk(11), 0);
 	for (int i = 0; i < 2; i++)
 		ck_assert_int_eq(cloud_reader_warm(reader, &segment, 9 * CHUNK + 1,
-						   UINT64_C(4) * CHUNK, NULL),
+						   UINT64_C(4) * CHUNK, nullptr),
 				 0);
 	check_cost("warming", 3, 5);
 	ck_assert_uint_eq(block_cache_held(cache, &segment, 0, UINT64_C(2) * BLOCK),
@@ -205,9 +205,9 @@ START_TEST(warming_completes_a_lent_file)
 	ck_assert_int_eq(read_chunk(1), 0);
 	cloud_reader_free(reader);
 	block_cache_close(cache);
-	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
+	ck_assert_int_eq(block_cache_open(&options, store, nullptr, &cache), 0);
 	ck_assert_int_eq(cloud_reader_new(cache, store, &reading, &reader), 0);
-	ck_assert_int_eq(cloud_reader_warm(reader, &segment, 0, UINT64_C(2) * CHUNK, NULL), 0);
+	ck_assert_int_eq(cloud_reader_warm(reader, &segment, 0, UINT64_C(2) * CHUNK, nullptr), 0);
 	ck_assert_uint_eq(block_cache_held(cache, &segment, 0, BLOCK), UINT64_C(2) * CHUNK);
 }
 END_TEST
@@ -227,7 +227,7 @@ END_TEST
 static void *read_in_thread(void *result)
 {
 	*(int *)result = read_chunk(6);
-	return NULL;
+	return nullptr;
 }
 
 /* At a byte a second, the pause after the first chunk outlasts the test. */
@@ -239,7 +239,7 @@ START_TEST(a_paced_read_ends_with_its_turn_a_new_limit_or_a_stop)
 	limiting_set_rate(store, 1);
 	ck_assert_int_eq(read_chunk(0), 0);
 	announce((struct file){2, 1, AHEAD});
-	ck_assert_int_eq(pthread_create(&thread, NULL, read_in_thread, &result), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, read_in_thread, &result), 0);
 	while (count_fetches(1U << FETCH_RUNNING) != 2)
 		poll_pause();
 	wait_until_others_block();
@@ -247,7 +247,7 @@ START_TEST(a_paced_read_ends_with_its_turn_a_new_limit_or_a_stop)
 		limiting_set_rate(store, 2); /* allows one request */
 	else
 		block_store_stop(store);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_int_eq(result, _i == 0 ? 0 : -ECANCELED);
 	ck_assert(_i > 0 || count_fetches(1U << FETCH_RUNNING) == 1);
 }
@@ -258,7 +258,7 @@ int main(void)
 	Suite *suite = suite_create("cloud_extents");
 	TCase *tcase = tcase_create("cloud_extents");
 	tcase_set_timeout(tcase, 120);
-	tcase_add_unchecked_fixture(tcase, make_blocks, NULL);
+	tcase_add_unchecked_fixture(tcase, make_blocks, nullptr);
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_loop_test(tcase, extents_cost_their_missing_runs, 0, ARRAY_SIZE(costs));
 	tcase_add_test(tcase, a_corrupt_chunk_spares_the_rest_of_its_extent);

@@ -47,7 +47,7 @@ static void put_block(uint64_t number, size_t size, uint64_t first_frame)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	ck_assert_int_eq(block_store_put(memory, block_key(number, key), bytes + number * BLOCK,
-					 size, first_frame, NULL),
+					 size, first_frame, nullptr),
 			 0);
 }
 
@@ -56,13 +56,13 @@ static void put_delta(uint64_t number, uint64_t from, uint64_t to, uint64_t firs
 	char key[BLOCK_KEY_MAX + 1];
 	ck_assert_int_eq(block_store_put(memory, delta_key(number, from, to, key),
 					 bytes + number * BLOCK + from, (size_t)(to - from),
-					 first_frame, NULL),
+					 first_frame, nullptr),
 			 0);
 }
 
 static void delete_key(const char *key)
 {
-	ck_assert_int_eq(block_store_delete(memory, key, NULL), 0);
+	ck_assert_int_eq(block_store_delete(memory, key, nullptr), 0);
 }
 
 /* The segment's length as given to the reader; UINT64_MAX: unknown. */
@@ -197,7 +197,8 @@ END_TEST
 START_TEST(a_block_that_is_too_large)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	ck_assert_int_eq(block_store_put(memory, block_key(0, key), bytes, BLOCK + 1, 0, NULL), 0);
+	ck_assert_int_eq(block_store_put(memory, block_key(0, key), bytes, BLOCK + 1, 0, nullptr),
+			 0);
 	ck_assert_int_eq(read_fails(0), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(last.text, key));
 }
@@ -273,7 +274,8 @@ START_TEST(overlapping_deltas_must_be_equal)
 	memcpy(other, bytes, sizeof(other));
 	other[299] ^= 1;
 	ck_assert_int_eq(
-		block_store_put(memory, delta_key(0, 240, 350, key), other + 240, 110, 0, NULL), 0);
+		block_store_put(memory, delta_key(0, 240, 350, key), other + 240, 110, 0, nullptr),
+		0);
 	close_reader();
 	temp_dir_remove(dir); /* otherwise the cache would serve the read */
 	temp_dir_make(dir);
@@ -304,13 +306,14 @@ END_TEST
 START_TEST(a_delta_of_another_size)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	ck_assert_int_eq(block_store_put(memory, delta_key(0, 0, 100, key), bytes, 99, 0, NULL), 0);
+	ck_assert_int_eq(block_store_put(memory, delta_key(0, 0, 100, key), bytes, 99, 0, nullptr),
+			 0);
 	ck_assert_int_eq(read_fails(0), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(last.text, key));
 	delete_key(key);
-	ck_assert_int_eq(
-		block_store_put(memory, delta_key(0, BLOCK - 1, BLOCK + 1, key), bytes, 2, 0, NULL),
-		0);
+	ck_assert_int_eq(block_store_put(memory, delta_key(0, BLOCK - 1, BLOCK + 1, key), bytes, 2,
+					 0, nullptr),
+			 0);
 	ck_assert_int_eq(read_fails(0), -EBADMSG);
 }
 END_TEST
@@ -462,14 +465,14 @@ START_TEST(warmed_bytes_cost_no_request_once_their_block_is_complete)
 	put_delta(0, 0, 100, 0);
 	put_delta(0, 100, 200, 0);
 	known_length = 200;
-	ck_assert_int_eq(cloud_reader_warm(reader, &uuid, 0, 100, NULL), 0);
+	ck_assert_int_eq(cloud_reader_warm(reader, &uuid, 0, 100, nullptr), 0);
 	put_block(0, BLOCK, 0);
 	known_length = BLOCK;
 	if (!_i) { /* forgets the listing of the deltas */
 		close_reader();
 		open_reader(400);
 	}
-	ck_assert_int_eq(cloud_reader_warm(reader, &uuid, 0, size, NULL), 0);
+	ck_assert_int_eq(cloud_reader_warm(reader, &uuid, 0, size, nullptr), 0);
 	faulty_store_set_down(faulty, -ETIMEDOUT);
 	ck_assert_uint_eq(check_read(0, size), size);
 }
@@ -695,7 +698,7 @@ static void *read_all(void *arg)
 	for (uint64_t at = 0; at < SEGMENT_MAX;)
 		at += read_stubbornly(at, data, step);
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 /* A cache much smaller than the segment, a remote that fails, many readers. */
@@ -708,9 +711,9 @@ START_TEST(many_readers)
 	open_reader((uint64_t)_i);
 	faulty_store_set(faulty, &shaky);
 	for (size_t i = 0; i < THREADS; i++)
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, read_all, (void *)i), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, read_all, (void *)i), 0);
 	for (size_t i = 0; i < THREADS; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 }
 END_TEST
 
@@ -732,13 +735,13 @@ static void *upload(void *arg)
 		for (uint64_t at = 0; at < BLOCK; at += step)
 			delete_key(delta_key(block, at, at + step, key));
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(a_reader_and_an_uploader)
 {
 	pthread_t thread;
-	ck_assert_int_eq(pthread_create(&thread, NULL, upload, NULL), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, upload, nullptr), 0);
 	uint64_t at = 0;
 	while (at < 20 * BLOCK) {
 		uint64_t length = atomic_load(&uploaded);
@@ -747,7 +750,7 @@ START_TEST(a_reader_and_an_uploader)
 		else
 			at += check_read(at, (size_t)(length - at));
 	}
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_uint_eq(check_read(0, 20 * BLOCK), 20 * BLOCK);
 }
 END_TEST
@@ -760,7 +763,7 @@ static void *stop_soon(void *arg)
 	wait_until_others_block();
 	reader->ops->stop(reader);
 	block_store_stop(store);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(stop_ends_a_read)
@@ -769,12 +772,12 @@ START_TEST(stop_ends_a_read)
 	const struct faulty_options hangs = {.seed = 1, .hang = 1000};
 	put_segment();
 	faulty_store_set(faulty, &hangs);
-	ck_assert_int_eq(pthread_create(&thread, NULL, stop_soon, NULL), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, stop_soon, nullptr), 0);
 	ck_assert_int_eq(read_fails(0), -ECANCELED);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	ck_assert_int_eq(read_fails(0), -ECANCELED);
 	uint64_t frame;
-	ck_assert_int_eq(reader->ops->frame_before(reader, &uuid, 0, &frame, NULL), -ECANCELED);
+	ck_assert_int_eq(reader->ops->frame_before(reader, &uuid, 0, &frame, nullptr), -ECANCELED);
 }
 END_TEST
 
@@ -794,7 +797,7 @@ START_TEST(without_memory)
 		fault_alloc_fail(n);
 		int r = cloud_reader_new(cache, store, &options, &own);
 		if (r == 0)
-			r_read = own->ops->read(own, &uuid, data, 300, 0, &got, NULL);
+			r_read = own->ops->read(own, &uuid, data, 300, 0, &got, nullptr);
 		missing = fault_alloc_stop();
 		ck_assert(r == 0 || r == -ENOMEM);
 		ck_assert(r_read == 0 || r_read == -ENOMEM);

@@ -14,7 +14,7 @@
 enum { SCRIPT_MAX = 64, SCRIPT_HEADERS_MAX = 8192 };
 
 struct script_reply {
-	const char *head; /* lines with \n; NULL: none came */
+	const char *head; /* lines with \n; nullptr: none came */
 	const char *body;
 	int result;   /* of the transport, after all that */
 	size_t piece; /* the body comes in pieces of so many bytes; 0: at once */

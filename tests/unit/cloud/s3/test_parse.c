@@ -225,7 +225,7 @@ static int remember(void *arg, const char *key, uint64_t size, const char *stora
 static int parse_list(const char *text, size_t size, size_t piece, struct names *names,
 		      struct s3_xml_page *page)
 {
-	struct s3_xml_list *list = NULL;
+	struct s3_xml_list *list = nullptr;
 	int result = names->result;
 	*names = (struct names){.result = result};
 	int r = s3_xml_list_new(remember, names, &list);
@@ -400,7 +400,7 @@ START_TEST(error_classification)
 	struct s3_error error = {.status = meanings[_i].status};
 	struct reterr err = {0};
 	strcpy(error.code, meanings[_i].code);
-	ck_assert_msg(s3_error_render(&error, "GET", "x", NULL) == meanings[_i].error, "%u %s",
+	ck_assert_msg(s3_error_render(&error, "GET", "x", nullptr) == meanings[_i].error, "%u %s",
 		      error.status, error.code);
 	ck_assert_int_eq(s3_error_render(&error, "GET", "x", &err), meanings[_i].error);
 	ck_assert(err.answered);
@@ -412,10 +412,10 @@ START_TEST(one_write_a_second)
 {
 	struct s3_headers h = headers_of("HTTP/1.1 429 Too Many Requests\n");
 	struct s3_error error;
-	ck_assert_int_eq(s3_error_from(&h, NULL, 0, 0, &error), 0);
+	ck_assert_int_eq(s3_error_from(&h, nullptr, 0, 0, &error), 0);
 	ck_assert_uint_eq(error.retry_after_ms, 1000);
 	h = headers_of("HTTP/1.1 429 Too Many Requests\nRetry-After: 7\n");
-	ck_assert_int_eq(s3_error_from(&h, NULL, 0, 0, &error), 0);
+	ck_assert_int_eq(s3_error_from(&h, nullptr, 0, 0, &error), 0);
 	ck_assert_uint_eq(error.retry_after_ms, 7000);
 }
 END_TEST
@@ -427,9 +427,9 @@ START_TEST(a_page_from_a_non_s3_server)
 	ck_assert_int_eq(s3_error_from(&h, "<html/>", 7, 0, &error), 0);
 	ck_assert(error.foreign);
 	ck_assert_str_eq(error.request_id, "tx1");
-	ck_assert_int_eq(s3_error_render(&error, "GET", "x", NULL), -EIO);
-	ck_assert_int_eq(s3_error_from(&h, NULL, 0, 0, &error), 0);
-	ck_assert_int_eq(s3_error_render(&error, "GET", "x", NULL), -ENOENT);
+	ck_assert_int_eq(s3_error_render(&error, "GET", "x", nullptr), -EIO);
+	ck_assert_int_eq(s3_error_from(&h, nullptr, 0, 0, &error), 0);
+	ck_assert_int_eq(s3_error_render(&error, "GET", "x", nullptr), -ENOENT);
 }
 END_TEST
 

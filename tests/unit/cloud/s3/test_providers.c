@@ -64,7 +64,7 @@ static int load(const char *config, struct s3_options options)
 
 static void ck_text(const char *part)
 {
-	ck_assert_msg(strstr(err.text, part) != NULL, "\"%s\" is not in \"%s\"", part, err.text);
+	ck_assert_msg(strstr(err.text, part) != nullptr, "\"%s\" is not in \"%s\"", part, err.text);
 	ck_assert_ptr_null(strstr(err.text, "HUSH"));
 }
 
@@ -77,15 +77,16 @@ static const struct {
 	enum s3_origin origin;
 	unsigned roles;
 } profiles[] = {
-	{"", NULL, S3_ORIGIN_CONTAINER, 0},
-	{"[default]\n" KEYS, NULL, S3_ORIGIN_KEYS, 0},
-	{"[default]\ncredential_process = x\n" KEYS, NULL, S3_ORIGIN_PROCESS, 0},
-	{"[default]\n" FROM("default") KEYS, NULL, S3_ORIGIN_KEYS, 1},
-	{LINK("default", "default") "aws_secret_access_key = HUSH\ncredential_process = x\n", NULL,
-	 S3_ORIGIN_PROCESS, 1},
-	{LINK("default", "a") LINK("a", "gone") KEYS, NULL, S3_ORIGIN_KEYS, 1},
-	{LINK("default", "a") "[profile a]\ncredential_process = x\n", NULL, S3_ORIGIN_PROCESS, 1},
-	{LINK("default", "a") "[profile a]\nrole_arn = w\nweb_identity_token_file = t\n", NULL,
+	{"", nullptr, S3_ORIGIN_CONTAINER, 0},
+	{"[default]\n" KEYS, nullptr, S3_ORIGIN_KEYS, 0},
+	{"[default]\ncredential_process = x\n" KEYS, nullptr, S3_ORIGIN_PROCESS, 0},
+	{"[default]\n" FROM("default") KEYS, nullptr, S3_ORIGIN_KEYS, 1},
+	{LINK("default", "default") "aws_secret_access_key = HUSH\ncredential_process = x\n",
+	 nullptr, S3_ORIGIN_PROCESS, 1},
+	{LINK("default", "a") LINK("a", "gone") KEYS, nullptr, S3_ORIGIN_KEYS, 1},
+	{LINK("default", "a") "[profile a]\ncredential_process = x\n", nullptr, S3_ORIGIN_PROCESS,
+	 1},
+	{LINK("default", "a") "[profile a]\nrole_arn = w\nweb_identity_token_file = t\n", nullptr,
 	 S3_ORIGIN_WEB_IDENTITY, 2},
 	{.config = LINK("default", "default"), .refusal = "loop"},
 	{.config = LINK("default", "a") KEYS LINK("a", "default"), .refusal = "loop"},
@@ -98,7 +99,7 @@ static const struct {
 	{.config = LINK("default", "a") "credential_source = Environment\n", .refusal = "either"},
 	{.config = LINK("default", "a") "mfa_serial = m\n", .refusal = "mfa_serial"},
 	{.config = LINK("default", "a") "duration_seconds = 1h\n", .refusal = "900"},
-	{LINK("default", "a") "[profile a]\nsso_session = s\n", NULL, S3_ORIGIN_CLI, 1},
+	{LINK("default", "a") "[profile a]\nsso_session = s\n", nullptr, S3_ORIGIN_CLI, 1},
 	{.config = "[default]\nweb_identity_token_file = t\n", .refusal = "AWS_ROLE_ARN"},
 	{.config = "[default]\nrole_arn = r\ncredential_source = Environment\n",
 	 .refusal = "not set"},
@@ -236,7 +237,7 @@ static const struct {
 
 START_TEST(a_bad_program_is_bounded)
 {
-	struct s3_credentials *keys = NULL;
+	struct s3_credentials *keys = nullptr;
 	const struct s3_fetch fetch = {.chain = &settings.chain,
 				       .process_timeout_ms = programs[_i].timeout_ms};
 	settings.chain.origin = S3_ORIGIN_PROCESS;
@@ -278,7 +279,7 @@ static off_t runs(void)
 
 static void ck_holds(struct s3_renewer *renewer, const char *key)
 {
-	struct s3_credentials *keys = NULL;
+	struct s3_credentials *keys = nullptr;
 	ck_assert_msg(s3_renewer_get(renewer, &err, &keys) == 0, "%s", err.text);
 	ck_assert_str_eq(keys->key_id, key);
 	s3_credentials_unref(keys);
@@ -286,8 +287,8 @@ static void ck_holds(struct s3_renewer *renewer, const char *key)
 
 START_TEST(renewal_holds_up_no_request)
 {
-	struct s3_renewer *renewer = NULL;
-	struct s3_credentials *keys = NULL;
+	struct s3_renewer *renewer = nullptr;
+	struct s3_credentials *keys = nullptr;
 	ck_assert_int_eq(load("[default]\ncredential_process = sh -c 'echo >>runs; . ./script'\n",
 			      (struct s3_options){0}),
 			 0);

@@ -71,7 +71,7 @@ static int load(struct s3_options options)
 
 static void ck_text(const char *part)
 {
-	ck_assert_msg(strstr(err.text, part) != NULL, "\"%s\" is not in \"%s\"", part, err.text);
+	ck_assert_msg(strstr(err.text, part) != nullptr, "\"%s\" is not in \"%s\"", part, err.text);
 }
 
 static void ck_key(const char *key)
@@ -369,7 +369,7 @@ START_TEST(files_elsewhere)
 	ck_key("P");
 
 	/* Read again it says something else. */
-	struct s3_credentials *again = NULL;
+	struct s3_credentials *again = nullptr;
 	write_file("one", "[p]\n" KEYS("Q"), 0600);
 	ck_assert_int_eq(s3_source_read(&settings.chain.source, &err, &again), 0);
 	ck_assert_str_eq(again->key_id, "Q");
@@ -431,7 +431,7 @@ END_TEST
 
 START_TEST(a_relative_path_keeps_its_target)
 {
-	struct s3_credentials *again = NULL;
+	struct s3_credentials *again = nullptr;
 	write_file("private", KEYS("F"), 0600);
 	ck_assert_int_eq(chdir(dir), 0);
 	ck_assert_int_eq(load((struct s3_options){.credentials_file = "private"}), 0);
@@ -508,7 +508,7 @@ START_TEST(buckets_and_prefixes)
 END_TEST
 
 static const struct {
-	const char *url, *host; /* NULL: refused */
+	const char *url, *host; /* nullptr: refused */
 	bool loopback;
 } endpoints[] = {
 	{"https://a.example", "a.example", false},
@@ -522,28 +522,28 @@ static const struct {
 	{"http://127.0.0.1:80", "127.0.0.1", true},
 	{"http://127.1.2.3:9000", "127.1.2.3:9000", true},
 	{"http://[::1]:9000", "[::1]:9000", true},
-	{"http://a.example", NULL, false},
-	{"http://127.0.0.1.evil.example", NULL, false},
-	{"http://localhost.evil.example", NULL, false},
-	{"http://10.0.0.1", NULL, false},
-	{"a.example", NULL, false},
-	{"ftp://a.example", NULL, false},
-	{"https://", NULL, false},
-	{"https:///", NULL, false},
-	{"https://a.example/path", NULL, false},
-	{"https://a.example?x", NULL, false},
-	{"https://a.example#x", NULL, false},
-	{"https://user:pw@a.example", NULL, false},
-	{"https://a.example:", NULL, false},
-	{"https://a.example:0", NULL, false},
-	{"https://a.example:65536", NULL, false},
-	{"https://a.example:8x", NULL, false},
-	{"https://a b", NULL, false},
-	{"https://a\r\nx", NULL, false},
-	{"https://[::g]", NULL, false},
-	{"https://[::1", NULL, false},
-	{"https://[]", NULL, false},
-	{"https://::1", NULL, false},
+	{"http://a.example", nullptr, false},
+	{"http://127.0.0.1.evil.example", nullptr, false},
+	{"http://localhost.evil.example", nullptr, false},
+	{"http://10.0.0.1", nullptr, false},
+	{"a.example", nullptr, false},
+	{"ftp://a.example", nullptr, false},
+	{"https://", nullptr, false},
+	{"https:///", nullptr, false},
+	{"https://a.example/path", nullptr, false},
+	{"https://a.example?x", nullptr, false},
+	{"https://a.example#x", nullptr, false},
+	{"https://user:pw@a.example", nullptr, false},
+	{"https://a.example:", nullptr, false},
+	{"https://a.example:0", nullptr, false},
+	{"https://a.example:65536", nullptr, false},
+	{"https://a.example:8x", nullptr, false},
+	{"https://a b", nullptr, false},
+	{"https://a\r\nx", nullptr, false},
+	{"https://[::g]", nullptr, false},
+	{"https://[::1", nullptr, false},
+	{"https://[]", nullptr, false},
+	{"https://::1", nullptr, false},
 };
 
 START_TEST(endpoint_urls)
@@ -614,20 +614,20 @@ static void ck_host(const char *url, const char *bucket, bool virtual_host, cons
 
 START_TEST(hosts)
 {
-	ck_host(NULL, "bucket", false, "eu-west-3", "bucket.s3.eu-west-3.amazonaws.com");
-	ck_host(NULL, "Bucket", false, "us-east-1", "s3.us-east-1.amazonaws.com");
-	ck_host(NULL, "a.b", true, "cn-north-1", "s3.cn-north-1.amazonaws.com.cn");
-	ck_host(NULL, "a.b", true, "us-gov-west-1", "s3.us-gov-west-1.amazonaws.com");
-	ck_host(NULL, "a.b", true, "eusc-de-east-1", "s3.eusc-de-east-1.amazonaws.eu");
-	ck_host(NULL, "a.b", true, "us-iso-east-1", "s3.us-iso-east-1.c2s.ic.gov");
-	ck_host(NULL, "a.b", true, "us-isob-east-1", "s3.us-isob-east-1.sc2s.sgov.gov");
-	ck_host(NULL, "a.b", true, "eu-isoe-west-1", "s3.eu-isoe-west-1.cloud.adc-e.uk");
-	ck_host(NULL, "a.b", true, "us-isof-south-1", "s3.us-isof-south-1.csp.hci.ic.gov");
+	ck_host(nullptr, "bucket", false, "eu-west-3", "bucket.s3.eu-west-3.amazonaws.com");
+	ck_host(nullptr, "Bucket", false, "us-east-1", "s3.us-east-1.amazonaws.com");
+	ck_host(nullptr, "a.b", true, "cn-north-1", "s3.cn-north-1.amazonaws.com.cn");
+	ck_host(nullptr, "a.b", true, "us-gov-west-1", "s3.us-gov-west-1.amazonaws.com");
+	ck_host(nullptr, "a.b", true, "eusc-de-east-1", "s3.eusc-de-east-1.amazonaws.eu");
+	ck_host(nullptr, "a.b", true, "us-iso-east-1", "s3.us-iso-east-1.c2s.ic.gov");
+	ck_host(nullptr, "a.b", true, "us-isob-east-1", "s3.us-isob-east-1.sc2s.sgov.gov");
+	ck_host(nullptr, "a.b", true, "eu-isoe-west-1", "s3.eu-isoe-west-1.cloud.adc-e.uk");
+	ck_host(nullptr, "a.b", true, "us-isof-south-1", "s3.us-isof-south-1.csp.hci.ic.gov");
 	ck_host("https://h:1", "bucket", true, "r", "bucket.h:1");
 	ck_host("https://h:1", "bucket", false, "r", "h:1");
-	ck_host("https://h", "a.b", true, "r", NULL);
-	ck_host("https://1.2.3.4:5", "bucket", true, "r", NULL);
-	ck_host("https://[::1]:5", "bucket", true, "r", NULL);
+	ck_host("https://h", "a.b", true, "r", nullptr);
+	ck_host("https://1.2.3.4:5", "bucket", true, "r", nullptr);
+	ck_host("https://[::1]:5", "bucket", true, "r", nullptr);
 }
 END_TEST
 

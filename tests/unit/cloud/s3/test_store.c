@@ -64,7 +64,7 @@ static void open_with(const struct s3_options *options, const struct script_repl
 #define OPEN(...)                                                                                  \
 	static const struct script_reply replies[] = {__VA_ARGS__};                                \
 	clean_environment();                                                                       \
-	open_with(NULL, replies, ARRAY_SIZE(replies))
+	open_with(nullptr, replies, ARRAY_SIZE(replies))
 
 /* All of the script was played. */
 static void done(void)
@@ -76,13 +76,13 @@ static void done(void)
 
 static void ck_text(const char *part)
 {
-	ck_assert_msg(strstr(err.text, part) != NULL, "\"%s\" is not in \"%s\"", part, err.text);
+	ck_assert_msg(strstr(err.text, part) != nullptr, "\"%s\" is not in \"%s\"", part, err.text);
 }
 
 static void ck_header(size_t request, const char *line)
 {
 	const char *found = strstr(script.requests[request].headers, line);
-	ck_assert_msg(found != NULL, "\"%s\" is not in \"%s\"", line,
+	ck_assert_msg(found != nullptr, "\"%s\" is not in \"%s\"", line,
 		      script.requests[request].headers);
 }
 
@@ -433,7 +433,7 @@ START_TEST(an_endless_error_page)
 	const struct script_reply replies[] = {
 		{.head = "HTTP/1.1 500 Oops\n", .body = page, .piece = 10000}};
 	clean_environment();
-	open_with(NULL, replies, 1);
+	open_with(nullptr, replies, 1);
 	struct block_head head;
 	ck_assert_int_eq(block_store_head(store, KEY, &head, &err), -EAGAIN);
 	script.done = 0;
@@ -1090,7 +1090,7 @@ static int use_all(void)
 	struct block_head head;
 	char data[8];
 	script_init(&script, memory_replies, ARRAY_SIZE(memory_replies));
-	int r = block_store_s3_new(options_with(NULL), &script.base, &err, &store);
+	int r = block_store_s3_new(options_with(nullptr), &script.base, &err, &store);
 	if (r < 0)
 		return r;
 	r = put(KEY, "hello");

@@ -13,19 +13,19 @@ START_TEST(an_error_is_not_an_absent_file)
 
 	ck_assert_ptr_nonnull(mkdtemp(path));
 	ck_assert_int_eq(chdir(path), 0);
-	ck_assert_int_eq(census_file_remove(NULL, NULL), 0);
-	ck_assert_int_eq(census_file_remove(path, NULL), 0);
+	ck_assert_int_eq(census_file_remove(nullptr, nullptr), 0);
+	ck_assert_int_eq(census_file_remove(path, nullptr), 0);
 	ck_assert_int_eq(mkdir("cloud.audit", 0700), 0);
-	ck_assert_int_eq(census_file_remove(path, NULL), -EISDIR);
+	ck_assert_int_eq(census_file_remove(path, nullptr), -EISDIR);
 	ck_assert_int_eq(rmdir("cloud.audit"), 0);
 
-	ck_assert_int_eq(census_file_owes_sweep(NULL, NULL), 0);
+	ck_assert_int_eq(census_file_owes_sweep(nullptr, nullptr), 0);
 	for (int owed = 1; owed >= 0; owed--) {
 		(void)unlink("cloud.sweep");
 		ck_assert_int_eq(symlink("cloud.sweep", "cloud.sweep"), 0);
-		ck_assert_int_eq(census_file_owes_sweep(path, NULL), -ELOOP);
-		ck_assert_int_eq(census_file_set_sweep(path, owed, NULL), 0);
-		ck_assert_int_eq(census_file_owes_sweep(path, NULL), owed);
+		ck_assert_int_eq(census_file_owes_sweep(path, nullptr), -ELOOP);
+		ck_assert_int_eq(census_file_set_sweep(path, owed, nullptr), 0);
+		ck_assert_int_eq(census_file_owes_sweep(path, nullptr), owed);
 	}
 	ck_assert_int_eq(rmdir(path), 0);
 }

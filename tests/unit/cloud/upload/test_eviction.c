@@ -51,7 +51,7 @@ static uint64_t search(int result)
 {
 	now_ms = eviction.after_ms;
 	upload_eviction_list(&eviction);
-	upload_eviction_listed(&eviction, NULL, false, now_ms);
+	upload_eviction_listed(&eviction, nullptr, false, now_ms);
 	if (eviction.state == EVICTION_EVICT) {
 		eviction.pass.requested = true;
 		eviction.pass.evicted = result > 0;

@@ -22,13 +22,14 @@ static uint64_t check_sum(struct source_model *model, struct upload_tails *tails
 	struct hash wanted, got;
 
 	ck_assert_int_eq(
-		upload_sum(&model->source, &none, uuid, length, buffer, BLOCK, &wanted, NULL), 0);
+		upload_sum(&model->source, &none, uuid, length, buffer, BLOCK, &wanted, nullptr),
+		0);
 	model_ops = model->source.ops;
 	ops.read = counted_read;
 	model->source.ops = &ops;
 	bytes_read = 0;
-	ck_assert_int_eq(upload_sum(&model->source, tails, uuid, length, buffer, BLOCK, &got, NULL),
-			 0);
+	ck_assert_int_eq(
+		upload_sum(&model->source, tails, uuid, length, buffer, BLOCK, &got, nullptr), 0);
 	model->source.ops = model_ops;
 	ck_assert(hash_equal(&got, &wanted));
 	return bytes_read;

@@ -63,7 +63,7 @@ static void stop(void)
 {
 	block_store_stop(net);
 	uploader_free(uploader);
-	uploader = NULL;
+	uploader = nullptr;
 }
 
 /* stop() has stopped the way to the remote for good. */
@@ -86,7 +86,7 @@ static void teardown(void)
 static void flush(void)
 {
 	struct reterr err = {0};
-	int r = uploader_flush(uploader, 100000, NULL, &err);
+	int r = uploader_flush(uploader, 100000, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -221,7 +221,7 @@ START_TEST(test_behind)
 	ck_assert(status.held_up);
 	ck_assert_uint_le(status.retry_ms, 60000);
 	ck_assert_int_eq(status.error.code, -EAGAIN);
-	ck_assert_int_eq(uploader_flush(uploader, 10, NULL, NULL), -ETIMEDOUT);
+	ck_assert_int_eq(uploader_flush(uploader, 10, nullptr, nullptr), -ETIMEDOUT);
 	faulty_store_set_down(net, 0);
 	flush();
 	uploader_status(uploader, &status);
@@ -272,7 +272,7 @@ struct waiter {
 	pthread_t thread;
 	struct remote_length length;
 	uint64_t root;
-	const struct remote_caller *caller; /* may be NULL */
+	const struct remote_caller *caller; /* may be nullptr */
 	atomic_int result;
 };
 
@@ -284,7 +284,7 @@ static void *wait_thread(void *arg)
 	int r = w->root > 0 ? keeper->ops->wait_root(keeper, w->root, w->caller, &err)
 			    : keeper->ops->wait_bytes(keeper, &w->length, 1, w->caller, &err);
 	atomic_store(&w->result, r);
-	return NULL;
+	return nullptr;
 }
 
 static void wait_begin_for(struct waiter *w, uint64_t length, uint64_t root,
@@ -294,17 +294,17 @@ static void wait_begin_for(struct waiter *w, uint64_t length, uint64_t root,
 	w->length = (struct remote_length){source.segments[0].info.uuid, length};
 	w->root = root;
 	atomic_store(&w->result, 1);
-	ck_assert_int_eq(pthread_create(&w->thread, NULL, wait_thread, w), 0);
+	ck_assert_int_eq(pthread_create(&w->thread, nullptr, wait_thread, w), 0);
 }
 
 static void wait_begin(struct waiter *w, uint64_t length, uint64_t root)
 {
-	wait_begin_for(w, length, root, NULL);
+	wait_begin_for(w, length, root, nullptr);
 }
 
 static int wait_end(struct waiter *w)
 {
-	(void)pthread_join(w->thread, NULL);
+	(void)pthread_join(w->thread, nullptr);
 	return atomic_load(&w->result);
 }
 
@@ -323,7 +323,7 @@ START_TEST(test_barrier_wait)
 		ck_assert_int_eq(wait_end(&bytes), 0);
 		ck_assert_int_eq(wait_end(&root), 0);
 		struct restore_point point;
-		ck_assert_int_eq(restore_point_find(below, true, NULL, &point), 0);
+		ck_assert_int_eq(restore_point_find(below, true, nullptr, &point), 0);
 		ck_assert_uint_eq(point.root.seq, source.root.seq);
 		ck_assert_uint_ge(point.segments[0].length_manifest,
 				  source.segments[0].info.durable);
@@ -408,15 +408,15 @@ START_TEST(test_removed_while_waited_for)
 	source_model_append(&source, source_model_add(&source, &uuid, 2, false), 10);
 	source.segments[1].unreadable = true;
 	start_with((struct uploader_options){.policy.interval_ms = 3600000});
-	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, NULL), -EROFS);
+	ck_assert_int_eq(uploader_flush(uploader, 100000, nullptr, nullptr), -EROFS);
 	atomic_store(&held, true);
 	faulty_store_set(net, &holds);
 	source_model_append(&source, log_number, 100);
-	waiter.caller = NULL;
+	waiter.caller = nullptr;
 	waiter.root = 0;
 	waiter.length = (struct remote_length){uuid, 10};
 	atomic_store(&waiter.result, 1);
-	ck_assert_int_eq(pthread_create(&waiter.thread, NULL, wait_thread, &waiter), 0);
+	ck_assert_int_eq(pthread_create(&waiter.thread, nullptr, wait_thread, &waiter), 0);
 	while (!atomic_load(&holding))
 		poll_pause();
 	(void)pthread_mutex_lock(&source.lock);
@@ -447,7 +447,7 @@ START_TEST(test_fenced)
 	char key[64];
 	ck_assert_int_eq(manifest_print(&other, &text), 0);
 	(void)snprintf(key, sizeof(key), "roots/%020llu", (unsigned long long)other.n);
-	ck_assert_int_eq(block_store_put(below, key, text.data, text.size, BLOCK_NO_FRAME, NULL),
+	ck_assert_int_eq(block_store_put(below, key, text.data, text.size, BLOCK_NO_FRAME, nullptr),
 			 0);
 	buf_done(&text);
 	source_model_append(&source, log_number, 100);
@@ -455,7 +455,7 @@ START_TEST(test_fenced)
 	ck_assert_int_eq(wait_end(&waiter), -EROFS);
 	status = wait_state(UPLOADER_FENCED);
 	ck_assert_ptr_nonnull(strstr(status.error.text, "there"));
-	ck_assert_int_eq(uploader_flush(uploader, 1000, NULL, NULL), -EROFS);
+	ck_assert_int_eq(uploader_flush(uploader, 1000, nullptr, nullptr), -EROFS);
 	while (source.fences == 0)
 		poll_pause();
 	ck_assert_uint_eq(source.fences, 1);
@@ -613,7 +613,7 @@ static void delete_block(const struct uuid *segment, uint64_t position)
 	char text[BLOCK_KEY_MAX + 1];
 	const struct block_key key = {
 		.kind = BLOCK_KEY_BLOCK, .segment = *segment, .position = position};
-	ck_assert_int_eq(block_store_delete(below, block_key_format(&key, text), NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, block_key_format(&key, text), nullptr), 0);
 }
 
 /* An object that the journal records as uploaded may have been deleted from the remote since. */
@@ -689,13 +689,13 @@ START_TEST(test_remote_rolled_back)
 	}
 	uploader_status(uploader, &status);
 	ck_assert_uint_ge(status.manifest, 3);
-	ck_assert_int_eq(block_store_delete(below, manifest_key(status.manifest, key), NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, manifest_key(status.manifest, key), nullptr), 0);
 	source_model_append(&source, log_number, BLOCK);
 	struct uploader_status failed = wait_state(UPLOADER_FAILED);
 	ck_assert_msg(strstr(failed.error.text, "rolled back"), "%s", failed.error.text);
 	ck_assert_ptr_nonnull(strstr(failed.error.text, "cloud.conf"));
 	ck_assert_int_eq(
-		block_store_head(below, manifest_key(status.manifest + 1, key), &head, NULL),
+		block_store_head(below, manifest_key(status.manifest + 1, key), &head, nullptr),
 		-ENOENT);
 
 	/* The way out that it names. */
@@ -771,7 +771,7 @@ START_TEST(test_another_bucket)
 	struct uploader_status status = wait_state(UPLOADER_PAUSED);
 	ck_assert_int_eq(status.error.code, -ERR_BUCKET_EMPTY);
 	ck_assert_ptr_nonnull(strstr(status.error.text, ".ctl/attach-bucket"));
-	ck_assert_int_eq(block_store_list(below, "", "", count_key, &objects, NULL), 0);
+	ck_assert_int_eq(block_store_list(below, "", "", count_key, &objects, nullptr), 0);
 	ck_assert_uint_eq(objects, 0);
 
 	ck_assert_int_eq(uploader_accept_empty(uploader, &err), 0);
@@ -821,7 +821,7 @@ START_TEST(test_unconditional)
 	ck_assert(!status.conditional);
 	ck_assert_uint_ge(atomic_load(&reports), 1);
 	struct block_head head;
-	ck_assert_int_eq(block_store_head(below, "owner", &head, NULL), 0);
+	ck_assert_int_eq(block_store_head(below, "owner", &head, nullptr), 0);
 	stop();
 
 	/* A stranger stops before it puts anything. */
@@ -854,7 +854,7 @@ START_TEST(test_bad_journal)
 	other.block_size = 2 * BLOCK;
 	ck_assert_int_eq(uploader_start(&source.source, net, &other, &err, &uploader), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, "block size of"));
-	uploader = NULL;
+	uploader = nullptr;
 }
 END_TEST
 
@@ -886,7 +886,7 @@ static struct cloud_check_result check_as(bool deep, bool repair, const struct u
 
 static struct cloud_check_result check(bool deep, bool repair)
 {
-	return check_as(deep, repair, NULL);
+	return check_as(deep, repair, nullptr);
 }
 
 START_TEST(test_check)
@@ -908,7 +908,7 @@ START_TEST(test_check)
 	}
 	/* Gone: found, named, put again. */
 	(void)snprintf(key, sizeof(key), "wal/%s/%020d", uuid, 2 * BLOCK);
-	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, key, nullptr), 0);
 	(void)check(false, false);
 	ck_assert_uint_eq(findings, 1);
 	ck_assert_ptr_nonnull(strstr(last_finding.text, key));
@@ -921,15 +921,15 @@ START_TEST(test_check)
 	ck_assert_uint_eq(check(true, false).problems, 0);
 	/* A delta of the tail. */
 	(void)snprintf(key, sizeof(key), "wal/%s/%020d+%010d-%010d", uuid, 5 * BLOCK, 100, 150);
-	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, key, nullptr), 0);
 	(void)check(false, true);
 	ck_assert_uint_eq(fixes, 1);
 	ck_assert_uint_eq(check(true, false).problems, 0);
 	/* An object with other bytes is reported, not overwritten. */
-	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, key, nullptr), 0);
 	ck_assert_int_eq(block_store_put(below, key,
 					 "12345678901234567890123456789012345678901234567890", 50,
-					 BLOCK_NO_FRAME, NULL),
+					 BLOCK_NO_FRAME, nullptr),
 			 0);
 	(void)check(false, true);
 	ck_assert_uint_eq(findings, 1);
@@ -939,7 +939,7 @@ START_TEST(test_check)
 	ck_assert_int_eq(block_store_put(below,
 					 "wal/00000000-0000-0000-0000-000000000001/"
 					 "00000000000000000000",
-					 "x", 1, BLOCK_NO_FRAME, NULL),
+					 "x", 1, BLOCK_NO_FRAME, nullptr),
 			 0);
 	ck_assert_uint_eq(check(false, false).orphans, 1);
 }
@@ -962,7 +962,7 @@ START_TEST(test_gaps)
 	delete_block(&mine, 3 * BLOCK);
 	(void)snprintf(key, sizeof(key), "wal/%s/%020d+%010d-%010d", uuid_format(&mine, uuid),
 		       5 * BLOCK, 100, 150);
-	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, key, nullptr), 0);
 	ck_assert_int_eq(uploader_note_gaps(uploader, &strange, &err), -ENOENT);
 	ck_assert_int_eq(uploader_note_gaps(uploader, &mine, &err), 0);
 	flush();
@@ -975,7 +975,7 @@ START_TEST(test_gaps)
 	delete_block(&mine, BLOCK);
 	faulty_store_set_down(net, -EAGAIN);
 	ck_assert_int_eq(uploader_note_gaps(uploader, &mine, &err), 0);
-	ck_assert_int_eq(uploader_flush(uploader, 200, NULL, &err), -ETIMEDOUT);
+	ck_assert_int_eq(uploader_flush(uploader, 200, nullptr, &err), -ETIMEDOUT);
 	uploader_status(uploader, &status);
 	ck_assert_int_ne(status.state, UPLOADER_IDLE);
 	faulty_store_set_down(net, 0);
@@ -987,8 +987,8 @@ END_TEST
 static void put_wrong(const char *key, size_t size)
 {
 	static const uint8_t wrong[BLOCK];
-	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
-	ck_assert_int_eq(block_store_put(below, key, wrong, size, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_delete(below, key, nullptr), 0);
+	ck_assert_int_eq(block_store_put(below, key, wrong, size, BLOCK_NO_FRAME, nullptr), 0);
 }
 
 /* The owner replaces any wrong object. Another store replaces only the two truncated ones. */
@@ -1017,7 +1017,7 @@ START_TEST(test_check_replaces)
 		(void)check_as(deep, false, &me);
 		ck_assert_uint_ge(findings, 4);
 		ck_assert_ptr_nonnull(strstr(last_finding.text, "fsck --cloud --repair"));
-		(void)check_as(deep, true, NULL);
+		(void)check_as(deep, true, nullptr);
 		ck_assert_uint_eq(fixes, 0);
 		source.segments[0].info.durable--; /* the manifest's checksum cannot confirm it */
 		(void)check_as(deep, true, &stranger);
@@ -1060,7 +1060,7 @@ START_TEST(test_check_replaces)
 	uploader_status(uploader, &status);
 	stop();
 	struct manifest_chain chain = {.count = 0};
-	ck_assert_int_eq(manifest_chain_read(below, NULL, &chain), 0);
+	ck_assert_int_eq(manifest_chain_read(below, nullptr, &chain), 0);
 	struct manifest other = {.n = chain.newest.n + 1,
 				 .since = chain.newest.n,
 				 .previous = chain.hash,
@@ -1071,7 +1071,7 @@ START_TEST(test_check_replaces)
 	ck_assert_int_eq(manifest_print(&other, &text), 0);
 	(void)snprintf(keys[3], sizeof(keys[3]), "roots/%020llu", (unsigned long long)other.n);
 	ck_assert_int_eq(
-		block_store_put(below, keys[3], text.data, text.size, BLOCK_NO_FRAME, NULL), 0);
+		block_store_put(below, keys[3], text.data, text.size, BLOCK_NO_FRAME, nullptr), 0);
 	buf_done(&text);
 	manifest_chain_done(&chain);
 	(void)check_as(true, true, &me);

@@ -28,8 +28,8 @@ static bool exists(uint64_t n)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	return block_store_head(world.remote->below, block_key_of_manifest(n, key), &head, NULL) ==
-	       0;
+	return block_store_head(world.remote->below, block_key_of_manifest(n, key), &head,
+				nullptr) == 0;
 }
 
 static void commit_until_pruned(struct writer *w, uint32_t segment)
@@ -49,7 +49,7 @@ static void start_successor(void)
 {
 	struct manifest_chain chain;
 
-	ck_assert_int_eq(manifest_chain_read(world.remote->below, NULL, &chain), 0);
+	ck_assert_int_eq(manifest_chain_read(world.remote->below, nullptr, &chain), 0);
 	source_model_copy(&world.source, &world.copy);
 	world.copy.segments[0].info.durable = chain.segments[0].segment.length;
 	manifest_chain_done(&chain);
@@ -132,7 +132,7 @@ static bool pause_once(bool is_stale_copy, uint64_t seed, int request)
 	world.requests_left = -1;
 	commit(&world.paused, 1);
 
-	ck_assert_int_eq(manifest_chain_read(world.remote->below, NULL, &chain), 0);
+	ck_assert_int_eq(manifest_chain_read(world.remote->below, nullptr, &chain), 0);
 	const struct upload_segment *mine = &world.paused.plan->table.segments[0];
 	ck_assert_uint_ge(manifest_chain_find(&chain, &mine->uuid)->segment.length, mine->listed);
 	ck_assert(!was_paused || writer_fenced(&world.paused) != writer_fenced(&world.other));
@@ -156,8 +156,9 @@ static int includes(const struct cloud_position *position)
 {
 	struct manifest_chain chain;
 
-	ck_assert_int_eq(manifest_chain_read(world.remote->below, NULL, &chain), 0);
-	int r = timeline_includes(world.remote->below, &chain.newest, &chain.hash, position, NULL);
+	ck_assert_int_eq(manifest_chain_read(world.remote->below, nullptr, &chain), 0);
+	int r = timeline_includes(world.remote->below, &chain.newest, &chain.hash, position,
+				  nullptr);
 	manifest_chain_done(&chain);
 	return r;
 }
@@ -199,7 +200,8 @@ START_TEST(claims_outlive_pruning_and_prove_a_position)
 		ck_assert_int_eq(includes(&other), TIMELINE_DIVERGED);
 	}
 	ck_assert_int_eq(block_store_delete(world.remote->below,
-					    block_key_of_manifest(positions[2].claim.n, key), NULL),
+					    block_key_of_manifest(positions[2].claim.n, key),
+					    nullptr),
 			 0);
 	ck_assert_int_eq(includes(&positions[1]), TIMELINE_BROKEN);
 	end();

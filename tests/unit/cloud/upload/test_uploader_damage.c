@@ -30,13 +30,13 @@ static void start(void)
 static void stop(void)
 {
 	uploader_free(uploader);
-	uploader = NULL;
+	uploader = nullptr;
 }
 
 static void flush(void)
 {
 	struct reterr err = {0};
-	int r = uploader_flush(uploader, UINT64_MAX, NULL, &err);
+	int r = uploader_flush(uploader, UINT64_MAX, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -79,7 +79,7 @@ static void upload_first(int loop)
 	static const struct block_wrapper_ops ops = {.around = watch_puts};
 	const struct cloud_options cloud = {.codec.compress = loop % 2};
 
-	ck_assert_int_eq(cloud_open("mem:", &cloud, NULL, &remote), 0);
+	ck_assert_int_eq(cloud_open("mem:", &cloud, nullptr, &remote), 0);
 	struct block_wrapper *watch = block_wrapper_new(sizeof(*watch), &ops, remote);
 	ck_assert_ptr_nonnull(watch);
 	remote = &watch->base;
@@ -137,13 +137,13 @@ static void damage(const char *key, enum fault fault)
 	struct block_store *stored = upload_usage_stored(remote);
 	struct block_head head;
 
-	ck_assert_int_eq(block_store_get(stored, key, bytes, sizeof(bytes), &head, NULL), 0);
-	ck_assert_int_eq(block_store_delete(stored, key, NULL), 0);
+	ck_assert_int_eq(block_store_get(stored, key, bytes, sizeof(bytes), &head, nullptr), 0);
+	ck_assert_int_eq(block_store_delete(stored, key, nullptr), 0);
 	bytes[head.size / 2] ^= 1;
 	if (fault != MISSING)
 		ck_assert_int_eq(block_store_put(stored, key, bytes,
 						 head.size / (fault == SHORT ? 2 : 1),
-						 BLOCK_NO_FRAME, NULL),
+						 BLOCK_NO_FRAME, nullptr),
 				 0);
 }
 
@@ -158,7 +158,7 @@ static uint64_t count_problems(struct segment_ranges *gone)
 		.deep = true, .owner = &options.store, .gone = note_gone, .arg = gone};
 	struct cloud_check_result result;
 
-	ck_assert_int_eq(cloud_check(&source.source, remote, BLOCK, &check, &result, NULL), 0);
+	ck_assert_int_eq(cloud_check(&source.source, remote, BLOCK, &check, &result, nullptr), 0);
 	return result.problems;
 }
 
@@ -196,14 +196,16 @@ START_TEST(old_bytes_or_no_object_in_a_lost_range_stop_nothing)
 	/* The last session has uploaded a block that its journal lacks. */
 	source_model_append(&source, 1, 2 * BLOCK);
 	source_model_bytes(&source, 1, bytes, BLOCK, 6 * BLOCK);
-	ck_assert_int_eq(block_store_put(remote, block(6), bytes, BLOCK, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(remote, block(6), bytes, BLOCK, BLOCK_NO_FRAME, nullptr),
+			 0);
 	segment->lost_from = 2 * BLOCK + 10;
 	segment->lost_to = 6 * BLOCK + 120;
 	damage(block(3), MISSING);
 	damage(block(4), SHORT);
 	if (_i >= 2)
 		lose_journal();
-	ck_assert_int_eq(cloud_chain_lacks_lost(&source.source, remote, &options.store, NULL), 1);
+	ck_assert_int_eq(cloud_chain_lacks_lost(&source.source, remote, &options.store, nullptr),
+			 1);
 	options.disk_max = 1;
 	start();
 	flush();
@@ -245,7 +247,7 @@ START_TEST(a_range_is_listed_before_its_zeros_and_until_their_deletion)
 	}
 	struct block_head head;
 	ck_assert_int_eq(
-		block_store_head(remote, block_key_of_block(&other, 0, key_text), &head, NULL),
+		block_store_head(remote, block_key_of_block(&other, 0, key_text), &head, nullptr),
 		-ENOENT);
 }
 END_TEST
@@ -374,7 +376,7 @@ START_TEST(a_block_returns_before_eviction_although_a_delta_has_its_bytes)
 	const struct block_key delta = {BLOCK_KEY_DELTA, uuid, BLOCK, 0, BLOCK};
 	source_model_bytes(&source, 1, bytes, BLOCK, BLOCK);
 	ck_assert_int_eq(block_store_put(remote, block_key_format(&delta, key_text), bytes, BLOCK,
-					 BLOCK_NO_FRAME, NULL),
+					 BLOCK_NO_FRAME, nullptr),
 			 0);
 	damage(block(1), MISSING);
 	options.disk_max = 1;
@@ -382,7 +384,7 @@ START_TEST(a_block_returns_before_eviction_although_a_delta_has_its_bytes)
 	start();
 	while (source.evictions < 3)
 		poll_pause();
-	ck_assert_int_eq(block_store_head(remote, block(1), &head, NULL), 0);
+	ck_assert_int_eq(block_store_head(remote, block(1), &head, nullptr), 0);
 }
 END_TEST
 
@@ -411,7 +413,7 @@ START_TEST(an_idle_uploader_audits_daily)
 	for (unsigned day = 0; day < 2; day++) {
 		damage(block(day), MISSING);
 		skipped_ms += UPLOAD_AUDIT_MS;
-		while (block_store_head(remote, block(day), &head, NULL) < 0)
+		while (block_store_head(remote, block(day), &head, nullptr) < 0)
 			poll_pause();
 		ck_assert_uint_eq(uploader_audit_status(uploader).ended_ns, skipped_ns(&clock));
 	}
@@ -449,7 +451,8 @@ START_TEST(a_deposed_owner_repairs_nothing)
 
 	upload_first(0);
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = read_chain();
-	ck_assert_int_eq(timeline_claim(remote, &chain.newest, &chain.hash, &successor, NULL), 0);
+	ck_assert_int_eq(timeline_claim(remote, &chain.newest, &chain.hash, &successor, nullptr),
+			 0);
 	damage(block(1), MISSING);
 	if (_i == 1)
 		damage(manifest(3), SHORT);
@@ -458,8 +461,8 @@ START_TEST(a_deposed_owner_repairs_nothing)
 		poll_pause();
 		uploader_status(uploader, &status);
 	} while (status.state != UPLOADER_FENCED);
-	ck_assert_int_eq(block_store_head(remote, block(1), &head, NULL), -ENOENT);
-	ck_assert_int_eq(block_store_head(remote, manifest(5), &head, NULL), -ENOENT);
+	ck_assert_int_eq(block_store_head(remote, block(1), &head, nullptr), -ENOENT);
+	ck_assert_int_eq(block_store_head(remote, manifest(5), &head, nullptr), -ENOENT);
 }
 END_TEST
 
@@ -474,13 +477,13 @@ START_TEST(bytes_without_a_copy_are_reported_until_they_are_lost)
 	damage(block(0), _i < 2 ? MISSING : SHORT);
 	damage(block(4), MISSING);
 	start();
-	ck_assert_int_eq(uploader_flush(uploader, UINT64_MAX, NULL, NULL), -EROFS);
+	ck_assert_int_eq(uploader_flush(uploader, UINT64_MAX, nullptr, nullptr), -EROFS);
 	ck_assert_uint_eq(uploader_audit_status(uploader).unrepaired, 1);
 	ck_assert_uint_eq(source.bytes_missing, BLOCK);
 	stop();
 	struct block_head head;
-	ck_assert_int_eq(block_store_head(remote, block(4), &head, NULL), 0);
-	ck_assert_int_eq(block_store_head(remote, block(0), &head, NULL), _i < 2 ? -ENOENT : 0);
+	ck_assert_int_eq(block_store_head(remote, block(4), &head, nullptr), 0);
+	ck_assert_int_eq(block_store_head(remote, block(0), &head, nullptr), _i < 2 ? -ENOENT : 0);
 	ck_assert_uint_gt(count_problems(&gone), 0);
 	ck_assert(gone.count == 1 && gone.items[0].from == 0 && gone.items[0].to == 777);
 
@@ -499,7 +502,7 @@ static uint64_t all_bytes(struct remote_keeper *majority, const struct uuid *of)
 
 static uint64_t all_roots(struct remote_keeper *majority)
 {
-	return all_bytes(majority, NULL);
+	return all_bytes(majority, nullptr);
 }
 
 START_TEST(a_new_leader_restarts_a_broken_chain)
@@ -525,14 +528,14 @@ START_TEST(a_new_leader_restarts_a_broken_chain)
 	check_whole();
 	/* The claim does not pass for a whole state. */
 	struct manifest_chain chain;
-	ck_assert_int_eq(manifest_chain_read_at(remote, 4, NULL, &chain), -EBADMSG);
+	ck_assert_int_eq(manifest_chain_read_at(remote, 4, nullptr, &chain), -EBADMSG);
 }
 END_TEST
 
 static bool has_object(const char *key)
 {
 	struct block_head head;
-	return block_store_head(remote, key, &head, NULL) == 0;
+	return block_store_head(remote, key, &head, nullptr) == 0;
 }
 
 /* Adds segments that end in a delta, and an orphan that sorts first and exhausts a bounded listing. */
@@ -549,7 +552,7 @@ static struct uuid make_large(void)
 	for (uint64_t i = 0; i <= COVERAGE_SMALL_MAX; i++)
 		ck_assert_int_eq(block_store_put(upload_usage_stored(remote),
 						 block_key_of_block(&orphan, i * BLOCK, key_text),
-						 "x", 1, BLOCK_NO_FRAME, NULL),
+						 "x", 1, BLOCK_NO_FRAME, nullptr),
 				 0);
 	return orphan;
 }
@@ -588,7 +591,7 @@ START_TEST(a_new_leader_of_a_large_remote_repairs_and_sweeps_later)
 	ck_assert_uint_le(after.requests[BLOCK_REQUEST_PUT] - before.requests[BLOCK_REQUEST_PUT],
 			  10);
 	CLEANUP(restore_point_done) struct restore_point point = {0};
-	ck_assert_int_eq(restore_point_find(remote, true, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find(remote, true, nullptr, &point), 0);
 }
 END_TEST
 
@@ -616,7 +619,7 @@ START_TEST(a_sweep_keeps_the_deltas_that_a_segment_ends_in)
 	for (unsigned i = 0; i < source.count; i++) {
 		stale.segment = source.segments[i].info.uuid;
 		ck_assert_int_eq(block_store_put(remote, block_key_format(&stale, key_text), "x", 1,
-						 BLOCK_NO_FRAME, NULL),
+						 BLOCK_NO_FRAME, nullptr),
 				 0);
 	}
 	options.audit = true;
@@ -629,11 +632,11 @@ START_TEST(a_sweep_keeps_the_deltas_that_a_segment_ends_in)
 		while (has_object(block_key_format(&stale, key_text)))
 			poll_pause();
 		rewritten += has_object(block_key_of_block(&stale.segment, BLOCK, key_text));
-		ck_assert_int_eq(uploader_scrub(uploader, &stale.segment, &offset, NULL), 0);
+		ck_assert_int_eq(uploader_scrub(uploader, &stale.segment, &offset, nullptr), 0);
 	}
 	ck_assert_uint_lt(rewritten, source.count / 2);
 	CLEANUP(restore_point_done) struct restore_point point = {0};
-	ck_assert_int_eq(restore_point_find(remote, true, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find(remote, true, nullptr, &point), 0);
 }
 END_TEST
 
@@ -650,7 +653,8 @@ START_TEST(a_scrub_before_the_sweep_accepts_deltas_for_a_last_block)
 	for (unsigned i = 1; i < source.count; i++) {
 		uint64_t offset = BLOCK;
 		ck_assert_int_eq(
-			uploader_scrub(uploader, &source.segments[i].info.uuid, &offset, NULL), 0);
+			uploader_scrub(uploader, &source.segments[i].info.uuid, &offset, nullptr),
+			0);
 	}
 }
 END_TEST
@@ -663,7 +667,7 @@ START_TEST(a_scrub_replaces_corrupt_objects)
 	damage(block(2), FLIPPED);
 	damage(first_delta(), FLIPPED);
 	for (uint64_t offset = 0; offset != UINT64_MAX;)
-		found += uploader_scrub(uploader, &uuid, &offset, NULL);
+		found += uploader_scrub(uploader, &uuid, &offset, nullptr);
 	ck_assert_int_eq(found, 2);
 	check_whole();
 }
@@ -681,12 +685,12 @@ START_TEST(changed_local_bytes_replace_no_object)
 	stop();
 	segment->fork_at = offset + 8;
 	segment->fork_salt = 77;
-	ck_assert_int_eq(cloud_check(&source.source, remote, BLOCK, &check, &result, NULL), 0);
+	ck_assert_int_eq(cloud_check(&source.source, remote, BLOCK, &check, &result, nullptr), 0);
 	ck_assert_uint_gt(result.problems, 0);
 	ck_assert_uint_eq(result.fixed, 0);
 	start();
 	flush();
-	ck_assert_int_eq(uploader_scrub(uploader, &uuid, &offset, NULL), 1);
+	ck_assert_int_eq(uploader_scrub(uploader, &uuid, &offset, nullptr), 1);
 	while (uploader_audit_status(uploader).unrepaired > 0 &&
 	       !strstr(uploader_audit_status(uploader).why.text, "it is kept"))
 		poll_pause();
@@ -710,7 +714,7 @@ START_TEST(changed_local_bytes_are_found_in_an_incomplete_segment)
 	segment->evicted = _i == 1 ? LENGTH : 0;
 	source_model_append(&source, 1, BLOCK);
 	start();
-	ck_assert_int_lt(uploader_flush(uploader, UINT64_MAX, NULL, &err), 0);
+	ck_assert_int_lt(uploader_flush(uploader, UINT64_MAX, nullptr, &err), 0);
 	ck_assert_msg(strstr(err.text, "the local data contradicts"), "%s", err.text);
 	stop();
 	segment->fork_salt = segment->salt;
@@ -734,7 +738,7 @@ START_TEST(changed_local_bytes_supersede_no_object)
 	else
 		source_model_append(&source, 1, _i == 2 ? BLOCK : 10);
 	start();
-	ck_assert_int_lt(uploader_flush(uploader, UINT64_MAX, NULL, &err), 0);
+	ck_assert_int_lt(uploader_flush(uploader, UINT64_MAX, nullptr, &err), 0);
 	ck_assert_msg(strstr(err.text, "contradicts the manifest's checksum"), "%s", err.text);
 	stop();
 	segment->fork_salt = segment->salt;

@@ -38,7 +38,7 @@ static void start(void)
 static void stop(void)
 {
 	uploader_free(uploader);
-	uploader = NULL;
+	uploader = nullptr;
 }
 
 static void teardown(void)
@@ -52,7 +52,7 @@ static void teardown(void)
 static void flush(void)
 {
 	struct reterr err = {0};
-	int r = uploader_flush(uploader, 100000, NULL, &err);
+	int r = uploader_flush(uploader, 100000, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -78,7 +78,8 @@ static int give_up(const struct uuid *uuid)
 	struct upload_segment *s;
 
 	(void)source.source.ops->find(&source.source, uuid, &seen);
-	ck_assert_int_eq(upload_open_journal(&source.source, &store, BLOCK, &plan, true, NULL), 0);
+	ck_assert_int_eq(upload_open_journal(&source.source, &store, BLOCK, &plan, true, nullptr),
+			 0);
 	ck_assert_int_eq(upload_table_add(&plan.table, uuid, &s), 0);
 	s->lost = true;
 	s->lost_at = seen.durable;
@@ -86,7 +87,7 @@ static int give_up(const struct uuid *uuid)
 	ck_assert_int_eq(upload_record_begin(&record), 0);
 	ck_assert_int_eq(upload_record_segment(&record, s), 0);
 	ck_assert_int_eq(upload_record_end(&record), 0);
-	return source.source.ops->journal_append(&source.source, record.data, record.size, NULL);
+	return source.source.ops->journal_append(&source.source, record.data, record.size, nullptr);
 }
 
 /* ---- What the witness says ---- */
@@ -111,7 +112,7 @@ static struct told ask(void)
 	struct told told = {0};
 	struct reterr err = {0};
 	uint64_t writes = source.journal_writes;
-	int r = upload_witness(&source.source, &store, BLOCK, tell, &told, NULL, &err);
+	int r = upload_witness(&source.source, &store, BLOCK, tell, &told, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(source.journal_writes, writes);
 	return told;
@@ -140,7 +141,7 @@ START_TEST(the_journal_records_completed_puts)
 	stop();
 	struct told told = {0};
 	struct source_root root;
-	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, &root, NULL),
+	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, &root, nullptr),
 			 0);
 	ck_assert_uint_eq(root.seq, 2);
 	ck_assert(uuid_equal(&root.segment, &foreign_uuid));
@@ -169,13 +170,13 @@ START_TEST(the_journal_records_intended_puts)
 					 .intent_to = 1500,
 					 .trash = UPLOAD_NONE,
 					 .trash_sent = UPLOAD_NONE};
-	struct buf record = {.data = NULL};
+	struct buf record = {.data = nullptr};
 	ck_assert_int_eq(upload_record_begin(&record), 0);
 	ck_assert_int_eq(upload_record_segment(&record, &segment), 0);
 	ck_assert_int_eq(upload_record_end(&record), 0);
-	ck_assert_int_eq(
-		source.source.ops->journal_append(&source.source, record.data, record.size, NULL),
-		0);
+	ck_assert_int_eq(source.source.ops->journal_append(&source.source, record.data, record.size,
+							   nullptr),
+			 0);
 	buf_done(&record);
 	ck_assert_uint_eq(told_of(&foreign_uuid), 1500);
 }
@@ -191,10 +192,11 @@ START_TEST(a_corrupt_or_foreign_journal_proves_nothing)
 	stop();
 	/* Another store's: nothing of it was ever here. */
 	const struct uuid other = source_model_uuid(10);
-	ck_assert_int_eq(upload_witness(&source.source, &other, BLOCK, tell, &told, NULL, &err), 0);
+	ck_assert_int_eq(upload_witness(&source.source, &other, BLOCK, tell, &told, nullptr, &err),
+			 0);
 	ck_assert_uint_eq(told.count, 0);
 	source.journal[0].data[20] ^= 1;
-	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, NULL, &err),
+	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, nullptr, &err),
 			 -EBADMSG);
 	ck_assert_uint_eq(told.count, 0);
 }
@@ -216,7 +218,7 @@ static unsigned objects_of(const struct uuid *uuid)
 	char text[UUID_TEXT_LENGTH + 1], prefix[64];
 	unsigned count = 0;
 	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(uuid, text));
-	ck_assert_int_eq(block_store_list(remote, prefix, "", count_key, &count, NULL), 0);
+	ck_assert_int_eq(block_store_list(remote, prefix, "", count_key, &count, nullptr), 0);
 	return count;
 }
 
@@ -226,7 +228,7 @@ static struct source_model_segment *model_of(uint32_t number)
 		if (source.segments[i].info.number == number)
 			return &source.segments[i];
 	ck_abort_msg("no segment %u", number);
-	return NULL;
+	return nullptr;
 }
 
 static void remove_segment(uint32_t number)
@@ -278,7 +280,7 @@ START_TEST(nothing_is_uploaded_past_a_local_loss)
 	wait_safe(&log_uuid, 5100);
 	wait_safe(&foreign_uuid, 32036);
 	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
-	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, NULL), -EROFS);
+	ck_assert_int_eq(uploader_flush(uploader, 100000, nullptr, nullptr), -EROFS);
 	stop();
 
 	/* Now that it is longer here than there, only the journal knows. */
@@ -296,7 +298,7 @@ START_TEST(nothing_is_uploaded_past_a_local_loss)
 	 */
 	source_model_publish(&source, log_number);
 	struct reterr err = {0};
-	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
+	ck_assert_int_eq(uploader_flush(uploader, 100000, nullptr, &err), -EROFS);
 	ck_assert_msg(strstr(err.text, "lost its data"), "%s", err.text);
 	struct uploader_status status;
 	uploader_status(uploader, &status);
@@ -341,7 +343,7 @@ START_TEST(a_restored_segment_is_compared)
 	for (unsigned i = 0; i < ARRAY_SIZE(sizes); i++) {
 		remove_segment(log_number);
 		log_number = copy_in(i + 5, sizes[i]);
-		ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
+		ck_assert_int_eq(uploader_flush(uploader, 100000, nullptr, &err), -EROFS);
 		ck_assert_ptr_nonnull(strstr(err.text, uuid_format(&log_uuid, text)));
 		ck_assert_uint_eq(objects_of(&log_uuid), objects);
 	}
@@ -350,7 +352,7 @@ START_TEST(a_restored_segment_is_compared)
 	 */
 	stop();
 	start();
-	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
+	ck_assert_int_eq(uploader_flush(uploader, 100000, nullptr, &err), -EROFS);
 	ck_assert_uint_eq(objects_of(&log_uuid), objects);
 
 	remove_segment(log_number);
@@ -377,7 +379,7 @@ START_TEST(a_silently_restored_segment_is_compared)
 	source_model_append(&source, foreign_number, 10);
 	disk_max = 1;
 	start();
-	int r = uploader_flush(uploader, 100000, NULL, &err);
+	int r = uploader_flush(uploader, 100000, nullptr, &err);
 	wait_safe(&foreign_uuid, 10);
 	if (_i > 0)
 		let_time_pass_us(1500000, "parts are looked for once a second");
@@ -416,7 +418,7 @@ static void cut_journal(size_t count)
 	ck_assert_uint_lt(count, source.journal_count);
 	while (source.journal_count > count)
 		free(source.journal[--source.journal_count].data);
-	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "", 0, NULL), 0);
+	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "", 0, nullptr), 0);
 }
 
 START_TEST(a_truncated_journal_keeps_ownership)
@@ -446,7 +448,7 @@ START_TEST(a_truncated_journal_keeps_ownership)
 	} while (told_of(&foreign_uuid) != 0);
 	unsigned objects = objects_of(&foreign_uuid);
 	source_model_append(&source, foreign_number, BLOCK);
-	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "x", 1, NULL), 0);
+	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "x", 1, nullptr), 0);
 	cut_journal(source.journal_count - 1);
 	start();
 	check_lost(&foreign_uuid, "32036");
@@ -601,16 +603,16 @@ START_TEST(a_repair_keeps_in_the_remote_what_was_lost_locally)
 	(void)uuid_format(&log_uuid, text);
 	for (unsigned i = 0; i < 2; i++)
 		(void)snprintf(keys[i], sizeof(keys[i]), "wal/%s/%020u", text, (i + 1) * BLOCK);
-	ck_assert_int_eq(block_store_get(remote, keys[0], before, BLOCK, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(remote, keys[0], before, BLOCK, &head, nullptr), 0);
 	repair_remote();
 	ck_assert_ptr_nonnull(strstr(last_finding.text, "is left unchanged"));
-	ck_assert_int_eq(block_store_get(remote, keys[0], after, BLOCK, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(remote, keys[0], after, BLOCK, &head, nullptr), 0);
 	ck_assert(memcmp(before, after, BLOCK) == 0);
 
 	/* Nor does a repair fill a gap in the remote with the bytes that replaced the lost ones. */
-	ck_assert_int_eq(block_store_delete(remote, keys[1], NULL), 0);
+	ck_assert_int_eq(block_store_delete(remote, keys[1], nullptr), 0);
 	repair_remote();
-	ck_assert_int_eq(block_store_head(remote, keys[1], &head, NULL), -ENOENT);
+	ck_assert_int_eq(block_store_head(remote, keys[1], &head, nullptr), -ENOENT);
 	ck_assert_uint_eq(fixes, 0);
 }
 END_TEST
@@ -632,10 +634,10 @@ START_TEST(a_repair_keeps_in_the_remote_what_was_removed_locally)
 	remove_segment(log_number);
 	log_number = copy_in(5, 3 * BLOCK);
 	(void)snprintf(key, sizeof(key), "wal/%s/%020d", uuid_format(&log_uuid, text), BLOCK);
-	ck_assert_int_eq(block_store_get(remote, key, before, BLOCK, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(remote, key, before, BLOCK, &head, nullptr), 0);
 	fixes = 0;
 	repair_remote();
-	ck_assert_int_eq(block_store_get(remote, key, after, BLOCK, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(remote, key, after, BLOCK, &head, nullptr), 0);
 	ck_assert(memcmp(before, after, BLOCK) == 0);
 	ck_assert_uint_eq(fixes, 0);
 }
@@ -651,13 +653,13 @@ static char *manifest_key(uint64_t n)
 static void remove_manifests(uint64_t from, uint64_t to)
 {
 	for (uint64_t n = from; n <= to; n++)
-		ck_assert_int_eq(block_store_delete(remote, manifest_key(n), NULL), 0);
+		ck_assert_int_eq(block_store_delete(remote, manifest_key(n), nullptr), 0);
 }
 
 static void put_garbage(uint64_t n)
 {
 	remove_manifests(n, n);
-	ck_assert_int_eq(block_store_put(remote, manifest_key(n), "{}", 2, BLOCK_NO_FRAME, NULL),
+	ck_assert_int_eq(block_store_put(remote, manifest_key(n), "{}", 2, BLOCK_NO_FRAME, nullptr),
 			 0);
 }
 
@@ -689,7 +691,7 @@ static uint64_t upload_some(void)
 		flush();
 	}
 	stop();
-	ck_assert_int_eq(manifest_find_newest(remote, NULL, &newest), 0);
+	ck_assert_int_eq(manifest_find_newest(remote, nullptr, &newest), 0);
 	ck_assert_uint_ge(newest, 5);
 	return newest;
 }
@@ -719,7 +721,7 @@ START_TEST(a_lost_manifest_is_uploaded_again)
 	case 4:
 		put_garbage(newest);
 		ck_assert_int_eq(cloud_chain_renew(&source.source, remote, &store,
-						   &(struct lineage){0}, BLOCK, NULL),
+						   &(struct lineage){0}, BLOCK, nullptr),
 				 -EROFS);
 		remove_manifests(newest, newest); /* as fsck does, once it has a copy */
 		break;

@@ -235,7 +235,7 @@ static void check_remote(bool all)
 		      "seed %llu: root %llu", (unsigned long long)world.seed,
 		      (unsigned long long)point.root.seq);
 	const struct source_model_barrier *root =
-		point.root.seq > 0 ? m->barriers[point.root.seq - 1] : NULL;
+		point.root.seq > 0 ? m->barriers[point.root.seq - 1] : nullptr;
 	ck_assert(!root || (uuid_equal(&root->root.segment, &point.root.segment) &&
 			    root->root.offset == point.root.offset));
 	for (unsigned i = 0; i < m->count; i++) {
@@ -254,7 +254,7 @@ static void check_terms(void)
 	uint64_t term = 0;
 
 	for (uint64_t n = 1;
-	     manifest_get(&world.remote->base, n, NULL, &manifest, &hash, NULL) == 0; n++) {
+	     manifest_get(&world.remote->base, n, nullptr, &manifest, &hash, nullptr) == 0; n++) {
 		ck_assert_msg(manifest.term >= term,
 			      "seed %llu: manifest %llu is of an earlier term",
 			      (unsigned long long)world.seed, (unsigned long long)n);

@@ -483,7 +483,8 @@ START_TEST(test_many_small_rounds)
 	}
 	writer_settle(&rig.writer, &rig.random);
 	ck_assert_int_eq(
-		block_store_list(&rig.remote->base, "wal/", "", count_object, &objects, NULL), 0);
+		block_store_list(&rig.remote->base, "wal/", "", count_object, &objects, nullptr),
+		0);
 	ck_assert_uint_le(objects, 110);
 	check_bytes(&rig.remote->base, &rig.source, &rig.source.segments[0].info.uuid, ROUNDS);
 	rig_down(&rig);
@@ -552,7 +553,7 @@ START_TEST(test_remote_emptied)
 	run(&rig);
 	writer_settle(&rig.writer, &rig.random);
 	struct restore_point point;
-	ck_assert_int_eq(restore_point_find(&rig.remote->base, true, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find(&rig.remote->base, true, nullptr, &point), 0);
 	ck_assert_uint_eq(point.segments[0].length, 3 * BLOCK + 6);
 	ck_assert_uint_eq(point.root.seq, 1);
 	restore_point_done(&point);
@@ -569,7 +570,7 @@ START_TEST(test_strange_block)
 	rig_up(&rig, BLOCK);
 	const struct block_key block = {.kind = BLOCK_KEY_BLOCK, .segment = source_model_uuid(1)};
 	ck_assert_int_eq(block_store_put(&rig.remote->base, block_key_format(&block, key), strange,
-					 BLOCK, BLOCK_NO_FRAME, NULL),
+					 BLOCK, BLOCK_NO_FRAME, nullptr),
 			 0);
 	source_model_append(&rig.source, rig.log, 2 * BLOCK);
 	run(&rig);

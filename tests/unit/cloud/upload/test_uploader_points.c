@@ -71,7 +71,7 @@ static unsigned remote_state(void)
 	struct manifest_chain chain;
 	unsigned state = source.count / 2;
 
-	if (manifest_chain_read(&remote->base, NULL, &chain) == -ENOENT)
+	if (manifest_chain_read(&remote->base, nullptr, &chain) == -ENOENT)
 		return 0;
 	while (state > 0 && listed(&chain, 2 * state) == 0)
 		state--;
@@ -335,13 +335,14 @@ START_TEST(a_take_over_deletes_unlisted_blocks_and_collected_segments)
 	writer_settle(&writer, &random_state);
 	writer_kill(&writer);
 	ck_assert_int_eq(block_store_put(net, block_key_of_block(&orphan, 0, key), "x", 1,
-					 BLOCK_NO_FRAME, NULL),
+					 BLOCK_NO_FRAME, nullptr),
 			 0);
-	ck_assert_int_eq(source.source.ops->journal_replace(&source.source, NULL, NULL, 0, NULL),
-			 0);
+	ck_assert_int_eq(
+		source.source.ops->journal_replace(&source.source, nullptr, nullptr, 0, nullptr),
+		0);
 	source.segments[0].info.inherited = source.segments[1].info.inherited = true;
 	writer_start(&writer, &source, net, source_model_uuid(2000), ++session, true);
-	ck_assert_int_eq(upload_load_journal(&source.source, writer.plan, NULL), 0);
+	ck_assert_int_eq(upload_load_journal(&source.source, writer.plan, nullptr), 0);
 	overwrite();
 	writer_kill(&writer);
 	writer_start(&writer, &source, net, source_model_uuid(2000), ++session, true);
@@ -418,7 +419,7 @@ START_TEST(transactions_after_the_point_wait_for_the_next_round)
 		run_until_round();
 		while (writer.plan->round.open)
 			run(1);
-		ck_assert_int_eq(manifest_chain_read(&remote->base, NULL, &chain), 0);
+		ck_assert_int_eq(manifest_chain_read(&remote->base, nullptr, &chain), 0);
 		ck_assert_uint_eq(listed(&chain, 2), goal);
 		manifest_chain_done(&chain);
 	}

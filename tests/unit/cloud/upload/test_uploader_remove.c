@@ -170,7 +170,7 @@ static void check_objects(uint64_t n)
 static void check_readers(bool all)
 {
 	uint64_t newest;
-	if (manifest_find_newest(&world.remote->base, NULL, &newest) < 0)
+	if (manifest_find_newest(&world.remote->base, nullptr, &newest) < 0)
 		return;
 	while (world.checked < newest)
 		check_heads(++world.checked);
@@ -179,7 +179,7 @@ static void check_readers(bool all)
 		const struct block_key root = {.kind = BLOCK_KEY_ROOT, .position = n};
 		struct block_head head;
 		if (block_store_head(&world.remote->base, block_key_format(&root, key), &head,
-				     NULL) < 0 ||
+				     nullptr) < 0 ||
 		    head.modified_ns / 1000000 + KEEP_MS <= now_ms)
 			break;
 		check_objects(n);
@@ -215,7 +215,8 @@ static void finish(void)
 	ck_assert(!writer_fenced(&world.writer));
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 0);
 	ck_assert_int_eq(
-		block_store_list(&world.remote->base, "wal/", "", check_needed, NULL, NULL), 0);
+		block_store_list(&world.remote->base, "wal/", "", check_needed, nullptr, nullptr),
+		0);
 	for (unsigned i = 0; i < world.source.count; i++)
 		if (!world.source.segments[i].removed)
 			check_bytes(&world.remote->base, &world.source,
@@ -322,7 +323,8 @@ static uint64_t first_manifest(void)
 {
 	uint64_t first = 0;
 	ck_assert_int_eq(block_store_list(&world.remote->base, "roots/",
-					  "roots/00000000000000000001", note_first, &first, NULL),
+					  "roots/00000000000000000001", note_first, &first,
+					  nullptr),
 			 -EEXIST);
 	return first;
 }
@@ -346,7 +348,7 @@ START_TEST(test_old_manifests)
 	ck_assert_uint_eq(first_manifest(), first);
 	run_rounds(number, UPLOAD_FULL_EVERY + UPLOAD_RUN_EVERY + KEEP_MS / INTERVAL_MS);
 	ck_assert_uint_gt(first_manifest(), first);
-	ck_assert_int_eq(manifest_find_newest(&world.remote->base, NULL, &newest), 0);
+	ck_assert_int_eq(manifest_find_newest(&world.remote->base, nullptr, &newest), 0);
 	ck_assert_uint_eq(newest, world.writer.plan->chain.n);
 	check_objects(newest);
 	const uint64_t requests = world.remote->requests;

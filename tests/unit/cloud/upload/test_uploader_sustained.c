@@ -34,7 +34,7 @@ START_TEST(old_manifests_are_pruned_under_load)
 		/* The state at the start of the retention is still readable. */
 		while (world.put_ms[oldest + 1] + KEEP * INTERVAL_MS < now_ms && rounds > KEEP)
 			oldest++;
-		ck_assert_int_eq(manifest_chain_read_at(world.remote, oldest, NULL, &chain), 0);
+		ck_assert_int_eq(manifest_chain_read_at(world.remote, oldest, nullptr, &chain), 0);
 		manifest_chain_done(&chain);
 		if (_i == 1) {
 			writer_kill(&world.writer);
@@ -77,7 +77,8 @@ START_TEST(a_history_beyond_one_manifest_still_gets_full_lists)
 	ck_assert_uint_gt(upload_first_needed(plan), before);
 	ck_assert_uint_eq(plan->table.count - plan->table.vacant, HISTORY + world.last);
 	ck_assert_int_eq(
-		manifest_chain_read_at(world.remote, upload_first_needed(plan), NULL, &chain), 0);
+		manifest_chain_read_at(world.remote, upload_first_needed(plan), nullptr, &chain),
+		0);
 	ck_assert_uint_ge(chain.count, 1);
 	manifest_chain_done(&chain);
 }

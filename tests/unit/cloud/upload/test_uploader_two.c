@@ -136,7 +136,7 @@ static const struct source_model *model_of_segment(const struct uuid *uuid)
 	};
 	ck_assert(s[0] || s[1]);
 	if (!s[0] || !s[1])
-		return &world.sides[s[0] == NULL].source;
+		return &world.sides[s[0] == nullptr].source;
 	return &world.sides[s[1]->info.durable > s[0]->info.durable].source;
 }
 
@@ -151,7 +151,7 @@ static uint64_t restored_length(const struct restore_point *point, const struct 
 /* One of the two stores published this root, and the remote has all that was durable then. */
 static void check_barrier(const struct restore_point *point)
 {
-	const struct source_model_barrier *barrier = NULL;
+	const struct source_model_barrier *barrier = nullptr;
 	for (unsigned i = 0; i < 2; i++) {
 		const struct source_model *m = &world.sides[i].source;
 		for (unsigned j = 0; j < m->barrier_count; j++)
@@ -205,7 +205,7 @@ static void check_confirmed(const struct side *side)
 		struct hash hash;
 		struct reterr err = {0};
 		int r = manifest_get(&world.remote->base, side->confirmed[i], &err, &manifest,
-				     &hash, NULL);
+				     &hash, nullptr);
 		ck_assert_msg(r == 0, "%s", err.text);
 		ck_assert(hash_equal(&hash, &side->confirmed_hash[i]));
 		for (uint64_t n = manifest.n - (manifest.n > 1); n <= manifest.n; n++)
@@ -232,7 +232,7 @@ static void copy_store(struct side *from, struct side *to)
 static bool clone_store(struct side *to)
 {
 	struct restore_point point;
-	if (restore_point_find(&world.remote->base, true, NULL, &point) < 0)
+	if (restore_point_find(&world.remote->base, true, nullptr, &point) < 0)
 		return false;
 	for (size_t i = 0; i < point.segment_count; i++) {
 		const struct restore_segment *s = &point.segments[i];

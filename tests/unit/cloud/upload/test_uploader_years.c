@@ -44,7 +44,7 @@ static void start(bool cluster, uint64_t keep_days)
 /* Another member is elected, or a clone takes over. Neither has a journal. */
 static void change_owner(void)
 {
-	const bool cluster = world.options.member.majority != NULL;
+	const bool cluster = world.options.member.majority != nullptr;
 
 	if (!cluster) { /* it has only what the bucket lists */
 		now_ms += INTERVAL_MS;
@@ -180,7 +180,7 @@ static void crash(uint32_t churn)
 
 START_TEST(three_years_level_off)
 {
-	const bool full_size = getenv("PROTOFS_TEST_FULL_SIZE") != NULL;
+	const bool full_size = getenv("PROTOFS_TEST_FULL_SIZE") != nullptr;
 	const uint32_t live = full_size ? 40000 : 100, churn = full_size ? 206 : 4;
 	const unsigned years = THOROUGH ? 3 : 1;
 	uint64_t peaks[3][MEASURES] = {{0}};
@@ -229,7 +229,8 @@ static void make_archive(void)
 static void lose_manifest(uint64_t n)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	ck_assert_int_eq(block_store_delete(world.remote, block_key_of_manifest(n, key), NULL), 0);
+	ck_assert_int_eq(block_store_delete(world.remote, block_key_of_manifest(n, key), nullptr),
+			 0);
 }
 
 START_TEST(a_new_owner_counts_the_history)
@@ -336,7 +337,7 @@ START_TEST(more_segments_than_one_manifest_lists)
 		world_start();
 	world_settle();
 	ck_assert_uint_eq(upload_first_needed(world.writer.plan), first);
-	ck_assert_uint_eq(upload_audit_unrepaired(world.writer.plan, NULL), 0);
+	ck_assert_uint_eq(upload_audit_unrepaired(world.writer.plan, nullptr), 0);
 
 	change_owner();
 	run_rounds(UPLOAD_RUN_EVERY, 1, 1);

@@ -62,7 +62,7 @@ static struct watched *watched_of(struct watch_store *w, const char *key)
 	for (size_t i = w->count; i > 0; i--)
 		if (strcmp(w->keys[i - 1].key, key) == 0)
 			return &w->keys[i - 1];
-	return NULL;
+	return nullptr;
 }
 
 static int watch_put(struct block_store *base, const char *key, const void *data, size_t size,
@@ -72,7 +72,7 @@ static int watch_put(struct block_store *base, const char *key, const void *data
 	struct watched *known = watched_of(w, key);
 	struct hash hash = hash_of(data, size);
 	w->requests++;
-	w->put_again += known != NULL;
+	w->put_again += known != nullptr;
 	if (size > w->put_largest)
 		w->put_largest = size;
 	if (w->full && strncmp(key, w->full, strlen(w->full)) == 0)
@@ -146,7 +146,7 @@ static int watch_delete(struct block_store *base, const char *key, struct reterr
 	w->deletes++;
 	if (w->refuse_deletes)
 		return reterr_set(err, -EACCES, "it is not allowed");
-	w->full = NULL;
+	w->full = nullptr;
 	return block_store_delete(w->below, key, err);
 }
 
@@ -244,9 +244,9 @@ static inline void writer_start_with(struct writer *w, struct source_model *sour
 	w->plan = calloc(1, sizeof(*w->plan));
 	ck_assert_ptr_nonnull(w->plan);
 	ck_assert_int_eq(upload_plan_init(w->plan, &options), 0);
-	ck_assert_int_eq(source->source.ops->journal_load(&source->source, load_one, w->plan, NULL),
-			 0);
-	ck_assert_int_eq(upload_plan_loaded(w->plan, NULL), 0);
+	ck_assert_int_eq(
+		source->source.ops->journal_load(&source->source, load_one, w->plan, nullptr), 0);
+	ck_assert_int_eq(upload_plan_loaded(w->plan, nullptr), 0);
 	w->io = (struct upload_io){
 		.source = &source->source, .store = net, .block_size = options.block_size};
 }
@@ -275,7 +275,7 @@ static inline void writer_kill(struct writer *w)
 	upload_plan_done(w->plan);
 	free(w->plan);
 	upload_io_done(&w->io);
-	w->plan = NULL;
+	w->plan = nullptr;
 }
 
 /* A client has committed. */
@@ -350,7 +350,7 @@ static inline size_t check_carried(struct watch_store *remote, uint64_t n)
 	char key[BLOCK_KEY_MAX + 1];
 	struct manifest manifest;
 	struct hash hash;
-	ck_assert_int_eq(manifest_get(&remote->base, n, NULL, &manifest, &hash, NULL), 0);
+	ck_assert_int_eq(manifest_get(&remote->base, n, nullptr, &manifest, &hash, nullptr), 0);
 	const size_t count = manifest.carried_count;
 	for (size_t i = 0; i < count; i++)
 		ck_assert_ptr_nonnull(
@@ -387,7 +387,7 @@ static inline int assemble_one(void *arg, const char *text, uint64_t size)
 	ck_assert_ptr_nonnull(a->data);
 	size_t got = 0;
 	uint8_t *bytes = malloc(size);
-	ck_assert_int_eq(block_store_get_range(a->store, text, bytes, size, 0, &got, NULL), 0);
+	ck_assert_int_eq(block_store_get_range(a->store, text, bytes, size, 0, &got, nullptr), 0);
 	ck_assert_uint_eq(got, size);
 	/* Where two cover the same bytes they are equal. */
 	ck_assert_msg(memcmp(a->data + from, bytes, a->length - from) == 0, "%s differs", text);
@@ -403,7 +403,7 @@ static inline struct assembly assemble(struct block_store *store, const struct u
 	char text[UUID_TEXT_LENGTH + 1], prefix[64];
 	struct assembly a = {.uuid = *uuid, .data = malloc(1), .store = store};
 	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(uuid, text));
-	ck_assert_int_eq(block_store_list(store, prefix, "", assemble_one, &a, NULL), 0);
+	ck_assert_int_eq(block_store_list(store, prefix, "", assemble_one, &a, nullptr), 0);
 	return a;
 }
 

@@ -34,27 +34,27 @@ static void begin(void)
 	}
 }
 
-/* The status lasts for TIME_MS, and causes one line with TEXT or, if that is NULL, none. */
+/* The status lasts for TIME_MS, and causes one line with TEXT or, if that is nullptr, none. */
 static void expect(uint64_t time_ms, const char *text)
 {
 	lines = 0;
 	changes_observe(&changes, &status, now_ms);
 	now_ms += time_ms;
 	changes_observe(&changes, &status, now_ms);
-	ck_assert_msg(lines == (text != NULL), "%u lines; the last: %s", lines, last.text);
+	ck_assert_msg(lines == (text != nullptr), "%u lines; the last: %s", lines, last.text);
 	ck_assert_msg(!text || strstr(last.text, text), "%s", last.text);
 }
 
 START_TEST(a_member_is_lost_and_catches_up)
 {
-	expect(60000, NULL);
+	expect(60000, nullptr);
 	status.members[2].connected = status.members[2].in_sync = false;
-	expect(CHANGES_LOST_MS - 1, NULL);
+	expect(CHANGES_LOST_MS - 1, nullptr);
 	expect(1, "member 3 at h3:1 is unreachable");
-	expect(60000, NULL);
+	expect(60000, nullptr);
 	status.members[1] = status.members[2]; /* member 2 is removed */
 	status.count = 2;
-	expect(60000, NULL);
+	expect(60000, nullptr);
 	status.members[1].connected = true;
 	status.members[1].behind = 1 << 20;
 	expect(CHANGES_BEHIND_MS, "member 3 at h3:1 is 1.0 MiB behind");
@@ -81,16 +81,16 @@ END_TEST
 START_TEST(a_brief_fault_is_not_logged)
 {
 	status.members[1].connected = status.majority = false;
-	expect(CHANGES_LOST_MS - 1, NULL);
+	expect(CHANGES_LOST_MS - 1, nullptr);
 	status.members[1].connected = status.majority = true;
-	expect(60000, NULL);
+	expect(60000, nullptr);
 }
 END_TEST
 
 int main(void)
 {
 	TCase *tcase = tcase_create("changes");
-	tcase_add_checked_fixture(tcase, begin, NULL);
+	tcase_add_checked_fixture(tcase, begin, nullptr);
 	tcase_add_test(tcase, a_member_is_lost_and_catches_up);
 	tcase_add_test(tcase, the_majority_and_the_leader_are_lost);
 	tcase_add_test(tcase, a_brief_fault_is_not_logged);

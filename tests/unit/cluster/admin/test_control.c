@@ -66,7 +66,7 @@ static const struct secret shared = {{1}}, other = {{2}};
 /* Only the first member has one. */
 const struct secret *cluster_secret(const struct cluster *cluster)
 {
-	return cluster->identity.node == 1 ? &shared : NULL;
+	return cluster->identity.node == 1 ? &shared : nullptr;
 }
 
 int cluster_add(struct cluster *cluster, const struct member *member, struct cluster_config *ret,
@@ -122,13 +122,13 @@ static void *serve(void *arg)
 	struct link *link;
 	uint8_t type;
 
-	while (listener_accept(cluster->listener, &link, NULL) == 0) {
-		if (link->ops->receive(link, PATIENCE_MS, &type, &payload, NULL) == 0)
+	while (listener_accept(cluster->listener, &link, nullptr) == 0) {
+		if (link->ops->receive(link, PATIENCE_MS, &type, &payload, nullptr) == 0)
 			(void)control_serve(cluster, &cluster->identity, link, type,
 					    members_slice(&payload));
 		link->ops->free(link);
 	}
-	return NULL;
+	return nullptr;
 }
 
 /* ---- Two members, of which the second leads -------------------------------------------------- */
@@ -157,14 +157,15 @@ static void begin(void)
 		(void)strcpy(config.members[i].address, identity->address);
 	}
 	for (int i = 0; i < 2; i++)
-		ck_assert_int_eq(pthread_create(&clusters[i].thread, NULL, serve, &clusters[i]), 0);
+		ck_assert_int_eq(pthread_create(&clusters[i].thread, nullptr, serve, &clusters[i]),
+				 0);
 }
 
 static void end(void)
 {
 	for (int i = 0; i < 2; i++) {
 		listener_shut(clusters[i].listener);
-		ck_assert_int_eq(pthread_join(clusters[i].thread, NULL), 0);
+		ck_assert_int_eq(pthread_join(clusters[i].thread, nullptr), 0);
 		listener_free(clusters[i].listener);
 	}
 	members_end(&members);
@@ -321,7 +322,7 @@ START_TEST(another_member_answers)
 
 	token(3600, &token_text);
 	ck_assert_int_eq(join(&token_text, &joined, &err), 0);
-	ck_assert_int_eq(membership_set_addresses(NULL, NULL, &joined.identity, &err), 0);
+	ck_assert_int_eq(membership_set_addresses(nullptr, nullptr, &joined.identity, &err), 0);
 	CLEANUP(fd_close)
 	int deaf = hold_port(joined.identity.listen, sizeof(joined.identity.listen));
 	ck_assert_int_ge(deaf, 0);

@@ -22,17 +22,17 @@ static void end(void)
 
 static const struct {
 	const char *listen, *address;
-	const char *listens, *reached; /* how they begin; NULL: refused */
+	const char *listens, *reached; /* how they begin; nullptr: refused */
 } places[] = {
-	{NULL, NULL, "127.0.0.1:", "127.0.0.1:"},
+	{nullptr, nullptr, "127.0.0.1:", "127.0.0.1:"},
 	{"127.0.0.1:0", "b:7420", "127.0.0.1:", "b:7420"},
 	{"127.0.0.1:0", "b", "127.0.0.1:", "b:7420"},
 	{"127.0.0.1:0", "[fe80::1]", "127.0.0.1:", "[fe80::1]:7420"},
 	{"*:0", "b:1", "*:", "b:1"},
-	{"*:0", NULL, NULL, NULL},
-	{"0.0.0.0:0", NULL, NULL, NULL},
-	{"127.0.0.1:0", "b:0", NULL, NULL},
-	{"127.0.0.1:x", NULL, NULL, NULL},
+	{"*:0", nullptr, nullptr, nullptr},
+	{"0.0.0.0:0", nullptr, nullptr, nullptr},
+	{"127.0.0.1:0", "b:0", nullptr, nullptr},
+	{"127.0.0.1:x", nullptr, nullptr, nullptr},
 };
 
 START_TEST(an_address_must_be_reachable)

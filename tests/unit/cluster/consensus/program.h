@@ -36,7 +36,7 @@ struct replacement {
 
 /* A membership change that an operator waits for. */
 struct change {
-	struct sim_member *leader; /* NULL: there is none */
+	struct sim_member *leader; /* nullptr: there is none */
 	struct sim_member *member; /* that joins if it is OUT, and else leaves */
 	uint64_t term, number;
 	uint64_t proposal; /* that etcd has yet to approve, or 0 */
@@ -90,7 +90,7 @@ static bool has_root(struct sim_member *m, const struct source_root *root)
 {
 	struct source_root local;
 
-	return m->store.source.ops->root_at(&m->store.source, root->seq, &local, NULL) == 0 &&
+	return m->store.source.ops->root_at(&m->store.source, root->seq, &local, nullptr) == 0 &&
 	       uuid_equal(&local.segment, &root->segment) && local.offset == root->offset;
 }
 
@@ -104,7 +104,7 @@ static void check_shown(struct program *p, struct sim_member *m)
 	const uint64_t visible = core_visible_root(&m->core);
 	m->store.source.ops->root(&m->store.source, &root);
 	if (visible < root.seq &&
-	    m->store.source.ops->root_at(&m->store.source, visible, &root, NULL) < 0)
+	    m->store.source.ops->root_at(&m->store.source, visible, &root, nullptr) < 0)
 		return;
 	if (p->shown.seq != 0 && root.seq >= p->shown.seq && !has_root(m, &p->shown))
 		sim_fail(&p->sim, "readers have seen two roots of one number");
@@ -167,7 +167,7 @@ static void put(struct program *p, struct sim_member *m, struct source_segment *
 	for (size_t i = 0; i < size; i += i < WRITE_MAX ? 1 : 4096)
 		bytes[i] = (uint8_t)sim_random(&p->sim, 256);
 	m->store.space = 0;
-	invariant(sink->ops->append(sink, segment, bytes, size, segment->length, NULL) == 0);
+	invariant(sink->ops->append(sink, segment, bytes, size, segment->length, nullptr) == 0);
 	segment->length += size;
 }
 
@@ -213,7 +213,7 @@ static void sync_all(struct program *p, struct sim_member *m)
 	if (length->length == 0 ||
 	    !m->store.source.ops->find(&m->store.source, &length->segment, &info))
 		return;
-	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
+	invariant(m->store.sink.ops->commit(&m->store.sink, nullptr) == 0);
 	invariant(core_want(&m->core, length, 1, true) == 0);
 	promise(p, m,
 		&(struct promise){.segment = length->segment,
@@ -237,7 +237,7 @@ static void publish(struct program *p, struct sim_member *m)
 				   .offset = safe - 1,
 				   .time_ns = p->sim.now_ms,
 				   .node = m->node};
-	invariant(m->store.sink.ops->root_put(&m->store.sink, &root, NULL) == 0);
+	invariant(m->store.sink.ops->root_put(&m->store.sink, &root, nullptr) == 0);
 	core_want_root(&m->core);
 	promise(p, m, &(struct promise){.root = root});
 }
@@ -255,12 +255,12 @@ static void replace(struct program *p, struct sim_member *m)
 		return;
 	new = begin_segment(p, m);
 	put(p, m, &new, 1 + sim_random(&p->sim, WRITE_MAX));
-	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
+	invariant(m->store.sink.ops->commit(&m->store.sink, nullptr) == 0);
 	p->replacements[p->replacement_count++] =
 		(struct replacement){.old = old.created_ns, .new = new, .term = m->core.state.term};
 	sim_trace(&p->sim, "%u: segment %u replaces %u", m->node, sim_name(&new.uuid),
 		  sim_name(&old.uuid));
-	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL) == 0);
+	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, nullptr) == 0);
 	if (sim_random(&p->sim, 4) == 0)
 		promise(p, m,
 			&(struct promise){.segment = old.uuid,
@@ -280,7 +280,7 @@ static void recopy(struct program *p, struct sim_member *m)
 	new.created_ns += sim_random(&p->sim, 4) << 32;
 	p->replacements[p->replacement_count++] = (struct replacement){.old = old.created_ns};
 	sim_trace(&p->sim, "%u: segment %u is copied in again", m->node, sim_name(&old.uuid));
-	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL) == 0);
+	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, nullptr) == 0);
 	put(p, m, &new, 1 + sim_random(&p->sim, WRITE_MAX));
 	p->lengths[m - p->sim.members] =
 		(struct remote_length){.segment = new.uuid, .length = new.length};
@@ -349,7 +349,7 @@ static void see_change(struct program *p)
 		else
 			sim_leave(c->member);
 	}
-	c->leader = NULL;
+	c->leader = nullptr;
 }
 
 static void run_program(struct program *p, struct sim_member *m)
@@ -527,7 +527,7 @@ static bool has_obsolete(struct sim_member *m, struct sim_member *leader)
 
 static struct sim_member *settled(struct program *p)
 {
-	struct sim_member *leader = NULL;
+	struct sim_member *leader = nullptr;
 
 	for (unsigned i = 0; i < p->sim.count; i++)
 		if (sim_runs(&p->sim.members[i]) && p->sim.members[i].open == SIM_WRITES)
@@ -538,17 +538,17 @@ static struct sim_member *settled(struct program *p)
 			continue;
 		if (m != leader &&
 		    (!sim_runs(m) || m->open != SIM_READS ||
-		     !sink_model_has_all(&m->store, &leader->store, NULL) ||
+		     !sink_model_has_all(&m->store, &leader->store, nullptr) ||
 		     has_obsolete(m, leader) ||
 		     cluster_config_compare(&m->disk.config, &leader->disk.config) != 0))
-			return NULL;
+			return nullptr;
 	}
 	return leader;
 }
 
 static inline struct sim_member *run_until_settled(struct program *p)
 {
-	struct sim_member *leader = NULL;
+	struct sim_member *leader = nullptr;
 
 	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !leader; i++) {
 		round_of(p);

@@ -202,7 +202,7 @@ static void sim_hang_up(struct sim_connection *c, struct sim *sim)
 	struct sim_member *caller = &sim->members[c->from];
 
 	if (caller->calls[c->to] == c) {
-		caller->calls[c->to] = NULL;
+		caller->calls[c->to] = nullptr;
 		if (caller->up)
 			core_disconnected(&caller->core, sim->members[c->to].node);
 	}
@@ -330,7 +330,7 @@ static enum sim_store sim_role(const struct sim_member *m)
 static void sim_open(struct sim_member *m)
 {
 	if (m->open != SIM_CLOSED && m->open != sim_role(m)) {
-		core_attach(&m->core, NULL, false);
+		core_attach(&m->core, nullptr, false);
 		m->open = SIM_CLOSED;
 		m->opens_ms = m->sim->now_ms + sim_random(m->sim, 100);
 	}
@@ -357,12 +357,12 @@ static struct handler sim_talk(struct sim_member *m, struct sim_end *end, unsign
 
 static struct segment_source *sim_source(struct sim_member *m)
 {
-	return m->open == SIM_CLOSED ? NULL : &m->store.source;
+	return m->open == SIM_CLOSED ? nullptr : &m->store.source;
 }
 
 static struct segment_sink *sim_sink(struct sim_member *m)
 {
-	return m->open == SIM_READS ? &m->store.sink : NULL;
+	return m->open == SIM_READS ? &m->store.sink : nullptr;
 }
 
 /* ---- What the threads do --------------------------------------------------------------------- */
@@ -383,8 +383,8 @@ static void sim_call(struct sim_member *m, unsigned to)
 		if (step.action == CORE_WAIT)
 			return;
 		if (step.action == CORE_CLOSE || c->cut ||
-		    parts_step(&handler, sim_source(m), &step, NULL) != 0 ||
-		    handler_step(&handler, sim_source(m), &step, &tail, NULL) < 0) {
+		    parts_step(&handler, sim_source(m), &step, nullptr) != 0 ||
+		    handler_step(&handler, sim_source(m), &step, &tail, nullptr) < 0) {
 			sim_hang_up(c, sim);
 			return;
 		}
@@ -403,7 +403,7 @@ static void sim_hear(struct sim_connection *c, struct sim *sim)
 		struct slice payload = {frame.payload.data, frame.payload.size};
 		invariant(message_read(frame.type, payload, &message) == 0);
 		int r = handler_reply(&handler, sim_source(m), sim_sink(m), &message, sim->now_ms,
-				      NULL);
+				      nullptr);
 		invariant(r != -EBADMSG);
 		buf_done(&frame.payload);
 		if (r < 0)
@@ -424,7 +424,7 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 		struct slice payload = {frame.payload.data, frame.payload.size};
 		invariant(message_read(frame.type, payload, &message) == 0);
 		int r = handler_request(&handler, sim_source(m), sim_sink(m), &message, sim->now_ms,
-					&barrier, NULL);
+					&barrier, nullptr);
 		invariant(r != -EBADMSG);
 		buf_done(&frame.payload);
 		m->was_full |= m->core.full;
@@ -438,7 +438,7 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 	if (c->barrier != 0 && m != sim->stuck && !sim_happens(sim, 3)) {
 		barrier = c->barrier;
 		c->barrier = 0;
-		if (sim_sink(m) && handler_flush(&handler, sim_sink(m), barrier, NULL) < 0)
+		if (sim_sink(m) && handler_flush(&handler, sim_sink(m), barrier, nullptr) < 0)
 			c->cut = true;
 	}
 }
@@ -454,7 +454,7 @@ static void sim_keep_alive(struct sim_connection *c, struct sim *sim)
 	if (c->cut || sim->now_ms < c->kept_alive_ms + CORE_PING_MS)
 		return;
 	c->kept_alive_ms = sim->now_ms;
-	invariant(handler_keep_alive(&handler, occupied, c->replied_ms, sim->now_ms, NULL) == 0);
+	invariant(handler_keep_alive(&handler, occupied, c->replied_ms, sim->now_ms, nullptr) == 0);
 }
 
 static bool sim_runs(const struct sim_member *m)
@@ -533,7 +533,7 @@ static void sim_member_round(struct sim_member *m)
 	core_tick(&m->core, sim->now_ms, &due);
 	sim_watch_disk(m);
 	if (core_has_caught_up(&m->core) &&
-	    (!sim_sink(m) || m->store.sink.ops->commit(&m->store.sink, NULL) == 0))
+	    (!sim_sink(m) || m->store.sink.ops->commit(&m->store.sink, nullptr) == 0))
 		core_finish_catch_up(&m->core);
 	sim_open(m);
 	for (unsigned i = 0; i < sim->count; i++)

@@ -18,7 +18,7 @@ enum {
 static void run_seed(struct program *p, uint64_t seed, unsigned members)
 {
 	struct reterr err;
-	struct sim_member *leader = NULL;
+	struct sim_member *leader = nullptr;
 
 	*p = (struct program){0};
 	sim_init(&p->sim, seed, 5, members);
@@ -96,8 +96,8 @@ static void rewrite(struct program *p, struct sim_member *m)
 
 	(void)m->store.source.ops->next(&m->store.source, 0, &old);
 	put(p, m, &new, WRITE_MAX);
-	ck_assert_int_eq(m->store.sink.ops->commit(&m->store.sink, NULL), 0);
-	ck_assert_int_eq(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL), 0);
+	ck_assert_int_eq(m->store.sink.ops->commit(&m->store.sink, nullptr), 0);
+	ck_assert_int_eq(m->store.sink.ops->remove(&m->store.sink, &old.uuid, nullptr), 0);
 }
 
 START_TEST(a_full_follower_drops_its_point_only_once_a_newer_one_is_committed)
@@ -245,7 +245,7 @@ static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syn
 	unsigned count = 0;
 
 	for (unsigned i = 0; i < syncs; i++)
-		ck_assert_int_eq(core_want(&m->core, NULL, 0, true), 0);
+		ck_assert_int_eq(core_want(&m->core, nullptr, 0, true), 0);
 	do {
 		core_next(&m->core, 2, now_ms, &step);
 		count += step.action == CORE_BYTES;
@@ -265,7 +265,8 @@ START_TEST(a_member_that_fills_yields_to_programs_that_sync)
 	struct source_segment old = begin_segment(&p, m);
 	for (unsigned i = 0; i < 8; i++)
 		ck_assert_int_eq(m->store.sink.ops->append(&m->store.sink, &old, piece,
-							   sizeof(piece), i * sizeof(piece), NULL),
+							   sizeof(piece), i * sizeof(piece),
+							   nullptr),
 				 0);
 	struct cluster_config config = m->core.state.config;
 	config.members[config.count++] =

@@ -123,7 +123,7 @@ static struct sim_member *commit_within(uint64_t time_ms, size_t size)
 	}
 	sim_tell(sim);
 	sim_fail(sim, "a sound majority commits nothing");
-	return NULL;
+	return nullptr;
 }
 
 static unsigned count_leaders(void)
@@ -302,7 +302,7 @@ START_TEST(an_elected_member_whose_store_does_not_open_gives_way)
 	struct sim_member *laggard = make_laggard_stand(begin_healthy(1, 3), WRITE_MAX);
 
 	laggard->open = SIM_CLOSED;
-	core_attach(&laggard->core, NULL, false);
+	core_attach(&laggard->core, nullptr, false);
 	laggard->opens_ms = UINT64_MAX;
 	ck_assert_ptr_ne(commit_within(FAILOVER_MS, 1), laggard);
 	ck_assert_int_eq(laggard->core.resigned, CORE_STALLED);
@@ -468,12 +468,12 @@ static void copy_store(struct sink_model *to, const struct sink_model *from)
 		const struct sink_model_segment *segment = &from->segments[i];
 		if (segment->info.number != 0 && segment->info.durable > 0)
 			ck_assert_int_eq(sink->ops->append(sink, &segment->info, segment->data,
-							   segment->info.durable, 0, NULL),
+							   segment->info.durable, 0, nullptr),
 					 0);
 	}
-	ck_assert_int_eq(sink->ops->commit(sink, NULL), 0);
+	ck_assert_int_eq(sink->ops->commit(sink, nullptr), 0);
 	for (size_t i = 0; i < from->root_count; i++)
-		ck_assert_int_eq(sink->ops->root_put(sink, &from->roots[i], NULL), 0);
+		ck_assert_int_eq(sink->ops->root_put(sink, &from->roots[i], nullptr), 0);
 }
 
 static void take_snapshot(const struct sim_member *m, struct snapshot *ret)
@@ -535,7 +535,7 @@ START_TEST(a_member_keeps_what_a_rolled_back_majority_has_lost)
 	take_down(absent);
 	run_for(QUIET_MS);
 	ck_assert_int_eq(keeper->core.phase, CORE_FOLLOWER);
-	ck_assert(sink_model_has_all(&keeper->store, &kept.store, NULL));
+	ck_assert(sink_model_has_all(&keeper->store, &kept.store, nullptr));
 	ck_assert_uint_eq(sink_model_used(&keeper->store), sink_model_used(&kept.store));
 	sink_model_done(&kept.store);
 	sim_done(sim);

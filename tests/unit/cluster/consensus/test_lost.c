@@ -83,7 +83,7 @@ START_TEST(ranges_precede_their_filler)
 	step.message.segment.length = sends[_i].offset;
 	local_length = sends[_i].local_length;
 	chunks = 0;
-	ck_assert_int_eq(handler_step(&handler, &source, &step, &tail, NULL), sends[_i].result);
+	ck_assert_int_eq(handler_step(&handler, &source, &step, &tail, nullptr), sends[_i].result);
 	ck_assert_uint_eq(chunks, sends[_i].result == 0);
 	ck_assert_uint_eq(segment_ranges_bytes(&recorded), sends[_i].recorded);
 	segment_ranges_done(&recorded);

@@ -139,10 +139,10 @@ START_TEST(a_frozen_follower_pauses_the_changes_once)
 {
 	struct sim_member *leader = begin((uint64_t)_i, 3), *frozen = after(leader);
 
-	ck_assert_uint_lt(change(leader, NULL), SLACK_MS);
+	ck_assert_uint_lt(change(leader, nullptr), SLACK_MS);
 	frozen->paused_until_ms = UINT64_MAX;
-	ck_assert_uint_le(change(leader, NULL), READ_LEASE_MS + SLACK_MS);
-	ck_assert_uint_lt(change(leader, NULL), SLACK_MS);
+	ck_assert_uint_le(change(leader, nullptr), READ_LEASE_MS + SLACK_MS);
+	ck_assert_uint_lt(change(leader, nullptr), SLACK_MS);
 	ck_assert_uint_ge(core_peer(&leader->core, frozen->node)->delay_ms, READ_LEASE_DELAY_MS);
 	ck_assert_uint_eq(core_peer(&leader->core, after(frozen)->node)->delay_ms, 0);
 	frozen->paused_until_ms = 0;
@@ -163,7 +163,7 @@ START_TEST(a_follower_with_a_hung_disk_drops_out_until_it_catches_up)
 		ck_assert(!has_lease(slow));
 		run_for(SLACK_MS);
 	}
-	p.sim.stuck = NULL;
+	p.sim.stuck = nullptr;
 	run_for(READ_LEASE_MS);
 	ck_assert(has_lease(slow));
 	sim_done(&p.sim);
@@ -225,7 +225,7 @@ START_TEST(leases_outlast_constant_collection)
 
 	for (unsigned i = 0; i < 100; i++) {
 		replace(&p, leader);
-		(void)change(leader, NULL);
+		(void)change(leader, nullptr);
 		ck_assert(has_lease(after(leader)) && has_lease(after(after(leader))));
 	}
 	sim_done(&p.sim);
@@ -242,7 +242,7 @@ START_TEST(a_minority_stops_reading_before_the_majority_writes)
 	cut_off(with, UINT64_MAX);
 	old->blocked_until_ms[with - p.sim.members] = 0;
 	with->blocked_until_ms[old - p.sim.members] = 0;
-	(void)change(await_successor(old), NULL);
+	(void)change(await_successor(old), nullptr);
 	ck_assert(!has_lease(old) && !has_lease(with));
 	ck_assert_uint_lt(p.sim.now_ms, began_ms + 10 * (uint64_t)CORE_ELECTION_MS);
 	sim_done(&p.sim);
@@ -260,7 +260,7 @@ START_TEST(a_successor_outlasts_the_leases_of_its_predecessor)
 	cut_off(old, UINT64_MAX);
 	sim_stop(voter);
 	sim_start(voter);
-	(void)change(await_successor(old), NULL);
+	(void)change(await_successor(old), nullptr);
 	ck_assert(!has_lease(old));
 	sim_done(&p.sim);
 }
@@ -273,7 +273,7 @@ START_TEST(a_successor_outlasts_the_leases_of_a_transfer)
 
 	cut_off(after(after(old)), UINT64_MAX);
 	core_transfer(&old->core, after(old)->node);
-	ck_assert_uint_le(change(await_successor(old), NULL), READ_LEASE_MS + SLACK_MS);
+	ck_assert_uint_le(change(await_successor(old), nullptr), READ_LEASE_MS + SLACK_MS);
 	sim_done(&p.sim);
 }
 END_TEST
@@ -287,7 +287,7 @@ START_TEST(a_removed_member_is_not_stale)
 		config.members[1] = config.members[2];
 	config.count--;
 	ck_assert_int_eq(core_set_config(&leader->core, &config), 0);
-	ck_assert_uint_le(change(leader, NULL), READ_LEASE_MS + SLACK_MS);
+	ck_assert_uint_le(change(leader, nullptr), READ_LEASE_MS + SLACK_MS);
 	sim_done(&p.sim);
 }
 END_TEST

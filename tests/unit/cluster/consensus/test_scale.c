@@ -31,7 +31,8 @@ static void inherit(struct sim_member *m, unsigned count)
 	while (count-- > 0) {
 		struct source_segment segment = begin_segment(p, m);
 		segment.length = INHERITED_LENGTH;
-		ck_assert_int_eq(m->store.sink.ops->inherit(&m->store.sink, &segment, 1, NULL), 0);
+		ck_assert_int_eq(m->store.sink.ops->inherit(&m->store.sink, &segment, 1, nullptr),
+				 0);
 	}
 }
 
@@ -39,7 +40,7 @@ static void write_synced(struct sim_member *m, struct source_segment *segment)
 {
 	put(p, m, segment, 1);
 	const struct remote_length length = {.segment = segment->uuid, .length = segment->length};
-	ck_assert_int_eq(m->store.sink.ops->commit(&m->store.sink, NULL), 0);
+	ck_assert_int_eq(m->store.sink.ops->commit(&m->store.sink, nullptr), 0);
 	ck_assert_int_eq(core_want(&m->core, &length, 1, true), 0);
 }
 
@@ -113,7 +114,7 @@ START_TEST(commits_removals_and_heartbeats_scan_only_what_has_changed)
 		sim->members[i].store.lookups = 0;
 	for (unsigned i = 0; i < FEW; i++) {
 		const struct uuid garbage = leader->store.segments[i].info.uuid;
-		ck_assert_int_eq(sink->ops->remove(sink, &garbage, NULL), 0);
+		ck_assert_int_eq(sink->ops->remove(sink, &garbage, nullptr), 0);
 		write_synced(leader, &segment);
 		run_for(1000);
 		ck_assert_uint_eq(core_committed_length(&leader->core, &segment.uuid),
@@ -134,7 +135,7 @@ START_TEST(removed_segments_leave_the_table)
 	for (unsigned i = 0; i < CORE_REMOVED_MAX + FEW; i++) {
 		struct source_segment garbage = begin_segment(p, leader);
 		write_synced(leader, &garbage);
-		ck_assert_int_eq(sink->ops->remove(sink, &garbage.uuid, NULL), 0);
+		ck_assert_int_eq(sink->ops->remove(sink, &garbage.uuid, nullptr), 0);
 	}
 	struct source_segment segment = begin_segment(p, leader);
 	write_synced(leader, &segment);
@@ -150,7 +151,7 @@ START_TEST(pruned_roots_cost_no_messages)
 	struct sim_member *leader = begin(1, 2, MESSAGE_VERSION, false);
 	const struct source_root root = {.seq = 100000000};
 
-	ck_assert_int_eq(leader->store.sink.ops->root_put(&leader->store.sink, &root, NULL), 0);
+	ck_assert_int_eq(leader->store.sink.ops->root_put(&leader->store.sink, &root, nullptr), 0);
 	(void)run_until_settled(p);
 	ck_assert_uint_eq(sim->sent[MESSAGE_ROOTS], 1);
 	sim_done(sim);
@@ -160,12 +161,12 @@ END_TEST
 static void put_roots(struct sim_member *m, uint64_t count)
 {
 	for (struct source_root root = {.seq = 1}; root.seq <= count; root.seq++)
-		ck_assert_int_eq(m->store.sink.ops->root_put(&m->store.sink, &root, NULL), 0);
+		ck_assert_int_eq(m->store.sink.ops->root_put(&m->store.sink, &root, nullptr), 0);
 }
 
 static void prune(struct sim_member *m, uint64_t keep_from)
 {
-	ck_assert_int_eq(m->store.sink.ops->root_prune(&m->store.sink, keep_from, NULL), 0);
+	ck_assert_int_eq(m->store.sink.ops->root_prune(&m->store.sink, keep_from, nullptr), 0);
 }
 
 START_TEST(a_follower_prunes_with_its_leader_unless_it_is_older)

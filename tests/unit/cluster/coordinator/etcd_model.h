@@ -26,7 +26,7 @@ static struct model_lease *model_lease(struct etcd_model *etcd, uint64_t id)
 	for (unsigned i = 0; i < etcd->lease_count; i++)
 		if (etcd->leases[i].id == id)
 			return &etcd->leases[i];
-	return NULL;
+	return nullptr;
 }
 
 static struct etcd_entry *model_key(struct etcd_model *etcd, const char *key)
@@ -34,7 +34,7 @@ static struct etcd_entry *model_key(struct etcd_model *etcd, const char *key)
 	for (unsigned i = 0; i < etcd->keys.count; i++)
 		if (strcmp(etcd->keys.entries[i].key, key) == 0)
 			return &etcd->keys.entries[i];
-	return NULL;
+	return nullptr;
 }
 
 static void model_delete(struct etcd_model *etcd, struct etcd_entry *entry)

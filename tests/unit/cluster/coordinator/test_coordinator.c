@@ -202,7 +202,7 @@ static struct sim_member *next_of(const struct sim_member *m)
 	return &sim->members[m->node % sim->count];
 }
 
-/* The member that first has a new write acknowledged within MS, or NULL. */
+/* The member that first has a new write acknowledged within MS, or nullptr. */
 static struct sim_member *commit_within(uint64_t ms)
 {
 	struct program *p = &world.program;
@@ -226,7 +226,7 @@ static struct sim_member *commit_within(uint64_t ms)
 			if (p->promises[i].kept)
 				return &sim->members[p->promises[i].member];
 	}
-	return NULL;
+	return nullptr;
 }
 
 enum failure { DIES, DIES_WITH_ETCD_LEADER, FREEZES, LOSES_MEMBERS, LOSES_ALL, FAILURES };

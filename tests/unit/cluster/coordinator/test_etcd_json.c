@@ -51,7 +51,7 @@ END_TEST
 
 static int parse(enum etcd_call call, const char *text)
 {
-	return etcd_json_read(call, PREFIX, text, &reply, NULL);
+	return etcd_json_read(call, PREFIX, text, &reply, nullptr);
 }
 
 START_TEST(replies_omit_false_and_zero)

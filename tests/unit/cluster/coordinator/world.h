@@ -84,7 +84,7 @@ static void agent_take_reply(struct world *w, struct sim_member *m, struct agent
 	const bool paired = core_is_paired(&m->core);
 
 	coordinator_handle_reply(&a->coordinator, &m->core,
-				 a->state == AGENT_ANSWERED ? &a->reply : NULL, sim->now_ms);
+				 a->state == AGENT_ANSWERED ? &a->reply : nullptr, sim->now_ms);
 	a->state = AGENT_IDLE;
 	if (paired && cluster_config_voters(&m->disk.config) == 1) {
 		sim_trace(sim, "%u: goes on alone", m->node);
@@ -192,7 +192,7 @@ static struct sim_member *world_settle(struct world *w)
 	}
 	sim_tell(&w->program.sim);
 	sim_fail(&w->program.sim, "the members and etcd do not come to the same");
-	return NULL;
+	return nullptr;
 }
 
 #endif

@@ -11,7 +11,7 @@
 
 static const struct {
 	const char *text;
-	const char *host; /* NULL: it is none */
+	const char *host; /* nullptr: it is none */
 	const char *again;
 } texts[] = {
 	{"a:7420", "a", "a:7420"},
@@ -19,17 +19,17 @@ static const struct {
 	{"[::1]:7420", "::1", "[::1]:7420"},
 	{"*:7420", "", "*:7420"},
 	{":7420", "", "*:7420"},
-	{"a", NULL, NULL},
-	{"", NULL, NULL},
-	{"a:", NULL, NULL},
-	{"a:b", NULL, NULL},
-	{"a:-1", NULL, NULL},
-	{"a:65536", NULL, NULL},
-	{"a:000001", NULL, NULL},
-	{"::1:7420", NULL, NULL},
-	{"http://a:80", NULL, NULL},
-	{"a b:80", NULL, NULL},
-	{"user@a:80", NULL, NULL},
+	{"a", nullptr, nullptr},
+	{"", nullptr, nullptr},
+	{"a:", nullptr, nullptr},
+	{"a:b", nullptr, nullptr},
+	{"a:-1", nullptr, nullptr},
+	{"a:65536", nullptr, nullptr},
+	{"a:000001", nullptr, nullptr},
+	{"::1:7420", nullptr, nullptr},
+	{"http://a:80", nullptr, nullptr},
+	{"a b:80", nullptr, nullptr},
+	{"user@a:80", nullptr, nullptr},
 };
 
 START_TEST(is_split_and_joined)

@@ -41,7 +41,7 @@ START_TEST(survives_a_round_trip)
 	ck_assert_int_eq(stat(found.directory, &st), 0);
 	ck_assert_uint_eq(st.st_mode & 0777, 0700);
 	for (const char *const *name = (const char *const[]){"ca.key", "node.key", "member.conf",
-							     "ca.pem", "node.pem", NULL};
+							     "ca.pem", "node.pem", nullptr};
 	     *name; name++) {
 		char path[TEMP_DIR_SIZE + 64];
 		(void)snprintf(path, sizeof(path), "%s/cluster/%s", store, *name);
@@ -58,7 +58,7 @@ START_TEST(a_failed_lookup_does_not_make_a_member_standalone)
 
 	(void)snprintf(path, sizeof(path), "%s/cluster", top);
 	ck_assert_int_eq(symlink("cluster", path), 0); /* unlike EACCES, ELOOP also stops root */
-	ck_assert_int_eq(identity_read(top, &found, NULL), -ELOOP);
+	ck_assert_int_eq(identity_read(top, &found, nullptr), -ELOOP);
 }
 END_TEST
 
@@ -67,9 +67,9 @@ END_TEST
 
 static const struct {
 	const char *text;
-	const char *says; /* NULL: it is good */
+	const char *says; /* nullptr: it is good */
 } files[] = {
-	{UUID SIZE "node=1\n\n  # x\nlisten\t=[::1]:1\r\naddress = a:2", NULL},
+	{UUID SIZE "node=1\n\n  # x\nlisten\t=[::1]:1\r\naddress = a:2", nullptr},
 	{UUID "node = 1\nlisten = a:1\n", "`address = ...`"},
 	{UUID "node = 0\nlisten = a:1\naddress = a:1\n", "line 2"},
 	{UUID "node = -1\nlisten = a:1\naddress = a:1\n", "line 2"},
@@ -108,11 +108,11 @@ START_TEST(a_truncated_timeout_counts_as_the_longest)
 
 	members_add(&members, "a", 1, CA_FOREVER, &identity);
 	ck_assert_uint_eq(timeout_file_read(&identity, 1500), 1500);
-	ck_assert_int_eq(timeout_file_write(&identity, 20000, NULL), 0);
+	ck_assert_int_eq(timeout_file_write(&identity, 20000, nullptr), 0);
 	ck_assert_uint_eq(timeout_file_read(&identity, 1500), 20000);
 	for (size_t size = 0; size <= strlen("20000"); size++) {
 		const struct slice text = {.data = (const uint8_t *)"20000", .size = size};
-		ck_assert_int_eq(identity_write_file(&identity, "timeout", text, NULL), 0);
+		ck_assert_int_eq(identity_write_file(&identity, "timeout", text, nullptr), 0);
 		ck_assert_uint_eq(timeout_file_read(&identity, 1500), 60000);
 	}
 }

@@ -31,7 +31,7 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
 	struct {
 		struct addrinfo info;
 		struct sockaddr_in name;
-	} *list = address ? calloc(2, sizeof(*list)) : NULL;
+	} *list = address ? calloc(2, sizeof(*list)) : nullptr;
 	if (!list)
 		return EAI_NONAME;
 	for (unsigned i = 0; i < 2; i++) {
@@ -62,7 +62,7 @@ static unsigned find(const char *host)
 {
 	struct host_addresses found;
 
-	ck_assert_int_eq(resolver_find(host, 120000, &found, NULL), 0);
+	ck_assert_int_eq(resolver_find(host, 120000, &found, nullptr), 0);
 	return ntohl(((const struct sockaddr_in *)&found.at[0].name)->sin_addr.s_addr);
 }
 
@@ -107,7 +107,7 @@ START_TEST(the_address_that_worked_stays_first)
 {
 	struct host_addresses found;
 
-	ck_assert_int_eq(resolver_find("two", 120000, &found, NULL), 0);
+	ck_assert_int_eq(resolver_find("two", 120000, &found, nullptr), 0);
 	resolver_prefer("two", &found.at[1]);
 	await_refresh("two", 11);
 }
@@ -128,7 +128,7 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("resolver");
-	tcase_add_checked_fixture(tcase, begin, NULL);
+	tcase_add_checked_fixture(tcase, begin, nullptr);
 	tcase_add_test(tcase, a_known_name_never_waits_and_follows_a_change);
 	tcase_add_test(tcase, a_failed_lookup_keeps_the_answer);
 	tcase_add_test(tcase, the_address_that_worked_stays_first);

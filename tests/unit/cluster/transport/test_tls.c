@@ -60,19 +60,19 @@ struct answer {
 static void *accept_one(void *arg)
 {
 	struct answer *answer = arg;
-	answer->result = listener_accept(listener, &answer->link, NULL);
-	return NULL;
+	answer->result = listener_accept(listener, &answer->link, nullptr);
+	return nullptr;
 }
 
 static void answer_begin(struct answer *answer)
 {
 	*answer = (struct answer){0};
-	ck_assert_int_eq(pthread_create(&answer->thread, NULL, accept_one, answer), 0);
+	ck_assert_int_eq(pthread_create(&answer->thread, nullptr, accept_one, answer), 0);
 }
 
 static struct link *answer_end(struct answer *answer)
 {
-	ck_assert_int_eq(pthread_join(answer->thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(answer->thread, nullptr), 0);
 	ck_assert_int_eq(answer->result, 0);
 	return answer->link;
 }
@@ -94,7 +94,7 @@ static int send_bytes(struct link *link, uint8_t type, const void *data, size_t 
 	CLEANUP(buf_done) struct buf copy = {.max = LINK_FRAME_MAX};
 	ck_assert_int_eq(buf_append(&copy, data, size), 0);
 	const struct iovec iov = {.iov_base = copy.data, .iov_len = size};
-	return link->ops->send(link, type, &iov, 1, NULL);
+	return link->ops->send(link, type, &iov, 1, nullptr);
 }
 
 static void expect(struct link *link, uint8_t type, const void *data, size_t size)
@@ -128,7 +128,7 @@ START_TEST(members_authenticate_each_other)
 
 	CLEANUP(buf_done) struct buf got = {.max = 1};
 	uint8_t type;
-	ck_assert_int_eq(b->ops->receive(b, PATIENCE_MS, &type, &got, NULL), -EPIPE);
+	ck_assert_int_eq(b->ops->receive(b, PATIENCE_MS, &type, &got, nullptr), -EPIPE);
 	free_link(b);
 }
 END_TEST
@@ -147,7 +147,7 @@ static int dial_refused(const struct identity *identity, uint32_t node, struct r
 		r = link->ops->receive(link, PATIENCE_MS, &type, &got, err);
 		free_link(link);
 	}
-	ck_assert_int_eq(link_dial(&two, address, 1, PATIENCE_MS, &good, NULL), 0);
+	ck_assert_int_eq(link_dial(&two, address, 1, PATIENCE_MS, &good, nullptr), 0);
 	free_link(good);
 	free_link(answer_end(&answer));
 	return r;
@@ -172,7 +172,7 @@ START_TEST(an_expired_certificate_is_refused)
 	struct reterr err = {0};
 	struct identity expired;
 
-	members_add(&members, "expired", 3, time(NULL) - 10, &expired);
+	members_add(&members, "expired", 3, time(nullptr) - 10, &expired);
 	ck_assert_int_eq(dial_refused(&expired, 1, &err), -EPIPE);
 	ck_assert_msg(strstr(err.text, "expired"), "%s", err.text);
 }
@@ -248,7 +248,7 @@ static void *say_garbage(void *arg)
 {
 	int socket = *(const int *)arg, fd;
 
-	while ((fd = accept4(socket, NULL, NULL, SOCK_CLOEXEC)) < 0) {
+	while ((fd = accept4(socket, nullptr, nullptr, SOCK_CLOEXEC)) < 0) {
 		ck_assert_int_eq(errno, EAGAIN);
 		(void)sched_yield();
 	}
@@ -257,7 +257,7 @@ static void *say_garbage(void *arg)
 	while (read(fd, &byte, 1) > 0)
 		;
 	fd_close(&fd);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(another_service_on_the_port_is_named)
@@ -272,10 +272,10 @@ START_TEST(another_service_on_the_port_is_named)
 	ck_assert_int_eq(address_listen("127.0.0.1:0", sockets, &err), 1);
 	ck_assert_int_eq(address_port(sockets[0], &port), 0);
 	(void)snprintf(other, sizeof(other), "127.0.0.1:%u", port);
-	ck_assert_int_eq(pthread_create(&thread, NULL, say_garbage, &sockets[0]), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, say_garbage, &sockets[0]), 0);
 	ck_assert_int_eq(link_dial(&two, other, 1, PATIENCE_MS, &link, &err), -EPROTO);
 	ck_assert_msg(strstr(err.text, "not speak TLS"), "%s", err.text);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 
 	/* And if it says nothing at all. */
 	ck_assert_int_eq(link_dial(&two, other, 1, 50, &link, &err), -ETIMEDOUT);
@@ -316,12 +316,14 @@ static void *send_many(void *arg)
 	ck_assert_ptr_nonnull(data);
 	for (unsigned round = 0; round < ROUNDS; round++) {
 		fill(data, round);
-		const struct iovec iov[] = {
-			{data, 10}, {data + 10, 70000}, {NULL, 0}, {data + 70010, LARGE - 70010}};
-		ck_assert_int_eq(link->ops->send(link, (uint8_t)round, iov, 4, NULL), 0);
+		const struct iovec iov[] = {{data, 10},
+					    {data + 10, 70000},
+					    {nullptr, 0},
+					    {data + 70010, LARGE - 70010}};
+		ck_assert_int_eq(link->ops->send(link, (uint8_t)round, iov, 4, nullptr), 0);
 	}
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 static void *receive_many(void *arg)
@@ -333,7 +335,7 @@ static void *receive_many(void *arg)
 		expect(arg, (uint8_t)round, data, LARGE);
 	}
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(large_frames_go_both_ways_at_once)
@@ -342,12 +344,12 @@ START_TEST(large_frames_go_both_ways_at_once)
 	pthread_t threads[4];
 
 	connect_two(&a, &b);
-	ck_assert_int_eq(pthread_create(&threads[0], NULL, send_many, a), 0);
-	ck_assert_int_eq(pthread_create(&threads[1], NULL, send_many, b), 0);
-	ck_assert_int_eq(pthread_create(&threads[2], NULL, receive_many, a), 0);
-	ck_assert_int_eq(pthread_create(&threads[3], NULL, receive_many, b), 0);
+	ck_assert_int_eq(pthread_create(&threads[0], nullptr, send_many, a), 0);
+	ck_assert_int_eq(pthread_create(&threads[1], nullptr, send_many, b), 0);
+	ck_assert_int_eq(pthread_create(&threads[2], nullptr, receive_many, a), 0);
+	ck_assert_int_eq(pthread_create(&threads[3], nullptr, receive_many, b), 0);
 	for (int i = 0; i < 4; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	free_link(a);
 	free_link(b);
 }
@@ -360,14 +362,14 @@ START_TEST(a_timeout_loses_nothing)
 	uint8_t type;
 
 	connect_two(&a, &b);
-	ck_assert_int_eq(b->ops->receive(b, 1, &type, &got, NULL), -ETIMEDOUT);
+	ck_assert_int_eq(b->ops->receive(b, 1, &type, &got, nullptr), -ETIMEDOUT);
 	ck_assert_int_eq(send_bytes(a, 5, "late", 4), 0);
 	expect(b, 5, "late", 4);
 
 	got.max = 3;
 	ck_assert_int_eq(send_bytes(a, 5, "four", 4), 0);
-	ck_assert_int_eq(b->ops->receive(b, PATIENCE_MS, &type, &got, NULL), -EBADMSG);
-	ck_assert_int_eq(b->ops->receive(b, PATIENCE_MS, &type, &got, NULL), -EPIPE);
+	ck_assert_int_eq(b->ops->receive(b, PATIENCE_MS, &type, &got, nullptr), -EBADMSG);
+	ck_assert_int_eq(b->ops->receive(b, PATIENCE_MS, &type, &got, nullptr), -EPIPE);
 	free_link(a);
 	free_link(b);
 }
@@ -379,8 +381,8 @@ static void *receive_one(void *arg)
 	struct link *link = arg;
 	uint8_t type;
 
-	ck_assert_int_eq(link->ops->receive(link, PATIENCE_MS, &type, &got, NULL), -EPIPE);
-	return NULL;
+	ck_assert_int_eq(link->ops->receive(link, PATIENCE_MS, &type, &got, nullptr), -EPIPE);
+	return nullptr;
 }
 
 /* The peer does not read, so the socket's buffer fills. */
@@ -396,7 +398,7 @@ static void *send_without_end(void *arg)
 	while (r == 0);
 	ck_assert_int_eq(r, -EPIPE);
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(shut_ends_all_waits)
@@ -405,12 +407,12 @@ START_TEST(shut_ends_all_waits)
 	pthread_t threads[2];
 
 	connect_two(&a, &b);
-	ck_assert_int_eq(pthread_create(&threads[0], NULL, receive_one, a), 0);
-	ck_assert_int_eq(pthread_create(&threads[1], NULL, send_without_end, a), 0);
+	ck_assert_int_eq(pthread_create(&threads[0], nullptr, receive_one, a), 0);
+	ck_assert_int_eq(pthread_create(&threads[1], nullptr, send_without_end, a), 0);
 	wait_until_others_block();
 	a->ops->shut(a);
-	ck_assert_int_eq(pthread_join(threads[0], NULL), 0);
-	ck_assert_int_eq(pthread_join(threads[1], NULL), 0);
+	ck_assert_int_eq(pthread_join(threads[0], nullptr), 0);
+	ck_assert_int_eq(pthread_join(threads[1], nullptr), 0);
 	ck_assert_int_eq(send_bytes(a, 1, "x", 1), -EPIPE);
 	free_link(a);
 	free_link(b);
@@ -423,7 +425,7 @@ START_TEST(a_listener_that_is_shut_accepts_nobody)
 
 	answer_begin(&answer);
 	listener_shut(listener);
-	ck_assert_int_eq(pthread_join(answer.thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(answer.thread, nullptr), 0);
 	ck_assert_int_eq(answer.result, -ECANCELED);
 }
 END_TEST

@@ -8,7 +8,7 @@
 static int run(const char *program, struct reterr *err)
 {
 	const struct csi_config config = {.program = program, .host = "host"};
-	const char *const args[] = {"-c", "exec sleep 1000", NULL};
+	const char *const args[] = {"-c", "exec sleep 1000", nullptr};
 	const struct csi_command command = {.config = &config, .args = args, .timeout_ms = 10};
 
 	return command_run(&command, err);
@@ -20,7 +20,7 @@ START_TEST(a_late_command_is_terminated_and_reaped)
 
 	ck_assert_int_eq(run("sh", &err), -ETIMEDOUT);
 	ck_assert_ptr_nonnull(strstr(err.text, "timed out"));
-	ck_assert_int_eq(waitpid(-1, NULL, WNOHANG), -1);
+	ck_assert_int_eq(waitpid(-1, nullptr, WNOHANG), -1);
 }
 END_TEST
 

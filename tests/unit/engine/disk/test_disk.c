@@ -41,7 +41,7 @@ static const struct variant *variant;
 static struct disk *open_posix(enum disk_path path)
 {
 	struct reterr err = {0};
-	struct disk *ret = NULL;
+	struct disk *ret = nullptr;
 	int r = disk_posix_open(dir, path, &err, &ret);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	return ret;
@@ -84,7 +84,7 @@ static void end(void)
 
 static struct disk_file *open_file(const char *path, unsigned flags)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	int r = disk_open(disk, path, flags, &file);
 	ck_assert_msg(r == 0, "open %s: %d", path, r);
 	return file;
@@ -92,7 +92,7 @@ static struct disk_file *open_file(const char *path, unsigned flags)
 
 static int try_open(const char *path, unsigned flags)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	int r = disk_open(disk, path, flags, &file);
 	if (r == 0)
 		disk_close(file);
@@ -443,9 +443,9 @@ START_TEST(test_flush_only_and_nothing)
 	struct disk_job job = {.file = file, .result = 1};
 	ck_assert_int_eq(disk_commit(disk, &job, 1), 0);
 	ck_assert_int_eq(job.result, 0);
-	ck_assert_int_eq(disk_commit(disk, NULL, 0), 0);
+	ck_assert_int_eq(disk_commit(disk, nullptr, 0), 0);
 	job.write_count = 1;
-	job.writes[0] = (struct disk_write){.iov = NULL, .iov_count = 0, .offset = 0};
+	job.writes[0] = (struct disk_write){.iov = nullptr, .iov_count = 0, .offset = 0};
 	job.result = 1;
 	ck_assert_int_eq(disk_commit(disk, &job, 1), 0);
 	ck_assert_int_eq(job.result, 0);
@@ -459,7 +459,7 @@ END_TEST
 START_TEST(test_one_job_fails)
 {
 	begin(_i);
-	struct disk_file *files[3] = {create_direct("a"), NULL, create_direct("c")};
+	struct disk_file *files[3] = {create_direct("a"), nullptr, create_direct("c")};
 	disk_close(create_direct("b"));
 	files[1] = open_file("b", DISK_READ);
 	char *data = aligned(BLOCK, 'x');
@@ -513,7 +513,7 @@ static void *work(void *arg)
 		check_bytes(worker->own, i * BLOCK, BLOCK, worker->number + 1);
 	}
 	free(data);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(test_threads)
@@ -527,10 +527,10 @@ START_TEST(test_threads)
 		(void)snprintf(name, sizeof(name), "own%d", i);
 		workers[i] =
 			(struct worker){.number = i, .own = create_direct(name), .shared = shared};
-		ck_assert_int_eq(pthread_create(&workers[i].thread, NULL, work, &workers[i]), 0);
+		ck_assert_int_eq(pthread_create(&workers[i].thread, nullptr, work, &workers[i]), 0);
 	}
 	for (int i = 0; i < WORKERS; i++) {
-		ck_assert_int_eq(pthread_join(workers[i].thread, NULL), 0);
+		ck_assert_int_eq(pthread_join(workers[i].thread, nullptr), 0);
 		check_bytes(workers[i].own, 0, (size_t)ROUNDS * BLOCK, i + 1);
 		check_bytes(shared, (uint64_t)i * 64 * KIB + BLOCK, BLOCK, i + 1);
 		disk_close(workers[i].own);
@@ -572,7 +572,7 @@ static void put_text(const char *path, const char *text)
 
 static void check_text(const char *path, const char *text)
 {
-	void *data = NULL;
+	void *data = nullptr;
 	size_t size = 0;
 	ck_assert_int_eq(disk_read_file(disk, path, 100, &data, &size), 0);
 	ck_assert_uint_eq(size, strlen(text));
@@ -678,7 +678,7 @@ START_TEST(test_whole_files)
 	put_text("empty", "");
 	check_text("empty", "");
 
-	void *data = NULL;
+	void *data = nullptr;
 	size_t size = 0;
 	ck_assert_int_eq(disk_read_file(disk, "f", 5, &data, &size), -EFBIG);
 	ck_assert_int_eq(disk_read_file(disk, "no", 5, &data, &size), -ENOENT);
@@ -698,7 +698,7 @@ static void find_refused(void)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(variants); i++) {
 		struct reterr err = {0};
-		struct disk *probe = NULL;
+		struct disk *probe = nullptr;
 		if (variants[i].kind != POSIX)
 			continue;
 		int r = disk_posix_open(".", variants[i].path, &err, &probe);

@@ -25,7 +25,7 @@ static char *aligned(size_t size, int fill)
 
 static struct disk_file *open_new(const char *path)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	ck_assert_int_eq(disk_open(disk, path, DISK_WRITE | DISK_CREATE, &file), 0);
 	return file;
 }

@@ -149,7 +149,7 @@ static void reopen_disk(enum disk_path path)
 
 static struct disk_file *create(const char *path, unsigned flags)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	ck_assert_int_eq(disk_open(disk, path, DISK_WRITE | DISK_CREATE | flags, &file), 0);
 	return file;
 }
@@ -195,7 +195,7 @@ START_TEST(test_descriptors)
 	struct stat st;
 	char path[128];
 	struct disk_file *file = create("part", DISK_DIRECT);
-	bool refused = strstr(disk->ops->name, "refused") != NULL;
+	bool refused = strstr(disk->ops->name, "refused") != nullptr;
 	ck_assert(posix_file_is_direct((struct posix_file *)file) == !refused);
 	ck_assert_int_eq(disk_mkdir(disk, "d"), 0);
 	(void)snprintf(path, sizeof(path), "%s/part", dir);
@@ -206,7 +206,7 @@ START_TEST(test_descriptors)
 	ck_assert_uint_eq(st.st_mode & 07777, 0700);
 	disk_close(file);
 
-	struct disk_file *link = NULL;
+	struct disk_file *link = nullptr;
 	(void)snprintf(path, sizeof(path), "%s/link", dir);
 	ck_assert_int_eq(symlink("part", path), 0);
 	ck_assert_int_eq(disk_open(disk, "link", DISK_READ, &link), -ELOOP);
@@ -271,7 +271,7 @@ END_TEST
 START_TEST(test_no_directory)
 {
 	struct reterr err = {0};
-	struct disk *none = NULL;
+	struct disk *none = nullptr;
 	ck_assert_int_eq(disk_posix_open("no-such-directory", DISK_PATH_AUTO, &err, &none),
 			 -ENOENT);
 	ck_assert_ptr_nonnull(strstr(err.text, "no-such-directory"));
@@ -291,7 +291,7 @@ static int lock_elsewhere(bool exclusive, char text[RETERR_TEXT_SIZE])
 	ck_assert_int_ge(pid, 0);
 	if (pid == 0) {
 		struct reterr err = {0};
-		struct disk *other = NULL;
+		struct disk *other = nullptr;
 		int r = disk_posix_open(dir, DISK_PATH_THREADS, &err, &other);
 		if (r == 0)
 			r = other->ops->lock(other, exclusive, &err);
@@ -521,7 +521,7 @@ static bool is_cached(const char *name)
 
 	(void)snprintf(path, sizeof(path), "%s/%s", dir, name);
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	void *map = mmap(NULL, BLOCK, PROT_READ, MAP_SHARED, fd, 0);
+	void *map = mmap(nullptr, BLOCK, PROT_READ, MAP_SHARED, fd, 0);
 	ck_assert_ptr_ne(map, MAP_FAILED);
 	ck_assert_int_eq(mincore(map, BLOCK, &resident), 0);
 	ck_assert_int_eq(munmap(map, BLOCK), 0);

@@ -26,7 +26,7 @@ static void teardown(void)
 
 static struct disk_file *create(const char *path)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	ck_assert_int_eq(disk_open(disk, path, DISK_WRITE | DISK_CREATE, &file), 0);
 	return file;
 }
@@ -53,10 +53,10 @@ static struct disk_file *stable_file(const char *path, int value, size_t size)
 	return file;
 }
 
-/* The file's bytes, or NULL if its name is lost; the caller frees. */
+/* The file's bytes, or nullptr if its name is lost; the caller frees. */
 static char *read_all(struct disk *from, const char *path, size_t *ret_size)
 {
-	void *data = NULL;
+	void *data = nullptr;
 	int r = disk_read_file(from, path, 1 << 20, &data, ret_size);
 	ck_assert(r == 0 || r == -ENOENT);
 	return data;
@@ -214,7 +214,7 @@ END_TEST
 
 static bool exists(struct disk *from, const char *path)
 {
-	struct disk_file *file = NULL;
+	struct disk_file *file = nullptr;
 	int r = disk_open(from, path, DISK_READ, &file);
 	ck_assert(r == 0 || r == -ENOENT);
 	if (r == 0)
@@ -434,7 +434,7 @@ START_TEST(test_all_states)
 		ck_assert_uint_eq(sim_choices_states(&choices), 8);
 		seen |= 1U << ((bytes[0] == 'b') +
 			       2 * (bytes[(size_t)2 * DISK_SECTOR_SIZE] == 'c') +
-			       4 * (other != NULL));
+			       4 * (other != nullptr));
 		states++;
 		free(bytes);
 		free(other);
@@ -487,7 +487,7 @@ START_TEST(test_failed_flush)
 		struct disk *after = sim_disk_crash(disk, seed);
 		size_t size = 0;
 		char *data = read_all(after, "f", &size);
-		lost += memchr(data, 'a', size) != NULL;
+		lost += memchr(data, 'a', size) != nullptr;
 		free(data);
 		disk_free(after);
 		disk_close(file);

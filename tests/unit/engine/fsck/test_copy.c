@@ -45,24 +45,24 @@ static void fill(bool open)
 	struct engine_segment *segment;
 
 	disk = sim_disk_new(7);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	struct engine *e = open_engine(disk, &slow_flusher);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	for (unsigned i = 0; i < PIECES; i++) {
 		memset(bytes, (int)i + 1, sizeof(bytes));
 		store_le64(bytes, PIECE - ENGINE_FRAME_HEADER_SIZE);
-		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-		ck_assert_int_eq(engine_sync(e, NULL), 0);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+		ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	}
-	ck_assert_int_eq(engine_root_publish(e, 0, &last, NULL, 0, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_publish(e, 0, &last, nullptr, 0, nullptr, nullptr), 0);
 	remote_model_copy(&model, e, segment);
 	known = LENGTH;
 	/* On a busy machine, the engine's own thread may not have sealed the first part yet. */
-	ck_assert_int_eq(segment_seal_ended(segment, true, NULL), 0);
+	ck_assert_int_eq(segment_seal_ended(segment, true, nullptr), 0);
 	if (open)
 		engine_abandon(e);
 	else
-		ck_assert_int_eq(engine_close(e, NULL), 0);
+		ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 
 static void setup(void)
@@ -260,7 +260,7 @@ static int repair(struct disk *of, struct engine_fsck_result *ret)
 		.lost = note_lost,
 	};
 	lost_at = UINT64_MAX;
-	return engine_fsck(of, &options, ret, NULL);
+	return engine_fsck(of, &options, ret, nullptr);
 }
 
 /* All pieces are there, and so is the root, which needs the last one; the store is usable. */
@@ -273,10 +273,10 @@ static void assert_whole(const char *after)
 	struct engine_stats stats;
 	size_t got = 0;
 
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	ck_assert_msg(result.problems == 0, "%s: problems are left", after);
 	struct engine *e = open_engine(disk, &slow_flusher);
-	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, LENGTH, 0, 0, &got, NULL);
+	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, LENGTH, 0, 0, &got, nullptr);
 	ck_assert_msg(r == 0 && got == LENGTH, "%s: %d, %zu bytes", after, r, got);
 	ck_assert_msg(memcmp(bytes, remote_model_find(&model, &uuid)->data, LENGTH) == 0,
 		      "%s: other bytes", after);
@@ -284,7 +284,7 @@ static void assert_whole(const char *after)
 	ck_assert_uint_eq(root.seq, 1);
 	engine_stats(e, &stats);
 	ck_assert_msg(!stats.read_only, "%s: %s", after, stats.read_only_reason);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 
 START_TEST(all_data_is_restored)
@@ -315,7 +315,7 @@ START_TEST(an_interrupted_repair_resumes)
 	harm->do_it();
 	before = sim_disk_crash(disk, 1);
 	disk_free(disk);
-	disk = NULL;
+	disk = nullptr;
 	for (uint64_t n = 0; !finished; n += n < 20 ? SAMPLE_STEP : n / (THOROUGH ? 3 : 1)) {
 		struct disk *during = sim_disk_crash(before, n);
 		sim_disk_cut_after(during, n);
@@ -325,7 +325,7 @@ START_TEST(an_interrupted_repair_resumes)
 		ck_assert_int_eq(repair(disk, &result), 0);
 		assert_whole(harm->name);
 		disk_free(disk);
-		disk = NULL;
+		disk = nullptr;
 	}
 	disk_free(before);
 }
@@ -387,7 +387,7 @@ static void assert_lost_from(uint64_t from)
 	ck_assert_uint_eq(lost.items[0].to, LENGTH - PIECE + ENGINE_FRAME_HEADER_SIZE);
 	ck_assert_uint_eq(lost_at, from);
 	segment_ranges_done(&lost);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 
 /* The copy restores as much as it has; the rest is reported as lost. */
@@ -429,7 +429,7 @@ START_TEST(a_backup_needs_no_callbacks)
 
 	fill(false);
 	last_is_gone();
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	assert_whole("a backup");
 }
 END_TEST
@@ -482,7 +482,7 @@ static int repair_alone(struct disk *of, bool allow_data_loss, struct engine_fsc
 {
 	const struct engine_fsck_options options = {
 		.repair = true, .allow_data_loss = allow_data_loss, .found = note_unverified};
-	return engine_fsck(of, &options, ret, NULL);
+	return engine_fsck(of, &options, ret, nullptr);
 }
 
 /* The page at LOST, if any, fails to read, and all other bytes are right. */
@@ -494,11 +494,11 @@ static void assert_all_but(uint64_t lost)
 	for (uint64_t at = 0; at < LENGTH; at += sizeof(bytes)) {
 		size_t got = 0;
 		const int r = engine_read(e, engine_segment_find(e, &uuid), bytes, sizeof(bytes),
-					  at, 0, &got, NULL);
+					  at, 0, &got, nullptr);
 		ck_assert_int_eq(r, at == lost ? -EBADMSG : 0);
 		ck_assert(r < 0 || memcmp(bytes, model.copies[0].data + at, got) == 0);
 	}
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 
 /*

@@ -28,11 +28,11 @@ static void setup(void)
 	static uint8_t bytes[LENGTH] = {1};
 	struct iovec iov = {.iov_base = bytes, .iov_len = LENGTH};
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &options, NULL), 0);
-	e = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
+	e = open_engine(disk, nullptr);
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 }
 
 static void teardown(void)
@@ -51,7 +51,7 @@ static struct engine_fsck_result check(bool repair)
 {
 	struct engine_fsck_result result;
 	struct engine_fsck_options options = {.deep = true, .repair = repair, .found = note};
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	return result;
 }
 
@@ -67,9 +67,9 @@ static int keep_record(void *arg, const struct catalogue_record *found)
 static bool opens_damaged(void)
 {
 	struct engine_stats stats;
-	e = open_engine(disk, NULL);
+	e = open_engine(disk, nullptr);
 	engine_stats(e, &stats);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	return stats.damaged;
 }
 
@@ -77,20 +77,21 @@ START_TEST(an_open_record_beyond_the_data_is_reported)
 {
 	struct superblock sb;
 	struct catalogue *catalogue;
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
-	ck_assert_int_eq(catalogue_open(disk, &sb.store, true, keep_record, NULL, NULL, &catalogue),
-			 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
+	ck_assert_int_eq(
+		catalogue_open(disk, &sb.store, true, keep_record, nullptr, nullptr, &catalogue),
+		0);
 	catalogue_close(catalogue);
 	ck_assert_uint_eq(check(false).problems, 0);
 
 	record.state = CATALOGUE_OPEN;
 	record.length = record.part_start = LENGTH; /* begun, and cut short: nothing is missing */
-	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 1, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 1, nullptr), 0);
 	ck_assert_uint_eq(check(false).problems, 0);
 
 	record.length = record.part_start = LENGTH + 1000;
-	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 1, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 1, nullptr), 0);
 	ck_assert_uint_eq(check(false).problems, 1);
 	ck_assert_ptr_nonnull(strstr(last_finding, "bytes from 5000 on are missing"));
 	ck_assert(opens_damaged());
@@ -104,11 +105,11 @@ END_TEST
 static enum engine_class class_of_number(uint32_t number)
 {
 	struct engine_segment_info info;
-	e = open_engine(disk, NULL);
+	e = open_engine(disk, nullptr);
 	struct engine_segment *segment = engine_segment_at(e, number);
 	ck_assert_ptr_nonnull(segment);
 	engine_segment_info(e, segment, &info);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	return info.class;
 }
 
@@ -126,10 +127,10 @@ START_TEST(files_without_a_record_are_damage)
 	ck_assert_int_eq(
 		engine_append(e, ENGINE_CLASS_META, ENGINE_FORMAT_SMALL_FILE, &iov, 1, &pointer),
 		0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	ck_assert_uint_eq(check(false).problems, 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
-	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 0, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 0, nullptr), 0);
 	ck_assert_uint_eq(check(false).problems, 2);
 	ck_assert_ptr_nonnull(strstr(last_finding, "no record of segment"));
 	ck_assert(opens_damaged());
@@ -150,29 +151,31 @@ START_TEST(a_record_that_was_never_begun_gives_way)
 	struct catalogue *catalogue;
 	struct engine_segment_info info;
 
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
-	ck_assert_int_eq(catalogue_open(disk, &sb.store, true, keep_record, NULL, NULL, &catalogue),
-			 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
+	ck_assert_int_eq(
+		catalogue_open(disk, &sb.store, true, keep_record, nullptr, nullptr, &catalogue),
+		0);
 	catalogue_close(catalogue);
 	record.number = 2;
-	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 1, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, &record, 1, nullptr), 0);
 	ck_assert_int_eq(
-		catalogue_open(disk, &sb.store, false, keep_record, NULL, NULL, &catalogue), 0);
+		catalogue_open(disk, &sb.store, false, keep_record, nullptr, nullptr, &catalogue),
+		0);
 	struct catalogue_record never_begun = {
 		.uuid = uuid, .number = 1, .node = 1, .epoch = 1, .state = CATALOGUE_OPEN};
 	never_begun.class = ENGINE_CLASS_FOREIGN;
-	ck_assert_int_eq(catalogue_put(catalogue, &never_begun, NULL), 0);
+	ck_assert_int_eq(catalogue_put(catalogue, &never_begun, nullptr), 0);
 	catalogue_close(catalogue);
 
 	ck_assert(opens_damaged());
 	ck_assert_uint_eq(check(true).fixed, 1);
 	ck_assert(!opens_damaged());
 	ck_assert_uint_eq(check(false).problems, 0);
-	e = open_engine(disk, NULL);
+	e = open_engine(disk, nullptr);
 	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
 	ck_assert_uint_eq(info.length, LENGTH);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 }
 END_TEST
 
@@ -203,9 +206,10 @@ START_TEST(roots_are_counted_whether_they_are_read_or_not)
 	struct engine_fsck_result result;
 	const struct engine_pointer pointer = {.segment = uuid};
 	for (uint64_t seq = 0; seq < 12; seq++)
-		ck_assert_int_eq(engine_root_publish(e, seq, &pointer, NULL, 0, NULL, NULL), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+		ck_assert_int_eq(
+			engine_root_publish(e, seq, &pointer, nullptr, 0, nullptr, nullptr), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 0);
 	ck_assert_uint_eq(result.roots, 12);
 }
@@ -254,8 +258,8 @@ static double seconds_for(uint32_t records, uint32_t dirs)
 						    .state = CATALOGUE_SEALED,
 						    .flags = CATALOGUE_INHERITED,
 						    .length = 1};
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
-	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, many, records, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &sb.store, many, records, nullptr), 0);
 	free(many);
 	directories = dirs;
 	clock_t begin = clock();
@@ -271,7 +275,7 @@ START_TEST(the_work_grows_as_the_number_of_segments)
 {
 	struct disk_ops ops = *disk->ops;
 
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	memory_ops = disk->ops;
 	ops.list = list_many;
 	disk->ops = &ops;

@@ -28,8 +28,8 @@ static const struct uuid uuid = {{0xf0, 3}}, other = {{0xf0, 4}}, third = {{0xf0
 
 static void close_engine(void)
 {
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 
 static void setup(void)
@@ -37,14 +37,14 @@ static void setup(void)
 	const struct engine_format_options format = {.block_size = BLOCK};
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &format, nullptr), 0);
 	e = open_engine(disk, &slow_flusher);
 }
 
 static void teardown(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	disk_free(disk);
 }
 
@@ -59,13 +59,13 @@ static void append_pending(const struct uuid *to, uint8_t nth)
 	store_le64(bytes, PIECE - ENGINE_FRAME_HEADER_SIZE);
 	if (!segment)
 		ck_assert_int_eq(engine_segment_create(e, to, &segment), 0);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 }
 
 static void append(const struct uuid *to, uint8_t nth)
 {
 	append_pending(to, nth);
-	ck_assert_int_eq(engine_sync(e, NULL), 0);
+	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 }
 
 /* The segment has COUNT such frames, and no more. */
@@ -91,7 +91,7 @@ static void publish(const struct uuid *in, uint8_t nth)
 {
 	struct engine_pointer pointer = {.segment = *in, .offset = (uint64_t)nth * PIECE};
 	struct reterr err = {0};
-	int r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, NULL, &err);
+	int r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, nullptr, &err);
 	ck_assert_msg(r == 0, "publish: %d %s", r, err.text);
 }
 
@@ -168,10 +168,11 @@ static void load_records(struct uuid *ret_store)
 	struct catalogue *catalogue;
 
 	record_count = 0;
-	ck_assert_int_eq(superblock_read(disk, &superblock, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &superblock, nullptr), 0);
 	*ret_store = superblock.store;
-	ck_assert_int_eq(catalogue_open(disk, ret_store, true, keep_record, NULL, NULL, &catalogue),
-			 0);
+	ck_assert_int_eq(
+		catalogue_open(disk, ret_store, true, keep_record, nullptr, nullptr, &catalogue),
+		0);
 	catalogue_close(catalogue);
 }
 
@@ -186,7 +187,7 @@ static int read_source(void *arg, void *data, size_t size, uint64_t offset)
 /* The last valid record is the one that an interrupted import would leave. */
 START_TEST(an_import_outlives_its_record)
 {
-	ck_assert_int_eq(engine_import_from(e, &uuid, PIECE, read_source, NULL, NULL), 0);
+	ck_assert_int_eq(engine_import_from(e, &uuid, PIECE, read_source, nullptr, nullptr), 0);
 	close_engine();
 	uint64_t mark = catalogue_slots() - 1;
 	rot_slots(mark - 1, mark);
@@ -240,7 +241,7 @@ START_TEST(a_segment_outgrows_its_record)
 	e = open_engine(disk, &slow_flusher);
 	append(&uuid, 1);
 	if (_i == 1) {
-		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+		ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 		engine_abandon(e);
 		rot_slots(mark, catalogue_slots());
 		ck_assert_uint_eq(fsck(false).problems, 0);
@@ -286,7 +287,7 @@ START_TEST(a_removed_segment_stays_removed)
 	load_records(&store);
 	ck_assert(uuid_equal(&records[1].uuid, &uuid));
 	records[1].state = CATALOGUE_REMOVED;
-	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, record_count, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, record_count, nullptr), 0);
 	if (_i == 0) {
 		char path[DISK_PATH_MAX];
 		part_path(PART_INDEX, &other, 0, path);
@@ -319,7 +320,7 @@ START_TEST(the_later_owner_wins)
 	const struct uuid *later = _i == 1 ? &other : &uuid;
 
 	append(&uuid, 0);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	uint64_t sealed = catalogue_slots();
 	ck_assert_int_eq(engine_segment_remove(e, engine_segment_find(e, &uuid)), 0);
 	uint64_t forgotten = catalogue_slots();
@@ -351,7 +352,7 @@ static void make_two_parts(void)
 	append(&other, 0);
 	publish(&other, 0);
 	append(&uuid, 0);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	append(&uuid, 1);
 	publish(&uuid, 1);
 	close_engine();
@@ -432,7 +433,7 @@ static void forget_seal(uint64_t start)
 		records[i].flags = CATALOGUE_BEGUN;
 		records[i].length = records[i].part_start = start;
 	}
-	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, record_count, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, record_count, nullptr), 0);
 }
 
 START_TEST(a_part_that_was_just_sealed_stays)
@@ -486,7 +487,8 @@ START_TEST(a_sealed_part_without_a_table_is_repaired)
 	if (_i < 2) {
 		rot_part(PART_INDEX, start, 0);
 		ck_assert_uint_eq(fsck(true).fixed, 1);
-		ck_assert_int_eq(catalogue_rebuild(disk, &store, records, record_count, NULL), 0);
+		ck_assert_int_eq(catalogue_rebuild(disk, &store, records, record_count, nullptr),
+				 0);
 	} else {
 		part_path(PART_TABLE, &uuid, start, path);
 		ck_assert_int_eq(disk_unlink(disk, path), 0);
@@ -513,7 +515,7 @@ START_TEST(an_unreadable_page_does_not_prevent_opening)
 	append(&other, 0);
 	append(&uuid, 0);
 	struct engine_segment *segment = engine_segment_find(e, &uuid);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 	close_engine();
 	forget_seal(0);
 	if (_i)
@@ -529,7 +531,7 @@ START_TEST(an_unreadable_page_does_not_prevent_opening)
 		/* Where its next frame begins is not known any more. */
 		iov.iov_len = 1;
 		segment = engine_segment_find(e, &uuid);
-		ck_assert_int_lt(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+		ck_assert_int_lt(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 		close_engine();
 	}
 }
@@ -541,7 +543,7 @@ static int read_piece(uint8_t nth)
 	size_t got;
 
 	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, PIECE, (uint64_t)nth * PIECE,
-			    0, &got, NULL);
+			    0, &got, nullptr);
 	ck_assert(r < 0 || (got == PIECE && bytes[PIECE - 1] == nth));
 	return r;
 }
@@ -631,7 +633,7 @@ START_TEST(an_acknowledged_root_whose_bytes_are_lost_is_repaired)
 
 	ck_assert_uint_eq(fsck(true).segments_undecided, 1);
 	(void)fsck_allowing_loss(disk);
-	ck_assert_msg((strstr(fsck_told, "is published again") == NULL) == _i, "%s", fsck_told);
+	ck_assert_msg((strstr(fsck_told, "is published again") == nullptr) == _i, "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
 		e = open_engine(disk, &slow_flusher);
@@ -752,7 +754,7 @@ static void lose_tails_of_two_roots(void)
 	append_pending(&third, 1);
 	publish(&other, 0);
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 	rot_part(PART_DATA, 0, PIECE + 100);
 	part_path(PART_DATA, &third, 0, path);
 	rot(path, PIECE + 100);
@@ -787,7 +789,7 @@ START_TEST(a_full_disk_costs_no_root)
 	ck_assert_int_eq(disk_open(disk, "filler", DISK_WRITE | DISK_CREATE, &filler), 0);
 	while (disk_reserve(filler, at, 64 << 10) == 0)
 		at += 64 << 10;
-	ck_assert_int_eq(engine_fsck(disk, &repair, &result, NULL), -ENOSPC);
+	ck_assert_int_eq(engine_fsck(disk, &repair, &result, nullptr), -ENOSPC);
 	disk_close(filler);
 	ck_assert_int_eq(disk_unlink(disk, "filler"), 0);
 	e = open_engine(disk, &slow_flusher);
@@ -844,7 +846,7 @@ START_TEST(read_errors_discard_no_root)
 		close_engine();
 	else
 		engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 
 	plain_ops = disk->ops;
 	struct disk_ops refusing = *plain_ops;

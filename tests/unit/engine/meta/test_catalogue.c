@@ -34,15 +34,15 @@ static int see(void *arg, const struct catalogue_record *record)
 static int open_it(bool read_only, struct reterr *err, struct catalogue **ret)
 {
 	seen_count = 0;
-	return catalogue_open(disk, &store, read_only, see, NULL, err, ret);
+	return catalogue_open(disk, &store, read_only, see, nullptr, err, ret);
 }
 
 /* Opens and closes; SEEN is what the file says. */
 static int look(struct reterr *err)
 {
-	struct catalogue *c = NULL;
+	struct catalogue *c = nullptr;
 	int r = open_it(true, err, &c);
-	ck_assert(r == 0 || r == -EBADMSG ? c != NULL : c == NULL);
+	ck_assert(r == 0 || r == -EBADMSG ? c != nullptr : c == nullptr);
 	catalogue_close(c);
 	return r;
 }
@@ -139,7 +139,7 @@ START_TEST(last_record_of_a_segment_wins)
 	put(c, 4, CATALOGUE_FORGOTTEN, 9);
 	catalogue_close(c);
 
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 3);
 	ck_assert_uint_eq(seen[0].number, 1);
 	ck_assert_uint_eq(seen[0].state, CATALOGUE_OPEN);
@@ -165,11 +165,11 @@ START_TEST(a_forgotten_number_is_free_again)
 	put(c, 1, CATALOGUE_SEALED, 9);
 	struct catalogue_record other = record_of(1, CATALOGUE_OPEN, 0);
 	other.uuid.bytes[8] = 1;
-	ck_assert_int_eq(catalogue_put(c, &other, NULL), -EINVAL);
+	ck_assert_int_eq(catalogue_put(c, &other, nullptr), -EINVAL);
 	put(c, 1, CATALOGUE_FORGOTTEN, 9);
-	ck_assert_int_eq(catalogue_put(c, &other, NULL), 0);
+	ck_assert_int_eq(catalogue_put(c, &other, nullptr), 0);
 	catalogue_close(c);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 1);
 	ck_assert(uuid_equal(&seen[0].uuid, &other.uuid));
 }
@@ -192,7 +192,7 @@ START_TEST(bad_records_are_refused)
 	ck_assert_int_eq(catalogue_put(c, &r, &err), -EINVAL);
 	put(c, CATALOGUE_NUMBER_MAX, CATALOGUE_OPEN, 0);
 	catalogue_close(c);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 1);
 }
 END_TEST
@@ -208,7 +208,7 @@ START_TEST(only_one_and_only_its_own_store)
 
 	struct reterr err = {0};
 	seen_count = 0;
-	ck_assert_int_eq(catalogue_open(disk, &other, false, see, NULL, &err, &c), -EBADMSG);
+	ck_assert_int_eq(catalogue_open(disk, &other, false, see, nullptr, &err, &c), -EBADMSG);
 	ck_assert_uint_eq(seen_count, 0);
 	catalogue_close(c);
 
@@ -233,7 +233,8 @@ START_TEST(the_callback_can_abort_the_open)
 	put(c, 2, CATALOGUE_OPEN, 0);
 	catalogue_close(c);
 	unsigned calls = 0;
-	ck_assert_int_eq(catalogue_open(disk, &store, true, refuse, &calls, NULL, &c), -ECANCELED);
+	ck_assert_int_eq(catalogue_open(disk, &store, true, refuse, &calls, nullptr, &c),
+			 -ECANCELED);
 	ck_assert_uint_eq(calls, 1);
 	ck_assert_ptr_null(c);
 }
@@ -242,10 +243,10 @@ END_TEST
 START_TEST(read_only_writes_nothing)
 {
 	struct catalogue *c;
-	ck_assert_int_eq(open_it(true, NULL, &c), 0);
+	ck_assert_int_eq(open_it(true, nullptr, &c), 0);
 	struct catalogue_record r = record_of(1, CATALOGUE_OPEN, 0);
-	ck_assert_int_eq(catalogue_put(c, &r, NULL), -EROFS);
-	ck_assert_int_eq(catalogue_mark(c, NULL), -EROFS);
+	ck_assert_int_eq(catalogue_put(c, &r, nullptr), -EROFS);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), -EROFS);
 	catalogue_close(c);
 }
 END_TEST
@@ -257,7 +258,7 @@ START_TEST(every_flipped_byte_is_damage)
 	put(c, 1, CATALOGUE_SEALED, 10);
 	put(c, 2, CATALOGUE_SEALED, 20);
 	put(c, 3, CATALOGUE_SEALED, 30);
-	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	catalogue_close(c);
 
 	uint64_t records_end = catalogue_slot_offset(3);
@@ -275,7 +276,7 @@ START_TEST(every_flipped_byte_is_damage)
 		ck_assert_uint_eq(seen_count, i < CATALOGUE_HEADER_SIZE ? 3 : 2);
 		flip(i, i % 8);
 	}
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 3);
 }
 END_TEST
@@ -288,10 +289,10 @@ START_TEST(damage_opens_read_only)
 	catalogue_close(c);
 	flip(catalogue_slot_offset(0), 0);
 	uint64_t before = file_size();
-	ck_assert_int_eq(open_it(false, NULL, &c), -EBADMSG);
+	ck_assert_int_eq(open_it(false, nullptr, &c), -EBADMSG);
 	ck_assert_uint_eq(seen_count, 1);
 	struct catalogue_record r = record_of(3, CATALOGUE_OPEN, 0);
-	ck_assert_int_eq(catalogue_put(c, &r, NULL), -EROFS);
+	ck_assert_int_eq(catalogue_put(c, &r, nullptr), -EROFS);
 	catalogue_close(c);
 	ck_assert_uint_eq(file_size(), before);
 }
@@ -315,13 +316,13 @@ START_TEST(a_torn_last_record_is_cut)
 		uint8_t zeros[CATALOGUE_RECORD_SIZE] = {0};
 		uint64_t at = catalogue_slot_offset(1);
 		write_bytes(zeros, sizeof(zeros) - i, at + i);
-		ck_assert_int_eq(look(NULL), 0);
+		ck_assert_int_eq(look(nullptr), 0);
 		ck_assert_uint_eq(seen_count, 1);
 		c = open_ok();
 		ck_assert_uint_eq(seen_count, 1);
 		put(c, 3, CATALOGUE_OPEN, 0);
 		catalogue_close(c);
-		ck_assert_int_eq(look(NULL), 0);
+		ck_assert_int_eq(look(nullptr), 0);
 		ck_assert_uint_eq(seen_count, 2);
 		ck_assert_uint_eq(seen[1].number, 3);
 	}
@@ -355,7 +356,7 @@ START_TEST(a_torn_group_is_cut_and_stays_dead)
 		ck_assert_uint_eq(seen_count, 1 + whole);
 		put(c, 9, CATALOGUE_OPEN, 0);
 		catalogue_close(c);
-		ck_assert_int_eq(look(NULL), 0);
+		ck_assert_int_eq(look(nullptr), 0);
 		ck_assert_uint_eq(seen_count, 2 + whole);
 		ck_assert_uint_eq(seen[1 + whole].number, 9);
 	}
@@ -387,10 +388,10 @@ START_TEST(a_record_in_the_wrong_slot_is_invalid)
 	uint8_t bytes[CATALOGUE_RECORD_SIZE];
 	read_bytes(bytes, sizeof(bytes), catalogue_slot_offset(0));
 	write_bytes(bytes, sizeof(bytes), catalogue_slot_offset(2));
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 2);
 	write_bytes(bytes, sizeof(bytes), catalogue_slot_offset(1));
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 1);
 }
 END_TEST
@@ -406,7 +407,7 @@ START_TEST(every_truncation_opens)
 		ck_assert_int_eq(disk_open(disk, CATALOGUE_PATH, DISK_WRITE, &file), 0);
 		ck_assert_int_eq(disk_truncate(file, size - 1), 0);
 		disk_close(file);
-		int r = look(NULL);
+		int r = look(nullptr);
 		if (size - 1 < CATALOGUE_HEADER_SIZE) {
 			ck_assert_int_eq(r, -EBADMSG);
 			continue;
@@ -431,7 +432,7 @@ START_TEST(it_is_compacted)
 	ck_assert_uint_le(most, (64 << 10) / CATALOGUE_RECORD_SIZE + 1);
 	ck_assert_uint_le(file_size(), 128 << 10);
 	catalogue_close(c);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 10);
 	for (unsigned i = 0; i < 10; i++)
 		ck_assert_uint_eq(seen[i].length, 4990 + i);
@@ -440,7 +441,7 @@ START_TEST(it_is_compacted)
 	 * The header counts the records that the file was created with, so their loss is detected.
 	 */
 	flip(catalogue_slot_offset(9), 1);
-	ck_assert_int_eq(look(NULL), -EBADMSG);
+	ck_assert_int_eq(look(nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -448,25 +449,25 @@ START_TEST(marks_do_not_accumulate)
 {
 	struct catalogue *c = open_ok();
 	uint64_t records, live;
-	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	put(c, 1, CATALOGUE_SEALED, 1);
 	for (unsigned i = 0; i < 3; i++)
-		ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+		ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	catalogue_counts(c, &records, &live);
 	ck_assert_uint_eq(records, 2);
 	catalogue_close(c);
 	c = open_ok();
-	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	catalogue_counts(c, &records, &live);
 	ck_assert_uint_eq(records, 1); /* the next record reuses the mark's slot */
 	ck_assert_uint_eq(live, 1);
 	put(c, 2, CATALOGUE_SEALED, 1);
-	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	catalogue_counts(c, &records, &live);
 	ck_assert_uint_eq(records, 3);
 	catalogue_close(c);
 	flip(catalogue_slot_offset(1), 0);
-	ck_assert_int_eq(look(NULL), -EBADMSG);
+	ck_assert_int_eq(look(nullptr), -EBADMSG);
 	flip(catalogue_slot_offset(1), 0);
 	c = open_ok();
 	ck_assert_uint_eq(seen_count, 2);
@@ -482,14 +483,14 @@ START_TEST(a_mark_that_was_cut_is_written_again)
 {
 	struct catalogue *c = open_ok();
 	put(c, 1, CATALOGUE_SEALED, 1);
-	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	catalogue_close(c);
 	flip(catalogue_slot_offset(2), 0);
 	c = open_ok();
-	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 	catalogue_close(c);
 	flip(catalogue_slot_offset(0), 0);
-	ck_assert_int_eq(look(NULL), -EBADMSG);
+	ck_assert_int_eq(look(nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -505,7 +506,7 @@ START_TEST(rebuild_replaces_all)
 	};
 	struct reterr err = {0};
 	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, 3, &err), 0);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 3);
 	ck_assert_uint_eq(seen[2].length, 70);
 
@@ -514,10 +515,10 @@ START_TEST(rebuild_replaces_all)
 	records[1] = records[0];
 	records[1].number = 8;
 	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, 3, &err), -EINVAL);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 3);
-	ck_assert_int_eq(catalogue_rebuild(disk, &store, NULL, 0, &err), 0);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &store, nullptr, 0, &err), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 0);
 }
 END_TEST
@@ -532,7 +533,7 @@ START_TEST(one_uuid_with_two_numbers_is_damage)
 		catalogue_encode(&entry, &store, bytes);
 		write_bytes(bytes, sizeof(bytes), catalogue_slot_offset(i));
 	}
-	ck_assert_int_eq(look(NULL), -EBADMSG);
+	ck_assert_int_eq(look(nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -563,7 +564,7 @@ START_TEST(a_full_disk_still_seals)
 		put(c, i, CATALOGUE_SEALED, 5);
 	catalogue_close(c);
 	disk_close(ballast);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, opened);
 	ck_assert_uint_eq(seen[59].state, CATALOGUE_SEALED);
 	disk_free(disk);
@@ -581,7 +582,7 @@ static void *put_many(void *arg)
 	uint32_t base = *(uint32_t *)((void **)arg)[1];
 	for (uint32_t i = 0; i < PUTS; i++)
 		put(c, base + i % 20, i % 2 ? CATALOGUE_SEALED : CATALOGUE_OPEN, i);
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(concurrent_puts_all_persist)
@@ -594,12 +595,12 @@ START_TEST(concurrent_puts_all_persist)
 		bases[i] = 1 + i * 1000;
 		args[i][0] = c;
 		args[i][1] = &bases[i];
-		ck_assert_int_eq(pthread_create(&threads[i], NULL, put_many, args[i]), 0);
+		ck_assert_int_eq(pthread_create(&threads[i], nullptr, put_many, args[i]), 0);
 	}
 	for (unsigned i = 0; i < THREADS; i++)
-		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+		ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
 	catalogue_close(c);
-	ck_assert_int_eq(look(NULL), 0);
+	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, THREADS * 20);
 	for (unsigned i = 0; i < seen_count; i++)
 		ck_assert_uint_eq(seen[i].length, PUTS - 20 + i % 20);
@@ -615,14 +616,14 @@ START_TEST(ten_thousand_segments_open_fast)
 	ck_assert_ptr_nonnull(records);
 	for (uint32_t i = 0; i < COUNT; i++)
 		records[i] = record_of(1 + i, CATALOGUE_SEALED, i);
-	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, COUNT, NULL), 0);
+	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, COUNT, nullptr), 0);
 	free(records);
 
 	struct timespec a, b;
 	uint64_t best_us = UINT64_MAX;
 	for (unsigned i = 0; i < 5; i++) {
 		(void)clock_gettime(CLOCK_MONOTONIC, &a);
-		ck_assert_int_eq(look(NULL), 0);
+		ck_assert_int_eq(look(nullptr), 0);
 		(void)clock_gettime(CLOCK_MONOTONIC, &b);
 		uint64_t us = (uint64_t)(b.tv_sec - a.tv_sec) * 1000000 +
 			      (uint64_t)(b.tv_nsec / 1000) - (uint64_t)(a.tv_nsec / 1000);

@@ -62,12 +62,12 @@ static unsigned work(struct catalogue *c, struct model *model, uint64_t from, un
 {
 	unsigned failed = 0;
 	for (uint64_t i = from; i < from + count; i++) {
-		if (i % 5 == 3 && catalogue_mark(c, NULL) < 0)
+		if (i % 5 == 3 && catalogue_mark(c, nullptr) < 0)
 			failed++;
 		uint32_t number = 1 + (uint32_t)(i * 7 % NUMBERS);
 		struct catalogue_record record = record_of(number, i);
 		model->tried[number] = i;
-		if (catalogue_put(c, &record, NULL) == 0)
+		if (catalogue_put(c, &record, nullptr) == 0)
 			model->acknowledged[number] = i;
 		else
 			failed++;
@@ -262,12 +262,12 @@ START_TEST(a_mark_leaves_nothing_of_a_failed_record)
 		struct disk *disk = new_store(seed);
 		struct found found;
 		struct catalogue *c = open_it(disk, &found);
-		ck_assert_int_eq(catalogue_put(c, &old, NULL), 0);
-		ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+		ck_assert_int_eq(catalogue_put(c, &old, nullptr), 0);
+		ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 		sim_disk_fail(disk, SIM_FLUSH, 1, -EIO, false);
 		sim_disk_fail(disk, SIM_CREATE, 1, -ENOSPC, false);
-		ck_assert_int_eq(catalogue_put(c, &failed, NULL), -EIO);
-		ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+		ck_assert_int_eq(catalogue_put(c, &failed, nullptr), -EIO);
+		ck_assert_int_eq(catalogue_mark(c, nullptr), 0);
 		catalogue_close(c);
 
 		struct disk *after = sim_disk_crash(disk, seed);
@@ -289,9 +289,9 @@ START_TEST(every_allocation_fails_in_turn)
 		struct disk *disk = new_store(1);
 		struct model model = {{0}, {0}};
 		struct found found = {{0}};
-		struct catalogue *c = NULL;
+		struct catalogue *c = nullptr;
 		fault_alloc_fail(++n);
-		int r = catalogue_open(disk, &store, false, see, &found, NULL, &c);
+		int r = catalogue_open(disk, &store, false, see, &found, nullptr, &c);
 		unsigned failures = c ? work(c, &model, 1, 20) : 0;
 		failed = fault_alloc_stop();
 		ck_assert(r == 0 || (failed && r == -ENOMEM && !c));
@@ -312,16 +312,16 @@ START_TEST(a_superblock_is_old_or_new)
 		struct disk *disk = sim_disk_new(1);
 		struct superblock old, new;
 		ck_assert_int_eq(superblock_init(disk, 5 << 20, 1, 1, &old), 0);
-		ck_assert_int_eq(superblock_write(disk, &old, NULL), 0);
+		ck_assert_int_eq(superblock_write(disk, &old, nullptr), 0);
 		new = old;
 		new.node = 2;
 		sim_disk_cut_after(disk, n);
-		int r = superblock_write(disk, &new, NULL);
+		int r = superblock_write(disk, &new, nullptr);
 		bool off = sim_disk_is_off(disk);
 		for (uint64_t seed = 0; seed < 20; seed++) {
 			struct disk *after = sim_disk_crash(disk, seed);
 			struct superblock sb;
-			ck_assert_int_eq(superblock_read(after, &sb, NULL), 0);
+			ck_assert_int_eq(superblock_read(after, &sb, nullptr), 0);
 			ck_assert_uint_eq(sb.bad_copies, 0);
 			ck_assert(sb.node == 2 || (sb.node == 1 && r < 0));
 			disk_free(after);

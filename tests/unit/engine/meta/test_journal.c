@@ -45,7 +45,7 @@ static void setup(void)
 static void teardown(void)
 {
 	journal_free(journal);
-	journal = NULL;
+	journal = nullptr;
 	disk_free(disk);
 }
 
@@ -66,7 +66,7 @@ static int tell(void *arg, const void *record, size_t size)
 static int load(struct reterr *err)
 {
 	told[0] = '\0';
-	return journal_load(journal, tell, NULL, err);
+	return journal_load(journal, tell, nullptr, err);
 }
 
 static void check_loaded(const char *wanted)
@@ -79,14 +79,14 @@ static void check_loaded(const char *wanted)
 
 static int append(const char *word)
 {
-	return journal_append(journal, word, strlen(word), NULL);
+	return journal_append(journal, word, strlen(word), nullptr);
 }
 
 static int replace(const char *a, const char *b)
 {
 	const void *records[] = {a, b};
 	size_t sizes[] = {strlen(a), strlen(b)};
-	return journal_replace(journal, records, sizes, 2, NULL);
+	return journal_replace(journal, records, sizes, 2, nullptr);
 }
 
 START_TEST(records_load_in_order)
@@ -124,7 +124,7 @@ START_TEST(replace_supersedes_all_records)
 	ck_assert_int_eq(append("c"), 0);
 	reopen();
 	check_loaded("a b c ");
-	ck_assert_int_eq(journal_replace(journal, NULL, NULL, 0, NULL), 0);
+	ck_assert_int_eq(journal_replace(journal, nullptr, nullptr, 0, nullptr), 0);
 	reopen();
 	check_loaded("");
 	ck_assert_int_eq(journal_exists(disk), 1);
@@ -144,10 +144,10 @@ START_TEST(a_negative_return_ends_the_load)
 	int calls = 0;
 	ck_assert_int_eq(append("one"), 0);
 	ck_assert_int_eq(append("two"), 0);
-	ck_assert_int_eq(journal_load(journal, refuse, &calls, NULL), -ECANCELED);
+	ck_assert_int_eq(journal_load(journal, refuse, &calls, nullptr), -ECANCELED);
 	ck_assert_int_eq(calls, 1);
 	reopen();
-	ck_assert_int_eq(journal_load(journal, refuse, &calls, NULL), -ECANCELED);
+	ck_assert_int_eq(journal_load(journal, refuse, &calls, nullptr), -ECANCELED);
 	ck_assert_int_eq(calls, 2);
 }
 END_TEST
@@ -157,11 +157,11 @@ START_TEST(record_size_is_limited)
 	uint8_t *large = calloc(1, ENGINE_JOURNAL_RECORD_MAX + 1);
 	const void *records[] = {large};
 	size_t sizes[] = {ENGINE_JOURNAL_RECORD_MAX + 1};
-	ck_assert_int_eq(journal_append(journal, large, sizes[0], NULL), -EFBIG);
-	ck_assert_int_eq(journal_replace(journal, records, sizes, 1, NULL), -EFBIG);
+	ck_assert_int_eq(journal_append(journal, large, sizes[0], nullptr), -EFBIG);
+	ck_assert_int_eq(journal_replace(journal, records, sizes, 1, nullptr), -EFBIG);
 	sizes[0]--;
-	ck_assert_int_eq(journal_replace(journal, records, sizes, 1, NULL), 0);
-	ck_assert_int_eq(journal_append(journal, large, sizes[0], NULL), 0);
+	ck_assert_int_eq(journal_replace(journal, records, sizes, 1, nullptr), 0);
+	ck_assert_int_eq(journal_append(journal, large, sizes[0], nullptr), 0);
 	free(large);
 }
 END_TEST
@@ -190,7 +190,8 @@ START_TEST(a_torn_last_record_is_ignored_unless_the_file_is_cut)
 		cut_at(size);
 		reopen();
 		if (size > two - journal_record_span(3))
-			ck_assert_int_eq(journal_load(journal, NULL, NULL, NULL), -EBADMSG);
+			ck_assert_int_eq(journal_load(journal, nullptr, nullptr, nullptr),
+					 -EBADMSG);
 		cut_at(two); /* as after a crash: the space is there, but not the bytes */
 		reopen();
 		check_loaded("one ");
@@ -240,13 +241,13 @@ START_TEST(after_a_clean_stop_the_last_record_is_not_torn_but_damaged)
 {
 	ck_assert_int_eq(append("one"), 0);
 	ck_assert_int_eq(append("two"), 0);
-	ck_assert_int_eq(journal_mark(journal, NULL), 0);
-	ck_assert_int_eq(journal_mark(journal, NULL), 0); /* one is enough */
+	ck_assert_int_eq(journal_mark(journal, nullptr), 0);
+	ck_assert_int_eq(journal_mark(journal, nullptr), 0); /* one is enough */
 	reopen();
 	check_loaded("one two ");
 	sim_disk_flip(disk, JOURNAL_PATH, JOURNAL_HEADER_SIZE + journal_record_span(3) + 41, 1);
 	reopen();
-	ck_assert_int_eq(load(NULL), -EBADMSG);
+	ck_assert_int_eq(load(nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -255,7 +256,7 @@ START_TEST(marks_between_records_are_not_reported)
 	ck_assert_int_eq(append("one"), 0);
 	for (unsigned i = 0; i < 3; i++) {
 		ck_assert_int_eq(append("x"), 0);
-		ck_assert_int_eq(journal_mark(journal, NULL), 0);
+		ck_assert_int_eq(journal_mark(journal, nullptr), 0);
 		reopen();
 	}
 	check_loaded("one x x x ");
@@ -277,7 +278,7 @@ START_TEST(a_payload_cannot_pass_for_a_later_record)
 
 	ck_assert_int_eq(append("one"), 0);
 	journal_encode_record(&record, 12345, fake); /* of another file */
-	ck_assert_int_eq(journal_append(journal, fake, sizeof(fake), NULL), 0);
+	ck_assert_int_eq(journal_append(journal, fake, sizeof(fake), nullptr), 0);
 	sim_disk_flip(disk, JOURNAL_PATH, last + 20, 1);
 	reopen();
 	check_loaded("one ");
@@ -290,9 +291,9 @@ START_TEST(repair_keeps_what_is_before_the_damage)
 	ck_assert_int_eq(append("one"), 0);
 	ck_assert_int_eq(append("two"), 0);
 	ck_assert_int_eq(append("three"), 0);
-	ck_assert_int_eq(journal_repair(disk, &store, NULL), 0); /* nothing to do */
+	ck_assert_int_eq(journal_repair(disk, &store, nullptr), 0); /* nothing to do */
 	sim_disk_flip(disk, JOURNAL_PATH, JOURNAL_HEADER_SIZE + journal_record_span(3) + 41, 1);
-	ck_assert_int_eq(journal_repair(disk, &store, NULL), 0);
+	ck_assert_int_eq(journal_repair(disk, &store, nullptr), 0);
 	reopen();
 	check_loaded("one  "); /* an empty one stands for the rest */
 	ck_assert_int_eq(append("more"), 0);
@@ -300,7 +301,7 @@ START_TEST(repair_keeps_what_is_before_the_damage)
 	ck_assert_int_eq(disk_open(disk, "lost+found/journal", DISK_READ, &copy), 0);
 	disk_close(copy);
 	sim_disk_flip(disk, JOURNAL_PATH, 3, 1);
-	ck_assert_int_eq(journal_repair(disk, &store, NULL), 0);
+	ck_assert_int_eq(journal_repair(disk, &store, nullptr), 0);
 	ck_assert_int_eq(disk_open(disk, "lost+found/journal.1", DISK_READ, &copy), 0);
 	disk_close(copy);
 	reopen();
@@ -314,7 +315,7 @@ START_TEST(another_stores_journal_is_damage)
 	ck_assert_int_eq(append("one"), 0);
 	journal_free(journal);
 	ck_assert_int_eq(journal_new(disk, &other, false, &journal), 0);
-	ck_assert_int_eq(load(NULL), -EBADMSG);
+	ck_assert_int_eq(load(nullptr), -EBADMSG);
 	/* Replacing the whole journal is still allowed. */
 	ck_assert_int_eq(replace("a", "b"), 0);
 	check_loaded("a b ");
@@ -365,7 +366,7 @@ START_TEST(after_a_failure_nothing_is_appended_behind_unknown_bytes)
 			reopen();
 			check_loaded(wanted);
 			journal_free(journal);
-			journal = NULL;
+			journal = nullptr;
 			disk_free(whole);
 			open_journal();
 		}
@@ -387,14 +388,14 @@ START_TEST(a_full_disk_changes_nothing)
 	int r = 0;
 	memset(big, 'x', sizeof(big));
 	sim_disk_set_space(disk, 300 << 10);
-	while (n < 1000 && (r = journal_append(journal, big, sizeof(big), NULL)) == 0)
+	while (n < 1000 && (r = journal_append(journal, big, sizeof(big), nullptr)) == 0)
 		n++;
 	ck_assert_int_eq(r, -ENOSPC);
 	ck_assert_uint_gt(n, 10);
 	const void *records[] = {big, big, big};
 	size_t sizes[] = {sizeof(big), sizeof(big), sizeof(big)};
-	ck_assert_int_eq(journal_replace(journal, records, sizes, 3, NULL), -ENOSPC);
-	ck_assert_int_eq(journal_load(journal, count, &found, NULL), 0);
+	ck_assert_int_eq(journal_replace(journal, records, sizes, 3, nullptr), -ENOSPC);
+	ck_assert_int_eq(journal_load(journal, count, &found, nullptr), 0);
 	ck_assert_uint_eq(found, n);
 	sim_disk_set_space(disk, 340 << 10);
 	ck_assert_int_eq(append("one"), 0);
@@ -467,10 +468,10 @@ START_TEST(enomem_has_no_side_effects)
 	for (unsigned n = 1; n < 30; n++) {
 		reopen();
 		fault_alloc_fail(n);
-		int r = journal_append(journal, "x", 1, NULL);
+		int r = journal_append(journal, "x", 1, nullptr);
 		(void)fault_alloc_stop();
 		ck_assert(r == 0 || r == -ENOMEM);
-		ck_assert_int_eq(load(NULL), 0);
+		ck_assert_int_eq(load(nullptr), 0);
 	}
 }
 END_TEST
@@ -484,21 +485,21 @@ START_TEST(the_engine_keeps_a_journal)
 	struct engine_fsck_result result;
 	struct engine_fsck_options options = {.repair = true};
 	ck_assert_int_eq(disk_memory_new(64 << 20, &memory), 0);
-	ck_assert_int_eq(engine_format(memory, NULL, NULL), 0);
-	e = open_engine(memory, NULL);
+	ck_assert_int_eq(engine_format(memory, nullptr, nullptr), 0);
+	e = open_engine(memory, nullptr);
 	told[0] = '\0';
-	ck_assert_int_eq(engine_journal_load(e, tell, NULL, NULL), 0);
+	ck_assert_int_eq(engine_journal_load(e, tell, nullptr, nullptr), 0);
 	ck_assert_str_eq(told, "");
-	ck_assert_int_eq(engine_journal_append(e, "one", 3, NULL), 0);
-	ck_assert_int_eq(engine_journal_append(e, "two", 3, NULL), 0);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_journal_append(e, "one", 3, nullptr), 0);
+	ck_assert_int_eq(engine_journal_append(e, "two", 3, nullptr), 0);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 
 	struct engine_options reader = {.read_only = true};
 	e = open_engine(memory, &reader);
-	ck_assert_int_eq(engine_journal_load(e, tell, NULL, NULL), 0);
+	ck_assert_int_eq(engine_journal_load(e, tell, nullptr, nullptr), 0);
 	ck_assert_str_eq(told, "one two ");
-	ck_assert_int_eq(engine_journal_append(e, "no", 2, NULL), -EROFS);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_journal_append(e, "no", 2, nullptr), -EROFS);
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
 
 	struct disk_file *file;
 	uint8_t wrong = 0xee;
@@ -507,7 +508,7 @@ START_TEST(the_engine_keeps_a_journal)
 					  JOURNAL_HEADER_SIZE + journal_record_span(3) + 40),
 			 0);
 	disk_close(file);
-	ck_assert_int_eq(engine_fsck(memory, &options, &result, NULL), 0);
+	ck_assert_int_eq(engine_fsck(memory, &options, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 1);
 	ck_assert_uint_eq(result.fixed, 1);
 	disk_free(memory);

@@ -21,7 +21,7 @@ static void setup(void)
 	ck_assert_int_eq(
 		superblock_init(disk, ENGINE_BLOCK_SIZE_DEFAULT, 7, 1234567890123456789u, &made),
 		0);
-	ck_assert_int_eq(superblock_write(disk, &made, NULL), 0);
+	ck_assert_int_eq(superblock_write(disk, &made, nullptr), 0);
 }
 
 static void teardown(void)
@@ -64,7 +64,7 @@ static int read_changed(void (*change)(uint8_t *bytes), struct superblock *ret, 
 START_TEST(reads_what_was_written)
 {
 	struct superblock sb;
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	check_same(&sb);
 	ck_assert(!sb.read_only);
 	ck_assert_uint_eq(sb.bad_copies, 0);
@@ -96,7 +96,7 @@ START_TEST(the_text_stands_in_for_the_file)
 {
 	struct superblock sb;
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_PATH), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.bad_copies, SUPERBLOCK_COPY_COUNT);
 	ck_assert_mem_ne(sb.seed, made.seed, sizeof(sb.seed));
 	memcpy(sb.seed, made.seed, sizeof(sb.seed));
@@ -113,14 +113,14 @@ START_TEST(every_byte_of_one_copy_is_checked)
 			superblock_encode(&made, bytes);
 			bad = bytes[i] ^ (uint8_t)(1u << i % 8);
 			poke(copy * SUPERBLOCK_COPY_SIZE + i, &bad, 1);
-			ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+			ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 			check_same(&sb);
 			ck_assert_uint_eq(sb.bad_copies, 1);
 			poke(copy * SUPERBLOCK_COPY_SIZE + i, bytes + i, 1);
 		}
 	}
 	struct superblock sb;
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.bad_copies, 0);
 }
 END_TEST
@@ -149,12 +149,12 @@ START_TEST(every_shorter_file_is_damage_or_whole)
 	for (size_t i = 0; i < ARRAY_SIZE(sizes); i++) {
 		struct disk_file *file;
 		struct superblock sb;
-		ck_assert_int_eq(superblock_write(disk, &made, NULL), 0);
+		ck_assert_int_eq(superblock_write(disk, &made, nullptr), 0);
 		ck_assert_int_eq(disk_open(disk, SUPERBLOCK_PATH, DISK_WRITE, &file), 0);
 		ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 		ck_assert_int_eq(disk_truncate(file, sizes[i]), 0);
 		disk_close(file);
-		int r = superblock_read(disk, &sb, NULL);
+		int r = superblock_read(disk, &sb, nullptr);
 		if (sizes[i] < SUPERBLOCK_COPY_SIZE) {
 			ck_assert_int_eq(r, -EBADMSG);
 		} else {
@@ -187,7 +187,7 @@ START_TEST(a_corrupt_version_is_not_taken_for_a_newer_one)
 	uint8_t two[4] = {2, 0, 0, 0};
 	struct superblock sb;
 	poke(8, two, sizeof(two));
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.bad_copies, 1);
 }
 END_TEST
@@ -246,10 +246,10 @@ START_TEST(every_prefix_is_short)
 	superblock_encode(&made, bytes);
 	for (size_t size = 0; size < sizeof(bytes); size++) {
 		struct slice in = {.data = bytes, .size = size};
-		ck_assert_int_eq(superblock_decode(in, &sb, NULL), -ENODATA);
+		ck_assert_int_eq(superblock_decode(in, &sb, nullptr), -ENODATA);
 	}
 	ck_assert_uint_eq(sb.node, 99);
-	ck_assert_int_eq(superblock_decode((struct slice){bytes, sizeof(bytes)}, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_decode((struct slice){bytes, sizeof(bytes)}, &sb, nullptr), 0);
 	check_same(&sb);
 }
 END_TEST
@@ -273,7 +273,7 @@ START_TEST(the_twin_is_readable_and_has_no_secret)
 	/* Opening the store does not read this file. */
 	struct superblock sb;
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 }
 END_TEST
 
@@ -281,11 +281,11 @@ START_TEST(a_rewrite_repairs_a_bad_copy)
 {
 	struct superblock sb;
 	poke(100, "x", 1);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.bad_copies, 1);
 	sb.node = 8;
-	ck_assert_int_eq(superblock_write(disk, &sb, NULL), 0);
-	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
+	ck_assert_int_eq(superblock_write(disk, &sb, nullptr), 0);
+	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	ck_assert_uint_eq(sb.bad_copies, 0);
 	ck_assert_uint_eq(sb.node, 8);
 }
@@ -299,7 +299,7 @@ START_TEST(a_full_disk_keeps_the_old_one)
 	ck_assert_int_eq(disk_memory_new(1, &small), 0);
 	ck_assert_int_eq(superblock_write(small, &made, &err), -ENOSPC);
 	ck_assert_ptr_nonnull(strstr(err.text, SUPERBLOCK_PATH));
-	ck_assert_int_eq(superblock_read(small, &sb, NULL), -ENOENT);
+	ck_assert_int_eq(superblock_read(small, &sb, nullptr), -ENOENT);
 	disk_free(small);
 }
 END_TEST

@@ -57,7 +57,7 @@ static int commit_stream(size_t size)
 	if (r < 0)
 		return r;
 	starts[++commits] = offset + size;
-	r = engine_sync(e, NULL);
+	r = engine_sync(e, nullptr);
 	if (r == 0)
 		acknowledged = starts[commits];
 	return r;
@@ -93,10 +93,10 @@ static void create(void)
 	disk = sim_disk_new(disk_seed);
 	ck_assert_int_eq(engine_format(disk,
 				       &(struct engine_format_options){.block_size = block_size},
-				       NULL),
+				       nullptr),
 			 0);
 	e = start_engine(disk, false);
-	ck_assert_int_eq(engine_require_tree(e, NULL), 0);
+	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), 0);
 	geometry = e->geometry;
 	part_path(PART_DATA, &uuid, 0, path);
@@ -123,7 +123,7 @@ static void start_threads(void)
 static void kill_engine(void)
 {
 	engine_abandon(e);
-	e = NULL;
+	e = nullptr;
 }
 
 static void teardown(void)
@@ -157,7 +157,7 @@ static uint64_t problems(struct disk *on)
 	struct engine_fsck_result result;
 
 	ck_assert_int_eq(
-		engine_fsck(on, &(struct engine_fsck_options){.deep = true}, &result, NULL), 0);
+		engine_fsck(on, &(struct engine_fsck_options){.deep = true}, &result, nullptr), 0);
 	return result.problems;
 }
 
@@ -199,7 +199,7 @@ static bool older_versions_refuse(struct disk *on)
 {
 	struct superblock superblock;
 
-	ck_assert_int_eq(superblock_read(on, &superblock, NULL), 0);
+	ck_assert_int_eq(superblock_read(on, &superblock, nullptr), 0);
 	return superblock.incompat & FEATURE_INTENT;
 }
 
@@ -251,7 +251,7 @@ START_TEST(an_idle_part_keeps_its_records_without_the_pool)
 		ck_assert_uint_eq(verified_length(e), acknowledged);
 	}
 	commit(1, LARGE);
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	ck_assert_uint_eq(verified_length(e), acknowledged);
 }
 END_TEST
@@ -273,15 +273,15 @@ START_TEST(older_versions_refuse_the_store_until_a_clean_stop)
 	commit(3, SMALL);
 	struct disk *crashed = sim_disk_crash(disk, 1);
 	ck_assert(older_versions_refuse(crashed));
-	ck_assert_int_eq(engine_close(start_engine(crashed, true), NULL), 0);
+	ck_assert_int_eq(engine_close(start_engine(crashed, true), nullptr), 0);
 	ck_assert(older_versions_refuse(crashed));
-	ck_assert_int_eq(engine_close(start_engine(crashed, false), NULL), 0);
+	ck_assert_int_eq(engine_close(start_engine(crashed, false), nullptr), 0);
 	ck_assert(!older_versions_refuse(crashed));
 	disk_free(crashed);
 
 	sim_disk_fail(disk, SIM_WRITE, 1, -ENOSPC, false);
-	ck_assert_int_lt(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_lt(engine_close(e, nullptr), 0);
+	e = nullptr;
 	ck_assert(older_versions_refuse(disk));
 	check_power_cuts();
 }
@@ -302,14 +302,14 @@ START_TEST(only_records_pass_a_checkpoint)
 	commit(70, SMALL);
 	ck_assert_int_eq(open_part_checkpoint_latch(segment->open_part, &checkpoint), 0);
 	commit(5, SMALL);
-	ck_assert_int_eq(pthread_create(&thread, NULL, commit_large, NULL), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, commit_large, nullptr), 0);
 	wait_until_others_block();
 	ck_assert_int_eq(open_part_write_aside(segment->open_part, checkpoint.jobs, 2, false), 0);
 	segment_lock(segment);
 	open_part_checkpoint_done(segment->open_part, &checkpoint, 0);
 	segment_wake(segment);
 	segment_unlock(segment);
-	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(pthread_join(thread, nullptr), 0);
 	sim_disk_zero(disk, path, cell(0), geometry.data_size - cell(0));
 	check_power_cuts();
 }
@@ -326,7 +326,7 @@ static void work(void)
 	(void)try_commit(TWO_BLOCKS);
 	(void)try_commit(LARGE);
 	(void)try_commit(SMALL);
-	(void)!engine_seal(e, segment, NULL);
+	(void)!engine_seal(e, segment, nullptr);
 }
 
 enum { WORK_OPERATIONS = 30, WORK_WRITES = 13, WORK_FLUSHES = 7 };
@@ -352,7 +352,7 @@ START_TEST(each_write_and_flush_fails_once)
 	ck_assert_uint_eq(sim_disk_failures(disk), 1);
 	ck_assert_uint_eq(acknowledged, starts[commits]);
 	check_power_cuts();
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 	ck_assert_uint_eq(verified_length(e), acknowledged);
 	check_power_cuts();
 }
@@ -365,7 +365,7 @@ START_TEST(a_power_cut_at_each_step_of_recovery)
 	for (uint64_t step = 0, cut = true; cut; step += SAMPLE_STEP) {
 		struct disk *crashed = sim_disk_crash(disk, 1);
 		sim_disk_cut_after(crashed, step);
-		if (engine_open(crashed, NULL, NULL, &e) == 0)
+		if (engine_open(crashed, nullptr, nullptr, &e) == 0)
 			kill_engine();
 		cut = sim_disk_is_off(crashed);
 		struct disk *again = sim_disk_crash(crashed, step);
@@ -409,7 +409,7 @@ START_TEST(a_late_record_of_a_killed_process_harms_nothing)
 	commit(INTENT_CELLS + 10, SMALL);
 	recover_without_sealing();
 	sim_disk_zero(disk, path, cell(commits), DISK_BLOCK_SIZE);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	ck_assert_uint_eq(verified_length(e), acknowledged);
 }
 END_TEST
@@ -420,7 +420,7 @@ START_TEST(a_recovered_part_is_readable_at_each_step_of_sealing)
 	commit(30, TWO_BLOCKS);
 	recover_without_sealing();
 	sim_disk_fail(disk, SIM_FLUSH, (uint64_t)_i, -EIO, false);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), -EIO);
+	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), -EIO);
 	ck_assert_uint_eq(verified_length(e), acknowledged);
 }
 END_TEST
@@ -527,7 +527,7 @@ START_TEST(a_repair_gives_up_only_the_corrupt_record)
 	segment = engine_segment_find(e, &uuid);
 	for (uint32_t slot = 0; slot < commits; slot++) {
 		const uint64_t at = starts[slot + 1] - 1;
-		const int r = engine_read(e, segment, &byte, 1, at, 0, &got, NULL);
+		const int r = engine_read(e, segment, &byte, 1, at, 0, &got, nullptr);
 		ck_assert(slot == bad ? r < 0 : r == 0 && got == 1 && byte == stream[at]);
 	}
 }
@@ -573,7 +573,7 @@ START_TEST(a_repair_copies_a_part_that_cannot_be_written)
 	failing_ops = *sound_ops;
 	failing_ops.commit = refuse_data;
 	disk->ops = &failing_ops;
-	ck_assert_int_eq(engine_open(disk, NULL, &err, &e), -EIO);
+	ck_assert_int_eq(engine_open(disk, nullptr, &err, &e), -EIO);
 	ck_assert_ptr_nonnull(strstr(err.text, "fsck --repair"));
 	repair(&(struct engine_fsck_options){.repair = true});
 	disk->ops = sound_ops;

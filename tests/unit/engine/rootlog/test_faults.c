@@ -59,10 +59,10 @@ static int step(struct run *run, unsigned i)
 	if (i % 16 == 11) {
 		uint64_t keep = run->acknowledged > 6 ? run->acknowledged - 6 : 1;
 		run->pruned = keep > run->pruned ? keep : run->pruned;
-		return root_log_prune(run->log, keep, NULL);
+		return root_log_prune(run->log, keep, nullptr);
 	}
 	if (i % 16 == 13)
-		return root_log_mark(run->log, NULL);
+		return root_log_mark(run->log, nullptr);
 	if (i % 40 == 38) {
 		/* As if the flush had failed: the log moves on to a new file. */
 		struct root_record record = record_of(run->acknowledged + 1);
@@ -105,7 +105,7 @@ static void check_roots(struct run *run)
 		ck_assert_mem_eq(record.root.payload, want.root.payload, ENGINE_ROOT_PAYLOAD_MAX);
 	}
 	struct root_log_checked checked;
-	ck_assert_int_eq(root_log_check(run->log, true, NULL, NULL, &checked), 0);
+	ck_assert_int_eq(root_log_check(run->log, true, nullptr, nullptr, &checked), 0);
 	ck_assert_uint_eq(checked.problems, 0);
 }
 
@@ -130,7 +130,7 @@ static void check_survivor(struct disk *disk, const struct run *before, bool cut
 
 	/* The engine may find the barrier of an unacknowledged last root unmet. */
 	if (cut && root_log_last(run.log, &record) == 0 && record.root.seq > run.acknowledged) {
-		int r = root_log_cut_last(run.log, NULL);
+		int r = root_log_cut_last(run.log, nullptr);
 		ck_assert(r == 0 || r == -EBADMSG);
 		ck_assert_int_eq(r, 0);
 	}
@@ -214,9 +214,9 @@ START_TEST(power_cuts_around_a_gap)
 		off = sim_disk_is_off(run.disk);
 		for (uint64_t seed = 0; seed < 8 * SEEDS; seed++) {
 			struct disk *first = sim_disk_crash(run.disk, seed);
-			struct root_log *cut_off = NULL;
+			struct root_log *cut_off = nullptr;
 			sim_disk_cut_after(first, seed % 7);
-			(void)!root_log_open(first, false, NULL, &cut_off);
+			(void)!root_log_open(first, false, nullptr, &cut_off);
 			struct disk *second = sim_disk_crash(first, seed + 1);
 			check_behind_gap(second, gap, done, seed + 2);
 			disk_free(second);
@@ -352,9 +352,9 @@ START_TEST(every_allocation_fails_in_turn)
 		begin(&run, 1);
 		ck_assert_uint_eq(work(&run, 60, false), 0);
 		root_log_close(run.log);
-		run.log = NULL;
+		run.log = nullptr;
 		fault_alloc_fail(++n);
-		int r = root_log_open(run.disk, false, NULL, &run.log);
+		int r = root_log_open(run.disk, false, nullptr, &run.log);
 		unsigned failures = run.log ? work(&run, 60, false) : 0;
 		failed = fault_alloc_stop();
 		ck_assert(r == 0 || (failed && r == -ENOMEM && !run.log));

@@ -117,7 +117,7 @@ static void reopen_ok(void)
 
 static void setup(void)
 {
-	root_log = NULL;
+	root_log = nullptr;
 	ck_assert_int_eq(disk_memory_new((uint64_t)512 << 20, &disk), 0);
 	ck_assert_int_eq(root_log_create(disk), 0);
 	reopen_ok();
@@ -163,8 +163,8 @@ START_TEST(an_empty_log)
 	ck_assert_int_eq(root_log_last(root_log, &record), -ENOENT);
 	check_all(0, 0);
 	ck_assert_int_eq(root_log_since(root_log, 0, &record), -ENOENT);
-	ck_assert_int_eq(root_log_prune(root_log, 10, NULL), 0);
-	ck_assert_int_eq(root_log_cut_last(root_log, NULL), -ENOENT);
+	ck_assert_int_eq(root_log_prune(root_log, 10, nullptr), 0);
+	ck_assert_int_eq(root_log_cut_last(root_log, nullptr), -ENOENT);
 	ck_assert_int_eq(root_log_create(disk), -EEXIST);
 	reopen_ok();
 	check_all(0, 0);
@@ -181,7 +181,7 @@ START_TEST(published_roots_are_readable)
 		check_record(&record, last);
 		reopen_ok();
 		check_all(1, last);
-		ck_assert_int_eq(reopen(true, NULL), 0);
+		ck_assert_int_eq(reopen(true, nullptr), 0);
 		check_all(1, last);
 		reopen_ok();
 	}
@@ -219,7 +219,7 @@ START_TEST(since_finds_the_first)
 		if (want)
 			check_record(&record, want);
 	}
-	ck_assert_int_eq(root_log_prune(root_log, 20, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, 20, nullptr), 0);
 	ck_assert_int_eq(root_log_since(root_log, 0, &record), 0);
 	check_record(&record, 20);
 }
@@ -230,12 +230,12 @@ START_TEST(read_only_writes_nothing)
 	struct root_record record = record_of(3);
 	struct disk_job job;
 	publish_to(2);
-	ck_assert_int_eq(reopen(true, NULL), 0);
+	ck_assert_int_eq(reopen(true, nullptr), 0);
 	ck_assert_int_eq(root_log_prepare(root_log, &record, &job), -EROFS);
-	ck_assert_int_eq(root_log_prune(root_log, 2, NULL), -EROFS);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), -EROFS);
+	ck_assert_int_eq(root_log_prune(root_log, 2, nullptr), -EROFS);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), -EROFS);
 	ck_assert_int_eq(root_log_prepare_ahead(root_log), 0);
-	ck_assert_int_eq(root_log_cut_last(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_cut_last(root_log, nullptr), 0);
 	check_all(1, 1);
 	reopen_ok();
 	check_all(1, 2);
@@ -249,7 +249,7 @@ enum { FLIP_STEP = THOROUGH ? 1 : 5 };
 START_TEST(every_flipped_byte_is_seen)
 {
 	publish_to(6);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	for (uint64_t i = 0; i < 6 * ROOT_LOG_RECORD_SIZE; i += FLIP_STEP) {
 		struct reterr err = {0};
 		struct root_record record;
@@ -314,14 +314,14 @@ START_TEST(a_damaged_block_at_the_end_is_no_torn_record)
 	publish_to(6);
 	access_bytes(1, garbage, 2 * ROOT_LOG_RECORD_SIZE, 4 * ROOT_LOG_RECORD_SIZE, true);
 	ck_assert_int_eq(reopen(false, &err), -EBADMSG);
-	ck_assert_msg(strstr(err.text, "root 5 at byte 4096") != NULL, "%s", err.text);
+	ck_assert_msg(strstr(err.text, "root 5 at byte 4096") != nullptr, "%s", err.text);
 }
 END_TEST
 
 START_TEST(every_byte_of_kept_is_checked)
 {
 	publish_to(6);
-	ck_assert_int_eq(root_log_prune(root_log, 3, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, 3, nullptr), 0);
 	for (unsigned i = 0; i < ROOT_LOG_KEPT_SIZE; i++) {
 		struct disk_file *file;
 		uint8_t byte;
@@ -338,21 +338,21 @@ START_TEST(every_byte_of_kept_is_checked)
 		disk_close(file);
 	}
 	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_KEPT_PATH), 0);
-	ck_assert_int_eq(reopen(false, NULL), -EBADMSG);
+	ck_assert_int_eq(reopen(false, nullptr), -EBADMSG);
 }
 END_TEST
 
 START_TEST(corruption_of_pruned_roots_is_harmless)
 {
 	publish_to(6);
-	ck_assert_int_eq(root_log_prune(root_log, 6, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, 6, nullptr), 0);
 	for (uint64_t seq = 1; seq <= 5; seq++) {
 		flip(1, (seq - 1) * ROOT_LOG_RECORD_SIZE + 100, 2);
 		reopen_ok();
 		check_all(6, 6);
 	}
 	flip(1, 5 * ROOT_LOG_RECORD_SIZE + 100, 2);
-	ck_assert_int_eq(reopen(false, NULL), -EBADMSG);
+	ck_assert_int_eq(reopen(false, nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -419,7 +419,7 @@ START_TEST(exchanged_records_are_seen)
 	access_bytes(1, b, sizeof(b), 4 * ROOT_LOG_RECORD_SIZE, false);
 	access_bytes(1, b, sizeof(b), 3 * ROOT_LOG_RECORD_SIZE, true);
 	access_bytes(1, a, sizeof(a), 4 * ROOT_LOG_RECORD_SIZE, true);
-	ck_assert_int_eq(reopen(false, NULL), -EBADMSG);
+	ck_assert_int_eq(reopen(false, nullptr), -EBADMSG);
 }
 END_TEST
 
@@ -495,7 +495,7 @@ START_TEST(cut_removes_the_last_record_durably)
 		setup();
 		publish_to(last);
 		reopen_ok();
-		ck_assert_int_eq(root_log_cut_last(root_log, NULL), 0);
+		ck_assert_int_eq(root_log_cut_last(root_log, nullptr), 0);
 		check_all(last > 1 ? 1 : 0, last - 1);
 		reopen_ok();
 		check_all(last > 1 ? 1 : 0, last - 1);
@@ -510,7 +510,7 @@ START_TEST(a_marked_record_is_not_cut)
 {
 	struct reterr err = {0};
 	publish_to(5);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	reopen_ok();
 	ck_assert_int_eq(root_log_cut_last(root_log, &err), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, "root 5"));
@@ -533,7 +533,7 @@ START_TEST(a_mark_makes_a_lost_end_damage)
 	reopen_ok();
 	check_all(1, 4);
 	publish_to(5);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	access_bytes(1, zeros, sizeof(zeros), 4 * ROOT_LOG_RECORD_SIZE, true);
 	ck_assert_int_eq(reopen(false, &err), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, "root 5 at byte 4096 "));
@@ -593,7 +593,7 @@ START_TEST(a_failed_publication_moves_to_a_new_file)
 		reopen_ok();
 		check_all(1, at + 9);
 		struct root_log_checked checked;
-		ck_assert_int_eq(root_log_check(root_log, true, NULL, NULL, &checked), 0);
+		ck_assert_int_eq(root_log_check(root_log, true, nullptr, nullptr, &checked), 0);
 		ck_assert_uint_eq(checked.problems, 0);
 		ck_assert_uint_eq(checked.records, at + 9);
 	}
@@ -607,7 +607,7 @@ static const struct disk_ops *memory_ops;
 static int hooked_open(struct disk *d, const char *path, unsigned flags, struct disk_file **ret)
 {
 	int (*hook)(void) = before_open;
-	before_open = NULL;
+	before_open = nullptr;
 	int r = hook ? hook() : 0;
 	return r < 0 ? r : memory_ops->open(d, path, flags, ret);
 }
@@ -685,7 +685,7 @@ START_TEST(a_lost_file_is_damage)
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(6, path)), 0);
 	ck_assert_int_eq(reopen(false, &err), -EBADMSG);
 	ck_assert_int_eq(root_log_get(root_log, 7, &record), -EBADMSG);
-	check_record((root_log_get(root_log, 12, &record) == 0 ? &record : NULL), 12);
+	check_record((root_log_get(root_log, 12, &record) == 0 ? &record : nullptr), 12);
 }
 END_TEST
 
@@ -706,12 +706,12 @@ START_TEST(no_files_and_hostile_names)
 		check_all(1, 3);
 	}
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(1, path)), 0);
-	ck_assert_int_eq(reopen(false, NULL), -EBADMSG);
+	ck_assert_int_eq(reopen(false, nullptr), -EBADMSG);
 	check_all(0, 0);
 	struct disk *empty;
 	ck_assert_int_eq(disk_memory_new(1 << 20, &empty), 0);
 	struct root_log *none;
-	ck_assert_int_eq(root_log_open(empty, false, NULL, &none), -ENOENT);
+	ck_assert_int_eq(root_log_open(empty, false, nullptr, &none), -ENOENT);
 	ck_assert_ptr_null(none);
 	disk_free(empty);
 }
@@ -748,18 +748,18 @@ START_TEST(files_roll_and_are_pruned)
 		check_record(&record, probes[i]);
 	}
 
-	ck_assert_int_eq(root_log_prune(root_log, ROOT_LOG_FILE_RECORDS, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, ROOT_LOG_FILE_RECORDS, nullptr), 0);
 	ck_assert_uint_eq(count_files(), 4);
-	ck_assert_int_eq(root_log_prune(root_log, ROOT_LOG_FILE_RECORDS + 1, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, ROOT_LOG_FILE_RECORDS + 1, nullptr), 0);
 	ck_assert_uint_eq(count_files(), 3);
 	ck_assert_int_eq(root_log_get(root_log, ROOT_LOG_FILE_RECORDS, &record), -ENOENT);
-	ck_assert_int_eq(root_log_prune(root_log, 5, NULL), 0); /* nothing comes back */
+	ck_assert_int_eq(root_log_prune(root_log, 5, nullptr), 0); /* nothing comes back */
 	reopen_ok();
 	uint64_t first, last;
 	root_log_range(root_log, &first, &last);
 	ck_assert_uint_eq(first, ROOT_LOG_FILE_RECORDS + 1);
 	ck_assert_uint_eq(last, LAST);
-	ck_assert_int_eq(root_log_prune(root_log, UINT64_MAX, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, UINT64_MAX, nullptr), 0);
 	ck_assert_uint_eq(count_files(), 1);
 	check_all(LAST, LAST);
 	reopen_ok();
@@ -768,7 +768,7 @@ START_TEST(files_roll_and_are_pruned)
 	reopen_ok();
 	check_all(LAST, LAST + 3);
 	struct root_log_checked checked;
-	ck_assert_int_eq(root_log_check(root_log, true, NULL, NULL, &checked), 0);
+	ck_assert_int_eq(root_log_check(root_log, true, nullptr, nullptr, &checked), 0);
 	ck_assert_uint_eq(checked.records, 4);
 	ck_assert_uint_eq(checked.problems, 0);
 }
@@ -812,11 +812,11 @@ START_TEST(a_pruned_file_may_come_back)
 	publish_to(LAST);
 	ck_assert_uint_eq(count_files(), 3);
 	ck_assert_int_eq(disk_rename(disk, root_log_path(1, path), "aside"), 0);
-	ck_assert_int_eq(root_log_prune(root_log, LAST - 2, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, LAST - 2, nullptr), 0);
 	ck_assert_int_eq(disk_rename(disk, "aside", path), 0);
 	reopen_ok();
 	check_all(LAST - 2, LAST);
-	ck_assert_int_eq(root_log_prune(root_log, LAST - 1, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, LAST - 1, nullptr), 0);
 	ck_assert_uint_eq(count_files(), 1);
 }
 END_TEST
@@ -827,12 +827,12 @@ START_TEST(the_last_record_of_a_full_file)
 	reopen_ok();
 	ck_assert_uint_eq(last_seq(), ROOT_LOG_FILE_RECORDS);
 	ck_assert_uint_eq(count_files(), 1);
-	ck_assert_int_eq(root_log_cut_last(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_cut_last(root_log, nullptr), 0);
 	publish_to(ROOT_LOG_FILE_RECORDS + 1);
 	ck_assert_uint_eq(count_files(), 2);
 	reopen_ok();
 	ck_assert_uint_eq(last_seq(), ROOT_LOG_FILE_RECORDS + 1);
-	ck_assert_int_eq(root_log_cut_last(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_cut_last(root_log, nullptr), 0);
 	ck_assert_uint_eq(last_seq(), ROOT_LOG_FILE_RECORDS);
 	publish_to(ROOT_LOG_FILE_RECORDS + 2);
 	reopen_ok();
@@ -861,7 +861,7 @@ static void *read_all_the_time(void *arg)
 		int r = root_log_since(root_log, 1000 + last * 2, &record);
 		ck_assert(r == 0 || r == -ENOENT);
 	}
-	return NULL;
+	return nullptr;
 }
 
 static void *make_room_all_the_time(void *arg)
@@ -872,9 +872,9 @@ static void *make_room_all_the_time(void *arg)
 		ck_assert_int_eq(root_log_prepare_ahead(root_log), 0);
 		root_log_range(root_log, &first, &last);
 		if (last > 100)
-			ck_assert_int_eq(root_log_prune(root_log, last - 100, NULL), 0);
+			ck_assert_int_eq(root_log_prune(root_log, last - 100, nullptr), 0);
 	}
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(threads)
@@ -882,8 +882,9 @@ START_TEST(threads)
 	pthread_t readers[2], maker;
 	atomic_store(&stop, false);
 	for (unsigned i = 0; i < ARRAY_SIZE(readers); i++)
-		ck_assert_int_eq(pthread_create(&readers[i], NULL, read_all_the_time, NULL), 0);
-	ck_assert_int_eq(pthread_create(&maker, NULL, make_room_all_the_time, NULL), 0);
+		ck_assert_int_eq(pthread_create(&readers[i], nullptr, read_all_the_time, nullptr),
+				 0);
+	ck_assert_int_eq(pthread_create(&maker, nullptr, make_room_all_the_time, nullptr), 0);
 	for (uint64_t seq = 1; seq <= 6000; seq++) {
 		if (seq % 700 == 0)
 			fail_publication(seq);
@@ -891,8 +892,8 @@ START_TEST(threads)
 	}
 	atomic_store(&stop, true);
 	for (unsigned i = 0; i < ARRAY_SIZE(readers); i++)
-		ck_assert_int_eq(pthread_join(readers[i], NULL), 0);
-	ck_assert_int_eq(pthread_join(maker, NULL), 0);
+		ck_assert_int_eq(pthread_join(readers[i], nullptr), 0);
+	ck_assert_int_eq(pthread_join(maker, nullptr), 0);
 	reopen_ok();
 	ck_assert_uint_eq(last_seq(), 6000);
 }
@@ -916,13 +917,13 @@ static void check_repaired(uint64_t first, uint64_t last, uint64_t lost)
 	struct root_record record;
 	struct reterr err = {0};
 	root_log_close(root_log);
-	root_log = NULL;
+	root_log = nullptr;
 	fixes = 0;
-	int r = root_log_repair(disk, NULL, count_fix, NULL, &err);
+	int r = root_log_repair(disk, nullptr, count_fix, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_gt(fixes, 0);
 	fixes = 0;
-	ck_assert_int_eq(root_log_repair(disk, NULL, count_fix, NULL, &err), 0);
+	ck_assert_int_eq(root_log_repair(disk, nullptr, count_fix, nullptr, &err), 0);
 	ck_assert_uint_eq(fixes, 0);
 
 	reopen_ok();
@@ -937,7 +938,7 @@ static void check_repaired(uint64_t first, uint64_t last, uint64_t lost)
 			if (r == 0)
 				check_record(&record, seq);
 		}
-		ck_assert_int_eq(root_log_check(root_log, true, NULL, NULL, &checked), 0);
+		ck_assert_int_eq(root_log_check(root_log, true, nullptr, nullptr, &checked), 0);
 		ck_assert_uint_eq(checked.problems, 0);
 		last += 7;
 		publish_to(last);
@@ -954,7 +955,7 @@ START_TEST(any_damaged_record_is_repaired)
 			setup();
 			publish_to(9);
 			if (marked)
-				ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+				ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 			flip(1, (seq - 1) * ROOT_LOG_RECORD_SIZE + 30, 4);
 			if (seq == 9 && !marked)
 				continue; /* torn, not damaged */
@@ -977,8 +978,8 @@ START_TEST(neighbours_far_records_and_forgeries_are_repaired)
 	flip(1, 10 * ROOT_LOG_RECORD_SIZE, 0);
 	flip(1, 11 * ROOT_LOG_RECORD_SIZE, 0);
 	root_log_close(root_log);
-	root_log = NULL;
-	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
+	root_log = nullptr;
+	ck_assert_int_eq(root_log_repair(disk, nullptr, nullptr, nullptr, nullptr), 0);
 	reopen_ok();
 	for (uint64_t seq = 10; seq <= 12; seq++)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record), -ENOENT);
@@ -1012,8 +1013,8 @@ START_TEST(lost_files_are_repaired)
 	/* The middle one: its records are written off where an older file has slots for them. */
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(6, path)), 0);
 	root_log_close(root_log);
-	root_log = NULL;
-	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
+	root_log = nullptr;
+	ck_assert_int_eq(root_log_repair(disk, nullptr, nullptr, nullptr, nullptr), 0);
 	reopen_ok();
 	for (uint64_t seq = 1; seq <= 12; seq++)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record),
@@ -1026,8 +1027,8 @@ START_TEST(lost_files_are_repaired)
 	/* kept: all that is there is kept. */
 	ck_assert_int_eq(disk_unlink(disk, ROOT_LOG_KEPT_PATH), 0);
 	root_log_close(root_log);
-	root_log = NULL;
-	ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
+	root_log = nullptr;
+	ck_assert_int_eq(root_log_repair(disk, nullptr, nullptr, nullptr, nullptr), 0);
 	reopen_ok();
 	check_all(11, 26);
 }
@@ -1040,7 +1041,7 @@ START_TEST(a_lost_end_is_repaired)
 	publish_to(9);
 	fail_publication(10);
 	publish_to(12);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	/* 9, and all behind it. */
 	for (uint64_t seq = 9; seq <= 12; seq++) {
 		uint64_t first = seq < 10 ? 6 : 10;
@@ -1052,21 +1053,21 @@ START_TEST(a_lost_end_is_repaired)
 	teardown();
 	setup();
 	publish_to(1);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	flip(1, 5, 1);
 	check_repaired(1, 0, 0);
 
 	char path[ROOT_LOG_PATH_SIZE];
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(1, path)), 0);
 	root_log_close(root_log);
-	root_log = NULL;
+	root_log = nullptr;
 	check_repaired(1, 0, 0);
 
 	/* The older roots were pruned, and the last one is unreadable. */
 	teardown();
 	setup();
 	publish_to(2);
-	ck_assert_int_eq(root_log_prune(root_log, 2, NULL), 0);
+	ck_assert_int_eq(root_log_prune(root_log, 2, nullptr), 0);
 	flip(1, ROOT_LOG_RECORD_SIZE + 5, 1);
 	check_repaired(1, 0, 0);
 }
@@ -1099,21 +1100,22 @@ START_TEST(a_transient_read_error_loses_no_root)
 		teardown();
 		setup();
 		publish_to(last);
-		ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+		ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 		flip(1, (lost - 1) * ROOT_LOG_RECORD_SIZE + 30, 4);
 		root_log_close(root_log);
-		root_log = NULL;
+		root_log = nullptr;
 		reads_until_refused = nth;
 		refusals_left = refusals;
 		plain_ops = disk->ops;
 		struct disk_ops refusing = *plain_ops;
 		refusing.read = refuse_some;
 		disk->ops = &refusing;
-		int r = root_log_repair(disk, NULL, NULL, NULL, NULL);
+		int r = root_log_repair(disk, nullptr, nullptr, nullptr, nullptr);
 		refused = refusals_left < refusals;
 		disk->ops = plain_ops;
 		if (r < 0)
-			ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
+			ck_assert_int_eq(root_log_repair(disk, nullptr, nullptr, nullptr, nullptr),
+					 0);
 		reopen_ok();
 		ck_assert_uint_eq(last_seq(), last);
 		for (uint64_t seq = 1; seq <= last; seq++) {
@@ -1140,9 +1142,9 @@ START_TEST(a_sound_log_is_left_alone)
 {
 	publish_to(9);
 	root_log_close(root_log);
-	root_log = NULL;
+	root_log = nullptr;
 	fixes = 0;
-	ck_assert_int_eq(root_log_repair(disk, NULL, count_fix, NULL, NULL), 0);
+	ck_assert_int_eq(root_log_repair(disk, nullptr, count_fix, nullptr, nullptr), 0);
 	ck_assert_uint_eq(fixes, 0);
 	reopen_ok();
 	check_all(1, 9);
@@ -1212,15 +1214,15 @@ START_TEST(a_million_roots_open_fast)
 	struct timespec a, b;
 	uint64_t best_us = UINT64_MAX;
 	teardown();
-	root_log = NULL;
+	root_log = nullptr;
 	ck_assert_int_eq(disk_memory_new((uint64_t)2 << 30, &disk), 0);
 	ck_assert_int_eq(root_log_create(disk), 0);
 	reopen_ok();
 	publish_to(LAST);
-	ck_assert_int_eq(root_log_mark(root_log, NULL), 0);
+	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	for (unsigned i = 0; i < 5; i++) {
 		root_log_close(root_log);
-		root_log = NULL;
+		root_log = nullptr;
 		(void)clock_gettime(CLOCK_MONOTONIC, &a);
 		reopen_ok();
 		(void)clock_gettime(CLOCK_MONOTONIC, &b);

@@ -68,8 +68,8 @@ static void end(void)
 {
 	root_log_close(root_log);
 	disk_free(disk);
-	root_log = NULL;
-	disk = NULL;
+	root_log = nullptr;
+	disk = nullptr;
 }
 
 /* Power fails, and DISK is what is left. It fails once more AFTER operations of the next start, if that is not 0. */
@@ -81,7 +81,7 @@ static void lose_power(uint64_t seed, uint64_t after)
 	if (after == 0)
 		return;
 	sim_disk_cut_after(disk, after);
-	(void)!root_log_open(disk, false, NULL, &root_log);
+	(void)!root_log_open(disk, false, nullptr, &root_log);
 	lose_power(seed + 1, 0);
 }
 
@@ -98,7 +98,7 @@ static void check(uint64_t first, uint64_t old, uint64_t last)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record), 0);
 		ck_assert_uint_eq(record.root.pointer.offset, 10 * seq + (seq <= old ? 1 : 2));
 	}
-	ck_assert_int_eq(root_log_check(root_log, true, NULL, NULL, &checked), 0);
+	ck_assert_int_eq(root_log_check(root_log, true, nullptr, nullptr, &checked), 0);
 	ck_assert_uint_eq(checked.problems, 0);
 }
 
@@ -127,7 +127,9 @@ START_TEST(power_cuts_around_a_cut)
 			ck_assert(done || off);
 			lose_power(seed, seed % 4 * 3);
 			if (seed % 3 == 0) /* which has nothing to do */
-				ck_assert_int_eq(root_log_repair(disk, NULL, NULL, NULL, NULL), 0);
+				ck_assert_int_eq(
+					root_log_repair(disk, nullptr, nullptr, nullptr, nullptr),
+					0);
 			open_log();
 			uint64_t last = last_seq();
 			ck_assert(last == to || (last == LAST && !done));
@@ -235,7 +237,7 @@ START_TEST(an_interrupted_cut_is_readable)
 	sim_disk_fail(disk, SIM_CREATE, 2, -EIO, true); /* the first one is of "kept" */
 	ck_assert_int_eq(root_log_cut_above(root_log, 3), -EIO);
 	root_log_close(root_log);
-	ck_assert_int_eq(root_log_open(disk, true, NULL, &root_log), 0);
+	ck_assert_int_eq(root_log_open(disk, true, nullptr, &root_log), 0);
 	check(1, 3, 3);
 	ck_assert_int_eq(root_log_cut_above(root_log, 1), -EROFS);
 	end();

@@ -34,7 +34,7 @@ static void append_as(struct engine_segment *segment, uint8_t format, const char
 
 	store_le64(frame, strlen(payload));
 	memcpy(frame + ENGINE_FRAME_HEADER_SIZE, payload, strlen(payload) + 1);
-	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, nullptr), 0);
 }
 
 static void append(struct engine_segment *segment, const char *json)
@@ -72,7 +72,8 @@ static struct engine_segment *pointing_to(const struct engine_segment *target, c
 static int publish(const struct engine_segment *segment)
 {
 	const struct engine_pointer pointer = {*engine_segment_uuid(segment), 0};
-	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, NULL, 0, NULL, NULL);
+	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, nullptr,
+				   nullptr);
 }
 
 static void name(const char *text, const struct engine_segment *segment, unsigned offset)
@@ -84,7 +85,7 @@ static void name(const char *text, const struct engine_segment *segment, unsigne
 
 	(void)snprintf(target, sizeof(target), "../%s/%u", uuid_format(&atom.segment, uuid),
 		       offset);
-	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, NULL), 0);
+	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, nullptr), 0);
 	naming_begin(&naming);
 	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){0}), 0);
 	naming_end(&naming, &atom);
@@ -92,7 +93,7 @@ static void name(const char *text, const struct engine_segment *segment, unsigne
 
 static bool exists(const struct engine_segment *segment)
 {
-	return engine_segment_find(e, engine_segment_uuid(segment)) != NULL;
+	return engine_segment_find(e, engine_segment_uuid(segment)) != nullptr;
 }
 
 static int collect(void)
@@ -104,9 +105,10 @@ static int collect(void)
 static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
-	ck_assert_int_eq(
-		engine_format(disk, &(struct engine_format_options){.block_size = 64 << 10}, NULL),
-		0);
+	ck_assert_int_eq(engine_format(disk,
+				       &(struct engine_format_options){.block_size = 64 << 10},
+				       nullptr),
+			 0);
 	e = open_engine(disk, &(struct engine_options){.strict_root = true});
 	first = segment_with("1");
 	second = segment_with("2");
@@ -149,7 +151,7 @@ START_TEST(a_victim_that_a_client_uses_meanwhile_stays)
 	run.removed = act;
 	run.arg = &action;
 	ck_assert_int_eq(collect(), 0);
-	run.arg = NULL;
+	run.arg = nullptr;
 	ck_assert(!exists(first));
 	ck_assert(exists(second) == (action != NOTHING));
 	if (action == OPEN)
@@ -179,12 +181,13 @@ static int publish_too_late(void *arg, const struct engine_segment *segment)
 	struct late_root *late = arg;
 
 	(void)segment;
-	ck_assert_int_eq(pthread_create(&late->thread, NULL, publish_in_thread, late->segment), 0);
+	ck_assert_int_eq(pthread_create(&late->thread, nullptr, publish_in_thread, late->segment),
+			 0);
 	for (bool is_held_back = false; !is_held_back; poll_pause()) {
 		mutex_lock(&e->publisher.lock);
 		is_held_back = e->publisher.held_back > 0;
 		mutex_unlock(&e->publisher.lock);
-		ck_assert_int_eq(pthread_tryjoin_np(late->thread, NULL), EBUSY);
+		ck_assert_int_eq(pthread_tryjoin_np(late->thread, nullptr), EBUSY);
 	}
 	return 1;
 }
@@ -205,7 +208,8 @@ START_TEST(a_root_waits_for_the_current_removal_only)
 	ck_assert_int_eq(
 		engine_segment_remove_unreached(e, first, UINT64_MAX, publish_too_late, &late), 1);
 	ck_assert_int_eq(
-		engine_segment_remove_unreached(e, second, UINT64_MAX, expect_late_root, NULL), 1);
+		engine_segment_remove_unreached(e, second, UINT64_MAX, expect_late_root, nullptr),
+		1);
 	ck_assert_int_eq(pthread_join(late.thread, &result), 0);
 	ck_assert_ptr_null(result);
 }
@@ -244,11 +248,11 @@ START_TEST(an_atom_with_unknown_pointers_ends_the_run)
 START_TEST(a_name_keeps_what_its_atom_points_to)
 {
 	name("referrer", pointing_to(second, "0"), 0);
-	ck_assert_int_eq(collect_unless_named(&run, second, engine_segment_remove, NULL), 1);
+	ck_assert_int_eq(collect_unless_named(&run, second, engine_segment_remove, nullptr), 1);
 	ck_assert_int_eq(collect(), 0);
 	ck_assert(!exists(first) && exists(second));
 	ck_assert_int_eq(tree_unlink(run.tree, TREE_NAMES, "referrer"), 0);
-	ck_assert_int_eq(collect_unless_named(&run, second, engine_segment_remove, NULL), 0);
+	ck_assert_int_eq(collect_unless_named(&run, second, engine_segment_remove, nullptr), 0);
 	ck_assert(!exists(second));
 }
 
@@ -280,7 +284,7 @@ START_TEST(a_snapshot_keeps_its_pruned_root)
 	snapshot("old");
 	ck_assert_int_eq(publish(segment_with("4")), 0);
 	snapshot("new");
-	ck_assert_int_eq(engine_root_prune(e, 3, false, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(e, 3, false, nullptr, nullptr), 0);
 	ck_assert_int_eq(tree_checkpoint(run.tree, _i), 0);
 	ck_assert_int_eq(collect(), 0);
 	ck_assert(!exists(first) && exists(second));
@@ -442,7 +446,7 @@ static void *name_once_awaited(void *arg)
 		mutex_unlock(&naming.lock);
 	}
 	name("slow", first, 0);
-	naming_end(&naming, NULL);
+	naming_end(&naming, nullptr);
 	return arg;
 }
 
@@ -451,10 +455,10 @@ START_TEST(a_removal_waits_for_a_name_that_is_being_written)
 	pthread_t writer;
 
 	naming_begin(&naming);
-	ck_assert_int_eq(pthread_create(&writer, NULL, name_once_awaited, NULL), 0);
+	ck_assert_int_eq(pthread_create(&writer, nullptr, name_once_awaited, nullptr), 0);
 	ck_assert_int_eq(collect(), 0);
 	ck_assert(exists(first) && !exists(second));
-	ck_assert_int_eq(pthread_join(writer, NULL), 0);
+	ck_assert_int_eq(pthread_join(writer, nullptr), 0);
 }
 
 START_TEST(the_wait_for_a_name_is_bounded)
@@ -463,7 +467,7 @@ START_TEST(the_wait_for_a_name_is_bounded)
 	ck_assert_int_eq(naming_watch(&naming), 0);
 	ck_assert_int_eq(collect(), -EBUSY);
 	ck_assert_int_eq(naming_freeze(&naming, 1), -EBUSY);
-	naming_end(&naming, NULL);
+	naming_end(&naming, nullptr);
 	ck_assert_int_eq(naming_freeze(&naming, 1), 0);
 	naming_unwatch(&naming);
 }

@@ -82,14 +82,14 @@ static int append(unsigned i)
 static int publish(unsigned i)
 {
 	return engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
-				   &(struct engine_pointer){origin, offsets[i]}, NULL, 0, NULL,
-				   NULL);
+				   &(struct engine_pointer){origin, offsets[i]}, nullptr, 0,
+				   nullptr, nullptr);
 }
 
 static void open_store(void)
 {
 	e = open_engine(disk, &(struct engine_options){.strict_root = true});
-	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, NULL), 0);
+	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, nullptr), 0);
 	run = (struct collection){
 		.engine = e,
 		.naming = &naming,
@@ -99,8 +99,8 @@ static void open_store(void)
 
 static void close_store(void)
 {
-	(void)!tree_close(run.tree, NULL);
-	(void)engine_close(e, NULL);
+	(void)!tree_close(run.tree, nullptr);
+	(void)engine_close(e, nullptr);
 }
 
 static int collect(void)
@@ -116,9 +116,10 @@ static void setup(void)
 
 	disk = sim_disk_new(1);
 	naming_init(&naming);
-	ck_assert_int_eq(
-		engine_format(disk, &(struct engine_format_options){.block_size = 64 << 10}, NULL),
-		0);
+	ck_assert_int_eq(engine_format(disk,
+				       &(struct engine_format_options){.block_size = 64 << 10},
+				       nullptr),
+			 0);
 	open_store();
 	ck_assert_int_eq(engine_segment_create(e, &origin, &segment), 0);
 	for (unsigned i = 0; i < ATOMS; i++) {
@@ -146,7 +147,7 @@ static int read_atom(struct engine_segment *segment, unsigned i)
 	struct engine_frame found;
 	size_t got;
 
-	int r = engine_read(e, segment, frame, size, offsets[i], 0, &got, NULL);
+	int r = engine_read(e, segment, frame, size, offsets[i], 0, &got, nullptr);
 	if (r == 0)
 		r = engine_frame_at(e, segment, offsets[i], &found);
 	if (r == 0 && (got != size || memcmp(frame, wanted, size) != 0 ||
@@ -228,7 +229,7 @@ START_TEST(a_power_cut_loses_no_live_atom)
 		close_store();
 		struct engine_fsck_result result;
 		ck_assert_int_eq(engine_fsck(disk, &(struct engine_fsck_options){.deep = true},
-					     &result, NULL),
+					     &result, nullptr),
 				 0);
 		ck_assert_uint_eq(result.problems, 0);
 		disk_free(disk);
@@ -281,7 +282,7 @@ static void *read_and_publish(void *original)
 		if (read_atom(original, ATOMS - 1) < 0 ||
 		    read_atom(engine_segment_find(e, &origin), 2) < 0 || publish(2) != 0)
 			return original;
-	return NULL;
+	return nullptr;
 }
 
 START_TEST(readers_and_publishers_notice_nothing)
@@ -289,7 +290,7 @@ START_TEST(readers_and_publishers_notice_nothing)
 	pthread_t thread;
 	void *failed;
 
-	ck_assert_int_eq(pthread_create(&thread, NULL, read_and_publish, only_holder()), 0);
+	ck_assert_int_eq(pthread_create(&thread, nullptr, read_and_publish, only_holder()), 0);
 	for (unsigned step = 100; step < 160; step++) {
 		unname_every(step);
 		ck_assert_int_eq(collect(), 0);
@@ -318,7 +319,7 @@ START_TEST(a_bad_sector_in_the_table_costs_only_its_neighbours)
 
 static int read_segment(void *segment, void *data, size_t size, uint64_t offset)
 {
-	return engine_read(e, segment, data, size, offset, 0, &(size_t){0}, NULL);
+	return engine_read(e, segment, data, size, offset, 0, &(size_t){0}, nullptr);
 }
 
 /* A failover can leave a part of a remnant, or bring back a part of the original. */
@@ -331,13 +332,13 @@ START_TEST(incomplete_holders_do_no_harm)
 	ck_assert_int_eq(collect(), 0);
 	ck_assert_int_eq(remnant_uuid(&origin, false, &uuid), 0);
 	ck_assert_int_eq(
-		engine_import_from(e, &uuid, lengths[_i], read_segment, only_holder(), NULL), 0);
+		engine_import_from(e, &uuid, lengths[_i], read_segment, only_holder(), nullptr), 0);
 	ck_assert_uint_eq(verify(), 0);
 	ck_assert_int_eq(engine_segment_create(e, &origin, &original), 0);
 	for (unsigned i = 0; i < 30; i++)
 		ck_assert_int_eq(append(i), 0);
 	ck_assert_int_eq(publish(ATOMS - 1), 0);
-	ck_assert_int_eq(engine_root_prune(e, UINT64_MAX, false, NULL, NULL), 0);
+	ck_assert_int_eq(engine_root_prune(e, UINT64_MAX, false, nullptr, nullptr), 0);
 	close_store();
 	open_store();
 	ck_assert_uint_eq(verify(), 10);
@@ -389,7 +390,7 @@ START_TEST(the_origin_stays_until_the_majority_or_the_bucket_has_the_remnant)
 	ck_assert_uint_eq(verify(), 0);
 	engine_segment_info(e, only_holder(), &info);
 	ck_assert_uint_eq(awaited_length, info.length);
-	engine_set_keeper(e, NULL);
+	engine_set_keeper(e, nullptr);
 	remote_model_done(&model);
 }
 

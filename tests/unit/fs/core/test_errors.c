@@ -87,7 +87,7 @@ START_TEST(test_bound)
 	}
 	const char *all = shown();
 	int lines = 0;
-	for (const char *at = all; (at = strchr(at, '\n')) != NULL; at++)
+	for (const char *at = all; (at = strchr(at, '\n')) != nullptr; at++)
 		lines++;
 	ck_assert_int_eq(lines, FS_ERRORS_MAX);
 	(void)snprintf(what, sizeof(what), "number %d.", 2 * FS_ERRORS_MAX - 1);

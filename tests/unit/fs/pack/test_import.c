@@ -31,10 +31,10 @@ START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 	struct reterr err;
 
 	sim_disk_set_space(disk, DISK_SIZE);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	target.engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	target.engine = open_engine(disk, nullptr);
 	target.tree = open_idle_tree(target.engine);
-	ck_assert_int_eq(import_new(NULL, NULL, &import), 0);
+	ck_assert_int_eq(import_new(nullptr, nullptr, &import), 0);
 	ck_assert_int_eq(incoming_note(target.tree, &points, INCOMING_BEGUN), 0);
 	ck_assert_int_eq(tree_flush(target.tree), 0);
 

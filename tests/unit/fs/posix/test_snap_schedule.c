@@ -123,7 +123,7 @@ static void mount(void)
 
 static void remount_after(int64_t ms)
 {
-	OK(tree_close(world.tree, NULL));
+	OK(tree_close(world.tree, nullptr));
 	fake_clock_advance_ms(&world.clock, (uint64_t)ms);
 	mount();
 }
@@ -135,8 +135,8 @@ static void begin_world(void)
 	fake_clock_init(&world.clock);
 	fake_clock_set_wall_ns(&world.clock, 20000 * DAY_MS * MS_NS);
 	world.disk = sim_disk_new(1);
-	OK(engine_format(world.disk, NULL, NULL));
-	world.engine = open_engine(world.disk, NULL);
+	OK(engine_format(world.disk, nullptr, nullptr));
+	world.engine = open_engine(world.disk, nullptr);
 	mount();
 }
 
@@ -194,7 +194,7 @@ static size_t thin(void)
 {
 	int64_t unused;
 
-	OK(snap_thin(world.tree, &world.policy, remove_checked, NULL));
+	OK(snap_thin(world.tree, &world.policy, remove_checked, nullptr));
 	return tree_snapshot_count(world.tree, &unused);
 }
 
@@ -328,8 +328,8 @@ START_TEST(slots_are_reused_unless_a_file_is_open)
 	struct tree *tree;
 	bool reused = false;
 
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	tree = open_idle_tree(engine);
 	ck_assert_int_eq(snap_handles_new(&handles), 0);
 	const uint32_t pinned = visit_deleted(handles, tree, 1);

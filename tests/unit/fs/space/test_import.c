@@ -31,14 +31,14 @@ static void store_close(void)
 {
 	struct reterr err = {0};
 	ck_assert_msg(engine_close(engine, &err) == 0, "%s", err.text);
-	engine = NULL;
+	engine = nullptr;
 }
 
 /* Later records are appended to a new segment. */
 static void store_reopen(void)
 {
 	store_close();
-	store_open_with(NULL);
+	store_open_with(nullptr);
 }
 
 /* A filesystem that is never mounted: its start imports. */
@@ -54,7 +54,7 @@ static enum space_import import_with(const struct fs_cloud *cloud)
 
 static enum space_import import(void)
 {
-	return import_with(NULL);
+	return import_with(nullptr);
 }
 
 static struct tree *tree(void)
@@ -72,8 +72,8 @@ static void remount(void)
 static void setup(void)
 {
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	store_open_with(NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	store_open_with(nullptr);
 }
 
 static void teardown(void)
@@ -130,7 +130,7 @@ static void append_bad(void)
 
 /* ---- What is there now ---------------------------------------------------------------------- */
 
-/* WANT: NULL: there is none. */
+/* WANT: nullptr: there is none. */
 static void check_file(const char *name, const char *want)
 {
 	char got[256] = {0};
@@ -174,7 +174,7 @@ static unsigned count_segments(enum engine_class class)
 	struct engine_segment *segment;
 	uint32_t number = 0;
 	unsigned count = 0;
-	while ((segment = engine_segment_next(engine, number)) != NULL) {
+	while ((segment = engine_segment_next(engine, number)) != nullptr) {
 		struct engine_segment_info info;
 		engine_segment_info(engine, segment, &info);
 		number = info.number;
@@ -322,11 +322,11 @@ START_TEST(a_lost_catalogue_is_damage)
 	     at += sizeof(zeros))
 		ck_assert_int_eq(disk_write_flush(file, zeros, sizeof(zeros), at), 0);
 	disk_close(file);
-	store_open_with(NULL);
+	store_open_with(nullptr);
 	ck_assert_int_eq(import(), SPACE_DAMAGED);
 	fs_free(fs);
 	engine_abandon(engine);
-	engine = NULL;
+	engine = nullptr;
 }
 END_TEST
 
@@ -378,15 +378,15 @@ static void clone_store(struct remote_reader *reader)
 	const struct engine_options options = {.reader = reader};
 	struct engine_segment *segment;
 	uint32_t number = 0;
-	ck_assert_int_eq(engine_sync(engine, NULL), 0);
-	while ((segment = engine_segment_next(engine, number)) != NULL) {
+	ck_assert_int_eq(engine_sync(engine, nullptr), 0);
+	while ((segment = engine_segment_next(engine, number)) != nullptr) {
 		number = engine_segment_number(segment);
 		remote_model_copy(&remote, engine, segment);
 	}
 	store_close();
 	disk_free(disk);
 	disk = sim_disk_new(2);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	store_open_with(&options);
 	for (unsigned i = 0; i < remote.copy_count; i++) {
 		const struct engine_inherited inherited = {.uuid = remote.copies[i].uuid,
@@ -394,9 +394,9 @@ static void clone_store(struct remote_reader *reader)
 							   .length = remote.copies[i].length,
 							   .node = 1,
 							   .epoch = 1};
-		ck_assert_int_eq(engine_inherit(engine, &inherited, NULL), 0);
+		ck_assert_int_eq(engine_inherit(engine, &inherited, nullptr), 0);
 	}
-	ck_assert_int_eq(engine_make_clone(engine, NULL, NULL), 0);
+	ck_assert_int_eq(engine_make_clone(engine, nullptr, nullptr), 0);
 }
 
 /*
@@ -431,7 +431,7 @@ START_TEST(a_clone_waits_for_its_cloud)
 	check_file("a", "new");
 	fs_free(fs);
 	engine_abandon(engine);
-	engine = NULL;
+	engine = nullptr;
 	remote_model_done(&remote);
 }
 END_TEST
@@ -571,10 +571,10 @@ START_TEST(a_crash_loses_nothing)
 	struct disk *before = disk;
 	for (uint64_t cut = 0; cut < 60; cut += SAMPLE_STEP) {
 		disk = sim_disk_crash(before, 0);
-		store_open_with(NULL);
+		store_open_with(nullptr);
 		sim_disk_cut_after(disk, cut);
 		const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
-		if (fs_new(engine, &options, NULL, &fs) == 0) {
+		if (fs_new(engine, &options, nullptr, &fs) == 0) {
 			(void)!tree_collect(tree(), true);
 			fs_free(fs);
 		}
@@ -582,7 +582,7 @@ START_TEST(a_crash_loses_nothing)
 		struct disk *crashed = sim_disk_crash(disk, cut);
 		disk_free(disk);
 		disk = crashed;
-		store_open_with(NULL);
+		store_open_with(nullptr);
 		ck_assert_int_eq(import(), SPACE_COMPLETE);
 		ck_assert_uint_eq(count_files(), 20);
 		for (unsigned i = 1; i <= 20; i++) {
@@ -614,9 +614,9 @@ START_TEST(half_an_import_is_finished_by_the_next_mount)
 	struct disk *before = disk;
 	do {
 		disk = sim_disk_crash(before, 0);
-		store_open_with(NULL);
+		store_open_with(nullptr);
 		fault_alloc_fail(++nth);
-		int r = fs_new(engine, &options, NULL, &fs);
+		int r = fs_new(engine, &options, nullptr, &fs);
 		failed = fault_alloc_stop();
 		if (r == 0)
 			ck_assert_int_eq(tree_log_adopted(tree()), 0);
@@ -652,7 +652,7 @@ START_TEST(half_a_log_is_finished_by_the_next_mount)
 	unsigned halves = 0;
 	for (uint64_t nth = 1, failed = 1; failed; nth++) {
 		disk = sim_disk_crash(before, 0);
-		store_open_with(NULL);
+		store_open_with(nullptr);
 		ck_assert_int_eq(import(), SPACE_COMPLETE);
 		sim_disk_fail(disk, SIM_RESERVE, nth, -ENOSPC, true);
 		failed = tree_log_adopted(tree()) < 0;

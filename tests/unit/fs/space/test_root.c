@@ -22,7 +22,7 @@ static struct fs *open_fs(struct engine *engine)
 {
 	const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
 	struct fs *fs;
-	ck_assert_int_eq(fs_new(engine, &options, NULL, &fs), 0);
+	ck_assert_int_eq(fs_new(engine, &options, nullptr, &fs), 0);
 	return fs;
 }
 
@@ -32,7 +32,7 @@ static void make_root_file(struct disk *disk)
 	const struct tree_new wanted = {.parent = TREE_SPACE, .name = from, .mode = S_IFREG | 0600};
 	const struct iovec iov = {.iov_base = (char[]){"atom"}, .iov_len = 4};
 	struct buf text = {.max = 1000};
-	struct engine *engine = open_engine(disk, NULL);
+	struct engine *engine = open_engine(disk, nullptr);
 	struct fs *fs = open_fs(engine);
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 	struct engine_pointer pointer;
@@ -45,7 +45,7 @@ static void make_root_file(struct disk *disk)
 	ck_assert_int_eq(tree_write(tree, attr.inode, text.data, text.size, 0, 0), 0);
 	buf_done(&text);
 	fs_free(fs);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 }
 
 START_TEST(a_root_is_published_though_its_old_name_stays)
@@ -54,9 +54,9 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 	struct engine_root root;
 	struct tree_attr attr;
 
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	make_root_file(disk);
-	struct engine *engine = open_engine(disk, NULL);
+	struct engine *engine = open_engine(disk, nullptr);
 	struct fs *fs = open_fs(engine);
 
 	/* So full that it stays full when the engine's threads give a spare file back. */
@@ -77,7 +77,7 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 
 	sim_disk_set_space(disk, UINT64_MAX);
 	fs_free(fs);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 	disk_free(disk);
 }
 END_TEST

@@ -28,13 +28,13 @@ static size_t next_number(void)
 static void setup(void)
 {
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 	disk_free(disk);
 }
 
@@ -128,7 +128,7 @@ START_TEST(test_total_memory_is_bounded)
 	for (unsigned i = 0; i < COUNT; i++) {
 		blobs[i] = blob_new();
 		ck_assert_int_eq(blob_write(&blobs[i], &i, sizeof(i), 0), 0);
-		in_memory += blobs[i].memory != NULL;
+		in_memory += blobs[i].memory != nullptr;
 	}
 	ck_assert_uint_eq(in_memory, COUNT - 10);
 	for (unsigned i = 0; i < COUNT; i++) {

@@ -73,12 +73,12 @@ static void keep_failing(uint64_t run_ms)
 
 START_TEST(a_missing_supervisor_gets_time_to_restart)
 {
-	ck_assert(!yields_within(RUN_SHORT_MS, "", NULL));
-	ck_assert(!yields_within(RUN_GRACE_MS, "db\n", NULL));
+	ck_assert(!yields_within(RUN_SHORT_MS, "", nullptr));
+	ck_assert(!yields_within(RUN_GRACE_MS, "db\n", nullptr));
 	hear("present:db");
-	ck_assert(!yields_within(RUN_ABSENT_MS + RUN_GRACE_MS, "db\n", NULL));
+	ck_assert(!yields_within(RUN_ABSENT_MS + RUN_GRACE_MS, "db\n", nullptr));
 	expect_problems(false, false);
-	ck_assert(yields_within(1000, "db\n", NULL));
+	ck_assert(yields_within(1000, "db\n", nullptr));
 	expect_problems(false, true);
 	ck_assert(!yields_to(""));
 	expect_problems(false, false);
@@ -98,9 +98,9 @@ START_TEST(a_finished_or_unreported_command_stays)
 {
 	hear("started:job");
 	hear("finished:job");
-	ck_assert(!yields_within(RUN_SHORT_MS, "job\n", NULL));
+	ck_assert(!yields_within(RUN_SHORT_MS, "job\n", nullptr));
 	run_table_set_programs(&table, 1);
-	ck_assert(!yields_within(RUN_SHORT_MS, "db\n", NULL));
+	ck_assert(!yields_within(RUN_SHORT_MS, "db\n", nullptr));
 	expect_problems(false, false);
 }
 END_TEST
@@ -159,7 +159,7 @@ START_TEST(input_is_bounded)
 	ck_assert_int_eq(run_table_hear(&table, "present", now_ms), -EINVAL);
 	ck_assert_int_eq(run_table_hear(&table, "present:a\nb", now_ms), -EINVAL);
 	(void)snprintf(text, sizeof(text), "%0*d\n", RUN_NAME_SIZE, 0);
-	ck_assert(!yields_within(RUN_SHORT_MS, text, NULL));
+	ck_assert(!yields_within(RUN_SHORT_MS, text, nullptr));
 	for (int i = 0; i < RUN_COMMANDS_MAX; i++) {
 		(void)snprintf(text, sizeof(text), "present:%0*d", RUN_NAME_SIZE - 1, i);
 		hear(text);

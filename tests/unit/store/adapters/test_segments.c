@@ -34,14 +34,14 @@ static void setup(void)
 	ops = *disk->ops;
 	ops.pace_ms = count_paced;
 	disk->ops = &ops;
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
-	engine = open_engine(disk, NULL);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
+	engine = open_engine(disk, nullptr);
 	store_segments_init(&source, engine);
 }
 
 static void teardown(void)
 {
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 	disk_free(disk);
 }
 
@@ -56,8 +56,8 @@ static struct engine_segment *create(uint8_t name)
 static void append(struct engine_segment *segment)
 {
 	struct iovec iov = {"bytes", 5};
-	ck_assert_int_eq(engine_segment_append(engine, segment, &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(engine, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(engine, segment, &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(engine, nullptr), 0);
 }
 
 static bool next(uint32_t after, struct source_segment *ret)
@@ -105,7 +105,7 @@ static int read_and_look(void *arg, void *data, size_t size, uint64_t offset)
 	ck_assert_uint_eq(seen.durable, 0);
 	ck_assert(!seen.final);
 	if (offset > 0)
-		ck_assert_int_eq(engine_sync(engine, NULL), 0);
+		ck_assert_int_eq(engine_sync(engine, nullptr), 0);
 	return 0;
 }
 
@@ -114,7 +114,8 @@ START_TEST(a_segment_is_listed_once_fully_imported)
 	enum { SIZE = 9 << 20 };
 	struct source_segment seen;
 	unsigned looks = 0;
-	ck_assert_int_eq(engine_import_from(engine, &copied, SIZE, read_and_look, &looks, NULL), 0);
+	ck_assert_int_eq(engine_import_from(engine, &copied, SIZE, read_and_look, &looks, nullptr),
+			 0);
 	ck_assert_uint_gt(looks, 2);
 	ck_assert(source.source.ops->find(&source.source, &copied, &seen));
 	ck_assert_uint_eq(seen.durable, SIZE);
@@ -137,7 +138,7 @@ START_TEST(an_imported_segment_reports_auxiliary_files)
 {
 	uint8_t format = _i ? ENGINE_FORMAT_SMALL_FILE : ENGINE_FORMAT_JSON;
 	struct source_segment seen;
-	ck_assert_int_eq(engine_import_from(engine, &copied, 100, read_frame, &format, NULL), 0);
+	ck_assert_int_eq(engine_import_from(engine, &copied, 100, read_frame, &format, nullptr), 0);
 	ck_assert(next(0, &seen));
 	ck_assert_uint_eq(seen.class, _i ? ENGINE_CLASS_RESTORED : CLOUD_CLASS_FILELESS);
 }
@@ -159,7 +160,7 @@ static uint64_t below(uint64_t n)
 static void open_follower(void)
 {
 	const struct engine_options options = {.member = ENGINE_FOLLOWER};
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, nullptr), 0);
 	engine = open_engine(disk, &options);
 	store_segments_init_cluster(&source, engine);
 }
@@ -185,7 +186,7 @@ static int append_to(struct segment_sink *sink, const struct source_segment *seg
 	static uint8_t data[DATA_SIZE];
 	for (size_t i = 0; i < size; i++)
 		data[i] = (uint8_t)((offset + i) * 31 + segment->uuid.bytes[0]);
-	return sink->ops->append(sink, segment, data, size, offset, NULL);
+	return sink->ops->append(sink, segment, data, size, offset, nullptr);
 }
 
 /* The same call to both. */
@@ -199,16 +200,16 @@ static void random_step(void)
 	model.source.ops->root(&model.source, &root);
 	switch (below(12)) {
 	case 0:
-		ck_assert_int_eq(a->ops->remove(a, &segment.uuid, NULL),
-				 b->ops->remove(b, &segment.uuid, NULL));
+		ck_assert_int_eq(a->ops->remove(a, &segment.uuid, nullptr),
+				 b->ops->remove(b, &segment.uuid, nullptr));
 		break;
 	case 1:
-		ck_assert_int_eq(a->ops->commit(a, NULL), b->ops->commit(b, NULL));
+		ck_assert_int_eq(a->ops->commit(a, nullptr), b->ops->commit(b, nullptr));
 		break;
 	case 2:
 		root.seq = below(8) ? root.seq - root.seq % 3 : 0;
-		ck_assert_int_eq(a->ops->root_cut(a, root.seq, NULL),
-				 b->ops->root_cut(b, root.seq, NULL));
+		ck_assert_int_eq(a->ops->root_cut(a, root.seq, nullptr),
+				 b->ops->root_cut(b, root.seq, nullptr));
 		break;
 	case 3:
 	case 4:
@@ -222,8 +223,8 @@ static void random_step(void)
 					    .node = 3,
 					    .payload_size = 2,
 					    .payload = "ab"};
-		ck_assert_int_eq(a->ops->root_put(a, &root, NULL),
-				 b->ops->root_put(b, &root, NULL));
+		ck_assert_int_eq(a->ops->root_put(a, &root, nullptr),
+				 b->ops->root_put(b, &root, nullptr));
 		break;
 	default: {
 		uint64_t at = (found ? there.length : 0) + !below(10);
@@ -246,17 +247,17 @@ static void read_all(struct segment_source *from, struct sink_model *ret)
 	for (uint32_t number = 0; from->ops->next(from, number, &segment); number = segment.number)
 		for (uint64_t at = 0; at < segment.length; at += got) {
 			ck_assert_int_eq(from->ops->read(from, &segment.uuid, data, sizeof(data),
-							 at, &got, NULL),
+							 at, &got, nullptr),
 					 0);
 			ck_assert_uint_gt(got, 0);
 			ck_assert_int_eq(
-				ret->sink.ops->append(&ret->sink, &segment, data, got, at, NULL),
+				ret->sink.ops->append(&ret->sink, &segment, data, got, at, nullptr),
 				0);
 		}
 	from->ops->root(from, &last);
 	for (uint64_t seq = 1; seq <= last.seq; seq++)
-		if (from->ops->root_at(from, seq, &root, NULL) == 0)
-			ck_assert_int_eq(ret->sink.ops->root_put(&ret->sink, &root, NULL), 0);
+		if (from->ops->root_at(from, seq, &root, nullptr) == 0)
+			ck_assert_int_eq(ret->sink.ops->root_put(&ret->sink, &root, nullptr), 0);
 }
 
 static void check_model(void)
@@ -302,14 +303,14 @@ START_TEST(both_listeners_are_notified)
 	source.source.ops->listen(&source.source, count_change, &here);
 	cluster.source.ops->listen(&cluster.source, count_change, &there);
 	append(create(1));
-	source.source.ops->listen(&source.source, NULL, NULL);
+	source.source.ops->listen(&source.source, nullptr, nullptr);
 	unsigned heard = atomic_load(&here);
 	ck_assert_uint_gt(heard, 0);
 	ck_assert_uint_gt(atomic_exchange(&there, 0), 0);
 	append(create(2));
 	ck_assert_uint_eq(atomic_load(&here), heard);
 	ck_assert_uint_gt(atomic_load(&there), 0);
-	cluster.source.ops->listen(&cluster.source, NULL, NULL);
+	cluster.source.ops->listen(&cluster.source, nullptr, nullptr);
 }
 END_TEST
 
@@ -321,7 +322,7 @@ static uint64_t paced_read(struct segment_source *from, size_t size)
 	size_t got;
 
 	paced = 0;
-	ck_assert_int_eq(from->ops->read(from, &uuid, data, size, 0, &got, NULL), 0);
+	ck_assert_int_eq(from->ops->read(from, &uuid, data, size, 0, &got, nullptr), 0);
 	return paced;
 }
 
@@ -338,7 +339,7 @@ START_TEST(long_reads_are_paced_unless_commits_wait_for_them)
 	ck_assert_uint_eq(paced_read(&cluster.source, 1 << 20), 0);
 	engine_set_keeper(engine, &keeper);
 	ck_assert_uint_eq(paced_read(&source.source, 1 << 20), 0);
-	engine_set_keeper(engine, NULL);
+	engine_set_keeper(engine, nullptr);
 }
 END_TEST
 
@@ -349,10 +350,10 @@ START_TEST(reads_from_memory_are_not_paced)
 	atomic_uint changes = 0;
 
 	source.source.ops->listen(&source.source, count_change, &changes);
-	ck_assert_int_eq(engine_segment_append(engine, create(1), &iov, 1, NULL), 0);
-	ck_assert_int_eq(engine_sync(engine, NULL), 0);
+	ck_assert_int_eq(engine_segment_append(engine, create(1), &iov, 1, nullptr), 0);
+	ck_assert_int_eq(engine_sync(engine, nullptr), 0);
 	ck_assert_uint_eq(paced_read(&source.source, 1 << 20), 0);
-	source.source.ops->listen(&source.source, NULL, NULL);
+	source.source.ops->listen(&source.source, nullptr, nullptr);
 }
 END_TEST
 

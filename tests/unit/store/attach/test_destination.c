@@ -58,11 +58,11 @@ START_TEST(a_store_is_built_in_a_directory_of_its_own)
 	const struct store_recipe recipe = {.settings = &none};
 	struct destination to;
 
-	ck_assert_int_eq(destination_open("empty", &to, NULL), 0);
+	ck_assert_int_eq(destination_open("empty", &to, nullptr), 0);
 	ck_assert_int_eq(mkdir(to.partial, 0700), 0);
-	ck_assert_int_eq(store_create(&recipe, &to, NULL), -EEXIST);
+	ck_assert_int_eq(store_create(&recipe, &to, nullptr), -EEXIST);
 	ck_assert_int_eq(rmdir(to.partial), 0);
-	ck_assert_int_eq(store_create(&recipe, &to, NULL), 0);
+	ck_assert_int_eq(store_create(&recipe, &to, nullptr), 0);
 }
 END_TEST
 

@@ -40,7 +40,7 @@ START_TEST(a_row_is_complete)
 	ck_assert_ptr_eq(backend_of_url(row->form), row);
 	ck_assert_ptr_eq(backend_of_place(row->place), row);
 	ck_assert_uint_gt(row->concurrency, 0);
-	ck_assert_int_eq(strstr(BUCKET_URL_FORMS, row->prefix) != NULL, row->uses_network);
+	ck_assert_int_eq(strstr(BUCKET_URL_FORMS, row->prefix) != nullptr, row->uses_network);
 }
 END_TEST
 
@@ -50,12 +50,12 @@ START_TEST(a_new_url_is_read_and_has_its_properties)
 	struct s3_url room;
 
 	ck_assert(locate_is_url("share:/a"));
-	ck_assert_int_eq(settings_set(&settings, "cloud", "SHARE:/a//b/", NULL), 0);
+	ck_assert_int_eq(settings_set(&settings, "cloud", "SHARE:/a//b/", nullptr), 0);
 	ck_assert_str_eq(settings.cloud, "share:///a/b");
 	ck_assert(backend_uses_network(settings.cloud));
 	ck_assert(!backend_is_volatile(settings.cloud));
 	ck_assert(!settings_is_s3(&settings));
-	ck_assert_int_eq(settings_set(&settings, "endpoint", "http://localhost", NULL), 0);
+	ck_assert_int_eq(settings_set(&settings, "endpoint", "http://localhost", nullptr), 0);
 	ck_assert_ptr_null(settings_endpoint(&settings, &room));
 	settings_done(&settings);
 }
@@ -77,8 +77,8 @@ START_TEST(a_new_url_is_opened_and_has_its_concurrency)
 
 	temp_dir_make(dir);
 	(void)snprintf(url, sizeof(url), "share://%s", dir);
-	ck_assert_int_eq(cloud_open(url, &options, NULL, &store), 0);
-	ck_assert_int_eq(block_store_replace(store, "owner", "abc", 3, NULL), 0);
+	ck_assert_int_eq(cloud_open(url, &options, nullptr, &store), 0);
+	ck_assert_int_eq(block_store_replace(store, "owner", "abc", 3, nullptr), 0);
 	ck_assert_uint_eq(block_wave_width(store), 1);
 
 	/* A client of its own would report its place. */

@@ -209,7 +209,7 @@ START_TEST(every_option_is_described_and_can_be_set_by_its_name)
 	size_t count = 0;
 	for (const struct option_row *row = option_table; row->name; row++, count++) {
 		ck_assert(row->help || row->traits & TRAIT_RETIRED);
-		int r = options_set(&options, row->name, row->argument ? "?" : NULL, &err);
+		int r = options_set(&options, row->name, row->argument ? "?" : nullptr, &err);
 		ck_assert_msg(r == 0 || !strstr(err.text, "unknown option"), "%s", row->name);
 	}
 	ck_assert_uint_ge(count, 30);

@@ -75,7 +75,7 @@ START_TEST(settings_round_trip)
 	set(&given, "profile", "work");
 	set(&given, "credentials", "/etc/protofs/key");
 	set(&given, "ca_bundle", "/etc/ca.pem");
-	set(&given, "virtual_host", NULL);
+	set(&given, "virtual_host", nullptr);
 	set(&given, "server_id", "server-1");
 	ck_assert_int_eq(settings_save(store, &given, &err), 0);
 	ck_assert_int_eq(settings_load(store, &settings, &err), 0);
@@ -216,7 +216,7 @@ START_TEST(an_older_file_keeps_its_meaning)
 END_TEST
 
 static const struct {
-	const char *typed, *url; /* NULL: refused */
+	const char *typed, *url; /* nullptr: refused */
 } urls[] = {
 	{"file:///c/", "file:///c"},
 	{"file:///a//b///", "file:///a/b"},
@@ -225,8 +225,8 @@ static const struct {
 	{"file:///my disk", "file:///my disk"},
 	{"file:///100%", "file:///100%"},
 	{"file:///", "file:///"},
-	{"file://host/c", NULL},
-	{"file:///a%0ab", NULL},
+	{"file://host/c", nullptr},
+	{"file:///a%0ab", nullptr},
 	{"file:///a%00b", "file:///a%00b"},
 	{"S3://bucket/prefix/", "s3://bucket/prefix"},
 	{"s3://bucket//", "s3://bucket"},
@@ -259,7 +259,7 @@ END_TEST
 
 START_TEST(an_explicit_no_overrides_a_saved_yes)
 {
-	set(&settings, "virtual_host", NULL);
+	set(&settings, "virtual_host", nullptr);
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 	set(&given, "virtual_host", "no");
 	ck_assert_int_eq(store_resolve_settings(store, &given, &err), 0);

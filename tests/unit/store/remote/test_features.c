@@ -78,21 +78,21 @@ static void setup(void)
 
 	knows_later = true;
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &(struct engine_format_options){0}, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, &(struct engine_format_options){0}, nullptr), 0);
 	e = open_engine(disk, &options);
 	tree = open_tree(e, &tree_options);
-	ck_assert_int_eq(properties_new(NULL, false, &settings, &options, &properties), 0);
+	ck_assert_int_eq(properties_new(nullptr, false, &settings, &options, &properties), 0);
 	properties_attach_superblock(properties, e);
 }
 
 static void close_store(void)
 {
 	properties_free(properties);
-	properties = NULL;
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	tree = NULL;
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	properties = nullptr;
+	ck_assert_int_eq(tree_close(tree, nullptr), 0);
+	tree = nullptr;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 
 static void teardown(void)
@@ -106,7 +106,7 @@ static void use_feature(void)
 {
 	const struct fs_properties *fs = properties_fs(properties);
 
-	ck_assert_int_eq(fs->require(fs->arg, tree, FEATURE_LATER, NULL), 0);
+	ck_assert_int_eq(fs->require(fs->arg, tree, FEATURE_LATER, nullptr), 0);
 }
 
 START_TEST(the_store_is_refused)
@@ -114,11 +114,11 @@ START_TEST(the_store_is_refused)
 	use_feature();
 	close_store();
 	knows_later = false;
-	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), -ENOTSUP);
+	ck_assert_int_eq(engine_open(disk, &options, nullptr, &e), -ENOTSUP);
 	knows_later = true;
 	e = open_engine(disk, &options);
-	ck_assert_int_eq(engine_close(e, NULL), 0);
-	e = NULL;
+	ck_assert_int_eq(engine_close(e, nullptr), 0);
+	e = nullptr;
 }
 END_TEST
 
@@ -135,11 +135,11 @@ START_TEST(the_bucket_is_refused)
 					  .policy = properties_policy(properties)};
 	ck_assert_int_eq(manifest_print(&manifest, &text), 0);
 	ck_assert_ptr_nonnull(memmem(text.data, text.size, "99,", 3));
-	ck_assert_int_eq(manifest_parse(buf_slice(&text), &parsed, NULL), 0);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &parsed, nullptr), 0);
 	ck_assert_uint_eq(parsed.policy.features, FEATURE_LATER);
 	manifest_done(&parsed);
 	knows_later = false;
-	ck_assert_int_eq(manifest_parse(buf_slice(&text), &parsed, NULL), -EPROTONOSUPPORT);
+	ck_assert_int_eq(manifest_parse(buf_slice(&text), &parsed, nullptr), -EPROTONOSUPPORT);
 }
 END_TEST
 
@@ -153,7 +153,7 @@ START_TEST(a_backup_is_refused)
 
 	use_feature();
 	ck_assert_int_eq(engine_point_take(e, ENGINE_PIN_BREAKABLE, &point), 0);
-	ck_assert_int_eq(point_file_of(e, point, NULL, NULL, &file), 0);
+	ck_assert_int_eq(point_file_of(e, point, nullptr, nullptr, &file), 0);
 	engine_point_release(point);
 	ck_assert_int_eq(point_file_print(&file, &text), 0);
 	ck_assert_int_eq(point_file_parse(buf_slice(&text), &parsed), 0);
@@ -185,7 +185,7 @@ START_TEST(a_copied_tree_passes_the_feature_to_its_store)
 	const struct fs_properties *fs = properties_fs(properties);
 
 	ck_assert_int_eq(feature_mark_add(tree, FEATURE_LATER), 0);
-	ck_assert_int_eq(fs->reconcile(fs->arg, tree, false, NULL), 0);
+	ck_assert_int_eq(fs->reconcile(fs->arg, tree, false, nullptr), 0);
 	ck_assert(engine_features(e) & FEATURE_LATER);
 	ck_assert_uint_eq(properties_policy(properties).features, FEATURE_LATER);
 }

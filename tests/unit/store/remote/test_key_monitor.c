@@ -18,8 +18,8 @@ static size_t key_objects_after_put(enum block_key_kind kind, uint64_t number)
 	struct key_ring ring;
 
 	(void)block_key_format(&(struct block_key){.kind = kind, .position = number}, name);
-	ck_assert_int_eq(block_store_put(store, name, "x", 1, BLOCK_NO_FRAME, NULL), 0);
-	ck_assert_int_eq(key_ring_read(store, &format.id, &ring, NULL), 0);
+	ck_assert_int_eq(block_store_put(store, name, "x", 1, BLOCK_NO_FRAME, nullptr), 0);
+	ck_assert_int_eq(key_ring_read(store, &format.id, &ring, nullptr), 0);
 	return ring.count;
 }
 
@@ -40,7 +40,7 @@ START_TEST(no_manifest_is_put_without_a_key_object)
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_BLOCK, 0), 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 7), 1);
 	/* An emptied bucket begins again at manifest 1. */
-	ck_assert_int_eq(key_ring_delete(store, 1, NULL), 0);
+	ck_assert_int_eq(key_ring_delete(store, 1, nullptr), 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 1), 1);
 	block_store_free(store);
 }
@@ -57,7 +57,7 @@ START_TEST(a_foreign_bucket_gets_no_key_object)
 	ck_assert_int_eq(key_monitor_new(store, "", true, &format, &store), 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_BLOCK, 0), 0);
 	ck_assert_int_eq(block_store_put(bucket, block_key_of_manifest(1, name), plain,
-					 sizeof(plain) - 1, BLOCK_NO_FRAME, NULL),
+					 sizeof(plain) - 1, BLOCK_NO_FRAME, nullptr),
 			 0);
 	ck_assert_uint_eq(key_objects_after_put(BLOCK_KEY_ROOT, 7), 0);
 	block_store_free(store);
@@ -126,7 +126,7 @@ int main(void)
 	Suite *suite = suite_create("key_monitor");
 	TCase *tcase = tcase_create("key_monitor");
 	tcase_set_timeout(tcase, 120);
-	tcase_add_checked_fixture(tcase, setup, NULL);
+	tcase_add_checked_fixture(tcase, setup, nullptr);
 	tcase_add_test(tcase, a_foreign_bucket_gets_no_key_object);
 	tcase_add_test(tcase, no_manifest_is_put_without_a_key_object);
 	tcase_add_test(tcase, failed_reads_fail_the_put_until_its_predecessor_is_readable);

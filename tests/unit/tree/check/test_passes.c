@@ -37,7 +37,7 @@ static uint64_t create(uint64_t parent, const char *name, uint32_t mode)
 	const struct tree_new wanted = {.parent = parent,
 					.name = name,
 					.mode = mode,
-					.target = S_ISLNK(mode) ? "link" : NULL};
+					.target = S_ISLNK(mode) ? "link" : nullptr};
 	struct tree_attr attr;
 
 	OK(tree_make(tree, &wanted, &attr));
@@ -50,13 +50,13 @@ static void setup(void)
 	struct tree_attr attr;
 
 	disk = sim_disk_new(1);
-	OK(engine_format(disk, NULL, NULL));
+	OK(engine_format(disk, nullptr, nullptr));
 	open_store(false);
 	outer = create(TREE_TOP, "outer", S_IFDIR);
 	inner = create(outer, "inner", S_IFDIR);
 	file = create(outer, "file", S_IFREG);
 	symlink_ = create(TREE_TOP, "symlink", S_IFLNK);
-	unlinked = create(TREE_TOP, NULL, S_IFREG);
+	unlinked = create(TREE_TOP, nullptr, S_IFREG);
 	(void)create(TREE_SPACE, "auxiliary", S_IFREG);
 	OK(tree_link(tree, file, TREE_TOP, "link", &attr));
 	OK(tree_write(tree, file, bytes, sizeof(bytes), 0, 0));
@@ -345,7 +345,7 @@ START_TEST(an_incomplete_check_is_an_error)
 	OK(tree_snapshot_make(tree, "then", &snapshot));
 	for (unsigned n = 1; r == -ENOMEM; n++) {
 		fault_alloc_fail(n);
-		r = tree_check(tree, NULL, NULL, &problems);
+		r = tree_check(tree, nullptr, nullptr, &problems);
 		(void)fault_alloc_stop();
 	}
 	OK(r);

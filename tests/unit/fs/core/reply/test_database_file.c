@@ -22,7 +22,7 @@ static void open_store(void)
 {
 	const struct tree_options options = {.no_flusher = true, .only_copy = true};
 
-	engine = open_engine(disk, NULL);
+	engine = open_engine(disk, nullptr);
 	tree = open_tree(engine, &options);
 }
 
@@ -34,7 +34,7 @@ static void close_store(void)
 static void setup(void)
 {
 	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	open_store();
 }
 

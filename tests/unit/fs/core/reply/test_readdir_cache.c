@@ -21,7 +21,7 @@ static void drop(void *arg, uint64_t id)
 static void setup(void)
 {
 	drops = 0;
-	ck_assert_int_eq(readdir_cache_new(drop, NULL, &cache), 0);
+	ck_assert_int_eq(readdir_cache_new(drop, nullptr, &cache), 0);
 	ck_assert(readdir_cache_acquire(cache, ID, 0));
 }
 
