@@ -59,7 +59,7 @@ static void try_grow(struct hash_table *table)
 void hash_table_done(struct hash_table *table)
 {
 	free((void *)table->buckets);
-	*table = (struct hash_table){0};
+	*table = (struct hash_table){};
 }
 
 void hash_table_insert(struct hash_table *table, struct hash_link *link, const void *key,

@@ -80,7 +80,7 @@ int io_copy_file(int from, int to, const char *name, mode_t mode)
 	CLEANUP(fd_close)
 	int fd = openat(from, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 
-	return fd < 0 ? -errno : replace(to, name, fd, (struct slice){0}, mode);
+	return fd < 0 ? -errno : replace(to, name, fd, (struct slice){}, mode);
 }
 
 static int explain(int r, const char *verb, const char *directory, const char *name,
@@ -151,7 +151,7 @@ int io_sync_parent(const char *path)
 
 int io_dir_is_empty(const char *path)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(AT_FDCWD, path, &it);
 	const bool empty = !dir_iter_next(&it, &r);

@@ -10,7 +10,7 @@
 void segment_ranges_done(struct segment_ranges *set)
 {
 	free(set->items);
-	*set = (struct segment_ranges){0};
+	*set = (struct segment_ranges){};
 }
 
 /* The index of the first range that ends after OFFSET of SEGMENT, or is of a later segment. */
@@ -77,7 +77,7 @@ int segment_ranges_add(struct segment_ranges *set, const struct segment_range *r
 int segment_ranges_remove(struct segment_ranges *set, const struct segment_range *range)
 {
 	const struct uuid segment = range->segment;
-	struct segment_range kept[2] = {0};
+	struct segment_range kept[2] = {};
 	size_t count = 0;
 
 	if (range->from >= range->to)

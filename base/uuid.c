@@ -44,7 +44,7 @@ static bool is_dash(unsigned position)
 
 int uuid_take(const char **text, struct uuid *ret)
 {
-	struct uuid uuid = {{0}};
+	struct uuid uuid = {{}};
 	unsigned digits = 0;
 
 	for (unsigned i = 0; i < UUID_TEXT_LENGTH; i++) {

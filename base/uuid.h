@@ -48,7 +48,7 @@ static inline bool uuid_equal(const struct uuid *a, const struct uuid *b)
 
 static inline bool uuid_is_zero(const struct uuid *uuid)
 {
-	return uuid_equal(uuid, &(struct uuid){{0}});
+	return uuid_equal(uuid, &(struct uuid){{}});
 }
 
 #endif

@@ -174,7 +174,7 @@ static int open_relay(const char *url, const struct cloud_options *options, stru
 	const unsigned flags = (options->s3.stall_timeout_ms ? RELAY_BRIEF : 0U) |
 			       (options->relay_decodes ? RELAY_DECODED : 0U);
 	struct block_store *own = nullptr;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!options->relay_decodes && open_remote(url, options, &why, &own) < 0)
 		own = nullptr;

@@ -38,7 +38,7 @@ static bool must_notify(const struct cluster *cluster)
 /* Flushes the fetched data and becomes the leader. Under LOCK, released during the flush. */
 static void finish_catch_up(struct cluster *cluster)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct store_pin store;
 	int r = 0;
 

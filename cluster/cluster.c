@@ -30,7 +30,7 @@ struct slice cluster_settings(struct cluster *cluster)
 static int save_state(void *arg, const struct member_state *state)
 {
 	struct cluster *cluster = arg;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = state_write(cluster->identity.directory, state, &err);
 	if (r < 0)

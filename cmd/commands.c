@@ -24,7 +24,7 @@ const struct command_group command_groups[] = {
 	{"Maintenance",
 	 {&command_status, &command_stats, &command_fsck, &command_scrub, &command_gc, &command_key,
 	  &command_probe, &command_destroy, &command_bench, &command_version}},
-	{0},
+	{},
 };
 
 static const struct command_group common = {"Common commands",

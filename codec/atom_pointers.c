@@ -125,7 +125,7 @@ static int on_open(void *arg)
 
 	search->result = search->count > ATOM_POINTERS_DEPTH_MAX
 				 ? -EFBIG
-				 : ARRAY_APPEND(search, open, (struct container){0});
+				 : ARRAY_APPEND(search, open, (struct container){});
 	return search->result >= 0;
 }
 
@@ -248,7 +248,7 @@ int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, voi
 	const bool is_json = format == ENGINE_FORMAT_JSON;
 	struct search search = {
 		.fn = fn, .arg = arg, .err = err, .window.max = STRING_WINDOW_SIZE + 1};
-	struct json_writer w = {0};
+	struct json_writer w = {};
 
 	int r = is_json ? render_json(payload, &w, err) : render_msgpack(payload, &w, err);
 	if (r < 0 && !w.too_deep)
@@ -305,7 +305,7 @@ static int guess_at(const char *text, size_t size, size_t at, bool is_record, at
 {
 	const size_t near = ATOM_POINTERS_GUESS_SPAN / 4;
 	const char *after = text + at;
-	struct engine_pointer pointer = {0};
+	struct engine_pointer pointer = {};
 
 	if (uuid_take(&after, &pointer.segment) < 0)
 		return 0;

@@ -381,7 +381,7 @@ MUST_CHECK static int builder_end(struct builder *b, int r, struct atom_tree **r
 
 int atom_tree_new(struct slice json, struct atom_tree **ret, struct reterr *err)
 {
-	struct builder b = {0};
+	struct builder b = {};
 	int r = builder_begin(&b);
 	if (r == 0)
 		r = parse(&b, json);
@@ -393,7 +393,7 @@ int atom_tree_new(struct slice json, struct atom_tree **ret, struct reterr *err)
 
 int atom_tree_new_link(const char *target, struct atom_tree **ret)
 {
-	struct builder b = {0};
+	struct builder b = {};
 	uint32_t number;
 	int r = builder_begin(&b);
 	if (r == 0)

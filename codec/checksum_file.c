@@ -205,7 +205,7 @@ MUST_CHECK static int take_number(struct slice *line, size_t digits_max, uint64_
 
 MUST_CHECK static int parse_line(struct slice line, struct engine_sum *ret)
 {
-	char text[HASH_TEXT_LENGTH + 1] = {0};
+	char text[HASH_TEXT_LENGTH + 1] = {};
 
 	if (take_number(&line, OFFSET_DIGITS, &ret->offset) < 0 ||
 	    take_number(&line, LENGTH_DIGITS, &ret->length) < 0 || line.size != HASH_TEXT_LENGTH)
@@ -260,7 +260,7 @@ MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct ch
 	for (size_t number = 1; r == 0 && text.size > 0; number++) {
 		const struct slice line = take_line(&text);
 		struct engine_sum sum;
-		struct segment_range lost = {0};
+		struct segment_range lost = {};
 		if (line.size == 0)
 			continue;
 		if (parse_lost(line, &lost)) {
@@ -307,5 +307,5 @@ void checksum_file_done(struct checksum_file *file)
 {
 	free(file->sums);
 	segment_ranges_done(&file->lost);
-	*file = (struct checksum_file){0};
+	*file = (struct checksum_file){};
 }

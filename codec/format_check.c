@@ -158,7 +158,7 @@ static int feed_json(struct format_check *check, struct slice piece, struct rete
 	static const uint8_t mark[MARK_SIZE] = {0xef, 0xbb, 0xbf};
 	struct json *json = &check->json;
 	size_t from = 0, i = 0; /* yajl has seen what is before FROM */
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	while (i < piece.size && json->mark == check->at + i && json->mark < MARK_SIZE &&
 	       piece.data[i] == mark[json->mark]) {

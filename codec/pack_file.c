@@ -21,7 +21,7 @@ char *pack_name_format(const struct pack_name *name, char text[static PACK_NAME_
 bool pack_name_parse(const char *text, struct pack_name *ret)
 {
 	char canonical[PACK_NAME_SIZE];
-	struct pack_name name = {0};
+	struct pack_name name = {};
 	const char *at = text;
 
 	if (decimal_take_digits(&at, &name.from) < 0 || *at != '-')

@@ -29,7 +29,7 @@ struct segment_times point_details_times(const struct point_details *details,
 
 int point_details_of(struct engine *e, const struct engine_point *point, struct point_details *ret)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_position at;
 
 	engine_fixed_settings(e, &ret->block_size, &ret->compressed);
@@ -58,7 +58,7 @@ void point_details_done(struct point_details *details)
 {
 	root_history_done(&details->history);
 	free(details->times);
-	*details = (struct point_details){0};
+	*details = (struct point_details){};
 }
 
 static void write_values(struct json_writer *w, const struct point_details *details)

@@ -102,7 +102,7 @@ void point_names_done(struct point_names *names)
 {
 	free(names->checksums);
 	free(names->list);
-	*names = (struct point_names){0};
+	*names = (struct point_names){};
 }
 
 void point_file_done(struct point_file *file)
@@ -111,7 +111,7 @@ void point_file_done(struct point_file *file)
 	free(file->segments);
 	point_details_done(&file->details);
 	segment_ranges_done(&file->lost);
-	*file = (struct point_file){0};
+	*file = (struct point_file){};
 }
 
 static void write_lost(struct json_writer *w, const struct segment_ranges *lost)
@@ -230,7 +230,7 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 static int parse_names(struct slice text, struct point_names *names)
 {
 	CLEANUP(buf_done) struct buf hex = {.max = text.size};
-	uint8_t bytes[sizeof(uint32_t)] = {0};
+	uint8_t bytes[sizeof(uint32_t)] = {};
 
 	int r = root_parse_names(text, &names->count, &hex, &names->list);
 	if (r < 0 || hex.size == 0)

@@ -225,7 +225,7 @@ static int pointer_of(struct document *doc, struct engine_pointer *ret)
 
 int root_json_parse(struct slice text, struct engine_pointer *ret, struct reterr *err)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	if (text.size > ROOT_JSON_SIZE_MAX)
 		return reterr_set(err, -EINVAL, "a root of %zu bytes exceeds the limit of %d",
@@ -238,8 +238,8 @@ int root_json_parse(struct slice text, struct engine_pointer *ret, struct reterr
 
 int root_parse(struct slice text, struct engine_root *ret)
 {
-	CLEANUP(document_done) struct document doc = {0};
-	struct engine_root root = {0};
+	CLEANUP(document_done) struct document doc = {};
+	struct engine_root root = {};
 	uint64_t node = 0;
 
 	int r = document_parse(&doc, text);
@@ -260,7 +260,7 @@ int root_parse(struct slice text, struct engine_root *ret)
 
 int root_parse_payload(struct slice text, struct engine_root *root)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	int r = document_parse(&doc, text);
 	if (r < 0)
@@ -274,7 +274,7 @@ int root_parse_payload(struct slice text, struct engine_root *root)
 
 int root_parse_segments(struct slice text, struct buf *ret)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 	struct uuid uuid;
 
 	int r = document_parse(&doc, text);
@@ -289,7 +289,7 @@ int root_parse_segments(struct slice text, struct buf *ret)
 
 int root_parse_point_time(struct slice text, uint64_t *ret_ns)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	int r = document_parse(&doc, text);
 	if (r < 0)
@@ -300,14 +300,14 @@ int root_parse_point_time(struct slice text, uint64_t *ret_ns)
 
 bool root_is_of_follower(struct slice text)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
 }
 
 int root_parse_layout(struct slice text, enum layout *ret)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	const int r = document_parse(&doc, text);
 	if (r < 0)
@@ -330,7 +330,7 @@ int root_parse_properties(struct slice text, char *ret, size_t size)
 int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,
 		     char **ret_list)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	const int r = document_parse(&doc, text);
 	if (r < 0)
@@ -347,7 +347,7 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 
 uint64_t root_features(struct slice text)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	return document_parse(&doc, text) == 0 ? doc.features : 0;
 }
@@ -364,8 +364,8 @@ static const char *next_element(const struct document *doc, enum key key, size_t
 
 int root_parse_rows(struct slice text, root_row_fn *fn, void *arg)
 {
-	CLEANUP(document_done) struct document doc = {0};
-	size_t at[3] = {0};
+	CLEANUP(document_done) struct document doc = {};
+	size_t at[3] = {};
 
 	int r = document_parse(&doc, text);
 	if (r == 0 && doc.type[SEGMENTS] != LIST)
@@ -383,7 +383,7 @@ int root_parse_rows(struct slice text, root_row_fn *fn, void *arg)
 
 int root_parse_details(struct slice text, root_value_fn *fn, void *arg)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 	const char *value;
 
 	int r = document_parse(&doc, text);
@@ -395,7 +395,7 @@ int root_parse_details(struct slice text, root_value_fn *fn, void *arg)
 
 int root_parse_lost(struct slice text, struct segment_ranges *ret)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 	const char *item;
 	size_t at = 0;
 
@@ -416,14 +416,14 @@ int root_parse_lost(struct slice text, struct segment_ranges *ret)
 int root_parse_origin(struct slice text, struct uuid *ret_store, struct lineage *ret_lineage,
 		      uint64_t *ret_bookmark, bool *ret_encrypted)
 {
-	CLEANUP(document_done) struct document doc = {0};
+	CLEANUP(document_done) struct document doc = {};
 
 	int r = document_parse(&doc, text);
 	if (r < 0)
 		return r;
 	const char *uuid = member(&doc, STORE, STRING);
 	const char *lineage = member(&doc, LINEAGE, STRING);
-	*ret_lineage = (struct lineage){0};
+	*ret_lineage = (struct lineage){};
 	if (lineage && lineage_parse(slice_of_text(lineage), ret_lineage) < 0)
 		return -EINVAL;
 	const char *bookmark = member(&doc, BOOKMARK, STRING);

@@ -13,7 +13,7 @@
 
 int text_parse_time(const char *text, uint64_t *ret_ns)
 {
-	struct tm utc = {0};
+	struct tm utc = {};
 	uint64_t part_ns = 0;
 	const char *at = strptime(text, "%Y-%m-%dT%H:%M:%S", &utc);
 

@@ -165,7 +165,7 @@ static bool take_date(const char **at, struct civil *civil)
 
 	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
 		const bool has_year = strchr(formats[i], 'Y') != nullptr;
-		struct tm date = {0};
+		struct tm date = {};
 		const char *end = strptime(*at, formats[i], &date);
 		if (!end || isdigit((unsigned char)*end) || (has_year && date.tm_year < 70))
 			continue;
@@ -361,7 +361,7 @@ static bool take_day(const char **at, struct civil *civil)
 
 static int parse_absolute(const char *at, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
 {
-	struct civil civil = {0};
+	struct civil civil = {};
 
 	const bool has_weekday = take_word(&at, "mon tue wed thu fri sat sun monday tuesday "
 						"wednesday thursday friday saturday sunday");
@@ -480,7 +480,7 @@ int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns, struct 
 char *time_spec_format(uint64_t time_ns, unsigned digits, char text[static TIME_SPEC_SIZE])
 {
 	const time_t time = (time_t)(time_ns / NS_PER_S);
-	struct tm local = {0};
+	struct tm local = {};
 	char decimals[sizeof(".123456789")];
 
 	tzset();

@@ -55,7 +55,7 @@ const struct grpc_method identity_methods[] = {
 	{"/csi.v1.Identity/GetPluginCapabilities", &csi__empty__descriptor,
 	 get_plugin_capabilities},
 	{"/csi.v1.Identity/Probe", &csi__empty__descriptor, probe},
-	{0},
+	{},
 };
 
 /* The response names no endpoint, so the kubelet also uses this socket for CSI. */
@@ -92,5 +92,5 @@ const struct grpc_method registration_methods[] = {
 	{"/pluginregistration.Registration/GetInfo", &csi__empty__descriptor, get_info},
 	{"/pluginregistration.Registration/NotifyRegistrationStatus",
 	 &csi__registration_status__descriptor, notify_status},
-	{0},
+	{},
 };

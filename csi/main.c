@@ -79,7 +79,7 @@ static const struct argp_option options[] = {
 	{.doc = "General options:", .group = -1},
 	{"verbose", 'v', nullptr, 0, "Log each step", 0},
 	{"version", 'V', nullptr, 0, "Print the version", 0},
-	{0},
+	{},
 };
 
 struct driver {
@@ -316,7 +316,7 @@ static int run_controller(struct csi_config *config, int stop_fd, struct reterr 
 	const struct grpc_service services[] = {
 		{identity_methods, config},
 		{controller_methods, &controller},
-		{0},
+		{},
 	};
 
 	config->host = CONTROLLER_HOST;
@@ -338,7 +338,7 @@ static int run_node(struct csi_config *config, int stop_fd, struct reterr *err)
 		{identity_methods, config},
 		{registration_methods, config},
 		{node_methods, node},
-		{0},
+		{},
 	};
 	r = grpc_serve(config->socket, services, stop_fd, err);
 	node_close(node);
@@ -350,7 +350,7 @@ static int run_shared_controller(struct csi_config *config, int stop_fd, struct 
 	const struct grpc_service services[] = {
 		{identity_methods, config},
 		{shared_controller_methods, config},
-		{0},
+		{},
 	};
 
 	return grpc_serve(config->socket, services, stop_fd, err);
@@ -362,7 +362,7 @@ static int run_shared_node(struct csi_config *config, int stop_fd, struct reterr
 		{identity_methods, config},
 		{registration_methods, config},
 		{shared_node_methods, config},
-		{0},
+		{},
 	};
 	struct uses_watch watch = {.config = config};
 
@@ -427,7 +427,7 @@ int main(int argc, char **argv)
 		.config.hang_timeout_ms = 120000,
 		.config.keep_released_ms = DAY_S * UINT64_C(1000),
 	};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	argp_err_exit_status = EXIT_CODE_USAGE;
 	if (argp_parse(&parser, argc, argv, 0, nullptr, &driver) != 0)

@@ -532,7 +532,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 
 static int serve_follower(struct self *self, struct reterr *err)
 {
-	struct space_watch watch = {0};
+	struct space_watch watch = {};
 
 	const int r = dropped_begin(&self->dropped, self->identity.node, err);
 	if (r < 0)
@@ -551,7 +551,7 @@ static int serve_follower(struct self *self, struct reterr *err)
  */
 static int serve_writable(struct self *self, enum cluster_role role, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	const bool needs_room = engine_needs_room(self->store.engine);
 	int code = EXIT_CODE_DONE;
 
@@ -613,7 +613,7 @@ static int report_unwritten(int code)
 /* If a full disk prevents a clean close between two roles, the next engine recovers as after a crash. */
 static int close_engine(struct self *self, struct reterr *err)
 {
-	struct reterr cause = {0}, event;
+	struct reterr cause = {}, event;
 
 	self->number_last = engine_number_last(self->store.engine);
 	const int r = store_shut(&self->store, 0, &cause);
@@ -635,7 +635,7 @@ static int run_role(void *arg)
 	struct self *self = arg;
 	const char *store = self->serve->store;
 	struct engine_options options = serve_engine_options(self->serve);
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	enum cluster_role role = cluster_role(self->cluster);
 	if (self->serve->fs)
@@ -715,7 +715,7 @@ static int print_settings(const struct settings *settings, const char *lines, st
 static int create_remote(const struct self *self, bool in_cloud, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
-	struct settings stored = {0};
+	struct settings stored = {};
 	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	int r = settings_load(serve->store, &stored, err);
@@ -771,7 +771,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct buf *sha
 		.cloud = serve->options->settings.cloud,
 		.key_id = format->encrypted
 				  ? (struct slice){.data = format->id.bytes, .size = KEY_ID_SIZE}
-				  : (struct slice){0},
+				  : (struct slice){},
 		.election_ms = serve->options->election_ms,
 		.evicts = settings_disk_size(&serve->options->settings) > 0,
 		.settings = buf_slice(settings),
@@ -810,7 +810,7 @@ int member_run(struct serve *serve)
 			    .stop = {.identity = &self.identity,
 				     .upload = &serve->upload,
 				     .lock = MUTEX_INITIALIZER("daemon.member")}};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int code = serve_begin(serve);
 	if (code != EXIT_CODE_DONE)

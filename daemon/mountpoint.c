@@ -20,7 +20,7 @@
 
 int mountpoint_state(const char *mountpoint, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	CLEANUP(mountinfo_done) struct mountinfo there = {};
 	const int r = mountinfo_at(mountpoint, &there);
 
 	if (r == -ENOENT)
@@ -35,7 +35,7 @@ int mountpoint_state(const char *mountpoint, struct reterr *err)
 
 int mountpoint_clear(const char *mountpoint, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = mountpoint_state(mountpoint, err);
 
 	if (r != MOUNTPOINT_DEAD)
@@ -51,7 +51,7 @@ int mountpoint_clear(const char *mountpoint, struct reterr *err)
 
 static int link_store(const struct serve *serve, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 
 	int r = mountinfo_at(serve->mountpoint, &mount);
 	if (r == 0)

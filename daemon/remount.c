@@ -49,7 +49,7 @@ static int make_durable(int top, int views)
 
 int remount(const char *mountpoint, const struct options *options, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	CLEANUP(mountinfo_done) struct mountinfo there = {};
 
 	int r = mountinfo_at(mountpoint, &there);
 	if (r < 0)

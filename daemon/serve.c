@@ -283,7 +283,7 @@ static int serve_mounted(struct serve *serve, const struct store *store, bool fi
 {
 	struct engine *engine = store->engine;
 	struct fs *fs = serve->fs;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = 0;
 
 	if (lifecycle_step(fs_lacks_metadata(fs) ? ON_NO_METADATA : ON_READY) == LIFECYCLE_LOADING)
@@ -410,7 +410,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct fs_options options = fs_options_of(serve, store);
 	const bool first = !serve->fs;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	if (first)
 		serve->has_set_aside = set_aside_find(serve->store, nullptr);

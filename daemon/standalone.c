@@ -139,7 +139,7 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 static int reopen_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
 	const uint32_t number_last = engine_number_last(store->engine);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = store_shut(store, 0, &cause);
 	if (r == 0)
@@ -160,7 +160,7 @@ static int run_role(void *arg)
 {
 	struct standalone *self = arg;
 	struct serve *serve = self->serve;
-	struct space_watch watch = {0};
+	struct space_watch watch = {};
 
 	int r = serve->fs ? reopen_engine(serve, &self->store, self->err) : 0;
 	if (r < 0)
@@ -204,7 +204,7 @@ static int finish(struct standalone *self, int code)
 {
 	struct serve *serve = self->serve;
 	const bool releases = code >= 0 && should_release(self);
-	struct reterr obstacle = {0};
+	struct reterr obstacle = {};
 	struct backlog backlog;
 
 	if (code >= 0)
@@ -227,7 +227,7 @@ static int finish(struct standalone *self, int code)
 
 int standalone_run(struct serve *serve)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct standalone self = {.serve = serve, .err = &err};
 
 	int r = serve_begin(serve);

@@ -186,7 +186,7 @@ void watcher_drop_outranked(struct settings *given)
 {
 	for (const struct option_row *row = option_table; row->name; row++) {
 		if (!(row->traits & TRAIT_LIVE) ||
-		    !getenv(outranked_variable(row, (char[NAME_MAX]){0})))
+		    !getenv(outranked_variable(row, (char[NAME_MAX]){})))
 			continue;
 		option_unset(row, given);
 		given->given[row - option_table] = false;
@@ -210,7 +210,7 @@ NORETURN static void watch(int fd, struct watched *watched, const struct options
 		log_to_background(options->log_path);
 		for (const struct option_row *row = option_table; row->name; row++)
 			if (settings_live(&options->settings, row))
-				(void)setenv(outranked_variable(row, (char[NAME_MAX]){0}), "1", 1);
+				(void)setenv(outranked_variable(row, (char[NAME_MAX]){}), "1", 1);
 		restart(mountpoint, command);
 	}
 	_exit(EXIT_CODE_DONE);

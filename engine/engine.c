@@ -68,7 +68,7 @@ static int check_unused(struct disk *disk, struct reterr *err)
 int engine_format(struct disk *disk, const struct engine_format_options *options,
 		  struct reterr *err)
 {
-	struct engine_format_options defaults = {0};
+	struct engine_format_options defaults = {};
 	struct superblock sb;
 
 	if (!options)
@@ -245,7 +245,7 @@ static int load_record(void *arg, const struct catalogue_record *record)
 /* Reads the superblock, and decides whether this process may write. */
 static int load_superblock(struct engine *e, struct reterr *err)
 {
-	struct reterr reason = {0};
+	struct reterr reason = {};
 
 	int r = superblock_load(e, err);
 	if (r == 0)
@@ -360,7 +360,7 @@ static void expect_lost_roots(struct engine *e)
 
 static int load(struct engine *e, struct reterr *err)
 {
-	struct reterr damage = {0};
+	struct reterr damage = {};
 
 	int r = load_superblock(e, err);
 	if (r == 0)
@@ -509,7 +509,7 @@ static int write_marks(struct engine *e, struct reterr *err)
  */
 static int mark_clean(struct engine *e, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = write_marks(e, &why);
 	if (r == -ENOSPC && reserve_release(e)) {
@@ -561,7 +561,7 @@ int engine_close(struct engine *e, struct reterr *err)
 
 void engine_stats(struct engine *e, struct engine_stats *ret)
 {
-	struct disk_space space = {0};
+	struct disk_space space = {};
 
 	*ret = (struct engine_stats){
 		.store = e->superblock.store,

@@ -136,7 +136,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 	const struct superblock *sb = &e->superblock;
 	const struct disk_ops *ops = e->disk->ops;
 	const bool writes = !e->options.read_only && !sb->read_only;
-	struct disk_identity here = {0};
+	struct disk_identity here = {};
 
 	int r = locate(e->disk, &here, err);
 	if (r < 0)
@@ -169,7 +169,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 
 int identity_differs(struct disk *disk, const struct superblock *sb, struct reterr *err)
 {
-	struct disk_identity here = {0};
+	struct disk_identity here = {};
 
 	const int r = locate(disk, &here, err);
 	return r < 0 ? r : differs(&sb->identity, &here);
@@ -184,7 +184,7 @@ bool engine_was_moved(struct disk *disk)
 
 bool identity_is_rehosted(struct disk *disk)
 {
-	struct disk_identity here = {0};
+	struct disk_identity here = {};
 	struct superblock sb;
 	const struct disk_identity *home = &sb.identity;
 
@@ -210,7 +210,7 @@ int identity_rehost(struct disk *disk, struct reterr *err)
 
 int identity_settle(struct engine *e, struct reterr *err)
 {
-	struct disk_identity here = {0};
+	struct disk_identity here = {};
 	struct superblock next;
 
 	int r = locate(e->disk, &here, err);

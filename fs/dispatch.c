@@ -217,7 +217,7 @@ static void add_usage(struct fs_request *request, struct statvfs *disk)
 	request_block(request);
 	view_tree_settle(request->fs);
 	if (tree_usage(fs_state(request->fs, FS_MODULE_TREE), &usage) < 0)
-		usage = (struct tree_usage){0}; /* df must work without the metadata too */
+		usage = (struct tree_usage){}; /* df must work without the metadata too */
 	/* Only space limits the inodes. A larger figure would overflow in 32-bit programs. */
 	disk->f_ffree = disk->f_favail = INT32_MAX;
 	disk->f_files = disk->f_ffree + usage.files;

@@ -121,7 +121,7 @@ void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	struct entry entry = {0};
+	struct entry entry = {};
 	int r = -ENOTDIR;
 	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
 		r = lookup_by_handle(&request, name, &entry);
@@ -140,7 +140,7 @@ void dispatch_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
-	struct opened opened = {0};
+	struct opened opened = {};
 	int r = view->opendir ? view->opendir(&request, &opened) : 0;
 	if (r < 0)
 		reply_error(&request, r);
@@ -302,8 +302,8 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	struct entry entry = {0};
-	struct opened opened = {0};
+	struct entry entry = {};
+	struct opened opened = {};
 	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->create != nullptr, "new files");
 	bool unnamed = strcmp(name, PROTOCOL_NO_NAME) == 0;
@@ -351,7 +351,7 @@ void dispatch_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	struct entry entry = {0};
+	struct entry entry = {};
 	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->mknod && (S_ISREG(mode) || view->special_files),
 			     "pipes, sockets or devices");
@@ -397,7 +397,7 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	struct entry entry = {0};
+	struct entry entry = {};
 	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->mkdir != nullptr, "directories");
 	if (r == -EPERM)
@@ -484,7 +484,7 @@ static int refuse_move(struct fs_request *request, const struct view *view, cons
 		       uint64_t to_parent, const char *to)
 {
 	const uint64_t key = move_key(request, to_parent, to);
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	const int r = view->lookup(request, from, &entry);
 	if (r < 0 || (!S_ISLNK(entry.attr.st_mode) && node_kind(entry.id) != NODE_NESTED))
@@ -500,7 +500,7 @@ void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, con
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	struct entry entry = {0};
+	struct entry entry = {};
 	char key[NAME_KEY_SIZE];
 	int r = change_begin(&request, view, view->symlink != nullptr, "symbolic links");
 	if (r == 0 && follows_refused_move(&request, name))
@@ -544,7 +544,7 @@ void dispatch_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char 
 	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	struct entry entry = {0};
+	struct entry entry = {};
 	int r = change_begin(&request, view, view->link != nullptr, "hard links");
 	if (r == 0)
 		r = view->link(&request, id, name, &entry);

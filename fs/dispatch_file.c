@@ -24,7 +24,7 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
-	struct opened opened = {0};
+	struct opened opened = {};
 	int r = moves_open(&request);
 	if (r == 0 && open_changes(info->flags))
 		r = dispatch_may_change(&request, view);

@@ -82,8 +82,8 @@ static void serve_list(struct fs_request *request, const struct view *view, cons
 		       size_t size)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct cloud_status status = {0};
-	struct warm_list list = {0};
+	struct cloud_status status = {};
+	struct warm_list list = {};
 
 	memcpy(&list, in, size);
 	request_block(request);
@@ -121,7 +121,7 @@ static void serve_fetch(struct fs_request *request, const struct view *view, con
 			size_t size)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct warm_fetch fetch = {.slices = UINT64_MAX};
 
 	memcpy(&fetch, in, size);

@@ -17,7 +17,7 @@ enum { RETRY_MS = 1000, PAUSE_MIN_MS = 3 };
 /* Only the tree caches state; requests read roots and segments from the engine. */
 static bool update(struct fs *fs)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	/* Wait for reload.c, which reports why the remote is unreachable. */
 	if (view_tree_check_readable(fs, nullptr) < 0)

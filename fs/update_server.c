@@ -80,7 +80,7 @@ static int serve(void *arg, const struct update_request *request,
 					     .is_silent = is_silent,
 					     .apply = apply,
 					     .arg = &admission};
-	struct reterr uncommitted = {0};
+	struct reterr uncommitted = {};
 	struct update update;
 
 	if (fs_sharing_of(cluster)->await_lease(cluster->arg, caller, LEASE_WAIT_MS) < 0)

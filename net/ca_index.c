@@ -88,7 +88,7 @@ static bool read_entries(const char *path, struct buf *entries)
 static void refresh(struct ca_index *index)
 {
 	CLEANUP(entries_done) struct buf entries = {.max = ENTRIES_MAX * sizeof(struct entry)};
-	struct stat now = {0};
+	struct stat now = {};
 
 	const bool exists = stat(index->path, &now) == 0;
 	mutex_lock(&index->lock);
@@ -102,7 +102,7 @@ static void refresh(struct ca_index *index)
 	mutex_lock(&index->lock);
 	const struct buf old = index->entries;
 	index->entries = entries;
-	index->loaded = complete ? now : (struct stat){0};
+	index->loaded = complete ? now : (struct stat){};
 	mutex_unlock(&index->lock);
 	entries = old;
 }

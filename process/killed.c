@@ -42,7 +42,7 @@ static bool thread_is_killed(pid_t pid, const char *thread)
 
 bool killed_is_pending(pid_t pid)
 {
-	CLEANUP(dir_iter_close) struct dir_iter threads = {0};
+	CLEANUP(dir_iter_close) struct dir_iter threads = {};
 	char path[PATH_SIZE];
 
 	if (pid <= 0 || !runs_this_program(pid))

@@ -23,7 +23,7 @@ void mountinfo_done(struct mountinfo *mount)
 	free(mount->mountpoint);
 	free(mount->source);
 	free(mount->partial);
-	*mount = (struct mountinfo){0};
+	*mount = (struct mountinfo){};
 }
 
 /* The kernel or fusermount3 sets user_id; an ordinary user cannot choose it. */
@@ -191,7 +191,7 @@ int mountinfo_holding(const char *path, struct mountinfo *ret)
 
 int mountinfo_whole(char path[static PATH_MAX], dev_t device, struct mountinfo *ret)
 {
-	CLEANUP(mountinfo_done) struct mountinfo other = {0};
+	CLEANUP(mountinfo_done) struct mountinfo other = {};
 	char there[PATH_MAX];
 
 	const int r = mountinfo_holding(path, ret);
@@ -213,7 +213,7 @@ int mountinfo_whole(char path[static PATH_MAX], dev_t device, struct mountinfo *
 pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 {
 	const struct mountinfo_query query = {.source = mount->source, .device = mount->device};
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(AT_FDCWD, "/proc", &it);
 	while (dir_iter_next(&it, &r)) {

@@ -69,7 +69,7 @@ struct activity_rates activity_rates(const struct activity *before, const struct
 	uint64_t fsyncs[ACTIVITY_BUCKETS];
 
 	if (after->time_ms <= before->time_ms)
-		return (struct activity_rates){0};
+		return (struct activity_rates){};
 	const double seconds = (double)(after->time_ms - before->time_ms) / 1000;
 	for (size_t i = 0; i < ACTIVITY_BUCKETS; i++)
 		fsyncs[i] = increase(before->fsyncs[i], after->fsyncs[i]);
@@ -197,7 +197,7 @@ static void set_counter(struct activity *activity, const char *name, size_t leng
 
 int activity_parse(const char *text, struct activity *ret)
 {
-	struct activity activity = {0};
+	struct activity activity = {};
 
 	while (*text) {
 		const char *name = text;

@@ -72,7 +72,7 @@ static void hide_transient_error(struct cloud_status *ret, uint64_t now_ms)
 {
 	const uint64_t since_ms = ret->remote.failing_since_ms;
 	if (ret->remote.last_error.code == -EAGAIN && now_ms < since_ms + GRACE_MS)
-		ret->remote.last_error = (struct reterr){0};
+		ret->remote.last_error = (struct reterr){};
 }
 
 /* The uploader sees a failure only after its last retry. Report it once all transfers back off. */

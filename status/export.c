@@ -39,7 +39,7 @@ bool export_is_report(const char *report)
 
 int export_hear(struct export_record *record, const char *report, uint64_t now_ms)
 {
-	struct export_status status = {0};
+	struct export_status status = {};
 	char state[16] = "";
 	int end = 0;
 

@@ -33,7 +33,7 @@ struct status_growth status_growth(const struct status_history *history, uint64_
 		from = n;
 	}
 	if (history->count == 0 || now_ms < sample_at(history, from)->time_ms + MS_PER_HOUR)
-		return (struct status_growth){0};
+		return (struct status_growth){};
 	uint64_t before = sample_at(history, from)->bytes;
 	return (struct status_growth){
 		.bytes = bytes > before ? bytes - before : 0,

@@ -59,7 +59,7 @@ void status_count_files(struct status_report *report, const struct engine *e, st
 	report->unnamed_atom_bytes =
 		min_u64(engine_unnamed(e), report->atom_bytes - report->dead_atom_bytes);
 	if (!report->has_usage || tree_quota(tree, &report->quota) < 0)
-		report->quota = (struct tree_quota){0};
+		report->quota = (struct tree_quota){};
 }
 
 /* ---- Text ------------------------------------------------------------------------------------ */

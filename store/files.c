@@ -23,7 +23,7 @@
 /* A key outside the store may be absent on purpose. */
 static int diagnose_key(const char *store, struct reterr *why)
 {
-	struct settings settings = {0};
+	struct settings settings = {};
 
 	if (settings_load(store, &settings, nullptr) < 0)
 		return 0; /* a fault of cloud.conf */
@@ -37,7 +37,7 @@ static int diagnose_key(const char *store, struct reterr *why)
 
 static int check_properties(const char *store)
 {
-	return property_file_load(store, &(struct property_file){0});
+	return property_file_load(store, &(struct property_file){});
 }
 
 static int check_lineage(const char *store)
@@ -49,7 +49,7 @@ static int check_lineage(const char *store)
 
 static int diagnose_position(const char *store, struct reterr *why)
 {
-	return position_load(store, &(struct cloud_position){0}, why);
+	return position_load(store, &(struct cloud_position){}, why);
 }
 
 static int check_position(const char *store)
@@ -59,19 +59,19 @@ static int check_position(const char *store)
 
 static int check_scrub(const char *store)
 {
-	return scrub_record_load(store, &(struct scrub_record){0});
+	return scrub_record_load(store, &(struct scrub_record){});
 }
 
 static int check_pins(const char *store)
 {
-	CLEANUP(buf_done) struct buf pins = {0};
+	CLEANUP(buf_done) struct buf pins = {};
 
 	return pin_list_load(store, &pins);
 }
 
 static int check_audit(const char *store)
 {
-	CLEANUP(buf_done) struct buf ledger = {0};
+	CLEANUP(buf_done) struct buf ledger = {};
 	struct census_summary summary;
 
 	return census_file_load(store, &summary, &ledger);
@@ -165,7 +165,7 @@ struct check {
 
 static void check_essential(struct check *c, const struct store_file *file)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = file->diagnose && c->mode != STORE_FILES_MOUNT ? file->diagnose(c->path, &why) : 0;
 	if (r == 0)

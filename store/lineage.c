@@ -23,7 +23,7 @@ int store_lineage_of(const char *path, const struct uuid *store, bool is_clone, 
 		     struct reterr *err)
 {
 	struct identity member;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = lineage_load_intact(path, ret, err);
 	if (r < 0)

@@ -60,7 +60,7 @@ static bool parse_progress(const char *text, struct stop_progress *ret)
 	const char *line = after(text, stopping_word);
 	char *rest;
 
-	*ret = (struct stop_progress){0};
+	*ret = (struct stop_progress){};
 	if (!line)
 		return false;
 	ret->bytes = strtoull(line, &rest, 10);

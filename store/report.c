@@ -15,7 +15,7 @@ static void add_backlog(struct engine *engine, struct engine_stats *stats,
 {
 	struct store_segments segments;
 	struct upload_backlog backlog;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	store_segments_init(&segments, engine);
 	int r = upload_backlog(&segments.source, &stats->store, stats->block_size, &backlog, &err);

@@ -76,7 +76,7 @@ static bool find_dropped(const char *store, struct reterr *ret)
 
 bool set_aside_find(const char *store, struct reterr *ret)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	char path[PATH_MAX], first[PATH_MAX] = "", more[32] = "";
 	const char *slash = strrchr(store, '/');
 	unsigned count = 0;

@@ -79,7 +79,7 @@ int store_begin_memory(uint64_t size, const struct settings *settings, struct re
 	*ret = (struct store){.path = "mem:", .settings = settings};
 	const int r = disk_memory_new(size, &ret->disk);
 	return r < 0 ? reterr_set(err, r, "cannot allocate the in-memory store: %s", strerror(-r))
-		     : engine_format(ret->disk, &(struct engine_format_options){0}, err);
+		     : engine_format(ret->disk, &(struct engine_format_options){}, err);
 }
 
 /* Why a store cannot be opened, with what to do about it. */
@@ -154,7 +154,7 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 
 int store_describe(const struct store *store, struct store_description *ret, struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	const int r = describe(store->disk, ret, &cause);
 	return r < 0 ? explain(r, &cause, err) : 0;
@@ -162,7 +162,7 @@ int store_describe(const struct store *store, struct store_description *ret, str
 
 int store_describe_at(const char *path, struct store_description *ret, struct reterr *err)
 {
-	struct store store = {0};
+	struct store store = {};
 
 	if (store_is_memory(path)) {
 		*ret = (struct store_description){.role = STORE_LOCAL};
@@ -178,7 +178,7 @@ int store_describe_at(const char *path, struct store_description *ret, struct re
 
 static int has_uploaded(const char *path, struct reterr *err)
 {
-	struct store_description store = {0};
+	struct store_description store = {};
 
 	const int r = store_describe_at(path, &store, err);
 	return r == -ENOENT ? 0 : r < 0 ? r : store.in_cloud;
@@ -216,7 +216,7 @@ bool store_exists(const char *path)
 
 int store_lock(struct store *store, bool exclusive, struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = superblock_exists(store->disk,
 				  &cause); /* keeps a lock file out of other directories */
@@ -270,7 +270,7 @@ static int lock_for_engine(struct store *store, const struct engine_options *opt
 static int open_engine(struct store *store, const struct engine_options *options,
 		       struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	const int r = engine_open(store->disk, options, &cause, &store->engine);
 	if (r == 0) {
@@ -544,5 +544,5 @@ void store_abandon(struct store *store)
 	if (store->loaded)
 		settings_done(store->loaded);
 	free(store->loaded);
-	*store = (struct store){0};
+	*store = (struct store){};
 }

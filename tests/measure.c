@@ -18,7 +18,7 @@ enum { CANNOT_RUN = 127, SIGNALLED = 128 };
 
 static double children_cpu_s(void)
 {
-	struct rusage usage = {0};
+	struct rusage usage = {};
 
 	(void)getrusage(RUSAGE_CHILDREN, &usage);
 	return (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +

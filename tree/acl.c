@@ -19,7 +19,7 @@ struct classes {
 
 MUST_CHECK static int classes_of(uint8_t *acl, size_t size, struct classes *ret)
 {
-	*ret = (struct classes){0};
+	*ret = (struct classes){};
 	if (size < HEADER_SIZE || (size - HEADER_SIZE) % ENTRY_SIZE != 0 ||
 	    load_le32(acl) != POSIX_ACL_XATTR_VERSION)
 		return -EINVAL;

@@ -201,7 +201,7 @@ MUST_CHECK static int drop_capabilities(struct tree *tree, struct file *file)
 
 int drop_privileges(struct tree *tree, struct file *file, uint32_t mode)
 {
-	struct tree_attr attr = {0};
+	struct tree_attr attr = {};
 
 	if (!(mode & (S_ISUID | S_ISGID)))
 		return drop_capabilities(tree, file);

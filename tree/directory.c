@@ -359,7 +359,7 @@ MUST_CHECK static int moved(struct tree *tree, struct transaction *txn, const st
 MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side *from)
 {
 	const struct tree_new wanted = {.mode = S_IFCHR};
-	const struct inode inode = inode_new(txn, &wanted, &(struct inode){0});
+	const struct inode inode = inode_new(txn, &wanted, &(struct inode){});
 	uint64_t number = ++txn->log->inode_last;
 
 	int r = dirent_add(txn, from->directory, from->name, number, inode.mode);

@@ -47,7 +47,7 @@ static int print_truncated(void *arg, const struct tree_owner *owner)
 /* Describes the files whose extents point beyond the end of a segment. */
 MUST_CHECK static int name_truncated(struct tree *tree, struct buf *ret)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges missing = {};
 	const size_t before = ret->size;
 
 	int r = tree_missing_ranges(tree, &missing);
@@ -82,7 +82,7 @@ int tree_lost(struct tree *tree, struct buf *ret)
 
 int tree_damage_list(struct tree *tree, struct buf *ret)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0}, lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {}, lost = {};
 
 	int r = tree_lost(tree, ret);
 	const size_t before = ret->size;

@@ -320,7 +320,7 @@ MUST_CHECK static int find_files(struct search *search)
 /* Without its first frame, SEGMENT counts as the tree's: an obsolete log must not fail a restore. */
 static bool begins_with_atom(struct tree *tree, struct engine_segment *segment)
 {
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
 	size_t got;
 
 	if (!segment || tree_names_segment(tree, segment))

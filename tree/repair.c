@@ -88,7 +88,7 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 		return r;
 	/* Start a new log over the runs. The old log applies until the new header is durable. */
 	tree->log->read_only = false;
-	tree->log->previous = (struct uuid){0};
+	tree->log->previous = (struct uuid){};
 	tree->log->previous_end = 0;
 	tree_skip_inodes(tree);
 	mutex_lock(&tree->gc->lock);

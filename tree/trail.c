@@ -113,7 +113,7 @@ MUST_CHECK static int climb(struct search *search)
 	uint64_t *inodes = calloc(level.count, sizeof(*inodes));
 	int r = inodes ? 0 : -ENOMEM;
 
-	search->wanted = (struct key_set){0};
+	search->wanted = (struct key_set){};
 	sort_unique(&level);
 	for (size_t i = 0; r == 0 && i < level.count;) {
 		struct link_query query = {.inodes = inodes, .directory = level.keys[i].object};
@@ -138,7 +138,7 @@ int trail_find(struct tree_index *one, struct tree_index *other, trail_modified_
 	const struct selection written = {
 		.from.object = TREE_TOP, .to = KEY_LAST, .after = search.earlier->at};
 
-	*ret = (struct key_set){0};
+	*ret = (struct key_set){};
 	int r = index_select(search.later, &written, note_version, &search);
 	while (r == 0 && search.wanted.count > 0)
 		r = climb(&search);

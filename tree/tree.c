@@ -112,7 +112,7 @@ static void begin_as_leader(struct tree *tree)
 
 MUST_CHECK static int tree_fill(struct tree *tree)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = tree_read_log(tree, &why);
 
 	if (r == -ENOMEM)

@@ -34,7 +34,7 @@ static struct stored stored_of(struct slice item)
 	size_t header = stored.in_pages ? 2 : 1;
 
 	if (item.size < header || item.size - header < item.data[header - 1])
-		return (struct stored){0};
+		return (struct stored){};
 	stored.name = (struct slice){.data = item.data + header, .size = item.data[header - 1]};
 	stored.value = (struct slice){.data = stored.name.data + stored.name.size,
 				      .size = item.size - header - stored.name.size};
@@ -308,7 +308,7 @@ int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 MUST_CHECK static int set_space_once(struct tree *tree, const char *name, struct slice value,
 				     bool deferred)
 {
-	struct inode unchanged = {0};
+	struct inode unchanged = {};
 	struct transaction txn;
 
 	int r = txn_begin(tree->log, &txn);

@@ -244,7 +244,7 @@ static void cut_sums(struct backup *backup, const struct uuid *uuid, uint64_t le
 	const size_t line = (size_t)((length - 1) / ENGINE_SUM_SIZE);
 	struct engine_sum *last = &sums->sums[line];
 	if (target->ops->read(target, uuid, backup->chunk, (size_t)last->length, last->offset,
-			      false, &n, &(struct reterr){0}) < 0 ||
+			      false, &n, &(struct reterr){}) < 0 ||
 	    n < last->length || !checksum_file_verify(sums, line, backup->chunk))
 		return;
 	last->length = length - last->offset;
@@ -256,9 +256,9 @@ static void cut_sums(struct backup *backup, const struct uuid *uuid, uint64_t le
 static int copy_readable(struct backup *backup, const struct target_segment *found, bool verify,
 			 struct reterr *err)
 {
-	CLEANUP(checksum_file_done) struct checksum_file old = {0}, new = {0}, copied = {0};
+	CLEANUP(checksum_file_done) struct checksum_file old = {}, new = {}, copied = {};
 	const bool damaged = is_damaged(found);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = sums_of(backup, found, &new, err);
 	backup->unreadable = r < 0;
@@ -311,8 +311,8 @@ static bool ends_all(int r)
 static int copy_segment(struct backup *backup, const struct target_segment *found,
 			struct reterr *err)
 {
-	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
-	struct reterr cause = {0};
+	CLEANUP(checksum_file_done) struct checksum_file sums = {};
+	struct reterr cause = {};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	const bool complete =
@@ -393,7 +393,7 @@ static int restrict_to(const struct point_file *point, struct segments *segments
  */
 static int take_point(struct backup *backup, struct segments *segments, struct reterr *err)
 {
-	CLEANUP(point_file_done) struct point_file point = {0};
+	CLEANUP(point_file_done) struct point_file point = {};
 	struct target *target = backup->target;
 
 	int r = target->ops->root_whole(target, &backup->result.root, err);
@@ -409,7 +409,7 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 		return r == -ENOENT ? 0 : r;
 	backup->result.root = point.root;
 	backup->listed.details = point.details;
-	point.details = (struct point_details){0};
+	point.details = (struct point_details){};
 	backup->listed.of_follower = point.of_follower;
 	backup->listed.features = point.features;
 	if (point.time_ns)
@@ -438,7 +438,7 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 
 	const int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
 	struct slice text = buf_slice(&lost);
-	backup->loss = (struct reterr){0};
+	backup->loss = (struct reterr){};
 	/* Other users may not ask, and version 0.1.0 has no files. */
 	if (!slice_line(&text, &line))
 		return r < 0 && r != -EACCES && r != -ENOENT ? POINT_DOUBTFUL : POINT_WHOLE;
@@ -465,7 +465,7 @@ static bool may_reclaim(const struct backup *backup, const struct segments *segm
 /* Takes a point and copies it. RET_BROKEN: its pin did not hold. */
 static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *err)
 {
-	CLEANUP(segments_done) struct segments segments = {0};
+	CLEANUP(segments_done) struct segments segments = {};
 
 	point_file_done(&backup->listed);
 	int r = take_point(backup, &segments, err);
@@ -499,7 +499,7 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 /* Fails, keeping the previous root, unless the copy has all of the unreadable segments. */
 static int check_unread(struct backup *backup, struct reterr *err)
 {
-	struct reterr unreachable = {0};
+	struct reterr unreachable = {};
 
 	if (backup->missed == 0) {
 		if (backup->kept)
@@ -560,7 +560,7 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 /* Flushes the writes that the daemon still buffers. */
 static void settle(struct backup *backup)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = backup->target->ops->settle ? backup->target->ops->settle(backup->target, &cause)
 					    : 0;
 

@@ -178,7 +178,7 @@ static bool is_expected(const char *name)
  */
 static int check_names(const char *path, int top, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const bool is_backup = backup_record_exists(top);
 
 	int r = dir_iter_open(top, ".", &it);
@@ -269,7 +269,7 @@ int backup_dir_make(const char *path, struct file_owner user, struct backup_dir 
 int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int top = open_top(path, nullptr);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	*ret = false;
 	int r = top < 0 ? top : dir_iter_open(top, "roots", &it);
@@ -310,7 +310,7 @@ int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *s
 			      struct checksum_file *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	char name[NAME_SIZE];
 
 	int r = io_read_file(dir->segments, file_name(segment, ".sum", name), &text);
@@ -346,7 +346,7 @@ static int write_no_sums(const struct backup_dir *dir, const struct uuid *segmen
 		return 0;
 	if (errno != ENOENT)
 		return reterr_set(err, -errno, "%s: %s", name, strerror(errno));
-	return backup_dir_write_checksums(dir, segment, &(struct checksum_file){0}, err);
+	return backup_dir_write_checksums(dir, segment, &(struct checksum_file){}, err);
 }
 
 int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment, bool write,
@@ -403,7 +403,7 @@ static int check_name(const char *name, const char *suffix, struct reterr *err)
 static int list_files(const struct backup_dir *dir, const char *suffix, bool listed,
 		      backup_dir_fn *fn, void *arg, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(dir->segments, ".", &it);
 	while (dir_iter_next(&it, &r)) {
@@ -532,13 +532,13 @@ static bool is_auxiliary_name(const char *name)
 	struct uuid uuid;
 
 	return !text_is_one_of(name, others, ARRAY_SIZE(others)) &&
-	       !point_file_parse_name(name, &(uint64_t){0}) && !parse_name(name, "", &uuid) &&
+	       !point_file_parse_name(name, &(uint64_t){}) && !parse_name(name, "", &uuid) &&
 	       !parse_name(name, ".sum", &uuid);
 }
 
 int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	*ret = 0;
 	int r = is_space(dir);

@@ -17,7 +17,7 @@ enum { HEAD_SIZE = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX, COMPARE_SIZE 
 
 int backup_origin_of(struct target *target, struct backup_origin *ret, struct reterr *err)
 {
-	*ret = (struct backup_origin){0};
+	*ret = (struct backup_origin){};
 	int r = target->ops->uuid(target, &ret->store, err);
 	if (r == 0 && target->ops->lineage)
 		r = target->ops->lineage(target, &ret->lineage, err);
@@ -106,7 +106,7 @@ static int compare_bytes(void *arg, const struct uuid *segment, uint64_t size)
 static int compare_tree(void *arg, const struct uuid *segment, uint64_t size)
 {
 	struct comparison *c = arg;
-	struct uuid tree = {{0}};
+	struct uuid tree = {{}};
 	uint8_t head[HEAD_SIZE];
 	size_t got = 0;
 
@@ -126,7 +126,7 @@ static int compare_tree(void *arg, const struct uuid *segment, uint64_t size)
 int backup_check_related(const struct backup_dir *dir, struct target *target,
 			 const struct backup_origin *origin, struct reterr *err)
 {
-	CLEANUP(segments_done) struct segments segments = {0};
+	CLEANUP(segments_done) struct segments segments = {};
 	struct comparison c = {.dir = dir, .target = target, .segments = &segments, .err = err};
 
 	/* A manual copy names no owner, and counts as a fork. */
@@ -216,8 +216,8 @@ static bool is_replica(const struct lineage *lineage)
 int backup_check_current(const struct backup_dir *dir, struct target *target,
 			 const struct backup_origin *origin, struct reterr *err)
 {
-	CLEANUP(segments_done) struct segments segments = {0};
-	CLEANUP(point_file_done) struct point_file point = {0};
+	CLEANUP(segments_done) struct segments segments = {};
+	CLEANUP(point_file_done) struct point_file point = {};
 	const uint64_t digest = handed_on(dir, origin);
 	const bool deposed = lineage_is_deposed(&origin->lineage, &dir->lineage);
 	/* The operator chose to continue with a store that has refilled the bucket, or taken it back. */
@@ -251,7 +251,7 @@ int backup_check_current(const struct backup_dir *dir, struct target *target,
 
 static struct uuid newest_of_tree(const struct point_file *point)
 {
-	struct uuid newest = {{0}};
+	struct uuid newest = {{}};
 
 	for (size_t i = 0; i < point->count; i++) {
 		const struct uuid *uuid = &point->segments[i].uuid;
@@ -295,7 +295,7 @@ static bool drops_root(const struct backup_dir *dir, const struct point_file *po
 	struct slice olds = buf_slice(&dir->point.details.history.records),
 		     news = buf_slice(&point->details.history.records);
 	uint64_t from = point->details.history.first;
-	struct root_entry old, new = {0};
+	struct root_entry old, new = {};
 
 	if (from == 0) /* an older version records no history */
 		return false;

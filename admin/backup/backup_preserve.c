@@ -16,7 +16,7 @@
 /* Whether DIR has neither the bytes of RANGE nor a record of their loss. */
 static bool is_new_loss(const struct backup_dir *dir, const struct segment_range *range)
 {
-	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
+	CLEANUP(checksum_file_done) struct checksum_file sums = {};
 
 	return !segment_ranges_cover(&dir->point.lost, range) &&
 	       (backup_dir_read_checksums(dir, &range->segment, &sums, nullptr) < 0 ||
@@ -40,7 +40,7 @@ static int link_or_copy(int from, int to, const char *name)
 {
 	struct stat st;
 
-	if (name[0] == '.' && !point_file_parse_name(name, &(uint64_t){0}))
+	if (name[0] == '.' && !point_file_parse_name(name, &(uint64_t){}))
 		return 0;
 	if (fstatat(from, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return -errno;
@@ -54,7 +54,7 @@ static int link_or_copy(int from, int to, const char *name)
 static int preserve_files(const struct backup_dir *dir, int to, const char *name)
 {
 	CLEANUP(fd_close) int copy = make_directory(dir, to, name);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = copy < 0 ? copy : dir_iter_open(dir->top, name, &it);
 	while (dir_iter_next(&it, &r))

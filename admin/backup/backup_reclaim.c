@@ -46,7 +46,7 @@ static int trim_unused(void *arg, const struct uuid *segment, uint64_t size)
 {
 	const struct reclaim *reclaim = arg;
 	const struct point_segment *recorded = backup_dir_find(reclaim->dir, segment);
-	CLEANUP(checksum_file_done) struct checksum_file sums = {0};
+	CLEANUP(checksum_file_done) struct checksum_file sums = {};
 	struct stat st;
 
 	if (!recorded || size <= recorded->length || segments_find(&reclaim->next, segment) ||

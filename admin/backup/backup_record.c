@@ -80,7 +80,7 @@ static int parse_record(struct backup_dir *dir, struct slice text)
 	int r = root_parse_segments(text, &dir->list);
 	dir->has_list = r == 0;
 	if (r < 0)
-		return r == -ENOENT ? root_parse(text, &(struct engine_root){0}) : r;
+		return r == -ENOENT ? root_parse(text, &(struct engine_root){}) : r;
 	if (dir->list.size > 0)
 		qsort(dir->list.data, dir->list.size / sizeof(struct uuid), sizeof(struct uuid),
 		      compare_uuids);
@@ -164,14 +164,14 @@ static int read_store(const struct backup_dir *dir, struct uuid *ret)
 	CLEANUP(fd_close) int fd = openat(dir->top, STORE, O_RDONLY | O_CLOEXEC);
 	char text[UUID_TEXT_LENGTH + 1] = "";
 
-	const int r = fd < 0 ? -errno : fd_read_at(fd, text, UUID_TEXT_LENGTH, 0, &(size_t){0});
+	const int r = fd < 0 ? -errno : fd_read_at(fd, text, UUID_TEXT_LENGTH, 0, &(size_t){});
 	return r == 0 && uuid_parse(text, ret) < 0 ? -EBADMSG : r;
 }
 
 static int write_store(const struct backup_dir *dir, const struct uuid *store, struct reterr *err)
 {
 	char line[UUID_TEXT_LENGTH + 2] = "";
-	struct uuid old = {{0}};
+	struct uuid old = {{}};
 
 	if (read_store(dir, &old) == 0 && uuid_equal(&old, store))
 		return 0;
@@ -186,7 +186,7 @@ bool backup_record_exists(int top)
 
 int backup_record_read(struct backup_dir *dir, struct reterr *err)
 {
-	struct uuid store = {{0}};
+	struct uuid store = {{}};
 
 	const int found = read_store(dir, &store);
 	dir->made = !is_absent(found);
@@ -359,7 +359,7 @@ int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
 int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns, uint64_t *ret_oldest_ns,
 		      uint64_t *ret_newest_ns, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	uint64_t time_ns;
 
 	*ret_oldest_ns = dir->time_ns;

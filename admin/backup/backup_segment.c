@@ -211,7 +211,7 @@ static int verify_lines(const struct update *update, size_t *at, size_t end, str
 static size_t count_present(const struct update *update)
 {
 	const struct checksum_file *old = update->job->old;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	size_t count = 0, intact = 0;
 
 	while (count < old->count && is_unchanged(old, &update->new, count) &&
@@ -330,7 +330,7 @@ struct survey {
 static bool try_read(struct survey *survey, const struct segment_range *piece)
 {
 	const uint64_t began_ms = clock_now_ms();
-	struct reterr ignored = {0};
+	struct reterr ignored = {};
 
 	if (survey->waited_ms < SURVEY_WAIT_MS_MAX &&
 	    read_piece(&survey->job, piece, &ignored) == 0)
@@ -374,7 +374,7 @@ static int survey_line(struct survey *survey, size_t line)
 static void salvage(struct backup_segment *job)
 {
 	struct survey survey = {.job = *job};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	survey.job.source = &survey.readable;
 	int r = duplicate(job->source, &survey.readable);

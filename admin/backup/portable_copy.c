@@ -31,19 +31,19 @@ static bool is_atoms(const char *name)
 /* An interrupted copy has only some of these. */
 static bool belongs_in_data(const char *name)
 {
-	return point_file_parse_name(name, &(uint64_t){0}) || strcmp(name, "atoms") == 0 ||
+	return point_file_parse_name(name, &(uint64_t){}) || strcmp(name, "atoms") == 0 ||
 	       strcmp(name, ".log") == 0 || strcmp(name, "space") == 0;
 }
 
 static bool belongs_in_wal(const char *name)
 {
-	return uuid_take(&name, &(struct uuid){{0}}) == 0 && strcmp(name, ".sum") == 0;
+	return uuid_take(&name, &(struct uuid){{}}) == 0 && strcmp(name, ".sum") == 0;
 }
 
 /* Whether DIRECTORY exists, and has a name that MATCHES: 1, 0 or -errno. */
 static int has_name(int top, const char *directory, bool (*matches)(const char *name))
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(top, directory, &it);
 	while (dir_iter_next(&it, &r))
@@ -147,13 +147,13 @@ bool portable_copy_hides(const struct portable_copy *copy, const char *name)
 
 static bool is_segment(const char *name)
 {
-	return uuid_parse(name, &(struct uuid){{0}}) == 0;
+	return uuid_parse(name, &(struct uuid){{}}) == 0;
 }
 
 /* Whether DIRECTORY has anything but directories of records, which need no atom: 1, 0 or -errno. */
 static int has_record(int at, const char *directory, unsigned depth)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct stat st;
 
 	int r = dir_iter_open(at, directory, &it);
@@ -204,7 +204,7 @@ static bool has_trace(int top, const char *directory, char path[static PATH_MAX]
 
 int portable_copy_find_trace(const struct portable_copy *copy, char ret[static PATH_MAX])
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct stat st;
 
 	if (has_trace(copy->fd, "", ret))
@@ -229,7 +229,7 @@ bool portable_copy_is_record_link(const char *target, unsigned depth)
 	if (text_skip(&target, "atoms/in/"))
 		return *target != '\0';
 	if (text_skip(&target, "atoms/") || text_skip(&target, "space/"))
-		return uuid_take(&target, &(struct uuid){{0}}) == 0;
+		return uuid_take(&target, &(struct uuid){{}}) == 0;
 	return text_skip(&target, "roots/current");
 }
 
@@ -259,7 +259,7 @@ static int64_t stamp_of(const struct stat *st)
 
 static int list_pieces(void *self, const struct incoming_dir *dir, copy_name_fn *fn, void *arg)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const struct portable_copy *copy = self;
 	char path[PATH_MAX];
 

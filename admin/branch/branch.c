@@ -141,7 +141,7 @@ MUST_CHECK static int reset_temporaries(const struct branch *branch)
 
 static void remove_temporaries(const struct branch *branch)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = delete_snapshot(branch, &cause);
 	if (r == 0)
@@ -180,7 +180,7 @@ MUST_CHECK static int open_source(const struct branch *branch, const char *snaps
 /* Whether SOURCE is the top of a snapshot that has records or a root. */
 static bool has_atoms(int source)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(source, TREE_RECORDS_PATH, &it);
 	return dir_iter_next(&it, &r) || faccessat(source, TREE_ROOT_PATH, F_OK, 0) == 0;

@@ -65,7 +65,7 @@ typedef int visit_fn(void *arg, const struct dir_iter *entry);
 /* Calls VISIT with each entry of the directory PATH appended to PATH. An error leaves it appended. */
 MUST_CHECK static int each_child(char path[static PATH_MAX], visit_fn *visit, void *arg)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const size_t length = strlen(path);
 
 	int r = dir_iter_load(AT_FDCWD, path, &it);

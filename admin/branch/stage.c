@@ -52,7 +52,7 @@ MUST_CHECK static int find_mount(int directory, char path[static PATH_MAX], stru
 
 static bool shares_locks(int directory)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	char path[PATH_MAX];
 
 	return find_mount(directory, path, &mount) == 0 && views_shares_locks(mount.mountpoint);
@@ -89,7 +89,7 @@ static bool is_private(const struct stat *st)
 
 static int check_place(int directory, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	char path[PATH_MAX];
 	struct stat st;
 

@@ -51,8 +51,8 @@ static int find_coverage(struct fsck_backup *backup, const struct uuid *segment,
 
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment)
 {
-	struct restore_coverage coverage = {0};
-	struct reterr why = {0};
+	struct restore_coverage coverage = {};
+	struct reterr why = {};
 
 	const int r = find_coverage(backup, segment, &coverage, &why);
 	if (r < 0)
@@ -142,7 +142,7 @@ int fsck_backup_roots(struct fsck_backup *backup, const char *path,
 {
 	static const struct root_history none;
 	struct restore_from *from = backup->from;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = from->ops->precedes ? from->ops->precedes(from, path, store, err) : 0;
 	if (r < 0)

@@ -35,7 +35,7 @@ static void on_finding(void *arg, const struct reterr *finding, bool fixed)
 static void on_gaps(void *arg, const struct uuid *segment)
 {
 	struct cloud_fsck *fsck = arg;
-	struct reterr why = {0};
+	struct reterr why = {};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	if (!fsck->target || !fsck->target->ops->note_gaps)
@@ -163,7 +163,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 		.gone = on_gone,
 		.arg = fsck,
 	};
-	struct cloud_check_result result = {0};
+	struct cloud_check_result result = {};
 
 	progress_begin("checking the bucket", 0);
 	int r = cloud_check(source, remote, block_size, &options, &result, err);
@@ -220,7 +220,7 @@ static int upload(const struct cloud_fsck *fsck, struct opened *in, struct reter
 /* Uploads a manifest with the store's new lost ranges or metadata. The check reports other failures. */
 static int record_lost(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = cloud_chain_lacks_lost(&in->source.source, in->remote, &in->stats.store, err);
 	if (r < 0 || (r == 0 && !fsck->rewritten))
@@ -247,7 +247,7 @@ static int resume_refill(const struct cloud_fsck *fsck, struct opened *in, struc
 /* Repairs the manifest chain. Comes first, because the objects are compared with the manifests. */
 static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
-	struct reterr finding, why = {0};
+	struct reterr finding, why = {};
 
 	if (!fsck->repair || in->stats.clone || in->stats.copied)
 		return 0;
@@ -308,7 +308,7 @@ static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *r
 		       struct reterr *err)
 {
 	struct opened in = {.store = store};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	fsck->format = &store->settings->format;
 	engine_stats(store->engine, &in.stats);
@@ -349,7 +349,7 @@ int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 /* For a daemon that cannot check its bucket for us. Needs credentials, and reads through the mount. */
 static int check_target(struct cloud_fsck *fsck, struct target *target, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct target_source source;
 	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 

@@ -41,9 +41,9 @@ static int add_cloud(struct store *local, struct fsck_copies *copies, struct ret
 int fsck_copies_open(struct store *store, bool repair, const char *backup, struct fsck_copies *ret,
 		     struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
-	*ret = (struct fsck_copies){0};
+	*ret = (struct fsck_copies){};
 	int r = backup ? fsck_backup_open(backup, &ret->backup, &why) : 0;
 	if (r < 0)
 		return reterr_set(err, -EINVAL, "'%.200s': %s", backup, why.text);
@@ -68,7 +68,7 @@ void fsck_copies_done(struct fsck_copies *copies)
 	store_cloud_free(copies->cloud);
 	fsck_journal_done(&copies->journal);
 	restore_point_done(&copies->point);
-	*copies = (struct fsck_copies){0};
+	*copies = (struct fsck_copies){};
 }
 
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment)
@@ -97,7 +97,7 @@ static int find_own_point(struct fsck_copies *copies, const struct store *store,
 int fsck_copies_list_bucket(struct fsck_copies *copies, const struct store *store,
 			    struct engine_inherited **ret, size_t *ret_count, struct reterr *err)
 {
-	CLEANUP(restore_point_done) struct restore_point point = {0};
+	CLEANUP(restore_point_done) struct restore_point point = {};
 
 	const int r = find_own_point(copies, store, &point, err);
 	return r < 0 ? r : catch_up_describe(&point, ret, ret_count, err);

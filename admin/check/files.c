@@ -114,7 +114,7 @@ static void report_corruption(const struct open_tree *open)
 enum fsck_files fsck_files_check(struct store *store, bool use_cloud)
 {
 	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
-	struct reterr err = {0};
+	struct reterr err = {};
 	bool bad = false;
 
 	int r = open_tree(&open, ACCESS_READ, &err);
@@ -179,7 +179,7 @@ bool fsck_files_name(struct store *store, bool use_cloud, const struct segment_r
 {
 	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
 	struct naming naming = {.path = store->path, .label = label};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (ranges->count == 0)
 		return false;
@@ -194,10 +194,10 @@ bool fsck_files_name(struct store *store, bool use_cloud, const struct segment_r
 
 void fsck_files_name_given_up(struct store *store, bool use_cloud, const char *backup)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
 	struct naming naming = {.path = store->path, .label = "lost earlier"};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = open_tree(&open, ACCESS_READ, &err);
 	if (r == 0)
@@ -219,7 +219,7 @@ void fsck_files_referenced(struct store *store, bool use_cloud, enum fsck_refere
 			   struct segment_ranges *ret)
 {
 	CLEANUP(close_tree) struct open_tree open = {.store = store, .use_cloud = use_cloud};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = open_tree(&open, kind == FSCK_LOGGED ? ACCESS_ASSUME_DATA : ACCESS_READ, &err);
 	if (r == 0)

@@ -38,9 +38,9 @@ static void merge(struct fsck_journal *journal)
 int fsck_journal_load(struct disk *disk, const struct store_description *store,
 		      struct fsck_journal *ret, struct reterr *err)
 {
-	CLEANUP(store_journal_done) struct store_journal source = {0};
-	struct fsck_journal journal = {0};
-	struct source_root root = {0};
+	CLEANUP(store_journal_done) struct store_journal source = {};
+	struct fsck_journal journal = {};
+	struct source_root root = {};
 
 	int r = store_journal_init(&source, disk, &store->uuid, true);
 	if (r == 0)
@@ -54,7 +54,7 @@ int fsck_journal_load(struct disk *disk, const struct store_description *store,
 	/* In other roles, the journal may be stale. */
 	if ((store->role != STORE_OWNER && store->role != STORE_RELEASED) ||
 	    store_segments_root(&root, &journal.root, nullptr) < 0)
-		journal.root = (struct engine_root){0};
+		journal.root = (struct engine_root){};
 	*ret = journal;
 	return 0;
 }
@@ -62,7 +62,7 @@ int fsck_journal_load(struct disk *disk, const struct store_description *store,
 void fsck_journal_done(struct fsck_journal *journal)
 {
 	free(journal->segments);
-	*journal = (struct fsck_journal){0};
+	*journal = (struct fsck_journal){};
 }
 
 uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uuid *segment)

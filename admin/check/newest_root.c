@@ -40,7 +40,7 @@ int fsck_newest_root(struct disk *disk, const struct uuid *segment, struct fsck_
 	struct atom_segments atoms = {.wanted = segment, .found = ret};
 	struct root_record newest;
 
-	*ret = (struct fsck_newest_root){0};
+	*ret = (struct fsck_newest_root){};
 	int r = superblock_read(disk, &superblock, nullptr);
 	if (r == 0)
 		r = catalogue_open(disk, &superblock.store, true, note_atoms, &atoms, nullptr,

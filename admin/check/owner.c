@@ -8,7 +8,7 @@
 bool fsck_owner_claim(struct fsck_session *session, enum acquire_scope scope)
 {
 	const char *path = session->options->store;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!session->copies.cloud)
 		return false;
@@ -22,7 +22,7 @@ bool fsck_owner_claim(struct fsck_session *session, enum acquire_scope scope)
 bool fsck_owner_release(struct fsck_session *session)
 {
 	const char *path = session->options->store;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = release_locked(&session->store, &err);
 	if (r < 0)

@@ -108,8 +108,8 @@ static int read_states(struct root_copies *roots, struct block_store *remote,
 		       const struct uuid *store, const struct cloud_position *position,
 		       struct reterr *err)
 {
-	CLEANUP(manifest_chain_done) struct manifest_chain newest = {0};
-	CLEANUP(manifest_chain_done) struct manifest_chain earlier = {0};
+	CLEANUP(manifest_chain_done) struct manifest_chain newest = {};
+	CLEANUP(manifest_chain_done) struct manifest_chain earlier = {};
 
 	int r = manifest_chain_read_left(remote, err, &newest);
 	if (r < 0)
@@ -133,9 +133,9 @@ static int read_bucket(struct fsck_session *session, struct reterr *err)
 {
 	const struct fsck_copies *copies = &session->copies;
 	const struct store *store = &session->store;
-	struct cloud_position position = {0};
+	struct cloud_position position = {};
 	struct block_store *remote;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (session->has_read_bucket)
 		return 0;
@@ -168,7 +168,7 @@ static int require_bucket(struct fsck_session *session, const struct fsck_newest
 	const uint64_t uploaded = session->copies.journal.root.seq;
 	const bool needed = uploaded > 0 ? uploaded > log->readable + 1
 					 : log->expected > log->readable;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!needed || read_bucket(session, &why) == 0)
 		return 0;
@@ -191,7 +191,7 @@ static bool may_have_had_roots(const struct fsck_session *session)
 
 int fsck_roots_prepare(struct fsck_session *session, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = read_log(session, &session->root_before);
 	if (r == 0 && session->copies.backup)

@@ -47,7 +47,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 static int lock(struct disk *disk, bool repair, struct reterr *err)
 {
 	struct superblock superblock;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = superblock_exists(disk, &cause);
 	if (r == 0)
@@ -88,7 +88,7 @@ static int check_small_files(struct fsck_session *session, struct reterr *err)
 int fsck_session_begin(const struct fsck_session_options *options, struct fsck_session *session,
 		       struct reterr *err)
 {
-	CLEANUP(damage_file_done) struct damage_file damage = {0};
+	CLEANUP(damage_file_done) struct damage_file damage = {};
 
 	*session = (struct fsck_session){.options = options};
 	int r = store_begin(options->store, nullptr, STORE_FOR_DISK, err, &session->store);
@@ -155,7 +155,7 @@ static int on_list_remote(void *arg, struct engine_inherited **ret, size_t *ret_
 {
 	struct fsck_session *session = arg;
 	const char *path = session->options->store;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!session->copies.cloud && settings_exist(path) &&
 	    session->options->allowed == FSCK_LOSS_ANY) {
@@ -270,7 +270,7 @@ static int repair_store(struct fsck_session *session, const struct engine_fsck_o
 static int run(struct fsck_session *session, struct engine_fsck_options *options,
 	       struct engine_fsck_result *result, struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	options->repair = session->options->mode != FSCK_CHECK;
 	options->found = on_found;
@@ -353,7 +353,7 @@ static int find_corrupt_objects(struct missing *missing, const struct segment_ra
 	for (; piece.from < recorded->to; piece.from = piece.to) {
 		const uint64_t start = piece.from - piece.from % block_size;
 		const struct segment_range block = {piece.segment, start, start + block_size};
-		struct reterr why = {0};
+		struct reterr why = {};
 
 		piece.to = block.to < recorded->to ? block.to : recorded->to;
 		if (segment_ranges_find(&missing->ranges, &piece, nullptr))
@@ -370,7 +370,7 @@ static int find_corrupt_objects(struct missing *missing, const struct segment_ra
 int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_result *result,
 			       struct reterr *err)
 {
-	CLEANUP(damage_file_done) struct damage_file damage = {0};
+	CLEANUP(damage_file_done) struct damage_file damage = {};
 	struct missing missing = {.session = session};
 	struct cloud_fsck look = {.store = session->options->store,
 				  .deep = session->options->deep_cloud,
@@ -379,8 +379,8 @@ int fsck_session_repair_remote(struct fsck_session *session, struct engine_fsck_
 				  .gone_arg = &missing,
 				  .gives_up = session->options->mode == FSCK_REPAIR &&
 					      session->options->allowed & FSCK_LOSS_CLOUD};
-	struct engine_fsck_options options = {0};
-	struct engine_fsck_result remote = {0};
+	struct engine_fsck_options options = {};
+	struct engine_fsck_result remote = {};
 	uint64_t left;
 
 	if (!session->copies.cloud)
@@ -431,7 +431,7 @@ static int recount(struct fsck_session *session, struct engine_fsck_result *resu
 {
 	struct engine_fsck_result now;
 
-	int r = engine_fsck(session->store.disk, &(struct engine_fsck_options){0}, &now, err);
+	int r = engine_fsck(session->store.disk, &(struct engine_fsck_options){}, &now, err);
 	const uint64_t left = now.problems + result->unmended;
 	if (r == 0 && left < result->problems)
 		result->fixed = result->problems - left;
@@ -441,7 +441,7 @@ static int recount(struct fsck_session *session, struct engine_fsck_result *resu
 int fsck_session_repair_files(struct fsck_session *session, struct engine_fsck_result *result,
 			      struct reterr *err)
 {
-	CLEANUP(damage_file_done) struct damage_file damage = {0};
+	CLEANUP(damage_file_done) struct damage_file damage = {};
 	const struct fsck_session_options *options = session->options;
 	const bool use_cloud = session->copies.cloud != nullptr;
 

@@ -247,14 +247,14 @@ static void visit(struct walk *walk, struct export_node node, const char *name,
 
 static void visit_all(struct walk *walk, struct export_node directory)
 {
-	CLEANUP(export_listing_done) struct export_listing listing = {0};
+	CLEANUP(export_listing_done) struct export_listing listing = {};
 
 	export_node_list(walk->source, directory, &listing);
 	if (explain_read(walk, listing.error) < 0)
 		fail(walk, "cannot list all of", walk->path);
 	for (size_t i = 0; i < listing.count && !walk->stop.code; i++)
 		visit(walk, listing.children[i].node, listing.children[i].name,
-		      (struct selection){0});
+		      (struct selection){});
 }
 
 static void visit_selected(struct walk *walk, struct export_node directory, struct selection rest)

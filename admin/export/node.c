@@ -115,7 +115,7 @@ static struct export_node named_node(struct export_source *source, uint64_t inod
 {
 	if (tree_is_nested(inode))
 		return (struct export_node){EXPORT_NODE_NAMES, inode};
-	const int r = name_scan_target(source->tree, inode, &(struct engine_pointer){0});
+	const int r = name_scan_target(source->tree, inode, &(struct engine_pointer){});
 
 	return (struct export_node){r == -EINVAL ? EXPORT_NODE_TREE : EXPORT_NODE_RECORD, inode};
 }
@@ -123,7 +123,7 @@ static struct export_node named_node(struct export_source *source, uint64_t inod
 /* Lists the views that are not empty. */
 static void list_views(struct export_source *source, struct export_listing *listing)
 {
-	CLEANUP(export_listing_done) struct export_listing space = {0};
+	CLEANUP(export_listing_done) struct export_listing space = {};
 
 	list_space(source, &space);
 	if (space.count > 0 || space.error < 0)
@@ -135,7 +135,7 @@ static void list_views(struct export_source *source, struct export_listing *list
 /* A copy of wal/ does not record its layout, so a name may be taken even with the standard one. */
 static void place_views(struct export_source *source, struct export_listing *top)
 {
-	CLEANUP(export_listing_done) struct export_listing views = {0};
+	CLEANUP(export_listing_done) struct export_listing views = {};
 	struct tree_attr attr;
 
 	list_views(source, &views);
@@ -216,7 +216,7 @@ static int lookup_unlisted(struct export_source *source, struct export_node dire
 int export_node_lookup(struct export_source *source, struct export_node directory, const char *name,
 		       struct export_node *ret)
 {
-	CLEANUP(export_listing_done) struct export_listing others = {0};
+	CLEANUP(export_listing_done) struct export_listing others = {};
 	struct tree_attr attr;
 
 	int r = is_stored(directory) ? tree_lookup(source->tree, directory.id, name, &attr)
@@ -278,7 +278,7 @@ static int read_frame(struct export_source *source, struct export_node node, voi
 static int complete_record_attr(struct export_source *source, struct export_node node,
 				struct tree_attr *attr)
 {
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
 	struct tree_attr name;
 
 	int r = tree_attr(source->tree, node.id, &name);

@@ -78,7 +78,7 @@ int partial_publish(const struct partial *partial, int at, const char *name)
 		return 0;
 	int r = -errno;
 	/* A mount refuses to rename a file to a segment. */
-	if (r == -EXDEV && uuid_parse(name, &(struct uuid){0}) == 0)
+	if (r == -EXDEV && uuid_parse(name, &(struct uuid){}) == 0)
 		r = copy_segment(partial, at, name);
 	else if (r == -EINVAL) /* NFS lacks RENAME_NOREPLACE. */
 		r = io_link(at, partial->name, at, name);

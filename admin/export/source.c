@@ -85,7 +85,7 @@ static int replay(struct export_source *source, bool assume_data, struct reterr 
 
 	(void)!tree_close(source->present, nullptr); /* it was only read */
 	source->present = nullptr;
-	source->event = (struct reterr){0};
+	source->event = (struct reterr){};
 	int r = tree_open(source->engine, &options, err, &source->present);
 	if (r == 0 && tree_log_is_unreachable(source->present))
 		return reterr_set(err, -EIO, "%s", store_why(&source->event, -EIO));
@@ -165,9 +165,9 @@ void export_source_close(struct export_source *source)
 
 int export_source_root(struct export_source *source, struct engine_root *ret)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
-	*ret = (struct engine_root){0};
+	*ret = (struct engine_root){};
 	if (source->tree != source->present)
 		return tree_snapshot_root(source->tree, ret);
 	return source->from ? source->from->ops->root(source->from, ret, &why)

@@ -60,7 +60,7 @@ static int take_record(struct slice *in, struct slice *ret_key, struct slice *re
 	memcpy(start, in->data, in->size < sizeof(start) ? in->size : sizeof(start) - 1);
 	if (decimal_take_digits(&end, &size) < 0 || *end != ' ' ||
 	    slice_take(in, (size_t)size, &record) < 0 ||
-	    slice_take(&record, (size_t)(end - start) + 1, &(struct slice){0}) < 0)
+	    slice_take(&record, (size_t)(end - start) + 1, &(struct slice){}) < 0)
 		return -EBADMSG;
 	const uint8_t *equals = memchr(record.data, '=', record.size);
 	if (!equals || record.data[record.size - 1] != '\n')

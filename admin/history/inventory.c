@@ -18,7 +18,7 @@ void inventory_done(struct inventory *inventory)
 	for (size_t i = 0; i < inventory->count; i++)
 		free(inventory->entries[i].path);
 	free(inventory->entries);
-	*inventory = (struct inventory){0};
+	*inventory = (struct inventory){};
 }
 
 int inventory_add(struct inventory *inventory, struct inventory_entry entry, const char *path)

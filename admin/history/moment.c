@@ -50,7 +50,7 @@ int moment_copy(struct moment *to, const struct moment *from)
 {
 	moment_done(to);
 	*to = *from;
-	to->files = to->stages = (struct inventory){0};
+	to->files = to->stages = (struct inventory){};
 	const int r = inventory_add_all(&to->files, &from->files);
 	return r < 0 ? r : inventory_add_all(&to->stages, &from->stages);
 }
@@ -344,7 +344,7 @@ static uint64_t contents_of(const struct subject *subject, const struct moment *
 
 static uint64_t xattrs_of(const char *path)
 {
-	CLEANUP(export_entry_done) struct export_entry entry = {0};
+	CLEANUP(export_entry_done) struct export_entry entry = {};
 	struct fingerprint fingerprint = FINGERPRINT_EMPTY;
 
 	if (xattrs_load(path, &entry) < 0)

@@ -62,7 +62,7 @@ MUST_CHECK static int attr_of(struct export_source *source, struct export_node n
 MUST_CHECK static int entry_of(struct export_source *source, struct export_node node,
 			       struct inventory_entry *ret)
 {
-	struct tree_attr attr = {0};
+	struct tree_attr attr = {};
 
 	int r = attr_of(source, node, &attr);
 	*ret = (struct inventory_entry){.attr = equality_attr(&attr)};
@@ -74,7 +74,7 @@ MUST_CHECK static int entry_of(struct export_source *source, struct export_node 
 
 MUST_CHECK static int add_node(struct fetching *fetching, struct export_node node)
 {
-	CLEANUP(export_listing_done) struct export_listing listing = {0};
+	CLEANUP(export_listing_done) struct export_listing listing = {};
 	const size_t length = strlen(fetching->path), room = sizeof(fetching->path) - length;
 	struct inventory_entry entry;
 
@@ -114,7 +114,7 @@ MUST_CHECK static int add_parents(struct fetching *fetching, const char *of)
 
 MUST_CHECK static int add_path(struct fetching *fetching, const char *path)
 {
-	struct tree_attr parent = {0};
+	struct tree_attr parent = {};
 	struct export_node node;
 
 	(void)snprintf(fetching->path, sizeof(fetching->path), "%s", path);
@@ -131,7 +131,7 @@ MUST_CHECK static int add_path(struct fetching *fetching, const char *path)
 int moment_fetch(const struct subject *subject, int64_t at_ns, struct moment *state,
 		 struct reterr *err)
 {
-	CLEANUP(export_source_close) struct export_source source = {0};
+	CLEANUP(export_source_close) struct export_source source = {};
 	struct fetching fetching = {.subject = subject, .state = state, .source = &source};
 
 	int r = moment_open_point(subject, at_ns, &source, err);

@@ -19,7 +19,7 @@ enum { READ_SIZE = 1 << 20 };
 void comparison_done(struct comparison *comparison)
 {
 	export_source_close(&comparison->point);
-	comparison->point = (struct export_source){0};
+	comparison->point = (struct export_source){};
 }
 
 /* ---- Reading files --------------------------------------------------------------------------- */
@@ -57,8 +57,8 @@ MUST_CHECK static int open_in_mount(const struct subject *subject, const struct 
 int comparison_peek(struct comparison *comparison, const struct moment *state, const char *path,
 		    void *data, size_t size)
 {
-	struct export_node node = {0};
-	struct tree_attr attr = {0};
+	struct export_node node = {};
+	struct tree_attr attr = {};
 
 	if (state->source != MOMENT_BUCKET) {
 		CLEANUP(fd_close) int fd = open_in_mount(comparison->subject, state, path);
@@ -100,7 +100,7 @@ MUST_CHECK static int bytes_differ(struct export_source *point, struct export_no
 MUST_CHECK static int compare_download(struct comparison *comparison,
 				       const struct inventory_entry *now)
 {
-	struct export_node node = {0};
+	struct export_node node = {};
 	uint64_t xattrs = now->fingerprint.xattrs;
 
 	CLEANUP(fd_close) int fd = open_in_mount(comparison->subject, comparison->from, now->path);

@@ -255,7 +255,7 @@ MUST_CHECK static int save_present(const struct job *job)
 	/* Another revert can take the name of this millisecond. */
 	for (int tries = 0; r == -EEXIST && tries < SAVE_TRIES_MAX; tries++) {
 		clock_sleep_ms(tries > 0);
-		why = (struct reterr){0};
+		why = (struct reterr){};
 		(void)target_snapshot_name(REVERT_SAVED_PREFIX, revert->saved_as);
 		r = job->stage.fd < 0 ? 0 : revert_note_write(revert, &job->stage, job->directory);
 		if (r < 0 && r != -ENOSPC && r != -EDQUOT)
@@ -346,7 +346,7 @@ MUST_CHECK static int copy_aside(const struct job *job, const char *path,
 	const char *infix =
 		own && revert_keeps_file(own) ? "" : ".copy"; /* or its name goes aside too */
 	const struct copy_tree_options options = {.name = at->name};
-	struct copy_tree_result result = {0};
+	struct copy_tree_result result = {};
 	char aside[NAME_MAX + 1];
 
 	int r = copy_tree(at->directory, job->stage.fd, name, &options, &result);

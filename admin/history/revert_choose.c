@@ -139,7 +139,7 @@ static bool touches(const struct revert_changes *changes, const struct inventory
 /* Returns 1 if going back to STATE would change something. */
 MUST_CHECK static int would_change(struct revert *revert, struct moment *state)
 {
-	CLEANUP(revert_changes_done) struct revert_changes changes = {0};
+	CLEANUP(revert_changes_done) struct revert_changes changes = {};
 
 	int r = state->source == MOMENT_BUCKET
 			? moment_fetch(revert->subject, state->time_ns, state, revert->err)
@@ -194,7 +194,7 @@ MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *
 		return settle(choice, &note->source);
 	if (r < 0 && r != -ESTALE && r != -ERANGE) /* unless that state has expired */
 		return r;
-	*revert->err = (struct reterr){0};
+	*revert->err = (struct reterr){};
 	if (!are_the_subjects(&note->paths, revert->subject) || only_removes(changes))
 		return r == 0 ? settle(choice, &note->source) : WALK_ON;
 	const struct moment *saved = timeline_snapshot(&choice->timeline, note->saved_as);
@@ -206,7 +206,7 @@ MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *
 MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state,
 				  const struct revert_changes *changes)
 {
-	CLEANUP(revert_note_done) struct revert_note note = {0};
+	CLEANUP(revert_note_done) struct revert_note note = {};
 	const struct subject *subject = choice->revert->subject;
 
 	int r = revert_note_find(choice->revert, &choice->timeline, state, &note);
@@ -283,7 +283,7 @@ MUST_CHECK static int propose(struct choice *choice, const struct moment *state)
 
 MUST_CHECK static int consider(struct choice *choice, struct moment *state)
 {
-	CLEANUP(revert_changes_done) struct revert_changes changes = {0};
+	CLEANUP(revert_changes_done) struct revert_changes changes = {};
 	struct revert *revert = choice->revert;
 	size_t absent;
 
@@ -354,7 +354,7 @@ MUST_CHECK static int continue_last_revert(struct choice *choice)
 
 	for (size_t i = timeline->count - 1;
 	     r == 0 && i > 0 && timeline->states[i - 1].time_ns > since_ns; i--) {
-		CLEANUP(revert_note_done) struct revert_note note = {0};
+		CLEANUP(revert_note_done) struct revert_note note = {};
 		struct moment *state = &timeline->states[i - 1];
 		if (!text_after(state->snapshot, REVERT_SAVED_PREFIX))
 			continue;
@@ -382,7 +382,7 @@ MUST_CHECK static int choose_previous(struct choice *choice)
 	if (choice->phase != SEARCHING)
 		return 0;
 	return reterr_set(revert->err, -ENOENT, "no earlier version was found%s",
-			  timeline_advice(&choice->timeline, (char[TIMELINE_ADVICE_SIZE]){0}));
+			  timeline_advice(&choice->timeline, (char[TIMELINE_ADVICE_SIZE]){}));
 }
 
 /* Stops at the saved version that `history` lists with the modification time AT_NS. */
@@ -426,7 +426,7 @@ MUST_CHECK static int choose_by_time(struct choice *choice)
 		     : reterr_set(
 			       revert->err, -ERANGE,
 			       "no saved state is that old; `protofs history` lists the versions%s",
-			       timeline_advice(timeline, (char[TIMELINE_ADVICE_SIZE]){0}));
+			       timeline_advice(timeline, (char[TIMELINE_ADVICE_SIZE]){}));
 }
 
 MUST_CHECK static int choose(struct choice *choice)

@@ -118,9 +118,9 @@ MUST_CHECK static int find_set(const struct revert *revert, struct comparison *c
 		    strlen(path) - inventory_parent_length(path) > NAME_MAX)
 			continue;
 		(void)snprintf(shown, sizeof(shown), "%s%s", stem, side);
-		r = inventory_add(found, (struct inventory_entry){0}, path);
+		r = inventory_add(found, (struct inventory_entry){}, path);
 		if (r == 0)
-			r = inventory_add(found, (struct inventory_entry){0}, shown);
+			r = inventory_add(found, (struct inventory_entry){}, shown);
 	}
 	return r;
 }
@@ -132,7 +132,7 @@ int revert_add_databases(struct revert *revert, struct moment *state)
 					.from = &revert->present,
 					.to = state,
 					.download_err = revert->err};
-	CLEANUP(inventory_done) struct inventory found = {0};
+	CLEANUP(inventory_done) struct inventory found = {};
 	struct subject *subject = revert->subject;
 	const size_t count = subject->count;
 	int r = 0;

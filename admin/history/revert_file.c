@@ -73,10 +73,10 @@ int revert_narrow(int fd, const struct revert_change *change)
 int revert_set_attributes(const struct revert *revert, int fd, const struct revert_change *change,
 			  const struct revert_place *staged)
 {
-	CLEANUP(export_entry_done) struct export_entry entry = {0};
+	CLEANUP(export_entry_done) struct export_entry entry = {};
 	const struct version_attr *then = &change->then->attr;
 	char path[PATH_MAX], shown[SUBJECT_SHOWN_SIZE];
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct stat copy, st;
 
 	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", staged->directory, staged->name);

@@ -27,7 +27,7 @@ void revert_note_done(struct revert_note *note)
 {
 	moment_done(&note->source);
 	inventory_done(&note->paths);
-	*note = (struct revert_note){0};
+	*note = (struct revert_note){};
 }
 
 bool revert_paths_contain(const struct inventory *paths, const char *path)
@@ -85,7 +85,7 @@ MUST_CHECK static int read_note(const char *path, struct revert_note *ret)
 		if (count < FIELDS)
 			fields[count++] = at;
 		else
-			r = inventory_add(&ret->paths, (struct inventory_entry){0}, at);
+			r = inventory_add(&ret->paths, (struct inventory_entry){}, at);
 	}
 	if (r < 0 || count < FIELDS || decimal_parse(fields[TIME], &time_ns) < 0 ||
 	    decimal_parse(fields[SOURCE_TIME], &source_ns) < 0 ||
@@ -118,7 +118,7 @@ static bool overlaps(const struct subject *subject, const struct inventory *path
 MUST_CHECK static int list_stages(const struct subject *subject, const struct moment *snapshot,
 				  const char *directory, struct inventory *stages)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	char path[PATH_MAX];
 
 	int r = dir_iter_open(AT_FDCWD, moment_path(subject, snapshot, directory, path), &it);
@@ -127,7 +127,7 @@ MUST_CHECK static int list_stages(const struct subject *subject, const struct mo
 	while (dir_iter_next(&it, &r))
 		if (stage_is_name(it.name) && snprintf(path, sizeof(path), "%s%s%s", directory,
 						       *directory ? "/" : "", it.name) < PATH_MAX)
-			r = inventory_add(stages, (struct inventory_entry){0}, path);
+			r = inventory_add(stages, (struct inventory_entry){}, path);
 	return r;
 }
 
@@ -157,10 +157,10 @@ MUST_CHECK static int list_stages_above(const struct subject *subject,
 /* Whether the recovery point STATE has the staging directory PATH. */
 static bool point_has(const struct subject *subject, const struct moment *state, const char *path)
 {
-	CLEANUP(export_source_close) struct export_source source = {0};
+	CLEANUP(export_source_close) struct export_source source = {};
 	struct export_node node;
 
-	return moment_open_point(subject, state->time_ns, &source, &(struct reterr){0}) == 0 &&
+	return moment_open_point(subject, state->time_ns, &source, &(struct reterr){}) == 0 &&
 	       moment_find_node(&source, path, &node) == 0;
 }
 
@@ -168,7 +168,7 @@ static bool point_has(const struct subject *subject, const struct moment *state,
 MUST_CHECK static int find_in(const struct subject *subject, struct moment *snapshot,
 			      const struct moment *state, struct revert_note *ret)
 {
-	CLEANUP(inventory_done) struct inventory stages = {0};
+	CLEANUP(inventory_done) struct inventory stages = {};
 	char path[PATH_MAX];
 
 	int r = moment_read(subject, snapshot, MOMENT_WHOLE);
@@ -193,7 +193,7 @@ MUST_CHECK static int find_in(const struct subject *subject, struct moment *snap
 int revert_note_find(struct revert *revert, const struct timeline *timeline, struct moment *state,
 		     struct revert_note *ret)
 {
-	CLEANUP(moment_done) struct moment before = {0};
+	CLEANUP(moment_done) struct moment before = {};
 
 	if (state->source == MOMENT_SNAPSHOT)
 		return find_in(revert->subject, state, state, ret);

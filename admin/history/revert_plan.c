@@ -22,7 +22,7 @@
 void revert_changes_done(struct revert_changes *changes)
 {
 	free(changes->items);
-	*changes = (struct revert_changes){0};
+	*changes = (struct revert_changes){};
 }
 
 static int compare_to_path(const void *change, const void *path)
@@ -216,7 +216,7 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 					.to = past,
 					.ignored = revert->options.touch ? DIFFERS_IN_MTIME : 0,
 					.download_err = revert->err};
-	CLEANUP(inventory_done) struct inventory differences = {0};
+	CLEANUP(inventory_done) struct inventory differences = {};
 
 	int r = comparison_run(&comparison, &differences);
 	if (r >= 0)

@@ -104,7 +104,7 @@ MUST_CHECK static int stat_past(const struct revert *revert, const char *path,
 int revert_make_record_directory(const struct revert *revert, const struct revert_place *place,
 				 const char *path, const struct revert_place *staged)
 {
-	struct stat st = {0};
+	struct stat st = {};
 
 	const int r = stat_past(revert, path, staged, &st);
 	if (r < 0)

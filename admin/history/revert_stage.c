@@ -63,7 +63,7 @@ MUST_CHECK static int copy_from_snapshot(const struct copying *copying, const st
 {
 	const struct revert *revert = copying->revert;
 	const char *base = copying->copy->base;
-	struct copy_tree_result result = {0};
+	struct copy_tree_result result = {};
 	char failed[2 * PATH_MAX];
 
 	CLEANUP(fd_close) int top = moment_open_top(revert->subject, &revert->past);
@@ -86,7 +86,7 @@ MUST_CHECK static int copy_from_snapshot(const struct copying *copying, const st
 MUST_CHECK static int copy_from_bucket(const struct copying *copying, const struct stage *stage)
 {
 	const struct revert *revert = copying->revert;
-	CLEANUP(export_source_close) struct export_source source = {0};
+	CLEANUP(export_source_close) struct export_source source = {};
 	struct export_result result;
 	struct export_node base;
 	char directory[TARGET_MOUNT_NAME_SIZE];

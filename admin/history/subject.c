@@ -202,7 +202,7 @@ int subject_open(struct subject *subject, const char *path, struct reterr *err)
 
 int subject_add(struct subject *subject, const char *path, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	struct resolved resolved = {.unsaid = ""};
 
 	const int r = resolve(path, &mount, &resolved, err);
@@ -250,7 +250,7 @@ void subject_close(struct subject *subject)
 
 int subject_exclude(struct subject *subject, const char *pattern)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	struct resolved resolved;
 
 	if (ARRAY_APPEND(&subject->exclusions, items,
@@ -262,7 +262,7 @@ int subject_exclude(struct subject *subject, const char *pattern)
 		return -ENOMEM;
 	for (size_t end = strlen(pattern); end > 1 && pattern[end - 1] == '/'; end--)
 		added->pattern[end - 1] = '\0';
-	if (resolve(added->pattern, &mount, &resolved, &(struct reterr){0}) < 0 ||
+	if (resolve(added->pattern, &mount, &resolved, &(struct reterr){}) < 0 ||
 	    mount.device != subject->mount.device)
 		return 0;
 	added->resolved = strdup(resolved.path);

@@ -67,8 +67,8 @@ MUST_CHECK static int read_range(const struct settings *settings, struct history
 static void open_bucket(struct timeline *timeline)
 {
 	const struct subject *subject = timeline->subject;
-	struct history_range range = {0};
-	struct reterr why = {0};
+	struct history_range range = {};
+	struct reterr why = {};
 
 	int r = locate_bucket(subject->mount.mountpoint, LOCATE_WITH_KEY, subject->settings, &why);
 	if (r == 0 && !subject->reads_all)
@@ -88,7 +88,7 @@ static void open_bucket(struct timeline *timeline)
 
 static bool fetch(struct timeline *timeline, int64_t at_ns, struct moment *ret)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = moment_fetch(timeline->subject, at_ns, ret, &why);
 	if (r < 0) {
@@ -102,7 +102,7 @@ static bool fetch(struct timeline *timeline, int64_t at_ns, struct moment *ret)
 static bool fetch_oldest(struct timeline *timeline, struct moment *ret)
 {
 	for (int tries = 0; tries < OLDEST_TRIES_MAX; tries++) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		const int r = moment_fetch(timeline->subject, timeline->oldest_ns, ret, &why);
 		if (r == 0)
 			return true;
@@ -134,7 +134,7 @@ MUST_CHECK static int add_state(struct timeline *timeline, enum moment_source so
 /* Unlike `snapshot list`, snap/ can be open to other users. It lists the oldest first. */
 int timeline_open(struct timeline *timeline, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct stat st;
 
 	int r = dir_iter_open(target_mount_of(timeline->subject->target)->top, "snap", &it);
@@ -330,7 +330,7 @@ MUST_CHECK static int compare(const struct timeline *timeline, struct moment *ol
 	    newer->source != MOMENT_BUCKET) {
 		r = target_snapshot_diff(subject->target, older->snapshot,
 					 *newer->snapshot ? newer->snapshot : nullptr,
-					 add_if_in_subject, &filter, &(struct reterr){0});
+					 add_if_in_subject, &filter, &(struct reterr){});
 		if (r == 0)
 			return filter.result < 0
 				       ? filter.result
@@ -357,7 +357,7 @@ static bool is_quiet(const struct timeline *timeline, struct moment *older, stru
 
 MUST_CHECK static int report(struct timeline *timeline, struct moment *older, struct moment *newer)
 {
-	CLEANUP(inventory_done) struct inventory changes = {0};
+	CLEANUP(inventory_done) struct inventory changes = {};
 
 	const int r = compare_read(timeline, older, newer, &changes);
 	if (r <= 0)
@@ -372,13 +372,13 @@ MUST_CHECK static int report(struct timeline *timeline, struct moment *older, st
 MUST_CHECK static int search(struct timeline *timeline, struct moment *older, struct moment *newer,
 			     int64_t low_ns, int64_t high_ns)
 {
-	CLEANUP(moment_done) struct moment kept = {0};
+	CLEANUP(moment_done) struct moment kept = {};
 	int64_t first_ns = 0; /* where the misses began */
 	unsigned misses = 0;
 	int r = 0;
 
 	while (r == 0 && timeline->limit > 0 && !is_quiet(timeline, older, newer)) {
-		struct moment point = {0};
+		struct moment point = {};
 		const int64_t began_ns = newer->changed_ns + CLOCK_TICK_MAX_NS;
 		const int64_t moved_ns = MAX(began_ns, newer->parents_ns + CLOCK_TICK_MAX_NS);
 		const int64_t last_ns = older->parents == newer->parents ? began_ns : moved_ns;
@@ -430,7 +430,7 @@ struct run {
 
 MUST_CHECK static int step_back(struct timeline *timeline, struct run *run, struct moment *older)
 {
-	CLEANUP(inventory_done) struct inventory changes = {0};
+	CLEANUP(inventory_done) struct inventory changes = {};
 
 	int r = moment_read(timeline->subject, older, MOMENT_SHALLOW);
 	if (r == -EACCES && !timeline->warned)
@@ -456,7 +456,7 @@ MUST_CHECK static int step_back(struct timeline *timeline, struct run *run, stru
 
 int timeline_walk(struct timeline *timeline, int64_t since_ns)
 {
-	CLEANUP(moment_done) struct moment first = {0};
+	CLEANUP(moment_done) struct moment first = {};
 	struct run run = {timeline_present(timeline), timeline_present(timeline)};
 	size_t earlier = 0; /* the snapshots before the first one after SINCE_NS */
 	int r = 0;

@@ -83,7 +83,7 @@ int nfs_directory_identify(const struct nfs_directory *directory, uint64_t *ret)
 
 int nfs_directory_find(const char *path, struct nfs_directory *ret, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	CLEANUP(fd_close) int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	struct stat st;
 
@@ -148,7 +148,7 @@ static int check_no_fence(int views, struct reterr *err)
 
 static int check_mount(const char *mountpoint, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	CLEANUP(fd_close) int views = views_open(mountpoint, nullptr);
 
 	if (mountinfo_at(mountpoint, &mount) < 0)
@@ -226,7 +226,7 @@ int nfs_directory_check_no_acl(const struct nfs_directory *directory, struct ret
 static void remove_abandoned_lists(int state)
 {
 	char path[64 + NAME_MAX];
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(state, "v4recov", &it);
 	while (dir_iter_next(&it, &r)) { /* after an error, the next server tries again */

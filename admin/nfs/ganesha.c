@@ -53,7 +53,7 @@ static bool find_program(char ret[static PATH_MAX])
 static bool find_plugins(const char *program, char ret[static PATH_MAX])
 {
 	char pattern[PATH_MAX + 64];
-	glob_t found = {0};
+	glob_t found = {};
 
 	(void)snprintf(pattern, sizeof(pattern), "%.*s/../lib{/*,64,}/ganesha/libfsalvfs.so",
 		       (int)(strrchr(program, '/') - program), program);
@@ -304,7 +304,7 @@ int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export, st
 static bool lacks_descriptor(pid_t pid, const char *path)
 {
 	char pattern[32];
-	glob_t links = {0};
+	glob_t links = {};
 
 	(void)snprintf(pattern, sizeof(pattern), "/proc/%d/fd/*", (int)pid);
 	bool lacks = glob(pattern, GLOB_NOSORT, nullptr, &links) == 0;

@@ -52,7 +52,7 @@ static enum hang_activity look_at_thread(const struct dir_iter *thread)
 
 enum hang_activity hang_look(pid_t pid)
 {
-	CLEANUP(dir_iter_close) struct dir_iter threads = {0};
+	CLEANUP(dir_iter_close) struct dir_iter threads = {};
 	enum hang_activity highest = HANG_ASLEEP;
 	char path[32];
 
@@ -69,7 +69,7 @@ enum hang_activity hang_look(pid_t pid)
 bool hang_note(struct hang *hang, enum hang_activity activity)
 {
 	if (activity == HANG_WAITING) {
-		*hang = (struct hang){0};
+		*hang = (struct hang){};
 		return false;
 	}
 	hang->looks++;

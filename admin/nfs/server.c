@@ -99,7 +99,7 @@ static void follow_path(struct server *self, enum supervisor_phase phase)
 static void end_silence(struct server *self, uint64_t now_ms)
 {
 	self->silent_since_ms = now_ms;
-	self->hang = (struct hang){0};
+	self->hang = (struct hang){};
 }
 
 /* If the server listens but the probe cannot connect, a firewall may be the cause. */

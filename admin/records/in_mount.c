@@ -110,7 +110,7 @@ static int get(struct records *records, const struct records_dir *dir, const cha
 	call->count = call->used = 0;
 	for (size_t i = 0; i < count; i++) {
 		struct batch_item *asked = add_item(call, names + entries[i].name_at,
-						    (struct slice){0}, BATCH_DATA_SIZE / 4);
+						    (struct slice){}, BATCH_DATA_SIZE / 4);
 		if (!asked)
 			break;
 		asked->inode_number = entries[i].inode;
@@ -169,7 +169,7 @@ static int put_file(struct records *records, int at, const char *name, struct re
 static int put_unnamed(struct records *records, struct records_item *item)
 {
 	CLEANUP(fd_close) int fd = memfd_create("record", MFD_CLOEXEC);
-	CLEANUP(source_close) struct source source = {0};
+	CLEANUP(source_close) struct source source = {};
 	char path[32];
 
 	int r = fd < 0 ? -errno : fd_write(fd, item->payload.data, item->payload.size);
@@ -201,7 +201,7 @@ static int put(struct records *records, struct records_item *items, size_t count
 		const int r = put_unnamed(records, items);
 		if (r < 0)
 			return r;
-		(void)add_item(call, name, (struct slice){0}, BATCH_DATA_SIZE);
+		(void)add_item(call, name, (struct slice){}, BATCH_DATA_SIZE);
 		call->items->state = BATCH_POINTER;
 		call->items->pointer = items->pointer;
 	}

@@ -47,8 +47,8 @@ static int list(struct records *records, struct records_dir *dir, struct records
 /* Fills in ITEM from the link INODE. -EINVAL it is another file. */
 static int read_record(struct records *records, uint64_t inode, struct records_item *item)
 {
-	struct engine_frame frame = {0};
-	struct reterr why = {0};
+	struct engine_frame frame = {};
+	struct reterr why = {};
 
 	int r = name_scan_target(records->tree, inode, &item->pointer);
 	if (r < 0)

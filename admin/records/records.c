@@ -77,7 +77,7 @@ static size_t parent_length(const char *path)
 static void leave(struct records *records)
 {
 	dir_iter_close(&records->current.iter);
-	records->current = (struct records_dir){0};
+	records->current = (struct records_dir){};
 	records->path[0] = '\0';
 }
 
@@ -88,7 +88,7 @@ static const struct records_dir *current(const struct records *records)
 
 static int descend(struct records *records, const char *name, bool create)
 {
-	struct records_dir next = {0};
+	struct records_dir next = {};
 	const size_t length = strlen(records->path);
 
 	int r = records->ops->enter(records, current(records), name, &next);
@@ -208,7 +208,7 @@ static int visit_directory(struct walk *walk, const struct records_dir *parent, 
 			   size_t listed)
 {
 	struct records *records = walk->records;
-	struct records_dir dir = {0};
+	struct records_dir dir = {};
 	struct walk below = *walk;
 
 	int r = records->ops->enter(records, parent, name, &dir);
@@ -299,7 +299,7 @@ int records_get(struct records *records, const char *path, records_fn *fn, void 
 					 : change_directory(records, path, name_at, false);
 	if (r == 0)
 		r = records->ops->get(records, current(records), path + name_at,
-				      &(struct records_entry){0}, 1, visit_found, &lookup);
+				      &(struct records_entry){}, 1, visit_found, &lookup);
 	if (!lookup.found && (r >= 0 || r == -ENOENT || r == -ENOTDIR))
 		return reterr_set(records->err, -ENOENT, "it has no record '%.300s'", path);
 	return r < 0 ? r : 0;

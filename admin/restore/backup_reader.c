@@ -144,7 +144,7 @@ static int compute_sums(struct backup_reader *reader, struct copy *copy, size_t 
 {
 	struct checksum_file sums = {.length = copy->listed->length};
 	uint8_t *data = malloc(CHUNK_SIZE);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	sums.sums = calloc(sums.length / CHUNK_SIZE + 1, sizeof(*sums.sums));
 	int r = data && sums.sums ? copy_lost(&reader->dir->point, &copy->uuid, &sums) : -ENOMEM;
@@ -261,7 +261,7 @@ static int lose_absent(struct backup_reader *reader, const struct copy *copy)
  */
 static int lose_holes(struct backup_reader *reader, const struct copy *copy)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges holes = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges holes = {};
 	const bool may_be_new = reader->dir->unfinished || (reader->dir->made && copy->listed);
 
 	int r = checksum_file_list_lost(&copy->sums, &copy->uuid, copy->length, &holes);
@@ -315,7 +315,7 @@ static bool is_failure(int r)
 static int examine(struct backup_reader *reader, struct copy *copy, struct reterr *err)
 {
 	struct stat st = {.st_size = 0};
-	struct reterr fault = {0};
+	struct reterr fault = {};
 
 	const int fd = file_of(reader, copy);
 	if (is_failure(fd))
@@ -350,7 +350,7 @@ static void forget_copies(struct backup_reader *reader)
 		free(copy);
 	}
 	hash_table_done(&reader->copies);
-	reader->copies = (struct hash_table){0};
+	reader->copies = (struct hash_table){};
 	reader->copies_size = 0;
 	reader->opened = nullptr;
 	for (size_t i = 0; i < CHUNKS_MAX; i++)
@@ -404,7 +404,7 @@ static int read_verified(struct backup_reader *reader, const struct copy *copy, 
 static int load(struct backup_reader *reader, struct copy *copy, uint64_t at, uint8_t *data,
 		struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = read_verified(reader, copy, at, data, &why);
 	if (r == -EBADMSG && copy->point == POINT_UNTRIED && at < copy->listed->length) {

@@ -356,7 +356,7 @@ static int copy_file(struct walk *walk, struct file *file)
 /* After an error, the path of the walk names the file. */
 static int copy_children(struct walk *walk, int directory, uint64_t inode)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const size_t length = strlen(walk->path);
 
 	int r = walk->depth < DEPTH_MAX ? dir_iter_load(directory, ".", &it) : -ENAMETOOLONG;

@@ -151,7 +151,7 @@ static int add_entry(struct links *links, const struct dir_iter *it, uint64_t di
 /* The tree limits the depth of this recursion. */
 static int read_links(struct links *links, int at, const char *name, uint64_t directory)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(at, name, &it);
 	if (r == -ENOENT || r == -ENOTDIR)

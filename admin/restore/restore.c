@@ -87,7 +87,7 @@ static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 {
 	struct restore *restore = arg;
 	char uuid[UUID_TEXT_LENGTH + 1];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r;
 
 	if (size == 0)
@@ -116,7 +116,7 @@ static int read_segment(void *arg, const struct uuid *segment, uint64_t size)
 static int read_all(struct restore *restore)
 {
 	struct restore_from *from = restore->from;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = from->ops->root(from, &restore->root, &why);
 	if (r < 0 && r != -ENOENT)
@@ -161,7 +161,7 @@ static int find_losses(struct restore *restore, struct reterr *why)
 
 static int accept_losses(struct restore *restore)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = find_losses(restore, &why);
 	if (r < 0)
@@ -181,7 +181,7 @@ static int accept_losses(struct restore *restore)
 static int publish_root(const struct restore *restore)
 {
 	const struct engine_root *root = &restore->root;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	const struct root_history *history = &restore->from->details.history;
 	int r;
 
@@ -216,7 +216,7 @@ int restore_run(struct restore_from *from, struct engine *e, struct store_cloud 
 int restore_check(struct restore_from *from, struct restore_result *ret, struct reterr *err)
 {
 	struct restore restore = {.from = from, .err = err};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = read_all(&restore);
 	if (r == 0)

@@ -161,7 +161,7 @@ static int view_read(struct remote_reader *reader, const struct uuid *segment, v
 	mutex_lock(&view->lock);
 	int r = restore_from_read_intact(view->from, &range, data, ret, err);
 	if (r == 0)
-		r = restore_from_note_unverified(view->from, &range, &(uint64_t){0}, err);
+		r = restore_from_note_unverified(view->from, &range, &(uint64_t){}, err);
 	mutex_unlock(&view->lock);
 	return r;
 }

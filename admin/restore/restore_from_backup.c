@@ -130,7 +130,7 @@ static int choose_point(struct backup *backup, struct reterr *err)
 {
 	const uint64_t at_ns = backup->from.options.at_ns;
 	struct backup_dir *dir = &backup->dir;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	const int r = backup_dir_choose_point(dir, at_ns, &cause);
 	if (r < 0 && (r != -EBADMSG || at_ns))
@@ -179,7 +179,7 @@ static void check_record(struct backup *backup)
 
 static int check_spare(struct backup *backup, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = backup_dir_check_spare(&backup->dir, &why);
 	if (r == -EBADMSG)
@@ -205,7 +205,7 @@ static int count_other(void *arg, const struct uuid *segment, uint64_t size)
 static int warn_unlisted(const struct backup *backup, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
-	struct others others = {0};
+	struct others others = {};
 
 	int r = backup_dir_list_others(&backup->dir, count_other, &others, err);
 	if (others.count)
@@ -233,7 +233,7 @@ static int check_files(struct backup *backup, struct reterr *err)
 /* A mount that is not portable keeps its names only in memory, so its log lacks them. */
 static void warn_of_names(const struct backup_dir *dir)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	if (!dir->of_mount || (dir->point.features & FEATURE_PORTABLE))
 		return;
@@ -248,7 +248,7 @@ static void warn_of_names(const struct backup_dir *dir)
 /* An export, or a copy of a mount without wal/, has ordinary files that no segment holds. */
 static int check_beside_space(struct backup *backup, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(backup->dir.top, ".", &it);
 	while (dir_iter_next(&it, &r)) {

@@ -68,7 +68,7 @@ static int bucket_older_root(struct restore_from *from, struct engine_root *ret,
 
 	int r = store_cloud_remote(bucket->cloud, err, &remote);
 	while (r == 0 && bucket->point.manifest - bucket->root_manifest < ROOT_MANIFESTS_MAX) {
-		CLEANUP(manifest_done) struct manifest manifest = {0};
+		CLEANUP(manifest_done) struct manifest manifest = {};
 		struct hash hash;
 		r = manifest_get_until(remote, bucket->root_manifest - 1, err, &manifest, &hash,
 				       nullptr);
@@ -142,7 +142,7 @@ static int bucket_read(struct restore_from *from, const struct segment_range *ra
 	struct bucket *bucket = bucket_of(from);
 	const struct restore_segment *segment =
 		restore_point_segment(&bucket->point, &range->segment);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = salvage_read(bucket->cloud, &bucket->point, range, data, &why);
 	if (salvage_is_damage(r) && (r = lose_corrupt(bucket, segment, &why)) == 0)
@@ -248,7 +248,7 @@ int restore_choose_point(struct block_store *remote, const struct restore_option
 	const unsigned flags = options->accept      ? RESTORE_ACCEPT
 			       : options->on_demand ? RESTORE_BOUNDED
 						    : 0;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r;
 
 	if (options->at_ns)
@@ -350,7 +350,7 @@ int restore_from_bucket_remains(const struct settings *settings,
 				struct restore_from **ret)
 {
 	struct restore_options accepting = *options;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = restore_from_bucket(settings, options, &why, ret);
 	if (r != -EBADMSG && r != -ENODATA)
@@ -424,7 +424,7 @@ static int choose_root(struct bucket *bucket, struct engine *e, struct reterr *e
 	if (r == 0)
 		r = restore_loss_choose_root(&bucket->from, e, &root, err);
 	if (r == 0)
-		bucket->point.root = (struct source_root){0};
+		bucket->point.root = (struct source_root){};
 	if (r > 0 && bucket->root.seq != seq) {
 		bucket->point.root = bucket->root;
 		bucket->point.root.seq = seq + 1;
@@ -436,7 +436,7 @@ static int choose_root(struct bucket *bucket, struct engine *e, struct reterr *e
 
 static int examine(struct bucket *bucket, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct store store;
 
 	int r = salvage_open(bucket->cloud, &bucket->point, err, &store);

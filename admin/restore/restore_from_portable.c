@@ -150,7 +150,7 @@ static int portable_root(struct restore_from *from, struct engine_root *ret, str
 static int portable_older_root(struct restore_from *from, struct engine_root *ret,
 			       struct reterr *err)
 {
-	CLEANUP(point_file_done) struct point_file older = {0};
+	CLEANUP(point_file_done) struct point_file older = {};
 	struct portable *p = portable_of(from);
 
 	const int r = p->root_ns ? read_point(p, p->root_ns - 1, &older) : 0;
@@ -193,8 +193,8 @@ static int extend(struct portable *p, struct point_segment *segment)
 
 static int add_further_atoms(struct portable *p)
 {
-	CLEANUP(point_file_done) struct point_file others = {0};
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(point_file_done) struct point_file others = {};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const size_t listed = p->point.count;
 	bool has_grown = false;
 
@@ -202,7 +202,7 @@ static int add_further_atoms(struct portable *p)
 	if (r == -ENOENT || r == -ENOTDIR)
 		return 0;
 	while (dir_iter_next(&it, &r)) {
-		struct point_segment other = {0};
+		struct point_segment other = {};
 		if (uuid_parse(it.name, &other.uuid) == 0 &&
 		    !point_file_find(&p->point, &other.uuid))
 			r = point_file_add(&others, &other);

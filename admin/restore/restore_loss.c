@@ -65,7 +65,7 @@ static void note_first_event(void *arg, const struct reterr *event)
 static void name_absent(const struct restore_from *from, struct engine *e)
 {
 	const struct tree_options options = {.no_flusher = true, .assume_data = true};
-	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges missing = {};
 	struct naming naming = {.from = from};
 	struct tree *tree = nullptr;
 
@@ -85,7 +85,7 @@ static int log_unverified(void *arg, const struct tree_owner *owner)
 int restore_loss_name_unverified(const struct restore_from *from, struct tree *tree)
 {
 	/* The search reads the view, and so may add to the set. */
-	CLEANUP(segment_ranges_done) struct segment_ranges unverified = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges unverified = {};
 
 	const int r = segment_ranges_add_all(&unverified, &from->unverified);
 	return r < 0 ? r : tree_owners(tree, &unverified, log_unverified, nullptr);
@@ -95,7 +95,7 @@ int restore_loss_name_unverified(const struct restore_from *from, struct tree *t
 
 static int name_owners(struct naming *naming, struct engine *e, struct tree *tree)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	int r = engine_damage_list(e, ENGINE_DAMAGE_LOST, &lost);
 	if (r == 0)
@@ -109,7 +109,7 @@ static int name_owners(struct naming *naming, struct engine *e, struct tree *tre
 
 bool restore_loss_is_partial(struct tree *tree)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = tree_is_damaged(tree) ? 0 : import_check_complete(tree, &why);
 	if (r == -EINPROGRESS)
@@ -149,7 +149,7 @@ int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr
 	struct naming naming = {.from = from};
 	const struct tree_options options = {
 		.no_flusher = true, .report = note_first_event, .arg = &naming};
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct tree *tree;
 
 	int r = tree_open(e, &options, &cause, &tree);
@@ -180,7 +180,7 @@ int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr
 
 int restore_loss_accept(struct engine *e, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct tree *tree;
 
 	int r = tree_open(e, &(struct tree_options){.no_flusher = true}, err, &tree);

@@ -25,11 +25,11 @@ struct restoration {
 static int copy_properties(const char *path, struct engine *e, struct engine *source,
 			   struct reterr *err)
 {
-	const struct settings none = {0};
+	const struct settings none = {};
 	struct properties *properties;
 	struct property_file file;
 
-	if (properties_new(path, false, &none, &(struct engine_options){0}, &properties) < 0)
+	if (properties_new(path, false, &none, &(struct engine_options){}, &properties) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	properties_attach_superblock(properties, e);
 	int r = properties_learn(properties, source, err);
@@ -44,7 +44,7 @@ static int copy_properties(const char *path, struct engine *e, struct engine *so
 static int fill_local(struct restore_from *from, const char *path, struct restore_result *ret,
 		      struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 
 	int r = store_begin(path, nullptr, STORE_FOR_FILL, err, &store);
 	if (r == 0)
@@ -78,7 +78,7 @@ static int check_bucket(const struct settings *settings, struct reterr *err)
 static int copy_properties_early(void *arg, const char *path, struct reterr *err)
 {
 	const struct restoration *restoration = arg;
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct engine *view = nullptr;
 
 	int r = restore_from_view(restoration->from, &view, err);
@@ -103,8 +103,8 @@ static int fill_uploading(struct restore_from *from, const char *path,
 			  const struct settings *settings, struct restore_result *ret,
 			  struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings saved = {0};
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(settings_done) struct settings saved = {};
+	CLEANUP(store_abandon) struct store store = {};
 
 	int r = settings_load(path, &saved, err);
 	saved.user = settings->user;
@@ -151,7 +151,7 @@ static int fill(void *arg, const char *path, struct reterr *err)
 int restore_store(struct restore_from *from, const char *path, struct settings *settings,
 		  struct restore_result *ret, struct reterr *err)
 {
-	CLEANUP(destination_close) struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {};
 	struct restoration self = {.from = from, .settings = settings, .result = ret};
 	struct lineage unfinished = from->lineage;
 	const bool is_copy = from->ops->populate != nullptr;

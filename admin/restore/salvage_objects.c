@@ -90,9 +90,9 @@ static int lose(struct verification *v, const struct segment_range *range, const
 
 static int lose_chunks(struct verification *v, const struct segment_range *piece, const char *why)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges bad = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges bad = {};
 	const uint64_t size = chunk_size_of(v->point->block_size);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = 0;
 
 	for (struct segment_range chunk = *piece; chunk.from < piece->to; chunk.from = chunk.to) {
@@ -113,7 +113,7 @@ static int lose_chunks(struct verification *v, const struct segment_range *piece
 
 static int verify_piece(struct verification *v, const struct segment_range *piece)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = -EBADMSG;
 
 	if (segment_ranges_cover(&v->point->lost, piece))

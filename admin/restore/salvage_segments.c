@@ -148,7 +148,7 @@ static int find_referenced(struct store_cloud *cloud, const struct restore_point
 			   struct segment_ranges *ret, struct reterr *err)
 {
 	const struct tree_options options = {.no_flusher = true, .assume_data = true};
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct store store;
 	struct tree *tree;
 
@@ -188,8 +188,8 @@ static int insert_lost(struct restore_point *point, const struct segment_range *
 /* A segment that is newer than all listed ones may never have been uploaded. */
 int salvage_add_vanished(struct store_cloud *cloud, struct restore_point *point, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges referenced = {0};
-	struct uuid newest = {{0}};
+	CLEANUP(segment_ranges_done) struct segment_ranges referenced = {};
+	struct uuid newest = {{}};
 
 	for (size_t i = 0; i < point->segment_count; i++)
 		if (!point->segments[i].unlisted && uuid_is_ordered(&point->segments[i].uuid))

@@ -25,7 +25,7 @@ enum { DAEMON_WAIT_S = 2 };
 
 static bool is_writer(const void *url, const char *store, uid_t user)
 {
-	struct store_description description = {0};
+	struct store_description description = {};
 
 	return user == geteuid() && !store_is_memory(store) && settings_name_url(store, url) &&
 	       store_describe_at(store, &description, nullptr) == 0 &&
@@ -52,7 +52,7 @@ static int ask_daemon(void *mountpoint, struct reterr *err)
 
 static int read_journal(const char *path, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct status_report report;
 	char size[TEXT_SIZE_LENGTH];
 
@@ -73,8 +73,8 @@ static int read_journal(const char *path, struct reterr *err)
 enum backlog_state backlog_warn(const char *url)
 {
 	const struct mountinfo_query query = {.accepts = is_writer, .arg = url};
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
-	struct reterr err = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
+	struct reterr err = {};
 	char *store = nullptr;
 	int r = BACKLOG_UNKNOWN;
 

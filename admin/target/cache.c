@@ -225,7 +225,7 @@ static bool select_path(const char *path, uint64_t batch)
 bool cache_apply(enum cache_action action, char *const *paths, size_t count, cache_report_fn *fn,
 		 void *arg)
 {
-	struct uuid random = {0};
+	struct uuid random = {};
 	bool *selected = action == CACHE_EVICT && uuid_random(&random) == 0
 				 ? calloc(count, sizeof(bool))
 				 : nullptr;
@@ -243,9 +243,9 @@ bool cache_apply(enum cache_action action, char *const *paths, size_t count, cac
 bool cache_list_pins(const char *path, cache_report_fn *fn, void *arg)
 {
 	CLEANUP(session_done) struct session session = {.top = -1, .call.action = CACHE_LIST};
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	char *pin = session.call.path, whole[PATH_MAX + CACHE_PATH_SIZE];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = locate_mounted(locate_top(path, whole), &at, &why);
 	const char *top = r == 0 ? at.mount.mountpoint : path;

@@ -7,7 +7,7 @@
 
 int target_call(struct target *target, struct call *call)
 {
-	struct reterr *err = call->err, cause = {0};
+	struct reterr *err = call->err, cause = {};
 
 	call->err = &cause;
 	const int r = target->ops->call ? target->ops->call(target, call) : -ENODATA;

@@ -27,8 +27,8 @@ static int ask(const char *store, const struct settings *settings, struct reterr
 
 bool cloud_is_unreachable(const char *path, struct reterr *ret)
 {
-	CLEANUP(location_done) struct location at = {0};
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(location_done) struct location at = {};
+	CLEANUP(store_abandon) struct store store = {};
 
 	return locate(path, &at, nullptr) == 0 &&
 	       store_begin(at.store, nullptr, STORE_FOR_LOOK, nullptr, &store) == 0 &&

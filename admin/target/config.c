@@ -21,7 +21,7 @@ int target_config_set(struct target *target, const char *text, struct reterr *er
 
 int target_config_set_machine(const char *path, struct settings *changes, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 
 	int r = store_begin(path, nullptr, STORE_FOR_LOCK, err, &store);
 	if (r == 0)

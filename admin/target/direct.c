@@ -376,7 +376,7 @@ static int direct_sums(struct target *target, const struct uuid *uuid, struct ch
 	struct direct *direct = direct_of(target);
 	struct engine_segment_info info;
 	struct engine_segment *segment = nullptr;
-	struct checksum_file file = {0};
+	struct checksum_file file = {};
 
 	int r = find_segment(direct, FOR_COPY, uuid, &segment, err);
 	if (r < 0)
@@ -421,7 +421,7 @@ static int direct_root_whole(struct target *target, struct engine_root *ret, str
 {
 	int r = engine_root_current(direct_of(target)->engine, ret);
 	if (r == -ENOENT) {
-		*ret = (struct engine_root){0};
+		*ret = (struct engine_root){};
 		return 0;
 	}
 	return r < 0 ? target_root_unreadable(err) : 0;
@@ -432,7 +432,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 			  struct reterr *err)
 {
 	char text[TEXT_POINTER_LENGTH];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct engine_segment *segment = nullptr;
 	struct engine_frame frame;
 
@@ -527,7 +527,7 @@ int target_direct_collect(struct target *target, struct collection *run, struct 
 /* Whether the tree can be opened without a request to the cloud. */
 static bool metadata_is_local(struct engine *e)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 
 	while ((segment = engine_segment_next(e, info.number))) {
@@ -544,7 +544,7 @@ static bool metadata_is_local(struct engine *e)
 static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	CLEANUP(mountinfo_done) struct mountinfo dead = {0};
+	CLEANUP(mountinfo_done) struct mountinfo dead = {};
 	struct status_report report;
 
 	store_report(direct->engine, direct->store.settings, direct->is_member, &report);

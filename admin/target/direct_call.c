@@ -37,7 +37,7 @@ static int prune(const struct call_site *site, uint64_t keep_from, struct reterr
 
 static int configured(const struct call_site *site, int r, enum layout before, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct tree *tree = nullptr;
 
 	(void)before;

@@ -56,7 +56,7 @@ void source_close(struct source *source)
 	format_check_free(source->check);
 	if (source->fd > STDIN_FILENO)
 		(void)close(source->fd);
-	*source = (struct source){0};
+	*source = (struct source){};
 }
 
 static int check(struct source *source, const void *data, size_t size, struct reterr *err)

@@ -94,13 +94,13 @@ static int look_at_segment(struct mounted *mounted, struct target_segment *found
 static int mounted_segments(struct target *target, target_segment_fn *fn, void *arg,
 			    struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct mounted *mounted = target_mount_of(target);
 
 	mounted->point_ns = 0;
 	int r = dir_iter_open(mounted->top, "wal", &it);
 	while (dir_iter_next(&it, &r)) {
-		struct target_segment found = {0};
+		struct target_segment found = {};
 		if (point_file_parse_name(it.name, &mounted->point_ns) ||
 		    uuid_parse(it.name, &found.uuid) < 0)
 			continue;
@@ -201,7 +201,7 @@ static int mounted_sums(struct target *target, const struct uuid *segment,
 	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
 	struct mounted *mounted = target_mount_of(target);
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	(void)snprintf(path, sizeof(path), "wal/%s.sum", uuid_format(segment, uuid));
 	int r = io_read_file(mounted->top, path, &text);
@@ -297,7 +297,7 @@ static int mounted_confirm(struct target *target, uint64_t *ret_term)
 /* For a daemon that is too old to say: reads its store, if that is visible. */
 static int store_encrypts(const struct mounted *mounted, bool *ret)
 {
-	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+	CLEANUP(bucket_format_done) struct bucket_format format = {};
 	struct store_description description;
 	char *store = nullptr;
 

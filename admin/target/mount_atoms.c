@@ -199,7 +199,7 @@ int target_mount_atoms(struct target *target, const struct uuid *segment, target
 {
 	struct mounted *mounted = target_mount_of(target);
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	(void)snprintf(path, sizeof(path), "atoms/%s", uuid_format(segment, uuid));
 	int r = dir_iter_open(mounted->top, path, &it);

@@ -205,7 +205,7 @@ int target_mount_call(struct target *target, struct call *call)
 		if (r != -ECANCELED || call_row(call->id)->interrupt != CALL_REPEATABLE ||
 		    exchange.has_findings || tries == TRIES_MAX)
 			return r;
-		*call->err = (struct reterr){0};
+		*call->err = (struct reterr){};
 		if (call->output)
 			call->output->size = output_size;
 		clock_sleep_ms(RETRY_MS);

@@ -32,7 +32,7 @@ int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret
 		       struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	uint64_t first = 0, last = 0;
 
 	if (faccessat(mounted->top, "roots/current", F_OK, 0) < 0 && errno == EIO)
@@ -191,7 +191,7 @@ int target_mount_root_whole(struct target *target, struct engine_root *ret, stru
 		if (r == -EIO)
 			return target_root_unreadable(err);
 		if (r == -ENOENT) {
-			*ret = (struct engine_root){0};
+			*ret = (struct engine_root){};
 			return 0;
 		}
 		if (r == 0)
@@ -224,7 +224,7 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 		       struct reterr *err)
 {
 	char name[TARGET_MOUNT_NAME_SIZE], path[96], link_text[TEXT_POINTER_LENGTH + 16];
-	struct engine_root newest = {0};
+	struct engine_root newest = {};
 	int r = 0;
 
 	(void)snprintf(path, sizeof(path), "roots/%s", target_mount_name(mounted, name));
@@ -256,7 +256,7 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 static int find_published(struct target *target, const struct engine_pointer *pointer,
 			  struct engine_root *ret, struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = read_root(target_mount_of(target), "roots/current", ret, &cause);
 	while (r == 0 && !pointer_equal(&ret->pointer, pointer))

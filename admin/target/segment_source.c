@@ -69,14 +69,14 @@ static const struct segment_source_ops source_ops = {
 /* Prefers the point, since the checksums of an evicted segment may need a download. */
 static int list_lost(struct target_source *source, struct reterr *err)
 {
-	CLEANUP(point_file_done) struct point_file point = {0};
+	CLEANUP(point_file_done) struct point_file point = {};
 	struct target *target = source->target;
 	int r = 0;
 
 	if (target->ops->point(target, &point, nullptr) == 0)
 		return segment_ranges_add_all(&source->lost, &point.lost);
 	for (size_t i = 0; r == 0 && i < source->segments.count; i++) {
-		CLEANUP(checksum_file_done) struct checksum_file sums = {0};
+		CLEANUP(checksum_file_done) struct checksum_file sums = {};
 		const struct uuid *segment = &source->segments.items[i].uuid;
 		r = target->ops->sums(target, segment, &sums, err);
 		if (r == 0 || r == -ENOENT)

@@ -27,7 +27,7 @@ static int collect(void *arg, const struct target_segment *segment)
 int segments_list(struct target *target, struct segments *ret, struct reterr *err)
 {
 	struct listing listing = {.items.max = SEGMENTS_SIZE_MAX};
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = target->ops->segments(target, collect, &listing, &cause);
 	if (r < 0) {
@@ -58,5 +58,5 @@ const struct target_segment *segments_find(const struct segments *segments, cons
 void segments_done(struct segments *segments)
 {
 	free(segments->items);
-	*segments = (struct segments){0};
+	*segments = (struct segments){};
 }

@@ -24,8 +24,8 @@
 
 int target_snapshot_open_for(const char *path, struct target **ret)
 {
-	CLEANUP(location_done) struct location at = {0};
-	struct reterr err = {0};
+	CLEANUP(location_done) struct location at = {};
+	struct reterr err = {};
 
 	if (locate_any_state(path, &at, nullptr) < 0 || !*at.snapshot)
 		return target_open_for(path, TARGET_READ, ret);
@@ -125,10 +125,10 @@ int target_snapshot_delete(struct target *target, const char *name, struct reter
 /* They only choose advice, so a feature that is unknown counts as absent. */
 static struct call_features features_of(struct target *target)
 {
-	struct call_features features = {0};
+	struct call_features features = {};
 
 	const int r = target_call(target, &(struct call){CALL_FEATURES, .params = &features});
-	return r < 0 ? (struct call_features){0} : features;
+	return r < 0 ? (struct call_features){} : features;
 }
 
 bool target_snapshot_holds_names(struct target *target)
@@ -160,7 +160,7 @@ MUST_CHECK static int revert_root(struct target *target, struct tree *past, stru
 				  struct reterr *err)
 {
 	struct lost_names lost = {.engine = target_direct_store(target)->engine};
-	struct engine_root root, published = {0};
+	struct engine_root root, published = {};
 
 	int r = name_scan(past, count_lost, &lost);
 	if (lost.count > 0)

@@ -21,7 +21,7 @@
 /* Not if MOUNT shows only a subdirectory, or its store has been mounted again elsewhere. */
 static bool can_replace(const struct mountinfo *mount)
 {
-	CLEANUP(mountinfo_done) struct mountinfo newest = {0};
+	CLEANUP(mountinfo_done) struct mountinfo newest = {};
 
 	return !store_is_memory(mount->source) && !mount->partial &&
 	       (mountinfo_of(mount->source, &newest) < 0 || newest.device == mount->device);
@@ -41,7 +41,7 @@ void target_explain_dead(const struct mountinfo *mount, struct reterr *ret)
 
 int target_fail_dead(const struct mountinfo *mount, struct reterr *err)
 {
-	struct reterr remedy = {0};
+	struct reterr remedy = {};
 
 	target_explain_dead(mount, &remedy);
 	return reterr_set(err, -ENOTCONN, "its daemon is gone; %s", remedy.text);
@@ -51,7 +51,7 @@ int target_fail_dead(const struct mountinfo *mount, struct reterr *err)
 static int target_open(const char *path, enum target_access access, struct reterr *err,
 		       struct target **ret)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	if (store_is_memory(path))
 		return reterr_set(err, -EINVAL,
@@ -82,7 +82,7 @@ static int target_open(const char *path, enum target_access access, struct reter
 
 int target_open_local(const char *path, enum target_access access, struct target **ret)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = target_open(path, access, &err, ret);
 
 	if (r == 0)
@@ -112,8 +112,8 @@ int target_open_for(const char *path, enum target_access access, struct target *
 int target_change_owner(const char *name, struct settings *settings,
 			int (*step)(struct store *store, struct reterr *err), struct reterr *err)
 {
-	CLEANUP(location_done) struct location at = {0};
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(location_done) struct location at = {};
+	CLEANUP(store_abandon) struct store store = {};
 
 	int r = locate(name, &at, err);
 	if (r == 0)
@@ -134,7 +134,7 @@ int target_change_owner(const char *name, struct settings *settings,
 
 static int release(const char *path)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = target_change_owner(path, nullptr, release_locked, &err);
 	if (r < 0)
@@ -146,8 +146,8 @@ static int release(const char *path)
 int target_open_claimed(const char *path, enum target_access access, bool claim,
 			struct target **ret)
 {
-	CLEANUP(location_done) struct location at = {0};
-	struct reterr err = {0};
+	CLEANUP(location_done) struct location at = {};
+	struct reterr err = {};
 
 	if (!claim || access == TARGET_READ ||
 	    (locate_mounted(path, &at, nullptr) == 0 && !locate_is_dead(&at.mount)))
@@ -167,7 +167,7 @@ int target_open_claimed(const char *path, enum target_access access, bool claim,
 
 int target_close(struct target *target)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!target)
 		return EXIT_CODE_DONE;
@@ -204,7 +204,7 @@ int target_atom_parse(const char *text, struct target_atom *ret)
 	for (size_t i = 0; i < ARRAY_SIZE(directories); i++)
 		if (strncmp(text, directories[i], strlen(directories[i])) == 0)
 			name += strlen(directories[i]);
-	*ret = (struct target_atom){0};
+	*ret = (struct target_atom){};
 	if (text_parse_pointer(text, &ret->pointer) == 0)
 		return 0;
 	if (*name && !strchr(name, '/')) {

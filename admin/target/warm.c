@@ -303,8 +303,8 @@ bool warm_pinned(const char *path, const struct mountinfo *mount)
 
 int warm_paths(char *const *paths)
 {
-	CLEANUP(location_done) struct location at = {0};
-	CLEANUP(warming_done) struct warming w = {0};
+	CLEANUP(location_done) struct location at = {};
+	CLEANUP(warming_done) struct warming w = {};
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
 
 	if (!find_mount(paths, &at))

@@ -166,7 +166,7 @@ static bool take_number(const char **text, uint64_t *ret)
 int lineage_parse(struct slice text, struct lineage *ret)
 {
 	char copy[LINEAGE_TEXT_SIZE] = "";
-	struct lineage lineage = {0};
+	struct lineage lineage = {};
 	const char *at = copy;
 
 	if (text.size == 0 || text.size >= sizeof(copy))
@@ -213,7 +213,7 @@ int lineage_load(const char *store, struct lineage *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf file = {.max = FILE_SIZE_MAX};
 
-	*ret = (struct lineage){0};
+	*ret = (struct lineage){};
 	int r = io_load(store, LINEAGE_FILE, &file, nullptr);
 	if (r == 0)
 		r = parse_file(buf_slice(&file), ret);
@@ -226,7 +226,7 @@ int lineage_load(const char *store, struct lineage *ret, struct reterr *err)
 
 int lineage_load_intact(const char *store, struct lineage *ret, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = lineage_load(store, ret, &why);
 	if (r == -EIO) /* only a lasting error is damage */

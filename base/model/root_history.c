@@ -63,7 +63,7 @@ int root_history_copy(const struct root_history *history, struct root_history *r
 
 int root_history_prepend(struct root_history *history, struct slice older, uint64_t newest)
 {
-	CLEANUP(root_history_done) struct root_history joined = {0};
+	CLEANUP(root_history_done) struct root_history joined = {};
 	struct slice known = buf_slice(&history->records);
 	struct root_entry entry;
 	const uint64_t end = root_entry_take(&known, &entry) ? entry.seq : newest;
@@ -79,14 +79,14 @@ int root_history_prepend(struct root_history *history, struct slice older, uint6
 		return r;
 	buf_done(&history->records);
 	history->records = joined.records;
-	joined.records = (struct buf){0};
+	joined.records = (struct buf){};
 	return 0;
 }
 
 void root_history_done(struct root_history *history)
 {
 	buf_done(&history->records);
-	*history = (struct root_history){0};
+	*history = (struct root_history){};
 }
 
 void root_history_members(struct json_writer *w, const struct root_history *history)

@@ -24,7 +24,7 @@ int dir_iter_open(int at, const char *name, struct dir_iter *ret)
 
 int dir_iter_load(int at, const char *name, struct dir_iter *ret)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	*ret = (struct dir_iter){.fd = -1, .loaded.max = LOADED_SIZE_MAX};
 	int r = dir_iter_open(at, name, &it);
@@ -77,7 +77,7 @@ bool dir_iter_next(struct dir_iter *it, int *result)
 /* Returns false if FN has stopped the walk. PATH_MAX bounds the depth. */
 static bool walk(struct dir_walk_entry *entry, dir_walk_fn *fn, void *arg)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	if (fstatat(AT_FDCWD, entry->path, &entry->st, entry->parent ? AT_SYMLINK_NOFOLLOW : 0) < 0)
 		entry->error = -errno;

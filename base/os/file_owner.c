@@ -16,7 +16,7 @@ struct file_owner file_owner_of(int at, const char *name)
 {
 	struct stat st;
 
-	return fstatat(at, name, &st, 0) < 0 ? (struct file_owner){0}
+	return fstatat(at, name, &st, 0) < 0 ? (struct file_owner){}
 					     : (struct file_owner){st.st_uid, st.st_gid};
 }
 
@@ -24,7 +24,7 @@ struct file_owner file_owner_in(const char *directory, const char *name)
 {
 	CLEANUP(fd_close) int at = directory ? open(directory, O_PATH | O_CLOEXEC) : -1;
 
-	return at < 0 ? (struct file_owner){0} : file_owner_of(at, name);
+	return at < 0 ? (struct file_owner){} : file_owner_of(at, name);
 }
 
 struct file_owner file_owner_for(const char *path, struct file_owner user)
@@ -34,12 +34,12 @@ struct file_owner file_owner_for(const char *path, struct file_owner user)
 
 	(void)snprintf(copy, sizeof(copy), "%s", path);
 	if (stat(dirname(copy), &st) < 0)
-		return (struct file_owner){0};
+		return (struct file_owner){};
 	/* In a public directory, a stranger may have made PATH to obtain the data. */
 	if (access(path, F_OK) == 0 && !(st.st_mode & S_IWOTH))
 		return file_owner_of(AT_FDCWD, path);
 	const mode_t writable = st.st_gid == user.gid ? S_IWGRP : S_IWOTH;
-	return st.st_uid == user.uid || (st.st_mode & writable) ? user : (struct file_owner){0};
+	return st.st_uid == user.uid || (st.st_mode & writable) ? user : (struct file_owner){};
 }
 
 static bool applies(struct file_owner owner)
@@ -55,7 +55,7 @@ int file_owner_give(int fd, struct file_owner owner)
 /* A directory is given after its entries, so the user cannot change them during the walk. */
 int file_owner_give_tree(int at, const char *name, struct file_owner owner)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	if (!applies(owner))
 		return 0;

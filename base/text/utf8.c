@@ -20,7 +20,7 @@ static struct utf8 after_lead(uint8_t lead)
 		return (struct utf8){3, 0x80, 0xbf};
 	if (lead == 0xf4)
 		return (struct utf8){3, 0x80, 0x8f}; /* above: more than U+10FFFF */
-	return (struct utf8){0};
+	return (struct utf8){};
 }
 
 bool utf8_step(struct utf8 *state, uint8_t byte)
@@ -38,7 +38,7 @@ bool utf8_step(struct utf8 *state, uint8_t byte)
 
 bool utf8_valid(struct slice text, size_t *ret_at)
 {
-	struct utf8 state = {0};
+	struct utf8 state = {};
 	size_t good = 0;
 
 	for (size_t i = 0; i < text.size && utf8_step(&state, text.data[i]); i++)

@@ -112,7 +112,7 @@ static void store(const uint8_t *data, uint64_t offset, uint64_t size)
 static void answer(const struct request *request)
 {
 	const uint64_t end = MIN(request->offset + MIN(request->size, REQUEST_SIZE_MAX), DISK_SIZE);
-	struct iovec iov[REQUEST_SIZE_MAX / CHUNK_SIZE + 1] = {0};
+	struct iovec iov[REQUEST_SIZE_MAX / CHUNK_SIZE + 1] = {};
 	int count = 0;
 
 	if (!request->is_read) {
@@ -228,7 +228,7 @@ static void on_signal(int number)
 static int serve(struct fuse_session *session)
 {
 	struct pollfd device = {.fd = fuse_session_fd(session), .events = POLLIN};
-	struct fuse_buf buf = {0};
+	struct fuse_buf buf = {};
 	int r = 1;
 
 	while (r > 0 || r == -EINTR) {

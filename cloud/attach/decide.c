@@ -67,7 +67,7 @@ bool attach_may_roll_forward(const struct attach_store *store, const struct mani
 bool attach_has_written(const struct attach_store *store, const struct manifest *newest)
 {
 	const struct lineage found = timeline_lineage(newest);
-	struct lineage own = {0};
+	struct lineage own = {};
 
 	lineage_advance(&own, &store->uuid, 0);
 	return lineage_is_related(&own, &found);

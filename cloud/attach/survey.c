@@ -107,7 +107,7 @@ void attach_survey(struct block_store *remote, const struct attach_store *store,
 int attach_identify(struct block_store *remote, const struct attach_store *store, unsigned refusals,
 		    struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest valid = {0};
+	CLEANUP(manifest_done) struct manifest valid = {};
 	struct attach_bucket bucket = {.content = ATTACH_NOTHING};
 	struct hash hash;
 	uint64_t n = 0;

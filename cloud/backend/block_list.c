@@ -104,7 +104,7 @@ bool block_object_is_possible(const struct block_object *object, uint64_t block_
 int block_is_archived(struct block_store *store, const char *key, struct reterr *err)
 {
 	struct block_head head;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = block_store_head(store, key, &head, &why);
 	if (r < 0)

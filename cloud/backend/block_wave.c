@@ -18,7 +18,7 @@ struct call {
 
 size_t block_wave_width(struct block_store *store)
 {
-	struct block_store_status status = {0};
+	struct block_store_status status = {};
 
 	block_store_status(store, &status);
 	const struct backend *backend = backend_of_place(status.place);

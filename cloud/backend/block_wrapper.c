@@ -188,7 +188,7 @@ static int wrapper_inspect(struct block_store *base, enum block_question questio
 static void wrapper_status(struct block_store *base, struct block_store_status *ret)
 {
 	struct block_wrapper *wrapper = wrapper_of(base);
-	*ret = (struct block_store_status){0};
+	*ret = (struct block_store_status){};
 	block_store_status(wrapper->below, ret);
 	if (wrapper->ops->status)
 		wrapper->ops->status(wrapper, ret);

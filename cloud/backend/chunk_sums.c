@@ -49,7 +49,7 @@ bool chunk_sums_of(const void *data, size_t size, struct chunk_sums *ret)
 bool chunk_sums_match(const struct chunk_sums *sums, const void *data, size_t size, uint64_t offset)
 {
 	const size_t text_length = strnlen(sums->text, CHUNK_SUMS_SIZE - 1);
-	uint8_t bytes[BYTES_MAX] = {0};
+	uint8_t bytes[BYTES_MAX] = {};
 
 	const int length = EVP_DecodeBlock(bytes, (const uint8_t *)sums->text, (int)text_length);
 	if (length < 1 || bytes[0] < SHIFT_MIN || bytes[0] > SHIFT_MAX)

@@ -41,7 +41,7 @@ static void begin_sample(struct concurrency *c, enum concurrency_state state, un
 
 static void restart(struct concurrency *c)
 {
-	c->search = (struct concurrency_search){0};
+	c->search = (struct concurrency_search){};
 	begin_sample(c, CONCURRENCY_STEADY, c->options.min);
 }
 

@@ -74,7 +74,7 @@ static void note_outcome(struct counting *counting, int r, const struct reterr *
 		mutex_unlock(&counting->lock);
 	} else if ((r == 0 || r == -ENOENT || r == -EEXIST) && atomic_load(&counting->failed)) {
 		mutex_lock(&counting->lock);
-		counting->last_error = (struct reterr){0};
+		counting->last_error = (struct reterr){};
 		counting->failing_since_ms = 0;
 		atomic_store(&counting->failed, false);
 		mutex_unlock(&counting->lock);
@@ -85,7 +85,7 @@ static int counting_around(struct block_wrapper *wrapper, struct block_call *cal
 			   struct reterr *err)
 {
 	struct counting *counting = counting_of(wrapper);
-	struct reterr details = {0};
+	struct reterr details = {};
 
 	if (atomic_fetch_add(&counting->running, 1) == 0)
 		atomic_store(&counting->moved_ms, clock_now_ms());

@@ -623,7 +623,7 @@ static void remove_leftover(int dir_fd, const char *name)
 /* Best effort: correctness does not depend on it. */
 static void remove_leftovers(int dir_fd)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(dir_fd, ".", &it);
 	while (dir_iter_next(&it, &r)) {

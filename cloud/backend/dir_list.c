@@ -58,7 +58,7 @@ static int compare_names(const void *a, const void *b)
 /* Reads the names that sort after AFTER. FD is borrowed. */
 static int names_read(int fd, const char *after, struct names *ret)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(fd, ".", &it);
 	while (dir_iter_next(&it, &r))
@@ -105,7 +105,7 @@ static int emit(const struct listing *l, int fd, const char *path, const char *n
 /* The blocks of one directory. */
 static int list_files(const struct listing *l, int fd, const char *path)
 {
-	CLEANUP(names_done) struct names names = {0};
+	CLEANUP(names_done) struct names names = {};
 	size_t length = strlen(path);
 	bool below = strncmp(l->after, path, length) == 0;
 	int r = names_read(fd, below ? l->after + length : "", &names);
@@ -143,7 +143,7 @@ static int read_segments(const struct listing *l, int fd, const char *path, stru
 
 static int list_segments(const struct listing *l, int fd, const char *path)
 {
-	CLEANUP(names_done) struct names names = {0};
+	CLEANUP(names_done) struct names names = {};
 	int r = read_segments(l, fd, path, &names);
 	for (size_t i = 0; i < names.count && r >= 0; i++) {
 		char below[BLOCK_KEY_MAX + 1];
@@ -195,7 +195,7 @@ static bool is_foreign(const char *name)
 
 int block_dir_has_foreign(struct block_store *base, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct dir_store *store = block_dir_of(base);
 
 	int r = block_dir_admit(store, nullptr, err);

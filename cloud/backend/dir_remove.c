@@ -34,7 +34,7 @@ void block_dir_unseal(const char *path)
 /* An interrupted put or deletion leaves the empty directory of a segment. */
 static void remove_segments(int top, const char *prefix)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct uuid uuid;
 
 	int r = dir_iter_open(top, prefix, &it);

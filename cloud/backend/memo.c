@@ -33,7 +33,7 @@ struct remembering {
 static void forget(struct block_memo *memo)
 {
 	hash_table_done(&memo->table);
-	memo->table = (struct hash_table){0};
+	memo->table = (struct hash_table){};
 	memo->size = 0;
 	for (struct object *object; (object = memo->objects); free(object))
 		memo->objects = object->next;

@@ -280,7 +280,7 @@ static int memory_list(struct block_store *base, const char *prefix, const char 
 static int memory_delete(struct block_store *base, const char *key, struct reterr *err)
 {
 	struct memory_store *store = store_of(base);
-	struct entry gone = {0};
+	struct entry gone = {};
 	int r = admit(store, key, err);
 	if (r < 0)
 		return r;

@@ -15,7 +15,7 @@ static char *key_of_probe(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
 static int try_put(struct block_store *stored, const char *key, const char *text,
 		   struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = block_store_put(stored, key, text, strlen(text), BLOCK_NO_FRAME, &why);
 	if (r == 0 || r == -EEXIST)
@@ -51,7 +51,7 @@ int probe_conditional_put(struct block_store *stored, struct reterr *err)
 
 int probe_delete(struct block_store *stored, struct reterr *err)
 {
-	const struct uuid none = {{0}};
+	const struct uuid none = {{}};
 	char key[BLOCK_KEY_MAX + 1];
 
 	/* Permissions can depend on the prefix. No filesystem has these two keys. */

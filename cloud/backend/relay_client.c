@@ -89,7 +89,7 @@ static int read_object(const struct relay *relay, const struct block_call *call,
 		       enum relay_method method, struct reterr *err)
 {
 	const struct relay_request request = request_for(relay, call, method);
-	struct relay_reply reply = {0};
+	struct relay_reply reply = {};
 
 	CLEANUP(fd_close) int fd = ask(relay->ctl, &request, &reply, err);
 	int r = fd < 0 ? fd : result_of(&reply, err);
@@ -128,7 +128,7 @@ static int list_page(const struct relay *relay, struct block_call *call, int siz
 {
 	struct relay_request request = request_for(relay, call, RELAY_LIST);
 	CLEANUP(buf_done) struct buf body = {.max = RELAY_REPLY_MAX};
-	struct relay_reply reply = {0};
+	struct relay_reply reply = {};
 	int count = 0;
 
 	request.size = (uint64_t)size;
@@ -168,7 +168,7 @@ static int call_daemon(const struct relay *relay, struct block_call *call, struc
 static int relay_around(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err)
 {
 	struct relay *relay = (struct relay *)wrapper;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (call->ask) /* nothing is known about the server, or about foreign objects */
 		return call->ret_answer ? -ENOSYS : 0;
@@ -216,7 +216,7 @@ static int greet(const char *ctl, unsigned flags, struct relay_reply *ret, struc
 
 int relay_probe(const char *ctl, bool *ret_encoded)
 {
-	struct relay_reply reply = {0};
+	struct relay_reply reply = {};
 
 	const int r = greet(ctl, RELAY_DECODED, &reply, nullptr);
 	if (r == 0)
@@ -232,7 +232,7 @@ int relay_open(const char *ctl, unsigned flags, struct block_store *own, struct 
 						     .status = relay_status,
 						     .stop = relay_stop};
 	struct block_store *below = own;
-	struct relay_reply opened = {0};
+	struct relay_reply opened = {};
 
 	const int r = greet(ctl, flags, &opened, err);
 	if (r < 0 && !own)

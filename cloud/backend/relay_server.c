@@ -72,7 +72,7 @@ static int read_object(struct block_store *store, const struct relay_request *re
 
 static void describe(struct block_store *store, struct relay_reply *reply)
 {
-	struct block_store_status status = {0};
+	struct block_store_status status = {};
 
 	block_store_status(store, &status);
 	reply->anonymous = status.anonymous;
@@ -88,7 +88,7 @@ static int begin(struct buf *out)
 
 int relay_serve(struct block_store *store, const struct relay_request *request, struct buf *out)
 {
-	struct relay_reply reply = {0};
+	struct relay_reply reply = {};
 
 	int r = begin(out);
 	if (r < 0)

@@ -64,7 +64,7 @@ static bool take_key(const char **name, char ret[static BLOCK_KEY_MAX + 1])
 
 int relay_parse_request(const char *name, struct relay_request *ret)
 {
-	struct relay_request request = {0};
+	struct relay_request request = {};
 	uint64_t method, flags;
 
 	if (!text_skip(&name, RELAY_PREFIX) || !take_number(&name, RELAY_METHODS - 1, &method) ||

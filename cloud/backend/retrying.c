@@ -150,7 +150,7 @@ static int give_up(struct reterr *err, const struct reterr *cause, unsigned atte
 static int compare(struct block_store *below, const struct block_call *put, struct reterr *err)
 {
 	struct block_head head;
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = block_store_head(below, put->key, &head, &why);
 	if (r == -ENOENT)
 		r = reterr_set(&why, -EAGAIN, "%s disappeared during its upload", put->key);
@@ -174,7 +174,7 @@ static int retrying_around(struct block_wrapper *wrapper, struct block_call *cal
 	for (unsigned attempts = 1;; attempts++) {
 		if (atomic_load(&retrying->stopped))
 			return stopped(err);
-		details = (struct reterr){0};
+		details = (struct reterr){};
 		int r = block_wrapper_pass(wrapper, call, &details);
 		if (r == -EEXIST && call->method == BLOCK_PUT && attempts > 1)
 			r = compare(wrapper->below, call, &details);

@@ -31,7 +31,7 @@ static int read_stored_hash(struct block_store *stored, uint64_t n, struct hash 
 			    struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head = {0};
+	struct block_head head = {};
 
 	const int r = n > 0 ? block_store_head(stored, block_key_of_manifest(n, key), &head, err)
 			    : 0;
@@ -41,7 +41,7 @@ static int read_stored_hash(struct block_store *stored, uint64_t n, struct hash 
 
 static int survey_newest(struct destroy *destroy, struct block_store *remote, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest newest = {0};
+	CLEANUP(manifest_done) struct manifest newest = {};
 	struct attach_bucket *bucket = &destroy->bucket;
 
 	int r = manifest_find_newest(remote, err, &destroy->n);
@@ -153,7 +153,7 @@ int destroy_check(const struct destroy *destroy, struct reterr *err)
 /* After the tombstone, a denial would leave the filesystem whole, but unusable. */
 static int check_may_delete(struct block_store *stored, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = probe_delete(stored, &why);
 	return r < 0 ? reterr_set(err, r, "%s. Nothing was changed in the filesystem", why.text)

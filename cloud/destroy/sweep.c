@@ -111,7 +111,7 @@ static int check_tombstone(const struct destroy *destroy, struct block_store *st
 			   struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	CLEANUP(manifest_done) struct manifest found = {0};
+	CLEANUP(manifest_done) struct manifest found = {};
 	struct hash hash;
 
 	int r = manifest_get(stored, destroy->n, err, &found, &hash, nullptr);
@@ -134,7 +134,7 @@ static int delete_batch(struct sweep *sweep)
 {
 	const size_t useful = 1 + sweep->count / REQUEST_KEYS_MIN;
 	const size_t width = sweep->capacity / REQUEST_KEYS_MAX;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (sweep->count == 0)
 		return 0;

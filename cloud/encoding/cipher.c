@@ -45,7 +45,7 @@ static int derive(const uint8_t *master, const char *label, struct slice context
 
 int codec_key_id(const uint8_t key[static CODEC_KEY_SIZE], uint8_t ret[static CODEC_KEY_ID_SIZE])
 {
-	return derive(key, "protofs 3 key id", (struct slice){0}, ret, CODEC_KEY_ID_SIZE);
+	return derive(key, "protofs 3 key id", (struct slice){}, ret, CODEC_KEY_ID_SIZE);
 }
 
 int cipher_tombstone_tag(const uint8_t *master, uint64_t n, const char *host, struct hash *ret)
@@ -137,7 +137,7 @@ static struct hash checksum(const struct cipher *cipher, uint32_t part, const ui
 static bool run_gcm(struct cipher *cipher, uint32_t part, bool encrypt, struct slice in,
 		    uint8_t *out)
 {
-	uint8_t nonce[NONCE_SIZE] = {0};
+	uint8_t nonce[NONCE_SIZE] = {};
 	int written;
 
 	store_le32(nonce, part);

@@ -367,7 +367,7 @@ static int check_format(const struct codec_options *options, const uint8_t *key_
 int object_refuse_encoded(const char *name, struct slice start, struct reterr *err)
 {
 	const struct codec_options plain = {.encrypt = false};
-	const uint8_t no_key_id[CODEC_KEY_ID_SIZE] = {0};
+	const uint8_t no_key_id[CODEC_KEY_ID_SIZE] = {};
 	struct codec_format format;
 
 	return object_format(start, &format) < 0

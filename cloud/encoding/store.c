@@ -69,7 +69,7 @@ static void workspace_done(struct workspace *work)
 
 static int workspace_take(struct codec_store *store, struct workspace *ret)
 {
-	*ret = (struct workspace){0};
+	*ret = (struct workspace){};
 	mutex_lock(&store->lock);
 	if (store->idle_count > 0)
 		*ret = store->idle[--store->idle_count];
@@ -179,7 +179,7 @@ int codec_probe(struct block_store *store, struct reterr *err, struct codec_form
 
 	int r = list_oldest(store, err, &oldest);
 	for (size_t i = 0; r == 0 && i < oldest.count; i++) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		size_t got = 0;
 		r = block_store_get_range(store, oldest.keys[i], start, sizeof(start), 0, &got,
 					  &why);
@@ -235,7 +235,7 @@ int codec_probe_compression(struct block_store *store, const struct codec_option
 static int admit(struct codec_store *store, struct workspace *work, struct reterr *err)
 {
 	struct object_header header;
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct oldest oldest;
 
 	if (atomic_load(&store->admitted))
@@ -450,7 +450,7 @@ static int get_range(struct codec_store *store, struct workspace *work,
 static int inspect(struct codec_store *store, struct workspace *work, const char *key,
 		   uint64_t stored_size, struct reterr *err, struct object_header *ret)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = blame(store, work, fetch_header(store, work, key, &why, ret), &why);
 
 	if (r == -EBADMSG || r == -ERR_DESTROYED || (r == 0 && ret->stored_size != stored_size)) {
@@ -465,7 +465,7 @@ static int inspect(struct codec_store *store, struct workspace *work, const char
 static int get_head(struct codec_store *store, struct workspace *work,
 		    const struct block_call *call, struct reterr *err)
 {
-	struct object_header header = {0};
+	struct object_header header = {};
 	struct block_head head;
 
 	int r = block_store_head(store->wrapper.below, call->key, &head, err);
@@ -493,7 +493,7 @@ static int emit(void *arg, const struct block_entry *stored)
 	struct codec_store *store = listing->store;
 	struct object_header header;
 	struct workspace work;
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct block_key key;
 
 	if (block_key_parse(text, &key) < 0 ||
@@ -587,7 +587,7 @@ int codec_tombstone_tag(struct block_store *store, uint64_t n, const char *host,
 	const struct codec_store *codec =
 		(struct codec_store *)block_wrapper_find(store, &codec_ops);
 
-	*ret = (struct hash){{0}};
+	*ret = (struct hash){{}};
 	if (!codec || !codec->options.encrypt)
 		return 0;
 	const int r = cipher_tombstone_tag(codec->options.key, n, host, ret);

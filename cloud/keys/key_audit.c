@@ -121,7 +121,7 @@ int key_audit_check(struct block_store *remote, const struct key_id *id,
 	r = block_list_manifests(remote, "", stop_at_first, &has_manifest, err);
 	if (has_manifest) /* it may be newer than the first reading */
 		return key_audit_read(remote, id, known, ret, err);
-	ret->problem = (struct reterr){0};
+	ret->problem = (struct reterr){};
 	return r;
 }
 

@@ -37,7 +37,7 @@ static int fetch(struct block_store *remote, uint64_t number, struct key_log *lo
 {
 	char name[BLOCK_KEY_MAX + 1];
 	uint8_t bytes[KEY_RECORD_SIZE_MAX];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct block_head head;
 
 	int r = block_store_get(remote, name_of(number, name), bytes, sizeof(bytes), &head, &cause);
@@ -53,8 +53,8 @@ static int fetch(struct block_store *remote, uint64_t number, struct key_log *lo
 
 int key_log_read(struct block_store *remote, struct key_log *ret, struct reterr *err)
 {
-	struct key_log log = {0};
-	struct tail tail = {0};
+	struct key_log log = {};
+	struct tail tail = {};
 
 	int r = block_store_list(remote, BLOCK_KEY_RECORDS, "", take_number, &tail, err);
 	const size_t count = tail.count < READ_MAX ? tail.count : READ_MAX;

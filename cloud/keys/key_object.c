@@ -95,7 +95,7 @@ bool recovery_key_has_prefix(struct slice text)
 int recovery_key_parse(struct slice text, struct master_key *ret)
 {
 	const size_t length = strlen(RECOVERY_KEY_PREFIX);
-	uint8_t bytes[RECOVERY_KEY_TEXT_SIZE] = {0};
+	uint8_t bytes[RECOVERY_KEY_TEXT_SIZE] = {};
 	size_t size = 0;
 	int r = -EINVAL;
 
@@ -249,7 +249,7 @@ static int run_cipher(bool encrypt, uint8_t *object, struct slice passphrase, co
 int key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
 		    bool compress, struct key_object *ret)
 {
-	uint8_t bytes[KEY_OBJECT_SIZE] = {0};
+	uint8_t bytes[KEY_OBJECT_SIZE] = {};
 	struct key_id id;
 
 	invariant(cost >= KEY_COST_MIN && cost <= KEY_COST_MAX);

@@ -91,7 +91,7 @@ size_t key_record_encode(const struct key_record *record, uint8_t bytes[static K
 int key_record_parse(struct slice in, struct key_record *ret)
 {
 	struct slice rest = in, head, object;
-	struct key_record record = {0};
+	struct key_record record = {};
 
 	if (slice_take(&rest, AT_OBJECT, &head) < 0 ||
 	    slice_take(&rest, KEY_OBJECT_SIZE, &object) < 0 || rest.size > sizeof(record.retired) ||

@@ -54,8 +54,8 @@ static int fetch(struct block_store *remote, uint64_t number, struct key_ring_en
 int key_ring_read(struct block_store *remote, const struct key_id *id, struct key_ring *ret,
 		  struct reterr *err)
 {
-	struct numbers listed = {0};
-	struct key_ring ring = {0};
+	struct numbers listed = {};
+	struct key_ring ring = {};
 
 	int r = block_store_list(remote, BLOCK_KEY_KEYS, "", take_number, &listed, err);
 	if (r < 0)
@@ -63,8 +63,8 @@ int key_ring_read(struct block_store *remote, const struct key_id *id, struct ke
 	ring.number_last = listed.last;
 	ring.truncated = listed.truncated;
 	for (size_t i = 0; i < listed.count; i++) {
-		struct key_ring_entry entry = {0};
-		struct reterr cause = {0};
+		struct key_ring_entry entry = {};
+		struct reterr cause = {};
 
 		r = fetch(remote, listed.numbers[i], &entry, &cause);
 		const bool ours = r == 0 && key_id_equal(&entry.object.id, id);
@@ -96,7 +96,7 @@ int key_ring_add(struct block_store *remote, const struct key_ring *ring,
 		 const struct key_object *object, struct reterr *err)
 {
 	char name[BLOCK_KEY_MAX + 1];
-	struct key_ring_entry entry = {0};
+	struct key_ring_entry entry = {};
 
 	int r = block_store_put(remote, name_of(ring->number_last + 1, name), object->bytes,
 				sizeof(object->bytes), BLOCK_NO_FRAME, err);

@@ -65,7 +65,7 @@ static int take_boundaries(struct slice in, uint64_t start, struct atom_index *i
 
 int atom_index_parse(struct slice in, const struct atom_span *span, struct atom_index *ret)
 {
-	struct atom_index index = {0};
+	struct atom_index index = {};
 	uint8_t identity[IDENTITY_SIZE];
 
 	store_identity(identity, span);

@@ -57,8 +57,8 @@ typedef int delta_fn(struct block_store *store, const struct manifest_delta *del
 static int for_each(struct block_store *store, const struct manifest *head, delta_fn *fn,
 		    struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest manifest = {0};
-	struct reterr why = {0};
+	CLEANUP(manifest_done) struct manifest manifest = {};
+	struct reterr why = {};
 	struct hash hash;
 
 	if (!head->policy.synchronous)
@@ -86,8 +86,8 @@ int carried_compare(struct block_store *store, const struct manifest *head, stru
 
 int carried_refresh(struct block_store *store, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest manifest = {0};
-	struct reterr why = {0};
+	CLEANUP(manifest_done) struct manifest manifest = {};
+	struct reterr why = {};
 	struct hash hash;
 	uint64_t n;
 
@@ -111,7 +111,7 @@ struct carried_store {
 static int note_manifest(struct carried_store *store, const struct block_call *call, uint64_t n,
 			 struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest seen = {0};
+	CLEANUP(manifest_done) struct manifest seen = {};
 	const bool read = call->method == BLOCK_GET;
 	const struct slice text = {call->target, read ? (size_t)call->ret_head->size : 0};
 
@@ -166,7 +166,7 @@ static int stand_in(struct carried_store *store, const struct block_call *call, 
 	}
 	mutex_unlock(&store->lock);
 	if (r == 0 && err)
-		*err = (struct reterr){0};
+		*err = (struct reterr){};
 	return r;
 }
 

@@ -191,7 +191,7 @@ static int get_from(struct block_store *store, uint64_t n, struct reterr *err, s
 	CLEANUP(buf_done) struct buf buffer = {.max = MANIFEST_SIZE_MAX};
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head = {.size = 0};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = fetch(store, block_key_of_manifest(n, key), &buffer, &head, err);
 	if (r < 0)
@@ -224,8 +224,8 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	if (r != -ERR_DESTROYED)
 		return r;
 	/* A tombstone is never encoded. Even without a valid tag it occupies its number, and so fences. */
-	CLEANUP(manifest_done) struct manifest plain = {0};
-	struct hash tag = {{0}};
+	CLEANUP(manifest_done) struct manifest plain = {};
+	struct hash tag = {{}};
 	r = get_from(codec_stored(store), n, err, &plain, ret_hash, ret_head);
 	if (r == 0)
 		r = codec_tombstone_tag(store, n, plain.host, &tag, err);
@@ -335,7 +335,7 @@ static int reserve(struct manifest_chain *chain, size_t more, struct reterr *err
 /* Manifests are read from the newest back, so M can only add older roots. */
 static int absorb_roots(struct manifest *newest, const struct manifest *m)
 {
-	CLEANUP(root_history_done) struct root_history own = {0};
+	CLEANUP(root_history_done) struct root_history own = {};
 	const struct root_entry root = {
 		.seq = m->root.seq,
 		.segment = m->root.segment,
@@ -427,8 +427,8 @@ static int step(struct reader *reader, struct manifest_chain *chain, uint64_t n,
 static int start(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		 enum gaps gaps, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest newest = {0};
-	struct block_head head = {0};
+	CLEANUP(manifest_done) struct manifest newest = {};
+	struct block_head head = {};
 	int r = gaps == GAPS_SKIP ? manifest_get_until(store, n, err, &newest, &chain->hash, &head)
 				  : manifest_get(store, n, err, &newest, &chain->hash, &head);
 	if (r == -ENOENT && gaps == GAPS_SKIP)
@@ -443,7 +443,7 @@ static int start(struct block_store *store, struct manifest_chain *chain, uint64
 	chain->has_metadata = head.recorded;
 	chain->newest = manifest_head(&newest);
 	chain->newest.lost = newest.lost;
-	newest.lost = (struct segment_ranges){0};
+	newest.lost = (struct segment_ranges){};
 	return absorb(chain, &newest, &chain->hash, err);
 }
 
@@ -572,7 +572,7 @@ static int read_with(struct reader reader, uint64_t n, struct reterr *err,
 static int read_chain(struct block_store *store, uint64_t n, uint64_t known, enum gaps gaps,
 		      struct reterr *err, struct manifest_chain *ret)
 {
-	CLEANUP(manifest_cache_done) struct manifest_cache cache = {0};
+	CLEANUP(manifest_cache_done) struct manifest_cache cache = {};
 
 	return read_with(
 		(struct reader){.store = store, .cache = &cache, .known = known, .gaps = gaps}, n,

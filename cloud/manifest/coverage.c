@@ -141,7 +141,7 @@ static int walk(struct search *s, const char *after, uint64_t limit)
 			 .left = limit + 1,
 			 .current = s->chain->count,
 			 .encoded = stored != s->blank.store};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	w.cover.err = &why;
 	int r = block_list_segment(stored, nullptr, after, walk_object, &w, &why);
@@ -377,5 +377,5 @@ void coverage_done(struct coverage *coverage)
 	free(coverage->segments);
 	free(coverage->unlisted);
 	segment_ranges_done(&coverage->missing);
-	*coverage = (struct coverage){0};
+	*coverage = (struct coverage){};
 }

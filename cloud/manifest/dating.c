@@ -32,7 +32,7 @@ static int read_from(const struct dating *dating, uint64_t n, struct dated *ret)
 	struct hash hash;
 	int r;
 
-	*ret = (struct dated){0};
+	*ret = (struct dated){};
 	while ((r = manifest_get(dating->store, n, dating->err, &manifest, &hash, &head)) ==
 		       -ENOENT ||
 	       (r == -EBADMSG && n < dating->newest.n)) {

@@ -47,7 +47,7 @@ static int ask_to_yield(struct block_store *store, struct manifest head, struct 
 	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
 
 	head.segment_count = head.carried_count = 0;
-	head.history = (struct root_history){0};
+	head.history = (struct root_history){};
 	head.since = 0;
 	int r = manifest_print(&head, &text);
 	return r < 0 ? reterr_set(err, r, "out of memory for a manifest")
@@ -57,7 +57,7 @@ static int ask_to_yield(struct block_store *store, struct manifest head, struct 
 /* -EEXIST manifest N has a successor already. */
 static int fence_after(struct fence *fence, uint64_t n, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest manifest = {0};
+	CLEANUP(manifest_done) struct manifest manifest = {};
 	struct hash hash;
 
 	int r = manifest_get(fence->store, n, err, &manifest, &hash, nullptr);
@@ -84,7 +84,7 @@ int manifest_feed_fence(struct block_store *store, uint64_t n, uint64_t session,
 			const struct timeline_writer *writer, struct reterr *err)
 {
 	struct fence fence = {.store = store, .writer = writer, .session = session};
-	struct reterr why = {0};
+	struct reterr why = {};
 	const uint64_t seen = n;
 	int r = -EEXIST;
 

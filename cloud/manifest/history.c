@@ -138,8 +138,8 @@ static int probe_state(struct history *h, uint64_t n)
 									      : h->scope,
 					     .wants = may_have_expired,
 					     .arg = h};
-	CLEANUP(manifest_chain_done) struct manifest_chain chain = {0};
-	CLEANUP(restore_point_done) struct restore_point point = {0};
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {};
+	CLEANUP(restore_point_done) struct restore_point point = {};
 
 	int r = read_chain(h, n, &chain);
 	if (r == 0)
@@ -227,7 +227,7 @@ static int find_boundary(struct history *h, uint64_t *ret)
 /* Lowers TIME_NS to the earliest time of the manifests from FLOOR on. */
 static int lower_to_earliest(const struct dating *dating, uint64_t floor, uint64_t *time_ns)
 {
-	struct span span = {0};
+	struct span span = {};
 	struct dated first;
 	int r;
 
@@ -270,7 +270,7 @@ static int find_range(struct history *h, struct history_range *ret)
 
 int history_range(struct block_store *store, struct reterr *err, struct history_range *ret)
 {
-	CLEANUP(history_done) struct history h = {0};
+	CLEANUP(history_done) struct history h = {};
 
 	int r = history_begin(&h, store, err);
 	return r < 0 ? r : find_range(&h, ret);
@@ -281,7 +281,7 @@ int history_range(struct block_store *store, struct reterr *err, struct history_
 static int refuse(struct history *h, uint64_t at_ns)
 {
 	char at[UTC_TEXT_SIZE], oldest[UTC_TEXT_SIZE];
-	struct history_range range = {0};
+	struct history_range range = {};
 
 	int r = find_range(h, &range);
 	if (r < 0)
@@ -296,11 +296,11 @@ static int refuse(struct history *h, uint64_t at_ns)
 /* Spans overlap if the remote cannot tell which clock was wrong. The closest point then wins. */
 static int search(const struct dating *dating, uint64_t at_ns, struct dated *ret)
 {
-	struct span span = {0};
+	struct span span = {};
 	struct dated found;
 	int r;
 
-	*ret = (struct dated){0};
+	*ret = (struct dated){};
 	while ((r = span_previous(dating, dating->first, &span)) > 0) {
 		if (ret->time_ns > 0 && span.last.time_ns < at_ns)
 			continue;
@@ -316,8 +316,8 @@ static int search(const struct dating *dating, uint64_t at_ns, struct dated *ret
 int history_find(struct block_store *store, uint64_t at_ns, unsigned flags, struct reterr *err,
 		 struct restore_point *ret)
 {
-	CLEANUP(history_done) struct history h = {0};
-	CLEANUP(manifest_chain_done) struct manifest_chain chain = {0};
+	CLEANUP(history_done) struct history h = {};
+	CLEANUP(manifest_chain_done) struct manifest_chain chain = {};
 	const bool accept = flags & RESTORE_ACCEPT;
 	const struct coverage_query query = {
 		.scope = flags & RESTORE_BOUNDED ? COVERAGE_BOUNDED : COVERAGE_ALL,

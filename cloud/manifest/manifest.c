@@ -336,8 +336,8 @@ struct manifest manifest_head(const struct manifest *manifest)
 	head.segments = nullptr;
 	head.carried = nullptr;
 	head.segment_count = head.carried_count = 0;
-	head.lost = (struct segment_ranges){0};
-	head.history.records = (struct buf){0};
+	head.lost = (struct segment_ranges){};
+	head.history.records = (struct buf){};
 	return head;
 }
 

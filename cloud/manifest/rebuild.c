@@ -102,7 +102,7 @@ static int add_wholly_lost(struct manifest_chain *chain, struct manifest *found,
 static int apply(const struct census *census)
 {
 	struct manifest_chain *chain = census->chain;
-	struct manifest found = {0};
+	struct manifest found = {};
 
 	found.segments = calloc(census->count - chain->count + chain->newest.lost.count + 1,
 				sizeof(*found.segments));
@@ -126,7 +126,7 @@ static int apply(const struct census *census)
 
 int rebuild_chain(struct block_store *store, struct reterr *err, struct manifest_chain *ret)
 {
-	struct manifest_chain chain = {0};
+	struct manifest_chain chain = {};
 	struct census census = {.chain = &chain, .err = err};
 
 	int r = manifest_chain_read_left(store, err, &chain);
@@ -176,7 +176,7 @@ static int list_segments(const struct restore_point *point, struct manifest *cla
 int rebuild_claim(struct block_store *store, const struct restore_point *point,
 		  const struct timeline_writer *writer, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest last = {0};
+	CLEANUP(manifest_done) struct manifest last = {};
 	struct hash hash;
 
 	int r = manifest_get_until(store, point->manifest, err, &last, &hash, nullptr);

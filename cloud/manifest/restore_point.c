@@ -117,7 +117,7 @@ static int fill(const struct manifest_chain *chain, const struct coverage *found
 static int move_to_gap(struct block_store *store, struct restore_point *point, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head = {0};
+	struct block_head head = {};
 
 	int r = block_store_head(store, block_key_of_manifest(point->gap, key), &head, err);
 	if (r < 0 && r != -EBADMSG)
@@ -162,7 +162,7 @@ static int find(struct block_store *store, const struct manifest_chain *chain,
 		const struct coverage_query *query, enum extent extent, struct reterr *err,
 		struct restore_point *ret)
 {
-	CLEANUP(coverage_done) struct coverage found = {0};
+	CLEANUP(coverage_done) struct coverage found = {};
 	struct restore_point point = {.manifest = 0};
 
 	/* A later manifest that is corrupt may have finished the restore. */
@@ -198,7 +198,7 @@ static int find_newest(struct block_store *store, const struct coverage_query *q
 		       struct reterr *err, struct restore_point *ret)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = manifest_chain_read(store, &why, &chain);
 	if (r == 0)

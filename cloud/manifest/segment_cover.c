@@ -44,7 +44,7 @@ static int compare_range(struct segment_cover *c, const struct block_key *a,
 	(void)block_key_format(b, two);
 	while (r == 0 && from < to) {
 		size_t size = to - from < COMPARE_SIZE ? (size_t)(to - from) : COMPARE_SIZE;
-		size_t got[2] = {0};
+		size_t got[2] = {};
 		r = block_store_get_range(c->store, one, bytes, size, from - a->from, &got[0],
 					  c->err);
 		if (r == 0)

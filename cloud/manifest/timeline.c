@@ -14,7 +14,7 @@
 static int read_head(struct block_store *store, uint64_t n, struct manifest *ret,
 		     struct hash *ret_hash, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = manifest_get(store, n, &why, ret, ret_hash, nullptr);
 	if (r == 0)
@@ -241,7 +241,7 @@ int timeline_claim(struct block_store *store, const struct manifest *last, const
 			return r == -EEXIST ? -EBADMSG : r;
 	}
 	content.segment_count = content.carried_count = 0;
-	content.history.records = (struct buf){0};
+	content.history.records = (struct buf){};
 	content.since = last->n;
 	content.lineage = timeline_lineage(last);
 	return timeline_append(store, &position, &content, writer, err);

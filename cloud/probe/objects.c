@@ -157,7 +157,7 @@ int probe_check_replace(struct probe *probe, struct reterr *err)
 int probe_check_metadata(struct probe *probe, struct reterr *err)
 {
 	const struct probe_object *sample = &probe->sample;
-	struct chunk_sums sums = {0};
+	struct chunk_sums sums = {};
 	struct block_head head;
 	size_t size;
 

@@ -78,7 +78,7 @@ static size_t find_obstacle(const struct probe_report *report, size_t index)
 static int run_check(struct probe *probe, size_t index, struct reterr *err)
 {
 	struct probe_finding *finding = &probe->report->findings[index];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = checks[index].run(probe, &why);
 	if (r == -ETIMEDOUT || r == -EAGAIN || r == -ECANCELED || r == -ENOMEM)
@@ -110,7 +110,7 @@ int probe_run(const struct probe_options *options, struct probe_report *ret, str
 {
 	CLEANUP(probe_done)
 	struct probe probe = {.options = options, .store = options->scratch, .report = ret};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	*ret = (struct probe_report){
 		.protection = {PROBE_UNKNOWN, "the probe cannot tell whether versions are kept"}};

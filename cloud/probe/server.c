@@ -22,7 +22,7 @@ static int note_entry(void *arg, const struct block_entry *entry)
 /* Returns 1 if one of the first blocks of a filesystem is archived, else 0. */
 static int find_archived(struct block_store *bucket, struct reterr *err)
 {
-	struct glance glance = {0};
+	struct glance glance = {};
 
 	const int r = block_list_entries(bucket, BLOCK_KEY_SEGMENTS, "", note_entry, &glance, err);
 	return r < 0 && glance.entries < ENTRIES_MAX ? r : glance.archived;
@@ -87,7 +87,7 @@ int probe_check_lifecycle(struct probe *probe, struct reterr *err)
 
 static struct probe_protection judge_protection(struct block_store *store, bool versioning)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int64_t erases = 0;
 
 	if (!versioning)

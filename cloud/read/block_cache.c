@@ -153,7 +153,7 @@ int block_cache_keys(struct block_cache *cache, const char *prefix, block_cache_
 {
 	const struct cache_entry *entry = nullptr;
 	char text[BLOCK_KEY_MAX + 1];
-	struct block_key key = {0};
+	struct block_key key = {};
 
 	(void)snprintf(text, sizeof(text), "%.*s", (int)strcspn(prefix, "+"), prefix);
 	int r = block_key_parse(text, &key);

@@ -389,7 +389,7 @@ bool cache_file_is_complete(const char *path, const char *key)
 {
 	CLEANUP(fd_close) int fd = open_file(AT_FDCWD, path, O_RDONLY);
 	const struct hash id = hash_of(key, strlen(key));
-	struct cache_header header = {0};
+	struct cache_header header = {};
 
 	return fd >= 0 && cache_file_load(fd, &id, &header) == 0 &&
 	       has_chunks(&header, 0, header.file.head.size);
@@ -421,7 +421,7 @@ int cache_file_verify(int fd, struct cache_header *header)
 		if (r == 0)
 			hash_stream_update(stream, page, size);
 	}
-	const struct hash hash = r == 0 ? hash_stream_sum(stream) : (struct hash){0};
+	const struct hash hash = r == 0 ? hash_stream_sum(stream) : (struct hash){};
 	hash_stream_free(stream);
 	free(page);
 	if (r < 0)

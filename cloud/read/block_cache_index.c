@@ -76,7 +76,7 @@ static int compare_ids(const void *a, const void *b)
 void cache_index_done(struct cache_index *index)
 {
 	free(index->records);
-	*index = (struct cache_index){0};
+	*index = (struct cache_index){};
 }
 
 int cache_index_of(const struct cache_table *table, struct cache_index *ret)
@@ -207,7 +207,7 @@ void cache_index_load(int dir_fd, bool owner, struct cache_index *ret)
 	int fd = openat(dir_fd, CACHE_INDEX,
 			(owner ? O_RDWR : O_RDONLY) | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 
-	*ret = (struct cache_index){0};
+	*ret = (struct cache_index){};
 	if (fd < 0 || !read_index(fd, ret))
 		cache_index_done(ret);
 	else if (owner && ret->final)

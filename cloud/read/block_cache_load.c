@@ -134,7 +134,7 @@ static int examine(const struct block_cache *cache, int dir_fd, struct cache_rec
 /* Examines one directory entry. Foreign files are left alone. */
 static int look_at(struct block_cache *cache, struct findings *findings, const char *name)
 {
-	struct cache_record record = {0};
+	struct cache_record record = {};
 
 	if (strncmp(name, CACHE_FILE_TEMPORARY, strlen(CACHE_FILE_TEMPORARY)) == 0) {
 		if (!findings->lent)
@@ -169,7 +169,7 @@ static int compare_age(const void *a, const void *b)
 static int load_directory(struct block_cache *cache, int fd, bool lent)
 {
 	CLEANUP(findings_done) struct findings findings = {.fd = fd, .lent = lent};
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	cache_index_load(fd, !lent, &findings.index);
 	int r = dir_iter_open(fd, ".", &it);

@@ -245,7 +245,7 @@ int cache_read_entry(struct block_cache *cache, struct cache_entry *entry, void 
 		     uint64_t offset, size_t *ret, struct block_head *ret_head)
 {
 	const int dir_fd = entry->list == CACHE_LENT ? cache->lent_fd : cache->dir_fd;
-	struct cache_header header = {0};
+	struct cache_header header = {};
 
 	if (entry->busy) {
 		cond_wait(&cache->changed, &cache->lock);
@@ -322,7 +322,7 @@ static bool is_contended(const struct block_cache *cache, const struct hash *id)
 /* Without the lock. -EBADMSG the file must be replaced. */
 static int extend_file(const struct block_cache *cache, struct cache_writer *writer)
 {
-	struct cache_header header = {0};
+	struct cache_header header = {};
 	CLEANUP(fd_close)
 	int fd = cache_open_entry(cache, cache->dir_fd, writer->old, O_RDWR, &header);
 

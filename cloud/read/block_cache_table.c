@@ -129,7 +129,7 @@ static struct cache_use ghost_get(const struct cache_table *table, const struct 
 	const bool found = ghost->tag == load_le64(id->bytes) &&
 			   table->traffic - ghost->traffic <= table->reach;
 
-	return found ? ghost->use : (struct cache_use){0};
+	return found ? ghost->use : (struct cache_use){};
 }
 
 static void ghost_put(struct cache_table *table, const struct hash *id, struct cache_use use)
@@ -206,7 +206,7 @@ void cache_table_done(struct cache_table *table)
 	hash_table_done(&table->by_id);
 	hash_table_done(&table->by_block);
 	free(table->ghosts);
-	*table = (struct cache_table){0};
+	*table = (struct cache_table){};
 }
 
 uint64_t cache_table_size(const struct cache_table *table)

@@ -62,7 +62,7 @@ void cache_mark_dirty(struct block_cache *cache)
 
 int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 {
-	CLEANUP(cache_index_done) struct cache_index index = {0};
+	CLEANUP(cache_index_done) struct cache_index index = {};
 
 	while (cache->saving)
 		cond_wait(&cache->changed, &cache->lock);
@@ -93,7 +93,7 @@ int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 
 void cache_sweep(struct block_cache *cache, uint64_t used_ns)
 {
-	CLEANUP(cache_index_done) struct cache_index index = {0};
+	CLEANUP(cache_index_done) struct cache_index index = {};
 	struct cache_record record;
 
 	if (!cache->is_removed || cache_index_of(&cache->table, &index) < 0)
@@ -113,7 +113,7 @@ void cache_sweep(struct block_cache *cache, uint64_t used_ns)
 /* Forgets the files that a user has deleted. Temporarily releases the lock. */
 static void check_files(struct block_cache *cache)
 {
-	CLEANUP(cache_index_done) struct cache_index index = {0};
+	CLEANUP(cache_index_done) struct cache_index index = {};
 	struct cache_record record;
 	struct stat st;
 

@@ -203,7 +203,7 @@ size_t reader_boundaries(struct remote_reader *base, const struct remote_frames 
 		fetch(reader->store, cached);
 	if (cached->index.last > 0 && !is_on_timeline(reader, &cached->index.origin)) {
 		free(cached->index.frames);
-		cached->index = (struct atom_index){0};
+		cached->index = (struct atom_index){};
 	}
 	cached->fetched_ms = clock_now_ms();
 	n = copy_from(cached, wanted->from, offsets, count);

@@ -93,7 +93,7 @@ static int read_measured(const struct chunk_read *read, enum read_access access,
 		.key = read->key, .size = read->object_size, .corrupt = access == READ_SALVAGE};
 	struct block_cache *cache = read->reader->cache;
 	const uint32_t needed = cache_chunks_between(cache, offset, offset + size);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (access != READ_SALVAGE && needed & ~block_cache_chunks(cache, &object) &&
 	    !admit(read, access))
@@ -185,7 +185,7 @@ int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *o
 			  size_t size, uint64_t offset, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	/* This spares its next reads the download of the whole object. */
 	atomic_store(&reader->corrupt_id, id_of(block_key_format(object, key)));

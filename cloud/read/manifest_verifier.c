@@ -133,13 +133,13 @@ static void move_scans(struct verifier *verifier, const struct manifest_chain *c
 		if (!now || !hash_equal(&now->segment.sum, &old->sum))
 			continue;
 		scans[now - chain->segments] = verifier->scans[i];
-		verifier->scans[i] = (struct scan){0};
+		verifier->scans[i] = (struct scan){};
 	}
 }
 
 static int load_chain(struct verifier *verifier, uint64_t generation, struct reterr *err)
 {
-	struct manifest_chain chain = {0};
+	struct manifest_chain chain = {};
 
 	int r = manifest_chain_read_left(verifier->wrapper.below, err, &chain);
 	struct scan *scans = r < 0 ? nullptr : calloc(chain.count + 1, sizeof(*scans));

@@ -194,7 +194,7 @@ static struct blocks advance(struct cloud_reader *reader, struct stream *stream,
 	if (offset + size > stream->next)
 		stream->next = offset + size;
 	if (stream->served < dense_min || stream->served < (stream->next - stream->start) / 2)
-		return (struct blocks){0};
+		return (struct blocks){};
 
 	uint64_t block = last_block(reader, stream);
 	stream->ending = block + 2 >= end;

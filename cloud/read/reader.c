@@ -48,7 +48,7 @@ static int read_block(struct cloud_reader *reader, const struct location *locati
 		      size_t size, bool *ret_there, size_t *ret, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct block_head head = {0};
+	struct block_head head = {};
 	size_t got = size;
 	const struct block_key block = {.kind = BLOCK_KEY_BLOCK,
 					.segment = *location->segment,

@@ -365,7 +365,7 @@ int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct
 {
 	uint64_t begin = location->offset, end = begin + size, covered = begin;
 	struct reterr corrupt = tail->invalid; /* matters unless other deltas have its bytes */
-	struct reterr why = {0};
+	struct reterr why = {};
 	for (size_t i = 0, wanted = 0; i < tail->count; i++) {
 		const struct delta *delta = &tail->deltas[i];
 		if (delta->from > covered || delta->from >= end)

@@ -79,7 +79,7 @@ static int warm_object(struct cloud_reader *reader, const struct block_key *obje
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct wanted wanted = {.object = {.key = block_key_format(object, key), .size = size}};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	wanted.id = hash_of(key, strlen(key));
 	if (size != UINT64_MAX && reader_has_chunks(reader, size)) {

@@ -56,7 +56,7 @@ int s3_request_do(struct s3_request *request, struct s3_store *store, struct ret
 void s3_forget(struct reterr *err)
 {
 	if (err)
-		*err = (struct reterr){0};
+		*err = (struct reterr){};
 }
 
 int s3_request_refuse(const struct s3_request *request, int r, const char *why, struct reterr *err)
@@ -222,7 +222,7 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	size_t count = 0;
 	char hash_text[HASH_TEXT_LENGTH + 1], frame_text[24];
 
-	*ret_error = (struct s3_error){0};
+	*ret_error = (struct s3_error){};
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_PUT, "PUT", key, err);
 	if (r < 0)
 		return r;
@@ -499,7 +499,7 @@ static int store_new(const struct s3_options *options, struct s3_settings *setti
 int block_store_s3_new(const struct s3_options *options, struct http_transport *transport,
 		       struct reterr *err, struct block_store **ret)
 {
-	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
+	CLEANUP(s3_settings_done) struct s3_settings settings = {};
 	int r = s3_settings_load(options, err, &settings);
 	return r < 0 ? r : store_new(options, &settings, transport, err, ret);
 }
@@ -507,7 +507,7 @@ int block_store_s3_new(const struct s3_options *options, struct http_transport *
 int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 			struct block_store **ret)
 {
-	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
+	CLEANUP(s3_settings_done) struct s3_settings settings = {};
 	struct http_transport *transport = nullptr;
 	int r = s3_settings_load(options, err, &settings);
 	if (r < 0)

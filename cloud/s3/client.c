@@ -57,7 +57,7 @@ int s3_client_init(struct s3_client *client, struct s3_settings *settings,
 		mutex_done(&client->lock);
 		return r;
 	}
-	*settings = (struct s3_settings){0};
+	*settings = (struct s3_settings){};
 	client->transport = transport;
 	client->clock = clock;
 	return 0;
@@ -525,7 +525,7 @@ static void bucket_seen(struct s3_client *client)
 static int try_once(struct attempt *attempt, struct s3_error *error, struct reterr *err)
 {
 	const struct s3_call *call = attempt->call;
-	struct reterr details = {0};
+	struct reterr details = {};
 	int r = take_identity(attempt->client, attempt, &details);
 	if (r == 0)
 		r = perform(attempt, &details);
@@ -559,7 +559,7 @@ static int send_call(struct s3_client *client, const struct s3_call *call, const
 	unsigned done = 0;
 	int r;
 
-	*ret_error = (struct s3_error){0};
+	*ret_error = (struct s3_error){};
 	for (;;) {
 		struct attempt attempt = {
 			.call = call,
@@ -587,7 +587,7 @@ static int send_hashed(struct s3_client *client, const struct s3_call *call,
 {
 	char payload[SIGV4_SHA256_TEXT_SIZE];
 
-	*ret_error = (struct s3_error){0};
+	*ret_error = (struct s3_error){};
 	int r = sigv4_sha256(call->body_size ? call->body : "", call->body_size, payload);
 	if (r < 0)
 		return reterr_set(err, r, "%s %.160s: %s", verb_of(call), call->what,
@@ -628,7 +628,7 @@ int s3_client_call(struct s3_client *client, const struct s3_call *call,
 	if (!may_demand_sha256(r, ret_error))
 		return r;
 	if (err)
-		*err = (struct reterr){0};
+		*err = (struct reterr){};
 	r = send_hashed(client, call, ret_headers, ret_error, err);
 	if (r == 0)
 		atomic_store(&client->needs_sha256, true);

@@ -127,7 +127,7 @@ static int parse_url(const char *url, struct s3_endpoint *ret, struct reterr *er
 int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host, bool allow_http,
 		      struct reterr *err, struct s3_endpoint *ret)
 {
-	struct s3_endpoint endpoint = {0};
+	struct s3_endpoint endpoint = {};
 	char host[S3_HOST_SIZE];
 	unsigned port;
 

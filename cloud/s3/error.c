@@ -155,7 +155,7 @@ static void hide_signature(char *text)
 int s3_error_from(const struct s3_headers *headers, const void *body, size_t size, uint64_t now_s,
 		  struct s3_error *ret)
 {
-	struct s3_xml_error xml = {0};
+	struct s3_xml_error xml = {};
 	int r = size ? s3_xml_error_parse(body, size, &xml) : 0;
 	if (r == -ENOMEM)
 		return r;

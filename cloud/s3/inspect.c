@@ -176,7 +176,7 @@ static void lifecycle_element(void *arg, const char *parent, const char *name, c
 			rule->actions &= BLOCK_RULE_EXPIRES | BLOCK_RULE_ARCHIVES;
 		if (!rule->exempt && (!rule->has_prefix || rule->prefix_matches))
 			lifecycle->actions |= rule->actions;
-		*rule = (struct rule){0};
+		*rule = (struct rule){};
 	} else if (is(name, "Prefix")) {
 		rule->has_prefix = true;
 		rule->prefix_matches |= prefix_matches(lifecycle->prefix, text);
@@ -235,7 +235,7 @@ static int64_t now_s(const struct clock *clock)
 /* Any reply has a date, also an error. The time that the request takes does not count as skew. */
 static int ask_clock(struct s3_store *store, int64_t *ret, struct reterr *err)
 {
-	struct s3_request request = {0};
+	struct s3_request request = {};
 
 	const int64_t before_s = now_s(store->client.clock);
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_HEAD, "HEAD", "owner", err);

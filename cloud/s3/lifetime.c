@@ -39,7 +39,7 @@ static bool take_zone(const char *text, int *ret_s)
 
 int s3_time_parse(const char *text, uint64_t *ret_s)
 {
-	struct tm tm = {0};
+	struct tm tm = {};
 	int zone_s = 0;
 	if (!take_number(&text, 4, 1970, 9999, "-", &tm.tm_year) ||
 	    !take_number(&text, 2, 1, 12, "-", &tm.tm_mon) ||

@@ -95,7 +95,7 @@ static int find_file(const char *variable, const char *fallback, char ret[static
 
 	if (!expand_variables(from ? from : fallback, path))
 		return reterr_set(err, -EINVAL, "%s: the path is too long", variable);
-	if (path[0] == '~' && home_expand(path, (char[PATH_MAX]){0}) == path)
+	if (path[0] == '~' && home_expand(path, (char[PATH_MAX]){}) == path)
 		return 0; /* there is no such home */
 	return path[0] ? s3_absolute_path(path, ret, err) : 0;
 }
@@ -113,7 +113,7 @@ static int add_file(const char *path, enum s3_ini_kind kind, const char *name, b
 		    struct s3_loaded_profile *loaded, struct reterr *err)
 {
 	struct s3_credentials *keys = nullptr;
-	struct s3_profile profile = {0};
+	struct s3_profile profile = {};
 
 	int r = s3_credentials_new(&keys);
 	if (r < 0)
@@ -167,7 +167,7 @@ int s3_profile_load(const struct s3_files *files, const char *name, bool have_ke
 int s3_source_read(const struct s3_source *source, struct reterr *err, struct s3_credentials **ret)
 {
 	struct s3_credentials *keys = nullptr;
-	struct s3_profile profile = {0};
+	struct s3_profile profile = {};
 	int r = s3_credentials_new(&keys);
 	if (r < 0)
 		return r;

@@ -35,7 +35,7 @@ static int split(const char *text, struct reterr *err, struct http_proxy *ret)
 int s3_proxy_check(const char *url, struct reterr *err)
 {
 	static const char *const schemes[] = {"http://", "https://", "socks5://", "socks5h://"};
-	struct http_proxy proxy = {0};
+	struct http_proxy proxy = {};
 
 	if (strchr(url, '@'))
 		return reterr_set(err, -EINVAL,
@@ -68,7 +68,7 @@ static const char *proxy_variable(bool tls)
 /* Replaces the environment's PROXY by URL. Its login must not reach another proxy. */
 static int override(struct http_proxy *proxy, const char *url, struct reterr *err)
 {
-	struct http_proxy given = {0};
+	struct http_proxy given = {};
 
 	int r = s3_proxy_check(url, err);
 	if (r == 0)
@@ -83,7 +83,7 @@ int s3_proxy_choose(const struct s3_options *options, const struct s3_endpoint *
 {
 	const char *variable = proxy_variable(server->tls);
 
-	*ret = (struct http_proxy){0};
+	*ret = (struct http_proxy){};
 	if (server->loopback)
 		return 0;
 	int r = variable ? split(variable, err, ret) : 0;

@@ -37,7 +37,7 @@ static bool is_denied(const struct s3_error *error)
  */
 static int request_object(struct s3_request *request, struct s3_store *store, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	const int r = s3_request_do(request, store, err);
 	if (r != -EACCES || !is_denied(&request->error))
 		return r;
@@ -287,7 +287,7 @@ static int confirm_absence(struct s3_store *store, const char *key, struct reter
  */
 static int request_head(struct s3_request *request, struct s3_store *store, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	uint8_t byte;
 	size_t got;
 

@@ -171,7 +171,7 @@ static int take_storage_class(struct loading *loading)
 
 int s3_options_check_storage(const struct s3_options *options, struct reterr *err)
 {
-	struct s3_settings settings = {0};
+	struct s3_settings settings = {};
 	struct loading loading = {.options = options, .settings = &settings, .err = err};
 	int r = take_encryption(&loading);
 	return r < 0 ? r : take_storage_class(&loading);
@@ -376,7 +376,7 @@ static int take_identity(struct loading *loading)
 
 bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_STS_URL_SIZE])
 {
-	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
+	CLEANUP(s3_settings_done) struct s3_settings settings = {};
 	struct loading loading = {.options = options, .settings = &settings};
 	const struct s3_endpoint *sts = &settings.chain.sts;
 
@@ -448,10 +448,10 @@ void s3_resolve(const struct s3_options *options, s3_resolved_fn *found, void *a
 
 struct s3_lifetime s3_resolve_lifetime(const struct s3_options *options)
 {
-	CLEANUP(s3_settings_done) struct s3_settings settings = {0};
+	CLEANUP(s3_settings_done) struct s3_settings settings = {};
 	struct loading loading = {.options = options, .settings = &settings};
 
-	return take_identity(&loading) < 0 ? (struct s3_lifetime){0} : settings.chain.lifetime;
+	return take_identity(&loading) < 0 ? (struct s3_lifetime){} : settings.chain.lifetime;
 }
 
 static int load(struct loading *loading)
@@ -476,7 +476,7 @@ static int load(struct loading *loading)
 
 int s3_settings_load(const struct s3_options *options, struct reterr *err, struct s3_settings *ret)
 {
-	struct s3_settings settings = {0};
+	struct s3_settings settings = {};
 	struct loading loading = {.options = options, .settings = &settings, .err = err};
 	int r = load(&loading);
 	if (r < 0) {

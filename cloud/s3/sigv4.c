@@ -321,7 +321,7 @@ int sigv4_authorization(const struct sigv4_request *request, const struct sigv4_
 			const char *date, struct buf *ret)
 {
 	CLEANUP(buf_done) struct buf to_sign = {.max = SCRATCH_MAX};
-	CLEANUP(headers_done) struct headers headers = {0};
+	CLEANUP(headers_done) struct headers headers = {};
 	uint8_t key[SHA256_SIZE];
 	char signature[SIGV4_SHA256_TEXT_SIZE];
 

@@ -220,7 +220,7 @@ static int error_element(struct reader *reader, const char *text)
 
 int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_error *ret)
 {
-	struct s3_xml_error error = {0};
+	struct s3_xml_error error = {};
 	struct error_reader reader = {.ret = &error};
 	int r = read_all(&reader.reader, S3_ERROR_SIZE_MAX, error_element, data, size);
 	if (r == 0 && error.code[0] == '\0')

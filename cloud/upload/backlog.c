@@ -14,7 +14,7 @@ static uint64_t bytes_missing(struct upload_plan *plan, const struct source_segm
 int upload_backlog(struct segment_source *source, const struct uuid *store, uint64_t block_size,
 		   struct upload_backlog *ret, struct reterr *err)
 {
-	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
+	CLEANUP(upload_plan_done) struct upload_plan plan = {};
 	struct source_segment segment;
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);

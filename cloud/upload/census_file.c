@@ -50,7 +50,7 @@ int census_file_load(const char *directory, struct census_summary *ret, struct b
 {
 	CLEANUP(buf_done) struct buf file = {.max = AT_LEDGER + LEDGER_PRINTED_MAX};
 
-	*ret = (struct census_summary){0};
+	*ret = (struct census_summary){};
 	*ret_ledger = (struct buf){.max = LEDGER_PRINTED_MAX};
 	int r = directory ? io_load(directory, SUMMARY_FILE, &file, nullptr) : -ENOENT;
 	if (r < 0)

@@ -161,7 +161,7 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 		return reterr_set(
 			&ret->err, -EBADMSG,
 			"segment %s: the bucket has lost bytes that this clone depends on",
-			uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){0}));
+			uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){}));
 	coverage->length = here.durable;
 	if (coverage->blocks > here.durable)
 		coverage->blocks = here.durable - here.durable % io->block_size;
@@ -270,7 +270,7 @@ static bool has_grown(void *arg, const struct manifest_segment *entry)
 static int find_coverage(struct upload_io *io, struct upload_plan *plan, bool allow_holes,
 			 struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 	struct manifest_chain chain = plan->chain_read;
 	const struct reterr *damage = &plan->coverage.damage;
 	/* No sweep follows the repair of a journal. */

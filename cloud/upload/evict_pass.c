@@ -187,7 +187,7 @@ static void explain(struct evict_pass *pass, const struct source_part *part, int
 /* Returns the verdict. Busy and removed parts are skipped silently. */
 static int evict_part(struct evict_pass *pass, struct cover *cover, struct source_part *part)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int verdict = prove(pass, cover, part, &why);
 	if (verdict < 0) {

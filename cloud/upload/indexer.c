@@ -229,7 +229,7 @@ bool indexer_run(struct uploader *u)
 {
 	struct upload_indexer *indexer = &u->indexer;
 	const struct upload_table *table = &u->plan.table;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = 0;
 
 	if (indexer->running || uploader_now_ms(u) < indexer->due_ms || !may_run(u))

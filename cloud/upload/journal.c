@@ -202,7 +202,7 @@ int upload_record_fenced(struct buf *record, const char *why, const struct hash 
 
 int upload_record_newer(struct buf *record)
 {
-	return upload_record_fenced(record, newer_text, &(struct hash){{0}});
+	return upload_record_fenced(record, newer_text, &(struct hash){{}});
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
@@ -277,7 +277,7 @@ static bool possible(const struct upload_segment *s)
 
 static int take_segment(struct slice *in, struct upload_segment *s)
 {
-	uint8_t last[8] = {0};
+	uint8_t last[8] = {};
 	uint64_t *const values[] = {&s->full,      &s->tail_at, &s->tail_to, &s->intent_from,
 				    &s->intent_to, &s->trash,   &s->listed,  &s->listed_n};
 	int r = take_bytes(in, s->uuid.bytes, sizeof(s->uuid.bytes));
@@ -361,7 +361,7 @@ static int visit_fenced(struct slice in, const struct upload_record_visitor *vis
 {
 	const uint8_t *end = in.size > 0 ? memchr(in.data, 0, in.size) : nullptr;
 	struct slice why = {.data = in.data, .size = end ? (size_t)(end - in.data) : in.size};
-	struct hash remote = {{0}};
+	struct hash remote = {{}};
 
 	if (end && in.size - why.size != 1 + HASH_SIZE)
 		return -EBADMSG;
@@ -374,7 +374,7 @@ static int visit_fenced(struct slice in, const struct upload_record_visitor *vis
 
 static int visit_lost(struct slice in, const struct upload_record_visitor *visitor)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	int r = segment_ranges_decode(&in, &lost);
 	if (r < 0 || in.size > 0)

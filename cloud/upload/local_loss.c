@@ -56,7 +56,7 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 		   upload_witness_fn *fn, void *arg, struct source_root *ret_root,
 		   struct reterr *err)
 {
-	struct upload_plan plan = {0};
+	struct upload_plan plan = {};
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	/* The records before a corruption are still valid evidence. */
@@ -71,7 +71,7 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 
 static int note(struct segment_source *source, struct upload_segment *s, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf record = {0};
+	CLEANUP(buf_done) struct buf record = {};
 	int r = upload_record_begin(&record);
 	if (r == 0)
 		r = upload_record_note(&record, s);
@@ -166,7 +166,7 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 			 uint64_t block_size, upload_remote_fn *remote_of, void *arg,
 			 struct reterr *err)
 {
-	struct upload_plan plan = {0};
+	struct upload_plan plan = {};
 	struct block_store *remote;
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);

@@ -16,7 +16,7 @@ static int read_owner(struct block_store *store, struct manifest *ret, struct re
 {
 	uint8_t text[OWNER_SIZE_MAX];
 	struct block_head head;
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = block_store_get(store, "owner", text, sizeof(text), &head, err);
 	if (r == -EFBIG)
 		return reterr_set(err, -EBADMSG, "the object \"owner\" is not valid");

@@ -16,8 +16,8 @@ static bool changes_nothing(const struct upload_plan *plan, const struct manifes
 /* Returns 1 if PLAN has moved on by one manifest, and 0 if that one is foreign, lost or corrupt. */
 static int pass_next(struct upload_plan *plan, struct block_store *remote, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest next = {0};
-	struct reterr why = {0};
+	CLEANUP(manifest_done) struct manifest next = {};
+	struct reterr why = {};
 	struct hash hash;
 
 	const int r = manifest_get(remote, plan->chain.n + 1, &why, &next, &hash, nullptr);
@@ -39,8 +39,8 @@ static int pass_next(struct upload_plan *plan, struct block_store *remote, struc
 int upload_resume(struct segment_source *source, struct block_store *remote,
 		  const struct attach_store *store, enum upload_resumption how, struct reterr *err)
 {
-	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
-	struct reterr why = {0};
+	CLEANUP(upload_plan_done) struct upload_plan plan = {};
+	struct reterr why = {};
 
 	int r = upload_open_journal(source, &store->uuid, store->block_size, &plan, false, &why);
 	if (r < 0)

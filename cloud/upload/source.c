@@ -59,7 +59,7 @@ int upload_equals_but_lost(struct segment_source *source, const struct segment_r
 			   const uint8_t *bytes, struct block_store *remote, const char *key,
 			   struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 	const size_t size = (size_t)(range->to - range->from);
 	CLEANUP(buf_done) struct buf there = {.max = size};
 	size_t got = 0;
@@ -131,7 +131,7 @@ void upload_tails_done(struct upload_tails *tails)
 {
 	for (size_t i = 0; i < UPLOAD_TAILS_MAX; i++)
 		hash_stream_free(tails->items[i].stream);
-	*tails = (struct upload_tails){0};
+	*tails = (struct upload_tails){};
 }
 
 static struct upload_tail *tail_of(struct segment_source *source, struct upload_tails *tails,
@@ -224,7 +224,7 @@ int upload_sum(struct segment_source *source, struct upload_tails *tails,
 int upload_check_listed(struct segment_source *source, const struct manifest_segment *listed,
 			uint8_t *buffer, size_t size, struct reterr *err)
 {
-	CLEANUP(upload_tails_done) struct upload_tails tails = {0};
+	CLEANUP(upload_tails_done) struct upload_tails tails = {};
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct hash sum;
 
@@ -258,7 +258,7 @@ static int load_record(void *arg, const void *record, size_t size)
 static int remember_some(struct segment_source *source, struct upload_plan *plan, uint32_t *after,
 			 struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf record = {0};
+	CLEANUP(buf_done) struct buf record = {};
 	struct source_segment segment;
 	struct upload_segment *s;
 	int count = 0;

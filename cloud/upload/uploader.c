@@ -108,7 +108,7 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	const uint64_t storage_changes = u->storage_changes;
 	uint64_t began_ms = uploader_now_ms(u);
 	if (step->kind == UPLOAD_SCAN && u->plan.source.scan.pin == PIN_OPEN)
-		u->gather = (struct upload_gather){0};
+		u->gather = (struct upload_gather){};
 	if (step->kind == UPLOAD_SCAN)
 		atomic_store(&u->changed, false); /* before the scan, so that no change is missed */
 	mutex_unlock(&u->lock);

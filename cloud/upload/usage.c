@@ -20,7 +20,7 @@ enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000, NS_PER_MS = 1000000 };
 
 void upload_usage_load(struct uploader *u)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = census_file_owes_sweep(u->io.directory, &why);
 	if (r < 0)
@@ -33,7 +33,7 @@ void upload_usage_load(struct uploader *u)
 
 static void forget_summary(struct uploader *u)
 {
-	struct reterr why = {0}, event;
+	struct reterr why = {}, event;
 
 	if (census_file_remove(u->io.directory, &why) == 0 || !u->report)
 		return;
@@ -298,7 +298,7 @@ static int list_rest(struct listing *listing, const char *prefix)
 {
 	struct metering *metering = listing->metering;
 	const char *cursor = listing->cursor;
-	struct reterr err = {0}; /* the store's status reports it */
+	struct reterr err = {}; /* the store's status reports it */
 
 	const int order = strncmp(cursor, prefix, strlen(prefix));
 	if (order > 0)

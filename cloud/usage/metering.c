@@ -86,7 +86,7 @@ struct metering *metering_find(struct block_store *store)
 struct metering_status metering_status(struct block_store *store)
 {
 	struct metering *metering = metering_find(store);
-	struct metering_status status = {0};
+	struct metering_status status = {};
 
 	if (!metering)
 		return status;

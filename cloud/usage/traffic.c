@@ -33,7 +33,7 @@ void traffic_add(struct traffic *traffic, uint64_t now_s, const struct traffic_s
 struct traffic_sum traffic_of_day(const struct traffic *traffic, uint64_t now_s)
 {
 	const uint64_t number = now_s / TRAFFIC_SLOT_S;
-	struct traffic_sum sum = {{0}};
+	struct traffic_sum sum = {{}};
 
 	for (size_t i = 0; i < TRAFFIC_SLOTS; i++)
 		if (traffic->slots[i].number <= number &&

@@ -108,7 +108,7 @@ static int read_backup(struct check *c, uint64_t from, uint64_t to, struct reter
 
 static bool backup_matches(struct check *c, const struct manifest_segment *listed)
 {
-	CLEANUP(segment_checksum_done) struct segment_checksum sum = {0};
+	CLEANUP(segment_checksum_done) struct segment_checksum sum = {};
 
 	if (segment_checksum_init(&sum, listed->length) < 0)
 		return false;
@@ -197,7 +197,7 @@ static uint64_t repair(struct check *c, const struct block_key *key, enum verify
 		       struct reterr *why)
 {
 	char text[BLOCK_KEY_MAX + 1];
-	struct segment_range range = {0};
+	struct segment_range range = {};
 	struct block_head head;
 
 	(void)block_key_format(key, text);
@@ -263,7 +263,7 @@ static void note_bad(struct check *c, uint64_t from, uint64_t to)
  */
 static bool report_gone(struct check *c, uint64_t from, uint64_t to)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges gone = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges gone = {};
 
 	if (!c->options->owner || !c->here || from >= c->segment.durable)
 		return false;
@@ -309,7 +309,7 @@ static void pass_missing(struct check *c, uint64_t to)
 
 	for (unsigned reported = 0; (from = verify_next(&c->v.walk)) < to && !c->error;) {
 		char text[BLOCK_KEY_MAX + 1];
-		struct reterr why = {0};
+		struct reterr why = {};
 		const uint64_t position = from - from % c->v.walk.block_size;
 		const uint64_t block_end = position + c->v.walk.block_size;
 		bool can_be_put = c->options->repair && (c->here || backup_stands_in(c)) &&
@@ -339,7 +339,7 @@ static void pass_missing(struct check *c, uint64_t to)
 static uint64_t damaged(struct check *c, const struct block_object *object, enum verify_fault fault,
 			const char *what)
 {
-	struct reterr finding, why = {0};
+	struct reterr finding, why = {};
 
 	const uint64_t fixed = repair(c, &object->key, fault, &why);
 	(void)reterr_set(&finding, -EBADMSG, "%s %s%s%s", object->text, what, fixed ? "" : "; ",
@@ -596,7 +596,7 @@ static int read_lost(struct check *c)
 /* A broken manifest chain is a finding, not an error. */
 static int read_chain(struct check *c)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = manifest_find_newest(c->v.store, &why, &c->newest);
 	if (r == 0)
 		r = manifest_chain_read(c->v.store, &why, &c->chain);

@@ -27,9 +27,9 @@ int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 		      struct reterr *err)
 {
 	struct manifest_chain chain = {.count = 0};
-	struct upload_plan plan = {0};
+	struct upload_plan plan = {};
 
-	*finding = (struct reterr){0};
+	*finding = (struct reterr){};
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	/* Only the owner of a remote can restart its chain. */
 	const uint64_t mine = r == 0 && plan.backoff.state != UPLOADER_FENCED ? plan.chain.n : 0;
@@ -58,10 +58,10 @@ int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 int cloud_chain_lacks_lost(struct segment_source *source, struct block_store *remote,
 			   const struct uuid *store, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
 	struct source_segment segment;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = upload_read_lost(source, &lost);
 	if (r < 0 || lost.count == 0)
@@ -135,8 +135,8 @@ static int read_all(struct segment_source *source, const struct segment_range *r
  */
 static int check_only_copies(struct segment_source *source, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
-	CLEANUP(segment_ranges_done) struct segment_ranges absent = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
+	CLEANUP(segment_ranges_done) struct segment_ranges absent = {};
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct source_segment s;
 
@@ -203,7 +203,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 		      const struct uuid *store, struct lineage *lineage, uint64_t block_size,
 		      struct reterr *err)
 {
-	struct upload_plan plan = {0};
+	struct upload_plan plan = {};
 
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	if (r == 0 && (plan.backoff.state == UPLOADER_FENCED || plan.chain.n == 0))

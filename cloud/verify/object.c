@@ -45,7 +45,7 @@ static int compare(const struct verify *v, const struct segment_range *range, bo
 		   const struct block_head *head, struct reterr *err)
 {
 	const size_t size = (size_t)(range->to - range->from);
-	struct reterr why = {0};
+	struct reterr why = {};
 	size_t got = 0;
 
 	int r = v->depth == VERIFY_EVICTABLE
@@ -66,7 +66,7 @@ static int compare(const struct verify *v, const struct segment_range *range, bo
 	if (r == -EBADMSG && !here)
 		return head->recorded ? FAULT_DIFFERS : FAULT_CORRUPT;
 	if (r == -ENOENT &&
-	    !v->source->ops->find(v->source, &range->segment, &(struct source_segment){0}))
+	    !v->source->ops->find(v->source, &range->segment, &(struct source_segment){}))
 		return FAULT_NONE; /* the segment has just been removed */
 	if (r < 0) {
 		(void)reterr_set(err, r, "%s", why.text);

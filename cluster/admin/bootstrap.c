@@ -52,7 +52,7 @@ static void answer(const struct bootstrap *bootstrap, struct link *link)
 	CLEANUP(buf_done) struct buf payload = {.max = CONTROL_SIZE_MAX};
 	CLEANUP(buf_done) struct buf reply = {.max = CONTROL_SIZE_MAX};
 	struct control_request request;
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t type;
 
 	if (link->ops->receive(link, REQUEST_MS, &type, &payload, nullptr) < 0 ||
@@ -165,7 +165,7 @@ struct round {
 static int enroll(const struct bootstrap *bootstrap, const char *address,
 		  const struct discovery *member, struct membership *ret, struct reterr *err)
 {
-	struct join_token token = {0};
+	struct join_token token = {};
 	struct uuid store;
 
 	int r = uuid_random(&store);
@@ -206,8 +206,8 @@ static bool ask_peers(struct bootstrap *bootstrap, struct round *round, struct m
 
 	for (unsigned i = 0; i < options->peers->count; i++) {
 		const char *address = options->peers->addresses[i];
-		struct discovery peer = {0};
-		struct reterr why = {0};
+		struct discovery peer = {};
+		struct reterr why = {};
 
 		if (strcmp(address, options->addresses->address) == 0)
 			continue;
@@ -314,7 +314,7 @@ static int check_founder(const struct bootstrap *bootstrap, const struct round *
 
 int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret, struct reterr *err)
 {
-	struct round rounds[2] = {0};
+	struct round rounds[2] = {};
 
 	for (size_t i = 0; i < ARRAY_SIZE(rounds); i++) {
 		if (ask_peers(bootstrap, &rounds[i], ret))

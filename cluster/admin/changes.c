@@ -95,7 +95,7 @@ static struct watched find_watched(const struct changes *changes, uint32_t node)
 
 void changes_observe(struct changes *changes, const struct cluster_status *status, uint64_t now_ms)
 {
-	struct watched next[MEMBERS_MAX] = {{0}};
+	struct watched next[MEMBERS_MAX] = {{}};
 
 	if (!changes->log)
 		return;

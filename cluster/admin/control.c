@@ -157,7 +157,7 @@ static int add_on_leader(struct service *service, struct cluster_config *ret, st
 	struct cluster_status status;
 
 	request.type = request.type == CONTROL_ENROLL ? CONTROL_REPLACE : CONTROL_ADD;
-	request.payload = (struct slice){0};
+	request.payload = (struct slice){};
 	memset(request.secret, 0, sizeof(request.secret));
 	add.request = &request;
 	add.answer = &answer;
@@ -244,8 +244,8 @@ static int read_ca(const struct identity *identity, bool signs, struct ca *ret, 
  */
 static int admit(struct service *service, struct reterr *err)
 {
-	CLEANUP(ca_done) struct ca ca = {0};
-	CLEANUP(buf_done) struct buf certificate = {0};
+	CLEANUP(ca_done) struct ca ca = {};
+	CLEANUP(buf_done) struct buf certificate = {};
 	const struct slice request = service->request->payload;
 	const struct identity *identity = service->identity;
 	struct control_joined joined = {.cluster = identity->cluster,
@@ -312,7 +312,7 @@ static int serve_token(struct service *service, struct reterr *err)
 
 static int serve_discover(struct service *service, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf ca = {0};
+	CLEANUP(buf_done) struct buf ca = {};
 	struct discovery self = {.is_member = true};
 
 	int r = identity_read_file(service->identity, "ca.pem", &ca, err);
@@ -432,7 +432,7 @@ bool control_serve(struct cluster *cluster, const struct identity *identity, str
 	CLEANUP(ca_secret_done) struct buf done = {.max = CONTROL_SIZE_MAX};
 	struct control_request request;
 	struct service service = {cluster, identity, &request, &done, false};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (type < CONTROL_TYPE_FIRST || type - CONTROL_TYPE_FIRST >= (int)ARRAY_SIZE(services) ||
 	    !services[type - CONTROL_TYPE_FIRST])

@@ -60,7 +60,7 @@ static int dial(const struct identity *identity, const char *address, uint32_t n
 static int call_on(const struct identity *identity, struct link *link,
 		   const struct control_request *request, struct buf *ret, struct reterr *err)
 {
-	struct control_failure failure = {0};
+	struct control_failure failure = {};
 
 	for (int hops = 1;; hops++) {
 		int r = exchange(link, request, ANSWER_MS, ret, &failure, err);
@@ -109,7 +109,7 @@ static bool is_unreachable(int r)
 int control_call_any(const struct identity *identity, const struct control_request *request,
 		     uint32_t *ret_node, struct buf *ret, struct reterr *err)
 {
-	struct reterr other_err = {0};
+	struct reterr other_err = {};
 	struct member_state state;
 	struct link *link;
 

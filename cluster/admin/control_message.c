@@ -124,7 +124,7 @@ int control_write_failure(const struct control_failure *failure, struct buf *out
 int control_read_failure(struct slice payload, struct control_failure *ret)
 {
 	enum { ERRNO_MAX = 4095 };
-	struct control_failure failure = {0};
+	struct control_failure failure = {};
 	struct slice fixed;
 
 	if (slice_take(&payload, 8, &fixed) < 0 ||
@@ -241,7 +241,7 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
 {
-	struct cluster_status status = {0};
+	struct cluster_status status = {};
 	struct cluster_config config;
 	struct slice fixed, extra;
 

@@ -11,9 +11,9 @@ enum { ANSWER_SIZE = 10, ANSWER_MS = 3000 };
 void departure_serve(struct cluster *cluster, struct link *link, struct slice payload)
 {
 	CLEANUP(buf_done) struct buf reply = {.max = CONTROL_SIZE_MAX};
-	struct departure_answer answer = {0};
+	struct departure_answer answer = {};
 	struct control_request request;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = control_authorize(cluster, link, CONTROL_DEPARTURE, payload, &request, &err);
 	if (r == 0 && cluster->options.departure)
@@ -29,7 +29,7 @@ void departure_serve(struct cluster *cluster, struct link *link, struct slice pa
 static bool ask(const struct identity *identity, const struct member *member, bool leads,
 		struct departure_answer *ret)
 {
-	CLEANUP(buf_done) struct buf reply = {0};
+	CLEANUP(buf_done) struct buf reply = {};
 
 	const int r = control_ask(identity, member,
 				  &(struct control_request){.type = CONTROL_DEPARTURE}, ANSWER_MS,
@@ -55,7 +55,7 @@ void departure_survey(struct cluster *cluster, const struct identity *identity,
 	unsigned voters = 0, staying = 0;
 	bool votes = false;
 
-	*ret = (struct departure_survey){0};
+	*ret = (struct departure_survey){};
 	cluster_status(cluster, &status);
 	for (unsigned i = 0; i < status.count; i++) {
 		const struct member *member = &status.members[i].member;

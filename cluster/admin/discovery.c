@@ -36,7 +36,7 @@ static struct slice store_of(const struct control_request *request)
 int discovery_ask(const struct secret *secret, const char *address, struct discovery *ret,
 		  struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct control_request request = {.type = CONTROL_DISCOVER};
 
 	int r = uuid_random(&request.store);

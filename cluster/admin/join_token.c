@@ -64,10 +64,10 @@ static int hash_secret(const uint8_t secret[static JOIN_SECRET_SIZE], const stru
 /* Skips expired and malformed lines: at worst the operator issues another token. */
 static int read_tokens(const struct identity *identity, struct tokens *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {0};
+	CLEANUP(buf_done) struct buf text = {};
 	uint64_t now = now_s();
 
-	*ret = (struct tokens){0};
+	*ret = (struct tokens){};
 	int r = identity_read_file(identity, TOKENS_FILE, &text, err);
 	if (r == -ENOENT)
 		return 0;
@@ -161,7 +161,7 @@ static int keep_token(const struct identity *identity, const struct issued *issu
 int join_token_issue(const struct identity *identity, uint32_t valid_s,
 		     char ret[static JOIN_TOKEN_SIZE], struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf certificate = {0};
+	CLEANUP(buf_done) struct buf certificate = {};
 	struct join_token token;
 	struct issued issued = {.until_s = now_s() + valid_s};
 	char fingerprint[2 * CA_FINGERPRINT_SIZE + 1], secret[2 * JOIN_SECRET_SIZE + 1];
@@ -251,7 +251,7 @@ int join_token_revoke_all(const struct identity *identity, struct reterr *err)
 int join_token_store(const uint8_t secret[static JOIN_SECRET_SIZE], struct uuid *ret,
 		     struct reterr *err)
 {
-	const struct uuid no_attempt = {{0}};
+	const struct uuid no_attempt = {{}};
 
 	const int r = hash_secret(secret, &no_attempt, ret->bytes, err);
 	if (r < 0)
@@ -264,7 +264,7 @@ int join_token_store(const uint8_t secret[static JOIN_SECRET_SIZE], struct uuid 
 
 bool join_token_made(const uint8_t secret[static JOIN_SECRET_SIZE], const struct uuid *store)
 {
-	struct uuid made = {{0}};
+	struct uuid made = {{}};
 
 	if (join_token_store(secret, &made, nullptr) < 0)
 		return false;

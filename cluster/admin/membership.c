@@ -101,7 +101,7 @@ int membership_set_addresses(const char *listen, const char *address, struct ide
 
 static int found(struct membership *membership, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf request = {0};
+	CLEANUP(buf_done) struct buf request = {};
 
 	int r = ca_make(&membership->identity.cluster, &membership->ca, &membership->ca_key, err);
 	if (r == 0)
@@ -175,8 +175,8 @@ static int check_own_ca(const struct ca *ca, const struct join_token *token, str
 static int ask_with_token(const struct join_token *token, struct control_request request,
 			  struct membership *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf certificate = {0};
-	CLEANUP(ca_secret_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf certificate = {};
+	CLEANUP(ca_secret_done) struct buf answer = {};
 
 	int r = ret->own_ca ? check_own_ca(ret->own_ca, token, err) : 0;
 	if (r == 0)
@@ -219,7 +219,7 @@ int membership_join(const struct join_token *token, const struct uuid *attempt,
 bool membership_has_joined(const char *store, const struct join_token *token,
 			   struct membership *ret)
 {
-	struct reterr ignored = {0};
+	struct reterr ignored = {};
 
 	if (identity_read(store, &ret->identity, &ignored) < 0 ||
 	    state_read(ret->identity.directory, &ret->state, &ignored) < 0)
@@ -240,7 +240,7 @@ int membership_enroll(const struct join_token *token, const struct uuid *store,
 static int write_certificates(const struct membership *membership, const struct identity *identity,
 			      struct reterr *err)
 {
-	const struct buf none = {0};
+	const struct buf none = {};
 	const struct {
 		const char *name;
 		const struct buf *data;
@@ -315,7 +315,7 @@ int membership_check_store(const struct identity *identity, const struct uuid *s
 
 bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_CA_SIZE])
 {
-	CLEANUP(buf_done) struct buf pem = {0};
+	CLEANUP(buf_done) struct buf pem = {};
 	struct hash fingerprint;
 
 	if (identity_read_file(identity, "ca.pem", &pem, nullptr) < 0 ||
@@ -358,7 +358,7 @@ int membership_renew(const struct identity *identity, const struct join_token *t
 {
 	CLEANUP(membership_done)
 	struct membership membership = {.identity = *identity, .own_ca = own_ca};
-	CLEANUP(buf_done) struct buf retired = {0};
+	CLEANUP(buf_done) struct buf retired = {};
 
 	int r = membership_retire(identity, token ? token->fingerprint : nullptr, &retired, err);
 	if (r == 0)

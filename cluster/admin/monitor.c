@@ -32,7 +32,7 @@ struct monitor {
 /* Failures are left to the consensus connections, which report them. */
 static void ask(struct monitor *monitor, const struct member *member)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct control_request request = {.type = CONTROL_STATUS};
 	struct cluster_status status;
 

@@ -31,7 +31,7 @@ static void serve_rehost(struct cluster *cluster, struct link *link, struct slic
 {
 	CLEANUP(buf_done) struct buf reply = {.max = CONTROL_SIZE_MAX};
 	struct control_request request;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = control_authorize(cluster, link, CONTROL_REHOST, payload, &request, &err);
 	if (r == 0)

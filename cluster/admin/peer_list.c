@@ -94,11 +94,11 @@ static int try_host(const char *text, struct reterr *err)
 
 int peer_list_find_local(const struct peer_list *list, struct reterr *err)
 {
-	struct reterr unresolved = {0};
+	struct reterr unresolved = {};
 	int found = -1;
 
 	for (unsigned i = 0; i < list->count; i++) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		int r = try_host(list->addresses[i], &why);
 		if (r == -ENOENT)
 			unresolved = why;

@@ -74,8 +74,8 @@ static int add(struct peer_registry *registry, const char *address, struct peer_
 {
 	struct etcd_request *request = &registry->request;
 	struct etcd_entry *before = &request->compares[0], *after = &request->writes[0];
-	struct peer_list list = {0};
-	struct reterr why = {0};
+	struct peer_list list = {};
+	struct reterr why = {};
 
 	const struct etcd_entry *stored = find(registry, KEY);
 	*before = stored ? *stored : (struct etcd_entry){.key = KEY};
@@ -104,7 +104,7 @@ static int add(struct peer_registry *registry, const char *address, struct peer_
 static int registry_open(struct peer_registry *registry, const struct etcd_settings *etcd,
 			 const struct secret *secret, struct reterr *err)
 {
-	int r = secret_prove(secret, SECRET_REGISTRY, (struct slice){0}, registry->name.bytes);
+	int r = secret_prove(secret, SECRET_REGISTRY, (struct slice){}, registry->name.bytes);
 	if (r < 0)
 		return reterr_set(err, r, "%s", crypto_strerror(r));
 	return etcd_client_open(etcd, &registry->name, CALL_MS, err, &registry->client);
@@ -115,7 +115,7 @@ static void check_vacant(const struct peer_registry *registry, struct reterr *re
 	const struct etcd_entry *cluster = find(registry, CLUSTER_KEY);
 	char name[UUID_TEXT_LENGTH + 1];
 
-	*ret = (struct reterr){0};
+	*ret = (struct reterr){};
 	if (cluster)
 		(void)reterr_set(ret, -EEXIST,
 				 "all registered peers are blank, but etcd knows the cluster %.36s "

@@ -52,7 +52,7 @@ static bool ends_with(const struct buf *text, struct slice end)
 static int check_latest(const struct identity *identity, const char *name, struct slice ca,
 			struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {0};
+	CLEANUP(buf_done) struct buf text = {};
 
 	int r = identity_read_file(identity, name, &text, err);
 	if (r == -ENOENT || (r == 0 && !ends_with(&text, ca)))
@@ -74,9 +74,9 @@ static int list_retired(const struct identity *identity, struct slice ca, struct
 static int trust(const struct identity *identity, struct slice ca, struct buf *ret,
 		 struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf retired = {0};
-	CLEANUP(buf_done) struct buf trusted = {0};
-	CLEANUP(ca_secret_done) struct buf key = {0};
+	CLEANUP(buf_done) struct buf retired = {};
+	CLEANUP(buf_done) struct buf trusted = {};
+	CLEANUP(ca_secret_done) struct buf key = {};
 	const char *current = identity_has_file(identity, TRUSTED_FILE) ? TRUSTED_FILE : "ca.pem";
 
 	int r = list_retired(identity, ca, &retired, err);
@@ -110,8 +110,8 @@ static int replace_key(const struct identity *identity, struct slice certificate
 static int issue(const struct identity *identity, const struct rotation_step *step,
 		 struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf retired = {0};
-	CLEANUP(ca_secret_done) struct buf key = {0};
+	CLEANUP(buf_done) struct buf retired = {};
+	CLEANUP(ca_secret_done) struct buf key = {};
 
 	int r = check_latest(identity, TRUSTED_FILE, step->ca, err);
 	if (r == 0)
@@ -153,10 +153,10 @@ static int retire(struct cluster *cluster, const struct identity *identity, cons
 bool rotation_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		    uint8_t type, struct slice payload)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct control_request request;
-	struct rotation_step step = {0};
-	struct reterr err = {0};
+	struct rotation_step step = {};
+	struct reterr err = {};
 
 	if (type < CONTROL_TRUST || type > CONTROL_RETIRE)
 		return false;

@@ -19,7 +19,7 @@ struct rotation {
 static int call(const struct rotation *rotation, const struct member *member,
 		const struct control_request *request, struct buf *ret, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = control_call(rotation->identity, member->address, member->node, request, ret, &why);
 	return r < 0 ? reterr_set(err, r, "member %" PRIu32 ": %s", member->node, why.text) : 0;
@@ -28,7 +28,7 @@ static int call(const struct rotation *rotation, const struct member *member,
 static int ask_status(const struct rotation *rotation, const struct member *member,
 		      struct cluster_status *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 
 	int r = call(rotation, member, &(struct control_request){.type = CONTROL_STATUS}, &answer,
 		     err);
@@ -58,7 +58,7 @@ static int ask_leader(const struct rotation *rotation, struct cluster_status *re
 
 static int check_members(struct rotation *rotation, struct reterr *err)
 {
-	struct cluster_status status = {0};
+	struct cluster_status status = {};
 
 	int r = ask_leader(rotation, &rotation->status, err);
 	for (unsigned i = 0; r == 0 && i < rotation->status.count; i++) {
@@ -74,7 +74,7 @@ static int check_members(struct rotation *rotation, struct reterr *err)
 /* A member that joined before the others refused join tokens would be left with the old CA. */
 static int check_unchanged(const struct rotation *rotation, struct reterr *err)
 {
-	struct cluster_status now = {0};
+	struct cluster_status now = {};
 
 	int r = ask_leader(rotation, &now, err);
 	bool same = now.count == rotation->status.count;
@@ -87,7 +87,7 @@ static int check_unchanged(const struct rotation *rotation, struct reterr *err)
 static void await_connections(const struct rotation *rotation)
 {
 	const uint64_t until_ms = clock_now_ms() + SETTLE_MS;
-	struct cluster_status status = {0};
+	struct cluster_status status = {};
 	bool settled = false;
 
 	while (!settled && clock_now_ms() < until_ms) {
@@ -102,7 +102,7 @@ static int step_one(struct rotation *rotation, enum control_type type, unsigned 
 		    struct reterr *err)
 {
 	CLEANUP(ca_secret_done) struct buf tail = {.max = CONTROL_SIZE_MAX};
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	const struct member *member = &rotation->status.members[at].member;
 	struct rotation_step step = {.ca = buf_slice(&rotation->ca->certificate)};
 
@@ -133,10 +133,10 @@ static int step_all(struct rotation *rotation, enum control_type type, struct re
 
 int rotation_run(const struct identity *identity, const struct ca *own_ca, struct reterr *err)
 {
-	CLEANUP(ca_done) struct ca generated = {0};
+	CLEANUP(ca_done) struct ca generated = {};
 	struct rotation rotation = {
 		.identity = identity, .ca = own_ca ? own_ca : &generated, .shares_key = !own_ca};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = check_members(&rotation, &why);
 	if (r < 0)

@@ -211,7 +211,7 @@ static int take_etcd(struct slice *in, struct cluster_config *config)
 
 int cluster_config_take(struct slice *in, struct cluster_config *ret)
 {
-	struct cluster_config config = {0};
+	struct cluster_config config = {};
 	struct slice rest = *in, head;
 
 	if (slice_take(&rest, 24, &head) < 0)

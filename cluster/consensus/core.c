@@ -46,7 +46,7 @@ void core_done(struct core *core)
 	}
 	free(core->segments);
 	hash_table_done(&core->by_uuid);
-	*core = (struct core){0};
+	*core = (struct core){};
 }
 
 static bool has_same_leases(const struct cluster_config *a, const struct cluster_config *b)
@@ -140,7 +140,7 @@ void core_reset_peer(struct core *core, struct peer *peer)
 
 	core_unpin(core, peer);
 	for (uint32_t i = 0; i < core->segment_count; i++)
-		core->segments[i].at[slot] = (struct segment_progress){0};
+		core->segments[i].at[slot] = (struct segment_progress){};
 	peer->voted = peer->in_sync = peer->waits = peer->flush_urgent = peer->barrier_due = false;
 	peer->work.count = peer->urgent.count = peer->inflight_count = 0;
 	peer->root_count = 0;

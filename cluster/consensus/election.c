@@ -241,7 +241,7 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 	core_reset_peer(core, peer);
 	peer->barrier = peer->acked = 0;
 	peer->version = version;
-	peer->commit = (struct commit_record){0};
+	peer->commit = (struct commit_record){};
 	peer->space = CORE_SPACE_UNKNOWN;
 	peer->phase = PEER_NEW;
 	peer->heard_ms = now_ms;

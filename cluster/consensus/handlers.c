@@ -12,7 +12,7 @@
 
 static int send_head(struct handler *handler, const struct message *message, struct reterr *err)
 {
-	return handler->send(handler->send_arg, message, (struct slice){0}, err);
+	return handler->send(handler->send_arg, message, (struct slice){}, err);
 }
 
 static int send_with_tail(struct handler *handler, const struct message *message,

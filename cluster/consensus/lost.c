@@ -14,7 +14,7 @@ static_assert((size_t)TAIL_SIZE_MAX <= (size_t)CORE_CHUNK_MAX, "all ranges fit i
 static int list_ahead(struct segment_source *source, const struct source_segment *segment,
 		      struct segment_ranges *ret)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges all = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges all = {};
 	struct segment_range rest = {segment->uuid, segment->length, UINT64_MAX}, found;
 
 	int r = source->ops->lost ? source->ops->lost(source, &all) : 0;
@@ -26,7 +26,7 @@ static int list_ahead(struct segment_source *source, const struct source_segment
 int lost_announce(struct handler *handler, struct segment_source *source,
 		  const struct source_segment *segment, uint64_t end, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges ahead = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges ahead = {};
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_SIZE_MAX};
 	const struct message message = {.type = MESSAGE_LOST, .segment = *segment};
 
@@ -45,7 +45,7 @@ int lost_announce(struct handler *handler, struct segment_source *source,
 
 size_t lost_clip(struct segment_source *source, const struct source_segment *segment, size_t size)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges ahead = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges ahead = {};
 
 	if (list_ahead(source, segment, &ahead) < 0)
 		return 0;

@@ -138,7 +138,7 @@ int parts_answer(struct handler *handler, struct segment_source *source, struct 
 		 struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf summary = {.max = SOURCE_SUMMARY_MAX};
-	struct message head = {0};
+	struct message head = {};
 
 	get->type = MESSAGE_GET;
 	if (!source->ops->find(source, &get->uuid, &head.segment))

@@ -72,7 +72,7 @@ void core_unpin(struct core *core, struct peer *peer)
 	if (!core->defer_release ||
 	    core->defer_release(core->save_arg, core->source, &peer->pinned) < 0)
 		core->source->ops->point_release(core->source, &peer->pinned);
-	peer->pinned = (struct source_point){0};
+	peer->pinned = (struct source_point){};
 }
 
 /* Queues the deletion of what PEER holds, and neither the store nor the pinned point contains. */
@@ -106,7 +106,7 @@ void core_free_space(struct core *core, struct peer *peer)
 static int pin(struct core *core, struct peer *peer)
 {
 	struct segment_source *source = core->source;
-	struct source_segment info = {0};
+	struct source_segment info = {};
 	struct segment *segment;
 
 	int r = source->ops->point_take(source, SOURCE_PIN_BREAKABLE, &peer->pinned);

@@ -33,7 +33,7 @@ int replica_send_inventory(struct segment_source *source, struct segment_sink *s
 {
 	CLEANUP(buf_done) struct buf tail = {.max = 1 << 20};
 	struct message message = *head;
-	struct source_segment info = {0};
+	struct source_segment info = {};
 
 	int r = sink->ops->commit(sink, err);
 	if (r < 0)
@@ -169,7 +169,7 @@ static int apply_inherited(struct segment_source *source, struct segment_sink *s
 static int apply_lost(struct segment_source *source, struct segment_sink *sink,
 		      const struct message *message, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {};
 	const struct message head = {.segment = message->segment};
 	struct slice tail = message->tail;
 	struct source_segment local;

@@ -272,7 +272,7 @@ static void scan_absent(struct core *core, struct segment *segment)
 
 static int scan_all(struct core *core)
 {
-	struct source_segment info = {0};
+	struct source_segment info = {};
 	int r = 0;
 
 	core->scan++;
@@ -369,7 +369,7 @@ void core_attach(struct core *core, struct segment_source *source, bool writable
 	core->writable = writable;
 	core->changed = true;
 	core->scanned_ms = 0;
-	core->root = (struct source_root){0};
+	core->root = (struct source_root){};
 	core->planned = false;
 	if (source)
 		core_note_progress(core);

@@ -30,7 +30,7 @@ static int open_directory(const char *directory, int *ret, struct reterr *err)
 
 static int decode(struct slice in, struct member_state *ret)
 {
-	struct member_state state = {0};
+	struct member_state state = {};
 	struct slice head, digest;
 
 	if (in.size < HEAD_SIZE + HASH_SIZE)

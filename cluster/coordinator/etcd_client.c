@@ -132,7 +132,7 @@ static int read_password(const char *path, struct buf *file, struct slice *ret, 
 static int write_login(const struct etcd_settings *settings, struct buf *out, struct reterr *err)
 {
 	CLEANUP(s3_secret_buf_done) struct buf file = {.max = PASSWORD_SIZE_MAX};
-	struct slice password = {0};
+	struct slice password = {};
 
 	int r = read_password(settings->password_file, &file, &password, err);
 	if (r == 0 && (buf_reserve(out, out->max) < 0 ||
@@ -277,7 +277,7 @@ int etcd_client_call(struct etcd_client *client, const struct etcd_request *requ
 		     struct etcd_reply *ret, struct reterr *err)
 {
 	const char *url = client->endpoint;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = ask(client, request, ret, &cause);
 	if (client->login_http && (r == -ENOKEY || (r == -EPERM && !client->token[0]))) {
@@ -299,7 +299,7 @@ int etcd_client_call(struct etcd_client *client, const struct etcd_request *requ
 int etcd_probe(const struct etcd_settings *settings, struct reterr *err)
 {
 	CLEANUP(s3_secret_buf_done) struct buf login = {.max = LOGIN_SIZE_MAX};
-	struct etcd_request probe = {0};
+	struct etcd_request probe = {};
 	struct etcd_client *client = nullptr;
 	struct etcd_reply *reply = malloc(sizeof(*reply));
 
@@ -309,7 +309,7 @@ int etcd_probe(const struct etcd_settings *settings, struct reterr *err)
 	/* etcd may ask for the password only later. */
 	int r = settings->user[0] ? write_login(settings, &login, err) : 0;
 	if (r == 0)
-		r = etcd_client_open(settings, &(struct uuid){{0}}, PROBE_MS, err, &client);
+		r = etcd_client_open(settings, &(struct uuid){{}}, PROBE_MS, err, &client);
 	for (const char *url = settings->urls; client && url; url = next_url(url)) {
 		r = etcd_client_call(client, &probe, reply, err);
 		if (r == 0)

@@ -101,7 +101,7 @@ struct leader_record record_read_leader(const struct etcd_snapshot *snapshot)
 
 	/* A key without a lease is not a member's, and would never expire. */
 	if (!entry || entry->lease == 0)
-		return (struct leader_record){0};
+		return (struct leader_record){};
 	return (struct leader_record){.member = (uint32_t)number_of(entry, "member=", UINT32_MAX),
 				      .term = number_of(entry, "term=", TERM_MAX),
 				      .evicts = number_of(entry, "evicts=", UINT64_MAX)};
@@ -118,7 +118,7 @@ struct alive_record record_read_alive(const struct etcd_snapshot *snapshot, uint
 	const struct etcd_entry *entry = find(snapshot, alive_key(node, key));
 
 	if (!entry || entry->lease == 0)
-		return (struct alive_record){0};
+		return (struct alive_record){};
 	return (struct alive_record){.lease = entry->lease,
 				     .config_term = number_of(entry, "config=", TERM_MAX),
 				     .config_number = number_of(entry, "list=", UINT64_MAX)};

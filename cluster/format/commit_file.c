@@ -68,9 +68,9 @@ static bool decode(const struct identity *identity, const uint8_t bytes[static F
 int commit_file_read(const struct identity *identity, struct commit_record *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int fd = -1;
-	uint8_t bytes[FILE_SIZE] = {0};
+	uint8_t bytes[FILE_SIZE] = {};
 
-	*ret = (struct commit_record){0};
+	*ret = (struct commit_record){};
 	int r = open_file(identity, O_RDONLY, &fd);
 	if (r == 0 && pread(fd, bytes, sizeof(bytes), 0) < 0)
 		r = -errno;
@@ -87,7 +87,7 @@ int commit_file_write(const struct identity *identity, const struct commit_recor
 {
 	CLEANUP(buf_done) struct buf encoded = {.max = COMMIT_RECORD_SIZE_MAX};
 	CLEANUP(fd_close) int fd = -1;
-	uint8_t bytes[FILE_SIZE] = {0};
+	uint8_t bytes[FILE_SIZE] = {};
 
 	int r = commit_record_write(record, &encoded);
 	if (r >= 0)

@@ -86,7 +86,7 @@ int machine_table_write(const struct machine_table *table, struct buf *out)
 
 int machine_table_read(struct slice in, struct machine_table *ret)
 {
-	struct machine_table table = {0};
+	struct machine_table table = {};
 	struct slice entry;
 
 	while (in.size > 0)
@@ -117,9 +117,9 @@ static int decode(struct slice in, const struct uuid *cluster, struct machine_ta
 int machine_table_load(const struct identity *identity, struct machine_table *ret,
 		       struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf bytes = {0};
+	CLEANUP(buf_done) struct buf bytes = {};
 
-	*ret = (struct machine_table){0};
+	*ret = (struct machine_table){};
 	if (!identity_has_file(identity, FILE_NAME))
 		return 0;
 	const int r = identity_read_file(identity, FILE_NAME, &bytes, err);

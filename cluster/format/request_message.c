@@ -99,7 +99,7 @@ int fetch_send(struct link *link, const struct message *fetch, struct reterr *er
 
 	store_position(fixed, &(struct remote_length){fetch->segment.uuid, fetch->segment.length});
 	store_le64(fixed + POSITION_SIZE, fetch->number);
-	return send_two(link, FRAME_FETCH, (struct slice){fixed, sizeof(fixed)}, (struct slice){0},
+	return send_two(link, FRAME_FETCH, (struct slice){fixed, sizeof(fixed)}, (struct slice){},
 			err);
 }
 

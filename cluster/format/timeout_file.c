@@ -13,7 +13,7 @@ enum { TIMEOUT_MAX_MS = 60000 }; /* of the option election_timeout */
 
 uint64_t timeout_file_read(const struct identity *identity, uint64_t missing_ms)
 {
-	CLEANUP(buf_done) struct buf bytes = {0};
+	CLEANUP(buf_done) struct buf bytes = {};
 	uint64_t timeout_ms = 0;
 
 	if (!identity_has_file(identity, FILE_NAME))

@@ -256,7 +256,7 @@ int cluster_send_update(struct cluster *cluster, struct slice bytes,
 		r = updates_serve(cluster, cluster->identity.node, cluster->core.state.term, bytes,
 				  ret);
 	} else if (cluster->removed) {
-		*ret = (struct update_reply){0};
+		*ret = (struct update_reply){};
 		(void)reterr_set(&ret->error, -EIO, "this member was removed from its cluster");
 		r = 0;
 	} else {

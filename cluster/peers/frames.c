@@ -75,7 +75,7 @@ static int send_hello(const struct cluster *cluster, struct link *link, struct r
 				      .uuid = cluster->identity.cluster};
 	const struct slice key_id = cluster->options.key_id;
 	uint8_t tail[HASH_SIZE + KEY_ID_SIZE_MAX];
-	struct hash hash = {0};
+	struct hash hash = {};
 	const struct slice cloud = cloud_of(cluster, &hash);
 
 	if (key_id.size == 0)

@@ -71,7 +71,7 @@ static int exchange_tables(struct cluster *cluster, struct link *link, struct re
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = MACHINE_TABLE_SIZE_MAX};
 	struct message message = {.type = MESSAGE_MACHINES};
-	struct reterr unsaved = {0};
+	struct reterr unsaved = {};
 
 	mutex_lock(&cluster->lock);
 	int r = machine_table_write(&cluster->machines, &bytes);

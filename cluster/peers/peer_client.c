@@ -43,7 +43,7 @@ static int handle_reply(struct receiver *receiver, const struct message *message
 	struct cluster *cluster = receiver->client->cluster;
 	struct handler handler = handler_of(cluster, receiver->link, receiver->node);
 	const bool copies = message_has_data(message->type);
-	struct store_pin store = {0};
+	struct store_pin store = {};
 
 	if (copies) {
 		mutex_lock(&cluster->sink_lock);
@@ -70,7 +70,7 @@ static void *run_receiver(void *arg)
 	struct receiver *receiver = arg;
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
 	struct message message;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = 0;
 
 	while (r == 0) {
@@ -94,7 +94,7 @@ static int do_step(struct peer_client *client, struct handler *handler, struct c
 		   struct buf *tail, struct reterr *err)
 {
 	struct cluster *cluster = client->cluster;
-	struct store_pin store = {0};
+	struct store_pin store = {};
 	bool reads = step->action != CORE_SEND;
 
 	mutex_assert_held(&client->cluster->lock);
@@ -117,7 +117,7 @@ static void send_all(struct peer_client *client, struct link *link, uint32_t nod
 	struct cluster *cluster = client->cluster;
 	struct handler handler = handler_of(cluster, link, node);
 	CLEANUP(buf_done) struct buf tail = {.max = CORE_CHUNK_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = 0;
 
 	core_connected(&cluster->core, node, link->version, clock_now_ms());
@@ -142,7 +142,7 @@ static void send_all(struct peer_client *client, struct link *link, uint32_t nod
 static int dial(struct peer_client *client, const struct member *member)
 {
 	struct cluster *cluster = client->cluster;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct link *link;
 
 	mutex_assert_held(&client->cluster->lock);

@@ -50,7 +50,7 @@ static int exchange(struct cluster *cluster, const struct member *member,
 		return 0; /* the open connection remembers that */
 	if (r == 0)
 		r = repairs ? fetch_send(link, read, nullptr)
-			    : frame_send(link, read, (struct slice){0}, nullptr);
+			    : frame_send(link, read, (struct slice){}, nullptr);
 	if (r == 0)
 		r = link->ops->receive(link, ANSWER_MS, &type, ret, nullptr);
 	if (r == 0 && (type != reply_type(read) || ret->size > read->number))
@@ -64,7 +64,7 @@ static int exchange(struct cluster *cluster, const struct member *member,
 static bool ask_once(struct cluster *cluster, const struct member *member,
 		     const struct message *read, struct buf *ret)
 {
-	struct pooled_link own = {0};
+	struct pooled_link own = {};
 
 	const int r = exchange(cluster, member, &own, read, ret);
 	pooled_link_close(&own);

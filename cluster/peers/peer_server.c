@@ -57,7 +57,7 @@ static int flush(struct peer_server *a, uint64_t barrier)
 {
 	struct handler handler = handler_of(a);
 	struct store_pin store;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	cluster_pin_store(a->cluster, &store);
 	int r = store.sink ? handler_flush(&handler, store.sink, barrier, &err) : -ESTALE;
@@ -166,7 +166,7 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 {
 	struct cluster *cluster = a->cluster;
 	struct handler handler = handler_of(a);
-	struct store_pin store = {0};
+	struct store_pin store = {};
 	bool stores = needs_store(message->type);
 	uint64_t barrier;
 
@@ -243,7 +243,7 @@ static void *run_server(void *arg)
 	struct peer_server *a = arg;
 	struct cluster *cluster = a->cluster;
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = greet(a, &bytes, &err);
 	while (r == 0) {
@@ -335,7 +335,7 @@ static int add_server(struct cluster *cluster, struct link *link)
 static void *accept_all(void *arg)
 {
 	struct cluster *cluster = arg;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r;
 
 	do {

@@ -29,7 +29,7 @@ void cluster_unpin_store(struct cluster *cluster, struct store_pin *use)
 	if (--cluster->users == 0)
 		(void)pthread_cond_broadcast(&cluster->idle);
 	mutex_unlock(&cluster->lock);
-	*use = (struct store_pin){0};
+	*use = (struct store_pin){};
 }
 
 int cluster_defer_release(void *arg, struct segment_source *source,

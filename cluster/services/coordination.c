@@ -45,7 +45,7 @@ static void note_outcome(struct cluster *cluster, int r, const struct reterr *ca
 		c->error = *cause;
 	if (etcd_works(c)) {
 		c->report_ms = 0;
-		c->error = (struct reterr){0};
+		c->error = (struct reterr){};
 	} else if (c->report_ms == 0) {
 		c->report_ms = now_ms + 1000 * lease_ttl_s(&c->machine.lease, &cluster->core);
 	} else if (r < 0 && c->error.code != 0 && now_ms >= c->report_ms) {
@@ -62,7 +62,7 @@ static void step(struct cluster *cluster, struct etcd_client *client,
 		 const struct etcd_settings *settings)
 {
 	struct coordination *c = &cluster->coordination;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const bool due = coordinator_next(&c->machine, &cluster->core, clock_now_ms(), &c->request);
 	cluster_wake_threads(cluster);
@@ -97,7 +97,7 @@ static void leave(struct cluster *cluster, struct etcd_client *client)
 	c->request.call = ETCD_REVOKE;
 	c->request.lease = c->machine.lease.id;
 	memset(&c->machine, 0, sizeof(c->machine));
-	c->error = (struct reterr){0};
+	c->error = (struct reterr){};
 	c->report_ms = 0;
 	if (c->request.lease != 0)
 		(void)call(cluster, client, nullptr);

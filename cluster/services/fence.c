@@ -15,7 +15,7 @@
 
 int fence_load(struct cluster *cluster, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {0};
+	CLEANUP(buf_done) struct buf text = {};
 	const char *url = cluster->options.cloud;
 
 	if (!url || !identity_has_file(&cluster->identity, FILE_NAME))
@@ -44,7 +44,7 @@ static int save(const struct cluster *cluster, struct reterr *err)
 
 void fence_set(struct cluster *cluster, const char *reason)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	mutex_assert_held(&cluster->lock);
 	if (!cluster->options.cloud || strcmp(cluster->fenced, reason) == 0)

@@ -93,7 +93,7 @@ static void omit(struct buf *held, uint64_t *inodes, size_t *count)
 
 int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size_t *count)
 {
-	CLEANUP(buf_done) struct buf held = {0};
+	CLEANUP(buf_done) struct buf held = {};
 	struct holds *holds = &cluster->holds;
 
 	mutex_lock(&cluster->lock);

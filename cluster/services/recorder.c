@@ -33,7 +33,7 @@ static bool differs_from_saved(const struct recorder *recorder, const struct com
 void recorder_save(struct cluster *cluster, bool flush)
 {
 	struct recorder *recorder = &cluster->recorder;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = 0;
 
 	mutex_lock(&recorder->lock);
@@ -62,7 +62,7 @@ void recorder_save(struct cluster *cluster, bool flush)
 /* A failure is not fatal, because a member with a full disk must still vote. */
 static void save_timeout(struct cluster *cluster)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = timeout_file_write(&cluster->identity, cluster->core.election_ms, &err);
 	cluster->recorder.timeout_due_ms = r < 0 ? clock_now_ms() + TIMEOUT_RETRY_MS : UINT64_MAX;

@@ -48,7 +48,7 @@ int updates_serve(struct cluster *cluster, uint32_t node, uint64_t term, struct 
 	void *arg = updates->arg;
 
 	mutex_assert_held(&cluster->lock);
-	*ret = (struct update_reply){0};
+	*ret = (struct update_reply){};
 	/* Only the leader of TERM remembers whether the update has failed. */
 	if (!leads_in(cluster, term))
 		return -ERR_NOT_LEADER;

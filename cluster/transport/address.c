@@ -213,7 +213,7 @@ int address_connect(const char *text, unsigned timeout_ms, int *ret, struct rete
 
 int address_port(int socket, uint16_t *ret)
 {
-	struct sockaddr_storage name = {0};
+	struct sockaddr_storage name = {};
 	socklen_t size = sizeof(name);
 
 	if (getsockname(socket, (struct sockaddr *)&name, &size) < 0)

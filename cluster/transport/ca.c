@@ -261,10 +261,10 @@ int ca_check_member(struct slice ca, struct slice certificate, struct slice key,
 /* A trial finds a CA that has expired, is none, or is restricted to other purposes. */
 static int try_out(const struct ca *ca, struct reterr *err)
 {
-	CLEANUP(ca_secret_done) struct buf key = {0};
-	CLEANUP(buf_done) struct buf request = {0};
-	CLEANUP(buf_done) struct buf certificate = {0};
-	const struct uuid cluster = {{0}};
+	CLEANUP(ca_secret_done) struct buf key = {};
+	CLEANUP(buf_done) struct buf request = {};
+	CLEANUP(buf_done) struct buf certificate = {};
+	const struct uuid cluster = {{}};
 
 	int r = ca_request(&key, &request, err);
 	if (r == 0)
@@ -283,7 +283,7 @@ static int load_file(const char *path, struct buf *ret, struct reterr *err)
 
 int ca_load(const char *certificate_path, const char *key_path, struct ca *ret, struct reterr *err)
 {
-	CLEANUP(ca_secret_done) struct buf text = {0};
+	CLEANUP(ca_secret_done) struct buf text = {};
 
 	int r = load_file(certificate_path, &text, err);
 	if (r == 0)

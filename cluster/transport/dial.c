@@ -11,7 +11,7 @@
 static int shake_hands(SSL_CTX *context, int fd, const char *address, unsigned timeout_ms,
 		       struct tls_link **ret, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct tls_link *link;
 
 	int r = tls_link_new(context, fd, &link, err);
@@ -98,7 +98,7 @@ int link_dial_anonymous(const char *address, const uint8_t *fingerprint, unsigne
 	if (r < 0)
 		return r;
 	struct link *public = tls_link_public(link);
-	struct reterr why = {0};
+	struct reterr why = {};
 	r = fingerprint ? tls_link_check(link, fingerprint, &why) : 0;
 	if (r < 0) {
 		public->ops->free(public);

@@ -146,8 +146,8 @@ static int parse(struct slice text, struct identity *identity, struct reterr *er
 int identity_read(const char *store, struct identity *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = CONF_SIZE_MAX};
-	struct identity identity = {0};
-	struct reterr why = {0};
+	struct identity identity = {};
+	struct reterr why = {};
 
 	int r = set_directory(store, &identity, err);
 	if (r < 0)

@@ -70,7 +70,7 @@ static int damaged(const struct identity *identity, const char *what, struct ret
 static int trust_file(SSL_CTX *context, const struct identity *identity, const char *name,
 		      struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {0};
+	CLEANUP(buf_done) struct buf text = {};
 	struct slice pem;
 
 	int r = read_file(identity, name, &text, &pem, err);
@@ -83,7 +83,7 @@ static int trust_file(SSL_CTX *context, const struct identity *identity, const c
 
 static int trust(SSL_CTX *context, const struct identity *identity, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	/* An operator's CA may be an intermediate one. */
 	(void)X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN);
@@ -99,8 +99,8 @@ static int trust(SSL_CTX *context, const struct identity *identity, struct reter
  */
 static int show(SSL_CTX *context, const struct identity *identity, struct reterr *err)
 {
-	CLEANUP(ca_secret_done) struct buf certificate_text = {0};
-	CLEANUP(ca_secret_done) struct buf key_text = {0};
+	CLEANUP(ca_secret_done) struct buf certificate_text = {};
+	CLEANUP(ca_secret_done) struct buf key_text = {};
 	struct slice certificate_pem, key_pem;
 
 	int r = read_file(identity, "node.pem", &certificate_text, &certificate_pem, err);

@@ -46,7 +46,7 @@ static const struct command_option cat_options[] = {
 	 FIELD(cat, from.origin.snapshot)},
 	AT_OPTION(cat, from.origin.at_ns),
 	KEY_SECRET_OPTIONS,
-	{0},
+	{},
 };
 
 static error_t parse_cat(int key, char *arg, struct argp_state *state)
@@ -158,7 +158,7 @@ static int print_from_target(struct cat *cat, struct target *target)
 
 static int print_from_origin(struct cat *cat)
 {
-	CLEANUP(export_source_close) struct export_source source = {0};
+	CLEANUP(export_source_close) struct export_source source = {};
 	CLEANUP(records_close) struct records *records = nullptr;
 	char time[UTC_TEXT_SIZE];
 
@@ -190,7 +190,7 @@ static int print_from_origin(struct cat *cat)
 /* A target is the present of a store, or any state in its mount. All else is read as by `export`. */
 static bool needs_origin(const struct cat *cat)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	if (cat->from.origin.at_ns)
 		return true;
@@ -236,7 +236,7 @@ static int run(struct cat *cat)
 
 static int cat_main(int argc, char **argv)
 {
-	struct cat cat = {0};
+	struct cat cat = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_cat, argc, argv, &cat);

@@ -140,7 +140,7 @@ MUST_CHECK static int ask(struct reader *reader, struct call_changes *params)
 	const uint64_t deadline_ms = clock_now_ms() + ROLE_CHANGE_MS;
 
 	for (;; clock_sleep_ms(RETRY_MS)) {
-		reader->err = (struct reterr){0};
+		reader->err = (struct reterr){};
 		buf_clear(&reader->output);
 		const int r =
 			target_call(reader->target,
@@ -169,7 +169,7 @@ MUST_CHECK static int catch_up(struct reader *reader, uint64_t last)
 
 MUST_CHECK static int begin(struct reader *reader, bool lists)
 {
-	struct call_changes before = {0}, after = {0};
+	struct call_changes before = {}, after = {};
 	struct records *records = nullptr;
 
 	int r = ask(reader, &before);
@@ -323,7 +323,7 @@ int cat_feed(const char *path, const char *after, bool follow, enum record_style
 				.output.max = 2 * RENDER_PAYLOAD_MAX};
 	const bool lists = !after || strcmp(after, "start") == 0;
 	const bool resumes = !lists && strcmp(after, "now") != 0;
-	struct cursor_range range = {0};
+	struct cursor_range range = {};
 
 	if (resumes && cursor_range_parse(after, &range) < 0) {
 		log_error(

@@ -41,7 +41,7 @@ int cursor_range_parse(const char *text, struct cursor_range *ret)
 	const char *dots = strstr(text, "..");
 	char first[CURSOR_TEXT_SIZE];
 
-	*ret = (struct cursor_range){0};
+	*ret = (struct cursor_range){};
 	if (!dots)
 		return strcmp(text, INCOMPLETE) == 0 ? 0 : cursor_parse(text, &ret->saved);
 	(void)snprintf(first, sizeof(first), "%.*s", (int)(dots - text), text);
@@ -90,7 +90,7 @@ static int write_range(struct cursor_file *file, struct cursor_range range, stru
 	char text[RANGE_TEXT_SIZE], saved[CURSOR_TEXT_SIZE], ahead[CURSOR_TEXT_SIZE];
 
 	if (range.ahead.number <= range.saved.number)
-		range.ahead = (struct tree_cursor){0};
+		range.ahead = (struct tree_cursor){};
 	if (file->is_written && memcmp(&range, &file->range, sizeof(range)) == 0)
 		return 0;
 	const bool has_both = range.saved.number && range.ahead.number;
@@ -109,7 +109,7 @@ static int write_range(struct cursor_file *file, struct cursor_range range, stru
 int cursor_file_announce(struct cursor_file *file, struct tree_cursor last, bool continues,
 			 struct reterr *err)
 {
-	struct cursor_range range = continues ? file->range : (struct cursor_range){0};
+	struct cursor_range range = continues ? file->range : (struct cursor_range){};
 
 	if (last.number > range.ahead.number)
 		range.ahead = last;

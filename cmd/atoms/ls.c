@@ -20,7 +20,7 @@ struct ls {
 
 static const struct command_option ls_options[] = {
 	{"json", 'j', nullptr, 0, "Print a JSON array, one object per line", FIELD(ls, print.json)},
-	{0},
+	{},
 };
 
 static void take_arguments(struct argp_state *state)
@@ -81,8 +81,8 @@ static int list(struct ls *ls, struct target *target, struct reterr *err)
 
 static int ls_main(int argc, char **argv)
 {
-	struct ls ls = {0};
-	struct reterr err = {0};
+	struct ls ls = {};
+	struct reterr err = {};
 	struct target *target;
 	char top[PATH_MAX];
 

@@ -63,7 +63,7 @@ static void print_object(struct listing *listing, const char *key, const struct 
 static int on_object(void *arg, const char *key, uint64_t size)
 {
 	struct listing *listing = arg;
-	struct block_head head = {0};
+	struct block_head head = {};
 
 	(void)size;
 	int r = block_store_head(listing->remote, key, &head, &listing->err);
@@ -97,8 +97,8 @@ static int list(const struct store *store, struct listing *listing, struct reter
 int ls_cloud(const char *where, struct print *print)
 {
 	struct listing listing = {.print = print};
-	struct store store = {0};
-	struct reterr err = {0};
+	struct store store = {};
+	struct reterr err = {};
 	char *path = nullptr;
 
 	int r = locate_store(where, &path, &err);

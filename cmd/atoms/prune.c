@@ -30,7 +30,7 @@ static const struct command_option prune_options[] = {
 	 FIELD(prune, dry_run)},
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(prune, json)},
 	CLAIM_OPTION(prune),
-	{0},
+	{},
 };
 
 /* "m" means months to other tools. */
@@ -129,7 +129,7 @@ static int keep_since(struct target *target, uint64_t age_ms, uint64_t first, ui
 static int drop(struct target *target, const struct prune *prune, struct reterr *err)
 {
 	uint64_t first, last, dropped = 0;
-	struct kept kept = {0};
+	struct kept kept = {};
 
 	int r = target->ops->roots(target, &first, &last, err);
 	if (r == 0 && last != 0)
@@ -157,8 +157,8 @@ static int drop(struct target *target, const struct prune *prune, struct reterr 
 
 static int prune_main(int argc, char **argv)
 {
-	struct prune prune = {0};
-	struct reterr err = {0};
+	struct prune prune = {};
+	struct reterr err = {};
 	struct target *target;
 
 	args_parse(&command_prune, argc, argv, &prune);

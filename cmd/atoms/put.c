@@ -46,7 +46,7 @@ static const struct command_option put_options[] = {
 	 "With --names: keep the last durable cursor of the feed in FILE",
 	 FIELD(put, of_lines.cursor_file)},
 	CLAIM_OPTION(put),
-	{0},
+	{},
 };
 
 static const char *parse_directory(struct argp_state *state, char *given)
@@ -114,7 +114,7 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 static int put_file(struct target *target, const char *name, uint8_t format,
 		    struct engine_pointer *ret)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct source source;
 
 	int r = source_open(name, format, &source, &err);
@@ -133,7 +133,7 @@ static int put_file(struct target *target, const char *name, uint8_t format,
 static int finish_batch(struct target *target, const struct engine_pointer *pointers, int count)
 {
 	char text[TEXT_POINTER_LENGTH];
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = count ? target->ops->sync(target, &err) : 0;
 	if (r < 0) {
@@ -180,7 +180,7 @@ static int put_all_lines(struct target *target, const struct put *put)
 
 static int put_main(int argc, char **argv)
 {
-	struct put put = {0};
+	struct put put = {};
 	struct target *target;
 	char top[PATH_MAX];
 

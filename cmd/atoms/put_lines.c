@@ -224,7 +224,7 @@ static int announce_queued(struct importer *im)
 
 	im->starts_over = false;
 	if (!continues)
-		im->stored_cursor = (struct tree_cursor){0};
+		im->stored_cursor = (struct tree_cursor){};
 	return im->options.cursor_file && im->queued > 0
 		       ? cursor_file_announce(&im->cursor_file, im->queued_cursor, continues,
 					      &im->err)
@@ -261,7 +261,7 @@ static bool skips_conflict(struct importer *im, const struct records_item *item,
 	log_warning(
 		"skipping '%s', since its path has a directory in place of a record, or the reverse. That is harmless if only this feed writes here",
 		item->name);
-	im->err = (struct reterr){0};
+	im->err = (struct reterr){};
 	return true;
 }
 
@@ -325,12 +325,12 @@ static int explain_document(struct importer *im, struct slice line, int r)
 	if (im->accepted > 0 || line.size == 0)
 		return r;
 	if (*line.data == '[') {
-		im->err = (struct reterr){0};
+		im->err = (struct reterr){};
 		return reterr_set(&im->err, r, "the input is " ARRAY_ADVICE);
 	}
 	if (*line.data != '{' || skip_blanks((struct slice){line.data + 1, line.size - 1}).size > 0)
 		return r;
-	im->err = (struct reterr){0};
+	im->err = (struct reterr){};
 	return reterr_set(&im->err, r,
 			  "the input is indented JSON, not JSON Lines: convert it with `jq -c .`");
 }
@@ -422,7 +422,7 @@ static void report(const struct importer *im, const char *file, const char *wher
 
 bool put_lines(struct target *target, const char *file, const struct put_lines_options *options)
 {
-	CLEANUP(source_close) struct source source = {0};
+	CLEANUP(source_close) struct source source = {};
 	struct importer *im = calloc(1, sizeof(*im));
 
 	if (!im) {

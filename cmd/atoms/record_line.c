@@ -97,7 +97,7 @@ int record_print(struct record_printer *printer, const struct records_item *item
 		 const char *cursor, struct reterr *err)
 {
 	const bool has_contents = !item->directory && !item->deleted;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if ((item->directory && printer->style != RECORD_EXACT) ||
 	    (item->deleted && printer->style == RECORD_VALUE))
@@ -364,8 +364,8 @@ int record_line_parse(struct slice text, struct record_line *line, struct reterr
 	struct members m = {.text = text};
 	struct records_item *item = &line->item;
 
-	*item = (struct records_item){0};
-	line->cursor = (struct tree_cursor){0};
+	*item = (struct records_item){};
+	line->cursor = (struct tree_cursor){};
 	line->name.max = 2 * PATH_MAX;
 	line->payload.max = RECORD_LINE_MAX;
 	int r = find_members(&m, err);

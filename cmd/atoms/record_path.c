@@ -22,7 +22,7 @@ const char *record_path_below(const char *path)
 
 void record_path_check_where(struct argp_state *state, const char *where, const char *advice)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	char path[PATH_MAX];
 	struct stat st;
 

@@ -29,7 +29,7 @@ static const struct command_option root_options[] = {
 	 "set, rollback: fail unless the newest root is SEQ (0: no root yet)",
 	 NUMBER_FIELD(root_args, expected, VALUE_COUNT, 0, ENGINE_ROOT_EXPECT_ANY - 1)},
 	CLAIM_OPTION(root_args),
-	{0},
+	{},
 };
 
 static void take_arguments(struct argp_state *state)
@@ -74,7 +74,7 @@ static int list(struct target *target, const struct root_args *subcommand, struc
 
 static int publish(struct target *target, struct root_args *subcommand, struct reterr *err)
 {
-	struct engine_root wanted = {0}, root;
+	struct engine_root wanted = {}, root;
 
 	int r = subcommand->action == ACTION_ROLLBACK
 			? target->ops->root(target, subcommand->seq, &wanted, err)
@@ -89,7 +89,7 @@ static int publish(struct target *target, struct root_args *subcommand, struct r
 static int root_main(int argc, char **argv)
 {
 	struct root_args subcommand = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct target *target;
 	char top[PATH_MAX];
 

@@ -32,7 +32,7 @@ static const struct command_option backup_options[] = {
 	{"verify", 'V', nullptr, 0, "Verify the whole copy, not only new data, and repair it",
 	 FIELD(backup, options.verify)},
 	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(backup, json)},
-	{0},
+	{},
 };
 
 static void print_summary(const struct backup *backup, const struct backup_result *result)
@@ -61,7 +61,7 @@ static void print_summary(const struct backup *backup, const struct backup_resul
 /* Whether DIR lies in WHERE, or in the store that is mounted there. */
 static bool is_inside(const char *dir, const char *where)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	return locate(where, &at, nullptr) == 0 &&
 	       (destination_is_inside(dir, at.store) ||
@@ -134,9 +134,9 @@ static int check_source(struct target *target, struct reterr *err)
 
 static int backup_main(int argc, char **argv)
 {
-	struct backup backup = {0};
+	struct backup backup = {};
 	struct backup_result result = {};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct target *target;
 
 	args_parse(&command_backup, argc, argv, &backup);

@@ -57,9 +57,9 @@ static void print_summary(const struct branch_args *args, const struct copy_tree
 
 static int branch_main(int argc, char **argv)
 {
-	struct copy_tree_result result = {0};
-	struct branch_args args = {0};
-	struct reterr err = {0};
+	struct copy_tree_result result = {};
+	struct branch_args args = {};
+	struct reterr err = {};
 
 	args_parse(&command_branch, argc, argv, &args);
 	const struct branch_options options = {.source = args.slots[0],
@@ -81,7 +81,7 @@ static const struct command_option branch_options[] = {
 	{"snapshot", 's', "NAME", 0, "Copy SOURCE as it is in this snapshot",
 	 FIELD(branch_args, snapshot)},
 	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(branch_args, json)},
-	{0},
+	{},
 };
 
 const struct command command_branch = {

@@ -185,7 +185,7 @@ static void print_summary(const struct clone *clone)
 
 static int create(struct clone *clone, struct reterr *err)
 {
-	CLEANUP(destination_close) struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {};
 
 	int r = destination_open(clone->slots[1], &to, err);
 	if (r == 0 && !clone->settings.format.encrypted)
@@ -225,7 +225,7 @@ enum job { JOB_CREATE, JOB_REFRESH, JOB_TAKE_OVER, JOB_FETCH };
 /* Returns what is left to do in an existing STORE, or -errno. A creation will refuse it. */
 static int choose_job(const struct clone *clone, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 
 	int r = store_begin(clone->slots[1], nullptr, STORE_FOR_LOOK, err, &store);
 	if (r == 0)
@@ -329,7 +329,7 @@ static int run(struct clone *clone, struct reterr *err)
 /* Takes only the URL of a store or mount, since an existing clone keeps its own connection options. */
 static int find_url(struct clone *clone, struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings source = {0};
+	CLEANUP(settings_done) struct settings source = {};
 
 	const int r = settings_find_bucket(clone->slots[0], LOCATE_WITHOUT_KEY, &source, err);
 	return r < 0 ? r : settings_set(&clone->settings, "cloud", source.cloud, err);
@@ -337,8 +337,8 @@ static int find_url(struct clone *clone, struct reterr *err)
 
 static int clone_main(int argc, char **argv)
 {
-	struct clone clone = {0};
-	struct reterr err = {0};
+	struct clone clone = {};
+	struct reterr err = {};
 
 	args_parse(&command_clone, argc, argv, &clone);
 	int r = clone.settings.cloud ? 0 : find_url(&clone, &err);
@@ -368,7 +368,7 @@ static const struct command_option clone_options[] = {
 	{"accept", 0, nullptr, OPTION_ALIAS | OPTION_HIDDEN, nullptr, 0},
 	{.name = "node", .key = 'n', .field = FIELD(clone, node)},
 	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(clone, json)},
-	{0},
+	{},
 };
 
 const struct command command_clone = {

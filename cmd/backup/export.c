@@ -147,7 +147,7 @@ static void print_summary(const struct request *request, const struct export_sou
 /* Returns the exit code, or -errno. */
 static int run(struct request *request, struct reterr *err)
 {
-	CLEANUP(export_source_close) struct export_source source = {0};
+	CLEANUP(export_source_close) struct export_source source = {};
 	struct export_result result;
 
 	int r = origin_args_choose(&request->from, err);
@@ -182,8 +182,8 @@ static int run(struct request *request, struct reterr *err)
 
 static int export_main(int argc, char **argv)
 {
-	struct request request = {0};
-	struct reterr err = {0};
+	struct request request = {};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_export, argc, argv, &request);
@@ -211,7 +211,7 @@ static const struct command_option export_options[] = {
 	 FIELD(request, overwrite)},
 	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(request, json)},
 	KEY_SECRET_OPTIONS,
-	{0},
+	{},
 };
 
 const struct command command_export = {

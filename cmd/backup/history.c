@@ -102,7 +102,7 @@ static void print_range(const struct history *history)
 /* A mountpoint stands for its bucket, and a store or a backup in a mount for itself. */
 static bool may_have_range(const char *source)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	return locate_any_state(source, &at, nullptr) == 0 && !*at.snapshot &&
 	       (at.kind == LOCATION_MOUNTPOINT
@@ -144,7 +144,7 @@ static int run(struct history *history, struct reterr *err)
 	const struct versions_options *options = &history->options;
 	const char *source = history->source;
 	char top[PATH_MAX];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = locate_is_url(source)
 			? reterr_set(&why, -EXDEV, "only a path in a mount has versions")
@@ -154,7 +154,7 @@ static int run(struct history *history, struct reterr *err)
 	const int opened = in_mount && r == -EXDEV ? 0 : r;
 	if (!options->since_ns && !options->limit && !options->local &&
 	    (!in_mount || may_have_range(source))) {
-		why = (struct reterr){0};
+		why = (struct reterr){};
 		history->source = locate_top(source, top);
 		r = find_range(history, &why);
 		history->source = source;
@@ -173,8 +173,8 @@ static int run(struct history *history, struct reterr *err)
 
 static int history_main(int argc, char **argv)
 {
-	struct history history = {0};
-	struct reterr err = {0};
+	struct history history = {};
+	struct reterr err = {};
 
 	args_parse(&command_history, argc, argv, &history);
 	int r = run(&history, &err);
@@ -193,7 +193,7 @@ static const struct command_option history_options[] = {
 	 FIELD(history, options.limit)},
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(history, options.json)},
 	KEY_SECRET_OPTIONS,
-	{0},
+	{},
 };
 
 const struct command command_history = {

@@ -57,7 +57,7 @@ static const struct command_option restore_options[] = {
 	 "Do not encrypt the new store's bucket, even if the original was encrypted",
 	 FIELD(restore, no_encrypt)},
 	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(restore, json)},
-	{0},
+	{},
 };
 
 static const char *directory_of(const char *name)
@@ -267,8 +267,8 @@ static int open_from(struct restore *restore, struct reterr *err)
 
 static int restore_main(int argc, char **argv)
 {
-	struct restore restore = {0};
-	struct reterr err = {0};
+	struct restore restore = {};
+	struct reterr err = {};
 
 	args_parse(&command_restore, argc, argv, &restore);
 	int r = open_from(&restore, &err);

@@ -236,7 +236,7 @@ MUST_CHECK static int plan(const struct revert_args *args, struct revert *revert
 		r = revert_plan(revert);
 	if (r == 0 && has_records && !args->options.to && revert->past.source == MOMENT_SNAPSHOT)
 		(void)!target_snapshot_diff(subject->target, revert->past.snapshot, nullptr,
-					    warn_of_root, nullptr, &(struct reterr){0});
+					    warn_of_root, nullptr, &(struct reterr){});
 	return r < 0 ? r : revert_check(revert);
 }
 
@@ -280,11 +280,11 @@ MUST_CHECK static int confirm(const struct revert *revert)
 
 static int revert_main(int argc, char **argv)
 {
-	CLEANUP(settings_done) struct settings settings = {0};
+	CLEANUP(settings_done) struct settings settings = {};
 	CLEANUP(subject_close) struct subject subject = {.settings = &settings};
-	CLEANUP(args_done) struct revert_args args = {0};
+	CLEANUP(args_done) struct revert_args args = {};
 	const char *failed_path = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	args_parse(&command_revert, argc, argv, &args);
 	inherited_limits();
@@ -336,7 +336,7 @@ static const struct command_option revert_options[] = {
 	{"discard", 0, nullptr, 0, "Do not save the current state for an undo",
 	 FIELD(revert_args, options.discard)},
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(revert_args, json)},
-	{0},
+	{},
 };
 
 const struct command command_revert = {

@@ -143,7 +143,7 @@ static int run_rollback(struct target *target, const struct snapshot_args *args,
 	char generated[TARGET_SNAPSHOT_NAME_SIZE];
 	const char *saved = args->discard ? nullptr
 					  : target_snapshot_name("before-rollback-", generated);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = target_snapshot_rollback(target, args->names[0], saved, args->atoms, err);
 	if (r < 0)
@@ -242,8 +242,8 @@ static void take_arguments(struct argp_state *state)
 
 static int snapshot_main(int argc, char **argv)
 {
-	struct snapshot_args args = {0};
-	struct reterr err = {0};
+	struct snapshot_args args = {};
+	struct reterr err = {};
 	struct target *target;
 	char top[PATH_MAX];
 
@@ -267,7 +267,7 @@ static const struct command_option snapshot_options[] = {
 	{"dry-run", 'n', nullptr, 0, "delete: only print what the snapshots would free together",
 	 FIELD(snapshot_args, dry_run)},
 	CLAIM_OPTION(snapshot_args),
-	{0},
+	{},
 };
 
 const struct command command_snapshot = {

@@ -53,9 +53,9 @@ static void print_token(const char *token_text)
 
 static int invite_main(int argc, char **argv)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct invite_args subcommand = {.valid_ms = 3600 * 1000};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct identity identity;
 	uint32_t node;
 
@@ -75,7 +75,7 @@ static int invite_main(int argc, char **argv)
 static const struct command_option invite_options[] = {
 	{"for", 'f', "TIME", 0, "How long the token is valid (default 1h)",
 	 NUMBER_FIELD(invite_args, valid_ms, VALUE_AGE, VALID_MIN_MS, VALID_MAX_MS)},
-	{0},
+	{},
 };
 
 const struct command command_cluster_invite = {
@@ -111,7 +111,7 @@ static void check_arguments(struct argp_state *state)
 
 static int ask_about(struct member_args *subcommand, enum control_type type, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct identity identity;
 	uint32_t asked;
 
@@ -129,8 +129,8 @@ static int ask_about(struct member_args *subcommand, enum control_type type, str
 
 static int remove_main(int argc, char **argv)
 {
-	struct member_args subcommand = {0};
-	struct reterr err = {0};
+	struct member_args subcommand = {};
+	struct reterr err = {};
 
 	args_parse(&command_cluster_remove, argc, argv, &subcommand);
 	int r = ask_about(&subcommand, CONTROL_REMOVE, &err);
@@ -155,8 +155,8 @@ const struct command command_cluster_remove = {
 
 static int promote_main(int argc, char **argv)
 {
-	struct member_args subcommand = {0};
-	struct reterr err = {0};
+	struct member_args subcommand = {};
+	struct reterr err = {};
 
 	args_parse(&command_cluster_promote, argc, argv, &subcommand);
 	if (subcommand.force)
@@ -179,7 +179,7 @@ static const struct command_option promote_options[] = {
 	 "With two voters: remove the other, permanently lost one. Commits that "
 	 "only it holds are lost",
 	 FIELD(member_args, force)},
-	{0},
+	{},
 };
 
 const struct command command_cluster_promote = {

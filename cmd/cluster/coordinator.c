@@ -68,9 +68,9 @@ static int ask(const struct coordinator_args *args, struct buf *answer, struct r
 
 static int coordinator_main(int argc, char **argv)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
-	struct coordinator_args args = {0};
-	struct reterr err = {0};
+	CLEANUP(buf_done) struct buf answer = {};
+	struct coordinator_args args = {};
+	struct reterr err = {};
 
 	args_parse(&command_cluster_coordinator, argc, argv, &args);
 	int r = ask(&args, &answer, &err);
@@ -83,7 +83,7 @@ static int coordinator_main(int argc, char **argv)
 				 args.slots[0], r, &err);
 }
 
-static const struct command_option coordinator_options[] = {ETCD_CLIENT_OPTIONS, {0}};
+static const struct command_option coordinator_options[] = {ETCD_CLIENT_OPTIONS, {}};
 
 const struct command command_cluster_coordinator = {
 	.name = "coordinator",

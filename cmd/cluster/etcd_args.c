@@ -41,7 +41,7 @@ static void take_user(struct argp_state *state, const char *user, char ret[stati
 
 static void check_all(struct argp_state *state, const struct etcd_settings *settings)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!settings->urls[0] && (settings->cacert[0] || settings->cert[0] || settings->key[0]))
 		argp_error(state, "certificates for etcd need its URLs too");

@@ -103,7 +103,7 @@ static int create_new(struct joining *joining, struct reterr *err)
 					    .undo = true,
 					    .membership = &joining->membership};
 	struct uuid uuid;
-	CLEANUP(destination_close) struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {};
 
 	int r = layout_new_uuid(recipe.layout, &uuid);
 	if (r < 0)
@@ -161,7 +161,7 @@ static int found(struct joining *joining, struct store *store, struct reterr *er
 static int check_choices(const struct joining *joining, const struct store *store,
 			 struct reterr *err)
 {
-	struct property_file saved = {0};
+	struct property_file saved = {};
 
 	property_file_load(joining->directory, &saved);
 	if (joining->has_layout &&
@@ -196,12 +196,12 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 static int create_main(int argc, char **argv)
 {
 	struct joining joining = {.layout = LAYOUT_RECORDS};
-	struct reterr err = {0};
-	CLEANUP(location_done) struct location at = {0};
+	struct reterr err = {};
+	CLEANUP(location_done) struct location at = {};
 
 	args_parse(&command_cluster_create, argc, argv, &joining);
 	/* A mountpoint stands for its store, which then is in use. */
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = locate(joining.slots[0], &at, &why);
 	if (r < 0 && locate_is_url(joining.slots[0]))
 		return command_exit_code("create a cluster from", joining.slots[0], r, &why);
@@ -239,7 +239,7 @@ static const struct command_option create_options[] = {
 	 "Leave a cluster whose other members are permanently lost, and keep the "
 	 "data",
 	 FIELD(joining, leave)},
-	{0},
+	{},
 };
 
 const struct command command_cluster_create = {
@@ -263,8 +263,8 @@ const struct command command_cluster_create = {
 int cluster_make_store(const struct membership *membership, struct destination *to,
 		       struct reterr *err)
 {
-	CLEANUP(bucket_format_done) struct bucket_format format = {0};
-	CLEANUP(settings_done) struct settings settings = {0};
+	CLEANUP(bucket_format_done) struct bucket_format format = {};
+	CLEANUP(settings_done) struct settings settings = {};
 	const struct store_recipe recipe = {.settings = &settings, .membership = membership};
 	struct slice text = buf_slice(&membership->settings);
 
@@ -275,7 +275,7 @@ int cluster_make_store(const struct membership *membership, struct destination *
 	/* It is saved like an option, also without a bucket. Being undated, it yields to the tree. */
 	settings.options.of[PROPERTY_WRITERS] = settings.lines.of[PROPERTY_WRITERS];
 	settings.lines.of[PROPERTY_WRITERS] = settings.saved.values.of[PROPERTY_WRITERS] =
-		settings.saved.lines.of[PROPERTY_WRITERS] = (struct property){0};
+		settings.saved.lines.of[PROPERTY_WRITERS] = (struct property){};
 	settings_yield(&settings);
 	return r < 0 ? r : store_create(&recipe, to, err);
 }
@@ -284,7 +284,7 @@ int cluster_make_store(const struct membership *membership, struct destination *
 static int build(const struct joining *joining, struct destination *destination, struct reterr *err)
 {
 	const struct identity *identity = &joining->membership.identity;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	const int r = cluster_make_store(&joining->membership, destination, &cause);
 	if (r == 0)
@@ -299,7 +299,7 @@ static int build(const struct joining *joining, struct destination *destination,
 
 static bool is_mounted(const char *path)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	return locate(path, &at, nullptr) == 0 && at.kind == LOCATION_MOUNTPOINT;
 }
@@ -341,7 +341,7 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 
 static bool is_mounted_there(const struct joining *joining)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	struct stat ours, theirs;
 
 	return locate(joining->mountpoint, &at, nullptr) == 0 && at.kind == LOCATION_MOUNTPOINT &&
@@ -380,7 +380,7 @@ static bool may_have_lost_reply(int r)
 
 static int join(struct joining *joining, struct reterr *err)
 {
-	CLEANUP(destination_close) struct destination destination = {0};
+	CLEANUP(destination_close) struct destination destination = {};
 	struct join_token token;
 	struct uuid attempt;
 
@@ -414,7 +414,7 @@ static int join(struct joining *joining, struct reterr *err)
 static void warn_of_etcd(const struct joining *joining)
 {
 	const struct etcd_settings *etcd = &joining->membership.state.config.etcd;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	secret_args_warn(etcd->password_file);
 	secret_args_warn(etcd->key);
@@ -424,8 +424,8 @@ static void warn_of_etcd(const struct joining *joining)
 
 static int join_main(int argc, char **argv)
 {
-	struct joining joining = {0};
-	struct reterr err = {0};
+	struct joining joining = {};
+	struct reterr err = {};
 
 	args_parse(&command_cluster_join, argc, argv, &joining);
 	int r = join(&joining, &err);
@@ -456,7 +456,7 @@ static const struct command_option join_options[] = {
 	{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up",
 	 FIELD(joining, mountpoint)},
 	OWN_CA_OPTIONS(joining),
-	{0},
+	{},
 };
 
 const struct command command_cluster_join = {

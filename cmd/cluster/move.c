@@ -62,10 +62,10 @@ static int move_member(const struct move_args *move, struct identity *identity, 
 
 static int move_main(int argc, char **argv)
 {
-	struct move_args move = {0};
-	struct reterr err = {0};
+	struct move_args move = {};
+	struct reterr err = {};
 	struct identity identity;
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	struct store store;
 
 	args_parse(&command_cluster_move, argc, argv, &move);
@@ -84,7 +84,7 @@ static const struct command_option move_options[] = {
 	{"listen", 'l', "HOST:PORT", 0, "The new address to listen on", FIELD(move_args, listen)},
 	{"address", 'a', "HOST:PORT", 0, "The new address to advertise, if it differs",
 	 FIELD(move_args, address)},
-	{0},
+	{},
 };
 
 const struct command command_cluster_move = {

@@ -40,7 +40,7 @@ static const struct command_option nfs_options[] = {
 	 "How long a silent client keeps its locks (default 12s; 10s to 90s)", 0},
 	{"print-config", 0, nullptr, 0, "Print Ganesha's configuration, and exit",
 	 FIELD(nfs_args, print_config)},
-	{0},
+	{},
 };
 
 static const char *parse_squash(struct argp_state *state, const char *text)
@@ -156,7 +156,7 @@ static int nfs_main(int argc, char **argv)
 	int code = EXIT_CODE_DONE;
 
 	args_parse(&command_nfs, argc, argv, &args);
-	int r = nfs_directory_find(home_expand(args.path, (char[PATH_MAX]){0}),
+	int r = nfs_directory_find(home_expand(args.path, (char[PATH_MAX]){}),
 				   &args.export.directory, &err);
 	if (r == 0)
 		r = ganesha_find(&ganesha, &err);

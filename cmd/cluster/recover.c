@@ -193,7 +193,7 @@ static int take_bucket(struct recovery *recovery, struct reterr *err)
 		io_remove_tree(recovery->clone);
 		/* A clone would store them. As at any restart, they only override. */
 		const struct property_set options = recovery->settings.options;
-		recovery->settings.options = (struct property_set){0};
+		recovery->settings.options = (struct property_set){};
 		r = clone_store(recovery->clone, 0, &recovery->settings, recovery->keys, err);
 		recovery->settings.options = options;
 	}

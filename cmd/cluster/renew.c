@@ -115,7 +115,7 @@ static int renew_with_token(struct renewal *renewal, struct reterr *err)
 
 static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	struct store store;
 
 	int r = cluster_lock_member(renewal->slots[0], &renewal->identity, &at, &store, err);
@@ -128,8 +128,8 @@ static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 
 static int renew_main(int argc, char **argv)
 {
-	struct renewal renewal = {0};
-	struct reterr err = {0};
+	struct renewal renewal = {};
+	struct reterr err = {};
 
 	args_parse(&command_cluster_renew, argc, argv, &renewal);
 	int r = lock_and_renew(&renewal, &err);
@@ -142,7 +142,7 @@ static const struct command_option renew_options[] = {
 	 "member only",
 	 FIELD(renewal, new_ca)},
 	OWN_CA_OPTIONS(renewal),
-	{0},
+	{},
 };
 
 const struct command command_cluster_renew = {

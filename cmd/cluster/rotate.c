@@ -44,8 +44,8 @@ static int rotate_ca(struct rotate_args *rotate, struct identity *identity, stru
 static int rotate_main(int argc, char **argv)
 {
 	char ca[MEMBERSHIP_CA_SIZE] = "";
-	struct rotate_args rotate = {0};
-	struct reterr err = {0};
+	struct rotate_args rotate = {};
+	struct reterr err = {};
 	struct identity identity;
 
 	args_parse(&command_cluster_rotate, argc, argv, &rotate);
@@ -60,7 +60,7 @@ static const struct command_option rotate_options[] = {
 	OWN_CA_OPTIONS(rotate_args),
 	{"generate", 'g', nullptr, 0, "Go back from your own CA to a generated one",
 	 FIELD(rotate_args, generates)},
-	{0},
+	{},
 };
 
 const struct command command_cluster_rotate = {

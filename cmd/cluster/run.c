@@ -31,7 +31,7 @@ static const struct command_option run_options[] = {
 	{"kill-before-error", 0, nullptr, 0,
 	 "Kill COMMAND before it gets an error from a dead or deposed mount",
 	 FIELD(supervisor_options, kill_before_error)},
-	{0},
+	{},
 };
 
 static int parse_signal(struct argp_state *state, const char *text)

@@ -60,7 +60,7 @@ static bool recovers(const struct start *start)
 static void check_arguments(struct start *start, struct argp_state *state)
 {
 	const struct options *options = &start->mount.options;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (start->peers.count == 0 && !start->etcd.urls[0])
 		argp_error(state, "--peers or --etcd is missing");
@@ -93,7 +93,7 @@ static void check_arguments(struct start *start, struct argp_state *state)
 static error_t parse_start(int key, char *arg, struct argp_state *state)
 {
 	struct start *start = state->input;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (etcd_args_parse(key, arg, state, &start->etcd))
 		return 0;
@@ -184,7 +184,7 @@ static int choose_addresses(struct start *start, struct reterr *err)
 static int check_bucket(struct start *start, struct bootstrap **bootstrap, struct reterr *err)
 {
 	const struct settings *settings = &start->mount.options.settings;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (start->recovery.survivor)
 		return recovery_check(&start->recovery, err);
@@ -245,7 +245,7 @@ static int refresh_peers(struct start *start, struct bootstrap **bootstrap, stru
 	}
 	if (start->listed_ms == 0)
 		start->listed_ms = clock_now_ms();
-	start->occupied = recovers(start) ? (struct reterr){0} : now.occupied;
+	start->occupied = recovers(start) ? (struct reterr){} : now.occupied;
 	if (!start->occupied.code && asked_ms < start->listed_ms + PEER_REGISTRY_SETTLE_MS)
 		(void)reterr_set(
 			&start->occupied, -EAGAIN,
@@ -316,7 +316,7 @@ static int check_blank(struct start *start, struct reterr *err)
 
 static int make_store(struct start *start, struct reterr *err)
 {
-	CLEANUP(membership_done) struct membership membership = {0};
+	CLEANUP(membership_done) struct membership membership = {};
 	const char *store = start->mount.slots[0];
 
 	int r = destination_lock(store, &start->destination, err);
@@ -391,7 +391,7 @@ static void cover(const struct mount *mount)
 /* A member has the address that its store names. */
 static void warn_of_address(const struct start *start, const struct identity *identity)
 {
-	struct peer_list given = {0};
+	struct peer_list given = {};
 
 	if (start->address && peer_list_add(&given, start->address, nullptr) == 0 &&
 	    peer_list_find(&given, identity->address) < 0)
@@ -409,7 +409,7 @@ static void register_again(const struct start *start, const struct identity *ide
 {
 	const uint64_t until_ms = clock_now_ms() + REGISTER_MS;
 	const char *store = start->mount.slots[0];
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct peer_registration now;
 	int r = -EAGAIN;
 
@@ -456,7 +456,7 @@ static int prepare(struct start *start, struct reterr *err)
 	if (recovers(start))
 		log_warning(
 			"--recover has no effect, because this member belongs to the cluster %s",
-			uuid_format(&identity.cluster, (char[UUID_TEXT_LENGTH + 1]){0}));
+			uuid_format(&identity.cluster, (char[UUID_TEXT_LENGTH + 1]){}));
 	warn_of_address(start, &identity);
 	if (start->members)
 		register_again(start, &identity);
@@ -466,7 +466,7 @@ static int prepare(struct start *start, struct reterr *err)
 static int start_main(int argc, char **argv)
 {
 	struct start start = {.mount.foreground = true};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	exit_on_signals();
 	options_init(&start.mount.options);
@@ -508,7 +508,7 @@ static const struct command_option start_options[] = {
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
 	{nullptr, 'o', "OPTION,...", 0, "Mount options: the long options without their dashes", 0},
-	{0},
+	{},
 };
 
 const struct command command_cluster_start = {

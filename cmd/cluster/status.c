@@ -32,7 +32,7 @@ struct status_args {
 
 static const struct command_option status_options[] = {
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(status_args, json)},
-	{0},
+	{},
 };
 
 /* ---- JSON ------------------------------------------------------------------------------------- */
@@ -240,7 +240,7 @@ static void advise_blank(uint32_t node)
 /* If the cluster needs etcd for an election and etcd takes no write, says so and returns true. */
 static bool advise_etcd_down(const struct status_args *subcommand)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!subcommand->etcd.urls[0] || etcd_probe(&subcommand->etcd, &err) == 0)
 		return false;
@@ -352,9 +352,9 @@ static void advise(const struct status_args *subcommand)
 
 static int status_main(int argc, char **argv)
 {
-	struct status_args subcommand = {0};
+	struct status_args subcommand = {};
 	struct member_state state;
-	struct reterr err = {0};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_cluster_status, argc, argv, &subcommand);

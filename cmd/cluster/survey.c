@@ -47,7 +47,7 @@ static enum reach probe(const struct identity *identity, const struct member *me
 static int ask_others(const struct identity *identity, struct survey *survey, struct reterr *err)
 {
 	const struct cluster_status first = survey->status;
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 
 	for (unsigned i = 0; i < first.count && !survey->complete; i++) {
 		const struct member *member = &first.members[i].member;
@@ -66,7 +66,7 @@ static int ask_others(const struct identity *identity, struct survey *survey, st
 
 int survey_make(const struct identity *identity, struct survey *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	uint32_t node;
 
 	int r = control_call_any(identity, &request, &node, &answer, err);
@@ -95,7 +95,7 @@ bool survey_member(const struct identity *identity, const struct survey *survey,
 		   struct cluster_version *ret_version, enum cluster_writers *ret_writers)
 {
 	const struct member *member = &survey->status.members[at].member;
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct cluster_status status;
 
 	if (survey->reach[at] != REACH_ANSWERS ||
@@ -137,7 +137,7 @@ static void parse_lock(yajl_val held, struct shown_lock *ret)
 
 void survey_locks(const char *where, struct locks_status *ret)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	CLEANUP(json_free) yajl_val stats = nullptr;
 
 	*ret = (struct locks_status){.is_known = false};

@@ -73,7 +73,7 @@ static void show(struct catch_up *catch_up, enum stage stage, uint64_t behind)
 
 static int look(const struct identity *identity, struct catch_up *catch_up, struct reterr *err)
 {
-	struct survey survey = {0};
+	struct survey survey = {};
 	uint64_t behind = catch_up->behind;
 
 	int r = survey_make(identity, &survey, err);
@@ -114,7 +114,7 @@ int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 /* Whether PATH is missing or an empty directory, as MNT is until `cluster start` mounts it. */
 static bool is_vacant(const char *path)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	if (locate_is_url(path))
 		return false;
@@ -153,7 +153,7 @@ struct wait_args {
 static int wait_main(int argc, char **argv)
 {
 	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_cluster_wait, argc, argv, &subcommand);
@@ -167,7 +167,7 @@ static int wait_main(int argc, char **argv)
 static const struct command_option wait_options[] = {
 	{"timeout", 't', "TIME", 0, "Give up after this time, with exit code 1",
 	 NUMBER_FIELD(wait_args, timeout_ms, VALUE_TIMEOUT, 0, UINT64_MAX)},
-	{0},
+	{},
 };
 
 const struct command command_cluster_wait = {

@@ -198,14 +198,14 @@ static const char *render(void (*print)(const struct command *, FILE *),
 void args_parse(const struct command *command, int argc, char **argv, void *input)
 {
 	char usage[HELP_TEXT_SIZE] = "", doc[HELP_TEXT_SIZE] = "";
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct flags flags;
 
 	flags_of(command, &flags);
 	flags_abridge(command, &flags);
 	const struct argp own = {.options = flags.count ? flags.options : nullptr,
 				 .parser = parse_own};
-	const struct argp_child children[] = {{.argp = &own}, {0}};
+	const struct argp_child children[] = {{.argp = &own}, {}};
 	const struct argp argp = {
 		.options = flags_general,
 		.parser = parse_common,
@@ -249,7 +249,7 @@ error_t args_positional(struct argp_state *state, int key, char *arg, const char
 uint64_t args_value(struct argp_state *state, const char *name, enum value_unit unit,
 		    const char *text, uint64_t min, uint64_t max)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t value = min;
 
 	if (value_read(unit, text, min, max, &value, &err) < 0)

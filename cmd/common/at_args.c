@@ -13,7 +13,7 @@ uint64_t at_argument(struct argp_state *state, const char *option, const char *t
 {
 	const uint64_t now_ns = clock_wall_ns();
 	char time[UTC_TEXT_SIZE];
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t at_ns = 0;
 
 	if (time_spec_parse(text, now_ns, &at_ns, &err) < 0)

@@ -23,7 +23,7 @@ bool command_form(const struct command *command, size_t index, struct form *ret)
 {
 	const char *line = command->usage;
 
-	*ret = (struct form){0};
+	*ret = (struct form){};
 	if (command->actions) {
 		ret->action = command->actions[index] ? command->actions[index]->name : nullptr;
 		return ret->action != nullptr;

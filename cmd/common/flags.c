@@ -15,7 +15,7 @@ const struct argp_option flags_general[] = {
 	{"help-all", FLAG_KEY_HELP_ALL, nullptr, 0, "Give the help with every option", -1},
 	{"verbose", 'v', nullptr, 0, "Log each step", -1},
 	{"quiet", 'q', nullptr, 0, "Log only errors, and show no progress", -1},
-	{0},
+	{},
 };
 
 /* NAMES are the options that have no row. */
@@ -178,7 +178,7 @@ void flags_abridge(const struct command *command, struct flags *flags)
 			option.flags |= OPTION_HIDDEN;
 		flags->options[kept++] = option;
 	}
-	flags->options[kept] = (struct argp_option){0};
+	flags->options[kept] = (struct argp_option){};
 	flags->count = kept;
 }
 

@@ -105,15 +105,15 @@ static int create(const struct key_args *args, struct settings *settings, struct
 
 int key_args_create(const struct key_args *args, struct settings *settings, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	CLEANUP(passphrase_done) struct passphrase secret = {};
 	return create(args, settings, &secret, err);
 }
 
 int key_args_try_create(const struct key_args *args, struct settings *settings,
 			struct reterr *ret_refusal, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase secret = {0};
-	struct reterr why = {0};
+	CLEANUP(passphrase_done) struct passphrase secret = {};
+	struct reterr why = {};
 
 	const int r = create(args, settings, &secret, &why);
 	if (r < 0 && !passphrase_is_recovery_key(&secret))
@@ -183,14 +183,14 @@ static int unlock(const struct key_args *args, struct settings *settings, struct
 
 int key_args_unlock(const struct key_args *args, struct settings *settings, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	CLEANUP(passphrase_done) struct passphrase secret = {};
 	return unlock(args, settings, &secret, err);
 }
 
 int key_args_rekey(const struct key_args *args, struct settings *settings,
 		   struct bucket_format *ret, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase secret = {0};
+	CLEANUP(passphrase_done) struct passphrase secret = {};
 
 	const int kind = bucket_keys_kind(settings, nullptr); /* unlock() reports a failure */
 	if (args->has_encrypt && (kind == BUCKET_PLAIN || kind == BUCKET_COMPRESSED)) {

@@ -109,7 +109,7 @@ bool passphrase_is_recovery_key(const struct passphrase *passphrase)
 
 int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase again = {0};
+	CLEANUP(passphrase_done) struct passphrase again = {};
 
 	int r = file ? read_file(file, ret, err) : ask("New passphrase: ", ret, err);
 	if (r < 0)

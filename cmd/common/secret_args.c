@@ -10,7 +10,7 @@
 void secret_args_warn(const char *path)
 {
 	CLEANUP(fd_close) int fd = open(path, O_PATH | O_CLOEXEC);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (fd >= 0 && secret_file_check(fd, path, &why) < 0)
 		log_warning("%s", why.text);

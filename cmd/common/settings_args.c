@@ -34,7 +34,7 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 		      struct settings *settings)
 {
 	const struct option_row *option = flags_row(key);
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!option)
 		return ARGP_ERR_UNKNOWN;
@@ -46,7 +46,7 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 
 void settings_url_argument(struct argp_state *state, const char *name, struct settings *settings)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (locate_is_url(name) && settings_set(settings, "cloud", name, &err) < 0)
 		argp_error(state, "%s", err.text);
@@ -101,7 +101,7 @@ static void warn_of_storage(const struct settings *settings)
 
 void settings_warn_of_expiry(const struct settings *settings)
 {
-	struct reterr warning = {0};
+	struct reterr warning = {};
 
 	if (!backend_uses_s3_client(settings->cloud))
 		return;

@@ -50,7 +50,7 @@ static const struct command_option bench_options[] = {
 	{"time", 't', "TIME", 0, "How long to measure (default 3s)",
 	 NUMBER_FIELD(bench, duration_ms, VALUE_TIMEOUT, 1, UINT64_MAX)},
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(bench, json)},
-	{0},
+	{},
 };
 
 /* ---- The three methods ----------------------------------------------------------------------- */
@@ -175,10 +175,10 @@ static int prepare(struct bench *bench, struct store *store, struct reterr *err)
 		r = path_of(bench, "store", bench->store_path);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
-	CLEANUP(destination_close) struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {};
 	r = destination_open_in_place(bench->store_path, &to, err);
 	if (r == 0)
-		r = store_create(&(struct store_recipe){.settings = &(struct settings){0}}, &to,
+		r = store_create(&(struct store_recipe){.settings = &(struct settings){}}, &to,
 				 err);
 	if (r == 0)
 		r = store_begin(bench->store_path, nullptr, STORE_FOR_FILL, err, store);
@@ -227,7 +227,7 @@ static void print_result(struct bench *bench, const char *disk_path)
 
 static int run(struct bench *bench, struct reterr *err)
 {
-	struct store store = {0};
+	struct store store = {};
 	struct engine_stats stats;
 
 	int r = prepare(bench, &store, err);
@@ -245,7 +245,7 @@ static int bench_main(int argc, char **argv)
 {
 	struct bench bench = {
 		.dir = ".", .duration_ms = DURATION_DEFAULT_MS, .raw_fd = -1, .file_fd = -1};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	args_parse(&command_bench, argc, argv, &bench);
 	bench.data = io_alloc(WRITE_SIZE);

@@ -88,7 +88,7 @@ static int open_stored(struct request *request, struct reterr *err)
 	const struct cloud_storage *storage = &request->destroy.bucket.newest.policy.storage;
 	struct cloud_options options = store_cloud_backend_options(&request->settings);
 
-	options.codec = (struct codec_options){0};
+	options.codec = (struct codec_options){};
 	if (storage->sse[0])
 		options.s3.sse = storage->sse;
 	if (storage->kms_key[0])
@@ -157,7 +157,7 @@ static int confirm(struct reterr *err)
 
 static int delete_marked(const struct request *request, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	progress_begin_count("deleting", "objects", request->census.objects);
 	int r = destroy_sweep(&request->destroy, request->stored, &why);
@@ -223,7 +223,7 @@ static int run(struct request *request, struct reterr *err)
 static int destroy_main(int argc, char **argv)
 {
 	struct request request = {.destroy.progress = progress_add};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	args_parse(&command_destroy, argc, argv, &request);
 	const int r = run(&request, &err);
@@ -243,7 +243,7 @@ static const struct command_option destroy_options[] = {
 	 "Destroy it even if its holder is unknown, as after a lost passphrase",
 	 FIELD(request, destroy.force)},
 	KEY_SECRET_OPTIONS,
-	{0},
+	{},
 };
 
 const struct command command_destroy = {

@@ -62,7 +62,7 @@ static const struct command_option fsck_options[] = {
 	 "With --repair: claim a released bucket meanwhile, as --cloud and --allow-data-loss do",
 	 FIELD(fsck, claim)},
 	KEY_SECRET_OPTIONS,
-	{0},
+	{},
 };
 
 static void check_arguments(struct argp_state *state)
@@ -142,8 +142,8 @@ static void print_result(const struct fsck *fsck, const struct fsck_session *ses
 /* Reports a store that has remote data but no usable cloud settings. No repair can fix that. */
 static bool cloud_is_unknown(struct fsck *fsck, struct engine_fsck_result *result)
 {
-	struct settings settings = {0};
-	struct reterr finding = {0};
+	struct settings settings = {};
+	struct reterr finding = {};
 
 	if (result->segments_remote == 0)
 		return false;
@@ -162,7 +162,7 @@ static bool cloud_is_unknown(struct fsck *fsck, struct engine_fsck_result *resul
 /* Refuses a mountpoint, and names the store to check instead. */
 static int refuse_mountpoint(const char *path)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	if (locate(path, &at, nullptr) < 0 || at.kind != LOCATION_MOUNTPOINT)
 		return EXIT_CODE_DONE;
@@ -225,7 +225,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.backup = session->copies.backup ? fsck_backup_verified(session->copies.backup)
 						 : nullptr,
 	};
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t left = 0;
 
 	int r = cloud_fsck(&options, &session->store, &left, &err);
@@ -251,7 +251,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 static int refuse_member(const char *store)
 {
 	struct store_description description;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = store_describe_at(store, &description, &err);
 	if (r < 0)
@@ -395,9 +395,9 @@ static int report_loss(const char *path, const struct fsck_session *session)
 static int check_all(struct fsck *fsck, struct fsck_session *session)
 {
 	const char *path = fsck->options.store;
-	struct engine_fsck_result result = {0};
+	struct engine_fsck_result result = {};
 	enum fsck_files files = FSCK_FILES_CLEAN;
-	struct reterr err = {0};
+	struct reterr err = {};
 	bool segments_bad;
 
 	int r = check_segments(fsck, session, &result, &segments_bad, &err);
@@ -434,7 +434,7 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 
 static int check_store(struct fsck *fsck)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (fsck->backup.given) {
 		log_error(
@@ -462,7 +462,7 @@ static int check_store(struct fsck *fsck)
 static int is_whole(const char *path, enum fsck_mode mode, struct reterr *err)
 {
 	struct fsck fsck = {.options = {.store = path, .mode = mode, .hides_fixed = true}};
-	struct engine_fsck_result result = {0};
+	struct engine_fsck_result result = {};
 	struct fsck_session session;
 	bool bad = false;
 
@@ -500,7 +500,7 @@ int fsck_repair_lossless(const char *path, struct reterr *err)
 {
 	struct fsck fsck = {.options = {.store = path, .mode = FSCK_REPAIR}, .repair = true};
 	struct store_description description;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (store_describe_at(path, &description, nullptr) == 0 && description.role == STORE_MEMBER)
 		return 0;
@@ -537,7 +537,7 @@ static int check_backup(struct fsck *fsck)
 /* A URL stands for its store on this machine. Without one, the bucket is checked as a backup. */
 static int check_url(struct fsck *fsck)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	char *store = nullptr;
 
 	const int r = locate_store(fsck->options.store, &store, &err);
@@ -570,7 +570,7 @@ static int check_path(struct fsck *fsck)
 
 static int fsck_main(int argc, char **argv)
 {
-	struct fsck fsck = {0};
+	struct fsck fsck = {};
 	int code = EXIT_CODE_USAGE;
 
 	args_parse(&command_fsck, argc, argv, &fsck);

@@ -102,9 +102,9 @@ int fsck_backup_run(const char *name, struct fsck_backup_args *args, bool json)
 {
 	const struct restore_options options = {.at_ns = args->at_ns};
 	struct settings *settings = &args->settings;
-	struct restore_result result = {0};
+	struct restore_result result = {};
 	struct restore_from *from = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = locate_is_url(name) ? locate_bucket(name, LOCATE_WITHOUT_KEY, settings, &err)
 				    : restore_find_bucket(name, settings, &err);

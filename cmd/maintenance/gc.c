@@ -33,7 +33,7 @@ static const struct command_option gc_options[] = {
 	 FIELD(gc_args, options.force)},
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(gc_args, json)},
 	CLAIM_OPTION(gc_args),
-	{0},
+	{},
 };
 
 static void check_arguments(struct argp_state *state)
@@ -120,9 +120,9 @@ static void print_text(const struct collect_options *options, const struct colle
 
 static int gc_main(int argc, char **argv)
 {
-	struct gc_args gc = {0};
-	struct collect_result result = {0};
-	struct reterr err = {0};
+	struct gc_args gc = {};
+	struct collect_result result = {};
+	struct reterr err = {};
 	struct target *target;
 
 	args_parse(&command_gc, argc, argv, &gc);

@@ -169,8 +169,8 @@ static int unlock(const struct key_command *command, struct slice secret, struct
 
 static int run_import(struct key_command *command, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase secret = {0};
-	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+	CLEANUP(passphrase_done) struct passphrase secret = {};
+	CLEANUP(bucket_format_done) struct bucket_format format = {};
 
 	int r = passphrase_read(command->args.file, &secret, err);
 	if (r == 0)
@@ -187,7 +187,7 @@ static int replace(const struct key_command *command, struct block_store *remote
 		   const struct key_object *object, struct reterr *err)
 {
 	const struct bucket_format *format = &command->settings.format;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct key_audit audit;
 
 	int r = key_audit_read(remote, &format->id, &format->record, &audit, err);
@@ -231,7 +231,7 @@ static int replace_in_bucket(const struct key_command *command, bool in_cloud,
 
 static int run_passwd(struct key_command *command, struct reterr *err)
 {
-	CLEANUP(passphrase_done) struct passphrase passphrase = {0};
+	CLEANUP(passphrase_done) struct passphrase passphrase = {};
 	const struct bucket_format *format = &command->settings.format;
 	struct bucket_survey found;
 	struct key_object object;
@@ -300,7 +300,7 @@ static int run(struct key_command *command, struct reterr *err)
 static int key_main(int argc, char **argv)
 {
 	struct key_command command = {.action = &actions[0]};
-	struct reterr err = {0};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_key, argc, argv, &command);
@@ -321,7 +321,7 @@ static const struct command_option key_options[] = {
 	{"ask-passphrase", KEY_ARG_ASK, nullptr, 0, "passwd, import: ask on the terminal (default)",
 	 0},
 	{"json", 'j', nullptr, 0, "status: print JSON", FIELD(key_command, json)},
-	{0},
+	{},
 };
 
 const struct command command_key = {

@@ -71,7 +71,7 @@ static int open_stores(struct request *request, struct reterr *err)
 					  directory, strerror(errno));
 	}
 	settings_warn_of_expiry(&request->settings);
-	options.codec = (struct codec_options){0};
+	options.codec = (struct codec_options){};
 	options.retry.deadline_ms = RETRY_DEADLINE_MS;
 	int r = cloud_open(request->settings.cloud, &options, err, &request->options.bucket);
 	if (r == 0)
@@ -90,7 +90,7 @@ static void close_stores(struct request *request)
 {
 	const char *scratch = request->options.scratch ? backend_url_directory(request->scratch_url)
 						       : nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	block_store_free(request->options.scratch);
 	block_store_free(request->options.bucket);
@@ -228,7 +228,7 @@ static int probe_main(int argc, char **argv)
 	struct request request = {.options = {.block_size = ENGINE_BLOCK_SIZE_DEFAULT,
 					      .transfer_max = TRANSFER_DEFAULT,
 					      .progress = progress_add}};
-	struct reterr err = {0};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_probe, argc, argv, &request);
@@ -255,7 +255,7 @@ static const struct command_option probe_options[] = {
 	{"size", 0, "SIZE", 0,
 	 "Upload and download at most this much to measure the throughput (default: 75M)",
 	 NUMBER_FIELD(request, options.transfer_max, VALUE_SIZE, 0, TRANSFER_MAX)},
-	{0},
+	{},
 };
 
 const struct command command_probe = {

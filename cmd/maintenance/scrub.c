@@ -41,7 +41,7 @@ static const struct command_option scrub_options[] = {
 	 "With --cloud: compare only the sizes and recorded checksums of its objects",
 	 FIELD(scrub, quick)},
 	{"json", 'j', nullptr, 0, "Print the summary as JSON", FIELD(scrub, json)},
-	{0},
+	{},
 };
 
 static void check_arguments(struct argp_state *state)
@@ -68,7 +68,7 @@ static int scrub_segment(struct scrub *scrub, struct target *target,
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	bool remote = scrub->remote;
-	struct reterr failure = {0};
+	struct reterr failure = {};
 	uint64_t repaired = 0;
 
 	for (uint64_t at = 0; at < found->durable;) {
@@ -150,7 +150,7 @@ static uint64_t name_files(const struct scrub *scrub, struct target *target)
 /* A scrub that could not reach the evicted data does not count. */
 static void record(struct scrub *scrub, struct target *target)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (scrub->unread)
 		return;
@@ -162,7 +162,7 @@ static void record(struct scrub *scrub, struct target *target)
 
 static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *err)
 {
-	CLEANUP(segments_done) struct segments segments = {0};
+	CLEANUP(segments_done) struct segments segments = {};
 	char bytes[TEXT_SIZE_LENGTH];
 
 	int r = segments_list(target, &segments, err);
@@ -248,8 +248,8 @@ static int report_bucket(const struct scrub *scrub, const struct cloud_fsck *fsc
 
 static int scrub_main(int argc, char **argv)
 {
-	struct scrub scrub = {0};
-	struct reterr err = {0}, bucket_err = {0};
+	struct scrub scrub = {};
+	struct reterr err = {}, bucket_err = {};
 	struct target *target;
 	char *store = nullptr;
 	char top[PATH_MAX];

@@ -42,7 +42,7 @@ static const struct command_option stats_options[] = {
 	{"interval", 'i', "TIME", 0, "Time between lines, such as 5 or 500ms (default 1s)", 0},
 	{"count", 'n', "N", 0, "Stop after N lines", 0},
 	{"json", 'j', nullptr, 0, "Print JSON lines, in bytes and seconds", FIELD(stats, json)},
-	{0},
+	{},
 };
 
 static error_t parse_stats(int key, char *arg, struct argp_state *state)
@@ -184,7 +184,7 @@ static void print_header_if_due(uint64_t *rows)
 {
 	static const char *const names[] = {"read/s",  "write/s",   "upload/s", "download/s",
 					    "fsync/s", "fsync_p50", "fsync_p99"};
-	struct winsize window = {0};
+	struct winsize window = {};
 	const bool is_terminal = ioctl(STDOUT_FILENO, TIOCGWINSZ, &window) == 0;
 
 	if (*rows > 0 && (window.ws_row < 4 || *rows < window.ws_row - 2U))
@@ -356,8 +356,8 @@ static int watch(const struct stats *stats, const struct mountinfo *mount)
 static int stats_main(int argc, char **argv)
 {
 	struct stats stats = {.interval_ms = 1000, .count = UINT64_MAX};
-	struct reterr err = {0};
-	CLEANUP(location_done) struct location at = {0};
+	struct reterr err = {};
+	CLEANUP(location_done) struct location at = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_stats, argc, argv, &stats);

@@ -41,7 +41,7 @@ static const struct command_option status_options[] = {
 	{"check", 0, nullptr, 0, "Exit with 1 unless the health is ok", FIELD(status, check)},
 	{"watch", 'w', nullptr, 0, "Repeat every second until interrupted", FIELD(status, watch)},
 	{"count", 'n', "N", 0, "With --watch: stop after N reports", FIELD(status, count)},
-	{0},
+	{},
 };
 
 static bool is_uploading(const char *where, struct stop_progress *ret)
@@ -143,7 +143,7 @@ static bool is_healthy(const struct report *report)
 /* For a target that cannot be opened: if its mount is dead, RET gets a report of only the health. */
 static bool report_dead(const char *target, struct report *ret)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	struct status_report known = {.role = STATUS_READER};
 	CLEANUP(buf_done) struct buf json = {.max = STATUS_TEXT_MAX};
 	struct json_writer w = {.out = &json};
@@ -165,7 +165,7 @@ static bool report_dead(const char *target, struct report *ret)
 static int read_report(const struct status *status, struct report *ret)
 {
 	CLEANUP(buf_done) struct buf json = {.max = TREE_REPORT_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct target *target;
 	struct stop_progress left;
 	int r;
@@ -213,7 +213,7 @@ static void clear_screen(const struct status *status)
 static int ask_daemon(void *arg, struct reterr *err)
 {
 	const char *const *target = arg;
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	struct statfs st;
 
 	if (locate_any_state(*target, &at, err) == 0 && at.mount.mountpoint)
@@ -229,7 +229,7 @@ static bool is_frozen(const char *target)
 
 static void print_summary(const struct status *status, yajl_val summary)
 {
-	CLEANUP(location_done) struct location location = {0};
+	CLEANUP(location_done) struct location location = {};
 	const bool has_directory = locate(status->target, &location, nullptr) == 0 &&
 				   !store_is_memory(location.store);
 
@@ -239,7 +239,7 @@ static void print_summary(const struct status *status, yajl_val summary)
 
 static int print_one(const struct status *given)
 {
-	CLEANUP(report_done) struct report report = {0};
+	CLEANUP(report_done) struct report report = {};
 	struct status whole = *given, *status = &whole;
 	char top[PATH_MAX];
 
@@ -361,7 +361,7 @@ static int print_abandoned(const struct status *status, dev_t current)
 	int code = EXIT_CODE_DONE;
 
 	for (unsigned n = 0;; n++) {
-		CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+		CLEANUP(mountinfo_done) struct mountinfo mount = {};
 		CLEANUP(report_done) struct report report = {.text.max = TREE_REPORT_MAX};
 		const struct nth_mount nth = {.store = status->target, .skip = &(unsigned){n}};
 		const struct mountinfo_query query = {.accepts = is_nth_mount, .arg = &nth};
@@ -378,8 +378,8 @@ static int print_abandoned(const struct status *status, dev_t current)
 static int print_store(void *arg, struct reterr *err)
 {
 	const struct status *status = arg;
-	CLEANUP(report_done) struct report report = {0};
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(report_done) struct report report = {};
+	CLEANUP(location_done) struct location at = {};
 
 	const int r = locate(status->target, &at, err);
 	if (r < 0)
@@ -418,7 +418,7 @@ static int print_list(const struct status *status)
 		struct status one = {.target = (const char *)stores.paths.data + at,
 				     .json = status->json,
 				     .check = status->check};
-		struct reterr err = {0};
+		struct reterr err = {};
 		r = child_call(print_store, &one, ANSWER_S, &err);
 		if (r < 0)
 			log_error("cannot print the state of '%s': %s", one.target,

@@ -15,7 +15,7 @@
 #include "codec/time_spec.h"
 #include "store/config/value.h"
 
-#define SIZE(bytes) text_size(bytes, (char[TEXT_SIZE_LENGTH]){0})
+#define SIZE(bytes) text_size(bytes, (char[TEXT_SIZE_LENGTH]){})
 
 static bool knows(yajl_val object, const char *name)
 {
@@ -81,7 +81,7 @@ void status_summary_print_upload(yajl_val status)
 static int measure(int at, const char *name, unsigned depth, uint64_t *total, uint64_t *cache)
 {
 	enum { DEPTH_MAX = 16 };
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const uint64_t before = *total;
 	struct stat st;
 

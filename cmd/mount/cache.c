@@ -59,7 +59,7 @@ static void print_row(void *arg, const char *path, const struct cache_report *re
 
 static int cache_main(int argc, char **argv)
 {
-	struct cache_args args = {0};
+	struct cache_args args = {};
 
 	args_parse(&command_cache, argc, argv, &args);
 	const enum cache_action action = (enum cache_action)args.action.index;
@@ -77,7 +77,7 @@ static int cache_main(int argc, char **argv)
 
 static const struct command_option cache_options[] = {
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(cache_args, print.json)},
-	{0},
+	{},
 };
 
 const struct command command_cache = {

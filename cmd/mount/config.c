@@ -185,7 +185,7 @@ static void warn_of_idle_retentions(struct target *target, const struct property
 
 	if ((!changes->of[PROPERTY_SNAPSHOT_KEEP].stamp && !changes->of[PROPERTY_UNDO_KEEP].stamp &&
 	     !changes->of[PROPERTY_COLLECT_ATOMS].stamp) ||
-	    read_table(target, &text, &table, &(struct reterr){0}) < 0)
+	    read_table(target, &text, &table, &(struct reterr){}) < 0)
 		return;
 	const struct row *interval = find(&table, property_name(PROPERTY_SNAPSHOT_INTERVAL));
 	const struct row *undo = find(&table, property_name(PROPERTY_UNDO));
@@ -230,7 +230,7 @@ static void warn_of_defaults(const struct property_set *changes)
 static int run_set(struct config *config, struct reterr *err)
 {
 	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	int r = local ? locate(config->action.where, &at, err) : 0;
 	const bool mounted = at.mount.mountpoint != nullptr;
@@ -257,7 +257,7 @@ static void take_arguments(struct argp_state *state)
 {
 	enum { GET, SET };
 	struct config *config = state->input;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	config->sets = config->action.index == SET;
 	if (config->sets && config->json)
@@ -270,7 +270,7 @@ static void take_arguments(struct argp_state *state)
 static int config_main(int argc, char **argv)
 {
 	struct config config = {.wait_ms = WAIT_DEFAULT_MS};
-	struct reterr err = {0};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_config, argc, argv, &config);
@@ -299,7 +299,7 @@ static const struct command_option config_options[] = {
 	{"wait", 'w', "TIME", 0, "set: wait this long for peers and bucket (default 5min)",
 	 NUMBER_FIELD(config, wait_ms, VALUE_TIMEOUT, 1000, WAIT_MAX_MS)},
 	CLAIM_OPTION(config),
-	{0},
+	{},
 };
 
 const struct command command_config = {

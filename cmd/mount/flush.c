@@ -14,7 +14,7 @@ static error_t parse_flush(int key, char *arg, struct argp_state *state)
 
 static int flush_store(const char *path, const char *store)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct store_description found;
 	struct target *target;
 
@@ -38,8 +38,8 @@ static int flush_store(const char *path, const char *store)
 static int flush_main(int argc, char **argv)
 {
 	const char *path = nullptr;
-	struct reterr err = {0};
-	CLEANUP(location_done) struct location at = {0};
+	struct reterr err = {};
+	CLEANUP(location_done) struct location at = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_flush, argc, argv, (void *)&path);

@@ -26,7 +26,7 @@ static int make_store(void *arg, struct reterr *err)
 	struct mount *mount = arg;
 	struct settings *settings = &mount->options.settings;
 	struct store_recipe recipe = mount_recipe(mount);
-	CLEANUP(destination_close) struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {};
 
 	recipe.awaits_bucket = true;
 	if (!settings->cloud && mount->keys.encrypt)
@@ -70,8 +70,8 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 
 static int init_main(int argc, char **argv)
 {
-	CLEANUP(mount_done) struct mount mount = {0};
-	struct reterr err = {0};
+	CLEANUP(mount_done) struct mount mount = {};
+	struct reterr err = {};
 
 	options_init(&mount.options);
 	args_parse(&command_init, argc, argv, &mount);
@@ -87,7 +87,7 @@ static int init_main(int argc, char **argv)
 }
 
 static const struct command_option init_options[] = {
-	GEOMETRY_OPTIONS, LAYOUT_OPTION, PORTABLE_OPTION, RECOMMENDED_OPTION, KEY_OPTIONS, {0},
+	GEOMETRY_OPTIONS, LAYOUT_OPTION, PORTABLE_OPTION, RECOMMENDED_OPTION, KEY_OPTIONS, {},
 };
 
 const struct command command_init = {
@@ -252,7 +252,7 @@ static void warn_of_mount_options(const struct options *options)
 /* With claim=always, a store that is not mounted leaves the bucket to the first machine that mounts. */
 static int release_new(const struct mount *mount)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (mount->options.claim_given != OPTION_ALWAYS || !locate_is_url(mount->slots[0]))
 		return EXIT_CODE_DONE;
@@ -263,7 +263,7 @@ static int release_new(const struct mount *mount)
 static int create_main(int argc, char **argv)
 {
 	CLEANUP(mount_done) struct mount mount = {.is_create = true, .foreground = getpid() == 1};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	options_init(&mount.options);
 	args_parse(&command_create, argc, argv, &mount);
@@ -294,7 +294,7 @@ static const struct command_option create_options[] = {
 	GEOMETRY_OPTIONS,
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
-	{0},
+	{},
 };
 
 const struct command command_create = {

@@ -52,7 +52,7 @@ static void take_key_options(struct mount *mount, struct argp_state *state)
 static void take_environment(struct mount *mount, struct argp_state *state)
 {
 	const char *timeout = getenv("PROTOFS_STOP_TIMEOUT");
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (timeout && *timeout && options_set(&mount->options, "stop_timeout", timeout, &err) < 0)
 		argp_error(state, "PROTOFS_STOP_TIMEOUT: %s", err.text);
@@ -100,7 +100,7 @@ struct store_recipe mount_recipe(struct mount *mount)
 error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
 {
 	const char *name = option_of(key);
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (key == ARGP_KEY_INIT)
 		take_environment(mount, state);
@@ -190,7 +190,7 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 /* A directory that is not a store is reported later, when it is opened. */
 static int describe(struct mount *mount, struct reterr *err)
 {
-	struct store_description found = {0};
+	struct store_description found = {};
 
 	const int r = store_exists(mount->store) ? store_describe_at(mount->store, &found, err) : 0;
 	mount->found = found;
@@ -293,7 +293,7 @@ static void warn(const struct mount *mount)
 {
 	const struct settings *settings = &mount->options.settings;
 
-	struct reterr paused = {0};
+	struct reterr paused = {};
 
 	mount_boot_warn(mount);
 	mount_unused_warn(mount);
@@ -365,7 +365,7 @@ int mount_check_apart(const struct mount *mount, const char *store, struct reter
 /* Where the mount table shows another source than fstab, `mount -a` mounts a URL again. */
 static bool is_repeated(const struct mount *mount)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 
 	return mount->is_helper && locate(mount->slots[1], &at, nullptr) == 0 &&
 	       at.kind == LOCATION_MOUNTPOINT && at.mount.user == geteuid() &&
@@ -397,7 +397,7 @@ static int check_pause(const struct mount *mount, struct reterr *err)
 {
 	const struct options *options = &mount->options;
 	const char *store = options_count(options, "upload") ? nullptr : mount->store;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!options->claim && !takes_over(mount))
 		return 0;
@@ -466,7 +466,7 @@ static void probe(const struct mount *mount)
 
 static int run_remount(struct mount *mount)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = mountinfo_resolve(mount->slots[1], &mount->mountpoint);
 
 	mount_unused_warn(mount);
@@ -488,7 +488,7 @@ int mount_run(struct mount *mount)
 		return run_remount(mount);
 
 	struct daemon daemon = {.pipe_fd = -1};
-	struct reterr err = {0};
+	struct reterr err = {};
 	mount->began_ms = clock_now_ms();
 	int r = check(mount, &err);
 	if (r == 0 && mount->options.claim)
@@ -548,7 +548,7 @@ void mount_done(struct mount *mount)
 static int check_options(struct mount *mount)
 {
 	struct options *options = &mount->options;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = locate_is_url(mount->slots[0])
 			? settings_set(&options->settings, "cloud", mount->slots[0], &err)
@@ -598,7 +598,7 @@ static const struct command_option mount_options[] = {
 	GEOMETRY_OPTIONS,
 	LAYOUT_OPTION,
 	KEY_OPTIONS,
-	{0},
+	{},
 };
 
 const struct command command_mount = {

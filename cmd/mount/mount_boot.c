@@ -50,7 +50,7 @@ static void prepare_for_fstab(struct mount *mount, const char *mountpoint)
 /* A remount changes only the kernel's flags. That includes `ro`, so that `remount,rw` works. */
 static int keep_flags(struct options *options, const char *mountpoint)
 {
-	CLEANUP(mountinfo_done) struct mountinfo dead = {0};
+	CLEANUP(mountinfo_done) struct mountinfo dead = {};
 
 	if (mountinfo_at(mountpoint, &dead) < 0)
 		return 0;
@@ -136,7 +136,7 @@ static int date_option(struct settings *settings, enum property_id id)
 	}
 	const char *given = getenv(name);
 	if (given && decimal_parse(given, &option->stamp) == 0 && changed >= option->stamp)
-		*option = (struct property){0};
+		*option = (struct property){};
 	return 0;
 }
 

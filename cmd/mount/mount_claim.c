@@ -65,7 +65,7 @@ int mount_claim_check(const struct mount *mount, struct reterr *err)
 /* -EAGAIN its last daemon has not ended yet, or runs in another container. */
 static int check_unused(const struct mount *mount, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	CLEANUP(mountinfo_done) struct mountinfo there = {};
 	struct lock_owner user;
 
 	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
@@ -94,7 +94,7 @@ static int await_unused(struct mount *mount, struct reterr *err)
 /* Such stores are mounted to get files out of them, and a claim would replace them. */
 static bool is_leftover(const struct mount *mount)
 {
-	struct reterr aside = {0};
+	struct reterr aside = {};
 
 	set_aside_describe(mount->store, &aside);
 	return aside.code || mount->found.fixed ||
@@ -191,7 +191,7 @@ static int repair(void *arg, struct reterr *err)
 	struct mount *mount = arg;
 	struct settings *settings = &mount->options.settings;
 	const struct acquire how = mount_url_acquire(mount, settings);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = fsck_repair_lossless(mount->store, &why);
 	if (r != -EBADMSG)
@@ -206,7 +206,7 @@ static int repair(void *arg, struct reterr *err)
 /* False for a store that names another bucket, and for a directory that never was a store. */
 static bool is_store_of_url(const struct mount *mount)
 {
-	CLEANUP(settings_done) struct settings saved = {0};
+	CLEANUP(settings_done) struct settings saved = {};
 
 	if (settings_load(mount->store, &saved, nullptr) == 0 && saved.cloud)
 		return strcmp(saved.cloud, mount->options.settings.cloud) == 0;
@@ -261,7 +261,7 @@ static void advise_waiter(const struct mount *mount, bool is_held)
 int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *err)
 {
 	uint64_t pause_ms = 0, told_ms = 0;
-	struct reterr told = {0}, seen = {0};
+	struct reterr told = {}, seen = {};
 
 	/* The kernel ignores the default action for a container's first process. */
 	if (getpid() == 1) {
@@ -269,7 +269,7 @@ int mount_claim_await(struct mount *mount, mount_claim_fn *step, struct reterr *
 		(void)signal(SIGINT, exit_at_once);
 	}
 	for (;;) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		const int r = step(mount, &why);
 		const uint64_t left_ms = time_left_ms(mount);
 		if (r == 0)

@@ -54,7 +54,7 @@ static bool is_granted(const struct mount *mount, const struct privilege *privil
 /* Whether a mount is there already. */
 static bool find_flags(const struct mount *mount, unsigned long *ret)
 {
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	CLEANUP(mountinfo_done) struct mountinfo there = {};
 	char *mountpoint = nullptr;
 
 	const bool found = mountinfo_resolve(mount->slots[1], &mountpoint) == 0 &&

@@ -91,7 +91,7 @@ static int owns_bucket(const struct mount *mount, const struct destination *to, 
 static int finish_owner(const struct mount *mount, struct destination *to, int r)
 {
 	const struct options *options = &mount->options;
-	CLEANUP(bucket_format_done) struct bucket_format format = {0};
+	CLEANUP(bucket_format_done) struct bucket_format format = {};
 
 	if (r < 0) {
 		if (owns_bucket(mount, to, nullptr) != 0)
@@ -188,7 +188,7 @@ static void forget_properties(struct settings *settings)
 {
 	for (enum property_id id = 0; id < PROPERTY_COUNT; id++)
 		if (id != PROPERTY_DURABILITY && !(option_of_property(id)->traits & TRAIT_STICKY))
-			settings->options.of[id] = (struct property){0};
+			settings->options.of[id] = (struct property){};
 }
 
 /* Runs in a child: the daemon must inherit no thread, TLS state or passphrase. */
@@ -196,7 +196,7 @@ static int create(void *arg, struct reterr *err)
 {
 	struct mount *mount = arg;
 	struct settings *settings = &mount->options.settings;
-	CLEANUP(destination_close) struct destination to = {0};
+	CLEANUP(destination_close) struct destination to = {};
 
 	if (mount->options.reconfigure)
 		forget_properties(settings);
@@ -334,7 +334,7 @@ static int reconfigure(void *arg, struct reterr *err)
 {
 	struct mount *mount = arg;
 	struct settings *given = &mount->options.settings;
-	CLEANUP(settings_done) struct settings saved = {0};
+	CLEANUP(settings_done) struct settings saved = {};
 	char before[OPTION_LINE_MAX + 1], now[OPTION_LINE_MAX + 1];
 	struct lock_owner user;
 
@@ -361,7 +361,7 @@ static int reconfigure(void *arg, struct reterr *err)
 
 static int check_store(struct mount *mount, struct reterr *err)
 {
-	struct settings saved = {0};
+	struct settings saved = {};
 
 	int r = settings_load(mount->store, &saved, err);
 	if (r == 0)

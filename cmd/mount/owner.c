@@ -76,9 +76,9 @@ static void print(const struct attach_bucket *bucket, bool json)
 
 static int owner_main(int argc, char **argv)
 {
-	struct owner owner = {0};
+	struct owner owner = {};
 	struct attach_bucket bucket;
-	struct reterr err = {0};
+	struct reterr err = {};
 	char top[PATH_MAX];
 
 	args_parse(&command_owner, argc, argv, &owner);
@@ -95,7 +95,7 @@ static int owner_main(int argc, char **argv)
 static const struct command_option owner_options[] = {
 	{"json", 'j', nullptr, 0, "Print the owner as JSON", FIELD(owner, json)},
 	KEY_SECRET_OPTIONS,
-	{0},
+	{},
 };
 
 const struct command command_owner = {

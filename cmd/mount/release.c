@@ -19,7 +19,7 @@ struct release {
 static const struct command_option release_options[] = {
 	{"repair", 0, nullptr, 0, "First repair a damaged store; fail if that would lose data",
 	 FIELD(release, repair)},
-	{0},
+	{},
 };
 
 static int repair(const char *name, struct reterr *err)
@@ -35,8 +35,8 @@ static int repair(const char *name, struct reterr *err)
 
 static int release_main(int argc, char **argv)
 {
-	struct release release = {0};
-	struct reterr err = {0};
+	struct release release = {};
+	struct reterr err = {};
 
 	args_parse(&command_release, argc, argv, &release);
 	int r = release.repair ? repair(release.name, &err) : 0;

@@ -50,7 +50,7 @@ static const struct command_option umount_options[] = {
 	 FIELD(umount, allow_loss)},
 	{"wait", 'w', "TIME", 0,
 	 "How long to wait for the daemon (default: 60s beyond the upload; 0: not at all)", 0},
-	{0},
+	{},
 };
 
 static error_t parse_umount(int key, char *arg, struct argp_state *state)
@@ -260,7 +260,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
 	bool dead = locate_is_dead(mount);
 	pid_t daemon = dead ? 0 : daemon_of(mount->source);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!dead && !daemon && !umount->allow_loss && has_lost_store(mount)) {
 		log_error(
@@ -295,7 +295,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 	}
 	if (store_is_memory(mount->source) || umount->wait_ms == 0)
 		return EXIT_CODE_DONE;
-	if (umount->shared && explain_held(mount, daemon, &(struct reterr){0}))
+	if (umount->shared && explain_held(mount, daemon, &(struct reterr){}))
 		return EXIT_CODE_DONE;
 	return wait_closed(umount, mount, daemon);
 }
@@ -303,8 +303,8 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 static int umount_main(int argc, char **argv)
 {
 	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};
-	struct reterr err = {0};
-	CLEANUP(location_done) struct location at = {0};
+	struct reterr err = {};
+	CLEANUP(location_done) struct location at = {};
 
 	args_parse(&command_umount, argc, argv, &umount);
 	int r = locate_any_mount(umount.mountpoint, &at, &err);

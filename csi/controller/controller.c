@@ -21,7 +21,7 @@
 
 static int check_capability(const struct job *job, const Csi__VolumeCapability *capability)
 {
-	struct access access = {0};
+	struct access access = {};
 
 	const int r = fields_capability(job->call, capability, &access);
 	return r < 0 || !*access.options ? r : job_check_options(job, access.options);
@@ -248,5 +248,5 @@ const struct grpc_method controller_methods[] = {
 	{SERVICE "ControllerExpandVolume", &csi__controller_expand_volume_request__descriptor,
 	 expand_volume},
 	{SERVICE "ControllerGetCapabilities", &csi__empty__descriptor, get_capabilities},
-	{0},
+	{},
 };

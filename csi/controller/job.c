@@ -32,7 +32,7 @@ int job_check_options(const struct job *job, const char *options)
 					    .args = args,
 					    .timeout_ms = STEP_TIMEOUT_MS,
 					    .call = job->call};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int status = command_run(&command, &err);
 	if (status == EXIT_CODE_DONE)
@@ -79,7 +79,7 @@ bool job_is_unfinished(const struct job *job)
 /* The provisioner takes most codes as proof that nothing was created, but not UNAVAILABLE. */
 static int run(const struct job *job, struct csi_command command, enum grpc_status if_held)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	command.config = job->config;
 	command.call = job->call;
@@ -127,7 +127,7 @@ int job_create(const struct job *job, const struct job_settings *settings)
 /* Compares the sizes rather than the usage, which is known only after the copy. */
 static int check_fits(const struct job *job, const char *url, uint64_t quota)
 {
-	struct job_settings found = {0};
+	struct job_settings found = {};
 
 	const int r = job_inspect(job, url, &found);
 	if (r < 0 || found.quota <= quota)
@@ -159,7 +159,7 @@ int job_copy(const struct job *job, const struct job_settings *settings,
 	};
 	const struct csi_command restore = {
 		.args = args, .with_key = true, .timeout_ms = COPY_TIMEOUT_MS};
-	struct owner owner = {0};
+	struct owner owner = {};
 
 	if (source->unwanted)
 		return grpc_fail(job->call, GRPC_NOT_FOUND, "the claim has been deleted");

@@ -13,7 +13,7 @@ static int ask_cluster(struct grpc_call *call, const struct kube *kube,
 					"csi.storage.k8s.io/pvc/namespace");
 	const char *name = fields_find(request->parameters, request->n_parameters,
 				       "csi.storage.k8s.io/pvc/name");
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	/* Otherwise a restore would silently get the newest state. */
 	if (!space || !name || !kube_is_name(space) || !kube_is_name(name))

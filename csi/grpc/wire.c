@@ -61,7 +61,7 @@ static int check_strings(struct slice in, const ProtobufCMessageDescriptor *type
 	int r = 0;
 
 	while (r == 0 && in.size > 0) {
-		struct slice value = {0};
+		struct slice value = {};
 		uint64_t tag;
 
 		if (take_varint(&in, &tag) < 0 || tag > UINT32_MAX ||

@@ -33,7 +33,7 @@ int kube_claim_source(const struct kube *kube, const char *space, const char *na
 	CLEANUP(json_free) yajl_val claim = nullptr;
 	const struct kube_request list = {.path = "persistentvolumes"};
 	struct volume_search search = {.handle = handle, .space = space, .found = ret};
-	struct kube_request get = {0};
+	struct kube_request get = {};
 
 	(void)snprintf(get.path, KUBE_PATH_SIZE, "namespaces/%s/persistentvolumeclaims/%s", space,
 		       name);
@@ -97,7 +97,7 @@ int kube_volume_find_pod(const struct kube *kube, const char *name, const char *
 	char selector[KUBE_PATH_SIZE] = "";
 	const struct kube_request list = {.path = "pods", .selector = selector};
 	struct user_search search = {.accepts = accepts, .arg = arg, .found = ret};
-	struct kube_request get = {0};
+	struct kube_request get = {};
 
 	(void)snprintf(get.path, KUBE_PATH_SIZE, "persistentvolumes/%s", name);
 	const int r = kube_call(kube, &get, &volume, err);
@@ -126,7 +126,7 @@ static bool match_used_volume(void *arg, yajl_val item)
 {
 	struct driver_search *search = arg;
 	const char *name = json_get_text(json_get(item, "metadata"), "name");
-	struct kube_pod pod = {0};
+	struct kube_pod pod = {};
 
 	if (!json_has_text(json_get(json_get(item, "spec"), "csi"), "driver", search->driver))
 		return false;

@@ -87,7 +87,7 @@ static void address_pod(struct kube_request *request, const struct kube_pod *pod
 
 int kube_pod_exists(const struct kube *kube, const struct kube_pod *pod, struct reterr *err)
 {
-	struct kube_request request = {0};
+	struct kube_request request = {};
 	char uid[KUBE_NAME_SIZE] = "";
 
 	address_pod(&request, pod);
@@ -160,7 +160,7 @@ static bool match_node(void *arg, yajl_val item)
 
 	if (!search->accepts(search->arg, metadata(item, "name")))
 		return false;
-	*search->found = (struct kube_node){0};
+	*search->found = (struct kube_node){};
 	copy_name(search->found->name, metadata(item, "name"));
 	for (size_t i = 0; json_at(conditions, i); i++)
 		if (json_has_text(json_at(conditions, i), "type", "Ready"))
@@ -219,7 +219,7 @@ int kube_volume_get(const struct kube *kube, const char *name, const char *url,
 		    struct kube_volume *ret, struct reterr *err)
 {
 	CLEANUP(json_free) yajl_val volume = nullptr;
-	struct kube_request request = {0};
+	struct kube_request request = {};
 
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "persistentvolumes/%s", name);
 	const int r = kube_call(kube, &request, &volume, err);

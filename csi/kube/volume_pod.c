@@ -132,7 +132,7 @@ static int write_pod(struct json_writer *w, const struct volume_pod *pod, const 
 		{"csi.protofs/claim", as_label(json_get_text(claim, "name"), label)},
 		{"csi.protofs/claim-namespace", json_get_text(claim, "namespace")},
 		{"azure.workload.identity/use", azure ? "true" : ""},
-		{0},
+		{},
 	};
 	const struct member annotations[] = {
 		{"csi.protofs/key", pod->key},
@@ -140,10 +140,10 @@ static int write_pod(struct json_writer *w, const struct volume_pod *pod, const 
 		{"csi.protofs/volume", pod->volume_name},
 		{AUTOSCALER "daemonset-pod", "true"},
 		{AUTOSCALER "enable-ds-eviction", "false"},
-		{0},
+		{},
 	};
 	const struct member spec[] = {
-		{"nodeName", pod->node}, {"serviceAccountName", pod->service_account}, {0}};
+		{"nodeName", pod->node}, {"serviceAccountName", pod->service_account}, {}};
 
 	json_open(w, JSON_MAP);
 	json_name_string(w, "apiVersion", "v1");
@@ -165,7 +165,7 @@ static int create(const struct volume_pod *pod, const struct kube_pod *id, struc
 	CLEANUP(buf_done) struct buf body = {.max = (size_t)2 * TEMPLATE_MAX};
 	CLEANUP(json_free) yajl_val volume = nullptr;
 	struct json_writer w = {.out = &body};
-	struct kube_request request = {0};
+	struct kube_request request = {};
 
 	(void)snprintf(request.path, KUBE_PATH_SIZE, "persistentvolumes/%s", pod->volume_name);
 	const int r = *pod->volume_name ? kube_call(pod->kube, &request, &volume, err) : 0;
@@ -181,7 +181,7 @@ static int create(const struct volume_pod *pod, const struct kube_pod *id, struc
 /* POD is the pod's metadata. The pod owns the budget, so Kubernetes deletes them together. */
 static int write_budget(struct json_writer *w, yajl_val pod)
 {
-	const struct member labels[] = {{NAME_LABEL, json_get_text(pod, "name")}, {0}};
+	const struct member labels[] = {{NAME_LABEL, json_get_text(pod, "name")}, {}};
 	char name[KUBE_NAME_SIZE];
 
 	(void)snprintf(name, sizeof(name), "protofs-release-%s", json_get_text(pod, "uid"));
@@ -221,7 +221,7 @@ static int create_budget(const struct volume_pod *pod, yajl_val metadata, struct
 
 static int get(const struct volume_pod *pod, struct kube_pod *id, yajl_val *ret, struct reterr *err)
 {
-	struct kube_request request = {0};
+	struct kube_request request = {};
 
 	address(pod, id, &request);
 	const int r = kube_call(pod->kube, &request, ret, err);
@@ -249,7 +249,7 @@ static int report(const struct kube_pod *id, yajl_val status, struct reterr *err
 int volume_pod_start(const struct volume_pod *pod, struct reterr *err)
 {
 	CLEANUP(json_free) yajl_val object = nullptr;
-	struct kube_pod id = {0};
+	struct kube_pod id = {};
 
 	int r = get(pod, &id, &object, err);
 	yajl_val status = json_get(object, "status");
@@ -268,7 +268,7 @@ int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
 				    "\"" AUTOSCALER "safe-to-evict\":\"false\"}}}";
 	struct kube_request request = {.method = "PATCH", .body = slice_of_text(patch)};
 	CLEANUP(json_free) yajl_val object = nullptr;
-	struct kube_pod id = {0};
+	struct kube_pod id = {};
 
 	address(pod, &id, &request);
 	const int r = kube_call(pod->kube, &request, &object, err);
@@ -278,7 +278,7 @@ int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err)
 int volume_pod_delete(const struct volume_pod *pod, struct reterr *err)
 {
 	CLEANUP(json_free) yajl_val object = nullptr;
-	struct kube_pod id = {0};
+	struct kube_pod id = {};
 
 	const int r = get(pod, &id, &object, err);
 	if (r < 0)

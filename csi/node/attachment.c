@@ -56,7 +56,7 @@ bool attachment_report_has(const struct attachment_report *report, const char *t
 
 static void clear_run_dir(const struct store_paths *paths)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (bind_detach(paths->scratch, &err) < 0 || bind_detach(paths->mount, &err) < 0)
 		log_event(nullptr, &err);
@@ -159,7 +159,7 @@ int attachment_move(struct attachment *a, enum record_state state, struct reterr
 		launcher_end(&a->launcher);
 	}
 	if (state != RECORD_BROKEN && state != RECORD_EVICTED)
-		a->trouble = (struct reterr){0};
+		a->trouble = (struct reterr){};
 	a->failures = 0;
 	a->launch_failed = false;
 	a->retry_ms = 0;
@@ -187,7 +187,7 @@ void attachment_tell(const struct attachment *a, const struct kube_pod *pod, con
 		     const char *format, ...)
 {
 	char message[GRPC_ERROR_SIZE];
-	struct reterr err = {0};
+	struct reterr err = {};
 	va_list args;
 
 	va_start(args, format);

@@ -169,7 +169,7 @@ int bind_remove_target(const char *target, struct reterr *err)
 static int restrict_mount(const char *path, bool read_only, struct reterr *err)
 {
 	const unsigned long flags = MS_NOSUID | MS_NODEV | (read_only ? MS_RDONLY : 0);
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	CLEANUP(mountinfo_done) struct mountinfo there = {};
 
 	int r = find_mount(path, &there);
 	if (r == 0 &&

@@ -49,7 +49,7 @@ static bool take_field(const char **text, char *field, size_t length_max)
 
 int holder_parse(const char *text, struct holder *ret)
 {
-	struct holder holder = {0};
+	struct holder holder = {};
 
 	if (!take_field(&text, holder.node, HOLDER_NODE_LENGTH) ||
 	    !take_field(&text, holder.cluster, HOLDER_UID_LENGTH) ||

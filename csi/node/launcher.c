@@ -45,7 +45,7 @@ int launcher_start(struct launcher *l, struct reterr *err)
 
 void launcher_hold_node(struct launcher *l)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!l->pod.template || clock_now_ms() < l->hold_ms)
 		return;
@@ -58,7 +58,7 @@ void launcher_hold_node(struct launcher *l)
 
 void launcher_end(struct launcher *l)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	remote_exit(l->remote);
 	if (l->pod.template && volume_pod_delete(&l->pod, &err) < 0)

@@ -86,7 +86,7 @@ static int enter(struct node *node, struct grpc_call *call, struct volume *volum
 		 struct attachment **ret)
 {
 	const uint64_t deadline_ms = clock_now_ms() + LOCK_WAIT_MS;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	while (!volume_trylock(volume)) {
 		if (grpc_cancelled(call) || clock_now_ms() >= deadline_ms)
@@ -163,7 +163,7 @@ static int unpublish_volume(void *arg, struct grpc_call *call, const void *messa
 	const Csi__NodeUnpublishVolumeRequest *request = message;
 	struct node *node = arg;
 	struct attachment *a = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct volume volume;
 
 	int r = order_check_target(call, request->target_path);
@@ -185,7 +185,7 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 	struct node *node = arg;
 	const uint64_t late_ms =
 		node->config->check_interval_ms + node->config->hang_timeout_ms / 4;
-	struct attachment_report report = {0};
+	struct attachment_report report = {};
 	struct reterr *trouble = &report.trouble;
 	struct volume volume;
 
@@ -202,7 +202,7 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 static int expand(struct attachment *a, struct grpc_call *call, uint64_t quota)
 {
 	Csi__NodeExpandVolumeResponse response = CSI__NODE_EXPAND_VOLUME_RESPONSE__INIT;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (a->task != TASK_SERVING)
 		return grpc_fail(call, GRPC_UNAVAILABLE, "the mount is lost: %s", a->trouble.text);
@@ -222,7 +222,7 @@ static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 	struct node *node = arg;
 	struct attachment *a = nullptr;
 	struct attachment_report report;
-	struct volume volume = {0};
+	struct volume volume = {};
 	uint64_t quota = 0;
 
 	int r = find_published(node, call, request->volume_id, request->volume_path, &volume,
@@ -273,7 +273,7 @@ const struct grpc_method node_methods[] = {
 	{SERVICE "ExpandVolume", &csi__node_expand_volume_request__descriptor, expand_volume},
 	{SERVICE "GetCapabilities", &csi__empty__descriptor, get_capabilities},
 	{SERVICE "GetInfo", &csi__empty__descriptor, get_info},
-	{0},
+	{},
 };
 
 /* ---- Start and stop -------------------------------------------------------------------------- */
@@ -281,7 +281,7 @@ const struct grpc_method node_methods[] = {
 /* One damaged record must not stop the other volumes. */
 static void resume(void *node, struct volume *volume)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!volume_trylock(volume))
 		return;
@@ -294,8 +294,8 @@ static void resume(void *node, struct volume *volume)
 static void free_released(struct node *node)
 {
 	for (;;) {
-		struct attachment_report report = {0};
-		struct volume volume = {0};
+		struct attachment_report report = {};
+		struct volume volume = {};
 
 		mutex_lock(&node->lock);
 		for (struct attachment *a = node->attachments; a && !report.released; a = a->next) {
@@ -312,7 +312,7 @@ static void free_released(struct node *node)
 static uint64_t sweep(void *arg)
 {
 	struct node *node = arg;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	free_released(node);
 	if (node->kube && ++node->sweeps % SWEEPS_PER_INQUIRY == 0 &&
@@ -357,7 +357,7 @@ int node_open(const struct csi_config *config, struct node **ret, struct reterr 
 static bool wind_down(struct attachment *a)
 {
 	CLEANUP(volume_unlock) struct volume volume = a->volume;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	periodic_cancel(a->watcher);
 	if (!volume_trylock(&volume))
@@ -371,7 +371,7 @@ static bool wind_down(struct attachment *a)
 
 static bool supervisors_survive(const struct node *node)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!node->pod_template)
 		return !node->config->is_init;
@@ -405,7 +405,7 @@ void node_close(struct node *node)
 
 static bool is_released(const void *paths)
 {
-	CLEANUP(record_drop_others) struct record record = {0};
+	CLEANUP(record_drop_others) struct record record = {};
 
 	return stores_load(paths, &record, nullptr) == 0 && record.state == RECORD_RELEASED;
 }
@@ -413,7 +413,7 @@ static bool is_released(const void *paths)
 int node_supervise(const struct csi_config *config, const char *key, bool detach, int stop_fd,
 		   struct reterr *err)
 {
-	struct store_paths paths = {0};
+	struct store_paths paths = {};
 
 	stores_paths(config, key, &paths);
 	const struct supervisor_options options = {.program = config->program,

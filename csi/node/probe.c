@@ -33,7 +33,7 @@ int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err)
 {
 	CLEANUP(fd_close) int views = views_open(mountpoint, nullptr);
 	CLEANUP(json_free) yajl_val stats = nullptr;
-	struct probe probe = {0};
+	struct probe probe = {};
 
 	int r = views < 0 ? views : views_read_stats(views, &stats);
 	if (r == 0)

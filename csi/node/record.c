@@ -45,7 +45,7 @@ static const struct text_field record_texts[] = {
 	{"holder", offsetof(struct record, holder), HOLDER_TEXT_SIZE, false},
 	{"volume", offsetof(struct record, volume_name), KUBE_NAME_SIZE, true},
 	{"service_account", offsetof(struct record, service_account), KUBE_NAME_SIZE, true},
-	{0},
+	{},
 };
 
 /* The first use is at the top level, where version 0.5 reads it. The array "others" has the rest. */
@@ -54,7 +54,7 @@ static const struct text_field use_texts[] = {
 	{"namespace", offsetof(struct record_use, pod.space), KUBE_NAME_SIZE, false},
 	{"pod", offsetof(struct record_use, pod.name), KUBE_NAME_SIZE, false},
 	{"uid", offsetof(struct record_use, pod.uid), KUBE_NAME_SIZE, false},
-	{0},
+	{},
 };
 
 bool record_has_pod(const struct record *record)
@@ -98,7 +98,7 @@ static int decode_use(yajl_val object, struct record_use *use)
 static int decode(yajl_val object, struct record *ret)
 {
 	yajl_val others = json_get(object, "others");
-	struct record record = {0};
+	struct record record = {};
 	struct record_use *last = &record.first;
 
 	while (!json_has_text(object, "state", states[record.state].name))

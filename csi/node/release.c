@@ -57,9 +57,9 @@ static int start_release(struct attachment *a, struct reterr *err)
 static bool is_dispensable(struct attachment *a)
 {
 	const struct record *record = &a->record;
-	struct kube_volume persistent = {0};
-	struct reterr err = {0};
-	struct owner owner = {0};
+	struct kube_volume persistent = {};
+	struct reterr err = {};
+	struct owner owner = {};
 	struct holder holder;
 
 	if (owner_ask(nullptr, record->url, attachment_run, a, &owner, &err) < 0 ||

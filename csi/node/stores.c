@@ -69,12 +69,12 @@ void stores_paths(const struct csi_config *config, const char *key, struct store
 int stores_list(const struct csi_config *config, void (*visit)(void *arg, struct volume *volume),
 		void *arg, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	char path[STORES_PATH_SIZE];
 
 	int r = dir_iter_load(AT_FDCWD, in_state(config, "volumes", path), &it);
 	while (dir_iter_next(&it, &r)) {
-		struct volume volume = {0};
+		struct volume volume = {};
 		if (strlen(it.name) != HASH_TEXT_LENGTH)
 			continue;
 		memcpy(volume.key, it.name, sizeof(volume.key));
@@ -117,8 +117,8 @@ int stores_keep(const struct csi_config *config, const char *key, bool current,
 		char ret[static STORES_PATH_SIZE], struct reterr *err)
 {
 	static const char aside[] = "store.deposed-";
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
-	struct store_paths paths = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
+	struct store_paths paths = {};
 	char now[UTC_TEXT_SIZE];
 
 	stores_paths(config, key, &paths);
@@ -157,7 +157,7 @@ int stores_free_min(const struct csi_config *config, uint64_t *ret, struct reter
 /* A release is the last change of the volume's directory. */
 static bool is_released(const struct store_paths *paths, time_t *ret_since)
 {
-	CLEANUP(record_drop_others) struct record record = {0};
+	CLEANUP(record_drop_others) struct record record = {};
 	struct stat st;
 
 	if (stores_load(paths, &record, nullptr) < 0 || record.state != RECORD_RELEASED ||
@@ -176,7 +176,7 @@ struct oldest {
 static void find_oldest(void *arg, struct volume *volume)
 {
 	struct oldest *oldest = arg;
-	struct store_paths paths = {0};
+	struct store_paths paths = {};
 	time_t since;
 
 	stores_paths(oldest->config, volume->key, &paths);
@@ -199,7 +199,7 @@ static bool is_due(const struct csi_config *config, time_t since)
 static int discard(const struct csi_config *config, const struct volume *which, struct reterr *err)
 {
 	CLEANUP(volume_unlock) struct volume volume = *which;
-	struct store_paths paths = {0};
+	struct store_paths paths = {};
 	char trash[STORES_PATH_SIZE];
 	time_t since;
 
@@ -232,9 +232,9 @@ struct orphans {
 
 static void discard_orphan(void *arg, struct volume *volume)
 {
-	CLEANUP(record_drop_others) struct record record = {0};
+	CLEANUP(record_drop_others) struct record record = {};
 	struct orphans *orphans = arg;
-	struct store_paths paths = {0};
+	struct store_paths paths = {};
 	struct kube_volume persistent;
 
 	stores_paths(orphans->config, volume->key, &paths);

@@ -29,7 +29,7 @@ static void report_health(struct attachment *a)
 				 ? since_ms >= CHECKS_PER_EVENT * a->config->check_interval_ms
 				 : !healthy && since_ms >= EVENT_REPEAT_MS;
 	char message[VOLUME_URL_SIZE + RETERR_TEXT_SIZE + 2];
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!due)
 		return;
@@ -65,7 +65,7 @@ static int check_daemon(struct attachment *a, struct reterr *err)
 /* A drain must wait for an unreleased volume even while that has no daemon, as after a reboot. */
 static void keep_supervisor(struct attachment *a)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (a->task == TASK_NONE && launcher_start(&a->launcher, &err) < 0)
 		log_warning("%s: %s", a->record.url, err.text);
@@ -128,7 +128,7 @@ static uint64_t watch(void *arg)
 {
 	struct attachment *a = arg;
 	CLEANUP(volume_unlock) struct volume volume = a->volume;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!volume_trylock(&volume))
 		return LOCKED_PAUSE_MS;

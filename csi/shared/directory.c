@@ -45,8 +45,8 @@ static bool would_wait(const struct probe *probe)
 /* Returns a descriptor. The empty directory beneath the mount must never pass for the filesystem. */
 static int open_member(struct grpc_call *call, const char *mountpoint)
 {
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
-	struct reterr err = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
+	struct reterr err = {};
 	struct probe probe;
 	struct stat st;
 
@@ -146,7 +146,7 @@ static int move_to_top(int dir, const char *name, int top)
 static int flatten(const struct grpc_call *call, int top, const char *name)
 {
 	CLEANUP(fd_close) int dir = openat(top, name, OPEN_FLAGS);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	if (dir < 0)
 		return -errno;
@@ -163,7 +163,7 @@ static int flatten(const struct grpc_call *call, int top, const char *name)
 static int thin_out(const struct grpc_call *call, int volumes, const char *id)
 {
 	CLEANUP(fd_close) int top = openat(volumes, id, OPEN_FLAGS);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	if (top < 0)
 		return -errno;

@@ -38,8 +38,8 @@ static int create_volume(void *arg, struct grpc_call *call, const void *message)
 	const struct csi_config *config = arg;
 	const Csi__CreateVolumeRequest *request = message;
 	Csi__CreateVolumeResponse response = CSI__CREATE_VOLUME_RESPONSE__INIT;
-	CLEANUP(volume_unlock) struct volume lock = {0};
-	struct topology topology = {0};
+	CLEANUP(volume_unlock) struct volume lock = {};
+	struct topology topology = {};
 	Csi__Topology *nodes = topology_init(&topology, config);
 	Csi__Volume volume;
 
@@ -61,7 +61,7 @@ static int create_volume(void *arg, struct grpc_call *call, const void *message)
 static int delete_volume(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__DeleteVolumeRequest *request = message;
-	CLEANUP(volume_unlock) struct volume lock = {0};
+	CLEANUP(volume_unlock) struct volume lock = {};
 
 	int r = volume_lock_name(call, request->volume_id, &lock);
 	if (r == 0)
@@ -103,5 +103,5 @@ const struct grpc_method shared_controller_methods[] = {
 	{SERVICE "ValidateVolumeCapabilities",
 	 &csi__validate_volume_capabilities_request__descriptor, validate_capabilities},
 	{SERVICE "ControllerGetCapabilities", &csi__empty__descriptor, get_capabilities},
-	{0},
+	{},
 };

@@ -42,7 +42,7 @@ static int publish(const struct csi_config *config, struct grpc_call *call,
 {
 	CLEANUP(fd_close)
 	int dir = directory_open(call, config, order->request->volume_id, order->attributes.create);
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (dir < 0)
 		return dir;
@@ -66,9 +66,9 @@ static bool shows(const struct mountinfo *mount, const char *id)
 static int publish_volume(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__NodePublishVolumeRequest *request = message;
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
-	CLEANUP(volume_unlock) struct volume lock = {0};
-	struct reterr err = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
+	CLEANUP(volume_unlock) struct volume lock = {};
+	struct reterr err = {};
 	struct order order;
 
 	int r = order_parse_shared(call, request, &order);
@@ -92,8 +92,8 @@ static int publish_volume(void *arg, struct grpc_call *call, const void *message
 static int unpublish_volume(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__NodeUnpublishVolumeRequest *request = message;
-	CLEANUP(volume_unlock) struct volume lock = {0};
-	struct reterr err = {0};
+	CLEANUP(volume_unlock) struct volume lock = {};
+	struct reterr err = {};
 
 	int r = order_check_target(call, request->target_path);
 	if (r == 0 && !*request->volume_id)
@@ -115,11 +115,11 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 {
 	const Csi__NodeGetVolumeStatsRequest *request = message;
 	const struct csi_config *config = arg;
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
-	CLEANUP(volume_unlock) struct volume lock = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
+	CLEANUP(volume_unlock) struct volume lock = {};
 	char job[PATH_MAX + sizeof("the statistics of ")];
-	struct probe probe = {0};
-	struct reterr err = {0};
+	struct probe probe = {};
+	struct reterr err = {};
 
 	if (!*request->volume_id || !*request->volume_path)
 		return grpc_fail(call, GRPC_INVALID_ARGUMENT,
@@ -159,7 +159,7 @@ static int get_info(void *arg, struct grpc_call *call, const void *message)
 {
 	const struct csi_config *config = arg;
 	Csi__NodeGetInfoResponse response;
-	struct topology topology = {0};
+	struct topology topology = {};
 
 	(void)message;
 	csi__node_get_info_response__init(&response);
@@ -178,5 +178,5 @@ const struct grpc_method shared_node_methods[] = {
 	 get_volume_stats},
 	{SERVICE "GetCapabilities", &csi__empty__descriptor, get_capabilities},
 	{SERVICE "GetInfo", &csi__empty__descriptor, get_info},
-	{0},
+	{},
 };

@@ -34,7 +34,7 @@ int uses_remove(const struct csi_config *config, const char *key, struct reterr 
 int uses_state(const struct csi_config *config, const char *target, struct mountinfo *ret,
 	       struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo member = {0};
+	CLEANUP(mountinfo_done) struct mountinfo member = {};
 
 	int r = bind_find(target, ret, err);
 	if (r <= 0)
@@ -63,7 +63,7 @@ static int replace_if_lost(const struct csi_config *config, const struct kube *k
 			   const char *key, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	char message[3 * KUBE_NAME_SIZE];
 	struct kube_pod pod;
 
@@ -95,11 +95,11 @@ static uint64_t check_all(void *arg)
 {
 	const struct uses_watch *watch = arg;
 	const struct csi_config *config = watch->config;
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_load(AT_FDCWD, config->run_dir, &it);
 	while (dir_iter_next(&it, &r)) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		if (strlen(it.name) == HASH_TEXT_LENGTH &&
 		    replace_if_lost(config, watch->kube, it.name, &err) < 0)
 			log_event(nullptr, &err);

@@ -52,7 +52,7 @@ static int perform(struct remote *remote, struct exchange *x, struct reterr *err
 
 int remote_task(struct remote *remote, struct reterr *err)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "status");
 	return perform(remote, &x, err);
@@ -60,7 +60,7 @@ int remote_task(struct remote *remote, struct reterr *err)
 
 bool remote_has_ended(struct remote *remote)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "status");
 	const int task = perform(remote, &x, nullptr);
@@ -70,7 +70,7 @@ bool remote_has_ended(struct remote *remote)
 void remote_start(struct remote *remote, unsigned task, const char *label,
 		  const struct csi_command *command)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "start");
 	json_name_uint(&x.w, "task", task);
@@ -92,7 +92,7 @@ void remote_start(struct remote *remote, unsigned task, const char *label,
 
 int remote_limit(struct remote *remote, uint64_t wait_ms, struct reterr *err)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "limit");
 	json_name_uint(&x.w, "limit_ms", wait_ms);
@@ -104,7 +104,7 @@ int remote_limit(struct remote *remote, uint64_t wait_ms, struct reterr *err)
 
 int remote_stop(struct remote *remote, unsigned task, uint64_t wait_ms)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "stop");
 	json_name_uint(&x.w, "task", task);
@@ -115,7 +115,7 @@ int remote_stop(struct remote *remote, unsigned task, uint64_t wait_ms)
 
 int remote_finish(struct remote *remote, struct buf *output, struct reterr *why)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "finish");
 	const int task = perform(remote, &x, why);
@@ -129,7 +129,7 @@ int remote_finish(struct remote *remote, struct buf *output, struct reterr *why)
 
 void remote_exit(struct remote *remote)
 {
-	CLEANUP(exchange_done) struct exchange x = {0};
+	CLEANUP(exchange_done) struct exchange x = {};
 
 	begin(&x, "exit");
 	(void)perform(remote, &x, nullptr);

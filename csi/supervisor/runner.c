@@ -75,7 +75,7 @@ static bool relay(struct runner *runner, int wait_ms)
 
 static bool has_exited(pid_t pid)
 {
-	siginfo_t info = {0};
+	siginfo_t info = {};
 
 	return waitid(P_PID, (id_t)pid, &info, WEXITED | WNOHANG | WNOWAIT) < 0 || info.si_pid != 0;
 }

@@ -55,7 +55,7 @@ static void forget(struct process *p)
 
 static int start(struct process *p, const char *program, yajl_val request)
 {
-	const char *args[ARGS_MAX + 1] = {0};
+	const char *args[ARGS_MAX + 1] = {};
 	const struct csi_config config = {.program = program,
 					  .host = json_get_text(request, "host"),
 					  .pod_identity = json_is_true(request, "identity")};
@@ -122,7 +122,7 @@ static int reply(int fd, struct process *p)
 	if (p->repaired)
 		json_name_bool(&w, "repaired", true);
 	if (p->task && !p->runner) {
-		uint8_t data[OUTPUT_MAX] = {0};
+		uint8_t data[OUTPUT_MAX] = {};
 		struct slice output = {.data = data};
 
 		if (p->output >= 0 && fd_read_at(p->output, data, OUTPUT_MAX, 0, &output.size) < 0)

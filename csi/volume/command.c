@@ -117,8 +117,8 @@ static int build_environment(const struct csi_command *command, struct words *en
 int command_start(const struct csi_command *command, int output_fd, int error_fd, pid_t *ret,
 		  struct reterr *err)
 {
-	CLEANUP(words_done) struct words argv = {0};
-	CLEANUP(words_done) struct words env = {0};
+	CLEANUP(words_done) struct words argv = {};
+	CLEANUP(words_done) struct words env = {};
 
 	int r = build_argv(command, &argv);
 	if (r == 0)

@@ -55,7 +55,7 @@ int owner_ask(const struct grpc_call *call, const char *url, owner_run_fn *run, 
 int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
 		  struct owner *ret)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = owner_ask(call, url, run, arg, ret, &err);
 	return r < 0 ? grpc_fail(call, r == -EIO ? GRPC_UNAVAILABLE : GRPC_INTERNAL, "%s", err.text)

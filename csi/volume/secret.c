@@ -166,7 +166,7 @@ static int write_files(const char *dir, const struct slice values[KEYS])
 
 int secret_save(struct grpc_call *call, Csi__Entry *const *entries, size_t count, const char *dir)
 {
-	struct slice values[KEYS] = {0};
+	struct slice values[KEYS] = {};
 
 	for (size_t i = 0; i < count; i++) {
 		int r = take_entry(call, entries[i], values);

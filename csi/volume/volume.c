@@ -57,7 +57,7 @@ static const char *url_fault(const struct csi_config *config, const char *url)
 static int make(struct grpc_call *call, const struct csi_config *config, const char *url,
 		const char *suffix, struct volume *ret)
 {
-	struct volume volume = {0};
+	struct volume volume = {};
 	size_t length = strlen(url);
 
 	while (length > 0 && url[length - 1] == '/')

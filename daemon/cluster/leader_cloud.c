@@ -53,7 +53,7 @@ static bool owns_bucket(const struct leader_cloud *leader, uint64_t wait_ms)
 /* A leader that asks for the bucket and does not get it is read-only. */
 static bool gets_bucket(struct leader_cloud *leader, uint64_t wait_ms)
 {
-	struct reterr why = {0}, reason;
+	struct reterr why = {}, reason;
 
 	const int r = acquire_for_leader(leader->store, notify_sleep, &why);
 	if (r == 0)
@@ -132,7 +132,7 @@ int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t *term
 {
 	uint64_t found = 0;
 	char id[UUID_TEXT_LENGTH + 1];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!leader->store->cloud)
 		return 0;

@@ -84,7 +84,7 @@ static bool find_witness(const struct identity *identity, const struct member_st
 			 struct cluster_status *ret)
 {
 	static const struct control_request request = {.type = CONTROL_STATUS};
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 
 	for (unsigned i = 0; i < state->config.count; i++) {
 		const struct member *peer = &state->config.members[i];
@@ -115,7 +115,7 @@ static bool are_enough(const struct cluster_status *status, uint32_t self, const
 static int check_peers(const struct identity *identity, const struct member_state *state,
 		       struct cluster_status *status, struct reterr *err)
 {
-	bool current[MEMBERS_MAX] = {0};
+	bool current[MEMBERS_MAX] = {};
 
 	if (!find_witness(identity, state, status))
 		return reterr_set(err, -EAGAIN, "the other members have no leader");
@@ -148,7 +148,7 @@ static int send_table(const struct identity *identity, const struct member *peer
 		      const struct machine_table *table, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf encoded = {.max = MACHINE_TABLE_SIZE_MAX};
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 
 	if (machine_table_write(table, &encoded) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
@@ -161,8 +161,8 @@ static int send_table(const struct identity *identity, const struct member *peer
 static int fence_original(const struct identity *identity, const struct cluster_status *status,
 			  const struct machine_table *table, struct reterr *err)
 {
-	bool recorded[MEMBERS_MAX] = {0};
-	struct reterr why = {0};
+	bool recorded[MEMBERS_MAX] = {};
+	struct reterr why = {};
 
 	for (unsigned i = 0; i < status->count; i++) {
 		const struct member *peer = &status->members[i].member;
@@ -185,8 +185,8 @@ static int fence_original(const struct identity *identity, const struct cluster_
 static int prove_by_peers(const struct identity *identity, const struct member_state *state,
 			  const struct machine_table *table, struct reterr *err)
 {
-	struct cluster_status status = {0};
-	struct peer_list own = {0};
+	struct cluster_status status = {};
+	struct peer_list own = {};
 
 	if (peer_list_add(&own, identity->address, nullptr) < 0 ||
 	    peer_list_find_local(&own, nullptr) < 0)
@@ -204,7 +204,7 @@ static int move_member(const struct rehost *self, const struct identity *identit
 		       const struct member_state *state, struct reterr *err)
 {
 	struct disk *disk = self->store.disk;
-	struct disk_identity here = {0};
+	struct disk_identity here = {};
 	struct machine_table table;
 
 	int r = machine_table_load(identity, &table, err);
@@ -271,7 +271,7 @@ static bool takes_over(const struct rehost *self)
 
 static int decide(struct rehost *self, struct reterr *err)
 {
-	struct lock_owner last = {0};
+	struct lock_owner last = {};
 
 	(void)!lock_owner_find(self->path, &last);
 	if (store_lock(&self->store, true, nullptr) < 0)
@@ -323,7 +323,7 @@ void rehost_store(const char *path, const struct options *options)
 		return;
 	CLEANUP(fd_close) int directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	struct rehost self = {.path = path, .directory = directory, .options = options};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (directory < 0 || store_describe_at(path, &self.description, nullptr) < 0)
 		return; /* the mount reports it */

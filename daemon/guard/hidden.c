@@ -45,8 +45,8 @@ static void add(struct found *found, const char *name)
 
 char *hidden_describe(int at, const char *directory, char text[static HIDDEN_TEXT_LENGTH])
 {
-	struct found found = {0};
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	struct found found = {};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	text[0] = '\0';
 	int r = dir_iter_open(at, directory, &it);

@@ -117,7 +117,7 @@ static enum MHD_Result reply(struct MHD_Connection *connection, int status, cons
 		MHD_create_response_from_buffer(text->size, text->data, MHD_RESPMEM_MUST_FREE);
 	if (!response)
 		return MHD_NO;
-	*text = (struct buf){0};
+	*text = (struct buf){};
 	(void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
 	(void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
 	(void)MHD_add_response_header(response, "Content-Security-Policy", policy);
@@ -224,7 +224,7 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 
 int http_check_address(const char *address, bool is_public, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct address parts;
 
 	if (!is_public && !address_is_loopback(address))

@@ -76,7 +76,7 @@ void notify_block_signals(void)
 void notify_handle_signals(bool foreground)
 {
 	struct sigaction action = {.sa_handler = on_stop_signal, .sa_flags = SA_RESTART};
-	struct sigaction hangup = {0};
+	struct sigaction hangup = {};
 	const sigset_t set = stop_set();
 
 	(void)sigemptyset(&action.sa_mask);

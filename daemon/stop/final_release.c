@@ -19,7 +19,7 @@ enum { PAUSE_MS = 500 };
 void final_release_upload(struct final_upload *upload, struct reterr *ret_obstacle)
 {
 	const struct store *store = upload->store;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int published = properties_publish(store->properties, store->engine, &why);
 	upload->releases = true;
@@ -29,7 +29,7 @@ void final_release_upload(struct final_upload *upload, struct reterr *ret_obstac
 		uploaded = release_check_server(store, &why);
 	const int r = uploaded < 0 ? uploaded : published;
 	const bool adds = upload->why.code && strcmp(upload->why.text, why.text) != 0;
-	*ret_obstacle = (struct reterr){0};
+	*ret_obstacle = (struct reterr){};
 	if (r < 0)
 		(void)reterr_set(ret_obstacle, r, "%s%s%s", store_why(&why, r), adds ? ": " : "",
 				 adds ? upload->why.text : "");

@@ -111,7 +111,7 @@ void member_stop_upload(struct member_stop *stop, bool replicated)
 void member_stop_follow(struct member_stop *stop)
 {
 	uint64_t until_ms = clock_now_ms() + ELECTION_MS, least = UINT64_MAX;
-	struct departure_survey survey = {0};
+	struct departure_survey survey = {};
 	const struct departure_answer *leader = &survey.leader;
 	unsigned pause_ms = 0;
 

@@ -55,7 +55,7 @@ static void attempt_begin(struct attempt *ret, struct engine_segment *segment, b
 	}
 	for (size_t i = 0; i < ret->all.count; i++) {
 		struct holder *holder = &ret->complete[ret->count];
-		struct reterr why = {0};
+		struct reterr why = {};
 		const int r = holder_open(ret->all.items[i], holder, &why);
 		if (r < 0 && r != -ENODATA)
 			note_failure(ret, r, &why);
@@ -136,7 +136,7 @@ static size_t read_piece(struct attempt *attempt, uint8_t *data, size_t size, ui
 
 	for (size_t i = 0; i < attempt->count; i++) {
 		const struct holder *holder = &attempt->complete[i];
-		struct reterr why = {0};
+		struct reterr why = {};
 		struct holder_run run;
 		size_t got = 0;
 
@@ -312,7 +312,7 @@ int engine_segment_next_addressed(struct engine *e, uint32_t *cursor, struct eng
 				  struct reterr *err)
 {
 	for (struct engine_segment *stored; (stored = engine_segment_next(e, *cursor));) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		struct holder holder;
 
 		*cursor = engine_segment_number(stored);
@@ -333,7 +333,7 @@ int engine_segment_next_addressed(struct engine *e, uint32_t *cursor, struct eng
 
 struct engine_pointer engine_pointer_stored(struct engine *e, const struct engine_pointer *pointer)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 
 	if (!engine_has_remnants(e, &pointer->segment) ||
 	    engine_holders(e, &pointer->segment, false, &holders) < 0)
@@ -351,5 +351,5 @@ bool engine_kept_atom(struct engine *e, const struct engine_pointer *pointer)
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 
 	return segment && engine_is_compacted(segment) &&
-	       engine_frame_size_at(e, segment, pointer->offset, &(struct engine_frame){0}) == 0;
+	       engine_frame_size_at(e, segment, pointer->offset, &(struct engine_frame){}) == 0;
 }

@@ -62,7 +62,7 @@ void engine_garbage_set(struct engine *e, uint64_t size, bool save)
 
 bool engine_atom_is_local(struct engine *e, const struct engine_pointer *atom)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct engine_segment *segment = engine_segment_find_atoms(e, &atom->segment);
 
 	if (!segment)

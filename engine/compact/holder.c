@@ -102,7 +102,7 @@ static int read_table(struct engine_segment *segment, struct engine_extent block
 	if (cache_get(cache, key, skip, data, size))
 		return 0;
 	struct table_block loaded = {.key = key};
-	struct reterr why = {0};
+	struct reterr why = {};
 	const int r = read_exactly(segment, loaded.bytes, whole, block.from, &why);
 	const bool damaged = r == -EBADMSG || r == -EIO;
 	if (r < 0 && !(damaged && read_second_table(segment, loaded.bytes, whole, block.from)))
@@ -122,7 +122,7 @@ static int malformed(const struct engine_segment *segment, struct reterr *err)
 
 int holder_open(struct engine_segment *segment, struct holder *ret, struct reterr *err)
 {
-	uint8_t head[REMNANT_HEAD_SIZE] = {0};
+	uint8_t head[REMNANT_HEAD_SIZE] = {};
 	const uint8_t *origin = head + ENGINE_FRAME_HEADER_SIZE,
 		      *lengths = origin + sizeof(struct uuid);
 
@@ -157,7 +157,7 @@ static int read_entry(const struct holder *holder, uint64_t index, uint64_t ret[
 	const uint64_t end = remnant_table_size(holder->runs) - REMNANT_TAIL_SIZE;
 	const struct engine_extent block = {from,
 					    end - from < BLOCK_BYTES ? end : from + BLOCK_BYTES};
-	uint8_t bytes[REMNANT_ENTRY_SIZE] = {0};
+	uint8_t bytes[REMNANT_ENTRY_SIZE] = {};
 
 	const int r = read_table(holder->segment, block, bytes, sizeof(bytes),
 				 REMNANT_HEAD_SIZE + index * REMNANT_ENTRY_SIZE, err);
@@ -175,7 +175,7 @@ static int read_entry(const struct holder *holder, uint64_t index, uint64_t ret[
 static int search(const struct holder *holder, enum column column, uint64_t offset,
 		  struct holder_run *ret, uint64_t *ret_next, struct reterr *err)
 {
-	uint64_t low = 0, high = holder->runs, before[COLUMNS] = {0}, entry[COLUMNS];
+	uint64_t low = 0, high = holder->runs, before[COLUMNS] = {}, entry[COLUMNS];
 	int r = 0;
 
 	*ret = (struct holder_run){.to = holder->runs == 0 ? holder->length : 0};
@@ -252,7 +252,7 @@ int engine_holder_origin(struct engine_segment *segment, struct uuid *ret)
 
 int engine_holder_locate(struct engine_segment *segment, uint64_t offset, uint64_t *ret)
 {
-	struct holder_run run = {0};
+	struct holder_run run = {};
 	struct holder holder;
 
 	int r = holder_open(segment, &holder, nullptr);
@@ -281,7 +281,7 @@ int engine_holder_address(struct engine_segment *segment, uint64_t stored,
 int engine_holder_frames(struct engine_segment *segment, uint64_t from, struct engine_frame *frames,
 			 size_t count, size_t *ret)
 {
-	struct holder_run run = {0};
+	struct holder_run run = {};
 	struct holder holder;
 	size_t listed = 0;
 

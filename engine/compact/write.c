@@ -43,7 +43,7 @@ uint64_t engine_extents_merge(struct engine_extents *set)
 void engine_extents_done(struct engine_extents *set)
 {
 	free(set->items);
-	*set = (struct engine_extents){0};
+	*set = (struct engine_extents){};
 }
 
 /* A false pointer may address the inside of a frame. A part of one would break the remnant's index. */

@@ -66,7 +66,7 @@ static int write_files(struct engine *e, const struct damage_file *file, struct 
 static int save(struct engine *e, struct reterr *err)
 {
 	struct damage_table *table = &e->damage;
-	CLEANUP(damage_file_done) struct damage_file copy = {0};
+	CLEANUP(damage_file_done) struct damage_file copy = {};
 
 	mutex_lock(&table->lock);
 	if (!table->unsaved || e->options.read_only) {
@@ -97,7 +97,7 @@ int damage_save(struct engine *e, struct reterr *err)
 
 int engine_damage_keep(struct engine *e, struct reterr *err)
 {
-	CLEANUP(damage_file_done) struct damage_file file = {0};
+	CLEANUP(damage_file_done) struct damage_file file = {};
 
 	if (engine_damage_changes(e) <= 1)
 		return 0; /* as loaded */
@@ -133,7 +133,7 @@ bool engine_damage_find(struct engine *e, enum engine_damage kinds,
 			const struct segment_range *range, struct segment_range *ret)
 {
 	struct damage_table *table = &e->damage;
-	struct segment_range rest = *range, first = {0};
+	struct segment_range rest = *range, first = {};
 
 	if (!(atomic_load(&table->kinds) & kinds))
 		return false;

@@ -143,7 +143,7 @@ uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start)
 {
 	struct engine *e = segment_engine(segment);
 	struct healing h = {.segment = segment};
-	struct reterr why = {0};
+	struct reterr why = {};
 	bool healed = false;
 
 	if (segment_parts_are_copies(segment) || !e->opened.writable)

@@ -58,7 +58,7 @@ void engine_damage_note(struct engine *e, const struct segment_range *range)
 
 int engine_damage_list_live(struct engine *e, enum engine_damage kinds, struct segment_ranges *ret)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges all = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges all = {};
 
 	int r = engine_damage_list(e, kinds, &all);
 	for (size_t i = 0; r == 0 && i < all.count; i++)

@@ -645,7 +645,7 @@ static int memory_space(struct disk *base, struct disk_space *ret)
 static int memory_identity(struct disk *disk, struct disk_identity *ret)
 {
 	(void)disk;
-	*ret = (struct disk_identity){0};
+	*ret = (struct disk_identity){};
 	return 0;
 }
 

@@ -346,7 +346,7 @@ static int write_piece(struct overlay *overlay, struct overlay_file *file, struc
 	struct contents *contents = file->contents;
 	const size_t index = (size_t)(offset / DISK_BLOCK_SIZE);
 	const uint64_t start = offset - offset % DISK_BLOCK_SIZE;
-	uint8_t block[DISK_BLOCK_SIZE] = {0};
+	uint8_t block[DISK_BLOCK_SIZE] = {};
 
 	if (!position_of(contents, offset) && start >= contents->lower_size && slice_is_zero(bytes))
 		return 0;

@@ -54,7 +54,7 @@ static void estimate_capacity(struct pacer *pacer)
 			MAX(speed, known - known / 4); /* the disk may only have stalled */
 	}
 	pacer->slowed_at = slowed ? sampled : 0;
-	pacer->sample = (struct pacer_sample){0};
+	pacer->sample = (struct pacer_sample){};
 }
 
 static void count_busy_time(struct pacer *pacer, uint64_t now_us)

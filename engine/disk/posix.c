@@ -377,7 +377,7 @@ static int entry_is_dir(const struct dir_iter *entry, bool *ret)
 
 static int posix_list(struct disk *base, const char *path, disk_list_fn *fn, void *arg)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	int fd = open_dir(posix_disk_of(base), path);
 
 	int r = fd < 0 ? fd : dir_iter_open(fd, ".", &it);

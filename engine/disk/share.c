@@ -54,7 +54,7 @@ size_t posix_share_slice(const struct posix_disk *disk)
 struct posix_use posix_share_begin_transfer(struct posix_disk *disk, uint64_t size)
 {
 	if (size <= SHORT_SIZE_MAX)
-		return (struct posix_use){0};
+		return (struct posix_use){};
 	mutex_lock(&disk->pacer_lock);
 	pacer_begin_transfer(&disk->pacer, clock_now_us());
 	mutex_unlock(&disk->pacer_lock);

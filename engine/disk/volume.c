@@ -45,7 +45,7 @@ static bool add_line(int device, const char *name, char text[static PATH_MAX])
 /* Opens the sole device underlying DEVICE. */
 static int open_slave(int device)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(device, "slaves", &it);
 	if (!dir_iter_next(&it, &r))
@@ -133,7 +133,7 @@ static bool is_on_disk(int device, unsigned depth)
 bool posix_volume_replaces(int dir_fd, const uint8_t former[static HASH_SIZE])
 {
 	CLEANUP(fd_close) int own = open_device(dir_fd);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	if (own < 0 || !is_on_disk(own, 0))
 		return false;

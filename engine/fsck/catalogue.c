@@ -24,7 +24,7 @@ static int add_segment(struct fsck *f, struct fsck_segment **ret)
 	if (r < 0)
 		return r;
 	*ret = &f->segments[f->segment_count++];
-	**ret = (struct fsck_segment){0};
+	**ret = (struct fsck_segment){};
 	return 0;
 }
 
@@ -201,7 +201,7 @@ static int check_classes(struct fsck *f)
 int fsck_check_catalogue(struct fsck *f)
 {
 	struct catalogue *catalogue = nullptr;
-	struct reterr finding = {0};
+	struct reterr finding = {};
 
 	int r = catalogue_open(f->disk, &f->superblock.store, true, collect_record, f, &finding,
 			       &catalogue);
@@ -256,7 +256,7 @@ void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,
 /* Stops the walk with -EEXIST at the first evicted part. */
 static int find_evicted(void *arg, const struct uuid *uuid)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 
 	const int r = part_list_load(arg, uuid, &list);
 	for (size_t i = 0; r == 0 && i < list.count; i++)
@@ -291,7 +291,7 @@ static bool may_lack_inherited(const struct fsck *f)
  */
 static int is_ahead_of_remote(struct fsck *f, const struct engine_inherited *remote)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 	uint64_t size = 0;
 
 	int r = part_list_has_bytes(f->disk, &f->geometry, &remote->uuid);

@@ -70,7 +70,7 @@ int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t 
 		     const struct hash *checksum)
 {
 	const struct fetch copies = copies_of(f, &range->segment, checksum);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (read_download(f, range, data, checksum))
 		return 1;
@@ -108,7 +108,7 @@ int fsck_needs_backup(struct fsck *f, const struct fsck_segment *segment,
 int fsck_read_bucket(struct fsck *f, const struct segment_range *range, uint8_t *data)
 {
 	const struct fetch copies = bucket_of(f, &range->segment);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (copies.count == 0)
 		return 0;
@@ -154,7 +154,7 @@ int fsck_stream_copies(struct fsck *f, const struct segment_range *range, fsck_b
 {
 	const struct fetch copies = copies_of(f, &range->segment, nullptr);
 	struct stream stream = {.fn = fn, .arg = arg};
-	struct reterr why = {0};
+	struct reterr why = {};
 	uint64_t at = range->from;
 
 	int r = stream_download(f, range, &at, &stream);
@@ -216,7 +216,7 @@ static int find_next_piece(struct fsck *f, const struct uuid *segment, uint64_t 
 	for (size_t i = 0; i < copies.count; i++) {
 		struct remote_reader *copy = copies.copies[i];
 		uint64_t at = 0;
-		struct reterr why = {0};
+		struct reterr why = {};
 
 		int r = copy && copy->ops->optional.next_piece
 				? copy->ops->optional.next_piece(copy, segment, offset, &at, &why)

@@ -17,7 +17,7 @@ static bool may_lack_records(const struct fsck *f)
 static void report_loss(struct fsck *f, const struct uuid *segment, const char *what)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding = {0};
+	struct reterr finding = {};
 
 	(void)reterr_set(&finding, -EIDRM, "segment %s: %s", uuid_format(segment, text), what);
 	if (f->options.found)
@@ -86,7 +86,7 @@ int fsck_forget_uploaded(struct fsck *f, struct reterr *err)
 /* Returns 1 if the segment's tables reach beyond LENGTH, or if the last one cannot tell. */
 static int tables_may_exceed(struct fsck *f, const struct uuid *uuid, uint64_t length)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 	struct sealed_header header;
 	void *table;
 
@@ -124,7 +124,7 @@ static int forget_if_orphaned(void *arg, const struct uuid *uuid)
 /* Returns 1 if the data area of one of the segment's parts is not blank. */
 static int has_written_part(struct fsck *f, const struct uuid *uuid)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 	uint64_t end = 0;
 
 	int r = part_list_load(f->disk, uuid, &list);

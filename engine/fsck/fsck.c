@@ -39,7 +39,7 @@
 
 static int check_journal(struct fsck *f)
 {
-	struct reterr finding = {0};
+	struct reterr finding = {};
 	struct journal *journal;
 
 	int r = journal_new(f->disk, &f->superblock.store, true, &journal);
@@ -76,7 +76,7 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 	else if (f->superblock.bad_copies)
 		fsck_damage(f,
 			    "superblock: one of its two copies is damaged; the other one is used");
-	struct reterr why = {0};
+	struct reterr why = {};
 	r = fsck_check_catalogue(f);
 	if (r == 0)
 		r = fsck_restore_inherited(f, &why);
@@ -226,7 +226,7 @@ int engine_fsck(struct disk *disk, const struct engine_fsck_options *options,
 	struct fsck f = {.disk = disk, .options = *options};
 	uint64_t left = 0;
 
-	*ret = (struct engine_fsck_result){0};
+	*ret = (struct engine_fsck_result){};
 	int r = superblock_exists(disk, err);
 	if (r == 0)
 		r = disk->ops->lock(disk, options->repair, err);

@@ -193,7 +193,7 @@ static int repair_chunk(struct chunk_check *check)
 		found = fetch_from_bucket(check, check->chunk.to);
 	if (found < 0 && f->options.allow_data_loss)
 		return found;
-	f->unreachable = (struct reterr){0}; /* the chunk is left as it is */
+	f->unreachable = (struct reterr){}; /* the chunk is left as it is */
 	if (found == 0 && f->options.allow_data_loss && f->pass == FSCK_PASS_REPAIR)
 		return lose_chunk(check);
 	return found > 0 ? restore_chunk(check) : record_chunk(check);

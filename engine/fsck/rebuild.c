@@ -129,7 +129,7 @@ enum filling { FILL_FROM_COPIES, FILL_AS_LOST };
 /* Adds one part that ends at or before TO. Returns 1, or 0 if the copies have nothing. */
 static int add_part(struct fsck *f, struct fsck_segment *segment, uint64_t to, enum filling filling)
 {
-	CLEANUP(new_part_close) struct new_part part = {0};
+	CLEANUP(new_part_close) struct new_part part = {};
 	struct segment_range range = {segment->record.uuid, segment->length, to};
 
 	if (range.to - range.from > f->geometry.data_size)
@@ -240,7 +240,7 @@ static int pass_hole(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 
 int fsck_fill_with_losses(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
-	struct disk_space space = {0};
+	struct disk_space space = {};
 
 	int r = f->disk->ops->space(f->disk, &space);
 	if (r == 0 && to - segment->length > space.total + f->geometry.data_size)
@@ -357,7 +357,7 @@ static int replace_gap(void *arg, const struct part_scan *scan, const struct par
 
 int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment, struct part_scan *scan)
 {
-	CLEANUP(new_part_close) struct new_part part = {0};
+	CLEANUP(new_part_close) struct new_part part = {};
 
 	scan->bytes = new_part_append;
 	scan->gap = replace_gap;

@@ -171,7 +171,7 @@ static int adopt_part(struct inherited_check *check, const struct segment_range 
 /* REST has no valid part. But one with a bad table may hold the last copy of what the bucket lacks. */
 static int check_gap(struct inherited_check *check, struct segment_range rest)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 	struct fsck *f = check->f;
 	struct segment_range missing;
 	int r = 0;
@@ -200,7 +200,7 @@ static int check_range(void *arg, enum engine_location location, uint64_t start,
 {
 	struct inherited_check *check = arg;
 	const struct segment_range range = {check->segment->record.uuid, start, end};
-	struct reterr finding = {0};
+	struct reterr finding = {};
 
 	int r = location == ENGINE_LOCAL
 			? fsck_check_sealed(check->f, check->segment, start, &end, &finding)

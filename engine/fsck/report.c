@@ -42,7 +42,7 @@ void fsck_damaged_range(struct fsck *f, const struct segment_range *range)
 
 void fsck_fixed(struct fsck *f, const char *format, ...)
 {
-	struct reterr finding = {0};
+	struct reterr finding = {};
 	va_list args;
 
 	va_start(args, format);

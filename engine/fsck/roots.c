@@ -227,8 +227,8 @@ static uint64_t kept_roots(struct root_log *log)
 int fsck_check_roots(struct fsck *f)
 {
 	struct root_log *log = nullptr;
-	struct reterr finding = {0};
-	struct root_log_checked checked = {0};
+	struct reterr finding = {};
+	struct root_log_checked checked = {};
 	uint64_t before = f->result.problems;
 
 	int r = root_log_open(f->disk, true, &finding, &log);
@@ -297,7 +297,7 @@ static int find_copy(void *arg, uint64_t seq, const struct engine_root *later,
 		     struct engine_root *ret)
 {
 	struct fsck *f = arg;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = f->options.find_root
 			      ? f->options.find_root(f->options.arg, seq, later, ret, &why)

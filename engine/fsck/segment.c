@@ -46,7 +46,7 @@ static bool can_refetch(const struct fsck *f, const struct part_found *found)
 static int end_of_tree_frames(struct fsck *f, const struct uuid *segment, uint64_t start,
 			      struct disk_file *file, uint64_t *end)
 {
-	struct sealed_header before = {0};
+	struct sealed_header before = {};
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 	void *table;
 
@@ -203,7 +203,7 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 static int check_part(struct fsck *f, struct fsck_segment *segment, const struct part_found *found,
 		      uint64_t limit)
 {
-	struct reterr finding = {0};
+	struct reterr finding = {};
 
 	segment->length = found->start;
 	segment->torn = segment->torn_end = 0;

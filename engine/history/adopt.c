@@ -48,7 +48,7 @@ int engine_history_check_root(struct engine *e, const struct engine_root *root, 
 /* The first root that is neither pruned nor in a batch. */
 static uint64_t first_needed(struct engine *e, const struct root_history *history, uint64_t newest)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct root_batch batch;
 	uint64_t first = history->first;
 
@@ -61,7 +61,7 @@ static uint64_t first_needed(struct engine *e, const struct root_history *histor
 static int extend_log(struct engine *e, const struct root_history *history,
 		      const struct engine_root *newest, uint64_t last, struct reterr *err)
 {
-	CLEANUP(roots_done) struct roots roots = {0};
+	CLEANUP(roots_done) struct roots roots = {};
 	const uint64_t needed = first_needed(e, history, newest->seq);
 	struct slice records = buf_slice(&history->records);
 	struct root_entry entry;

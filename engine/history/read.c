@@ -77,7 +77,7 @@ struct root_entry entry_of_root(const struct engine_root *root)
 static struct engine_segment *find_batch(struct engine *e, uint64_t end, size_t *ret_size,
 					 bool *ret_truncated)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 	struct root_batch batch;
 

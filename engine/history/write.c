@@ -72,7 +72,7 @@ static bool is_obsolete(const struct pass *pass, const struct engine_segment_inf
 
 static int remove_obsolete(struct pass *pass)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 	struct root_batch batch;
 	int r = 0;
@@ -96,7 +96,7 @@ static int read_frame(void *frame, void *data, size_t size, uint64_t offset)
 
 static int write_batch(struct pass *pass, uint64_t first)
 {
-	CLEANUP(root_history_done) struct root_history roots = {0};
+	CLEANUP(root_history_done) struct root_history roots = {};
 	CLEANUP(buf_done) struct buf frame = {.max = APPEND_PIECE_MAX};
 	struct engine *e = pass->engine;
 	const uint64_t end = root_batch_end(first);

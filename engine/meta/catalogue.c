@@ -70,7 +70,7 @@ struct catalogue {
 static int encode_table(const struct uuid *store, const struct catalogue_table *table,
 			bool mirrored, struct buf *buf)
 {
-	struct uuid random = {0};
+	struct uuid random = {};
 
 	if (table->count > CATALOGUE_SLOT_MAX)
 		return -EFBIG;
@@ -109,8 +109,8 @@ static int write_table(struct disk *disk, const struct uuid *store,
 {
 	struct log_file log = {.disk = disk, .path = CATALOGUE_PATH};
 	struct log_file mirror = catalogue_mirror_of(disk, false);
-	CLEANUP(log_file_discard) struct log_file draft = {0};
-	CLEANUP(buf_done) struct buf contents = {0};
+	CLEANUP(log_file_discard) struct log_file draft = {};
+	CLEANUP(buf_done) struct buf contents = {};
 
 	int r = encode_table(store, table, mirrored, &contents);
 	if (r == 0)
@@ -129,13 +129,13 @@ int catalogue_create(struct disk *disk, const struct uuid *store)
 	int r = log_file_exists(disk, CATALOGUE_PATH);
 	if (r != 0)
 		return r < 0 ? r : -EEXIST;
-	return write_table(disk, store, &(struct catalogue_table){0}, false);
+	return write_table(disk, store, &(struct catalogue_table){}, false);
 }
 
 int catalogue_rebuild(struct disk *disk, const struct uuid *store,
 		      const struct catalogue_record *records, size_t count, struct reterr *err)
 {
-	CLEANUP(catalogue_table_done) struct catalogue_table table = {0};
+	CLEANUP(catalogue_table_done) struct catalogue_table table = {};
 	int r = catalogue_table_reserve(&table, count);
 	if (r < 0)
 		return reterr_set(err, r, "out of memory for %zu records", count);
@@ -208,7 +208,7 @@ static int append_group(struct catalogue *c, const struct put *group, size_t cou
 /* Writes the table plus GROUP to a new file, without changing the table. */
 static int rewrite_with(struct catalogue *c, const struct put *group, size_t count)
 {
-	CLEANUP(catalogue_table_done) struct catalogue_table next = {0};
+	CLEANUP(catalogue_table_done) struct catalogue_table next = {};
 	int r = catalogue_table_reserve(&next, c->table.count + count);
 	if (r < 0)
 		return r;
@@ -218,8 +218,8 @@ static int rewrite_with(struct catalogue *c, const struct put *group, size_t cou
 	for (size_t i = 0; i < count; i++, group = group->next)
 		catalogue_table_apply(&next, &group->record);
 
-	CLEANUP(log_file_discard) struct log_file draft = {0};
-	CLEANUP(buf_done) struct buf contents = {0};
+	CLEANUP(log_file_discard) struct log_file draft = {};
+	CLEANUP(buf_done) struct buf contents = {};
 	const bool mirrored = c->mirror.state != LOG_FILE_FOUND;
 	r = encode_table(&c->store, &next, mirrored, &contents);
 	if (r == 0)
@@ -511,7 +511,7 @@ static bool orders_deletion(const struct catalogue_table *table)
 static int load(struct catalogue *c, struct reterr *err)
 {
 	struct loading loading = {.c = c};
-	struct catalogue_scan scan = {0};
+	struct catalogue_scan scan = {};
 	int r = scan_files(&loading, err, &scan);
 	if (r == -ENOTSUP)
 		return r;

@@ -21,9 +21,9 @@ static int ignore_record(void *arg, const struct catalogue_record *record)
 int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,
 			  struct catalogue_mirror *ret)
 {
-	struct catalogue_scan scan = {0};
+	struct catalogue_scan scan = {};
 
-	*ret = (struct catalogue_mirror){0};
+	*ret = (struct catalogue_mirror){};
 	int r = log_file_open(mirror);
 	if (r == 0)
 		r = catalogue_scan(mirror->file, nullptr, store, ignore_record, nullptr, nullptr,
@@ -54,7 +54,7 @@ void catalogue_mirror_flush(struct log_file *mirror)
 
 void catalogue_mirror_replace(struct log_file *mirror, struct slice contents)
 {
-	CLEANUP(log_file_discard) struct log_file draft = {0};
+	CLEANUP(log_file_discard) struct log_file draft = {};
 
 	int r = log_file_draft(mirror, &draft);
 	if (r == 0)

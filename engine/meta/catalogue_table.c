@@ -12,7 +12,7 @@
 void catalogue_table_done(struct catalogue_table *table)
 {
 	free(table->records);
-	*table = (struct catalogue_table){0};
+	*table = (struct catalogue_table){};
 }
 
 int catalogue_table_reserve(struct catalogue_table *table, size_t more)

@@ -52,7 +52,7 @@ static int read_copy(struct disk *disk, const char *path, struct damage_file *re
 int damage_file_read(struct disk *disk, const struct superblock *superblock,
 		     struct damage_file *ret, struct reterr *err)
 {
-	struct damage_file copies[2] = {0};
+	struct damage_file copies[2] = {};
 	unsigned valid = 0, missing = 0;
 
 	for (size_t i = 0; i < ARRAY_SIZE(copies); i++) {

@@ -88,7 +88,7 @@ static int each_known(struct journal *j, engine_journal_fn *fn, void *arg, struc
 
 int journal_load(struct journal *j, engine_journal_fn *fn, void *arg, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = j->log.file ? 0 : log_file_open(&j->log);
 	if (r == -ENOENT) {
 		j->looked = true;
@@ -212,7 +212,7 @@ static int draft_end(struct journal *j, struct draft *draft)
 /* Writes the acknowledged records plus RECORD to a new file. */
 static int rewrite_with(struct journal *j, const void *record, size_t size)
 {
-	CLEANUP(draft_done) struct draft draft = {0};
+	CLEANUP(draft_done) struct draft draft = {};
 	uint64_t kept = j->at.records ? j->log.end : JOURNAL_HEADER_SIZE;
 
 	int r = draft_begin(j, kept + journal_record_span(size), &draft);
@@ -226,7 +226,7 @@ static int rewrite_with(struct journal *j, const void *record, size_t size)
 int journal_replace(struct journal *j, const void *const *records, const size_t *sizes,
 		    size_t count, struct reterr *err)
 {
-	CLEANUP(draft_done) struct draft draft = {0};
+	CLEANUP(draft_done) struct draft draft = {};
 	uint64_t total = JOURNAL_HEADER_SIZE;
 
 	int r = log_file_check_writable(&j->log, err);
@@ -309,7 +309,7 @@ int journal_mark(struct journal *j, struct reterr *err)
 
 static int keep_before_damage(struct journal *j)
 {
-	CLEANUP(draft_done) struct draft draft = {0};
+	CLEANUP(draft_done) struct draft draft = {};
 	char path[DISK_PATH_MAX];
 	struct journal_scan scan;
 

@@ -172,7 +172,7 @@ int superblock_decode_conf(struct slice text, struct superblock *ret, struct ret
 	const size_t key_size = strlen(spare_key);
 	const uint8_t *key = text.size ? memmem(text.data, text.size, spare_key, key_size)
 				       : nullptr;
-	uint8_t bytes[SUPERBLOCK_COPY_SIZE] = {0}, spare[SPARE_SIZE];
+	uint8_t bytes[SUPERBLOCK_COPY_SIZE] = {}, spare[SPARE_SIZE];
 
 	if (!key || text.size - (size_t)(key - text.data) < key_size + 2 * sizeof(spare))
 		return -ENODATA;
@@ -329,7 +329,7 @@ static int read_bytes(struct disk *disk, uint8_t bytes[static FILE_SIZE], size_t
 int superblock_exists(struct disk *disk, struct reterr *err)
 {
 	struct superblock sb;
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = superblock_read(disk, &sb, &why);
 	return r == -ENOENT ? reterr_set(err, r, "%s", why.text) : 0;
 }
@@ -345,9 +345,9 @@ static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_vali
 		return r;
 
 	struct slice rest = {.data = bytes, .size = size};
-	struct slice copies[SUPERBLOCK_COPY_COUNT] = {{0}};
+	struct slice copies[SUPERBLOCK_COPY_COUNT] = {{}};
 	struct slice valid[SUPERBLOCK_COPY_COUNT];
-	struct reterr why[SUPERBLOCK_COPY_COUNT] = {{0}};
+	struct reterr why[SUPERBLOCK_COPY_COUNT] = {{}};
 	int result[SUPERBLOCK_COPY_COUNT];
 	for (unsigned i = 0; i < SUPERBLOCK_COPY_COUNT; i++) {
 		if (slice_take(&rest, SUPERBLOCK_COPY_SIZE, &copies[i]) < 0) {
@@ -374,7 +374,7 @@ static int read_copies(struct disk *disk, struct superblock *ret, bool *ret_vali
 
 int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err)
 {
-	struct reterr why = {0}, spare_why = {0};
+	struct reterr why = {}, spare_why = {};
 	void *text = nullptr;
 	bool valid = false;
 	size_t size;

@@ -49,7 +49,7 @@ bool block_sums_match_sealed(const struct sealed *sealed, uint64_t first, size_t
 			     const uint8_t *data)
 {
 	uint8_t entries[PAGE_BLOCKS * ENTRY_SIZE];
-	uint64_t wanted[PAGE_BLOCKS] = {0};
+	uint64_t wanted[PAGE_BLOCKS] = {};
 	struct hash page;
 
 	if (disk_read_full(sealed->blocks, entries, count * ENTRY_SIZE, first * ENTRY_SIZE) < 0 ||

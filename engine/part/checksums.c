@@ -73,7 +73,7 @@ static void feed_blocks(struct part_checksums *sums, const uint8_t *data, size_t
 	for (size_t done = 0, take; done < size; done += take) {
 		const uint64_t at = sums->length + done;
 		const size_t left = DISK_BLOCK_SIZE - (size_t)(at % DISK_BLOCK_SIZE);
-		struct hash sum = {0};
+		struct hash sum = {};
 
 		take = size - done < left ? size - done : left;
 		feed_units(sums->block, at, DISK_BLOCK_SIZE, data + done, take, &sum);

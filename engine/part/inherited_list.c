@@ -40,7 +40,7 @@ static void describe_damage(const struct uuid *segment, uint64_t start, struct r
 int inherited_list_walk(struct disk *disk, const struct uuid *segment, uint64_t length,
 			inherited_range_fn *fn, void *arg, struct reterr *ret_damage)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 	uint64_t at = 0;
 
 	int r = part_list_load(disk, segment, &list);
@@ -85,7 +85,7 @@ static int clear_part(struct disk *disk, const struct uuid *segment, uint64_t st
 
 int inherited_list_clear(struct disk *disk, const struct uuid *segment, uint64_t from, uint64_t to)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 
 	int r = part_list_load(disk, segment, &list);
 	for (size_t i = 0; r == 0 && i < list.count; i++)

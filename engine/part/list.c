@@ -14,7 +14,7 @@
 /* Other names are leftovers of an interrupted seal. */
 static bool parse(const char *name, struct part_found *ret)
 {
-	*ret = (struct part_found){0};
+	*ret = (struct part_found){};
 	ret->data = part_name_parse(name, "", &ret->start) == 0;
 	ret->table = !ret->data && part_name_parse(name, ".table", &ret->start) == 0;
 	ret->has_marker = !ret->data && !ret->table &&
@@ -55,7 +55,7 @@ static void merge(struct part_list *list)
 int part_list_load(struct disk *disk, const struct uuid *segment, struct part_list *ret)
 {
 	static const enum part_file dirs[] = {PART_DATA, PART_TABLE};
-	struct part_list list = {0};
+	struct part_list list = {};
 	int r = 0;
 
 	for (size_t i = 0; i < ARRAY_SIZE(dirs) && r == 0; i++) {
@@ -78,7 +78,7 @@ int part_list_load(struct disk *disk, const struct uuid *segment, struct part_li
 void part_list_done(struct part_list *list)
 {
 	free(list->items);
-	*list = (struct part_list){0};
+	*list = (struct part_list){};
 }
 
 int part_file_open(struct disk *disk, enum part_file which, const struct uuid *segment,
@@ -269,7 +269,7 @@ static int part_has_bytes(struct disk *disk, const struct part_geometry *geometr
 int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 			const struct uuid *segment)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 
 	int r = part_list_load(disk, segment, &list);
 	for (size_t i = 0; r == 0 && i < list.count; i++)
@@ -281,7 +281,7 @@ int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 
 int part_list_class(struct disk *disk, const struct uuid *segment)
 {
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
 	struct disk_file *file = nullptr;
 	size_t got;
 

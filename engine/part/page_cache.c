@@ -103,7 +103,7 @@ static void release_locked(struct page_cache *cache, struct slot *slot)
 	mutex_assert_held(&cache->lock);
 	cache->bytes -= slot->page.size;
 	free(slot->page.data);
-	*slot = (struct slot){0};
+	*slot = (struct slot){};
 }
 
 /* An empty slot; nullptr if everything is pinned. */

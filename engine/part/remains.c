@@ -35,7 +35,7 @@ static struct hash entry_at(const struct survey *s, size_t index)
 	struct hash entry;
 
 	if (!s->table || disk_read_full(s->table, entry.bytes, HASH_SIZE, entry_offset(index)) < 0)
-		return (struct hash){0};
+		return (struct hash){};
 	return entry;
 }
 

@@ -268,7 +268,7 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 		     struct hash_stream *stream)
 {
 	enum { IN_CELL = RECORD + 1 }; /* the record's entry is first tried on the data area */
-	struct part_entry entry[IN_CELL + 1] = {0};
+	struct part_entry entry[IN_CELL + 1] = {};
 	bool usable[IN_CELL + 1];
 	const struct part_entry *unreadable = nullptr;
 
@@ -367,7 +367,7 @@ static int find_later(struct part_scan *scan, struct tables *tables, uint32_t sl
 /* Judges the invalid *SLOT. Returns 1 if it was passed as a gap, and the scan goes on at *SLOT. */
 static int pass_invalid(struct part_scan *scan, struct tables *tables, uint32_t *slot)
 {
-	struct part_entry entry = {0};
+	struct part_entry entry = {};
 	const bool has_entry = candidate(scan, tables, 0, *slot, &entry) ||
 			       candidate(scan, tables, 1, *slot, &entry) ||
 			       candidate(scan, tables, RECORD, *slot, &entry);

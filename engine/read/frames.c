@@ -311,11 +311,11 @@ static int list_frames(struct engine *e, struct engine_segment *segment, enum wa
  */
 static int find_spurious(struct engine *e, struct engine_segment *segment, uint64_t *end)
 {
-	for (struct segment_range lost = {0};
+	for (struct segment_range lost = {};
 	     damage_find(segment, ENGINE_DAMAGE_LOST, lost.to, UINT64_MAX, &lost) &&
 	     lost.from < *end;) {
 		const uint64_t from = lost.from > INDEX_BIAS ? lost.from - INDEX_BIAS : 0;
-		struct engine_frame frame = {0};
+		struct engine_frame frame = {};
 		size_t n;
 
 		int r = list_frames(e, segment, WALK_LOOKUP, from, &frame, 1, &n);
@@ -436,7 +436,7 @@ static int stored_frame_at(struct engine *e, struct engine_segment *segment, uin
 static int stored_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
 				struct engine_frame *ret)
 {
-	struct engine_frame frame = {0};
+	struct engine_frame frame = {};
 	size_t n = 0;
 
 	if (!engine_is_local(segment) && engine_is_indexable(segment)) {
@@ -516,7 +516,7 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 			  uint64_t last, struct frame_scan *ret, struct reterr *err)
 {
 	const struct sealed_header *header = &sealed->header;
-	uint8_t carry[ENGINE_FRAME_HEADER_SIZE] = {0};
+	uint8_t carry[ENGINE_FRAME_HEADER_SIZE] = {};
 	uint64_t end = header->start + header->length;
 	size_t got = 0;
 

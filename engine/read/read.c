@@ -238,7 +238,7 @@ static bool is_damage(const struct source *source, int r)
 static int check_page(const struct source *source, uint64_t page, uint8_t *data, int r,
 		      struct reterr *why)
 {
-	struct hash wanted = {0};
+	struct hash wanted = {};
 
 	/* An absent part has no checksums: the reader has verified it. */
 	int known = source->part->location == ENGINE_ABSENT ? 0
@@ -264,7 +264,7 @@ static int check_page(const struct source *source, uint64_t page, uint8_t *data,
 static int read_pages(const struct source *source, uint64_t first, uint64_t count, uint8_t *data,
 		      struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = 0;
 
 	/* An old download changes no record of the remote's damage, and a scrub verifies the remote. */
@@ -410,7 +410,7 @@ static bool rescue_blocks(const struct source *source, uint64_t offset, uint8_t 
 	    !has_block_sums(source, offset + size) || !read_blocks(source, offset, data, size))
 		return false;
 	if (err)
-		*err = (struct reterr){0};
+		*err = (struct reterr){};
 	return true;
 }
 
@@ -517,7 +517,7 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	int r = 0;
 
 	if (!part->open_part && part->location != ENGINE_ABSENT) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
 		if ((r == -EBADMSG || r == -EIO) && segment_parts_are_copies(source->segment)) {
 			r = inherited_parts_bypass(source->segment, &source->part, &why);

@@ -69,7 +69,7 @@ static void inspect_root(struct engine *e)
 
 void engine_find_lost(struct engine *e)
 {
-	struct engine_segment *newest[INSPECT_MAX] = {0};
+	struct engine_segment *newest[INSPECT_MAX] = {};
 	size_t count = 0;
 
 	for (struct engine_segment *segment = engine_segment_next(e, 0); segment;

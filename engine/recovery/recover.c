@@ -107,7 +107,7 @@ static int recover_part(struct engine_segment *segment, const struct part_found 
 	struct engine *e = segment_engine(segment);
 	uint64_t start = found->start;
 	struct sealed *sealed;
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t *head;
 	struct open_part *open_part;
 
@@ -326,7 +326,7 @@ static void leave_root_file(struct engine *e, bool finished)
 
 int engine_recover(struct engine *e, struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = recover_open_segments(e);
 	int torn_root = r < 0 ? r : recover_roots_check(e);
 	if (torn_root < 0)

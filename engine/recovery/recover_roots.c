@@ -148,7 +148,7 @@ static int probe_remote(struct audit *audit, struct engine_segment *segment, str
 	if (segment->state == SEGMENT_DAMAGED)
 		return -EBADMSG;
 	if (has_remote(audit)) {
-		audit->why = (struct reterr){0};
+		audit->why = (struct reterr){};
 		int r = restore_tail_probe(segment, segment->needed, &audit->why);
 		audit->unreachable = r < 0 && r != -EBADMSG;
 		*ret = audit->why;
@@ -163,7 +163,7 @@ static int probe_remote(struct audit *audit, struct engine_segment *segment, str
 static void audit_segment(struct audit *audit, struct engine_segment *segment)
 {
 	char text[UUID_TEXT_LENGTH + 1], what[WHAT_SIZE];
-	struct reterr reason, why = {0};
+	struct reterr reason, why = {};
 
 	/* A repair takes what it can get, and reports the rest later. */
 	if (audit->e->options.repair && segment->state != SEGMENT_DAMAGED)

@@ -105,7 +105,7 @@ static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t t
 				    .count = 1,
 				    .segment = &segment->uuid};
 	struct tail tail = {.segment = segment};
-	struct reterr failure = {0};
+	struct reterr failure = {};
 	uint64_t at = from;
 
 	int r = fetch_range(&cloud, &at, to, append_piece, &tail, err);
@@ -186,7 +186,7 @@ int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t leng
 {
 	struct engine_segment *segment = engine_segment_find_stored(e, uuid);
 	struct engine_segment_info info;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!segment)
 		return 0;
@@ -216,7 +216,7 @@ int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t leng
 
 int engine_restore_root(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
-	struct reterr event, why = {0};
+	struct reterr event, why = {};
 
 	int r = engine_check_writable(e, err);
 	if (r == 0)

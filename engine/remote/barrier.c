@@ -100,7 +100,7 @@ static int collect_since(struct collection *c, uint64_t *cursor)
 int barrier_sync(struct engine *e, struct remote_keeper *keeper, const struct remote_caller *caller,
 		 struct reterr *err)
 {
-	CLEANUP(lengths_done) struct lengths lengths = {0};
+	CLEANUP(lengths_done) struct lengths lengths = {};
 	uint64_t cursor = atomic_load(&e->keeper_cursor);
 
 	int r = collect_since(&(struct collection){e, keeper, &lengths}, &cursor);
@@ -145,7 +145,7 @@ int engine_commit_at(struct engine *e, struct remote_keeper *keeper,
 		     const struct engine_position *positions, size_t count,
 		     const struct remote_caller *caller, struct reterr *err)
 {
-	CLEANUP(lengths_done) struct lengths lengths = {0};
+	CLEANUP(lengths_done) struct lengths lengths = {};
 	int r = 0;
 
 	for (size_t i = 0; keeper && i < count && r == 0; i++) {

@@ -120,7 +120,7 @@ static int continue_before(struct part_download *download)
 	struct engine_segment *segment = download->segment;
 	struct engine *e = segment_engine(segment);
 	const uint64_t start = download->part->start;
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct sealed *sealed;
 	uint8_t *head = nullptr;
 
@@ -159,7 +159,7 @@ static int probe_remote(const struct part_download *download, uint64_t at, uint6
  */
 static int check_replaceable(const struct part_download *download)
 {
-	CLEANUP(part_list_done) struct part_list list = {0};
+	CLEANUP(part_list_done) struct part_list list = {};
 	const struct uuid *uuid = &download->segment->uuid;
 	struct disk *disk = segment_engine(download->segment)->disk;
 

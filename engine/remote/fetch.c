@@ -45,7 +45,7 @@ int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t off
 	size_t done = 0;
 
 	for (size_t i = 0; i < fetch->count; i++) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		int r = read_copy(fetch, fetch->copies[i], data, size, offset, &done, &why);
 		if (fetch->checksum) {
 			const struct hash actual = hash_of(data, done);

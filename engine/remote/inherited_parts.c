@@ -68,7 +68,7 @@ static void report_bad_part(struct engine_segment *segment, const struct reterr 
 
 int inherited_parts_load(struct engine_segment *segment)
 {
-	struct reterr damage = {0};
+	struct reterr damage = {};
 
 	invariant(segment->part_count == 1);
 	part_unref(segment->parts[--segment->part_count]);

@@ -35,6 +35,6 @@ struct remote_window engine_prefetch_window(struct engine *e, uint64_t served, u
 	struct remote_reader *reader = e->options.reader;
 
 	if (!reader || !reader->ops->optional.prefetch)
-		return (struct remote_window){0};
+		return (struct remote_window){};
 	return reader->ops->optional.window(reader, served, streams);
 }

@@ -11,7 +11,7 @@
 int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
 		size_t size, uint64_t offset, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 	const struct fetch fetch = {
 		.copies = &reader, .count = 1, .segment = &segment->uuid, .lost = &lost};
 

@@ -119,7 +119,7 @@ int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf 
 static int flush_files(struct disk *disk, char paths[FILES][DISK_PATH_MAX],
 		       const struct slice contents[FILES])
 {
-	struct disk_job jobs[FILES] = {0};
+	struct disk_job jobs[FILES] = {};
 	struct iovec iov[FILES];
 	int r = 0;
 
@@ -185,7 +185,7 @@ static int add_part(struct engine_segment *segment, const struct sealed *sealed,
 {
 	const struct sealed_header *header = &sealed->header;
 	const uint64_t end = header->start + header->length;
-	struct frame_scan frames = {0};
+	struct frame_scan frames = {};
 	struct part *part;
 
 	segment_lock(segment);

@@ -329,7 +329,7 @@ static void drop_gap(struct root_log *log, struct tail *tail)
 
 	if (!log->last.lost || end <= log->kept.acknowledged || end < tail->first)
 		return;
-	struct root_log_entry entry = log->last, next = {0};
+	struct root_log_entry entry = log->last, next = {};
 	while (seq > log->kept.first && seq > log->kept.acknowledged && entry.lost) {
 		next = entry;
 		int r = root_log_read_record(log, --seq, &entry);
@@ -338,7 +338,7 @@ static void drop_gap(struct root_log *log, struct tail *tail)
 	}
 	if (entry.lost && seq == 1) { /* there never was a real one */
 		next = entry;
-		entry = (struct root_log_entry){0};
+		entry = (struct root_log_entry){};
 		seq = 0;
 	}
 	bool chained = next.record.root.seq == 0 || hash_equal(&next.previous, &entry.self);

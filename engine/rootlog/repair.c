@@ -168,7 +168,7 @@ static bool is_newer_root(const struct repairer *p, uint64_t seq,
 static int overwrite(const struct repairer *p, uint64_t seq,
 		     const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
-	uint8_t old[ROOT_LOG_RECORD_SIZE] = {0};
+	uint8_t old[ROOT_LOG_RECORD_SIZE] = {};
 	char path[DISK_PATH_MAX];
 	uint64_t first, end;
 	struct disk_file *file;
@@ -233,7 +233,7 @@ static int replace_missing_file(struct repairer *p)
 {
 	const uint64_t end = first_after_gaps(p);
 	char path[ROOT_LOG_PATH_SIZE];
-	struct engine_root oldest = {0};
+	struct engine_root oldest = {};
 
 	if (end == p->log->kept.first)
 		return 0;
@@ -352,10 +352,10 @@ static void prepend_to_run(const struct repairer *p, struct run *run, uint64_t s
 /* Works backwards, so that each placeholder has a readable successor. */
 static int write_off(struct repairer *p, struct run *run)
 {
-	struct engine_root oldest = {0}; /* of the known roots after SEQ */
+	struct engine_root oldest = {}; /* of the known roots after SEQ */
 
 	for (size_t i = p->bad_count; i-- > 0;) {
-		struct root_log_entry before = {0}, next;
+		struct root_log_entry before = {}, next;
 		uint8_t bytes[ROOT_LOG_RECORD_SIZE];
 		uint64_t seq = p->bad[i];
 		int r = root_log_read_record(p->log, seq + 1, &next);
@@ -509,7 +509,7 @@ static bool is_missing(const struct repairer *p, const struct engine_root *copy)
 
 static int restore_newest(struct repairer *p)
 {
-	uint8_t block[DISK_BLOCK_SIZE] = {0};
+	uint8_t block[DISK_BLOCK_SIZE] = {};
 	char path[ROOT_LOG_PATH_SIZE];
 	struct root_log_entry copy;
 	uint64_t first, end;
@@ -538,7 +538,7 @@ static int restore_newest(struct repairer *p)
 static int repair(struct repairer *p, struct reterr *err)
 {
 	uint64_t acknowledged = p->log->kept.acknowledged;
-	struct run run = {0};
+	struct run run = {};
 
 	p->last = find_last(p->log);
 	int r = restore_newest(p);

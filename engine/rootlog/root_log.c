@@ -110,7 +110,7 @@ int root_log_leave_failed(struct root_log *log)
 /* ---- A record after lost ones ---- */
 
 /* The hash that the successor of a placeholder in a gap expects. */
-static const struct hash gap_hash = {{0}};
+static const struct hash gap_hash = {{}};
 
 static int write_block_unflushed(struct root_log *log, uint64_t seq)
 {
@@ -267,7 +267,7 @@ int root_log_begin(struct root_log *log, const struct engine_root *roots, size_t
 static int read_previous(struct root_log *log, struct root_log_entry *ret)
 {
 	uint64_t seq = log->last.record.root.seq - 1;
-	*ret = (struct root_log_entry){0};
+	*ret = (struct root_log_entry){};
 	if (seq == 0)
 		return 0;
 	if (seq < log->kept.first)

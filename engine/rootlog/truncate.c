@@ -115,7 +115,7 @@ static int find_new_last(struct root_log *log, uint64_t seq, struct root_log_ent
 		if (!ret->lost)
 			return 0;
 	}
-	*ret = (struct root_log_entry){0};
+	*ret = (struct root_log_entry){};
 	return 0;
 }
 

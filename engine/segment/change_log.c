@@ -30,7 +30,7 @@ static struct segment_totals totals_of(const struct engine_segment *segment)
 	const bool wanted = segment_wants_copies(segment) && !atomic_load(&segment->retired);
 
 	if (segment_is_removed(segment))
-		return (struct segment_totals){0};
+		return (struct segment_totals){};
 	return (struct segment_totals){
 		.segments = segment_public_state(segment) != ENGINE_SEGMENT_VOLATILE,
 		.segments_remote = segment->remote > 0,
@@ -177,7 +177,7 @@ static uint64_t add_logged(struct changes *changes, struct change_log *log, uint
 
 int engine_changes(struct engine *e, uint64_t *cursor, engine_change_fn *fn, void *arg)
 {
-	struct changes changes = {0};
+	struct changes changes = {};
 
 	/* In this order: a segment is logged before it leaves the open list. */
 	segment_each_open(e, add_open, &changes);

@@ -120,7 +120,7 @@ static int push_listed(struct engine_segment *segment, const struct part_list *l
 int segment_load_parts(struct engine_segment *segment, struct reterr *err)
 {
 	char path[DISK_PATH_MAX];
-	struct part_list list = {0};
+	struct part_list list = {};
 
 	segment_lock(segment);
 	bool loaded = segment->loaded != LOADED_NOTHING;

@@ -16,7 +16,7 @@ static int add_record(void *table, const struct catalogue_record *record)
 
 int engine_renumber(struct disk *disk, struct reterr *err)
 {
-	CLEANUP(catalogue_table_done) struct catalogue_table table = {0};
+	CLEANUP(catalogue_table_done) struct catalogue_table table = {};
 	struct catalogue *catalogue;
 	struct superblock sb;
 

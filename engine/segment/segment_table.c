@@ -376,7 +376,7 @@ int engine_holders(struct engine *e, const struct uuid *origin, bool retired,
 void engine_holders_done(struct engine_holders *holders)
 {
 	free((void *)holders->items);
-	*holders = (struct engine_holders){0};
+	*holders = (struct engine_holders){};
 }
 
 struct engine_segment *engine_segment_find_atoms(struct engine *e, const struct uuid *uuid)

@@ -33,7 +33,7 @@ static struct engine_cache_usage cache_usage(struct engine *e)
 {
 	const struct engine_cache *cache = atomic_load(&e->limit.cache);
 	const struct engine_cache_usage usage = cache ? cache->usage(e->options.room_arg)
-						      : (struct engine_cache_usage){0};
+						      : (struct engine_cache_usage){};
 
 	if (e->options.disk_max > 0)
 		atomic_store(&e->limit.pinned, usage.pinned);

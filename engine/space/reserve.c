@@ -71,7 +71,7 @@ uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total)
 	struct disk_space space;
 
 	if (e->disk->ops->space(e->disk, &space) < 0)
-		space = (struct disk_space){0};
+		space = (struct disk_space){};
 	*ret_total = space.total;
 	return space.available;
 }

@@ -120,7 +120,7 @@ static bool count_part(struct engine_segment *segment, size_t at, enum usage_kin
 
 static struct usage_bytes count_segment(struct engine_segment *segment)
 {
-	struct usage_bytes bytes = {0};
+	struct usage_bytes bytes = {};
 	enum usage_kind kind = USAGE_DATA;
 
 	if (engine_is_resident(segment))
@@ -175,7 +175,7 @@ void disk_usage_forget(struct engine_segment *segment)
 	if (segment->usage.state == USAGE_STALE)
 		LIST_REMOVE(segment, usage.stale);
 	segment->usage.state = USAGE_FORGOTTEN;
-	set_share(usage, segment, &(struct usage_bytes){0});
+	set_share(usage, segment, &(struct usage_bytes){});
 	mutex_unlock(&usage->lock);
 }
 

@@ -246,7 +246,7 @@ static int relieve_full_disk(struct engine_segment *segment, uint64_t frees, str
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	if (freed && err)
-		*err = (struct reterr){0};
+		*err = (struct reterr){};
 	return freed ? 0 : -ENOSPC;
 }
 

@@ -286,7 +286,7 @@ static void record_durable(struct engine_segment *segment, uint64_t now_ms)
 
 static void seal_ended(struct engine_segment *segment)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	if (segment_seal_ended(segment, false, &err) < 0 && err.code != 0)
 		engine_report(segment_engine(segment), &err);
 }

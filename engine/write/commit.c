@@ -357,7 +357,7 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
  */
 MUST_CHECK static int segment_repair(struct engine_segment *segment, struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct part *old = segment->parts[segment->part_count - 1];
 
 	part_ref(old);

@@ -90,7 +90,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 	uint8_t carry[ENGINE_FRAME_HEADER_SIZE];
 	uint8_t *head = nullptr;
 	struct sealed_header header;
-	struct reterr damage = {0};
+	struct reterr damage = {};
 	struct seal_request request = {.disk = e->disk,
 				       .geometry = e->geometry,
 				       .segment = segment->uuid,
@@ -196,7 +196,7 @@ static int all_sealed(struct engine_segment *segment, struct reterr *err)
 int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr *err)
 {
 	struct engine *e = segment_engine(segment);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = 0;
 
 	segment_lock(segment);

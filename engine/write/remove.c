@@ -215,7 +215,7 @@ int segment_remove(struct engine_segment *segment)
 int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 {
 	struct engine *e = segment_engine(segment);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = engine_check_running(e, nullptr);
 	if (r == 0)
 		r = segment_load_parts(segment, nullptr);

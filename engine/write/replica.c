@@ -94,7 +94,7 @@ static int copy_to_end(struct engine *e, const struct engine_copied *copied, str
 {
 	struct engine_segment *segment = engine_segment_find_stored(e, &copied->uuid);
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = check_follower(e, err);
 	if (r == 0 && !segment_class_is_known(copied->class))

@@ -307,11 +307,11 @@ static int try_held(struct engine *e, struct reterr *err)
  */
 static int publish_held(struct engine *e)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = try_held(e, &err);
 	if (r < 0 && r != -ESTALE && r != -EINVAL && r != -ENOSPC) {
-		err = (struct reterr){0};
+		err = (struct reterr){};
 		r = try_held(e, &err);
 	}
 	if (r < 0 && r != -ENOSPC)
@@ -595,7 +595,7 @@ int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segm
 /* The original goes first, because only it can refuse: it may have a writer, or have grown. */
 static int remove_holders(struct engine_segment *segment, uint32_t last, uint64_t length)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct engine *e = segment_engine(segment);
 	struct engine_segment *original = engine_segment_find_stored(e, &segment->uuid);
 

@@ -352,7 +352,7 @@ static int collect(struct sealing *s, struct disk_file *data, struct reterr *err
 	const struct seal_request *request = s->request;
 	const bool summed = request->written->length == request->length_min;
 	const uint64_t end = request->start + request->length_min;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (request->downloaded)
 		return scan_frames(s, data);

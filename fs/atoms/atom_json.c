@@ -27,7 +27,7 @@ int atom_json(struct fs_request *request, struct engine_segment *segment,
 	if (r < 0)
 		return r;
 
-	struct reterr why = {0};
+	struct reterr why = {};
 	r = render_atom(frame->format, (struct slice){.data = payload.data, .size = n}, out, &why);
 	if (r < 0) {
 		char uuid[UUID_TEXT_LENGTH + 1];

@@ -110,7 +110,7 @@ static int append_payload(struct fs_request *request, const char *name, struct s
 static int find_atom(struct fs_request *request, const char *name, struct batch_call *call,
 		     const struct pending *pending, struct batch_item *item, uint64_t *ret_size)
 {
-	struct engine_frame frame = {0};
+	struct engine_frame frame = {};
 
 	if (item->state == BATCH_POINTER) {
 		struct engine_segment *segment =
@@ -192,7 +192,7 @@ static int send_pending(struct fs_request *request, const struct pending *pendin
  */
 static int resume_put(struct fs_request *request, struct batch_call *call)
 {
-	struct name_entry entry = {0};
+	struct name_entry entry = {};
 	char key[NAME_KEY_SIZE];
 	uint64_t mark = 0;
 
@@ -255,7 +255,7 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 		    struct batch_item *item)
 {
 	struct engine_segment_info info;
-	struct engine_frame frame = {0};
+	struct engine_frame frame = {};
 	struct slice payload;
 
 	item->state = BATCH_ABSENT;

@@ -202,7 +202,7 @@ int in_await_other_tops(struct fs_request *request, int r)
 static int in_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened)
 {
-	struct staging_claim claim = {0};
+	struct staging_claim claim = {};
 
 	int r = flags & O_EXCL ? in_claim(request, name, &claim) : 0;
 	if (r == 0)
@@ -232,7 +232,7 @@ static int in_mknod(struct fs_request *request, const char *name, mode_t mode, d
 
 static int in_unlink(struct fs_request *request, const char *name)
 {
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	request_block_unrepeatable(request);
 	in_lock(request->fs);
@@ -254,7 +254,7 @@ static int in_unlink(struct fs_request *request, const char *name)
 MUST_CHECK static int find_atom(struct fs_request *request, const char *target,
 				struct named_atom *atom)
 {
-	struct engine_frame frame = {0};
+	struct engine_frame frame = {};
 
 	if (!names_parse_target(target, &atom->pointer))
 		return reterr_set(

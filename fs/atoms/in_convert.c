@@ -45,7 +45,7 @@ static int describe(struct fs_request *request, const char *name, struct staging
 		    struct named_atom *ret)
 {
 	struct node *node = staging_find(in_of(request->fs)->staging, name);
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	if (node) {
 		const int holder = in_link_describe(node, ret) ? HOLDER_LINK
@@ -72,7 +72,7 @@ MUST_CHECK static int replace_stored(struct fs_request *request, const char *nam
 				     const struct named_atom *atom)
 {
 	struct engine_pointer present;
-	struct entry link = {0};
+	struct entry link = {};
 
 	int r = names_lookup(request, name, &link);
 	if (r == 0)
@@ -87,7 +87,7 @@ MUST_CHECK static int relink(struct fs_request *request, const char *name,
 			     struct staging_file *file, const struct engine_pointer *original,
 			     const struct engine_pointer *copy, uint64_t size)
 {
-	struct named_atom atom = {0};
+	struct named_atom atom = {};
 
 	const int holder = describe(request, name, file, &atom);
 	if (holder <= HOLDER_NONE || !pointer_equal(&atom.pointer, original))
@@ -132,7 +132,7 @@ MUST_CHECK static int choose_atom(struct payload *payload, const char *from, con
 				     payload};
 	struct fs_request *request = payload->request;
 	const uint8_t present = payload->frame.format;
-	struct reterr why = {0};
+	struct reterr why = {};
 	int r = 0;
 
 	if (!selects_format(from, to))
@@ -159,8 +159,8 @@ MUST_CHECK static int convert(struct fs_request *request, const char *from, cons
 			      struct staging_file *file, bool reuse)
 {
 	struct payload payload = {.request = request};
-	struct named_atom atom = {0};
-	struct engine_pointer copy = {0};
+	struct named_atom atom = {};
+	struct engine_pointer copy = {};
 
 	in_lock(request->fs);
 	int r = describe(request, from, file, &atom);

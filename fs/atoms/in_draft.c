@@ -200,8 +200,8 @@ static int begin_draft(struct fs_request *request, const char *name, struct stag
 {
 	struct atoms_in *in = in_of(request->fs);
 	struct staging_file *file = nullptr;
-	struct named_atom atom = {0};
-	struct entry link = {0};
+	struct named_atom atom = {};
+	struct entry link = {};
 
 	int r = in_find(request, name, &link);
 	if (r == 0)

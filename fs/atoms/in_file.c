@@ -93,7 +93,7 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 {
 	const uint64_t size = file->content.size;
 	char path[NESTED_PATH_SIZE];
-	struct reterr why = {0};
+	struct reterr why = {};
 	uint8_t format = size > 0 ? in_name_format(name) : ENGINE_FORMAT_RAW;
 
 	if (format != ENGINE_FORMAT_RAW &&
@@ -184,7 +184,7 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 				const char *name)
 {
 	char path[NESTED_PATH_SIZE];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = staging_file_check_whole(file, &why);
 	if (r < 0 && !staging_file_shown(file))
@@ -236,7 +236,7 @@ MUST_CHECK static int settle(struct fs_request *request, struct staging_file *fi
 /* Releases content_lock, and the claim of a name that is stored or no longer open. */
 static void unlock_settled(struct fs *fs, struct staging_file *file)
 {
-	struct staging_claim claim = {0};
+	struct staging_claim claim = {};
 
 	if (file->claim.ticket != 0 && (file->base.exists || !staging_file_is_open(file))) {
 		claim = file->claim;
@@ -274,7 +274,7 @@ static int read_origin(struct fs_request *request, const struct staging_origin *
 MUST_CHECK static int load(struct fs_request *request, struct staging_file *file)
 {
 	uint8_t chunk[32 << 10];
-	struct slice bytes = {0};
+	struct slice bytes = {};
 	int r = 0;
 
 	if (!file->is_draft)
@@ -324,7 +324,7 @@ static int update_link(struct fs_request *request, struct staging_file *file,
 		       const struct setting *setting)
 {
 	char name[STAGING_NAME_SIZE];
-	struct entry link = {0};
+	struct entry link = {};
 	int r = 0;
 
 	waiting_lock(&file->content_lock);

@@ -55,7 +55,7 @@ const char *in_name_path(const struct fs *fs, const char *name, char ret[static 
 int in_name_check(const struct fs *fs, const char *name, uint64_t size, engine_source_fn *read,
 		  void *arg, uint8_t fallback, struct reterr *why)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	char final[STAGING_NAME_SIZE], path[NESTED_PATH_SIZE];
 
 	const int r = format_check(in_name_format(name), size, read, arg, &cause);

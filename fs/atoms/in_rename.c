@@ -31,7 +31,7 @@ MUST_CHECK static int rename_stored(struct fs_request *request, const struct ren
 MUST_CHECK static int rename_staged(struct fs_request *request, const struct rename *rename)
 {
 	char final[STAGING_NAME_SIZE];
-	struct entry shadowed = {0};
+	struct entry shadowed = {};
 	const bool links = rename->has_atom &&
 			   !(rename->file && in_name_is_temporary(rename->to, final));
 	const bool stores = rename->has_atom && in_name_is_durable(rename->to);

@@ -31,7 +31,7 @@ static bool is_shared(const struct fs_request *request, const char *name)
 
 int in_claim(struct fs_request *request, const char *name, struct staging_claim *ret)
 {
-	struct entry link = {0};
+	struct entry link = {};
 
 	if (!is_shared(request, name))
 		return 0;
@@ -63,7 +63,7 @@ MUST_CHECK static int copy_record(struct fs_request *request, const struct named
 				  struct blob *to)
 {
 	uint8_t chunk[CHUNK_SIZE];
-	struct slice bytes = {0};
+	struct slice bytes = {};
 	int r = 0;
 
 	for (uint64_t at = 0; r == 0 && at < atom->size; at += bytes.size) {
@@ -93,7 +93,7 @@ MUST_CHECK static int rebase(struct fs_request *request, struct staging_file *fi
 			     const struct engine_pointer *pointer)
 {
 	struct blob merged = {.engine = file->content.engine, .size_max = file->content.size_max};
-	struct named_atom atom = {0};
+	struct named_atom atom = {};
 	int r = 0;
 
 	if (pointer) {
@@ -119,7 +119,7 @@ MUST_CHECK static int rebase(struct fs_request *request, struct staging_file *fi
 int in_reconcile(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE], path[NESTED_PATH_SIZE];
-	struct engine_pointer present = {0};
+	struct engine_pointer present = {};
 
 	mutex_assert_held(&file->content_lock);
 	/* The name may already have the appended bytes. The update's receipt will tell. */

@@ -49,7 +49,7 @@ int links_read_former(struct tree *tree, uint64_t directory, const char *name, s
 
 struct former links_find_former(struct tree *tree, uint64_t directory, const char *name)
 {
-	struct former former = {0};
+	struct former former = {};
 
 	(void)!links_read_former(tree, directory, name, &former);
 	return former;

@@ -172,7 +172,7 @@ MUST_CHECK static int remove_or_move(const struct applying *self)
 	const struct update *update = self->update;
 	const bool moves = update->kind == UPDATE_RENAME;
 	const bool exchanges = moves && update->flags & RENAME_EXCHANGE;
-	struct former from = {0}, to = {0};
+	struct former from = {}, to = {};
 	struct fs *fs = self->fs;
 
 	naming_begin(&fs->naming);

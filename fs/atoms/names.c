@@ -78,7 +78,7 @@ int names_lookup(struct fs_request *request, const char *name, struct entry *ret
 int names_resolve_link(struct fs_request *request, const char *name, uint64_t *ret_link,
 		       struct engine_pointer *ret)
 {
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	/* A writer may replace the link between the two steps. */
 	for (uint64_t tried = 0;; tried = entry.id) {
@@ -180,7 +180,7 @@ static void change_end(struct fs_request *request, const struct change *change, 
 
 int names_shadow(struct fs_request *request, const char *name)
 {
-	struct entry link = {0};
+	struct entry link = {};
 	struct change change;
 
 	if (names_lookup(request, name, &link) == -ENOENT)
@@ -251,7 +251,7 @@ int names_replace(struct fs_request *request, const char *name, const struct nam
 		  uint64_t expected)
 {
 	struct unlinked *unlinked = &request->fs->unlinked;
-	struct entry old = {0};
+	struct entry old = {};
 
 	const bool kept = names_lookup(request, name, &old) == 0 &&
 			  unlinked_keep(unlinked, tree_of(request), old.id) == 0;
@@ -344,7 +344,7 @@ static void moving_end(struct fs_request *request, const struct moving *moving)
 /* A link that has moved to another depth has a new target, and the kernel caches the old one. */
 static void refresh_target(struct fs_request *request, const char *name)
 {
-	struct entry link = {0};
+	struct entry link = {};
 
 	if (names_lookup(request, name, &link) == 0)
 		fs_invalidate_data(request->fs, link.id);
@@ -353,8 +353,8 @@ static void refresh_target(struct fs_request *request, const char *name)
 int names_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	const bool exchange = flags & RENAME_EXCHANGE;
-	struct moving source, target = {0};
-	struct change old = {0}, new = {0};
+	struct moving source, target = {};
+	struct change old = {}, new = {};
 	const struct former former =
 		links_find_former(tree_of(request), name_key_directory(to), name_key_leaf(to));
 
@@ -429,7 +429,7 @@ static int make_directory(struct fs_request *request, const char *name, mode_t m
 int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool replaces,
 		struct entry *ret)
 {
-	struct tree_attr made = {0};
+	struct tree_attr made = {};
 
 	request_block_unrepeatable(request);
 	int r = names_are_sent(request) ? names_check_writer(request)

@@ -267,7 +267,7 @@ int record_measure(struct fs_request *request, struct named_atom *atom)
 	struct engine_segment *segment =
 		engine_segment_find_atoms(request->engine, &atom->pointer.segment);
 	struct engine_segment_info info;
-	struct engine_frame frame = {0};
+	struct engine_frame frame = {};
 
 	/* A lost record can be removed or replaced. It is not empty, or tar would not open it. */
 	atom->size = 1;
@@ -418,7 +418,7 @@ struct node *record_revive(struct fs_request *request)
 
 void record_recall(struct fs_request *request, const char *name)
 {
-	struct entry link = {0};
+	struct entry link = {};
 	struct record wanted;
 
 	if (!aliases_are_enabled(in_of(request->fs)->by_name_aliases) || !in_may_cache(request) ||

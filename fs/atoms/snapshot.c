@@ -121,7 +121,7 @@ int snapshot_resolve(struct fs_request *request, const char *name, struct engine
 {
 	CLEANUP(buf_done) struct buf target = {.max = NAMES_TARGET_SIZE};
 	const uint64_t id = request->id;
-	struct entry link = {0};
+	struct entry link = {};
 
 	int r = enter_names(request)->lookup(request, name, &link);
 	request->id = link.id;

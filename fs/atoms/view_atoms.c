@@ -378,7 +378,7 @@ static int segment_opendir(struct fs_request *request, struct opened *ret)
 static bool list_atom(struct fs_request *request, const struct atom *atom, struct listing *listing)
 {
 	char name[DECIMAL_SIZE];
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	if (listing_wants_attr(listing)) {
 		atom_entry(request, atom, &entry);
@@ -507,7 +507,7 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 {
 	(void)handle;
 	if (offset == 0) {
-		struct entry entry = {0};
+		struct entry entry = {};
 		int r = fs_entry_of(request, NODE_ATOMS_IN, &entry);
 		if (r < 0)
 			return r;
@@ -526,7 +526,7 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 		if (!is_listed(request, segment))
 			continue;
 		char name[UUID_TEXT_LENGTH + 1];
-		struct entry entry = {0};
+		struct entry entry = {};
 		if (listing_wants_attr(listing)) {
 			segment_entry(request, segment, &entry);
 		} else {

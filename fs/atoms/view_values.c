@@ -44,7 +44,7 @@ MUST_CHECK static int frame_holding(struct fs_request *request, struct engine_se
 	enum { BATCH = 256 };
 	static const uint64_t steps[] = {(uint64_t)64 << 10, (uint64_t)1 << 20,
 					 RENDER_PAYLOAD_MAX + ENGINE_FRAME_HEADER_SIZE};
-	struct engine_frame frames[BATCH], last = {0};
+	struct engine_frame frames[BATCH], last = {};
 	bool any = false;
 
 	for (size_t step = 0; step < ARRAY_SIZE(steps) && !any; step++) {
@@ -71,7 +71,7 @@ MUST_CHECK static int tree_make(struct fs_request *request, struct engine_segmen
 				const struct engine_frame *frame, struct atom_tree **ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], target[TARGET_SIZE];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	uuid_format(engine_segment_uuid(segment), uuid);
 	if (frame->format != ENGINE_FORMAT_JSON && frame->format != ENGINE_FORMAT_MSGPACK) {
@@ -252,7 +252,7 @@ static int values_readdir(struct fs_request *request, uint64_t handle, uint64_t 
 	const struct atom_tree *tree = directory.atom->tree;
 	while ((number = atom_tree_entry(tree, directory.value, offset))) {
 		struct found found = directory;
-		struct entry entry = {0};
+		struct entry entry = {};
 		found_enter(&found, number);
 		value_entry(request, &found, &entry);
 		if (!listing_add(listing, atom_tree_name(tree, found.value), &entry, ++offset))

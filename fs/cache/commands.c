@@ -102,8 +102,8 @@ static int make_report(struct job *job)
 
 static int set_pinned(struct job *job, bool pinned)
 {
-	CLEANUP(footprint_done) struct footprint footprint = {0};
-	CLEANUP(buf_done) struct buf pins = {0};
+	CLEANUP(footprint_done) struct footprint footprint = {};
+	CLEANUP(buf_done) struct buf pins = {};
 	struct retainer *retainer = job->retainer;
 
 	int r = pin_list_edit(&retainer->pins, job->call->path, pinned, &pins);
@@ -220,7 +220,7 @@ void retainer_serve(struct fs_request *request, struct cache_call *call)
 			  .batch = call->batch};
 
 	request_block_cancellable(request);
-	call->report = (struct cache_report){0};
+	call->report = (struct cache_report){};
 	int r = check_call(&job);
 	if (r == 0)
 		r = run_job(&job);

@@ -210,7 +210,7 @@ static int seal_and_upload(struct eviction *job, bool uploads)
 	bool pending = false;
 	int r = 0;
 
-	for (struct part_cells part = {0}; r == 0 && footprint_next_part(&job->named, &part);) {
+	for (struct part_cells part = {}; r == 0 && footprint_next_part(&job->named, &part);) {
 		const struct cell *head = part.head;
 		if (!head->local)
 			continue;
@@ -336,7 +336,7 @@ static int evict(struct eviction *job, bool uploads)
 	cloud->status(cloud->arg, &status);
 	job->room = status.cache_size_max;
 	r = r < 0 ? r : uploaded;
-	for (struct part_cells part = {0}; r == 0 && footprint_next_part(&job->named, &part);)
+	for (struct part_cells part = {}; r == 0 && footprint_next_part(&job->named, &part);)
 		if (part.head->local && frees_space(job, &part))
 			r = evict_part(job, part.head);
 	return r < 0 ? r : judge(job);

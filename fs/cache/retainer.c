@@ -28,7 +28,7 @@ enum {
 
 static uint64_t cpu_ms(void)
 {
-	struct timespec now = {0};
+	struct timespec now = {};
 
 	(void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
 	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
@@ -150,7 +150,7 @@ static bool move_to_cache(struct retainer *retainer, const struct footprint *foo
 
 	for (size_t i = 0; i < footprint->count && !atomic_load(&retainer->stopping); i++) {
 		const struct cell *cell = footprint->cells[i];
-		struct reterr why = {0};
+		struct reterr why = {};
 		if (!cell->moves || retainer_has_cached(retainer, cell))
 			continue;
 		const int r = retainer_cache(retainer, cell, &why);
@@ -171,8 +171,8 @@ static bool move_to_cache(struct retainer *retainer, const struct footprint *foo
 /* Returns the pause before the next round. */
 static uint64_t keep_pinned(struct retainer *retainer)
 {
-	CLEANUP(footprint_done) struct footprint footprint = {0};
-	struct reterr err = {0};
+	CLEANUP(footprint_done) struct footprint footprint = {};
+	struct reterr err = {};
 
 	mutex_lock(&retainer->lock);
 	if (!survey_is_due(retainer)) {

@@ -63,7 +63,7 @@ static int pin_blocks(const struct retainer *retainer, const struct footprint *f
 
 bool retainer_has_cached(const struct retainer *retainer, const struct cell *cell)
 {
-	for (struct segment_range run = {0}; cell_next_run(cell, retainer->block_size, &run);)
+	for (struct segment_range run = {}; cell_next_run(cell, retainer->block_size, &run);)
 		if (retainer->cloud->cache->held(retainer->cloud->arg, &run) < run.to - run.from)
 			return false;
 	return true;
@@ -74,7 +74,7 @@ int retainer_cache(const struct retainer *retainer, const struct cell *cell, str
 	const struct fs_cloud *cloud = retainer->cloud;
 	int r = 0;
 
-	for (struct segment_range run = {0};
+	for (struct segment_range run = {};
 	     r == 0 && cell_next_run(cell, retainer->block_size, &run);)
 		r = cell->local ? cloud->cache->copy(cloud->arg, cell->segment, &run, err)
 				: cloud->warm(cloud->arg, &run.segment, run.from, run.to - run.from,
@@ -105,7 +105,7 @@ static uint64_t spare_parts(const struct retainer *retainer, const struct footpr
 		MIN(footprint->size_max - footprint->size, footprint->size_max / OTHERS_SHARE);
 	uint64_t retained = 0;
 
-	for (struct part_cells part = {0}; footprint_next_part(footprint, &part);) {
+	for (struct part_cells part = {}; footprint_next_part(footprint, &part);) {
 		const struct cell *head = part.head;
 		const uint64_t size = head->part.end - head->part.start;
 		const uint64_t others = size - MIN(size, part.size);
@@ -152,7 +152,7 @@ int retainer_survey(struct retainer *retainer, const struct fs_request *request,
 int retainer_resurvey(struct retainer *retainer, const struct fs_request *request, bool strict,
 		      struct reterr *err)
 {
-	CLEANUP(footprint_done) struct footprint footprint = {0};
+	CLEANUP(footprint_done) struct footprint footprint = {};
 
 	retainer->resurvey = true;
 	const int r = retainer_survey(retainer, request, &footprint, err);

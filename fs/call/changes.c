@@ -61,7 +61,7 @@ MUST_CHECK static int read_version(struct batch *batch, uint64_t inode, struct c
 		r = tree_attr(batch->tree, inode, &link);
 		if (r < 0 || link.links == 0)
 			return r == 0 || r == -ESTALE ? CHANGE_FREED : r;
-		r = import_check_complete(batch->tree, &(struct reterr){0});
+		r = import_check_complete(batch->tree, &(struct reterr){});
 		if (r < 0)
 			return r;
 		if (batch->arrival_ms == 0)

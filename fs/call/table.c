@@ -285,7 +285,7 @@ static int scrub_bucket(const struct call_site *site, struct call *call)
 	struct call_bucket *params = call->params;
 	struct bucket_check check = {site, call};
 
-	params->counts = (struct cloud_check_result){0};
+	params->counts = (struct cloud_check_result){};
 	if (!site->cloud)
 		return -ENOTTY;
 	waiting_begin();

@@ -114,7 +114,7 @@ static bool holds_only_atoms(const struct engine_segment_info *info)
 static bool may_hold_files(struct engine *e, struct engine_segment *segment,
 			   const struct engine_segment_info *info)
 {
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
 	size_t got;
 
 	return uuid_is_ordered(&info->uuid) &&
@@ -165,7 +165,7 @@ static void defer(struct sweep *sweep, const struct victim *victim)
 /* Completes VICTIM, given its INFO. */
 static int measure(const struct sweep *sweep, struct victim *victim)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct engine *e = sweep->run->engine;
 	struct engine_segment_info info;
 	uint64_t atoms = 0;
@@ -240,7 +240,7 @@ static int choose_victims(struct sweep *sweep)
 	atomic_store(&sweep->run->done, 0);
 	atomic_store(&sweep->run->phase, COLLECT_REMOVING);
 	while ((r = engine_segment_next_addressed(e, &cursor, &segment, sweep->err)) > 0) {
-		struct victim victim = {0};
+		struct victim victim = {};
 		engine_segment_info(e, segment, &victim.info);
 		if (!holds_only_atoms(&victim.info))
 			continue;
@@ -300,7 +300,7 @@ static int check_grace(const struct sweep *sweep)
 /* A pointer may also name a remnant, whose offsets no compaction preserves. */
 static int is_remnant_reached(const struct sweep *sweep)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 
 	int r = engine_holders(sweep->run->engine, &sweep->current->info.uuid, false, &holders);
 	for (size_t i = 0; r == 0 && i < holders.count; i++) {
@@ -360,7 +360,7 @@ static int write_remnant(struct sweep *sweep, struct victim *victim, struct engi
 	struct engine_segment *segment = engine_segment_find(e, &victim->info.uuid);
 	struct engine_extents *live = &victim->marked->live;
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = segment ? commit(sweep, engine_segment_find_stored(e, &victim->info.uuid)) : 1;
 	if (r != 0)
@@ -405,7 +405,7 @@ static void announce(const struct collection *run, struct engine_segment *segmen
 /* After an error a remnant may stay beside the other holders, since some of those may be gone. */
 static int replace(struct sweep *sweep, struct victim *victim)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct engine *e = sweep->run->engine;
 	const uint32_t last = engine_number_last(e);
 	struct engine_segment *remnant = nullptr;

@@ -16,7 +16,7 @@ static int collect_files(struct collection *run)
 	const bool postpones = !tree_has_own_log(run->tree);
 	const bool dry_run = run->options.dry_run || postpones;
 	struct tree_progress before, after;
-	struct tree_estimate estimate = {0};
+	struct tree_estimate estimate = {};
 
 	tree_progress(run->tree, &before);
 	int r = run->options.all && !dry_run ? tree_feed_purge(run->tree) : 0;

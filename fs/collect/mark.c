@@ -177,7 +177,7 @@ static int detect_format(struct source *payload, uint64_t size)
 	const uint8_t format = atom_pointers_guess_format(first);
 	if (r < 0 || format == ENGINE_FORMAT_RAW)
 		return r < 0 ? r : ENGINE_FORMAT_RAW;
-	r = format_check(format, size, read_exactly, payload, &(struct reterr){0});
+	r = format_check(format, size, read_exactly, payload, &(struct reterr){});
 	if (payload->error < 0 || r == -ENOMEM)
 		return r;
 	return r == 0 ? format : ENGINE_FORMAT_RAW;
@@ -294,7 +294,7 @@ static int too_many(struct reterr *err)
 static int trace(struct marks *marks, const struct engine_root *root, struct reterr *err)
 {
 	char text[TEXT_POINTER_LENGTH];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	marks->run->result.roots++;
 	marks->at = root->pointer;
@@ -337,7 +337,7 @@ static int trace_mentions(struct marks *marks, struct reterr *err)
 {
 	char text[TEXT_POINTER_LENGTH];
 	struct engine_pointer pointer;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = 0;
 
 	marks->tolerant = true;
@@ -404,7 +404,7 @@ static int trace_name(void *arg, const struct scanned_name *name, const struct e
 	const struct name_trace *trace = arg;
 	struct collection *run = trace->marks->run;
 	char pointer[TEXT_POINTER_LENGTH], text[NESTED_PATH_SIZE];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = is_cancelled(run) ? -ECANCELED : scan_named(trace->marks, atom, &cause);
 	if (name) {
@@ -430,7 +430,7 @@ static int trace_held(void *arg, const struct tree_held *held)
 {
 	const struct name_trace *trace = arg;
 	char pointer[TEXT_POINTER_LENGTH];
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct engine_root root;
 
 	int r = held->name ? name_scan_target(held->state, held->inode, &root.pointer)
@@ -479,7 +479,7 @@ static int note_version(void *arg, const struct tree_change *change)
 static int trace_feed(struct name_trace *trace)
 {
 	struct tree *tree = trace->marks->run->tree;
-	struct versions versions = {0};
+	struct versions versions = {};
 	struct tree_cursor last;
 
 	int r = tree_feed_cursor(tree, &last);
@@ -506,7 +506,7 @@ static uint64_t live_bytes(const struct marks *marks)
 int marks_scan_names(struct marks *marks, struct reterr *err)
 {
 	struct collection *run = marks->run;
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct name_trace trace = {marks, &why};
 
 	/* A damaged tree shows an older state, which lacks the newest names. */

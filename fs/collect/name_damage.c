@@ -56,7 +56,7 @@ static bool has_lost_its_table(const struct search *search, const struct engine_
 			uuid_is_remnant_of(uuid, &atom->segment)
 				? engine_segment_find_stored(search->engine, uuid)
 				: nullptr;
-		const int r = remnant ? engine_holder_locate(remnant, atom->offset, &(uint64_t){0})
+		const int r = remnant ? engine_holder_locate(remnant, atom->offset, &(uint64_t){})
 				      : 0;
 		if (r == -EBADMSG || r == -EIO)
 			return !engine_kept_atom(search->engine, atom);
@@ -156,7 +156,7 @@ static int print_lost(void *arg, const struct tree_owner *owner)
 
 int name_damage_list(struct engine *e, struct tree *tree, struct buf *ret)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0}, lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {}, lost = {};
 
 	const size_t before = ret->size;
 	int r = tree_damage_list(tree, ret);

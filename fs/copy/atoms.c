@@ -37,7 +37,7 @@ static int listed_holders(struct fs_request *request, const struct uuid *origin,
 
 struct engine_segment *copy_atoms_directory(struct fs_request *request, const struct uuid *origin)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct engine_segment *segment = engine_segment_find(request->engine, origin);
 
 	if (segment || leased_holders(request, origin, 0, &holders) < 0 || holders.count == 0)
@@ -52,14 +52,14 @@ int copy_atoms_origin(struct fs_request *request, struct uuid *ret)
 
 	if (!segment)
 		segment = leases_segment(copy_state_of(request)->leases, number,
-					 &(struct engine_segment_info){0});
+					 &(struct engine_segment_info){});
 	return segment ? engine_holder_origin(segment, ret) : -ESTALE;
 }
 
 int copy_atoms_name(struct fs_request *request, uint64_t lease, const struct piece_source *holder,
 		    struct uuid *ret)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct piece_source earlier;
 
 	int r = holder->loose ? engine_holder_origin(holder->segment, ret) : -ENOENT;
@@ -69,7 +69,7 @@ int copy_atoms_name(struct fs_request *request, uint64_t lease, const struct pie
 	     i++) {
 		piece_source_init(&earlier, request->engine, holders.items[i], nullptr);
 		if (earlier.loose && earlier.length > 0 &&
-		    engine_holder_origin(earlier.segment, &(struct uuid){0}) == 0)
+		    engine_holder_origin(earlier.segment, &(struct uuid){}) == 0)
 			r = -ENOENT;
 	}
 	return r == -ENODATA ? -ENOENT : r;
@@ -79,8 +79,8 @@ int copy_atoms_name(struct fs_request *request, uint64_t lease, const struct pie
 int copy_atoms_find(struct fs_request *request, const struct uuid *origin, const char *name,
 		    struct piece_source *ret_source, struct piece *ret)
 {
-	CLEANUP(engine_holders_done) struct engine_holders all = {0};
-	CLEANUP(engine_holders_done) struct engine_holders own = {0};
+	CLEANUP(engine_holders_done) struct engine_holders all = {};
+	CLEANUP(engine_holders_done) struct engine_holders own = {};
 
 	int r = leased_holders(request, origin, 0, &all);
 	if (r == 0 && all.count > 1)
@@ -123,7 +123,7 @@ static int read_batch(struct fs_request *request, uint64_t lease, struct engine_
 int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
 		    struct listing *listing)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct batch first = {.count = 1}, other;
 	char name[DECIMAL_SIZE];
 	struct entry entry;

@@ -111,7 +111,7 @@ static int computed_read(struct fs_request *request, uint64_t handle, int flags,
 static int computed_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 			  size_t size, uint64_t offset)
 {
-	struct slice present = {0};
+	struct slice present = {};
 
 	if (size == 0)
 		return 0;
@@ -167,7 +167,7 @@ static int point_getattr(struct fs_request *request, const uint64_t *handle, str
 static int point_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct leases *leases = copy_state_of(request)->leases;
-	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(point_file_done) struct point_file file = {};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
 	(void)flags;

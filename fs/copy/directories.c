@@ -321,7 +321,7 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 	}
 	CLEANUP(capture_put)
 	struct capture *names = captures_find(copy->captures, lease, TREE_NAMES);
-	CLEANUP(point_names_done) struct point_names listed = {0};
+	CLEANUP(point_names_done) struct point_names listed = {};
 	r = names ? name_check_list(names->tree, &listed) : -ESTALE;
 	return r < 0 ? r : leases_list_point(copy->leases, request, lease, &listed, listing);
 }

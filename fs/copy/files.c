@@ -248,7 +248,7 @@ static int overwrite_piece(struct fs_request *request, const char *from, const s
 	const uint64_t directory = request->id, size = (uint64_t)place->computed.attr.st_size;
 	CLEANUP(buf_done)
 	struct buf data = {.max = size < FS_SCRATCH_SIZE ? (size_t)size : FS_SCRATCH_SIZE};
-	struct opened opened = {0};
+	struct opened opened = {};
 	struct tree_attr attr;
 
 	int r = incoming_lookup(tree_of(request), &place->dir, from, &attr);

@@ -61,9 +61,9 @@ struct slot {
 MUST_CHECK static int find_slot(struct fs_request *request, const char *name, struct slot *ret)
 {
 	char text[HASH_TEXT_LENGTH + 1];
-	struct entry entry = {0};
+	struct entry entry = {};
 
-	*ret = (struct slot){0};
+	*ret = (struct slot){};
 	(void)snprintf(ret->placeholder_name, sizeof(ret->placeholder_name), "%s", name);
 	int r = names_lookup(request, name, &entry);
 	if (r == 0 && S_ISLNK(entry.attr.st_mode)) {
@@ -192,7 +192,7 @@ MUST_CHECK static int end_replace(struct fs_request *request, const char *name,
 /* A link must not replace a record unless its atom is here, or can still arrive. */
 static int check_target(struct fs_request *request, const struct engine_pointer *atom)
 {
-	CLEANUP(engine_holders_done) struct engine_holders all = {0};
+	CLEANUP(engine_holders_done) struct engine_holders all = {};
 	struct engine *e = request->engine;
 	struct engine_segment_info info;
 
@@ -217,7 +217,7 @@ static int links_symlink(struct fs_request *request, const char *name, const cha
 			 struct entry *ret)
 {
 	struct engine_pointer pointer;
-	struct slot slot = {0};
+	struct slot slot = {};
 
 	int r = names_parse_target(target, &pointer) ? begin_change(request, name, &slot)
 						     : refuse(request, name);
@@ -242,7 +242,7 @@ static bool is_placeholder(mode_t mode, int flags)
 static int links_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			struct entry *ret, struct opened *ret_opened)
 {
-	struct slot slot = {0};
+	struct slot slot = {};
 
 	int r = is_placeholder(mode, flags) ? begin_change(request, name, &slot)
 					    : refuse(request, name);
@@ -254,7 +254,7 @@ static int links_create(struct fs_request *request, const char *name, mode_t mod
 
 static int links_unlink(struct fs_request *request, const char *name)
 {
-	struct slot slot = {0};
+	struct slot slot = {};
 
 	const int r = begin_change(request, name, &slot);
 	if (r < 0 || slot.directory.id)
@@ -269,8 +269,8 @@ static int links_unlink(struct fs_request *request, const char *name)
 static int links_rename(struct fs_request *request, const char *from, const char *to,
 			unsigned flags)
 {
-	struct slot source = {0}, target = {0};
-	struct engine_pointer pointer = {0};
+	struct slot source = {}, target = {};
+	struct engine_pointer pointer = {};
 
 	int r = flags & ~(unsigned)RENAME_NOREPLACE ? -EINVAL
 						    : begin_change(request, from, &source);
@@ -292,7 +292,7 @@ static int links_rename(struct fs_request *request, const char *from, const char
 /* As a link does, a directory replaces a record that the caller has unlinked. */
 static int links_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
-	struct slot slot = {0};
+	struct slot slot = {};
 
 	int r = begin_change(request, name, &slot);
 	if (r == 0)

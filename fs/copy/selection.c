@@ -39,8 +39,8 @@ static int inspect(struct fs_request *request, struct engine_segment *segment)
 {
 	const uint32_t number = engine_segment_number(segment);
 	struct copy_state *copy = copy_state_of(request);
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
-	struct reterr why = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
+	struct reterr why = {};
 	size_t got;
 
 	int r = engine_read(request->engine, segment, header, sizeof(header), 0, ENGINE_READ_FILL,

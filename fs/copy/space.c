@@ -94,7 +94,7 @@ static int end_change(struct fs_request *request, int r)
 /* Whether NAME exists, but the caller has unlinked it. That whiteout then ends. */
 static bool take_whiteout(struct fs_request *request, const char *name)
 {
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	if (leave(request, space_file_lookup(request, name, &entry)) < 0 ||
 	    !copy_whiteout_hides(request, entry.id))
@@ -124,7 +124,7 @@ static int files_mknod(struct fs_request *request, const char *name, mode_t mode
 
 static int files_unlink(struct fs_request *request, const char *name)
 {
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	int r = begin_change(request, name);
 	if (r == 0)

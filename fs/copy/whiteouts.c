@@ -60,7 +60,7 @@ void copy_whiteout_end(const struct fs_request *request, uint64_t id)
 	mutex_lock(&copy->lock);
 	for (size_t i = 0; i < COPY_WHITEOUTS_MAX; i++) {
 		if (copy->whiteouts[i].id == id)
-			copy->whiteouts[i] = (struct whiteout){0};
+			copy->whiteouts[i] = (struct whiteout){};
 	}
 	mutex_unlock(&copy->lock);
 }

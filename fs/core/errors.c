@@ -160,7 +160,7 @@ void error_ring_note_caller(struct error_ring *ring, pid_t thread, uid_t uid,
 
 int error_ring_take_caller(struct error_ring *ring, pid_t thread, uid_t uid, struct buf *out)
 {
-	struct reterr what = {0};
+	struct reterr what = {};
 
 	mutex_lock(&ring->lock);
 	struct caller_error *slot = find_caller(ring, thread, uid);

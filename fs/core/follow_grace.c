@@ -45,5 +45,5 @@ void follow_grace_end(struct follow_grace *grace)
 {
 	engine_point_release(grace->held);
 	engine_point_release(grace->next);
-	*grace = (struct follow_grace){0};
+	*grace = (struct follow_grace){};
 }

@@ -39,7 +39,7 @@ void meter_fsync(const struct fs_request *request, uint64_t start_us)
 void fs_activity(struct fs *fs, struct activity *ret)
 {
 	const struct fs_cloud *cloud = fs->options.cloud;
-	struct cloud_status status = {0};
+	struct cloud_status status = {};
 
 	if (cloud)
 		cloud->status(cloud->arg, &status);

@@ -43,7 +43,7 @@ void mount_flags_free(struct mount_flags *flags)
 
 void mount_flags_add(struct mount_flags *flags, const char *mountpoint, unsigned long added)
 {
-	CLEANUP(mountinfo_done) struct mountinfo there = {0};
+	CLEANUP(mountinfo_done) struct mountinfo there = {};
 
 	if (added && (mountinfo_at(mountpoint, &there) < 0 ||
 		      mount(nullptr, mountpoint, nullptr,
@@ -61,7 +61,7 @@ void mount_flags_imply_dirsync(struct mount_flags *flags, bool (*implies)(const 
 static void reread(struct mount_flags *flags, dev_t device)
 {
 	mutex_assert_held(&flags->lock);
-	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	int r = mountinfo_find(0, &(struct mountinfo_query){.device = device}, &mount);
 
 	flags->value = r == 0 ? mount.flags : flags->value | MS_NOATIME;

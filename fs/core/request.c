@@ -127,7 +127,7 @@ bool request_is_remote(const struct fs_request *request, struct engine_segment *
 int request_check_leader(struct fs_request *request)
 {
 	const struct fs_cluster *cluster = request->fs->options.cluster;
-	struct members_status status = {0};
+	struct members_status status = {};
 
 	if (request->fs->options.role != FS_ROLE_FOLLOWER)
 		return 0;

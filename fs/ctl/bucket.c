@@ -26,7 +26,7 @@ static int bucket_open(struct fs_request *request, int flags, struct opened *ret
 {
 	const struct bucket_file *file = (const struct bucket_file *)request->node;
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	CLEANUP(buf_done) struct buf reply = {0};
+	CLEANUP(buf_done) struct buf reply = {};
 
 	/*
 	 * The bucket has the files of all users, and CAP_DAC_READ_SEARCH passes the mode bits. The

@@ -118,7 +118,7 @@ MUST_CHECK static int run(struct exchange *exchange, ctl_call_check_fn *may_chan
 			    .found = on_found,
 			    .drain = spill,
 			    .arg = exchange};
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	int r = find_row(frame, &call.id);
 	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITABLE && !exchange->writable)

@@ -12,7 +12,7 @@
 int data_loss_list(struct fs_request *request, struct buf *out)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct cloud_status status = {0};
+	struct cloud_status status = {};
 	struct reterr copy;
 	int r = 0;
 

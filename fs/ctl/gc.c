@@ -26,7 +26,7 @@ static void invalidate(void *arg, const struct engine_segment_info *info)
 
 int ctl_gc_command(struct fs_request *request, const char *text)
 {
-	struct collect_options options = {0};
+	struct collect_options options = {};
 
 	int r = collect_command_parse(text, &options);
 	if (r < 0)
@@ -42,7 +42,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection 
 	       struct call *call)
 {
 	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = 0;
 
 	run->tree = fs_state(request->fs, FS_MODULE_TREE);

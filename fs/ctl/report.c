@@ -40,7 +40,7 @@ static enum status_role role_of(const struct fs_options *options)
 
 static size_t count_ranges(struct engine *engine, enum engine_damage kind)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {};
 
 	(void)!engine_damage_list(engine, kind, &ranges); /* the next report tries again */
 	return ranges.count;

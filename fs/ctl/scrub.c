@@ -48,7 +48,7 @@ static bool parse_pair(const char *text, uint64_t *ret_first, uint64_t *ret_seco
 MUST_CHECK static int repair(struct fs_request *request, const char *text)
 {
 	char name[UUID_TEXT_LENGTH + 1] = "";
-	struct engine_scrubbed found = {0};
+	struct engine_scrubbed found = {};
 	struct segment_range range;
 
 	memcpy(name, text, strnlen(text, UUID_TEXT_LENGTH));

@@ -528,7 +528,7 @@ static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 {
 	(void)handle;
 	for (size_t i = offset; i < ARRAY_SIZE(ctl_files); i++) {
-		struct entry entry = {0};
+		struct entry entry = {};
 		if (!exists(request->fs, &ctl_files[i]))
 			continue;
 		int r = fs_entry_of(request, id_of(i), &entry);

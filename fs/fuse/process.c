@@ -144,7 +144,7 @@ bool process_was_killed(pid_t tid)
 static int node_id_at(const char *path, uint64_t *ret)
 {
 	enum { FUSE_HANDLE_TYPE = 0x81 };
-	uint32_t words[3] = {0};
+	uint32_t words[3] = {};
 	union {
 		struct file_handle handle;
 		char space[sizeof(struct file_handle) + sizeof(words)];

@@ -51,7 +51,7 @@ static int open_file(void *self, const struct incoming_dir *dir, const char *nam
 		     struct copy_file *ret)
 {
 	struct assembly *a = self;
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct piece atom;
 
 	int r = a->incoming.open(a->incoming.self, dir, name, ret);
@@ -120,7 +120,7 @@ static int append(struct assembly *a, uint64_t end)
 static int lose(struct assembly *a, struct segment_ranges *lost)
 {
 	const struct segment_range present = {a->log.segment, 0, a->length};
-	CLEANUP(segment_ranges_done) struct segment_ranges known = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges known = {};
 
 	if (lost->count == 0)
 		return 0;
@@ -213,7 +213,7 @@ static int apply_span(struct assembly *a)
 /* Gives up the bad bytes of the span that lie below END. */
 static int skip_span(struct assembly *a, uint64_t end)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	int r = engine_damage_list(a->target->engine, ENGINE_DAMAGE_LOST, &lost);
 	const struct segment_range gap = unpack_loss(&a->unpack, a->length, end, &lost);

@@ -94,7 +94,7 @@ static void keep_points(struct points *points, size_t count)
 static int list_points(struct tree *tree, struct points *ret)
 {
 	struct import_record record;
-	struct points points = {0};
+	struct points points = {};
 
 	int r = import_record_load(tree, &record);
 	if (r == 0)
@@ -145,7 +145,7 @@ static const struct point_segment *find_missing(struct engine *e, const struct p
 
 static int check_names(struct tree *tree, const struct point_file *file, struct name_check *check)
 {
-	CLEANUP(point_names_done) struct point_names present = {0};
+	CLEANUP(point_names_done) struct point_names present = {};
 
 	name_check_done(check);
 	int r = name_check_init(check, &file->names);
@@ -192,7 +192,7 @@ static int publish(struct import *import, const struct import_target *target,
 {
 	struct engine_segment *segment =
 		engine_segment_find(target->engine, &root->pointer.segment);
-	struct engine_root current = {0};
+	struct engine_root current = {};
 	struct engine_frame frame;
 
 	int r = engine_root_current(target->engine, &current);
@@ -246,7 +246,7 @@ static int complete(struct import *import, const struct import_target *target,
 static int examine(struct import *import, const struct import_target *target, struct pending *point,
 		   struct reterr *err)
 {
-	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(point_file_done) struct point_file file = {};
 	const struct point_segment *missing;
 	struct reterr why;
 
@@ -260,7 +260,7 @@ static int examine(struct import *import, const struct import_target *target, st
 		if (!has_arrived(target->engine, missing))
 			break;
 	}
-	point->awaited = missing ? *missing : (struct point_segment){0};
+	point->awaited = missing ? *missing : (struct point_segment){};
 	r = missing ? 0 : check_names(target->tree, &file, &point->names);
 	if (r < 0)
 		return r;
@@ -269,7 +269,7 @@ static int examine(struct import *import, const struct import_target *target, st
 	} else if (name_check_explain(&point->names, &why) < 0) {
 		point->state = POINT_LACKS_NAMES;
 	} else {
-		why = (struct reterr){0};
+		why = (struct reterr){};
 		r = complete(import, target, &file, &why);
 		if (r != -EEXIST)
 			return r < 0 ? reterr_set(err, r, "%s", why.code ? why.text : strerror(-r))
@@ -286,7 +286,7 @@ static int review(struct import *import, const struct import_target *target, str
 {
 	struct points *points = &import->points;
 	char name[POINT_FILE_NAME_SIZE];
-	struct reterr problem = {0};
+	struct reterr problem = {};
 	int r = 0;
 
 	for (size_t i = 0; r == 0 && i < points->count; i++) {
@@ -332,7 +332,7 @@ static int end(struct import *import, int r)
 static bool is_next(struct engine *e, struct engine_segment *segment,
 		    const struct incoming_dir *dir, const char *name)
 {
-	struct pack_name piece = {0};
+	struct pack_name piece = {};
 
 	if (!pack_name_parse(name, &piece) && decimal_parse(name, &piece.from) < 0)
 		return false;
@@ -348,7 +348,7 @@ static bool is_next(struct engine *e, struct engine_segment *segment,
 static int continue_segments(struct import *import, const struct import_target *target,
 			     const struct incoming_dir *dir, const char *name, struct reterr *err)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	const struct points *points = &import->points;
 	struct reterr why;
 
@@ -421,7 +421,7 @@ int import_name_added(struct import *import, const struct import_target *target,
 static int is_incomplete(struct tree *tree)
 {
 	struct import_record record;
-	struct points points = {0};
+	struct points points = {};
 
 	int r = incoming_has_begun(tree);
 	if (r <= 0)
@@ -466,7 +466,7 @@ static int clear(struct import *import, struct tree *tree)
 	r = import_record_save(tree, &record);
 	keep_points(&import->points, 0);
 	import->points.has_imported = false;
-	struct reterr problem = {0};
+	struct reterr problem = {};
 	if (cleared < 0) /* what is left counts as an incomplete copy */
 		(void)reterr_set(&problem, cleared, "cannot delete the files that it has left: %s",
 				 strerror(-cleared));
@@ -517,7 +517,7 @@ static int check_incomplete(struct tree *tree, struct reterr *err)
 static int fill_newest(struct import *import, const struct import_target *target,
 		       struct reterr *err)
 {
-	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(point_file_done) struct point_file file = {};
 	int r = -EINVAL;
 
 	for (size_t i = 0; r == -EINVAL && i < import->points.count; i++) {

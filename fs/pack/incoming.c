@@ -120,7 +120,7 @@ int incoming_create(struct tree *tree, const struct incoming_dir *dir, const cha
 		    struct tree_attr *ret)
 {
 	struct tree_new wanted = {.mode = S_IFREG | 0600};
-	struct tree_attr attr = {0};
+	struct tree_attr attr = {};
 
 	int r = find_dir(tree, dir, name, true, &wanted.parent);
 	if (r == 0)
@@ -161,7 +161,7 @@ static int list_stored(void *tree, const struct incoming_dir *dir, copy_name_fn 
 static int open_stored(void *tree, const struct incoming_dir *dir, const char *name,
 		       struct copy_file *ret)
 {
-	struct tree_attr attr = {0};
+	struct tree_attr attr = {};
 
 	const int r = incoming_lookup(tree, dir, name, &attr);
 	if (r == 0)
@@ -172,7 +172,7 @@ static int open_stored(void *tree, const struct incoming_dir *dir, const char *n
 static int read_stored(void *tree, const struct copy_file *file, void *data, size_t size,
 		       uint64_t offset)
 {
-	struct tree_attr now = {0};
+	struct tree_attr now = {};
 	size_t got = 0;
 
 	int r = tree_read(tree, file->handle, data, size, offset, &got);
@@ -260,7 +260,7 @@ int incoming_has_begun(struct tree *tree)
 
 static int remove_dir(struct tree *tree, const struct cursor *dir)
 {
-	struct cursor file = {0};
+	struct cursor file = {};
 	int r;
 
 	while ((r = advance(tree, dir->inode, &file)) > 0) {
@@ -273,7 +273,7 @@ static int remove_dir(struct tree *tree, const struct cursor *dir)
 
 int incoming_clear(struct tree *tree)
 {
-	struct cursor dir = {0};
+	struct cursor dir = {};
 	int r;
 
 	while ((r = advance(tree, TREE_INCOMING, &dir)) > 0) {

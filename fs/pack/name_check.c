@@ -179,7 +179,7 @@ void name_check_done(struct name_check *check)
 {
 	point_names_done(&check->wanted);
 	free(check->found);
-	*check = (struct name_check){0};
+	*check = (struct name_check){};
 }
 
 bool name_check_add(struct name_check *check, uint32_t checksum)

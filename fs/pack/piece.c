@@ -111,7 +111,7 @@ static int index_until(const struct piece_source *source, uint64_t last, uint64_
 
 static int pack_until(const struct piece_source *source, uint64_t last, struct piece *ret)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	int r = last < source->length ? list_lost(source, &lost) : -ENOENT;
 	if (r < 0)
@@ -260,7 +260,7 @@ static int render_index(const struct piece_source *source, const struct piece *i
 int piece_render(const struct piece_source *source, const struct piece *piece, struct buf *ret)
 {
 	const struct segment_range range = {source->info.uuid, piece->from, piece->to};
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	int r = buf_reserve(ret, (size_t)piece->size);
 	if (r < 0)

@@ -28,7 +28,7 @@ int import_record_load(struct tree *tree, struct import_record *ret)
 {
 	CLEANUP(buf_done) struct buf value = {.max = RECORD_SIZE};
 
-	*ret = (struct import_record){0};
+	*ret = (struct import_record){};
 	int r = tree_getxattr(tree, TREE_INCOMING, attribute, &value);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
@@ -56,7 +56,7 @@ static int marks_load(struct tree *tree, struct marks *ret)
 {
 	CLEANUP(buf_done) struct buf value = {.max = MARKS_SIZE};
 
-	*ret = (struct marks){0};
+	*ret = (struct marks){};
 	const int r = tree_getxattr(tree, TREE_SPACE, mark_attribute, &value);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
@@ -99,7 +99,7 @@ int restore_mark_save(struct tree *tree, bool incomplete)
 
 int feature_mark_load(struct tree *tree, uint64_t *ret)
 {
-	struct marks marks = {0};
+	struct marks marks = {};
 
 	const int r = format_features_marked() ? marks_load(tree, &marks) : 0;
 	if (r == 0)

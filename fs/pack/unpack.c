@@ -23,7 +23,7 @@ static void close_file(const struct copy_files *files, struct copy_file *file)
 {
 	if (file->is_open && files->close)
 		files->close(file);
-	*file = (struct copy_file){0};
+	*file = (struct copy_file){};
 }
 
 static struct incoming_dir log_of(const struct unpack *u)
@@ -64,7 +64,7 @@ int unpack_point(const struct copy_files *files, uint64_t time_ns, struct point_
 	CLEANUP(buf_done) struct buf text = {.max = POINT_SIZE_MAX};
 	const struct incoming_dir dir = {.area = INCOMING_POINTS};
 	char name[POINT_FILE_NAME_SIZE];
-	struct copy_file file = {0};
+	struct copy_file file = {};
 
 	ret->time_ns = time_ns;
 	int r = files->open(files->self, &dir, point_file_name(time_ns, name), &file);
@@ -162,7 +162,7 @@ static int open_index(struct unpack *u, const struct pack_name *index)
 int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg)
 {
 	char name[DECIMAL_SIZE];
-	struct pack_entry entry = {0};
+	struct pack_entry entry = {};
 	int r = 0;
 
 	for (uint64_t i = 0; r == 0 && u->span.piece.is_index; i++) {
@@ -239,7 +239,7 @@ static int try_atom(struct unpack *u, const struct pack_entry *entry, struct spa
 /* In the next two, SPAN starts as a gap from the wanted byte to the end of its piece. */
 static int try_index(struct unpack *u, struct span *span)
 {
-	struct pack_entry entry = {0};
+	struct pack_entry entry = {};
 
 	int r = open_index(u, &span->piece);
 	if (r == 0)
@@ -256,7 +256,7 @@ static int try_pack(struct unpack *u, struct span *span)
 {
 	const struct segment_range range = {u->segment, span->piece.from, span->piece.to};
 	char name[PACK_NAME_SIZE];
-	struct copy_file file = {0};
+	struct copy_file file = {};
 
 	close_file(&u->files, &u->atom);
 	int r = open_file(u, log_of(u), pack_name_format(&span->piece, name), &file);
@@ -281,7 +281,7 @@ int unpack_seek(struct unpack *u, uint64_t offset)
 
 	if (u->span.from <= offset && offset < u->span.to)
 		return 0;
-	u->span = (struct span){0};
+	u->span = (struct span){};
 	segment_ranges_done(&u->lost);
 	for (; i < u->count && u->pieces[i].from <= offset; i++) {
 		const struct pack_name *piece = &u->pieces[i];
@@ -378,5 +378,5 @@ void unpack_done(struct unpack *u)
 	segment_ranges_done(&u->lost);
 	buf_done(&u->data);
 	free(u->pieces);
-	*u = (struct unpack){0};
+	*u = (struct unpack){};
 }

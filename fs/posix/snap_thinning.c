@@ -129,7 +129,7 @@ int snap_thin(struct tree *tree, const struct snap_policy *policy, snap_remove_f
 	const enum snap_series last = policy->undo ? SERIES_REQUESTED : SERIES_SCHEDULE;
 	const int64_t now_ms = tree_aging_now_ns(tree) / MS_NS;
 	const int64_t day_ago_ns = tree_aging_day_ago_ns(tree);
-	struct list all = {0}, series = {0};
+	struct list all = {}, series = {};
 	struct tree_snapshot stored;
 
 	int r = tree_snapshots(tree, add_scheduled, &all);

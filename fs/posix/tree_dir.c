@@ -384,7 +384,7 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 		return -EXDEV;
 	request_block_unrepeatable(request);
 
-	uint64_t moved[2] = {0}; /* directories whose ".." changes */
+	uint64_t moved[2] = {}; /* directories whose ".." changes */
 	int r = 0;
 	/* A cluster caches no listing. A rename that is served again may find its name gone. */
 	if (directory != request->id && !tree_node_is_shared(request)) {

@@ -88,7 +88,7 @@ int tree_node_removexattr(struct fs_request *request, const char *name)
 	int r = tree_node_changed(
 		request,
 		tree_node_is_shared(request)
-			? tree_shared_xattr(request, UPDATE_REMOVEXATTR, name, (struct slice){0}, 0)
+			? tree_shared_xattr(request, UPDATE_REMOVEXATTR, name, (struct slice){}, 0)
 			: tree_removexattr(tree_of(request), inode_of(request->id), name));
 	/* A missing ACL is equivalent to the mode. */
 	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;

@@ -210,7 +210,7 @@ static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t of
 	if (r < 0)
 		return r;
 	if (offset == 0 && node_snap_inode(request->id) == TREE_TOP) {
-		struct entry entry = {0};
+		struct entry entry = {};
 		r = space_entry(request, snap, &entry);
 		if (r != -ENOENT &&
 		    (r < 0 || !listing_add(listing, "space", &entry, POSITION_SPACE)))
@@ -417,7 +417,7 @@ struct listing_snaps {
 static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 {
 	struct listing_snaps *listing = arg;
-	struct entry entry = {0};
+	struct entry entry = {};
 
 	int r = fill_snapshot(listing->request, snapshot, &entry);
 	if (r == -ESTALE)

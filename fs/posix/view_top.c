@@ -287,7 +287,7 @@ static int link_getattr(struct fs_request *request, const uint64_t *handle, stru
 {
 	(void)handle;
 	attr_symlink(request->fs, &ret->attr, request->id,
-		     strlen(link_target(request, (char[LINK_TARGET_SIZE]){0})),
+		     strlen(link_target(request, (char[LINK_TARGET_SIZE]){})),
 		     fs_started_ns(request->fs));
 	ret->attr_timeout = FS_FOREVER;
 	return 0;
@@ -295,7 +295,7 @@ static int link_getattr(struct fs_request *request, const uint64_t *handle, stru
 
 static int link_readlink(struct fs_request *request, struct buf *ret)
 {
-	return buf_append_text(ret, link_target(request, (char[LINK_TARGET_SIZE]){0}));
+	return buf_append_text(ret, link_target(request, (char[LINK_TARGET_SIZE]){}));
 }
 
 static const struct view view_link = {

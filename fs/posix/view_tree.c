@@ -63,7 +63,7 @@ static void report(void *arg, const struct reterr *event)
 
 static uint64_t term_of(const struct fs_cluster *cluster)
 {
-	struct members_status status = {0};
+	struct members_status status = {};
 
 	if (cluster)
 		cluster->status(cluster->arg, &status);
@@ -73,7 +73,7 @@ static uint64_t term_of(const struct fs_cluster *cluster)
 static enum tree_replica replica_state(void *arg)
 {
 	const struct fs_cluster *cluster = ((struct fs *)arg)->options.cluster;
-	struct members_status status = {0};
+	struct members_status status = {};
 
 	if (cluster)
 		cluster->status(cluster->arg, &status);

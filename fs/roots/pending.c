@@ -34,7 +34,7 @@ struct pending_table {
 int root_spec_parse(const char *target, struct root_spec *ret)
 {
 	static const char atoms[] = "../atoms/";
-	struct root_spec root_spec = {0};
+	struct root_spec root_spec = {};
 
 	if (decimal_parse(target, &root_spec.seq) == 0) {
 		*ret = root_spec;
@@ -250,7 +250,7 @@ void pending_list(struct fs_request *request, struct pending_table *pending_tabl
 	mutex_unlock(&pending_table->lock);
 
 	for (size_t i = 0; i < count; i++) {
-		struct entry entry = {0};
+		struct entry entry = {};
 		if (fits && pending_entry(request, all[i], &entry) == 0)
 			fits = listing_add(listing, names[i], &entry, all[i]->position);
 		pending_put(pending_table, all[i]);

@@ -163,7 +163,7 @@ int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t
 	for (uint64_t seq = after < first ? first : after + 1; seq <= last; seq++) {
 		char name[2 * SEQ_TEXT_SIZE];
 		struct engine_root root = {.seq = seq};
-		struct entry entry = {0};
+		struct entry entry = {};
 		/* Names by number alone cost no read, unless the kernel asks for the sizes. */
 		int r = by_time || listing_wants_attr(listing)
 				? visible_root_get(request, seq, &root)
@@ -191,7 +191,7 @@ int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t
 
 void roots_set_time(struct fs_request *request, struct stat *attr)
 {
-	struct engine_root newest = {0};
+	struct engine_root newest = {};
 	uint64_t range[2];
 	uint64_t changed_ns = pending_table_changed_ns(fs_state(request->fs, FS_MODULE_ROOTS));
 

@@ -97,7 +97,7 @@ MUST_CHECK static int root_spec_resolve(struct fs_request *request,
 MUST_CHECK static int publish(struct fs_request *request, const struct root_spec *root_spec,
 			      uint64_t base)
 {
-	struct engine_root wanted, newest = {0};
+	struct engine_root wanted, newest = {};
 
 	request_block_unrepeatable(request);
 	int r = root_spec_resolve(request, root_spec, &wanted);
@@ -167,7 +167,7 @@ static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	(void)handle;
 	for (uint64_t position = offset + 1; position <= POSITION_CURRENT; position++) {
 		const char *name = position == POSITION_BY_TIME ? by_time_name : current_name;
-		struct entry entry = {0};
+		struct entry entry = {};
 		int r = roots_lookup(request, name, &entry);
 		if (r == -EIO)
 			entry = listing_unreadable(S_IFLNK);
@@ -208,7 +208,7 @@ MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
 static int roots_symlink(struct fs_request *request, const char *name, const char *target,
 			 struct entry *ret)
 {
-	struct engine_root newest = {0};
+	struct engine_root newest = {};
 	struct root_spec root_spec;
 
 	int r = name_allowed(request, name);
@@ -236,7 +236,7 @@ static int roots_symlink(struct fs_request *request, const char *name, const cha
 /* The error for an attempt to modify NAME, which is not a pending link. */
 MUST_CHECK static int refusal(struct fs_request *request, const char *name)
 {
-	struct entry entry = {0};
+	struct entry entry = {};
 	int r = roots_lookup(request, name, &entry);
 	return r < 0 ? r
 		     : reterr_set(

@@ -20,7 +20,7 @@ int scrub_record_load(const char *store, struct scrub_record *ret)
 	CLEANUP(buf_done) struct buf file = {.max = (size_t)2 * FILE_SIZE};
 	uint64_t fields[FIELDS];
 
-	*ret = (struct scrub_record){0};
+	*ret = (struct scrub_record){};
 	const int r = store ? io_load(store, RECORD_FILE, &file, nullptr) : -ENOENT;
 	if (r < 0 || file.size != FILE_SIZE)
 		return r < 0 ? r : -EBADMSG;
@@ -31,7 +31,7 @@ int scrub_record_load(const char *store, struct scrub_record *ret)
 		fields[i] = load_le64(file.data + 8 * i);
 	memcpy(ret, fields, sizeof(*ret));
 	if (ret->pass.phase > SCRUB_BUCKET)
-		ret->pass = (struct scrub_pass){0};
+		ret->pass = (struct scrub_pass){};
 	return 0;
 }
 
@@ -57,7 +57,7 @@ int scrub_record_save(const char *store, const struct scrub_record *record, stru
 
 static uint64_t damaged_bytes(struct engine *e, enum engine_damage kind)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {};
 
 	return engine_damage_list_live(e, kind, &ranges) < 0 ? engine_damage_bytes(e, kind)
 							     : segment_ranges_bytes(&ranges);

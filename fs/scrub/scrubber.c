@@ -68,7 +68,7 @@ static struct fs_schedule schedule_now(const struct scrubber *scrubber)
 {
 	const struct fs_properties *properties = scrubber->options.properties;
 
-	return properties ? properties->schedule(properties->arg) : (struct fs_schedule){0};
+	return properties ? properties->schedule(properties->arg) : (struct fs_schedule){};
 }
 
 static uint64_t due_ns(const struct scrubber *scrubber, const struct scrub_record *record,
@@ -179,7 +179,7 @@ static bool step_bucket(struct scrubber *scrubber, const struct engine_segment_i
 {
 	const struct fs_cloud *cloud = scrubber->options.cloud;
 	uint64_t next = pass->offset;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = cloud->scrub(cloud->arg, &info->uuid, &next, &why);
 	if (r == -ECANCELED)
@@ -330,7 +330,7 @@ static bool heal_range(struct scrubber *scrubber, const struct segment_range *ra
 
 	for (uint64_t at = range->from; segment && at < range->to; at += ENGINE_PAGE_SIZE) {
 		const uint64_t began_ms = clock_now_ms();
-		struct engine_scrubbed found = {0};
+		struct engine_scrubbed found = {};
 
 		/* After one failure, the rest of the range waits for the next attempt. */
 		if (engine_scrub(e, segment, at, at + 1, false, &found, nullptr) < 0 ||
@@ -346,7 +346,7 @@ static bool heal_range(struct scrubber *scrubber, const struct segment_range *ra
 /* A range stays corrupt if a backup or an offline scrub found it, or if the copies were unreachable. */
 static bool heal(struct scrubber *scrubber)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges corrupt = {};
 
 	if (!scrubber->options.has_copies || clock_now_ms() < scrubber->heal_ms ||
 	    engine_damage_list_live(scrubber->options.engine, ENGINE_DAMAGE_CORRUPT, &corrupt) < 0)
@@ -430,7 +430,7 @@ void scrubber_wake(struct scrubber *scrubber)
 int scrubber_note_command(struct scrubber *scrubber, uint64_t verified, uint64_t repaired,
 			  struct reterr *err)
 {
-	struct scrub_record ended = {0};
+	struct scrub_record ended = {};
 
 	if (!scrubber->options.properties)
 		return -EROFS;

@@ -11,7 +11,7 @@
 /* `.<uuid>.XXXXXX`, the UUID in any spelling: six characters that rsync chooses. */
 static bool copying_parse(const char *name, struct space_copying *ret)
 {
-	char uuid[UUID_TEXT_LENGTH + 1] = {0};
+	char uuid[UUID_TEXT_LENGTH + 1] = {};
 	size_t length = strlen(name);
 
 	if (name[0] != '.' || length <= 1 + SPACE_COPYING_SUFFIX ||
@@ -78,6 +78,6 @@ void space_copying_end(struct space *space, const char *name)
 	mutex_lock(&space->lock);
 	struct space_copying *found = copying_find(space, &copying);
 	if (found)
-		*found = (struct space_copying){.suffix = {0}};
+		*found = (struct space_copying){.suffix = {}};
 	mutex_unlock(&space->lock);
 }

@@ -102,7 +102,7 @@ MUST_CHECK static int read_segment(struct import *import, struct engine_segment 
 		r = engine_frames(import->space->engine, segment, from, frames, FRAME_BATCH,
 				  &count);
 		for (size_t i = 0; r == 0 && i < count; i++) {
-			struct reterr why = {0};
+			struct reterr why = {};
 			from = frames[i].offset + 1;
 			int found = read_change(import, segment, frames[i].offset, &change,
 						&content, &why);

@@ -24,7 +24,7 @@ static void unlink_published(struct fs_request *request, enum space_name kind, c
 	(void)reterr_set(&why, r,
 			 ".protofs/space/%s was published as the root, but its old name stays: %s",
 			 from, request->err.code ? request->err.text : strerror(-r));
-	request->err = (struct reterr){0};
+	request->err = (struct reterr){};
 	fs_report(request->fs, &why);
 }
 

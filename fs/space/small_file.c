@@ -115,7 +115,7 @@ static int take_pair(struct slice *in, enum small_file_key key, struct small_fil
 
 int small_file_decode(struct slice payload, struct small_file_change *ret, struct reterr *err)
 {
-	struct small_file_change change = {0};
+	struct small_file_change change = {};
 	struct msgpack_item map;
 
 	if (payload.size > SMALL_FILE_PAYLOAD_MAX)

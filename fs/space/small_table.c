@@ -70,7 +70,7 @@ static void table_unlink(struct small_table *table, const char *name)
 
 static void table_rename(struct small_table *table, const struct small_file_change *change)
 {
-	char to[SMALL_FILE_NAME_MAX + 1] = {0};
+	char to[SMALL_FILE_NAME_MAX + 1] = {};
 	struct small_entry *entry = list_find(&table->files, change->name);
 	memcpy(to, change->content.data, change->content.size);
 	if (!entry || strcmp(change->name, to) == 0)
@@ -154,5 +154,5 @@ void small_table_done(struct small_table *table)
 {
 	free(table->files.entries);
 	free(table->older.entries);
-	*table = (struct small_table){0};
+	*table = (struct small_table){};
 }

@@ -264,7 +264,7 @@ MUST_CHECK static int resize(struct fs_request *request, struct staging_file *fi
 		file->was_emptied |= size == 0;
 		file->changes++;
 		if (size <= file->gap.start)
-			file->gap = (struct staging_gap){0};
+			file->gap = (struct staging_gap){};
 		atomic_store(&file->size, size);
 		mutex_lock(&file->dir->lock);
 		file->mtime_ns = clock_wall_ns();
@@ -347,7 +347,7 @@ static void update_gap(struct staging_gap *gap, uint64_t start, uint64_t end, in
 	} else if (start <= gap->start && gap->start < end) {
 		gap->start = end;
 		if (gap->start >= gap->end)
-			*gap = (struct staging_gap){0};
+			*gap = (struct staging_gap){};
 	}
 }
 

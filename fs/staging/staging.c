@@ -389,7 +389,7 @@ bool staging_list(struct fs_request *request, uint64_t offset, struct listing *l
 	while (fits && n == BATCH) {
 		n = names_after(dir, offset, listed, BATCH);
 		for (size_t i = 0; i < n; i++) {
-			struct entry entry = {0};
+			struct entry entry = {};
 			if (fits && name_key_directory(listed[i].text) == directory &&
 			    entry_of(request, listed[i].node, &entry) == 0)
 				fits = listing_add(listing, name_key_leaf(listed[i].text), &entry,

@@ -126,7 +126,7 @@ static int sum_getattr(struct fs_request *request, const uint64_t *handle, struc
 static int sum_print(struct fs_request *request, struct engine_segment *segment, uint64_t length,
 		     struct buf *out)
 {
-	CLEANUP(checksum_file_done) struct checksum_file file = {0};
+	CLEANUP(checksum_file_done) struct checksum_file file = {};
 
 	const int r = checksum_file_of(request->engine, segment, length, &file);
 	if (r < 0)

@@ -286,7 +286,7 @@ static void free_pin(struct node *node)
 static int pin_for(struct leases *leases, struct engine_point **point,
 		   const struct point_names *names, struct pin **ret)
 {
-	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(point_file_done) struct point_file file = {};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
 	int r = describe(leases, *point, &file);
@@ -324,9 +324,9 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 		return r;
 	}
 	pin->names = file.names;
-	file.names = (struct point_names){0};
+	file.names = (struct point_names){};
 	pin->details = file.details;
-	file.details = (struct point_details){0};
+	file.details = (struct point_details){};
 	pin->point = *point;
 	*point = nullptr;
 	*ret = pin;

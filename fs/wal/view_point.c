@@ -68,7 +68,7 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 
 static int point_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	CLEANUP(point_file_done) struct point_file file = {0};
+	CLEANUP(point_file_done) struct point_file file = {};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 	struct hash_stream *stream = nullptr;
 

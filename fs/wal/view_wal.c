@@ -238,7 +238,7 @@ static int begin_listing(struct fs_request *request, uint64_t lease, struct list
 {
 	request_block(request);
 	commit_writes(request);
-	return leases_list_point(wal_leases(request), request, lease, &(struct point_names){0},
+	return leases_list_point(wal_leases(request), request, lease, &(struct point_names){},
 				 listing);
 }
 

@@ -283,7 +283,7 @@ MUST_CHECK static inline int block_store_get_chunks(struct block_store *store, c
 						    size_t *ret, struct chunk_sums *ret_sums,
 						    struct reterr *err)
 {
-	*ret_sums = (struct chunk_sums){0};
+	*ret_sums = (struct chunk_sums){};
 	return store->ops->get_chunks
 		       ? store->ops->get_chunks(store, key, data, size, offset, ret, ret_sums, err)
 		       : block_store_get_range(store, key, data, size, offset, ret, err);

@@ -66,7 +66,7 @@ static bool is_descendant(long pid)
 static void sweep(void)
 {
 	const bool sees_parents = proc_is_own();
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(AT_FDCWD, "/proc", &it);
 	while (dir_iter_next(&it, &r)) { /* after an error, the caller keeps waiting for them */
@@ -147,7 +147,7 @@ static int execute(const struct reaper_command *command, const int sockets[stati
 static bool has_exited(pid_t command)
 {
 	for (;;) {
-		siginfo_t child = {0};
+		siginfo_t child = {};
 		if (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) < 0 ||
 		    child.si_pid == command)
 			return true;

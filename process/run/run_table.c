@@ -168,7 +168,7 @@ void run_table_next_role(struct run_table *table, bool leads, uint64_t now_ms)
 	}
 	table->programs = 0;
 	table->grace_until_ms = 0;
-	table->missing = (struct reterr){0};
+	table->missing = (struct reterr){};
 	mutex_unlock(&table->lock);
 }
 
@@ -251,7 +251,7 @@ static bool has_unreported_program(const struct run_table *table, uint64_t now_m
 unsigned run_table_place(struct run_table *table, const struct run_offer *offers, size_t count,
 			 uint64_t now_ms)
 {
-	struct reterr missing = {0};
+	struct reterr missing = {};
 	unsigned better = 0;
 
 	mutex_lock(&table->lock);
@@ -270,7 +270,7 @@ unsigned run_table_place(struct run_table *table, const struct run_offer *offers
 void run_table_problems(struct run_table *table, uint64_t now_ms, struct reterr *ret_failing,
 			struct reterr *ret_missing)
 {
-	*ret_failing = (struct reterr){0};
+	*ret_failing = (struct reterr){};
 	mutex_lock(&table->lock);
 	for (size_t i = 0; i < table->count; i++) {
 		const struct run_command *command = &table->commands[i];

@@ -183,7 +183,7 @@ static int connect_to(int sender, const struct rendezvous *rendezvous, const cha
 int tripwire_send(struct slice request, const char *mountpoint, int fuse)
 {
 	CLEANUP(fd_close) int sender = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	struct rendezvous rendezvous = {0};
+	struct rendezvous rendezvous = {};
 	int ends[2];
 
 	if (sender < 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)

@@ -38,7 +38,7 @@ void store_journal_done(struct store_journal *self)
 
 int store_journal_position(struct disk *disk, struct attach_store *store, struct reterr *err)
 {
-	CLEANUP(store_journal_done) struct store_journal journal = {0};
+	CLEANUP(store_journal_done) struct store_journal journal = {};
 
 	const int r = store_journal_init(&journal, disk, &store->uuid, true);
 	return r < 0 ? r : upload_load_position(&journal.source, store, err);

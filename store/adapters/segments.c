@@ -61,7 +61,7 @@ static void source_root(struct segment_source *source, struct source_root *ret)
 {
 	struct engine_root root;
 
-	*ret = (struct source_root){0};
+	*ret = (struct source_root){};
 	if (engine_root_current(engine_of(source), &root) == 0)
 		describe_root(&root, ret);
 }
@@ -512,7 +512,7 @@ static void source_point_release(struct segment_source *source, struct source_po
 {
 	(void)source;
 	engine_point_release(point->pin);
-	*point = (struct source_point){0};
+	*point = (struct source_point){};
 }
 
 static bool source_point_broken(struct segment_source *source, const struct source_point *point)

@@ -42,7 +42,7 @@ static bool is_refilled(struct attach_decision decision)
 
 int acquire_replace_refilled(const struct acquire *how, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
@@ -74,7 +74,7 @@ static int check_holder(const struct acquire *how, uint64_t session, struct rete
 
 int acquire_decide(const struct acquire *how, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 
@@ -103,7 +103,7 @@ int acquire_decide(const struct acquire *how, struct reterr *err)
 
 static int fence_at_path(const struct acquire *how, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 
 	const int r = store_begin(how->path, how->settings, STORE_FOR_DISK, err, &store);
 	return r < 0 ? r : replica_fence(&store, how, err);
@@ -130,7 +130,7 @@ static int refuse_take_over(const struct reterr *why, int r, struct reterr *err)
 static int prepare_take_over(struct store *store, const struct acquire *how,
 			     const struct store_description *description, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = store_role_follows(description->role) ? replica_fence(store, how, &why) : 0;
 	if (r < 0)
@@ -169,7 +169,7 @@ static int check_take_back(const struct store *store, struct reterr *err)
 	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER};
 	struct attach_decision decision;
 	struct attach_bucket bucket;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = store_attach_claim(store, 0, &bucket, &decision, &why);
 	if (decision.found == CASE_ROLLED_BACK && may_repair(store) &&
@@ -198,7 +198,7 @@ static int confirm_take_over(const struct store *store, const struct acquire *ho
 			     struct reterr *err)
 {
 	const bool is_copy = store->opened.moved && store->opened.in_cloud;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!is_copy && store->opened.role != STORE_RELEASED &&
 	    !store_cloud_must_claim(store->cloud))
@@ -220,7 +220,7 @@ static int refuse_read_only(struct engine *engine, const struct reterr *why, str
 /* Unlike a take-over, a claim never ends in a read-only mount. */
 static int confirm_claim(const struct store *store, const struct acquire *how, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (!store_cloud_uploader(store->cloud) && engine_check_writable(store->engine, &why) < 0)
 		return refuse_read_only(store->engine, &why, err);
@@ -235,8 +235,8 @@ static int confirm_claim(const struct store *store, const struct acquire *how, s
 int acquire_open(struct store *store, const struct acquire *how,
 		 const struct engine_options *options, struct reterr *err)
 {
-	struct store_description description = {0};
-	struct cloud_position expected = {0};
+	struct store_description description = {};
+	struct cloud_position expected = {};
 	struct engine_options with = *options;
 
 	int r = options->read_only ? 0 : acquire_after_repair(store, how, err);
@@ -278,7 +278,7 @@ static int check_claim(const struct store *store, struct reterr *err)
 {
 	struct attach_decision decision;
 	struct attach_bucket bucket;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = store_attach_claim(store, 0, &bucket, &decision, &why);
 	if (decision.verdict == VERDICT_WAIT)

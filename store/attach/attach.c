@@ -71,7 +71,7 @@ static int survey(const struct settings *settings, const struct attach_store *st
 	    looks_unmounted(settings->cloud))
 		(void)attach_explain_unmounted(store, &ret->detail);
 	if (ret_denial && ret->content != ATTACH_UNREADABLE) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		r = block_store_check_write(remote, &why);
 		if (r == -EACCES || r == -ENOSPC)
 			*ret_denial = why;
@@ -151,7 +151,7 @@ int store_attach_precheck_server(const struct settings *settings, struct reterr 
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	options.retry.deadline_ms = PRECHECK_DEADLINE_MS;
 	if (cloud_open(settings->cloud, &options, &why, &remote) < 0)
@@ -185,7 +185,7 @@ void store_attach_warn_of_foreign(const struct settings *settings)
 {
 	const struct cloud_options options = store_cloud_backend_options(settings);
 	struct block_store *remote = nullptr;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	store_attach_warn_of_outer(settings);
 	int r = cloud_open(settings->cloud, &options, &why, &remote);
@@ -221,13 +221,13 @@ struct attach_store store_attach_writer(const struct store_description *found)
 static int describe(const struct store *store, enum view view, struct attach_store *ret,
 		    struct cloud_position *ret_cloned, struct reterr *err)
 {
-	struct store_description found = {0};
+	struct store_description found = {};
 
 	int r = store_describe(store, &found, err);
 	const bool as_clone = view != VIEW_JOURNAL && store_role_follows(found.role);
 	*ret = store_attach_writer(&found);
 	ret->role = ATTACH_CLONE;
-	*ret_cloned = (struct cloud_position){0};
+	*ret_cloned = (struct cloud_position){};
 	if (r < 0)
 		return r;
 	r = as_clone ? 0 : store_journal_position(store->disk, ret, err);
@@ -251,7 +251,7 @@ static int describe(const struct store *store, enum view view, struct attach_sto
 	if (as_clone) {
 		r = dormant_position(ret->released ? store->disk : nullptr, ret, err);
 		if (found.moved) /* a manifest with its UUID may be the original's */
-			ret->uuid = (struct uuid){{0}};
+			ret->uuid = (struct uuid){{}};
 		return r;
 	}
 	r = position_load(store->path, ret_cloned, err);
@@ -265,7 +265,7 @@ static int describe(const struct store *store, enum view view, struct attach_sto
 
 int store_attach_journal(const struct store *store, struct attach_store *ret, struct reterr *err)
 {
-	return describe(store, VIEW_JOURNAL, ret, &(struct cloud_position){0}, err);
+	return describe(store, VIEW_JOURNAL, ret, &(struct cloud_position){}, err);
 }
 
 struct probe {
@@ -281,8 +281,8 @@ static int run_probe(const struct probe *probe, struct attach_store *store,
 		     struct attach_bucket *bucket, struct attach_decision *ret,
 		     struct reterr *ret_denial, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store local = {0};
-	struct cloud_position cloned = {0};
+	CLEANUP(store_abandon) struct store local = {};
+	struct cloud_position cloned = {};
 
 	*store = (struct attach_store){.role = ATTACH_NEW_STORE};
 	if (!store_is_memory(probe->path) &&
@@ -329,10 +329,10 @@ static int warn(void *arg, struct reterr *err)
 {
 	const struct probe *probe = arg;
 	const char *url = probe->settings->cloud;
-	struct attach_decision decision = {0};
+	struct attach_decision decision = {};
 	struct attach_store store;
 	struct attach_bucket bucket;
-	struct reterr denial = {0};
+	struct reterr denial = {};
 
 	const int r = run_probe(probe, &store, &bucket, &decision, &denial, err);
 	if (denial.code)
@@ -366,7 +366,7 @@ bool store_attach_warn(const char *path, const struct settings *settings,
 {
 	struct probe probe = {
 		.path = path, .settings = settings, .purpose = purpose, .read_only = read_only};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!settings->cloud || settings->format.unusable.code)
 		return false;
@@ -382,7 +382,7 @@ bool store_attach_warn(const char *path, const struct settings *settings,
 static int is_deposed(void *arg, struct reterr *err)
 {
 	const struct probe *probe = arg;
-	struct attach_decision decision = {0};
+	struct attach_decision decision = {};
 	struct attach_store store;
 	struct attach_bucket bucket;
 
@@ -400,7 +400,7 @@ bool store_attach_is_deposed(const char *path, const struct settings *settings, 
 			      .settings = settings,
 			      .purpose = STORE_ATTACH_MOUNT,
 			      .take_back = take_back};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	return child_call(is_deposed, &probe, take_back ? 0 : timeout_s(settings), &err) > 0;
 }
@@ -449,7 +449,7 @@ static int read_claims(void *settings, struct reterr *err)
 
 bool store_attach_claims_always(struct settings *settings, bool waits)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = child_call(read_claims, settings, waits ? 0 : timeout_s(settings), &err);
 	return r < 0 ? property_set_claims(&settings->saved.values) : r > 0;
@@ -457,7 +457,7 @@ bool store_attach_claims_always(struct settings *settings, bool waits)
 
 int store_attach_refuse_deposed(const char *path, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct attach_store self;
 
 	if (store_begin(path, nullptr, STORE_FOR_LOOK, nullptr, &store) != 0 ||
@@ -474,7 +474,7 @@ int store_attach_refuse_deposed(const char *path, struct reterr *err)
 int store_attach_position(const struct store *store, struct cloud_position *ret, struct reterr *err)
 {
 	struct cloud_position cloned;
-	struct attach_store self = {0};
+	struct attach_store self = {};
 
 	const int r = describe(store, VIEW_CLAIMANT, &self, &cloned, err);
 	if (r == 0)
@@ -486,8 +486,8 @@ int store_attach_claim(const struct store *store, uint64_t claim_from,
 		       struct attach_bucket *ret_bucket, struct attach_decision *ret,
 		       struct reterr *err)
 {
-	struct cloud_position cloned = {0};
-	struct attach_store self = {0};
+	struct cloud_position cloned = {};
+	struct attach_store self = {};
 
 	*ret = (struct attach_decision){CASE_UNREADABLE, VERDICT_REFUSE};
 	const int r = describe(store, VIEW_CLAIMANT, &self, &cloned, err);
@@ -575,7 +575,7 @@ int store_attach_check_history(const struct store *store, struct block_store *re
 			       struct reterr *err)
 {
 	struct cloud_position cloned;
-	struct attach_store self = {0};
+	struct attach_store self = {};
 	struct attach_bucket bucket;
 
 	const int r = describe(store, VIEW_CLAIMANT, &self, &cloned, err);

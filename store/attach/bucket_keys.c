@@ -59,11 +59,11 @@ int bucket_keys_survey(const struct settings *settings, bool patient, struct buc
 		       struct reterr *err)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
 
 	*ret = (struct bucket_survey){.kind = BUCKET_EMPTY};
-	options.codec = (struct codec_options){0};
+	options.codec = (struct codec_options){};
 	options.retry.deadline_ms = patient ? 0 : IMPATIENT_MS;
 	int r = cloud_open(settings->cloud, &options, &cause, &remote);
 	if (r == 0)
@@ -167,7 +167,7 @@ static int confirm_compression(const struct settings *settings, const struct key
 	const struct codec_options codec = options.codec;
 	struct block_store *remote;
 
-	options.codec = (struct codec_options){0};
+	options.codec = (struct codec_options){};
 	int r = cloud_open(settings->cloud, &options, err, &remote);
 	if (r < 0)
 		return r;
@@ -209,7 +209,7 @@ int bucket_keys_confirm(const struct settings *settings, const struct key_ring *
 			struct slice secret, struct bucket_format *format, struct reterr *err)
 {
 	struct settings unlocked = *settings; /* borrows the strings */
-	struct key_log log = {0};
+	struct key_log log = {};
 
 	unlocked.format = *format;
 	int r = read_log(&unlocked, &log, err);

@@ -17,7 +17,7 @@
 static int find_corrupt(struct block_store *remote, uint64_t last, uint64_t *ret,
 			struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest manifest = {0};
+	CLEANUP(manifest_done) struct manifest manifest = {};
 	struct hash hash;
 
 	const int r = manifest_find_last(remote, last, err, ret);
@@ -32,7 +32,7 @@ static int keep_copy(struct disk *disk, struct block_store *remote, uint64_t n,
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = MANIFEST_SIZE_MAX};
 	char key[BLOCK_KEY_MAX + 1], name[sizeof("manifest.") + DECIMAL_SIZE];
-	struct reterr why = {0};
+	struct reterr why = {};
 	size_t size = 0;
 
 	(void)block_key_of_manifest(n, key);

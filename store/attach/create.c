@@ -99,8 +99,8 @@ static int format(const struct store_recipe *recipe, const struct destination *t
 	struct creation creation = {.recipe = recipe, .path = to->partial};
 	struct engine_format_options options = {
 		.block_size = block_size_of(recipe), .prepare = write_files, .arg = &creation};
-	CLEANUP(store_abandon) struct store store = {0};
-	struct reterr cause = {0};
+	CLEANUP(store_abandon) struct store store = {};
+	struct reterr cause = {};
 
 	int r = choose_identity(recipe, &options);
 	/* Not a directory that another user has made since, and could write to later. */

@@ -120,7 +120,7 @@ static int refuse_site(const struct destination *destination, struct reterr *err
 /* The site must be empty, but for what an interrupted creation has built. */
 static int check_site(const struct destination *destination, struct reterr *err)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(destination->directory, ".", &it);
 	while (dir_iter_next(&it, &r))
@@ -132,7 +132,7 @@ static int check_site(const struct destination *destination, struct reterr *err)
 
 static int remove_built(const struct destination *destination)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	char path[PATH_MAX + NAME_MAX];
 
 	int r = dir_iter_load(destination->directory, ".", &it);

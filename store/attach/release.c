@@ -23,7 +23,7 @@ enum { RETRY_DEADLINE_MS = 3000 };
 int release_check_server(const struct store *store, struct reterr *err)
 {
 	struct uploader *uploader = store_cloud_uploader(store->cloud);
-	struct uploader_status status = {0};
+	struct uploader_status status = {};
 
 	if (uploader)
 		uploader_status(uploader, &status);
@@ -62,7 +62,7 @@ int release_check_uploaded(const struct store *store, struct reterr *err)
 static int demote(const struct store *store, const struct attach_bucket *bucket, struct reterr *err)
 {
 	const struct cloud_position position = manifest_position(&bucket->newest, &bucket->hash);
-	struct superblock superblock = {0};
+	struct superblock superblock = {};
 
 	int r = position_save(store->path, &position, err);
 	if (r == 0)
@@ -84,7 +84,7 @@ static void storage_of(void *manifest, struct cloud_storage *ret)
 int release_put_mark(const struct settings *settings, const struct attach_bucket *bucket,
 		     enum manifest_mark mark, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest last = {0};
+	CLEANUP(manifest_done) struct manifest last = {};
 	struct cloud_options options = store_cloud_backend_options(settings);
 	char host[MANIFEST_HOST_MAX + 1];
 	const struct timeline_writer writer = {
@@ -112,7 +112,7 @@ static int holds(const struct store *store, struct attach_bucket *ret, struct re
 {
 	struct store_description description;
 	struct attach_decision decision;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = store_describe(store, &description, err);
 	if (r < 0)
@@ -188,8 +188,8 @@ static int upload_all(struct store *store, struct reterr *err)
 
 int release_locked(struct store *store, struct reterr *err)
 {
-	struct store_description description = {0};
-	struct attach_bucket bucket = {0};
+	struct store_description description = {};
+	struct attach_bucket bucket = {};
 
 	int r = settings_check_uploads(store->settings, store->path, err);
 	if (r == 0)

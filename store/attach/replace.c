@@ -23,7 +23,7 @@ static int check_covers(const struct acquire *how, struct reterr *err)
 	const struct store_attach_candidate candidate = {.intent = ATTACH_TAKE_OVER,
 							 .checked = !how->take_back &&
 								    checked_is_set(how->path)};
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 
 	const int r = store_begin(how->path, how->settings, STORE_FOR_READ, err, &store);
 	return r < 0 ? r : store_attach_check(&store, &candidate, err);
@@ -68,7 +68,7 @@ static bool is_empty_clone(const char *store)
 
 static bool has_no_backlog(const struct acquire *how)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct status_report report;
 
 	if (store_begin(how->path, how->settings, STORE_FOR_READ, nullptr, &store) < 0)
@@ -81,9 +81,9 @@ static bool has_no_backlog(const struct acquire *how)
 /* Whether the bucket's history continues from the store's last manifest, and has lost nothing since. */
 static bool is_succeeded(const struct acquire *how)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct attach_decision decision = {.found = CASE_UNREADABLE};
-	struct attach_bucket bucket = {0};
+	struct attach_bucket bucket = {};
 
 	if (store_begin(how->path, how->settings, STORE_FOR_DISK, nullptr, &store) == 0)
 		(void)!store_attach_claim(&store, 0, &bucket, &decision, nullptr);
@@ -138,7 +138,7 @@ static void advise(enum acquire_cause cause, const char *url, const char *aside)
 /* A damaged store may not know whether it holds the bucket, so its replacement at PATH asks. */
 static int check_claimable(const struct acquire *how, const char *path, struct reterr *err)
 {
-	CLEANUP(store_abandon) struct store store = {0};
+	CLEANUP(store_abandon) struct store store = {};
 	struct attach_decision decision;
 	struct attach_bucket bucket;
 

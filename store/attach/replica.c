@@ -79,7 +79,7 @@ static int begin(struct store *store, struct catch_up *clone, struct reterr *err
 static int check_objects(const struct catch_up *clone, struct restore_point *ret,
 			 struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	if (engine_damage_list(clone->engine, ENGINE_DAMAGE_LOST, &lost) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory for the lost ranges");
@@ -105,7 +105,7 @@ int replica_refresh(struct store *store, struct restore_point *ret, struct reter
 /* The fence is a PUT, and so needs the filesystem's server-side encryption. */
 static int inherit(struct catch_up *clone, struct properties *properties, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest fetched = {0};
+	CLEANUP(manifest_done) struct manifest fetched = {};
 	struct hash hash;
 
 	if (clone->newest.n != clone->applied) {
@@ -179,9 +179,9 @@ static int resume(const struct store *store, const struct catch_up *clone, struc
 
 int replica_fence(struct store *store, const struct acquire *how, struct reterr *err)
 {
-	CLEANUP(restore_point_done) struct restore_point point = {0};
+	CLEANUP(restore_point_done) struct restore_point point = {};
 	struct catch_up clone = {.intent = how->intent, .claim_from = how->claim_from};
-	struct cloud_position checked = {0};
+	struct cloud_position checked = {};
 
 	int r = begin(store, &clone, err);
 	if (r == 0 && how->checked)

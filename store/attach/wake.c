@@ -71,7 +71,7 @@ static int promote(const struct wake *wake, struct reterr *err)
 /* The claim may be in the bucket, where it would keep other machines waiting. */
 static void withdraw(const struct wake *wake)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = release_closed(wake->store, &why);
 	if (r < 0)

@@ -70,9 +70,9 @@ static void load_key(const char *store, int directory, const char *name,
 void bucket_format_load(const char *store, const char *key_path, struct bucket_format *ret)
 {
 	CLEANUP(fd_close) int directory = open_directory(store);
-	struct superblock sb = {0};
+	struct superblock sb = {};
 
-	*ret = (struct bucket_format){0};
+	*ret = (struct bucket_format){};
 	int r = directory < 0 ? directory : superblock_file_read(directory, &sb);
 	if (r < 0) {
 		if (r != -ENOENT)
@@ -166,7 +166,7 @@ int bucket_format_take(struct slice *text, struct bucket_format *ret, struct ret
 	const uint8_t *begin = text->size ? memchr(text->data, '\0', text->size) : nullptr;
 	struct slice fixed;
 
-	*ret = (struct bucket_format){0};
+	*ret = (struct bucket_format){};
 	if (!begin)
 		return 0;
 	struct slice rest = {.data = begin, .size = text->size - (size_t)(begin - text->data)};

@@ -57,7 +57,7 @@ static void load(int directory, const struct key_id *id, struct key_record *ret)
 	struct key_object object;
 
 	if (read_record(directory, ret) < 0 || !key_id_equal(&ret->object.id, id))
-		*ret = (struct key_record){0};
+		*ret = (struct key_record){};
 	if (read_object(directory, &object) < 0 || !key_id_equal(&object.id, id))
 		return;
 	if (ret->state == KEY_RECORD_NONE)
@@ -70,7 +70,7 @@ void key_files_load(const char *store, const struct key_id *id, struct key_recor
 {
 	CLEANUP(fd_close) int directory = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
-	*ret = (struct key_record){0};
+	*ret = (struct key_record){};
 	if (directory >= 0)
 		load(directory, id, ret);
 }

@@ -79,7 +79,7 @@ static int check_class(const struct option_row *option, const char *value, struc
 
 static int check_layout(const struct option_row *option, const char *value, struct reterr *err)
 {
-	if (layout_parse(value, &(enum layout){0}) == 0)
+	if (layout_parse(value, &(enum layout){}) == 0)
 		return 0;
 	return reterr_set(err, -EINVAL, "%s must be records, standard or files, not '%.100s'",
 			  option->name, value);
@@ -378,7 +378,7 @@ const struct option_row option_table[] = {
 	 HELP(LOGGING, "Let other machines fetch /metrics and the health checks")},
 	{"debug", MOUNT(debug), FLAG,
 	 HELP(LOGGING, "Show every request; implies -f")},
-	{0},
+	{},
 };
 /* clang-format on */
 

@@ -142,7 +142,7 @@ static int set_choice(const struct option_row *option, char **text, const char *
 static int read_number(const struct option_row *option, const char *value, uint64_t *ret,
 		       struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	int r = value_read(option->unit, value, option->min, option->max, ret, &cause);
 
 	if (r >= 0)
@@ -158,7 +158,7 @@ static const char *const limits[] = {[LIMIT_OFF] = "off", [LIMIT_AUTO] = "auto"}
 static int read_limit(const struct option_row *option, const char *value, uint64_t *ret,
 		      struct reterr *err)
 {
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	for (size_t i = LIMIT_OFF; i < ARRAY_SIZE(limits); i++) {
 		if (strcasecmp(value, limits[i]) == 0) {

@@ -132,7 +132,7 @@ int property_set_of_policy(const struct cloud_policy *policy, struct property_se
 		[PROPERTY_STORAGE_CLASS] = policy->storage.class,
 	};
 
-	*ret = (struct property_set){0};
+	*ret = (struct property_set){};
 	int r = put_ms(ret, PROPERTY_UPLOAD_INTERVAL, policy->interval_ms, err);
 	if (r == 0)
 		r = put_ms(ret, PROPERTY_BUCKET_KEEP, policy->keep_ms, err);
@@ -174,7 +174,7 @@ static int parse_line(char *line, struct property_set *set)
 
 int property_set_take(struct slice *in, struct property_set *ret)
 {
-	struct property_set set = {0};
+	struct property_set set = {};
 	char line[PROPERTY_TEXT_MAX];
 	struct slice taken;
 

@@ -24,7 +24,7 @@ int property_file_load(const char *store, struct property_file *ret)
 	struct property_file file = {.exists = true};
 	char sum[HASH_TEXT_LENGTH + 1];
 
-	*ret = (struct property_file){0};
+	*ret = (struct property_file){};
 	const int r = io_load(store, PROPERTY_FILE, &text, nullptr);
 	if (r < 0)
 		return r;

@@ -27,7 +27,7 @@ void settings_done(struct settings *settings)
 		(void)munmap(settings->live, LIVE_VALUES_SIZE);
 	bucket_format_done(&settings->format);
 	free(settings->relay);
-	*settings = (struct settings){0};
+	*settings = (struct settings){};
 }
 
 int settings_set(struct settings *settings, const char *name, const char *value, struct reterr *err)
@@ -244,7 +244,7 @@ int settings_inherit(struct settings *settings, const struct cloud_policy *polic
 
 		if (option->stamp && property_shortens(id, option->value, &inherited)) {
 			settings_warn_of_retention(id, option->value, &inherited);
-			*option = (struct property){0};
+			*option = (struct property){};
 		}
 		/* How objects are stored is inherited at the take-over. */
 		if (traits & TRAIT_MIRRORED && !(traits & TRAIT_STICKY) &&
@@ -356,7 +356,7 @@ int settings_pin(struct settings *settings, const char *store, struct reterr *er
 void settings_note_environment(struct settings *settings)
 {
 	bool given[OPTION_ROWS_MAX];
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	memcpy(given, settings->given, sizeof(given));
 	if (take_environment(settings, &why) < 0)
@@ -420,7 +420,7 @@ int settings_fill_connection(struct settings *settings, const struct settings *s
 static dev_t device_of(const char *path)
 {
 	char copy[PATH_MAX], *at = copy;
-	struct stat st = {0};
+	struct stat st = {};
 
 	(void)snprintf(copy, sizeof(copy), "%s", path);
 	while (stat(at, &st) < 0 && strcmp(at, ".") != 0 && at[strspn(at, "/")])

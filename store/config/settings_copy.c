@@ -70,7 +70,7 @@ static const char *damage_of(struct slice text, struct slice copy)
 bool settings_copy_continues(int directory, struct slice text)
 {
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
-	struct slice copy = {0};
+	struct slice copy = {};
 
 	return read_copy(directory, &file, &copy) == 0 && is_cut(text, copy);
 }
@@ -79,7 +79,7 @@ static void update(int directory, struct slice text)
 {
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
 	char head[HEAD_SIZE + 1];
-	struct slice copy = {0};
+	struct slice copy = {};
 
 	if (read_copy(directory, &file, &copy) < 0)
 		copy.size = 0;
@@ -135,7 +135,7 @@ static const char *fault_of(const char *store)
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
 	CLEANUP(buf_done) struct buf text = {.max = SETTINGS_SIZE_MAX};
 	CLEANUP(fd_close) int directory = open_store(store);
-	struct slice copy = {0};
+	struct slice copy = {};
 
 	if (directory < 0 || read_copy(directory, &file, &copy) < 0)
 		return nullptr;
@@ -164,7 +164,7 @@ int settings_copy_restore(const char *store, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf file = {.max = COPY_SIZE_MAX};
 	CLEANUP(fd_close) int directory = open_store(store);
-	struct slice copy = {0};
+	struct slice copy = {};
 
 	int r = directory < 0 ? directory : read_copy(directory, &file, &copy);
 	/* A link, since a crash after a rename would look like a removal. */

@@ -177,13 +177,13 @@ static void mark_as_lines(struct settings *settings)
 		if (lines->of[i].stamp)
 			lines->of[i].stamp = PROPERTY_UNDATED;
 	settings->saved.values = settings->saved.lines = *lines;
-	settings->options = (struct property_set){0};
+	settings->options = (struct property_set){};
 	memset(settings->given, 0, sizeof(settings->given));
 }
 
 int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 {
-	struct settings settings = {0};
+	struct settings settings = {};
 	struct reading reading = {.settings = &settings, .rest = text};
 
 	if (text.size && memchr(text.data, '\0', text.size))
@@ -385,12 +385,12 @@ int settings_edit(const char *store, const struct settings *settings, struct ret
 
 int settings_save_properties(const char *store, const struct settings *settings, struct reterr *err)
 {
-	struct settings written = {0};
+	struct settings written = {};
 
 	int r = settings_load(store, &written, err);
 	property_set_merge(&written.saved.values, &settings->options);
-	if (r == 0 && (written.cloud ||
-		       !property_set_equal(&written.saved.values, &(struct property_set){0})))
+	if (r == 0 &&
+	    (written.cloud || !property_set_equal(&written.saved.values, &(struct property_set){})))
 		r = property_file_save(store, &written.saved, err);
 	settings_done(&written);
 	return r;
@@ -440,7 +440,7 @@ static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
 int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, struct settings *given,
 		     struct reterr *err)
 {
-	struct settings stored = {0};
+	struct settings stored = {};
 	int r = store ? settings_load(store, &stored, err) : 0;
 
 	if (r == 0)
@@ -468,7 +468,7 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 
 int settings_remember(const char *store, const struct settings *settings, struct reterr *err)
 {
-	struct settings stored = {0};
+	struct settings stored = {};
 
 	int r = settings_load(store, &stored, err);
 	if (r == 0 && (!stored.cloud || strcmp(stored.cloud, settings->cloud) != 0)) {
@@ -485,7 +485,7 @@ int settings_remember(const char *store, const struct settings *settings, struct
 
 bool settings_name_url(const char *store, const char *url)
 {
-	struct settings saved = {0};
+	struct settings saved = {};
 
 	const bool same = settings_load(store, &saved, nullptr) == 0 && saved.cloud &&
 			  strcmp(saved.cloud, url) == 0;

@@ -104,7 +104,7 @@ static bool is_current(struct engine *engine, const struct manifest_segment *ent
 /* Every manifest repeats the ranges, so those of a segment that is not listed yet can wait. */
 static int apply_lost(struct engine *engine, const struct manifest_chain *chain, struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	for (size_t i = 0; i < chain->newest.lost.count; i++) {
 		const struct segment_range *range = &chain->newest.lost.items[i];
@@ -197,7 +197,7 @@ static bool is_in_lineage(const struct attach_store *store)
 static int remember_ownership(struct engine *engine, const struct attach_store *store,
 			      struct reterr *err)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 
 	if (engine_is_former_owner(engine))
@@ -293,7 +293,7 @@ static int record_lineage(const struct catch_up *clone, const struct manifest *n
 			  struct reterr *err)
 {
 	const struct lineage lineage = timeline_lineage(newest);
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = lineage_record(clone->path, &lineage, &why);
 	return r == 0 || r == -ENOSPC ? 0 : reterr_set(err, r, "%s", why.text);

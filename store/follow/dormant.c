@@ -11,7 +11,7 @@
 int dormant_position(struct disk *released, struct attach_store *store, struct reterr *err)
 {
 	struct attach_store owner = *store;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	const int r = position_load(store->path, &store->position, &why);
 	if (released && store->position.n == 0 &&
@@ -23,7 +23,7 @@ int dormant_position(struct disk *released, struct attach_store *store, struct r
 int dormant_resume(struct disk *disk, struct block_store *remote, const struct attach_store *store,
 		   enum upload_resumption how, struct reterr *err)
 {
-	CLEANUP(store_journal_done) struct store_journal journal = {0};
+	CLEANUP(store_journal_done) struct store_journal journal = {};
 
 	const int r = store_journal_init(&journal, disk, &store->uuid, how == UPLOAD_RESUME_CHECK);
 	return r < 0 ? r : upload_resume(&journal.source, remote, store, how, err);

@@ -106,8 +106,8 @@ static bool has_any(struct engine *engine, const struct segment_range *range)
 int local_data_check_lost(struct engine *engine, const struct segment_ranges *lost,
 			  struct reterr *err)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges damaged = {0};
-	CLEANUP(segment_ranges_done) struct segment_ranges intact = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges damaged = {};
+	CLEANUP(segment_ranges_done) struct segment_ranges intact = {};
 
 	int r = segment_ranges_add_all(&intact, lost);
 	if (r == 0)

@@ -61,7 +61,7 @@ static enum poller_state record(struct poller *poller, int r, const struct reter
 	mutex_lock(&poller->lock);
 	const enum poller_state before = poller->state;
 	poller->state = r < 0 ? POLLER_FAILING : POLLER_CURRENT;
-	poller->error = (struct reterr){0};
+	poller->error = (struct reterr){};
 	if (r < 0) {
 		(void)reterr_set(&poller->error, r, "%s", store_why(why, r));
 	} else {
@@ -81,7 +81,7 @@ static uint64_t poll_once(void *arg)
 	struct poller *poller = arg;
 	const struct poller_options *options = &poller->options;
 	const uint64_t start_ms = clock_now_ms();
-	struct reterr why = {0}, event;
+	struct reterr why = {}, event;
 
 	const int r = catch_up(&poller->clone, &why);
 	if (r == -ECANCELED)

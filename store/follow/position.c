@@ -37,7 +37,7 @@ int position_load(const char *store, struct cloud_position *ret, struct reterr *
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = 2 * (size_t)SIZE};
 
-	*ret = (struct cloud_position){0};
+	*ret = (struct cloud_position){};
 	int r = io_load(store, POSITION_FILE, &bytes, nullptr);
 	if (r == 0)
 		r = parse(buf_slice(&bytes), ret);

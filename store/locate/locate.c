@@ -67,8 +67,8 @@ static bool is_wanted(const void *arg, const char *store, uid_t user)
 /* SEARCHED is the directory of default stores. The store's own name may contain a secret of URL. */
 static int find_mounted(const char *url, const char *searched, char **ret, struct reterr *err)
 {
-	CLEANUP(mountinfo_done) struct mountinfo first = {0};
-	CLEANUP(mountinfo_done) struct mountinfo second = {0};
+	CLEANUP(mountinfo_done) struct mountinfo first = {};
+	CLEANUP(mountinfo_done) struct mountinfo second = {};
 	struct wanted wanted = {.url = url, .except = ""};
 	const struct mountinfo_query query = {.accepts = is_wanted, .arg = &wanted};
 
@@ -109,7 +109,7 @@ static int find_path(const char *name, char **ret, struct reterr *err)
 	if (r == -ENOENT)
 		r = find_mounted(url, store ? dirname(store) : "$PROTOFS_STATE_DIR", ret, err);
 	if (r == 0 && err)
-		*err = (struct reterr){0};
+		*err = (struct reterr){};
 	free(store);
 	free(url);
 	return r;
@@ -119,7 +119,7 @@ void location_done(struct location *location)
 {
 	free(location->path);
 	mountinfo_done(&location->mount);
-	*location = (struct location){0};
+	*location = (struct location){};
 }
 
 /* Whether PATH, which lies in a mount, is a store, a backup, a directory bucket or a copy of a mount. */
@@ -135,7 +135,7 @@ static bool stands_for_itself(const char *path)
 
 static bool has_segments(int at, const char *name)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	struct uuid segment;
 
 	int r = dir_iter_open(at, name, &it);
@@ -183,7 +183,7 @@ static int find(const char *name, bool as_files, struct location *ret, struct re
 	struct mountinfo *mount = &ret->mount, whole;
 	char *path = nullptr;
 
-	*ret = (struct location){0};
+	*ret = (struct location){};
 	int r = find_path(name, &path, err);
 	if (r != 0)
 		return r;
@@ -306,8 +306,8 @@ bool location_is_filesystem(const struct location *location)
 int locate_bucket(const char *name, enum locate_key key, struct settings *settings,
 		  struct reterr *err)
 {
-	CLEANUP(location_done) struct location location = {0};
-	CLEANUP(settings_done) struct settings saved = {0};
+	CLEANUP(location_done) struct location location = {};
+	CLEANUP(settings_done) struct settings saved = {};
 	const bool is_url = locate_is_url(name);
 
 	int r = is_url ? settings_set(settings, "cloud", name, err) : locate(name, &location, err);

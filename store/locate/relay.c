@@ -22,7 +22,7 @@ static bool has_connection_options(const struct settings *settings)
 
 void locate_relay(const char *name, struct settings *settings)
 {
-	CLEANUP(location_done) struct location at = {0};
+	CLEANUP(location_done) struct location at = {};
 	struct bucket_format *format = &settings->format;
 	char views[PATH_MAX], *ctl = nullptr;
 	bool encoded = false;

@@ -94,7 +94,7 @@ static int find_moved(const char *url, char **path)
 {
 	char other[PATH_MAX];
 	const int length = (int)(strrchr(*path, '/') - *path);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	(void)snprintf(other, sizeof(other), "%.*s", length, *path);
 	int r = dir_iter_open(AT_FDCWD, other, &it);
@@ -171,7 +171,7 @@ int state_dir_store(const char *url, char **ret, struct reterr *err)
 static void forget_deleted(const char *directory)
 {
 	CLEANUP(fd_close) int fd = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
 	int r = dir_iter_open(AT_FDCWD, directory, &it);
 	while (fd >= 0 && dir_iter_next(&it, &r))
@@ -197,7 +197,7 @@ void state_dir_remember(const char *store)
 static int each_in(const char *base, const char *below, void (*fn)(void *arg, const char *store),
 		   void *arg)
 {
-	CLEANUP(dir_iter_close) struct dir_iter it = {0};
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	char path[PATH_MAX], resolved[PATH_MAX];
 
 	if (!base || *base != '/')

@@ -68,7 +68,7 @@ int store_cloud_open_live(const struct settings *settings, struct properties *pr
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	const struct bucket_format *format = &settings->format;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	if (format->unusable.code)
 		return reterr_set(err, format->unusable.code, "%s", format->unusable.text);

@@ -41,7 +41,7 @@ static void sample(struct store_cloud *cloud, uint64_t now_ms)
 	if (now_ms < b->sampled_ms + POLL_MS)
 		return;
 	b->sampled_ms = now_ms;
-	b->upload = uploader ? uploader_pressure(uploader) : (struct upload_pressure){0};
+	b->upload = uploader ? uploader_pressure(uploader) : (struct upload_pressure){};
 	if (b->upload.activity == ACTIVITY_WORKING || b->upload.uploaded != uploaded)
 		b->progress_ms = now_ms;
 	/* During an outage, writers may use all the space that is left. */

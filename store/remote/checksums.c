@@ -10,7 +10,7 @@ enum { RETRY_MS = 60000 };
 
 void cloud_checksums_init(struct cloud_checksums *checksums)
 {
-	*checksums = (struct cloud_checksums){0};
+	*checksums = (struct cloud_checksums){};
 	mutex_init(&checksums->lock, "store.checksums");
 }
 

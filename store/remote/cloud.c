@@ -140,7 +140,7 @@ static bool table_has_failed(struct store_cloud *cloud, const struct uuid *uuid)
 
 uint64_t store_cloud_generation(struct store_cloud *cloud)
 {
-	struct engine_stats stats = {0};
+	struct engine_stats stats = {};
 
 	mutex_lock(&cloud->engine_lock);
 	struct engine *engine = atomic_load(&cloud->engine);
@@ -169,7 +169,7 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
 {
-	CLEANUP(buf_done) struct buf pins = {0};
+	CLEANUP(buf_done) struct buf pins = {};
 
 	/* Eviction may start before the mount does. */
 	if (engine && cloud->store && pin_list_load(cloud->store, &pins) == 0)

@@ -19,13 +19,13 @@ void corruption_note(struct corruption *corruption, const struct uuid *segment, 
 {
 	mutex_lock(&corruption->lock);
 	if (r == -EBADMSG) {
-		corruption->error = err ? *err : (struct reterr){0};
+		corruption->error = err ? *err : (struct reterr){};
 		corruption->error.code = r;
 		corruption->segment = *segment;
 		corruption->offset = offset;
 	} else if (r >= 0 && uuid_equal(segment, &corruption->segment) &&
 		   offset <= corruption->offset && corruption->offset - offset < size) {
-		corruption->error = (struct reterr){0};
+		corruption->error = (struct reterr){};
 	}
 	mutex_unlock(&corruption->lock);
 }

@@ -97,7 +97,7 @@ static int download_all(struct downloader *downloader, struct reterr *err)
 	cloud_download_set_running(downloader->cloud->blocks, true);
 	while ((result == 0 || result == -EBADMSG) &&
 	       (segment = segment_after(downloader->engine, segment))) {
-		struct reterr why = {0};
+		struct reterr why = {};
 		const int r = download_segment(downloader, segment, &why);
 		if (r < 0)
 			result = reterr_set(err, r, "%s", why.code ? why.text : strerror(-r));
@@ -118,7 +118,7 @@ static enum cloud_download state_after(int r)
 static uint64_t run_pass(void *arg)
 {
 	struct downloader *downloader = arg;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const bool idle = engine_download_backlog(downloader->engine) == 0;
 	const int r = idle ? 0 : download_all(downloader, &err);
@@ -160,7 +160,7 @@ static uint64_t count_remote(struct engine *e)
 int downloader_run(struct store_cloud *cloud, struct reterr *err)
 {
 	enum { PASSES_MAX = 3 }; /* a pass may find a bad table, which makes its part absent */
-	struct downloader downloader = {0};
+	struct downloader downloader = {};
 	int r = 0;
 
 	downloader_init(&downloader, cloud, ENGINE_DOWNLOAD_ALL);

@@ -57,7 +57,7 @@ static struct bucket_usage usage_of(struct block_store *remote)
 static void add_upload(const struct store_cloud *cloud, struct cloud_status *ret)
 {
 	const struct uploader_audit_status audit = uploader_audit_status(cloud->uploader);
-	struct uploader_status status = {0};
+	struct uploader_status status = {};
 
 	uploader_status(cloud->uploader, &status);
 	ret->state = state_of(status.state);
@@ -90,7 +90,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 {
 	struct store_cloud *cloud = arg;
 	const struct settings *settings = cloud->options.settings;
-	struct block_cache_status cache = {0};
+	struct block_cache_status cache = {};
 
 	*ret = (struct cloud_status){
 		.durability =
@@ -104,7 +104,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	const struct uuid corrupt = corruption_get(&cloud->corruption, &ret->corrupt);
 	if (ret->corrupt.code && cloud->engine &&
 	    !engine_segment_find_stored(cloud->engine, &corrupt))
-		ret->corrupt = (struct reterr){0}; /* the segment has been collected */
+		ret->corrupt = (struct reterr){}; /* the segment has been collected */
 	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
@@ -252,7 +252,7 @@ static int fs_check(void *arg, bool deep, check_found_fn *found, check_progress_
 	struct store_cloud *cloud = arg;
 	const struct bucket_format *format = &cloud->options.settings->format;
 	struct key_record record = format->record;
-	struct uploader_status upload = {0};
+	struct uploader_status upload = {};
 	struct store_segments source;
 	struct engine_stats stats;
 	struct key_audit keys;

@@ -55,7 +55,7 @@ static uint64_t recall(struct monitor *monitor, struct key_record *ret)
 /* TICKET is that of a check, or AFTER_REPAIR. */
 static void publish(struct monitor *monitor, uint64_t ticket, const struct key_audit *audit)
 {
-	struct reterr problem = audit->problem, unsaved = {0};
+	struct reterr problem = audit->problem, unsaved = {};
 
 	if (!monitor->read_only && key_files_save(monitor->store, &audit->record, &unsaved) < 0 &&
 	    problem.code == 0)
@@ -137,7 +137,7 @@ static uint64_t check(void *arg)
 		return PAUSE_MS;
 	/* Another filesystem's bucket never had this key. The uploader reports that bucket. */
 	if (audit.problem.code && identify(monitor->wrapper.below, 0, nullptr) == BUCKET_FOREIGN)
-		audit.problem = (struct reterr){0};
+		audit.problem = (struct reterr){};
 	publish(monitor, ticket, &audit);
 	block_store_status(monitor->wrapper.below, &status);
 	const struct backend *backend = backend_of_place(status.place);
@@ -155,7 +155,7 @@ static uint64_t check(void *arg)
 static int repair(struct monitor *monitor, uint64_t next, struct reterr *err)
 {
 	struct block_store *remote = monitor->wrapper.below;
-	struct reterr cause = {0};
+	struct reterr cause = {};
 	struct key_record known;
 	struct key_audit audit;
 

@@ -112,7 +112,7 @@ static uint64_t cache_share(const struct store_cloud *cloud)
 static struct engine_cache_usage cache_usage(void *arg)
 {
 	const struct store_cloud *cloud = arg;
-	struct block_cache_status status = {0};
+	struct block_cache_status status = {};
 
 	if (atomic_load(&cloud->connected))
 		block_cache_status(cloud->cache, &status);
@@ -189,7 +189,7 @@ uint64_t store_cloud_budget(struct store_cloud *cloud)
 	const uint64_t disk_max = settings_disk_size(cloud->options.settings);
 	const uint64_t pinned = cache_usage(cloud).pinned;
 	struct engine_cache_room room;
-	struct engine_stats stats = {0};
+	struct engine_stats stats = {};
 
 	if (disk_max)
 		return disk_max;
@@ -222,7 +222,7 @@ static int check_disk_max(const struct store_cloud *cloud, const struct settings
 static int save_limits(const struct store_cloud *cloud, const struct settings *changes,
 		       struct reterr *err)
 {
-	CLEANUP(settings_done) struct settings file = {0};
+	CLEANUP(settings_done) struct settings file = {};
 
 	int r = settings_load(cloud->store, &file, err);
 	if (r < 0)

@@ -85,8 +85,8 @@ static int restore_roots(struct engine *engine, struct store_cloud *cloud,
 			 const struct source_root *root, struct reterr *err)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
-	struct root_copies copies = {0};
-	struct reterr reason, why = {0};
+	struct root_copies copies = {};
+	struct reterr reason, why = {};
 	uint64_t first, last;
 
 	int r = store_segments_root(root, &copies.journal, err);
@@ -140,7 +140,7 @@ static int learn_lengths(struct engine *engine, struct segment_source *source,
 			 struct store_cloud *cloud, struct reterr *err)
 {
 	struct engine_stats stats;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	engine_stats(engine, &stats);
 	if (stats.read_only)
@@ -165,8 +165,8 @@ enum lack {
 static struct uuid newest_of_tree(struct engine *engine)
 {
 	struct engine_segment *segment;
-	struct engine_segment_info info = {0};
-	struct uuid newest = {{0}};
+	struct engine_segment_info info = {};
+	struct uuid newest = {{}};
 
 	while ((segment = engine_segment_next(engine, info.number))) {
 		engine_segment_info(engine, segment, &info);
@@ -231,8 +231,8 @@ static void ask_bucket(struct restoring *restoring, struct store_cloud *cloud, b
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
 	struct engine *engine = restoring->engine;
-	struct engine_root root = {0};
-	struct reterr why = {0};
+	struct engine_root root = {};
+	struct reterr why = {};
 
 	if (engine_check_writable(engine, nullptr) < 0)
 		return;
@@ -256,7 +256,7 @@ int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
 {
 	struct restoring restoring = {.engine = engine, .all = true};
 	struct store_segments source;
-	struct source_root root = {0};
+	struct source_root root = {};
 	struct engine_stats stats;
 
 	engine_stats(engine, &stats);

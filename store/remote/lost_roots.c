@@ -91,7 +91,7 @@ static int extend(struct engine *engine, const struct root_copies *copies,
 	CLEANUP(root_history_done) struct root_history history = {.first = copy->history.first};
 	const uint64_t seq = copy->newest.seq;
 	const uint64_t batched = repair && repair->batches_end <= seq ? repair->batches_end : 0;
-	struct reterr why = {0};
+	struct reterr why = {};
 	uint64_t first, last;
 
 	engine_root_range(engine, &first, &last);

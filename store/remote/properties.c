@@ -263,7 +263,7 @@ static int read_tree(struct tree *tree, struct property_set *ret, struct reterr 
 {
 	CLEANUP(buf_done) struct buf text = {.max = TREE_XATTR_MAX};
 
-	*ret = (struct property_set){0};
+	*ret = (struct property_set){};
 	int r = tree_getxattr(tree, TREE_SPACE, ATTRIBUTE, &text);
 	if (tree_log_is_unreachable(tree) ||
 	    (r < 0 && r != -ENODATA && r != -EBADMSG && tree_may_wait_for_cloud(tree)))
@@ -390,7 +390,7 @@ static void free_reserved_name(struct tree *tree)
 /* A follower, a replica or a file copy receives the tree, but not the superblock of its origin. */
 static void adopt_features(struct properties *p, struct tree *tree)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	uint64_t marked = 0;
 
 	const int r = feature_mark_load(tree, &marked);
@@ -438,7 +438,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 {
 	struct properties *p = arg;
 	struct property_set stored;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = read_tree(tree, &stored, err);
 	if (r < 0)
@@ -650,7 +650,7 @@ static int change_locked(struct properties *p, struct tree *tree,
 static int change(void *arg, struct tree *tree, const char *text, struct reterr *err)
 {
 	struct properties *p = arg;
-	CLEANUP(settings_done) struct settings given = {0};
+	CLEANUP(settings_done) struct settings given = {};
 
 	int r = parse_changes(text, &given, err);
 	if (r == 0 && settings_first_given(&given, SCOPE_MACHINE))
@@ -711,7 +711,7 @@ static struct fs_schedule schedule(void *arg)
 	struct properties *p = arg;
 
 	if (!atomic_load(&p->known))
-		return (struct fs_schedule){0};
+		return (struct fs_schedule){};
 	const struct property_set values = values_now(p);
 	return (struct fs_schedule){
 		.interval_ms = (int64_t)duration_ms(p, &values, PROPERTY_SNAPSHOT_INTERVAL),

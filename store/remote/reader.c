@@ -32,7 +32,7 @@ static int check_bucket(struct store_cloud *cloud, struct reterr *err)
 int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
 				 struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (r != -ENOENT || !cloud->options.in_cloud)
 		return r;
@@ -103,7 +103,7 @@ static struct remote_window reader_window(struct remote_reader *reader, uint64_t
 	struct store_cloud *cloud = cloud_of(reader);
 
 	if (!atomic_load(&cloud->connected))
-		return (struct remote_window){0};
+		return (struct remote_window){};
 	return cloud->blocks->ops->optional.window(cloud->blocks, served, streams);
 }
 
@@ -121,7 +121,7 @@ static size_t reader_boundaries(struct remote_reader *reader, const struct remot
 				uint64_t *offsets, size_t count)
 {
 	struct store_cloud *cloud = cloud_of(reader);
-	struct reterr err = {0}; /* the read of the headers reports it */
+	struct reterr err = {}; /* the read of the headers reports it */
 
 	if (wanted->may_fetch)
 		waiting_begin();

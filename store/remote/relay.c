@@ -55,7 +55,7 @@ int store_cloud_relay(void *arg, const char *name, struct buf *out)
 {
 	struct relay_request request;
 	struct block_store *store = nullptr;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = relay_parse_request(name, &request);
 	if (r < 0 || !out)

@@ -19,7 +19,7 @@ static int take_first(void *key, const struct block_object *object)
 static int ask_bucket(struct block_store *remote, const struct uuid *segment)
 {
 	char key[BLOCK_KEY_MAX + 1] = "";
-	struct block_head head = {0};
+	struct block_head head = {};
 
 	int r = block_list_segment(remote, segment, "", take_first, key, nullptr);
 	if (key[0])

@@ -15,7 +15,7 @@ int main(void)
 	struct engine *engine = nullptr;
 	struct engine_pointer pointer;
 	struct engine_root root;
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t count = 0;
 
 	int r = disk_memory_new((uint64_t)1 << 30, &disk);

@@ -109,7 +109,7 @@ static struct engine *open_store(struct disk *disk, struct engine_options option
 
 static struct engine_pointer put_atoms(struct engine *e, unsigned count, size_t size)
 {
-	struct engine_pointer pointer = {0};
+	struct engine_pointer pointer = {};
 	uint8_t bytes[8192];
 	for (unsigned i = 0; i < count; i++) {
 		memset(bytes, (int)i, sizeof(bytes));
@@ -126,7 +126,7 @@ static struct engine_pointer put_atoms(struct engine *e, unsigned count, size_t 
 
 static void a_day(struct engine *e, struct engine_segment *foreign, unsigned n)
 {
-	uint8_t frame[1000] = {0};
+	uint8_t frame[1000] = {};
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 	store_le64(frame, sizeof(frame) - ENGINE_FRAME_HEADER_SIZE);
 	for (unsigned i = 0; i < 50 * n; i++)
@@ -149,7 +149,7 @@ static void make_bucket(void)
 	hostile_store_init(&honest);
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
 	invariant(engine_format(disk, &format, nullptr) == 0);
-	struct engine *e = open_store(disk, (struct engine_options){0});
+	struct engine *e = open_store(disk, (struct engine_options){});
 	invariant(e && engine_segment_create(e, &uuid, &foreign) == 0);
 	store_segments_init(&source, e);
 	engine_stats(e, &stats);
@@ -513,7 +513,7 @@ static void read_clone(struct disk *disk, struct block_store *remote, const char
 
 static void make_clone(struct hostile_store *remote, unsigned flags, bool forged)
 {
-	struct restore_point point = {0};
+	struct restore_point point = {};
 	struct block_store *verifying;
 	struct disk *disk;
 	char dir[TEMP_DIR_SIZE];
@@ -523,7 +523,7 @@ static void make_clone(struct hostile_store *remote, unsigned flags, bool forged
 	const struct engine_format_options format = {.block_size = point.block_size};
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
 	int r = engine_format(disk, &format, nullptr);
-	struct engine *e = r == 0 ? open_store(disk, (struct engine_options){0}) : nullptr;
+	struct engine *e = r == 0 ? open_store(disk, (struct engine_options){}) : nullptr;
 	if (e) {
 		r = fill_clone(e, &point);
 		invariant(engine_close(e, nullptr) == 0);
@@ -550,7 +550,7 @@ static void check_and_upload(struct hostile_store *remote, unsigned flags)
 	const struct cloud_check_options options = {
 		.deep = flags & DEEP, .repair = flags & REPAIR, .found = found};
 	const struct uuid stranger = {{0x55}};
-	struct cloud_check_result result = {0};
+	struct cloud_check_result result = {};
 	struct store_segments source;
 	struct disk *disk;
 
@@ -558,7 +558,7 @@ static void check_and_upload(struct hostile_store *remote, unsigned flags)
 	store_image_put(&store, disk);
 	if (flags & FORGETFUL)
 		invariant(disk_unlink(disk, "journal") == 0);
-	struct engine *e = open_store(disk, (struct engine_options){0});
+	struct engine *e = open_store(disk, (struct engine_options){});
 	invariant(e);
 	store_segments_init(&source, e);
 	(void)!cloud_check(&source.source, &remote->base, BLOCK, &options, &result, nullptr);

@@ -47,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	judge((struct slice){.data = data, .size = size});
 
-	uint8_t header[CACHE_FILE_HEADER_SIZE] = {0};
+	uint8_t header[CACHE_FILE_HEADER_SIZE] = {};
 	if (size > 0)
 		memcpy(header, data, size < SUMMED ? size : SUMMED);
 	struct hash sum = hash_of(header, SUMMED);

@@ -74,8 +74,8 @@ static void write_file(struct disk *disk, const uint8_t *data, size_t size, unsi
 
 static int look(struct disk *disk, bool read_only, struct seen *ret, struct catalogue **ret_c)
 {
-	struct reterr err = {0};
-	*ret = (struct seen){0};
+	struct reterr err = {};
+	*ret = (struct seen){};
 	int r = catalogue_open(disk, &store, read_only, see, ret, &err, ret_c);
 	invariant(r == 0 || r == -EBADMSG || r == -ENOTSUP);
 	invariant((*ret_c != nullptr) == (r == 0 || r == -EBADMSG));

@@ -53,7 +53,7 @@ static void try_numbers(const char *text)
 static void try_options(const char *text)
 {
 	struct options options;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	options_init(&options);
 	int r = options_parse(&options, text, &err);
@@ -68,7 +68,7 @@ static void try_mountinfo(char *text, size_t size)
 	FILE *file = fmemopen(text, size, "r");
 
 	invariant(file);
-	if (mountinfo_search(file, &(struct mountinfo_query){0}, &mount) == 0) {
+	if (mountinfo_search(file, &(struct mountinfo_query){}, &mount) == 0) {
 		invariant(strlen(mount.mountpoint) + strlen(mount.source) <= size);
 		mountinfo_done(&mount);
 	}
@@ -94,7 +94,7 @@ static void try_root(struct slice text)
 
 static void try_point(struct slice text)
 {
-	CLEANUP(point_file_done) struct point_file point = {0};
+	CLEANUP(point_file_done) struct point_file point = {};
 	CLEANUP(buf_done) struct buf printed = {.max = POINT_FILE_SIZE_MAX};
 
 	if (point_file_parse(text, &point) == 0)
@@ -117,7 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	case 1:
 		try_numbers(text);
-		(void)!time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){0}, nullptr);
+		(void)!time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){}, nullptr);
 		break;
 	case 2:
 		try_options(text);

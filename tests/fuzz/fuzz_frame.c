@@ -39,7 +39,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct frame_scan whole, pieces;
-	struct found in_whole = {0}, in_pieces = {0};
+	struct found in_whole = {}, in_pieces = {};
 
 	if (size == 0)
 		return 0;

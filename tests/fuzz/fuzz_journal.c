@@ -81,8 +81,8 @@ static void write_file(struct disk *disk, const uint8_t *data, size_t size, unsi
 static int look(struct disk *disk, bool append, struct seen *ret)
 {
 	struct journal *journal;
-	struct reterr err = {0};
-	*ret = (struct seen){0};
+	struct reterr err = {};
+	*ret = (struct seen){};
 	invariant(journal_new(disk, &store, false, &journal) == 0);
 	int r = journal_load(journal, see, ret, &err);
 	invariant(r == 0 || r == -EBADMSG || r == -ENOTSUP);

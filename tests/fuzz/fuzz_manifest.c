@@ -11,7 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct manifest first, again;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = manifest_parse((struct slice){.data = data, .size = size}, &first, &err);
 	if (r < 0) {
 		invariant((r == -EBADMSG || r == -EPROTONOSUPPORT) && err.code == r &&

@@ -24,7 +24,7 @@ static void check_index(const struct uuid *segment, struct slice file, const str
 static void check_pack(struct slice file, const struct pack_name *name)
 {
 	const struct segment_range range = {.from = name->from, .to = name->to};
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 
 	invariant(name->to - name->from <= PACK_WINDOW);
 	if (pack_verify(file, &range, &lost) == 0)
@@ -33,16 +33,16 @@ static void check_pack(struct slice file, const struct pack_name *name)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	CLEANUP(point_file_done) struct point_file point = {0};
+	CLEANUP(point_file_done) struct point_file point = {};
 	struct slice file = {.data = data, .size = size}, line;
-	char text[PACK_NAME_SIZE] = {0};
+	char text[PACK_NAME_SIZE] = {};
 	struct pack_name name;
-	struct uuid segment = {0};
+	struct uuid segment = {};
 
 	if (!slice_line(&file, &line) || line.size >= sizeof(text))
 		return 0;
 	if (size % 2)
-		invariant(remnant_uuid(&(struct uuid){0}, true, &segment) == 0);
+		invariant(remnant_uuid(&(struct uuid){}, true, &segment) == 0);
 	memcpy(text, line.data, line.size);
 	if (!pack_name_parse(text, &name))
 		(void)!point_file_parse_checked(file, &point);

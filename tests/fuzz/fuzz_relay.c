@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	uint8_t header[RELAY_HEADER_SIZE + 1] = {0};
+	uint8_t header[RELAY_HEADER_SIZE + 1] = {};
 	struct slice body = {.data = data, .size = size};
 	const char *name = (const char *)header;
 	char again[RELAY_NAME_SIZE];

@@ -67,7 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	enum { TEXT_MAX = 256 << 10 };
 	struct buf first = {.max = TEXT_MAX}, second = {.max = TEXT_MAX};
 	struct slice payload = {.data = data, .size = size};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int checked = format_check(ENGINE_FORMAT_JSON, size, read_slice, &payload, nullptr);
 	invariant(check_bytes(payload) == checked);
 	const bool renders = render_atom(ENGINE_FORMAT_JSON, payload, nullptr, nullptr) == 0;

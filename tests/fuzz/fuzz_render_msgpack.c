@@ -47,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	enum { TEXT_MAX = 256 << 10 };
 	struct buf out = {.max = TEXT_MAX};
 	struct slice payload = {.data = data, .size = size};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int checked = format_check(ENGINE_FORMAT_MSGPACK, size, read_slice, &payload, nullptr);
 	invariant(check_bytes(payload) == checked);
 	invariant((checked == 0) ==

@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct engine_pointer pointer, again;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = root_json_parse((struct slice){.data = data, .size = size}, &pointer, &err);
 	if (r < 0) {
 		invariant(err.code == r && err.text[0] != '\0');

@@ -44,7 +44,7 @@ static void write_file(struct disk *disk, const char *path, const uint8_t *bytes
 static void write_log(struct disk *disk, const uint8_t *data, size_t size, unsigned how)
 {
 	char path[ROOT_LOG_PATH_SIZE];
-	struct hash previous = {{0}};
+	struct hash previous = {{}};
 	uint8_t *bytes = malloc(size + 1);
 	invariant(bytes && root_log_create(disk) == 0);
 	if (how & FUZZ_KEPT && size >= ROOT_LOG_KEPT_SIZE) {
@@ -87,7 +87,7 @@ static void read_all(struct root_log *log)
 
 static int open_log(struct disk *disk, bool read_only, struct root_log **ret)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = root_log_open(disk, read_only, &err, ret);
 	invariant(r == 0 || r == -EBADMSG);
 	invariant(*ret && (r == 0 || (err.code == r && err.text[0])));

@@ -18,7 +18,7 @@ static void check_endpoint(const char *text)
 {
 	struct s3_endpoint endpoint;
 	struct buf host = {.max = 4096};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = s3_endpoint_parse(text, "bucket", false, true, &err, &endpoint);
 	invariant(r == 0 ? err.code == 0 : err.code == r);
 	if (r == 0) {

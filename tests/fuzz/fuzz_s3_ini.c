@@ -25,7 +25,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	for (size_t i = 0; i < ARRAY_SIZE(kinds); i++) {
 		struct s3_credentials *credentials = nullptr;
-		struct s3_profile profile = {0};
+		struct s3_profile profile = {};
 		unsigned line = 0;
 		int r = s3_credentials_new(&credentials);
 		invariant(r == 0);

@@ -11,7 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void parse_replies(struct slice text)
 {
-	struct s3_credentials json = {0}, xml = {0};
+	struct s3_credentials json = {}, xml = {};
 	struct s3_xml_session session = {.credentials = &xml};
 	const char *why = nullptr;
 

@@ -48,8 +48,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (r == 0)
 		invariant(error.code[0] && (!error.region[0] || s3_region_valid(error.region)));
 
-	struct seen whole = {0}, cut = {0};
-	struct s3_xml_page page = {0}, cut_page = {0};
+	struct seen whole = {}, cut = {};
+	struct s3_xml_page page = {}, cut_page = {};
 	r = parse(data, size, size ? size : 1, &whole, &page);
 	invariant(r == 0 || r == -EBADMSG);
 	invariant(whole.count <= S3_PAGE_MAX);

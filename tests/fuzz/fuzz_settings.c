@@ -25,8 +25,8 @@ static void check_properties(struct slice text)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct buf first = {.max = TEXT_MAX}, second = {.max = TEXT_MAX};
-	struct settings settings = {0}, again = {0};
-	struct reterr err = {0};
+	struct settings settings = {}, again = {};
+	struct reterr err = {};
 
 	check_properties((struct slice){.data = data, .size = size});
 	int r = settings_parse((struct slice){.data = data, .size = size}, &settings, &err);

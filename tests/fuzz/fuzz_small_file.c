@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct small_file_change change;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = small_file_decode((struct slice){.data = data, .size = size}, &change, &err);
 	if (r < 0) {
 		invariant(err.code == r && err.text[0] != '\0');

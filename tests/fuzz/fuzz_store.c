@@ -382,7 +382,7 @@ static void found(void *arg, const struct reterr *finding, bool fixed)
 static void check_and_repair(struct disk *disk, unsigned flags, bool genuine)
 {
 	uint64_t told = 0;
-	struct engine_fsck_result result = {0}, again = {0};
+	struct engine_fsck_result result = {}, again = {};
 	struct engine_fsck_options options = {
 		.deep = !(flags & SHALLOW),
 		.found = found,
@@ -408,7 +408,7 @@ static void live(struct disk *disk, unsigned flags, bool genuine)
 		.take_over = flags & TAKE_OVER,
 		.witnesses = flags & WITNESS,
 	};
-	struct promise promise = {0};
+	struct promise promise = {};
 	struct view v = {.genuine = genuine, .lies = flags & LIES};
 	v.e = open_store(disk, options);
 	if (!v.e)
@@ -434,7 +434,7 @@ static void live(struct disk *disk, unsigned flags, bool genuine)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct disk *disk;
-	struct promise promise = {0};
+	struct promise promise = {};
 	fixed_random_seed(1);
 	if (crashed.count == 0)
 		make_store();

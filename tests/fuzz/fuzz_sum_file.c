@@ -11,7 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct checksum_file file;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = checksum_file_parse((struct slice){.data = data, .size = size}, &file, &err);
 	if (r < 0) {
 		invariant(err.code == r);

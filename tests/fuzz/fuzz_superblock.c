@@ -14,7 +14,7 @@ enum { SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE };
 static void judge(struct slice in)
 {
 	struct superblock sb, again;
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t bytes[SUPERBLOCK_COPY_SIZE];
 	int r = superblock_decode(in, &sb, &err);
 	if (r < 0) {

@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		if ((data[0] & 1) && size > 8)
 			store_le64(record + size - 9, hash64_of(record, size - 9));
 		struct slice text = {.data = record, .size = size - 1};
-		struct reterr err = {0};
+		struct reterr err = {};
 		invariant(upload_plan_init(plan, &options) == 0);
 		int r = upload_plan_load(plan, text, &err);
 		invariant(r == 0 || r == -EBADMSG || r == -ENOMEM);

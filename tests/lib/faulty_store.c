@@ -112,7 +112,7 @@ static void hold_back(struct faulty *faulty, const char *key, const void *data, 
 		memcpy(late.data, data, size);
 	}
 	pthread_mutex_lock(&faulty->lock);
-	struct late oldest = {0};
+	struct late oldest = {};
 	if (faulty->late_count == LATE_MAX)
 		oldest = take_late(faulty, 0);
 	faulty->late[faulty->late_count++] = late;
@@ -146,7 +146,7 @@ unsigned faulty_store_settle(struct block_store *base, bool keep)
 	for (;;) {
 		pthread_mutex_lock(&faulty->lock);
 		bool any = faulty->late_count > 0;
-		struct late late = {0};
+		struct late late = {};
 		if (any)
 			late = take_late(faulty, 0);
 		pthread_mutex_unlock(&faulty->lock);

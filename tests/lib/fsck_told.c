@@ -18,7 +18,7 @@ static void note(void *arg, const struct reterr *finding, bool fixed)
 static struct engine_fsck_result run(struct disk *disk, struct engine_fsck_options options)
 {
 	struct engine_fsck_result result;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	options.found = note;
 	fsck_told[0] = '\0';

@@ -48,7 +48,7 @@ struct hostile_block *hostile_store_set(struct hostile_store *remote, const char
 			return nullptr;
 		memmove(block + 1, block, (remote->count - i) * sizeof(*block));
 		remote->count++;
-		*block = (struct hostile_block){0};
+		*block = (struct hostile_block){};
 		strncpy(block->key, key, BLOCK_KEY_MAX);
 	}
 	hostile_block_give(block, data, size);

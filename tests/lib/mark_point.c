@@ -18,7 +18,7 @@ void __wrap__mark_point(const char *file, int line);
 void __wrap__mark_point(const char *file, int line)
 {
 	static _Atomic uint64_t marked_ns;
-	struct timespec now = {0};
+	struct timespec now = {};
 	(void)clock_gettime(CLOCK_MONOTONIC, &now);
 	const uint64_t now_ns = (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 	if (now_ns - atomic_load_explicit(&marked_ns, memory_order_relaxed) < MARK_NS)

@@ -72,7 +72,7 @@ static int fill_bytes(struct disk_file *file, uint64_t at, size_t length, uint8_
 
 static int swap_bytes(struct disk_file *file, uint64_t a, uint64_t b, size_t length)
 {
-	uint8_t one[BYTES_MAX] = {0}, other[BYTES_MAX] = {0};
+	uint8_t one[BYTES_MAX] = {}, other[BYTES_MAX] = {};
 	size_t got;
 	length = length % BYTES_MAX + 1;
 	int r = disk_read(file, one, length, a, &got);

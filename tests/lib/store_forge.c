@@ -23,7 +23,7 @@ struct bytes {
 /* The first FILE_SIZE_MAX bytes; empty if there is no such file. */
 static struct bytes load(struct disk *disk, const char *path)
 {
-	struct bytes bytes = {0};
+	struct bytes bytes = {};
 	struct disk_file *file;
 	uint64_t size;
 	if (disk_open(disk, path, DISK_READ, &file) < 0)
@@ -64,7 +64,7 @@ static bool is_zero(const uint8_t *bytes, size_t size)
 static struct uuid forge_superblock(struct disk *disk)
 {
 	struct bytes bytes = load(disk, SUPERBLOCK_PATH);
-	struct uuid store = {{0}};
+	struct uuid store = {{}};
 	for (size_t at = 0; at < bytes.size; at += SUPERBLOCK_COPY_SIZE)
 		sum(bytes, at, SUPERBLOCK_COPY_SIZE - HASH_SIZE);
 	if (bytes.size >= 40 + sizeof(store.bytes))

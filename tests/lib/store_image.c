@@ -69,7 +69,7 @@ static int by_path(const void *a, const void *b)
 
 static void take(struct store_image *image, struct disk *disk, bool names_only)
 {
-	*image = (struct store_image){0};
+	*image = (struct store_image){};
 	struct walk walk = {.image = image, .disk = disk, .dir = "", .names_only = names_only};
 	invariant(disk_list(disk, "", take_one, &walk) == 0);
 	/* Directories that are found on the way are behind those that were read. */
@@ -126,5 +126,5 @@ void store_image_done(struct store_image *image)
 	for (size_t i = 0; i < image->count; i++)
 		free(image->files[i].blocks);
 	free(image->files);
-	*image = (struct store_image){0};
+	*image = (struct store_image){};
 }

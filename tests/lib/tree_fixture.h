@@ -7,7 +7,7 @@
 
 static inline struct tree *open_tree(struct engine *engine, const struct tree_options *options)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct tree *tree = nullptr;
 
 	const int r = tree_open(engine, options, &err, &tree);

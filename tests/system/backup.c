@@ -50,7 +50,7 @@ static void backup_once(struct machine *m)
 	struct backup_result result;
 	struct engine_stats stats;
 	struct target *target = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	engine_stats(m->daemon.engine, &stats);
 	(void)snprintf(path, sizeof(path), "%s/%s", world.directory,
@@ -115,11 +115,11 @@ struct disk *backup_restore(unsigned *ret_oldest)
 {
 	struct restore_from *from = nullptr;
 	struct restore_result result;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!latest[0])
 		return nullptr;
-	require(restore_from_backup(latest, &(struct restore_options){0}, &err, &from),
+	require(restore_from_backup(latest, &(struct restore_options){}, &err, &from),
 		"opening the backup", &err);
 	struct disk *disk = machine_format(1);
 	struct engine *engine = machine_open_offline("restoring", disk, false);

@@ -158,7 +158,7 @@ struct disk *bucket_clone(uint64_t *ret_time_ms)
 {
 	struct restore_point point;
 	struct engine_root root;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = restore_point_find(bucket, true, &err, &point);
 	if (r == -ENOENT)

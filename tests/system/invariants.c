@@ -21,7 +21,7 @@ void mount_copy(const char *copy, struct disk *disk, bool member, struct state *
 		.no_flusher = true, .follows = member, .member = member, .report = report};
 	struct engine *engine = machine_open_offline(copy, disk, true);
 	struct tree *tree = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	require(tree_open(engine, &options, &err, &tree), copy, &err);
 	state_read_from(copy, engine, tree, ret);
@@ -45,7 +45,7 @@ static void check_disk(struct machine *m)
 	if (network_may_drop(m) || m->seen_operations == sim_disk_operations(m->disk))
 		return;
 	m->seen_operations = sim_disk_operations(m->disk);
-	struct disk *disk = sim_disk_crash_as(m->disk, &(struct sim_choices){0});
+	struct disk *disk = sim_disk_crash_as(m->disk, &(struct sim_choices){});
 	mount_copy(member_names[m->node - 1], disk, world.count > 1, &m->seen);
 	disk_free(disk);
 	check_advances(member_names[m->node - 1], &m->seen, &m->oldest);
@@ -69,11 +69,11 @@ static int read_replica(void *arg, void *data, size_t size, uint64_t offset)
 /* Imports into TO the segments that it lacks, and of which OTHER has no more than FROM. */
 static void import_longest(struct engine *to, struct engine *from, struct engine *other)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct replica replica = {.engine = from};
 
 	while ((replica.segment = engine_segment_next(from, info.number))) {
-		struct engine_segment_info rival = {0};
+		struct engine_segment_info rival = {};
 		engine_segment_info(from, replica.segment, &info);
 		struct engine_segment *segment = engine_segment_find(other, &info.uuid);
 		if (segment)
@@ -97,7 +97,7 @@ static bool have_together(const struct machine *const pair[2], unsigned state)
 	struct state seen;
 
 	for (unsigned i = 0; i < 2; i++) {
-		images[i] = sim_disk_crash_as(pair[i]->disk, &(struct sim_choices){0});
+		images[i] = sim_disk_crash_as(pair[i]->disk, &(struct sim_choices){});
 		engines[i] = machine_open_offline("merging", images[i], true);
 	}
 	import_longest(merged, engines[0], engines[1]);
@@ -185,7 +185,7 @@ const char *find_stale_copy(void)
 /* The collector leaves a small open data segment alone. */
 static uint64_t open_data_size(void)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 	const struct machine *m = world.machines;
 	uint64_t size = 0;

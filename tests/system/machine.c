@@ -29,7 +29,7 @@ struct engine *machine_open_offline(const char *copy, struct disk *disk, bool re
 	const struct engine_options options = {
 		.read_only = read_only, .cache_size_max = CACHE_BYTES, .reader = bucket_reader()};
 	struct engine *engine = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	require(engine_open(disk, &options, &err, &engine), copy, &err);
 	return engine;
@@ -39,7 +39,7 @@ static void start_upload(struct machine *m, struct segment_source *source, uint6
 {
 	struct daemon *d = &m->daemon;
 	struct engine_stats stats;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	engine_stats(d->engine, &stats);
 	struct uploader_options options = {.block_size = BLOCK_BYTES,
@@ -69,7 +69,7 @@ static void lead(struct machine *m)
 	struct daemon *d = &m->daemon;
 	struct cluster_status status = {.role = CLUSTER_LEADER};
 	struct store_segments segments;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (d->cluster)
 		cluster_status(d->cluster, &status);
@@ -116,7 +116,7 @@ static void run_role(struct machine *m, enum cluster_role role)
 					 .wait_for_room = wait_for_eviction,
 					 .report = report};
 	struct store_segments segments;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	trace("member %u %s", m->node, leads ? "leads" : "follows");
 	if (d->cluster)
@@ -174,7 +174,7 @@ void machine_cut_power(struct machine *m)
 	trace("member %u loses power", m->node);
 	process_kill(m->daemon.process);
 	network_leave(m);
-	m->daemon = (struct daemon){0};
+	m->daemon = (struct daemon){};
 	struct disk *lost = m->disk;
 	m->disk = sim_disk_crash(lost, random_below(UINT64_MAX));
 	disk_free(lost);

@@ -88,9 +88,9 @@ static void check_root(const char *copy, struct engine *engine)
 
 void state_read_from(const char *copy, struct engine *engine, struct tree *tree, struct state *ret)
 {
-	struct tree_snapshot snapshots[SNAPSHOTS] = {0};
+	struct tree_snapshot snapshots[SNAPSHOTS] = {};
 
-	*ret = (struct state){0};
+	*ret = (struct state){};
 	if (tree_is_damaged(tree))
 		finding("%s mounts as damaged", copy);
 	check_root(copy, engine);

@@ -57,7 +57,7 @@ WRAP(machine_table_load, const struct identity *identity, struct machine_table *
 {
 	(void)identity;
 	(void)err;
-	*ret = (struct machine_table){0};
+	*ret = (struct machine_table){};
 	return 0;
 }
 
@@ -113,7 +113,7 @@ struct cluster *network_join(struct machine *m)
 		.cluster.bytes = {1}, .node = m->node, .block_size = BLOCK_BYTES};
 	const struct net net = memory_net(&hub, m->node);
 	struct cluster *cluster = nullptr;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	require(cluster_run(&options, &identity, &net, &err, &cluster), "joining", &err);
 	return cluster;

@@ -25,7 +25,7 @@ static bool next_local(const struct daemon *d, struct engine_position *at)
 
 bool pin_holds_space(const struct daemon *d)
 {
-	struct engine_position at = {0};
+	struct engine_position at = {};
 
 	while (d->pin && next_local(d, &at))
 		if (!engine_segment_find(d->engine, engine_segment_uuid(at.segment)))
@@ -35,7 +35,7 @@ bool pin_holds_space(const struct daemon *d)
 
 void pin_release(struct daemon *d)
 {
-	struct engine_position at = {0};
+	struct engine_position at = {};
 	uint8_t byte;
 	size_t size;
 

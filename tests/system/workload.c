@@ -79,7 +79,7 @@ static int rename_file(struct client *c, uint64_t from)
 	const uint64_t to = (from + 1) % FILES;
 
 	c->next.top.files[to] = c->next.top.files[from];
-	c->next.top.files[from] = (struct model_file){0};
+	c->next.top.files[from] = (struct model_file){};
 	announce(c, "rename", from);
 	return tree_rename(c->tree, TREE_TOP, model_name(from), TREE_TOP, model_name(to), 0);
 }
@@ -89,7 +89,7 @@ static int toggle_snapshot(struct client *c, uint64_t index)
 	struct model_directory *snapshot = &c->next.snapshots[index];
 	struct tree_snapshot made;
 
-	*snapshot = snapshot->exists ? (struct model_directory){0} : c->next.top;
+	*snapshot = snapshot->exists ? (struct model_directory){} : c->next.top;
 	announce(c, snapshot->exists ? "take snapshot" : "delete snapshot", index);
 	return snapshot->exists ? tree_snapshot_make(c->tree, model_name(index), &made)
 				: tree_snapshot_remove(c->tree, model_name(index));

@@ -6,7 +6,7 @@
 
 static bool visit_locks(void *arg, const struct item *item)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 	struct check *check = arg;
 
 	const int r = lock_set_decode(item->value, &set);

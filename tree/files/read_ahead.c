@@ -96,7 +96,7 @@ static bool find_spans(struct file_table *files, struct file_request *read, stru
 bool files_read_ahead(struct file_table *files, uint64_t inode, uint64_t offset, size_t size)
 {
 	struct file_request read = {.inode = inode, .offset = offset, .size = size};
-	CLEANUP(span_set_done) struct span_set set = {0};
+	CLEANUP(span_set_done) struct span_set set = {};
 
 	if (size < LONG_SIZE || !find_spans(files, &read, &set))
 		return false;

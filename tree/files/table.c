@@ -360,7 +360,7 @@ static void page_clear(struct file_table *files, struct file *file, struct chunk
 		atomic_fetch_sub(&files->pages, 1);
 	}
 	free(page->bytes);
-	*page = (struct page){0};
+	*page = (struct page){};
 }
 
 /* Likewise for a page that will never be mapped. If it was staged, that data is now garbage. */

@@ -303,7 +303,7 @@ MUST_CHECK static int compact(struct collector *gc, const struct job *job, struc
 	int r = 0;
 
 	*ret = nullptr;
-	memtable_iterator_start(&frozen, gc->index->frozen, (struct key){0});
+	memtable_iterator_start(&frozen, gc->index->frozen, (struct key){});
 	for (; r == 0 && started < job->count; started++) {
 		r = run_iterator_start(&runs[started], gc->engine, nullptr,
 				       gc->index->run_set->runs[started], &first);

@@ -167,7 +167,7 @@ static struct pages close_gap(struct promise *promise)
 	struct pages gap = {.end = UINT64_MAX};
 
 	if (promise->count <= RANGES_MAX)
-		return (struct pages){0};
+		return (struct pages){};
 	for (size_t i = 1; i < promise->count; i++) {
 		const struct pages next = {promise->ranges[i - 1].end, promise->ranges[i].first};
 		if (next.end - next.first < gap.end - gap.first)

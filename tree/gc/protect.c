@@ -12,7 +12,7 @@ enum { SMALL_LOG_SIZE = 1 << 20, SMALL_LOGS_MAX = 256 };
 /* Returns 1 if a run has a damaged copy, or a log segment that a mount reads is damaged. */
 MUST_CHECK static int find_damage(struct collector *gc)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges damage = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges damage = {};
 	const struct run_set *set = gc->index->run_set;
 	struct engine_segment_info info;
 

@@ -93,7 +93,7 @@ int quota_end_txn(struct collector *gc, struct transaction *txn, uint64_t growth
 static int refuse(struct collector *gc)
 {
 	char limit[TEXT_SIZE_LENGTH];
-	struct reterr event = {0};
+	struct reterr event = {};
 
 	reterr_set(&event, -EDQUOT,
 		   "a write would exceed the quota of %s: delete files, or raise it with "

@@ -500,7 +500,7 @@ MUST_CHECK static int put_relocated(const struct relocation *relocation, struct 
 
 int relocate_changed(struct relocation *relocation)
 {
-	struct key keys[KEYS_AT_ONCE], from = {0};
+	struct key keys[KEYS_AT_ONCE], from = {};
 	size_t count;
 	int r = 0;
 

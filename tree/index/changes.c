@@ -45,7 +45,7 @@ static int visit_if_changed(void *arg, const struct version *version)
 
 int index_changes(struct tree_index *index, uint64_t after, version_fn *fn, void *arg)
 {
-	return index_changes_from(index, (struct key){0}, after, fn, arg);
+	return index_changes_from(index, (struct key){}, after, fn, arg);
 }
 
 int index_changes_from(struct tree_index *index, struct key from, uint64_t after, version_fn *fn,

@@ -192,7 +192,7 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_fn *fn, void *arg)
 {
 	const struct version_key from = {.key = batch->from, .seq = UINT64_MAX};
-	struct selection selection = batch->selection ? *batch->selection : (struct selection){0};
+	struct selection selection = batch->selection ? *batch->selection : (struct selection){};
 	const struct tree_index *index = batch->index;
 	struct run_iterator runs[RUNS_MAX];
 	struct bytes_iterator items, frozen;
@@ -300,7 +300,7 @@ int index_all(struct tree_index *index, item_fn *fn, void *arg)
 
 int index_versions(struct tree_index *index, version_fn *fn, void *arg)
 {
-	return index_versions_from(index, (struct key){0}, fn, arg);
+	return index_versions_from(index, (struct key){}, fn, arg);
 }
 
 int index_versions_from(struct tree_index *index, struct key from, version_fn *fn, void *arg)

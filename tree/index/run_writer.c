@@ -88,7 +88,7 @@ MUST_CHECK static int end_block(struct run_writer *writer)
 MUST_CHECK static int add_index_entry(struct run_writer *writer, struct key key, uint64_t seq,
 				      uint64_t location)
 {
-	uint8_t entry[INDEX_ENTRY_SIZE] = {0};
+	uint8_t entry[INDEX_ENTRY_SIZE] = {};
 
 	store_le64(entry, key.object);
 	store_le64(entry + 8, key.sub);

@@ -133,7 +133,7 @@ struct engine_segment *segment_of_pointer(struct tree_index *of, uint64_t pointe
 	const struct tree_segment *segment = find(index, pointer_segment(pointer));
 	struct engine_segment *engine = segment ? segment->engine : nullptr;
 	if (ret_uuid)
-		*ret_uuid = segment ? segment->uuid : (struct uuid){0};
+		*ret_uuid = segment ? segment->uuid : (struct uuid){};
 	mutex_unlock(&index->segments_lock);
 	return engine;
 }

@@ -216,7 +216,7 @@ MUST_CHECK static int add_change(struct transaction *txn, const struct entry *en
 {
 	CLEANUP(buf_done) struct buf value = {.max = ITEM_VALUE_MAX};
 	const uint64_t first = txn->seq << FEED_INDEX_BITS;
-	uint8_t header[CHANGE_HEADER_SIZE] = {0};
+	uint8_t header[CHANGE_HEADER_SIZE] = {};
 
 	flags |= entry->is_directory ? CHANGE_OF_DIRECTORY : 0U;
 	store_le64(header, newest->checksum);

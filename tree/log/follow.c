@@ -29,7 +29,7 @@ MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *ne
 			       struct reterr *err)
 {
 	uint64_t before = log->seq;
-	struct chain chain = {0};
+	struct chain chain = {};
 
 	if (uuid_is_zero(&log->previous))
 		return -ESTALE;
@@ -87,7 +87,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newest, bool diverged,
 			     struct reterr *err)
 {
-	struct chain chain = {0};
+	struct chain chain = {};
 	struct tree_log *fresh = nullptr;
 	struct run_set *set = nullptr;
 
@@ -272,7 +272,7 @@ MUST_CHECK static int follow_pinned(struct tree_log *log, struct engine_point **
 
 int log_follow(struct tree_log *log, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct engine_point *spare;
 
 	if (!log->options->follows || log->state == TREE_UNREACHABLE)

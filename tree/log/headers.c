@@ -10,7 +10,7 @@ MUST_CHECK static int read_start(struct tree_log *log, struct engine_segment *se
 				 uint8_t *bytes, size_t size, size_t *ret, struct reterr *err)
 {
 	enum { PREFIX = ENGINE_FRAME_HEADER_SIZE };
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = engine_read(log->engine, segment, bytes, size, 0, 0, ret, &why);
 	if (r == -EBADMSG &&
@@ -108,7 +108,7 @@ enum engine_class class_by_format(struct engine *e, struct engine_segment *segme
 static bool is_other(struct tree_log *log, struct engine_segment *segment)
 {
 	const struct uuid *uuid = engine_segment_uuid(segment), twin = run_twin(uuid);
-	const struct tree_segment *known = segment_by_uuid(log->index, uuid, &(uint32_t){0});
+	const struct tree_segment *known = segment_by_uuid(log->index, uuid, &(uint32_t){});
 	const enum engine_class class =
 		known ? known->class : class_by_format(log->engine, segment);
 
@@ -171,7 +171,7 @@ int headers_check_none(struct tree_log *log, struct reterr *err)
 	struct engine_segment_info info = {.number = 0};
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment;
-	struct reterr event = {0};
+	struct reterr event = {};
 
 	if (log->options->member)
 		return 0;

@@ -23,7 +23,7 @@ int log_new(struct engine *e, const struct tree_options *options, struct tree_lo
 	log->inode_last = TREE_TOP;
 	log->named_last = engine_number_last(e);
 	log->adopted.max = SIZE_MAX;
-	log_set_totals(log, (struct totals){0});
+	log_set_totals(log, (struct totals){});
 	mutex_init(&log->lock, "tree.log");
 	mutex_init(&log->census_lock, "tree.log.census");
 	mutex_init(&log->data_lock, "tree.log.data");
@@ -183,7 +183,7 @@ void log_account(struct tree_log *log, uint64_t size, const uint8_t *header)
 
 MUST_CHECK static int append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
 {
-	uint8_t header[TXN_HEADER_SIZE] = {0}, totals[TOTALS_SIZE];
+	uint8_t header[TXN_HEADER_SIZE] = {}, totals[TOTALS_SIZE];
 	const size_t data_size = txn->data.size + sizeof(totals);
 
 	int r = log->segment ? 0 : log_begin(log);

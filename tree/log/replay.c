@@ -417,7 +417,7 @@ int chain_replay(struct tree_log *log, const struct chain *chain, uint64_t from,
 	for (size_t i = chain->count; i-- > 0; from = 0) {
 		const struct log_header *header = &chain->headers[i],
 					*next = i > 0 ? header - 1 : nullptr;
-		struct reterr why = {0};
+		struct reterr why = {};
 		uint64_t end = from;
 		int r = 0;
 		if (from == 0 && header->seq != log->seq)
@@ -559,7 +559,7 @@ MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, 
 		last = ret->uuid;
 		below = &last;
 		free(chain->headers);
-		*chain = (struct chain){0};
+		*chain = (struct chain){};
 	}
 }
 
@@ -592,7 +592,7 @@ MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *n
 /* Sets RET_BEGUN if a usable header was found, even if replay then fails. */
 MUST_CHECK static int replay_newest(struct tree_log *log, struct reterr *err, bool *ret_begun)
 {
-	struct chain chain = {0};
+	struct chain chain = {};
 	struct log_header newest;
 	struct run_set *set;
 

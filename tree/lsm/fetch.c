@@ -125,7 +125,7 @@ static void fetch_noted(struct fetches *fetches)
 
 void fetches_begin(struct fetches *fetches)
 {
-	*fetches = (struct fetches){0};
+	*fetches = (struct fetches){};
 	if (!current)
 		current = fetches;
 }

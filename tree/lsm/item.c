@@ -36,7 +36,7 @@ static bool has_valid_size(const struct item *item)
 
 int item_take(struct slice *in, struct item *ret)
 {
-	struct slice rest = *in, header, value = {0};
+	struct slice rest = *in, header, value = {};
 
 	if (slice_take(&rest, ITEM_HEADER_SIZE, &header) < 0)
 		return -EBADMSG;

@@ -225,7 +225,7 @@ static void take_final_entry(struct run *run)
 /* Parses the last frames: the block index and the segment references. */
 MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
 {
-	struct slice payload = {0};
+	struct slice payload = {};
 	int r = 0;
 
 	while (r == 0 && tail.size > 0) {
@@ -458,7 +458,7 @@ MUST_CHECK static int next_block(struct run_iterator *iter)
 {
 	block_put(iter->block);
 	iter->block = nullptr;
-	iter->rest = (struct slice){0};
+	iter->rest = (struct slice){};
 	if (iter->selection)
 		iter->next = next_selected(iter->run, iter->next, iter->selection);
 	if (iter->next == iter->run->block_count)

@@ -36,7 +36,7 @@ int snapshot_put_root(struct tree *tree, struct transaction *txn)
 	memcpy(value + 32, &root.pointer.segment, sizeof(root.pointer.segment));
 	store_le32(value + 48, root.node);
 	memcpy(value + HEADER_SIZE, root.payload, root.payload_size);
-	return xattr_put(txn, TREE_SPACE, &(struct inode){0}, attribute,
+	return xattr_put(txn, TREE_SPACE, &(struct inode){}, attribute,
 			 (struct slice){.data = value, .size = HEADER_SIZE + root.payload_size});
 }
 
@@ -71,7 +71,7 @@ MUST_CHECK static int root_of(struct tree *state, struct engine_root *ret)
 
 int tree_snapshot_root_change(struct tree *from, struct tree *to)
 {
-	struct engine_root old = {0}, new = {0};
+	struct engine_root old = {}, new = {};
 
 	int r = root_of(from, &old);
 	if (r == 0)
@@ -172,7 +172,7 @@ int tree_snapshots_held(struct tree *tree, tree_held_fn *fn, void *arg)
 	if (r == 0)
 		r = index_changes_from(tree->index, from, oldest, visit_if_replaced, &scan);
 	/* This is a second scan, because a compaction can drop those tombstones during the first. */
-	scan.newer = (struct version_key){0};
+	scan.newer = (struct version_key){};
 	if (r == 0)
 		r = index_changes_from(tree->index, from, oldest, visit_if_in_removed, &scan);
 	tree_free(scan.past);

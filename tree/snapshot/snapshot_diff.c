@@ -46,8 +46,8 @@ MUST_CHECK static int fingerprint_of(struct tree *tree, uint64_t inode, struct f
 /* Returns 1 if two inodes of one type differ. */
 MUST_CHECK static int is_modified(const struct diff *diff, const uint64_t inodes[SIDES])
 {
-	struct fingerprint prints[SIDES] = {0};
-	struct tree_attr attrs[SIDES] = {0};
+	struct fingerprint prints[SIDES] = {};
+	struct tree_attr attrs[SIDES] = {};
 	int r = 0;
 
 	for (int side = 0; r == 0 && side < SIDES; side++)
@@ -122,7 +122,7 @@ static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t 
 	struct diff *diff = arg;
 	const enum side other = diff->side == OLD ? NEW : OLD;
 	const uint64_t parent = diff->directory->inodes[other];
-	uint64_t inodes[SIDES] = {0};
+	uint64_t inodes[SIDES] = {};
 	struct dir_entry entry;
 
 	(void)position;

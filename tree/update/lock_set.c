@@ -11,7 +11,7 @@
 void lock_set_done(struct lock_set *set)
 {
 	free(set->locks);
-	*set = (struct lock_set){0};
+	*set = (struct lock_set){};
 }
 
 int lock_set_append(struct lock_set *set, const struct file_lock *lock)

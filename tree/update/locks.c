@@ -59,7 +59,7 @@ MUST_CHECK static int replace(struct tree *tree, struct transaction *txn,
 			      const struct update *update, const struct lock_set *wanted,
 			      uint64_t *ret_holder)
 {
-	CLEANUP(lock_set_done) struct lock_set held = {0};
+	CLEANUP(lock_set_done) struct lock_set held = {};
 
 	int r = tree_locks_of(tree, update->inode, &held);
 	if (r < 0)
@@ -73,7 +73,7 @@ MUST_CHECK static int replace(struct tree *tree, struct transaction *txn,
 	}
 	if (update->flags & TREE_LOCKS_TEST)
 		return 0;
-	CLEANUP(lock_set_done) struct lock_set own = {0};
+	CLEANUP(lock_set_done) struct lock_set own = {};
 	for (size_t i = 0; r == 0 && i < held.count; i++) {
 		if (held.locks[i].owner == update->registration)
 			r = lock_set_append(&own, &held.locks[i]);
@@ -127,7 +127,7 @@ MUST_CHECK static int replace_or_expel(struct tree *tree, const struct update_se
 int tree_locks_update(struct tree *tree, const struct update_sender *sender,
 		      const struct update *update)
 {
-	CLEANUP(lock_set_done) struct lock_set wanted = {0};
+	CLEANUP(lock_set_done) struct lock_set wanted = {};
 	struct fetches fetches;
 
 	if (update->inode > TREE_INODE_MAX)
@@ -157,7 +157,7 @@ struct scan {
 
 static bool visit_item(void *arg, const struct item *item)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 	struct scan *scan = arg;
 
 	scan->result = decode_valid(scan->tree, item->value, &set);
@@ -179,7 +179,7 @@ int tree_locks_each(struct tree *tree, tree_lock_fn *fn, void *arg)
 /* Reads the item again under log.lock, because an update may have come between. */
 MUST_CHECK static int rewrite(struct tree *tree, uint64_t inode)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 	struct transaction txn;
 
 	int r = txn_begin(tree->log, &txn);
@@ -192,7 +192,7 @@ MUST_CHECK static int rewrite(struct tree *tree, uint64_t inode)
 
 static bool sweep_item(void *arg, const struct item *item)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 	struct scan *scan = arg;
 
 	scan->result = decode_valid(scan->tree, item->value, &set);

@@ -312,7 +312,7 @@ MUST_CHECK static int admit(const struct update_sender *sender, const struct upd
 MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *sender,
 			       const struct update *update, uint64_t *ret, struct reterr *err)
 {
-	struct receipt last = {0};
+	struct receipt last = {};
 
 	int r = receipt_get(tree->index, sender->node, update->slot, &last);
 	if (r < 0 && r != -ENOENT)
@@ -341,7 +341,7 @@ MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *se
 MUST_CHECK static int run_in_slot(struct tree *tree, const struct update_sender *sender,
 				  const struct update *update, uint64_t *ret, struct reterr *err)
 {
-	struct outcome outcome = {0};
+	struct outcome outcome = {};
 
 	const int is_new = slot_begin(&tree->senders, update, &outcome);
 	if (is_new < 0)

@@ -33,7 +33,7 @@ static int read_report(int top, struct collect_report *ret)
 static uint64_t poll_report(void *arg)
 {
 	const struct watch *watch = arg;
-	struct collect_report report = {0};
+	struct collect_report report = {};
 	const struct collect_progress *now = &report.progress;
 
 	if (read_report(watch->top, &report) == 0)
@@ -62,7 +62,7 @@ int legacy_gc(struct target *target, struct call *call)
 	struct call_gc *params = call->params;
 	struct collect_options options = call_gc_options(params->flags);
 	struct watch watch = {target_mount_of(target)->top, call};
-	struct collect_report report = {0};
+	struct collect_report report = {};
 	struct periodic *poller = nullptr;
 	CLEANUP(fd_close) int fd = openat(watch.top, control, O_WRONLY | O_CLOEXEC);
 

@@ -40,7 +40,7 @@ static const struct s3_meaning errors[] = {
 	{nullptr, 404, -EACCES, "check the account's name and the endpoint"},
 	{nullptr, 409, -EACCES, ""},
 	{nullptr, 412, -EACCES, ""},
-	{0},
+	{},
 };
 
 /* strftime() would follow the locale. */
@@ -81,7 +81,7 @@ static int compare_names(const void *a, const void *b)
 static int append_sorted(struct buf *text, const struct sigv4_pair *pairs, size_t count,
 			 const char *prefix)
 {
-	struct sigv4_pair sorted[SIGV4_PAIRS_MAX] = {0};
+	struct sigv4_pair sorted[SIGV4_PAIRS_MAX] = {};
 	size_t taken = 0;
 
 	invariant(count <= SIGV4_PAIRS_MAX);

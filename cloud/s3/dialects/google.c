@@ -11,7 +11,7 @@ static const struct s3_meaning errors[] = {
 	 "the identity needs roles/storage.objectUser on the bucket, and a VM needs the scope storage-rw"},
 	{"InvalidSecurity", 0, -EACCES, "check the HMAC key and its secret"},
 	{nullptr, 401, -EACCES, "the access token is invalid or has expired"},
-	{0},
+	{},
 };
 
 static int sign(struct s3_signing *signing, struct buf *ret)

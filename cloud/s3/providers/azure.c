@@ -132,7 +132,7 @@ static int grant_sas(struct slice sas, struct reterr *err, struct s3_grant *ret)
 static int grant_application(const struct s3_variables *variables, const char *secret,
 			     const char *file, struct reterr *err, struct s3_grant *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf assertion = {0};
+	CLEANUP(s3_secret_buf_done) struct buf assertion = {};
 	const char *tenant = s3_login_identity(variables, "AZURE_TENANT_ID");
 	const char *client = s3_login_identity(variables, "AZURE_CLIENT_ID");
 	const char *authority = s3_login_address(variables, "AZURE_AUTHORITY_HOST");

@@ -261,7 +261,7 @@ int s3_chain_resolve(const struct s3_options *options, const char *name, struct 
 		return r;
 	const bool have_keys = r == 1;
 	do {
-		struct s3_loaded_profile loaded = {0};
+		struct s3_loaded_profile loaded = {};
 		r = s3_profile_load(&walk.files, current_name(&walk), have_keys, &loaded, err);
 		if (r == 0 && ret->role_count == 0)
 			*ret_profile = loaded.profile;

@@ -109,14 +109,14 @@ static bool aws_lacks_command(const struct s3_program *program)
 int s3_cli_fetch(const struct s3_fetch *fetch, enum s3_cli cli, const char *login,
 		 struct reterr *err, struct s3_credentials *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf output = {0};
+	CLEANUP(s3_secret_buf_done) struct buf output = {};
 	char profile[S3_PROFILE_SIZE + 16];
 	struct s3_program program = {.kind = "the CLI",
 				     .is_cli = true,
 				     .command = clis[cli].command,
 				     .last_word = cli == S3_CLI_AWS ? profile : nullptr,
 				     .variables = {clis[cli].no_contact, clis[cli].no_log}};
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	(void)snprintf(profile, sizeof(profile), "--profile=%s", fetch->chain->source.profile);
 	int r = cli == S3_CLI_AWS ? run_aws(fetch, &program, &why, &output)

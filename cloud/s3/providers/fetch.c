@@ -32,7 +32,7 @@ int s3_fetch_http(struct http_transport *transport, const struct http_request *r
 		  const char *who, struct reterr *err, struct s3_reply *ret)
 {
 	const struct http_sink sink = {.arg = ret, .line = on_line, .body = on_body};
-	struct reterr cause = {0};
+	struct reterr cause = {};
 
 	s3_reply_done(ret);
 	s3_headers_init(&ret->headers);

@@ -127,7 +127,7 @@ static int make_assertion(const struct account *account, uint64_t now_s, struct 
 static int grant_service_account(const struct account *account, const char *path,
 				 struct reterr *err, struct s3_grant *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf jwt = {0};
+	CLEANUP(s3_secret_buf_done) struct buf jwt = {};
 
 	const int r = make_assertion(account, ret->now_s, &jwt);
 	if (r < 0)
@@ -200,7 +200,7 @@ static int download_subject(const struct s3_fetch *fetch, struct account *accoun
 static int read_subject(const struct s3_variables *variables, const struct s3_fetch *fetch,
 			struct account *account, struct reterr *err, struct buf *ret)
 {
-	CLEANUP(s3_reply_done) struct s3_reply source = {0};
+	CLEANUP(s3_reply_done) struct s3_reply source = {};
 
 	if (!account->token_file[0] && !fetch)
 		return 0;
@@ -232,8 +232,8 @@ static int read_subject(const struct s3_variables *variables, const struct s3_fe
 static int impersonate(const char *url, struct reterr *err, struct s3_grant *grant)
 {
 	static const char body[] = "{\"scope\":[\"" SCOPE "\"]}";
-	CLEANUP(s3_secret_buf_done) struct buf header = {0};
-	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
+	CLEANUP(s3_secret_buf_done) struct buf header = {};
+	CLEANUP(s3_reply_done) struct s3_reply reply = {};
 
 	int r = s3_grant_exchange(grant, err);
 	if (r < 0)
@@ -259,7 +259,7 @@ static int impersonate(const char *url, struct reterr *err, struct s3_grant *gra
 static int grant_federated(const struct s3_variables *variables, struct account *account,
 			   struct reterr *err, struct s3_grant *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf token = {0};
+	CLEANUP(s3_secret_buf_done) struct buf token = {};
 	const bool impersonates = account->impersonation_url[0] != '\0';
 
 	if (account->environment[0] || !(account->token_file[0] || account->source_url[0]))
@@ -300,7 +300,7 @@ static int grant_user(const struct account *account, struct reterr *err, struct 
 static int grant_file(const struct s3_variables *variables, const char *path, struct reterr *err,
 		      struct s3_grant *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf text = {0};
+	CLEANUP(s3_secret_buf_done) struct buf text = {};
 
 	int r = s3_login_read(variables, path, err, &text);
 	if (r < 0)

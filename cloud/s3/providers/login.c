@@ -229,7 +229,7 @@ static int take_reply(const struct s3_grant *grant, const struct s3_reply *reply
 		      struct reterr *err)
 {
 	struct s3_credentials *credentials = grant->credentials;
-	struct answer answer = {0};
+	struct answer answer = {};
 	const struct s3_member members[] = {
 		{"access_token", credentials->token, sizeof(credentials->token), 1},
 		{"expires_in", answer.expires_in, sizeof(answer.expires_in), 1},
@@ -252,7 +252,7 @@ static int take_reply(const struct s3_grant *grant, const struct s3_reply *reply
 
 int s3_grant_exchange(struct s3_grant *grant, struct reterr *err)
 {
-	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
+	CLEANUP(s3_reply_done) struct s3_reply reply = {};
 	const bool metadata = grant->metadata_header != nullptr;
 	struct http_request request = {.method = "GET",
 				       .url = grant->url,
@@ -328,7 +328,7 @@ int s3_login_resolve(const struct s3_login *login, const struct s3_options *opti
 		     struct reterr *err, struct s3_profile *ret_profile, struct s3_chain *ret)
 {
 	CLEANUP(variables_done) struct s3_variables variables = {.chain = ret};
-	CLEANUP(grant_done) struct s3_grant grant = {0};
+	CLEANUP(grant_done) struct s3_grant grant = {};
 
 	if (s3_credentials_new(&grant.credentials) < 0)
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
@@ -356,7 +356,7 @@ int s3_login_resolve(const struct s3_login *login, const struct s3_options *opti
 void s3_login_environment_endpoint(const struct s3_login *login, const struct s3_options *options,
 				   char ret[static S3_URL_SIZE])
 {
-	struct s3_chain chain = {0};
+	struct s3_chain chain = {};
 
 	ret[0] = '\0';
 	if (init_chain(login, options, nullptr, &chain) == 0)

@@ -118,9 +118,9 @@ int s3_container_locate(struct s3_chain *chain, struct reterr *err)
 
 int s3_container_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_credentials *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf file = {0};
-	CLEANUP(s3_secret_buf_done) struct buf header = {0};
-	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
+	CLEANUP(s3_secret_buf_done) struct buf file = {};
+	CLEANUP(s3_secret_buf_done) struct buf header = {};
+	CLEANUP(s3_reply_done) struct s3_reply reply = {};
 	const char *token = s3_variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
 	int r = 0;
 
@@ -168,8 +168,8 @@ int s3_instance_locate(struct s3_chain *chain, const struct s3_profile *profile,
 
 int s3_instance_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_credentials *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf header = {0};
-	CLEANUP(s3_reply_done) struct s3_reply reply = {0};
+	CLEANUP(s3_secret_buf_done) struct buf header = {};
+	CLEANUP(s3_reply_done) struct s3_reply reply = {};
 	char path[sizeof(ROLES_PATH) + ROLE_NAME_MAX];
 
 	int r = ask(fetch, "PUT", "/latest/api/token", "X-aws-ec2-metadata-token-ttl-seconds: 300",

@@ -161,7 +161,7 @@ static int run(const struct s3_fetch *fetch, char *const *words, struct s3_progr
 int s3_program_run(const struct s3_fetch *fetch, struct s3_program *program, struct reterr *err,
 		   struct buf *ret)
 {
-	char command[S3_COMMAND_SIZE], *words[S3_WORDS_MAX + 2] = {0}, **end = words;
+	char command[S3_COMMAND_SIZE], *words[S3_WORDS_MAX + 2] = {}, **end = words;
 	int status = 0;
 
 	(void)snprintf(command, sizeof(command), "%s", program->command);
@@ -192,7 +192,7 @@ int s3_program_run(const struct s3_fetch *fetch, struct s3_program *program, str
 
 int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_credentials *ret)
 {
-	CLEANUP(s3_secret_buf_done) struct buf output = {0};
+	CLEANUP(s3_secret_buf_done) struct buf output = {};
 	struct s3_program program = {.kind = "credential_process",
 				     .command = fetch->chain->command};
 	const char *why = nullptr;

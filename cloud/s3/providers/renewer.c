@@ -146,7 +146,7 @@ static void note_success(struct s3_renewer *renewer, struct s3_credentials *fres
 						 : (fresh->end_s - S3_NOTICE_S) * 1000;
 	s3_credentials_unref(renewer->held);
 	renewer->held = fresh;
-	renewer->error = (struct reterr){0};
+	renewer->error = (struct reterr){};
 	renewer->backoff_ms = 0;
 }
 
@@ -168,7 +168,7 @@ static uint64_t renew_if_due(void *arg)
 	mutex_lock(&renewer->lock);
 	if (!is_stopped(renewer) && (renewer->state == FETCHING || is_due(renewer))) {
 		struct s3_credentials *fresh = nullptr;
-		struct reterr cause = {0};
+		struct reterr cause = {};
 		renewer->state = FETCHING;
 		const bool is_shared = !renewer->held && take_shared(renewer, &fresh);
 		mutex_unlock(&renewer->lock);

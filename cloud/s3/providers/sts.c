@@ -96,7 +96,7 @@ static int sign(const struct assumption *assumption, uint64_t time_s, struct buf
 static int post(struct assumption *assumption, uint64_t time_s, struct reterr *err)
 {
 	const struct s3_endpoint *sts = &assumption->fetch->chain->sts;
-	CLEANUP(s3_secret_buf_done) struct buf lines = {0};
+	CLEANUP(s3_secret_buf_done) struct buf lines = {};
 	char url[S3_STS_URL_SIZE];
 	s3_endpoint_sts_url(sts, url);
 	struct http_request request = {

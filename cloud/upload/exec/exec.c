@@ -462,7 +462,7 @@ static int compare_object(void *arg, const struct block_object *object)
 static void compare(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
 	struct comparison comparison = {.io = io, .step = step, .result = ret};
-	struct reterr err = {0};
+	struct reterr err = {};
 	if (!upload_has_buffer(io, ret))
 		return;
 	ret->r = block_list_segment(io->store, &step->segment, "", compare_object, &comparison,

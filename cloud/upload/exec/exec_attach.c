@@ -28,7 +28,7 @@ static struct attach_store describe(const struct upload_plan *plan)
 			     .epoch = chain->epoch,
 			     .claim = chain->claim},
 		.pending = plan->draft.state >= DRAFT_PRINTED ? plan->draft.hash
-							      : (struct hash){{0}},
+							      : (struct hash){{}},
 	};
 }
 
@@ -100,7 +100,7 @@ static enum upload_title title_of(const struct upload_plan *plan, enum attach_ca
 static int read_chain(struct upload_io *io, struct upload_plan *plan, struct reterr *err)
 {
 	struct manifest_chain *chain = &plan->chain_read;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	int r = manifest_chain_read(io->store, err, chain);
 	if (r != -EBADMSG || !plan->audit.enabled || !upload_is_member(plan))
@@ -191,7 +191,7 @@ void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct
 int upload_load_position(struct segment_source *source, struct attach_store *store,
 			 struct reterr *err)
 {
-	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
+	CLEANUP(upload_plan_done) struct upload_plan plan = {};
 
 	int r = upload_open_journal(source, &store->uuid, store->block_size, &plan, false, err);
 	if (r == 0)
@@ -223,7 +223,7 @@ int upload_check_candidate(struct segment_source *source, struct block_store *re
 	CLEANUP(upload_io_done)
 	struct upload_io io = {
 		.source = source, .store = remote, .block_size = candidate->block_size};
-	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
+	CLEANUP(upload_plan_done) struct upload_plan plan = {};
 	struct upload_result result = {.r = 0};
 
 	int r = upload_plan_init(&plan, &options);

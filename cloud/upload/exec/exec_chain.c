@@ -67,7 +67,7 @@ static int excuse_corrupt(struct upload_io *io, const struct upload_plan *plan, 
 			  struct upload_result *ret)
 {
 	const struct upload_chain *chain = &plan->chain;
-	CLEANUP(manifest_done) struct manifest manifest = {0};
+	CLEANUP(manifest_done) struct manifest manifest = {};
 	struct hash hash;
 
 	if ((found != -EEXIST && found != -EBADMSG) || !plan->audit.enabled || chain->n < 2 ||
@@ -250,7 +250,7 @@ static int put_draft(struct upload_io *io, const struct upload_plan *plan,
 {
 	const struct upload_draft *draft = &plan->draft;
 	const size_t count = DELTAS + draft->manifest.carried_count;
-	struct request requests[REQUESTS_MAX] = {0};
+	struct request requests[REQUESTS_MAX] = {};
 	struct block_store_status status;
 
 	invariant(count >= DELTAS && count <= REQUESTS_MAX);

@@ -43,7 +43,7 @@ static int read_removals(struct block_store *store, uint64_t from, struct upload
 
 	expired->count = 0;
 	for (uint64_t n = expired->to; r == 0 && n > from;) {
-		CLEANUP(manifest_done) struct manifest manifest = {0};
+		CLEANUP(manifest_done) struct manifest manifest = {};
 		struct hash hash;
 		if (expired->count > UPLOAD_RECALL_SEGMENTS) { /* leave these to the next recall */
 			expired->count = 0;

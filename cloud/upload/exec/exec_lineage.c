@@ -47,8 +47,8 @@ int upload_lineage_recover(const struct upload_io *io, struct upload_plan *plan,
 /* Replaces a lost file. A manifest that is lost too is for the audit to repair. */
 static int fetch(const struct upload_io *io, struct upload_plan *plan, struct reterr *err)
 {
-	CLEANUP(manifest_done) struct manifest last = {0};
-	struct reterr why = {0};
+	CLEANUP(manifest_done) struct manifest last = {};
+	struct reterr why = {};
 	struct hash hash;
 
 	const int r = manifest_get(io->store, plan->chain.n, &why, &last, &hash, nullptr);

@@ -148,7 +148,7 @@ static bool may_replace(struct repair *m, const char *key, const struct segment_
 			enum verify_fault fault)
 {
 	const enum verify_copy copy = is_here(m, range) ? COPY_LOCAL : COPY_FETCHED;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	if (verify_may_replace(&m->verify, fault, copy, &m->step->listed, range->to, &why) == 0)
 		return true;
@@ -226,7 +226,7 @@ static int repair_object(void *arg, const struct block_object *listed)
 void upload_repair(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
 	CLEANUP(repair_done) struct repair m = {.io = io, .step = step, .result = ret};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!upload_has_buffer(io, ret))
 		return;

@@ -113,6 +113,6 @@ void upload_recall_finish(struct upload_plan *plan)
 	removals->recalled_to = removals->recalled = 0;
 	if (archive->from < archive->to)
 		return;
-	*archive = (struct manifest_archive){0};
+	*archive = (struct manifest_archive){};
 	plan->journal.compact = true; /* an idle store has no manifest to journal this with */
 }

@@ -165,7 +165,7 @@ void upload_carry_ask(const struct upload_plan *plan, uint64_t now_ms, struct up
 void upload_carry_note_yield(struct upload_carry *carry, uint64_t now_ms,
 			     const struct hash *request)
 {
-	if (hash_equal(request, &(struct hash){0}) || hash_equal(request, &carry->heard))
+	if (hash_equal(request, &(struct hash){}) || hash_equal(request, &carry->heard))
 		return;
 	carry->heard = *request;
 	carry->after_ms = now_ms + UPLOAD_YIELD_MS;

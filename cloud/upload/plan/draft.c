@@ -357,8 +357,8 @@ int upload_draft_parse(struct upload_draft *draft, struct reterr *err)
 
 enum manifest_mark upload_draft_loaded_mark(const struct upload_draft *draft)
 {
-	CLEANUP(manifest_done) struct manifest last = {0};
-	struct reterr ignored = {0};
+	CLEANUP(manifest_done) struct manifest last = {};
+	struct reterr ignored = {};
 
 	if (draft->text.size == 0 || manifest_parse(buf_slice(&draft->text), &last, &ignored) < 0)
 		return MARK_HELD;
@@ -540,7 +540,7 @@ void upload_chain_forget(struct upload_plan *plan)
 	plan->chain =
 		(struct upload_chain){.owner = plan->store, .block_size = plan->table.block_size};
 	plan->since_run = 0;
-	upload_lost_listed(plan, &(struct segment_ranges){0});
+	upload_lost_listed(plan, &(struct segment_ranges){});
 	upload_audit_listed(&plan->audit, true);
 	upload_draft_done(&plan->draft);
 	plan->draft.manifest.n = 0;
@@ -556,7 +556,7 @@ void upload_chain_step_back(struct upload_plan *plan, struct cloud_position end)
 	if (plan->chain.archive.to > n)
 		plan->chain.archive.to = n;
 	if (plan->chain.archive.from >= n)
-		plan->chain.archive = (struct manifest_archive){0};
+		plan->chain.archive = (struct manifest_archive){};
 	for (size_t i = 0; i < plan->table.count; i++) {
 		struct upload_segment *s = &plan->table.segments[i];
 		if (s->listed_n > n)

@@ -88,7 +88,7 @@ void upload_eviction_list(struct upload_eviction *eviction)
 	pass->used = limit > 0 && !waits ? source->ops->disk_used(source) : 0;
 	pass->evicted = eviction->part_count = 0;
 	pass->requested = pass->unrepaired = pass->has_gap = false;
-	pass->why = (struct reterr){0};
+	pass->why = (struct reterr){};
 	eviction->error = 0;
 	if (pass->used > threshold_at(pass, 0))
 		eviction->part_count =

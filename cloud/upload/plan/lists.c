@@ -31,7 +31,7 @@ struct listed {
 
 static struct listed count_listed(const struct upload_table *table)
 {
-	struct listed listed = {0};
+	struct listed listed = {};
 	for (size_t i = 0; i < table->count; i++) {
 		const struct upload_segment *s = &table->segments[i];
 		if (s->listed_n == 0)
@@ -87,7 +87,7 @@ static bool full_is_urgent(const struct upload_chain *chain, const struct listed
 static int choose_runs(const struct upload_plan *plan, size_t changes, bool all)
 {
 	const struct upload_chain *chain = &plan->chain;
-	uint64_t live[MANIFEST_RUNS_MAX + 1] = {0};
+	uint64_t live[MANIFEST_RUNS_MAX + 1] = {};
 	for (size_t i = 0; i < plan->table.count; i++) {
 		const struct upload_segment *s = &plan->table.segments[i];
 		if (s->listed_n > 0 && !(all && upload_is_change(plan, s)))

@@ -22,7 +22,7 @@ static void take(struct upload_plan *plan, struct segment_ranges *to, struct seg
 
 	segment_ranges_done(to);
 	*to = *from;
-	*from = (struct segment_ranges){0};
+	*from = (struct segment_ranges){};
 	lost->unlisted = false;
 	for (size_t i = 0; i < lost->local.count && !lost->unlisted; i++)
 		lost->unlisted = may_have_objects(plan, &lost->local.items[i]) &&

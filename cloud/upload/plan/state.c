@@ -79,7 +79,7 @@ static int load_fenced(void *arg, struct slice why, const struct hash *remote_id
 
 int upload_plan_load(struct upload_plan *plan, struct slice record, struct reterr *err)
 {
-	struct reterr why = {0};
+	struct reterr why = {};
 	struct load load = {.plan = plan, .err = &why};
 	const struct upload_record_visitor visitor = {
 		.chain = load_chain,
@@ -423,7 +423,7 @@ void upload_read_done(struct upload_plan *plan)
 int upload_recovered(struct upload_plan *plan)
 {
 	const struct manifest_chain *read = &plan->chain_read;
-	struct upload_table old = {0};
+	struct upload_table old = {};
 	int r = 0;
 	if (read->newest.n > 0)
 		r = clear_except_losses(plan, &old);

@@ -183,7 +183,7 @@ static void note_loss(struct fs *fs, const struct buffer *buffer, int r, const c
 static int send_buffer(struct fs *fs, struct fs_request *request, struct buffer *buffer)
 {
 	struct buffers *buffers = fs->buffers;
-	struct reterr why = {0};
+	struct reterr why = {};
 
 	set_state(buffers, buffer, BUFFER_SENDING);
 	buffer->update.data = buf_slice(&buffer->data);

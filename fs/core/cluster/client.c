@@ -156,7 +156,7 @@ static int send_until_answered(struct sending *self, const struct update *update
 	const struct fs_cluster *cluster = self->fs->options.cluster;
 	const struct remote_caller caller = {.gone = is_unwanted, .arg = self};
 	uint64_t report_ms = clock_now_ms() + REPORT_AFTER_MS;
-	struct update_reply reply = {0};
+	struct update_reply reply = {};
 
 	self->client->updates++;
 	int r = update_encode(update, bytes);

@@ -52,7 +52,7 @@ static int await_change(struct lock_table *table, const struct fs_request *reque
 static int find_foreign(struct fs *fs, uint64_t inode, const struct file_lock *wanted,
 			struct file_lock *ret)
 {
-	CLEANUP(lock_set_done) struct lock_set held = {0};
+	CLEANUP(lock_set_done) struct lock_set held = {};
 	struct file_lock own = *wanted;
 
 	own.owner = client_registration(fs->client);
@@ -85,7 +85,7 @@ int locks_check_lost(struct fs *fs, struct reterr *err)
 /* Encodes what the tree must have for LOCKS. The open files of a mount share its token. */
 static int summarize(const struct lock_set *locks, struct buf *out)
 {
-	CLEANUP(lock_set_done) struct lock_set summary = {0};
+	CLEANUP(lock_set_done) struct lock_set summary = {};
 
 	const int r = lock_set_summarize(locks, 0, &summary);
 	if (r < 0 || summary.count > TREE_LOCKS_MAX)
@@ -248,7 +248,7 @@ static int prepare(struct fs_request *request, struct locked_file *file,
 static int attempt(struct fs_request *request, struct locked_file *file,
 		   const struct file_lock *wanted)
 {
-	CLEANUP(lock_set_done) struct lock_set next = {0};
+	CLEANUP(lock_set_done) struct lock_set next = {};
 
 	int r = lock_set_append_all(&next, &file->locks);
 	if (r == 0)
@@ -464,7 +464,7 @@ int locks_find_user(struct fs_request *request, uint32_t *ret)
 		{.last = LOCK_END, .kind = LOCK_KIND_RANGE, .mode = LOCK_MODE_SHARED},
 	};
 	const uint64_t inode = lock_table_inode(request->id);
-	struct file_lock held = {0};
+	struct file_lock held = {};
 	int r = 0;
 
 	for (size_t i = 0; inode != 0 && r == 0 && i < ARRAY_SIZE(probes); i++) {
@@ -483,7 +483,7 @@ int locks_find_user(struct fs_request *request, uint32_t *ret)
 static bool release(struct lock_table *table, uint64_t id,
 		    bool (*drop)(struct lock_set *set, uint64_t value), uint64_t value)
 {
-	CLEANUP(lock_set_done) struct lock_set before = {0};
+	CLEANUP(lock_set_done) struct lock_set before = {};
 	bool is_stale = false;
 
 	mutex_lock(&table->lock);
@@ -550,7 +550,7 @@ int locks_settle_all(struct fs *fs, struct reterr *err)
 	struct {
 		uint64_t *ids;
 		size_t count, capacity;
-	} stale = {0};
+	} stale = {};
 	int result = 0;
 
 	mutex_lock(&fs->locks->lock);

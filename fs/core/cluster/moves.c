@@ -101,7 +101,7 @@ int moves_look_up(const struct fs_request *request, const char *name, struct ent
 		now.kind = ID_ALIAS;
 	}
 	mutex_lock(&fs->moves->lock);
-	*slot = can_alias ? now : (struct lookup){0};
+	*slot = can_alias ? now : (struct lookup){};
 	mutex_unlock(&fs->moves->lock);
 	return can_alias ? 0 : -ESTALE;
 }

@@ -12,7 +12,7 @@ static inline struct buf spare_buf_take(struct buf *spare, size_t max)
 {
 	const struct buf taken = {.data = spare->data, .capacity = spare->capacity, .max = max};
 
-	*spare = (struct buf){0};
+	*spare = (struct buf){};
 	return taken;
 }
 

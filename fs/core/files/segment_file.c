@@ -38,8 +38,8 @@ static bool begins_with_files(struct fs_request *request, uint32_t number)
 	struct atom_memo *memo = fs_state(request->fs, FS_MODULE_ATOMS);
 	struct engine_segment *segment = engine_segment_at(request->engine, number);
 	uint64_t id = node_make(NODE_SEGMENT, number, NODE_SUBTYPE_WAL), known;
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
-	struct reterr why = {0};
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
+	struct reterr why = {};
 	size_t size;
 
 	if (atom_memo_get(memo, id, &known))

@@ -103,7 +103,7 @@ static uint64_t safe_length(struct engine *e,
 			    uint64_t (*ask)(void *arg, const struct uuid *segment), void *arg,
 			    const struct uuid *uuid)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 	struct engine_segment *segment = engine_segment_find(e, uuid);
 	struct engine_segment_info stored, whole;
 
@@ -159,7 +159,7 @@ static bool is_from_owner(const struct fs_request *request)
 static int get_bookmark(struct fs_request *request, const char *which, struct buf *ret)
 {
 	const bool adds = strncmp(which, "after.", strlen("after.")) == 0;
-	struct call_bookmark params = {0};
+	struct call_bookmark params = {};
 	struct call call = {adds ? CALL_BOOKMARK_ADD : CALL_BOOKMARK_FIND, .params = &params};
 
 	if (decimal_parse_digits(which + (adds ? strlen("after.") : 0), &params.bookmark) < 0)

@@ -26,7 +26,7 @@ bool database_is_in_wal_mode(struct tree *tree, uint64_t inode)
 
 enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags)
 {
-	char head[sizeof(magic)] = {0};
+	char head[sizeof(magic)] = {};
 	struct tree_attr attr;
 	size_t size = 0;
 
@@ -57,7 +57,7 @@ static bool is_block_size(const uint8_t *bytes)
 bool database_is_journal(struct tree *tree, uint64_t inode)
 {
 	enum { SECTOR_SIZE_AT = 20, PAGE_SIZE_AT = 24, HEADER_SIZE = 28 };
-	uint8_t head[HEADER_SIZE] = {0};
+	uint8_t head[HEADER_SIZE] = {};
 
 	if (tree_peek(tree, inode, head, sizeof(head)) < 0)
 		return false;

@@ -303,7 +303,7 @@ static int vector_allowed(enum call_kind kind, int fd, const struct iovec *iov, 
 
 ssize_t pwritev64v2(int fd, const struct iovec *iov, int count, off64_t offset, int flags)
 {
-	struct iovec first = {0};
+	struct iovec first = {};
 	int allowed = vector_allowed(CALL_WRITE, fd, iov, count, &first);
 	if (allowed < 0)
 		return -1;

@@ -94,7 +94,7 @@ static ssize_t imitate_syncfs(void *data, ssize_t size)
 	struct {
 		struct fuse_in_header header;
 		uint64_t padding;
-	} request = {0};
+	} request = {};
 
 	if (size < (ssize_t)sizeof(request) || !getenv("SYNCFS"))
 		return size;

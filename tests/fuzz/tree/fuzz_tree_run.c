@@ -25,6 +25,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (size <= FORGED_SIZE_MAX && slice_take(&run, 2, &tail) == 0 &&
 	    !has_high_segment_number(run, load_le16(tail.data)))
-		mount_forged(run, load_le16(tail.data), (struct slice){0});
+		mount_forged(run, load_le16(tail.data), (struct slice){});
 	return 0;
 }

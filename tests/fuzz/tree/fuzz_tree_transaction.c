@@ -24,6 +24,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	const struct slice transaction = {data, size};
 
 	if (size <= FORGED_SIZE_MAX && !has_high_segment_number(transaction))
-		mount_forged((struct slice){0}, 0, transaction);
+		mount_forged((struct slice){}, 0, transaction);
 	return 0;
 }

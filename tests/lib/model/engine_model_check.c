@@ -13,7 +13,7 @@
 static void compare_bytes(struct engine_model *model, const struct model_segment *segment,
 			  const char *name, size_t length)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t got = 0;
 	uint8_t *data = sim_malloc(length);
 	int r = engine_read(model->engine, segment->segment, data, length, 0, ENGINE_READ_DISK,
@@ -88,7 +88,7 @@ static void accept_leftovers(struct engine_model *model, struct model_segment *s
 static void compare_segment(struct engine_model *model, struct model_segment *segment)
 {
 	char name[UUID_TEXT_LENGTH + 1];
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 
 	(void)uuid_format(&segment->uuid, name);
 	if (segment->segment)
@@ -210,7 +210,7 @@ static void compare_root(struct engine_model *model, uint64_t seq)
 
 static void compare_roots(struct engine_model *model)
 {
-	struct engine_root current = {0};
+	struct engine_root current = {};
 	uint64_t first = 0;
 	uint64_t last = 0;
 	uint64_t acknowledged = 0;
@@ -278,7 +278,7 @@ void model_compare(struct engine_model *model)
 
 static int open_and_compare(struct engine_model *model, struct disk *disk)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine_stats stats;
 
 	model->disk = disk;
@@ -311,8 +311,8 @@ static void fsck(struct engine_model *model, struct disk *disk)
 						    .reader = model->guest ? model->guest->reader
 									   : nullptr,
 						    .arg = model};
-	struct engine_fsck_result result = {0};
-	struct reterr err = {0};
+	struct engine_fsck_result result = {};
+	struct reterr err = {};
 
 	int r = engine_fsck(disk, &options, &result, &err);
 	if (r < 0 || result.problems)
@@ -334,7 +334,7 @@ static uint64_t fingerprint(struct engine_model *model)
 
 int engine_model_open_only(struct engine_model *model, struct disk *disk)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	model->disk = disk;
 	int r = model_open(model, &err);
 	if (r == 0)
@@ -431,7 +431,7 @@ static void cat_segment(struct engine_model *model, const struct model_segment *
 void engine_model_go_on(struct engine_model *model, struct disk *disk, bool leftovers)
 {
 	static const uint8_t text[] = "and life goes on";
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine_pointer pointer;
 	struct iovec iov = {(void *)(uintptr_t)text, sizeof(text)};
 

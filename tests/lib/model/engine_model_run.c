@@ -154,7 +154,7 @@ static int commit(struct engine_model *model)
 	unsigned indexes[4];
 	size_t lengths[4];
 	size_t count = 0;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	for (unsigned i = 0; i < 4 && model->segment_count; i++) {
 		unsigned index = (unsigned)below(model, model->segment_count);
@@ -181,7 +181,7 @@ static int commit(struct engine_model *model)
 
 static int sync_all(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_sync(model->engine, &err);
 	if (r < 0)
 		return failed(model, "sync", r, &err);
@@ -197,8 +197,8 @@ static bool frame_is_there(const struct engine_model *model, const struct model_
 
 static int publish(struct engine_model *model)
 {
-	struct reterr err = {0};
-	struct engine_root current = {0};
+	struct reterr err = {};
+	struct engine_root current = {};
 	struct engine_root ret;
 
 	if (model->frame_count == 0 || model->root_count == MODEL_ROOTS_MAX)
@@ -231,7 +231,7 @@ static int publish(struct engine_model *model)
 
 static int seal(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	unsigned index = (unsigned)below(model, model->segment_count + 1);
 	bool all = index == model->segment_count;
 
@@ -251,7 +251,7 @@ static int seal(struct engine_model *model)
 /* What was accepted can be read back at once. */
 static int read_back(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	unsigned index = (unsigned)below(model, model->segment_count);
 	const struct model_segment *segment = &model->segments[index];
 	size_t got = 0;
@@ -293,8 +293,8 @@ static int remove_segment(struct engine_model *model)
 static int import(struct engine_model *model)
 {
 	struct engine_stage *stage;
-	struct reterr err = {0};
-	struct uuid uuid = {{0}};
+	struct reterr err = {};
+	struct uuid uuid = {{}};
 	size_t size = ENGINE_FRAME_HEADER_SIZE + random_size(model);
 
 	if (model->segment_count == MODEL_SEGMENTS_MAX)
@@ -327,7 +327,7 @@ static int import(struct engine_model *model)
 
 static int prune(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t first = 0;
 	uint64_t last = 0;
 
@@ -364,7 +364,7 @@ static int create_foreign(struct engine_model *model)
 
 static int open_and_compare(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = model_open(model, &err);
 	if (r < 0)
 		return failed(model, "open", r, &err);
@@ -376,7 +376,7 @@ static int open_and_compare(struct engine_model *model)
 
 static int reopen(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	if (model->guest)
 		model->guest->closing(model->guest);
 	int r = engine_close(model->engine, &err);
@@ -399,7 +399,7 @@ static int burst(struct engine_model *model)
 					   : 2 + (unsigned)below(model, 20);
 	const struct model_segment *segment = &model->segments[0];
 	struct engine_position position = {.segment = segment->segment, .length = UINT64_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t frame[ENGINE_FRAME_HEADER_SIZE + 1] = {1};
 
 	for (unsigned i = 0; i < count; i++) {
@@ -428,7 +428,7 @@ static int poison(struct engine_model *model)
 
 static int ask_guest(struct engine_model *model)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	if (!model->guest)
 		return 0;
 	int r = model->guest->step(model->guest, sim_random_next(&model->random), &err);
@@ -552,10 +552,10 @@ void engine_model_plan(uint64_t seed, const unsigned weights[MODEL_KINDS],
 int engine_model_format(struct engine_model *model, struct disk *disk)
 {
 	const struct engine_format_options options = {.block_size = ENGINE_BLOCK_SIZE_MIN};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	for (unsigned i = 0; i < MODEL_FOREIGN; i++) {
-		struct uuid uuid = {{0}};
+		struct uuid uuid = {{}};
 		fill(model, uuid.bytes, sizeof(uuid.bytes));
 		(void)model_segment_of(model, &uuid, true);
 	}
@@ -579,7 +579,7 @@ static int work(struct engine_model *model, const struct engine_model_step *step
 
 static int stop(struct engine_model *model, bool clean)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!clean) {
 		model_abandon(model);

@@ -77,7 +77,7 @@ static void model_newest_root(struct segment_source *source, struct source_root 
 {
 	struct sink_model *m = of_source(source);
 
-	*ret = (struct source_root){0};
+	*ret = (struct source_root){};
 	pthread_mutex_lock(&m->lock);
 	if (m->root_count > 0)
 		*ret = m->roots[m->root_count - 1];
@@ -229,7 +229,7 @@ static int model_point_take(struct segment_source *source, enum source_pin pin,
 	p->count = m->count;
 	for (uint32_t i = 0; i < m->count; i++)
 		p->segments[i] = m->segments[i].info.number > 0 ? m->segments[i].info
-								: (struct source_segment){0};
+								: (struct source_segment){};
 	m->points = p;
 	*ret = (struct source_point){.number = p->number, .last = p->count, .pin = p};
 	pthread_mutex_unlock(&m->lock);
@@ -248,7 +248,7 @@ static void model_point_release(struct segment_source *source, struct source_poi
 		*link = (*link)->older;
 	pthread_mutex_unlock(&m->lock);
 	free(point->pin);
-	*point = (struct source_point){0};
+	*point = (struct source_point){};
 }
 
 static bool model_point_broken(struct segment_source *source, const struct source_point *point)

@@ -403,7 +403,7 @@ static void model_point_release(struct segment_source *source, struct source_poi
 	for (unsigned i = 0; m->pins && i < m->count; i++)
 		m->segments[i].pinned = false;
 	pthread_mutex_unlock(&m->lock);
-	*point = (struct source_point){0};
+	*point = (struct source_point){};
 }
 
 /* Only tests without threads use pins, so nothing is retired during a scan. */

@@ -239,7 +239,7 @@ static int sim_list(struct disk *base, const char *path, disk_list_fn *fn, void 
 {
 	struct sim_disk *disk = sim_disk_of(base);
 	struct sim_lookup lookup;
-	struct sim_names names = {0};
+	struct sim_names names = {};
 
 	lock_disk(disk);
 	int r = read_enter(disk, SIM_LIST);

@@ -129,7 +129,7 @@ void sim_image_done(struct sim_image *image)
 	for (size_t i = 0; i < image->table_count; i++)
 		table_unref(image->tables[i]);
 	sim_free((void *)image->tables);
-	*image = (struct sim_image){0};
+	*image = (struct sim_image){};
 }
 
 void sim_image_copy(struct sim_image *to, const struct sim_image *from)

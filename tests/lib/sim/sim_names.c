@@ -47,7 +47,7 @@ void sim_names_done(struct sim_names *names)
 	for (size_t i = 0; i < names->count; i++)
 		sim_free(names->entries[i].name);
 	sim_free(names->entries);
-	*names = (struct sim_names){0};
+	*names = (struct sim_names){};
 }
 
 void sim_names_copy(struct sim_names *to, const struct sim_names *from)

@@ -159,7 +159,7 @@ int main(int argc, char **argv)
 		(void)fprintf(stderr, "usage: disks SEED [COUNT SECONDS]\n");
 		return 2;
 	}
-	struct counts counts = {0};
+	struct counts counts = {};
 	uint64_t seed = strtoull(argv[1], nullptr, 10);
 	if (argc == 2) {
 		FILE *trace = fopen("disks.trace", "w");

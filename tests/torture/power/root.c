@@ -30,7 +30,7 @@ static int read_pointer(const struct work *work, struct pointer *ret)
 {
 	char text[ROOT_TEXT_MAX];
 
-	*ret = (struct pointer){0};
+	*ret = (struct pointer){};
 	int fd = work_open(work, ".protofs/space/space_root", O_RDONLY);
 	if (fd < 0)
 		return fd == -ENOENT ? 0 : fd;

@@ -137,7 +137,7 @@ static int check_witness(void *arg, const struct upload_witnessed *known)
 	struct sim_cloud *cloud = arg;
 	const struct uuid *uuid = &known->uuid;
 	struct engine_segment *segment = engine_segment_find(cloud->engine, uuid);
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	char text[UUID_TEXT_LENGTH + 1];
 
 	if (was_removed(cloud, uuid))
@@ -156,7 +156,7 @@ static int check_witness(void *arg, const struct upload_witnessed *known)
 static void check_segment(struct sim_cloud *cloud, const struct uuid *uuid)
 {
 	struct engine_segment *segment = engine_segment_find(cloud->engine, uuid);
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	char text[UUID_TEXT_LENGTH + 1];
 	size_t there = 0, here = 0;
 
@@ -210,7 +210,7 @@ static int check_root(struct sim_cloud *cloud, struct restore_point *ret)
 {
 	struct restore_point point;
 	struct engine_root root;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = restore_point_find(cloud->remote, true, &err, &point);
 	if (r == -ENOENT)
@@ -460,7 +460,7 @@ static void check_whole(struct sim_cloud *cloud)
 {
 	struct restore_point point;
 	struct engine_segment_info info;
-	struct engine_root root = {0};
+	struct engine_root root = {};
 	char text[UUID_TEXT_LENGTH + 1];
 
 	int r = block_store_list(cloud->remote, "wal/", "", check_left, cloud, nullptr);
@@ -492,7 +492,7 @@ static void check_whole(struct sim_cloud *cloud)
 
 void sim_cloud_settle(struct sim_cloud *cloud, struct disk *disk)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	cloud->model->disk = disk;
 	int r = model_open(cloud->model, &err);

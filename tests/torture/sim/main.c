@@ -272,7 +272,7 @@ static void parse(int argc, char **argv, struct options *o)
 static int repeat(const struct options *o)
 {
 	struct sim_plan plan = {.world = o->world, .seed = o->disk};
-	struct sim_counts ignored = {0};
+	struct sim_counts ignored = {};
 	struct sim_failure failure;
 
 	if (!o->world) {

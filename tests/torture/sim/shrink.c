@@ -10,7 +10,7 @@ enum { TRIES = 2 }; /* the engine's threads make some runs nondeterministic */
 static bool fails(const struct sim_plan *plan, const struct sim_budget *budget,
 		  struct sim_failure *ret)
 {
-	struct sim_counts ignored = {0};
+	struct sim_counts ignored = {};
 	for (unsigned i = 0; i < TRIES; i++) {
 		if (!sim_sweep(plan, budget, &ignored, ret))
 			return true;

@@ -55,7 +55,7 @@ START_TEST(test_search_finds_the_first_of_equal_items)
 	struct {
 		uint32_t *items;
 		size_t count, capacity;
-	} list = {0};
+	} list = {};
 
 	for (uint32_t i = 0; i < 20; i++) {
 		for (uint32_t key = 0; key < 12; key++) {

@@ -24,7 +24,7 @@ static unsigned count_with(const struct hash_table *table, unsigned key)
 START_TEST(test_insert_find_remove)
 {
 	static struct entry entries[ENTRIES];
-	struct hash_table table = {0};
+	struct hash_table table = {};
 
 	for (unsigned i = 0; i < ENTRIES; i++) {
 		entries[i].key = i % KEYS;

@@ -8,7 +8,7 @@
 
 static struct lineage first(unsigned writer, uint64_t until_ns)
 {
-	struct lineage lineage = {0};
+	struct lineage lineage = {};
 
 	lineage_advance(&lineage, ID(writer), until_ns);
 	lineage_name(&lineage);
@@ -61,7 +61,7 @@ END_TEST
 START_TEST(each_prefix_of_the_longest_text_is_refused_or_canonical)
 {
 	char text[LINEAGE_TEXT_SIZE], again[LINEAGE_TEXT_SIZE];
-	struct lineage longest = {.filled_ns = UINT64_MAX, .claimed_ns = UINT64_MAX}, parsed = {0};
+	struct lineage longest = {.filled_ns = UINT64_MAX, .claimed_ns = UINT64_MAX}, parsed = {};
 
 	longest.term = LINEAGE_UNSYNCED;
 	for (unsigned i = 0; i <= LINEAGE_BOOKMARKS_MAX; i++)

@@ -100,7 +100,7 @@ static const struct {
 
 START_TEST(a_broken_rule_aborts)
 {
-	const struct rlimit no_core = {0};
+	const struct rlimit no_core = {};
 	char said[256] = "";
 	int ends[2], status;
 

@@ -60,7 +60,7 @@ static void stop(struct probe *probe)
 
 START_TEST(test_repeats_while_another_job_blocks)
 {
-	struct probe blocked = {0}, probe = {.pause_ms = SHORT_MS};
+	struct probe blocked = {}, probe = {.pause_ms = SHORT_MS};
 
 	start(&blocked, 0);
 	await_run(&blocked);
@@ -122,7 +122,7 @@ END_TEST
 
 START_TEST(test_nothing_runs_after_a_cancel)
 {
-	struct probe probe = {0};
+	struct probe probe = {};
 
 	start(&probe, HOUR_MS);
 	periodic_cancel(probe.worker);
@@ -139,7 +139,7 @@ END_TEST
 
 START_TEST(test_name_and_signals)
 {
-	struct probe probe = {0};
+	struct probe probe = {};
 	sigset_t own;
 
 	(void)sigemptyset(&own);

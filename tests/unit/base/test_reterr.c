@@ -8,7 +8,7 @@
 
 START_TEST(test_set)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(reterr_set(&err, -EIO, "part %d of %s", 3, "it"), -EIO);
 	ck_assert_int_eq(err.code, -EIO);
 	ck_assert_str_eq(err.text, "part 3 of it");
@@ -25,7 +25,7 @@ END_TEST
 
 START_TEST(test_long_text)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	char text[2 * RETERR_TEXT_SIZE];
 	memset(text, 'x', sizeof(text));
 	text[sizeof(text) - 1] = '\0';

@@ -65,7 +65,7 @@ START_TEST(only_a_whole_list_decodes)
 			 0);
 	ck_assert_int_eq(segment_ranges_encode(&set, &bytes), 0);
 	for (size_t size = 0; size <= bytes.size; size++) {
-		struct segment_ranges copy = {0};
+		struct segment_ranges copy = {};
 		struct slice in = {bytes.data, size};
 
 		ck_assert_int_eq(segment_ranges_decode(&in, &copy),
@@ -82,10 +82,10 @@ START_TEST(a_full_set_only_merges)
 {
 	for (uint64_t i = 0; i <= SEGMENT_RANGES_MAX; i++)
 		ck_assert_int_eq(
-			segment_ranges_add(&set, &(struct segment_range){{{0}}, 4 * i, 4 * i + 3}),
+			segment_ranges_add(&set, &(struct segment_range){{{}}, 4 * i, 4 * i + 3}),
 			i < SEGMENT_RANGES_MAX ? 0 : -E2BIG);
-	ck_assert_int_eq(segment_ranges_remove(&set, &(struct segment_range){{{0}}, 1, 2}), -E2BIG);
-	ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{0}}, 3, 4}), 0);
+	ck_assert_int_eq(segment_ranges_remove(&set, &(struct segment_range){{{}}, 1, 2}), -E2BIG);
+	ck_assert_int_eq(segment_ranges_add(&set, &(struct segment_range){{{}}, 3, 4}), 0);
 	ck_assert_uint_eq(segment_ranges_bytes(&set), 3 * SEGMENT_RANGES_MAX + 1);
 }
 END_TEST

@@ -12,7 +12,7 @@ START_TEST(test_take_every_size)
 	for (size_t size = 0; size <= sizeof(bytes); size++) {
 		for (size_t take = 0; take <= sizeof(bytes) + 1; take++) {
 			struct slice in = {bytes, size};
-			struct slice out = {0};
+			struct slice out = {};
 			int r = slice_take(&in, take, &out);
 			ck_assert_int_eq(r, take <= size ? 0 : -ENODATA);
 			ck_assert_ptr_eq(in.data, bytes + (r == 0 ? take : 0));

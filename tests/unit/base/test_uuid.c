@@ -17,7 +17,7 @@ START_TEST(test_round_trip)
 	ck_assert(uuid_equal(&parsed, &uuid));
 	ck_assert_str_eq(uuid_format(&uuid, out), text);
 	ck_assert(!uuid_is_zero(&uuid));
-	ck_assert(uuid_is_zero(&(struct uuid){{0}}));
+	ck_assert(uuid_is_zero(&(struct uuid){{}}));
 }
 END_TEST
 
@@ -39,7 +39,7 @@ START_TEST(test_every_character)
 {
 	for (size_t at = 0; at <= UUID_TEXT_LENGTH; at++) {
 		for (int c = 1; c < 256; c++) {
-			char changed[UUID_TEXT_LENGTH + 2] = {0};
+			char changed[UUID_TEXT_LENGTH + 2] = {};
 			struct uuid parsed;
 			memcpy(changed, text, sizeof(text));
 			changed[at] = (char)c;
@@ -71,7 +71,7 @@ END_TEST
 
 START_TEST(test_random)
 {
-	struct uuid last = {{0}};
+	struct uuid last = {{}};
 	for (int i = 0; i < 100; i++) {
 		struct uuid fresh;
 		struct uuid parsed;

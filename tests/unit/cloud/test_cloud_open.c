@@ -32,7 +32,7 @@ static const struct cloud_options options = {.retry = {.seed = 1}};
 
 static const char *place_of(const char *url)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct block_store_status status;
 	int r = cloud_open(url, &options, &err, &store);
 	ck_assert_msg(r == 0, "%s: %s", url, err.text);
@@ -64,7 +64,7 @@ END_TEST
 START_TEST(a_directory)
 {
 	char url[256], path[256];
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct stat st;
 	(void)snprintf(url, sizeof(url), "file://%s", dir);
 	ck_assert_str_eq(place_of(url), "directory");
@@ -94,7 +94,7 @@ START_TEST(a_directory_that_is_awaited)
 {
 	char url[256], path[256];
 	char data[8];
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct block_head head;
 	const struct cloud_options make = {.make = true}, await = {.await = true, .make = true};
 	(void)snprintf(url, sizeof(url), "file://%s/nas/bucket", dir);
@@ -136,7 +136,7 @@ static void kill_filesystem(void)
 START_TEST(a_directory_that_vanished_and_came_back)
 {
 	char path[256], aside[256], roots[300], data[8];
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct block_head head;
 	(void)snprintf(path, sizeof(path), "%s/nas", dir);
 	(void)snprintf(aside, sizeof(aside), "%s/aside", dir);
@@ -208,7 +208,7 @@ START_TEST(invalid_urls)
 		{"http://localhost:9000", "endpoint"},
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(cases); i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		int r = cloud_open(cases[i].url, &options, &err, &store);
 		ck_assert_msg(r == -EINVAL, "%s: %d", cases[i].url, r);
 		ck_assert_int_eq(err.code, -EINVAL);

@@ -28,7 +28,7 @@ static inline struct slice members_slice(const struct buf *buf)
 
 static inline void members_begin(struct members *members, const char *directory)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	*members = (struct members){.directory = directory};
 	ck_assert_int_eq(uuid_random(&members->cluster), 0);
@@ -46,8 +46,8 @@ static inline void members_end(struct members *members)
 static inline void members_add(const struct members *members, const char *name, uint32_t node,
 			       int64_t until_s, struct identity *ret)
 {
-	struct buf key = {0}, request = {0}, certificate = {0};
-	struct reterr err = {0};
+	struct buf key = {}, request = {}, certificate = {};
+	struct reterr err = {};
 	char store[256];
 
 	(void)snprintf(store, sizeof(store), "%s/%s", members->directory, name);

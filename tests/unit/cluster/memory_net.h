@@ -169,7 +169,7 @@ struct memory_hub {
 
 static void memory_hub_init(struct memory_hub *hub)
 {
-	*hub = (struct memory_hub){0};
+	*hub = (struct memory_hub){};
 	mutex_init(&hub->lock, "test");
 	cond_init_monotonic(&hub->moved);
 	for (uint32_t i = 0; i < MEMORY_NODES_MAX; i++)

@@ -118,7 +118,7 @@ static void start(struct node *node)
 	const struct cluster_options options = {
 		.role_changed = role_changed, .report = report, .arg = node};
 	struct net net = memory_net(&node->world->hub, node->identity.node);
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	net.dial = dial_if_candidate;
 	node->ends = node->due = false;
@@ -260,7 +260,7 @@ static bool was_deposed(struct node **leader, int r, const struct reterr *err)
 static void write_and_keep(struct node **leader, size_t size)
 {
 	struct remote_length length;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	do
 		write_bytes(*leader, size, &length);
@@ -281,7 +281,7 @@ static int publish_once(struct node *node, struct reterr *err)
 
 static void publish(struct node **leader)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	while (was_deposed(leader, publish_once(*leader, &err), &err))
 		;
@@ -305,7 +305,7 @@ static bool has_all(struct node *to, struct node *from, struct reterr *err)
 static void wait_for_copy(struct node *from, struct node *to)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	for (;;) {
 		uint64_t began_ms = clock_now_ms();
@@ -392,7 +392,7 @@ static bool is_accepted_as_leader(struct node *from, const struct node *to, uint
 	       0)
 		poll_pause();
 	ck_assert_int_eq(machines_handshake(from->cluster, link, nullptr, nullptr), 0);
-	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, nullptr), 0);
+	ck_assert_int_eq(frame_send(link, &message, (struct slice){}, nullptr), 0);
 	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, nullptr);
 	link->ops->free(link);
 	return r == 0 && message.type != MESSAGE_REFUSED;
@@ -411,7 +411,7 @@ static struct cluster_config join(struct world *world, struct node *leader, uint
 	struct node *node = &world->nodes[number];
 	struct member member = member_of(node);
 	struct cluster_config config;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = cluster_add(leader->cluster, &member, &config, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
@@ -468,7 +468,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 {
 	struct world *world = begin(1, 1);
 	struct node *first = &world->nodes[1];
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	write_and_keep(&first, 3 << 20);
 	publish(&first);
@@ -693,7 +693,7 @@ static struct node *serve_updates(struct world *world, struct mount *mount)
 START_TEST(a_leader_refuses_the_updates_of_another_term)
 {
 	struct world *world = begin(1, 1);
-	struct mount mount = {0};
+	struct mount mount = {};
 	struct cluster *cluster = serve_updates(world, &mount)->cluster;
 	struct update_reply reply;
 
@@ -722,7 +722,7 @@ static bool lets_reply(void *arg)
 START_TEST(the_reply_to_an_earlier_attempt_is_never_delivered)
 {
 	struct world *world = begin(2, 1);
-	struct mount mount = {0};
+	struct mount mount = {};
 	struct node *leader = serve_updates(world, &mount);
 	struct cluster *follower = world->nodes[2].cluster;
 	const struct remote_caller impatient = {.gone = is_gone, .arg = &mount.has_slow};
@@ -788,7 +788,7 @@ START_TEST(saving_the_machine_table_blocks_no_other_thread)
 {
 	struct world *world = begin(1, ANYBODY);
 	struct cluster *cluster = world->nodes[1].cluster;
-	struct machine_table table = {0};
+	struct machine_table table = {};
 	char path[TEMP_DIR_SIZE + 32];
 	pthread_t thread;
 

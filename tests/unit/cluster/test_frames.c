@@ -48,7 +48,7 @@ END_TEST
 START_TEST(versions_with_nothing_in_common_are_named)
 {
 	const struct uuid ours = cluster.identity.cluster;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(greet(ours, 0, MESSAGE_VERSION_OLDEST - 1, nullptr), -EPROTO);
 	ck_assert_int_eq(greet(ours, MESSAGE_VERSION + 1, MESSAGE_VERSION + 2, &err), -EPROTO);
@@ -59,7 +59,7 @@ END_TEST
 
 START_TEST(a_member_of_another_cluster_is_named)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(greet((struct uuid){{2}}, MESSAGE_VERSION, MESSAGE_VERSION, &err),
 			 -EPROTO);
@@ -77,7 +77,7 @@ START_TEST(a_feature_of_the_store_refuses_older_members)
 	uint64_t feature = _i == 0 ? FEATURE_PORTABLE : FEATURE_REMNANTS;
 	const uint64_t version = _i == 0 ? 5 : 6;
 	const struct uuid ours = cluster.identity.cluster;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	mutex_init(&cluster.clock_lock, "cluster.clock");
 	pthread_cond_init(&cluster.clock_wake, nullptr);

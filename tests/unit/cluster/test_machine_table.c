@@ -7,8 +7,8 @@
 
 START_TEST(the_first_clone_replaces_the_original_and_its_other_clones)
 {
-	const struct machine_table original = {0};
-	struct machine_table peer = {0}, first = {0}, second = {0};
+	const struct machine_table original = {};
+	struct machine_table peer = {}, first = {}, second = {};
 
 	ck_assert_int_eq(machine_table_advance(&first, 2, 100), 0);
 	ck_assert_int_eq(machine_table_advance(&second, 2, 200), 0);
@@ -27,7 +27,7 @@ END_TEST
 START_TEST(only_whole_entries_are_read)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = MACHINE_TABLE_SIZE_MAX};
-	struct machine_table table = {0}, copy = {0};
+	struct machine_table table = {}, copy = {};
 
 	for (uint32_t node = 1; node <= MACHINE_TABLE_MAX; node++)
 		ck_assert_int_eq(machine_table_advance(&table, node, UINT64_MAX - node), 0);

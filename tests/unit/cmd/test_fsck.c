@@ -26,7 +26,7 @@ static int fsck_with_file(uint32_t mode)
 	(void)snprintf(path, sizeof(path), "%s/store", dir);
 	empty_store_make(path);
 	ck_assert_int_eq(store_begin(path, nullptr, STORE_FOR_FILL, nullptr, &store), 0);
-	tree = open_tree(store.engine, &(struct tree_options){0});
+	tree = open_tree(store.engine, &(struct tree_options){});
 	ck_assert_int_eq(tree_make(tree, &file, &attr), 0);
 	ck_assert_int_eq(tree_close(tree, nullptr), 0);
 	ck_assert_int_eq(store_end(&store, 0, nullptr), 0);

@@ -56,7 +56,7 @@ static void parse_mount(char *option)
 static int parse_line(const struct option_row *row, const char *value)
 {
 	CLEANUP(buf_done) struct buf text = {.max = 4096};
-	CLEANUP(settings_done) struct settings first = {0};
+	CLEANUP(settings_done) struct settings first = {};
 
 	ck_assert_int_eq(buf_printf(&text, "\xef\xbb\xbf %c%s = %s\r\n", toupper(*row->name),
 				    row->name + 1, value),
@@ -143,7 +143,7 @@ START_TEST(a_setting_works_or_the_error_says_where_it_belongs)
 			continue;
 		ck_assert_msg(row->fallback || !option_is_stored(row), "%s has no default",
 			      row->name);
-		mount = (struct mount){0};
+		mount = (struct mount){};
 		options_init(&mount.options);
 		const int r = give(place, row, value);
 		if ((place == CONF_FILE && !option_has_line(row)) ||

@@ -164,7 +164,7 @@ START_TEST(test_too_many_values)
 {
 	size_t size = 2 * (size_t)ATOM_TREE_VALUES_MAX + 1;
 	char *json = malloc(size);
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct atom_tree *tree;
 
 	ck_assert_ptr_nonnull(json);

@@ -18,7 +18,7 @@ static int parse(const char *text, size_t size, struct checksum_file *ret, struc
 
 static int parse_text(const char *text, struct reterr *err)
 {
-	struct checksum_file file = {0};
+	struct checksum_file file = {};
 	int r = parse(text, strlen(text), &file, err);
 	checksum_file_done(&file);
 	return r;
@@ -66,7 +66,7 @@ START_TEST(test_exact_line)
 {
 	struct engine_sum sum = {.offset = 7 * MIB, .length = 12};
 	ck_assert_int_eq(hash_parse(HEX, &sum.hash), 0);
-	char line[CHECKSUM_FILE_LINE_SIZE + 1] = {0};
+	char line[CHECKSUM_FILE_LINE_SIZE + 1] = {};
 	checksum_file_line(&sum, line);
 	ck_assert_str_eq(line, "00007340032 0000012 " HEX "\n");
 }
@@ -80,8 +80,8 @@ START_TEST(test_every_prefix)
 		char *copy = malloc(n ? n : 1); /* so that a read beyond it is seen */
 		ck_assert_ptr_nonnull(copy);
 		memcpy(copy, text, n);
-		struct checksum_file file = {0};
-		struct reterr err = {0};
+		struct checksum_file file = {};
+		struct reterr err = {};
 		int r = parse(copy, n, &file, &err);
 		/* A line is whole with its last digit. */
 		if ((n + 1) % CHECKSUM_FILE_LINE_SIZE <= 1) {
@@ -141,7 +141,7 @@ START_TEST(test_typed)
 	for (size_t i = 0; i < ARRAY_SIZE(texts); i++) {
 		struct checksum_file file;
 		struct hash hash;
-		struct reterr err = {0};
+		struct reterr err = {};
 		ck_assert_msg(parse(texts[i], strlen(texts[i]), &file, &err) == 0, "%s", err.text);
 		ck_assert_uint_eq(file.length, MIB + 5);
 		ck_assert_int_eq(hash_parse(HEX, &hash), 0);
@@ -149,7 +149,7 @@ START_TEST(test_typed)
 		checksum_file_done(&file);
 	}
 	struct checksum_file none;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(parse("\xff\xfe"
 			       "0\0 \0",
 			       6, &none, &err),
@@ -181,7 +181,7 @@ START_TEST(test_refused)
 		{"0 5 g0112233445566778899aabbccddeeff\n", "line 1"},
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(cases); i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		ck_assert_msg(parse_text(cases[i].text, &err) == -EBADMSG, "%s", cases[i].text);
 		ck_assert_msg(strstr(err.text, cases[i].message) != nullptr, "%s: %s",
 			      cases[i].text, err.text);
@@ -193,7 +193,7 @@ START_TEST(test_too_many_lines)
 {
 	size_t size;
 	char *text = make_file((uint64_t)(CHECKSUM_FILE_LINES_MAX + 1) * MIB, &size);
-	struct checksum_file file = {0};
+	struct checksum_file file = {};
 	ck_assert_int_eq(parse(text, size, &file, nullptr), -EFBIG);
 	ck_assert_int_eq(parse(text, size - CHECKSUM_FILE_LINE_SIZE, &file, nullptr), 0);
 	ck_assert_uint_eq(file.count, CHECKSUM_FILE_LINES_MAX);

@@ -130,7 +130,7 @@ START_TEST(test_pieces_change_nothing)
 {
 	const char *says = payloads[_i].says;
 	for (size_t piece = 1; piece <= payloads[_i].size + 1; piece++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		int r = feed((size_t)_i, piece, &err);
 		ck_assert_msg(r == (says ? -EBADMSG : 0), "%d: %s", _i, err.text);
 		ck_assert_msg(!says || strstr(err.text, says), "%d: %s", _i, err.text);

@@ -24,7 +24,7 @@ static int render(uint8_t format, const void *data, size_t size, struct buf *out
 static void expect(uint8_t format, const void *data, size_t size, const char *text)
 {
 	struct buf out = {.max = RENDER_TEXT_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = render(format, data, size, &out, &err);
 	ck_assert_msg(r == 0, "%s: %s", text, err.text);
 	ck_assert_int_eq(buf_append(&out, "", 1), 0);
@@ -37,7 +37,7 @@ static void expect_error(uint8_t format, const void *data, size_t size, int code
 			 const char *message)
 {
 	struct buf out = {.max = RENDER_TEXT_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(buf_append_text(&out, "before"), 0);
 	ck_assert_int_eq(render(format, data, size, &out, &err), code);
 	ck_assert_uint_eq(out.size, 6);
@@ -281,7 +281,7 @@ START_TEST(test_sizes)
 	uint8_t *data = calloc(1, RENDER_PAYLOAD_MAX + 1);
 	ck_assert_ptr_nonnull(data);
 	struct buf out = {.max = RENDER_TEXT_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(render(ENGINE_FORMAT_RAW, data, RENDER_PAYLOAD_MAX, &out, &err), 0);
 	buf_clear(&out);

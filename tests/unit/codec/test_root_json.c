@@ -11,7 +11,7 @@
 
 static int parse(const char *text, struct engine_pointer *ret)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct slice in = {.data = (const uint8_t *)text, .size = strlen(text)};
 	int r = root_json_parse(in, ret, &err);
 	ck_assert_msg(r == 0 || (err.code == r && err.text[0] != '\0'), "no reason for: %s", text);
@@ -33,7 +33,7 @@ START_TEST(test_good)
 	struct uuid uuid;
 	ck_assert_int_eq(uuid_parse(UUID, &uuid), 0);
 	for (size_t i = 0; i < ARRAY_SIZE(texts); i++) {
-		struct engine_pointer pointer = {0};
+		struct engine_pointer pointer = {};
 		ck_assert_msg(parse(texts[i], &pointer) == 0, "refused: %s", texts[i]);
 		ck_assert_uint_eq(pointer.offset, 4711);
 		ck_assert(uuid_equal(&pointer.segment, &uuid));
@@ -101,7 +101,7 @@ START_TEST(test_offsets)
 {
 	const uint64_t offsets[] = {0, 1, ROOT_JSON_OFFSET_MAX};
 	for (size_t i = 0; i < ARRAY_SIZE(offsets); i++) {
-		struct engine_pointer pointer = {.offset = offsets[i]}, again = {0};
+		struct engine_pointer pointer = {.offset = offsets[i]}, again = {};
 		struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 		ck_assert_int_eq(uuid_parse(UUID, &pointer.segment), 0);
 		ck_assert_int_eq(root_json_print(&pointer, &text), 0);

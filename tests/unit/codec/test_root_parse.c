@@ -66,7 +66,7 @@ START_TEST(the_payload_that_only_a_backup_has)
 		{"{}", -ENOENT},
 		{"{", -EINVAL},
 	};
-	struct engine_root root = {0};
+	struct engine_root root = {};
 
 	for (size_t i = 0; i < ARRAY_SIZE(members); i++) {
 		const struct slice text = {.data = (const uint8_t *)members[i].text,

@@ -61,7 +61,7 @@ END_TEST
 START_TEST(every_prefix_of_a_pointer_is_refused)
 {
 	static const char whole[] = UUID "/";
-	char text[sizeof(whole)] = {0};
+	char text[sizeof(whole)] = {};
 	struct engine_pointer pointer;
 
 	for (size_t length = 0; length < sizeof(whole); length++) {

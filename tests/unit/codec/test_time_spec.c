@@ -120,7 +120,7 @@ static uint64_t utc(const char *text)
 
 START_TEST(a_spelling_is_understood)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t ns = 0;
 
 	int r = time_spec_parse(accepted[_i][0], utc(NOW), &ns, &err);
@@ -130,7 +130,7 @@ END_TEST
 
 START_TEST(a_spelling_is_refused)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t ns;
 
 	int r = time_spec_parse(refused[_i][0], utc(NOW), &ns, &err);

@@ -109,7 +109,7 @@ static void check_fsck(void)
 {
 	struct engine_fsck_result result;
 
-	ck_assert_int_eq(engine_fsck(disk, &(struct engine_fsck_options){0}, &result, nullptr), 0);
+	ck_assert_int_eq(engine_fsck(disk, &(struct engine_fsck_options){}, &result, nullptr), 0);
 	ck_assert_uint_eq(result.problems, 0);
 }
 

@@ -144,7 +144,7 @@ END_TEST
 START_TEST(without_a_copy_the_error_says_why)
 {
 	struct disk_file *file;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 	ck_assert_int_eq(disk_open(disk, SUPERBLOCK_PATH, DISK_WRITE, &file), 0);
@@ -184,7 +184,7 @@ END_TEST
 /* The Nth piece: what is before stays readable, and a repair keeps what follows, as far as it can be read. */
 START_TEST(acknowledged_bytes_that_cannot_be_read_are_damage)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t byte;
 	size_t got;
 
@@ -460,7 +460,7 @@ START_TEST(a_transient_error_causes_no_repair)
 {
 	const struct engine_fsck_options options = {.repair = true, .found = pass_when_told};
 	struct engine_fsck_result result;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (_i)
 		bad_sector_make(disk, CATALOGUE_PATH, DISK_BLOCK_SIZE, BAD_SECTOR_FOREVER);

@@ -58,7 +58,7 @@ static struct engine_pointer append(const char *text)
 
 static uint64_t newest(void)
 {
-	struct engine_root root = {0};
+	struct engine_root root = {};
 	return engine_root_current(e, &root) == 0 ? root.seq : 0;
 }
 
@@ -132,7 +132,7 @@ END_TEST
 
 START_TEST(a_root_goes_out_between_its_bytes_and_itself)
 {
-	struct engine_root root = {0};
+	struct engine_root root = {};
 	struct engine_pointer pointer = append("x");
 	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, nullptr), 0);
 	ck_assert_uint_eq(root.seq, 1);
@@ -253,7 +253,7 @@ START_TEST(a_failed_barrier_reports_the_state_of_the_root)
 {
 	struct engine_pointer pointer = append("x");
 	struct engine_root root = {.seq = 77};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	model.keep_error = -EROFS; /* the wait for bytes fails: no root is published */
 	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, nullptr, 0, &root, &err), -EROFS);
@@ -391,7 +391,7 @@ END_TEST
 
 START_TEST(a_fenced_engine_refuses_and_still_keeps_what_it_accepted)
 {
-	struct reterr reason, err = {0};
+	struct reterr reason, err = {};
 	struct engine_stats stats;
 	char text[] = "late";
 	struct iovec iov = {.iov_base = text, .iov_len = 4};

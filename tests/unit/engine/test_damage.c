@@ -23,7 +23,7 @@ static uint8_t original[LENGTH], copy[LENGTH];
 static void start_engine(struct remote_reader *reader)
 {
 	const struct engine_options options = {.flush_interval_ms = 60 * 1000, .reader = reader};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	e = open_engine(disk, &options);
 	ck_assert_msg(engine_check_writable(e, &err) == 0, "%s", err.text);
@@ -132,7 +132,7 @@ static void assert_only_lost(const struct segment_range *lost)
 
 START_TEST(a_finding_survives_a_restart_until_a_scrub_heals_it)
 {
-	struct engine_scrubbed scrubbed = {0};
+	struct engine_scrubbed scrubbed = {};
 
 	(void)stop_and_damage(true);
 	start_engine(nullptr);

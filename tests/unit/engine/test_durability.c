@@ -91,7 +91,7 @@ static int publish(struct engine_root *ret)
 	char text[] = "atom";
 	struct iovec iov = {.iov_base = text, .iov_len = 4};
 	struct engine_pointer pointer;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = engine_append(e, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer);
 	return r < 0 ? r
@@ -675,13 +675,13 @@ START_TEST(a_root_and_a_seal_fit_on_a_full_disk)
 	sim_disk_set_space(disk, space.total - space.available);
 	/* More roots than the root log has space for. */
 	for (unsigned i = 0; i < 1100; i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		struct engine_pointer pointer = root.pointer;
 		int r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, &root,
 					    &err);
 		ck_assert_msg(r == 0, "root %u: %s", i, err.text);
 	}
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_seal(e, segment, &err);
 	ck_assert_msg(r == 0, "seal: %s", err.text);
 }
@@ -904,7 +904,7 @@ END_TEST
 /* After a failure the file's content is unknown, so a new file replaces it. */
 START_TEST(a_failed_file_is_abandoned)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(engine_journal_append(e, "one", 3, &err), 0);
 	uint64_t renames = sim_disk_calls(disk, SIM_RENAME);

@@ -24,7 +24,7 @@ static void open_engine_with(const struct engine_options *options)
 
 static void close_engine(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_close(e, &err);
 	ck_assert_msg(r == 0, "close: %d %s", r, err.text);
 	e = nullptr;
@@ -32,7 +32,7 @@ static void close_engine(void)
 
 static void setup(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine_format_options options = {.block_size = BLOCK};
 	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
 	ck_assert_msg(engine_format(disk, &options, &err) == 0, "%s", err.text);
@@ -64,7 +64,7 @@ static void check_text(const struct engine_pointer *pointer, const char *text)
 	char data[256] = "";
 	size_t got;
 	struct engine_frame frame;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 
 	ck_assert_ptr_nonnull(segment);
@@ -120,7 +120,7 @@ static void check_stream(struct engine_segment *segment, uint64_t length, size_t
 
 	while (offset < length) {
 		size_t got;
-		struct reterr err = {0};
+		struct reterr err = {};
 		int r = engine_read(e, segment, got_bytes, step, offset, 0, &got, &err);
 		ck_assert_msg(r == 0, "at %llu: %d %s", (unsigned long long)offset, r, err.text);
 		size_t want = length - offset < step ? (size_t)(length - offset) : step;
@@ -159,7 +159,7 @@ START_TEST(an_append_at_an_unexpected_offset_is_refused)
 {
 	struct engine_segment *segment = new_foreign();
 	struct engine_segment_info info;
-	uint8_t data[100] = {0};
+	uint8_t data[100] = {};
 	struct iovec iov = {.iov_base = data, .iov_len = sizeof(data)};
 
 	ck_assert_int_eq(engine_segment_append_at(e, segment, 0, &iov, 1), 0);
@@ -423,7 +423,7 @@ static void *race(void *arg)
 		struct engine_pointer pointer;
 		char text[] = "race";
 		struct iovec iov = {.iov_base = text, .iov_len = 4};
-		struct engine_root root = {0};
+		struct engine_root root = {};
 		if (engine_append(e, ENGINE_CLASS_LOG, 1, &iov, 1, &pointer) < 0)
 			return nullptr;
 		(void)!engine_root_current(e, &root);
@@ -471,7 +471,7 @@ END_TEST
 START_TEST(one_publisher_wins_each_race)
 {
 	pthread_t threads[RACERS];
-	uint64_t won[RACERS] = {0}, total = 0, first, last;
+	uint64_t won[RACERS] = {}, total = 0, first, last;
 
 	for (int i = 0; i < RACERS; i++)
 		ck_assert_int_eq(pthread_create(&threads[i], nullptr, race, &won[i]), 0);

@@ -143,7 +143,7 @@ static void *read_piece(void *arg)
 	uint64_t at = *(const uint64_t *)arg;
 	char data[PIECE];
 	size_t got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_read(e, segment, data, PIECE, at * PIECE, ENGINE_READ_DISK, &got, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	ck_assert_uint_eq(got, PIECE);
@@ -259,7 +259,7 @@ static void *create_many(void *arg)
 START_TEST(open_parts_stay_few_when_sealing_is_slow)
 {
 	pthread_t threads[CREATORS];
-	unsigned most_open[CREATORS] = {0};
+	unsigned most_open[CREATORS] = {};
 
 	slow_ms = 5;
 	for (unsigned i = 0; i < CREATORS; i++)

@@ -94,7 +94,7 @@ static void append_up_to(size_t end)
 static void commit(void)
 {
 	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_commit(e, &all, 1, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 }

@@ -26,7 +26,7 @@ static int open_with(const struct engine_options *options, struct reterr *err)
 static void start_engine(void)
 {
 	struct engine_options options = {.flush_interval_ms = 60 * 1000};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = open_with(&options, &err);
 	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
 }
@@ -185,7 +185,7 @@ static void check_end_is_an_error(void)
 	struct engine_segment *segment = engine_segment_find(e, &uuid);
 	struct engine_segment_info info;
 	struct engine_frame frame;
-	struct reterr err = {0};
+	struct reterr err = {};
 	char byte;
 	size_t got;
 
@@ -232,7 +232,7 @@ static int seal_and_die(void *arg, void *data, size_t size, uint64_t offset)
 
 START_TEST(an_interrupted_copy_is_not_a_segment)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_lt(engine_import_from(e, &uuid, 3 << 20, seal_and_die, nullptr, &err), 0);
 	stop_hard();

@@ -149,7 +149,7 @@ static void check_bytes(uint8_t byte, size_t size)
 {
 	struct engine_segment *segment = engine_segment_find(e, &uuid);
 	uint8_t bytes[NEW_SIZE + 1];
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t got;
 
 	ck_assert_ptr_nonnull(segment);

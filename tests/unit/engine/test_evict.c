@@ -33,7 +33,7 @@ static struct engine_fsck_result check(bool deep, bool repair, bool with_reader)
 
 static int try_open(bool with_reader)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine_options options = {.clock = &fake.clock,
 					 .reader = with_reader ? &model.reader : nullptr,
 					 .flush_interval_ms = 100000,
@@ -49,7 +49,7 @@ static void start_engine(bool with_reader)
 
 static void close_engine(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_close(e, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	e = nullptr;
@@ -107,7 +107,7 @@ static void check_filled(const uint8_t *data, size_t size)
 /* COUNT atoms of SIZE bytes each, and their segment. */
 static struct engine_segment *append_atoms(unsigned count, size_t size)
 {
-	struct engine_pointer pointer = {0};
+	struct engine_pointer pointer = {};
 	uint8_t *payload = malloc(size);
 	for (unsigned i = 0; i < count; i++) {
 		fill(payload, size, i * size);
@@ -157,7 +157,7 @@ static struct engine_segment *make_foreign(uint64_t size)
 static void check_bytes(struct engine_segment *segment, uint64_t from, size_t size, unsigned flags)
 {
 	const struct remote_copy *copy = remote_model_find(&model, engine_segment_uuid(segment));
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t *data = malloc(size + 1);
 	size_t got;
 	int r = engine_read(e, segment, data, size, from, flags, &got, &err);
@@ -280,7 +280,7 @@ END_TEST
 START_TEST(wrong_or_missing_remote_data_is_an_error)
 {
 	struct engine_segment *segment = make_final();
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 
 	model.flip_at = 70000;
@@ -326,7 +326,7 @@ START_TEST(locally_corrupt_data_is_read_remotely)
 {
 	struct engine_segment *segment = make_final();
 	struct engine_stats stats;
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t page[PAGE];
 	size_t got;
 
@@ -370,7 +370,7 @@ START_TEST(without_a_reader_the_error_names_the_cloud)
 {
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr), 0);
 	close_engine();
 	start_engine(false);
@@ -408,7 +408,7 @@ END_TEST
 START_TEST(open_or_needed_parts_are_not_evicted)
 {
 	struct engine_segment *segment = make_foreign(PART + (300 << 10));
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(engine_sync(e, nullptr), 0);
 	ck_assert_int_eq(engine_evict(e, segment, PART, UINT64_MAX, &err), -EBUSY);
 	ck_assert_ptr_nonnull(strstr(err.text, "not sealed"));
@@ -555,7 +555,7 @@ END_TEST
 START_TEST(many_open_parts_take_little_of_a_small_disk_max)
 {
 	enum { MANY = 27 };
-	const struct uuid nobody = {{0}};
+	const struct uuid nobody = {{}};
 
 	disk_max = 64 << 20;
 	close_engine();
@@ -644,7 +644,7 @@ START_TEST(a_missing_part_without_a_marker_is_damage)
 {
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(engine_evict(e, segment, 0, UINT64_MAX, nullptr),
 			 0); /* its neighbour is no excuse */
 	close_engine();
@@ -762,7 +762,7 @@ START_TEST(reported_usage_approximates_the_disk)
 	background_stop(
 		e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
 	for (unsigned round = 0; round < 3; round++) {
-		struct usage usage = {0};
+		struct usage usage = {};
 		uint64_t used = engine_disk_used(e);
 		ck_assert_int_eq(disk_list(disk, "", add_usage, &usage), 0);
 		ck_assert_uint_lt(used, usage.bytes + (64 << 10));
@@ -1117,7 +1117,7 @@ static bool work(struct uuid *own, uint64_t *foreign_length)
 
 static void check_after(const struct uuid *own, uint64_t foreign_length, uint64_t own_length)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine_stats stats;
 	uint8_t *data = malloc(3 * PART);
 	size_t got;
@@ -1142,7 +1142,7 @@ enum { CUT_STEP = THOROUGH ? 1 : 60 };
 
 START_TEST(a_power_cut_leaves_every_part_or_its_marker)
 {
-	struct uuid own = {{0}};
+	struct uuid own = {{}};
 	uint64_t own_length = 0;
 	bool done = false;
 	unsigned cuts = 0;

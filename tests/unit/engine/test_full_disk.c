@@ -90,7 +90,7 @@ static void append(struct stream *stream)
 static void commit(struct stream *stream)
 {
 	const struct engine_position all = {.segment = stream->segment, .length = UINT64_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!stream->removed && done("commit", engine_commit(e, &all, 1, &err), &err))
 		stream->acknowledged = stream->accepted;
@@ -105,8 +105,8 @@ static void acknowledge_all(void)
 static void publish(const struct stream *stream)
 {
 	const struct engine_pointer pointer = {.segment = stream->uuid};
-	struct engine_root ret = {0};
-	struct reterr err = {0};
+	struct engine_root ret = {};
+	struct reterr err = {};
 
 	if (stream->accepted < FRAME)
 		return;
@@ -120,7 +120,7 @@ static void publish(const struct stream *stream)
 
 static void seal(struct stream *stream)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (!stream->removed && done("seal", engine_seal(e, stream->segment, &err), &err))
 		stream->acknowledged = stream->accepted;
@@ -146,7 +146,7 @@ static void check_stream(const struct stream *stream)
 {
 	struct engine_segment *segment = engine_segment_find(e, &stream->uuid);
 	static uint8_t data[ROUNDS * 4 * PIECE];
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t got = 0;
 
 	if (stream->removed || stream->acknowledged == 0 || (stream->refused && !segment))
@@ -162,7 +162,7 @@ static void check_stream(const struct stream *stream)
 
 static void check_store(void)
 {
-	struct engine_root newest = {0};
+	struct engine_root newest = {};
 
 	for (unsigned i = 0; i < STREAMS; i++)
 		check_stream(&streams[i]);
@@ -194,7 +194,7 @@ static void set_full(enum sim_kind kind, uint64_t nth)
 static void check_goes_on(void)
 {
 	struct engine_stats stats;
-	struct reterr err = {0};
+	struct reterr err = {};
 	unsigned before = refused;
 
 	engine_stats(e, &stats);
@@ -241,7 +241,7 @@ END_TEST
 /* No caller asks to commit these bytes again. */
 START_TEST(pending_bytes_become_durable_without_a_sync)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 
 	begin(1, 20);
 	append(&streams[0]);
@@ -298,7 +298,7 @@ START_TEST(many_small_segments_fit_on_a_small_disk)
 	begin(1, 60 * 1000);
 	sim_disk_set_space(disk, SPACE);
 	for (unsigned i = 0; i < SEGMENTS; i++) {
-		struct stream stream = {0};
+		struct stream stream = {};
 		ck_assert_int_eq(uuid_random(&stream.uuid), 0);
 		ck_assert_int_eq(engine_segment_create(e, &stream.uuid, &stream.segment), 0);
 		append(&stream);

@@ -37,7 +37,7 @@ static void publish(struct engine *e, unsigned count)
 /* nullptr if the store has fewer. */
 static struct engine_segment *nth_batch(struct engine *e, unsigned n)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 	struct root_batch batch;
 
@@ -50,7 +50,7 @@ static struct engine_segment *nth_batch(struct engine *e, unsigned n)
 /* Takes the owner's point, and gives a new store its segments. */
 static void make_copy(void)
 {
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_point *point;
 	struct engine_position at;
 
@@ -81,7 +81,7 @@ static int adopt(void)
 static void check_same_roots(void)
 {
 	for (uint64_t seq = 1; seq <= ROOTS + 1; seq++) {
-		struct engine_root want = {0}, got = {0};
+		struct engine_root want = {}, got = {};
 		if (engine_root_get(owner, seq, &want) != engine_root_get(copy, seq, &got) ||
 		    memcmp(&want, &got, sizeof(want)) != 0)
 			ck_abort_msg("root %u differs", (unsigned)seq);
@@ -166,7 +166,7 @@ END_TEST
 
 START_TEST(a_lost_batch_costs_only_its_roots_unless_the_log_has_them)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges lost = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges lost = {};
 	const struct segment_range range = {*engine_segment_uuid(nth_batch(owner, 0)), 4096, 8192};
 	struct engine_root root;
 

@@ -47,7 +47,7 @@ static void open_clone(bool take_over)
 
 static void close_engine(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_close(e, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	e = nullptr;
@@ -77,7 +77,7 @@ static void make_original(void)
 {
 	struct disk *original;
 	struct engine_segment *segment;
-	struct engine_pointer pointer = {0};
+	struct engine_pointer pointer = {};
 	uint8_t noise[5000];
 
 	ck_assert_int_eq(disk_memory_new(1u << 30, &original), 0);
@@ -218,7 +218,7 @@ static void check_info(void)
 START_TEST(a_clone_shows_the_original_and_is_read_only)
 {
 	struct engine_stats stats;
-	struct reterr err = {0};
+	struct reterr err = {};
 	for (unsigned round = 0; round < 2; round++) {
 		close_engine();
 		model.reads = 0;
@@ -404,7 +404,7 @@ START_TEST(invalid_inheritance_is_refused)
 	wrong.length = UINT64_MAX;
 	ck_assert_int_eq(engine_inherit(e, &wrong, nullptr), -EINVAL);
 	wrong.length = 1;
-	wrong.uuid = (struct uuid){{0}};
+	wrong.uuid = (struct uuid){{}};
 	ck_assert_int_eq(engine_inherit(e, &wrong, nullptr), -EINVAL);
 
 	ck_assert_int_eq(engine_make_clone(e, &original_root, nullptr),
@@ -795,7 +795,7 @@ END_TEST
 static void check_location(const struct uuid *uuid, enum engine_location location)
 {
 	const uint64_t length = remote_model_find(&model, uuid)->length;
-	struct engine_range range = {0};
+	struct engine_range range = {};
 
 	while (range.end < length) {
 		ck_assert_int_eq(engine_locate(find(uuid), range.end, &range), 0);

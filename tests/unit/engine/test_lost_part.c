@@ -179,7 +179,7 @@ END_TEST
 static void append_frame(bool publish)
 {
 	const struct engine_pointer pointer = {.segment = uuid};
-	uint8_t frame[ENGINE_FRAME_HEADER_SIZE] = {0};
+	uint8_t frame[ENGINE_FRAME_HEADER_SIZE] = {};
 	frame[8] = ENGINE_FORMAT_JSON;
 	const struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 	struct engine_root root;
@@ -259,7 +259,7 @@ START_TEST(a_store_that_is_read_only_from_the_start_seals_nothing)
 	const struct uuid lost = uuid;
 	struct uuid other;
 	struct engine_segment *kept;
-	struct reterr err = {0};
+	struct reterr err = {};
 	void *table;
 	size_t size;
 

@@ -163,7 +163,7 @@ static struct engine_copied copied_of(struct engine *from, struct engine_segment
 static uint64_t length_in(struct engine *of, const struct uuid *uuid)
 {
 	struct engine_segment *segment = engine_segment_find(of, uuid);
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 
 	if (segment)
 		engine_segment_info(of, segment, &info);
@@ -205,7 +205,7 @@ static void copy_all(struct engine *from, size_t piece)
 	}
 	ck_assert_int_eq(engine_sync_here(e, nullptr), 0);
 	engine_root_range(from, &first, &last);
-	engine_root_range(e, &(uint64_t){0}, &here);
+	engine_root_range(e, &(uint64_t){}, &here);
 	for (uint64_t seq = here ? here + 1 : first; seq && seq <= last; seq++)
 		ck_assert_int_eq(copy_root(from, seq), 0);
 }
@@ -466,7 +466,7 @@ START_TEST(a_follower_writes_nothing_by_itself)
 	struct engine_segment *segment;
 	struct engine_pointer pointer;
 	struct engine_root root;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	make_original();
 	copy_all(original, PIECE_MAX);
@@ -568,7 +568,7 @@ static bool grows_in_two_stores(enum engine_member member, struct reterr *err)
 
 START_TEST(a_writer_appends_to_no_old_segment)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert(!grows_in_two_stores(ENGINE_WRITER, &err));
 	ck_assert_int_eq(err.code, -EROFS);
@@ -581,7 +581,7 @@ END_TEST
 
 START_TEST(without_that_rule_a_segment_grows_in_two_stores)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert(grows_in_two_stores(ENGINE_ALONE, &err));
 	ck_assert_int_eq(err.code, 0);
 }
@@ -686,7 +686,7 @@ struct acked {
 static int commit(struct acked *acked)
 {
 	struct engine_segment *segment;
-	uint64_t lengths[2 * CLASSES] = {0};
+	uint64_t lengths[2 * CLASSES] = {};
 
 	for (uint32_t number = 0; (segment = engine_segment_next(original, number));
 	     number = engine_segment_number(segment))
@@ -769,7 +769,7 @@ START_TEST(a_power_cut_at_every_step)
 	engine_abandon(e);
 	disk_free(disk);
 	for (uint64_t n = (uint64_t)_i; off; n += CUT_STEP) {
-		struct acked acked = {0};
+		struct acked acked = {};
 		struct disk *before = new_store(n);
 		e = open_as(before, ENGINE_FOLLOWER);
 		sim_disk_cut_after(before, n);

@@ -145,7 +145,7 @@ static void die_and_tear(const struct uuid *uuid, uint64_t at)
 
 static void check_bytes(const struct uuid *uuid, uint64_t length)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t *data = malloc(length + 1);
 	size_t got = 0;
 	int r = engine_read(e, engine_segment_find(e, uuid), data, length + 1, 0, ENGINE_READ_DISK,
@@ -191,7 +191,7 @@ static int restore(const struct uuid *uuid, uint64_t length, struct reterr *err)
 
 static void check_restored(const struct uuid *uuid, uint64_t length)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = restore(uuid, length, &err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	ck_assert_int_eq(engine_tails_restored(e, &err), 0);
@@ -250,7 +250,7 @@ END_TEST
 
 START_TEST(an_own_tail_is_restored_and_final)
 {
-	struct uuid uuid = {{0}};
+	struct uuid uuid = {{}};
 	for (unsigned i = 0; i < FRAMES; i++)
 		uuid = append_atom(i);
 	remote_model_copy(&model, e, engine_segment_find(e, &uuid));
@@ -369,7 +369,7 @@ END_TEST
 
 static struct engine_root root_of(void)
 {
-	struct engine_root root = {0};
+	struct engine_root root = {};
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	return root;
 }
@@ -673,7 +673,7 @@ START_TEST(recovers_from_a_power_cut_while_a_root_gets_its_bytes)
 		setup();
 		lose_what_a_root_needs();
 		sim_disk_cut_after(disk, cut);
-		struct reterr err = {0};
+		struct reterr err = {};
 		int r = engine_open(disk, &options, &err, &e);
 		done = r == 0 && !sim_disk_is_off(disk);
 		engine_abandon(r == 0 ? e : nullptr);
@@ -699,7 +699,7 @@ START_TEST(recovers_from_no_memory_while_a_root_gets_its_bytes)
 {
 	bool done = false;
 	for (uint64_t nth = 1; !done; nth++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		teardown();
 		setup();
 		lose_what_a_root_needs();
@@ -733,7 +733,7 @@ static void check_reason(const struct reterr *err, const char *why)
 
 static void check_refused(int code, bool damaged, const char *why)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	e = open_engine(disk, &options);
 	reports = 0;
@@ -824,7 +824,7 @@ END_TEST
 
 START_TEST(a_full_disk_leaves_the_store_read_only)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	make_foreign(FRAMES);
 	die_and_tear(&foreign_uuid, WHOLE - 100);
 	e = open_engine(disk, &options);

@@ -143,7 +143,7 @@ static int publish(struct engine_segment *segment, uint64_t offset)
 
 static void check_current(uint64_t seq, uint64_t offset)
 {
-	struct engine_root root = {0};
+	struct engine_root root = {};
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_uint_eq(root.seq, seq);
 	ck_assert_uint_eq(root.pointer.offset, offset);

@@ -93,7 +93,7 @@ START_TEST(an_import_is_done_when_the_catalogue_says_so)
 {
 	for (unsigned i = 0; i < ROUNDS; i++) {
 		struct engine_segment_info info;
-		struct reterr err = {0};
+		struct reterr err = {};
 
 		held = false;
 		ck_assert_int_eq(uuid_random(&uuid), 0);

@@ -113,7 +113,7 @@ static int append(uint64_t from, uint64_t to)
 static uint64_t length_here(void)
 {
 	struct engine_segment *segment = engine_segment_find(e, &copied.uuid);
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 
 	if (segment)
 		engine_segment_info(e, segment, &info);

@@ -35,7 +35,7 @@ START_TEST(test_an_aborted_mount_is_detached)
 {
 	char mountpoint[] = "/tmp/protofs-session-XXXXXX";
 	const struct fs_options options = {.mountpoint = mountpoint, .store = "test"};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct engine *engine;
 	struct disk *disk;
 	struct fs *fs;

@@ -242,7 +242,7 @@ static int ask_with(const char *method, const void *data, size_t size, struct re
 	const struct http_sink sink = {.arg = reply, .line = on_line, .body = on_body};
 	reply->lines = (struct buf){.max = 1 << 20};
 	reply->body = (struct buf){.max = 1 << 20};
-	details = (struct reterr){0};
+	details = (struct reterr){};
 	int r = transport->ops->perform(transport, &request, &sink, &details);
 	ck_assert((r < 0) == (details.code < 0));
 	if (r < 0)
@@ -259,7 +259,7 @@ static void reply_done(struct reply *reply)
 /* -errno, or the first digit of the body. */
 static int ask(const char *method)
 {
-	struct reply reply = {0};
+	struct reply reply = {};
 	int r = ask_with(method, nullptr, 0, &reply);
 	if (r == 0 && reply.body.size)
 		r = reply.body.data[0] - '0';
@@ -272,7 +272,7 @@ static int ask(const char *method)
 START_TEST(a_request)
 {
 	START({OK("5\r\nETag: \"x\"\r\n\r\n7ello"), KEEP});
-	struct reply reply = {0};
+	struct reply reply = {};
 	ck_assert_int_eq(ask_with("GET", nullptr, 0, &reply), 0);
 	ck_assert_uint_eq(reply.body.size, 5);
 	ck_assert_mem_eq(reply.body.data, "7ello", 5);
@@ -316,7 +316,7 @@ START_TEST(uploads)
 	START({OK("0\r\n\r\n"), CLOSE}, {OK("0\r\n\r\n"), KEEP}, {OK("0\r\n\r\n"), KEEP});
 	size_t size = 5 << 20;
 	char *data = malloc(size);
-	struct reply reply = {0};
+	struct reply reply = {};
 	ck_assert_ptr_nonnull(data);
 	for (size_t i = 0; i < size; i++)
 		data[i] = (char)(i * 7 + i / 1000);
@@ -343,7 +343,7 @@ END_TEST
 /* A PUT of SIZE bytes: -errno, or the first digit of the reply's body. */
 static int put(size_t size)
 {
-	struct reply reply = {0};
+	struct reply reply = {};
 	char *data = calloc(1, size);
 	ck_assert_ptr_nonnull(data);
 	int r = ask_with("PUT", data, size, &reply);
@@ -685,7 +685,7 @@ START_TEST(many_callers)
 {
 	START({OK("1\r\n\r\n6"), KEEP});
 	pthread_t threads[12];
-	int good[12] = {0};
+	int good[12] = {};
 	for (unsigned i = 0; i < 12; i++)
 		ck_assert_int_eq(pthread_create(&threads[i], nullptr, ask_often, &good[i]), 0);
 	for (unsigned i = 0; i < 12; i++) {

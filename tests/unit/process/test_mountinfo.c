@@ -70,10 +70,10 @@ END_TEST
 
 START_TEST(lines_are_parsed)
 {
-	struct mountinfo mount = {0};
+	struct mountinfo mount = {};
 	char *line = strdup(lines[_i].line);
 
-	ck_assert_int_eq(search(line, (struct mountinfo_query){0}, &mount), lines[_i].result);
+	ck_assert_int_eq(search(line, (struct mountinfo_query){}, &mount), lines[_i].result);
 	if (lines[_i].result == 0) {
 		ck_assert_str_eq(mount.mountpoint, lines[_i].mountpoint);
 		ck_assert_str_eq(mount.source, lines[_i].source);
@@ -96,7 +96,7 @@ START_TEST(every_prefix_of_a_line_is_refused_or_whole)
 		char line[sizeof(whole)];
 		memcpy(line, whole, length);
 		line[length] = '\0';
-		int r = search(line, (struct mountinfo_query){0}, nullptr);
+		int r = search(line, (struct mountinfo_query){}, nullptr);
 		ck_assert_msg(length >= known ? r == 0 : r < 0, "%zu bytes: %d", length, r);
 	}
 }

@@ -56,7 +56,7 @@ END_TEST
 START_TEST(test_the_text_round_trips)
 {
 	CLEANUP(buf_done) struct buf text = {.max = 1 << 16};
-	struct activity sample = {1, 2, 3, 4, 5, 6, UINT64_MAX, {0}}, parsed;
+	struct activity sample = {1, 2, 3, 4, 5, 6, UINT64_MAX, {}}, parsed;
 
 	for (size_t i = 0; i < ACTIVITY_BUCKETS; i++)
 		sample.fsyncs[i] = i + 1;

@@ -132,7 +132,7 @@ START_TEST(an_error_shows_its_cause_and_next_retry)
 			 "next attempt in 12.5 s\n");
 
 	/* A read that failed, while the upload has nothing to complain of. */
-	status.error = (struct reterr){0};
+	status.error = (struct reterr){};
 	(void)reterr_set(&status.remote.last_error, -EAGAIN, "503 SlowDown");
 	buf_clear(&out);
 	ck_assert_int_eq(cloud_status_as_error(&status, &out), 0);
@@ -166,7 +166,7 @@ END_TEST
 START_TEST(the_json_is_valid)
 {
 	struct engine_stats stats = {.disk_path = "io_uring"};
-	struct status_growth growth = {0};
+	struct status_growth growth = {};
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
 

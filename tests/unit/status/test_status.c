@@ -94,7 +94,7 @@ END_TEST
 START_TEST(test_no_rate)
 {
 	struct engine_stats stats = sample();
-	struct status_growth none = {0}, idle = {.interval_ms = DAY_MS};
+	struct status_growth none = {}, idle = {.interval_ms = DAY_MS};
 	struct buf out = {.max = STATUS_TEXT_MAX};
 	double days;
 
@@ -132,7 +132,7 @@ END_TEST
 
 START_TEST(test_growth)
 {
-	struct status_history history = {0};
+	struct status_history history = {};
 	struct status_growth growth = status_growth(&history, 1000, 5);
 	ck_assert_uint_eq(growth.interval_ms, 0);
 

@@ -8,7 +8,7 @@
 
 static inline void empty_store_make(const char *path)
 {
-	struct settings none = {0};
+	struct settings none = {};
 	struct destination to;
 
 	ck_assert_int_eq(destination_open_in_place(path, &to, nullptr), 0);

@@ -26,7 +26,7 @@ START_TEST(each_purpose_in_each_role)
 		const char wanted = rows[_i].by_role[role];
 		struct engine_options options;
 		enum store_cloud_use use;
-		struct reterr err = {0};
+		struct reterr err = {};
 
 		const int r = store_plan(rows[_i].purpose, role, &options, &use, &err);
 		ck_assert_int_eq(r, wanted == '-' ? -EROFS : 0);

@@ -93,7 +93,7 @@ static uint32_t draw(uint32_t limit)
 
 static uint64_t read_counter(void)
 {
-	uint8_t bytes[sizeof(uint64_t)] = {0};
+	uint8_t bytes[sizeof(uint64_t)] = {};
 	size_t size;
 
 	OK(tree_read(world.tree, world.counter, bytes, sizeof(bytes), 0, &size));
@@ -177,7 +177,7 @@ static void serve(const struct request *request, struct message_in_flight *messa
 
 static void check_locks(void)
 {
-	CLEANUP(lock_set_done) struct lock_set held = {0};
+	CLEANUP(lock_set_done) struct lock_set held = {};
 
 	OK(tree_locks_of(world.tree, world.counter, &held));
 	ck_assert_msg(held.count <= 1, "two mounts hold the lock");
@@ -525,7 +525,7 @@ static bool is_finished(void)
 static void check_results(void)
 {
 	uint8_t numbers[2 * CALLS_MAX][sizeof(uint64_t)];
-	unsigned lines[CALLS_MAX] = {0}, done[UPDATE_KINDS] = {0};
+	unsigned lines[CALLS_MAX] = {}, done[UPDATE_KINDS] = {};
 	struct tree_attr attr;
 	size_t size;
 

@@ -21,7 +21,7 @@ static void setup(void)
 	ck_assert_int_eq(disk_memory_new((uint64_t)96 << 20, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
 	engine = open_engine(disk, nullptr);
-	tree = open_tree(engine, &(struct tree_options){0});
+	tree = open_tree(engine, &(struct tree_options){});
 }
 
 static void teardown(void)

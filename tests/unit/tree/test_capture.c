@@ -49,7 +49,7 @@ static void change(char letter)
 	memset(bytes, letter, sizeof(bytes));
 	OK(tree_write(tree, file.inode, bytes, sizeof(bytes), 0, 0));
 	OK(tree_flush(tree));
-	OK(tree_make(tree, &link, &(struct tree_attr){0}));
+	OK(tree_make(tree, &link, &(struct tree_attr){}));
 	OK(tree_rename(tree, TREE_NAMES, "new", TREE_NAMES, "name", 0));
 	if (letter % 4 == 1)
 		OK(tree_checkpoint(tree, true));
@@ -119,7 +119,7 @@ START_TEST(a_broken_pin_is_an_error_and_no_absence)
 	OK(tree_capture(tree, &capture));
 	change('h');
 	ck_assert_int_eq(engine_pins_reclaim(engine, 0), 1);
-	ck_assert_int_eq(tree_read(capture, file.inode, &(char){0}, 1, 0, &(size_t){0}), -EIO);
+	ck_assert_int_eq(tree_read(capture, file.inode, &(char){}, 1, 0, &(size_t){}), -EIO);
 	OK(tree_close(capture, nullptr));
 }
 END_TEST

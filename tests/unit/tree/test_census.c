@@ -167,7 +167,7 @@ END_TEST
 static void forget_usage(void)
 {
 	allocated_forget(tree->log);
-	log_set_census(tree->log, (struct census_record){0});
+	log_set_census(tree->log, (struct census_record){});
 }
 
 START_TEST(the_tree_of_an_earlier_version_is_estimated_and_counted_once)
@@ -418,7 +418,7 @@ END_TEST
 
 START_TEST(references_that_do_not_fit_are_sampled)
 {
-	uint64_t exclusive[3] = {0};
+	uint64_t exclusive[3] = {};
 	struct references *references;
 
 	int r = references_new(3, 1 << 14, &references);

@@ -72,8 +72,7 @@ static struct tree_attr find(struct tree *state, uint64_t parent, const char *na
 {
 	struct tree_attr attr;
 
-	return parent && tree_lookup(state, parent, name, &attr) == 0 ? attr
-								      : (struct tree_attr){0};
+	return parent && tree_lookup(state, parent, name, &attr) == 0 ? attr : (struct tree_attr){};
 }
 
 static uint64_t make(uint64_t parent, const char *name, uint32_t type)
@@ -297,14 +296,14 @@ static unsigned select_from(const struct memtable *table, const struct selection
 START_TEST(a_selection_skips_only_the_leaves_that_lack_its_versions)
 {
 	enum { PUTS = 20000, DIRECTORIES = 50, ENTRIES = 200, SNAPSHOT_EVERY = 1000, QUERIES = 40 };
-	unsigned seed = 1, visits[2] = {0};
+	unsigned seed = 1, visits[2] = {};
 	struct memtable *table;
 
 	OK(memtable_new(&table));
 	for (uint64_t seq = 1; seq <= PUTS; seq++) {
 		const uint64_t directory = 1 + (uint64_t)rand_r(&seed) % DIRECTORIES;
 		const uint64_t entry = (uint64_t)rand_r(&seed) % ENTRIES;
-		uint8_t value[10] = {0};
+		uint8_t value[10] = {};
 		const struct item item = {.key = key_of(ITEM_NAME, directory, entry),
 					  .tombstone = seq % 7 == 0,
 					  .value = {value, sizeof(value)}};

@@ -128,7 +128,7 @@ END_TEST
 START_TEST(a_removed_segment_holds_nothing_back)
 {
 	const struct uuid uuid = *engine_segment_uuid(atoms);
-	const struct iovec iov = {.iov_base = &(char){0}, .iov_len = 1};
+	const struct iovec iov = {.iov_base = &(char){}, .iov_len = 1};
 
 	ck_assert_int_eq(engine_segment_remove(engine, atoms), 0);
 	ck_assert_int_eq(tree_sync(tree, TREE_TOP, nullptr, nullptr), 0);

@@ -82,7 +82,7 @@ static void member_new(struct member *member, uint64_t seed, bool follows)
 static uint64_t state_of(struct tree *tree)
 {
 	static uint8_t bytes[SIZE_MAX_];
-	uint64_t state[NAMES + 1] = {0};
+	uint64_t state[NAMES + 1] = {};
 	struct tree_attr attr;
 	size_t size;
 
@@ -164,7 +164,7 @@ static bool copy_atoms(struct history *history, struct engine_segment *from, siz
 {
 	static uint8_t bytes[1 << 20];
 	struct engine *source = history->leader.engine, *target = history->follower.engine;
-	struct engine_segment_info info = {0}, there = {0};
+	struct engine_segment_info info = {}, there = {};
 	struct engine_frame frames[8];
 	uint64_t offset;
 	size_t got;
@@ -278,7 +278,7 @@ static void step(struct history *history)
 		else
 			copy(history, false);
 	}
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = tree_follow(history->follower.tree, &err);
 	ck_assert_msg(r == 0 || r == -EAGAIN, "%d: %s", r, err.text);
 	check_follower(history);
@@ -423,7 +423,7 @@ static uint64_t visited_with(unsigned old)
 	struct history *history = history_new();
 	const struct candidates *candidates = &history->follower.tree->log->candidates;
 	struct engine_segment *segment;
-	struct uuid uuid = {{0}};
+	struct uuid uuid = {{}};
 
 	for (unsigned i = 1; i <= old; i++) {
 		store_le32(uuid.bytes + 12, i);
@@ -488,7 +488,7 @@ START_TEST(a_follower_keeps_a_whole_state_between_two_points)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
 	struct history *history = calloc(1, sizeof(*history));
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 	struct tree_attr attr;
 
@@ -562,7 +562,7 @@ START_TEST(the_shown_state_stays_pinned_until_a_replay_replaces_it)
 
 	/* The replay finds a header whose runs a still later point has removed. */
 	replicate_next_point(history, attr.inode);
-	struct engine_segment_info info = {0};
+	struct engine_segment_info info = {};
 	struct engine_segment *segment;
 	while ((segment = engine_segment_next(follower->engine, info.number))) {
 		engine_segment_info(follower->engine, segment, &info);

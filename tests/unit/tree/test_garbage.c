@@ -139,7 +139,7 @@ START_TEST(each_stop_copies_only_its_share)
 	leave_half_dead(48);
 	if (_i)
 		tree->gc->large_size = 1;
-	ck_assert_int_ge(usage_update(tree->gc, &(struct census){0}), 0);
+	ck_assert_int_ge(usage_update(tree->gc, &(struct census){}), 0);
 	atomic_store(&tree->gc->stopping, true);
 	for (int stops = 0; census_stored(tree->gc) / PIECE > 48 + 34; stops++) {
 		ck_assert_int_lt(stops, 10);

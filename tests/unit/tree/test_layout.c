@@ -154,7 +154,7 @@ static void check_snapshot(const struct tree_snapshot *snapshot, const struct mo
 static unsigned count_fragments(void)
 {
 	struct tree_extents extents;
-	struct tree_extent last = {0};
+	struct tree_extent last = {};
 	unsigned count = 0;
 
 	for (uint64_t at = 0; at < (uint64_t)file.pages * PAGE; at = extents.next) {

@@ -61,7 +61,7 @@ static bool model_apply(const struct file_lock *wanted)
 /* Each lock must be one whole run of the model, and there must be no other run. */
 static bool equals_model(const struct lock_set *set)
 {
-	enum lock_mode seen[OWNERS][LOCK_KINDS][BYTES] = {0};
+	enum lock_mode seen[OWNERS][LOCK_KINDS][BYTES] = {};
 
 	for (const struct file_lock *lock = set->locks; lock < set->locks + set->count; lock++) {
 		const enum lock_mode *bytes = model[lock->owner][lock->kind];
@@ -81,7 +81,7 @@ static bool equals_model(const struct lock_set *set)
 /* The summary, as another member decodes it, excludes a stranger exactly where the set does. */
 static void check_summary(const struct lock_set *set)
 {
-	CLEANUP(lock_set_done) struct lock_set summary = {0}, decoded = {0};
+	CLEANUP(lock_set_done) struct lock_set summary = {}, decoded = {};
 	CLEANUP(buf_done) struct buf bytes = {.max = 1 << 16};
 	struct file_lock stranger = draw_lock();
 
@@ -95,7 +95,7 @@ static void check_summary(const struct lock_set *set)
 
 START_TEST(random_locks_match_the_model)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 
 	seed = (unsigned)_i;
 	memset(model, 0, sizeof(model));
@@ -120,7 +120,7 @@ END_TEST
 
 START_TEST(readers_of_one_range_count_as_the_oldest)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0}, summary = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {}, summary = {};
 
 	for (uint32_t i = 1; i <= 500; i++)
 		OK(lock_set_append(&set, &(struct file_lock){.owner = i,
@@ -145,7 +145,7 @@ START_TEST(malformed_bytes_are_refused)
 	} faults[] = {{8, 6}, {23, 0x80}, {28, LOCK_KINDS}, {29, 0}, {29, 3}};
 	struct file_lock lock = {.first = 1, .last = 5, .mode = LOCK_MODE_SHARED};
 	CLEANUP(buf_done) struct buf bytes = {.max = LOCK_ENCODED_SIZE};
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 
 	OK(lock_set_encode(&(struct lock_set){.locks = &lock, .count = 1}, &bytes));
 	for (size_t size = 1; size < bytes.size; size++)

@@ -69,7 +69,7 @@ static void tear_down(void)
 /* Gives NODE every other byte from FIRST on, COUNT in all. */
 static int ask(uint32_t node, enum lock_mode mode, uint64_t first, uint64_t count, uint32_t flags)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 	CLEANUP(buf_done) struct buf bytes = {.max = 1 << 16};
 	uint64_t unused;
 
@@ -102,7 +102,7 @@ static bool count_lock(void *arg, uint64_t inode, const struct file_lock *held)
 
 static size_t count_locks(void)
 {
-	CLEANUP(lock_set_done) struct lock_set set = {0};
+	CLEANUP(lock_set_done) struct lock_set set = {};
 	size_t count = 0;
 
 	OK(tree_locks_of(tree, file, &set));

@@ -196,7 +196,7 @@ START_TEST(a_mount_rewrites_a_run_by_itself)
 	write_and_checkpoint();
 	strike(FAULT_LOST, nth(ENGINE_CLASS_TREE_RUN, 1));
 	close_tree();
-	open_tree_with((struct tree_options){0});
+	open_tree_with((struct tree_options){});
 	while (engine_damage_bytes(engine, ENGINE_DAMAGE_ANY) > 0)
 		poll_pause();
 	ck_assert_int_eq(read_file("large"), LARGE);
@@ -232,7 +232,7 @@ END_TEST
 
 START_TEST(the_length_of_an_absent_segment_is_known)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges missing = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges missing = {};
 
 	write_and_checkpoint();
 	(void)put("later", LARGE);

@@ -69,7 +69,7 @@ static void write_file(struct tree *tree, uint64_t inode, uint32_t number)
 
 	for (size_t i = 0; i < count; i++)
 		words[i] = number;
-	ck_assert_int_eq(tree_set(tree, inode, TREE_SET_SIZE, &(struct tree_attr){0}, &attr), 0);
+	ck_assert_int_eq(tree_set(tree, inode, TREE_SET_SIZE, &(struct tree_attr){}, &attr), 0);
 	ck_assert_int_eq(tree_write(tree, inode, words, count * sizeof(*words), 0, 0), 0);
 	ck_assert_int_eq(tree_flush(tree), 0);
 }
@@ -94,8 +94,8 @@ static void cut_power(struct disk *disk, uint64_t seed, const uint32_t synced[FI
 START_TEST(changes_go_on_during_checkpoints)
 {
 	struct disk *disk = sim_disk_new((uint64_t)_i);
-	struct worker worker = {0};
-	uint32_t written[FILES] = {0}, synced[FILES] = {0};
+	struct worker worker = {};
+	uint32_t written[FILES] = {}, synced[FILES] = {};
 	uint64_t inodes[FILES];
 	struct engine *engine;
 	struct tree_attr attr;
@@ -270,7 +270,7 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	ck_assert_ptr_nonnull(o.tree->index->frozen);
 	ck_assert_int_eq(write_page(&o, 1, 1000), 0);
 	ck_assert_int_eq(tree_sync(o.tree, o.inode, nullptr, nullptr), 0);
-	ck_assert_int_eq(relocation_new(o.tree->gc, &(struct goal){0}, &moves), 0);
+	ck_assert_int_eq(relocation_new(o.tree->gc, &(struct goal){}, &moves), 0);
 	mutex_lock(&o.tree->gc->lock);
 	ck_assert_int_eq(checkpoint(o.tree->gc, true, moves), 0);
 	mutex_unlock(&o.tree->gc->lock);

@@ -227,7 +227,7 @@ static void start_tree(struct model *model)
 					     .clock = model->rescues ? &model->clock.clock
 								     : nullptr,
 					     .report = tell_event};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_open(model->disk, nullptr, &err, &model->engine);
 	if (r == 0)
 		r = tree_open(model->engine, &options, &err, &model->tree);
@@ -267,7 +267,7 @@ static void note_rescue(struct model *model, const struct tree_snapshot *rescue)
 /* As the mount does before NODE is moved or loses contents. Checks invariants 1 and 4 of rescue.h. */
 static void threaten(struct model *model, int node, enum tree_threat threat)
 {
-	struct tree_snapshot newest = {0};
+	struct tree_snapshot newest = {};
 	struct tree_attr attr;
 
 	if (!model->rescues || node < 0)
@@ -748,7 +748,7 @@ static void compare_quota(struct model *model)
 	struct tree *tree = model->tree;
 	struct tree_quota quota;
 	struct tree_dirty dirty;
-	struct totals totals = {0};
+	struct totals totals = {};
 
 	tree_set_quota(tree, UINT64_MAX);
 	CHECK(model, tree_quota(tree, &quota) == 0);
@@ -835,7 +835,7 @@ static void step(struct model *model)
 static void change_and_sync(struct model *after)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "new", .mode = S_IFREG | 0600};
-	struct tree_attr attr = {0};
+	struct tree_attr attr = {};
 
 	CHECK(after, tree_make(after->tree, &wanted, &attr) == 0);
 	CHECK(after, tree_write(after->tree, attr.inode, "x", 1, 0, 0) == 0);
@@ -938,7 +938,7 @@ enum { CUT_EVERY = THOROUGH ? 7 : 23 };
 static bool run(uint64_t seed, bool told)
 {
 	struct model *model = model_new(seed, told);
-	struct reterr err = {0};
+	struct reterr err = {};
 	int at = 0;
 
 	CHECK(model, engine_format(model->disk, nullptr, &err) == 0);

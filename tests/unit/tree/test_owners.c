@@ -60,7 +60,7 @@ static uint64_t make(uint64_t parent, const char *name, size_t size)
 
 static void snapshot(const char *name)
 {
-	ck_assert_int_eq(tree_snapshot_make(tree, name, &(struct tree_snapshot){0}), 0);
+	ck_assert_int_eq(tree_snapshot_make(tree, name, &(struct tree_snapshot){}), 0);
 }
 
 static void hit_everything(void)
@@ -100,7 +100,7 @@ START_TEST(each_snapshot_has_its_own_paths)
 	snapshot("first");
 	ck_assert_int_eq(tree_checkpoint(tree, _i), 0);
 	ck_assert_int_eq(tree_rename(tree, TREE_TOP, "old", TREE_TOP, "new", 0), 0);
-	ck_assert_int_eq(tree_link(tree, file, TREE_TOP, "link", &(struct tree_attr){0}), 0);
+	ck_assert_int_eq(tree_link(tree, file, TREE_TOP, "link", &(struct tree_attr){}), 0);
 	snapshot("second");
 	ck_assert_int_eq(tree_checkpoint(tree, _i), 0);
 	fill(file, FILE_SIZE);
@@ -167,7 +167,7 @@ static int count_owner(void *arg, const struct tree_owner *owner)
 START_TEST(the_list_has_no_limit)
 {
 	const uint64_t directory = make(TREE_TOP, "many", 0);
-	unsigned counts[2] = {0};
+	unsigned counts[2] = {};
 	char name[16];
 
 	for (unsigned i = 0; i < MANY; i++) {

@@ -119,7 +119,7 @@ static void copy_back(unsigned i, unsigned from, unsigned to)
 
 static bool matches(struct tree *of, const struct state *expected)
 {
-	struct state found = {.inodes = {0}};
+	struct state found = {.inodes = {}};
 	struct tree_attr attr;
 	size_t size;
 

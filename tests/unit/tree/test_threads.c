@@ -35,7 +35,7 @@ static void *look(void *arg)
 START_TEST(a_size_never_decreases)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "log", .mode = S_IFREG | 0600};
-	struct shared shared = {0};
+	struct shared shared = {};
 	struct tree_attr attr;
 	struct disk *disk;
 	struct engine *engine;

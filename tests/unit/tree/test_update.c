@@ -403,7 +403,7 @@ static void write_probes(uint64_t inode, unsigned chunks, char byte)
 	uint64_t copied;
 
 	OK(tree_set(tree, inode, TREE_SET_SIZE, &(struct tree_attr){.size = CHUNKS(chunks)},
-		    &(struct tree_attr){0}));
+		    &(struct tree_attr){}));
 	OK(tree_write(tree, inode, &byte, 1, PROBE, 0));
 	for (unsigned chunk = 1; chunk < chunks; chunk++)
 		OK(tree_copy(tree, inode, 0, inode, CHUNKS(chunk), PAGE_SIZE_, 0, &copied));
@@ -562,7 +562,7 @@ START_TEST(concurrent_appends_are_whole_and_in_order)
 {
 	uint32_t nodes[] = {NODE, OTHER_NODE, NODE, OTHER_NODE};
 	pthread_t threads[ARRAY_SIZE(nodes)];
-	unsigned next[OTHER_NODE + 1] = {0};
+	unsigned next[OTHER_NODE + 1] = {};
 	uint8_t line[LINE_SIZE];
 	size_t size;
 

@@ -102,7 +102,7 @@ END_TEST
 START_TEST(writeback_follows_the_flush_interval)
 {
 	ck_assert_int_eq(tree_close(tree, nullptr), 0);
-	tree = open_tree(engine, &(struct tree_options){0});
+	tree = open_tree(engine, &(struct tree_options){});
 	for (int tries = 0;; tries++) {
 		const uint64_t start_ms = clock_now_ms();
 		ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);

@@ -122,7 +122,7 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 					     .detail = {.code = -EIO, .text = "the detail"}};
 	const struct attach_decision decision = attach_decide(&store, &bucket, intent);
 	const bool stops = !strstr("create clone follow claim", verdicts[decision.verdict]);
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	const int r = attach_explain(&store, &bucket, decision, &err);
 	ck_assert(stops ? r < 0 && err.code == r && err.text[0] : r == 0);
@@ -131,7 +131,7 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 
 START_TEST(the_manual_has_the_table)
 {
-	bool seen[ATTACH_CASES] = {0};
+	bool seen[ATTACH_CASES] = {};
 	char cells[64];
 
 	read_rows();

@@ -32,7 +32,7 @@ static char dir[64];
 
 static void open_dir(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = block_store_dir_open(dir, &err, &store);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -93,7 +93,7 @@ static void teardown_kind(void)
 
 static void put(const char *key, const char *text)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = block_store_put(store, key, text, strlen(text), BLOCK_NO_FRAME, &err);
 	ck_assert_msg(r == 0, "%s: %s", key, err.text);
 }
@@ -290,7 +290,7 @@ START_TEST(missing_objects)
 	char data[4];
 	size_t size = 77;
 	struct block_head head;
-	struct reterr err = {0};
+	struct reterr err = {};
 	const char *key = "wal/" U1 "/" P0;
 	ck_assert_int_eq(block_store_get_range(store, key, data, 4, 0, &size, &err), -ENOENT);
 	ck_assert_uint_eq(size, 77);
@@ -487,7 +487,7 @@ END_TEST
 START_TEST(the_probe_passes)
 {
 	struct probe_report report;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	setup_kind(_i);
 	const struct probe_options options = {
@@ -595,7 +595,7 @@ START_TEST(open_removes_unused_temporary_files)
 	ck_assert_int_lt(access(path, F_OK), 0);
 	teardown_kind();
 
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(block_store_dir_open("/nonexistent/x", &err, &store), -ENOENT);
 	ck_assert_ptr_nonnull(strstr(err.text, "/nonexistent/x"));
 }

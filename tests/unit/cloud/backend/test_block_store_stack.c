@@ -239,7 +239,7 @@ START_TEST(permanent_errors_are_not_retried)
 {
 	static const int answers[] = {-EACCES, -EIO,    -ENOENT, -EBADMSG,  -EINVAL,
 				      -ENOSPC, -ENOMEM, -EEXIST, -ECANCELED};
-	struct reterr err = {0};
+	struct reterr err = {};
 	setup_retrying(1, 0);
 	say(answers[_i], false, 0);
 	ck_assert_int_eq(put("x", &err), answers[_i]);
@@ -255,7 +255,7 @@ END_TEST
 START_TEST(the_delays_are_full_jitter)
 {
 	static const uint64_t most[] = {1000, 2000, 4000, 8000, 16000, 20000, 20000};
-	uint64_t least_seen[ARRAY_SIZE(most)], most_seen[ARRAY_SIZE(most)] = {0};
+	uint64_t least_seen[ARRAY_SIZE(most)], most_seen[ARRAY_SIZE(most)] = {};
 	memset(least_seen, 0xff, sizeof(least_seen));
 	for (uint64_t seed = 1; seed <= 300; seed++) {
 		setup_retrying(seed, 3600000);
@@ -291,7 +291,7 @@ START_TEST(the_remote_may_ask_for_a_retry_delay)
 	block_store_free(store);
 
 	/* For longer than there is time: it ends at once. */
-	struct reterr err = {0};
+	struct reterr err = {};
 	setup_retrying(3, 0);
 	say(-EAGAIN, false, UINT64_MAX);
 	ck_assert_int_eq(put("x", &err), -ETIMEDOUT);
@@ -302,7 +302,7 @@ END_TEST
 
 START_TEST(the_deadline_is_kept)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	setup_retrying(1, 30000);
 	uint64_t start = clock_.now_ms;
 	for (unsigned i = 0; i < SCRIPT_MAX - 1; i++)
@@ -344,7 +344,7 @@ START_TEST(another_clients_put_is_a_conflict)
 {
 	static const char *const others[] = {"yours", "mind"}; /* another size; another checksum */
 	for (size_t i = 0; i < ARRAY_SIZE(others); i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		setup_retrying(1, 0);
 		ck_assert_int_eq(block_store_put(script.remote, KEY, others[i], strlen(others[i]),
 						 BLOCK_NO_FRAME, nullptr),
@@ -420,7 +420,7 @@ START_TEST(a_listing_resumes_where_it_failed)
 	}
 	script.list_fails = 5;
 	script.calls = 0;
-	struct told told = {0};
+	struct told told = {};
 	ck_assert_int_eq(block_store_list(store, "roots/", "", count_keys, &told, nullptr), 0);
 	ck_assert_uint_eq(told.count, 10);
 	ck_assert_uint_eq(script.calls, 6);
@@ -475,7 +475,7 @@ START_TEST(stop_ends_a_sleep)
 	int r = 1;
 	pthread_t thread;
 	ck_assert_int_eq(pthread_create(&thread, nullptr, put_it, &r), 0);
-	struct block_store_status status = {0};
+	struct block_store_status status = {};
 	while (!status.retrying) {
 		poll_pause();
 		block_store_status(store, &status);
@@ -573,7 +573,7 @@ START_TEST(a_flipped_bit_is_found)
 	const struct faulty_options options = {.seed = (uint64_t)_i, .corrupt = 1000};
 	char data[16];
 	struct block_head head = {.size = 77};
-	struct reterr err = {0};
+	struct reterr err = {};
 	setup_verifying(&options);
 	ck_assert_int_eq(put("0123456789", nullptr), 0);
 	ck_assert_int_eq(block_store_get(store, KEY, data, sizeof(data), &head, &err), -EBADMSG);

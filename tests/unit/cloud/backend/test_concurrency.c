@@ -94,7 +94,7 @@ static unsigned tick(const struct link *link)
 /* Transfers BLOCKS. Returns the limit that held for three quarters of them, or 0. */
 static unsigned run(const struct link *link, unsigned blocks)
 {
-	unsigned at[MAX + 1] = {0}, usual = 0;
+	unsigned at[MAX + 1] = {}, usual = 0;
 
 	link_now = link;
 	for (unsigned done = 0; done < blocks;) {

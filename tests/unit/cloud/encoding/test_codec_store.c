@@ -39,7 +39,7 @@ static struct reterr err;
 static void connect_as(int mode)
 {
 	block_store_free(store);
-	ck_assert_int_eq(faulty_store_new(remote, &(struct faulty_options){0}, &store), 0);
+	ck_assert_int_eq(faulty_store_new(remote, &(struct faulty_options){}, &store), 0);
 	ck_assert_int_eq(block_store_counting_new(store, &store), 0);
 	ck_assert_int_eq(block_store_codec_new(store, &modes[mode], &store), 0);
 }
@@ -261,7 +261,7 @@ static void connect_to_bucket(int mode)
 						     .status = bucket_status};
 
 	block_store_free(store);
-	ck_assert_int_eq(faulty_store_new(remote, &(struct faulty_options){0}, &store), 0);
+	ck_assert_int_eq(faulty_store_new(remote, &(struct faulty_options){}, &store), 0);
 	ck_assert_int_eq(block_store_counting_new(store, &store), 0);
 	struct block_wrapper *bucket = block_wrapper_new(sizeof(*bucket), &ops, store);
 	ck_assert_ptr_nonnull(bucket);
@@ -382,7 +382,7 @@ END_TEST
 
 START_TEST(test_without_the_wrapper)
 {
-	uint8_t id[CODEC_KEY_ID_SIZE] = {0};
+	uint8_t id[CODEC_KEY_ID_SIZE] = {};
 	struct codec_format format;
 	struct manifest manifest;
 	struct hash hash;

@@ -204,7 +204,7 @@ END_TEST
 
 START_TEST(an_edit_of_any_byte_is_found_without_the_passphrase)
 {
-	const struct key_record none = {0};
+	const struct key_record none = {};
 	struct key_object forged = object;
 
 	ck_assert_int_eq(repaired().problem.code, 0);

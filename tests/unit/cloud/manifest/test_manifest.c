@@ -111,7 +111,7 @@ START_TEST(test_round_trip)
 		if (variant == 5)
 			m.segment_count = 0;
 		struct buf text = print(&m);
-		struct reterr err = {0};
+		struct reterr err = {};
 		int r = manifest_parse((struct slice){text.data, text.size}, &got, &err);
 		ck_assert_msg(r == 0, "%s", err.text);
 		check_equal(&m, &got);
@@ -152,7 +152,7 @@ START_TEST(test_every_prefix)
 	m.segment_count = 2;
 	struct buf text = print(&m);
 	for (size_t size = 0; size < text.size; size++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		uint8_t *copy = malloc(size + 1);
 		memcpy(copy, text.data, size);
 		ck_assert_int_eq(manifest_parse((struct slice){copy, size}, &got, &err), -EBADMSG);
@@ -213,7 +213,7 @@ START_TEST(test_newer)
 {
 	static const char text[] = "{\"version\":3,\"n\":{}}";
 	struct manifest got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(parse(text, &got, &err), -EPROTONOSUPPORT);
 	ck_assert_ptr_nonnull(strstr(err.text, "use a newer protofs"));
 }
@@ -222,7 +222,7 @@ END_TEST
 START_TEST(test_gone)
 {
 	struct manifest m = trickle(), got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	m.segment_count = 2;
 	segments[0] = (struct manifest_segment){.uuid = segments[0].uuid, .gone = true};
 	struct buf text = print(&m);
@@ -284,7 +284,7 @@ END_TEST
 START_TEST(test_refused)
 {
 	struct manifest got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(parse(refused[_i].text, &got, &err), -EBADMSG);
 	ck_assert_msg(strstr(err.text, refused[_i].why) != nullptr, "%s: %s", refused[_i].text,
 		      err.text);
@@ -294,7 +294,7 @@ END_TEST
 START_TEST(test_taken)
 {
 	struct manifest got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(parse("{" HEAD ",\"segments\":[],\"new\":{\"n\":[1,null,{\"n\":2}]},"
 			       "\"newer\":-1.5e3,\"full\":false}",
 			       &got, &err),

@@ -92,7 +92,7 @@ static void delete_manifest(uint64_t n)
 static int64_t find(const char *text)
 {
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = restore_point_find(stack, true, &err, &point);
 	if (r < 0) {
 		ck_assert_int_eq(err.code, r);
@@ -228,7 +228,7 @@ START_TEST(test_recorded_loss)
 	ck_assert_int_eq(find(nullptr), 3 * BLOCK);
 	ck_assert_int_eq(manifest_chain_read(stack, nullptr, &chain), 0);
 	ck_assert_int_eq(
-		coverage_find(stack, &chain, &(struct coverage_query){0}, nullptr, &coverage), 0);
+		coverage_find(stack, &chain, &(struct coverage_query){}, nullptr, &coverage), 0);
 	ck_assert_uint_eq(coverage.segments->blocks, 3 * BLOCK);
 	coverage_done(&coverage);
 	manifest_chain_done(&chain);
@@ -247,7 +247,7 @@ START_TEST(test_lost_full_manifest)
 {
 	struct restore_point point;
 
-	put_manifest_of((struct manifest){0}, 1,
+	put_manifest_of((struct manifest){}, 1,
 			&(struct manifest_segment){.uuid = owner, .length = 1, .class = 6});
 	put_manifest((struct manifest){.since = 40, .pruned = 40}, 41, 0, false);
 	put_object(P0, BLOCK, 'a');

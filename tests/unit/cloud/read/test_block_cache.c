@@ -59,7 +59,7 @@ static void put_blocks(unsigned count)
 
 static void open_cache(unsigned blocks)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	const struct block_cache_options options = {.dir = dir,
 						    .server = "1",
 						    .size_max = (uint64_t)blocks * DISK,
@@ -106,7 +106,7 @@ static void check_read(unsigned number, uint64_t offset, size_t size)
 	uint8_t want[BLOCK], *have = malloc(size + 1);
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t got;
 	fill(number, want);
 	int r = block_cache_read(cache, key_of(number, key), have, size, offset, &got, &head, &err);
@@ -229,7 +229,7 @@ START_TEST(missing_objects)
 {
 	char data[4];
 	size_t got = 7;
-	struct reterr err = {0};
+	struct reterr err = {};
 	open_cache(10);
 	const char *key = "wal/" U "/00000000009999999999";
 	ck_assert_int_eq(block_cache_read(cache, key, data, 4, 0, &got, nullptr, &err), -ENOENT);
@@ -259,7 +259,7 @@ START_TEST(errors_pass)
 	store = faulty;
 	open_cache(10);
 	for (size_t i = 0; i < ARRAY_SIZE(codes); i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		faulty_store_set_down(faulty, codes[i]);
 		ck_assert_int_eq(
 			block_cache_read(cache, key_of(1, key), data, 4, 0, &got, nullptr, &err),
@@ -275,7 +275,7 @@ START_TEST(an_object_larger_than_a_block)
 {
 	static uint8_t data[BLOCK + 1];
 	size_t got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	open_cache(10);
 	ck_assert_int_eq(block_store_put(memory, "owner", data, sizeof(data), 0, nullptr), 0);
 	ck_assert_int_eq(block_cache_read(cache, "owner", data, 4, 0, &got, nullptr, &err), -EFBIG);
@@ -511,7 +511,7 @@ END_TEST
 
 START_TEST(no_directory)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	const struct block_cache_options options = {
 		.dir = "/nonexistent/x", .server = "1", .block_size = BLOCK};
 	cache = nullptr;

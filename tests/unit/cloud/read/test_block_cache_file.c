@@ -135,7 +135,7 @@ START_TEST(a_hostile_header_is_refused)
 		{60 + BLOCK_ETAG_SIZE - 1, {'x'}, 1},
 		{132, {'W'}, 1},
 		{132 + 127, {'x'}, 1},
-		{140, {0}, 1},
+		{140, {}, 1},
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(changes); i++) {
 		uint8_t bytes[CACHE_FILE_HEADER_SIZE];

@@ -77,7 +77,7 @@ static uint64_t length_known(void *arg, const struct uuid *segment)
 
 static void open_reader(uint64_t cache_blocks)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	const struct block_cache_options options = {
 		.dir = dir,
 		.server = "1",
@@ -137,7 +137,7 @@ static size_t check_read(uint64_t offset, size_t size)
 {
 	uint8_t *data = malloc(size);
 	size_t got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = reader->ops->read(reader, &uuid, data, size, offset, &got, &err);
 	ck_assert_msg(r == 0, "at %llu: %s", (unsigned long long)offset, err.text);
 	ck_assert_uint_gt(got, 0);
@@ -152,7 +152,7 @@ static int read_fails(uint64_t offset)
 {
 	char data[16];
 	size_t got = 77;
-	last = (struct reterr){0};
+	last = (struct reterr){};
 	int r = reader->ops->read(reader, &uuid, data, sizeof(data), offset, &got, &last);
 	ck_assert_int_lt(r, 0);
 	ck_assert_int_eq(last.code, r);
@@ -215,7 +215,7 @@ START_TEST(errors_say_what_to_do)
 		uint64_t frame;
 		char data[4];
 		size_t got;
-		struct reterr err = {0};
+		struct reterr err = {};
 		faulty_store_set_down(faulty, cases[i].from);
 		int r = reader->ops->read(reader, &uuid, data, 4, 0, &got, &err);
 		ck_assert_int_eq(r, cases[i].to);
@@ -282,7 +282,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 	open_reader(400);
 	char data[400];
 	size_t got;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(reader->ops->read(reader, &uuid, data, 400, 0, &got, &err), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, "overlapping delta"));
 	ck_assert_uint_eq(check_read(0, 299), 299);
@@ -402,7 +402,7 @@ END_TEST
 static uint64_t frame_before(uint64_t offset)
 {
 	uint64_t frame = 12345678;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = reader->ops->frame_before(reader, &uuid, offset, &frame, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	return frame;
@@ -547,7 +547,7 @@ START_TEST(frames)
 		}
 	}
 	uint64_t frame;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(reader->ops->frame_before(reader, &uuid, 6 * BLOCK, &frame, &err),
 			 -ENOENT);
 	ck_assert_uint_eq(frame_before(5 * BLOCK + 299), 5 * BLOCK + 200);
@@ -680,7 +680,7 @@ enum { THREADS = 4 };
  */
 static size_t read_stubbornly(uint64_t offset, uint8_t *data, size_t size)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t got = 0;
 	int r = -EAGAIN;
 	for (unsigned i = 0; i < 20 && (r == -EAGAIN || r == -EBADMSG); i++)

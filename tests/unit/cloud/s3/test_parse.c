@@ -139,7 +139,7 @@ static int parse_error(const char *text, struct s3_xml_error *ret)
 
 START_TEST(an_error_document)
 {
-	struct s3_xml_error error = {0};
+	struct s3_xml_error error = {};
 	const char *text = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>A</Code>"
 			   "<Message>b &lt;c&gt; d</Message><Region>eu-west-3</Region>"
 			   "<Endpoint>e</Endpoint><Nested><Code>no</Code></Nested>"
@@ -248,7 +248,7 @@ static const char listing[] =
 
 START_TEST(a_page)
 {
-	struct names names = {0};
+	struct names names = {};
 	struct s3_xml_page page;
 	size_t size = strlen(listing);
 	for (size_t piece = 1; piece <= size; piece++) {
@@ -269,7 +269,7 @@ END_TEST
 
 static int parse_text(const char *text)
 {
-	struct names names = {0};
+	struct names names = {};
 	struct s3_xml_page page;
 	return parse_list(text, strlen(text), 4096, &names, &page);
 }
@@ -308,7 +308,7 @@ START_TEST(pages_that_are_refused)
 
 	/* More entries than were asked for. */
 	struct buf many = {.max = 1 << 20};
-	struct names names = {0};
+	struct names names = {};
 	struct s3_xml_page page;
 	ck_assert_int_eq(buf_append_text(&many, "<ListBucketResult>"), 0);
 	for (unsigned i = 0; i <= S3_PAGE_MAX; i++)
@@ -324,7 +324,7 @@ END_TEST
 
 START_TEST(without_memory)
 {
-	struct names names = {0};
+	struct names names = {};
 	struct s3_xml_page page;
 	struct s3_xml_error error;
 	const char *text = "<Error><Code>A</Code><Message>m</Message></Error>";
@@ -398,7 +398,7 @@ static const struct {
 START_TEST(error_classification)
 {
 	struct s3_error error = {.status = meanings[_i].status};
-	struct reterr err = {0};
+	struct reterr err = {};
 	strcpy(error.code, meanings[_i].code);
 	ck_assert_msg(s3_error_render(&error, "GET", "x", nullptr) == meanings[_i].error, "%u %s",
 		      error.status, error.code);

@@ -57,7 +57,7 @@ static int load(const char *config, struct s3_options options)
 {
 	write_file("config", config);
 	s3_settings_done(&settings);
-	err = (struct reterr){0};
+	err = (struct reterr){};
 	options.bucket = "bucket";
 	return s3_settings_load(&options, &err, &settings);
 }
@@ -109,7 +109,7 @@ static const struct {
 
 START_TEST(a_profile_leads_to_its_origin)
 {
-	int r = load(profiles[_i].config, (struct s3_options){0});
+	int r = load(profiles[_i].config, (struct s3_options){});
 	if (profiles[_i].refusal) {
 		ck_assert_int_eq(r, -EACCES);
 		ck_text(profiles[_i].refusal);
@@ -137,7 +137,7 @@ START_TEST(addresses)
 					  "http://localhost/a b",
 					  "file:///HUSH",
 					  "localhost"};
-	const struct s3_options none = {0}, instance = {.instance_role = true};
+	const struct s3_options none = {}, instance = {.instance_role = true};
 	for (size_t i = 0; i < ARRAY_SIZE(good); i++) {
 		set("AWS_CONTAINER_CREDENTIALS_FULL_URI", good[i]);
 		ck_assert_int_eq(load("", instance), 0);
@@ -290,7 +290,7 @@ START_TEST(renewal_holds_up_no_request)
 	struct s3_renewer *renewer = nullptr;
 	struct s3_credentials *keys = nullptr;
 	ck_assert_int_eq(load("[default]\ncredential_process = sh -c 'echo >>runs; . ./script'\n",
-			      (struct s3_options){0}),
+			      (struct s3_options){}),
 			 0);
 	ck_assert_int_eq(s3_renewer_new(&settings.chain, "", &fake, &renewer), 0);
 	write_file("script", SESSION("first", "01"));

@@ -60,7 +60,7 @@ static void set(const char *name, const char *value)
 static int load(struct s3_options options)
 {
 	s3_settings_done(&settings);
-	err = (struct reterr){0};
+	err = (struct reterr){};
 	if (!options.bucket)
 		options.bucket = "bucket";
 	int r = s3_settings_load(&options, &err, &settings);
@@ -84,14 +84,14 @@ static void ck_key(const char *key)
 
 START_TEST(nothing_at_all)
 {
-	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
+	ck_assert_int_eq(load((struct s3_options){}), -EACCES);
 	ck_text("AWS_ACCESS_KEY_ID");
 	ck_text("credentials=FILE");
 	set("AWS_ACCESS_KEY_ID", "K");
-	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
+	ck_assert_int_eq(load((struct s3_options){}), -EACCES);
 	ck_text("the environment has an access key but no secret");
 	set("AWS_SECRET_ACCESS_KEY", "");
-	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
+	ck_assert_int_eq(load((struct s3_options){}), -EACCES);
 }
 END_TEST
 
@@ -99,7 +99,7 @@ START_TEST(the_environment)
 {
 	set("AWS_ACCESS_KEY_ID", "K");
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("K");
 	ck_assert_str_eq(settings.chain.keys->token, "");
 	ck_assert_str_eq(settings.region, "us-east-1");
@@ -111,7 +111,7 @@ START_TEST(the_environment)
 	set("AWS_DEFAULT_REGION", "eu-west-1");
 	set("AWS_ENDPOINT_URL", "https://one.example:8443");
 	set("AWS_CA_BUNDLE", "/dev/null");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_str_eq(settings.chain.keys->token, "T");
 	ck_assert_str_eq(settings.region, "eu-west-1");
 	ck_assert_str_eq(settings.endpoint.host, "one.example:8443");
@@ -119,7 +119,7 @@ START_TEST(the_environment)
 
 	set("AWS_REGION", "eu-west-2");
 	set("AWS_ENDPOINT_URL_S3", "https://two.example");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_str_eq(settings.region, "eu-west-2");
 	ck_assert_str_eq(settings.endpoint.host, "two.example");
 
@@ -132,10 +132,10 @@ START_TEST(the_environment)
 	ck_assert_str_eq(settings.ca_bundle, "/dev/zero");
 
 	set("AWS_REGION", "a/../b");
-	ck_assert_int_eq(load((struct s3_options){0}), -EINVAL);
+	ck_assert_int_eq(load((struct s3_options){}), -EINVAL);
 	set("AWS_REGION", "");
 	set("AWS_CA_BUNDLE", "/nonexistent/bundle");
-	ck_assert_int_eq(load((struct s3_options){0}), -EINVAL);
+	ck_assert_int_eq(load((struct s3_options){}), -EINVAL);
 	ck_text("/nonexistent/bundle");
 }
 END_TEST
@@ -154,7 +154,7 @@ START_TEST(aws_config_files)
 		   "[profile config]\n" KEYS("C") "[unprefixed]\n" KEYS(
 			   "U") "[profile sso]\nsso_session = x\n",
 		   0600);
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("D");
 	ck_assert_str_eq(settings.chain.keys->secret, "HUSH-D");
 	ck_assert_str_eq(settings.region, "eu-west-1");
@@ -162,7 +162,7 @@ START_TEST(aws_config_files)
 	ck_assert(!settings.endpoint.virtual_host && settings.chain.source.again);
 
 	set("AWS_PROFILE", "other");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("O");
 	ck_assert_str_eq(settings.chain.keys->token, "T");
 	ck_assert_str_eq(settings.region, "eu-west-2");
@@ -171,7 +171,7 @@ START_TEST(aws_config_files)
 	/* The environment's keys count more, the option more still. */
 	set("AWS_ACCESS_KEY_ID", "K");
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("K");
 	ck_assert_str_eq(settings.region, "eu-west-2");
 	ck_assert_int_eq(load((struct s3_options){.profile = "config"}), 0);
@@ -213,7 +213,7 @@ START_TEST(an_endpoint_is_never_ignored)
 		   "  Aws_Secret_Access_Key = HUSH#;-D\r\n",
 		   0600);
 	write_file(".aws/config", endpoint_forms[_i], 0600);
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("D");
 	ck_assert_str_eq(settings.chain.keys->secret, "HUSH#;-D");
 	ck_assert_str_eq(settings.endpoint.host, "e.example");
@@ -229,10 +229,10 @@ START_TEST(the_credentials_file_overrides_and_refers_to_the_config)
 		   0600);
 	write_file(".aws/credentials", "[default]\ns3 =\n addressing_style = path\n" KEYS("D"),
 		   0600);
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert(settings.endpoint.aws && !settings.endpoint.virtual_host);
 	write_file(".aws/credentials", "[default]\nservices = own\n" KEYS("D"), 0600);
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_str_eq(settings.endpoint.host, "e.example");
 }
 END_TEST
@@ -243,13 +243,13 @@ START_TEST(input_that_may_hide_an_endpoint_is_refused)
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
 	write_file(".aws/config", "[default]\nservices = gone\n[profile two words]\nregion = r-2\n",
 		   0600);
-	ck_assert_int_eq(load((struct s3_options){0}), -EINVAL);
+	ck_assert_int_eq(load((struct s3_options){}), -EINVAL);
 	ck_text("[services gone]");
 	set("AWS_PROFILE", "two words");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_str_eq(settings.region, "r-2");
 	set("AWS_PROFILE", "tow words");
-	ck_assert_int_eq(load((struct s3_options){0}), -EACCES);
+	ck_assert_int_eq(load((struct s3_options){}), -EACCES);
 	ck_text("no profile \"tow words\"");
 	set("AWS_PROFILE", "");
 
@@ -257,7 +257,7 @@ START_TEST(input_that_may_hide_an_endpoint_is_refused)
 	ck_assert_ptr_nonnull(file);
 	ck_assert_uint_eq(fwrite("\xff\xfe[\0d\0", 1, 6, file), 6);
 	ck_assert_int_eq(fclose(file), 0);
-	ck_assert_int_eq(load((struct s3_options){0}), -EINVAL);
+	ck_assert_int_eq(load((struct s3_options){}), -EINVAL);
 	ck_text("UTF-8");
 }
 END_TEST
@@ -268,15 +268,15 @@ START_TEST(configured_endpoints_can_be_ignored)
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
 	set("AWS_ENDPOINT_URL_S3", "https://e.example");
 	set("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert(settings.endpoint.aws);
 	ck_assert_int_eq(load((struct s3_options){.endpoint = "https://o.example"}), 0);
 	ck_assert_str_eq(settings.endpoint.host, "o.example");
 	set("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "False");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_str_eq(settings.endpoint.host, "e.example");
 	set("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "1");
-	ck_assert_int_eq(load((struct s3_options){0}), -EINVAL);
+	ck_assert_int_eq(load((struct s3_options){}), -EINVAL);
 	ck_text("true or false");
 }
 END_TEST
@@ -286,7 +286,7 @@ START_TEST(other_hosts_of_aws)
 	set("AWS_ACCESS_KEY_ID", "K");
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
 	set("AWS_USE_FIPS_ENDPOINT", "true");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert(settings.endpoint.fips && !settings.endpoint.dual_stack);
 	ck_assert_int_eq(load((struct s3_options){.endpoint = "https://o.example"}), -EINVAL);
 	ck_text("AWS_USE_FIPS_ENDPOINT");
@@ -295,7 +295,7 @@ START_TEST(other_hosts_of_aws)
 		   "[default]\nuse_fips_endpoint = true\ns3 =\n use_dualstack_endpoint = true\n",
 		   0600);
 	set("AWS_USE_FIPS_ENDPOINT", "false");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert(!settings.endpoint.fips && settings.endpoint.dual_stack);
 	struct buf host = {.max = 512};
 	settings.endpoint.fips = true;
@@ -321,7 +321,7 @@ START_TEST(a_role_comes_before_keys)
 	for (size_t i = 0; i < ARRAY_SIZE(roles); i++) {
 		(void)snprintf(config, sizeof(config), "[default]\n%s", roles[i]);
 		write_file(".aws/config", config, 0600);
-		ck_assert_int_eq(load((struct s3_options){0}), i == 0 ? -EACCES : 0);
+		ck_assert_int_eq(load((struct s3_options){}), i == 0 ? -EACCES : 0);
 		if (i == 0)
 			ck_text("role_arn");
 		else
@@ -332,24 +332,24 @@ START_TEST(a_role_comes_before_keys)
 	 * file.
 	 */
 	write_file(".aws/config", "[default]\ncredential_process = /x\n" KEYS("C"), 0600);
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("D");
 	write_file(".aws/credentials", "", 0600);
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_int_eq(settings.chain.origin, S3_ORIGIN_PROCESS);
 	/* The environment's keys come before all of them. */
 	set("AWS_ACCESS_KEY_ID", "K");
 	set("AWS_SECRET_ACCESS_KEY", "HUSH");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("K");
 	set("AWS_ACCESS_KEY_ID", "");
 	set("AWS_SECRET_ACCESS_KEY", "");
 	write_file(".aws/config", "[default]\n" KEYS("C"), 0600);
 	set("AWS_WEB_IDENTITY_TOKEN_FILE", "/x");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_key("C");
 	set("AWS_ROLE_ARN", "arn:aws:iam::1:role/r");
-	ck_assert_int_eq(load((struct s3_options){0}), 0);
+	ck_assert_int_eq(load((struct s3_options){}), 0);
 	ck_assert_int_eq(settings.chain.origin, S3_ORIGIN_WEB_IDENTITY);
 }
 END_TEST

@@ -33,7 +33,7 @@ static char dir[64];
 static const struct s3_options *options_with(const struct s3_options *changed)
 {
 	static struct s3_options options;
-	options = changed ? *changed : (struct s3_options){0};
+	options = changed ? *changed : (struct s3_options){};
 	if (!options.bucket)
 		options.bucket = "bucket";
 	if (!options.prefix)
@@ -636,7 +636,7 @@ static const char *const several[] = {KEY, KEY5, "owner"};
 
 static int delete_several(void)
 {
-	err = (struct reterr){0};
+	err = (struct reterr){};
 	return block_store_delete_all(store, several, ARRAY_SIZE(several), &err);
 }
 
@@ -962,7 +962,7 @@ START_TEST(a_listing)
 	      .body = PAGE("<IsTruncated>false</IsTruncated>",
 			   ITEM(PRE KEY) ITEM(PRE KEY "%2B0000000001-0000000002")
 				   ITEM(PRE KEY5 "+0000000001-0000000002"))});
-	struct names names = {0};
+	struct names names = {};
 	ck_assert_int_eq(list("", "", &names), 0);
 	ck_assert_str_eq(names.text, "owner\nroots/00000000000000000001\n" KEY "\n" KEY
 				     "+0000000001-0000000002\n" KEY5 "+0000000001-0000000002\n");
@@ -988,7 +988,7 @@ static void pass_a_long_time(void)
 START_TEST(a_listing_without_an_answer)
 {
 	OPEN({.result = -EAGAIN, .meanwhile = pass_a_long_time});
-	ck_assert_int_eq(list("", "", &(struct names){0}), -EAGAIN);
+	ck_assert_int_eq(list("", "", &(struct names){}), -EAGAIN);
 	ck_text("the bucket does not answer");
 	ck_text("delete markers");
 	done();
@@ -1001,7 +1001,7 @@ START_TEST(a_listing_of_a_part)
 	      .body = PAGE("",
 			   ITEM(PRE KEY) ITEM(PRE KEY "%2B0000000001-0000000002") ITEM(PRE KEY5))},
 	     {.head = LIST_HEAD, .body = PAGE(MORE("x"), ITEM(PRE KEY) ITEM(PRE KEY5))});
-	struct names names = {0};
+	struct names names = {};
 	/* AFTER counts whether or not the server knows it. */
 	ck_assert_int_eq(list("wal/" U "/", KEY, &names), 0);
 	ck_assert_str_eq(names.text, KEY "+0000000001-0000000002\n" KEY5 "\n");
@@ -1022,7 +1022,7 @@ START_TEST(a_prefix_with_a_space)
 		{.head = LIST_HEAD, .body = PAGE("", ITEM("my+data/owner"))},
 		{.head = LIST_HEAD, .body = PAGE("", ITEM("my%20data/owner"))},
 	};
-	struct names names = {0};
+	struct names names = {};
 	clean_environment();
 	open_with(&(struct s3_options){.prefix = "my data"}, replies, 2);
 	for (unsigned i = 0; i < 2; i++) {
@@ -1042,7 +1042,7 @@ START_TEST(listings_that_are_refused)
 	     {.head = LIST_HEAD, .body = "Welcome!"},
 	     {.head = LIST_HEAD, .body = "<ListBucketResult>" ITEM(PRE KEY)},
 	     {.head = LIST_HEAD, .body = PAGE("", "<Contents><Key>x</Key></Contents>")});
-	struct names names = {0};
+	struct names names = {};
 	for (size_t i = 0; i < script.count; i++) {
 		ck_assert_int_eq(list("", "", &names), -EIO);
 		ck_text("LIST bucket/some/prefix/: ");
@@ -1060,7 +1060,7 @@ START_TEST(a_listing_that_loops)
 	     {.head = "HTTP/1.1 404 N\n"},
 	     {.head = "HTTP/1.1 403 F\n", .body = ERROR_XML("AccessDenied", "")},
 	     {.head = LIST_HEAD, .body = PAGE("", ITEM(PRE KEY)), .result = -EAGAIN});
-	struct names names = {0};
+	struct names names = {};
 	ck_assert_int_eq(list("", "", &names), -EIO);
 	ck_text("repeats a page");
 	ck_assert_int_eq(list("", "", &names), -EACCES);
@@ -1086,7 +1086,7 @@ static const struct script_reply memory_replies[] = {
 /* Everything once. The first error ends it. */
 static int use_all(void)
 {
-	struct names names = {0};
+	struct names names = {};
 	struct block_head head;
 	char data[8];
 	script_init(&script, memory_replies, ARRAY_SIZE(memory_replies));

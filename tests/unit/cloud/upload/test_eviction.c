@@ -143,7 +143,7 @@ START_TEST(hot_parts_stay_while_colder_ones_are_uploaded)
 	struct upload_table table;
 
 	upload_table_init(&table, PART);
-	ck_assert_int_eq(upload_table_add(&table, &(struct uuid){0}, &segment), 0);
+	ck_assert_int_eq(upload_table_add(&table, &(struct uuid){}, &segment), 0);
 	segment->here = true;
 	segment->listed_n = 1;
 	segment->full = segment->listed = PART;

@@ -17,7 +17,7 @@ static uint64_t check_sum(struct source_model *model, struct upload_tails *tails
 			  const struct uuid *uuid, uint64_t length)
 {
 	static uint8_t buffer[BLOCK];
-	CLEANUP(upload_tails_done) struct upload_tails none = {0};
+	CLEANUP(upload_tails_done) struct upload_tails none = {};
 	struct segment_source_ops ops = *model->source.ops;
 	struct hash wanted, got;
 
@@ -37,7 +37,7 @@ static uint64_t check_sum(struct source_model *model, struct upload_tails *tails
 
 START_TEST(a_checksum_reads_only_new_bytes)
 {
-	CLEANUP(upload_tails_done) struct upload_tails tails = {0};
+	CLEANUP(upload_tails_done) struct upload_tails tails = {};
 	const struct uuid log = source_model_uuid(1), data = source_model_uuid(2);
 	struct source_model model;
 
@@ -61,7 +61,7 @@ END_TEST
 
 START_TEST(the_pause_lasts_until_all_callers_have_joined)
 {
-	struct upload_gather gather = {0};
+	struct upload_gather gather = {};
 
 	upload_gather_join(&gather, 990); /* during the last round */
 	upload_gather_begin(&gather, 8, 1000, 32);
@@ -76,7 +76,7 @@ END_TEST
 
 START_TEST(the_pause_is_short_if_no_caller_returns)
 {
-	struct upload_gather gather = {0};
+	struct upload_gather gather = {};
 
 	upload_gather_begin(&gather, 1, 1000, 32);
 	ck_assert_uint_eq(upload_gather_end_ms(&gather), 0);

@@ -42,7 +42,7 @@ static void setup(void)
 
 static void start_with(struct uploader_options options)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	options.block_size = BLOCK;
 	options.host = "here";
 	options.report = on_report;
@@ -85,7 +85,7 @@ static void teardown(void)
 
 static void flush(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = uploader_flush(uploader, 100000, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -280,7 +280,7 @@ static void *wait_thread(void *arg)
 {
 	struct waiter *w = arg;
 	struct remote_keeper *keeper = uploader_keeper(uploader);
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = w->root > 0 ? keeper->ops->wait_root(keeper, w->root, w->caller, &err)
 			    : keeper->ops->wait_bytes(keeper, &w->length, 1, w->caller, &err);
 	atomic_store(&w->result, r);
@@ -751,7 +751,7 @@ START_TEST(test_another_bucket)
 {
 	const struct faulty_options bucket = {.seed = 1, .anonymous = true};
 	const bool repaired = _i == 1;
-	struct reterr err = {0};
+	struct reterr err = {};
 	unsigned objects = 0;
 	source_model_append(&source, log_number, 2 * BLOCK + 5);
 	faulty_store_set(net, &bucket);
@@ -840,7 +840,7 @@ START_TEST(test_bad_journal)
 {
 	const struct uploader_options options = {.block_size = BLOCK,
 						 .store = source_model_uuid(9)};
-	struct reterr err = {0};
+	struct reterr err = {};
 	start();
 	source_model_append(&source, log_number, 100);
 	flush();
@@ -876,7 +876,7 @@ static struct cloud_check_result check_as(bool deep, bool repair, const struct u
 	const struct cloud_check_options options = {
 		.deep = deep, .repair = repair, .owner = as, .found = on_found};
 	struct cloud_check_result result;
-	struct reterr err = {0};
+	struct reterr err = {};
 	findings = fixes = 0;
 	int r = cloud_check(&source.source, below, BLOCK, &options, &result, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
@@ -913,7 +913,7 @@ START_TEST(test_check)
 	ck_assert_uint_eq(findings, 1);
 	ck_assert_ptr_nonnull(strstr(last_finding.text, key));
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(restore_point_find(below, false, &err, &point), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, key));
 	(void)check(false, true);
@@ -951,7 +951,7 @@ START_TEST(test_gaps)
 	const struct uuid mine = source_model_uuid(1), strange = source_model_uuid(7);
 	const uint64_t length = 5 * BLOCK + 150;
 	char uuid[UUID_TEXT_LENGTH + 1], key[BLOCK_KEY_MAX + 1];
-	struct reterr err = {0};
+	struct reterr err = {};
 	source_model_append(&source, log_number, 5 * BLOCK + 100);
 	start();
 	flush();
@@ -1055,7 +1055,7 @@ START_TEST(test_check_replaces)
 	source.segments[0].unreadable = false;
 	source.segments[0].evicted = 0;
 	/* Another store has put a manifest, so this store no longer owns the remote. */
-	struct uploader_status status = {0};
+	struct uploader_status status = {};
 	start();
 	uploader_status(uploader, &status);
 	stop();

@@ -194,7 +194,7 @@ START_TEST(claims_outlive_pruning_and_prove_a_position)
 		ck_assert_int_eq(includes(&other), TIMELINE_INCLUDED);
 		other.claim.session++;
 		ck_assert_int_eq(includes(&other), TIMELINE_DIVERGED);
-		other.claim = (struct cloud_claim){0}; /* as an older version knows it */
+		other.claim = (struct cloud_claim){}; /* as an older version knows it */
 		ck_assert_int_eq(includes(&other), TIMELINE_INCLUDED);
 		other.epoch += SESSIONS;
 		ck_assert_int_eq(includes(&other), TIMELINE_DIVERGED);

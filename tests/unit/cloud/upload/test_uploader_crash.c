@@ -96,7 +96,7 @@ static bool live(struct story *s, struct writer *w)
 static void check_whole(struct story *s, bool journal_lost)
 {
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = restore_point_find(&s->remote->base, true, &err, &point);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(point.root.seq, s->source.root.seq);
@@ -283,7 +283,7 @@ static void step_in_any_order(struct story *s, struct writer *w, struct flights 
 /* The last delta of a commit is sent beside its blocks, but no manifest lists it before them. */
 START_TEST(test_a_delta_overtakes_blocks)
 {
-	struct flights flights = {0};
+	struct flights flights = {};
 
 	synchronous = true;
 	for (uint64_t seed = 1; seed <= 120; seed++) {

@@ -22,7 +22,7 @@ static struct uuid uuid;
 
 static void start(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = uploader_start(&source.source, remote, &options, &err, &uploader);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -35,7 +35,7 @@ static void stop(void)
 
 static void flush(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = uploader_flush(uploader, UINT64_MAX, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -43,7 +43,7 @@ static void flush(void)
 static struct manifest_chain read_chain(void)
 {
 	struct manifest_chain chain;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = manifest_chain_read(remote, &err, &chain);
 	ck_assert_msg(r == 0, "%s", err.text);
 	return chain;
@@ -165,9 +165,9 @@ static uint64_t count_problems(struct segment_ranges *gone)
 /* Stops the uploader. */
 static void check_whole(void)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges gone = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges gone = {};
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	flush();
 	ck_assert_uint_eq(uploader_audit_status(uploader).unrepaired, 0);
@@ -468,7 +468,7 @@ END_TEST
 
 START_TEST(bytes_without_a_copy_are_reported_until_they_are_lost)
 {
-	CLEANUP(segment_ranges_done) struct segment_ranges gone = {0};
+	CLEANUP(segment_ranges_done) struct segment_ranges gone = {};
 
 	upload_first(_i);
 	stop();
@@ -590,7 +590,7 @@ START_TEST(a_new_leader_of_a_large_remote_repairs_and_sweeps_later)
 	block_store_status(remote, &after);
 	ck_assert_uint_le(after.requests[BLOCK_REQUEST_PUT] - before.requests[BLOCK_REQUEST_PUT],
 			  10);
-	CLEANUP(restore_point_done) struct restore_point point = {0};
+	CLEANUP(restore_point_done) struct restore_point point = {};
 	ck_assert_int_eq(restore_point_find(remote, true, nullptr, &point), 0);
 }
 END_TEST
@@ -635,7 +635,7 @@ START_TEST(a_sweep_keeps_the_deltas_that_a_segment_ends_in)
 		ck_assert_int_eq(uploader_scrub(uploader, &stale.segment, &offset, nullptr), 0);
 	}
 	ck_assert_uint_lt(rewritten, source.count / 2);
-	CLEANUP(restore_point_done) struct restore_point point = {0};
+	CLEANUP(restore_point_done) struct restore_point point = {};
 	ck_assert_int_eq(restore_point_find(remote, true, nullptr, &point), 0);
 }
 END_TEST
@@ -703,7 +703,7 @@ END_TEST
 /* By _i, the segment has a lost range and so no checksum, or its last part is evicted. */
 START_TEST(changed_local_bytes_are_found_in_an_incomplete_segment)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	if (_i == 0)
 		segment->lost_to = 10;
@@ -726,7 +726,7 @@ END_TEST
 /* By _i, the next upload would be a delta, a carried delta, a full block, or the last block. */
 START_TEST(changed_local_bytes_supersede_no_object)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	upload_first(0);
 	stop();

@@ -30,7 +30,7 @@ static void start(void)
 						 .store = store,
 						 .host = "here",
 						 .disk_max = disk_max};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = uploader_start(&source.source, remote, &options, &err, &uploader);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -51,7 +51,7 @@ static void teardown(void)
 
 static void flush(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = uploader_flush(uploader, 100000, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -72,9 +72,9 @@ static struct uploader_status wait_state(enum uploader_state state)
 /* Writes the record with which the fsck of earlier versions discarded the segment's lost tail. */
 static int give_up(const struct uuid *uuid)
 {
-	CLEANUP(upload_plan_done) struct upload_plan plan = {0};
-	CLEANUP(buf_done) struct buf record = {0};
-	struct source_segment seen = {0};
+	CLEANUP(upload_plan_done) struct upload_plan plan = {};
+	CLEANUP(buf_done) struct buf record = {};
+	struct source_segment seen = {};
 	struct upload_segment *s;
 
 	(void)source.source.ops->find(&source.source, uuid, &seen);
@@ -109,8 +109,8 @@ static int tell(void *arg, const struct upload_witnessed *segment)
 
 static struct told ask(void)
 {
-	struct told told = {0};
-	struct reterr err = {0};
+	struct told told = {};
+	struct reterr err = {};
 	uint64_t writes = source.journal_writes;
 	int r = upload_witness(&source.source, &store, BLOCK, tell, &told, nullptr, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
@@ -139,7 +139,7 @@ START_TEST(the_journal_records_completed_puts)
 	start();
 	flush();
 	stop();
-	struct told told = {0};
+	struct told told = {};
 	struct source_root root;
 	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, &root, nullptr),
 			 0);
@@ -184,8 +184,8 @@ END_TEST
 
 START_TEST(a_corrupt_or_foreign_journal_proves_nothing)
 {
-	struct told told = {0};
-	struct reterr err = {0};
+	struct told told = {};
+	struct reterr err = {};
 	source_model_append(&source, log_number, 100);
 	start();
 	flush();
@@ -297,7 +297,7 @@ START_TEST(nothing_is_uploaded_past_a_local_loss)
 	 * reason.
 	 */
 	source_model_publish(&source, log_number);
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(uploader_flush(uploader, 100000, nullptr, &err), -EROFS);
 	ck_assert_msg(strstr(err.text, "lost its data"), "%s", err.text);
 	struct uploader_status status;
@@ -326,7 +326,7 @@ START_TEST(a_restored_segment_is_compared)
 {
 	enum { SIZE = 3 * BLOCK + 100 };
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr err = {0};
+	struct reterr err = {};
 	source_model_append(&source, log_number, SIZE);
 	start();
 	flush();
@@ -368,7 +368,7 @@ END_TEST
 START_TEST(a_silently_restored_segment_is_compared)
 {
 	enum { SIZE = 4 * BLOCK };
-	struct reterr err = {0};
+	struct reterr err = {};
 	source_model_append(&source, log_number, SIZE);
 	source_model_finish(&source, log_number);
 	start();
@@ -502,7 +502,7 @@ static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
 static unsigned learn(void)
 {
 	unsigned asked = 0;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = upload_witness_learn(&source.source, &store, BLOCK, remote_of, &asked, &err);
 	ck_assert_msg(r == (asked > 0), "%s", err.text);
 	return asked;
@@ -582,7 +582,7 @@ static void repair_remote(void)
 	const struct cloud_check_options options = {
 		.deep = true, .repair = true, .owner = &store, .found = on_found};
 	struct cloud_check_result result;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = cloud_check(&source.source, remote, BLOCK, &options, &result, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -665,7 +665,7 @@ static void put_garbage(uint64_t n)
 
 static int check_chain(void)
 {
-	struct reterr finding = {0}, err = {0};
+	struct reterr finding = {}, err = {};
 	int r = cloud_chain_check(&source.source, remote, &store, BLOCK, &finding, &err);
 	ck_assert_msg(r >= 0, "%s", err.text);
 	ck_assert(r == 0 || finding.code != 0);
@@ -674,9 +674,8 @@ static int check_chain(void)
 
 static void renew_chain(void)
 {
-	struct reterr err = {0};
-	int r = cloud_chain_renew(&source.source, remote, &store, &(struct lineage){0}, BLOCK,
-				  &err);
+	struct reterr err = {};
+	int r = cloud_chain_renew(&source.source, remote, &store, &(struct lineage){}, BLOCK, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -700,7 +699,7 @@ static uint64_t upload_some(void)
 START_TEST(a_lost_manifest_is_uploaded_again)
 {
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t newest;
 	source_model_append(&source, log_number, 1);
 	newest = upload_some();
@@ -721,7 +720,7 @@ START_TEST(a_lost_manifest_is_uploaded_again)
 	case 4:
 		put_garbage(newest);
 		ck_assert_int_eq(cloud_chain_renew(&source.source, remote, &store,
-						   &(struct lineage){0}, BLOCK, nullptr),
+						   &(struct lineage){}, BLOCK, nullptr),
 				 -EROFS);
 		remove_manifests(newest, newest); /* as fsck does, once it has a copy */
 		break;
@@ -755,7 +754,7 @@ END_TEST
 START_TEST(a_remote_that_has_advanced_is_left_alone)
 {
 	struct source_model copy;
-	struct reterr err = {0};
+	struct reterr err = {};
 	source_model_append(&source, log_number, 1);
 	(void)upload_some();
 	source_model_init(&copy, 0);
@@ -763,7 +762,7 @@ START_TEST(a_remote_that_has_advanced_is_left_alone)
 	uint64_t newest = upload_some(), writes = copy.journal_writes;
 	remove_manifests(newest - 1, newest - 1);
 	ck_assert_int_eq(
-		cloud_chain_renew(&copy.source, remote, &store, &(struct lineage){0}, BLOCK, &err),
+		cloud_chain_renew(&copy.source, remote, &store, &(struct lineage){}, BLOCK, &err),
 		-EROFS);
 	ck_assert_ptr_nonnull(strstr(err.text, "not written by this store"));
 	ck_assert_uint_eq(copy.journal_writes, writes);

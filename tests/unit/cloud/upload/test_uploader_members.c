@@ -218,9 +218,9 @@ static void act(void)
 static void check_remote(bool all)
 {
 	const struct source_model *m = &world.writer->source;
-	uint64_t lengths[SEGMENTS_MAX] = {0};
+	uint64_t lengths[SEGMENTS_MAX] = {};
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = restore_point_find(&world.remote->base, false, &err, &point);
 	if (r == -ENOENT && !all)

@@ -676,7 +676,7 @@ START_TEST(test_lists)
 	}
 	writer_settle(&rig.writer, &rig.random);
 	struct manifest_chain chain;
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t requests = rig.remote->requests;
 	int r = manifest_chain_read(&rig.remote->base, &err, &chain);
 	ck_assert_msg(r == 0, "%s", err.text);

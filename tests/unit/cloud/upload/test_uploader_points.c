@@ -28,8 +28,8 @@ static void setup(void)
 	remote = watch_new();
 	source_model_init(&source, 0);
 	source.pins = true;
-	ck_assert_int_eq(faulty_store_new(&remote->base, &(struct faulty_options){0}, &net), 0);
-	start((struct uploader_member){0});
+	ck_assert_int_eq(faulty_store_new(&remote->base, &(struct faulty_options){}, &net), 0);
+	start((struct uploader_member){});
 }
 
 static void teardown(void)
@@ -140,7 +140,7 @@ START_TEST(an_outage_releases_the_pin_and_a_flush_awaits_the_next_point)
 	run(20);
 	ck_assert_ptr_null(writer.io.point.pin);
 	overwrite();
-	faulty_store_set(net, &(struct faulty_options){0});
+	faulty_store_set(net, &(struct faulty_options){});
 	while (writer.plan->round.closed < ticket)
 		run(1);
 	ck_assert_uint_eq(remote_state(), 2);
@@ -169,7 +169,7 @@ START_TEST(a_restart_keeps_the_time_of_the_point_and_the_lag)
 	overwrite();
 	writer_kill(&writer);
 	source.points += hour_ms * 1000000;
-	start((struct uploader_member){0});
+	start((struct uploader_member){});
 	run_until_round();
 	ck_assert_uint_eq(writer.plan->chain.point_ns, point_ns);
 	ck_assert_uint_ge(upload_lag_ms(writer.plan, now_ms), hour_ms);

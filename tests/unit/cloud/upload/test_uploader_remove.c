@@ -131,7 +131,7 @@ static bool is_whole(const struct manifest_chain *chain, const struct head *head
 static struct manifest_chain read_from(uint64_t n)
 {
 	struct manifest_chain chain;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = manifest_chain_read_at(&world.remote->base, n, &err, &chain);
 	ck_assert_msg(r == 0, "seed %llu: manifest %llu: %s", (unsigned long long)world.seed,
 		      (unsigned long long)n, err.text);
@@ -156,8 +156,8 @@ static void check_objects(uint64_t n)
 {
 	struct manifest_chain chain = read_from(n);
 	struct coverage coverage;
-	struct reterr err = {0};
-	int r = coverage_find(&world.remote->base, &chain, &(struct coverage_query){0}, &err,
+	struct reterr err = {};
+	int r = coverage_find(&world.remote->base, &chain, &(struct coverage_query){}, &err,
 			      &coverage);
 	ck_assert_msg(r == 0 && coverage.damage.code == 0,
 		      "seed %llu: a reader of manifest %llu: %s", (unsigned long long)world.seed,

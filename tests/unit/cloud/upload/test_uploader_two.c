@@ -170,7 +170,7 @@ static void check_barrier(const struct restore_point *point)
 static void check_restore(void)
 {
 	struct restore_point point;
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = restore_point_find(&world.remote->base, false, &err, &point);
 	if (r == -ENOENT)
 		return;
@@ -203,7 +203,7 @@ static void check_confirmed(const struct side *side)
 	for (size_t i = 0; i < side->confirmed_count; i++) {
 		struct manifest manifest;
 		struct hash hash;
-		struct reterr err = {0};
+		struct reterr err = {};
 		int r = manifest_get(&world.remote->base, side->confirmed[i], &err, &manifest,
 				     &hash, nullptr);
 		ck_assert_msg(r == 0, "%s", err.text);

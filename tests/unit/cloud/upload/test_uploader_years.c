@@ -83,7 +83,7 @@ static size_t check_state(uint64_t n)
 {
 	CLEANUP(manifest_chain_done) struct manifest_chain chain = {.count = 0};
 	const uint64_t requests = world.requests;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_msg(manifest_chain_read_at(world.remote, n, &err, &chain) == 0, "%s", err.text);
 	ck_assert_uint_lt(world.requests - requests, UPLOAD_RUN_EVERY + 40);
@@ -122,8 +122,8 @@ static void check_retention(void)
 /* What `--at` finds for the time of manifest N. */
 static void check_point_in_time(uint64_t n)
 {
-	CLEANUP(restore_point_done) struct restore_point point = {0};
-	struct reterr err = {0};
+	CLEANUP(restore_point_done) struct restore_point point = {};
+	struct reterr err = {};
 
 	ck_assert_msg(history_find(world.remote, world.put_ms[n] * 1000000, false, &err, &point) ==
 			      0,
@@ -183,7 +183,7 @@ START_TEST(three_years_level_off)
 	const bool full_size = getenv("PROTOFS_TEST_FULL_SIZE") != nullptr;
 	const uint32_t live = full_size ? 40000 : 100, churn = full_size ? 206 : 4;
 	const unsigned years = THOROUGH ? 3 : 1;
-	uint64_t peaks[3][MEASURES] = {{0}};
+	uint64_t peaks[3][MEASURES] = {{}};
 
 	start(_i == 1, full_size ? YEAR : 150);
 	fill(live);

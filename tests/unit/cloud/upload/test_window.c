@@ -41,7 +41,7 @@ static uint64_t settle(struct upload_window *window, const struct link *link, ui
 
 START_TEST(the_window_fits_the_link)
 {
-	struct upload_window window = {0};
+	struct upload_window window = {};
 	uint64_t now_ms = 0;
 
 	ck_assert_uint_eq(upload_window_blocks(&window, 0, BLOCK, now_ms), 1);
@@ -52,7 +52,7 @@ END_TEST
 START_TEST(the_window_follows_a_link_that_slows_down)
 {
 	const struct link fast = {.shared_mb = 1000, .each_mb = 500};
-	struct upload_window window = {0};
+	struct upload_window window = {};
 	uint64_t now_ms = 0;
 
 	ck_assert_uint_eq(settle(&window, &fast, &now_ms), TRANSFERS);
@@ -65,7 +65,7 @@ END_TEST
 
 START_TEST(the_next_block_is_written_before_the_window_drains)
 {
-	struct upload_window window = {0};
+	struct upload_window window = {};
 	uint64_t now_ms = 0;
 
 	for (uint64_t count = settle(&window, &links[0], &now_ms); count > 0; count--)

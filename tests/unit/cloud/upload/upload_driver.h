@@ -222,7 +222,7 @@ struct writer {
 
 static inline int load_one(void *arg, const void *record, size_t size)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = upload_plan_load(arg, (struct slice){.data = record, .size = size}, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	return r;

@@ -98,7 +98,7 @@ START_TEST(each_object_counts_once_whatever_races_with_the_census)
 {
 	for (unsigned seed = 0; seed < 500; seed++) {
 		struct model m = {.random = seed};
-		uint64_t sums[2] = {0};
+		uint64_t sums[2] = {};
 
 		for (unsigned i = 0; i < OBJECTS; i++)
 			m.exists[i] = chance(&m, 2);
@@ -131,7 +131,7 @@ END_TEST
 
 START_TEST(manifests_before_a_full_one_are_history_but_claims_stay)
 {
-	struct ledger ledger = {0};
+	struct ledger ledger = {};
 	char key[BLOCK_KEY_MAX + 1];
 
 	ledger_open(&ledger, 0, 1);
@@ -157,7 +157,7 @@ START_TEST(traffic_counts_for_a_day)
 {
 	enum { DAY_S = 86400 };
 	const struct traffic_sum one = {{[TRAFFIC_PUTS] = 1}};
-	struct traffic traffic = {0};
+	struct traffic traffic = {};
 	uint64_t now_s = 1800000000;
 
 	for (uint64_t hours = 1; hours <= 60; hours++) {
@@ -176,7 +176,7 @@ START_TEST(archived_segments_need_no_account)
 	const struct uuid live = {{1, [6] = 0x70}}, old = {{2, [6] = 0x70}},
 			  recent = {{3, [6] = 0x70}};
 	char key[BLOCK_KEY_MAX + 1];
-	struct ledger ledger = {0};
+	struct ledger ledger = {};
 
 	ledger_open(&ledger, 0, 0);
 	ledger_set_gone(&ledger, &live, false);

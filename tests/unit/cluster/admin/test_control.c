@@ -139,7 +139,7 @@ static struct cluster clusters[2];
 
 static void begin(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	temp_dir_make(top);
 	members_begin(&members, top);
@@ -181,8 +181,8 @@ static int ask(const struct control_request *request, struct buf *answer, struct
 /* Issues a join token on the first member, and parses it. */
 static void token(uint32_t valid_s, struct join_token *ret)
 {
-	CLEANUP(buf_done) struct buf token_text = {0};
-	struct reterr err = {0};
+	CLEANUP(buf_done) struct buf token_text = {};
+	struct reterr err = {};
 
 	int r = ask(&(struct control_request){.type = CONTROL_INVITE, .valid_s = valid_s},
 		    &token_text, &err);
@@ -202,9 +202,9 @@ static int join(const struct join_token *token, struct membership *ret, struct r
 
 START_TEST(every_member_reports_its_status)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct cluster_status status;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = ask(&(struct control_request){.type = CONTROL_STATUS}, &answer, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
@@ -246,7 +246,7 @@ static int enroll(const struct secret *secret, enum secret_purpose purpose,
 {
 	const struct uuid store = {{9}};
 	const struct slice proven = {.data = store.bytes, .size = sizeof(store.bytes)};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(secret_prove(secret, purpose, proven, token->secret), 0);
 	*ret = (struct membership){.identity = {.listen = "127.0.0.1:0", .address = "c:1"}};
@@ -255,13 +255,13 @@ static int enroll(const struct secret *secret, enum secret_purpose purpose,
 
 START_TEST(only_the_secret_replaces_a_member)
 {
-	CLEANUP(membership_done) struct membership first = {0};
-	CLEANUP(membership_done) struct membership second = {0};
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(membership_done) struct membership first = {};
+	CLEANUP(membership_done) struct membership second = {};
+	CLEANUP(buf_done) struct buf answer = {};
 	const struct control_request replace = {.type = CONTROL_REPLACE, .address = "c:1"};
-	struct discovery found = {0};
-	struct join_token token = {0};
-	struct reterr err = {0};
+	struct discovery found = {};
+	struct join_token token = {};
+	struct reterr err = {};
 
 	(void)strcpy(token.address, clusters[0].identity.address);
 	ck_assert_int_eq(discovery_ask(&other, token.address, &found, &err), -EACCES);
@@ -284,10 +284,10 @@ END_TEST
 
 START_TEST(a_token_admits_one_member)
 {
-	CLEANUP(membership_done) struct membership joined = {0};
-	CLEANUP(membership_done) struct membership second = {0};
-	CLEANUP(buf_done) struct buf answer = {0};
-	struct reterr err = {0};
+	CLEANUP(membership_done) struct membership joined = {};
+	CLEANUP(membership_done) struct membership second = {};
+	CLEANUP(buf_done) struct buf answer = {};
+	struct reterr err = {};
 	struct identity identity;
 	struct join_token token_text;
 
@@ -313,9 +313,9 @@ END_TEST
 /* Its own member is not running. */
 START_TEST(another_member_answers)
 {
-	CLEANUP(membership_done) struct membership joined = {0};
-	CLEANUP(buf_done) struct buf answer = {0};
-	struct reterr err = {0};
+	CLEANUP(membership_done) struct membership joined = {};
+	CLEANUP(buf_done) struct buf answer = {};
+	struct reterr err = {};
 	struct identity identity;
 	struct join_token token_text;
 	uint32_t node;
@@ -337,8 +337,8 @@ END_TEST
 
 START_TEST(a_token_expires)
 {
-	CLEANUP(membership_done) struct membership joining = {0};
-	struct reterr err = {0};
+	CLEANUP(membership_done) struct membership joining = {};
+	struct reterr err = {};
 	struct join_token token_text;
 
 	token(0, &token_text);
@@ -349,9 +349,9 @@ END_TEST
 
 START_TEST(a_token_stays_valid_after_a_failed_join)
 {
-	CLEANUP(membership_done) struct membership failed = {0};
-	CLEANUP(membership_done) struct membership joining = {0};
-	struct reterr err = {0};
+	CLEANUP(membership_done) struct membership failed = {};
+	CLEANUP(membership_done) struct membership joining = {};
+	struct reterr err = {};
 	struct join_token token_text;
 
 	token(3600, &token_text);
@@ -365,10 +365,10 @@ END_TEST
 
 START_TEST(the_oldest_of_many_tokens_is_dropped)
 {
-	CLEANUP(membership_done) struct membership refused = {0};
-	CLEANUP(membership_done) struct membership joining = {0};
+	CLEANUP(membership_done) struct membership refused = {};
+	CLEANUP(membership_done) struct membership joining = {};
 	struct join_token first, second, token_text;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	token(3600, &first);
 	token(3700, &second);
@@ -381,9 +381,9 @@ END_TEST
 
 START_TEST(the_leader_removes_members)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(buf_done) struct buf answer = {};
 	struct control_request request = {.type = CONTROL_REMOVE, .node = 7};
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(ask(&request, &answer, &err), -ENOENT);
 	ck_assert_str_eq(err.text, "there is no member 7");
@@ -405,8 +405,8 @@ END_TEST
 
 START_TEST(non_members_can_only_present_a_token)
 {
-	CLEANUP(buf_done) struct buf answer = {0};
-	struct reterr err = {0};
+	CLEANUP(buf_done) struct buf answer = {};
+	struct reterr err = {};
 	struct join_token token_text;
 
 	token(3600, &token_text);
@@ -439,7 +439,7 @@ static const char *const bad_tokens[] = {
 
 START_TEST(a_truncated_token_is_refused)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct join_token token_text;
 
 	ck_assert_int_eq(join_token_parse(bad_tokens[_i], &token_text, &err), -EINVAL);

@@ -37,8 +37,8 @@ static const struct {
 
 START_TEST(an_address_must_be_reachable)
 {
-	struct identity identity = {0};
-	struct reterr err = {0};
+	struct identity identity = {};
+	struct reterr err = {};
 
 	int r = membership_set_addresses(places[_i].listen, places[_i].address, &identity, &err);
 	ck_assert_msg(r == (places[_i].listens ? 0 : -EINVAL), "%d, %s", r, err.text);
@@ -54,9 +54,9 @@ END_TEST
 
 START_TEST(a_sole_member_can_move)
 {
-	CLEANUP(membership_done) struct membership membership = {0};
+	CLEANUP(membership_done) struct membership membership = {};
 	const struct identity place = {.listen = "127.0.0.1:2", .address = "b:2"};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct identity identity;
 	struct member_state state;
 

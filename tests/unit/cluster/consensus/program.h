@@ -245,7 +245,7 @@ static void publish(struct program *p, struct sim_member *m)
 /* Replaces a segment, as garbage collection does. */
 static void replace(struct program *p, struct sim_member *m)
 {
-	struct source_segment old = {0}, new;
+	struct source_segment old = {}, new;
 	uint32_t skip = (uint32_t)sim_random(&p->sim, m->store.count + 1);
 
 	if (p->replacement_count == PROMISES_MAX)
@@ -360,7 +360,7 @@ static void run_program(struct program *p, struct sim_member *m)
 		return;
 	if (*term != m->core.state.term) {
 		*term = m->core.state.term;
-		p->segments[m - p->sim.members] = (struct uuid){{0}};
+		p->segments[m - p->sim.members] = (struct uuid){{}};
 		p->lengths[m - p->sim.members].length = 0;
 		p->writers++;
 		check_promises(p, m);
@@ -517,7 +517,7 @@ static bool is_member(const struct sim_member *m, const struct sim_member *leade
 
 static bool has_obsolete(struct sim_member *m, struct sim_member *leader)
 {
-	struct source_segment info = {0}, other;
+	struct source_segment info = {}, other;
 
 	while (m->store.source.ops->next(&m->store.source, info.number, &info))
 		if (!leader->store.source.ops->find(&leader->store.source, &info.uuid, &other))

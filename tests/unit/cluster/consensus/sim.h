@@ -193,7 +193,7 @@ static void sim_empty(struct sim_pipe *pipe)
 		pipe->first = (pipe->first + 1) % pipe->capacity;
 	}
 	free(pipe->frames);
-	*pipe = (struct sim_pipe){0};
+	*pipe = (struct sim_pipe){};
 }
 
 /* The client loses the connection. The server still receives what is in flight. */
@@ -214,7 +214,7 @@ static void sim_free(struct sim_connection *c, struct sim *sim)
 {
 	sim_hang_up(c, sim);
 	sim_empty(&c->there);
-	*c = (struct sim_connection){0};
+	*c = (struct sim_connection){};
 }
 
 static bool sim_apart(const struct sim *sim, unsigned a, unsigned b)
@@ -640,7 +640,7 @@ static void sim_join(struct sim_member *m, uint32_t node, const struct cluster_c
 	m->node = node;
 	m->disk = (struct member_state){.config = *config};
 	m->disk.config.term = 0;
-	m->record = (struct commit_record){0};
+	m->record = (struct commit_record){};
 	m->out = false;
 	sim_start(m);
 }

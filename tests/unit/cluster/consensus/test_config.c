@@ -37,7 +37,7 @@ static int decode(const struct buf *bytes, struct cluster_config *ret)
 
 START_TEST(survives_a_round_trip)
 {
-	CLEANUP(buf_done) struct buf bytes = {0};
+	CLEANUP(buf_done) struct buf bytes = {};
 	struct cluster_config config = three(), back;
 
 	(void)memset(config.members[0].address, 'x', MEMBER_ADDRESS_MAX);
@@ -61,7 +61,7 @@ END_TEST
 
 START_TEST(etcd_and_leases_round_trip_and_truncation_is_refused)
 {
-	CLEANUP(buf_done) struct buf bytes = {0};
+	CLEANUP(buf_done) struct buf bytes = {};
 	struct cluster_config config = three(), back;
 
 	config.etcd = (struct etcd_settings){.urls = "https://e", .cert = "/c", .key = "/k"};
@@ -84,7 +84,7 @@ END_TEST
 
 START_TEST(a_truncated_list_is_refused)
 {
-	CLEANUP(buf_done) struct buf bytes = {0};
+	CLEANUP(buf_done) struct buf bytes = {};
 	struct cluster_config config = three(), back;
 
 	encode(&config, &bytes);
@@ -98,7 +98,7 @@ END_TEST
 
 START_TEST(invalid_configurations_are_refused)
 {
-	CLEANUP(buf_done) struct buf bytes = {0};
+	CLEANUP(buf_done) struct buf bytes = {};
 	struct cluster_config config, back;
 
 	config = three();

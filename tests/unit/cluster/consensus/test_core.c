@@ -20,7 +20,7 @@ static void run_seed(struct program *p, uint64_t seed, unsigned members)
 	struct reterr err;
 	struct sim_member *leader = nullptr;
 
-	*p = (struct program){0};
+	*p = (struct program){};
 	sim_init(&p->sim, seed, 5, members);
 	for (unsigned i = 0; i < ROUNDS; i++)
 		round_of(p);
@@ -71,7 +71,7 @@ START_TEST(a_successor_leads_before_any_timeout)
 
 	for (uint64_t seed = 0; seed < 100; seed++) {
 		const unsigned members = 2 + (unsigned)(seed % 4);
-		p = (struct program){0};
+		p = (struct program){};
 		sim_init(&p.sim, seed, members, members);
 		p.sim.calm = true;
 		struct sim_member *leader = run_until_settled(&p);
@@ -92,7 +92,7 @@ END_TEST
 /* Replaces the only segment of M, if there is one, by one of WRITE_MAX bytes. */
 static void rewrite(struct program *p, struct sim_member *m)
 {
-	struct source_segment old = {0}, new = begin_segment(p, m);
+	struct source_segment old = {}, new = begin_segment(p, m);
 
 	(void)m->store.source.ops->next(&m->store.source, 0, &old);
 	put(p, m, &new, WRITE_MAX);
@@ -210,7 +210,7 @@ START_TEST(a_new_generation_is_committed_only_with_the_next_point)
 	static struct program p;
 	struct core_step step;
 
-	p = (struct program){0};
+	p = (struct program){};
 	sim_init(&p.sim, 1, 2, 2);
 	p.sim.calm = true;
 	struct sim_member *m = run_until_settled(&p);

@@ -100,12 +100,12 @@ static void write_synced(struct sim_member *m, size_t size)
 /* The check of liveness. Writes SIZE bytes on each new leader, and returns the first one that commits them. */
 static struct sim_member *commit_within(uint64_t time_ms, size_t size)
 {
-	uint64_t terms[SIM_MEMBERS_MAX] = {0}, lengths[SIM_MEMBERS_MAX] = {0};
+	uint64_t terms[SIM_MEMBERS_MAX] = {}, lengths[SIM_MEMBERS_MAX] = {};
 
 	for (const uint64_t until_ms = sim->now_ms + time_ms; sim->now_ms < until_ms; round_of(p)) {
 		for (unsigned i = 0; i < sim->count; i++) {
 			struct sim_member *m = &sim->members[i];
-			struct source_segment segment = {0};
+			struct source_segment segment = {};
 			if (!can_write(m))
 				continue;
 			if (terms[i] != m->core.state.term) {

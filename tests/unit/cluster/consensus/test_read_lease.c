@@ -26,7 +26,7 @@ static void run_for(uint64_t time_ms)
 /* Returns the leader of a calm cluster in which every member has a lease. */
 static struct sim_member *begin(uint64_t seed, unsigned members)
 {
-	p = (struct program){0};
+	p = (struct program){};
 	sim_init(&p.sim, seed, members, members);
 	p.sim.calm = p.sim.shared = true;
 	struct sim_member *leader = run_until_settled(&p);
@@ -46,7 +46,7 @@ static uint64_t change(struct sim_member *leader, const struct sim_member *stuck
 {
 	const uint64_t began_ms = p.sim.now_ms, answered = p.answered;
 
-	p.segments[leader - p.sim.members] = (struct uuid){{0}};
+	p.segments[leader - p.sim.members] = (struct uuid){{}};
 	write_more(&p, leader);
 	sync_all(&p, leader);
 	p.sim.stuck = stuck;
@@ -80,7 +80,7 @@ START_TEST(no_read_is_stale)
 	uint64_t answered = 0, reads = 0;
 
 	for (uint64_t seed = seeds.first; seed < seeds.first + seeds.count; seed++) {
-		p = (struct program){0};
+		p = (struct program){};
 		sim_init(&p.sim, seed, 5, 2 + (unsigned)(seed % 4));
 		p.sim.shared = true;
 		for (unsigned i = 0; i < ROUNDS; i++) {
@@ -176,7 +176,7 @@ START_TEST(a_first_lease_waits_for_the_flush)
 
 	slow->paused_until_ms = UINT64_MAX;
 	(void)change(leader, slow);
-	core_peer(&leader->core, slow->node)->lease = (struct peer_lease){0}; /* no lag is known */
+	core_peer(&leader->core, slow->node)->lease = (struct peer_lease){}; /* no lag is known */
 	slow->paused_until_ms = 0;
 	run_for(READ_LEASE_MS / 2);
 	ck_assert(core_peer(&leader->core, slow->node)->lease.enlisted && !has_lease(slow));
@@ -212,8 +212,8 @@ START_TEST(a_follower_that_was_not_sent_everything_is_not_enlisted)
 	sync_all(&p, leader);
 	run_for(READ_LEASE_MS + SLACK_MS);
 	ck_assert(p.answered == 1 && peer->phase == PEER_REPLICATING);
-	peer->lease = (struct peer_lease){0}; /* no lag is known */
-	read_lease_take_request(&leader->core, slow->node, &(struct message){0});
+	peer->lease = (struct peer_lease){}; /* no lag is known */
+	read_lease_take_request(&leader->core, slow->node, &(struct message){});
 	ck_assert(!peer->lease.enlisted);
 	sim_done(&p.sim);
 }
@@ -294,7 +294,7 @@ END_TEST
 
 START_TEST(without_the_setting_nobody_asks_for_a_lease)
 {
-	p = (struct program){0};
+	p = (struct program){};
 	sim_init(&p.sim, 1, 3, 3);
 	p.sim.calm = true;
 	(void)run_until_settled(&p);

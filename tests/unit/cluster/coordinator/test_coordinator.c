@@ -207,7 +207,7 @@ static struct sim_member *commit_within(uint64_t ms)
 {
 	struct program *p = &world.program;
 	const unsigned first = p->promise_count;
-	uint64_t asked[SIM_MEMBERS_MAX] = {0};
+	uint64_t asked[SIM_MEMBERS_MAX] = {};
 
 	for (const uint64_t until_ms = sim->now_ms + ms; sim->now_ms < until_ms;) {
 		for (unsigned i = 0; i < sim->count; i++) {
@@ -217,7 +217,7 @@ static struct sim_member *commit_within(uint64_t ms)
 				continue;
 			asked[i] = m->disk.term;
 			check_promises(p, m);
-			p->segments[i] = (struct uuid){{0}};
+			p->segments[i] = (struct uuid){{}};
 			write_more(p, m);
 			sync_all(p, m);
 		}

@@ -35,7 +35,7 @@ static const struct {
 START_TEST(is_split_and_joined)
 {
 	struct address address;
-	struct reterr err = {0};
+	struct reterr err = {};
 	char again[MEMBER_ADDRESS_MAX + 1];
 
 	int r = address_split(texts[_i].text, &address, &err);
@@ -54,7 +54,7 @@ START_TEST(a_name_that_cannot_be_found)
 {
 	char text[MEMBER_ADDRESS_MAX + 1];
 	int sockets[ADDRESS_SOCKETS_MAX];
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	/* No part of a name has more than 63 letters, so no server is asked. */
 	memset(text, 'x', 70);
@@ -67,7 +67,7 @@ END_TEST
 START_TEST(all_addresses_get_the_same_port)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint16_t first, other;
 
 	int count = address_listen("*:0", sockets, &err);
@@ -86,7 +86,7 @@ START_TEST(a_name_is_connected)
 {
 	enum { PATIENCE_MS = 120000 };
 	int sockets[ADDRESS_SOCKETS_MAX], fd;
-	struct reterr err = {0};
+	struct reterr err = {};
 	char text[32];
 	uint16_t port;
 

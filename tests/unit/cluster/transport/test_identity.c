@@ -27,7 +27,7 @@ static void end(void)
 START_TEST(survives_a_round_trip)
 {
 	struct identity written, found;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct stat st;
 
 	ck_assert_int_eq(identity_read(top, &found, &err), -ENOENT);
@@ -87,7 +87,7 @@ static const struct {
 START_TEST(says_what_is_damaged)
 {
 	struct identity identity;
-	struct reterr err = {0};
+	struct reterr err = {};
 	const struct slice text = {.data = (const uint8_t *)files[_i].text,
 				   .size = strlen(files[_i].text)};
 

@@ -91,7 +91,7 @@ END_TEST
 START_TEST(a_failed_lookup_keeps_the_answer)
 {
 	struct host_addresses found;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_uint_eq(find("fails"), 10);
 	atomic_store(&first, 0);

@@ -25,7 +25,7 @@ static char address[32];
 
 static void begin(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	temp_dir_make(top);
 	members_begin(&members, top);
@@ -66,7 +66,7 @@ static void *accept_one(void *arg)
 
 static void answer_begin(struct answer *answer)
 {
-	*answer = (struct answer){0};
+	*answer = (struct answer){};
 	ck_assert_int_eq(pthread_create(&answer->thread, nullptr, accept_one, answer), 0);
 }
 
@@ -80,7 +80,7 @@ static struct link *answer_end(struct answer *answer)
 /* Both ends of a link from two to one. */
 static void connect_two(struct link **ret_dialled, struct link **ret_accepted)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct answer answer;
 
 	answer_begin(&answer);
@@ -100,7 +100,7 @@ static int send_bytes(struct link *link, uint8_t type, const void *data, size_t 
 static void expect(struct link *link, uint8_t type, const void *data, size_t size)
 {
 	CLEANUP(buf_done) struct buf got = {.max = LINK_FRAME_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint8_t got_type;
 
 	int r = link->ops->receive(link, PATIENCE_MS, &got_type, &got, &err);
@@ -155,7 +155,7 @@ static int dial_refused(const struct identity *identity, uint32_t node, struct r
 
 START_TEST(another_authority_is_refused)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct members others;
 	struct identity stranger;
 
@@ -169,7 +169,7 @@ END_TEST
 
 START_TEST(an_expired_certificate_is_refused)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct identity expired;
 
 	members_add(&members, "expired", 3, time(nullptr) - 10, &expired);
@@ -180,7 +180,7 @@ END_TEST
 
 START_TEST(an_unexpected_member_is_refused)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct answer answer;
 	struct link *link;
 
@@ -196,7 +196,7 @@ START_TEST(an_unauthenticated_peer_is_limited)
 	static const uint8_t large[16384];
 	uint8_t fingerprint[CA_FINGERPRINT_SIZE];
 	CLEANUP(buf_done) struct buf got = {.max = LINK_FRAME_MAX};
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct answer answer;
 	struct link *a, *b;
 	uint8_t type;
@@ -227,7 +227,7 @@ END_TEST
 START_TEST(silence_and_garbage_block_no_other_peer)
 {
 	enum { SILENT = 40 }; /* more than the pending handshakes */
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct link *a, *b;
 	int silent[SILENT], loud;
 
@@ -263,7 +263,7 @@ static void *say_garbage(void *arg)
 START_TEST(another_service_on_the_port_is_named)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct link *link;
 	char other[32];
 	pthread_t thread;
@@ -289,7 +289,7 @@ END_TEST
 START_TEST(a_port_that_is_taken)
 {
 	struct listener *second;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct identity identity = one;
 
 	(void)strcpy(identity.listen, address);

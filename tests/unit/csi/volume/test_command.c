@@ -16,7 +16,7 @@ static int run(const char *program, struct reterr *err)
 
 START_TEST(a_late_command_is_terminated_and_reaped)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(run("sh", &err), -ETIMEDOUT);
 	ck_assert_ptr_nonnull(strstr(err.text, "timed out"));
@@ -26,7 +26,7 @@ END_TEST
 
 START_TEST(a_missing_program_is_named)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(run("/nonexistent/protofs", &err), -ENOENT);
 	ck_assert_ptr_nonnull(strstr(err.text, "/nonexistent/protofs"));

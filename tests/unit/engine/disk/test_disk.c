@@ -40,7 +40,7 @@ static const struct variant *variant;
 
 static struct disk *open_posix(enum disk_path path)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct disk *ret = nullptr;
 	int r = disk_posix_open(dir, path, &err, &ret);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
@@ -697,7 +697,7 @@ END_TEST
 static void find_refused(void)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(variants); i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		struct disk *probe = nullptr;
 		if (variants[i].kind != POSIX)
 			continue;

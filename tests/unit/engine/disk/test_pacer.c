@@ -76,7 +76,7 @@ enum { COMMITS = 1, BULK = 2, BOTH = COMMITS | BULK };
 
 static struct counts run(unsigned active, uint64_t seconds)
 {
-	struct counts counts = {0};
+	struct counts counts = {};
 
 	for (const uint64_t end = world.now + seconds * SECOND; world.now < end;) {
 		struct actor *next = active & COMMITS ? &world.actors[0] : &world.actors[1];
@@ -162,7 +162,7 @@ END_TEST
 START_TEST(a_long_write_is_measured_before_it_ends)
 {
 	enum { SLICE_US = 2500, SPEED = PIECE * (SECOND / SLICE_US) };
-	struct pacer pacer = {0};
+	struct pacer pacer = {};
 	uint64_t now = SECOND;
 
 	pacer_note_commit(&pacer, now, now - MS);

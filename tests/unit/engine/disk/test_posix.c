@@ -121,7 +121,7 @@ static struct disk *disk;
 
 static void open_disk(enum disk_path path)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = disk_posix_open(dir, path, &err, &disk);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 }
@@ -224,7 +224,7 @@ START_TEST(test_owner)
 {
 	static const char *const names[] = {"new", "replaced", "d", "d/below", "lock"};
 	enum { USER = 65534 };
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct stat st;
 	char path[128];
 
@@ -270,7 +270,7 @@ END_TEST
 
 START_TEST(test_no_directory)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct disk *none = nullptr;
 	ck_assert_int_eq(disk_posix_open("no-such-directory", DISK_PATH_AUTO, &err, &none),
 			 -ENOENT);
@@ -290,7 +290,7 @@ static int lock_elsewhere(bool exclusive, char text[RETERR_TEXT_SIZE])
 	pid_t pid = fork();
 	ck_assert_int_ge(pid, 0);
 	if (pid == 0) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		struct disk *other = nullptr;
 		int r = disk_posix_open(dir, DISK_PATH_THREADS, &err, &other);
 		if (r == 0)

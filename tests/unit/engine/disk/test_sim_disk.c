@@ -127,7 +127,7 @@ END_TEST
  */
 START_TEST(test_versions)
 {
-	unsigned seen[3] = {0};
+	unsigned seen[3] = {};
 	struct disk_file *file = stable_file("f", 'a', DISK_SECTOR_SIZE);
 	ck_assert_int_eq(put(file, 'b', DISK_SECTOR_SIZE, 0, false), 0);
 	ck_assert_int_eq(put(file, 'c', DISK_SECTOR_SIZE, 0, false), 0);
@@ -375,7 +375,7 @@ START_TEST(test_power)
 	ck_assert_int_eq(disk_flush(file), -EIO);
 	disk_close(file);
 
-	unsigned seen[2] = {0};
+	unsigned seen[2] = {};
 	for (uint64_t seed = 0; seed < SEEDS; seed++) {
 		struct disk *after = sim_disk_crash(disk, seed);
 		size_t size = 0;

@@ -378,7 +378,7 @@ END_TEST
 /* The segment is lost from FROM up to the header of the root's atom, which proves those bytes. */
 static void assert_lost_from(uint64_t from)
 {
-	struct segment_ranges lost = {0};
+	struct segment_ranges lost = {};
 	struct engine *e = open_engine(disk, &slow_flusher);
 
 	ck_assert_int_eq(engine_damage_list(e, ENGINE_DAMAGE_ANY, &lost), 0);

@@ -79,7 +79,7 @@ static void assert_holds(const struct uuid *in, uint8_t count)
 	engine_segment_info(e, segment, &info);
 	ck_assert_uint_eq(info.length, (uint64_t)count * PIECE);
 	for (uint8_t nth = 0; nth < count; nth++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		size_t got;
 		int r = engine_read(e, segment, bytes, PIECE, (uint64_t)nth * PIECE, 0, &got, &err);
 		ck_assert_msg(r == 0 && got == PIECE, "%d %s", r, err.text);
@@ -90,7 +90,7 @@ static void assert_holds(const struct uuid *in, uint8_t count)
 static void publish(const struct uuid *in, uint8_t nth)
 {
 	struct engine_pointer pointer = {.segment = *in, .offset = (uint64_t)nth * PIECE};
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY, &pointer, nullptr, 0, nullptr, &err);
 	ck_assert_msg(r == 0, "publish: %d %s", r, err.text);
 }

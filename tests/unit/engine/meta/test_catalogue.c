@@ -69,7 +69,7 @@ static struct catalogue_record record_of(uint32_t number, uint8_t state, uint64_
 
 static void put(struct catalogue *c, uint32_t number, uint8_t state, uint64_t length)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct catalogue_record record = record_of(number, state, length);
 	ck_assert_msg(catalogue_put(c, &record, &err) == 0, "%s", err.text);
 }
@@ -122,7 +122,7 @@ static void flip(uint64_t offset, unsigned bit)
 static struct catalogue *open_ok(void)
 {
 	struct catalogue *c;
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_msg(open_it(false, &err, &c) == 0, "%s", err.text);
 	return c;
 }
@@ -178,7 +178,7 @@ END_TEST
 START_TEST(bad_records_are_refused)
 {
 	struct catalogue *c = open_ok();
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct catalogue_record r = record_of(0, CATALOGUE_OPEN, 0);
 	ck_assert_int_eq(catalogue_put(c, &r, &err), -EINVAL);
 	r = record_of(CATALOGUE_NUMBER_MAX + 1, CATALOGUE_OPEN, 0);
@@ -188,7 +188,7 @@ START_TEST(bad_records_are_refused)
 	r = record_of(1, CATALOGUE_MARK, 0);
 	ck_assert_int_eq(catalogue_put(c, &r, &err), -EINVAL);
 	r = record_of(1, CATALOGUE_OPEN, 0);
-	r.uuid = (struct uuid){{0}};
+	r.uuid = (struct uuid){{}};
 	ck_assert_int_eq(catalogue_put(c, &r, &err), -EINVAL);
 	put(c, CATALOGUE_NUMBER_MAX, CATALOGUE_OPEN, 0);
 	catalogue_close(c);
@@ -206,7 +206,7 @@ START_TEST(only_one_and_only_its_own_store)
 	put(c, 1, CATALOGUE_OPEN, 0);
 	catalogue_close(c);
 
-	struct reterr err = {0};
+	struct reterr err = {};
 	seen_count = 0;
 	ck_assert_int_eq(catalogue_open(disk, &other, false, see, nullptr, &err, &c), -EBADMSG);
 	ck_assert_uint_eq(seen_count, 0);
@@ -263,7 +263,7 @@ START_TEST(every_flipped_byte_is_damage)
 
 	uint64_t records_end = catalogue_slot_offset(3);
 	for (uint64_t i = 0; i < records_end; i++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		flip(i, i % 8);
 		ck_assert_int_eq(look(&err), -EBADMSG);
 		char at[40];
@@ -313,7 +313,7 @@ START_TEST(a_torn_last_record_is_cut)
 		catalogue_close(c);
 
 		/* The first I bytes got to the disk. */
-		uint8_t zeros[CATALOGUE_RECORD_SIZE] = {0};
+		uint8_t zeros[CATALOGUE_RECORD_SIZE] = {};
 		uint64_t at = catalogue_slot_offset(1);
 		write_bytes(zeros, sizeof(zeros) - i, at + i);
 		ck_assert_int_eq(look(nullptr), 0);
@@ -339,7 +339,7 @@ START_TEST(a_torn_group_is_cut_and_stays_dead)
 		put(c, 1, CATALOGUE_SEALED, 10);
 		catalogue_close(c);
 		for (unsigned i = 0; i < 4; i++) {
-			uint8_t bytes[CATALOGUE_RECORD_SIZE] = {0};
+			uint8_t bytes[CATALOGUE_RECORD_SIZE] = {};
 			struct catalogue_entry entry = {
 				.record = record_of(2 + i, CATALOGUE_OPEN, 0),
 				.slot = 1 + i,
@@ -372,7 +372,7 @@ START_TEST(a_group_with_a_witness_is_damage)
 	put(c, 3, CATALOGUE_SEALED, 10);
 	catalogue_close(c);
 	flip(catalogue_slot_offset(1) + 50, 3);
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(look(&err), -EBADMSG);
 	ck_assert_uint_eq(seen_count, 2);
 	ck_assert_ptr_nonnull(strstr(err.text, "byte 4224"));
@@ -504,7 +504,7 @@ START_TEST(rebuild_replaces_all)
 		record_of(5, CATALOGUE_SEALED, 50),
 		record_of(6, CATALOGUE_REMOVED, 60),
 	};
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(catalogue_rebuild(disk, &store, records, 3, &err), 0);
 	ck_assert_int_eq(look(nullptr), 0);
 	ck_assert_uint_eq(seen_count, 3);
@@ -551,7 +551,7 @@ START_TEST(a_full_disk_still_seals)
 		at += 4096;
 
 	unsigned opened = 0;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct catalogue_record r;
 	do {
 		r = record_of(++opened, CATALOGUE_OPEN, 0);

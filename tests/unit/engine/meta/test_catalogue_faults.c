@@ -78,8 +78,8 @@ static unsigned work(struct catalogue *c, struct model *model, uint64_t from, un
 static struct catalogue *open_it(struct disk *disk, struct found *found)
 {
 	struct catalogue *c;
-	struct reterr err = {0};
-	*found = (struct found){{0}};
+	struct reterr err = {};
+	*found = (struct found){{}};
 	int r = catalogue_open(disk, &store, false, see, found, &err, &c);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	return c;
@@ -117,7 +117,7 @@ static void cut_everywhere(unsigned count, unsigned step)
 {
 	for (uint64_t n = 0;; n += step) {
 		struct disk *disk = new_store(1);
-		struct model model = {{0}, {0}};
+		struct model model = {{}, {}};
 		struct found found;
 		struct catalogue *c = open_it(disk, &found);
 		sim_disk_cut_after(disk, n);
@@ -148,7 +148,7 @@ START_TEST(power_cut_around_a_compaction)
 	cut_everywhere(520, 13);
 	for (uint64_t n = 1005; n < 1060; n++) {
 		struct disk *disk = new_store(1);
-		struct model model = {{0}, {0}};
+		struct model model = {{}, {}};
 		struct found found;
 		struct catalogue *c = open_it(disk, &found);
 		sim_disk_cut_after(disk, n);
@@ -182,7 +182,7 @@ static unsigned work_until_failure(struct catalogue *c, struct disk *disk, struc
 static bool fail_once(enum sim_kind kind, uint64_t nth, int code, bool give_up, uint64_t seed)
 {
 	struct disk *disk = new_store(seed);
-	struct model model = {{0}, {0}};
+	struct model model = {{}, {}};
 	struct found found;
 	struct catalogue *c = open_it(disk, &found);
 	sim_disk_fail(disk, kind, nth, code, false);
@@ -232,7 +232,7 @@ END_TEST
 START_TEST(a_failed_flush_is_never_built_upon)
 {
 	struct disk *disk = new_store(1);
-	struct model model = {{0}, {0}};
+	struct model model = {{}, {}};
 	struct found found;
 	struct catalogue *c = open_it(disk, &found);
 	ck_assert_uint_eq(work(c, &model, 1, 10), 0);
@@ -287,8 +287,8 @@ START_TEST(every_allocation_fails_in_turn)
 	uint64_t n = 0;
 	do {
 		struct disk *disk = new_store(1);
-		struct model model = {{0}, {0}};
-		struct found found = {{0}};
+		struct model model = {{}, {}};
+		struct found found = {{}};
 		struct catalogue *c = nullptr;
 		fault_alloc_fail(++n);
 		int r = catalogue_open(disk, &store, false, see, &found, nullptr, &c);

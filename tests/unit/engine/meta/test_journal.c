@@ -71,7 +71,7 @@ static int load(struct reterr *err)
 
 static void check_loaded(const char *wanted)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = load(&err);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 	ck_assert_str_eq(told, wanted);
@@ -210,7 +210,7 @@ START_TEST(a_flipped_bit_anywhere_before_the_last_record_is_damage)
 {
 	uint64_t last = JOURNAL_HEADER_SIZE + journal_record_span(3) + journal_record_span(3);
 	for (uint64_t at = 0; at < last + journal_record_span(5) - 3; at++) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		new_disk(1);
 		ck_assert_int_eq(append("one"), 0);
 		ck_assert_int_eq(append("two"), 0);
@@ -438,7 +438,7 @@ static void run_cut(uint64_t cut, uint64_t crash, bool *ret_done)
 	disk_free(disk);
 	disk = crashed;
 	open_journal();
-	struct reterr err = {0};
+	struct reterr err = {};
 	r = load(&err);
 	ck_assert_msg(r == 0 && is_possible(told, acknowledged, next),
 		      "cut %u crash %u: %d %s: found '%s', acknowledged '%s'", (unsigned)cut,

@@ -83,7 +83,7 @@ END_TEST
 
 START_TEST(a_missing_store_suggests_init)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct superblock sb;
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_PATH), 0);
@@ -127,7 +127,7 @@ END_TEST
 
 START_TEST(two_bad_copies_are_damage)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct superblock sb = {.node = 99};
 	uint8_t bytes[SUPERBLOCK_COPY_SIZE];
 	superblock_encode(&made, bytes);
@@ -172,7 +172,7 @@ static void newer_version(uint8_t *bytes)
 
 START_TEST(a_newer_version_is_refused_by_name)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct superblock sb;
 	ck_assert_int_eq(read_changed(newer_version, &sb, &err), -ENOTSUP);
 	ck_assert_ptr_nonnull(strstr(err.text, "version 2"));
@@ -225,7 +225,7 @@ static void huge_block_size(uint8_t *bytes)
 
 START_TEST(feature_words)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct superblock sb;
 	ck_assert_int_eq(read_changed(unknown_incompat, &sb, &err), -ENOTSUP);
 	ck_assert_ptr_nonnull(strstr(err.text, "0x8000000000000000"));
@@ -294,7 +294,7 @@ END_TEST
 START_TEST(a_full_disk_keeps_the_old_one)
 {
 	struct disk *small;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct superblock sb;
 	ck_assert_int_eq(disk_memory_new(1, &small), 0);
 	ck_assert_int_eq(superblock_write(small, &made, &err), -ENOSPC);

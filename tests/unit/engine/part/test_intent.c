@@ -142,7 +142,7 @@ static uint64_t cell(uint32_t slot)
 static uint64_t verified_length(struct engine *in)
 {
 	static uint8_t bytes[sizeof(stream)];
-	struct reterr err = {0};
+	struct reterr err = {};
 	size_t got;
 
 	const int r = engine_read(in, engine_segment_find(in, &uuid), bytes, sizeof(bytes), 0, 0,
@@ -491,7 +491,7 @@ END_TEST
 static void repair(const struct engine_fsck_options *options)
 {
 	struct engine_fsck_result result;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_msg(engine_fsck(disk, options, &result, &err) == 0, "%s", err.text);
 }
@@ -565,7 +565,7 @@ static int refuse_data(struct disk *on, struct disk_job *jobs, size_t count)
 START_TEST(a_repair_copies_a_part_that_cannot_be_written)
 {
 	static struct disk_ops failing_ops;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	commit(6, TWO_BLOCKS);
 	kill_engine();

@@ -111,7 +111,7 @@ static void check_roots(struct run *run)
 
 static void open_run(struct run *run)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = root_log_open(run->disk, false, &err, &run->log);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 }

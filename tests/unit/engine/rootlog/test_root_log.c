@@ -110,7 +110,7 @@ static int reopen(bool read_only, struct reterr *err)
 
 static void reopen_ok(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = reopen(false, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -251,7 +251,7 @@ START_TEST(every_flipped_byte_is_seen)
 	publish_to(6);
 	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	for (uint64_t i = 0; i < 6 * ROOT_LOG_RECORD_SIZE; i += FLIP_STEP) {
-		struct reterr err = {0};
+		struct reterr err = {};
 		struct root_record record;
 		char at[60];
 		uint64_t seq = 1 + i / ROOT_LOG_RECORD_SIZE;
@@ -303,7 +303,7 @@ START_TEST(a_damaged_block_at_the_end_is_no_torn_record)
 {
 	enum { GARBAGE = 2 * ROOT_LOG_RECORD_SIZE };
 	static uint8_t garbage[GARBAGE];
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	publish_to(6);
 	for (size_t i = 0; i < sizeof(garbage); i++)
@@ -325,7 +325,7 @@ START_TEST(every_byte_of_kept_is_checked)
 	for (unsigned i = 0; i < ROOT_LOG_KEPT_SIZE; i++) {
 		struct disk_file *file;
 		uint8_t byte;
-		struct reterr err = {0};
+		struct reterr err = {};
 		ck_assert_int_eq(disk_open(disk, ROOT_LOG_KEPT_PATH, DISK_WRITE, &file), 0);
 		ck_assert_int_eq(disk_read_full(file, &byte, 1, i), 0);
 		byte ^= 0x10;
@@ -361,7 +361,7 @@ START_TEST(torn_at_every_sector)
 {
 	for (uint64_t last = 1; last <= 8; last++) {
 		for (unsigned kept = 0; kept < ROOT_LOG_RECORD_SIZE; kept += DISK_SECTOR_SIZE) {
-			uint8_t zeros[ROOT_LOG_RECORD_SIZE] = {0};
+			uint8_t zeros[ROOT_LOG_RECORD_SIZE] = {};
 			teardown();
 			setup();
 			publish_to(last);
@@ -380,7 +380,7 @@ END_TEST
 /* The second sector alone came. */
 START_TEST(torn_front)
 {
-	uint8_t zeros[DISK_SECTOR_SIZE] = {0};
+	uint8_t zeros[DISK_SECTOR_SIZE] = {};
 	publish_to(5);
 	access_bytes(1, zeros, sizeof(zeros), 4 * ROOT_LOG_RECORD_SIZE, true);
 	reopen_ok();
@@ -391,7 +391,7 @@ END_TEST
 /* Lost records, and one of the two sectors of the root after them: none was acknowledged. */
 START_TEST(torn_behind_a_gap)
 {
-	uint8_t zeros[DISK_SECTOR_SIZE] = {0};
+	uint8_t zeros[DISK_SECTOR_SIZE] = {};
 	for (uint64_t seq = 3; seq <= 10; seq++) {
 		struct root_record record = record_of(seq);
 		record.root.payload_size = ENGINE_ROOT_PAYLOAD_MAX;
@@ -434,7 +434,7 @@ START_TEST(a_forged_record_breaks_the_chain)
 {
 	uint8_t bytes[ROOT_LOG_RECORD_SIZE];
 	struct root_log_entry entry;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct root_log_checked checked;
 	publish_to(200);
 	access_bytes(1, bytes, sizeof(bytes), 99 * ROOT_LOG_RECORD_SIZE, false);
@@ -462,7 +462,7 @@ END_TEST
 START_TEST(check_finds_what_open_does_not_read)
 {
 	struct root_log_checked checked;
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct root_record record;
 	publish_to(300);
 	ck_assert_int_eq(root_log_check(root_log, true, note, &err, &checked), 0);
@@ -508,7 +508,7 @@ END_TEST
 
 START_TEST(a_marked_record_is_not_cut)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	publish_to(5);
 	ck_assert_int_eq(root_log_mark(root_log, nullptr), 0);
 	reopen_ok();
@@ -526,8 +526,8 @@ END_TEST
 
 START_TEST(a_mark_makes_a_lost_end_damage)
 {
-	uint8_t zeros[ROOT_LOG_RECORD_SIZE] = {0};
-	struct reterr err = {0};
+	uint8_t zeros[ROOT_LOG_RECORD_SIZE] = {};
+	struct reterr err = {};
 	publish_to(5);
 	access_bytes(1, zeros, sizeof(zeros), 4 * ROOT_LOG_RECORD_SIZE, true);
 	reopen_ok();
@@ -647,7 +647,7 @@ END_TEST
 
 START_TEST(an_empty_new_file_proves_the_record_before_it)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	publish_to(5);
 	fail_publication(6);
 	fail_publication(6);
@@ -665,7 +665,7 @@ END_TEST
 START_TEST(a_lost_file_is_damage)
 {
 	char path[ROOT_LOG_PATH_SIZE];
-	struct reterr err = {0};
+	struct reterr err = {};
 	struct root_record record;
 	publish_to(5);
 	fail_publication(6);
@@ -725,7 +725,7 @@ START_TEST(a_file_far_ahead_is_damage_and_ends)
 		disk_open(disk, "rootlog/04000000000000000000", DISK_WRITE | DISK_CREATE, &file),
 		0);
 	disk_close(file);
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_int_eq(reopen(false, &err), -EBADMSG);
 	ck_assert_ptr_nonnull(strstr(err.text, "missing"));
 }
@@ -788,7 +788,7 @@ static int refuse_first_file(struct disk *d, const char *path, unsigned flags,
 /* The newest file is empty, as after an unclean stop, and the one before cannot be read just now. */
 START_TEST(a_root_that_cannot_be_read_is_not_replaced_by_an_older_one)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	publish_to(3);
 	root_log_distrust_file(root_log);
@@ -915,7 +915,7 @@ static void check_repaired(uint64_t first, uint64_t last, uint64_t lost)
 {
 	struct root_log_checked checked;
 	struct root_record record;
-	struct reterr err = {0};
+	struct reterr err = {};
 	root_log_close(root_log);
 	root_log = nullptr;
 	fixes = 0;
@@ -1194,7 +1194,7 @@ START_TEST(hostile_counts_are_refused)
 		uint8_t bytes[ROOT_LOG_RECORD_SIZE];
 		struct root_record record = record_of(33);
 		struct root_log_entry entry = {.record.epoch = 99};
-		(void)root_log_encode(&record, &(struct hash){{0}}, bytes);
+		(void)root_log_encode(&record, &(struct hash){{}}, bytes);
 		store_le32(bytes + cases[i].offset, cases[i].value);
 		memset(bytes + 112, 0, HASH_SIZE);
 		struct hash sum = hash_of(bytes, sizeof(bytes));

@@ -46,7 +46,7 @@ static int publish(uint64_t version, int result)
 
 static void open_log(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = root_log_open(disk, false, &err, &root_log);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 }

@@ -87,7 +87,7 @@ static void name(const char *text, const struct engine_segment *segment, unsigne
 		       offset);
 	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, nullptr), 0);
 	naming_begin(&naming);
-	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){0}), 0);
+	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){}), 0);
 	naming_end(&naming, &atom);
 }
 
@@ -98,7 +98,7 @@ static bool exists(const struct engine_segment *segment)
 
 static int collect(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	return collect_atoms(&run, &err);
 }
 
@@ -258,7 +258,7 @@ START_TEST(a_name_keeps_what_its_atom_points_to)
 
 static void snapshot(const char *text)
 {
-	ck_assert_int_eq(tree_snapshot_make(run.tree, text, &(struct tree_snapshot){0}), 0);
+	ck_assert_int_eq(tree_snapshot_make(run.tree, text, &(struct tree_snapshot){}), 0);
 }
 
 START_TEST(a_snapshot_keeps_the_atoms_of_its_names_only)
@@ -309,7 +309,7 @@ START_TEST(dangling_names_are_counted)
 
 START_TEST(a_named_atom_with_unknown_pointers_ends_the_run)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	name("good", second, 0);
 	name("bad", segment_with("{oops"), 0);
@@ -414,7 +414,7 @@ START_TEST(only_a_reference_needs_its_atom)
 
 	ck_assert_int_eq(publish(holding(format, gone, &map->text)), 0);
 	ck_assert_int_eq(engine_segment_remove(e, gone), 0);
-	run.result = (struct collect_result){0};
+	run.result = (struct collect_result){};
 	ck_assert_int_eq(collect(), map->is_reference ? -EBADMSG : 0);
 	ck_assert(map->is_reference || run.result.unresolved_pointers > 0);
 }

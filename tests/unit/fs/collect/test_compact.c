@@ -54,13 +54,13 @@ static void name(unsigned i)
 
 	(void)snprintf(target, sizeof(target), "../%s", text_pointer(&atom, text));
 	naming_begin(&naming);
-	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){0}), 0);
+	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){}), 0);
 	naming_end(&naming, &atom);
 }
 
 static bool is_named(unsigned i)
 {
-	return tree_lookup(run.tree, TREE_NAMES, name_of(i), &(struct tree_attr){0}) == 0;
+	return tree_lookup(run.tree, TREE_NAMES, name_of(i), &(struct tree_attr){}) == 0;
 }
 
 static void unname_every(unsigned step)
@@ -105,8 +105,8 @@ static void close_store(void)
 
 static int collect(void)
 {
-	run.result = (struct collect_result){0};
-	return collect_atoms(&run, &(struct reterr){0});
+	run.result = (struct collect_result){};
+	return collect_atoms(&run, &(struct reterr){});
 }
 
 /* Atom 1 is the root. Every third atom, from the first on, is dead. */
@@ -177,7 +177,7 @@ static unsigned verify(void)
 
 static struct engine_segment *only_holder(void)
 {
-	CLEANUP(engine_holders_done) struct engine_holders holders = {0};
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
 
 	ck_assert_int_eq(engine_holders(e, &origin, false, &holders), 0);
 	ck_assert_uint_eq(holders.count, 1);
@@ -319,7 +319,7 @@ START_TEST(a_bad_sector_in_the_table_costs_only_its_neighbours)
 
 static int read_segment(void *segment, void *data, size_t size, uint64_t offset)
 {
-	return engine_read(e, segment, data, size, offset, 0, &(size_t){0}, nullptr);
+	return engine_read(e, segment, data, size, offset, 0, &(size_t){}, nullptr);
 }
 
 /* A failover can leave a part of a remnant, or bring back a part of the original. */

@@ -18,7 +18,7 @@ static int64_t fail_after(struct spin *spin, int64_t after_ms)
 START_TEST(the_pause_grows_only_while_spinning_fails_at_once)
 {
 	static const int64_t busy_ms[] = {20, 40, 80, 160, 320, 640, 1000, 1000};
-	struct spin spin = {0};
+	struct spin spin = {};
 
 	ck_assert_int_eq(fail_after(&spin, 100), 10);
 	ck_assert_int_eq(fail_after(&spin, 100), 10);
@@ -30,7 +30,7 @@ END_TEST
 
 START_TEST(a_failure_during_a_pause_does_not_lengthen_it)
 {
-	struct spin spin = {0};
+	struct spin spin = {};
 
 	ck_assert_int_eq(fail_after(&spin, 100), 10);
 	ck_assert_int_eq(fail_after(&spin, -9), 9);

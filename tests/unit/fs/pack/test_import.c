@@ -25,7 +25,7 @@ START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 {
 	const struct incoming_dir points = {.area = INCOMING_POINTS};
 	struct disk *disk = sim_disk_new(1);
-	struct import_target target = {0};
+	struct import_target target = {};
 	struct import_record record;
 	struct import *import;
 	struct reterr err;

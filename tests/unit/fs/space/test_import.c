@@ -29,7 +29,7 @@ static void store_open_with(const struct engine_options *options)
 
 static void store_close(void)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_msg(engine_close(engine, &err) == 0, "%s", err.text);
 	engine = nullptr;
 }
@@ -46,7 +46,7 @@ static enum space_import import_with(const struct fs_cloud *cloud)
 {
 	const struct fs_options options = {
 		.mountpoint = "/nonexistent", .store = "test", .cloud = cloud};
-	struct reterr err = {0};
+	struct reterr err = {};
 	ck_assert_msg(fs_new(engine, &options, &err, &fs) == 0, "%s", err.text);
 	const struct space *space = fs_state(fs, FS_MODULE_SPACE);
 	return atomic_load(&space->import);
@@ -133,7 +133,7 @@ static void append_bad(void)
 /* WANT: nullptr: there is none. */
 static void check_file(const char *name, const char *want)
 {
-	char got[256] = {0};
+	char got[256] = {};
 	struct tree_attr attr;
 	size_t size;
 
@@ -445,7 +445,7 @@ static void restore(const char *uuid_text, const char *op, uint64_t seq, const c
 	struct buf payload = payload_of(op, seq, name, content), bytes = {.max = MIB};
 	struct engine_stage *stage;
 	struct uuid uuid;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	ck_assert_int_eq(buf_append_zeros(&bytes, ENGINE_FRAME_HEADER_SIZE), 0);
 	store_le64(bytes.data, payload.size);

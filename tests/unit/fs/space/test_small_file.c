@@ -51,7 +51,7 @@ static struct buf encode(const struct small_file_change *change)
 
 static int decode(const uint8_t *data, size_t size, struct small_file_change *ret)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	int r = small_file_decode((struct slice){.data = data, .size = size}, ret, &err);
 	ck_assert(r == 0 || (err.code == r && err.text[0] != '\0'));
 	return r;

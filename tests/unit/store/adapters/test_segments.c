@@ -263,7 +263,7 @@ static void read_all(struct segment_source *from, struct sink_model *ret)
 static void check_model(void)
 {
 	struct sink_model copy;
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	read_all(&source.source, &copy);
 	ck_assert_msg(sink_model_has_all(&copy, &model, &err), "%s", err.text);

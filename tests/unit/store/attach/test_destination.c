@@ -44,7 +44,7 @@ static const struct {
 
 START_TEST(only_a_name_that_a_store_can_take)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	int r = destination_check(places[_i].name, &err);
 	ck_assert_msg(r == places[_i].result, "'%s': %d, %s", places[_i].name, r, err.text);
@@ -54,7 +54,7 @@ END_TEST
 /* Another user may have created the directory since the check, and could write to it later. */
 START_TEST(a_store_is_built_in_a_directory_of_its_own)
 {
-	struct settings none = {0};
+	struct settings none = {};
 	const struct store_recipe recipe = {.settings = &none};
 	struct destination to;
 

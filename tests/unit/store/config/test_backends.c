@@ -46,7 +46,7 @@ END_TEST
 
 START_TEST(a_new_url_is_read_and_has_its_properties)
 {
-	struct settings settings = {0};
+	struct settings settings = {};
 	struct s3_url room;
 
 	ck_assert(locate_is_url("share:/a"));

@@ -14,7 +14,7 @@ static struct reterr err;
 static void setup(void)
 {
 	options_init(&options);
-	err = (struct reterr){0};
+	err = (struct reterr){};
 }
 
 static void teardown(void)

@@ -24,8 +24,8 @@ static void setup(void)
 {
 	(void)snprintf(store, sizeof(store), "/tmp/protofs-settings-XXXXXX");
 	ck_assert_ptr_nonnull(mkdtemp(store));
-	settings = given = (struct settings){0};
-	err = (struct reterr){0};
+	settings = given = (struct settings){};
+	err = (struct reterr){};
 }
 
 static void teardown(void)
@@ -433,7 +433,7 @@ START_TEST(enomem_leaves_no_partial_change)
 	uint64_t n = 0;
 
 	do {
-		struct settings over = {0};
+		struct settings over = {};
 		fault_alloc_fail(++n);
 		int r = settings_parse(file, &settings, &err);
 		if (r == 0)

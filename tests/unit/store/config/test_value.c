@@ -57,7 +57,7 @@ static const struct {
 
 START_TEST(values_are_parsed)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t value = 77;
 	int r = value_read(taken[_i].unit, taken[_i].text, 0, UINT64_MAX, &value, &err);
 	ck_assert_msg(r == 0, "%s: %s", taken[_i].text, err.text);
@@ -67,7 +67,7 @@ END_TEST
 
 START_TEST(a_time_without_its_unit_is_reported)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t value;
 	ck_assert_int_eq(value_read(VALUE_TIME, "60", 1, UINT64_MAX, &value, &err), 1);
 	ck_assert_uint_eq(value, 60);
@@ -116,7 +116,7 @@ static const struct {
 
 START_TEST(a_refusal_lists_the_valid_values)
 {
-	struct reterr err = {0};
+	struct reterr err = {};
 	uint64_t value = 77;
 	int r = value_read(refused[_i].unit, refused[_i].text, 10, 20 * K * K, &value, &err);
 	ck_assert_int_eq(r, -EINVAL);

@@ -78,7 +78,7 @@ static void setup(void)
 
 	knows_later = true;
 	ck_assert_int_eq(disk_memory_new(64 << 20, &disk), 0);
-	ck_assert_int_eq(engine_format(disk, &(struct engine_format_options){0}, nullptr), 0);
+	ck_assert_int_eq(engine_format(disk, &(struct engine_format_options){}, nullptr), 0);
 	e = open_engine(disk, &options);
 	tree = open_tree(e, &tree_options);
 	ck_assert_int_eq(properties_new(nullptr, false, &settings, &options, &properties), 0);
@@ -125,7 +125,7 @@ END_TEST
 START_TEST(the_bucket_is_refused)
 {
 	CLEANUP(buf_done) struct buf text = {.max = MANIFEST_SIZE_MAX};
-	struct manifest parsed = {0};
+	struct manifest parsed = {};
 
 	use_feature();
 	const struct manifest manifest = {.n = 1,
@@ -146,9 +146,9 @@ END_TEST
 START_TEST(a_backup_is_refused)
 {
 	CLEANUP(buf_done) struct buf text = {.max = 65536};
-	CLEANUP(point_file_done) struct point_file file = {0};
-	CLEANUP(point_file_done) struct point_file parsed = {0};
-	CLEANUP(point_file_done) struct point_file refused = {0};
+	CLEANUP(point_file_done) struct point_file file = {};
+	CLEANUP(point_file_done) struct point_file parsed = {};
+	CLEANUP(point_file_done) struct point_file refused = {};
 	struct engine_point *point;
 
 	use_feature();

@@ -94,7 +94,7 @@ static void start_with_unreadable_manifests(uint64_t count, int error)
 START_TEST(failed_reads_fail_the_put_until_its_predecessor_is_readable)
 {
 	char name[BLOCK_KEY_MAX + 1];
-	struct reterr err = {0};
+	struct reterr err = {};
 
 	start_with_unreadable_manifests(6, -EIO);
 	ck_assert_int_eq(block_store_put(store, block_key_of_manifest(7, name), "x", 1,

@@ -22,7 +22,7 @@ START_TEST(a_writer_follows_the_upload)
 	enum { WRITE = 128 << 10, TICK_MS = 10, WINDOW_MS = 10000, SETTLED_MS = 200000 };
 	const uint64_t max = cases[_i].backlog_max,
 		       per_window = cases[_i].uplink * WINDOW_MS / 1000;
-	struct throttle throttle = {0};
+	struct throttle throttle = {};
 	uint64_t written = max / 2, before = 0, ticket = throttle_ask(&throttle, WRITE);
 
 	for (uint64_t ms = 0; ms < 2 * SETTLED_MS; ms += TICK_MS) {
@@ -55,7 +55,7 @@ END_TEST
 
 START_TEST(writers_go_in_order_and_do_not_pay_for_one_that_left)
 {
-	struct throttle throttle = {0};
+	struct throttle throttle = {};
 	const uint64_t large = throttle_ask(&throttle, MIB), small = throttle_ask(&throttle, 1);
 
 	ck_assert(!throttle_admits(&throttle, large, MIB, 3600000)); /* idle time earns little */

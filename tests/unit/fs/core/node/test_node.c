@@ -124,7 +124,7 @@ END_TEST
 START_TEST(test_fixed)
 {
 	struct node_table *table;
-	struct node node = {0};
+	struct node node = {};
 	ck_assert_int_eq(node_table_new(&table), 0);
 	ck_assert_ptr_null(node_get(table, NODE_SPACE));
 	node_add_fixed(table, NODE_SPACE, &node, &view);

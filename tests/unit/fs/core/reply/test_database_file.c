@@ -139,7 +139,7 @@ START_TEST(side_files_are_found_by_their_names)
 {
 	const uint64_t index = make("my-app.db-shm", S_IFREG), wal = make("my-app.db-wal", S_IFREG),
 		       journal = make("other-journal", S_IFREG);
-	struct seen seen = {0}, refusing = {.result = -ENOMEM};
+	struct seen seen = {}, refusing = {.result = -ENOMEM};
 
 	make("travel-journal", S_IFDIR);
 	make("db-wal.old", S_IFREG);
@@ -156,7 +156,7 @@ END_TEST
 
 START_TEST(names_that_cannot_be_read_are_an_error)
 {
-	struct seen seen = {0};
+	struct seen seen = {};
 	char name[32];
 
 	for (unsigned i = 0; i < 3000; i++) { /* more than a tree reads when it opens */

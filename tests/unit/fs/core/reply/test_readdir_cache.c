@@ -34,7 +34,7 @@ static void teardown(void)
 static void list_at(uint64_t offset)
 {
 	const struct fuse_dirent entry = {.off = 1, .namelen = 8};
-	uint8_t reply[sizeof(entry) + 8] = {0};
+	uint8_t reply[sizeof(entry) + 8] = {};
 	struct readdir_cache_read read = {.id = ID, .offset = offset};
 
 	memcpy(reply, &entry, sizeof(entry));
