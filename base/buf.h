@@ -9,7 +9,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/slice.h"
 
 struct buf {
@@ -26,11 +25,12 @@ static inline struct slice buf_slice(const struct buf *buf)
 }
 
 /* All: 0; -ENOMEM without memory; -EFBIG beyond MAX. The buffer is unchanged on error. */
-MUST_CHECK int buf_reserve(struct buf *buf, size_t more);
-MUST_CHECK int buf_append(struct buf *buf, const void *data, size_t size);
-MUST_CHECK int buf_append_zeros(struct buf *buf, size_t size);
-MUST_CHECK int buf_append_text(struct buf *buf, const char *text);
-MUST_CHECK int buf_printf(struct buf *buf, const char *format, ...) PRINTF_LIKE(2, 3);
+[[nodiscard]] int buf_reserve(struct buf *buf, size_t more);
+[[nodiscard]] int buf_append(struct buf *buf, const void *data, size_t size);
+[[nodiscard]] int buf_append_zeros(struct buf *buf, size_t size);
+[[nodiscard]] int buf_append_text(struct buf *buf, const char *text);
+[[nodiscard]] [[gnu::format(printf, 2, 3)]] int buf_printf(struct buf *buf, const char *format,
+							   ...);
 
 /* Copies up to SIZE bytes from OFFSET on, as read(2) does of a file. Returns how many. */
 size_t buf_read(const struct buf *buf, void *data, size_t size, uint64_t offset);

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_BASE_HASH_H
 #define PROTOFS_BASE_HASH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -23,7 +22,7 @@ uint64_t hash64_of(const void *data, size_t size);
 
 /* An incremental checksum. -ENOMEM; hash_stream_free() accepts nullptr. */
 struct hash_stream;
-MUST_CHECK int hash_stream_new(struct hash_stream **ret);
+[[nodiscard]] int hash_stream_new(struct hash_stream **ret);
 void hash_stream_free(struct hash_stream *stream);
 void hash_stream_reset(struct hash_stream *stream);
 void hash_stream_update(struct hash_stream *stream, const void *data, size_t size);
@@ -32,7 +31,7 @@ struct hash hash_stream_sum(const struct hash_stream *stream);
 /* Writes 32 hex digits and a NUL; returns TEXT. */
 PROTOFS_API char *hash_format(const struct hash *hash, char text[static HASH_TEXT_LENGTH + 1]);
 /* TEXT begins with 32 lower-case hex digits; -EINVAL otherwise. */
-MUST_CHECK int hash_parse(const char *text, struct hash *ret);
+[[nodiscard]] int hash_parse(const char *text, struct hash *ret);
 
 static inline bool hash_equal(const struct hash *a, const struct hash *b)
 {

@@ -6,8 +6,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 /* The digit's value, or -1. */
 static inline int hex_digit(char c)
 {
@@ -23,8 +21,8 @@ static inline int hex_digit_any(char c)
 }
 
 /* Decodes the first SIZE digits of TEXT. -EINVAL malformed, or more than DATA_SIZE bytes. */
-MUST_CHECK static inline int hex_parse(const char *text, size_t size, uint8_t *data,
-				       size_t data_size)
+[[nodiscard]] static inline int hex_parse(const char *text, size_t size, uint8_t *data,
+					  size_t data_size)
 {
 	if (size % 2 != 0 || size / 2 > data_size)
 		return -EINVAL;

@@ -5,9 +5,7 @@
 #ifndef PROTOFS_BASE_INVARIANT_H
 #define PROTOFS_BASE_INVARIANT_H
 
-#include "base/attr.h"
-
-NORETURN void invariant_failed(const char *expression, const char *file, int line);
+[[noreturn]] void invariant_failed(const char *expression, const char *file, int line);
 
 #define invariant(expression)                                                                      \
 	((expression) ? (void)0 : invariant_failed(#expression, __FILE__, __LINE__))

@@ -18,7 +18,7 @@ static inline size_t leb128_store(uint8_t out[static LEB128_MAX], uint64_t value
 }
 
 /* -ENODATA truncated; -EBADMSG out of range. */
-MUST_CHECK static inline int leb128_take(struct slice *in, uint64_t *ret)
+[[nodiscard]] static inline int leb128_take(struct slice *in, uint64_t *ret)
 {
 	uint64_t value = 0;
 

@@ -6,8 +6,6 @@
 #include <stdint.h>
 #include <time.h>
 
-#include "base/attr.h"
-
 /* NAME is a literal, and selects the lock's rule in lock_order.c. */
 struct lock_id {
 	const char *name;
@@ -33,9 +31,9 @@ void mutex_init(struct mutex *mutex, const char *name);
 void mutex_done(struct mutex *mutex);
 void mutex_lock(struct mutex *mutex);
 /* Cannot deadlock, and so may be called against the order. */
-MUST_CHECK bool mutex_trylock(struct mutex *mutex);
+[[nodiscard]] bool mutex_trylock(struct mutex *mutex);
 /* False on timeout. */
-MUST_CHECK bool mutex_lock_for(struct mutex *mutex, uint64_t wait_ms);
+[[nodiscard]] bool mutex_lock_for(struct mutex *mutex, uint64_t wait_ms);
 void mutex_unlock(struct mutex *mutex);
 
 void cond_wait(pthread_cond_t *cond, struct mutex *mutex);
@@ -48,8 +46,8 @@ void rwlock_init_prefer_writers(struct rwlock *lock, const char *name);
 void rwlock_done(struct rwlock *lock);
 void rwlock_rdlock(struct rwlock *lock);
 void rwlock_wrlock(struct rwlock *lock);
-MUST_CHECK bool rwlock_rdlock_for(struct rwlock *lock, uint64_t wait_ms);
-MUST_CHECK bool rwlock_wrlock_for(struct rwlock *lock, uint64_t wait_ms);
+[[nodiscard]] bool rwlock_rdlock_for(struct rwlock *lock, uint64_t wait_ms);
+[[nodiscard]] bool rwlock_wrlock_for(struct rwlock *lock, uint64_t wait_ms);
 void rwlock_unlock(struct rwlock *lock);
 
 /* The calling thread holds the lock. */

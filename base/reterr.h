@@ -9,10 +9,7 @@
 #define PROTOFS_BASE_RETERR_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdint.h>
-
-#include "base/attr.h"
 
 enum { RETERR_TEXT_SIZE = 480 };
 enum { RETERR_ADVICE_MAX = 300 }; /* the bytes at the end of a text that are always kept */
@@ -34,10 +31,11 @@ struct reterr {
  * Sets ERR and returns CODE, so that a failing function can end with `return reterr_set(...)`. The
  * arguments may point into ERR.
  */
-int reterr_set(struct reterr *err, int code, const char *format, ...) PRINTF_LIKE(3, 4);
-void reterr_vset(struct reterr *err, int code, const char *format, va_list args) PRINTF_LIKE(3, 0);
+[[gnu::format(printf, 3, 4)]] int reterr_set(struct reterr *err, int code, const char *format, ...);
+[[gnu::format(printf, 3, 0)]] void reterr_vset(struct reterr *err, int code, const char *format,
+					       va_list args);
 
 /* Puts context before the text of ERR, unless that would shorten it. Keeps the other fields. */
-void reterr_wrap(struct reterr *err, const char *format, ...) PRINTF_LIKE(2, 3);
+[[gnu::format(printf, 2, 3)]] void reterr_wrap(struct reterr *err, const char *format, ...);
 
 #endif

@@ -5,11 +5,9 @@
 #ifndef PROTOFS_BASE_SEGMENT_RANGES_H
 #define PROTOFS_BASE_SEGMENT_RANGES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/uuid.h"
 
@@ -29,13 +27,14 @@ struct segment_ranges {
 void segment_ranges_done(struct segment_ranges *set);
 
 /* Both return -ENOMEM, or -E2BIG beyond SEGMENT_RANGES_MAX, and then change nothing. */
-MUST_CHECK int segment_ranges_add(struct segment_ranges *set, const struct segment_range *range);
-MUST_CHECK int segment_ranges_remove(struct segment_ranges *set, const struct segment_range *range);
+[[nodiscard]] int segment_ranges_add(struct segment_ranges *set, const struct segment_range *range);
+[[nodiscard]] int segment_ranges_remove(struct segment_ranges *set,
+					const struct segment_range *range);
 /* The same for each range of OTHER. After an error, SET may be partly changed. */
-MUST_CHECK int segment_ranges_add_all(struct segment_ranges *set,
-				      const struct segment_ranges *other);
-MUST_CHECK int segment_ranges_remove_all(struct segment_ranges *set,
+[[nodiscard]] int segment_ranges_add_all(struct segment_ranges *set,
 					 const struct segment_ranges *other);
+[[nodiscard]] int segment_ranges_remove_all(struct segment_ranges *set,
+					    const struct segment_ranges *other);
 
 /* Whether SET overlaps RANGE. RET (may be nullptr) is the first overlap, which lies within RANGE. */
 bool segment_ranges_find(const struct segment_ranges *set, const struct segment_range *range,
@@ -48,8 +47,8 @@ void segment_ranges_zero(const struct segment_ranges *set, const struct segment_
 			 void *data);
 
 /* Appends a u32 count, and for each range its UUID, u64 from and u64 to. */
-MUST_CHECK int segment_ranges_encode(const struct segment_ranges *set, struct buf *ret);
+[[nodiscard]] int segment_ranges_encode(const struct segment_ranges *set, struct buf *ret);
 /* Consumes such a list, and adds it to SET. -EBADMSG it is short, or has an empty range. */
-MUST_CHECK int segment_ranges_decode(struct slice *in, struct segment_ranges *set);
+[[nodiscard]] int segment_ranges_decode(struct slice *in, struct segment_ranges *set);
 
 #endif

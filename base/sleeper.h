@@ -6,7 +6,6 @@
 #define PROTOFS_BASE_SLEEPER_H
 
 #include <semaphore.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sleeper {

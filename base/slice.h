@@ -3,12 +3,10 @@
 #define PROTOFS_BASE_SLICE_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
-#include "base/attr.h"
 #include "base/le.h"
 
 struct slice {
@@ -30,7 +28,7 @@ static inline bool slice_is_text(struct slice in, const char *text)
  * Moves SIZE bytes from the front of IN to RET. -ENODATA, with nothing moved, if IN is shorter:
  * the comparison comes before any arithmetic, so that no size can overflow.
  */
-MUST_CHECK static inline int slice_take(struct slice *in, size_t size, struct slice *ret)
+[[nodiscard]] static inline int slice_take(struct slice *in, size_t size, struct slice *ret)
 {
 	if (size > in->size)
 		return -ENODATA;
@@ -40,7 +38,7 @@ MUST_CHECK static inline int slice_take(struct slice *in, size_t size, struct sl
 	return 0;
 }
 
-MUST_CHECK static inline int slice_take_le32(struct slice *in, uint32_t *ret)
+[[nodiscard]] static inline int slice_take_le32(struct slice *in, uint32_t *ret)
 {
 	struct slice bytes;
 	int r = slice_take(in, sizeof(*ret), &bytes);
@@ -50,7 +48,7 @@ MUST_CHECK static inline int slice_take_le32(struct slice *in, uint32_t *ret)
 	return 0;
 }
 
-MUST_CHECK static inline int slice_take_le64(struct slice *in, uint64_t *ret)
+[[nodiscard]] static inline int slice_take_le64(struct slice *in, uint64_t *ret)
 {
 	struct slice bytes;
 	int r = slice_take(in, sizeof(*ret), &bytes);

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_UUID_H
 #define PROTOFS_BASE_UUID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -15,13 +14,14 @@ struct uuid {
 };
 
 /* A random (version 4) UUID from the kernel. -errno of getrandom(2). */
-PROTOFS_API MUST_CHECK int uuid_random(struct uuid *ret);
+[[nodiscard]] PROTOFS_API int uuid_random(struct uuid *ret);
 
 /*
  * A version 7 UUID for the Unix time NOW_MS. It sorts after LAST (may be zero), as bytes and as
  * text, even if the clock was set back. -errno of getrandom(2).
  */
-PROTOFS_API MUST_CHECK int uuid_after(const struct uuid *last, uint64_t now_ms, struct uuid *ret);
+[[nodiscard]] PROTOFS_API int uuid_after(const struct uuid *last, uint64_t now_ms,
+					 struct uuid *ret);
 
 /* Whether UUID is of version 7. */
 static inline bool uuid_is_ordered(const struct uuid *uuid)
@@ -30,13 +30,13 @@ static inline bool uuid_is_ordered(const struct uuid *uuid)
 }
 
 /* TEXT must be exactly the canonical form, lower-case: anything else is -EINVAL. */
-PROTOFS_API MUST_CHECK int uuid_parse(const char *text, struct uuid *ret);
+[[nodiscard]] PROTOFS_API int uuid_parse(const char *text, struct uuid *ret);
 
 /* Parses a UUID at the start of *TEXT and advances it. Reads at most 36 characters. */
-MUST_CHECK int uuid_take(const char **text, struct uuid *ret);
+[[nodiscard]] int uuid_take(const char **text, struct uuid *ret);
 
 /* Lenient parsing of user input: accepts upper case, and no dashes. */
-MUST_CHECK int uuid_parse_typed(const char *text, struct uuid *ret);
+[[nodiscard]] int uuid_parse_typed(const char *text, struct uuid *ret);
 
 /* Writes 36 characters and a NUL; returns TEXT. */
 PROTOFS_API char *uuid_format(const struct uuid *uuid, char text[static UUID_TEXT_LENGTH + 1]);

@@ -16,7 +16,6 @@
 #include <protofs/remote.h>
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/model/backend.h"
 #include "base/model/bucket_check.h"
@@ -29,18 +28,20 @@
 /* ---- Backends ---- */
 
 /* `mem:`. Holds at most SIZE_MAX bytes of blocks, then -ENOSPC. -ENOMEM. */
-MUST_CHECK int block_store_memory_new(uint64_t size_max, struct block_store **ret);
+[[nodiscard]] int block_store_memory_new(uint64_t size_max, struct block_store **ret);
 
 /*
  * `file:///DIR`, an existing directory. Several processes may use one. If DIR is later moved or
  * deleted, it is awaited as below. -ENOENT, -ENOTDIR, -EACCES and the like: ERR names DIR.
  */
-MUST_CHECK int block_store_dir_open(const char *dir, struct reterr *err, struct block_store **ret);
+[[nodiscard]] int block_store_dir_open(const char *dir, struct reterr *err,
+				       struct block_store **ret);
 /*
  * Opens a directory that is known to hold objects. While it lacks roots/, DIR is taken for an
  * unmounted mount point, and every call returns -EIO.
  */
-MUST_CHECK int block_store_dir_await(const char *dir, struct reterr *err, struct block_store **ret);
+[[nodiscard]] int block_store_dir_await(const char *dir, struct reterr *err,
+					struct block_store **ret);
 /* Whether every local user can reach the data in DIR. */
 bool block_store_dir_is_public(const char *dir);
 
@@ -83,8 +84,8 @@ struct s3_options {
  * Opens an S3 backend, which makes one attempt per call. Opening sends no request. -EINVAL invalid
  * option; -EACCES no credentials, or their file is accessible to other users.
  */
-MUST_CHECK int block_store_s3_open(const struct s3_options *options, struct reterr *err,
-				   struct block_store **ret);
+[[nodiscard]] int block_store_s3_open(const struct s3_options *options, struct reterr *err,
+				      struct block_store **ret);
 
 enum { S3_STS_URL_SIZE = 560, S3_PROXY_URL_SIZE = 320 };
 
@@ -96,16 +97,16 @@ bool s3_find_sts_to_save(const struct s3_options *options, char ret[static S3_ST
 /* The proxy through which OPTIONS reach S3, without its login. False if none or invalid. */
 bool s3_find_proxy_to_save(const struct s3_options *options, char ret[static S3_PROXY_URL_SIZE]);
 /* Checks a value of s3_options.proxy. ERR never quotes it. -EINVAL. */
-MUST_CHECK int s3_proxy_check(const char *url, struct reterr *err);
+[[nodiscard]] int s3_proxy_check(const char *url, struct reterr *err);
 /* BUCKET ends at a slash or NUL. -EINVAL it is a directory bucket of S3 Express. */
-MUST_CHECK int s3_check_bucket_kind(const char *bucket, struct reterr *err);
+[[nodiscard]] int s3_check_bucket_kind(const char *bucket, struct reterr *err);
 /* Checks only sse, sse_kms_key and storage_class. -EINVAL. */
-MUST_CHECK int s3_options_check_storage(const struct s3_options *options, struct reterr *err);
+[[nodiscard]] int s3_options_check_storage(const struct s3_options *options, struct reterr *err);
 
 /* ---- Wrappers. Each takes ownership of BELOW, even on failure ---- */
 
 /* Counts requests, bytes and failures for status. Below retrying, so that attempts count. */
-MUST_CHECK int block_store_counting_new(struct block_store *below, struct block_store **ret);
+[[nodiscard]] int block_store_counting_new(struct block_store *below, struct block_store **ret);
 
 struct retry_options {
 	/* A call fails if its next attempt would start later than this; 0: 60,000. */
@@ -122,15 +123,15 @@ struct retry_options {
  * deadline returns -ETIMEDOUT, with the last cause in ERR. A retried put that finds an identical
  * object succeeds. If FN ends a listing, ERR stays as FN left it.
  */
-MUST_CHECK int block_store_retrying_new(struct block_store *below,
-					const struct retry_options *options,
-					struct block_store **ret);
+[[nodiscard]] int block_store_retrying_new(struct block_store *below,
+					   const struct retry_options *options,
+					   struct block_store **ret);
 
 /* Checks each get against the object's checksum: -EBADMSG. get_range is not checked. */
-MUST_CHECK int block_store_verifying_new(struct block_store *below, struct block_store **ret);
+[[nodiscard]] int block_store_verifying_new(struct block_store *below, struct block_store **ret);
 
 /* Lets the deltas that the newest manifest carries stand in for missing objects (manifest/carried.h). */
-MUST_CHECK int block_store_carried_new(struct block_store *below, struct block_store **ret);
+[[nodiscard]] int block_store_carried_new(struct block_store *below, struct block_store **ret);
 
 /*
  * Checks objects that have lost their checksum metadata against the manifests. A mismatch is
@@ -140,8 +141,8 @@ MUST_CHECK int block_store_carried_new(struct block_store *below, struct block_s
  */
 typedef bool manifest_verifier_fn(void *arg, const struct uuid *segment, uint64_t *ret_length,
 				  uint64_t *ret_generation);
-MUST_CHECK int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *applies,
-				     void *arg, struct block_store **ret);
+[[nodiscard]] int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *applies,
+					void *arg, struct block_store **ret);
 
 /* ---- Compression and encryption: docs/internals/bucket-format.md ---- */
 
@@ -164,12 +165,13 @@ struct codec_options {
  *   -ENOKEY        it is encrypted, and OPTIONS have no key
  *   -ERR_WRONG_ENCODING   it is plain, and OPTIONS ask for compression alone
  */
-MUST_CHECK int block_store_codec_new(struct block_store *below, const struct codec_options *options,
-				     struct block_store **ret);
+[[nodiscard]] int block_store_codec_new(struct block_store *below,
+					const struct codec_options *options,
+					struct block_store **ret);
 
 /* The public name of a master key. -ENOMEM. */
-MUST_CHECK int codec_key_id(const uint8_t key[static CODEC_KEY_SIZE],
-			    uint8_t ret[static CODEC_KEY_ID_SIZE]);
+[[nodiscard]] int codec_key_id(const uint8_t key[static CODEC_KEY_SIZE],
+			       uint8_t ret[static CODEC_KEY_ID_SIZE]);
 
 struct codec_format {
 	enum { CODEC_PLAIN, CODEC_COMPRESSED, CODEC_ENCRYPTED } kind;
@@ -180,21 +182,22 @@ struct codec_format {
  * The format that a remote claims to have; nothing is authenticated. STORE must have been opened
  * without codec options. -ENOENT no manifest tells.
  */
-MUST_CHECK int codec_probe(struct block_store *store, struct reterr *err, struct codec_format *ret);
+[[nodiscard]] int codec_probe(struct block_store *store, struct reterr *err,
+			      struct codec_format *ret);
 
 /*
  * 1 if an authentic header among the oldest manifests shows compression, otherwise 0. STORE is as
  * for codec_probe(), and OPTIONS have the key.
  */
-MUST_CHECK int codec_probe_compression(struct block_store *store,
-				       const struct codec_options *options, struct reterr *err);
+[[nodiscard]] int codec_probe_compression(struct block_store *store,
+					  const struct codec_options *options, struct reterr *err);
 
 /* The layer below the codec in the stack STORE, whose listings have stored sizes; STORE if it has none. */
 struct block_store *codec_stored(struct block_store *store);
 
 /* Computes the tag that authenticates HOST's tombstone N. Returns 1, or 0 and zeros if STORE has no key. */
-MUST_CHECK int codec_tombstone_tag(struct block_store *store, uint64_t n, const char *host,
-				   struct hash *ret, struct reterr *err);
+[[nodiscard]] int codec_tombstone_tag(struct block_store *store, uint64_t n, const char *host,
+				      struct hash *ret, struct reterr *err);
 
 /* ---- The stack ---- */
 
@@ -213,11 +216,11 @@ struct cloud_options {
 };
 
 /* The whole stack for a bucket's URL, file:///dir or mem:. -EINVAL no such URL. */
-MUST_CHECK int cloud_open(const char *url, const struct cloud_options *options, struct reterr *err,
-			  struct block_store **ret);
+[[nodiscard]] int cloud_open(const char *url, const struct cloud_options *options,
+			     struct reterr *err, struct block_store **ret);
 /* Only the backend and the codec: each call is one attempt. */
-MUST_CHECK int cloud_open_bare(const char *url, const struct cloud_options *options,
-			       struct reterr *err, struct block_store **ret);
+[[nodiscard]] int cloud_open_bare(const char *url, const struct cloud_options *options,
+				  struct reterr *err, struct block_store **ret);
 
 /* ---- The cache of blocks -------------------------------------------------------------------- */
 
@@ -262,9 +265,9 @@ struct block_cache_status {
 };
 
 /* BELOW is borrowed and must outlive the cache. Corrupt cache files are discarded. */
-MUST_CHECK int block_cache_open(const struct block_cache_options *options,
-				struct block_store *below, struct reterr *err,
-				struct block_cache **ret);
+[[nodiscard]] int block_cache_open(const struct block_cache_options *options,
+				   struct block_store *below, struct reterr *err,
+				   struct block_cache **ret);
 /* Writes pending blocks and frees the cache; accepts nullptr. No other call may be running. */
 void block_cache_close(struct block_cache *cache);
 
@@ -272,9 +275,9 @@ void block_cache_close(struct block_cache *cache);
  * Reads verified bytes of object KEY; the read is short only at its end. Concurrent readers share
  * one fetch. Errors as block_store get; a full disk is no error. RET_HEAD may be nullptr.
  */
-MUST_CHECK int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
-				uint64_t offset, size_t *ret, struct block_head *ret_head,
-				struct reterr *err);
+[[nodiscard]] int block_cache_read(struct block_cache *cache, const char *key, void *data,
+				   size_t size, uint64_t offset, size_t *ret,
+				   struct block_head *ret_head, struct reterr *err);
 /* Prefetches KEY, unless it is cached or the queue is full. */
 void block_cache_want(struct block_cache *cache, const char *key);
 /* From now on, asks PEERS (borrowed; only its READ is used) before the store below. */
@@ -364,17 +367,17 @@ enum restore_flags {
  * object beyond the listed length. -ENOENT no manifest; -EBADMSG the chain is broken, or a listed
  * object is missing or has the wrong size (ERR names it); -E2BIG beyond the limits.
  */
-MUST_CHECK int restore_point_find(struct block_store *store, bool check_tails, struct reterr *err,
-				  struct restore_point *ret);
+[[nodiscard]] int restore_point_find(struct block_store *store, bool check_tails,
+				     struct reterr *err, struct restore_point *ret);
 /* The same, but a missing object only adds to MISSING. The root may point into lost bytes. */
-MUST_CHECK int restore_point_find_holes(struct block_store *store, unsigned flags,
-					struct reterr *err, struct restore_point *ret);
+[[nodiscard]] int restore_point_find_holes(struct block_store *store, unsigned flags,
+					   struct reterr *err, struct restore_point *ret);
 /* Likewise, and lost manifests are made up for (manifest/rebuild.h). The root may point anywhere. */
-MUST_CHECK int restore_point_find_left(struct block_store *store, struct reterr *err,
-				       struct restore_point *ret);
+[[nodiscard]] int restore_point_find_left(struct block_store *store, struct reterr *err,
+					  struct restore_point *ret);
 /* Adds RANGE to LOST and, unless it was there, to MISSING. -E2BIG too many ranges. */
-MUST_CHECK int restore_point_lose(struct restore_point *point, const struct segment_range *range,
-				  struct reterr *err);
+[[nodiscard]] int restore_point_lose(struct restore_point *point, const struct segment_range *range,
+				     struct reterr *err);
 /* nullptr if POINT has no such segment. */
 struct restore_segment *restore_point_segment(const struct restore_point *point,
 					      const struct uuid *uuid);
@@ -400,16 +403,16 @@ struct cloud_reader_options {
  * Maps bytes of segments to blocks and deltas, through CACHE (borrowed, as is STORE, for listing
  * deltas).
  */
-MUST_CHECK int cloud_reader_new(struct block_cache *cache, struct block_store *store,
-				const struct cloud_reader_options *options,
-				struct remote_reader **ret);
+[[nodiscard]] int cloud_reader_new(struct block_cache *cache, struct block_store *store,
+				   const struct cloud_reader_options *options,
+				   struct remote_reader **ret);
 void cloud_reader_free(struct remote_reader *reader); /* accepts nullptr */
 /* Puts SIZE bytes, up to the end of their block, on the cache's disk. Errors as READ, and -ENOSPC. */
-MUST_CHECK int cloud_reader_warm(struct remote_reader *reader, const struct uuid *segment,
-				 uint64_t offset, uint64_t size, struct reterr *err);
+[[nodiscard]] int cloud_reader_warm(struct remote_reader *reader, const struct uuid *segment,
+				    uint64_t offset, uint64_t size, struct reterr *err);
 /* Reads from the cache only, for a peer; short at the end of a block. -ENOENT not cached. */
-MUST_CHECK int cloud_reader_read_cached(struct remote_reader *reader, const struct uuid *segment,
-					void *data, size_t size, uint64_t offset, size_t *ret);
+[[nodiscard]] int cloud_reader_read_cached(struct remote_reader *reader, const struct uuid *segment,
+					   void *data, size_t size, uint64_t offset, size_t *ret);
 
 /* ---- The uploader --------------------------------------------------------------------------- */
 
@@ -499,9 +502,9 @@ struct uploader_status {
  * Starts uploading what SOURCE has and STORE lacks; both are borrowed. Only the journal is read
  * before returning. -EBADMSG the journal is corrupt, or the block size differs.
  */
-MUST_CHECK int uploader_start(struct segment_source *source, struct block_store *store,
-			      const struct uploader_options *options, struct reterr *err,
-			      struct uploader **ret);
+[[nodiscard]] int uploader_start(struct segment_source *source, struct block_store *store,
+				 const struct uploader_options *options, struct reterr *err,
+				 struct uploader **ret);
 /*
  * Joins the threads; the next start repeats unfinished transfers. Accepts nullptr. Stop the block
  * store first, or this waits for the transfers.
@@ -516,19 +519,19 @@ void uploader_status(struct uploader *uploader, struct uploader_status *ret);
  * others are uploaded but the root is not; -ECANCELED stopped. With a CALLER, also -EINTR when it
  * is interrupted and -ECANCELED when the barrier is stopped.
  */
-MUST_CHECK int uploader_flush(struct uploader *uploader, uint64_t timeout_ms,
-			      const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int uploader_flush(struct uploader *uploader, uint64_t timeout_ms,
+				 const struct remote_caller *caller, struct reterr *err);
 /*
  * Confirms that the empty remote (PAUSED with -ERR_BUCKET_EMPTY) is the right one, and uploads everything
  * again. -ENOENT the uploader is not in that state.
  */
-MUST_CHECK int uploader_accept_empty(struct uploader *uploader, struct reterr *err);
+[[nodiscard]] int uploader_accept_empty(struct uploader *uploader, struct reterr *err);
 /*
  * Schedules the re-upload of objects of SEGMENT that a check found missing. No flush succeeds until
  * they are back. Does not block. -ENOENT the segment was never uploaded, or is removed.
  */
-MUST_CHECK int uploader_note_gaps(struct uploader *uploader, const struct uuid *segment,
-				  struct reterr *err);
+[[nodiscard]] int uploader_note_gaps(struct uploader *uploader, const struct uuid *segment,
+				     struct reterr *err);
 /*
  * Whether any of SEGMENT is uploaded or in flight. Objects are never overwritten, so its UUID then
  * cannot be reused for other contents.
@@ -552,9 +555,9 @@ struct upload_witnessed {
  * -EBADMSG the journal is corrupt, after FN saw its valid prefix; or FN's negative return.
  */
 typedef int upload_witness_fn(void *arg, const struct upload_witnessed *segment);
-MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *store,
-			      uint64_t block_size, upload_witness_fn *fn, void *arg,
-			      struct source_root *ret_root, struct reterr *err);
+[[nodiscard]] int upload_witness(struct segment_source *source, const struct uuid *store,
+				 uint64_t block_size, upload_witness_fn *fn, void *arg,
+				 struct source_root *ret_root, struct reterr *err);
 
 /*
  * Call before upload_witness(). If a repair truncated the journal, this adds the remote's lengths
@@ -562,9 +565,9 @@ MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *
  * journal or the remote is corrupt; or their errors.
  */
 typedef int upload_remote_fn(void *arg, struct reterr *err, struct block_store **ret);
-MUST_CHECK int upload_witness_learn(struct segment_source *source, const struct uuid *store,
-				    uint64_t block_size, upload_remote_fn *remote_of, void *arg,
-				    struct reterr *err);
+[[nodiscard]] int upload_witness_learn(struct segment_source *source, const struct uuid *store,
+				       uint64_t block_size, upload_remote_fn *remote_of, void *arg,
+				       struct reterr *err);
 
 /* What a store has not uploaded, according to its journal. */
 struct upload_backlog {
@@ -573,8 +576,9 @@ struct upload_backlog {
 	struct reterr fenced;        /* why the store will never upload again; code 0: it will */
 };
 /* For a store without a running uploader. Sends no request. -EBADMSG the journal is corrupt. */
-MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *store,
-			      uint64_t block_size, struct upload_backlog *ret, struct reterr *err);
+[[nodiscard]] int upload_backlog(struct segment_source *source, const struct uuid *store,
+				 uint64_t block_size, struct upload_backlog *ret,
+				 struct reterr *err);
 
 /* ---- Checking the remote ---- */
 
@@ -582,14 +586,14 @@ MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *
  * Checks a remote that should hold objects. -ERR_BUCKET_EMPTY it is an empty bucket, perhaps on the wrong
  * server; or the remote's errors.
  */
-MUST_CHECK int cloud_check_remote(struct block_store *remote, struct reterr *err);
+[[nodiscard]] int cloud_check_remote(struct block_store *remote, struct reterr *err);
 
 /*
  * Returns 1 if the store that uploads to REMOTE has removed SEGMENT, so its objects may be deleted. A
  * broken manifest chain proves no removal.
  */
-MUST_CHECK int cloud_is_removed(struct block_store *remote, const struct uuid *segment,
-				struct reterr *err);
+[[nodiscard]] int cloud_is_removed(struct block_store *remote, const struct uuid *segment,
+				   struct reterr *err);
 
 enum { CLOUD_CLASS_FOREIGN = 2 }; /* in a manifest: a client appends to the segment */
 
@@ -622,30 +626,30 @@ struct cloud_check_options {
  * Compares every object with SOURCE, and looks for missing ones. Findings do not make it fail, and
  * bytes that await upload are not a finding.
  */
-MUST_CHECK int cloud_check(struct segment_source *source, struct block_store *store,
-			   uint64_t block_size, const struct cloud_check_options *options,
-			   struct cloud_check_result *ret, struct reterr *err);
+[[nodiscard]] int cloud_check(struct segment_source *source, struct block_store *store,
+			      uint64_t block_size, const struct cloud_check_options *options,
+			      struct cloud_check_result *ret, struct reterr *err);
 
 /*
  * Returns 1, with FINDING, if the manifest chain is broken or lacks the newest manifest in SOURCE's
  * journal. Returns 0 if it is intact or belongs to a store other than STORE.
  */
-MUST_CHECK int cloud_chain_check(struct segment_source *source, struct block_store *remote,
-				 const struct uuid *store, uint64_t block_size,
-				 struct reterr *finding, struct reterr *err);
+[[nodiscard]] int cloud_chain_check(struct segment_source *source, struct block_store *remote,
+				    const struct uuid *store, uint64_t block_size,
+				    struct reterr *finding, struct reterr *err);
 /*
  * Returns 1 if STORE owns the remote, and SOURCE has lost ranges that the newest manifest lacks. Its
  * uploader lists them when it starts. Otherwise 0.
  */
-MUST_CHECK int cloud_chain_lacks_lost(struct segment_source *source, struct block_store *remote,
-				      const struct uuid *store, struct reterr *err);
+[[nodiscard]] int cloud_chain_lacks_lost(struct segment_source *source, struct block_store *remote,
+					 const struct uuid *store, struct reterr *err);
 /*
  * Records in the journal that the uploader must write a full manifest when it starts. No uploader
  * may be running. LINEAGE is the store's; it changes if the remote was rolled back, and the caller
  * then records it. -EROFS another store owns the remote.
  */
-MUST_CHECK int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
-				 const struct uuid *store, struct lineage *lineage,
-				 uint64_t block_size, struct reterr *err);
+[[nodiscard]] int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
+				    const struct uuid *store, struct lineage *lineage,
+				    uint64_t block_size, struct reterr *err);
 
 #endif

@@ -18,8 +18,8 @@ struct evictor_options {
 };
 
 /* Starts a thread that evicts from SOURCE what STORE has, from three quarters of its disk_max on. Both are borrowed. */
-MUST_CHECK int evictor_start(struct segment_source *source, struct block_store *store,
-			     const struct evictor_options *options, struct evictor **ret);
+[[nodiscard]] int evictor_start(struct segment_source *source, struct block_store *store,
+				const struct evictor_options *options, struct evictor **ret);
 /* Accepts nullptr. Stop the block store first, or this waits for a request. */
 void evictor_free(struct evictor *evictor);
 
@@ -30,8 +30,8 @@ bool evictor_wake(struct evictor *evictor);
  * Evicts one PART in the calling thread, whatever the disk usage, after the same proof. An owner passes
  * its uploader, as a leader does. Returns 0 also if the part is busy, or not uploaded yet.
  */
-MUST_CHECK int evictor_evict(struct segment_source *source, struct block_store *store,
-			     const struct evictor_options *options, struct source_part *part,
-			     struct reterr *err);
+[[nodiscard]] int evictor_evict(struct segment_source *source, struct block_store *store,
+				const struct evictor_options *options, struct source_part *part,
+				struct reterr *err);
 
 #endif

@@ -17,7 +17,6 @@
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "cluster/consensus/config.h"
@@ -64,8 +63,8 @@ struct cluster_options {
 };
 
 /* Starts the member. Fails as identity_read() and listener_open(). */
-MUST_CHECK int cluster_open(const struct cluster_options *options, struct reterr *err,
-			    struct cluster **ret);
+[[nodiscard]] int cluster_open(const struct cluster_options *options, struct reterr *err,
+			       struct cluster **ret);
 /* Accepts nullptr. The store must be detached. */
 void cluster_close(struct cluster *cluster);
 
@@ -95,17 +94,17 @@ uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier);
 /* Whether a member ran a version before 0.3.0 when this one last reached it. */
 bool cluster_barrier_has_old_member(struct remote_keeper *barrier);
 /* -EPERM a member ran a version without one of the format FEATURES when this one last reached it. */
-MUST_CHECK int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
-					      struct reterr *err);
+[[nodiscard]] int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
+						 struct reterr *err);
 /*
  * Call before the leader accepts a change. Waits while its majority is silent and could elect another.
  * -EROFS: it is deposed, or the wait has timed out; -EINTR; -ECANCELED.
  */
-MUST_CHECK int cluster_admit_change(struct cluster *cluster, const struct remote_caller *caller,
-				    struct reterr *err);
+[[nodiscard]] int cluster_admit_change(struct cluster *cluster, const struct remote_caller *caller,
+				       struct reterr *err);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
-MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
-				    struct reterr *err);
+[[nodiscard]] int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
+				       struct reterr *err);
 /*
  * Any member: waits up to 5 s until the leader's data is committed on two or more members.
  * Returns this member's term, or 0 if that is not confirmed.
@@ -130,16 +129,17 @@ void cluster_serve(struct cluster *cluster, struct request_server *server);
  * requires an attached store. Fails as the server does, or -EROFS: no leader for 10 s; -EIO:
  * outcome unknown; -EINTR: CALLER was interrupted; -ECANCELED: the barrier was stopped.
  */
-MUST_CHECK int cluster_forward(struct cluster *cluster, const struct request *request,
-			       const struct remote_caller *caller, uint64_t *ret_seq,
-			       struct reterr *err);
+[[nodiscard]] int cluster_forward(struct cluster *cluster, const struct request *request,
+				  const struct remote_caller *caller, uint64_t *ret_seq,
+				  struct reterr *err);
 
 /*
  * Takes the root lock; the newest root is then available locally. One caller at a time. The lock
  * can be lost silently, and is granted while there is no leader, so publish by compare-and-swap.
  * -EAGAIN: held elsewhere, and WAIT is false; -EINTR; -ECANCELED.
  */
-MUST_CHECK int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller *caller);
+[[nodiscard]] int cluster_lock(struct cluster *cluster, bool wait,
+			       const struct remote_caller *caller);
 void cluster_unlock(struct cluster *cluster);
 
 /* ---- Members -------------------------------------------------------------------------------- */
@@ -206,18 +206,18 @@ void cluster_get_config(struct cluster *cluster, struct cluster_config *ret);
  * committed configuration. -ERR_NOT_LEADER: not the leader, which ERR names; -EEXIST: store or address in
  * use; -ENOSPC: MEMBERS_MAX reached; -EAGAIN: another change is pending, or no quorum.
  */
-MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
-			   struct cluster_config *ret, struct reterr *err);
+[[nodiscard]] int cluster_add(struct cluster *cluster, const struct member *member,
+			      struct cluster_config *ret, struct reterr *err);
 /*
  * Removes NODE permanently. Fails as cluster_add(), or -ENOENT; -EBUSY: NODE is the leader; -EAGAIN
  * also if the members that are left would lack a quorum.
  */
-MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
+[[nodiscard]] int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
 /*
  * Transfers leadership to NODE. 0: this member is NODE and leads. -ERR_NOT_LEADER: repeat the call on the
  * leader, which may now be NODE. -ENOENT; -EAGAIN: NODE is not eligible, and ERR says why.
  */
-MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
+[[nodiscard]] int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
 /* Begins a leadership transfer to any member that has all data. Returns that member, or 0. */
 uint32_t cluster_yield(struct cluster *cluster);
 /* While the recovery of its store lacks disk space, a member resigns and stands for no election. */
@@ -232,9 +232,9 @@ enum { CLUSTER_FORCE_SKIPS_TERMS = 1000000 };
  * Data that the other one has acknowledged alone is lost. -EINVAL; -EBUSY: the other one answers;
  * or as cluster_options.approve_force.
  */
-MUST_CHECK int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err);
+[[nodiscard]] int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err);
 /* Changes the coordinator. -ERR_NOT_LEADER; -EAGAIN: a member is missing or too old, as ERR says. */
-MUST_CHECK int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
-				       struct reterr *err);
+[[nodiscard]] int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
+					  struct reterr *err);
 
 #endif

@@ -14,7 +14,6 @@
 #include <stdint.h>
 #include <sys/uio.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 

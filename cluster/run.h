@@ -6,8 +6,9 @@
 #include "cluster/runtime/net.h"
 
 /* Takes ownership of NET, also on failure. */
-MUST_CHECK int cluster_run(const struct cluster_options *options, const struct identity *identity,
-			   const struct net *net, struct reterr *err, struct cluster **ret);
+[[nodiscard]] int cluster_run(const struct cluster_options *options,
+			      const struct identity *identity, const struct net *net,
+			      struct reterr *err, struct cluster **ret);
 
 /* clock.c: the clock thread. */
 

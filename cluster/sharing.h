@@ -16,8 +16,8 @@ void cluster_use_read_leases(struct cluster *cluster, bool enabled);
 /* Whether the store has every acknowledged change. Also true if leases are not in use. */
 bool cluster_has_read_lease(struct cluster *cluster);
 /* Waits for that. -ETIMEDOUT; -EINTR: CALLER is gone; -ECANCELED: the barrier was stopped; -EIO: this member was removed. */
-MUST_CHECK int cluster_await_read_lease(struct cluster *cluster, const struct remote_caller *caller,
-					uint64_t wait_ms);
+[[nodiscard]] int cluster_await_read_lease(struct cluster *cluster,
+					   const struct remote_caller *caller, uint64_t wait_ms);
 /* Counts the messages that have changed a follower's store. Each counts before it is acknowledged. */
 uint64_t cluster_arrivals(struct cluster *cluster);
 /* Leader: whether NODE was removed, or has been silent for 10 s. Others may then take its locks. */
@@ -31,14 +31,14 @@ uint64_t cluster_ask_for_holds(struct cluster *cluster);
  * Follower: reports its COUNT open INODES for ROUND, or nothing if that is 0. RET_ROUND is the
  * leader's newest round, or 0. Fails as cluster_forward(), or -EFBIG beyond REQUEST_DATA_MAX.
  */
-MUST_CHECK int cluster_report_holds(struct cluster *cluster, uint64_t round, const uint64_t *inodes,
-				    size_t count, const struct remote_caller *caller,
-				    uint64_t *ret_round);
+[[nodiscard]] int cluster_report_holds(struct cluster *cluster, uint64_t round,
+				       const uint64_t *inodes, size_t count,
+				       const struct remote_caller *caller, uint64_t *ret_round);
 /*
  * Leader: ends the round, and removes the reported inodes from the *COUNT INODES. -EAGAIN: a member
  * has not reported, and has had a read lease in the last 10 s; -EROFS: this member no longer leads.
  */
-MUST_CHECK int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size_t *count);
+[[nodiscard]] int cluster_omit_held(struct cluster *cluster, uint64_t *inodes, size_t *count);
 
 /* ---- Updates --------------------------------------------------------------------------------- */
 
@@ -50,7 +50,7 @@ void cluster_note_sender(struct cluster *cluster);
  * Sends the encoded update BYTES once to the leader, which may be this member. After any error its
  * outcome is unknown, and no reply to this attempt is ever delivered.
  */
-MUST_CHECK int cluster_send_update(struct cluster *cluster, struct slice bytes,
-				   const struct remote_caller *caller, struct update_reply *ret);
+[[nodiscard]] int cluster_send_update(struct cluster *cluster, struct slice bytes,
+				      const struct remote_caller *caller, struct update_reply *ret);
 
 #endif

@@ -39,14 +39,12 @@ if(TARGET protofs_base_objects AND TARGET protofs_engine_objects)
 
 	# "engine/engine.h" includes "base/..." and <protofs/...>: the same folders as in the source
 	set(headers "${CMAKE_INSTALL_INCLUDEDIR}/protofs-engine")
-	set(base_headers array attr buf clock cond digits fd hash hex invariant io
-		le mutation reterr segment_ranges sleeper slice uuid)
-	list(TRANSFORM base_headers REPLACE ".+" "base/\\0.h")
-	file(GLOB interfaces CONFIGURE_DEPENDS include/protofs/*.h)
 	install(FILES engine/engine.h engine/disk.h
 		DESTINATION ${headers}/engine COMPONENT engine-dev)
-	install(FILES ${base_headers} DESTINATION ${headers}/base COMPONENT engine-dev)
-	install(FILES ${interfaces} DESTINATION ${headers}/protofs COMPONENT engine-dev)
+	install(FILES base/attr.h base/hash.h base/reterr.h base/uuid.h
+		DESTINATION ${headers}/base COMPONENT engine-dev)
+	install(FILES include/protofs/clock.h include/protofs/remote.h
+		DESTINATION ${headers}/protofs COMPONENT engine-dev)
 
 	# The file finds its prefix from its own path, so the installation is relocatable.
 	set(pkgconfig_dir "${CMAKE_INSTALL_LIBDIR}/pkgconfig")

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "cmd/common/flags.h"
 #include "process/mountinfo.h"
 #include "store/config/option_table.h"

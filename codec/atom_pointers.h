@@ -39,8 +39,8 @@ typedef int atom_pointer_fn(void *arg, enum atom_pointer_kind kind,
  * Calls FN for each pointer in PAYLOAD, whose FORMAT is JSON or MessagePack.
  * -EBADMSG the payload is malformed; -EFBIG nested too deeply; -ENOTSUP it needs a newer collector; -ENOMEM.
  */
-MUST_CHECK int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
-			     struct reterr *err);
+[[nodiscard]] int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn,
+				void *arg, struct reterr *err);
 
 /*
  * The format in which a payload that begins with the byte FIRST could be a map or an array, and so
@@ -59,7 +59,7 @@ enum { ATOM_POINTERS_GUESS_SPAN = 1024 };
  * may belong to a malformed or quoted reference, and is tried with 0 and with each number near it.
  * It removes the NULs from TEXT, and so reads UTF-16 too.
  */
-MUST_CHECK int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg);
+[[nodiscard]] int atom_pointers_guess(struct buf *text, atom_pointer_fn *fn, void *arg);
 
 static inline bool pointer_equal(const struct engine_pointer *a, const struct engine_pointer *b)
 {

@@ -76,7 +76,7 @@ static int done(struct builder *b, int r)
 	return r < 0 ? STOP : GO_ON;
 }
 
-MUST_CHECK static int add_value(struct builder *b, enum value_kind kind, uint32_t *ret)
+[[nodiscard]] static int add_value(struct builder *b, enum value_kind kind, uint32_t *ret)
 {
 	struct atom_tree *tree = b->tree;
 	struct level *level = &b->levels[b->depth];
@@ -101,7 +101,7 @@ MUST_CHECK static int add_value(struct builder *b, enum value_kind kind, uint32_
 	return buf_append(&tree->values, &value, sizeof(value));
 }
 
-MUST_CHECK static int add_file(struct builder *b, struct slice text)
+[[nodiscard]] static int add_file(struct builder *b, struct slice text)
 {
 	uint32_t number;
 	int r = add_value(b, VALUE_FILE, &number);
@@ -230,8 +230,8 @@ static int on_array(void *arg)
 }
 
 /* Replaces the directory just parsed, which is a reference, with a symbolic link. */
-MUST_CHECK static int make_link(struct atom_tree *tree, uint32_t number,
-				const struct reference *reference)
+[[nodiscard]] static int make_link(struct atom_tree *tree, uint32_t number,
+				   const struct reference *reference)
 {
 	tree->values.size = (number + 1) * sizeof(struct value);
 	struct value *value = &values_of(tree)[number];
@@ -267,7 +267,7 @@ static const yajl_callbacks callbacks = {
 	.yajl_end_array = close_directory,
 };
 
-MUST_CHECK static int parse(struct builder *b, struct slice json)
+[[nodiscard]] static int parse(struct builder *b, struct slice json)
 {
 	yajl_handle yajl = yajl_alloc(&callbacks, nullptr, b);
 	if (!yajl)
@@ -314,7 +314,7 @@ static void sort_entries(struct atom_tree *tree, struct value *directory)
 	directory->count = kept;
 }
 
-MUST_CHECK static int collect_entries(struct atom_tree *tree)
+[[nodiscard]] static int collect_entries(struct atom_tree *tree)
 {
 	struct value *values = values_of(tree);
 	size_t count = value_count(tree);
@@ -354,7 +354,7 @@ void atom_tree_free(struct atom_tree *tree)
 }
 
 /* Adds the top directory, and the name "value" for a scalar atom. */
-MUST_CHECK static int builder_begin(struct builder *b)
+[[nodiscard]] static int builder_begin(struct builder *b)
 {
 	static const char single[] = "value";
 	struct value top = {.kind = VALUE_DIRECTORY};
@@ -368,7 +368,7 @@ MUST_CHECK static int builder_begin(struct builder *b)
 	return r < 0 ? r : buf_append(&b->tree->texts, single, sizeof(single));
 }
 
-MUST_CHECK static int builder_end(struct builder *b, int r, struct atom_tree **ret)
+[[nodiscard]] static int builder_end(struct builder *b, int r, struct atom_tree **ret)
 {
 	if (r == 0)
 		r = collect_entries(b->tree);

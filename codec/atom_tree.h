@@ -20,7 +20,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -44,9 +43,9 @@ struct value {
  * The tree of JSON, which render_atom() has accepted. -EFBIG it has more than ATOM_TREE_VALUES_MAX values, and ERR
  * says so; -EBADMSG it is no JSON; -ENOMEM.
  */
-MUST_CHECK int atom_tree_new(struct slice json, struct atom_tree **ret, struct reterr *err);
+[[nodiscard]] int atom_tree_new(struct slice json, struct atom_tree **ret, struct reterr *err);
 /* The tree of an atom that is shown as it is: its one entry, "value", is a link to TARGET, a name below atoms/. */
-MUST_CHECK int atom_tree_new_link(const char *target, struct atom_tree **ret);
+[[nodiscard]] int atom_tree_new_link(const char *target, struct atom_tree **ret);
 void atom_tree_free(struct atom_tree *tree); /* accepts nullptr */
 
 /* nullptr: there is no such value. Valid as long as the tree, as is all that follows. */
@@ -75,6 +74,6 @@ size_t atom_tree_size(const struct atom_tree *tree);
 enum { VALUE_NAME_MAX = 255 };
 
 /* Appends KEY's name and a NUL to OUT. -ENOMEM, -EFBIG as buf_append; OUT is then useless. */
-MUST_CHECK int value_name(struct slice key, struct buf *out);
+[[nodiscard]] int value_name(struct slice key, struct buf *out);
 
 #endif

@@ -183,7 +183,7 @@ static struct slice take_line(struct slice *in)
 }
 
 /* 1 to DIGITS_MAX decimal digits and the blanks after them. */
-MUST_CHECK static int take_number(struct slice *line, size_t digits_max, uint64_t *ret)
+[[nodiscard]] static int take_number(struct slice *line, size_t digits_max, uint64_t *ret)
 {
 	uint64_t value = 0;
 	size_t n = 0, blanks = 0;
@@ -203,7 +203,7 @@ MUST_CHECK static int take_number(struct slice *line, size_t digits_max, uint64_
 	return 0;
 }
 
-MUST_CHECK static int parse_line(struct slice line, struct engine_sum *ret)
+[[nodiscard]] static int parse_line(struct slice line, struct engine_sum *ret)
 {
 	char text[HASH_TEXT_LENGTH + 1] = {};
 
@@ -230,8 +230,8 @@ static bool parse_lost(struct slice line, struct segment_range *ret)
 }
 
 /* Lines must be contiguous, and each but the last must cover a whole MiB. */
-MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_sum *sum,
-			       size_t line, struct reterr *err)
+[[nodiscard]] static int add_line(struct checksum_file *file, const struct engine_sum *sum,
+				  size_t line, struct reterr *err)
 {
 	if (sum->offset != file->length)
 		return reterr_set(err, -EBADMSG,
@@ -252,8 +252,8 @@ MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_s
 }
 
 /* FILE has capacity for LINES_MAX. */
-MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct checksum_file *file,
-				  struct reterr *err)
+[[nodiscard]] static int parse_lines(struct slice text, size_t lines_max,
+				     struct checksum_file *file, struct reterr *err)
 {
 	int r = 0;
 

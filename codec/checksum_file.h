@@ -23,7 +23,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/reterr.h"
@@ -58,29 +57,30 @@ struct checksum_file {
  * Computes the file of the first LENGTH bytes of SEGMENT. After an error of engine_sums(), RET has
  * the lines before it, and must be released too.
  */
-MUST_CHECK int checksum_file_of(struct engine *e, struct engine_segment *segment, uint64_t length,
-				struct checksum_file *ret);
+[[nodiscard]] int checksum_file_of(struct engine *e, struct engine_segment *segment,
+				   uint64_t length, struct checksum_file *ret);
 /* The size of that file's text. Does no I/O. */
 uint64_t checksum_file_size_of(struct engine *e, const struct uuid *segment, uint64_t length);
-MUST_CHECK int checksum_file_print(const struct checksum_file *file, struct buf *out);
+[[nodiscard]] int checksum_file_print(const struct checksum_file *file, struct buf *out);
 
 /* The bytes that LINE covers, under the nil UUID. */
 struct segment_range checksum_file_range(const struct checksum_file *file, size_t line);
 /* DATA holds those bytes. Zeroes the lost ones, and compares the checksum. */
 bool checksum_file_verify(const struct checksum_file *file, size_t line, void *data);
 /* The hash over all checksums, as in a point file. -ENOMEM. */
-MUST_CHECK int checksum_file_total(const struct checksum_file *file, struct hash *ret);
+[[nodiscard]] int checksum_file_total(const struct checksum_file *file, struct hash *ret);
 /* Adds the lost bytes below LENGTH to SET, as ranges of SEGMENT. */
-MUST_CHECK int checksum_file_list_lost(const struct checksum_file *file, const struct uuid *segment,
-				       uint64_t length, struct segment_ranges *set);
+[[nodiscard]] int checksum_file_list_lost(const struct checksum_file *file,
+					  const struct uuid *segment, uint64_t length,
+					  struct segment_ranges *set);
 
 /*
  * Parses a whole file. 0, and RET is released by checksum_file_done.
  * -EBADMSG a line is not of the form, out of order, or cut short: ERR names it
  * -EFBIG   more than CHECKSUM_FILE_LINES_MAX lines; -ENOMEM
  */
-MUST_CHECK int checksum_file_parse(struct slice text, struct checksum_file *ret,
-				   struct reterr *err);
+[[nodiscard]] int checksum_file_parse(struct slice text, struct checksum_file *ret,
+				      struct reterr *err);
 
 /* Accepts an empty one. */
 void checksum_file_done(struct checksum_file *file);

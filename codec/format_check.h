@@ -11,14 +11,13 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
 struct format_check;
 
 /* FORMAT is JSON or MessagePack. -ENOMEM. */
-MUST_CHECK int format_check_new(uint8_t format, struct format_check **ret);
+[[nodiscard]] int format_check_new(uint8_t format, struct format_check **ret);
 void format_check_free(struct format_check *check); /* accepts nullptr */
 
 /*
@@ -27,10 +26,10 @@ void format_check_free(struct format_check *check); /* accepts nullptr */
  * -EFBIG   nested deeper than 128, or a number longer than 1 MiB
  * -ENOMEM
  */
-MUST_CHECK int format_check_feed(struct format_check *check, struct slice piece,
-				 struct reterr *err);
+[[nodiscard]] int format_check_feed(struct format_check *check, struct slice piece,
+				    struct reterr *err);
 /* After the last piece: the value must be whole. Errors as above. */
-MUST_CHECK int format_check_end(struct format_check *check, struct reterr *err);
+[[nodiscard]] int format_check_end(struct format_check *check, struct reterr *err);
 
 /* Fills exactly SIZE bytes at DATA, of the payload's OFFSET, or returns -errno. */
 typedef int format_source_fn(void *arg, void *data, size_t size, uint64_t offset);
@@ -38,7 +37,7 @@ typedef int format_source_fn(void *arg, void *data, size_t size, uint64_t offset
 format_source_fn format_slice_source;
 
 /* Validates a whole payload. Errors as above, or those of READ, which leave ERR unchanged. */
-MUST_CHECK int format_check(uint8_t format, uint64_t size, format_source_fn *read, void *arg,
-			    struct reterr *err);
+[[nodiscard]] int format_check(uint8_t format, uint64_t size, format_source_fn *read, void *arg,
+			       struct reterr *err);
 
 #endif

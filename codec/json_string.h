@@ -10,8 +10,8 @@
  * For the callbacks of strings and keys, while YAJL parses TEXT in one piece: replaces the contents of
  * OUT by that string. An unpaired surrogate takes three bytes, as in WTF-8. Fails as buf_append().
  */
-MUST_CHECK int json_string_decode(yajl_handle yajl, struct slice text, struct buf *out);
+[[nodiscard]] int json_string_decode(yajl_handle yajl, struct slice text, struct buf *out);
 /* The same for the text between the quotes of a string that yajl has accepted. */
-MUST_CHECK int json_string_unescape(struct slice string, struct buf *out);
+[[nodiscard]] int json_string_unescape(struct slice string, struct buf *out);
 
 #endif

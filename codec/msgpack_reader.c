@@ -5,7 +5,7 @@
 #include <string.h>
 
 /* A big-endian number of 1, 2, 4 or 8 bytes. */
-MUST_CHECK static int take_uint(struct slice *in, size_t size, uint64_t *ret)
+[[nodiscard]] static int take_uint(struct slice *in, size_t size, uint64_t *ret)
 {
 	struct slice bytes;
 	int r = slice_take(in, size, &bytes);
@@ -18,7 +18,7 @@ MUST_CHECK static int take_uint(struct slice *in, size_t size, uint64_t *ret)
 	return 0;
 }
 
-MUST_CHECK static int take_count(struct slice *in, size_t size_bytes, uint32_t *ret)
+[[nodiscard]] static int take_count(struct slice *in, size_t size_bytes, uint32_t *ret)
 {
 	uint64_t count;
 	int r = take_uint(in, size_bytes, &count);
@@ -27,7 +27,7 @@ MUST_CHECK static int take_count(struct slice *in, size_t size_bytes, uint32_t *
 	return r;
 }
 
-MUST_CHECK static int take_ext(struct slice *in, uint64_t size, struct msgpack_item *ret)
+[[nodiscard]] static int take_ext(struct slice *in, uint64_t size, struct msgpack_item *ret)
 {
 	uint64_t type;
 	int r = take_uint(in, 1, &type);
@@ -39,7 +39,7 @@ MUST_CHECK static int take_ext(struct slice *in, uint64_t size, struct msgpack_i
 	return 0;
 }
 
-MUST_CHECK static int take_float(struct slice *in, size_t size, struct msgpack_item *ret)
+[[nodiscard]] static int take_float(struct slice *in, size_t size, struct msgpack_item *ret)
 {
 	uint64_t bits;
 	int r = take_uint(in, size, &bits);
@@ -64,7 +64,7 @@ static void set_signed(struct msgpack_item *ret, int64_t value)
 }
 
 /* A number of SIZE bytes in two's complement. */
-MUST_CHECK static int take_signed(struct slice *in, size_t size, struct msgpack_item *ret)
+[[nodiscard]] static int take_signed(struct slice *in, size_t size, struct msgpack_item *ret)
 {
 	uint64_t bits;
 	int r = take_uint(in, size, &bits);
@@ -81,7 +81,7 @@ MUST_CHECK static int take_signed(struct slice *in, size_t size, struct msgpack_
 }
 
 /* The forms 0xc0 to 0xdf, whose first byte FORM was taken. */
-MUST_CHECK static int take_long_form(struct slice *in, uint8_t form, struct msgpack_item *ret)
+[[nodiscard]] static int take_long_form(struct slice *in, uint8_t form, struct msgpack_item *ret)
 {
 	switch (form) {
 	case 0xc0:

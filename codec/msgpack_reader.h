@@ -10,7 +10,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
 
@@ -48,10 +47,10 @@ enum { MSGPACK_HEADER_MAX = 9 };
  * success.
  * -ENODATA IN ends within it; -EBADMSG no item begins with this byte (0xc1)
  */
-MUST_CHECK int msgpack_take_header(struct slice *in, struct msgpack_item *ret);
+[[nodiscard]] int msgpack_take_header(struct slice *in, struct msgpack_item *ret);
 
 /* As msgpack_take_header(), and also takes the item's data. */
-MUST_CHECK int msgpack_take(struct slice *in, struct msgpack_item *ret);
+[[nodiscard]] int msgpack_take(struct slice *in, struct msgpack_item *ret);
 
 /* Whether ITEM is a UUID: 16 bytes, or their text. */
 bool msgpack_as_uuid(const struct msgpack_item *item, struct uuid *ret);

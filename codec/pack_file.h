@@ -48,11 +48,11 @@ bool pack_name_parse(const char *text, struct pack_name *ret);
 
 size_t pack_trailer_size(size_t lost_count);
 /* Completes FILE, which holds the bytes of RANGE. */
-MUST_CHECK int pack_seal(const struct segment_range *range, const struct segment_ranges *lost,
-			 struct buf *file);
+[[nodiscard]] int pack_seal(const struct segment_range *range, const struct segment_ranges *lost,
+			    struct buf *file);
 /* -EBADMSG unless FILE is the pack of RANGE. Adds its lost ranges to LOST. */
-MUST_CHECK int pack_verify(struct slice file, const struct segment_range *range,
-			   struct segment_ranges *lost);
+[[nodiscard]] int pack_verify(struct slice file, const struct segment_range *range,
+			      struct segment_ranges *lost);
 
 struct pack_entry {
 	struct engine_frame frame;
@@ -61,13 +61,13 @@ struct pack_entry {
 };
 
 size_t pack_entry_size(const struct uuid *segment);
-MUST_CHECK int pack_entry_append(const struct uuid *segment, const struct pack_entry *entry,
-				 uint64_t from, struct buf *index);
+[[nodiscard]] int pack_entry_append(const struct uuid *segment, const struct pack_entry *entry,
+				    uint64_t from, struct buf *index);
 /* Decodes the entry at the start of IN, which includes the next one if there is any. -EBADMSG. */
-MUST_CHECK int pack_entry_parse(const struct uuid *segment, struct slice in,
-				const struct pack_name *index, struct pack_entry *ret);
+[[nodiscard]] int pack_entry_parse(const struct uuid *segment, struct slice in,
+				   const struct pack_name *index, struct pack_entry *ret);
 /* Computes the checksum of FRAME, whose payload READ supplies. */
-MUST_CHECK int pack_entry_checksum(const struct uuid *segment, const struct engine_frame *frame,
-				   engine_source_fn *read, void *arg, uint32_t *ret);
+[[nodiscard]] int pack_entry_checksum(const struct uuid *segment, const struct engine_frame *frame,
+				      engine_source_fn *read, void *arg, uint32_t *ret);
 
 #endif

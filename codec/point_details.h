@@ -18,14 +18,16 @@ struct point_details {
 };
 
 /* These fill a zeroed RET, which needs point_details_done() even after a failure. */
-MUST_CHECK int point_details_of(struct engine *e, const struct engine_point *point,
-				struct point_details *ret);
-MUST_CHECK int point_details_copy(const struct point_details *details, struct point_details *ret);
-MUST_CHECK int point_details_parse(struct slice text, struct point_details *ret); /* -EINVAL */
+[[nodiscard]] int point_details_of(struct engine *e, const struct engine_point *point,
+				   struct point_details *ret);
+[[nodiscard]] int point_details_copy(const struct point_details *details,
+				     struct point_details *ret);
+[[nodiscard]] int point_details_parse(struct slice text, struct point_details *ret); /* -EINVAL */
 void point_details_done(struct point_details *details);
 
 /* Call it in the order of the UUIDs. */
-MUST_CHECK int point_details_add(struct point_details *details, const struct segment_times *times);
+[[nodiscard]] int point_details_add(struct point_details *details,
+				    const struct segment_times *times);
 /* The times are 0 if they are not recorded. */
 struct segment_times point_details_times(const struct point_details *details,
 					 const struct uuid *segment);

@@ -36,7 +36,7 @@ struct point_names {
 };
 
 /* RET needs point_names_done() even after a failure. */
-MUST_CHECK int point_names_copy(const struct point_names *names, struct point_names *ret);
+[[nodiscard]] int point_names_copy(const struct point_names *names, struct point_names *ret);
 void point_names_done(struct point_names *names);
 
 struct point_file {
@@ -60,10 +60,10 @@ bool point_file_parse_name(const char *name, uint64_t *ret_time_ns);
 typedef bool point_filter_fn(void *arg, const struct engine_segment_info *info);
 
 /* These fill a zeroed FILE, which needs point_file_done() even after a failure. */
-MUST_CHECK int point_file_add(struct point_file *file, const struct point_segment *segment);
-MUST_CHECK int point_file_of(struct engine *e, const struct engine_point *point,
-			     point_filter_fn *includes, void *arg, struct point_file *file);
-MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
+[[nodiscard]] int point_file_add(struct point_file *file, const struct point_segment *segment);
+[[nodiscard]] int point_file_of(struct engine *e, const struct engine_point *point,
+				point_filter_fn *includes, void *arg, struct point_file *file);
+[[nodiscard]] int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
 void point_file_done(struct point_file *file);
 
 /* Sorts the segments by UUID, as point_file_find() needs. That returns nullptr if there is none. */
@@ -72,13 +72,13 @@ const struct point_segment *point_file_find(const struct point_file *file,
 					    const struct uuid *segment);
 
 /* Appends the text. Its size does not depend on which checksums are known. */
-MUST_CHECK int point_file_print(const struct point_file *file, struct buf *out);
+[[nodiscard]] int point_file_print(const struct point_file *file, struct buf *out);
 /* Writes its members into an open map. */
 void point_file_members(struct json_writer *w, const struct point_file *file);
 
 /* The same text followed by a line with its XXH3-128, as in .protofs/data. -EINVAL a mismatch. */
-MUST_CHECK int point_file_print_checked(const struct point_file *file, struct buf *out);
-MUST_CHECK int point_file_parse_checked(struct slice text, struct point_file *file);
+[[nodiscard]] int point_file_print_checked(const struct point_file *file, struct buf *out);
+[[nodiscard]] int point_file_parse_checked(struct slice text, struct point_file *file);
 
 /* Whether FILE lists a remnant of ORIGIN, or of any segment if that is nullptr. */
 bool point_file_has_remnant(const struct point_file *file, const struct uuid *origin);

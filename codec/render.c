@@ -52,7 +52,7 @@ const char *render_state_name(enum engine_segment_state state)
 	return "removed";
 }
 
-MUST_CHECK static int render_bytes(uint8_t format, struct slice payload, struct json_writer *w)
+[[nodiscard]] static int render_bytes(uint8_t format, struct slice payload, struct json_writer *w)
 {
 	json_open(w, JSON_MAP);
 	if (format != ENGINE_FORMAT_RAW)
@@ -62,8 +62,8 @@ MUST_CHECK static int render_bytes(uint8_t format, struct slice payload, struct 
 	return json_close(w, JSON_MAP);
 }
 
-MUST_CHECK static int render_value(uint8_t format, struct slice payload, struct json_writer *w,
-				   struct reterr *err)
+[[nodiscard]] static int render_value(uint8_t format, struct slice payload, struct json_writer *w,
+				      struct reterr *err)
 {
 	if (format == ENGINE_FORMAT_JSON)
 		return render_json(payload, w, err);

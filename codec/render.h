@@ -23,7 +23,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -39,16 +38,16 @@
  * -EFBIG   it is larger than RENDER_PAYLOAD_MAX, nested deeper than 128, or its text exceeds OUT's max
  * -ENOMEM
  */
-MUST_CHECK int render_atom(uint8_t format, struct slice payload, struct buf *out,
-			   struct reterr *err);
+[[nodiscard]] int render_atom(uint8_t format, struct slice payload, struct buf *out,
+			      struct reterr *err);
 /* The same on one line. Standard JSON that has one line already stays as it is. OUT is not nullptr. */
-MUST_CHECK int render_line(uint8_t format, struct slice payload, struct buf *out,
-			   struct reterr *err);
+[[nodiscard]] int render_line(uint8_t format, struct slice payload, struct buf *out,
+			      struct reterr *err);
 
 /* "raw", "json", "msgpack", "small-file", "unknown": the value of user.protofs.format. */
 const char *render_format_name(uint8_t format);
 /* The reverse, for the first three. Ignores case. -EINVAL. */
-MUST_CHECK int render_parse_format(const char *name, uint8_t *ret);
+[[nodiscard]] int render_parse_format(const char *name, uint8_t *ret);
 /* As the attribute user.protofs.state and `protofs ls` say it. */
 const char *render_state_name(enum engine_segment_state state);
 

@@ -164,7 +164,7 @@ int render_mask_non_finite(struct slice text, struct buf *ret)
 	return 0;
 }
 
-MUST_CHECK static int parse(struct indenter *in, struct reterr *err)
+[[nodiscard]] static int parse(struct indenter *in, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf masked = {.max = in->text.size};
 

@@ -19,10 +19,10 @@ struct decoder {
 };
 
 /* Mutually recursive. The JSON writer bounds the depth. */
-MUST_CHECK static int decode_value(struct decoder *d, struct json_writer *w);
-MUST_CHECK static int decode_key(struct decoder *d, struct json_writer *w);
+[[nodiscard]] static int decode_value(struct decoder *d, struct json_writer *w);
+[[nodiscard]] static int decode_key(struct decoder *d, struct json_writer *w);
 
-MUST_CHECK static int take_item(struct decoder *d, struct msgpack_item *ret)
+[[nodiscard]] static int take_item(struct decoder *d, struct msgpack_item *ret)
 {
 	size_t at = d->size - d->rest.size;
 	int r = msgpack_take(&d->rest, ret);
@@ -64,12 +64,12 @@ static void format_float(const struct msgpack_item *item, char text[static NUMBE
 }
 
 /* Numbers, booleans and nil: bare as values, in quotes as keys. */
-MUST_CHECK static int put_word(struct json_writer *w, const char *word, bool key)
+[[nodiscard]] static int put_word(struct json_writer *w, const char *word, bool key)
 {
 	return key ? json_string(w, slice_of_text(word), true) : json_text(w, word);
 }
 
-MUST_CHECK static int put_float(struct json_writer *w, const struct msgpack_item *item, bool key)
+[[nodiscard]] static int put_float(struct json_writer *w, const struct msgpack_item *item, bool key)
 {
 	char text[NUMBER_SIZE];
 	format_float(item, text);
@@ -77,7 +77,8 @@ MUST_CHECK static int put_float(struct json_writer *w, const struct msgpack_item
 	return number ? put_word(w, text, key) : json_string(w, slice_of_text(text), key);
 }
 
-MUST_CHECK static int put_scalar(struct json_writer *w, const struct msgpack_item *item, bool key)
+[[nodiscard]] static int put_scalar(struct json_writer *w, const struct msgpack_item *item,
+				    bool key)
 {
 	char text[NUMBER_SIZE];
 
@@ -115,7 +116,7 @@ static bool is_scalar(const struct msgpack_item *item)
 	       item->kind != MSGPACK_KIND_MAP;
 }
 
-MUST_CHECK static int put_ext(struct json_writer *w, const struct msgpack_item *item)
+[[nodiscard]] static int put_ext(struct json_writer *w, const struct msgpack_item *item)
 {
 	char type[8];
 	(void)snprintf(type, sizeof(type), "%d", item->ext_type);
@@ -144,8 +145,8 @@ static bool take_reference(struct slice *rest, struct engine_pointer *ret)
 	return true;
 }
 
-MUST_CHECK static int put_reference(struct decoder *d, struct json_writer *w,
-				    const struct engine_pointer *pointer)
+[[nodiscard]] static int put_reference(struct decoder *d, struct json_writer *w,
+				       const struct engine_pointer *pointer)
 {
 	char text[TEXT_POINTER_LENGTH];
 
@@ -158,8 +159,8 @@ MUST_CHECK static int put_reference(struct decoder *d, struct json_writer *w,
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
 
-MUST_CHECK static int decode_container(struct decoder *d, struct json_writer *w,
-				       const struct msgpack_item *item)
+[[nodiscard]] static int decode_container(struct decoder *d, struct json_writer *w,
+					  const struct msgpack_item *item)
 {
 	struct engine_pointer pointer;
 

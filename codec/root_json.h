@@ -12,7 +12,6 @@
 #ifndef PROTOFS_CODEC_ROOT_JSON_H
 #define PROTOFS_CODEC_ROOT_JSON_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/model/layout.h"
 #include "base/reterr.h"
@@ -29,32 +28,33 @@ enum {
 #define ROOT_JSON_OFFSET_MAX (((uint64_t)1 << 36) - 1) /* a segment holds at most 64 GiB */
 
 /* Parses space_root. ERR says what is wrong with it. */
-MUST_CHECK int root_json_parse(struct slice text, struct engine_pointer *ret, struct reterr *err);
+[[nodiscard]] int root_json_parse(struct slice text, struct engine_pointer *ret,
+				  struct reterr *err);
 /* Parses any of the documents, without the payload. -ENOENT a backup of a store without a root. */
-MUST_CHECK int root_parse(struct slice text, struct engine_root *ret);
+[[nodiscard]] int root_parse(struct slice text, struct engine_root *ret);
 /* Fills in ROOT's payload. -ENOENT there is none. */
-MUST_CHECK int root_parse_payload(struct slice text, struct engine_root *root);
+[[nodiscard]] int root_parse_payload(struct slice text, struct engine_root *root);
 /* Appends a struct uuid to RET for each listed segment. -ENOENT there is no list. */
-MUST_CHECK int root_parse_segments(struct slice text, struct buf *ret);
+[[nodiscard]] int root_parse_segments(struct slice text, struct buf *ret);
 /* A backup's "point_time". -ENOENT it was not recorded. */
-MUST_CHECK int root_parse_point_time(struct slice text, uint64_t *ret_ns);
+[[nodiscard]] int root_parse_point_time(struct slice text, uint64_t *ret_ns);
 /* Calls FN for each row of a point file's parallel lists, until FN returns an error. */
 typedef int root_row_fn(void *arg, const char *uuid, const char *length, const char *checksum);
-MUST_CHECK int root_parse_rows(struct slice text, root_row_fn *fn, void *arg);
+[[nodiscard]] int root_parse_rows(struct slice text, root_row_fn *fn, void *arg);
 /* Likewise for each value or list element of a point's details. Their checksum comes last. */
 typedef int root_value_fn(void *arg, const char *name, const char *text);
-MUST_CHECK int root_parse_details(struct slice text, root_value_fn *fn, void *arg);
+[[nodiscard]] int root_parse_details(struct slice text, root_value_fn *fn, void *arg);
 /* Adds the ranges of the optional list "lost" to RET. Each is "<uuid>/<from>-<to>". */
-MUST_CHECK int root_parse_lost(struct slice text, struct segment_ranges *ret);
+[[nodiscard]] int root_parse_lost(struct slice text, struct segment_ranges *ret);
 struct lineage;
 /* A backup's "store", optional "lineage", "bookmark" and "encrypted". -ENOENT they were not recorded. */
-MUST_CHECK int root_parse_origin(struct slice text, struct uuid *ret_store,
-				 struct lineage *ret_lineage, uint64_t *ret_bookmark,
-				 bool *ret_encrypted);
+[[nodiscard]] int root_parse_origin(struct slice text, struct uuid *ret_store,
+				    struct lineage *ret_lineage, uint64_t *ret_bookmark,
+				    bool *ret_encrypted);
 
 /* Append space_root, and roots/<seq> with its newline. -ENOMEM, -EFBIG. */
-MUST_CHECK int root_json_print(const struct engine_pointer *pointer, struct buf *out);
-MUST_CHECK int root_text_print(const struct engine_root *root, struct buf *out);
+[[nodiscard]] int root_json_print(const struct engine_pointer *pointer, struct buf *out);
+[[nodiscard]] int root_text_print(const struct engine_root *root, struct buf *out);
 /* Writes the members of roots/<seq> into an open map. */
 void root_json_members(struct json_writer *w, const struct engine_root *root);
 /* Also writes "payload". Writes nothing if ROOT's seq is 0. */
@@ -68,14 +68,14 @@ bool root_is_of_follower(struct slice text);
  */
 uint64_t root_features(struct slice text);
 /* The member "layout", or LAYOUT_STANDARD. */
-MUST_CHECK int root_parse_layout(struct slice text, enum layout *ret);
+[[nodiscard]] int root_parse_layout(struct slice text, enum layout *ret);
 /* The member "properties", or "". -EINVAL if it needs more than SIZE bytes. */
-MUST_CHECK int root_parse_properties(struct slice text, char *ret, size_t size);
+[[nodiscard]] int root_parse_properties(struct slice text, char *ret, size_t size);
 /*
  * The member "names", or 0. Appends the text of "name_checksums", if there is any. RET_LIST is
  * "name_list" or nullptr; the caller frees it, even after an error.
  */
-MUST_CHECK int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,
-				char **ret_list);
+[[nodiscard]] int root_parse_names(struct slice text, uint64_t *ret_count,
+				   struct buf *ret_checksums, char **ret_list);
 
 #endif

@@ -7,20 +7,19 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/text/text_size.h"
 #include "base/uuid.h"
 
 struct engine_pointer;
 
 /* What utc_format() of base/text/utc.h writes, with 0 to 9 digits after the second. */
-MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
+[[nodiscard]] int text_parse_time(const char *text, uint64_t *ret_ns);
 
 /*
  * Parses <uuid>/<offset>. A pasted path is accepted too: a prefix up to "atoms/" and a suffix
  * ".json" or ".frame" are ignored.
  */
-MUST_CHECK int text_parse_pointer(const char *text, struct engine_pointer *ret);
+[[nodiscard]] int text_parse_pointer(const char *text, struct engine_pointer *ret);
 
 enum { TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22 };
 

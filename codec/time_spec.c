@@ -11,6 +11,7 @@
 #include <strings.h>
 #include <time.h>
 
+#include "base/attr.h"
 #include "base/text/decimal.h"
 
 enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };

@@ -19,12 +19,11 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /* -EINVAL, and ERR says what to write instead. */
-MUST_CHECK int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns,
-			       struct reterr *err);
+[[nodiscard]] int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns,
+				  struct reterr *err);
 
 /* Whether TEXT is the name of a dated snapshot. Its time may lie just before that snapshot. */
 bool time_spec_is_name(const char *text);

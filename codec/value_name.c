@@ -23,7 +23,8 @@ static bool continues_character(uint8_t byte)
  * Appends as much of KEY as fits into SIZE_MAX bytes, never a part of a character or of an escape. RET says
  * whether that was all of it.
  */
-MUST_CHECK static int append_escaped(struct slice key, size_t size_max, struct buf *out, bool *ret)
+[[nodiscard]] static int append_escaped(struct slice key, size_t size_max, struct buf *out,
+					bool *ret)
 {
 	size_t begin = out->size, whole = begin; /* WHOLE: where the last character ended */
 	bool dots = true;

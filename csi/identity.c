@@ -1,6 +1,7 @@
 /* CSI's identity service, and the kubelet's registration. */
 #include "csi/identity.h"
 
+#include "base/attr.h"
 #include "csi.pb-c.h"
 #include "csi/config.h"
 #include "process/log.h"

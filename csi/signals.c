@@ -9,7 +9,7 @@
 
 #include "process/inherited.h"
 
-NORETURN static void act_as_init(pid_t driver, sigset_t signals)
+[[noreturn]] static void act_as_init(pid_t driver, sigset_t signals)
 {
 	(void)sigaddset(&signals, SIGCHLD);
 	(void)sigprocmask(SIG_BLOCK, &signals, nullptr);

@@ -2,8 +2,6 @@
 #ifndef PROTOFS_CSI_SIGNALS_H
 #define PROTOFS_CSI_SIGNALS_H
 
-#include "base/attr.h"
-
 /*
  * Returns a descriptor that SIGTERM and SIGINT make readable, or -errno. Call it before starting
  * threads.
@@ -12,6 +10,6 @@
  * So process 1 forks, and only the child returns. The parent reaps, forwards those signals, and
  * exits with the child's status.
  */
-MUST_CHECK int signals_open(void);
+[[nodiscard]] int signals_open(void);
 
 #endif

@@ -15,7 +15,7 @@
 #include "process/inherited.h"
 #include "process/log.h"
 
-NORETURN static void wait_for_child(int fd, pid_t child)
+[[noreturn]] static void wait_for_child(int fd, pid_t child)
 {
 	uint8_t code;
 	ssize_t n;

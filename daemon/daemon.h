@@ -4,8 +4,6 @@
 
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 struct daemon {
 	int pipe_fd; /* to the command that waits; -1 without one */
 	pid_t parent;
@@ -17,7 +15,7 @@ struct daemon {
  * the code that daemon_ready() or daemon_fail() sends, or with 1 and a message if the child dies.
  * -errno if it cannot fork.
  */
-MUST_CHECK int daemon_fork(struct daemon *ret);
+[[nodiscard]] int daemon_fork(struct daemon *ret);
 
 /* Until daemon_ready(), the daemon gets SIGHUP if the parent ends. Main thread only. */
 void daemon_follow_parent(const struct daemon *daemon);

@@ -149,8 +149,8 @@ static void show_status(void *arg, struct members_status *ret)
 	};
 	memcpy(ret->no_failover, status.no_failover, sizeof(ret->no_failover));
 	memcpy(ret->fenced, status.fenced, sizeof(ret->fenced));
-	(void)!expected_check(&self->serve->expected, self->identity.address, &status,
-			      &ret->mismatch);
+	(void)expected_check(&self->serve->expected, self->identity.address, &status,
+			     &ret->mismatch);
 	for (unsigned i = 0; i < status.count; i++) {
 		show_member(&status.members[i], &ret->members[i]);
 		if (ret->members[i].node == ret->node)
@@ -384,7 +384,7 @@ static void wait_for_role(const struct self *self)
  */
 static bool drain(const struct self *self, bool leaves)
 {
-	(void)!engine_sync_here(self->store.engine, nullptr); /* closing the store reports errors */
+	(void)engine_sync_here(self->store.engine, nullptr); /* closing the store reports errors */
 	if (cluster_drain(self->cluster, leaves, FS_MEMBER_CACHE_MS + TICK_MS))
 		return true;
 	log_warning("'%s' is stopping, and a majority of its cluster does not have all its "
@@ -653,7 +653,7 @@ static int run_role(void *arg)
 	if (r == 0 && self->store.cloud)
 		r = settings_remember(store, &self->serve->options->settings, &err);
 	if (r < 0) {
-		(void)!store_shut(&self->store, 0, nullptr);
+		(void)store_shut(&self->store, 0, nullptr);
 		log_error("cannot mount '%s': %s", store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}

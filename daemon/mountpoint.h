@@ -5,7 +5,6 @@
 #ifndef PROTOFS_DAEMON_MOUNTPOINT_H
 #define PROTOFS_DAEMON_MOUNTPOINT_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct options;
@@ -14,13 +13,13 @@ struct serve;
 enum mountpoint_state { MOUNTPOINT_VACANT, MOUNTPOINT_DEAD };
 
 /* Returns the state of the canonical MOUNTPOINT. -EBUSY: a live daemon serves it. */
-MUST_CHECK int mountpoint_state(const char *mountpoint, struct reterr *err);
+[[nodiscard]] int mountpoint_state(const char *mountpoint, struct reterr *err);
 
 /* Removes a dead mount, if there is one. Errors as mountpoint_state(). */
-MUST_CHECK int mountpoint_clear(const char *mountpoint, struct reterr *err);
+[[nodiscard]] int mountpoint_clear(const char *mountpoint, struct reterr *err);
 
 /* Mounts serve->fs, in place of any dead mount, sets serve->hidden, and applies the option guard. */
-MUST_CHECK int mountpoint_mount(struct serve *serve, struct reterr *err);
+[[nodiscard]] int mountpoint_mount(struct serve *serve, struct reterr *err);
 
 /* remount.c: `mount -o remount,...` changes the flags of an existing mount. */
 
@@ -29,6 +28,7 @@ MUST_CHECK int mountpoint_mount(struct serve *serve, struct reterr *err);
  * ignores the other options. After ro, all earlier writes are durable. -ENOENT: not mounted;
  * -EPERM: requires root; -EROFS: the store itself is read-only.
  */
-MUST_CHECK int remount(const char *mountpoint, const struct options *options, struct reterr *err);
+[[nodiscard]] int remount(const char *mountpoint, const struct options *options,
+			  struct reterr *err);
 
 #endif

@@ -65,7 +65,7 @@ void serve_renumber(const struct serve *serve, struct store *store)
 {
 	/* After a failure, the open reports the cause, or the next mount tries again. */
 	if (!serve->options->read_only || serve->options->follow)
-		(void)!engine_renumber(store->disk, nullptr);
+		(void)engine_renumber(store->disk, nullptr);
 }
 
 /* A lock owner without a mount is about to exit, so wait for it briefly. */

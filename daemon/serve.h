@@ -5,7 +5,6 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/model/layout.h"
 #include "base/reterr.h"
 #include "cluster/admin/expected.h"
@@ -48,14 +47,14 @@ struct serve {
 };
 
 /* Call once, before any thread starts. Blocks the stop signals. Returns the exit code. */
-MUST_CHECK int serve_begin(const struct serve *serve);
+[[nodiscard]] int serve_begin(const struct serve *serve);
 
 struct engine_options serve_engine_options(const struct serve *serve);
 
 /* Calls OPEN, retrying on -EBUSY while another daemon is closing the store. */
 typedef int serve_open_fn(const struct serve *serve, struct store *ret, struct reterr *err);
-MUST_CHECK int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
-			  struct reterr *err);
+[[nodiscard]] int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
+			     struct reterr *err);
 /* Calls engine_renumber(). Only before the mount, because node ids contain segment numbers. */
 void serve_renumber(const struct serve *serve, struct store *store);
 
@@ -63,22 +62,22 @@ void serve_renumber(const struct serve *serve, struct store *store);
  * Calls RUN_ROLE each time the daemon enters LIFECYCLE_OPENING, and unmounts at the end. RUN_ROLE
  * opens an engine, sets serve->role and calls serve_engine(). Returns its last result.
  */
-MUST_CHECK int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg);
+[[nodiscard]] int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg);
 
 /*
  * Serves the open engine of STORE, in a new or the existing mount, until the mount or the role
  * ends. Returns the exit code, or -errno if accepted writes could not be passed to the engine.
  */
-MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
+[[nodiscard]] int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
 
 /* standalone.c: the daemon of a store outside a cluster. */
 
 /* Opens and serves the store until an unmount or a signal. Logs errors; returns the exit code. */
-MUST_CHECK int standalone_run(struct serve *serve);
+[[nodiscard]] int standalone_run(struct serve *serve);
 
 /* member.c: the daemon of a cluster member. */
 
 /* Opens and serves the store until an unmount or a signal. Logs errors; returns the exit code. */
-MUST_CHECK int member_run(struct serve *serve);
+[[nodiscard]] int member_run(struct serve *serve);
 
 #endif

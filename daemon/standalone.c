@@ -145,7 +145,7 @@ static int reopen_engine(const struct serve *serve, struct store *store, struct 
 	if (r == 0)
 		r = open_engine(serve, store, &cause);
 	if (r < 0) {
-		(void)!store_shut(store, 0, nullptr);
+		(void)store_shut(store, 0, nullptr);
 		return reterr_set(err, r, "it cannot be reopened: %s", store_why(&cause, r));
 	}
 	engine_skip_numbers(store->engine, number_last);

@@ -86,9 +86,9 @@ static void abort_connection(const struct watched *watched)
 					     .source = watched->mount.source};
 
 	if (watched->abort_fd >= 0)
-		(void)!killed_abort_fd(watched->abort_fd);
+		(void)killed_abort_fd(watched->abort_fd);
 	else if (same.source && mountinfo_find(0, &same, nullptr) == 0)
-		(void)!killed_abort(&watched->mount);
+		(void)killed_abort(&watched->mount);
 }
 
 /* Returns when the daemon is gone, or was killed and has been freed. */
@@ -194,8 +194,8 @@ void watcher_drop_outranked(struct settings *given)
 }
 
 /* COMMAND restarts the daemon, and may be nullptr. */
-NORETURN static void watch(int fd, struct watched *watched, const struct options *options,
-			   const struct command *command)
+[[noreturn]] static void watch(int fd, struct watched *watched, const struct options *options,
+			       const struct command *command)
 {
 	const char *mountpoint = watched->mountpoint;
 

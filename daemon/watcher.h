@@ -6,8 +6,6 @@
 #ifndef PROTOFS_DAEMON_WATCHER_H
 #define PROTOFS_DAEMON_WATCHER_H
 
-#include "base/attr.h"
-
 struct options;
 struct settings;
 
@@ -16,7 +14,7 @@ struct settings;
  * With restart, it repeats this process's command line until the mount is live or gone.
  * Call it once, before starting threads or locking the store. -errno of pipe(2) or fork(2).
  */
-MUST_CHECK int watcher_start(const char *mountpoint, const struct options *options);
+[[nodiscard]] int watcher_start(const char *mountpoint, const struct options *options);
 
 /* Tells the watcher that the mount is now this daemon's. */
 void watcher_arm(void);

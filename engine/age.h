@@ -17,7 +17,7 @@ enum {
  * from 1 again, in the same order. Locks the store for writing. Returns 1 if it has renumbered. After
  * an error or a crash, all numbers are old or all are new.
  */
-MUST_CHECK int engine_renumber(struct disk *disk, struct reterr *err);
+[[nodiscard]] int engine_renumber(struct disk *disk, struct reterr *err);
 
 /*
  * From now on, removed segments lose their memory. A handle stays safe to use, and keeps its number.

@@ -11,8 +11,8 @@ bool engine_has_barrier(struct engine *e);
 uint64_t engine_barrier_block_size(struct engine *e);
 
 /* As engine_commit_for(), but waits at KEEPER instead of the engine's barrier. nullptr: at none. */
-MUST_CHECK int engine_commit_at(struct engine *e, struct remote_keeper *keeper,
-				const struct engine_position *positions, size_t count,
-				const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int engine_commit_at(struct engine *e, struct remote_keeper *keeper,
+				   const struct engine_position *positions, size_t count,
+				   const struct remote_caller *caller, struct reterr *err);
 
 #endif

@@ -13,7 +13,8 @@ typedef int engine_change_fn(void *arg, uint32_t number, const struct uuid *uuid
  * -ESTALE  *CURSOR is 0 or too old. It is advanced, and the caller visits all segments instead.
  * Any other error leaves the cursor unchanged.
  */
-MUST_CHECK int engine_changes(struct engine *e, uint64_t *cursor, engine_change_fn *fn, void *arg);
+[[nodiscard]] int engine_changes(struct engine *e, uint64_t *cursor, engine_change_fn *fn,
+				 void *arg);
 
 /* The tree's segments are those of its classes, and imports with the ordered UUIDs that it makes. */
 struct engine_shares {

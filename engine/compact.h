@@ -44,8 +44,8 @@ struct engine_segment *engine_segment_follow_atoms(struct engine *e, uint32_t nu
  * Iterates over the segments that pointers name, from *CURSOR = 0: a compacted segment stands for its
  * holders. Returns 1, or 0 at the end. One that is compacted meanwhile may appear twice.
  */
-MUST_CHECK int engine_segment_next_addressed(struct engine *e, uint32_t *cursor,
-					     struct engine_segment **ret, struct reterr *err);
+[[nodiscard]] int engine_segment_next_addressed(struct engine *e, uint32_t *cursor,
+						struct engine_segment **ret, struct reterr *err);
 /* Whether POINTER's segment is compacted, and has that atom. */
 bool engine_kept_atom(struct engine *e, const struct engine_pointer *pointer);
 /* Where the byte at POINTER is stored. Returns POINTER itself if no remnant is known to have it. */
@@ -59,8 +59,8 @@ struct engine_holders {
 };
 
 /* Fills the zeroed RET with the holders of ORIGIN, complete or not, and the RETIRED ones if asked. */
-MUST_CHECK int engine_holders(struct engine *e, const struct uuid *origin, bool retired,
-			      struct engine_holders *ret);
+[[nodiscard]] int engine_holders(struct engine *e, const struct uuid *origin, bool retired,
+				 struct engine_holders *ret);
 void engine_holders_done(struct engine_holders *holders);
 
 /* The size of the tables of a complete remnant; otherwise 0. */
@@ -70,14 +70,15 @@ uint64_t engine_holder_overhead(struct engine_segment *segment);
  * The next four accept any stored segment; all but a remnant are their own origin. They fail as
  * engine_read(), or with -ENODATA if the table of a remnant has not arrived.
  */
-MUST_CHECK int engine_holder_origin(struct engine_segment *segment, struct uuid *ret);
+[[nodiscard]] int engine_holder_origin(struct engine_segment *segment, struct uuid *ret);
 /* Translates an offset of the origin to one of SEGMENT, and back. -ENOENT there is none. */
-MUST_CHECK int engine_holder_locate(struct engine_segment *segment, uint64_t offset, uint64_t *ret);
-MUST_CHECK int engine_holder_address(struct engine_segment *segment, uint64_t stored,
-				     struct engine_pointer *ret);
+[[nodiscard]] int engine_holder_locate(struct engine_segment *segment, uint64_t offset,
+				       uint64_t *ret);
+[[nodiscard]] int engine_holder_address(struct engine_segment *segment, uint64_t stored,
+					struct engine_pointer *ret);
 /* Like engine_frames(), with the offsets of the origin. */
-MUST_CHECK int engine_holder_frames(struct engine_segment *segment, uint64_t from,
-				    struct engine_frame *frames, size_t count, size_t *ret);
+[[nodiscard]] int engine_holder_frames(struct engine_segment *segment, uint64_t from,
+				       struct engine_frame *frames, size_t count, size_t *ret);
 
 /* ---- Compacting ----------------------------------------------------------------------------- */
 
@@ -90,7 +91,7 @@ struct engine_extents {
 	size_t merged; /* the first ones are sorted, and neither overlap nor touch */
 };
 
-MUST_CHECK int engine_extents_add(struct engine_extents *set, uint64_t from, uint64_t to);
+[[nodiscard]] int engine_extents_add(struct engine_extents *set, uint64_t from, uint64_t to);
 /* Merges all extents, and returns their bytes. */
 uint64_t engine_extents_merge(struct engine_extents *set);
 void engine_extents_done(struct engine_extents *set);
@@ -102,16 +103,16 @@ uint64_t engine_remnant_size(struct engine_extents *live);
  * bytes of SEGMENT. PROGRESS gets the size of each copied piece, and stops the copy with an error.
  * -EBUSY the segment has grown.
  */
-MUST_CHECK int engine_remnant_write(struct engine_segment *segment, uint64_t length,
-				    struct engine_extents *live,
-				    int (*progress)(void *arg, uint64_t size), void *arg,
-				    struct engine_segment **ret, struct reterr *err);
+[[nodiscard]] int engine_remnant_write(struct engine_segment *segment, uint64_t length,
+				       struct engine_extents *live,
+				       int (*progress)(void *arg, uint64_t size), void *arg,
+				       struct engine_segment **ret, struct reterr *err);
 /*
  * Like engine_segment_remove_unreached(), for the holders of the compacted SEGMENT with numbers up to
  * LAST.
  */
-MUST_CHECK int engine_holders_remove(struct engine_segment *segment, uint32_t last, uint64_t length,
-				     engine_reached_fn *reached, void *arg);
+[[nodiscard]] int engine_holders_remove(struct engine_segment *segment, uint32_t last,
+					uint64_t length, engine_reached_fn *reached, void *arg);
 
 /* The bytes of dead atoms that the last collection left. They are saved, if possible, when SAVE is set. */
 uint64_t engine_garbage(const struct engine *e);

@@ -297,16 +297,16 @@ static inline bool reads_retired(const struct engine *e)
  * At open: sets e->opened.clone or e->opened.copied, and REASON, if the store must not be written. With
  * take_over, binds the store to this directory durably instead.
  */
-MUST_CHECK int identity_check(struct engine *e, struct reterr *reason, struct reterr *err);
+[[nodiscard]] int identity_check(struct engine *e, struct reterr *reason, struct reterr *err);
 /*
  * Binds the store to this directory, before its first journal record, so that copies are detected.
  */
-MUST_CHECK int identity_settle(struct engine *e, struct reterr *err);
+[[nodiscard]] int identity_settle(struct engine *e, struct reterr *err);
 
 /* ---- quota.c: no lock held ------------------------------------------------------------------ */
 
 /* Pass RET_TAKEN, which is 0 after an error, to quota_end_append(). -EDQUOT. */
-MUST_CHECK int quota_begin_append(struct engine *e, uint64_t size, uint64_t *ret_taken);
+[[nodiscard]] int quota_begin_append(struct engine *e, uint64_t size, uint64_t *ret_taken);
 void quota_end_append(struct engine *e, uint64_t taken);
 
 /* ---- segment.c ------------------------------------------------------------------------------ */
@@ -322,54 +322,54 @@ bool segment_has_files(const struct engine_segment *segment);
  * Writes the segment's state to the catalogue, durably. Called without its lock, by the owner of a
  * latch.
  */
-MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_state state,
-			      struct reterr *err);
+[[nodiscard]] int segment_record(struct engine_segment *segment, enum catalogue_state state,
+				 struct reterr *err);
 /* The same with one flush, for one or more segments that are not retired. */
-MUST_CHECK int segment_record_all(struct engine_segment *const *segments, size_t count,
-				  enum catalogue_state state, struct reterr *err);
+[[nodiscard]] int segment_record_all(struct engine_segment *const *segments, size_t count,
+				     enum catalogue_state state, struct reterr *err);
 /* Segment locked, APPENDING free: records its durable length, best effort. Drops the lock. */
 void segment_record_durable(struct engine_segment *segment);
 
 /* Runs STEP as the owner of SEALING. No lock held. -ENOENT the segment was removed. */
-MUST_CHECK int segment_with_sealing(struct engine_segment *segment, int (*step)(void *arg),
-				    void *arg);
+[[nodiscard]] int segment_with_sealing(struct engine_segment *segment, int (*step)(void *arg),
+				       void *arg);
 
 /* ---- remove.c --------------------------------------------------------------------------------- */
 
 /* engine_segment_remove, also in a follower's engine. */
-MUST_CHECK int segment_remove(struct engine_segment *segment);
+[[nodiscard]] int segment_remove(struct engine_segment *segment);
 /* The same, but -EBUSY if the segment is longer than LENGTH_MAX. */
-MUST_CHECK int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max);
+[[nodiscard]] int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max);
 /* Durably deletes the directory that holds its files of this kind. No lock held. */
-MUST_CHECK int segment_remove_dir(struct engine_segment *segment, enum part_file file);
+[[nodiscard]] int segment_remove_dir(struct engine_segment *segment, enum part_file file);
 /*
  * Removes the files of a segment that the catalogue says is REMOVED, and then its record. No lock
  * held.
  */
-MUST_CHECK int segment_remove_files(struct engine_segment *segment);
+[[nodiscard]] int segment_remove_files(struct engine_segment *segment);
 /*
  * Before SEGMENT's first part: clears the files and records of removed segments with the same UUID,
  * and waits for any publication that names them. A remnant also gets its feature bit. No lock held.
  */
-MUST_CHECK int segment_clear_predecessors(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int segment_clear_predecessors(struct engine_segment *segment, struct reterr *err);
 
 /* Deletes a retired segment that is no longer pinned. No lock held. */
 void segment_purge(struct engine_segment *segment);
 
 /* ---- part.c: the parts of a segment --------------------------------------------------------- */
 
-MUST_CHECK int part_new(uint64_t start, uint64_t end, struct open_part *open_part,
-			struct part **ret);
-MUST_CHECK int part_new_absent(uint64_t length, struct part **ret);
+[[nodiscard]] int part_new(uint64_t start, uint64_t end, struct open_part *open_part,
+			   struct part **ret);
+[[nodiscard]] int part_new_absent(uint64_t length, struct part **ret);
 void part_ref(struct part *part);
 void part_unref(
 	struct part *part); /* frees the open part with the last reference; accepts nullptr */
 /* Segment locked: appends to the segment's parts; takes over the reference. */
-MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *part);
+[[nodiscard]] int segment_push_part(struct engine_segment *segment, struct part *part);
 /* Segment locked: the bytes in its absent parts. */
 uint64_t segment_absent_bytes(const struct engine_segment *segment);
 /* Loads the list of a segment that was clean at start. Called without the lock; any thread. */
-MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int segment_load_parts(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: the part that holds OFFSET < length, referenced; nullptr if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
 
@@ -388,11 +388,11 @@ uint64_t old_download_size(struct engine_segment *segment); /* on the disk */
  * Fetches exactly SIZE bytes, with zeros for lost ones. May block for long: hold no lock or latch. -EIO
  * READER is nullptr; -EBADMSG the remote lacks them; or the reader's errors.
  */
-MUST_CHECK int remote_read(struct remote_reader *reader, struct engine_segment *segment, void *data,
-			   size_t size, uint64_t offset, struct reterr *err);
+[[nodiscard]] int remote_read(struct remote_reader *reader, struct engine_segment *segment,
+			      void *data, size_t size, uint64_t offset, struct reterr *err);
 /* The same from the engine's reader, for engine_read with FLAGS. UNVERIFIED uses its read_unverified. */
-MUST_CHECK int remote_read_part(struct engine_segment *segment, unsigned flags, bool unverified,
-				void *data, size_t size, uint64_t offset, struct reterr *err);
+[[nodiscard]] int remote_read_part(struct engine_segment *segment, unsigned flags, bool unverified,
+				   void *data, size_t size, uint64_t offset, struct reterr *err);
 
 /* ---- evict.c, summary.c: evicted parts of a replica ------------------------------------------ */
 
@@ -400,16 +400,16 @@ MUST_CHECK int remote_read_part(struct engine_segment *segment, unsigned flags, 
  * Owns APPENDING, no lock held. Fetches the evicted tail that a new part of a replica needs, and
  * keeps it in the markers. Fails as remote_read.
  */
-MUST_CHECK int segment_restore_markers(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int segment_restore_markers(struct engine_segment *segment, struct reterr *err);
 /* Appends the evicted part that SUMMARY describes to a replica; see tier.h. No lock held. */
-MUST_CHECK int segment_adopt_part(struct engine_segment *segment, struct slice summary,
-				  struct reterr *err);
+[[nodiscard]] int segment_adopt_part(struct engine_segment *segment, struct slice summary,
+				     struct reterr *err);
 
 /* ---- inherit.c ------------------------------------------------------------------------------- */
 
 /* Durably adds one or more segments, or none. */
-MUST_CHECK int inherit_group(struct engine *e, const struct engine_inherited *inherited,
-			     size_t count, struct reterr *err);
+[[nodiscard]] int inherit_group(struct engine *e, const struct engine_inherited *inherited,
+				size_t count, struct reterr *err);
 
 /* ---- restore_tail.c -------------------------------------------------------------------------- */
 
@@ -422,13 +422,13 @@ void segment_set_emptied(struct engine_segment *segment);
  * Checks, without writing, that the remote matches SEGMENT and extends it to LENGTH. -EBADMSG it
  * does not; other errors are transient.
  */
-MUST_CHECK int restore_tail_probe(struct engine_segment *segment, uint64_t length,
-				  struct reterr *err);
+[[nodiscard]] int restore_tail_probe(struct engine_segment *segment, uint64_t length,
+				     struct reterr *err);
 
 /* ---- recover_roots.c ------------------------------------------------------------------------- */
 
 /* Checks roots against recovered segments, and records missing bytes. 1: the last root is torn. */
-MUST_CHECK int recover_roots_check(struct engine *e);
+[[nodiscard]] int recover_roots_check(struct engine *e);
 /*
  * Fetches the missing bytes; a failure turns the engine read-only. A read-only engine marks the
  * segments DAMAGED instead.
@@ -441,10 +441,10 @@ void recover_roots_restore(struct engine *e);
  * Segment locked: waits until LENGTH bytes are durable, leading a commit if needed. Drops the lock.
  * OWNS_APPENDING: the caller holds that latch.
  */
-MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,
-			      struct reterr *err);
+[[nodiscard]] int segment_commit(struct engine_segment *segment, uint64_t length,
+				 bool owns_appending, struct reterr *err);
 /* Segment locked, which it drops: checkpoints the intent log of OPEN_PART; see open_part_checkpoint_latch(). */
-MUST_CHECK int segment_checkpoint(struct engine_segment *segment, struct open_part *open_part);
+[[nodiscard]] int segment_checkpoint(struct engine_segment *segment, struct open_part *open_part);
 /* No lock held: the same for the open part, if it is due or IS_IDLE. A failed write poisons it. */
 void segment_checkpoint_open(struct engine_segment *segment, bool is_idle);
 /* Writes back one slice ahead of its commit. Returns whether there was one. No lock held. */
@@ -453,13 +453,13 @@ bool segment_write_ahead(struct engine_segment *segment);
  * The stream's bytes from the last MiB boundary to END (for part_checksums_new), malloc'ed; nullptr if
  * there are none.
  */
-MUST_CHECK int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **ret,
-				 struct reterr *err);
+[[nodiscard]] int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **ret,
+				    struct reterr *err);
 /* engine_commit, on this disk. */
-MUST_CHECK int commit_positions(struct engine *e, const struct engine_position *positions,
-				size_t count, struct reterr *err);
+[[nodiscard]] int commit_positions(struct engine *e, const struct engine_position *positions,
+				   size_t count, struct reterr *err);
 /* engine_sync, on this disk. */
-MUST_CHECK int commit_all(struct engine *e, struct reterr *err);
+[[nodiscard]] int commit_all(struct engine *e, struct reterr *err);
 /*
  * Lists pending positions by segment number, malloc'ed; TREE includes the tree's segments. Returns
  * the count, or SIZE_MAX without memory.
@@ -470,14 +470,14 @@ size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_positio
  * not nullptr; its result is in the job. The result is the segments': 0, or the first error. At most
  * ENGINE_ROOT_BARRIER_MAX positions.
  */
-MUST_CHECK int commit_together(struct engine *e, struct engine_position *positions, size_t count,
-			       struct disk_job *root_job, struct reterr *err);
+[[nodiscard]] int commit_together(struct engine *e, struct engine_position *positions, size_t count,
+				  struct disk_job *root_job, struct reterr *err);
 
 /* ---- barrier.c: remote durability ------------------------------------------------------------ */
 
 /* Waits until all appended bytes are durable locally and remotely. No lock or latch held. */
-MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
-			    const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int barrier_sync(struct engine *e, struct remote_keeper *keeper,
+			       const struct remote_caller *caller, struct reterr *err);
 
 /* ---- ended.c: sealing, in the background or asked for --------------------------------------- */
 
@@ -485,14 +485,15 @@ MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
  * Seals all ended parts of SEGMENT; no lock held. ASKED marks an explicit request, which ignores
  * the retry delay after a failure, so that 0 always means sealed.
  */
-MUST_CHECK int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr *err);
+[[nodiscard]] int segment_seal_ended(struct engine_segment *segment, bool asked,
+				     struct reterr *err);
 /*
  * Sets the frame state at REQUEST's start from the table of the part BEFORE it, which may be nullptr.
  * REQUEST may borrow CARRY, which has room for a frame header. No lock held.
  */
-MUST_CHECK int segment_frames_before(struct engine_segment *segment, struct part *before,
-				     struct seal_request *request, uint8_t *carry,
-				     struct reterr *err);
+[[nodiscard]] int segment_frames_before(struct engine_segment *segment, struct part *before,
+					struct seal_request *request, uint8_t *carry,
+					struct reterr *err);
 
 /* ---- stage.c -------------------------------------------------------------------------------- */
 
@@ -507,13 +508,13 @@ void stage_clear(struct engine *e);
  * Brings segment.frames up to date after a start, so that appends can go on from there. No lock
  * held.
  */
-MUST_CHECK int segment_load_frames(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int segment_load_frames(struct engine_segment *segment, struct reterr *err);
 /*
  * The frame scanner's state after a sealed part, from its table and at most 8 of its bytes. LAST is
  * the end of complete frames if none starts in the part.
  */
-MUST_CHECK int segment_frames_behind(struct engine_segment *segment, const struct sealed *sealed,
-				     uint64_t last, struct frame_scan *ret, struct reterr *err);
+[[nodiscard]] int segment_frames_behind(struct engine_segment *segment, const struct sealed *sealed,
+					uint64_t last, struct frame_scan *ret, struct reterr *err);
 /*
  * Indexes the frames that the open part took over from the poisoned OLD. No lock held, owns
  * APPENDING.
@@ -530,6 +531,6 @@ void engine_find_lost(struct engine *e);
 /* ---- recover.c ------------------------------------------------------------------------------ */
 
 /* Recovers the store. Corruption is not an error, but makes the engine read-only. */
-MUST_CHECK int engine_recover(struct engine *e, struct reterr *err);
+[[nodiscard]] int engine_recover(struct engine *e, struct reterr *err);
 
 #endif

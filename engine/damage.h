@@ -33,8 +33,8 @@ enum engine_damage {
 /* These four do no I/O, and may be called under any lock. */
 
 /* Adds the ranges of KINDS to RET. */
-MUST_CHECK int engine_damage_list(struct engine *e, enum engine_damage kinds,
-				  struct segment_ranges *ret);
+[[nodiscard]] int engine_damage_list(struct engine *e, enum engine_damage kinds,
+				     struct segment_ranges *ret);
 /* As segment_ranges_find(). Takes no lock while the store has no damage. */
 bool engine_damage_find(struct engine *e, enum engine_damage kinds,
 			const struct segment_range *range, struct segment_range *ret);
@@ -43,10 +43,10 @@ uint64_t engine_damage_bytes(struct engine *e, enum engine_damage kinds);
 uint64_t engine_damage_changes(const struct engine *e);
 
 /* As engine_damage_list(), without removed segments that a copy in progress still pins. No I/O. */
-MUST_CHECK int engine_damage_list_live(struct engine *e, enum engine_damage kinds,
-				       struct segment_ranges *ret);
+[[nodiscard]] int engine_damage_list_live(struct engine *e, enum engine_damage kinds,
+					  struct segment_ranges *ret);
 /* Saves the CORRUPT ranges despite the option read_only. One process at a time. */
-MUST_CHECK int engine_damage_keep(struct engine *e, struct reterr *err);
+[[nodiscard]] int engine_damage_keep(struct engine *e, struct reterr *err);
 
 /*
  * Records as CORRUPT that the bucket lacks RANGE, as far as this disk lacks it too. Reads record
@@ -59,14 +59,14 @@ void engine_damage_note(struct engine *e, const struct segment_range *range);
  * yet: record the ranges first, then import, inherit or replicate the bytes. With the option
  * read_only, only memory changes, which serves a dry run. Does no I/O if nothing is new.
  */
-MUST_CHECK int engine_damage_lose(struct engine *e, const struct segment_ranges *ranges,
-				  struct reterr *err);
+[[nodiscard]] int engine_damage_lose(struct engine *e, const struct segment_ranges *ranges,
+				     struct reterr *err);
 /*
  * Durably drops the ranges of a UUID that no segment has, as after a failed import. -EEXIST there
  * is such a segment.
  */
-MUST_CHECK int engine_damage_forget(struct engine *e, const struct uuid *segment,
-				    struct reterr *err);
+[[nodiscard]] int engine_damage_forget(struct engine *e, const struct uuid *segment,
+				       struct reterr *err);
 
 /* Whether a table of SEGMENT was unusable since the open, so that a copy must verify itself. */
 bool engine_table_has_failed(const struct engine_segment *segment);
@@ -84,9 +84,9 @@ struct engine_scrubbed {
  * rebuilds its table. Corruption is not an error. -ENOENT the segment was removed; or an error of
  * an unreachable bucket.
  */
-MUST_CHECK int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from,
-			    uint64_t to, bool remote, struct engine_scrubbed *result,
-			    struct reterr *err);
+[[nodiscard]] int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from,
+			       uint64_t to, bool remote, struct engine_scrubbed *result,
+			       struct reterr *err);
 /* Returns how far from FROM on a local scrub would find only evicted bytes, none of them corrupt. */
 uint64_t engine_scrub_skip(struct engine_segment *segment, uint64_t from);
 

@@ -14,7 +14,6 @@
 #ifndef PROTOFS_ENGINE_DISK_H
 #define PROTOFS_ENGINE_DISK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -153,60 +152,61 @@ enum disk_path {
  * Opens the existing directory DIR, which is then accessed only by descriptor. Falls back to
  * buffered commits without O_DIRECT. Freed by disk_free.
  */
-PROTOFS_API MUST_CHECK int disk_posix_open(const char *dir, enum disk_path path, struct reterr *err,
-					   struct disk **ret);
+[[nodiscard]] PROTOFS_API int disk_posix_open(const char *dir, enum disk_path path,
+					      struct reterr *err, struct disk **ret);
 
 /* An empty tree in memory, at most SIZE_MAX bytes: -ENOSPC beyond. Flushes cost nothing. */
-PROTOFS_API MUST_CHECK int disk_memory_new(uint64_t size_max, struct disk **ret);
+[[nodiscard]] PROTOFS_API int disk_memory_new(uint64_t size_max, struct disk **ret);
 
 /* Accepts nullptr. All files must be closed. */
 PROTOFS_API void disk_free(struct disk *disk);
 
 /* Wrappers of the methods. Internal: the library does not export them. */
-MUST_CHECK int disk_open(struct disk *disk, const char *path, unsigned flags,
-			 struct disk_file **ret);
+[[nodiscard]] int disk_open(struct disk *disk, const char *path, unsigned flags,
+			    struct disk_file **ret);
 void disk_close(struct disk_file *file); /* accepts nullptr */
-MUST_CHECK int disk_read(struct disk_file *file, void *data, size_t size, uint64_t offset,
-			 size_t *ret);
+[[nodiscard]] int disk_read(struct disk_file *file, void *data, size_t size, uint64_t offset,
+			    size_t *ret);
 void disk_read_ahead(struct disk_file *file, uint64_t offset, uint64_t size);
 /* Reads exactly SIZE bytes, or returns -ENODATA. Retries once after -EIO. */
-MUST_CHECK int disk_read_full(struct disk_file *file, void *data, size_t size, uint64_t offset);
+[[nodiscard]] int disk_read_full(struct disk_file *file, void *data, size_t size, uint64_t offset);
 /*
  * disk_read for checksummed data, tolerating bad sectors. After -EIO, each block is tried twice on
  * its own. An unreadable block is filled with a poison byte, so that it decodes as corrupt, and
  * *RET_REFUSED (may be nullptr) is set, never cleared. -EIO if the whole device fails.
  */
-MUST_CHECK int disk_read_around(struct disk_file *file, void *data, size_t size, uint64_t offset,
-				size_t *ret, bool *ret_refused);
+[[nodiscard]] int disk_read_around(struct disk_file *file, void *data, size_t size, uint64_t offset,
+				   size_t *ret, bool *ret_refused);
 /* Whether DATA, a piece of a metadata block, is the poison of disk_read_around. */
 bool disk_is_refused(const void *data, size_t size);
-MUST_CHECK int disk_commit(struct disk *disk, struct disk_job *jobs, size_t count);
+[[nodiscard]] int disk_commit(struct disk *disk, struct disk_job *jobs, size_t count);
 /* One write, and no flush, of a file that was not opened DISK_DIRECT. */
-MUST_CHECK int disk_write(struct disk_file *file, const void *data, size_t size, uint64_t offset);
+[[nodiscard]] int disk_write(struct disk_file *file, const void *data, size_t size,
+			     uint64_t offset);
 /* One write and one flush of such a file. */
-MUST_CHECK int disk_write_flush(struct disk_file *file, const void *data, size_t size,
-				uint64_t offset);
-MUST_CHECK int disk_flush(struct disk_file *file);
-MUST_CHECK int disk_size(struct disk_file *file, uint64_t *ret);
+[[nodiscard]] int disk_write_flush(struct disk_file *file, const void *data, size_t size,
+				   uint64_t offset);
+[[nodiscard]] int disk_flush(struct disk_file *file);
+[[nodiscard]] int disk_size(struct disk_file *file, uint64_t *ret);
 uint64_t disk_next_data(struct disk_file *file, uint64_t offset);
-MUST_CHECK int disk_truncate(struct disk_file *file, uint64_t size);
-MUST_CHECK int disk_reserve(struct disk_file *file, uint64_t offset, uint64_t size);
-MUST_CHECK int disk_mkdir(struct disk *disk, const char *path);
-MUST_CHECK int disk_unlink(struct disk *disk, const char *path);
-MUST_CHECK int disk_rename(struct disk *disk, const char *from, const char *to);
-MUST_CHECK int disk_sync_dir(struct disk *disk, const char *path);
-MUST_CHECK int disk_list(struct disk *disk, const char *path, disk_list_fn *fn, void *arg);
+[[nodiscard]] int disk_truncate(struct disk_file *file, uint64_t size);
+[[nodiscard]] int disk_reserve(struct disk_file *file, uint64_t offset, uint64_t size);
+[[nodiscard]] int disk_mkdir(struct disk *disk, const char *path);
+[[nodiscard]] int disk_unlink(struct disk *disk, const char *path);
+[[nodiscard]] int disk_rename(struct disk *disk, const char *from, const char *to);
+[[nodiscard]] int disk_sync_dir(struct disk *disk, const char *path);
+[[nodiscard]] int disk_list(struct disk *disk, const char *path, disk_list_fn *fn, void *arg);
 
 /*
  * Replaces PATH atomically and durably: writes PATH.tmp, flushes, renames, syncs DIR (PATH's
  * directory). After a crash PATH holds the old bytes or the new ones, whole.
  */
-MUST_CHECK int disk_replace_file(struct disk *disk, const char *dir, const char *path,
-				 const void *data, size_t size);
+[[nodiscard]] int disk_replace_file(struct disk *disk, const char *dir, const char *path,
+				    const void *data, size_t size);
 /* Appends ".1", ".2", ... to PATH until the name is unused. -EEXIST too many; -ENAMETOOLONG. */
-MUST_CHECK int disk_free_path(struct disk *disk, char path[static DISK_PATH_MAX]);
+[[nodiscard]] int disk_free_path(struct disk *disk, char path[static DISK_PATH_MAX]);
 /* The whole of PATH, at most SIZE_MAX bytes (-EFBIG), into malloc'ed memory of the caller. */
-MUST_CHECK int disk_read_file(struct disk *disk, const char *path, size_t size_max, void **ret_data,
-			      size_t *ret_size);
+[[nodiscard]] int disk_read_file(struct disk *disk, const char *path, size_t size_max,
+				 void **ret_data, size_t *ret_size);
 
 #endif

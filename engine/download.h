@@ -32,11 +32,11 @@ uint64_t engine_download_backlog(struct engine *e);
  * -ENOSPC there is no room; -ENOENT the segment was removed, or lacks nothing; -ECANCELED *STOP was
  * set; -EROFS; errors of the remote and the disk.
  */
-MUST_CHECK int engine_download_part(struct engine_segment *segment,
-				    const struct engine_download *how, uint64_t *ret_end,
-				    struct reterr *err);
+[[nodiscard]] int engine_download_part(struct engine_segment *segment,
+				       const struct engine_download *how, uint64_t *ret_end,
+				       struct reterr *err);
 /* The same for all parts. Returns 0 in place of -ENOENT. */
-MUST_CHECK int engine_download(struct engine_segment *segment, const struct engine_download *how,
-			       struct reterr *err);
+[[nodiscard]] int engine_download(struct engine_segment *segment, const struct engine_download *how,
+				  struct reterr *err);
 
 #endif

@@ -340,7 +340,7 @@ static void load_remote(struct engine *e)
 	     number = engine_segment_number(segment)) {
 		if (engine_is_own(segment) && !(segment->flags & CATALOGUE_REMOTE))
 			continue;
-		(void)!segment_load_parts(segment, nullptr);
+		(void)segment_load_parts(segment, nullptr);
 		old_download_find(segment);
 	}
 }
@@ -390,7 +390,7 @@ static int load(struct engine *e, struct reterr *err)
 		stage_clear(e);
 		reserve_open(e);
 		/* If this fails, the write that needs the directory reports it. */
-		(void)!part_dirs_create(e->disk, nullptr);
+		(void)part_dirs_create(e->disk, nullptr);
 	}
 	r = engine_recover(e, err);
 	if (r == 0 && roots_damaged)
@@ -492,7 +492,7 @@ static void clear_intent_feature(struct engine *e)
 	superblock_change_begin(e, &next);
 	if (segment_open_count(e) == 0)
 		next.incompat &= ~FEATURE_INTENT;
-	(void)!superblock_change_end(e, &next, nullptr);
+	(void)superblock_change_end(e, &next, nullptr);
 }
 
 static int write_marks(struct engine *e, struct reterr *err)
@@ -541,8 +541,8 @@ int engine_close(struct engine *e, struct reterr *err)
 		int sealed = engine_seal(e, nullptr, r == 0 ? err : nullptr);
 		if (r == 0)
 			r = sealed;
-		(void)!catalogue_heal(e->catalogue,
-				      nullptr); /* a full disk may have broken the mirror */
+		(void)catalogue_heal(e->catalogue,
+				     nullptr); /* a full disk may have broken the mirror */
 		/* An inherited segment may have no file that would reveal the loss of its record. */
 		if (superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_INHERITS)
 			catalogue_checkpoint(e->catalogue);

@@ -23,7 +23,6 @@
 #ifndef PROTOFS_ENGINE_ENGINE_H
 #define PROTOFS_ENGINE_ENGINE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -91,9 +90,9 @@ struct engine_format_options {
  * Makes an empty store on DISK, whose tree must be empty but for a "lock" file.
  * -EEXIST it holds a store; -ENOTEMPTY it holds other files; -EINVAL a bad block size.
  */
-PROTOFS_API MUST_CHECK int engine_format(struct disk *disk,
-					 const struct engine_format_options *options,
-					 struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_format(struct disk *disk,
+					    const struct engine_format_options *options,
+					    struct reterr *err);
 
 /* The store's role in a cluster (docs/internals/replication.md). */
 enum engine_member {
@@ -164,8 +163,8 @@ struct engine_options {
  * -EBADMSG the superblock is corrupt. Other corruption opens the engine read-only, and
  *          engine_stats reports the segment, offset and cause
  */
-PROTOFS_API MUST_CHECK int engine_open(struct disk *disk, const struct engine_options *options,
-				       struct reterr *err, struct engine **ret);
+[[nodiscard]] PROTOFS_API int engine_open(struct disk *disk, const struct engine_options *options,
+					  struct reterr *err, struct engine **ret);
 
 /*
  * Commits, seals all open parts and frees E (accepts nullptr), even on failure. Returns the first
@@ -264,8 +263,8 @@ PROTOFS_API const struct uuid *engine_segment_uuid(const struct engine_segment *
  * Registers a client segment, in memory only until its first byte. On a follower, the bytes arrive
  * by replication. -EEXIST the UUID is taken (RET is that segment); -EMFILE beyond 2^25 segments.
  */
-PROTOFS_API MUST_CHECK int engine_segment_create(struct engine *e, const struct uuid *uuid,
-						 struct engine_segment **ret);
+[[nodiscard]] PROTOFS_API int engine_segment_create(struct engine *e, const struct uuid *uuid,
+						    struct engine_segment **ret);
 
 /* Overrides modified_ns until the next append, for copies that preserve times. */
 PROTOFS_API void engine_segment_set_time(struct engine *e, struct engine_segment *segment,
@@ -287,33 +286,36 @@ PROTOFS_API void engine_writer_drop(struct engine *e, struct engine_segment *seg
  * larger append must be a single iovec and may fail partway: check the segment's length.
  * -EFBIG beyond 64 GiB; -EROFS if engine_segment_check fails.
  */
-PROTOFS_API MUST_CHECK int engine_segment_append(struct engine *e, struct engine_segment *segment,
-						 const struct iovec *iov, int iov_count,
-						 uint64_t *ret_offset);
+[[nodiscard]] PROTOFS_API int engine_segment_append(struct engine *e,
+						    struct engine_segment *segment,
+						    const struct iovec *iov, int iov_count,
+						    uint64_t *ret_offset);
 /* The same at OFFSET. -ESTALE the segment does not end there. */
-PROTOFS_API MUST_CHECK int engine_segment_append_at(struct engine *e,
-						    struct engine_segment *segment, uint64_t offset,
-						    const struct iovec *iov, int iov_count);
+[[nodiscard]] PROTOFS_API int engine_segment_append_at(struct engine *e,
+						       struct engine_segment *segment,
+						       uint64_t offset, const struct iovec *iov,
+						       int iov_count);
 
 /*
  * Returns 0 if SEGMENT accepts client appends, given a writable store; otherwise -EROFS with the
  * reason in ERR. Does no I/O.
  */
-PROTOFS_API MUST_CHECK int engine_segment_check(struct engine *e, struct engine_segment *segment,
-						struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_segment_check(struct engine *e, struct engine_segment *segment,
+						   struct reterr *err);
 
 /*
  * Removes a segment durably; later reads return -ENOENT. The caller guarantees that no root needs
  * it. -EBUSY it has writers. -ENOSPC not removed. -EIO the outcome is unknown, and the store is
  * read-only until the next open.
  */
-PROTOFS_API MUST_CHECK int engine_segment_remove(struct engine *e, struct engine_segment *segment);
+[[nodiscard]] PROTOFS_API int engine_segment_remove(struct engine *e,
+						    struct engine_segment *segment);
 /*
  * The same, but -EPERM if a root was published after the segment's first byte, or is dangling. No
  * root that points into the segment is published meanwhile.
  */
-PROTOFS_API MUST_CHECK int engine_segment_remove_unneeded(struct engine *e,
-							  struct engine_segment *segment);
+[[nodiscard]] PROTOFS_API int engine_segment_remove_unneeded(struct engine *e,
+							     struct engine_segment *segment);
 
 /*
  * The same for a garbage collector. New roots wait from before the call of REACHED until the
@@ -322,9 +324,9 @@ PROTOFS_API MUST_CHECK int engine_segment_remove_unneeded(struct engine *e,
  * or is gone.
  */
 typedef int engine_reached_fn(void *arg, const struct engine_segment *segment);
-MUST_CHECK int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,
-					       uint64_t length, engine_reached_fn *reached,
-					       void *arg);
+[[nodiscard]] int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,
+						  uint64_t length, engine_reached_fn *reached,
+						  void *arg);
 
 /*
  * Reads and verifies a range. RET is less than SIZE only at the end of the segment.
@@ -335,9 +337,9 @@ MUST_CHECK int engine_segment_remove_unreached(struct engine *e, struct engine_s
  * ENGINE_READ_DISK in FLAGS bypasses the engine's memory.
  */
 enum { ENGINE_READ_DISK = 1 };
-PROTOFS_API MUST_CHECK int engine_read(struct engine *e, struct engine_segment *segment, void *data,
-				       size_t size, uint64_t offset, unsigned flags, size_t *ret,
-				       struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_read(struct engine *e, struct engine_segment *segment,
+					  void *data, size_t size, uint64_t offset, unsigned flags,
+					  size_t *ret, struct reterr *err);
 
 /* Whether all bytes of [FROM, TO) are on this disk. */
 PROTOFS_API bool engine_is_here(struct engine_segment *segment, uint64_t from, uint64_t to);
@@ -353,16 +355,16 @@ struct engine_sum {
  * Returns up to COUNT checksums in SUMS, and their number in RET. They begin with the MiB that contains FROM, and cover the
  * durable bytes below LENGTH (UINT64_MAX: all of them).
  */
-PROTOFS_API MUST_CHECK int engine_sums(struct engine *e, struct engine_segment *segment,
-				       uint64_t from, uint64_t length, struct engine_sum *sums,
-				       size_t count, size_t *ret);
+[[nodiscard]] PROTOFS_API int engine_sums(struct engine *e, struct engine_segment *segment,
+					  uint64_t from, uint64_t length, struct engine_sum *sums,
+					  size_t count, size_t *ret);
 
 /*
  * Seals the open part of SEGMENT, or of all segments (nullptr). Waits for the disk.
  * -EROFS the store was read-only when it was opened.
  */
-PROTOFS_API MUST_CHECK int engine_seal(struct engine *e, struct engine_segment *segment,
-				       struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_seal(struct engine *e, struct engine_segment *segment,
+					  struct reterr *err);
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */
 
@@ -370,26 +372,27 @@ PROTOFS_API MUST_CHECK int engine_seal(struct engine *e, struct engine_segment *
  * Appends one atom to the current segment of CLASS (LOG or META). RET is its pointer. The atom is not durable yet.
  * -EINVAL the format is neither 0-2 nor 0x80 and up; -EFBIG larger than ENGINE_FRAME_PAYLOAD_MAX.
  */
-PROTOFS_API MUST_CHECK int engine_append(struct engine *e, enum engine_class class, uint8_t format,
-					 const struct iovec *iov, int iov_count,
-					 struct engine_pointer *ret);
+[[nodiscard]] PROTOFS_API int engine_append(struct engine *e, enum engine_class class,
+					    uint8_t format, const struct iovec *iov, int iov_count,
+					    struct engine_pointer *ret);
 
 /*
  * Starts a segment of the file tree under a new UUID, in memory only until its first atom. It
  * accepts atoms until engine_segment_end or engine_close. Publishing a root does not commit it.
  * -EEXIST; -EMFILE; -EINVAL not a tree class.
  */
-PROTOFS_API MUST_CHECK int engine_segment_begin(struct engine *e, enum engine_class class,
-						const struct uuid *uuid,
-						struct engine_segment **ret);
+[[nodiscard]] PROTOFS_API int engine_segment_begin(struct engine *e, enum engine_class class,
+						   const struct uuid *uuid,
+						   struct engine_segment **ret);
 /* Appends a frame of at most 1 MiB; RET is its offset. -ESTALE the segment has ended. */
-PROTOFS_API MUST_CHECK int engine_segment_atom(struct engine *e, struct engine_segment *segment,
-					       uint8_t format, const struct iovec *iov,
-					       int iov_count, uint64_t *ret);
+[[nodiscard]] PROTOFS_API int engine_segment_atom(struct engine *e, struct engine_segment *segment,
+						  uint8_t format, const struct iovec *iov,
+						  int iov_count, uint64_t *ret);
 PROTOFS_API void engine_segment_end(struct engine *e, struct engine_segment *segment);
 /* Like engine_segment_atom, for a frame that leads to free space: it may use the reserve file. */
-MUST_CHECK int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
-				   const struct iovec *iov, int iov_count, uint64_t *ret);
+[[nodiscard]] int engine_reserve_atom(struct engine *e, struct engine_segment *segment,
+				      uint8_t format, const struct iovec *iov, int iov_count,
+				      uint64_t *ret);
 typedef int engine_atom_fn(struct engine *e, struct engine_segment *segment, uint8_t format,
 			   const struct iovec *iov, int iov_count, uint64_t *ret);
 /* Resizes the reserve file, as far as space allows. It keeps at least 8 MiB. */
@@ -398,9 +401,9 @@ uint64_t engine_reserve_size(const struct engine *e);
 /* The free and total bytes of the disk, as in engine_stats but in constant time. */
 uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total);
 /* Durably sets the incompat feature for file trees. Call it before the first tree segment. */
-PROTOFS_API MUST_CHECK int engine_require_tree(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_require_tree(struct engine *e, struct reterr *err);
 /* The same for sorted runs, before the first run. */
-PROTOFS_API MUST_CHECK int engine_require_runs(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_require_runs(struct engine *e, struct reterr *err);
 
 /*
  * Like engine_append, with a streamed payload. READ, called without locks, fills DATA with exactly
@@ -408,9 +411,10 @@ PROTOFS_API MUST_CHECK int engine_require_runs(struct engine *e, struct reterr *
  * and the atom never becomes visible.
  */
 typedef int engine_source_fn(void *arg, void *data, size_t size, uint64_t offset);
-PROTOFS_API MUST_CHECK int engine_append_from(struct engine *e, enum engine_class class,
-					      uint8_t format, uint64_t size, engine_source_fn *read,
-					      void *arg, struct engine_pointer *ret);
+[[nodiscard]] PROTOFS_API int engine_append_from(struct engine *e, enum engine_class class,
+						 uint8_t format, uint64_t size,
+						 engine_source_fn *read, void *arg,
+						 struct engine_pointer *ret);
 
 /* Makes the next append to CLASS start a new segment, unless the current one is empty. No I/O. */
 PROTOFS_API void engine_roll(struct engine *e, enum engine_class class);
@@ -426,16 +430,16 @@ struct engine_frame {
  * corruption truncated the segment before it. For an inherited segment, this and engine_frames may
  * return the remote reader's errors.
  */
-PROTOFS_API MUST_CHECK int engine_frame_at(struct engine *e, struct engine_segment *segment,
-					   uint64_t offset, struct engine_frame *ret);
+[[nodiscard]] PROTOFS_API int engine_frame_at(struct engine *e, struct engine_segment *segment,
+					      uint64_t offset, struct engine_frame *ret);
 
 /*
  * Lists up to COUNT complete frames at or after FROM, in order; RET is 0 at the end. Continue from
  * the last offset + 1. The format is left unset, since it would cost a read.
  */
-PROTOFS_API MUST_CHECK int engine_frames(struct engine *e, struct engine_segment *segment,
-					 uint64_t from, struct engine_frame *frames, size_t count,
-					 size_t *ret);
+[[nodiscard]] PROTOFS_API int engine_frames(struct engine *e, struct engine_segment *segment,
+					    uint64_t from, struct engine_frame *frames,
+					    size_t count, size_t *ret);
 
 /* ---- Commit --------------------------------------------------------------------------------- */
 
@@ -448,18 +452,19 @@ struct engine_position {
  * Waits until all positions are durable; concurrent callers share flushes (group commit). -EIO they
  * are not, and may never be. -EINVAL a length exceeds its segment.
  */
-PROTOFS_API MUST_CHECK int engine_commit(struct engine *e, const struct engine_position *positions,
-					 size_t count, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_commit(struct engine *e,
+					    const struct engine_position *positions, size_t count,
+					    struct reterr *err);
 
 /* The same locally, without the durability barrier (engine_set_keeper). */
-PROTOFS_API MUST_CHECK int engine_commit_here(struct engine *e,
-					      const struct engine_position *positions, size_t count,
-					      struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_commit_here(struct engine *e,
+						 const struct engine_position *positions,
+						 size_t count, struct reterr *err);
 
 /* Commits everything that was appended so far. */
-PROTOFS_API MUST_CHECK int engine_sync(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_sync(struct engine *e, struct reterr *err);
 /* The same locally, without the durability barrier. */
-PROTOFS_API MUST_CHECK int engine_sync_here(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_sync_here(struct engine *e, struct reterr *err);
 
 /*
  * Interruptible variants; CALLER may be nullptr. To interrupt the wait at the durability barrier, mark
@@ -467,12 +472,12 @@ PROTOFS_API MUST_CHECK int engine_sync_here(struct engine *e, struct reterr *err
  * are durable locally, and their remote state is unknown.
  */
 struct remote_caller;
-PROTOFS_API MUST_CHECK int engine_commit_for(struct engine *e,
-					     const struct engine_position *positions, size_t count,
-					     const struct remote_caller *caller,
-					     struct reterr *err);
-PROTOFS_API MUST_CHECK int engine_sync_for(struct engine *e, const struct remote_caller *caller,
-					   struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_commit_for(struct engine *e,
+						const struct engine_position *positions,
+						size_t count, const struct remote_caller *caller,
+						struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_sync_for(struct engine *e, const struct remote_caller *caller,
+					      struct reterr *err);
 PROTOFS_API void engine_caller_left(struct engine *e);
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
@@ -497,23 +502,23 @@ struct engine_root {
  * -EROFS, -ECANCELED, -EINTR  the durability barrier failed. RET has seq 0 unless the root was
  *           published locally. Zero RET first: a read-only engine does not set it
  */
-PROTOFS_API MUST_CHECK int engine_root_publish(struct engine *e, uint64_t expected,
-					       const struct engine_pointer *pointer,
-					       const void *payload, size_t payload_size,
-					       struct engine_root *ret, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_root_publish(struct engine *e, uint64_t expected,
+						  const struct engine_pointer *pointer,
+						  const void *payload, size_t payload_size,
+						  struct engine_root *ret, struct reterr *err);
 /* The same for CALLER; see engine_commit_for. */
-PROTOFS_API MUST_CHECK int engine_root_publish_for(struct engine *e, uint64_t expected,
-						   const struct engine_pointer *pointer,
-						   const void *payload, size_t payload_size,
-						   struct engine_root *ret,
-						   const struct remote_caller *caller,
-						   struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_root_publish_for(struct engine *e, uint64_t expected,
+						      const struct engine_pointer *pointer,
+						      const void *payload, size_t payload_size,
+						      struct engine_root *ret,
+						      const struct remote_caller *caller,
+						      struct reterr *err);
 #define ENGINE_ROOT_EXPECT_ANY UINT64_MAX
 
 /* The newest root. -ENOENT none; -EIO unreadable (an older root is not substituted). */
-PROTOFS_API MUST_CHECK int engine_root_current(struct engine *e, struct engine_root *ret);
+[[nodiscard]] PROTOFS_API int engine_root_current(struct engine *e, struct engine_root *ret);
 /* The root that waits for its atom. -ENOENT there is none. */
-PROTOFS_API MUST_CHECK int engine_root_dangling(struct engine *e, struct engine_root *ret);
+[[nodiscard]] PROTOFS_API int engine_root_dangling(struct engine *e, struct engine_root *ret);
 /* Publishes the dangling root now, not in the background, if it is complete. Reports failure. */
 PROTOFS_API void engine_root_try_dangling(struct engine *e);
 /*
@@ -525,19 +530,20 @@ PROTOFS_API void engine_root_drop_dangling(struct engine *e, const struct engine
  * The root SEQ. -ENOENT there never was one, or it was pruned. For an old root that came with a
  * clone, this and engine_root_since may return the remote reader's errors.
  */
-PROTOFS_API MUST_CHECK int engine_root_get(struct engine *e, uint64_t seq, struct engine_root *ret);
+[[nodiscard]] PROTOFS_API int engine_root_get(struct engine *e, uint64_t seq,
+					      struct engine_root *ret);
 /* The oldest and the newest kept seq; both 0 if there is none. */
 PROTOFS_API void engine_root_range(struct engine *e, uint64_t *ret_first, uint64_t *ret_last);
 /* The oldest kept root published at or after TIME_NS. -ENOENT. */
-PROTOFS_API MUST_CHECK int engine_root_since(struct engine *e, uint64_t time_ns,
-					     struct engine_root *ret);
+[[nodiscard]] PROTOFS_API int engine_root_since(struct engine *e, uint64_t time_ns,
+						struct engine_root *ret);
 
 /*
  * Drops every root below KEEP_FROM, never the newest. With DRY_RUN only counts. RET_DROPPED may be
  * nullptr.
  */
-PROTOFS_API MUST_CHECK int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run,
-					     uint64_t *ret_dropped, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run,
+						uint64_t *ret_dropped, struct reterr *err);
 
 /* ---- Recovery points ------------------------------------------------------------------------ */
 
@@ -566,7 +572,8 @@ enum engine_pin {
 };
 
 /* Takes and pins a point, without I/O. */
-MUST_CHECK int engine_point_take(struct engine *e, enum engine_pin pin, struct engine_point **ret);
+[[nodiscard]] int engine_point_take(struct engine *e, enum engine_pin pin,
+				    struct engine_point **ret);
 /* Frees the point (accepts nullptr) and deletes what only it pinned. Allowed after engine_close. */
 void engine_point_release(struct engine_point *handle);
 /*
@@ -591,7 +598,7 @@ uint64_t engine_pinned_size(struct engine *e);
  * help, waits up to WAIT_MS for the uploader. Returns 1 if segments were deleted, 0 if no space is
  * pinned, or -EAGAIN if the uploader still needs it.
  */
-MUST_CHECK int engine_pins_reclaim(struct engine *e, uint64_t wait_ms);
+[[nodiscard]] int engine_pins_reclaim(struct engine *e, uint64_t wait_ms);
 
 /* ---- Replication to a follower -------------------------------------------------------------- */
 
@@ -613,21 +620,22 @@ struct engine_copied {
  * durable after engine_sync_here. May fail partway: check the segment's length.
  * -ESTALE the local segment does not end at OFFSET, or is a different one with the same UUID.
  */
-PROTOFS_API MUST_CHECK int engine_copy_append(struct engine *e, const struct engine_copied *segment,
-					      const void *data, size_t size, uint64_t offset,
-					      struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_copy_append(struct engine *e,
+						 const struct engine_copied *segment,
+						 const void *data, size_t size, uint64_t offset,
+						 struct reterr *err);
 /* As engine_segment_remove. 0 also if there is no such segment. */
-PROTOFS_API MUST_CHECK int engine_copy_remove(struct engine *e, const struct uuid *segment,
-					      struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_copy_remove(struct engine *e, const struct uuid *segment,
+						 struct reterr *err);
 /*
  * Commits all replicated bytes, then publishes ROOT unchanged. Unless the store has no root, its
  * seq must follow the newest (-EINVAL). -ENODATA its atom has not been replicated.
  */
-PROTOFS_API MUST_CHECK int engine_copy_root(struct engine *e, const struct engine_root *root,
-					    struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_copy_root(struct engine *e, const struct engine_root *root,
+					       struct reterr *err);
 /* Truncates the root log after SEQ (0: entirely), atomically and durably. */
-PROTOFS_API MUST_CHECK int engine_copy_cut_roots(struct engine *e, uint64_t seq,
-						 struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_copy_cut_roots(struct engine *e, uint64_t seq,
+						    struct reterr *err);
 
 /* ---- Upload, eviction and clones ------------------------------------------------------------ */
 
@@ -665,13 +673,13 @@ PROTOFS_API void engine_fence(struct engine *e, const struct reterr *reason);
  */
 #define ENGINE_JOURNAL_RECORD_MAX ((size_t)8 << 20)
 typedef int engine_journal_fn(void *arg, const void *record, size_t size);
-PROTOFS_API MUST_CHECK int engine_journal_load(struct engine *e, engine_journal_fn *fn, void *arg,
-					       struct reterr *err);
-PROTOFS_API MUST_CHECK int engine_journal_append(struct engine *e, const void *record, size_t size,
-						 struct reterr *err);
-PROTOFS_API MUST_CHECK int engine_journal_replace(struct engine *e, const void *const *records,
-						  const size_t *sizes, size_t count,
-						  struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_journal_load(struct engine *e, engine_journal_fn *fn,
+						  void *arg, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_journal_append(struct engine *e, const void *record,
+						    size_t size, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_journal_replace(struct engine *e, const void *const *records,
+						     const size_t *sizes, size_t count,
+						     struct reterr *err);
 
 /* A candidate for eviction. */
 struct engine_part {
@@ -691,18 +699,19 @@ PROTOFS_API size_t engine_parts(struct engine *e, struct engine_part *parts, siz
 PROTOFS_API uint64_t engine_disk_used(struct engine *e);
 
 /* Records durably that the imported SEGMENT need not be scanned for auxiliary files. */
-PROTOFS_API MUST_CHECK int engine_segment_fileless(struct engine *e, struct engine_segment *segment,
-						   struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_segment_fileless(struct engine *e,
+						      struct engine_segment *segment,
+						      struct reterr *err);
 
 /*
  * Evicts the bytes below AWAY of the sealed part at START. The caller guarantees that the remote
  * has them. Checksums and index stay local, to verify later fetches.
  * -ENOENT no such local part; -EBUSY resident, not sealed, or a growing segment needs its last MiB.
  */
-PROTOFS_API MUST_CHECK int engine_evict(struct engine *e, struct engine_segment *segment,
-					uint64_t start, uint64_t away, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_evict(struct engine *e, struct engine_segment *segment,
+					   uint64_t start, uint64_t away, struct reterr *err);
 /* Seals large open parts to make them evictable. Returns the first error. */
-PROTOFS_API MUST_CHECK int engine_seal_large(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_seal_large(struct engine *e, struct reterr *err);
 
 /*
  * Declares, before any append, that LENGTH bytes of segment UUID were once durable here. Lost bytes
@@ -713,17 +722,17 @@ PROTOFS_API MUST_CHECK int engine_seal_large(struct engine *e, struct reterr *er
  * Other errors are transient. Any error makes the engine read-only, unless engine_options.repair is
  * set; ERR and engine_stats give the reason.
  */
-PROTOFS_API MUST_CHECK int engine_restore_tail(struct engine *e, const struct uuid *uuid,
-					       uint64_t length, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_restore_tail(struct engine *e, const struct uuid *uuid,
+						  uint64_t length, struct reterr *err);
 /*
  * Declares that ROOT was once published here. If it was lost but its atom survives, it is
  * republished and reported, and missing predecessors are marked lost. Returns 0 even if it cannot
  * be republished. An error makes the engine read-only.
  */
-PROTOFS_API MUST_CHECK int engine_restore_root(struct engine *e, const struct engine_root *root,
-					       struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_restore_root(struct engine *e, const struct engine_root *root,
+						  struct reterr *err);
 /* Ends the phase of engine_options.witnesses: a writable engine removes empty segments. */
-PROTOFS_API MUST_CHECK int engine_tails_restored(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_tails_restored(struct engine *e, struct reterr *err);
 
 /*
  * Durably adds to a clone an immutable segment whose LENGTH bytes are all remote. -EEXIST, -EINVAL.
@@ -742,28 +751,28 @@ struct engine_inherited {
 		};
 	};
 };
-PROTOFS_API MUST_CHECK int engine_inherit(struct engine *e,
-					  const struct engine_inherited *inherited,
-					  struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_inherit(struct engine *e,
+					     const struct engine_inherited *inherited,
+					     struct reterr *err);
 
 /*
  * Turns a store of inherited segments into a clone, which opens read-only until take_over. ROOT
  * (may be nullptr) becomes its newest root, unchanged. -ENOTEMPTY the store has roots or segments of
  * its own.
  */
-PROTOFS_API MUST_CHECK int engine_make_clone(struct engine *e, const struct engine_root *root,
-					     struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_make_clone(struct engine *e, const struct engine_root *root,
+						struct reterr *err);
 
 /* ---- Staging: files that are still being written -------------------------------------------- */
 
 /* A scratch file in the store. It is removed at close, or at the next open. Not thread-safe. */
 struct engine_stage;
-PROTOFS_API MUST_CHECK int engine_stage_new(struct engine *e, struct engine_stage **ret);
-PROTOFS_API MUST_CHECK int engine_stage_write(struct engine_stage *stage, const void *data,
-					      size_t size, uint64_t offset);
-PROTOFS_API MUST_CHECK int engine_stage_read(struct engine_stage *stage, void *data, size_t size,
-					     uint64_t offset, size_t *ret);
-PROTOFS_API MUST_CHECK int engine_stage_truncate(struct engine_stage *stage, uint64_t size);
+[[nodiscard]] PROTOFS_API int engine_stage_new(struct engine *e, struct engine_stage **ret);
+[[nodiscard]] PROTOFS_API int engine_stage_write(struct engine_stage *stage, const void *data,
+						 size_t size, uint64_t offset);
+[[nodiscard]] PROTOFS_API int engine_stage_read(struct engine_stage *stage, void *data, size_t size,
+						uint64_t offset, size_t *ret);
+[[nodiscard]] PROTOFS_API int engine_stage_truncate(struct engine_stage *stage, uint64_t size);
 PROTOFS_API uint64_t engine_stage_size(const struct engine_stage *stage);
 PROTOFS_API void engine_stage_free(struct engine_stage *stage); /* accepts nullptr */
 
@@ -771,15 +780,15 @@ PROTOFS_API void engine_stage_free(struct engine_stage *stage); /* accepts nullp
  * Imports STAGE as the durable, sealed, read-only segment UUID. The caller still frees STAGE.
  * -EEXIST; -EFBIG above 64 GiB; -EINVAL empty.
  */
-PROTOFS_API MUST_CHECK int engine_import(struct engine *e, const struct uuid *uuid,
-					 struct engine_stage *stage, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_import(struct engine *e, const struct uuid *uuid,
+					    struct engine_stage *stage, struct reterr *err);
 /*
  * The same for SIZE bytes streamed by READ, as in engine_append_from. If READ fails, no segment is
  * created.
  */
-PROTOFS_API MUST_CHECK int engine_import_from(struct engine *e, const struct uuid *uuid,
-					      uint64_t size, engine_source_fn *read, void *arg,
-					      struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_import_from(struct engine *e, const struct uuid *uuid,
+						 uint64_t size, engine_source_fn *read, void *arg,
+						 struct reterr *err);
 
 /* ---- State ---------------------------------------------------------------------------------- */
 
@@ -823,7 +832,7 @@ struct engine_stats {
 };
 PROTOFS_API void engine_stats(struct engine *e, struct engine_stats *ret);
 /* Returns 0 if programs can write to the store, or -EROFS with the reason in ERR. Does no I/O. */
-PROTOFS_API MUST_CHECK int engine_check_writable(struct engine *e, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_check_writable(struct engine *e, struct reterr *err);
 /* The flush interval in effect: that of the options, or its default. */
 uint64_t engine_flush_interval_ms(const struct engine *e);
 /* Whether the store is read-only because recovery ran out of space. The next open resumes it. */
@@ -963,8 +972,9 @@ struct engine_fsck_result {
  * -EBUSY REPAIR of a store in use; -ENOENT no store; -EAGAIN a copy that may have missing bytes is
  * unreachable, so nothing was discarded.
  */
-PROTOFS_API MUST_CHECK int engine_fsck(struct disk *disk, const struct engine_fsck_options *options,
-				       struct engine_fsck_result *ret, struct reterr *err);
+[[nodiscard]] PROTOFS_API int engine_fsck(struct disk *disk,
+					  const struct engine_fsck_options *options,
+					  struct engine_fsck_result *ret, struct reterr *err);
 
 /* Whether the store was copied or moved. If it is also corrupt, it was probably copied in use. */
 PROTOFS_API bool engine_was_moved(struct disk *disk);

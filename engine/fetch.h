@@ -23,15 +23,15 @@ struct fetch {
 };
 
 /* Reads exactly SIZE bytes. */
-MUST_CHECK int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t offset,
-			   struct reterr *err);
+[[nodiscard]] int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t offset,
+			      struct reterr *err);
 
 /*
  * Passes bytes [*AT, END) to SINK, as far as the copies have them, and advances *AT. An error of
  * SINK ends the call and is returned. With a nullptr sink, only tests that the bytes are available.
  */
 typedef int fetch_sink_fn(void *arg, struct slice bytes);
-MUST_CHECK int fetch_range(const struct fetch *fetch, uint64_t *at, uint64_t end,
-			   fetch_sink_fn *sink, void *arg, struct reterr *err);
+[[nodiscard]] int fetch_range(const struct fetch *fetch, uint64_t *at, uint64_t end,
+			      fetch_sink_fn *sink, void *arg, struct reterr *err);
 
 #endif

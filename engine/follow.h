@@ -13,23 +13,23 @@
  * Adds the segment, or gives it the new length. One that grows keeps its local parts.
  * -EINVAL invalid, or not a following clone.
  */
-MUST_CHECK int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
-				     struct reterr *err);
+[[nodiscard]] int engine_follow_segment(struct engine *e, const struct engine_inherited *inherited,
+					struct reterr *err);
 /*
  * Makes a non-empty segment of a former owner an inherited one. Unless KEEP, its parts are deleted.
  */
-MUST_CHECK int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool keep,
-				    struct reterr *err);
+[[nodiscard]] int engine_follow_disown(struct engine *e, struct engine_segment *segment, bool keep,
+				       struct reterr *err);
 
 /* Records for good that this clone was once the owner. */
-MUST_CHECK int engine_mark_former_owner(struct engine *e, struct reterr *err);
+[[nodiscard]] int engine_mark_former_owner(struct engine *e, struct reterr *err);
 bool engine_is_former_owner(struct engine *e);
 
 /* Like COUNT calls of engine_inherit(), but with a few flushes in all. After a failure some may exist. */
-MUST_CHECK int engine_inherit_all(struct engine *e, const struct engine_inherited *inherited,
-				  size_t count, struct reterr *err);
+[[nodiscard]] int engine_inherit_all(struct engine *e, const struct engine_inherited *inherited,
+				     size_t count, struct reterr *err);
 /* Marks a clone under construction as fixed: it shows a chosen state, and must never move. */
-MUST_CHECK int engine_fix_clone(struct engine *e, struct reterr *err);
+[[nodiscard]] int engine_fix_clone(struct engine *e, struct reterr *err);
 
 /*
  * Makes the point (accepts nullptr) pin the segments up to number LAST, also those that do not exist yet. Only

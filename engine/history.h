@@ -17,9 +17,9 @@ struct segment_times {
 };
 
 /* Like engine_import_from(), for a segment that keeps the TIMES of its original. */
-MUST_CHECK int engine_import_dated(struct engine *e, const struct segment_times *times,
-				   uint64_t size, engine_source_fn *read, void *arg,
-				   struct reterr *err);
+[[nodiscard]] int engine_import_dated(struct engine *e, const struct segment_times *times,
+				      uint64_t size, engine_source_fn *read, void *arg,
+				      struct reterr *err);
 
 void engine_fixed_settings(const struct engine *e, uint64_t *ret_block_size, bool *ret_compressed);
 
@@ -32,22 +32,22 @@ void engine_history_start(struct engine *e);
 void engine_history_sync(struct engine *e);
 
 /* Like engine_root_get(), and the first root of engine_root_range(), for the root log alone. */
-MUST_CHECK int engine_logged_root(struct engine *e, uint64_t seq, struct engine_root *ret);
+[[nodiscard]] int engine_logged_root(struct engine *e, uint64_t seq, struct engine_root *ret);
 uint64_t engine_logged_first(struct engine *e);
 
 /*
  * Adds the logged roots in [FROM, TO) to HISTORY, at most the last ROOT_HISTORY_ROOTS_MAX. A corrupt
  * root is reported and left out, so that it stops neither uploads nor backups.
  */
-MUST_CHECK int engine_history_read(struct engine *e, uint64_t from, uint64_t to,
-				   struct root_history *history);
+[[nodiscard]] int engine_history_read(struct engine *e, uint64_t from, uint64_t to,
+				      struct root_history *history);
 /* Fills the zeroed RET with the history of POINT. */
-MUST_CHECK int engine_point_history(struct engine *e, const struct engine_point *point,
-				    struct root_history *ret);
+[[nodiscard]] int engine_point_history(struct engine *e, const struct engine_point *point,
+				       struct root_history *ret);
 
 /* -EINVAL ROOT of another store is invalid, or points outside the segments. Does no I/O. */
-MUST_CHECK int engine_history_check_root(struct engine *e, const struct engine_root *root,
-					 struct reterr *err);
+[[nodiscard]] int engine_history_check_root(struct engine *e, const struct engine_root *root,
+					    struct reterr *err);
 
 /*
  * Gives a clone or a new store the roots of a recovery point, whose segments it has already. They
@@ -55,8 +55,8 @@ MUST_CHECK int engine_history_check_root(struct engine *e, const struct engine_r
  * roots that the store has. Each step is durable, and after a failure the call can be repeated.
  * -EINVAL HISTORY is invalid, or NEWEST points outside the segments.
  */
-MUST_CHECK int engine_history_adopt(struct engine *e, const struct root_history *history,
-				    const struct engine_root *newest, struct reterr *err);
+[[nodiscard]] int engine_history_adopt(struct engine *e, const struct root_history *history,
+				       const struct engine_root *newest, struct reterr *err);
 
 /* Tells a read-only engine that root SEQ was published. If its log ends earlier, the newest root gives -EIO. */
 void engine_history_expect(struct engine *e, uint64_t seq);

@@ -109,7 +109,7 @@ static void complete(struct engine *e, const struct disk_identity *here)
 	superblock_change_begin(e, &next);
 	next.identity = with_missing(next.identity, here);
 	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
-	(void)!superblock_change_end(e, &next, nullptr);
+	(void)superblock_change_end(e, &next, nullptr);
 }
 
 static void explain_copy(const struct disk_identity *home, const struct disk_identity *here,

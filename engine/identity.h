@@ -2,14 +2,14 @@
 #ifndef PROTOFS_ENGINE_IDENTITY_H
 #define PROTOFS_ENGINE_IDENTITY_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct disk;
 struct superblock;
 
 /* Returns 1 if DISK is not where its superblock SB was bound, and otherwise 0. */
-MUST_CHECK int identity_differs(struct disk *disk, const struct superblock *sb, struct reterr *err);
+[[nodiscard]] int identity_differs(struct disk *disk, const struct superblock *sb,
+				   struct reterr *err);
 
 /*
  * Whether the store has kept its directory and machine-id, but not its hardware or the id of its disk.
@@ -18,6 +18,6 @@ MUST_CHECK int identity_differs(struct disk *disk, const struct superblock *sb, 
 bool identity_is_rehosted(struct disk *disk);
 
 /* Binds the store to the present hardware, durably. The caller holds its lock. */
-MUST_CHECK int identity_rehost(struct disk *disk, struct reterr *err);
+[[nodiscard]] int identity_rehost(struct disk *disk, struct reterr *err);
 
 #endif

@@ -31,8 +31,8 @@ struct engine_range {
  * Describes the part that holds OFFSET. -ENOENT the segment ends before it; -EBADMSG the part is
  * missing; or the error of listing the parts.
  */
-MUST_CHECK int engine_locate(struct engine_segment *segment, uint64_t offset,
-			     struct engine_range *ret);
+[[nodiscard]] int engine_locate(struct engine_segment *segment, uint64_t offset,
+				struct engine_range *ret);
 /* How many bytes of SEGMENT are in this state. Does not read the disk. */
 uint64_t engine_bytes_in(struct engine_segment *segment, enum engine_location location);
 /* Whether all of them are local. */
@@ -47,7 +47,7 @@ bool engine_is_own(const struct engine_segment *segment);
 /* Whether the remote's atom index applies to SEGMENT: it holds users' atoms, and has lost none. */
 bool engine_is_indexable(struct engine_segment *segment);
 /* Like engine_frame_at(), without the format. If an index has the frame, nothing is downloaded. */
-MUST_CHECK int engine_frame_size_at(struct engine *e, struct engine_segment *segment,
-				    uint64_t offset, struct engine_frame *ret);
+[[nodiscard]] int engine_frame_size_at(struct engine *e, struct engine_segment *segment,
+				       uint64_t offset, struct engine_frame *ret);
 
 #endif

@@ -8,6 +8,6 @@
 uint64_t engine_features(struct engine *e);
 bool engine_is_portable(struct engine *e);
 /* Sets the bits durably, also on a follower or a clone. With the option read_only, does nothing. */
-MUST_CHECK int engine_require_features(struct engine *e, uint64_t features, struct reterr *err);
+[[nodiscard]] int engine_require_features(struct engine *e, uint64_t features, struct reterr *err);
 
 #endif

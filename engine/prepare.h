@@ -8,6 +8,6 @@
  * Creates the first part of a segment from engine_segment_begin(), unless an append has done so.
  * A full disk is left to that append, which can make space. Recovery drops an empty segment.
  */
-MUST_CHECK int engine_segment_prepare(struct engine *e, struct engine_segment *segment);
+[[nodiscard]] int engine_segment_prepare(struct engine *e, struct engine_segment *segment);
 
 #endif

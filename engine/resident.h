@@ -28,7 +28,7 @@ uint64_t engine_backlog_max(struct engine *e);
  */
 uint64_t engine_room(struct engine *e);
 /* Waits for eviction if there is no room. 0: check again; -ENOSPC. */
-MUST_CHECK int engine_await_room(struct engine *e);
+[[nodiscard]] int engine_await_room(struct engine *e);
 /* The disk is full: waits if an automatic limit calls for eviction. Returns whether to check again. */
 bool engine_await_disk(struct engine *e);
 /*

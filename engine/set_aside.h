@@ -9,10 +9,10 @@
  * lost. A piece has at most ENGINE_PAGE_SIZE bytes. Returns FN's error, or the remote's.
  */
 typedef int engine_piece_fn(void *arg, const void *data, size_t size, uint64_t offset);
-MUST_CHECK int engine_read_intact(struct engine *e, struct engine_segment *segment, uint64_t from,
-				  engine_piece_fn *fn, void *arg);
+[[nodiscard]] int engine_read_intact(struct engine *e, struct engine_segment *segment,
+				     uint64_t from, engine_piece_fn *fn, void *arg);
 
 /* Durably copies those pieces, if there are any, to the sparse file lost+found/UUID.FROM. */
-MUST_CHECK int engine_set_aside(struct engine *e, struct engine_segment *segment, uint64_t from);
+[[nodiscard]] int engine_set_aside(struct engine *e, struct engine_segment *segment, uint64_t from);
 
 #endif

@@ -15,7 +15,8 @@ enum { ENGINE_READ_RECENT = 1 << 26 };
 /* Whether the byte at OFFSET is in that memory now. */
 bool engine_is_recent(struct engine_segment *segment, uint64_t offset);
 /* Like engine_frames(), and reads headers with ENGINE_READ_RECENT. */
-MUST_CHECK int engine_recent_frames(struct engine *e, struct engine_segment *segment, uint64_t from,
-				    struct engine_frame *frames, size_t count, size_t *ret);
+[[nodiscard]] int engine_recent_frames(struct engine *e, struct engine_segment *segment,
+				       uint64_t from, struct engine_frame *frames, size_t count,
+				       size_t *ret);
 
 #endif

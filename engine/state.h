@@ -26,7 +26,7 @@ bool engine_is_read_only(const struct engine *e);
 /* Counts EVENT and passes it to the report callback. No lock held. */
 void engine_report(struct engine *e, const struct reterr *event);
 /* 0 if the engine may write internally, as a follower may; otherwise -EROFS. */
-MUST_CHECK int engine_check_running(struct engine *e, struct reterr *err);
+[[nodiscard]] int engine_check_running(struct engine *e, struct reterr *err);
 /* Makes the engine read-only. The first reason is kept. */
 void engine_turn_read_only(struct engine *e, const struct reterr *reason);
 /* The same, and marks the store as corrupt until `protofs fsck --repair`. */

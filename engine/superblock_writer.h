@@ -19,19 +19,19 @@ void superblock_writer_init(struct superblock_writer *writer);
 void superblock_writer_done(struct superblock_writer *writer);
 
 /* During the open: reads the superblock into E. */
-MUST_CHECK int superblock_load(struct engine *e, struct reterr *err);
+[[nodiscard]] int superblock_load(struct engine *e, struct reterr *err);
 uint64_t superblock_compat(struct superblock_writer *writer);
 /* Latches the superblock, and copies it. */
 void superblock_change_begin(struct engine *e, struct superblock *ret);
 /* Writes NEXT if it differs, and releases the latch. */
-MUST_CHECK int superblock_change_end(struct engine *e, const struct superblock *next,
-				     struct reterr *err);
+[[nodiscard]] int superblock_change_end(struct engine *e, const struct superblock *next,
+					struct reterr *err);
 /*
  * Sets bits of the superblock, durably; nothing if they are set. No lock held.
  */
-MUST_CHECK int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat,
-				  uint64_t ro_compat, struct reterr *err);
+[[nodiscard]] int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat,
+				     uint64_t ro_compat, struct reterr *err);
 /* During the open: rewrites the copies that are corrupt, missing or out of date. */
-MUST_CHECK int superblock_heal(struct engine *e);
+[[nodiscard]] int superblock_heal(struct engine *e);
 
 #endif

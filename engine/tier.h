@@ -16,16 +16,16 @@
 enum { ENGINE_READ_LOCAL = 1 << 16 };
 
 /* Fills RET with the summary of the sealed part at START. -ENOENT; -EBADMSG; -EFBIG above RET->max. */
-MUST_CHECK int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf *ret,
-				struct reterr *err);
+[[nodiscard]] int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf *ret,
+				   struct reterr *err);
 
 /*
  * Like engine_copy_append, but durably appends the part that SUMMARY describes, as an evicted one.
  * The caller guarantees that the remote has its other bytes. -EBADMSG SUMMARY is corrupt, or is not that
  * of a part of SEGMENT at OFFSET.
  */
-MUST_CHECK int engine_copy_part(struct engine *e, const struct engine_copied *segment,
-				struct slice summary, uint64_t offset, struct reterr *err);
+[[nodiscard]] int engine_copy_part(struct engine *e, const struct engine_copied *segment,
+				   struct slice summary, uint64_t offset, struct reterr *err);
 
 /* Whether SEGMENT must stay on the local disk; see resident.h. */
 bool engine_is_resident(const struct engine_segment *segment);
@@ -35,10 +35,10 @@ bool engine_is_resident(const struct engine_segment *segment);
  * The caller guarantees that the remote has them. -ESTALE one of them has bytes here.
  */
 enum { ENGINE_COPY_INHERITED_MAX = 64 };
-MUST_CHECK int engine_copy_inherited(struct engine *e, const struct engine_copied *segments,
-				     const uint64_t *lengths, size_t count, struct reterr *err);
+[[nodiscard]] int engine_copy_inherited(struct engine *e, const struct engine_copied *segments,
+					const uint64_t *lengths, size_t count, struct reterr *err);
 
 /* Like engine_root_prune, on a follower. */
-MUST_CHECK int engine_copy_prune_roots(struct engine *e, uint64_t keep_from, struct reterr *err);
+[[nodiscard]] int engine_copy_prune_roots(struct engine *e, uint64_t keep_from, struct reterr *err);
 
 #endif

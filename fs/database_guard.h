@@ -16,15 +16,15 @@ void database_guard_note_lock(struct fs_request *request, const struct file_lock
  * open with O_RDONLY has not asked for it. -ENODEV: another member has it, or this is a follower
  * without writers=any, or a replica. Fails as locks_set().
  */
-MUST_CHECK int database_guard_admit_reader(struct fs_request *request,
-					   const struct file_lock *lock);
+[[nodiscard]] int database_guard_admit_reader(struct fs_request *request,
+					      const struct file_lock *lock);
 
 /* -EPERM: creating NAME with the open FLAGS would start a PostgreSQL that nothing fences. */
-MUST_CHECK int database_guard_create(struct fs_request *request, const char *name, int flags);
+[[nodiscard]] int database_guard_create(struct fs_request *request, const char *name, int flags);
 /* -EPERM: likewise with writers=leader, for DATA at the start of the file with the kernel's HANDLE. */
-MUST_CHECK int database_guard_write(struct fs_request *request, uint64_t handle, const char *data,
-				    size_t size);
+[[nodiscard]] int database_guard_write(struct fs_request *request, uint64_t handle,
+				       const char *data, size_t size);
 /* -EPERM: NAME may be the pid file of a PostgreSQL on the leader, so it must stay. */
-MUST_CHECK int database_guard_remove(struct fs_request *request, const char *name);
+[[nodiscard]] int database_guard_remove(struct fs_request *request, const char *name);
 
 #endif

@@ -8,8 +8,8 @@
  * Initializes REQUEST for node ID, and finds its view. If the node does not exist, replies ESTALE
  * and returns false. Otherwise the caller must end the request with a reply_*() function.
  */
-MUST_CHECK bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
-			       const struct view **ret);
+[[nodiscard]] bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
+				  const struct view **ret);
 /* The same, but returns nullptr without a reply if the node does not exist. */
 const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req, fuse_ino_t id);
 
@@ -17,19 +17,19 @@ const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req
  * As dispatch_begin(), for an open file. Replaces the handle in INFO by the view's. Also fails if the file is
  * stale.
  */
-MUST_CHECK bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
-				    struct fuse_file_info *info, const struct view **ret);
+[[nodiscard]] bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
+				       struct fuse_file_info *info, const struct view **ret);
 /* The same for a change or an fsync. */
-MUST_CHECK bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
-				      struct fuse_file_info *info, const struct view **ret);
+[[nodiscard]] bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
+					 struct fuse_file_info *info, const struct view **ret);
 
 /* -EROFS, with a cause, if the mount or the view is read-only. May wait while the role is in doubt. */
-MUST_CHECK int dispatch_may_write(struct fs_request *request, const struct view *view);
+[[nodiscard]] int dispatch_may_write(struct fs_request *request, const struct view *view);
 /*
  * Also checks the fence (see below). Writes to an open file do not need that, because the open was
  * checked.
  */
-MUST_CHECK int dispatch_may_change(struct fs_request *request, const struct view *view);
+[[nodiscard]] int dispatch_may_change(struct fs_request *request, const struct view *view);
 
 /*
  * The error for a modification that VIEW does not implement. WHAT names it, e.g. "symbolic links".
@@ -52,15 +52,15 @@ void dispatch_close(const struct fs_request *request, uint64_t id, struct node *
 		    uint64_t handle, int flags);
 
 /* The default fsync, which commits everything that the engine has accepted. */
-MUST_CHECK int dispatch_sync(struct fs_request *request);
+[[nodiscard]] int dispatch_sync(struct fs_request *request);
 
 /*
  * Ends a change of node ID, other than a write, whose result is R. With the mount option dirsync or
  * sync, or with writers=any, it commits the change. Returns the result to reply with.
  */
-MUST_CHECK int dispatch_commit(struct fs_request *request, uint64_t id, int r);
+[[nodiscard]] int dispatch_commit(struct fs_request *request, uint64_t id, int r);
 /* Commits a successful change of the tree, whatever the mount options. */
-MUST_CHECK int dispatch_commit_always(struct fs_request *request, uint64_t id);
+[[nodiscard]] int dispatch_commit_always(struct fs_request *request, uint64_t id);
 
 /* dispatch_dir.c */
 void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
@@ -119,9 +119,9 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
  */
 
 /* -EPERM: OPTIONS enable fencing, but the daemon cannot see its callers' working directories. */
-MUST_CHECK int fence_check_options(const struct fs_options *options, struct reterr *err);
+[[nodiscard]] int fence_check_options(const struct fs_options *options, struct reterr *err);
 
 /* Call before REQUEST modifies a file or opens it for writing. -ESTALE: the caller is fenced. */
-MUST_CHECK int fence_check(struct fs_request *request);
+[[nodiscard]] int fence_check(struct fs_request *request);
 
 #endif

@@ -63,7 +63,7 @@ static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 }
 
 /* A copy of the mount may still list a directory of records that has been removed. */
-MUST_CHECK static int nested_parent_of(const struct fs_request *request, uint64_t *ret)
+[[nodiscard]] static int nested_parent_of(const struct fs_request *request, uint64_t *ret)
 {
 	uint64_t parent = TREE_NAMES;
 
@@ -73,7 +73,7 @@ MUST_CHECK static int nested_parent_of(const struct fs_request *request, uint64_
 	return r == -ESTALE || r == -ENOENT ? 0 : r;
 }
 
-MUST_CHECK static int parent_of(struct fs_request *request, uint64_t *ret)
+[[nodiscard]] static int parent_of(struct fs_request *request, uint64_t *ret)
 {
 	if (node_kind(request->id) == NODE_NESTED)
 		return nested_parent_of(request, ret);
@@ -148,7 +148,7 @@ void dispatch_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 		view->releasedir(&request, opened.handle);
 }
 
-MUST_CHECK static int find_inode_number(struct fs_request *request, uint64_t id, uint64_t *ret)
+[[nodiscard]] static int find_inode_number(struct fs_request *request, uint64_t id, uint64_t *ret)
 {
 	struct entry entry = {.attr.st_ino = inode_number_of(id)};
 	int r = entry.attr.st_ino ? 0 : fs_entry_of(request, id, &entry);
@@ -157,8 +157,8 @@ MUST_CHECK static int find_inode_number(struct fs_request *request, uint64_t id,
 }
 
 /* Returns the inode numbers of "." and "..". */
-MUST_CHECK static int find_dots(struct fs_request *request, uint64_t *ret_self,
-				uint64_t *ret_parent)
+[[nodiscard]] static int find_dots(struct fs_request *request, uint64_t *ret_self,
+				   uint64_t *ret_parent)
 {
 	uint64_t parent = 0;
 	int r = parent_of(request, &parent);
@@ -433,8 +433,8 @@ static bool must_commit_unlink(const struct fs_request *request, const char *nam
 	       database_commits_by_unlink(fs_state(request->fs, FS_MODULE_TREE), directory, name);
 }
 
-MUST_CHECK static int unlink_name(struct fs_request *request, const struct view *view,
-				  const char *name)
+[[nodiscard]] static int unlink_name(struct fs_request *request, const struct view *view,
+				     const char *name)
 {
 	const uint64_t parent = request->id;
 	const bool must_commit = must_commit_unlink(request, name);

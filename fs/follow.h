@@ -2,11 +2,9 @@
 #ifndef PROTOFS_FS_FOLLOW_H
 #define PROTOFS_FS_FOLLOW_H
 
-#include "base/attr.h"
-
 struct fs;
 
 /* Starts the worker fs.follower, after all modules. Fails as periodic_start(). */
-MUST_CHECK int follow_start(struct fs *fs);
+[[nodiscard]] int follow_start(struct fs *fs);
 
 #endif

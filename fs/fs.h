@@ -15,7 +15,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/model/bucket_check.h"
 #include "base/model/layout.h"
 #include "base/reterr.h"
@@ -217,17 +216,17 @@ bool fs_takes_option(const char *option);
  * Replays the metadata and starts all views. E is borrowed. -EINVAL: bad options; -EBADMSG, -EIO:
  * the replay failed; -ENOMEM.
  */
-MUST_CHECK int fs_new(struct engine *e, const struct fs_options *options, struct reterr *err,
-		      struct fs **ret);
+[[nodiscard]] int fs_new(struct engine *e, const struct fs_options *options, struct reterr *err,
+			 struct fs **ret);
 
 /*
  * Mounts. -ENOENT, -ENOTDIR, -EACCES of the mountpoint; -ENODEV no /dev/fuse; -EPERM. ERR says what
  * to do.
  */
-MUST_CHECK int fs_mount(struct fs *fs, struct reterr *err);
+[[nodiscard]] int fs_mount(struct fs *fs, struct reterr *err);
 
 /* Serves until an unmount or fs_stop, and finishes requests in progress. -errno of /dev/fuse. */
-MUST_CHECK int fs_run(struct fs *fs, struct reterr *err);
+[[nodiscard]] int fs_run(struct fs *fs, struct reterr *err);
 
 /* Makes fs_run return, once the programs of `protofs run` have stopped. Async-signal-safe; a second call changes nothing. */
 void fs_stop(struct fs *fs);
@@ -244,8 +243,8 @@ void fs_suspend(struct fs *fs);
  * Continues with E in options->role; the mount options must be unchanged. core/reply/open_table.h says
  * which files stay open. Fails as fs_new, and then stays suspended.
  */
-MUST_CHECK int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
-			 struct reterr *err);
+[[nodiscard]] int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
+			    struct reterr *err);
 
 /* Whether the metadata is missing because the remote was unreachable when the role began. */
 bool fs_lacks_metadata(const struct fs *fs);
@@ -259,21 +258,21 @@ void fs_free(struct fs *fs);
 void fs_replicated(struct fs *fs);
 
 /* Appends the contents of .ctl/NAME. Any thread. -ENOENT; -ENOMEM; -EFBIG. */
-MUST_CHECK int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
+[[nodiscard]] int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
 /* Evaluates the health of the mount (status/health.h). Callable like fs_ctl_text(). */
 struct health;
 void fs_health(struct fs *fs, struct health *ret);
 
 /* The stored owner, group and mode of the top directory. */
 struct stat;
-MUST_CHECK int fs_top_owner(struct fs *fs, struct stat *ret);
+[[nodiscard]] int fs_top_owner(struct fs *fs, struct stat *ret);
 
 /* Samples the counters of status/activity.h. Likewise. */
 struct activity;
 void fs_activity(struct fs *fs, struct activity *ret);
 /* Writes what the status page shows, as members of the open map. Likewise. */
 struct json_writer;
-MUST_CHECK int fs_overview(struct fs *fs, struct json_writer *w);
+[[nodiscard]] int fs_overview(struct fs *fs, struct json_writer *w);
 
 /* Whether it has not failed, is in sync, and is not stopping. Any thread, as is the next. */
 bool fs_is_ready(struct fs *fs);

@@ -12,8 +12,8 @@
 #include "tree/update/lock_set.h"
 
 /* As locks_set() and locks_test(). */
-MUST_CHECK int local_locks_set(struct fs_request *request, const struct file_lock *wanted,
-			       bool waits);
+[[nodiscard]] int local_locks_set(struct fs_request *request, const struct file_lock *wanted,
+				  bool waits);
 void local_locks_test(struct fs_request *request, const struct file_lock *wanted,
 		      struct file_lock *ret);
 

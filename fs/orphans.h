@@ -2,13 +2,11 @@
 #ifndef PROTOFS_FS_ORPHANS_H
 #define PROTOFS_FS_ORPHANS_H
 
-#include "base/attr.h"
-
 struct fs;
 struct orphans;
 
 /* For a cluster member, after the views of a role have started. -ENOMEM; -EAGAIN. */
-MUST_CHECK int orphans_start(struct fs *fs, struct orphans **ret);
+[[nodiscard]] int orphans_start(struct fs *fs, struct orphans **ret);
 /* Waits for the thread, and sets *ORPHANS to nullptr. Accepts nullptr there. */
 void orphans_stop(struct orphans **orphans);
 

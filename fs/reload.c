@@ -22,7 +22,7 @@ static bool reload_tree(struct fs *fs)
 		return false;
 	/* A partly restored bucket looks corrupt. Do not serve an older state as the newest. */
 	if (tree_is_damaged(tree)) {
-		(void)!tree_close(tree, nullptr); /* never modified */
+		(void)tree_close(tree, nullptr); /* never modified */
 		return false;
 	}
 	view_tree_reconcile(fs, tree);

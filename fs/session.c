@@ -91,8 +91,8 @@ static struct fuse_session *session_with(struct fs *fs, const char *options)
 	return session;
 }
 
-PRINTF_LIKE(2, 0)
-static void say_nothing(enum fuse_log_level level, const char *format, va_list args)
+[[gnu::format(printf, 2, 0)]] static void say_nothing(enum fuse_log_level level, const char *format,
+						      va_list args)
 {
 	(void)level;
 	(void)format;

@@ -89,7 +89,7 @@ static int serve(void *arg, const struct update_request *request,
 	if (r == 0)
 		r = tree_update(tree, &sender, &update, &ret->result, &ret->error);
 	if (r == -EROFS && ret->error.code == 0)
-		(void)!engine_check_writable(fs->engine, &ret->error);
+		(void)engine_check_writable(fs->engine, &ret->error);
 	const uint64_t position = tree_position(tree);
 	int committed =
 		tree_replicate(tree, fs_sharing_of(cluster)->majority, caller, &uncommitted);

@@ -20,7 +20,7 @@ static uint64_t send_in_background(void *arg)
 {
 	struct fs *fs = arg;
 
-	(void)!buffers_send(fs, BUFFER_AGE_MS); /* the next role continues */
+	(void)buffers_send(fs, BUFFER_AGE_MS); /* the next role continues */
 	incomplete_prune(fs);
 	client_end_given_up(fs);
 	lock_keeper_run(fs);
@@ -71,7 +71,7 @@ void writers_drain(void *arg)
 	struct fs *fs = arg;
 
 	if (!resumes(fs))
-		(void)!buffers_send(fs, 0); /* writers_end_role() reports what is left */
+		(void)buffers_send(fs, 0); /* writers_end_role() reports what is left */
 	mappings_drain(fs, resumes(fs));
 	if (resumes(fs))
 		return;

@@ -8,7 +8,7 @@
 #include "fs/core/core.h"
 
 /* After the views of a role have started. In the first role, it decides the mount's mode. */
-MUST_CHECK int writers_begin_role(struct fs *fs, bool is_first);
+[[nodiscard]] int writers_begin_role(struct fs *fs, bool is_first);
 /* As workers_options.drain and .repeated. */
 void writers_drain(void *fs);
 void writers_repeated(void *fs, uint64_t unique);

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_NET_BASE64_H
 #define PROTOFS_NET_BASE64_H
 
-#include "base/attr.h"
 #include "base/slice.h"
 
 /* The room that decoding SIZE characters needs. It exceeds the result by the padding. */
@@ -12,6 +11,6 @@ static inline size_t base64_room(size_t size)
 }
 
 /* Returns the number of bytes. -EBADMSG; -EFBIG if RET has too little ROOM. */
-MUST_CHECK int base64_decode(struct slice text, uint8_t *ret, size_t room);
+[[nodiscard]] int base64_decode(struct slice text, uint8_t *ret, size_t room);
 
 #endif

@@ -12,6 +12,7 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 
+#include "base/attr.h"
 #include "base/buf.h"
 #include "base/lock.h"
 

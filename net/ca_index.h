@@ -10,18 +10,16 @@
 
 #include <curl/curl.h>
 
-#include "base/attr.h"
-
 struct ca_index;
 
 /*
  * Borrows BUNDLE; nullptr means the system's CAs. RET is nullptr if libcurl must load the file itself: it
  * is small or unreadable, or libcurl has another TLS library than this program. -ENOMEM.
  */
-MUST_CHECK int ca_index_new(const char *bundle, struct ca_index **ret);
+[[nodiscard]] int ca_index_new(const char *bundle, struct ca_index **ret);
 void ca_index_free(struct ca_index *index); /* accepts nullptr */
 
 /* Replaces the CAs of EASY. INDEX must outlive its connections. */
-MUST_CHECK CURLcode ca_index_attach(struct ca_index *index, CURL *easy);
+[[nodiscard]] CURLcode ca_index_attach(struct ca_index *index, CURL *easy);
 
 #endif

@@ -4,13 +4,11 @@
 
 #include <errno.h>
 
-#include "base/attr.h"
-
 /* Empties this thread's queue of errors, and returns whether it held a failed allocation. */
 bool crypto_lacked_memory(void);
 
 /* The code for the call of OpenSSL that has just failed: -ENOMEM or -EIO. */
-MUST_CHECK static inline int crypto_error(void)
+[[nodiscard]] static inline int crypto_error(void)
 {
 	return crypto_lacked_memory() ? -ENOMEM : -EIO;
 }

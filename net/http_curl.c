@@ -11,6 +11,7 @@
 #define CURL_DISABLE_DEPRECATION
 #include <curl/curl.h>
 
+#include "base/attr.h"
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "base/lock.h"

@@ -13,7 +13,6 @@
 
 #include <curl/curl.h>
 
-#include "base/attr.h"
 #include "base/lock.h"
 
 struct http_connection {
@@ -38,7 +37,7 @@ void http_pool_init(struct http_pool *pool, unsigned max);
 void http_pool_done(struct http_pool *pool);
 
 /* Waits while MAX of them are taken. -ECANCELED stopped; -ENOMEM; -EMFILE; -ENFILE. */
-MUST_CHECK int http_pool_take(struct http_pool *pool, struct http_connection **ret);
+[[nodiscard]] int http_pool_take(struct http_pool *pool, struct http_connection **ret);
 /* Without REUSE, the connection is closed and its handles are freed. */
 void http_pool_release(struct http_pool *pool, struct http_connection *connection, bool reuse);
 

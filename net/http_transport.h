@@ -10,7 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 enum {
@@ -82,7 +81,7 @@ struct http_curl_options {
 };
 
 /* Over libcurl. Connections are kept and used again. -ENOMEM, -EIO libcurl is unusable. */
-MUST_CHECK int http_curl_new(const struct http_curl_options *options, struct reterr *err,
-			     struct http_transport **ret);
+[[nodiscard]] int http_curl_new(const struct http_curl_options *options, struct reterr *err,
+				struct http_transport **ret);
 
 #endif

@@ -13,7 +13,7 @@ void *s3_secret_alloc(size_t size);
 void s3_secret_free(void *data, size_t size);
 
 /* Allocates all SIZE_MAX bytes now: growing would leave a copy in freed memory. -ENOMEM. */
-MUST_CHECK int s3_secret_buf_init(struct buf *buf, size_t size_max);
+[[nodiscard]] int s3_secret_buf_init(struct buf *buf, size_t size_max);
 /* buf_done() of a buffer that has held a secret. Also for CLEANUP. */
 void s3_secret_buf_done(struct buf *buf);
 

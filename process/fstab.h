@@ -2,7 +2,6 @@
 #ifndef PROTOFS_PROCESS_FSTAB_H
 #define PROTOFS_PROCESS_FSTAB_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct fstab_line {
@@ -14,6 +13,6 @@ struct fstab_line {
 bool fstab_find(const char *mountpoint, struct fstab_line *ret);
 
 /* -ENODEV: the canonical PATH belongs on a filesystem of fstab that is not mounted. */
-MUST_CHECK int fstab_check_mounted(const char *path, struct reterr *err);
+[[nodiscard]] int fstab_check_mounted(const char *path, struct reterr *err);
 
 #endif

@@ -7,6 +7,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "base/attr.h"
+
 static int diagnose_file(const char *path, const struct stat *st, struct reterr *err)
 {
 	struct statvfs disk;

@@ -2,16 +2,15 @@
 #ifndef PROTOFS_PROCESS_FUSERMOUNT_H
 #define PROTOFS_PROCESS_FUSERMOUNT_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /*
  * Diagnoses a failed mount. -EPERM, with cause and remedy in ERR, if this process needs
  * fusermount3 and the program cannot gain root privileges; otherwise 0.
  */
-MUST_CHECK int fusermount_diagnose(struct reterr *err);
+[[nodiscard]] int fusermount_diagnose(struct reterr *err);
 /* Diagnoses a failed unmount. -EPERM, with cause and remedy in ERR, or 0 if no cause is known. */
-MUST_CHECK int fusermount_diagnose_unmount(struct reterr *err);
+[[nodiscard]] int fusermount_diagnose_unmount(struct reterr *err);
 
 /* A sentence to append to the error of a mount that AppArmor may have denied; otherwise "". */
 const char *fusermount_confinement(void);

@@ -9,7 +9,7 @@
 #include "base/text/json_writer.h"
 
 /* Appends a NUL to TEXT, and parses it. -EBADMSG: not an object. */
-MUST_CHECK int json_parse(struct buf *text, yajl_val *ret);
+[[nodiscard]] int json_parse(struct buf *text, yajl_val *ret);
 /* For CLEANUP. */
 void json_free(yajl_val *value);
 

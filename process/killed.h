@@ -8,23 +8,21 @@
 
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 struct mountinfo;
 
 /* Whether PID runs this program, and has a thread that was killed and has not ended. */
 bool killed_is_pending(pid_t pid);
 
 /* Fails all requests to the mount of DEVICE, through /sys/fs/fuse/connections. -errno. */
-MUST_CHECK int killed_abort_device(dev_t device);
+[[nodiscard]] int killed_abort_device(dev_t device);
 /* The same. Root needs no /sys. The mount stays in place. */
-MUST_CHECK int killed_abort(const struct mountinfo *mount);
+[[nodiscard]] int killed_abort(const struct mountinfo *mount);
 
 /*
  * killed_abort_device() in two steps. The descriptor stays with its connection, also after a lazy unmount, and never
  * reaches a later mount that has the same device number. -errno.
  */
-MUST_CHECK int killed_open_abort(dev_t device);
-MUST_CHECK int killed_abort_fd(int fd);
+[[nodiscard]] int killed_open_abort(dev_t device);
+[[nodiscard]] int killed_abort_fd(int fd);
 
 #endif

@@ -204,8 +204,8 @@ static void hide_secrets(char *message)
 	}
 }
 
-PRINTF_LIKE(2, 0)
-static void log_va(enum log_level level, const char *format, va_list args)
+[[gnu::format(printf, 2, 0)]] static void log_va(enum log_level level, const char *format,
+						 va_list args)
 {
 	char message[LOG_LINE_SIZE];
 	int saved_errno = errno;

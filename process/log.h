@@ -7,7 +7,6 @@
 #ifndef PROTOFS_PROCESS_LOG_H
 #define PROTOFS_PROCESS_LOG_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARNING, LOG_LEVEL_INFO };
@@ -21,7 +20,7 @@ void log_to_syslog(void);
  * Opens the log PATH, which is absolute, once; log_to_file() then appends to it, with the time in front of each line. When the file is
  * renamed or removed, a new one is made under its name for the next line. -errno of open(2); -ENOMEM.
  */
-MUST_CHECK int log_open_file(const char *path);
+[[nodiscard]] int log_open_file(const char *path);
 void log_to_file(void);
 /* For a process without a terminal: logs to PATH or, if that is nullptr or unusable, to syslog. */
 void log_to_background(const char *path);
@@ -30,9 +29,9 @@ void log_reset(void);
 /* Whether systemd has connected stderr to the journal, which also receives syslog. */
 bool log_stderr_is_journal(void);
 
-void log_error(const char *format, ...) PRINTF_LIKE(1, 2);
-void log_warning(const char *format, ...) PRINTF_LIKE(1, 2);
-void log_info(const char *format, ...) PRINTF_LIKE(1, 2);
+[[gnu::format(printf, 1, 2)]] void log_error(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void log_warning(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void log_info(const char *format, ...);
 
 /*
  * Replaces the terminal's status line by WIDTH characters of LINE, until the next message. One

@@ -8,8 +8,6 @@
 #include <stdio.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 #define MOUNTINFO_TYPE "fuse.protofs"
 
 #define MOUNTINFO_NO_USER ((uid_t)-1)
@@ -49,21 +47,21 @@ struct mountinfo_query {
  * Searches the table in FILE, or that of the process PID (0: this one). RET may be nullptr.
  * -ENOENT: no match; -EINVAL: not a mount table; or the error of reading it.
  */
-MUST_CHECK int mountinfo_search(FILE *file, const struct mountinfo_query *query,
-				struct mountinfo *ret);
-MUST_CHECK int mountinfo_find(pid_t pid, const struct mountinfo_query *query,
-			      struct mountinfo *ret);
+[[nodiscard]] int mountinfo_search(FILE *file, const struct mountinfo_query *query,
+				   struct mountinfo *ret);
+[[nodiscard]] int mountinfo_find(pid_t pid, const struct mountinfo_query *query,
+				 struct mountinfo *ret);
 
 /* Shorthands for a query by one field in this process. */
-MUST_CHECK int mountinfo_at(const char *path, struct mountinfo *ret);
-MUST_CHECK int mountinfo_of(const char *source, struct mountinfo *ret);
-MUST_CHECK int mountinfo_holding(const char *path, struct mountinfo *ret);
+[[nodiscard]] int mountinfo_at(const char *path, struct mountinfo *ret);
+[[nodiscard]] int mountinfo_of(const char *source, struct mountinfo *ret);
+[[nodiscard]] int mountinfo_holding(const char *path, struct mountinfo *ret);
 
 /*
  * As mountinfo_holding(), for a PATH on DEVICE. If that is in a bind mount of a subdirectory, and the whole
  * filesystem is mounted too, RET is the latter, and PATH becomes the same file there.
  */
-MUST_CHECK int mountinfo_whole(char path[static PATH_MAX], dev_t device, struct mountinfo *ret);
+[[nodiscard]] int mountinfo_whole(char path[static PATH_MAX], dev_t device, struct mountinfo *ret);
 
 /* A visible process whose mount namespace still has MOUNT after it was unmounted here, or 0. */
 pid_t mountinfo_elsewhere(const struct mountinfo *mount);
@@ -72,11 +70,11 @@ pid_t mountinfo_elsewhere(const struct mountinfo *mount);
 bool mountinfo_is_below(const char *path, const char *directory);
 
 /* realpath(3) that also accepts a dead mountpoint. The caller frees RET. -errno. */
-MUST_CHECK int mountinfo_resolve(const char *path, char **ret);
+[[nodiscard]] int mountinfo_resolve(const char *path, char **ret);
 /* The same, without a look at the last component, which may hang or be missing. */
-MUST_CHECK int mountinfo_resolve_parent(const char *path, char **ret);
+[[nodiscard]] int mountinfo_resolve_parent(const char *path, char **ret);
 
 /* Unmounts PATH; LAZY detaches a dead or busy one. -EBUSY, -EPERM, -EIO if fusermount3 failed. */
-MUST_CHECK int mountinfo_unmount(const char *path, bool lazy);
+[[nodiscard]] int mountinfo_unmount(const char *path, bool lazy);
 
 #endif

@@ -11,11 +11,9 @@
 #include <limits.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 /* Makes the directory of the links. False unless this is root, and can write there. */
 bool store_link_prepare(void);
-MUST_CHECK int store_link_write(dev_t device, const char *store);
+[[nodiscard]] int store_link_write(dev_t device, const char *store);
 /* False if there is no link. */
 bool store_link_read(dev_t device, char ret[static PATH_MAX]);
 

@@ -4,7 +4,6 @@
 
 #include <limits.h>
 
-#include "base/attr.h"
 #include "process/json_reader.h"
 
 /*
@@ -12,7 +11,7 @@
  * Returns an O_PATH descriptor or -errno. RET_PATH, if not nullptr, receives the directory's path.
  * Sends requests to the daemon.
  */
-MUST_CHECK int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
+[[nodiscard]] int views_open(const char *mountpoint, char ret_path[PATH_MAX]);
 
 /* Whether the mount at MOUNTPOINT has the option force_owner. */
 bool views_forces_owner(const char *mountpoint);
@@ -20,7 +19,7 @@ bool views_forces_owner(const char *mountpoint);
 bool views_shares_locks(const char *mountpoint);
 
 /* Parses .ctl/stats.json in that directory. The caller frees RET with json_free(). */
-MUST_CHECK int views_read_stats(int views, yajl_val *ret);
+[[nodiscard]] int views_read_stats(int views, yajl_val *ret);
 /* The explanation of the health reason NAME in such STATS, or nullptr if it does not apply. */
 const char *views_health_reason(yajl_val stats, const char *name);
 

@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 struct json_writer;
@@ -38,11 +37,11 @@ struct activity_rates activity_rates(const struct activity *before, const struct
 /* These two write members of the open map. */
 void activity_rates_as_json(const struct activity_rates *rates, struct json_writer *w);
 void activity_as_json(const struct activity *activity, struct json_writer *w);
-MUST_CHECK int activity_as_metrics(const struct activity *activity, struct buf *out);
+[[nodiscard]] int activity_as_metrics(const struct activity *activity, struct buf *out);
 
 /* .ctl/counters: a line "NAME NUMBER" for each counter. */
-MUST_CHECK int activity_as_text(const struct activity *activity, struct buf *out);
+[[nodiscard]] int activity_as_text(const struct activity *activity, struct buf *out);
 /* Skips names that a later version has added. -EBADMSG. */
-MUST_CHECK int activity_parse(const char *text, struct activity *ret);
+[[nodiscard]] int activity_parse(const char *text, struct activity *ret);
 
 #endif

@@ -126,7 +126,7 @@ static double hit_ratio(const struct cloud_status *status)
 	return reads ? (double)status->cache_hits / (double)reads : 0;
 }
 
-MUST_CHECK static int text_behind(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_behind(const struct cloud_status *status, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
 	if (status->state == CLOUD_FOLLOWING)
@@ -138,7 +138,7 @@ MUST_CHECK static int text_behind(const struct cloud_status *status, struct buf 
 			  (double)status->ms_behind / 1000);
 }
 
-MUST_CHECK static int text_removed(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_removed(const struct cloud_status *status, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
 	if (status->segments_removed == 0)
@@ -152,7 +152,7 @@ static uint64_t audit_seconds(const struct cloud_status *status)
 	return status->audit_ns / 1000000000;
 }
 
-MUST_CHECK static int text_audit(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_audit(const struct cloud_status *status, struct buf *out)
 {
 	const time_t seconds = (time_t)audit_seconds(status);
 	char when[32];
@@ -168,7 +168,7 @@ MUST_CHECK static int text_audit(const struct cloud_status *status, struct buf *
 			  when, status->audit_problems, status->unrepaired);
 }
 
-MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_uploaded(const struct cloud_status *status, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
 
@@ -192,7 +192,7 @@ MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct bu
 				: buf_append_text(out, ", no root\n");
 }
 
-MUST_CHECK static int text_requests(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_requests(const struct cloud_status *status, struct buf *out)
 {
 	const struct block_store_status *remote = &status->remote;
 	char sent[TEXT_SIZE_LENGTH], received[TEXT_SIZE_LENGTH];
@@ -209,7 +209,7 @@ MUST_CHECK static int text_requests(const struct cloud_status *status, struct bu
 			  text_size(remote->bytes_received, received));
 }
 
-MUST_CHECK static int text_cache(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_cache(const struct cloud_status *status, struct buf *out)
 {
 	char bytes[TEXT_SIZE_LENGTH], size_max[TEXT_SIZE_LENGTH];
 	return buf_printf(out,
@@ -229,7 +229,7 @@ const struct reterr *cloud_status_error(const struct cloud_status *status)
 	return status->remote.last_error.code ? &status->remote.last_error : nullptr;
 }
 
-MUST_CHECK static int text_error(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int text_error(const struct cloud_status *status, struct buf *out)
 {
 	const struct reterr *error = cloud_status_error(status);
 	const char *name = error ? strerrorname_np(-error->code) : nullptr;
@@ -458,7 +458,7 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 
 /* ---- Prometheus ----------------------------------------------------------------------------- */
 
-MUST_CHECK static int metric_seconds(const struct cloud_status *status, struct buf *out)
+[[nodiscard]] static int metric_seconds(const struct cloud_status *status, struct buf *out)
 {
 	int r = metric_head(
 		metric_prefix, "seconds_behind", GAUGE,

@@ -6,7 +6,6 @@
 
 #include <protofs/block_store.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "status/usage.h"
@@ -86,13 +85,13 @@ bool cloud_status_only_reads(const struct cloud_status *status);
 const struct reterr *cloud_status_error(const struct cloud_status *status);
 
 /* Each appends to OUT or W. -ENOMEM; -EFBIG. */
-MUST_CHECK int cloud_status_as_text(const struct cloud_status *status, struct buf *out);
+[[nodiscard]] int cloud_status_as_text(const struct cloud_status *status, struct buf *out);
 /* The cloud's lines in .ctl/status. */
-MUST_CHECK int cloud_status_as_summary(const struct cloud_status *status, struct buf *out);
+[[nodiscard]] int cloud_status_as_summary(const struct cloud_status *status, struct buf *out);
 /* Writes the member "cloud" of the open map; null if STATUS is nullptr. */
-MUST_CHECK int cloud_status_as_json(const struct cloud_status *status, struct json_writer *w);
-MUST_CHECK int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out);
+[[nodiscard]] int cloud_status_as_json(const struct cloud_status *status, struct json_writer *w);
+[[nodiscard]] int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out);
 /* The line in .ctl/errors for the current error, if there is one. */
-MUST_CHECK int cloud_status_as_error(const struct cloud_status *status, struct buf *out);
+[[nodiscard]] int cloud_status_as_error(const struct cloud_status *status, struct buf *out);
 
 #endif

@@ -8,7 +8,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 struct json_writer;
@@ -53,12 +52,12 @@ const char *export_as_report(const struct export_status *status,
 
 bool export_is_report(const char *report);
 /* -EINVAL. */
-MUST_CHECK int export_hear(struct export_record *record, const char *report, uint64_t now_ms);
+[[nodiscard]] int export_hear(struct export_record *record, const char *report, uint64_t now_ms);
 struct export_status export_at(const struct export_record *record, uint64_t now_ms);
 
 /* These two append nothing for EXPORT_NONE. */
-MUST_CHECK int export_as_text(const struct export_status *status, struct buf *out);
-MUST_CHECK int export_as_metrics(const struct export_status *status, struct buf *out);
+[[nodiscard]] int export_as_text(const struct export_status *status, struct buf *out);
+[[nodiscard]] int export_as_metrics(const struct export_status *status, struct buf *out);
 /* Writes the member "nfs" of the open map. */
 void export_as_json(const struct export_status *status, struct json_writer *w);
 

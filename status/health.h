@@ -5,7 +5,6 @@
 #ifndef PROTOFS_STATUS_HEALTH_H
 #define PROTOFS_STATUS_HEALTH_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 
@@ -79,10 +78,10 @@ struct health {
 void health_evaluate(const struct status_report *report, struct health *ret);
 
 /* Appends one line: "ok", or the state and its reasons, optionally with their CAUSES. */
-MUST_CHECK int health_as_text(const struct health *health, bool causes, struct buf *out);
+[[nodiscard]] int health_as_text(const struct health *health, bool causes, struct buf *out);
 /* Writes the member "health" of the open map. */
 void health_as_json(const struct health *health, struct json_writer *w);
-MUST_CHECK int health_as_metrics(const struct health *health, struct buf *out);
+[[nodiscard]] int health_as_metrics(const struct health *health, struct buf *out);
 
 /* What may help on a full disk; "" if there is nothing to say. */
 const char *health_space_advice(bool could_evict, bool has_snapshots);

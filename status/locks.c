@@ -33,7 +33,7 @@ static bool add_lock(void *arg, uint64_t inode, const struct file_lock *lock)
 	return true;
 }
 
-MUST_CHECK static int append_path(struct tree *tree, uint64_t inode, struct buf *out)
+[[nodiscard]] static int append_path(struct tree *tree, uint64_t inode, struct buf *out)
 {
 	char nested[NESTED_PATH_SIZE];
 
@@ -68,7 +68,7 @@ void locks_status_load(struct tree *tree, struct locks_status *ret)
 
 /* ---- Formats --------------------------------------------------------------------------------- */
 
-MUST_CHECK static int text_extent(const struct file_lock *lock, struct buf *out)
+[[nodiscard]] static int text_extent(const struct file_lock *lock, struct buf *out)
 {
 	const char *mode = lock->mode == LOCK_MODE_EXCLUSIVE ? "exclusive" : "shared";
 
@@ -86,7 +86,8 @@ MUST_CHECK static int text_extent(const struct file_lock *lock, struct buf *out)
 		       : buf_printf(out, "%s lock from byte %" PRIu64 " of", mode, lock->first);
 }
 
-MUST_CHECK static int text_lock(const struct shown_lock *shown, const char *label, struct buf *out)
+[[nodiscard]] static int text_lock(const struct shown_lock *shown, const char *label,
+				   struct buf *out)
 {
 	int r = buf_printf(out, "%-10s member %" PRIu32, label, shown->node);
 

@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "tree/update/lock_set.h"
 
@@ -34,7 +33,7 @@ struct locks_status {
 void locks_status_load(struct tree *tree, struct locks_status *ret);
 
 /* Appends nothing if there is no lock. -ENOMEM; -EFBIG. */
-MUST_CHECK int locks_as_text(const struct locks_status *status, struct buf *out);
+[[nodiscard]] int locks_as_text(const struct locks_status *status, struct buf *out);
 /* Writes the member "locks" of the open map, if they are known. */
 void locks_as_json(const struct locks_status *status, struct json_writer *w);
 

@@ -27,7 +27,7 @@ bool members_is_learner(const struct members_status *status)
 
 /* ---- Text ------------------------------------------------------------------------------------ */
 
-MUST_CHECK static int text_role(const struct members_status *status, struct buf *out)
+[[nodiscard]] static int text_role(const struct members_status *status, struct buf *out)
 {
 	const struct member_status *leader = members_leader(status);
 
@@ -59,8 +59,8 @@ MUST_CHECK static int text_role(const struct members_status *status, struct buf 
 				  : "");
 }
 
-MUST_CHECK static int text_state(const struct members_status *status,
-				 const struct member_status *member, struct buf *out)
+[[nodiscard]] static int text_state(const struct members_status *status,
+				    const struct member_status *member, struct buf *out)
 {
 	char size[TEXT_SIZE_LENGTH];
 
@@ -172,7 +172,7 @@ static uint64_t value_in_sync(const struct member_status *member)
 }
 
 /* Per-member metrics, which only the leader knows. */
-MUST_CHECK static int metrics_members(const struct members_status *status, struct buf *out)
+[[nodiscard]] static int metrics_members(const struct members_status *status, struct buf *out)
 {
 	static const struct {
 		const char *name, *help;

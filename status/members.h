@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 
@@ -53,9 +52,10 @@ const struct member_status *members_leader(const struct members_status *status);
 bool members_is_learner(const struct members_status *status);
 
 /* Each appends to OUT or W. -ENOMEM; -EFBIG. */
-MUST_CHECK int members_status_as_text(const struct members_status *status, struct buf *out);
+[[nodiscard]] int members_status_as_text(const struct members_status *status, struct buf *out);
 /* Writes the member "cluster" of the open map; null if STATUS is nullptr. */
-MUST_CHECK int members_status_as_json(const struct members_status *status, struct json_writer *w);
-MUST_CHECK int members_status_as_metrics(const struct members_status *status, struct buf *out);
+[[nodiscard]] int members_status_as_json(const struct members_status *status,
+					 struct json_writer *w);
+[[nodiscard]] int members_status_as_metrics(const struct members_status *status, struct buf *out);
 
 #endif

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 enum metric_kind {
@@ -28,10 +27,10 @@ struct json_writer;
 void metrics_as_json(const struct metric *metrics, size_t count, struct json_writer *w);
 
 /* For Prometheus, with PREFIX before each name. */
-MUST_CHECK int metrics_as_text(const char *prefix, const struct metric *metrics, size_t count,
-			       struct buf *out);
+[[nodiscard]] int metrics_as_text(const char *prefix, const struct metric *metrics, size_t count,
+				  struct buf *out);
 /* Only the lines HELP and TYPE, for a metric that has labels or a fraction. */
-MUST_CHECK int metric_head(const char *prefix, const char *name, enum metric_kind kind,
-			   const char *help, struct buf *out);
+[[nodiscard]] int metric_head(const char *prefix, const char *name, enum metric_kind kind,
+			      const char *help, struct buf *out);
 
 #endif

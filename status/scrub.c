@@ -10,7 +10,7 @@
 
 enum { FIGURES = 11, SECOND_NS = 1000000000, OVERDUE_S = 24 * 3600 };
 
-MUST_CHECK static int text_last(const struct scrub_status *status, struct buf *out)
+[[nodiscard]] static int text_last(const struct scrub_status *status, struct buf *out)
 {
 	const struct scrub_result *last = &status->last;
 	char time[UTC_TEXT_SIZE], a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH], c[TEXT_SIZE_LENGTH];

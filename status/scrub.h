@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 struct json_writer;
@@ -24,9 +23,9 @@ struct scrub_status {
 	uint64_t progress_bytes;
 };
 
-MUST_CHECK int scrub_as_text(const struct scrub_status *status, struct buf *out);
+[[nodiscard]] int scrub_as_text(const struct scrub_status *status, struct buf *out);
 /* Writes members of the open map. */
 void scrub_as_json(const struct scrub_status *status, struct json_writer *w);
-MUST_CHECK int scrub_as_metrics(const struct scrub_status *status, struct buf *out);
+[[nodiscard]] int scrub_as_metrics(const struct scrub_status *status, struct buf *out);
 
 #endif

@@ -87,8 +87,8 @@ static uint64_t seconds_since(uint64_t then_ns, uint64_t now_ns)
 	return now_ns > then_ns ? (now_ns - then_ns) / 1000000000 : 0; /* the clock may go back */
 }
 
-MUST_CHECK static int text_disk(const struct engine_stats *stats,
-				const struct status_report *report, struct buf *out)
+[[nodiscard]] static int text_disk(const struct engine_stats *stats,
+				   const struct status_report *report, struct buf *out)
 {
 	const struct status_growth *growth = &report->growth;
 	char size[TEXT_SIZE_LENGTH], total[TEXT_SIZE_LENGTH];
@@ -115,7 +115,7 @@ MUST_CHECK static int text_disk(const struct engine_stats *stats,
 			  (double)growth->interval_ms / 3600000);
 }
 
-MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf *out)
+[[nodiscard]] static int text_disk_max(const struct engine_stats *stats, struct buf *out)
 {
 	char used[TEXT_SIZE_LENGTH], max[TEXT_SIZE_LENGTH];
 	if (stats->disk_max == 0)
@@ -127,7 +127,8 @@ MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf
 			  text_size(stats->disk_used, used), text_size(stats->disk_max, max));
 }
 
-MUST_CHECK static int text_state(const struct engine_stats *stats, uint64_t now_ns, struct buf *out)
+[[nodiscard]] static int text_state(const struct engine_stats *stats, uint64_t now_ns,
+				    struct buf *out)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE], since[DURATION_TEXT_SIZE];
 
@@ -147,8 +148,8 @@ MUST_CHECK static int text_state(const struct engine_stats *stats, uint64_t now_
 			  stats->recovered ? ", after a crash: recovered" : "");
 }
 
-MUST_CHECK static int text_engine(const struct engine_stats *stats, uint64_t now_ns,
-				  struct buf *out)
+[[nodiscard]] static int text_engine(const struct engine_stats *stats, uint64_t now_ns,
+				     struct buf *out)
 {
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH], uuid[UUID_TEXT_LENGTH + 1];
 
@@ -189,7 +190,7 @@ MUST_CHECK static int text_engine(const struct engine_stats *stats, uint64_t now
 	return r;
 }
 
-MUST_CHECK static int text_usage(const struct status_report *report, struct buf *out)
+[[nodiscard]] static int text_usage(const struct status_report *report, struct buf *out)
 {
 	const struct tree_usage *usage = &report->usage;
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];

@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "engine/engine.h"
 #include "status/activity.h"
@@ -92,9 +91,9 @@ struct status_report {
 void status_count_files(struct status_report *report, const struct engine *e, struct tree *tree);
 
 /* Each appends to OUT. -ENOMEM; -EFBIG. */
-MUST_CHECK int status_as_text(const struct status_report *report, struct buf *out);
-MUST_CHECK int status_as_json(const struct status_report *report, struct buf *out);
-MUST_CHECK int status_as_metrics(const struct status_report *report, struct buf *out);
+[[nodiscard]] int status_as_text(const struct status_report *report, struct buf *out);
+[[nodiscard]] int status_as_json(const struct status_report *report, struct buf *out);
+[[nodiscard]] int status_as_metrics(const struct status_report *report, struct buf *out);
 
 /* Samples of the store's size, taken on status requests, at most hourly. Not thread-safe. */
 enum { STATUS_SAMPLES_MAX = 25 };

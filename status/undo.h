@@ -7,9 +7,9 @@
 struct json_writer;
 
 /* Appends nothing while all is well. */
-MUST_CHECK int undo_as_text(const struct tree_undo_status *status, struct buf *out);
+[[nodiscard]] int undo_as_text(const struct tree_undo_status *status, struct buf *out);
 /* Writes members of the open map. */
 void undo_as_json(const struct tree_undo_status *status, struct json_writer *w);
-MUST_CHECK int undo_as_metrics(const struct tree_undo_status *status, struct buf *out);
+[[nodiscard]] int undo_as_metrics(const struct tree_undo_status *status, struct buf *out);
 
 #endif

@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 struct json_writer;
@@ -20,11 +19,11 @@ struct bucket_usage {
 	uint64_t keep_ms;                    /* bucket_keep, which every store knows */
 };
 
-MUST_CHECK int usage_as_text(const struct bucket_usage *usage, struct buf *out);
+[[nodiscard]] int usage_as_text(const struct bucket_usage *usage, struct buf *out);
 /* Writes members of the open map. An unknown figure is null. */
 void usage_as_json(const struct bucket_usage *usage, struct json_writer *w);
 /* An unknown figure has no sample. */
-MUST_CHECK int usage_as_metrics(const struct bucket_usage *usage, const char *prefix,
-				struct buf *out);
+[[nodiscard]] int usage_as_metrics(const struct bucket_usage *usage, const char *prefix,
+				   struct buf *out);
 
 #endif

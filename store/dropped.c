@@ -299,7 +299,7 @@ int dropped_begin(struct dropped *dropped, uint32_t node, struct reterr *err)
 	if (!is_pending(dropped->store)) {
 		if (!has_led_last(dropped->engine, node))
 			return 0;
-		(void)!io_save(dropped->store, PENDING, "", 0, nullptr); /* the disk may be full */
+		(void)io_save(dropped->store, PENDING, "", 0, nullptr); /* the disk may be full */
 	}
 	return tree_open(dropped->engine, &options, err, &dropped->former);
 }
@@ -326,7 +326,7 @@ void dropped_cancel(struct dropped *dropped)
 {
 	dropped_end(dropped);
 	if (is_pending(dropped->store))
-		(void)!io_remove(dropped->store, PENDING, nullptr);
+		(void)io_remove(dropped->store, PENDING, nullptr);
 }
 
 void dropped_end(struct dropped *dropped)

@@ -14,7 +14,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct engine;
@@ -28,12 +27,13 @@ struct dropped {
 };
 
 /* As member NODE begins to follow, before anything is replicated into ENGINE. */
-MUST_CHECK int dropped_begin(struct dropped *dropped, uint32_t node, struct reterr *err);
+[[nodiscard]] int dropped_begin(struct dropped *dropped, uint32_t node, struct reterr *err);
 /*
  * After each replay into PRESENT. Returns 1 if changes were set aside now, and describes them in
  * EVENT. After an error, EVENT says that they are lost.
  */
-MUST_CHECK int dropped_check(struct dropped *dropped, struct tree *present, struct reterr *event);
+[[nodiscard]] int dropped_check(struct dropped *dropped, struct tree *present,
+				struct reterr *event);
 /* Ends the comparison for good, because nothing that was acknowledged can have been dropped. */
 void dropped_cancel(struct dropped *dropped);
 /* Before ENGINE is closed. */

@@ -7,10 +7,10 @@
 struct engine;
 
 /* Adds the store at PATH, which ENGINE has open, and its cluster to the writers in its file. */
-MUST_CHECK int store_lineage(const char *path, struct engine *engine, struct lineage *ret,
-			     struct reterr *err);
+[[nodiscard]] int store_lineage(const char *path, struct engine *engine, struct lineage *ret,
+				struct reterr *err);
 /* The same without an engine. */
-MUST_CHECK int store_lineage_of(const char *path, const struct uuid *store, bool is_clone,
-				struct lineage *ret, struct reterr *err);
+[[nodiscard]] int store_lineage_of(const char *path, const struct uuid *store, bool is_clone,
+				   struct lineage *ret, struct reterr *err);
 
 #endif

@@ -10,7 +10,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "codec/text.h"
 
@@ -48,7 +47,7 @@ struct lock_owner {
 };
 
 /* Reads the lock file of the store in PATH. */
-MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
+[[nodiscard]] int lock_owner_find(const char *path, struct lock_owner *ret);
 /* Only the pid, or 0. It does not test the lock, which can make another process fail to take it. */
 pid_t lock_owner_pid(const char *path);
 /* The process that holds the lock, in the caller's PID namespace; 0 if none is visible. Slower. */

@@ -6,7 +6,6 @@
 #ifndef PROTOFS_STORE_SET_ASIDE_H
 #define PROTOFS_STORE_SET_ASIDE_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 #define SET_ASIDE_DEPOSED ".deposed-"
@@ -14,7 +13,7 @@
 #define SET_ASIDE_DROPPED "set-aside" /* a directory in the store */
 
 /* Call before STORE is set aside. IS_UPLOADED: the bucket is known to have all its changes. */
-MUST_CHECK int set_aside_mark(const char *store, bool is_uploaded);
+[[nodiscard]] int set_aside_mark(const char *store, bool is_uploaded);
 
 /*
  * Whether STORE holds dropped changes, or a predecessor may have changes that the bucket lacks. If so,

@@ -5,7 +5,6 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 
@@ -92,44 +91,45 @@ enum store_purpose {
 };
 
 /* Sets how the engine and the cloud are opened. -EROFS, with the remedy, ROLE does not allow PURPOSE. */
-MUST_CHECK int store_plan(enum store_purpose purpose, enum store_role role,
-			  struct engine_options *ret_options, enum store_cloud_use *ret_use,
-			  struct reterr *err);
+[[nodiscard]] int store_plan(enum store_purpose purpose, enum store_role role,
+			     struct engine_options *ret_options, enum store_cloud_use *ret_use,
+			     struct reterr *err);
 
 /*
  * The one way to open a store. PATH and the resolved SETTINGS are borrowed until the close; nullptr stands
  * for the saved ones. PROTOFS_DISK_PATH selects the I/O method: io_uring, threads or buffered. RET is
  * zeroed on failure. Errors as engine_open(), with advice added.
  */
-MUST_CHECK int store_begin(const char *path, const struct settings *settings,
-			   enum store_purpose purpose, struct reterr *err, struct store *ret);
+[[nodiscard]] int store_begin(const char *path, const struct settings *settings,
+			      enum store_purpose purpose, struct reterr *err, struct store *ret);
 /* As STORE_FOR_DISK, for a new "mem:" store of at most SIZE bytes. */
-MUST_CHECK int store_begin_memory(uint64_t size, const struct settings *settings,
-				  struct reterr *err, struct store *ret);
+[[nodiscard]] int store_begin_memory(uint64_t size, const struct settings *settings,
+				     struct reterr *err, struct store *ret);
 
 /* Reads no data. Hold the lock if the result decides anything. Errors as store_open(). */
-MUST_CHECK int store_describe(const struct store *store, struct store_description *ret,
-			      struct reterr *err);
-/* The same for the store at PATH, which need not be open. "mem:" is a LOCAL store without a geometry. */
-MUST_CHECK int store_describe_at(const char *path, struct store_description *ret,
+[[nodiscard]] int store_describe(const struct store *store, struct store_description *ret,
 				 struct reterr *err);
+/* The same for the store at PATH, which need not be open. "mem:" is a LOCAL store without a geometry. */
+[[nodiscard]] int store_describe_at(const char *path, struct store_description *ret,
+				    struct reterr *err);
 /* settings_resolve() for the store at PATH. */
-MUST_CHECK int store_resolve_settings(const char *path, struct settings *given, struct reterr *err);
+[[nodiscard]] int store_resolve_settings(const char *path, struct settings *given,
+					 struct reterr *err);
 
 /* ---- The steps of store_begin(), for a daemon and fsck, which reopen the engine under one lock ---- */
 
 /* Locks the store, and sets `opened`. -EBUSY another process holds the lock. */
-MUST_CHECK int store_lock(struct store *store, bool exclusive, struct reterr *err);
+[[nodiscard]] int store_lock(struct store *store, bool exclusive, struct reterr *err);
 
 /* Does nothing if it has its settings. */
-MUST_CHECK int store_load_settings(struct store *store, struct reterr *err);
+[[nodiscard]] int store_load_settings(struct store *store, struct reterr *err);
 /* Locks it, and opens the engine. */
-MUST_CHECK int store_open(struct store *store, const struct engine_options *options,
-			  struct reterr *err);
+[[nodiscard]] int store_open(struct store *store, const struct engine_options *options,
+			     struct reterr *err);
 
 /* The same with the cloud that its settings name, if any. */
-MUST_CHECK int store_open_with_cloud(struct store *store, enum store_cloud_use use,
-				     const struct engine_options *options, struct reterr *err);
+[[nodiscard]] int store_open_with_cloud(struct store *store, enum store_cloud_use use,
+					const struct engine_options *options, struct reterr *err);
 
 /* Describes a store without a configured cloud whose SEGMENTS have BYTES only there. */
 void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret);
@@ -137,9 +137,9 @@ void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret);
 /* Closes STORE, or abandons it if R is an error; returns the first error. Accepts a zeroed one. Does not wait for uploads. */
 int store_end(struct store *store, int r, struct reterr *err);
 /* Closes it, but keeps the disk and its lock, so that it can be reopened. Returns R if that is an error. */
-MUST_CHECK int store_shut(struct store *store, int r, struct reterr *err);
+[[nodiscard]] int store_shut(struct store *store, int r, struct reterr *err);
 /* The first half of store_end(), which must follow: closes the engine but keeps the lock. */
-MUST_CHECK int store_finish(struct store *store, struct reterr *err);
+[[nodiscard]] int store_finish(struct store *store, struct reterr *err);
 void store_abandon(struct store *store);
 
 /* What went wrong, for a message: ERR's text, or that of CODE where ERR is empty. */

@@ -11,7 +11,6 @@
 
 #include <limits.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 enum { UNFINISHED_NOTE_SIZE = PATH_MAX + 128 };
@@ -20,11 +19,11 @@ enum { UNFINISHED_NOTE_SIZE = PATH_MAX + 128 };
  * Creates or adopts the marker NAME in DIRECTORY, and returns the descriptor that holds its lock.
  * -EBUSY its command still runs; -EEXIST it is not this user's.
  */
-MUST_CHECK int unfinished_lock(int directory, const char *name, struct reterr *err);
+[[nodiscard]] int unfinished_lock(int directory, const char *name, struct reterr *err);
 
 /* A new marker has the note "". */
-MUST_CHECK int unfinished_read(int marker, char ret[static UNFINISHED_NOTE_SIZE]);
+[[nodiscard]] int unfinished_read(int marker, char ret[static UNFINISHED_NOTE_SIZE]);
 /* Makes the marker and its new NOTE durable. */
-MUST_CHECK int unfinished_write(int directory, int marker, const char *note);
+[[nodiscard]] int unfinished_write(int directory, int marker, const char *note);
 
 #endif

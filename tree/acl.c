@@ -17,7 +17,7 @@ struct classes {
 	bool others;                           /* it has named users or groups */
 };
 
-MUST_CHECK static int classes_of(uint8_t *acl, size_t size, struct classes *ret)
+[[nodiscard]] static int classes_of(uint8_t *acl, size_t size, struct classes *ret)
 {
 	*ret = (struct classes){};
 	if (size < HEADER_SIZE || (size - HEADER_SIZE) % ENTRY_SIZE != 0 ||

@@ -22,9 +22,9 @@ static inline bool acl_is_name(const char *name)
 }
 
 /* Copies ACL's permissions into MODE. Returns 1 if a mode cannot express it, 0, or -EINVAL. */
-MUST_CHECK int acl_to_mode(struct slice acl, uint32_t *mode);
+[[nodiscard]] int acl_to_mode(struct slice acl, uint32_t *mode);
 
 /* The reverse: copies the permission bits of MODE into ACL. Returns the same values. */
-MUST_CHECK int acl_from_mode(struct buf *acl, uint32_t mode);
+[[nodiscard]] int acl_from_mode(struct buf *acl, uint32_t mode);
 
 #endif

@@ -13,8 +13,8 @@ bool tree_has_space(struct tree *tree)
 }
 
 /* Under log.lock: returns the tree's number for SEGMENT, and assigns one if necessary. */
-MUST_CHECK static int number_of(struct tree_index *index, struct engine_segment *segment,
-				uint32_t *ret)
+[[nodiscard]] static int number_of(struct tree_index *index, struct engine_segment *segment,
+				   uint32_t *ret)
 {
 	const struct uuid *uuid = engine_segment_uuid(segment);
 	struct engine_segment_info info;
@@ -46,8 +46,8 @@ static void map_chunk(const struct tree_adopted *file, uint64_t pointer, uint64_
 	};
 }
 
-MUST_CHECK static int put_bytes(struct transaction *txn, const struct tree_adopted *file,
-				uint64_t inode, struct extent_map *ret_first)
+[[nodiscard]] static int put_bytes(struct transaction *txn, const struct tree_adopted *file,
+				   uint64_t inode, struct extent_map *ret_first)
 {
 	uint8_t value[MAP_SIZE_MAX];
 	struct extent_map map;
@@ -67,7 +67,7 @@ MUST_CHECK static int put_bytes(struct transaction *txn, const struct tree_adopt
 }
 
 /* Requires log.lock. */
-MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *file)
+[[nodiscard]] static int adopt_one(struct tree *tree, const struct tree_adopted *file)
 {
 	struct dir_entry existing;
 	struct transaction txn;
@@ -99,7 +99,7 @@ MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *fi
 }
 
 /* Under log.lock: completes the import. Until this is logged, each mount resumes the import. */
-MUST_CHECK static int put_directory(struct tree *tree)
+[[nodiscard]] static int put_directory(struct tree *tree)
 {
 	struct transaction txn;
 	struct inode directory;
@@ -113,7 +113,8 @@ MUST_CHECK static int put_directory(struct tree *tree)
 }
 
 /* Requires log.lock. */
-MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *files, size_t count)
+[[nodiscard]] static int adopt_all(struct tree *tree, const struct tree_adopted *files,
+				   size_t count)
 {
 	struct item_copy item;
 

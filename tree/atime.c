@@ -120,7 +120,7 @@ static bool may_be_uploaded(const struct tree *tree)
 }
 
 /* -EAGAIN they must wait for a change. Only URGENT ones are worth a new segment. */
-MUST_CHECK static int prepare_log(struct tree *tree, bool urgent)
+[[nodiscard]] static int prepare_log(struct tree *tree, bool urgent)
 {
 	int r = 0;
 
@@ -136,7 +136,7 @@ MUST_CHECK static int prepare_log(struct tree *tree, bool urgent)
 	return r;
 }
 
-MUST_CHECK static int write_all(struct tree *tree, bool urgent)
+[[nodiscard]] static int write_all(struct tree *tree, bool urgent)
 {
 	struct access accesses[WRITTEN_AT_ONCE];
 	unsigned batches = PENDING_MAX / WRITTEN_AT_ONCE; /* readers may keep refilling the table */
@@ -195,6 +195,6 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 		if (access)
 			return;
 		/* A failure loses only this access time. */
-		(void)!write_all(tree, true);
+		(void)write_all(tree, true);
 	}
 }

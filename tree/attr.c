@@ -99,7 +99,7 @@ void pace_long_change(struct tree *tree)
 
 	/* A deletion must go on even if the disk is too full for a checkpoint. */
 	if (atomic_load(&tree->index->memtable_size) > MEMTABLE_SIZE_MAX)
-		(void)!checkpoint_run(tree->gc, false);
+		(void)checkpoint_run(tree->gc, false);
 }
 
 int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, void *arg)
@@ -128,7 +128,7 @@ struct change {
 	enum { NOT_RESIZED, SHRUNK, GROWN } resized;
 };
 
-MUST_CHECK static int resize(struct tree *tree, struct file *file, struct change *change)
+[[nodiscard]] static int resize(struct tree *tree, struct file *file, struct change *change)
 {
 	const uint64_t size = change->wanted->size;
 	struct inode inode;
@@ -180,7 +180,7 @@ static int set(struct tree *tree, struct file *file, void *arg)
 	return r;
 }
 
-MUST_CHECK static int drop_capabilities(struct tree *tree, struct file *file)
+[[nodiscard]] static int drop_capabilities(struct tree *tree, struct file *file)
 {
 	int state = CAPABILITIES_UNKNOWN;
 

@@ -289,7 +289,7 @@ static void localize_if_due(struct flusher *flusher)
 }
 
 /* A new owner writes nothing by itself, because any upload would rule out take_back. */
-MUST_CHECK static int protect(struct flusher *flusher)
+[[nodiscard]] static int protect(struct flusher *flusher)
 {
 	struct collector *gc = flusher->tree->gc;
 
@@ -331,17 +331,17 @@ static void gc_if_due(struct flusher *flusher)
 	    clock_now_ms() < flusher->resume_ms)
 		return;
 	if (flusher->idle == 0 && !free_space_is_exhausted(gc))
-		(void)!log_rotate_early(gc->log); /* after a failure, a transaction rotates it */
+		(void)log_rotate_early(gc->log); /* after a failure, a transaction rotates it */
 	if (gc_is_due(gc))
-		(void)!gc_run(gc, false); /* after a failure, the last case retries */
+		(void)gc_run(gc, false); /* after a failure, the last case retries */
 	/* On a full disk, deleted files must free their space even if no further write arrives. */
 	else if (atomic_load(&gc->log->garbage) >= max_u64(FULL_SIZE, gc_rewrite_cost(gc)) &&
 		 tree_is_full(flusher->tree))
-		(void)!gc_run_short(gc);
+		(void)gc_run_short(gc);
 	else if (flusher->idle % PAUSE_S == IDLE_ROUNDS)
-		(void)!gc_run_idle(gc);
-	(void)!gc_run_deleted(gc); /* after a failure, the other cases remain */
-	(void)!gc_run_damaged(gc); /* after a failure, the damage stays on record */
+		(void)gc_run_idle(gc);
+	(void)gc_run_deleted(gc); /* after a failure, the other cases remain */
+	(void)gc_run_damaged(gc); /* after a failure, the damage stays on record */
 }
 
 /* Keeps the reserve and the promises in step with the files. */

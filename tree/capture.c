@@ -5,7 +5,7 @@
 
 #include "tree/core.h"
 
-MUST_CHECK static int capture_once(struct tree *tree, struct tree **ret)
+[[nodiscard]] static int capture_once(struct tree *tree, struct tree **ret)
 {
 	struct tree *capture;
 

@@ -12,7 +12,7 @@
  * Captures the logged state of TREE, without dirty pages. Close RET before TREE. If the engine breaks
  * the pin to free a full disk, reads may fail with -EIO.
  */
-MUST_CHECK int tree_capture(struct tree *tree, struct tree **ret);
+[[nodiscard]] int tree_capture(struct tree *tree, struct tree **ret);
 /* The share of CAPTURE in the memory that only captures still use. */
 size_t tree_capture_size(const struct tree *capture);
 

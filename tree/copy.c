@@ -50,7 +50,7 @@ static void unlock_both(const struct copy *copy)
 }
 
 /* -ESTALE: the source is a deleted snapshot, whose versions may be gone. Stable under log.lock. */
-MUST_CHECK static int check_source(const struct copy *copy)
+[[nodiscard]] static int check_source(const struct copy *copy)
 {
 	struct tree_snapshot snapshot;
 
@@ -72,8 +72,8 @@ static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t 
 }
 
 /* Under log.lock: adds the extents of PAGES source pages at FROM to MAP, at page TO. */
-MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsigned pages,
-				    unsigned to, struct extent_map *map)
+[[nodiscard]] static int share_extents(const struct copy *copy, uint64_t from, unsigned pages,
+				       unsigned to, struct extent_map *map)
 {
 	struct extent_map source;
 
@@ -100,8 +100,8 @@ MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsi
 }
 
 /* Under log.lock: clones into the destination pages [FIRST, END), which lie in one chunk. */
-MUST_CHECK static int share_chunk(struct transaction *txn, const struct copy *copy, uint64_t first,
-				  uint64_t end, struct inode *inode)
+[[nodiscard]] static int share_chunk(struct transaction *txn, const struct copy *copy,
+				     uint64_t first, uint64_t end, struct inode *inode)
 {
 	uint64_t chunk = first / CHUNK_PAGES;
 	unsigned at = (unsigned)(first % CHUNK_PAGES), pages = (unsigned)(end - first);
@@ -123,8 +123,8 @@ MUST_CHECK static int share_chunk(struct transaction *txn, const struct copy *co
 }
 
 /* What cloning into RANGE takes of the quota. Holes of the source and promised pages are free. */
-MUST_CHECK static int growth_of(const struct copy *copy, const struct range *range,
-				const struct inode *after, uint64_t *ret)
+[[nodiscard]] static int growth_of(const struct copy *copy, const struct range *range,
+				   const struct inode *after, uint64_t *ret)
 {
 	struct inode before;
 	uint64_t holes;
@@ -139,7 +139,7 @@ MUST_CHECK static int growth_of(const struct copy *copy, const struct range *ran
 }
 
 /* Clones as much of the pages [*FIRST, END) as fits in one transaction, and advances *FIRST. */
-MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint64_t end)
+[[nodiscard]] static int share_some(const struct copy *copy, uint64_t *first, uint64_t end)
 {
 	struct transaction txn;
 	struct inode inode;
@@ -177,7 +177,7 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 }
 
 /* With both files locked: clamps COPY to the source's size, and returns the bytes cloned in RET. */
-MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
+[[nodiscard]] static int share(struct copy *copy, uint64_t *ret)
 {
 	struct tree *tree = copy->tree;
 	struct inode from, to;
@@ -208,7 +208,7 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 }
 
 /* Takes the locks for share(). RET_INODE is the destination's. */
-MUST_CHECK static int lock_and_share(struct copy *copy, struct inode *ret_inode, uint64_t *ret)
+[[nodiscard]] static int lock_and_share(struct copy *copy, struct inode *ret_inode, uint64_t *ret)
 {
 	struct fetches fetches;
 	int r;
@@ -225,7 +225,7 @@ MUST_CHECK static int lock_and_share(struct copy *copy, struct inode *ret_inode,
 }
 
 /* Falls back to read and write. The count in RET may be short. */
-MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64_t *ret)
+[[nodiscard]] static int copy_bytes(const struct copy *copy, unsigned flags, uint64_t *ret)
 {
 	size_t size = copy->size < PIECE_SIZE ? (size_t)copy->size : PIECE_SIZE;
 	uint8_t *bytes = malloc(size);

@@ -63,27 +63,28 @@ static inline int64_t tree_wall_ns(const struct tree *tree)
 }
 
 /* tree.c. Creates an empty tree without reading the log. */
-MUST_CHECK int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret);
+[[nodiscard]] int tree_blank(struct engine *e, const struct tree_options *options,
+			     struct tree **ret);
 void tree_free(struct tree *tree);        /* accepts nullptr */
 void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may have used */
 
 /* orphans.c. Deletes the unlinked files that were still open when the last mount ended. */
-MUST_CHECK int tree_remove_orphans(struct tree *tree);
+[[nodiscard]] int tree_remove_orphans(struct tree *tree);
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
 void snapshot_pass_gate(struct tree *tree);
 enum snapshot_origin { BY_USER, BY_SCHEDULE, FOR_UNDO, FOR_RESCUE };
 /* Takes a snapshot without waiting for space. Call tree_flush() first, since writers wait for this. */
-MUST_CHECK int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin origin,
-			     struct tree_snapshot *ret);
+[[nodiscard]] int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin origin,
+				struct tree_snapshot *ret);
 /* Opens a read-only tree that reads the index of TREE as of transaction AT. */
-MUST_CHECK int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret);
+[[nodiscard]] int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret);
 /* snapshot_atoms.c. Adds the newest root, if there is one, to the transaction of a snapshot. */
-MUST_CHECK int snapshot_put_root(struct tree *tree, struct transaction *txn);
+[[nodiscard]] int snapshot_put_root(struct tree *tree, struct transaction *txn);
 
 /* rescue.c */
 struct tree_undo_status;
-MUST_CHECK int rescues_new(struct rescues **ret);
+[[nodiscard]] int rescues_new(struct rescues **ret);
 void rescues_free(struct rescues *rescues); /* accepts nullptr */
 /* After each trim. SQUEEZED: some were deleted for space since the last. A repetition suspends them. */
 void rescues_note_trim(struct tree *tree, bool squeezed);
@@ -97,42 +98,42 @@ struct dir_entry {
 };
 
 /* TXN may be nullptr. Returns -ENOENT or -ENAMETOOLONG if there is no such entry. */
-MUST_CHECK int dirent_find(struct tree_index *index, struct transaction *txn, uint64_t directory,
-			   const char *name, struct dir_entry *ret);
+[[nodiscard]] int dirent_find(struct tree_index *index, struct transaction *txn, uint64_t directory,
+			      const char *name, struct dir_entry *ret);
 /* NAME must not exist. */
-MUST_CHECK int dirent_add(struct transaction *txn, uint64_t directory, const char *name,
-			  uint64_t inode, uint32_t mode);
-MUST_CHECK int dirent_remove(struct transaction *txn, uint64_t directory,
-			     const struct dir_entry *found);
+[[nodiscard]] int dirent_add(struct transaction *txn, uint64_t directory, const char *name,
+			     uint64_t inode, uint32_t mode);
+[[nodiscard]] int dirent_remove(struct transaction *txn, uint64_t directory,
+				const struct dir_entry *found);
 /* Returns 1, 0 or an error. */
-MUST_CHECK int directory_is_empty(struct tree_index *index, uint64_t directory);
+[[nodiscard]] int directory_is_empty(struct tree_index *index, uint64_t directory);
 /* -EIO: too little of the log was readable to answer for DIRECTORY. */
-MUST_CHECK int tree_check_names(const struct tree *tree, uint64_t directory);
+[[nodiscard]] int tree_check_names(const struct tree *tree, uint64_t directory);
 
 /* nested.c: rules 2 to 4 of nested.h. The caller puts LINK, which has moved into DIRECTORY. */
-MUST_CHECK int nested_put_path(struct transaction *txn, uint64_t number, uint64_t parent,
-			       const char *name);
-MUST_CHECK int nested_move_link(struct transaction *txn, uint64_t number, struct inode *link,
-				uint64_t directory);
-MUST_CHECK int nested_touch_top(struct transaction *txn);
+[[nodiscard]] int nested_put_path(struct transaction *txn, uint64_t number, uint64_t parent,
+				  const char *name);
+[[nodiscard]] int nested_move_link(struct transaction *txn, uint64_t number, struct inode *link,
+				   uint64_t directory);
+[[nodiscard]] int nested_touch_top(struct transaction *txn);
 
 /* xattr.c. A function that is passed INODE updates it, and the caller puts it. */
 #define XATTR_CAPABILITY "security.capability" /* removed together with the set-id bits */
 /* Returns 0 if the attribute exists, and -ENODATA if not. */
-MUST_CHECK int xattr_probe(struct tree_index *index, uint64_t inode, const char *name);
-MUST_CHECK int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
-			 const char *name, struct slice value);
+[[nodiscard]] int xattr_probe(struct tree_index *index, uint64_t inode, const char *name);
+[[nodiscard]] int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
+			    const char *name, struct slice value);
 /* Succeeds also if the attribute does not exist. */
-MUST_CHECK int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode,
-			  const char *name);
+[[nodiscard]] int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode,
+			     const char *name);
 /* After a chmod: copies the new permission bits into the access ACL. */
-MUST_CHECK int acl_follow_mode(struct transaction *txn, uint64_t number, struct inode *inode);
+[[nodiscard]] int acl_follow_mode(struct transaction *txn, uint64_t number, struct inode *inode);
 /* Applies the default ACL of PARENT to a new inode, or UMASK if there is none. */
-MUST_CHECK int acl_inherit(struct transaction *txn, uint64_t parent, uint32_t umask,
-			   uint64_t number, struct inode *inode);
+[[nodiscard]] int acl_inherit(struct transaction *txn, uint64_t parent, uint32_t umask,
+			      uint64_t number, struct inode *inode);
 
 /* atime.c */
-MUST_CHECK int atimes_new(struct atimes **ret);
+[[nodiscard]] int atimes_new(struct atimes **ret);
 void atimes_free(struct atimes *atimes); /* accepts nullptr */
 /* Logs pending access times, but only if the log has grown since. Failed ones stay pending. */
 void atimes_flush(struct tree *tree);
@@ -145,14 +146,15 @@ void atimes_forget(struct tree *tree, uint64_t inode);
 /* Call it without locks between the steps of a change that writes many items. */
 void pace_long_change(struct tree *tree);
 /* As tree_allocate(), but continues after an interim receipt with PROGRESS, unless that is 0. */
-MUST_CHECK int allocate_from(struct tree *tree, uint64_t number, int mode, uint64_t offset,
-			     uint64_t size, uint64_t progress);
+[[nodiscard]] int allocate_from(struct tree *tree, uint64_t number, int mode, uint64_t offset,
+				uint64_t size, uint64_t progress);
 /* Calls STEP under file.lock, in a loop of fetches, and again while it returns 1. */
 typedef int file_step_fn(struct tree *tree, struct file *file, void *arg);
-MUST_CHECK int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step, void *arg);
+[[nodiscard]] int change_in_steps(struct tree *tree, struct file *file, file_step_fn *step,
+				  void *arg);
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret);
 /* After a change of contents: clears capabilities, and the set-id bits if MODE has any. */
-MUST_CHECK int drop_privileges(struct tree *tree, struct file *file, uint32_t mode);
+[[nodiscard]] int drop_privileges(struct tree *tree, struct file *file, uint32_t mode);
 /* paths.c. Decodes a directory entry. False for any other item. */
 bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TREE_NAME_MAX + 1]);
 /* The path under which a mount shows the hidden directory ROOT. */
@@ -161,7 +163,7 @@ const char *path_of_hidden(struct tree *tree, uint64_t root);
 void owners_report_lost(struct tree *tree);
 /* background.c */
 void last_checkpoint(struct tree *tree); /* that of a stop; reports its failure */
-MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
+[[nodiscard]] int flusher_start(struct tree *tree, struct flusher **ret);
 void flusher_request_compaction(struct flusher *flusher);
 /* A file is about to be written, which may make work due at once. Accepts nullptr. */
 void flusher_note_use(struct flusher *flusher);

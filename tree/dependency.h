@@ -11,13 +11,13 @@ struct engine_position;
  * tree_sync() commits those too. Waits for a commit unless the previous call was for the same
  * segment of ENGINE_CLASS_LOG. The first call for a new segment also rotates the log.
  */
-MUST_CHECK int tree_depend_on(struct tree *tree, const struct engine_position *atoms,
-			      const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int tree_depend_on(struct tree *tree, const struct engine_position *atoms,
+				 const struct remote_caller *caller, struct reterr *err);
 
 /*
  * Durably drops the transactions that replay has held back for a missing atom. Call it before
  * removing a segment of atoms. tree_open() attempts it, unless a restore may still be running.
  */
-MUST_CHECK int tree_drop_held_back(struct tree *tree);
+[[nodiscard]] int tree_drop_held_back(struct tree *tree);
 
 #endif

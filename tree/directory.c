@@ -18,7 +18,7 @@ int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct 
 }
 
 /* Reads a directory that is about to be modified, and updates the times in RET. */
-MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struct inode *ret)
+[[nodiscard]] static int parent_get(struct transaction *txn, uint64_t number, struct inode *ret)
 {
 	int r = txn_inode(txn, number, ret);
 	if (r < 0)
@@ -59,14 +59,14 @@ static struct inode inode_new(const struct transaction *txn, const struct tree_n
 }
 
 /* An O_TMPFILE file starts as an orphan, like an open file after its last unlink. */
-MUST_CHECK static int add_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
+[[nodiscard]] static int add_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
 {
 	inode->links = 0;
 	return txn_put(txn, key_of(ITEM_ORPHAN, 0, number), "", 0);
 }
 
-MUST_CHECK static int add_name(struct transaction *txn, const struct tree_new *wanted,
-			       uint64_t number, struct inode *parent)
+[[nodiscard]] static int add_name(struct transaction *txn, const struct tree_new *wanted,
+				  uint64_t number, struct inode *parent)
 {
 	struct dir_entry entry;
 
@@ -80,8 +80,8 @@ MUST_CHECK static int add_name(struct transaction *txn, const struct tree_new *w
 	return r < 0 ? r : txn_put_inode(txn, wanted->parent, parent);
 }
 
-MUST_CHECK static int make(struct transaction *txn, const struct tree_new *wanted, uint64_t number,
-			   struct inode *ret)
+[[nodiscard]] static int make(struct transaction *txn, const struct tree_new *wanted,
+			      uint64_t number, struct inode *ret)
 {
 	struct inode parent;
 
@@ -102,8 +102,8 @@ MUST_CHECK static int make(struct transaction *txn, const struct tree_new *wante
 	return r;
 }
 
-MUST_CHECK static int make_once(struct tree *tree, const struct tree_new *wanted,
-				struct tree_attr *ret)
+[[nodiscard]] static int make_once(struct tree *tree, const struct tree_new *wanted,
+				   struct tree_attr *ret)
 {
 	struct transaction txn;
 	struct inode inode;
@@ -153,7 +153,7 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 /* ---- Removing ------------------------------------------------------------------------------- */
 
 /* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it may be open. */
-MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
+[[nodiscard]] static int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
 {
 	struct inode inode;
 	int r = txn_inode(txn, number, &inode);
@@ -171,8 +171,8 @@ MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint
 }
 
 /* Checks that ENTRY may be removed as, or replaced by, a file of type MODE. */
-MUST_CHECK static int check_removable(struct tree_index *index, const struct dir_entry *entry,
-				      uint32_t mode)
+[[nodiscard]] static int check_removable(struct tree_index *index, const struct dir_entry *entry,
+					 uint32_t mode)
 {
 	if (S_ISDIR(entry->mode) && !S_ISDIR(mode))
 		return -EISDIR;
@@ -233,8 +233,8 @@ int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 /* ---- Linking -------------------------------------------------------------------------------- */
 
 /* Makes NAME available. An existing entry is unlinked if REPLACES, and is -EEXIST otherwise. */
-MUST_CHECK static int free_name(struct tree *tree, struct transaction *txn, uint64_t directory,
-				const char *name, bool replaces)
+[[nodiscard]] static int free_name(struct tree *tree, struct transaction *txn, uint64_t directory,
+				   const char *name, bool replaces)
 {
 	struct dir_entry entry;
 
@@ -247,8 +247,8 @@ MUST_CHECK static int free_name(struct tree *tree, struct transaction *txn, uint
 	return r < 0 ? r : drop_link(tree, txn, entry.inode);
 }
 
-MUST_CHECK static int link_once(struct tree *tree, uint64_t number, uint64_t directory,
-				const char *name, bool replaces)
+[[nodiscard]] static int link_once(struct tree *tree, uint64_t number, uint64_t directory,
+				   const char *name, bool replaces)
 {
 	struct transaction txn;
 	struct inode parent, inode;
@@ -283,8 +283,8 @@ MUST_CHECK static int link_once(struct tree *tree, uint64_t number, uint64_t dir
 	return txn_end(&txn, r);
 }
 
-MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
-			       const char *name, bool replaces)
+[[nodiscard]] static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
+				  const char *name, bool replaces)
 {
 	struct fetches fetches;
 	int r;
@@ -311,8 +311,8 @@ int tree_link_over(struct tree *tree, uint64_t number, uint64_t directory, const
 /* ---- Renaming ------------------------------------------------------------------------------- */
 
 /* Returns -EINVAL if moving ENTRY into DIRECTORY would make a directory its own ancestor. */
-MUST_CHECK static int check_loop(struct transaction *txn, uint64_t directory,
-				 const struct dir_entry *entry)
+[[nodiscard]] static int check_loop(struct transaction *txn, uint64_t directory,
+				    const struct dir_entry *entry)
 {
 	struct inode inode;
 
@@ -336,8 +336,8 @@ struct side {
 };
 
 /* Enters the inode of OLD under the name NEW_, and updates its ctime and parent. */
-MUST_CHECK static int moved(struct tree *tree, struct transaction *txn, const struct side *old,
-			    const struct side *new_)
+[[nodiscard]] static int moved(struct tree *tree, struct transaction *txn, const struct side *old,
+			       const struct side *new_)
 {
 	struct inode inode;
 	int r = txn_inode(txn, old->entry.inode, &inode);
@@ -356,7 +356,7 @@ MUST_CHECK static int moved(struct tree *tree, struct transaction *txn, const st
 }
 
 /* Creates an overlayfs whiteout: a character device with number 0. */
-MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side *from)
+[[nodiscard]] static int leave_whiteout(struct transaction *txn, const struct side *from)
 {
 	const struct tree_new wanted = {.mode = S_IFCHR};
 	const struct inode inode = inode_new(txn, &wanted, &(struct inode){});
@@ -367,8 +367,8 @@ MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side 
 }
 
 /* Updates the times of DIRECTORY, and adds SUBDIRECTORIES to its link count. */
-MUST_CHECK static int touch_directory(struct transaction *txn, uint64_t directory,
-				      int subdirectories)
+[[nodiscard]] static int touch_directory(struct transaction *txn, uint64_t directory,
+					 int subdirectories)
 {
 	struct inode inode;
 	int r = parent_get(txn, directory, &inode);
@@ -378,8 +378,8 @@ MUST_CHECK static int touch_directory(struct transaction *txn, uint64_t director
 	return txn_put_inode(txn, directory, &inode);
 }
 
-MUST_CHECK static int check_rename(struct transaction *txn, const struct side *from,
-				   const struct side *to, unsigned flags)
+[[nodiscard]] static int check_rename(struct transaction *txn, const struct side *from,
+				      const struct side *to, unsigned flags)
 {
 	if (flags & RENAME_NOREPLACE && to->there)
 		return -EEXIST;
@@ -396,8 +396,8 @@ MUST_CHECK static int check_rename(struct transaction *txn, const struct side *f
 	return to->there ? check_removable(txn->log->index, &to->entry, from->entry.mode) : 0;
 }
 
-MUST_CHECK static int do_rename(struct tree *tree, struct transaction *txn, struct side *from,
-				struct side *to, unsigned flags)
+[[nodiscard]] static int do_rename(struct tree *tree, struct transaction *txn, struct side *from,
+				   struct side *to, unsigned flags)
 {
 	bool exchange = flags & RENAME_EXCHANGE;
 	int came = S_ISDIR(from->entry.mode) ? 1 : 0,
@@ -426,8 +426,8 @@ MUST_CHECK static int do_rename(struct tree *tree, struct transaction *txn, stru
 	return r;
 }
 
-MUST_CHECK static int rename_once(struct tree *tree, uint64_t from_parent, const char *from_name,
-				  uint64_t to_parent, const char *to_name, unsigned flags)
+[[nodiscard]] static int rename_once(struct tree *tree, uint64_t from_parent, const char *from_name,
+				     uint64_t to_parent, const char *to_name, unsigned flags)
 {
 	struct side from = {.directory = from_parent, .name = from_name};
 	struct side to = {.directory = to_parent, .name = to_name};

@@ -105,7 +105,7 @@ static bool sum_item(void *arg, const struct item *item)
 	return summing->result == 0;
 }
 
-MUST_CHECK static int sum_file(struct tree *tree, struct file *file, uint64_t *ret)
+[[nodiscard]] static int sum_file(struct tree *tree, struct file *file, uint64_t *ret)
 {
 	struct summing summing = {.sum = FINGERPRINT_EMPTY.contents};
 	struct inode inode;
@@ -123,7 +123,7 @@ MUST_CHECK static int sum_file(struct tree *tree, struct file *file, uint64_t *r
 	return r < 0 ? r : summing.result;
 }
 
-MUST_CHECK static int contents_of_file(struct tree *tree, uint64_t inode, uint64_t *ret)
+[[nodiscard]] static int contents_of_file(struct tree *tree, uint64_t inode, uint64_t *ret)
 {
 	struct fetches fetches;
 	struct file *file;

@@ -62,7 +62,7 @@ void fingerprint_add_target(struct fingerprint *fingerprint, struct slice target
 void fingerprint_add_xattr(struct fingerprint *fingerprint, const char *name, struct slice value);
 
 /* The members for INODE. The first writes the file back. */
-MUST_CHECK int fingerprint_contents(struct tree *tree, uint64_t inode, uint64_t *ret);
-MUST_CHECK int fingerprint_xattrs(struct tree *tree, uint64_t inode, uint64_t *ret);
+[[nodiscard]] int fingerprint_contents(struct tree *tree, uint64_t inode, uint64_t *ret);
+[[nodiscard]] int fingerprint_xattrs(struct tree *tree, uint64_t inode, uint64_t *ret);
 
 #endif

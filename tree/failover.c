@@ -13,7 +13,7 @@ static const char attribute[] = "protofs.leaders";
 constexpr size_t ENTRY_SIZE = 16;
 constexpr size_t LIST_SIZE_MAX = 64 * ENTRY_SIZE;
 
-MUST_CHECK static int read_list(struct tree *tree, struct buf *ret)
+[[nodiscard]] static int read_list(struct tree *tree, struct buf *ret)
 {
 	const int r = tree_getxattr(tree, TREE_SPACE, attribute, ret);
 

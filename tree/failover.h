@@ -9,14 +9,14 @@
 #include "tree/tree.h"
 
 /* For a new leader, before its first transaction. */
-MUST_CHECK int failover_note(struct tree *tree);
+[[nodiscard]] int failover_note(struct tree *tree);
 
 /*
  * FORMER was opened with tree_options.former_leader, and PRESENT follows the cluster. Sets RET to the
  * last transaction of FORMER that later leaders have kept. -EAGAIN: PRESENT does not tell yet.
  * -ENODATA: it never will, because the leader's version is 0.8.0 or earlier.
  */
-MUST_CHECK int failover_last_kept(struct tree *former, struct tree *present, uint64_t *ret);
+[[nodiscard]] int failover_last_kept(struct tree *former, struct tree *present, uint64_t *ret);
 
 struct path_change {
 	char kind;        /* '+', '-' or 'M', as in tree_snapshot_diff() */
@@ -31,6 +31,7 @@ typedef int path_change_fn(void *arg, const struct path_change *change);
  * A directory precedes its contents. If a checkpoint has followed SEQ, deletions may be missing,
  * and files that were only read or relocated may be included.
  */
-MUST_CHECK int tree_changes_after(struct tree *former, uint64_t seq, path_change_fn *fn, void *arg);
+[[nodiscard]] int tree_changes_after(struct tree *former, uint64_t seq, path_change_fn *fn,
+				     void *arg);
 
 #endif

@@ -46,6 +46,6 @@ static inline bool tree_is_root(uint64_t inode)
 }
 
 /* Whether DIRECTORY has an entry: 1, 0 or an error. */
-MUST_CHECK int tree_has_entries(struct tree *tree, uint64_t directory);
+[[nodiscard]] int tree_has_entries(struct tree *tree, uint64_t directory);
 
 #endif

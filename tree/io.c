@@ -40,14 +40,14 @@ void tree_release(struct tree *tree, uint64_t inode)
 	const bool last = file_unhold(tree->files, file);
 	/* After a failure, the next mount deletes the orphan. */
 	if (last && !atomic_load(&tree->keeps_orphans))
-		(void)!tree_free_orphan(tree, inode);
+		(void)tree_free_orphan(tree, inode);
 	/*
 	 * The truncation is in the log, so the next commit would make an empty file durable. Like
 	 * ext4's auto_da_alloc, log the new contents at close. After a failure the file stays dirty,
 	 * and the flusher retries and reports.
 	 */
 	if (last ? atomic_exchange(&file->rewritten, false) : atomic_load(&file->rewritten))
-		(void)!writeback_inode(tree->files, inode);
+		(void)writeback_inode(tree->files, inode);
 	file_put(tree->files, file);
 }
 
@@ -75,7 +75,7 @@ int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size)
 		r = attr.size < size ? -ENODATA : file_read(tree->files, file, data, size, 0);
 	rwlock_unlock(&file->lock);
 	fetches_end_prefetch();
-	(void)!fetches_retry(&fetches, &ended);
+	(void)fetches_retry(&fetches, &ended);
 	file_put(tree->files, file);
 	return r;
 }
@@ -111,7 +111,7 @@ void tree_dirty(struct tree *tree, struct tree_dirty *ret)
 }
 
 /* Writes back the oldest dirty files until the rest fit in MEMORY_MAX. */
-MUST_CHECK static int limit_dirty_memory(struct tree *tree)
+[[nodiscard]] static int limit_dirty_memory(struct tree *tree)
 {
 	int r = 0;
 
@@ -134,9 +134,9 @@ bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset)
 }
 
 /* Requires file.lock. Zeros that only reserve space become a promised hole, as with fallocate. */
-MUST_CHECK static int write_or_promise(struct tree *tree, struct file *file,
-				       const struct inode *inode, const struct range *range,
-				       const uint8_t *data)
+[[nodiscard]] static int write_or_promise(struct tree *tree, struct file *file,
+					  const struct inode *inode, const struct range *range,
+					  const uint8_t *data)
 {
 	int r = file_note_zeros(file, inode, range, data)
 			? promise_zeros(tree->gc, file->inode, range)
@@ -148,9 +148,9 @@ MUST_CHECK static int write_or_promise(struct tree *tree, struct file *file,
 }
 
 /* Requires file.lock. The file keeps what it takes of the quota until its writeback. */
-MUST_CHECK static int write_within_quota(struct tree *tree, struct file *file,
-					 const struct inode *inode, const struct range *range,
-					 const uint8_t *data, unsigned flags)
+[[nodiscard]] static int write_within_quota(struct tree *tree, struct file *file,
+					    const struct inode *inode, const struct range *range,
+					    const uint8_t *data, unsigned flags)
 {
 	uint64_t growth = 0;
 
@@ -169,8 +169,9 @@ MUST_CHECK static int write_within_quota(struct tree *tree, struct file *file,
 }
 
 /* Requires file.lock, which makes the offset, the data and the receipt one step. */
-MUST_CHECK static int write_logged(struct tree *tree, struct file *file, const struct inode *inode,
-				   struct range range, const uint8_t *data, unsigned flags)
+[[nodiscard]] static int write_logged(struct tree *tree, struct file *file,
+				      const struct inode *inode, struct range range,
+				      const uint8_t *data, unsigned flags)
 {
 	if (flags & WRITE_AT_END)
 		range.offset = inode->size;
@@ -184,9 +185,9 @@ MUST_CHECK static int write_logged(struct tree *tree, struct file *file, const s
 }
 
 /* Adds to RET_BULK the bytes that count as bulk work. */
-MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const void *data,
-				     size_t size, uint64_t offset, unsigned flags,
-				     uint64_t *ret_bulk)
+[[nodiscard]] static int write_admitted(struct tree *tree, uint64_t number, const void *data,
+					size_t size, uint64_t offset, unsigned flags,
+					uint64_t *ret_bulk)
 {
 	struct fetches fetches;
 	struct range range = {.offset = offset, .size = size};
@@ -217,8 +218,8 @@ MUST_CHECK static int write_admitted(struct tree *tree, uint64_t number, const v
 	return r;
 }
 
-MUST_CHECK static int write_once(struct tree *tree, uint64_t number, const void *data, size_t size,
-				 uint64_t offset, unsigned flags)
+[[nodiscard]] static int write_once(struct tree *tree, uint64_t number, const void *data,
+				    size_t size, uint64_t offset, unsigned flags)
 {
 	const uint64_t cost = max_u64(size, PAGE_SIZE_);
 	uint64_t bulk = 0;
@@ -349,8 +350,8 @@ static bool seek_item(void *arg, const struct item *item)
 	return !seeking->found;
 }
 
-MUST_CHECK static int seek_file(struct tree *tree, struct file *file, uint64_t offset,
-				struct seeking *seeking, struct inode *inode)
+[[nodiscard]] static int seek_file(struct tree *tree, struct file *file, uint64_t offset,
+				   struct seeking *seeking, struct inode *inode)
 {
 	waiting_wrlock(&file->lock);
 	int r = file_inode(tree->files, file, inode);

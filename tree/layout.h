@@ -10,6 +10,6 @@ struct tree;
 void tree_set_layout(struct tree *tree, enum layout layout);
 enum layout tree_layout(struct tree *tree);
 /* -EEXIST the top directory has RET_NAME, which LAYOUT reserves. */
-MUST_CHECK int tree_check_layout(struct tree *tree, enum layout layout, const char **ret_name);
+[[nodiscard]] int tree_check_layout(struct tree *tree, enum layout layout, const char **ret_name);
 
 #endif

@@ -39,8 +39,8 @@ static int report_if_current(void *arg, const struct version *version)
 }
 
 /* Searches the directories with the numbers [FIRST, LAST]. */
-MUST_CHECK static int search_in(struct search *search, const struct link_query *query,
-				uint64_t first, uint64_t last)
+[[nodiscard]] static int search_in(struct search *search, const struct link_query *query,
+				   uint64_t first, uint64_t last)
 {
 	const struct selection selection = {.from = key_of(ITEM_NAME, first, 0),
 					    .to = key_of(ITEM_NAME, last, ITEM_REST_MAX),

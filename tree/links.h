@@ -14,7 +14,7 @@ struct link_query {
 	uint64_t links;     /* the search ends after this many */
 };
 
-MUST_CHECK int links_find(struct tree_index *index, const struct link_query *query, link_fn *fn,
-			  void *arg);
+[[nodiscard]] int links_find(struct tree_index *index, const struct link_query *query, link_fn *fn,
+			     void *arg);
 
 #endif

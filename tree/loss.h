@@ -11,7 +11,7 @@
  * a torn tail, which was never durable: extend only segments that are known to be damaged.
  * -EREMOTE: the log is in an unreachable bucket.
  */
-MUST_CHECK int tree_missing(struct tree *tree, struct segment_ranges *ret);
+[[nodiscard]] int tree_missing(struct tree *tree, struct segment_ranges *ret);
 
 /*
  * Describes what tree_accept_loss() would give up, and writes nothing. The first line has the time of
@@ -19,12 +19,12 @@ MUST_CHECK int tree_missing(struct tree *tree, struct segment_ranges *ret);
  * -EREMOTE as above.
  */
 typedef void tree_line_fn(void *arg, const char *line);
-MUST_CHECK int tree_describe_loss(struct tree *tree, tree_line_fn *fn, void *arg);
+[[nodiscard]] int tree_describe_loss(struct tree *tree, tree_line_fn *fn, void *arg);
 
 /*
  * Rewrites the runs and log headers of which one copy is damaged, as a mount does by itself. Loses
  * nothing. Returns 1; or 0 if there are none, or if the tree needs tree_accept_loss().
  */
-MUST_CHECK int tree_rewrite_damaged(struct tree *tree);
+[[nodiscard]] int tree_rewrite_damaged(struct tree *tree);
 
 #endif

@@ -42,8 +42,8 @@ static bool visit_item(void *arg, const struct item *item)
 	return report->result == 0;
 }
 
-MUST_CHECK static int scan(struct report *report, struct tree_index *index,
-			   int (*visit)(struct report *report, const struct item *item))
+[[nodiscard]] static int scan(struct report *report, struct tree_index *index,
+			      int (*visit)(struct report *report, const struct item *item))
 {
 	report->visit = visit;
 	int r = index == report->later ? index_from(index, 0, visit_item, report)
@@ -53,7 +53,7 @@ MUST_CHECK static int scan(struct report *report, struct tree_index *index,
 
 /* ---- Collecting ------------------------------------------------------------------------------ */
 
-MUST_CHECK static int put(struct report *report, const struct item *item)
+[[nodiscard]] static int put(struct report *report, const struct item *item)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = TXN_SIZE_MAX};
 
@@ -61,7 +61,7 @@ MUST_CHECK static int put(struct report *report, const struct item *item)
 	return r < 0 ? r : index_insert(report->later, buf_slice(&bytes), 1, ++report->seq);
 }
 
-MUST_CHECK static int mark(struct report *report, uint64_t inode, uint8_t effect)
+[[nodiscard]] static int mark(struct report *report, uint64_t inode, uint8_t effect)
 {
 	return put(report, &(struct item){.key = key_of(ITEM_ORPHAN, 0, inode & ITEM_REST_MAX),
 					  .value = {.data = &effect, .size = 1}});
@@ -97,7 +97,7 @@ static uint64_t inode_of(const struct item *item)
 }
 
 /* Returns the inode of the surviving entry with this key, or 0. */
-MUST_CHECK static int surviving_entry(struct report *report, struct key key, uint64_t *ret)
+[[nodiscard]] static int surviving_entry(struct report *report, struct key key, uint64_t *ret)
 {
 	struct item_copy old;
 
@@ -106,7 +106,7 @@ MUST_CHECK static int surviving_entry(struct report *report, struct key key, uin
 	return r == -ENOENT ? 0 : r;
 }
 
-MUST_CHECK static int note_entry(struct report *report, const struct item *item)
+[[nodiscard]] static int note_entry(struct report *report, const struct item *item)
 {
 	uint8_t value[8 + TREE_NAME_MAX];
 	uint64_t old;
@@ -160,7 +160,7 @@ static int note_dropped(void *arg, const struct item *item)
 
 /* ---- Naming ---------------------------------------------------------------------------------- */
 
-MUST_CHECK static int prepend(struct buf *path, const void *name, size_t size)
+[[nodiscard]] static int prepend(struct buf *path, const void *name, size_t size)
 {
 	int r = buf_reserve(path, size + 1);
 	if (r < 0)
@@ -173,7 +173,7 @@ MUST_CHECK static int prepend(struct buf *path, const void *name, size_t size)
 }
 
 /* Sets report.prefix. A directory that was created in the gap is called "?". */
-MUST_CHECK static int find_prefix(struct report *report, uint64_t directory)
+[[nodiscard]] static int find_prefix(struct report *report, uint64_t directory)
 {
 	CLEANUP(buf_done) struct buf path = {.max = LINE_SIZE_MAX};
 	struct item_copy entry;
@@ -199,7 +199,7 @@ MUST_CHECK static int find_prefix(struct report *report, uint64_t directory)
 }
 
 /* Passes LINE on, unless building it has failed with R. */
-MUST_CHECK static int emit(const struct report *report, struct buf *line, int r)
+[[nodiscard]] static int emit(const struct report *report, struct buf *line, int r)
 {
 	if (r == 0)
 		r = buf_append(line, "", 1);
@@ -208,7 +208,8 @@ MUST_CHECK static int emit(const struct report *report, struct buf *line, int r)
 	return r;
 }
 
-MUST_CHECK static int name_entry(struct report *report, const struct item *entry, const char *what)
+[[nodiscard]] static int name_entry(struct report *report, const struct item *entry,
+				    const char *what)
 {
 	CLEANUP(buf_done) struct buf line = {.max = LINE_SIZE_MAX};
 
@@ -254,7 +255,7 @@ static int name_missing(struct report *report, const struct item *item)
 	return r < 0 || old != 0 ? r : name_entry(report, item, "is missing");
 }
 
-MUST_CHECK static int state_bound(const struct report *report)
+[[nodiscard]] static int state_bound(const struct report *report)
 {
 	CLEANUP(buf_done) struct buf line = {.max = LINE_SIZE_MAX};
 	const time_t seconds = (time_t)(report->last_ns / NS_PER_S);

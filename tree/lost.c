@@ -45,7 +45,7 @@ static int print_truncated(void *arg, const struct tree_owner *owner)
 }
 
 /* Describes the files whose extents point beyond the end of a segment. */
-MUST_CHECK static int name_truncated(struct tree *tree, struct buf *ret)
+[[nodiscard]] static int name_truncated(struct tree *tree, struct buf *ret)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges missing = {};
 	const size_t before = ret->size;
@@ -105,7 +105,7 @@ void owners_report_lost(struct tree *tree)
 	struct slice line;
 	unsigned count = 0;
 
-	(void)!tree_lost(tree, &lost);
+	(void)tree_lost(tree, &lost);
 	for (struct slice rest = buf_slice(&lost);
 	     count <= REPORTED_MAX && slice_line(&rest, &line); count++) {
 		if (count == REPORTED_MAX)

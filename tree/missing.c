@@ -8,8 +8,8 @@
 #include "tree/owners.h"
 
 /* Adds what segment UUID lacks of LENGTH bytes. */
-MUST_CHECK static int require(struct tree *tree, const struct uuid *uuid, uint64_t length,
-			      struct segment_ranges *ret)
+[[nodiscard]] static int require(struct tree *tree, const struct uuid *uuid, uint64_t length,
+				 struct segment_ranges *ret)
 {
 	struct engine_segment *segment = engine_segment_find(tree->engine, uuid);
 	struct engine_segment_info info = {.length = 0};
@@ -20,8 +20,8 @@ MUST_CHECK static int require(struct tree *tree, const struct uuid *uuid, uint64
 	return range.from < range.to ? segment_ranges_add(ret, &range) : 0;
 }
 
-MUST_CHECK static int require_runs(struct tree *tree, const struct log_header *header,
-				   struct segment_ranges *ret)
+[[nodiscard]] static int require_runs(struct tree *tree, const struct log_header *header,
+				      struct segment_ranges *ret)
 {
 	int r = 0;
 
@@ -37,8 +37,8 @@ MUST_CHECK static int require_runs(struct tree *tree, const struct log_header *h
 }
 
 /* Follows the chain back to the replay point. After an unreadable header, takes the next older. */
-MUST_CHECK static int require_log(struct tree *tree, const struct log_header *newest,
-				  struct segment_ranges *ret)
+[[nodiscard]] static int require_log(struct tree *tree, const struct log_header *newest,
+				     struct segment_ranges *ret)
 {
 	struct log_header header = *newest;
 	struct uuid wanted = newest->uuid;

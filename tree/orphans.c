@@ -37,7 +37,7 @@ int tree_list_orphans(struct tree *tree, enum orphan_kind kind, size_t max, uint
 	return r;
 }
 
-MUST_CHECK static int delete_orphan(struct transaction *txn, uint64_t inode)
+[[nodiscard]] static int delete_orphan(struct transaction *txn, uint64_t inode)
 {
 	const int r = txn_delete(txn, key_of(ITEM_INODE, inode, 0));
 

@@ -60,7 +60,7 @@ struct search {
 	int result;
 };
 
-MUST_CHECK static int facts_add(struct facts *facts, const struct fact *fact)
+[[nodiscard]] static int facts_add(struct facts *facts, const struct fact *fact)
 {
 	return ARRAY_APPEND(facts, items, *fact);
 }
@@ -176,7 +176,7 @@ static int compare_links(const void *a, const void *b)
 	return left->link.name < right->link.name ? -1 : left->link.name > right->link.name;
 }
 
-MUST_CHECK static int scan(struct search *search, version_fn *fn)
+[[nodiscard]] static int scan(struct search *search, version_fn *fn)
 {
 	search->previous = (struct version_key){.seq = UINT64_MAX};
 	return index_versions(search->tree->index, fn, search);
@@ -185,7 +185,7 @@ MUST_CHECK static int scan(struct search *search, version_fn *fn)
 /* ---- Paths and their text ------------------------------------------------------------------- */
 
 /* Completes OWNER from search.path, and passes it on. END is that of a segment's range. */
-MUST_CHECK static int announce(struct search *search, struct tree_owner *owner, uint64_t end)
+[[nodiscard]] static int announce(struct search *search, struct tree_owner *owner, uint64_t end)
 {
 	struct buf *text = &search->text;
 	const bool xattr = owner->kind == TREE_OWNER_XATTR;
@@ -212,7 +212,7 @@ MUST_CHECK static int announce(struct search *search, struct tree_owner *owner, 
 	return r < 0 ? r : search->fn(search->arg, owner);
 }
 
-MUST_CHECK static int prepend(struct buf *path, const char *name)
+[[nodiscard]] static int prepend(struct buf *path, const char *name)
 {
 	const size_t size = strlen(name), rest = path->size;
 
@@ -228,7 +228,7 @@ MUST_CHECK static int prepend(struct buf *path, const char *name)
 }
 
 /* Prepends one of the mount's own directories. */
-MUST_CHECK static int prepend_view(struct search *search, const char *view)
+[[nodiscard]] static int prepend_view(struct search *search, const char *view)
 {
 	int r = prepend(&search->path, view);
 
@@ -236,8 +236,8 @@ MUST_CHECK static int prepend_view(struct search *search, const char *view)
 }
 
 /* Reports the path that ends in LINK, or the top directory if that is nullptr. */
-MUST_CHECK static int announce_path(struct search *search, const struct fact *hit,
-				    const struct fact *link, const char *snapshot, uint64_t at)
+[[nodiscard]] static int announce_path(struct search *search, const struct fact *hit,
+				       const struct fact *link, const char *snapshot, uint64_t at)
 {
 	struct tree_owner owner = {
 		.kind = hit->hit.kind, .snapshot = snapshot, .offset = hit->hit.offset};
@@ -266,8 +266,8 @@ MUST_CHECK static int announce_path(struct search *search, const struct fact *hi
 	return r < 0 ? r : announce(search, &owner, UINT64_MAX);
 }
 
-MUST_CHECK static int announce_inode(struct search *search, uint64_t inode, const char *snapshot,
-				     uint64_t at)
+[[nodiscard]] static int announce_inode(struct search *search, uint64_t inode, const char *snapshot,
+					uint64_t at)
 {
 	const struct fact *hit = facts_next(&search->hits, nullptr, inode, at), *link = nullptr;
 	int r = 0;
@@ -281,7 +281,7 @@ MUST_CHECK static int announce_inode(struct search *search, uint64_t inode, cons
 	return r;
 }
 
-MUST_CHECK static int announce_files(struct search *search, const char *snapshot, uint64_t at)
+[[nodiscard]] static int announce_files(struct search *search, const char *snapshot, uint64_t at)
 {
 	const struct facts *hits = &search->hits;
 	int r = 0;
@@ -300,7 +300,7 @@ static bool announce_snapshot(void *arg, const struct tree_snapshot *snapshot)
 	return search->result == 0;
 }
 
-MUST_CHECK static int find_files(struct search *search)
+[[nodiscard]] static int find_files(struct search *search)
 {
 	int r = scan(search, collect_hit);
 	if (r < 0 || search->hits.count == 0)
@@ -345,7 +345,7 @@ static bool holds_atoms(struct tree *tree, const struct uuid *uuid)
 	return !engine_class_is_tree(info.class);
 }
 
-MUST_CHECK static int announce_segment(struct search *search, const struct segment_range *range)
+[[nodiscard]] static int announce_segment(struct search *search, const struct segment_range *range)
 {
 	struct tree_owner owner = {.kind = TREE_OWNER_SEGMENT, .offset = range->from};
 	char uuid[UUID_TEXT_LENGTH + 1];

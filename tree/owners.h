@@ -32,15 +32,15 @@ typedef int tree_owner_fn(void *arg, const struct tree_owner *owner);
  * Scans the metadata at most twice, and holds no lock while FN runs. A file that is renamed
  * meanwhile may be missed. TREE is not a snapshot.
  */
-MUST_CHECK int tree_owners(struct tree *tree, const struct segment_ranges *ranges,
-			   tree_owner_fn *fn, void *arg);
+[[nodiscard]] int tree_owners(struct tree *tree, const struct segment_ranges *ranges,
+			      tree_owner_fn *fn, void *arg);
 
 /* Appends PREFIX, the text and the byte END for each of those owners. */
-MUST_CHECK int tree_owners_print(struct tree *tree, const struct segment_ranges *ranges,
-				 const char *prefix, char end, struct buf *ret);
+[[nodiscard]] int tree_owners_print(struct tree *tree, const struct segment_ranges *ranges,
+				    const char *prefix, char end, struct buf *ret);
 
 /* Adds the ranges to which the tree points, and which lie beyond the ends of their segments. */
-MUST_CHECK int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret);
+[[nodiscard]] int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret);
 
 #define TREE_DAMAGE_CORRUPT "corrupt: "
 #define TREE_DAMAGE_LOST "lost: "
@@ -49,6 +49,6 @@ MUST_CHECK int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret
  * The start of .ctl/lost: the lines of tree_lost(), and then a line with one of these prefixes for
  * each owner of a range in engine/damage.h. After an error, the list is incomplete.
  */
-MUST_CHECK int tree_damage_list(struct tree *tree, struct buf *ret);
+[[nodiscard]] int tree_damage_list(struct tree *tree, struct buf *ret);
 
 #endif

@@ -78,7 +78,7 @@ const char *path_of_hidden(struct tree *tree, uint64_t root)
 	return tree_layout(tree) != LAYOUT_STANDARD ? path : strchr(path, '/') + 1;
 }
 
-MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
+[[nodiscard]] static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
 {
 	struct inode inode;
 

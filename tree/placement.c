@@ -35,11 +35,11 @@ bool tree_leave_segment(struct tree *tree, struct engine_segment *segment)
 	const bool open = tree->log->data && tree->log->data->engine == segment;
 	mutex_unlock(&tree->log->lock);
 	if (open)
-		(void)!data_segment_end(tree->log);
+		(void)data_segment_end(tree->log);
 	for (int i = 0; i < CHECKPOINTS && engine_is_resident(segment); i++) {
 		mutex_lock(&tree->gc->lock);
 		if (checkpoint_is_ours(tree->gc))
-			(void)!checkpoint(tree->gc, COMPACT_SMALL, nullptr);
+			(void)checkpoint(tree->gc, COMPACT_SMALL, nullptr);
 		mutex_unlock(&tree->gc->lock);
 	}
 	return open || replayed;

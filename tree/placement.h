@@ -36,8 +36,8 @@ enum { TREE_WALK_SKIP = 1 };
  * that a writer may hold while it waits for space. Concurrent changes may or may not be seen.
  * -EBADMSG: some metadata is corrupt, and the rest was visited.
  */
-MUST_CHECK int tree_walk(struct tree *tree, uint64_t inode, const struct tree_walk *walk);
+[[nodiscard]] int tree_walk(struct tree *tree, uint64_t inode, const struct tree_walk *walk);
 /* PATH is relative to the top directory, which is ".". Follows no symbolic link. Locks as above. -ENOENT. */
-MUST_CHECK int tree_resolve(struct tree *tree, const char *path, uint64_t *ret);
+[[nodiscard]] int tree_resolve(struct tree *tree, const char *path, uint64_t *ret);
 
 #endif

@@ -43,7 +43,7 @@ static uint64_t dropped_from(const struct tree *tree, const struct engine_segmen
 										: info->length;
 }
 
-MUST_CHECK static int set_dropped_aside(struct tree *tree, struct reterr *err)
+[[nodiscard]] static int set_dropped_aside(struct tree *tree, struct reterr *err)
 {
 	const uint32_t recent = recent_data(tree);
 	struct engine_segment_info info = {.number = 0};

@@ -27,7 +27,7 @@ struct search {
 	bool in_both;    /* both states have it */
 };
 
-MUST_CHECK static int add_key(struct key_set *set, struct key key)
+[[nodiscard]] static int add_key(struct key_set *set, struct key key)
 {
 	int r = set->count == KEYS_MAX ? -E2BIG : ARRAY_APPEND(set, keys, key);
 	return r;
@@ -52,7 +52,7 @@ static void sort_unique(struct key_set *set)
 	set->count = kept;
 }
 
-MUST_CHECK static int want_links(struct search *search, uint64_t number)
+[[nodiscard]] static int want_links(struct search *search, uint64_t number)
 {
 	struct inode inode;
 
@@ -78,7 +78,7 @@ static int add_entry(void *arg, const struct item *entry)
 	return r < 0 ? r : want_links(search, entry->key.object);
 }
 
-MUST_CHECK static int begin_object(struct search *search, uint64_t object)
+[[nodiscard]] static int begin_object(struct search *search, uint64_t object)
 {
 	struct inode inode;
 
@@ -107,7 +107,7 @@ static int note_version(void *arg, const struct version *version)
 }
 
 /* Adds the entries of the wanted inodes, with one search for each parent. */
-MUST_CHECK static int climb(struct search *search)
+[[nodiscard]] static int climb(struct search *search)
 {
 	struct key_set level = search->wanted;
 	uint64_t *inodes = calloc(level.count, sizeof(*inodes));

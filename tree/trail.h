@@ -16,8 +16,8 @@ struct key_set {
 typedef int trail_modified_fn(void *arg, uint64_t inode);
 
 /* The caller frees RET->keys, also after an error. -E2BIG: too much differs to hold it in memory. */
-MUST_CHECK int trail_find(struct tree_index *one, struct tree_index *other, trail_modified_fn *fn,
-			  void *arg, struct key_set *ret);
+[[nodiscard]] int trail_find(struct tree_index *one, struct tree_index *other,
+			     trail_modified_fn *fn, void *arg, struct key_set *ret);
 /* The keys are sorted. Returns the index of the first that is in DIRECTORY or a later one. */
 size_t trail_seek(const struct key_set *trail, uint64_t directory);
 

@@ -83,7 +83,7 @@ static void turn_read_only(struct tree *tree, int r, const char *why)
 }
 
 /* Replays the log. A follower stays empty until it has received a complete state. */
-MUST_CHECK static int tree_read_log(struct tree *tree, struct reterr *err)
+[[nodiscard]] static int tree_read_log(struct tree *tree, struct reterr *err)
 {
 	if (!tree->options.follows)
 		return log_replay(tree->log, err);
@@ -110,7 +110,7 @@ static void begin_as_leader(struct tree *tree)
 			       "Its predecessor may not notice changes that were rolled back");
 }
 
-MUST_CHECK static int tree_fill(struct tree *tree)
+[[nodiscard]] static int tree_fill(struct tree *tree)
 {
 	struct reterr why = {};
 	int r = tree_read_log(tree, &why);
@@ -186,7 +186,7 @@ void tree_skip_inodes(struct tree *tree)
 }
 
 /* Discards what was replayed before the remote became unreachable, because it is stale. */
-MUST_CHECK static int forget_files(struct tree **tree)
+[[nodiscard]] static int forget_files(struct tree **tree)
 {
 	struct tree *blank;
 
@@ -227,8 +227,8 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 
 /* ---- Syncing and closing --------------------------------------------------------------------- */
 
-MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *caller,
-			     struct reterr *err)
+[[nodiscard]] static int commit(struct tree *tree, const struct remote_caller *caller,
+				struct reterr *err)
 {
 	return log_commit(tree->log, false, caller, err);
 }

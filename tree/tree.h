@@ -18,7 +18,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -81,8 +80,8 @@ struct tree_options {
 };
 
 /* Borrows E until tree_close(). An unreadable log yields a read-only tree, and is reported. */
-MUST_CHECK int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
-			 struct tree **ret);
+[[nodiscard]] int tree_open(struct engine *e, const struct tree_options *options,
+			    struct reterr *err, struct tree **ret);
 /* Replay was incomplete, so files may be missing. If none is left, the top directory gives -EIO. */
 bool tree_is_damaged(const struct tree *tree);
 /* Why the tree was opened read-only. The code is 0 if its log could be replayed. */
@@ -107,7 +106,7 @@ int tree_close(struct tree *tree, struct reterr *err);
  * removed may be removed here once everything that the leader had by then has arrived. Reads may
  * run concurrently, and nothing is written. After any other error the previous state remains.
  */
-MUST_CHECK int tree_follow(struct tree *tree, struct reterr *err);
+[[nodiscard]] int tree_follow(struct tree *tree, struct reterr *err);
 
 /* Whether a lookup may have to fetch metadata from the remote. */
 bool tree_may_wait_for_cloud(struct tree *tree);
@@ -143,19 +142,19 @@ struct tree_adopted {
  * Creates those of FILES that are missing in TREE_SPACE, without copying data, unless the import is
  * complete. Logging waits for the next transaction, so a store that is only read is unchanged.
  */
-MUST_CHECK int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count);
+[[nodiscard]] int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count);
 /* Logs the imported files now. The next tree_sync() makes them durable. */
-MUST_CHECK int tree_log_adopted(struct tree *tree);
+[[nodiscard]] int tree_log_adopted(struct tree *tree);
 
 /* ---- Names and attributes ------------------------------------------------------------------- */
 
 /* -ENOENT, -ENOTDIR, -ENAMETOOLONG. */
-MUST_CHECK int tree_lookup(struct tree *tree, uint64_t directory, const char *name,
-			   struct tree_attr *ret);
+[[nodiscard]] int tree_lookup(struct tree *tree, uint64_t directory, const char *name,
+			      struct tree_attr *ret);
 /* The top directory is its own parent. */
-MUST_CHECK int tree_parent(struct tree *tree, uint64_t directory, uint64_t *ret);
+[[nodiscard]] int tree_parent(struct tree *tree, uint64_t directory, uint64_t *ret);
 /* -ESTALE: the inode no longer exists. */
-MUST_CHECK int tree_attr(struct tree *tree, uint64_t inode, struct tree_attr *ret);
+[[nodiscard]] int tree_attr(struct tree *tree, uint64_t inode, struct tree_attr *ret);
 
 enum tree_set {
 	TREE_SET_MODE = 1,
@@ -168,8 +167,8 @@ enum tree_set {
 };
 
 /* Copies the attributes selected by SET from WANTED. */
-MUST_CHECK int tree_set(struct tree *tree, uint64_t inode, unsigned set,
-			const struct tree_attr *wanted, struct tree_attr *ret);
+[[nodiscard]] int tree_set(struct tree *tree, uint64_t inode, unsigned set,
+			   const struct tree_attr *wanted, struct tree_attr *ret);
 
 /*
  * Calls FN for the entries after position AFTER (0: all) until it returns false. Positions remain
@@ -177,8 +176,8 @@ MUST_CHECK int tree_set(struct tree *tree, uint64_t inode, unsigned set,
  */
 typedef bool tree_list_fn(void *arg, const char *name, uint64_t inode, uint32_t mode,
 			  uint64_t position);
-MUST_CHECK int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_fn *fn,
-			 void *arg);
+[[nodiscard]] int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_fn *fn,
+			    void *arg);
 
 struct tree_new {
 	uint64_t parent;
@@ -190,20 +189,22 @@ struct tree_new {
 };
 
 /* Creates a file of any type. It may inherit its group and set-gid bit. -EEXIST. */
-MUST_CHECK int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr *ret);
+[[nodiscard]] int tree_make(struct tree *tree, const struct tree_new *wanted,
+			    struct tree_attr *ret);
 /* Adds a hard link. -EEXIST, -EMLINK; -EPERM for a directory. */
-MUST_CHECK int tree_link(struct tree *tree, uint64_t inode, uint64_t parent, const char *name,
-			 struct tree_attr *ret);
+[[nodiscard]] int tree_link(struct tree *tree, uint64_t inode, uint64_t parent, const char *name,
+			    struct tree_attr *ret);
 /* Links an unnamed file, and atomically replaces an existing entry. */
-MUST_CHECK int tree_link_over(struct tree *tree, uint64_t inode, uint64_t parent, const char *name);
+[[nodiscard]] int tree_link_over(struct tree *tree, uint64_t inode, uint64_t parent,
+				 const char *name);
 /* As unlink(2) and rmdir(2). An open inode survives until its last tree_release(). */
-MUST_CHECK int tree_unlink(struct tree *tree, uint64_t parent, const char *name);
-MUST_CHECK int tree_rmdir(struct tree *tree, uint64_t parent, const char *name);
+[[nodiscard]] int tree_unlink(struct tree *tree, uint64_t parent, const char *name);
+[[nodiscard]] int tree_rmdir(struct tree *tree, uint64_t parent, const char *name);
 /* FLAGS are those of renameat2(2). */
-MUST_CHECK int tree_rename(struct tree *tree, uint64_t from_parent, const char *from,
-			   uint64_t to_parent, const char *to, unsigned flags);
+[[nodiscard]] int tree_rename(struct tree *tree, uint64_t from_parent, const char *from,
+			      uint64_t to_parent, const char *to, unsigned flags);
 /* Appends the target to RET. -EINVAL: INODE is not a symbolic link. */
-MUST_CHECK int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret);
+[[nodiscard]] int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret);
 
 /* ---- Contents ------------------------------------------------------------------------------- */
 
@@ -215,14 +216,14 @@ bool tree_access_counts(struct tree *tree, uint64_t inode, bool strict);
 void tree_accessed(struct tree *tree, uint64_t inode);
 
 /* Open and close. Closing writes back a file that was truncated to zero while it was open. */
-MUST_CHECK int tree_hold(struct tree *tree, uint64_t inode);
+[[nodiscard]] int tree_hold(struct tree *tree, uint64_t inode);
 void tree_release(struct tree *tree, uint64_t inode);
 
 /* Reads the first SIZE bytes of an open file. Fails if it has fewer, or they are not on this disk. */
-MUST_CHECK int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size);
+[[nodiscard]] int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size);
 /* The count is short only at the end of the file. */
-MUST_CHECK int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size,
-			 uint64_t offset, size_t *ret);
+[[nodiscard]] int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size,
+			    uint64_t offset, size_t *ret);
 
 enum tree_write {
 	TREE_KEEP_SETID = 1, /* the caller is privileged */
@@ -231,16 +232,16 @@ enum tree_write {
 };
 
 /* Writes all or nothing. Durable after tree_sync() or the flush interval. -EFBIG, -ENOSPC. */
-MUST_CHECK int tree_write(struct tree *tree, uint64_t inode, const void *data, size_t size,
-			  uint64_t offset, unsigned flags);
+[[nodiscard]] int tree_write(struct tree *tree, uint64_t inode, const void *data, size_t size,
+			     uint64_t offset, unsigned flags);
 /* copy_file_range(2); clones aligned pages. RET may be short, and is 0 only at the end of FROM. */
-MUST_CHECK int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t to,
-			 uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret);
+[[nodiscard]] int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t to,
+			    uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret);
 /* Whether tree_write() of SIZE bytes at OFFSET is likely to wait for the disk now. */
 bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset);
 /* fallocate(2). Other writes cannot take the space that it grants. */
-MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
-			     uint64_t size);
+[[nodiscard]] int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
+				uint64_t size);
 
 enum { TREE_EXTENTS_MAX = 64 };
 
@@ -254,11 +255,11 @@ struct tree_extents {
 };
 
 /* Where the logged data of the file's chunk at OFFSET lies. A hint, since the data may move. */
-MUST_CHECK int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset,
-			    struct tree_extents *ret);
+[[nodiscard]] int tree_extents(struct tree *tree, uint64_t inode, uint64_t offset,
+			       struct tree_extents *ret);
 /* SEEK_DATA and SEEK_HOLE. -ENXIO. */
-MUST_CHECK int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
-			 uint64_t *ret);
+[[nodiscard]] int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
+			    uint64_t *ret);
 
 /* Whether the next creation checks the disk, and so may wait for the collector. */
 bool tree_make_waits(const struct tree *tree);
@@ -276,21 +277,21 @@ struct tree_dirty {
 void tree_dirty(struct tree *tree, struct tree_dirty *ret);
 
 /* Writes back all dirty files to the engine, without waiting for durability. */
-MUST_CHECK int tree_flush(struct tree *tree);
+[[nodiscard]] int tree_flush(struct tree *tree);
 
 struct remote_caller;
 /* fsync(2): makes INODE and all earlier transactions durable. For CALLER see engine_commit_for(). */
-MUST_CHECK int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,
-			 struct reterr *err);
+[[nodiscard]] int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,
+			    struct reterr *err);
 /* Likewise for at least all closed files, also if their tree_release() is still to come. */
-MUST_CHECK int tree_sync_closed(struct tree *tree, const struct remote_caller *caller,
-				struct reterr *err);
+[[nodiscard]] int tree_sync_closed(struct tree *tree, const struct remote_caller *caller,
+				   struct reterr *err);
 /* Likewise for all files in DIRECTORY. */
-MUST_CHECK int tree_sync_files(struct tree *tree, uint64_t directory,
-			       const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int tree_sync_files(struct tree *tree, uint64_t directory,
+				  const struct remote_caller *caller, struct reterr *err);
 
 /* Writes the memtable to a run if that is due, or if ALWAYS. Also runs in the background. */
-MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
+[[nodiscard]] int tree_checkpoint(struct tree *tree, bool always);
 
 /*
  * Has the collector thread write back and checkpoint what this mount has changed, while commits can
@@ -299,9 +300,9 @@ MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
 void tree_prepare_stop(struct tree *tree, const struct remote_caller *caller);
 
 /* Collects garbage if that is worthwhile, or if ALWAYS. Also runs in the background. */
-MUST_CHECK int tree_collect(struct tree *tree, bool always);
+[[nodiscard]] int tree_collect(struct tree *tree, bool always);
 /* Rewrites every segment that has a dead byte, and no damaged live one. -EBUSY some have stayed. */
-MUST_CHECK int tree_collect_all(struct tree *tree);
+[[nodiscard]] int tree_collect_all(struct tree *tree);
 
 struct tree_usage {
 	uint64_t files, snapshots;
@@ -315,7 +316,7 @@ struct tree_usage {
  * Scans only a small tree. In a large one, the bytes are estimates from the last census.
  * -EREMOTE: a small tree of an earlier version, whose scan would have to wait for the bucket.
  */
-MUST_CHECK int tree_usage(struct tree *tree, struct tree_usage *ret);
+[[nodiscard]] int tree_usage(struct tree *tree, struct tree_usage *ret);
 /* The bytes of the segments that are not the tree's, and so hold atoms. */
 uint64_t tree_other_segments_size(struct tree *tree);
 /* Whether the tree's metadata names SEGMENT as its data, log or run. Does no I/O. */
@@ -330,7 +331,7 @@ struct tree_estimate {
 };
 
 /* Computes what tree_collect() with ALWAYS, or tree_collect_all(), would do. Writes nothing. */
-MUST_CHECK int tree_estimate(struct tree *tree, bool all, struct tree_estimate *ret);
+[[nodiscard]] int tree_estimate(struct tree *tree, bool all, struct tree_estimate *ret);
 
 struct tree_progress {
 	bool running;
@@ -345,7 +346,7 @@ void tree_await_collection(struct tree *tree, const struct remote_caller *caller
 
 /* Calls FN for each name in each directory, until FN returns false. */
 typedef bool tree_name_fn(void *arg, const char *name, uint64_t inode);
-MUST_CHECK int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg);
+[[nodiscard]] int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg);
 
 /* ---- The quota ------------------------------------------------------------------------------- */
 
@@ -360,30 +361,30 @@ struct tree_quota {
 };
 
 /* -ENODATA: there is no quota. -EREMOTE: counting would have to wait for the cloud. */
-MUST_CHECK int tree_quota(struct tree *tree, struct tree_quota *ret);
+[[nodiscard]] int tree_quota(struct tree *tree, struct tree_quota *ret);
 /* -EDQUOT unless SIZE more bytes fit now. Reserves nothing, and also works on a follower. */
-MUST_CHECK int tree_check_quota(struct tree *tree, uint64_t size);
+[[nodiscard]] int tree_check_quota(struct tree *tree, uint64_t size);
 /*
  * For a long job that undoes itself on an error: -ENOSPC unless the disk has SIZE bytes, and a
  * margin for other writers. May collect garbage, and reserves nothing. Undo snapshots count towards
  * the margin, but none is deleted: the job may be reading one.
  */
-MUST_CHECK int tree_check_margin(struct tree *tree, uint64_t size);
+[[nodiscard]] int tree_check_margin(struct tree *tree, uint64_t size);
 
 /* ---- Corruption ------------------------------------------------------------------------------ */
 
 /* Appends one relative path of INODE, without a NUL. Scans all entries. -ENOENT: unlinked. */
-MUST_CHECK int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
+[[nodiscard]] int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
 /*
  * Describes, a line each, losses that checksums do not reveal: an incomplete log, a follower without
  * a whole state, or files whose data a repair has truncated. An error means "unknown".
  */
-MUST_CHECK int tree_lost(struct tree *tree, struct buf *ret);
+[[nodiscard]] int tree_lost(struct tree *tree, struct buf *ret);
 /*
  * Makes the visible state of a damaged tree permanent, and moves the rest to lost+found/.
  * Returns 1, or 0 if the tree is intact. Needs exclusive use of TREE, which must be closed next.
  */
-MUST_CHECK int tree_accept_loss(struct tree *tree, struct reterr *err);
+[[nodiscard]] int tree_accept_loss(struct tree *tree, struct reterr *err);
 
 /* ---- Snapshots ------------------------------------------------------------------------------ */
 
@@ -401,69 +402,71 @@ struct tree_snapshot {
 
 enum { SNAPSHOT_DATED_SIZE = 48 };
 /* Writes the name of an automatic snapshot: a short PREFIX, and the date in UTC. -EOVERFLOW. */
-MUST_CHECK int tree_snapshot_date(const char *prefix, int64_t seconds,
-				  char ret[static SNAPSHOT_DATED_SIZE]);
+[[nodiscard]] int tree_snapshot_date(const char *prefix, int64_t seconds,
+				     char ret[static SNAPSHOT_DATED_SIZE]);
 
 /* Snapshots all files as of one instant. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
-MUST_CHECK int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
+[[nodiscard]] int tree_snapshot_make(struct tree *tree, const char *name,
+				     struct tree_snapshot *ret);
 /* -ENOENT. */
-MUST_CHECK int tree_snapshot_remove(struct tree *tree, const char *name);
+[[nodiscard]] int tree_snapshot_remove(struct tree *tree, const char *name);
 /* The same pair for the schedule. To the second, a snapshot that a user made does not exist. */
-MUST_CHECK int tree_snapshot_make_scheduled(struct tree *tree, const char *name,
-					    struct tree_snapshot *ret);
-MUST_CHECK int tree_snapshot_remove_scheduled(struct tree *tree, const char *name);
+[[nodiscard]] int tree_snapshot_make_scheduled(struct tree *tree, const char *name,
+					       struct tree_snapshot *ret);
+[[nodiscard]] int tree_snapshot_remove_scheduled(struct tree *tree, const char *name);
 /* 1 if a file, record or root differs from snapshot NUMBER (0: from nothing) by more than access times. */
-MUST_CHECK int tree_changed_since(struct tree *tree, uint64_t number);
+[[nodiscard]] int tree_changed_since(struct tree *tree, uint64_t number);
 /* Both take constant time. -ENOENT. */
-MUST_CHECK int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot *ret);
+[[nodiscard]] int tree_snapshot_find(struct tree *tree, const char *name,
+				     struct tree_snapshot *ret);
 size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns);
 int64_t tree_snapshot_oldest_ns(struct tree *tree); /* 0: there is none */
 /* Copies at most MAX snapshots, newest first, and returns how many. Does no I/O. */
 size_t tree_snapshots_newest(struct tree *tree, struct tree_snapshot *ret, size_t max);
 /* Calls FN for each snapshot, oldest first, until it returns false. */
 typedef bool tree_snapshot_fn(void *arg, const struct tree_snapshot *snapshot);
-MUST_CHECK int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg);
+[[nodiscard]] int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg);
 /* Likewise for those with a number above AFTER. */
-MUST_CHECK int tree_snapshots_after(struct tree *tree, uint64_t after, tree_snapshot_fn *fn,
-				    void *arg);
+[[nodiscard]] int tree_snapshots_after(struct tree *tree, uint64_t after, tree_snapshot_fn *fn,
+				       void *arg);
 /* Opens a snapshot as a read-only tree with the same inode numbers. Close it before TREE. */
-MUST_CHECK int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot,
-				  struct tree **ret);
+[[nodiscard]] int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot,
+				     struct tree **ret);
 /* -ESTALE: SNAPSHOT was removed. A read from it is valid only if this returns 0 afterwards. */
-MUST_CHECK int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot);
+[[nodiscard]] int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot);
 /* As tree_copy(), where FROM is in SOURCE: TREE or one of its snapshots. -ESTALE: that was removed. */
-MUST_CHECK int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from,
-			      uint64_t from_offset, uint64_t to, uint64_t to_offset, uint64_t size,
-			      unsigned flags, uint64_t *ret);
+[[nodiscard]] int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from,
+				 uint64_t from_offset, uint64_t to, uint64_t to_offset,
+				 uint64_t size, unsigned flags, uint64_t *ret);
 
 enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next three functions */
 /*
  * Appends "NUMBER TIME_NS EXCLUSIVE SCHEDULED NAME" and a NUL for each snapshot, oldest first.
  * EXCLUSIVE counts the data bytes to which nothing else refers. SCHEDULED is 2 for undo. Scans all metadata.
  */
-MUST_CHECK int tree_snapshot_list(struct tree *tree, struct buf *ret);
+[[nodiscard]] int tree_snapshot_list(struct tree *tree, struct buf *ret);
 /* The file data that deleting the snapshots for which CHOOSE is true would free. It gets the oldest first. */
-MUST_CHECK int tree_snapshots_exclusive(struct tree *tree, tree_snapshot_fn *choose, void *arg,
-					uint64_t *ret);
+[[nodiscard]] int tree_snapshots_exclusive(struct tree *tree, tree_snapshot_fn *choose, void *arg,
+					   uint64_t *ret);
 /*
  * Appends that size, with records, and a NUL for SET, which is "FIRST-LAST.N.N...". From number FIRST
  * on, N snapshots are alternately chosen and skipped. -ESTALE: the last one chosen is not LAST; -EINVAL.
  */
-MUST_CHECK int tree_snapshot_freed(struct tree *tree, const char *set, struct buf *ret);
+[[nodiscard]] int tree_snapshot_freed(struct tree *tree, const char *set, struct buf *ret);
 /* As tree_snapshot_list(), without a scan: EXCLUSIVE is 0. */
-MUST_CHECK int tree_snapshot_names(struct tree *tree, struct buf *ret);
+[[nodiscard]] int tree_snapshot_names(struct tree *tree, struct buf *ret);
 /*
  * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or
  * 'M', the path and a NUL for each difference. A directory's path ends in '/'. DRAIN, unless nullptr,
  * is called after each, and may empty RET. -ESTALE.
  */
-MUST_CHECK int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to,
-				  void (*drain)(void *arg), void *arg, struct buf *ret);
+[[nodiscard]] int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to,
+				     void (*drain)(void *arg), void *arg, struct buf *ret);
 /*
  * Atomically and durably returns all files outside TREE_SPACE to their state in SNAPSHOT. Needs
  * exclusive use of a TREE without background threads or open files. After an error, close it.
  */
-MUST_CHECK int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot);
+[[nodiscard]] int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot);
 
 /* ---- Extended attributes -------------------------------------------------------------------- */
 
@@ -475,16 +478,17 @@ enum tree_xattr {
  * As the system calls; FLAGS may include enum tree_xattr. An access ACL and the mode are kept
  * consistent. -EACCES: a default ACL on a non-directory. -EINVAL: a malformed ACL.
  */
-MUST_CHECK int tree_getxattr(struct tree *tree, uint64_t inode, const char *name, struct buf *ret);
-MUST_CHECK int tree_setxattr(struct tree *tree, uint64_t inode, const char *name, const void *value,
-			     size_t size, int flags);
-MUST_CHECK int tree_removexattr(struct tree *tree, uint64_t inode, const char *name);
+[[nodiscard]] int tree_getxattr(struct tree *tree, uint64_t inode, const char *name,
+				struct buf *ret);
+[[nodiscard]] int tree_setxattr(struct tree *tree, uint64_t inode, const char *name,
+				const void *value, size_t size, int flags);
+[[nodiscard]] int tree_removexattr(struct tree *tree, uint64_t inode, const char *name);
 /* Sets an attribute of TREE_SPACE, of up to 1 KiB, without completing tree_adopt(). */
-MUST_CHECK int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value);
+[[nodiscard]] int tree_set_space_xattr(struct tree *tree, const char *name, struct slice value);
 /* Likewise, but logging waits for the next transaction. */
-MUST_CHECK int tree_defer_space_xattr(struct tree *tree, const char *name, struct slice value);
+[[nodiscard]] int tree_defer_space_xattr(struct tree *tree, const char *name, struct slice value);
 /* Appends each name with its NUL. */
-MUST_CHECK int tree_listxattr(struct tree *tree, uint64_t inode, struct buf *ret);
+[[nodiscard]] int tree_listxattr(struct tree *tree, uint64_t inode, struct buf *ret);
 
 /* ---- Orphans: inodes without a name ---------------------------------------------------------- */
 
@@ -493,9 +497,9 @@ void tree_keep_orphans(struct tree *tree, bool keeps);
 
 enum orphan_kind { ORPHANS_OPEN, ORPHANS_CLOSED }; /* as tree_hold() has counted on this tree */
 /* Lists at most MAX orphans of KIND, in ascending order. */
-MUST_CHECK int tree_list_orphans(struct tree *tree, enum orphan_kind kind, size_t max,
-				 uint64_t *ret_inodes, size_t *ret_count);
+[[nodiscard]] int tree_list_orphans(struct tree *tree, enum orphan_kind kind, size_t max,
+				    uint64_t *ret_inodes, size_t *ret_count);
 /* Deletes INODE, unless it has a name, is open here, or is gone. */
-MUST_CHECK int tree_free_orphan(struct tree *tree, uint64_t inode);
+[[nodiscard]] int tree_free_orphan(struct tree *tree, uint64_t inode);
 
 #endif

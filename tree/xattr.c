@@ -95,7 +95,7 @@ static struct key pages_key(uint64_t inode, uint64_t hash)
 }
 
 /* -ENOENT: the value has no extent map. */
-MUST_CHECK static int pages_map(struct tree_index *index, struct key key, struct extent_map *ret)
+[[nodiscard]] static int pages_map(struct tree_index *index, struct key key, struct extent_map *ret)
 {
 	struct item_copy item;
 	int r = index_get(index, key, &item);
@@ -103,8 +103,8 @@ MUST_CHECK static int pages_map(struct tree_index *index, struct key key, struct
 }
 
 /* -ENOENT: the value was changed or relocated, and the caller must retry. */
-MUST_CHECK static int pages_read(struct tree_index *index, uint64_t inode, uint64_t hash,
-				 struct buf *ret)
+[[nodiscard]] static int pages_read(struct tree_index *index, uint64_t inode, uint64_t hash,
+				    struct buf *ret)
 {
 	struct extent_map map;
 	size_t size = ret->size;
@@ -123,8 +123,8 @@ MUST_CHECK static int pages_read(struct tree_index *index, uint64_t inode, uint6
 	return r;
 }
 
-MUST_CHECK static int pages_drop(struct transaction *txn, uint64_t number, struct inode *inode,
-				 uint64_t hash)
+[[nodiscard]] static int pages_drop(struct transaction *txn, uint64_t number, struct inode *inode,
+				    uint64_t hash)
 {
 	struct extent_map map;
 	int r = pages_map(txn->log->index, pages_key(number, hash), &map);
@@ -135,8 +135,8 @@ MUST_CHECK static int pages_drop(struct transaction *txn, uint64_t number, struc
 }
 
 /* Embeds the value in the transaction. */
-MUST_CHECK static int pages_put(struct transaction *txn, uint64_t number, struct inode *inode,
-				uint64_t hash, struct slice value)
+[[nodiscard]] static int pages_put(struct transaction *txn, uint64_t number, struct inode *inode,
+				   uint64_t hash, struct slice value)
 {
 	size_t pages = (value.size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	struct extent_map map = {.count = 1};
@@ -198,8 +198,8 @@ int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, con
 }
 
 /* An access ACL also sets the mode, and is not stored if the mode expresses all of it. */
-MUST_CHECK static int set(struct transaction *txn, uint64_t number, struct inode *inode,
-			  const char *name, struct slice value, int flags)
+[[nodiscard]] static int set(struct transaction *txn, uint64_t number, struct inode *inode,
+			     const char *name, struct slice value, int flags)
 {
 	if (strcmp(name, ACL_DEFAULT) == 0 && !S_ISDIR(inode->mode))
 		return -EACCES;
@@ -213,8 +213,8 @@ MUST_CHECK static int set(struct transaction *txn, uint64_t number, struct inode
 	return xattr_put(txn, number, inode, name, value);
 }
 
-MUST_CHECK static int set_once(struct tree *tree, uint64_t number, const char *name,
-			       const void *value, size_t size, int flags)
+[[nodiscard]] static int set_once(struct tree *tree, uint64_t number, const char *name,
+				  const void *value, size_t size, int flags)
 {
 	struct transaction txn;
 	struct inode inode;
@@ -272,7 +272,7 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 	return r;
 }
 
-MUST_CHECK static int remove_once(struct tree *tree, uint64_t number, const char *name)
+[[nodiscard]] static int remove_once(struct tree *tree, uint64_t number, const char *name)
 {
 	struct transaction txn;
 	struct inode inode;
@@ -305,8 +305,8 @@ int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 	return r;
 }
 
-MUST_CHECK static int set_space_once(struct tree *tree, const char *name, struct slice value,
-				     bool deferred)
+[[nodiscard]] static int set_space_once(struct tree *tree, const char *name, struct slice value,
+					bool deferred)
 {
 	struct inode unchanged = {};
 	struct transaction txn;
@@ -345,8 +345,8 @@ int tree_defer_space_xattr(struct tree *tree, const char *name, struct slice val
 /* ---- Getting and listing --------------------------------------------------------------------- */
 
 /* -ENOENT: retry. */
-MUST_CHECK static int get(struct tree_index *index, uint64_t inode, const char *name,
-			  struct buf *ret)
+[[nodiscard]] static int get(struct tree_index *index, uint64_t inode, const char *name,
+			     struct buf *ret)
 {
 	struct attribute attribute = find(index, inode, name, ret);
 	if (!attribute.found)
@@ -356,8 +356,8 @@ MUST_CHECK static int get(struct tree_index *index, uint64_t inode, const char *
 }
 
 /* On a follower, pauses replay during the read, and catches up if the value was relocated. */
-MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const char *name,
-				   struct buf *ret)
+[[nodiscard]] static int get_followed(struct tree_log *log, uint64_t inode, const char *name,
+				      struct buf *ret)
 {
 	rwlock_rdlock(&log->present->apply_lock);
 	int r = get(log->index, inode, name, ret);
@@ -368,8 +368,8 @@ MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const c
 	return r == 0 || r == -EAGAIN ? -ENOENT : r;
 }
 
-MUST_CHECK static int xattr_get(struct tree_log *log, uint64_t inode, const char *name,
-				struct buf *ret)
+[[nodiscard]] static int xattr_get(struct tree_log *log, uint64_t inode, const char *name,
+				   struct buf *ret)
 {
 	for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
 		int r = log->options->follows ? get_followed(log, inode, name, ret)

@@ -25,8 +25,8 @@ struct backup_result {
  * Advances the backup in DIR to a new recovery point of TARGET. After a failure, DIR still holds a
  * whole point if it held one before. Problems of single segments are logged.
  */
-MUST_CHECK int backup_run(struct target *target, const char *dir,
-			  const struct backup_options *options, struct backup_result *ret,
-			  struct reterr *err);
+[[nodiscard]] int backup_run(struct target *target, const char *dir,
+			     const struct backup_options *options, struct backup_result *ret,
+			     struct reterr *err);
 
 #endif

@@ -29,7 +29,6 @@
 #include <errno.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/model/layout.h"
 #include "base/model/lineage.h"
@@ -85,88 +84,92 @@ static inline bool backup_dir_is_damage(int r)
  * For reading. Waits for a running backup. -ENOENT there is no such directory; -EINVAL it is a store;
  * -ERR_WRONG_BACKUP_KIND see portable_copy.h; -EBUSY the wait has timed out.
  */
-MUST_CHECK int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
+[[nodiscard]] int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err);
 /*
  * Opens or creates PATH for writing the data of USER. Waits for all other commands that use it.
  * -ENOTEMPTY it has unrelated files; -EEXIST it is a bucket; -EBUSY the wait has timed out.
  */
-MUST_CHECK int backup_dir_make(const char *path, struct file_owner user, struct backup_dir *ret,
-			       struct reterr *err);
+[[nodiscard]] int backup_dir_make(const char *path, struct file_owner user, struct backup_dir *ret,
+				  struct reterr *err);
 /* Marks a new DIR as a backup of STORE. Call it before any segment is written. */
-MUST_CHECK int backup_dir_begin(struct backup_dir *dir, const struct uuid *store,
-				struct reterr *err);
+[[nodiscard]] int backup_dir_begin(struct backup_dir *dir, const struct uuid *store,
+				   struct reterr *err);
 /* Whether PATH is the directory of a bucket, with manifests in roots/. */
-MUST_CHECK int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err);
+[[nodiscard]] int backup_dir_is_bucket(const char *path, bool *ret, struct reterr *err);
 /* The field ENCRYPTED of the backup at PATH. */
-MUST_CHECK int backup_dir_is_encrypted(const char *path, bool *ret, struct reterr *err);
+[[nodiscard]] int backup_dir_is_encrypted(const char *path, bool *ret, struct reterr *err);
 void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to open */
 
 /* Only RET->pointer is always set. -ENOENT there is no root; -EBADMSG it is malformed. */
-MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret,
-				    struct reterr *err);
+[[nodiscard]] int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret,
+				       struct reterr *err);
 /* -EBADMSG DIR should have a copy of its record, and that is missing, unreadable or different. */
-MUST_CHECK int backup_dir_check_spare(const struct backup_dir *dir, struct reterr *err);
+[[nodiscard]] int backup_dir_check_spare(const struct backup_dir *dir, struct reterr *err);
 /* Commits a backup durably. */
-MUST_CHECK int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
-				 const struct backup_origin *origin, struct reterr *err);
+[[nodiscard]] int backup_dir_commit(struct backup_dir *dir, const struct point_file *point,
+				    const struct backup_origin *origin, struct reterr *err);
 /* Whether SEGMENT belongs to the backup. Without a list, every segment does. */
 bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment);
 /* Deletes the files of SEGMENT. */
-MUST_CHECK int backup_dir_drop(const struct backup_dir *dir, const struct uuid *segment);
+[[nodiscard]] int backup_dir_drop(const struct backup_dir *dir, const struct uuid *segment);
 /* Deletes the files of the segments that the committed backup does not list. */
-MUST_CHECK int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err);
+[[nodiscard]] int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err);
 
 /*
  * The times of the oldest recovery point, and of the newest that is not after AT_NS; 0 if there is
  * none. A backup has one point, and a manual copy has one for each point file.
  */
-MUST_CHECK int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns,
-				 uint64_t *ret_oldest_ns, uint64_t *ret_newest_ns,
-				 struct reterr *err);
+[[nodiscard]] int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns,
+				    uint64_t *ret_oldest_ns, uint64_t *ret_newest_ns,
+				    struct reterr *err);
 /*
  * Sets DIR's point to the newest that is not after AT_NS (0: the newest), if it has any. -ERANGE
  * none is that old; -EBADMSG its file is damaged.
  */
-MUST_CHECK int backup_dir_choose_point(struct backup_dir *dir, uint64_t at_ns, struct reterr *err);
+[[nodiscard]] int backup_dir_choose_point(struct backup_dir *dir, uint64_t at_ns,
+					  struct reterr *err);
 /* The entry of SEGMENT in that point, or nullptr. */
 const struct point_segment *backup_dir_find(const struct backup_dir *dir,
 					    const struct uuid *segment);
 
 /* -ENOENT the .sum is missing; -EBADMSG it is malformed. Release RET with checksum_file_done(). */
-MUST_CHECK int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *segment,
-					 struct checksum_file *ret, struct reterr *err);
-MUST_CHECK int backup_dir_write_checksums(const struct backup_dir *dir, const struct uuid *segment,
-					  const struct checksum_file *sums, struct reterr *err);
+[[nodiscard]] int backup_dir_read_checksums(const struct backup_dir *dir,
+					    const struct uuid *segment, struct checksum_file *ret,
+					    struct reterr *err);
+[[nodiscard]] int backup_dir_write_checksums(const struct backup_dir *dir,
+					     const struct uuid *segment,
+					     const struct checksum_file *sums, struct reterr *err);
 
 /* Returns a descriptor of the segment's file. WRITE opens it read-write, and creates it. */
-MUST_CHECK int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment,
-				       bool write, struct reterr *err);
+[[nodiscard]] int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment,
+					  bool write, struct reterr *err);
 /* Reads and verifies the bytes of LINE from such a descriptor. -ENODATA it is short; -EBADMSG. */
-MUST_CHECK int backup_dir_read_line(int fd, const struct checksum_file *sums, size_t line,
-				    void *data);
+[[nodiscard]] int backup_dir_read_line(int fd, const struct checksum_file *sums, size_t line,
+				       void *data);
 
 /* Called for each segment's file; a negative return ends the listing with that value. */
 typedef int backup_dir_fn(void *arg, const struct uuid *segment, uint64_t size);
 backup_dir_fn backup_dir_count; /* increments the uint64_t at ARG */
-MUST_CHECK int backup_dir_list(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
-			       struct reterr *err);
+[[nodiscard]] int backup_dir_list(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
+				  struct reterr *err);
 /* The same for each file of a segment that does not belong to the backup. */
-MUST_CHECK int backup_dir_list_others(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
-				      struct reterr *err);
+[[nodiscard]] int backup_dir_list_others(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
+					 struct reterr *err);
 /* The same for each segment whose file is missing. SIZE is from its .sum, or 0 without one. */
-MUST_CHECK int backup_dir_list_missing(const struct backup_dir *dir, backup_dir_fn *fn, void *arg,
-				       struct reterr *err);
+[[nodiscard]] int backup_dir_list_missing(const struct backup_dir *dir, backup_dir_fn *fn,
+					  void *arg, struct reterr *err);
 
 /*
  * Warns of each auxiliary file in a copy of space/ alone, and counts them in RET. They are not
  * restored, since the segments that store them appear only in wal/.
  */
-MUST_CHECK int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct reterr *err);
+[[nodiscard]] int backup_dir_name_files(const struct backup_dir *dir, size_t *ret,
+					struct reterr *err);
 
 /* backup_record.c: the files in roots/ of a backup. Only backup_dir.c calls these two. */
 
 /* Fills DIR from them. A damaged file is not an error: see DIR->damage. */
-MUST_CHECK int backup_record_read(struct backup_dir *dir, struct reterr *err);
+[[nodiscard]] int backup_record_read(struct backup_dir *dir, struct reterr *err);
 /* Whether `protofs backup` has written to the directory TOP. */
 bool backup_record_exists(int top);
 
@@ -187,8 +190,8 @@ bool backup_record_exists(int top);
 bool backup_gains_loss(const struct backup_dir *dir, const struct segment_ranges *lost);
 
 /* Does so durably, and sets DIR->preserved. Does nothing if that is set. */
-MUST_CHECK int backup_preserve(struct backup_dir *dir, struct reterr *err);
+[[nodiscard]] int backup_preserve(struct backup_dir *dir, struct reterr *err);
 /* Sets DIR->preserved if an unfinished run has set the present state aside. */
-MUST_CHECK int backup_find_preserved(struct backup_dir *dir, struct reterr *err);
+[[nodiscard]] int backup_find_preserved(struct backup_dir *dir, struct reterr *err);
 
 #endif

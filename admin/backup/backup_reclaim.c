@@ -20,7 +20,7 @@ static int drop_unused(void *arg, const struct uuid *segment, uint64_t size)
 
 	(void)size;
 	if (!segments_find(&reclaim->next, segment))
-		(void)!backup_dir_drop(reclaim->dir, segment);
+		(void)backup_dir_drop(reclaim->dir, segment);
 	return 0;
 }
 
@@ -74,7 +74,7 @@ void backup_reclaim(const struct backup_dir *dir, const struct segments *next, u
 	if (next->count > 0)
 		memcpy(reclaim.next.items, next->items, next->count * sizeof(*next->items));
 	segments_sort(&reclaim.next);
-	(void)!backup_dir_list_others(dir, drop_unused, &reclaim, nullptr);
-	(void)!backup_dir_list(dir, dir->unfinished ? drop_unused : trim_unused, &reclaim, nullptr);
+	(void)backup_dir_list_others(dir, drop_unused, &reclaim, nullptr);
+	(void)backup_dir_list(dir, dir->unfinished ? drop_unused : trim_unused, &reclaim, nullptr);
 	segments_done(&reclaim.next);
 }

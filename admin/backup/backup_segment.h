@@ -25,7 +25,7 @@ struct backup_segment {
  * The bytes that OLD verifies survive a failure. If the store cannot read some bytes, the others are
  * still copied, and the .sum lists the hole as lost.
  */
-MUST_CHECK int backup_segment_update(struct backup_segment *job, struct reterr *err);
+[[nodiscard]] int backup_segment_update(struct backup_segment *job, struct reterr *err);
 
 /*
  * backup_reclaim.c: frees what failed runs have copied in vain, so that a disk that one run has filled

@@ -27,9 +27,9 @@ struct portable_copy {
  * PATH is the copy, or its .protofs or .protofs/data. The caller closes RET->fd, even after an error.
  * -ERR_WRONG_BACKUP_KIND it has neither .protofs/data nor just ordinary files.
  */
-MUST_CHECK int portable_copy_open(const char *path, struct portable_copy *ret);
+[[nodiscard]] int portable_copy_open(const char *path, struct portable_copy *ret);
 /* For users of a backup directory. -ERR_WRONG_BACKUP_KIND PATH is a copy with .protofs/data. */
-MUST_CHECK int portable_copy_refuse(const char *path, struct reterr *err);
+[[nodiscard]] int portable_copy_refuse(const char *path, struct reterr *err);
 static inline bool portable_copy_is(const char *path)
 {
 	return portable_copy_refuse(path, nullptr) == -ERR_WRONG_BACKUP_KIND;
@@ -38,15 +38,15 @@ static inline bool portable_copy_is(const char *path)
 /* Whether NAME in its top directory is no ordinary file. */
 bool portable_copy_hides(const struct portable_copy *copy, const char *name);
 /* Whether it has any trace of an atom or a name: 1, 0 or -errno. */
-MUST_CHECK int portable_copy_has_atoms(const struct portable_copy *copy);
+[[nodiscard]] int portable_copy_has_atoms(const struct portable_copy *copy);
 /* For a copy without .protofs/data: whether .protofs has atoms or records, as `export` writes them. */
 bool portable_copy_is_export(const struct portable_copy *copy);
 /*
  * For a copy without .protofs/data: looks for a part of a store or of another kind of backup, in the
  * top directory and in its children. Returns 1 and its path, 0 or -errno.
  */
-MUST_CHECK int portable_copy_find_trace(const struct portable_copy *copy,
-					char ret[static PATH_MAX]);
+[[nodiscard]] int portable_copy_find_trace(const struct portable_copy *copy,
+					   char ret[static PATH_MAX]);
 /* Whether a symlink to TARGET, DEPTH directories below the top, leads to an atom or a root. */
 bool portable_copy_is_record_link(const char *target, unsigned depth);
 /* Borrows COPY. */

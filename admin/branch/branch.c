@@ -52,7 +52,7 @@ static int failed(const struct branch *branch, int r, const char *what)
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
 /* A link of the mount leads to where it points now, and may have pointed elsewhere in the snapshot. */
-MUST_CHECK static int refuse_links(const struct branch *branch)
+[[nodiscard]] static int refuse_links(const struct branch *branch)
 {
 	char path[PATH_MAX];
 	struct stat st;
@@ -70,7 +70,7 @@ MUST_CHECK static int refuse_links(const struct branch *branch)
 	return 0;
 }
 
-MUST_CHECK static int find_source(struct branch *branch)
+[[nodiscard]] static int find_source(struct branch *branch)
 {
 	struct stat st;
 
@@ -87,7 +87,7 @@ MUST_CHECK static int find_source(struct branch *branch)
 		     : target_mount_open(branch->mount.mountpoint, branch->err, &branch->target);
 }
 
-MUST_CHECK static int find_dest(struct branch *branch)
+[[nodiscard]] static int find_dest(struct branch *branch)
 {
 	char path[PATH_MAX];
 	struct stat st;
@@ -116,13 +116,13 @@ static int refuse_existing(const struct branch *branch)
 
 /* ---- Temporaries ----------------------------------------------------------------------------- */
 
-MUST_CHECK static int lock_staging(struct branch *branch)
+[[nodiscard]] static int lock_staging(struct branch *branch)
 {
 	const int r = stage_lock(&branch->stage, branch->name, branch->err);
 	return r < 0 && !branch->err->code ? failed(branch, r, "the destination's parent") : r;
 }
 
-MUST_CHECK static int delete_snapshot(const struct branch *branch, struct reterr *err)
+[[nodiscard]] static int delete_snapshot(const struct branch *branch, struct reterr *err)
 {
 	char path[sizeof("snap/") + sizeof(branch->stage.name)];
 
@@ -133,7 +133,7 @@ MUST_CHECK static int delete_snapshot(const struct branch *branch, struct reterr
 	return target_snapshot_delete(branch->target, branch->stage.name, err);
 }
 
-MUST_CHECK static int reset_temporaries(const struct branch *branch)
+[[nodiscard]] static int reset_temporaries(const struct branch *branch)
 {
 	const int r = stage_reset(&branch->stage);
 	return r < 0 ? failed(branch, r, branch->stage.name) : delete_snapshot(branch, branch->err);
@@ -155,7 +155,7 @@ static void remove_temporaries(const struct branch *branch)
 /* ---- The copy -------------------------------------------------------------------------------- */
 
 /* Returns a descriptor of SOURCE in SNAPSHOT. */
-MUST_CHECK static int open_source(const struct branch *branch, const char *snapshot)
+[[nodiscard]] static int open_source(const struct branch *branch, const char *snapshot)
 {
 	char path[sizeof("snap/") + NAME_MAX];
 
@@ -186,8 +186,8 @@ static bool has_atoms(int source)
 	return dir_iter_next(&it, &r) || faccessat(source, TREE_ROOT_PATH, F_OK, 0) == 0;
 }
 
-MUST_CHECK static int copy_from(const struct branch *branch, const char *snapshot,
-				struct copy_tree_result *result)
+[[nodiscard]] static int copy_from(const struct branch *branch, const char *snapshot,
+				   struct copy_tree_result *result)
 {
 	const struct copy_tree_options options = {.omits = stage_is_name,
 						  .stop = branch->options->stop};
@@ -219,7 +219,7 @@ MUST_CHECK static int copy_from(const struct branch *branch, const char *snapsho
 	return r < 0 ? failed(branch, r, what) : 0;
 }
 
-MUST_CHECK static int copy_present(const struct branch *branch, struct copy_tree_result *result)
+[[nodiscard]] static int copy_present(const struct branch *branch, struct copy_tree_result *result)
 {
 	int r = target_snapshot_create(branch->target, branch->stage.name, branch->err);
 	if (r == -EACCES)
@@ -231,7 +231,7 @@ MUST_CHECK static int copy_present(const struct branch *branch, struct copy_tree
 	return r < 0 ? r : delete_snapshot(branch, branch->err);
 }
 
-MUST_CHECK static int build(const struct branch *branch, struct copy_tree_result *result)
+[[nodiscard]] static int build(const struct branch *branch, struct copy_tree_result *result)
 {
 	const char *snapshot = branch->options->snapshot;
 	struct stat st;

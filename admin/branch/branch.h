@@ -15,7 +15,7 @@ struct branch_options {
  * On success DEST is durable. After an error or a crash it is absent or complete. RESULT must be
  * zeroed. Sets the process's umask.
  */
-MUST_CHECK int branch_run(const struct branch_options *options, struct copy_tree_result *result,
-			  struct reterr *err);
+[[nodiscard]] int branch_run(const struct branch_options *options, struct copy_tree_result *result,
+			     struct reterr *err);
 
 #endif

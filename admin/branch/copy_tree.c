@@ -54,7 +54,7 @@ static void path_at(int directory, const char *name, char path[static PATH_MAX])
 	(void)snprintf(path, PATH_MAX, "/proc/self/fd/%d/%s", directory, name);
 }
 
-MUST_CHECK static int path_push(char path[static PATH_MAX], const char *name)
+[[nodiscard]] static int path_push(char path[static PATH_MAX], const char *name)
 {
 	const size_t length = strlen(path), room = PATH_MAX - length;
 	return (size_t)snprintf(path + length, room, "/%s", name) < room ? 0 : -ENAMETOOLONG;
@@ -63,7 +63,7 @@ MUST_CHECK static int path_push(char path[static PATH_MAX], const char *name)
 typedef int visit_fn(void *arg, const struct dir_iter *entry);
 
 /* Calls VISIT with each entry of the directory PATH appended to PATH. An error leaves it appended. */
-MUST_CHECK static int each_child(char path[static PATH_MAX], visit_fn *visit, void *arg)
+[[nodiscard]] static int each_child(char path[static PATH_MAX], visit_fn *visit, void *arg)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const size_t length = strlen(path);
@@ -82,7 +82,7 @@ MUST_CHECK static int each_child(char path[static PATH_MAX], visit_fn *visit, vo
 /* ---- Attributes ------------------------------------------------------------------------------ */
 
 /* A file that stays the caller's loses the set-id bits of MODE. */
-MUST_CHECK static int copy_owner(struct copy *copy, const struct stat *st, mode_t *mode)
+[[nodiscard]] static int copy_owner(struct copy *copy, const struct stat *st, mode_t *mode)
 {
 	if ((st->st_uid == geteuid() && st->st_gid == getegid()) ||
 	    lchown(copy->to, st->st_uid, st->st_gid) == 0)
@@ -94,14 +94,14 @@ MUST_CHECK static int copy_owner(struct copy *copy, const struct stat *st, mode_
 	return 0;
 }
 
-MUST_CHECK static int copy_xattr(struct copy *copy, const char *name)
+[[nodiscard]] static int copy_xattr(struct copy *copy, const char *name)
 {
 	const ssize_t size = lgetxattr(copy->from, name, copy->value, sizeof(copy->value));
 	return size < 0 || lsetxattr(copy->to, name, copy->value, (size_t)size, 0) < 0 ? -errno : 0;
 }
 
 /* The ACL comes last, because it can withdraw the permission to set the others. */
-MUST_CHECK static int copy_xattrs(struct copy *copy)
+[[nodiscard]] static int copy_xattrs(struct copy *copy)
 {
 	const ssize_t size = llistxattr(copy->from, copy->names, sizeof(copy->names));
 	const char *acl = nullptr;
@@ -122,7 +122,7 @@ MUST_CHECK static int copy_xattrs(struct copy *copy)
 }
 
 /* The owner comes first, because chown clears set-id bits and capabilities. */
-MUST_CHECK static int copy_attributes(struct copy *copy, const struct stat *st)
+[[nodiscard]] static int copy_attributes(struct copy *copy, const struct stat *st)
 {
 	const struct timespec times[] = {st->st_atim, st->st_mtim};
 	const mode_t initial = S_ISDIR(st->st_mode) ? NEW_DIRECTORY_MODE : NEW_FILE_MODE;
@@ -172,7 +172,7 @@ int copy_tree_data(int from, int to, off_t size, const atomic_int *stop)
 	return -EINTR;
 }
 
-MUST_CHECK static int copy_regular(struct copy *copy, off_t size)
+[[nodiscard]] static int copy_regular(struct copy *copy, off_t size)
 {
 	CLEANUP(fd_close) int from = open(copy->from, O_RDONLY | O_CLOEXEC);
 	if (from < 0)
@@ -205,7 +205,7 @@ static bool leads_out(const char *path, const char *target)
 	return depth < 0;
 }
 
-MUST_CHECK static int copy_symlink(struct copy *copy)
+[[nodiscard]] static int copy_symlink(struct copy *copy)
 {
 	const ssize_t size = readlink(copy->from, copy->value, sizeof(copy->value) - 1);
 	if (size < 0)
@@ -218,7 +218,7 @@ MUST_CHECK static int copy_symlink(struct copy *copy)
 
 static visit_fn copy_child;
 
-MUST_CHECK static int copy_contents(struct copy *copy, const struct stat *st)
+[[nodiscard]] static int copy_contents(struct copy *copy, const struct stat *st)
 {
 	if (S_ISDIR(st->st_mode))
 		return mkdir(copy->to, NEW_DIRECTORY_MODE) < 0
@@ -232,7 +232,7 @@ MUST_CHECK static int copy_contents(struct copy *copy, const struct stat *st)
 											: 0;
 }
 
-MUST_CHECK static int note_linked(struct copy *copy, ino_t inode)
+[[nodiscard]] static int note_linked(struct copy *copy, ino_t inode)
 {
 	const size_t size = strlen(copy->to) + 1;
 	struct linked *linked = malloc(sizeof(*linked) + size);
@@ -251,7 +251,7 @@ static const struct linked *find_linked(struct copy *copy, ino_t inode)
 			  link);
 }
 
-MUST_CHECK static int copy_current(struct copy *copy)
+[[nodiscard]] static int copy_current(struct copy *copy)
 {
 	struct stat st;
 
@@ -296,7 +296,7 @@ static int copy_child(void *arg, const struct dir_iter *entry)
 
 static visit_fn count_child;
 
-MUST_CHECK static int count_current(struct copy *copy)
+[[nodiscard]] static int count_current(struct copy *copy)
 {
 	struct stat st;
 

@@ -12,8 +12,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 struct copy_tree_options {
 	bool (*omits)(const char *name); /* optional: selects subdirectories to leave out */
 	/* Optional: selects the files to copy, by their paths below the top directory. */
@@ -39,13 +37,14 @@ struct copy_tree_result {
  * no default ACL and no set-gid bit, and the umask must leave the owner's bits. An fsync of any
  * directory makes the copy durable. RESULT must be zeroed.
  */
-MUST_CHECK int copy_tree(int from, int to, const char *name,
-			 const struct copy_tree_options *options, struct copy_tree_result *result);
+[[nodiscard]] int copy_tree(int from, int to, const char *name,
+			    const struct copy_tree_options *options,
+			    struct copy_tree_result *result);
 
 /* Fills the empty file TO with the SIZE bytes of FROM, which are more than 0. STOP may be nullptr. */
-MUST_CHECK int copy_tree_data(int from, int to, off_t size, const atomic_int *stop);
+[[nodiscard]] int copy_tree_data(int from, int to, off_t size, const atomic_int *stop);
 
 /* Empties the directory TO of whole or partial copies, including their read-only directories. */
-MUST_CHECK int copy_tree_clear(int to, const char *kept); /* KEPT is a name in it, or nullptr */
+[[nodiscard]] int copy_tree_clear(int to, const char *kept); /* KEPT is a name in it, or nullptr */
 
 #endif

@@ -9,8 +9,6 @@
 #include <stdint.h>
 #include <sys/stat.h>
 
-#include "base/attr.h"
-
 struct demand {
 	int directory;                         /* open in the mount; borrowed */
 	uint64_t names, bytes;                 /* not copied yet; BYTES count against the quota */
@@ -21,8 +19,8 @@ struct demand {
 uint64_t demand_bytes_of(const struct stat *st);
 
 /* -EDQUOT or -ENOSPC if the rest does not fit. */
-MUST_CHECK int demand_check(struct demand *demand);
+[[nodiscard]] int demand_check(struct demand *demand);
 /* Subtracts what has been copied, and checks the rest if that is due. */
-MUST_CHECK int demand_reduce(struct demand *demand, uint64_t names, uint64_t bytes);
+[[nodiscard]] int demand_reduce(struct demand *demand, uint64_t names, uint64_t bytes);
 
 #endif

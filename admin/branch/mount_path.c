@@ -13,7 +13,7 @@
 #include "fs/core/node/node.h"
 
 /* RET_DEVICE is that of the existing part. */
-MUST_CHECK static int resolve(const char *path, char ret[static PATH_MAX], dev_t *ret_device)
+[[nodiscard]] static int resolve(const char *path, char ret[static PATH_MAX], dev_t *ret_device)
 {
 	char whole[PATH_MAX], head[PATH_MAX];
 	struct stat st;

@@ -11,8 +11,8 @@
  * As realpath(3), but the end of PATH may be missing. Also finds its MOUNT, which starts zeroed and
  * needs mountinfo_done() even after an error. -EXDEV it is not in a whole protofs mount.
  */
-MUST_CHECK int mount_path_resolve(const char *path, char ret[static PATH_MAX],
-				  struct mountinfo *mount, struct reterr *err);
+[[nodiscard]] int mount_path_resolve(const char *path, char ret[static PATH_MAX],
+				     struct mountinfo *mount, struct reterr *err);
 
 /* Whether PATH, which is relative to the top of MOUNT and has no links, is or lies in a view. */
 bool mount_path_is_in_view(const struct mountinfo *mount, const char *path);
@@ -21,8 +21,8 @@ bool mount_path_is_in_view(const struct mountinfo *mount, const char *path);
  * Returns an O_PATH descriptor of the last directory that exists on *PATH below AT, or -errno. Advances
  * *PATH to the rest. Follows no link, since that could leave a snapshot.
  */
-MUST_CHECK int mount_path_descend(int at, const char **path);
+[[nodiscard]] int mount_path_descend(int at, const char **path);
 /* The same for the whole of PATH. -ENOENT it is no directory. */
-MUST_CHECK int mount_path_open(int at, const char *path);
+[[nodiscard]] int mount_path_open(int at, const char *path);
 
 #endif

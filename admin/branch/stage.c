@@ -42,7 +42,8 @@ int stage_name(struct stage *stage, const char *dest)
 	return 0;
 }
 
-MUST_CHECK static int find_mount(int directory, char path[static PATH_MAX], struct mountinfo *ret)
+[[nodiscard]] static int find_mount(int directory, char path[static PATH_MAX],
+				    struct mountinfo *ret)
 {
 	char link[sizeof("/proc/self/fd/") + 11];
 
@@ -59,7 +60,7 @@ static bool shares_locks(int directory)
 }
 
 /* FLAGS may have O_CREAT. -ENOENT: there is no lock file, or its holder has just removed it. */
-MUST_CHECK static int lock_among_members(struct stage *stage, int flags)
+[[nodiscard]] static int lock_among_members(struct stage *stage, int flags)
 {
 	struct stat locked, named;
 
@@ -140,7 +141,7 @@ int stage_lock(struct stage *stage, const char *dest, struct reterr *err)
 	return r;
 }
 
-MUST_CHECK static int clear(const struct stage *stage)
+[[nodiscard]] static int clear(const struct stage *stage)
 {
 	return copy_tree_clear(stage->fd, stage->lock < 0 ? nullptr : LOCK_FILE);
 }

@@ -23,18 +23,19 @@ struct stage {
 bool stage_is_name(const char *name);
 
 /* Names the directory for DEST, a name in PARENT. */
-MUST_CHECK int stage_name(struct stage *stage, const char *dest);
+[[nodiscard]] int stage_name(struct stage *stage, const char *dest);
 /* Also creates and locks it. Sets ERR only for -EBUSY, and for -EXDEV: PARENT lies in a view. */
-MUST_CHECK int stage_lock(struct stage *stage, const char *dest, struct reterr *err);
+[[nodiscard]] int stage_lock(struct stage *stage, const char *dest, struct reterr *err);
 void stage_close(struct stage *stage);
 /* Leaves only the lock file in it, and with nothing for the copy to inherit. */
-MUST_CHECK int stage_reset(const struct stage *stage);
-MUST_CHECK int stage_remove(const struct stage *stage);
+[[nodiscard]] int stage_reset(const struct stage *stage);
+[[nodiscard]] int stage_remove(const struct stage *stage);
 /* Whether NAME below AT is a staging directory that this user may remove, and that no command is using. */
 bool stage_is_abandoned(int at, const char *name);
 /* Removes such a one. -EBUSY it is none. */
-MUST_CHECK int stage_remove_abandoned(int parent, const char *name);
+[[nodiscard]] int stage_remove_abandoned(int parent, const char *name);
 /* As renameat2(2) of a staged file, which may be a read-only directory. */
-MUST_CHECK int stage_publish(int from, const char *name, int to, const char *dest, unsigned flags);
+[[nodiscard]] int stage_publish(int from, const char *name, int to, const char *dest,
+				unsigned flags);
 
 #endif

@@ -12,7 +12,6 @@
 
 #include <protofs/remote.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct engine_root;
@@ -21,7 +20,7 @@ struct root_history;
 struct store_description;
 
 /* Errors as restore_from_backup(). */
-MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
+[[nodiscard]] int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
 void fsck_backup_close(struct fsck_backup *backup); /* accepts nullptr */
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
@@ -31,13 +30,13 @@ struct remote_reader *fsck_backup_raw(struct fsck_backup *backup); /* nullptr: i
  * Its newest root, or seq 0, and the earlier ones. RET_HISTORY is borrowed until the close. A fork gives
  * the same numbers to other roots, so there are none unless STORE, in directory PATH, descends from the backup.
  */
-MUST_CHECK int fsck_backup_roots(struct fsck_backup *backup, const char *path,
-				 const struct store_description *store, struct engine_root *ret,
-				 const struct root_history **ret_history, struct reterr *err);
+[[nodiscard]] int fsck_backup_roots(struct fsck_backup *backup, const char *path,
+				    const struct store_description *store, struct engine_root *ret,
+				    const struct root_history **ret_history, struct reterr *err);
 
 /* The number of bytes of SEGMENT that the backup's checksums cover. */
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment);
 /* Fails if fsck_backup_length() has returned 0 because of an I/O error. */
-MUST_CHECK int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err);
+[[nodiscard]] int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err);
 
 #endif

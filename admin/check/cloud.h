@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/model/bucket_check.h"
 #include "base/reterr.h"
 
@@ -43,12 +42,12 @@ struct cloud_fsck {
  * Opens the engine of STORE, whose disk is open. Logs findings, prints a summary, and stores the
  * number of remaining problems in RET_LEFT. -EINVAL the store has no cloud; -EBUSY it is in use.
  */
-MUST_CHECK int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
-			  struct reterr *err);
+[[nodiscard]] int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
+			     struct reterr *err);
 
 /* Lets TARGET, which may be a mount in use, check its bucket. Logs findings, but prints no summary. */
-MUST_CHECK int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target,
-				 struct reterr *err);
+[[nodiscard]] int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target,
+				    struct reterr *err);
 void cloud_fsck_print(const struct cloud_fsck *fsck);
 
 #endif

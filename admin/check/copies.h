@@ -11,7 +11,6 @@
 #include <protofs/remote.h>
 
 #include "admin/check/journal.h"
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cloud/cloud.h"
 #include "store/config/settings.h"
@@ -42,8 +41,8 @@ struct fsck_copies {
  * cloud gets a reader only with REPAIR. BACKUP may be nullptr. RET must not move, and needs
  * fsck_copies_done() even after an error. -EINVAL invalid backup or cloud settings.
  */
-MUST_CHECK int fsck_copies_open(struct store *store, bool repair, const char *backup,
-				struct fsck_copies *ret, struct reterr *err);
+[[nodiscard]] int fsck_copies_open(struct store *store, bool repair, const char *backup,
+				   struct fsck_copies *ret, struct reterr *err);
 void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
 /* The length that SEGMENT once had; 0 if unknown. */
@@ -59,8 +58,8 @@ uint64_t fsck_copies_confirmed(struct fsck_copies *copies, const struct store *s
  * Lists the segments that the store on DISK, in directory PATH, has in its bucket. The caller frees
  * RET. -ESTALE the bucket holds another state; the errors of restore_point_find_holes().
  */
-MUST_CHECK int fsck_copies_list_bucket(struct fsck_copies *copies, const struct store *store,
-				       struct engine_inherited **ret, size_t *ret_count,
-				       struct reterr *err);
+[[nodiscard]] int fsck_copies_list_bucket(struct fsck_copies *copies, const struct store *store,
+					  struct engine_inherited **ret, size_t *ret_count,
+					  struct reterr *err);
 
 #endif

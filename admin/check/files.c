@@ -32,7 +32,7 @@ static void on_event(void *arg, const struct reterr *event)
 	*(event->code == -EBADMSG ? &open->corruption : &open->notice) = *event;
 }
 
-MUST_CHECK static int open_engine(struct open_tree *open, enum access access, struct reterr *err)
+[[nodiscard]] static int open_engine(struct open_tree *open, enum access access, struct reterr *err)
 {
 	const struct engine_options options = {.read_only = access != ACCESS_REPAIR,
 					       .report = access == ACCESS_REPAIR ? log_event
@@ -42,7 +42,7 @@ MUST_CHECK static int open_engine(struct open_tree *open, enum access access, st
 			       : store_open(open->store, &options, err);
 }
 
-MUST_CHECK static int open_files(struct open_tree *open, enum access access, struct reterr *err)
+[[nodiscard]] static int open_files(struct open_tree *open, enum access access, struct reterr *err)
 {
 	const struct tree_options options = {.no_flusher = true,
 					     .member = open->store->opened.role == STORE_MEMBER,
@@ -54,7 +54,7 @@ MUST_CHECK static int open_files(struct open_tree *open, enum access access, str
 }
 
 /* OPEN must be closed, also after an error. */
-MUST_CHECK static int open_tree(struct open_tree *open, enum access access, struct reterr *err)
+[[nodiscard]] static int open_tree(struct open_tree *open, enum access access, struct reterr *err)
 {
 	int r = open_engine(open, access, err);
 	return r < 0 ? r : open_files(open, access, err);
@@ -64,7 +64,7 @@ MUST_CHECK static int open_tree(struct open_tree *open, enum access access, stru
 static void close_tree(struct open_tree *open)
 {
 	(void)tree_close(open->tree, nullptr); /* no file was written to */
-	(void)!store_shut(open->store, 0, nullptr);
+	(void)store_shut(open->store, 0, nullptr);
 }
 
 /* ---- The check ------------------------------------------------------------------------------ */
@@ -77,7 +77,7 @@ static void on_finding(void *arg, const char *pass, const char *text)
 }
 
 /* Sets RET_BAD if a file has lost data or the namespace is inconsistent. */
-MUST_CHECK static int check_namespace(struct open_tree *open, bool *ret_bad)
+[[nodiscard]] static int check_namespace(struct open_tree *open, bool *ret_bad)
 {
 	CLEANUP(buf_done) struct buf lost = {.max = TREE_REPORT_MAX};
 	uint64_t problems = 0;

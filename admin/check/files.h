@@ -35,14 +35,14 @@ void fsck_files_referenced(struct store *store, bool use_cloud, enum fsck_refere
 			   struct segment_ranges *ret);
 
 /* If the metadata log is damaged, logs what lies behind the damage, and returns 1. */
-MUST_CHECK int fsck_files_describe_loss(struct store *store, bool use_cloud, struct reterr *err);
+[[nodiscard]] int fsck_files_describe_loss(struct store *store, bool use_cloud, struct reterr *err);
 
 /*
  * Rewrites metadata of which one copy is damaged. With DROP, also gives up what lies behind the
  * damage of the log. Returns 1 if it changed anything.
  */
-MUST_CHECK int fsck_files_repair(struct store *store, bool use_cloud, bool drop,
-				 struct reterr *err);
+[[nodiscard]] int fsck_files_repair(struct store *store, bool use_cloud, bool drop,
+				    struct reterr *err);
 
 /* Logs how to replace STORE, a corrupt cluster member. */
 void fsck_advise_member(const char *store);

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 #include "cloud/cloud.h"
@@ -21,8 +20,8 @@ struct fsck_journal {
 };
 
 /* Loads the valid prefix of the journal, if any. engine_fsck() reports its corruption. */
-MUST_CHECK int fsck_journal_load(struct disk *disk, const struct store_description *store,
-				 struct fsck_journal *ret, struct reterr *err);
+[[nodiscard]] int fsck_journal_load(struct disk *disk, const struct store_description *store,
+				    struct fsck_journal *ret, struct reterr *err);
 void fsck_journal_done(struct fsck_journal *journal); /* accepts a zeroed one */
 
 /* Returns 0 for an unknown segment. */

@@ -19,6 +19,6 @@ struct keys_fsck {
 };
 
 /* A bucket that is not encrypted has no problem. Warns of an object that cannot be verified. */
-MUST_CHECK int keys_fsck(struct keys_fsck *fsck, struct block_store *remote, struct reterr *err);
+[[nodiscard]] int keys_fsck(struct keys_fsck *fsck, struct block_store *remote, struct reterr *err);
 
 #endif

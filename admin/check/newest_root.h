@@ -17,8 +17,8 @@ struct fsck_newest_root {
 };
 
 /* Corruption is not an error. */
-MUST_CHECK int fsck_newest_root(struct disk *disk, const struct uuid *segment,
-				struct fsck_newest_root *ret);
+[[nodiscard]] int fsck_newest_root(struct disk *disk, const struct uuid *segment,
+				   struct fsck_newest_root *ret);
 bool fsck_newest_root_is_lost(const struct fsck_newest_root *before,
 			      const struct fsck_newest_root *after);
 

@@ -11,6 +11,6 @@ bool fsck_owner_claim(struct fsck_session *session, enum acquire_scope scope);
 bool fsck_owner_release(struct fsck_session *session);
 
 /* For --attach-bucket: makes the directory of a file:// bucket that is gone. */
-MUST_CHECK int fsck_owner_create_bucket(const struct fsck_session *session, struct reterr *err);
+[[nodiscard]] int fsck_owner_create_bucket(const struct fsck_session *session, struct reterr *err);
 
 #endif

@@ -5,16 +5,16 @@
 #include "admin/check/session.h"
 
 /* After a check: adds a problem to RESULT if an intact root log ends before the uploaded root. */
-MUST_CHECK int fsck_roots_check(struct fsck_session *session, struct engine_fsck_result *result);
+[[nodiscard]] int fsck_roots_check(struct fsck_session *session, struct engine_fsck_result *result);
 
 /* Before engine_fsck() repairs. -EAGAIN the bucket is needed, and unreachable. */
-MUST_CHECK int fsck_roots_prepare(struct fsck_session *session, struct reterr *err);
+[[nodiscard]] int fsck_roots_prepare(struct fsck_session *session, struct reterr *err);
 /* During that repair: engine_fsck_options.find_root. */
-MUST_CHECK int fsck_roots_find(void *arg, uint64_t seq, const struct engine_root *later,
-			       struct engine_root *ret, struct reterr *err);
+[[nodiscard]] int fsck_roots_find(void *arg, uint64_t seq, const struct engine_root *later,
+				  struct engine_root *ret, struct reterr *err);
 /* After it. Updates RESULT. */
-MUST_CHECK int fsck_roots_restore(struct fsck_session *session, struct engine_fsck_result *result,
-				  struct reterr *err);
+[[nodiscard]] int fsck_roots_restore(struct fsck_session *session,
+				     struct engine_fsck_result *result, struct reterr *err);
 
 void fsck_roots_done(struct root_copies *roots); /* accepts a zeroed one */
 

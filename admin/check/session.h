@@ -15,7 +15,6 @@
 #include "admin/check/copies.h"
 #include "admin/check/files.h"
 #include "admin/check/newest_root.h"
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "store/files.h"
 #include "store/remote/lost_roots.h"
@@ -71,17 +70,17 @@ struct fsck_session {
 };
 
 /* -ENOENT not a store; -EBUSY it is in use; -EINVAL invalid backup or cloud settings. */
-MUST_CHECK int fsck_session_begin(const struct fsck_session_options *options,
-				  struct fsck_session *ret, struct reterr *err);
+[[nodiscard]] int fsck_session_begin(const struct fsck_session_options *options,
+				     struct fsck_session *ret, struct reterr *err);
 void fsck_session_end(struct fsck_session *session);
 
 /* Logs its findings, which are not errors. -EAGAIN a needed copy is unreachable. */
-MUST_CHECK int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
-				  struct reterr *err);
+[[nodiscard]] int fsck_session_check(struct fsck_session *session,
+				     struct engine_fsck_result *result, struct reterr *err);
 /* These two are for a repair or its dry run, and update RESULT. */
-MUST_CHECK int fsck_session_repair_remote(struct fsck_session *session,
-					  struct engine_fsck_result *result, struct reterr *err);
-MUST_CHECK int fsck_session_repair_files(struct fsck_session *session,
-					 struct engine_fsck_result *result, struct reterr *err);
+[[nodiscard]] int fsck_session_repair_remote(struct fsck_session *session,
+					     struct engine_fsck_result *result, struct reterr *err);
+[[nodiscard]] int fsck_session_repair_files(struct fsck_session *session,
+					    struct engine_fsck_result *result, struct reterr *err);
 
 #endif

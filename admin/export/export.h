@@ -34,7 +34,7 @@ struct export_result {
  * Logs each path that fails, and goes on. Returns an error only if it cannot: the destination is
  * full, the bucket is unreachable, or none of the paths exists.
  */
-MUST_CHECK int export_run(struct export_source *source, const struct export_options *options,
-			  struct export_result *ret, struct reterr *err);
+[[nodiscard]] int export_run(struct export_source *source, const struct export_options *options,
+			     struct export_result *ret, struct reterr *err);
 
 #endif

@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/attr.h"
+
 #define SONAME "libarchive.so.13" /* of every version 3 */
 #define FUNCTION(name) "archive_" #name, (void *)&libarchive.name
 

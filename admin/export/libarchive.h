@@ -8,7 +8,6 @@
 #include <archive.h>
 #include <archive_entry.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct libarchive {
@@ -45,6 +44,6 @@ struct libarchive {
 extern struct libarchive libarchive;
 
 /* -ELIBACC it is not installed. Not thread-safe. */
-MUST_CHECK int libarchive_load(struct reterr *err);
+[[nodiscard]] int libarchive_load(struct reterr *err);
 
 #endif

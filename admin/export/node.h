@@ -47,18 +47,18 @@ void export_node_list(struct export_source *source, struct export_node directory
 void export_listing_done(struct export_listing *listing);
 
 /* -ENOENT, -ENOTDIR. */
-MUST_CHECK int export_node_lookup(struct export_source *source, struct export_node directory,
-				  const char *name, struct export_node *ret);
-MUST_CHECK int export_node_attr(struct export_source *source, struct export_node node,
-				struct tree_attr *ret);
+[[nodiscard]] int export_node_lookup(struct export_source *source, struct export_node directory,
+				     const char *name, struct export_node *ret);
+[[nodiscard]] int export_node_attr(struct export_source *source, struct export_node node,
+				   struct tree_attr *ret);
 /* Adds the target or the extents to ENTRY, which has its ATTR. */
-MUST_CHECK int export_node_contents(struct export_source *source, struct export_node node,
-				    struct export_entry *entry);
+[[nodiscard]] int export_node_contents(struct export_source *source, struct export_node node,
+				       struct export_entry *entry);
 /* Adds the extended attributes; after an error, those that are readable. */
-MUST_CHECK int export_node_xattrs(struct export_source *source, struct export_node node,
-				  struct export_entry *entry);
+[[nodiscard]] int export_node_xattrs(struct export_source *source, struct export_node node,
+				     struct export_entry *entry);
 /* Reads exactly SIZE bytes. */
-MUST_CHECK int export_node_read(struct export_source *source, struct export_node node, void *data,
-				size_t size, uint64_t offset);
+[[nodiscard]] int export_node_read(struct export_source *source, struct export_node node,
+				   void *data, size_t size, uint64_t offset);
 
 #endif

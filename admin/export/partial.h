@@ -4,8 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 #define PARTIAL_PREFIX ".protofs-partial-"
 
 struct partial {
@@ -16,9 +14,9 @@ struct partial {
 /* The same ID gives the same name, so that a repeated export finds what is left. */
 void partial_init(struct partial *partial, uint64_t id, bool overwrite);
 /* Tells in advance whether NAME in the directory AT can be published. -EEXIST, -EISDIR. */
-MUST_CHECK int partial_check(const struct partial *partial, int at, const char *name);
+[[nodiscard]] int partial_check(const struct partial *partial, int at, const char *name);
 /* Renames the temporary file in AT to NAME, or copies it to a segment of a mount. Errors as above. */
-MUST_CHECK int partial_publish(const struct partial *partial, int at, const char *name);
+[[nodiscard]] int partial_publish(const struct partial *partial, int at, const char *name);
 /* Removes the temporary file in AT, if there is one. */
 void partial_discard(const struct partial *partial, int at);
 

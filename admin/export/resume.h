@@ -22,7 +22,7 @@ struct resume {
 };
 
 /* Marks TOP for the export ID, unless it takes no new file. -EBUSY that export is running. */
-MUST_CHECK int resume_begin(int top, uint64_t id, struct resume *ret, struct reterr *err);
+[[nodiscard]] int resume_begin(int top, uint64_t id, struct resume *ret, struct reterr *err);
 /* Whether the last attempt has written ENTRY to the directory AT. */
 bool resume_has_file(const struct resume *resume, int at, const struct export_entry *entry);
 /* Removes the marker, if there is one. */

@@ -12,15 +12,15 @@ struct selection {
 };
 
 /* Removes empty and "." components in place. -EINVAL a component is "..", or too long. */
-MUST_CHECK int selection_normalize(char *path);
+[[nodiscard]] int selection_normalize(char *path);
 /* Reorders the normalized PATHS. */
 struct selection selection_of(char **paths, size_t count);
 
 /* Looks up a normalized PATH. -ENOENT, -ENOTDIR. */
-MUST_CHECK int selection_find(struct export_source *source, const char *path);
+[[nodiscard]] int selection_find(struct export_source *source, const char *path);
 /* The same from NODE, which becomes the last one that was found. */
-MUST_CHECK int selection_descend(struct export_source *source, struct export_node *node,
-				 const char *path);
+[[nodiscard]] int selection_descend(struct export_source *source, struct export_node *node,
+				    const char *path);
 
 /* As strcmp(3), in the order of a selection. */
 int selection_order(const char *left, const char *right);

@@ -38,10 +38,10 @@ struct sink {
 };
 
 /* Creates the directory PATH if it is missing. Follows no symbolic link below it. Resumes a killed export of that ID. */
-MUST_CHECK int sink_directory_open(const char *path, uint64_t id, bool overwrite, struct sink **ret,
-				   struct reterr *err);
+[[nodiscard]] int sink_directory_open(const char *path, uint64_t id, bool overwrite,
+				      struct sink **ret, struct reterr *err);
 /* The file PATH, which is borrowed, appears when it is finished. nullptr: standard output. */
-MUST_CHECK int sink_tar_open(const char *path, bool overwrite, struct sink **ret,
-			     struct reterr *err);
+[[nodiscard]] int sink_tar_open(const char *path, bool overwrite, struct sink **ret,
+				struct reterr *err);
 
 #endif

@@ -83,7 +83,7 @@ static int replay(struct export_source *source, bool assume_data, struct reterr 
 					     .report = note_event,
 					     .arg = source};
 
-	(void)!tree_close(source->present, nullptr); /* it was only read */
+	(void)tree_close(source->present, nullptr); /* it was only read */
 	source->present = nullptr;
 	source->event = (struct reterr){};
 	int r = tree_open(source->engine, &options, err, &source->present);
@@ -156,8 +156,8 @@ void export_source_conclude(struct export_source *source)
 void export_source_close(struct export_source *source)
 {
 	if (source->tree != source->present)
-		(void)!tree_close(source->tree, nullptr);
-	(void)!tree_close(source->present, nullptr);
+		(void)tree_close(source->tree, nullptr);
+	(void)tree_close(source->present, nullptr);
 	if (source->from)
 		source->from->ops->close(source->from);
 	store_abandon(&source->store);

@@ -38,13 +38,13 @@ struct export_source {
 };
 
 /* Fills the zeroed SOURCE, which must not move, and needs the close even after a failure. */
-MUST_CHECK int export_source_open(const struct export_origin *origin, struct export_source *source,
-				  struct reterr *err);
+[[nodiscard]] int export_source_open(const struct export_origin *origin,
+				     struct export_source *source, struct reterr *err);
 /* After the last read: updates DAMAGED, and names the files that could not be verified. */
 void export_source_conclude(struct export_source *source);
 void export_source_close(struct export_source *source);
 
 /* -ENOENT there is no root. */
-MUST_CHECK int export_source_root(struct export_source *source, struct engine_root *ret);
+[[nodiscard]] int export_source_root(struct export_source *source, struct engine_root *ret);
 
 #endif

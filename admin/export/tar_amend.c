@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "base/text/decimal.h"
 
 enum { BLOCK_SIZE = 512, NS_PER_S = 1000000000 };

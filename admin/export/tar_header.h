@@ -7,7 +7,7 @@
 struct archive_entry;
 
 /* HEADER must be empty. -EINVAL an ACL is malformed. */
-MUST_CHECK int tar_header_fill(struct archive_entry *header, const struct export_entry *entry);
+[[nodiscard]] int tar_header_fill(struct archive_entry *header, const struct export_entry *entry);
 
 /* Whether its paths are UTF-8, and the names of its extended attributes need no escapes. */
 bool tar_header_is_portable(const struct export_entry *entry);
@@ -25,6 +25,6 @@ bool tar_header_is_portable(const struct export_entry *entry);
  * IN is the header of ENTRY: optionally a pax header with its records, and then a ustar block.
  * Writes the corrected form to the empty OUT. -EBADMSG IN has another form; -ENOMEM.
  */
-MUST_CHECK int tar_amend(struct slice in, const struct export_entry *entry, struct buf *out);
+[[nodiscard]] int tar_amend(struct slice in, const struct export_entry *entry, struct buf *out);
 
 #endif

@@ -4,7 +4,6 @@
 
 #include <stddef.h>
 
-#include "base/attr.h"
 #include "tree/equality.h"
 
 /* Why an inventory ends at an entry. */
@@ -31,9 +30,9 @@ struct inventory {
 
 void inventory_done(struct inventory *inventory);
 /* Adds ENTRY with a copy of PATH. -E2BIG there are too many. */
-MUST_CHECK int inventory_add(struct inventory *inventory, struct inventory_entry entry,
-			     const char *path);
-MUST_CHECK int inventory_add_all(struct inventory *inventory, const struct inventory *more);
+[[nodiscard]] int inventory_add(struct inventory *inventory, struct inventory_entry entry,
+				const char *path);
+[[nodiscard]] int inventory_add_all(struct inventory *inventory, const struct inventory *more);
 void inventory_sort(struct inventory *inventory);
 /* In a sorted inventory. Returns nullptr if PATH is absent. */
 struct inventory_entry *inventory_find(const struct inventory *inventory, const char *path);
@@ -46,8 +45,9 @@ typedef int inventory_differ_fn(void *arg, struct inventory_entry *from,
  * there are any. A new type is a removal and then an addition. Omits a path that both have, and that
  * one of them covers.
  */
-MUST_CHECK int inventory_compare(const struct inventory *from, const struct inventory *to,
-				 inventory_differ_fn *differ, void *arg, struct inventory *changes);
+[[nodiscard]] int inventory_compare(const struct inventory *from, const struct inventory *to,
+				    inventory_differ_fn *differ, void *arg,
+				    struct inventory *changes);
 
 /* Whether PATH is TREE_RECORDS_PATH, or a record in it. */
 bool inventory_is_record(const char *path);

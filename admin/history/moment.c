@@ -183,8 +183,8 @@ static bool mark_closed(const struct inventory *files, const char *path)
 	return false;
 }
 
-MUST_CHECK static int add_found(struct reading *reading, const struct dir_walk_entry *found,
-				const char *path)
+[[nodiscard]] static int add_found(struct reading *reading, const struct dir_walk_entry *found,
+				   const char *path)
 {
 	struct moment *state = reading->state;
 	struct inventory_entry entry = entry_of(state, &found->st);
@@ -227,7 +227,7 @@ static enum dir_walk_step visit(void *arg, const struct dir_walk_entry *found)
 }
 
 /* Notes the directories of the path that come before REST. */
-MUST_CHECK static int read_parents(const struct reading *reading, int top, const char *rest)
+[[nodiscard]] static int read_parents(const struct reading *reading, int top, const char *rest)
 {
 	char path[PATH_MAX];
 	struct stat st;
@@ -246,7 +246,7 @@ MUST_CHECK static int read_parents(const struct reading *reading, int top, const
 	return 0;
 }
 
-MUST_CHECK static int read_path(struct reading *reading, int top)
+[[nodiscard]] static int read_path(struct reading *reading, int top)
 {
 	struct moment *state = reading->state;
 	const char *rest = reading->path;

@@ -45,13 +45,13 @@ bool moment_is_automatic(const struct moment *state);
 /* Whether the snapshot NAME was taken before a destruction. Listings give those their fraction. */
 bool moment_names_rescue(const char *name);
 /* Replaces TO. */
-MUST_CHECK int moment_copy(struct moment *to, const struct moment *from);
+[[nodiscard]] int moment_copy(struct moment *to, const struct moment *from);
 
 /* Reads the present or a snapshot to at least DEPTH. -ESTALE the snapshot is gone; -EACCES. */
-MUST_CHECK int moment_read(const struct subject *subject, struct moment *state,
-			   enum moment_depth depth);
+[[nodiscard]] int moment_read(const struct subject *subject, struct moment *state,
+			      enum moment_depth depth);
 /* Returns an O_PATH descriptor of the top directory of the present or of a snapshot. */
-MUST_CHECK int moment_open_top(const struct subject *subject, const struct moment *state);
+[[nodiscard]] int moment_open_top(const struct subject *subject, const struct moment *state);
 /* Returns RET: the absolute path of PATH there. It is empty if that is too long. */
 const char *moment_path(const struct subject *subject, const struct moment *state, const char *path,
 			char ret[static PATH_MAX]);
@@ -60,22 +60,22 @@ void moment_read_fingerprint(const struct subject *subject, const struct moment 
 			     struct inventory_entry *entry);
 
 /* For those who read a state. The first returns 1 if the contents of a directory belong to STATE too. */
-MUST_CHECK int moment_add(const struct subject *subject, struct moment *state,
-			  struct inventory_entry entry, const char *path);
+[[nodiscard]] int moment_add(const struct subject *subject, struct moment *state,
+			     struct inventory_entry entry, const char *path);
 void moment_add_parent(struct moment *state, uint64_t inode, int64_t ctime_ns);
 void moment_add_absent(struct moment *state, int64_t parent_ctime_ns);
 
 /* ---- moment_bucket.c ------------------------------------------------------------------------- */
 
 /* Fills the zeroed STATE from the newest recovery point that is not after AT_NS. */
-MUST_CHECK int moment_fetch(const struct subject *subject, int64_t at_ns, struct moment *state,
-			    struct reterr *err);
+[[nodiscard]] int moment_fetch(const struct subject *subject, int64_t at_ns, struct moment *state,
+			       struct reterr *err);
 /* As export_source_open(), for that point. */
-MUST_CHECK int moment_open_point(const struct subject *subject, int64_t at_ns,
-				 struct export_source *source, struct reterr *err);
+[[nodiscard]] int moment_open_point(const struct subject *subject, int64_t at_ns,
+				    struct export_source *source, struct reterr *err);
 /* Looks PATH up. RET becomes the last node that was found. -ENOENT, -ENOTDIR. */
-MUST_CHECK int moment_find_node(struct export_source *source, const char *path,
-				struct export_node *ret);
+[[nodiscard]] int moment_find_node(struct export_source *source, const char *path,
+				   struct export_node *ret);
 
 /* ---- moment_compare.c ------------------------------------------------------------------------ */
 
@@ -92,13 +92,13 @@ struct comparison {
 
 void comparison_done(struct comparison *comparison);
 /* As inventory_compare(), by the rule of tree/equality.h. */
-MUST_CHECK int comparison_run(struct comparison *comparison, struct inventory *changes);
+[[nodiscard]] int comparison_run(struct comparison *comparison, struct inventory *changes);
 /* Returns all of enum difference that applies to two entries. */
-MUST_CHECK int comparison_of_entries(struct comparison *comparison, struct inventory_entry *from,
-				     struct inventory_entry *to);
+[[nodiscard]] int comparison_of_entries(struct comparison *comparison, struct inventory_entry *from,
+					struct inventory_entry *to);
 /* Reads up to SIZE bytes at the start of PATH in STATE, which is FROM or TO. Returns their count. */
-MUST_CHECK int comparison_peek(struct comparison *comparison, const struct moment *state,
-			       const char *path, void *data, size_t size);
+[[nodiscard]] int comparison_peek(struct comparison *comparison, const struct moment *state,
+				  const char *path, void *data, size_t size);
 /* Whether one of the subject's own paths has another inode in A than in B. */
 bool moment_has_copies(const struct subject *subject, const struct moment *a,
 		       const struct moment *b);

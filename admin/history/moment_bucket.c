@@ -48,8 +48,8 @@ int moment_find_node(struct export_source *source, const char *path, struct expo
 	return selection_descend(source, ret, path);
 }
 
-MUST_CHECK static int attr_of(struct export_source *source, struct export_node node,
-			      struct tree_attr *ret)
+[[nodiscard]] static int attr_of(struct export_source *source, struct export_node node,
+				 struct tree_attr *ret)
 {
 	const int r = node.kind == EXPORT_NODE_NAMES ? tree_attr(source->tree, node.id, ret)
 						     : export_node_attr(source, node, ret);
@@ -59,8 +59,8 @@ MUST_CHECK static int attr_of(struct export_source *source, struct export_node n
 }
 
 /* The fingerprint of a regular file would cost many requests, and a revert from here does not keep it. */
-MUST_CHECK static int entry_of(struct export_source *source, struct export_node node,
-			       struct inventory_entry *ret)
+[[nodiscard]] static int entry_of(struct export_source *source, struct export_node node,
+				  struct inventory_entry *ret)
 {
 	struct tree_attr attr = {};
 
@@ -72,7 +72,7 @@ MUST_CHECK static int entry_of(struct export_source *source, struct export_node 
 	return r < 0 ? r : fingerprint_xattrs(source->tree, node.id, &ret->fingerprint.xattrs);
 }
 
-MUST_CHECK static int add_node(struct fetching *fetching, struct export_node node)
+[[nodiscard]] static int add_node(struct fetching *fetching, struct export_node node)
 {
 	CLEANUP(export_listing_done) struct export_listing listing = {};
 	const size_t length = strlen(fetching->path), room = sizeof(fetching->path) - length;
@@ -97,7 +97,7 @@ MUST_CHECK static int add_node(struct fetching *fetching, struct export_node nod
 	return r;
 }
 
-MUST_CHECK static int add_parents(struct fetching *fetching, const char *of)
+[[nodiscard]] static int add_parents(struct fetching *fetching, const char *of)
 {
 	struct tree_attr attr = {.inode = TREE_TOP};
 
@@ -112,7 +112,7 @@ MUST_CHECK static int add_parents(struct fetching *fetching, const char *of)
 	return 0;
 }
 
-MUST_CHECK static int add_path(struct fetching *fetching, const char *path)
+[[nodiscard]] static int add_path(struct fetching *fetching, const char *path)
 {
 	struct tree_attr parent = {};
 	struct export_node node;

@@ -24,8 +24,8 @@ void comparison_done(struct comparison *comparison)
 
 /* ---- Reading files --------------------------------------------------------------------------- */
 
-MUST_CHECK static int find_in_point(struct comparison *comparison, const char *path,
-				    struct export_node *ret)
+[[nodiscard]] static int find_in_point(struct comparison *comparison, const char *path,
+				       struct export_node *ret)
 {
 	const int r = comparison->point.tree
 			      ? 0
@@ -40,8 +40,8 @@ MUST_CHECK static int find_in_point(struct comparison *comparison, const char *p
 }
 
 /* Returns a descriptor. -ENOENT it is no regular file. */
-MUST_CHECK static int open_in_mount(const struct subject *subject, const struct moment *state,
-				    const char *path)
+[[nodiscard]] static int open_in_mount(const struct subject *subject, const struct moment *state,
+				       const char *path)
 {
 	char whole[PATH_MAX];
 	struct stat st;
@@ -77,8 +77,8 @@ int comparison_peek(struct comparison *comparison, const struct moment *state, c
 }
 
 /* Returns 1 if NODE and the first SIZE bytes of FD differ. */
-MUST_CHECK static int bytes_differ(struct export_source *point, struct export_node node, int fd,
-				   uint64_t size)
+[[nodiscard]] static int bytes_differ(struct export_source *point, struct export_node node, int fd,
+				      uint64_t size)
 {
 	uint8_t *then = malloc(2 * (size_t)READ_SIZE);
 	int r = then ? 0 : -ENOMEM;
@@ -97,8 +97,8 @@ MUST_CHECK static int bytes_differ(struct export_source *point, struct export_no
 }
 
 /* Returns the differences of the present file NOW from the bucket's, which has the same size. */
-MUST_CHECK static int compare_download(struct comparison *comparison,
-				       const struct inventory_entry *now)
+[[nodiscard]] static int compare_download(struct comparison *comparison,
+					  const struct inventory_entry *now)
 {
 	struct export_node node = {};
 	uint64_t xattrs = now->fingerprint.xattrs;

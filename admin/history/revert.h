@@ -78,13 +78,13 @@ struct revert {
 
 void revert_done(struct revert *revert);
 /* Chooses PAST, lists CHANGES, and logs what it will leave alone. Writes nothing. */
-MUST_CHECK int revert_plan(struct revert *revert);
+[[nodiscard]] int revert_plan(struct revert *revert);
 /* Fails if the changes would not all succeed. Logs each of several obstacles. Writes nothing. */
-MUST_CHECK int revert_check(struct revert *revert);
+[[nodiscard]] int revert_check(struct revert *revert);
 /* For a dry run: -EROFS if the mount would refuse the changes. Only its owner and root can tell. */
-MUST_CHECK int revert_check_writable(const struct revert *revert);
+[[nodiscard]] int revert_check_writable(const struct revert *revert);
 /* Makes the changes durably. A nonzero STOP gives -EINTR, unless they have begun. Sets the umask. */
-MUST_CHECK int revert_apply(struct revert *revert, const atomic_int *stop);
+[[nodiscard]] int revert_apply(struct revert *revert, const atomic_int *stop);
 
 /* Returns RET: where the user finds PATH afterwards. */
 const char *revert_show(const struct revert *revert, const char *path,

@@ -47,7 +47,7 @@ typedef int change_fn(const struct job *job, const struct revert_change *change)
 
 enum order { TOP_DOWN, BOTTOM_UP };
 
-MUST_CHECK static int each_change(const struct job *job, enum order order, change_fn *fn)
+[[nodiscard]] static int each_change(const struct job *job, enum order order, change_fn *fn)
 {
 	const size_t count = job->changes->count;
 	int r = 0;
@@ -112,7 +112,7 @@ static bool is_directory_in(const struct moment *state, const char *path)
 }
 
 /* Shortens DIRECTORY to the part that exists. */
-MUST_CHECK static int cut_missing(const struct job *job, char *directory)
+[[nodiscard]] static int cut_missing(const struct job *job, char *directory)
 {
 	const char *rest = directory;
 
@@ -123,7 +123,7 @@ MUST_CHECK static int cut_missing(const struct job *job, char *directory)
 }
 
 /* A later revert looks for the note in the directory that all paths share. The records have none. */
-MUST_CHECK static int choose_directory(struct job *job)
+[[nodiscard]] static int choose_directory(struct job *job)
 {
 	const struct revert *revert = job->revert;
 
@@ -167,7 +167,7 @@ static const char *stage_key(const struct job *job, char ret[static STAGE_KEY_SI
 	return ret;
 }
 
-MUST_CHECK static int lock_stage(struct job *job)
+[[nodiscard]] static int lock_stage(struct job *job)
 {
 	char key[STAGE_KEY_SIZE];
 
@@ -186,7 +186,7 @@ MUST_CHECK static int lock_stage(struct job *job)
 }
 
 /* The same revert may have been killed after its last change. */
-MUST_CHECK static int remove_leftover(struct job *job)
+[[nodiscard]] static int remove_leftover(struct job *job)
 {
 	char key[STAGE_KEY_SIZE];
 
@@ -203,7 +203,7 @@ MUST_CHECK static int remove_leftover(struct job *job)
 				: stage_remove_abandoned(at.directory, job->stage.name);
 }
 
-MUST_CHECK static int make_stage(struct job *job)
+[[nodiscard]] static int make_stage(struct job *job)
 {
 	name_copies(job);
 	int r = choose_directory(job);
@@ -242,7 +242,7 @@ static bool is_undeletion(const struct job *job)
 	return true;
 }
 
-MUST_CHECK static int save_present(const struct job *job)
+[[nodiscard]] static int save_present(const struct job *job)
 {
 	struct revert *revert = job->revert;
 	const bool replaces = !is_undeletion(job);
@@ -282,7 +282,7 @@ static bool is_modified_directory(const struct revert_change *change)
 }
 
 /* Returns a descriptor. */
-MUST_CHECK static int open_directory(const struct job *job, const char *path)
+[[nodiscard]] static int open_directory(const struct job *job, const char *path)
 {
 	CLEANUP(fd_close) int found = mount_path_open(job->top, path);
 	if (found < 0)
@@ -338,8 +338,8 @@ static const char *aside_name(const struct job *job, const char *name, const cha
 }
 
 /* A user without snapshots keeps a copy of the file AT, called PATH, that is about to be rewritten. */
-MUST_CHECK static int copy_aside(const struct job *job, const char *path,
-				 const struct revert_place *at)
+[[nodiscard]] static int copy_aside(const struct job *job, const char *path,
+				    const struct revert_place *at)
 {
 	static const char name[] = "replaced";
 	const struct revert_change *own = revert_changes_find(job->changes, path);
@@ -387,7 +387,7 @@ static int link_in_stage(const struct job *job, const struct revert_change *chan
 
 /* ---- Steps 5 and 6 --------------------------------------------------------------------------- */
 
-MUST_CHECK static int set_aside(const struct job *job, const struct revert_place *at)
+[[nodiscard]] static int set_aside(const struct job *job, const struct revert_place *at)
 {
 	char aside[NAME_MAX + 1];
 
@@ -399,7 +399,7 @@ MUST_CHECK static int set_aside(const struct job *job, const struct revert_place
 }
 
 /* Killed commands have left these in directories that are to be removed. */
-MUST_CHECK static int remove_abandoned_stages(const struct job *job)
+[[nodiscard]] static int remove_abandoned_stages(const struct job *job)
 {
 	const struct inventory *stages = &job->revert->present.stages;
 	char parent[PATH_MAX];
@@ -442,7 +442,7 @@ static int displace(const struct job *job, const struct revert_change *change)
 }
 
 /* Creates the missing directories above the record or directory WHOLE. */
-MUST_CHECK static int make_record_parents(const struct job *job, const char *whole)
+[[nodiscard]] static int make_record_parents(const struct job *job, const char *whole)
 {
 	const char *rest = whole + sizeof(TREE_RECORDS_PATH);
 	char path[PATH_MAX];
@@ -459,7 +459,7 @@ MUST_CHECK static int make_record_parents(const struct job *job, const char *who
 	return r;
 }
 
-MUST_CHECK static int publish_record(const struct job *job, const struct revert_change *change)
+[[nodiscard]] static int publish_record(const struct job *job, const struct revert_change *change)
 {
 	const char *path = change->path;
 
@@ -502,7 +502,7 @@ static int publish(const struct job *job, const struct revert_change *change)
 
 /* ---- The whole ------------------------------------------------------------------------------- */
 
-MUST_CHECK static int change_files(const struct job *job)
+[[nodiscard]] static int change_files(const struct job *job)
 {
 	job->revert->has_begun = true;
 	int r = each_change(job, TOP_DOWN, narrow_directory);
@@ -519,7 +519,7 @@ MUST_CHECK static int change_files(const struct job *job)
 	return r < 0 ? r : each_change(job, BOTTOM_UP, restore_directory);
 }
 
-MUST_CHECK static int open_mount(struct job *job)
+[[nodiscard]] static int open_mount(struct job *job)
 {
 	job->top = moment_open_top(job->revert->subject, &job->revert->present);
 	for (size_t i = 0; job->top >= 0 && job->links < 0 && i < job->changes->count; i++) {
@@ -532,7 +532,7 @@ MUST_CHECK static int open_mount(struct job *job)
 	return job->top < 0 ? job->top : 0;
 }
 
-MUST_CHECK static int run(struct job *job)
+[[nodiscard]] static int run(struct job *job)
 {
 	int r = open_mount(job);
 	if (r == 0 && job->changes->count == 0)

@@ -72,7 +72,7 @@ static void obstruct(struct check *check, int code, const char *path, const char
 		log_error("'%s' %s", shown, why);
 }
 
-MUST_CHECK static int conclude(const struct check *check)
+[[nodiscard]] static int conclude(const struct check *check)
 {
 	if (check->obstacles <= 1)
 		return check->obstacles
@@ -322,7 +322,7 @@ static void check_destination(struct check *check, const struct revert_change *c
 
 /* ---- What belongs together ------------------------------------------------------------------- */
 
-MUST_CHECK static int check_excluded_sides(struct check *check, const struct moment *state)
+[[nodiscard]] static int check_excluded_sides(struct check *check, const struct moment *state)
 {
 	struct revert *revert = check->revert;
 	CLEANUP(comparison_done)
@@ -367,7 +367,7 @@ static void check_stages(struct check *check)
 	}
 }
 
-MUST_CHECK static int check_in_place(struct check *check)
+[[nodiscard]] static int check_in_place(struct check *check)
 {
 	const struct revert *revert = check->revert;
 

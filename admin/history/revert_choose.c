@@ -105,8 +105,8 @@ static bool may_be_within_mistake(const struct revert *revert)
 }
 
 /* Returns 1 if STEP, from OLDER to the candidate, belongs to the mistake that followed the candidate. */
-MUST_CHECK static int is_same_mistake(struct revert *revert, const struct moment *older,
-				      const struct inventory *step)
+[[nodiscard]] static int is_same_mistake(struct revert *revert, const struct moment *older,
+					 const struct inventory *step)
 {
 	struct moment *past = &revert->past;
 	size_t absent;
@@ -137,7 +137,7 @@ static bool touches(const struct revert_changes *changes, const struct inventory
 }
 
 /* Returns 1 if going back to STATE would change something. */
-MUST_CHECK static int would_change(struct revert *revert, struct moment *state)
+[[nodiscard]] static int would_change(struct revert *revert, struct moment *state)
 {
 	CLEANUP(revert_changes_done) struct revert_changes changes = {};
 
@@ -167,7 +167,7 @@ static bool are_the_subjects(const struct inventory *paths, const struct subject
 	return true;
 }
 
-MUST_CHECK static int settle(struct choice *choice, const struct moment *state)
+[[nodiscard]] static int settle(struct choice *choice, const struct moment *state)
 {
 	const int r = moment_copy(&choice->revert->past, state);
 
@@ -184,8 +184,9 @@ static bool only_removes(const struct revert_changes *changes)
 }
 
 /* STATE, to which CHANGES lead, was saved during the revert of NOTE. That has covered the whole subject. */
-MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *state,
-				    const struct revert_changes *changes, struct revert_note *note)
+[[nodiscard]] static int follow_revert(struct choice *choice, const struct moment *state,
+				       const struct revert_changes *changes,
+				       struct revert_note *note)
 {
 	struct revert *revert = choice->revert;
 
@@ -203,8 +204,8 @@ MUST_CHECK static int follow_revert(struct choice *choice, const struct moment *
 }
 
 /* Settles the choice, or notes the paths of the revert during which STATE was saved, if any. */
-MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state,
-				  const struct revert_changes *changes)
+[[nodiscard]] static int pass_revert(struct choice *choice, struct moment *state,
+				     const struct revert_changes *changes)
 {
 	CLEANUP(revert_note_done) struct revert_note note = {};
 	const struct subject *subject = choice->revert->subject;
@@ -224,7 +225,7 @@ MUST_CHECK static int pass_revert(struct choice *choice, struct moment *state,
 	return r;
 }
 
-MUST_CHECK static int refuse_undoing(const struct choice *choice)
+[[nodiscard]] static int refuse_undoing(const struct choice *choice)
 {
 	const struct moment *past = &choice->revert->past;
 	char time[UTC_TEXT_SIZE];
@@ -248,8 +249,8 @@ MUST_CHECK static int refuse_undoing(const struct choice *choice)
 /* ---- The walk -------------------------------------------------------------------------------- */
 
 /* The CHANGES that lead to STATE, if there are any, would bring back no work. */
-MUST_CHECK static int pass_equal(struct choice *choice, const struct moment *state,
-				 const struct revert_changes *changes)
+[[nodiscard]] static int pass_equal(struct choice *choice, const struct moment *state,
+				    const struct revert_changes *changes)
 {
 	struct revert *revert = choice->revert;
 
@@ -264,7 +265,7 @@ MUST_CHECK static int pass_equal(struct choice *choice, const struct moment *sta
 	return settle(choice, state);
 }
 
-MUST_CHECK static int propose(struct choice *choice, const struct moment *state)
+[[nodiscard]] static int propose(struct choice *choice, const struct moment *state)
 {
 	struct revert *revert = choice->revert;
 	size_t absent;
@@ -281,7 +282,7 @@ MUST_CHECK static int propose(struct choice *choice, const struct moment *state)
 	return choice->phase == CHOSEN ? WALK_ENDS : WALK_ON;
 }
 
-MUST_CHECK static int consider(struct choice *choice, struct moment *state)
+[[nodiscard]] static int consider(struct choice *choice, struct moment *state)
 {
 	CLEANUP(revert_changes_done) struct revert_changes changes = {};
 	struct revert *revert = choice->revert;
@@ -345,7 +346,7 @@ static int64_t newest_mtime(const struct revert *revert)
  * Goes on from the state that a recent revert of the subject has brought back. The present need not equal
  * that any more: a mere query rolls a database's journal back.
  */
-MUST_CHECK static int continue_last_revert(struct choice *choice)
+[[nodiscard]] static int continue_last_revert(struct choice *choice)
 {
 	const struct timeline *timeline = &choice->timeline;
 	const struct subject *subject = choice->revert->subject;
@@ -367,7 +368,7 @@ MUST_CHECK static int continue_last_revert(struct choice *choice)
 	return r < 0 && r != -ESTALE && r != -EACCES ? r : 0;
 }
 
-MUST_CHECK static int choose_previous(struct choice *choice)
+[[nodiscard]] static int choose_previous(struct choice *choice)
 {
 	struct revert *revert = choice->revert;
 
@@ -403,7 +404,7 @@ static int take_modified(void *arg, struct moment *older, struct moment *newer,
 								    : WALK_ON;
 }
 
-MUST_CHECK static int choose_by_time(struct choice *choice)
+[[nodiscard]] static int choose_by_time(struct choice *choice)
 {
 	enum { VERSIONS_MAX = 20 };
 	struct revert *revert = choice->revert;
@@ -429,7 +430,7 @@ MUST_CHECK static int choose_by_time(struct choice *choice)
 			       timeline_advice(timeline, (char[TIMELINE_ADVICE_SIZE]){}));
 }
 
-MUST_CHECK static int choose(struct choice *choice)
+[[nodiscard]] static int choose(struct choice *choice)
 {
 	struct revert *revert = choice->revert;
 	const struct revert_options *options = &revert->options;

@@ -34,8 +34,8 @@ const char *revert_side_suffix(const char *path)
 }
 
 /* Returns 1 if the file PATH + SUFFIX begins with MAGIC. A file that is closed to this user does not. */
-MUST_CHECK static int begins_with(struct comparison *comparison, const struct moment *state,
-				  const char *path, const char *suffix, const char *magic)
+[[nodiscard]] static int begins_with(struct comparison *comparison, const struct moment *state,
+				     const char *path, const char *suffix, const char *magic)
 {
 	const size_t size = strlen(magic);
 	char whole[PATH_MAX], head[32];
@@ -51,7 +51,7 @@ MUST_CHECK static int begins_with(struct comparison *comparison, const struct mo
 	return r < 0 ? r : (size_t)r == size && memcmp(head, magic, size) == 0;
 }
 
-MUST_CHECK static int is_database(struct comparison *comparison, const char *path)
+[[nodiscard]] static int is_database(struct comparison *comparison, const char *path)
 {
 	int r = 0;
 
@@ -74,7 +74,7 @@ int revert_database_of(struct comparison *comparison, const char *path, char ret
 /* ---- Completing the subject ------------------------------------------------------------------ */
 
 /* Spares most files the read of their header, which may have been evicted. */
-MUST_CHECK static int may_be_database(struct comparison *comparison, const char *path)
+[[nodiscard]] static int may_be_database(struct comparison *comparison, const char *path)
 {
 	const struct moment *state = comparison->to;
 	const struct inventory_entry *entry = inventory_find(&state->files, path);
@@ -92,8 +92,8 @@ MUST_CHECK static int may_be_database(struct comparison *comparison, const char 
 }
 
 /* Adds the files of the database that NAMED belongs to, if any, to FOUND: a path, and how to show it. */
-MUST_CHECK static int find_set(const struct revert *revert, struct comparison *comparison,
-			       const struct subject_path *named, struct inventory *found)
+[[nodiscard]] static int find_set(const struct revert *revert, struct comparison *comparison,
+				  const struct subject_path *named, struct inventory *found)
 {
 	const char *suffix = revert->options.to ? nullptr : revert_side_suffix(named->path);
 	char database[PATH_MAX], path[PATH_MAX], shown[SUBJECT_SHOWN_SIZE], stem[PATH_MAX];

@@ -103,7 +103,8 @@ int revert_set_attributes(const struct revert *revert, int fd, const struct reve
 /* ---- Rewriting ------------------------------------------------------------------------------- */
 
 /* Returns a descriptor. Its lease makes other opens wait until it is closed. */
-MUST_CHECK static int open_leased(const struct revert_place *place, const struct version_attr *attr)
+[[nodiscard]] static int open_leased(const struct revert_place *place,
+				     const struct version_attr *attr)
 {
 	const int flags = O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
 

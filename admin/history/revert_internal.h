@@ -21,7 +21,7 @@ static inline bool revert_keeps_file(const struct revert_change *change)
 /* ---- revert_choose.c ------------------------------------------------------------------------- */
 
 /* Sets PAST. The present has been read. */
-MUST_CHECK int revert_choose(struct revert *revert);
+[[nodiscard]] int revert_choose(struct revert *revert);
 
 /* ---- revert_plan.c --------------------------------------------------------------------------- */
 
@@ -30,7 +30,8 @@ void revert_changes_sort(struct revert_changes *changes);
 /* Returns the change of PATH, and of two the '+'. nullptr if there is none. */
 struct revert_change *revert_changes_find(const struct revert_changes *changes, const char *path);
 /* Lists the changes that lead from the present to PAST, which has been read. RET starts zeroed. */
-MUST_CHECK int revert_list(struct revert *revert, struct moment *past, struct revert_changes *ret);
+[[nodiscard]] int revert_list(struct revert *revert, struct moment *past,
+			      struct revert_changes *ret);
 /* Whether this user may take snapshots. Otherwise replaced files stay beside the new ones. */
 bool revert_may_snapshot(const struct revert *revert);
 /* Explains R, unless it is no error or has been explained. Returns R. */
@@ -39,8 +40,8 @@ int revert_failed(const struct revert *revert, int r, const char *path);
 /* ---- revert_links.c -------------------------------------------------------------------------- */
 
 /* Amends CHANGES for the files that have several names in either state. */
-MUST_CHECK int revert_plan_links(const struct revert *revert, struct comparison *comparison,
-				 struct revert_changes *changes);
+[[nodiscard]] int revert_plan_links(const struct revert *revert, struct comparison *comparison,
+				    struct revert_changes *changes);
 /* Replaces KEPT by a copy under all of its names, instead of rewriting it. */
 void revert_split_links(struct revert_changes *changes, const struct inventory_entry *kept);
 
@@ -49,10 +50,10 @@ void revert_split_links(struct revert_changes *changes, const struct inventory_e
 /* Returns the suffix if PATH ends like one of SQLite's side files, and else nullptr. */
 const char *revert_side_suffix(const char *path);
 /* Returns 1 if PATH is such a side file in the compared states. RET is then its database. */
-MUST_CHECK int revert_database_of(struct comparison *comparison, const char *path,
-				  char ret[static PATH_MAX]);
+[[nodiscard]] int revert_database_of(struct comparison *comparison, const char *path,
+				     char ret[static PATH_MAX]);
 /* Adds the files that belong to the named ones in STATE to the subject. Returns 1 if it has grown. */
-MUST_CHECK int revert_add_databases(struct revert *revert, struct moment *state);
+[[nodiscard]] int revert_add_databases(struct revert *revert, struct moment *state);
 /* Whether CHANGE, which leads to PAST, is of a database and makes no difference to its rows. */
 bool revert_holds_no_rows(struct revert *revert, struct moment *past,
 			  const struct revert_change *change);
@@ -86,21 +87,21 @@ struct revert_note {
 };
 
 void revert_note_done(struct revert_note *note);
-MUST_CHECK int revert_note_write(const struct revert *revert, const struct stage *stage,
-				 const char *directory);
+[[nodiscard]] int revert_note_write(const struct revert *revert, const struct stage *stage,
+				    const char *directory);
 /*
  * Returns 1 if STATE, which has been read, was saved during a revert of a part of the subject. RET
  * starts zeroed. The TIMELINE is that of STATE.
  */
-MUST_CHECK int revert_note_find(struct revert *revert, const struct timeline *timeline,
-				struct moment *state, struct revert_note *ret);
+[[nodiscard]] int revert_note_find(struct revert *revert, const struct timeline *timeline,
+				   struct moment *state, struct revert_note *ret);
 /* Whether PATH lies within one of the sorted PATHS. */
 bool revert_paths_contain(const struct inventory *paths, const char *path);
 
 /* ---- revert_check.c -------------------------------------------------------------------------- */
 
 /* The part of revert_check() that is about files in use. */
-MUST_CHECK int revert_check_users(struct revert *revert);
+[[nodiscard]] int revert_check_users(struct revert *revert);
 /* Whether this user may add and remove names in the present DIRECTORY, at least after a chmod. */
 bool revert_may_change(const struct revert *revert, const char *directory);
 
@@ -112,13 +113,13 @@ struct revert_copy {
 };
 
 /* Copies those of the files that return, and flushes them. */
-MUST_CHECK int revert_copy(const struct revert *revert, const struct stage *stage,
-			   const struct revert_copy *copy, const atomic_int *stop);
+[[nodiscard]] int revert_copy(const struct revert *revert, const struct stage *stage,
+			      const struct revert_copy *copy, const atomic_int *stop);
 /* Returns RET: where PATH is in the staging directory. */
 const char *revert_copy_path(const struct revert_copy *copy, const char *path,
 			     char ret[static PATH_MAX]);
 /* The whole of revert_apply() with the option TO. */
-MUST_CHECK int revert_copy_out(struct revert *revert, const atomic_int *stop);
+[[nodiscard]] int revert_copy_out(struct revert *revert, const atomic_int *stop);
 /* Removes the staging directory, and logs a failure. */
 void revert_remove_stage(const struct stage *stage);
 
@@ -138,27 +139,28 @@ struct revert_place revert_place_to_change(int at, const char *path);
 void revert_place_done(struct revert_place *place);
 
 /* Leaves the open file FD no more access for other users than both states of CHANGE grant. */
-MUST_CHECK int revert_narrow(int fd, const struct revert_change *change);
+[[nodiscard]] int revert_narrow(int fd, const struct revert_change *change);
 /* Gives it the attributes of the change's past, with the extended ones of its copy at STAGED. */
-MUST_CHECK int revert_set_attributes(const struct revert *revert, int fd,
-				     const struct revert_change *change,
-				     const struct revert_place *staged);
+[[nodiscard]] int revert_set_attributes(const struct revert *revert, int fd,
+					const struct revert_change *change,
+					const struct revert_place *staged);
 /* Gives the change's kept file, at PLACE, the contents and attributes of STAGED. */
-MUST_CHECK int revert_rewrite(const struct revert *revert, const struct revert_change *change,
-			      const struct revert_place *place, const struct revert_place *staged);
+[[nodiscard]] int revert_rewrite(const struct revert *revert, const struct revert_change *change,
+				 const struct revert_place *place,
+				 const struct revert_place *staged);
 
 /* ---- revert_records.c ------------------------------------------------------------------------ */
 
 /* Makes the change of a record at PLACE, in atoms/in. STAGED has it if it is from the bucket. */
-MUST_CHECK int revert_put_record(const struct revert *revert, const struct revert_place *place,
-				 const struct revert_change *change,
-				 const struct revert_place *staged);
+[[nodiscard]] int revert_put_record(const struct revert *revert, const struct revert_place *place,
+				    const struct revert_change *change,
+				    const struct revert_place *staged);
 /* Creates the directory PATH at PLACE unless it exists, and leaves it writable for its owner. */
-MUST_CHECK int revert_make_record_directory(const struct revert *revert,
-					    const struct revert_place *place, const char *path,
-					    const struct revert_place *staged);
+[[nodiscard]] int revert_make_record_directory(const struct revert *revert,
+					       const struct revert_place *place, const char *path,
+					       const struct revert_place *staged);
 /* Gives the directory at PLACE the owner and mode of THEN. */
-MUST_CHECK int revert_set_record_directory(const struct revert_place *place,
-					   const struct version_attr *then);
+[[nodiscard]] int revert_set_record_directory(const struct revert_place *place,
+					      const struct version_attr *then);
 
 #endif

@@ -47,7 +47,7 @@ static bool is_linkable(const struct inventory_entry *entry)
 	       !inventory_is_record(entry->path);
 }
 
-MUST_CHECK static int collect(const struct inventory *files, struct names *ret)
+[[nodiscard]] static int collect(const struct inventory *files, struct names *ret)
 {
 	int r = 0;
 
@@ -80,8 +80,8 @@ static bool has_other_links(const struct linking *linking, const struct inventor
 }
 
 /* Returns 1 if the two differ in more than their links. */
-MUST_CHECK static int is_modified(const struct linking *linking, struct inventory_entry *now,
-				  struct inventory_entry *then)
+[[nodiscard]] static int is_modified(const struct linking *linking, struct inventory_entry *now,
+				     struct inventory_entry *then)
 {
 	const int r = comparison_of_entries(linking->comparison, now, then);
 
@@ -108,8 +108,8 @@ static struct inventory_entry *same_names(const struct linking *linking, struct 
 }
 
 /* Returns 1 if FILE needs no change, and RET: the present file that it is. */
-MUST_CHECK static int is_in_place(const struct linking *linking, struct names file,
-				  struct inventory_entry **ret)
+[[nodiscard]] static int is_in_place(const struct linking *linking, struct names file,
+				     struct inventory_entry **ret)
 {
 	*ret = same_names(linking, file);
 	const int r = *ret ? is_modified(linking, *ret, file.items[0].entry) : 1;
@@ -118,7 +118,7 @@ MUST_CHECK static int is_in_place(const struct linking *linking, struct names fi
 }
 
 /* Returns 1 if some past file is in place as NOW. */
-MUST_CHECK static int is_taken(const struct linking *linking, const struct inventory_entry *now)
+[[nodiscard]] static int is_taken(const struct linking *linking, const struct inventory_entry *now)
 {
 	const struct inventory_entry *then =
 		inventory_find(&linking->comparison->to->files, now->path);
@@ -131,8 +131,8 @@ MUST_CHECK static int is_taken(const struct linking *linking, const struct inven
 }
 
 /* Gives each name of FILE a change like MODEL. With the option MISSING, only those that have one. */
-MUST_CHECK static int change_all(struct linking *linking, struct names file,
-				 struct revert_change model)
+[[nodiscard]] static int change_all(struct linking *linking, struct names file,
+				    struct revert_change model)
 {
 	int r = 0;
 
@@ -167,8 +167,8 @@ static bool may_rewrite(const struct linking *linking, const struct inventory_en
 }
 
 /* Returns RET: the present file that FILE has become, or nullptr. */
-MUST_CHECK static int find_successor(const struct linking *linking, struct names file,
-				     struct inventory_entry **ret)
+[[nodiscard]] static int find_successor(const struct linking *linking, struct names file,
+					struct inventory_entry **ret)
 {
 	const struct names same = names_of(&linking->now, file.items[0].inode);
 	struct inventory_entry *now = same.count > 0 ? same.items[0].entry : nullptr;
@@ -185,7 +185,7 @@ MUST_CHECK static int find_successor(const struct linking *linking, struct names
 }
 
 /* FILE has the past names of one inode. */
-MUST_CHECK static int plan_file(struct linking *linking, struct names file)
+[[nodiscard]] static int plan_file(struct linking *linking, struct names file)
 {
 	struct inventory_entry *then = file.items[0].entry, *now;
 
@@ -224,7 +224,7 @@ static bool has_several_names(const struct linking *linking, struct names file)
 	       (successor.count > 0 && successor.items[0].entry->attr.links > 1);
 }
 
-MUST_CHECK static int plan(struct linking *linking)
+[[nodiscard]] static int plan(struct linking *linking)
 {
 	struct revert_changes *changes = linking->changes;
 

@@ -45,7 +45,7 @@ bool revert_paths_contain(const struct inventory *paths, const char *path)
 
 /* ---- The format ------------------------------------------------------------------------------ */
 
-MUST_CHECK static int put_field(struct buf *text, const char *field)
+[[nodiscard]] static int put_field(struct buf *text, const char *field)
 {
 	return buf_append(text, field, strlen(field) + 1);
 }
@@ -69,7 +69,7 @@ int revert_note_write(const struct revert *revert, const struct stage *stage, co
 }
 
 /* Returns 1 if the directory PATH has a note that this user can read. */
-MUST_CHECK static int read_note(const char *path, struct revert_note *ret)
+[[nodiscard]] static int read_note(const char *path, struct revert_note *ret)
 {
 	enum { TIME, SAVED_AS, SOURCE_TIME, SOURCE_SNAPSHOT, FIELDS };
 	char text[XATTR_SIZE_MAX];
@@ -115,8 +115,8 @@ static bool overlaps(const struct subject *subject, const struct inventory *path
 }
 
 /* Adds the staging directories in DIRECTORY. One that is absent or closed has none. */
-MUST_CHECK static int list_stages(const struct subject *subject, const struct moment *snapshot,
-				  const char *directory, struct inventory *stages)
+[[nodiscard]] static int list_stages(const struct subject *subject, const struct moment *snapshot,
+				     const char *directory, struct inventory *stages)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	char path[PATH_MAX];
@@ -131,8 +131,8 @@ MUST_CHECK static int list_stages(const struct subject *subject, const struct mo
 	return r;
 }
 
-MUST_CHECK static int list_stages_above(const struct subject *subject,
-					const struct moment *snapshot, struct inventory *stages)
+[[nodiscard]] static int list_stages_above(const struct subject *subject,
+					   const struct moment *snapshot, struct inventory *stages)
 {
 	char directory[PATH_MAX];
 	int r = 0;
@@ -165,8 +165,8 @@ static bool point_has(const struct subject *subject, const struct moment *state,
 }
 
 /* The notes are read in SNAPSHOT, which is STATE or the last snapshot before it. */
-MUST_CHECK static int find_in(const struct subject *subject, struct moment *snapshot,
-			      const struct moment *state, struct revert_note *ret)
+[[nodiscard]] static int find_in(const struct subject *subject, struct moment *snapshot,
+				 const struct moment *state, struct revert_note *ret)
 {
 	CLEANUP(inventory_done) struct inventory stages = {};
 	char path[PATH_MAX];

@@ -156,9 +156,9 @@ static bool follows_kept_database(const struct revert *revert, const struct mome
 	       !inventory_find(&past->files, database);
 }
 
-MUST_CHECK static int keep_by_options(const struct revert *revert, struct comparison *comparison,
-				      const struct inventory *differences,
-				      struct revert_changes *changes)
+[[nodiscard]] static int keep_by_options(const struct revert *revert, struct comparison *comparison,
+					 const struct inventory *differences,
+					 struct revert_changes *changes)
 {
 	char database[PATH_MAX];
 
@@ -188,8 +188,9 @@ MUST_CHECK static int keep_by_options(const struct revert *revert, struct compar
 
 /* ---- The list -------------------------------------------------------------------------------- */
 
-MUST_CHECK static int add_changes(const struct comparison *comparison,
-				  const struct inventory *differences, struct revert_changes *ret)
+[[nodiscard]] static int add_changes(const struct comparison *comparison,
+				     const struct inventory *differences,
+				     struct revert_changes *ret)
 {
 	int r = 0;
 
@@ -231,7 +232,7 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 	return r < 0 ? r : revert_plan_links(revert, &comparison, ret);
 }
 
-MUST_CHECK static int list_copies(struct revert *revert)
+[[nodiscard]] static int list_copies(struct revert *revert)
 {
 	const struct inventory *files = &revert->past.files;
 	int r = 0;
@@ -246,8 +247,8 @@ MUST_CHECK static int list_copies(struct revert *revert)
 }
 
 /* Missing parents return too. */
-MUST_CHECK static int find_missing(const struct revert *revert, int top,
-				   struct revert_change *change)
+[[nodiscard]] static int find_missing(const struct revert *revert, int top,
+				      struct revert_change *change)
 {
 	const char *rest = change->path;
 
@@ -266,7 +267,7 @@ MUST_CHECK static int find_missing(const struct revert *revert, int top,
 }
 
 /* Marks the changes that come or go with their directory. */
-MUST_CHECK static int find_subtrees(struct revert *revert)
+[[nodiscard]] static int find_subtrees(struct revert *revert)
 {
 	const struct revert_change *added = nullptr, *removed = nullptr;
 	char subtree[PATH_MAX] = "";
@@ -332,7 +333,7 @@ const char *revert_show(const struct revert *revert, const char *path,
 }
 
 /* Reads STATE, and the present, again if the subject grows by the files of a database. */
-MUST_CHECK static int read_with_databases(struct revert *revert, struct moment *state)
+[[nodiscard]] static int read_with_databases(struct revert *revert, struct moment *state)
 {
 	int r = moment_read(revert->subject, state, MOMENT_WHOLE);
 	if (r == 0)
@@ -348,7 +349,7 @@ MUST_CHECK static int read_with_databases(struct revert *revert, struct moment *
 }
 
 /* Without its contents, no state could be chosen. */
-MUST_CHECK static int refuse_closed(const struct revert *revert, const struct moment *state)
+[[nodiscard]] static int refuse_closed(const struct revert *revert, const struct moment *state)
 {
 	char shown[SUBJECT_SHOWN_SIZE];
 
@@ -369,7 +370,7 @@ MUST_CHECK static int refuse_closed(const struct revert *revert, const struct mo
 }
 
 /* A path that only the present has stays. One that neither has is probably a typing error. */
-MUST_CHECK static int check_paths(const struct revert *revert)
+[[nodiscard]] static int check_paths(const struct revert *revert)
 {
 	const struct subject *subject = revert->subject;
 	char time[UTC_TEXT_SIZE];
@@ -473,8 +474,8 @@ static bool has_directory(const struct moment *state, const char *path)
 	return entry && S_ISDIR(entry->attr.mode);
 }
 
-MUST_CHECK static int find_doubt(const struct revert *revert, struct comparison *comparison,
-				 const struct revert_change *change, const char **ret)
+[[nodiscard]] static int find_doubt(const struct revert *revert, struct comparison *comparison,
+				    const struct revert_change *change, const char **ret)
 {
 	const char *named = subject_find(revert->subject, change->path)->path;
 	const bool in_directory = has_directory(&revert->present, named) ||
@@ -493,7 +494,7 @@ MUST_CHECK static int find_doubt(const struct revert *revert, struct comparison 
 }
 
 /* If the user has not chosen the state, it is only the last one saved before the mistake. */
-MUST_CHECK static int find_doubts(struct revert *revert)
+[[nodiscard]] static int find_doubts(struct revert *revert)
 {
 	CLEANUP(comparison_done)
 	struct comparison comparison = {

@@ -9,8 +9,8 @@
 #include "base/fd.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-MUST_CHECK static int link_old_atom(const struct revert *revert, int links, const char *record,
-				    const char *name)
+[[nodiscard]] static int link_old_atom(const struct revert *revert, int links, const char *record,
+				       const char *name)
 {
 	char path[PATH_MAX], target[PATH_MAX] = "";
 	struct stat st;
@@ -33,7 +33,8 @@ MUST_CHECK static int link_old_atom(const struct revert *revert, int links, cons
 		       : 0;
 }
 
-MUST_CHECK static int store_new_atom(const struct revert_place *staged, int links, const char *name)
+[[nodiscard]] static int store_new_atom(const struct revert_place *staged, int links,
+					const char *name)
 {
 	if (staged->directory < 0)
 		return staged->directory;
@@ -88,8 +89,8 @@ int revert_set_record_directory(const struct revert_place *place, const struct v
 	return fchmod(fd, then->mode & ALLPERMS & ~denied) < 0 ? -errno : 0;
 }
 
-MUST_CHECK static int stat_past(const struct revert *revert, const char *path,
-				const struct revert_place *staged, struct stat *ret)
+[[nodiscard]] static int stat_past(const struct revert *revert, const char *path,
+				   const struct revert_place *staged, struct stat *ret)
 {
 	const bool is_staged = revert->past.source != MOMENT_SNAPSHOT;
 	CLEANUP(fd_close)

@@ -8,8 +8,8 @@
 #include "admin/history/revert.h"
 
 /* -ENOSPC unless the metadata of all changes fits into the open DIRECTORY. Sets no error text. */
-MUST_CHECK int revert_space_check(const struct revert *revert, int directory);
+[[nodiscard]] int revert_space_check(const struct revert *revert, int directory);
 /* For a failure R before the first change: if it is for lack of space, says what to do. Returns R. */
-MUST_CHECK int revert_space_explain(const struct revert *revert, int r);
+[[nodiscard]] int revert_space_explain(const struct revert *revert, int r);
 
 #endif

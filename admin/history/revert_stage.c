@@ -58,8 +58,8 @@ static bool is_wanted(const void *arg, const char *below)
 	return false;
 }
 
-MUST_CHECK static int copy_from_snapshot(const struct copying *copying, const struct stage *stage,
-					 const atomic_int *stop)
+[[nodiscard]] static int copy_from_snapshot(const struct copying *copying,
+					    const struct stage *stage, const atomic_int *stop)
 {
 	const struct revert *revert = copying->revert;
 	const char *base = copying->copy->base;
@@ -83,7 +83,7 @@ MUST_CHECK static int copy_from_snapshot(const struct copying *copying, const st
 	return r == -ESTALE ? r : revert_failed(revert, r, failed);
 }
 
-MUST_CHECK static int copy_from_bucket(const struct copying *copying, const struct stage *stage)
+[[nodiscard]] static int copy_from_bucket(const struct copying *copying, const struct stage *stage)
 {
 	const struct revert *revert = copying->revert;
 	CLEANUP(export_source_close) struct export_source source = {};
@@ -110,8 +110,8 @@ MUST_CHECK static int copy_from_bucket(const struct copying *copying, const stru
 }
 
 /* The group of a file that cannot keep its own gets no more access than other users have. */
-MUST_CHECK static int adjust(const struct revert *revert, const struct stage *stage,
-			     const struct revert_copy *copy, const struct inventory_entry *then)
+[[nodiscard]] static int adjust(const struct revert *revert, const struct stage *stage,
+				const struct revert_copy *copy, const struct inventory_entry *then)
 {
 	const bool touches = revert->options.touch && !S_ISDIR(then->attr.mode);
 	const bool is_foreign = geteuid() != 0 && then->attr.gid != getegid() &&
@@ -170,8 +170,8 @@ static bool copy_of(const struct revert *revert, size_t at, struct revert_copy *
 	return !revert->changes.items[at].in_parent;
 }
 
-MUST_CHECK static int copy_and_publish(struct revert *revert, const struct stage *stage,
-				       const atomic_int *stop)
+[[nodiscard]] static int copy_and_publish(struct revert *revert, const struct stage *stage,
+					  const atomic_int *stop)
 {
 	char dest[SUBJECT_SHOWN_SIZE];
 	struct revert_copy copy;

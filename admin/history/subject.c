@@ -36,8 +36,8 @@ static bool take_component(const char **path, const char *name)
 }
 
 /* Accepts every spelling of a record's path, and refuses the other views. */
-MUST_CHECK static int classify(const struct mountinfo *mount, const char *path,
-			       struct resolved *ret, struct reterr *err)
+[[nodiscard]] static int classify(const struct mountinfo *mount, const char *path,
+				  struct resolved *ret, struct reterr *err)
 {
 	ret->unsaid = "";
 	if (!mount_path_is_in_view(mount, path)) {
@@ -74,8 +74,8 @@ static const char *from_deleted_directory(const char *path, char ret[static PATH
 }
 
 /* MOUNT is as for mount_path_resolve(). A link in a mount stands for itself. */
-MUST_CHECK static int resolve(const char *given, struct mountinfo *mount, struct resolved *ret,
-			      struct reterr *err)
+[[nodiscard]] static int resolve(const char *given, struct mountinfo *mount, struct resolved *ret,
+				 struct reterr *err)
 {
 	char copy[PATH_MAX], resolved[PATH_MAX], below[PATH_MAX], absolute[PATH_MAX];
 	const char *path = from_deleted_directory(given, absolute);
@@ -151,8 +151,8 @@ void subject_drop_files(struct subject *subject)
 }
 
 /* Returns 1 if the subject has grown. */
-MUST_CHECK static int insert(struct subject *subject, const char *path, const char *given,
-			     const char *unsaid, bool implied)
+[[nodiscard]] static int insert(struct subject *subject, const char *path, const char *given,
+				const char *unsaid, bool implied)
 {
 	struct subject_path added = {.implied = implied};
 	int length = (int)strlen(given);
@@ -177,8 +177,8 @@ MUST_CHECK static int insert(struct subject *subject, const char *path, const ch
 	return 1;
 }
 
-MUST_CHECK static int insert_named(struct subject *subject, const struct resolved *resolved,
-				   const char *given, struct reterr *err)
+[[nodiscard]] static int insert_named(struct subject *subject, const struct resolved *resolved,
+				      const char *given, struct reterr *err)
 {
 	return insert(subject, resolved->path, given, resolved->unsaid, false) < 0
 		       ? reterr_set(err, -ENOMEM, "out of memory")

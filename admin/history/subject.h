@@ -39,18 +39,18 @@ struct subject {
 };
 
 /* SUBJECT starts zeroed but for SETTINGS, and needs the close even after an error. PATH may be missing. */
-MUST_CHECK int subject_open(struct subject *subject, const char *path, struct reterr *err);
+[[nodiscard]] int subject_open(struct subject *subject, const char *path, struct reterr *err);
 void subject_close(struct subject *subject);
 /* Leaves a subject without files, for a caller that only chooses a state. */
 void subject_drop_files(struct subject *subject);
 
 /* Adds a further path. -EXDEV it lies in another mount. */
-MUST_CHECK int subject_add(struct subject *subject, const char *path, struct reterr *err);
+[[nodiscard]] int subject_add(struct subject *subject, const char *path, struct reterr *err);
 /* Adds PATH, which starts at the top, as an implied one. Returns 1 if the subject has grown. */
-MUST_CHECK int subject_imply(struct subject *subject, const char *path, const char *shown);
+[[nodiscard]] int subject_imply(struct subject *subject, const char *path, const char *shown);
 /* Implies the records if the subject has the top of a portable mount. Returns as subject_imply(). */
-MUST_CHECK int subject_imply_records(struct subject *subject);
-MUST_CHECK int subject_exclude(struct subject *subject, const char *pattern);
+[[nodiscard]] int subject_imply_records(struct subject *subject);
+[[nodiscard]] int subject_exclude(struct subject *subject, const char *pattern);
 
 /* The subject's path that PATH lies within, or nullptr. */
 const struct subject_path *subject_find(const struct subject *subject, const char *path);

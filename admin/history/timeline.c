@@ -48,8 +48,8 @@ static void give_up_bucket(struct timeline *timeline, int r, const struct reterr
 }
 
 /* Waits only briefly, since the snapshots work offline. */
-MUST_CHECK static int read_range(const struct settings *settings, struct history_range *ret,
-				 struct reterr *err)
+[[nodiscard]] static int read_range(const struct settings *settings, struct history_range *ret,
+				    struct reterr *err)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct block_store *remote;
@@ -120,8 +120,8 @@ static bool fetch_oldest(struct timeline *timeline, struct moment *ret)
 	return fetch(timeline, timeline->oldest_ns, ret);
 }
 
-MUST_CHECK static int add_state(struct timeline *timeline, enum moment_source source,
-				const char *name, int64_t time_ns)
+[[nodiscard]] static int add_state(struct timeline *timeline, enum moment_source source,
+				   const char *name, int64_t time_ns)
 {
 	struct moment state = {.source = source, .time_ns = time_ns};
 
@@ -296,7 +296,8 @@ static void add_if_in_subject(void *arg, char change, const char *listed)
 		filter->result = fits ? inventory_add(filter->changes, entry, path) : -ENAMETOOLONG;
 }
 
-MUST_CHECK static int read_both(const struct subject *subject, struct moment *a, struct moment *b)
+[[nodiscard]] static int read_both(const struct subject *subject, struct moment *a,
+				   struct moment *b)
 {
 	const int r = moment_read(subject, a, MOMENT_WHOLE);
 	return r < 0 ? r : moment_read(subject, b, MOMENT_WHOLE);
@@ -309,8 +310,8 @@ static bool has_copies(const struct timeline *timeline, const struct moment *a,
 }
 
 /* As inventory_compare(), for states that have been read whole. */
-MUST_CHECK static int compare_read(const struct timeline *timeline, struct moment *older,
-				   struct moment *newer, struct inventory *changes)
+[[nodiscard]] static int compare_read(const struct timeline *timeline, struct moment *older,
+				      struct moment *newer, struct inventory *changes)
 {
 	struct comparison comparison = {.subject = timeline->subject, .from = older, .to = newer};
 
@@ -319,8 +320,8 @@ MUST_CHECK static int compare_read(const struct timeline *timeline, struct momen
 }
 
 /* The same for any states. The daemon compares directories of snapshots without listing them. */
-MUST_CHECK static int compare(const struct timeline *timeline, struct moment *older,
-			      struct moment *newer, struct inventory *changes)
+[[nodiscard]] static int compare(const struct timeline *timeline, struct moment *older,
+				 struct moment *newer, struct inventory *changes)
 {
 	const struct subject *subject = timeline->subject;
 	struct filter filter = {.subject = subject, .changes = changes};
@@ -355,7 +356,8 @@ static bool is_quiet(const struct timeline *timeline, struct moment *older, stru
 		newer->changed_ns + CLOCK_TICK_MAX_NS < older->time_ns);
 }
 
-MUST_CHECK static int report(struct timeline *timeline, struct moment *older, struct moment *newer)
+[[nodiscard]] static int report(struct timeline *timeline, struct moment *older,
+				struct moment *newer)
 {
 	CLEANUP(inventory_done) struct inventory changes = {};
 
@@ -369,8 +371,8 @@ MUST_CHECK static int report(struct timeline *timeline, struct moment *older, st
 /* ---- Searching ------------------------------------------------------------------------------- */
 
 /* Reports the changes from OLDER to NEWER, with those of the points after LOW_NS and up to HIGH_NS. */
-MUST_CHECK static int search(struct timeline *timeline, struct moment *older, struct moment *newer,
-			     int64_t low_ns, int64_t high_ns)
+[[nodiscard]] static int search(struct timeline *timeline, struct moment *older,
+				struct moment *newer, int64_t low_ns, int64_t high_ns)
 {
 	CLEANUP(moment_done) struct moment kept = {};
 	int64_t first_ns = 0; /* where the misses began */
@@ -411,8 +413,8 @@ MUST_CHECK static int search(struct timeline *timeline, struct moment *older, st
 }
 
 /* Reports CHANGES, which may be none, or the finer steps that the bucket has between the two states. */
-MUST_CHECK static int cross(struct timeline *timeline, struct moment *older, struct moment *newer,
-			    struct inventory *changes)
+[[nodiscard]] static int cross(struct timeline *timeline, struct moment *older,
+			       struct moment *newer, struct inventory *changes)
 {
 	const int64_t low_ns = MAX(older->time_ns, timeline->oldest_ns - 1);
 	const int64_t high_ns = MIN(newer->time_ns - 1, timeline->newest_ns);
@@ -428,7 +430,7 @@ struct run {
 	struct moment *newest, *oldest;
 };
 
-MUST_CHECK static int step_back(struct timeline *timeline, struct run *run, struct moment *older)
+[[nodiscard]] static int step_back(struct timeline *timeline, struct run *run, struct moment *older)
 {
 	CLEANUP(inventory_done) struct inventory changes = {};
 

@@ -27,7 +27,7 @@ struct timeline {
 
 /* All return -errno on failure. If the bucket fails, they log that and go on with the snapshots. */
 
-MUST_CHECK int timeline_open(struct timeline *timeline, struct reterr *err);
+[[nodiscard]] int timeline_open(struct timeline *timeline, struct reterr *err);
 void timeline_close(struct timeline *timeline);
 static inline struct moment *timeline_present(const struct timeline *timeline)
 {
@@ -35,7 +35,7 @@ static inline struct moment *timeline_present(const struct timeline *timeline)
 }
 
 /* Calls FN for each change after SINCE_NS, newest first. Returns 1 if FN has stopped it, else 0. */
-MUST_CHECK int timeline_walk(struct timeline *timeline, int64_t since_ns);
+[[nodiscard]] int timeline_walk(struct timeline *timeline, int64_t since_ns);
 /*
  * Finds the saved state with the greatest time that is not after AT_NS. Listings cut times to seconds,
  * so a whole second stands for its first snapshot, if it has one. RET starts zeroed. Returns whether
@@ -43,7 +43,7 @@ MUST_CHECK int timeline_walk(struct timeline *timeline, int64_t since_ns);
  */
 bool timeline_at(struct timeline *timeline, int64_t at_ns, struct moment *ret);
 /* The same among the snapshots of an open TREE. Returns 1, 0 or -errno. */
-MUST_CHECK int timeline_at_in_tree(struct tree *tree, int64_t at_ns, struct moment *ret);
+[[nodiscard]] int timeline_at_in_tree(struct tree *tree, int64_t at_ns, struct moment *ret);
 /* Both return nullptr if there is none. The second finds the greatest time that is not after AT_NS. */
 const struct moment *timeline_snapshot(const struct timeline *timeline, const char *name);
 const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64_t at_ns);

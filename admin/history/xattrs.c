@@ -9,7 +9,7 @@
 #include "base/array.h"
 #include "fs/core/files/xattr.h"
 
-MUST_CHECK static int load_one(const char *path, const char *name, struct export_entry *entry)
+[[nodiscard]] static int load_one(const char *path, const char *name, struct export_entry *entry)
 {
 	char value[XATTR_SIZE_MAX];
 

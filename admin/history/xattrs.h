@@ -5,8 +5,8 @@
 #include "admin/export/entry.h"
 
 /* Adds those of PATH, which may be a symbolic link, to ENTRY. */
-MUST_CHECK int xattrs_load(const char *path, struct export_entry *entry);
+[[nodiscard]] int xattrs_load(const char *path, struct export_entry *entry);
 /* Removes those from the open file FD that WANTED lacks. */
-MUST_CHECK int xattrs_remove_others(int fd, const struct export_entry *wanted);
+[[nodiscard]] int xattrs_remove_others(int fd, const struct export_entry *wanted);
 
 #endif

@@ -18,15 +18,16 @@ struct nfs_directory {
 };
 
 /* PATH must be an ordinary directory below the top of a mount. */
-MUST_CHECK int nfs_directory_find(const char *path, struct nfs_directory *ret, struct reterr *err);
+[[nodiscard]] int nfs_directory_find(const char *path, struct nfs_directory *ret,
+				     struct reterr *err);
 /* The identity of what is at its path now. -errno. */
-MUST_CHECK int nfs_directory_identify(const struct nfs_directory *directory, uint64_t *ret);
+[[nodiscard]] int nfs_directory_identify(const struct nfs_directory *directory, uint64_t *ret);
 /* Whether this process can export it safely now: checks privileges and mount options. */
-MUST_CHECK int nfs_directory_check(const struct nfs_directory *directory, struct reterr *err);
+[[nodiscard]] int nfs_directory_check(const struct nfs_directory *directory, struct reterr *err);
 /* Searches all of it. -ENOTSUP a file has an ACL that its mode does not express. */
-MUST_CHECK int nfs_directory_check_no_acl(const struct nfs_directory *directory,
-					  struct reterr *err);
+[[nodiscard]] int nfs_directory_check_no_acl(const struct nfs_directory *directory,
+					     struct reterr *err);
 /* Creates NFS_STATE, and removes what killed servers left there. Only the leader can. */
-MUST_CHECK int nfs_directory_prepare(const struct nfs_directory *directory, struct reterr *err);
+[[nodiscard]] int nfs_directory_prepare(const struct nfs_directory *directory, struct reterr *err);
 
 #endif

@@ -27,15 +27,15 @@ struct ganesha {
 };
 
 /* Searches PATH. -ENOENT, and ERR says what to install. */
-MUST_CHECK int ganesha_find(struct ganesha *ret, struct reterr *err);
+[[nodiscard]] int ganesha_find(struct ganesha *ret, struct reterr *err);
 /* A write error stays in OUT. */
 void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export *export,
 			  FILE *out);
 /* Call once, in the supervisor. The files have no names, and stay open. */
-MUST_CHECK int ganesha_create_files(struct ganesha *ganesha);
+[[nodiscard]] int ganesha_create_files(struct ganesha *ganesha);
 /* Call in the process that then executes ARGV. */
-MUST_CHECK int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export,
-			       struct reterr *err);
+[[nodiscard]] int ganesha_prepare(struct ganesha *ganesha, const struct nfs_export *export,
+				  struct reterr *err);
 /* 0: none runs. */
 pid_t ganesha_pid(const struct ganesha *ganesha);
 /* Whether a server that answers has started without its export. */
@@ -46,8 +46,8 @@ bool ganesha_kill(const struct ganesha *ganesha);
 /* server.c: the loop of `protofs nfs`. It supervises Ganesha, and tells the daemon whether it answers. */
 
 /* Whether the server could start on this machine. Every start checks this again. */
-MUST_CHECK int nfs_server_check(const struct nfs_export *export, struct reterr *err);
+[[nodiscard]] int nfs_server_check(const struct nfs_export *export, struct reterr *err);
 /* As supervisor_run(). */
-MUST_CHECK int nfs_server_run(struct ganesha *ganesha, struct nfs_export *export);
+[[nodiscard]] int nfs_server_run(struct ganesha *ganesha, struct nfs_export *export);
 
 #endif

@@ -25,12 +25,12 @@ struct nfs_address {
 bool nfs_has_ipv6(void);
 
 /* Parses IP, IP:PORT or [IP]:PORT, where the IP "*" stands for all. -EINVAL. */
-MUST_CHECK int nfs_address_parse(const char *text, struct nfs_address *ret, struct reterr *err);
+[[nodiscard]] int nfs_address_parse(const char *text, struct nfs_address *ret, struct reterr *err);
 /* Whether a server could listen there now. */
-MUST_CHECK int nfs_address_check(const struct nfs_address *address, struct reterr *err);
+[[nodiscard]] int nfs_address_check(const struct nfs_address *address, struct reterr *err);
 
 /* Parses addresses and networks between commas or spaces, and appends them to a LIST for Ganesha. */
-MUST_CHECK int nfs_clients_add(struct buf *list, const char *text, struct reterr *err);
+[[nodiscard]] int nfs_clients_add(struct buf *list, const char *text, struct reterr *err);
 
 /* Tests an NFS server with calls of the nullptr procedure. Initially, FD is -1. */
 struct nfs_probe {

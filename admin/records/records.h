@@ -22,10 +22,10 @@ struct records_item {
 };
 
 /* Borrows TARGET and ERR, in which all functions describe a failure. Close RET also after one. */
-MUST_CHECK int records_open(struct target *target, struct reterr *err, struct records **ret);
+[[nodiscard]] int records_open(struct target *target, struct reterr *err, struct records **ret);
 /* The same for reading TREE, which may be a snapshot's. */
-MUST_CHECK int records_open_tree(struct engine *engine, struct tree *tree, struct reterr *err,
-				 struct records **ret);
+[[nodiscard]] int records_open_tree(struct engine *engine, struct tree *tree, struct reterr *err,
+				    struct records **ret);
 void records_close(struct records **records); /* for CLEANUP; *RECORDS may be nullptr */
 
 /*
@@ -35,17 +35,17 @@ void records_close(struct records **records); /* for CLEANUP; *RECORDS may be nu
  * a directory that has entries stays, so that old changes can be repeated.
  * Returns how many of the COUNT items it has applied, which is at least one, or -errno.
  */
-MUST_CHECK int records_put(struct records *records, struct records_item *items, size_t count);
+[[nodiscard]] int records_put(struct records *records, struct records_item *items, size_t count);
 /* Makes them durable. Fails if a failover may have lost one. */
-MUST_CHECK int records_sync(struct records *records);
+[[nodiscard]] int records_sync(struct records *records);
 
 /*
  * Calls FN once for each record and directory that exists throughout, until FN fails. A directory
  * precedes its entries. Its records are in the order of writing, within each million or so.
  */
 typedef int records_fn(void *arg, const struct records_item *item);
-MUST_CHECK int records_each(struct records *records, records_fn *fn, void *arg);
+[[nodiscard]] int records_each(struct records *records, records_fn *fn, void *arg);
 /* Calls FN for the record PATH. -ENOENT. */
-MUST_CHECK int records_get(struct records *records, const char *path, records_fn *fn, void *arg);
+[[nodiscard]] int records_get(struct records *records, const char *path, records_fn *fn, void *arg);
 
 #endif

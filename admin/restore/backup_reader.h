@@ -11,18 +11,19 @@
 struct backup_reader;
 
 /* Borrows FROM, and DIR, whose point is chosen. */
-MUST_CHECK int backup_reader_new(const struct backup_dir *dir, struct restore_from *from,
-				 struct backup_reader **ret, struct reterr *err);
+[[nodiscard]] int backup_reader_new(const struct backup_dir *dir, struct restore_from *from,
+				    struct backup_reader **ret, struct reterr *err);
 void backup_reader_free(struct backup_reader *reader); /* accepts nullptr */
 
-MUST_CHECK int backup_reader_list(struct backup_reader *reader, restore_segment_fn *fn, void *arg,
-				  struct reterr *err);
-MUST_CHECK int backup_reader_read(struct backup_reader *reader, const struct segment_range *range,
-				  void *data, struct reterr *err);
-MUST_CHECK int backup_reader_coverage(struct backup_reader *reader, const struct uuid *segment,
-				      struct restore_coverage *ret, struct reterr *err);
-MUST_CHECK int backup_reader_read_raw(struct backup_reader *reader,
-				      const struct segment_range *range, void *data, size_t *ret,
-				      struct reterr *err);
+[[nodiscard]] int backup_reader_list(struct backup_reader *reader, restore_segment_fn *fn,
+				     void *arg, struct reterr *err);
+[[nodiscard]] int backup_reader_read(struct backup_reader *reader,
+				     const struct segment_range *range, void *data,
+				     struct reterr *err);
+[[nodiscard]] int backup_reader_coverage(struct backup_reader *reader, const struct uuid *segment,
+					 struct restore_coverage *ret, struct reterr *err);
+[[nodiscard]] int backup_reader_read_raw(struct backup_reader *reader,
+					 const struct segment_range *range, void *data, size_t *ret,
+					 struct reterr *err);
 
 #endif

@@ -22,12 +22,12 @@ struct portable_files {
 };
 
 /* With FILES, regular files stay holes, and FILES records where their data is. */
-MUST_CHECK int portable_files_load(const struct portable_copy *copy, struct restore_from *from,
-				   struct tree *tree, struct portable_files *files,
-				   struct reterr *err);
+[[nodiscard]] int portable_files_load(const struct portable_copy *copy, struct restore_from *from,
+				      struct tree *tree, struct portable_files *files,
+				      struct reterr *err);
 /* Returns a descriptor for the data of INODE, which is borrowed until the next call; or -errno. */
-MUST_CHECK int portable_files_open(struct portable_files *files, const struct portable_copy *copy,
-				   uint64_t inode);
+[[nodiscard]] int portable_files_open(struct portable_files *files,
+				      const struct portable_copy *copy, uint64_t inode);
 void portable_files_done(struct portable_files *files);
 
 /* The attributes of a file. FOR_STORE, only root keeps other owners, as with cp. */
@@ -39,8 +39,8 @@ struct tree_attr portable_files_attr(const struct stat *st, bool for_store);
  * The segments of POINT are sorted by UUID. A missing name is a flaw of FROM. A name that POINT does
  * not list is kept if its atom is.
  */
-MUST_CHECK int portable_names_load(const struct portable_copy *copy, const struct point_file *point,
-				   struct restore_from *from, struct tree *tree,
-				   struct reterr *err);
+[[nodiscard]] int portable_names_load(const struct portable_copy *copy,
+				      const struct point_file *point, struct restore_from *from,
+				      struct tree *tree, struct reterr *err);
 
 #endif

@@ -18,12 +18,13 @@ struct restore_result {
  * fails unless FROM allows data loss. After a failure, the store must be discarded. CLOUD is nullptr,
  * or uploads the segments of E.
  */
-MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct store_cloud *cloud,
-			   struct restore_result *ret, struct reterr *err);
+[[nodiscard]] int restore_run(struct restore_from *from, struct engine *e,
+			      struct store_cloud *cloud, struct restore_result *ret,
+			      struct reterr *err);
 
 /* Reads and logs the same as restore_run(), but stores nothing. A loss is no error. */
-MUST_CHECK int restore_check(struct restore_from *from, struct restore_result *ret,
-			     struct reterr *err);
+[[nodiscard]] int restore_check(struct restore_from *from, struct restore_result *ret,
+				struct reterr *err);
 
 /* restore_store.c: creates a store with the data and the properties of a restore's source. */
 
@@ -31,7 +32,8 @@ MUST_CHECK int restore_check(struct restore_from *from, struct restore_result *r
  * With a bucket in SETTINGS, it uploads and evicts meanwhile. All manifests but the last have
  * MARK_RESTORING, so nobody can open the bucket before it is complete. -EEXIST the bucket is not empty.
  */
-MUST_CHECK int restore_store(struct restore_from *from, const char *path, struct settings *settings,
-			     struct restore_result *ret, struct reterr *err);
+[[nodiscard]] int restore_store(struct restore_from *from, const char *path,
+				struct settings *settings, struct restore_result *ret,
+				struct reterr *err);
 
 #endif

@@ -11,7 +11,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/model/layout.h"
 #include "base/model/lineage.h"
 #include "base/reterr.h"
@@ -114,28 +113,28 @@ struct restore_from {
 /* ---- For the commands ------------------------------------------------------------------------ */
 
 /* Reads RANGE, with zeros for its lost bytes. */
-MUST_CHECK int restore_from_read(struct restore_from *from, const struct segment_range *range,
-				 void *data, struct reterr *err);
+[[nodiscard]] int restore_from_read(struct restore_from *from, const struct segment_range *range,
+				    void *data, struct reterr *err);
 /* The same, but RET counts the bytes before the first lost one. -EBADMSG there are none. */
-MUST_CHECK int restore_from_read_intact(struct restore_from *from,
-					const struct segment_range *range, void *data, size_t *ret,
-					struct reterr *err);
+[[nodiscard]] int restore_from_read_intact(struct restore_from *from,
+					   const struct segment_range *range, void *data,
+					   size_t *ret, struct reterr *err);
 /* After RANGE was read: records its bytes that have no checksum, and adds their number to BYTES. */
-MUST_CHECK int restore_from_note_unverified(struct restore_from *from,
-					    const struct segment_range *range, uint64_t *bytes,
-					    struct reterr *err);
+[[nodiscard]] int restore_from_note_unverified(struct restore_from *from,
+					       const struct segment_range *range, uint64_t *bytes,
+					       struct reterr *err);
 /*
  * Adds to E, which has all segments, what FROM keeps outside of them. E then becomes portable.
  * In any case, E gets the features of FROM that mark its tree.
  */
-MUST_CHECK int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
-				     struct reterr *err);
+[[nodiscard]] int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
+					struct reterr *err);
 /*
  * Opens a read-only engine in memory that has all segments, and reads them on demand. Call it once.
  * The engine lives until CLOSE.
  */
-MUST_CHECK int restore_from_view(struct restore_from *from, struct engine **ret,
-				 struct reterr *err);
+[[nodiscard]] int restore_from_view(struct restore_from *from, struct engine **ret,
+				    struct reterr *err);
 /*
  * An engine reads whole pages, so it fails beside a lost range that it does not know yet. This tells it
  * the ranges that its reads have found. Returns whether a failed read is worth repeating. Accepts nullptr.
@@ -150,46 +149,48 @@ enum restore_flaw {
 };
 
 /* Logs and records damage other than a range of bytes. */
-void restore_from_flaw(struct restore_from *from, enum restore_flaw kind, const char *format, ...)
-	PRINTF_LIKE(3, 4);
+[[gnu::format(printf, 3, 4)]] void restore_from_flaw(struct restore_from *from,
+						     enum restore_flaw kind, const char *format,
+						     ...);
 /* Records RANGE as lost. If that is new, logs WHY, which may be nullptr. -E2BIG, -ENOMEM. */
-MUST_CHECK int restore_from_lose(struct restore_from *from, const struct segment_range *range,
-				 const char *why);
+[[nodiscard]] int restore_from_lose(struct restore_from *from, const struct segment_range *range,
+				    const char *why);
 void restore_from_done(struct restore_from *from);
 
 /* ---- Opening --------------------------------------------------------------------------------- */
 
 /* -ERANGE no point is as old as OPTIONS ask; -ERR_NO_BACKUP DIR is no backup. */
-MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options *options,
-				   struct reterr *err, struct restore_from **ret);
+[[nodiscard]] int restore_from_backup(const char *dir, const struct restore_options *options,
+				      struct reterr *err, struct restore_from **ret);
 /* The same for a copy of a mount without its log, which restore_from_backup() recognizes. */
-MUST_CHECK int restore_from_portable(const char *dir, const struct restore_options *options,
-				     struct reterr *err, struct restore_from **ret);
+[[nodiscard]] int restore_from_portable(const char *dir, const struct restore_options *options,
+					struct reterr *err, struct restore_from **ret);
 /* Only reads the bucket. SETTINGS have its URL and format, and are borrowed until the close. */
-MUST_CHECK int restore_from_bucket(const struct settings *settings,
-				   const struct restore_options *options, struct reterr *err,
-				   struct restore_from **ret);
+[[nodiscard]] int restore_from_bucket(const struct settings *settings,
+				      const struct restore_options *options, struct reterr *err,
+				      struct restore_from **ret);
 /* The same, but if its manifests are damaged, that is a flaw, and the state is rebuilt. */
-MUST_CHECK int restore_from_bucket_remains(const struct settings *settings,
-					   const struct restore_options *options,
-					   struct reterr *err, struct restore_from **ret);
+[[nodiscard]] int restore_from_bucket_remains(const struct settings *settings,
+					      const struct restore_options *options,
+					      struct reterr *err, struct restore_from **ret);
 /* If DIR is a bucket, or a download of one, sets its URL in SETTINGS. -EEXIST it is a backup too. */
-MUST_CHECK int restore_find_bucket(const char *dir, struct settings *settings, struct reterr *err);
+[[nodiscard]] int restore_find_bucket(const char *dir, struct settings *settings,
+				      struct reterr *err);
 
 struct block_store;
 struct restore_point;
 /* Finds the point of REMOTE that OPTIONS select, and warns of its missing ranges. */
-MUST_CHECK int restore_choose_point(struct block_store *remote,
-				    const struct restore_options *options, struct reterr *err,
-				    struct restore_point *ret);
+[[nodiscard]] int restore_choose_point(struct block_store *remote,
+				       const struct restore_options *options, struct reterr *err,
+				       struct restore_point *ret);
 
 /*
  * For a clone: names the losses of POINT as a restore would, and fails unless there are none or OPTIONS allow
  * them. If they do, it downloads every object. POINT gains the corrupt ranges, and may change its
  * root. Returns 1 if POINT differs from what the manifests say, else 0.
  */
-MUST_CHECK int restore_examine_point(const struct settings *settings,
-				     const struct restore_options *options,
-				     struct restore_point *point, struct reterr *err);
+[[nodiscard]] int restore_examine_point(const struct settings *settings,
+					const struct restore_options *options,
+					struct restore_point *point, struct reterr *err);
 
 #endif

@@ -72,7 +72,7 @@ static void name_absent(const struct restore_from *from, struct engine *e)
 	if (tree_open(e, &options, nullptr, &tree) < 0 || tree_missing_ranges(tree, &missing) < 0 ||
 	    tree_owners(tree, &missing, log_lost, &naming) < 0)
 		log_warning("cannot list all affected files");
-	(void)!tree_close(tree, nullptr); /* it was only read */
+	(void)tree_close(tree, nullptr); /* it was only read */
 }
 
 static int log_unverified(void *arg, const struct tree_owner *owner)
@@ -155,7 +155,7 @@ int restore_loss_name(struct restore_from *from, struct engine *e, struct reterr
 	int r = tree_open(e, &options, &cause, &tree);
 	if (r == 0) {
 		r = examine(&naming, e, tree, &cause);
-		(void)!tree_close(tree, nullptr); /* it was only read */
+		(void)tree_close(tree, nullptr); /* it was only read */
 	}
 	if (r < 0 && r != -EBADMSG)
 		return reterr_set(why, r, "%s", store_why(&cause, r));

@@ -14,8 +14,8 @@ struct store_cloud;
 bool salvage_is_damage(int r);
 
 /* Reads all of RANGE from CLOUD, with zeros for the lost ranges of POINT. */
-MUST_CHECK int salvage_read(struct store_cloud *cloud, const struct restore_point *point,
-			    const struct segment_range *range, void *data, struct reterr *err);
+[[nodiscard]] int salvage_read(struct store_cloud *cloud, const struct restore_point *point,
+			       const struct segment_range *range, void *data, struct reterr *err);
 
 /* What a corrupt object costs. */
 enum salvage_unit {
@@ -24,20 +24,20 @@ enum salvage_unit {
 };
 
 /* Downloads SEGMENT. Logs its corrupt objects, and adds their bytes to the lost ranges of POINT. */
-MUST_CHECK int salvage_verify(struct store_cloud *cloud, struct restore_point *point,
-			      const struct restore_segment *segment, enum salvage_unit unit,
-			      struct reterr *err);
+[[nodiscard]] int salvage_verify(struct store_cloud *cloud, struct restore_point *point,
+				 const struct restore_segment *segment, enum salvage_unit unit,
+				 struct reterr *err);
 
 /* Gives the unlisted segments of POINT their classes, and drops logs that must not be replayed. */
-MUST_CHECK int salvage_classify(struct block_store *remote, struct restore_point *point,
-				struct reterr *err);
+[[nodiscard]] int salvage_classify(struct block_store *remote, struct restore_point *point,
+				   struct reterr *err);
 
 /* Opens a store in memory that shows POINT. End it with store_abandon(). */
-MUST_CHECK int salvage_open(struct store_cloud *cloud, const struct restore_point *point,
-			    struct reterr *err, struct store *ret);
+[[nodiscard]] int salvage_open(struct store_cloud *cloud, const struct restore_point *point,
+			       struct reterr *err, struct store *ret);
 
 /* Adds, as lost, the segments that the tree needs and that vanished together with their manifests. */
-MUST_CHECK int salvage_add_vanished(struct store_cloud *cloud, struct restore_point *point,
-				    struct reterr *err);
+[[nodiscard]] int salvage_add_vanished(struct store_cloud *cloud, struct restore_point *point,
+				       struct reterr *err);
 
 #endif

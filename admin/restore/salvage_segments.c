@@ -158,7 +158,7 @@ static int find_referenced(struct store_cloud *cloud, const struct restore_point
 	r = tree_open(store.engine, &options, &why, &tree);
 	if (r == 0) {
 		r = tree_missing(tree, ret);
-		(void)!tree_close(tree, nullptr); /* it was only read */
+		(void)tree_close(tree, nullptr); /* it was only read */
 	}
 	store_abandon(&store);
 	return r < 0 ? reterr_set(err, r, "cannot read the files' metadata: %s", store_why(&why, r))

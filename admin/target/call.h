@@ -9,24 +9,24 @@
  * Every failure sets CALL's error. -ECANCELED an unmount or a role change has left the outcome unknown;
  * -ENOSYS the daemon is too old; -EACCES and -EROFS as the row's permission says.
  */
-MUST_CHECK int target_call(struct target *target, struct call *call);
+[[nodiscard]] int target_call(struct target *target, struct call *call);
 
 /* As engine_root_prune(). Any user who can list the roots may ask for a dry run. */
-MUST_CHECK int target_prune(struct target *target, uint64_t keep_from, bool dry_run,
-			    uint64_t *ret_dropped, struct reterr *err);
+[[nodiscard]] int target_prune(struct target *target, uint64_t keep_from, bool dry_run,
+			       uint64_t *ret_dropped, struct reterr *err);
 /* As bookmark_add() and bookmark_find(). -ENODATA: the target keeps none, or not for this user. */
-MUST_CHECK int target_bookmark_add(struct target *target, uint64_t previous, uint64_t *ret);
-MUST_CHECK int target_bookmark_find(struct target *target, uint64_t bookmark);
+[[nodiscard]] int target_bookmark_add(struct target *target, uint64_t previous, uint64_t *ret);
+[[nodiscard]] int target_bookmark_find(struct target *target, uint64_t bookmark);
 
 /* ---- For the implementations of target_ops.call ---- */
 
-MUST_CHECK int target_direct_call(struct target *target, struct call *call);
-MUST_CHECK int target_mount_call(struct target *target, struct call *call);
+[[nodiscard]] int target_direct_call(struct target *target, struct call *call);
+[[nodiscard]] int target_mount_call(struct target *target, struct call *call);
 /* As call_host.collect. It also takes a damaged tree, and closes it. */
-MUST_CHECK int target_direct_collect(struct target *target, struct collection *run,
-				     struct call *call);
+[[nodiscard]] int target_direct_collect(struct target *target, struct collection *run,
+					struct call *call);
 /* Makes a call about a bookmark through its attribute, which needs no access to .ctl/. */
-MUST_CHECK int target_mount_bookmark(struct target *target, struct call *call);
+[[nodiscard]] int target_mount_bookmark(struct target *target, struct call *call);
 /* Passes the lines of TEXT, which has SIZE bytes, to CALL as findings. */
 void target_call_deliver(const struct call *call, char *text, size_t size);
 /* Explain that the daemon is too old (-ENOSYS), and a failure R of the mount itself. */

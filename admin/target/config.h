@@ -7,17 +7,17 @@
 struct settings;
 
 /* Appends "NAME\tVALUE\tSOURCE\n" for every setting. */
-MUST_CHECK int target_config_get(struct target *target, struct buf *ret, struct reterr *err);
+[[nodiscard]] int target_config_get(struct target *target, struct buf *ret, struct reterr *err);
 /*
  * Applies all lines "NAME=VALUE" of TEXT or none, and waits until they are durable and uploaded.
  * Needs TARGET_UPLOAD. -EINVAL a value does not fit this store.
  */
-MUST_CHECK int target_config_set(struct target *target, const char *text, struct reterr *err);
+[[nodiscard]] int target_config_set(struct target *target, const char *text, struct reterr *err);
 /*
  * Saves CHANGES of this machine's settings in the cloud.conf of the store at PATH, and resolves them.
  * -EINVAL a value does not fit it.
  */
-MUST_CHECK int target_config_set_machine(const char *path, struct settings *changes,
-					 struct reterr *err);
+[[nodiscard]] int target_config_set_machine(const char *path, struct settings *changes,
+					    struct reterr *err);
 
 #endif

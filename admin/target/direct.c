@@ -71,7 +71,7 @@ static void free_direct(struct direct *direct)
 static int direct_close(struct target *target, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	(void)!tree_close(direct->tree, nullptr); /* its changes have been synced */
+	(void)tree_close(direct->tree, nullptr); /* its changes have been synced */
 	int r = store_end(&direct->store, 0, err);
 	free_direct(direct);
 	return r;

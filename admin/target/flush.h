@@ -4,13 +4,12 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "process/json_reader.h"
 
 enum flush_mode { FLUSH_ONLY, FLUSH_FOR_UNMOUNT /* includes the checkpoint of the unmount */ };
 
 /* Shows progress, logs any failure, and returns an exit code. A signal ends only the wait. */
-MUST_CHECK int flush_mount(const char *mountpoint, enum flush_mode mode);
+[[nodiscard]] int flush_mount(const char *mountpoint, enum flush_mode mode);
 /* Whether CLOUD, that member of stats.json, shows an upload that fails or is paused. */
 bool flush_is_stalled(yajl_val cloud);
 

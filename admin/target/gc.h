@@ -6,7 +6,7 @@
 #include "fs/collect/collect.h"
 
 /* As collect_run(). */
-MUST_CHECK int target_gc(struct target *target, const struct collect_options *options,
-			 struct collect_result *ret, struct reterr *err);
+[[nodiscard]] int target_gc(struct target *target, const struct collect_options *options,
+			    struct collect_result *ret, struct reterr *err);
 
 #endif

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct format_check;
@@ -21,21 +20,21 @@ struct source {
 };
 
 /* Errors of open(2), and -EISDIR. All functions describe a failure in ERR. */
-MUST_CHECK int source_open(const char *name, uint8_t format, struct source *ret,
-			   struct reterr *err);
+[[nodiscard]] int source_open(const char *name, uint8_t format, struct source *ret,
+			      struct reterr *err);
 void source_close(struct source *source); /* accepts a zeroed one */
 
 /*
  * The next bytes, at most SIZE; RET is 0 at the end. -EBADMSG they are not of the format; -EIO and
  * other errors of read(2); -EINTR a signal.
  */
-MUST_CHECK int source_next(struct source *source, void *data, size_t size, size_t *ret,
-			   struct reterr *err);
+[[nodiscard]] int source_next(struct source *source, void *data, size_t size, size_t *ret,
+			      struct reterr *err);
 
 /* Validates a sized input and rewinds it. Later reads skip the validation. -EBADMSG as above. */
-MUST_CHECK int source_check(struct source *source, struct reterr *err);
+[[nodiscard]] int source_check(struct source *source, struct reterr *err);
 
 /* Exactly SIZE bytes at OFFSET of a sized source. -ENODATA it became shorter. No check. */
-MUST_CHECK int source_read_at(struct source *source, void *data, size_t size, uint64_t offset);
+[[nodiscard]] int source_read_at(struct source *source, void *data, size_t size, uint64_t offset);
 
 #endif

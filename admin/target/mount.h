@@ -61,7 +61,8 @@ const char *target_mount_atoms_path(const struct mounted *mounted, const char *d
 /* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
 /* Writes COMMAND to the control file PATH. */
-MUST_CHECK int target_mount_command(struct target *target, const char *path, const char *command);
+[[nodiscard]] int target_mount_command(struct target *target, const char *path,
+				       const char *command);
 
 /* The cause of the failure R, a -errno: that of this thread's last request. May be empty. */
 void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size);
@@ -78,23 +79,23 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 
 /* ---- mount_atoms.c and mount_roots.c --------------------------------------------------------- */
 
-MUST_CHECK int target_mount_put(struct target *target, struct source *source,
-				struct engine_pointer *ret, struct reterr *err);
-MUST_CHECK int target_mount_sync(struct target *target, struct reterr *err);
-MUST_CHECK int target_mount_resolve(struct target *target, const char *name,
-				    struct engine_pointer *ret, struct reterr *err);
-MUST_CHECK int target_mount_cat(struct target *target, const struct engine_pointer *pointer,
-				enum target_form form, int out, struct reterr *err);
-MUST_CHECK int target_mount_atoms(struct target *target, const struct uuid *segment,
-				  target_atom_fn *fn, void *arg, struct reterr *err);
-MUST_CHECK int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
-				  struct reterr *err);
-MUST_CHECK int target_mount_root(struct target *target, uint64_t seq, struct engine_root *ret,
-				 struct reterr *err);
-MUST_CHECK int target_mount_root_whole(struct target *target, struct engine_root *ret,
-				       struct reterr *err);
-MUST_CHECK int target_mount_publish(struct target *target, uint64_t expected,
-				    const struct engine_root *wanted, struct engine_root *ret,
+[[nodiscard]] int target_mount_put(struct target *target, struct source *source,
+				   struct engine_pointer *ret, struct reterr *err);
+[[nodiscard]] int target_mount_sync(struct target *target, struct reterr *err);
+[[nodiscard]] int target_mount_resolve(struct target *target, const char *name,
+				       struct engine_pointer *ret, struct reterr *err);
+[[nodiscard]] int target_mount_cat(struct target *target, const struct engine_pointer *pointer,
+				   enum target_form form, int out, struct reterr *err);
+[[nodiscard]] int target_mount_atoms(struct target *target, const struct uuid *segment,
+				     target_atom_fn *fn, void *arg, struct reterr *err);
+[[nodiscard]] int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
+				     struct reterr *err);
+[[nodiscard]] int target_mount_root(struct target *target, uint64_t seq, struct engine_root *ret,
 				    struct reterr *err);
+[[nodiscard]] int target_mount_root_whole(struct target *target, struct engine_root *ret,
+					  struct reterr *err);
+[[nodiscard]] int target_mount_publish(struct target *target, uint64_t expected,
+				       const struct engine_root *wanted, struct engine_root *ret,
+				       struct reterr *err);
 
 #endif

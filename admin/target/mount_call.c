@@ -55,12 +55,12 @@ void target_call_deliver(const struct call *call, char *text, size_t size)
 	}
 }
 
-MUST_CHECK static int send_frame(int fd, struct call_frame *frame)
+[[nodiscard]] static int send_frame(int fd, struct call_frame *frame)
 {
 	return ioctl(fd, CALL_FRAME, frame) < 0 ? -errno : 0;
 }
 
-MUST_CHECK static int feed(int fd, const char *input)
+[[nodiscard]] static int feed(int fd, const char *input)
 {
 	int r = 0;
 
@@ -74,7 +74,7 @@ MUST_CHECK static int feed(int fd, const char *input)
 	return r;
 }
 
-MUST_CHECK static int poll_once(struct exchange *exchange, struct call_frame *ret)
+[[nodiscard]] static int poll_once(struct exchange *exchange, struct call_frame *ret)
 {
 	const struct call *call = exchange->call;
 
@@ -93,12 +93,12 @@ static uint64_t keep_polling(void *arg)
 {
 	struct call_frame frame;
 
-	(void)!poll_once(arg, &frame); /* the last poll reports a failure */
+	(void)poll_once(arg, &frame); /* the last poll reports a failure */
 	return POLL_MS;
 }
 
 /* Returns the result of CALL_RUN itself, which may be that of an interruption. */
-MUST_CHECK static int run(struct exchange *exchange)
+[[nodiscard]] static int run(struct exchange *exchange)
 {
 	const struct call *call = exchange->call;
 	const struct call_row *row = call_row(call->id);
@@ -117,7 +117,7 @@ MUST_CHECK static int run(struct exchange *exchange)
 	return r;
 }
 
-MUST_CHECK static int read_output(int fd, struct buf *out, uint8_t *chunk)
+[[nodiscard]] static int read_output(int fd, struct buf *out, uint8_t *chunk)
 {
 	size_t got = TARGET_MOUNT_CHUNK_SIZE;
 	int r = 0;
@@ -137,7 +137,7 @@ static int mount_error(int r)
 }
 
 /* Sets the call's error only if the daemon has sent one. */
-MUST_CHECK static int converse(struct mounted *mounted, struct exchange *exchange)
+[[nodiscard]] static int converse(struct mounted *mounted, struct exchange *exchange)
 {
 	struct call *call = exchange->call;
 	struct call_frame last;
@@ -176,7 +176,7 @@ int target_mount_bookmark(struct target *target, struct call *call)
 	return text[0] ? decimal_parse_digits(text, &params->result) : -ENODATA;
 }
 
-MUST_CHECK static int call_once(struct target *target, struct exchange *exchange)
+[[nodiscard]] static int call_once(struct target *target, struct exchange *exchange)
 {
 	struct call *call = exchange->call;
 	const int mode = call_row(call->id)->permission >= CALL_IF_WRITABLE ? O_RDWR : O_RDONLY;

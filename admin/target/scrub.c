@@ -67,8 +67,8 @@ static void step_by_reading(struct target *target, struct scrub_step *step)
 	const uint64_t before = count_unreadable(target, step, ENGINE_PAGE_SIZE);
 	(void)snprintf(command, sizeof(command), "repair %s %" PRIu64 " %" PRIu64,
 		       uuid_format(&range->segment, uuid), range->from, range->to);
-	(void)!target_mount_command(target, control,
-				    command); /* only another read shows the result */
+	(void)target_mount_command(target, control,
+				   command); /* only another read shows the result */
 	step->found.corrupt = count_unreadable(target, step, ENGINE_PAGE_SIZE);
 	step->found.repaired = before - MIN(before, step->found.corrupt);
 }

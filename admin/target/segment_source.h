@@ -17,8 +17,8 @@ struct target_source {
 };
 
 /* Takes a snapshot of the segment list. */
-MUST_CHECK int target_source_init(struct target_source *ret, struct target *target,
-				  struct reterr *err);
+[[nodiscard]] int target_source_init(struct target_source *ret, struct target *target,
+				     struct reterr *err);
 void target_source_done(struct target_source *source);
 
 #endif

@@ -6,7 +6,6 @@
 #include <stdint.h>
 
 #include "admin/target/target.h"
-#include "base/attr.h"
 
 struct segments {
 	struct target_segment *items;
@@ -15,7 +14,7 @@ struct segments {
 	bool removed;   /* a segment was removed during the listing */
 };
 
-MUST_CHECK int segments_list(struct target *target, struct segments *ret, struct reterr *err);
+[[nodiscard]] int segments_list(struct target *target, struct segments *ret, struct reterr *err);
 /* Sorts them by UUID, as segments_find() requires. That returns nullptr if UUID is not among them. */
 void segments_sort(struct segments *segments);
 const struct target_segment *segments_find(const struct segments *segments,

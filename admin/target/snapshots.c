@@ -75,14 +75,15 @@ static int explain(int r, const char *name, struct reterr *err)
 
 /* ---- Changes --------------------------------------------------------------------------------- */
 
-MUST_CHECK static int writable_tree(struct target *target, struct tree **ret, struct reterr *err)
+[[nodiscard]] static int writable_tree(struct target *target, struct tree **ret, struct reterr *err)
 {
 	const int r = target_direct_tree(target, ret, err);
 
 	return r != 0 ? r : engine_check_writable(target_direct_store(target)->engine, err);
 }
 
-MUST_CHECK static int create(struct target *target, const char *name, bool undo, struct reterr *err)
+[[nodiscard]] static int create(struct target *target, const char *name, bool undo,
+				struct reterr *err)
 {
 	struct call_snapshot params = {.undo = undo};
 	struct call call = {CALL_SNAPSHOT_CREATE, .params = &params, .input = name, .err = err};
@@ -156,8 +157,8 @@ static int count_lost(void *arg, const struct scanned_name *name, const struct e
 }
 
 /* Publishes the root of PAST, and warns of what the snapshot cannot bring back. */
-MUST_CHECK static int revert_root(struct target *target, struct tree *past, struct tree *present,
-				  struct reterr *err)
+[[nodiscard]] static int revert_root(struct target *target, struct tree *past, struct tree *present,
+				     struct reterr *err)
 {
 	struct lost_names lost = {.engine = target_direct_store(target)->engine};
 	struct engine_root root, published = {};
@@ -189,9 +190,9 @@ static void warn_of_atoms(struct tree *past, struct tree *present)
 }
 
 /* The root comes first, so that nothing changes if its atom is missing. */
-MUST_CHECK static int roll_back(struct target *target, struct tree *tree,
-				const struct tree_snapshot *snapshot, bool atoms,
-				struct reterr *err)
+[[nodiscard]] static int roll_back(struct target *target, struct tree *tree,
+				   const struct tree_snapshot *snapshot, bool atoms,
+				   struct reterr *err)
 {
 	struct tree *past;
 
@@ -236,7 +237,7 @@ int target_snapshot_rollback(struct target *target, const char *name, const char
 /* ---- Queries --------------------------------------------------------------------------------- */
 
 /* Makes a CALL whose output consists of NUL-terminated records. */
-MUST_CHECK static int query(struct target *target, struct call *call)
+[[nodiscard]] static int query(struct target *target, struct call *call)
 {
 	const struct buf *records = call->output;
 
@@ -265,8 +266,8 @@ static bool take_field(const char **text, uint64_t *ret)
 	return decimal_take(text, ret) == 0 && *(*text)++ == ' ';
 }
 
-MUST_CHECK static int list(struct target *target, bool with_sizes, target_snapshot_fn *fn,
-			   void *arg, struct reterr *err)
+[[nodiscard]] static int list(struct target *target, bool with_sizes, target_snapshot_fn *fn,
+			      void *arg, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf records = {.max = TREE_REPORT_MAX};
 	struct target_snapshot snapshot;
@@ -370,8 +371,8 @@ static void resolve(void *arg, const struct target_snapshot *snapshot)
 		pair->to_number = snapshot->number;
 }
 
-MUST_CHECK static int read_diff(struct target *target, struct pair *pair, struct buf *ret,
-				struct reterr *err)
+[[nodiscard]] static int read_diff(struct target *target, struct pair *pair, struct buf *ret,
+				   struct reterr *err)
 {
 	int r = list(target, false, resolve, pair, err);
 	if (r < 0)

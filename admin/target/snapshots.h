@@ -19,39 +19,42 @@ const char *target_snapshot_name(const char *prefix, char name[static TARGET_SNA
 bool target_snapshot_name_is_valid(const char *name);
 
 /* As target_open_for() with TARGET_READ. If PATH lies in a snapshot, RESOLVE and records.h read that one. */
-MUST_CHECK int target_snapshot_open_for(const char *path, struct target **ret);
+[[nodiscard]] int target_snapshot_open_for(const char *path, struct target **ret);
 /* Makes RESOLVE and records.h read the snapshot NAME of the mounted TARGET. -ENOENT. */
-MUST_CHECK int target_snapshot_select(struct target *target, const char *name, struct reterr *err);
+[[nodiscard]] int target_snapshot_select(struct target *target, const char *name,
+					 struct reterr *err);
 
-MUST_CHECK int target_snapshot_create(struct target *target, const char *name, struct reterr *err);
-MUST_CHECK int target_snapshot_delete(struct target *target, const char *name, struct reterr *err);
+[[nodiscard]] int target_snapshot_create(struct target *target, const char *name,
+					 struct reterr *err);
+[[nodiscard]] int target_snapshot_delete(struct target *target, const char *name,
+					 struct reterr *err);
 /* Whether the filesystem is known to be portable. */
 bool target_snapshot_holds_names(struct target *target);
 /* Whether the filesystem is known to have undo=yes. */
 bool target_snapshot_has_undo(struct target *target);
 /* TARGET is mounted. With undo=yes, the new snapshot expires like the other undo snapshots. */
-MUST_CHECK int target_snapshot_create_undo(struct target *target, const char *name,
-					   struct reterr *err);
+[[nodiscard]] int target_snapshot_create_undo(struct target *target, const char *name,
+					      struct reterr *err);
 
 /* Calls FN for each snapshot, oldest first. */
 typedef void target_snapshot_fn(void *arg, const struct target_snapshot *snapshot);
-MUST_CHECK int target_snapshot_list(struct target *target, target_snapshot_fn *fn, void *arg,
-				    struct reterr *err);
+[[nodiscard]] int target_snapshot_list(struct target *target, target_snapshot_fn *fn, void *arg,
+				       struct reterr *err);
 
 /* The data bytes that deleting the COUNT snapshots NAMES would free. */
-MUST_CHECK int target_snapshot_freed(struct target *target, char *const *names, size_t count,
-				     uint64_t *ret, struct reterr *err);
+[[nodiscard]] int target_snapshot_freed(struct target *target, char *const *names, size_t count,
+					uint64_t *ret, struct reterr *err);
 
 /* Calls FN with '+', '-' or 'M', in order of path. TO is nullptr for the present. */
 typedef void target_change_fn(void *arg, char change, const char *path);
-MUST_CHECK int target_snapshot_diff(struct target *target, const char *from, const char *to,
-				    target_change_fn *fn, void *arg, struct reterr *err);
+[[nodiscard]] int target_snapshot_diff(struct target *target, const char *from, const char *to,
+				       target_change_fn *fn, void *arg, struct reterr *err);
 
 /*
  * First saves the present as the snapshot SAVE_AS, unless that is nullptr. ATOMS includes the records
  * and the root. Logs what it leaves out. -EBUSY: TARGET is mounted.
  */
-MUST_CHECK int target_snapshot_rollback(struct target *target, const char *name,
-					const char *save_as, bool atoms, struct reterr *err);
+[[nodiscard]] int target_snapshot_rollback(struct target *target, const char *name,
+					   const char *save_as, bool atoms, struct reterr *err);
 
 #endif

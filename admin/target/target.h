@@ -11,7 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 #include "codec/checksum_file.h"
@@ -166,24 +165,25 @@ int target_fail_dead(const struct mountinfo *mount, struct reterr *err);
  * Opens what locate() finds for PATH (borrowed until target_close). Under TARGET_READ nothing is
  * written, not even what recovery would. Returns the exit code. On failure it has logged why.
  */
-MUST_CHECK int target_open_local(const char *path, enum target_access access, struct target **ret);
+[[nodiscard]] int target_open_local(const char *path, enum target_access access,
+				    struct target **ret);
 /* The same, but refuses to read an outdated store in place of the filesystem that a URL names. */
-MUST_CHECK int target_open_for(const char *path, enum target_access access, struct target **ret);
+[[nodiscard]] int target_open_for(const char *path, enum target_access access, struct target **ret);
 /* Whether the store of NAME is unmounted, and another machine has written to its bucket since. */
 bool target_is_outdated(const char *name);
 
 /* The same. With CLAIM, an unmounted store that is to be written first claims its bucket. */
-MUST_CHECK int target_open_claimed(const char *path, enum target_access access, bool claim,
-				   struct target **ret);
+[[nodiscard]] int target_open_claimed(const char *path, enum target_access access, bool claim,
+				      struct target **ret);
 /* Accepts nullptr. Logs a failure. Returns an exit code, which is DONE unless a claimed bucket was not released. */
 int target_close(struct target *target);
 /* Closes TARGET, and returns the exit code for the result R. Logs an error as "cannot VERB 'PATH'". */
 int target_end(struct target *target, int r, const char *verb, const struct reterr *err);
 
 /* Locks the store NAME, and runs acquire_locked() or release_locked(). SETTINGS are options, or nullptr. */
-MUST_CHECK int target_change_owner(const char *name, struct settings *settings,
-				   int (*step)(struct store *store, struct reterr *err),
-				   struct reterr *err);
+[[nodiscard]] int target_change_owner(const char *name, struct settings *settings,
+				      int (*step)(struct store *store, struct reterr *err),
+				      struct reterr *err);
 
 /* An atom as a user gives it: by its pointer, or by its name in atoms/in. */
 struct target_atom {
@@ -192,31 +192,32 @@ struct target_atom {
 };
 
 /* TEXT is a pointer, a name with or without its directory in atoms/, or the path of a record. -EINVAL. */
-MUST_CHECK int target_atom_parse(const char *text, struct target_atom *ret);
+[[nodiscard]] int target_atom_parse(const char *text, struct target_atom *ret);
 /* -ENOENT no atom has that name. */
-MUST_CHECK int target_atom_find(struct target *target, const struct target_atom *atom,
-				struct engine_pointer *ret, struct reterr *err);
+[[nodiscard]] int target_atom_find(struct target *target, const struct target_atom *atom,
+				   struct engine_pointer *ret, struct reterr *err);
 
 /* For the implementations: explains that the newest root is unreadable, and returns -EIO. */
 int target_root_unreadable(struct reterr *err);
 /* Likewise -ENOENT, for a segment of LENGTH bytes. */
 int target_no_atom(uint64_t offset, uint64_t length, struct reterr *err);
 /* The newest root, RET->seq 0 if there is none. */
-MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret,
-				  struct reterr *err);
+[[nodiscard]] int target_root_newest(struct target *target, struct engine_root *ret,
+				     struct reterr *err);
 
 /* ---- The implementations --------------------------------------------------------------------- */
 
-MUST_CHECK int target_direct_open(const char *path, enum store_purpose purpose, struct reterr *err,
-				  struct target **ret);
+[[nodiscard]] int target_direct_open(const char *path, enum store_purpose purpose,
+				     struct reterr *err, struct target **ret);
 /* Only for an unmounted TARGET: its tree, borrowed until the close. Refuses a damaged one. */
-MUST_CHECK int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);
+[[nodiscard]] int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);
 const struct store *target_direct_store(struct target *target);
 /* Likewise, under TARGET_UPLOAD: waits until the cloud, if there is one, has all durable data. */
-MUST_CHECK int target_direct_upload(struct target *target, struct reterr *err);
+[[nodiscard]] int target_direct_upload(struct target *target, struct reterr *err);
 /* Borrows the open engine E, which may be in use, for backup_run(). */
-MUST_CHECK int target_of_engine(struct engine *e, struct target **ret);
-MUST_CHECK int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret);
+[[nodiscard]] int target_of_engine(struct engine *e, struct target **ret);
+[[nodiscard]] int target_mount_open(const char *mountpoint, struct reterr *err,
+				    struct target **ret);
 
 /* cloud_unreachable.c: tells an unreachable remote from corruption after a failed read. */
 

@@ -16,9 +16,9 @@ enum { BOOKMARKS_MAX = 4096 }; /* a further one replaces the oldest */
  * Durably adds a bookmark to the directory STORE. It continues the series of PREVIOUS, unless that is 0.
  * Several processes may do so at once.
  */
-MUST_CHECK int bookmark_add(const char *store, uint64_t previous, uint64_t *ret);
+[[nodiscard]] int bookmark_add(const char *store, uint64_t previous, uint64_t *ret);
 /* Returns 1 if STORE has BOOKMARK, else 0, or -errno. */
-MUST_CHECK int bookmark_find(const char *store, uint64_t bookmark);
+[[nodiscard]] int bookmark_find(const char *store, uint64_t bookmark);
 /* Adds to LINEAGE the bookmarks that STORE had at TIME_NS. An unreadable file counts as empty. */
 void bookmark_hand_on(const char *store, uint64_t time_ns, struct lineage *lineage);
 

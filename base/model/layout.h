@@ -11,7 +11,6 @@
 #ifndef PROTOFS_BASE_MODEL_LAYOUT_H
 #define PROTOFS_BASE_MODEL_LAYOUT_H
 
-#include "base/attr.h"
 #include "base/uuid.h"
 
 #define LAYOUT_DIRECTORY ".protofs"
@@ -28,13 +27,13 @@ const char *layout_name(enum layout layout);
 /* The INDEXth name that LAYOUT reserves in the top directory; nullptr after the last. */
 const char *layout_reserved(enum layout layout, unsigned index);
 /* -EINVAL NAME is no layout. */
-MUST_CHECK int layout_parse(const char *name, enum layout *ret);
+[[nodiscard]] int layout_parse(const char *name, enum layout *ret);
 
 enum layout layout_of(const struct uuid *store);
 /* Encodes LAYOUT in STORE, a random UUID. */
 void layout_encode(enum layout layout, struct uuid *store);
 
 /* Generates the UUID of a new store that has LAYOUT. */
-MUST_CHECK int layout_new_uuid(enum layout layout, struct uuid *ret);
+[[nodiscard]] int layout_new_uuid(enum layout layout, struct uuid *ret);
 
 #endif

@@ -70,13 +70,14 @@ uint64_t lineage_digest_term(const struct uuid *segment, uint64_t offset);
 
 /* One line of ASCII, without a newline. Returns TEXT. */
 char *lineage_format(const struct lineage *lineage, char text[static LINEAGE_TEXT_SIZE]);
-MUST_CHECK int lineage_parse(struct slice text, struct lineage *ret); /* -EBADMSG */
+[[nodiscard]] int lineage_parse(struct slice text, struct lineage *ret); /* -EBADMSG */
 
 /* Reads the file in the directory STORE. RET is zeroed without one, and on failure. -EBADMSG corrupt. */
-MUST_CHECK int lineage_load(const char *store, struct lineage *ret, struct reterr *err);
+[[nodiscard]] int lineage_load(const char *store, struct lineage *ret, struct reterr *err);
 /* The same, but a damaged file counts as missing: buckets and backups have the lineage too. */
-MUST_CHECK int lineage_load_intact(const char *store, struct lineage *ret, struct reterr *err);
+[[nodiscard]] int lineage_load_intact(const char *store, struct lineage *ret, struct reterr *err);
 /* Merges LATER into that file, atomically and durably. Writes nothing if that changes nothing. */
-MUST_CHECK int lineage_record(const char *store, const struct lineage *later, struct reterr *err);
+[[nodiscard]] int lineage_record(const char *store, const struct lineage *later,
+				 struct reterr *err);
 
 #endif

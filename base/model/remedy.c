@@ -1,5 +1,6 @@
 /* The wording of each remedy, by role. */
 #include "base/model/remedy.h"
+#include "base/attr.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -12,7 +12,7 @@
 
 #include "base/uuid.h"
 
-MUST_CHECK int remnant_uuid(const struct uuid *origin, bool loose, struct uuid *ret);
+[[nodiscard]] int remnant_uuid(const struct uuid *origin, bool loose, struct uuid *ret);
 bool uuid_is_remnant(const struct uuid *uuid);
 bool uuid_is_loose_remnant(const struct uuid *uuid);
 /* The key in the UUID of REMNANT, and the key that the remnants of ORIGIN have. */

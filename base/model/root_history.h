@@ -47,17 +47,17 @@ struct root_history {
 };
 
 /* These return -ENOMEM, or -EFBIG beyond the size of ROOT_HISTORY_ROOTS_MAX records. */
-MUST_CHECK int root_history_add(struct root_history *history, const struct root_entry *entry);
-MUST_CHECK int root_history_copy(const struct root_history *history, struct root_history *ret);
+[[nodiscard]] int root_history_add(struct root_history *history, const struct root_entry *entry);
+[[nodiscard]] int root_history_copy(const struct root_history *history, struct root_history *ret);
 /* Puts those records of OLDER in front that HISTORY retains and lacks. NEWEST is its point's root. */
-MUST_CHECK int root_history_prepend(struct root_history *history, struct slice older,
-				    uint64_t newest);
+[[nodiscard]] int root_history_prepend(struct root_history *history, struct slice older,
+				       uint64_t newest);
 void root_history_done(struct root_history *history);
 
 /* Writes the members "first_root" and "earlier_roots" into an open map, unless they are empty. */
 void root_history_members(struct json_writer *w, const struct root_history *history);
 /* Parses the value of "earlier_roots". -EINVAL; -ENOMEM. */
-MUST_CHECK int root_history_parse(struct root_history *history, struct slice hex);
+[[nodiscard]] int root_history_parse(struct root_history *history, struct slice hex);
 /* Whether the records are whole and in order, and lie between FIRST and the root NEWEST. */
 bool root_history_is_valid(const struct root_history *history, uint64_t newest);
 
@@ -82,7 +82,7 @@ static inline uint64_t root_batch_end(uint64_t seq)
 }
 
 /* -ERANGE FIRST exceeds 40 bits; the errors of uuid_random(). */
-MUST_CHECK int root_batch_uuid(const struct root_batch *batch, struct uuid *ret);
+[[nodiscard]] int root_batch_uuid(const struct root_batch *batch, struct uuid *ret);
 /* False if UUID names another kind of segment. */
 bool root_batch_parse(const struct uuid *uuid, struct root_batch *ret);
 bool uuid_is_root_batch(const struct uuid *uuid);

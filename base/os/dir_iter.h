@@ -30,9 +30,9 @@ struct dir_iter {
 };
 
 /* Opens the directory NAME below AT (or AT_FDCWD). */
-MUST_CHECK int dir_iter_open(int at, const char *name, struct dir_iter *ret);
+[[nodiscard]] int dir_iter_open(int at, const char *name, struct dir_iter *ret);
 /* The same, but reads all entries at once and keeps no descriptor, as a deep recursion needs. */
-MUST_CHECK int dir_iter_load(int at, const char *name, struct dir_iter *ret);
+[[nodiscard]] int dir_iter_load(int at, const char *name, struct dir_iter *ret);
 void dir_iter_close(struct dir_iter *it); /* accepts a zeroed one, or one that failed to open */
 
 /*

@@ -7,8 +7,6 @@
 
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 /* With a UID of 0, the creator keeps its files. */
 struct file_owner {
 	uid_t uid;
@@ -26,10 +24,10 @@ struct file_owner file_owner_in(const char *directory, const char *name);
 struct file_owner file_owner_for(const char *path, struct file_owner user);
 
 /* Gives the new file FD to OWNER. */
-MUST_CHECK int file_owner_give(int fd, struct file_owner owner);
+[[nodiscard]] int file_owner_give(int fd, struct file_owner owner);
 /* The same for the new, private directory NAME and all below it. Follows no symbolic link. */
-MUST_CHECK int file_owner_give_tree(int at, const char *name, struct file_owner owner);
+[[nodiscard]] int file_owner_give_tree(int at, const char *name, struct file_owner owner);
 /* Creates the directory NAME for OWNER. An existing one is left as it is. */
-MUST_CHECK int file_owner_mkdir(int at, const char *name, mode_t mode, struct file_owner owner);
+[[nodiscard]] int file_owner_mkdir(int at, const char *name, mode_t mode, struct file_owner owner);
 
 #endif

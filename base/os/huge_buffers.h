@@ -9,13 +9,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct huge_buffers;
 
 /* SIZE is a multiple of 4 KiB. The first PLAIN buffers have no huge pages, so light use stays small. */
-MUST_CHECK int huge_buffers_new(size_t size, unsigned count, unsigned plain,
-				struct huge_buffers **ret);
+[[nodiscard]] int huge_buffers_new(size_t size, unsigned count, unsigned plain,
+				   struct huge_buffers **ret);
 void huge_buffers_free(struct huge_buffers *buffers); /* accepts nullptr */
 /* The first idle buffer; if there is none, one from the heap. nullptr: out of memory. */
 uint8_t *huge_buffers_take(struct huge_buffers *buffers);

@@ -1,5 +1,6 @@
 /* Judges the owner, the mode and the mount of a secret file. */
 #include "base/os/secret_file.h"
+#include "base/attr.h"
 
 #include <errno.h>
 #include <string.h>

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_BASE_OS_SECRET_FILE_H
 #define PROTOFS_BASE_OS_SECRET_FILE_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /*
@@ -15,8 +14,8 @@
  *
  * A pipe or a terminal passes. FD may have O_PATH. -EACCES, with the remedy.
  */
-MUST_CHECK int secret_file_check(int fd, const char *path, struct reterr *err);
+[[nodiscard]] int secret_file_check(int fd, const char *path, struct reterr *err);
 /* -EINVAL if PATH does not exist and looks like a secret, which no message may quote. */
-MUST_CHECK int secret_file_check_path(const char *path, struct reterr *err);
+[[nodiscard]] int secret_file_check_path(const char *path, struct reterr *err);
 
 #endif

@@ -4,16 +4,14 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 /* Parses the digits at *TEXT, and advances it on success. -EINVAL none; -ERANGE overflow. */
-MUST_CHECK int decimal_take_digits(const char **text, uint64_t *ret);
+[[nodiscard]] int decimal_take_digits(const char **text, uint64_t *ret);
 /* The same for all of TEXT. */
-MUST_CHECK int decimal_parse_digits(const char *text, uint64_t *ret);
+[[nodiscard]] int decimal_parse_digits(const char *text, uint64_t *ret);
 
 /* As above, for the canonical form that file names use. -EINVAL also a leading zero or overflow. */
-MUST_CHECK int decimal_take(const char **text, uint64_t *ret);
-MUST_CHECK int decimal_parse(const char *text, uint64_t *ret);
+[[nodiscard]] int decimal_take(const char **text, uint64_t *ret);
+[[nodiscard]] int decimal_parse(const char *text, uint64_t *ret);
 
 enum { DECIMAL_SIZE = 21 };
 

@@ -5,8 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct host_port {
 	const char *host; /* in the text, without brackets */
 	size_t host_length;
@@ -16,6 +14,6 @@ struct host_port {
 };
 
 /* Several colons outside brackets belong to the host, as in an IPv6 address. -EINVAL a bad port. */
-MUST_CHECK int host_port_split(const char *text, struct host_port *ret);
+[[nodiscard]] int host_port_split(const char *text, struct host_port *ret);
 
 #endif

@@ -13,7 +13,7 @@ bool utf8_valid(struct slice text, size_t *ret_at);
 
 struct buf;
 /* Appends TEXT as one line of UTF-8: control characters, '\' and invalid text appear as \xNN. */
-MUST_CHECK int utf8_append_escaped(struct buf *out, const char *text);
+[[nodiscard]] int utf8_append_escaped(struct buf *out, const char *text);
 
 /* State of an incremental validator; all zero between characters. */
 struct utf8 {
@@ -34,6 +34,6 @@ static inline void utf8_skip_mark(struct slice *text)
 }
 
 /* Appends TEXT as character data of XML or HTML. */
-MUST_CHECK int utf8_append_markup(struct buf *out, struct slice text);
+[[nodiscard]] int utf8_append_markup(struct buf *out, struct slice text);
 
 #endif

@@ -26,7 +26,7 @@ static const struct lock_rule *rule_of(struct lock_id *lock)
 	return rule;
 }
 
-NORETURN static void broken(const char *what, const char *how, const struct lock_id *lock)
+[[noreturn]] static void broken(const char *what, const char *how, const struct lock_id *lock)
 {
 	(void)fprintf(stderr, "protofs: lock rule broken: %s %s %s; see base/lock_order.c\n", what,
 		      how, lock->name);

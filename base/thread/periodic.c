@@ -1,5 +1,6 @@
 /* The periodic worker; see periodic.h. */
 #include "base/thread/periodic.h"
+#include "base/attr.h"
 
 #include <errno.h>
 #include <signal.h>

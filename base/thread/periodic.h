@@ -7,8 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 /* A pause that only periodic_wake() ends. */
 #define PERIODIC_IDLE UINT64_MAX
 
@@ -21,8 +19,8 @@ typedef uint64_t periodic_job(void *arg);
  * The first run follows a pause of FIRST_MS. NAME is a literal of at most 15 bytes, which `top -H`
  * shows. *WORKER is set before the job runs, and is nullptr after a failure: -ENOMEM; -EAGAIN no thread.
  */
-MUST_CHECK int periodic_start(const char *name, periodic_job *job, void *arg, uint64_t first_ms,
-			      struct periodic **worker);
+[[nodiscard]] int periodic_start(const char *name, periodic_job *job, void *arg, uint64_t first_ms,
+				 struct periodic **worker);
 /* For the job: sleeps, and leaves wakeups pending. False, at once, if the worker is cancelled. */
 bool periodic_sleep(struct periodic *worker, uint64_t wait_ms);
 

@@ -7,7 +7,6 @@
 
 #include <curl/curl.h>
 
-#include "base/attr.h"
 #include "batch.h"
 
 enum { BARE_URL_SIZE = 1024, BARE_TEXT_SIZE = 256 };
@@ -32,14 +31,14 @@ struct bare_s3 {
  * Credentials, region and endpoint come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL. All:
  * 0 or -errno; what the server said is on stderr. THREAD's calls come from one thread at a time.
  */
-MUST_CHECK int bare_s3_open(struct bare_s3 *s3, const char *bucket, unsigned connections);
+[[nodiscard]] int bare_s3_open(struct bare_s3 *s3, const char *bucket, unsigned connections);
 void bare_s3_close(struct bare_s3 *s3);
 
-MUST_CHECK int bare_s3_put(struct bare_s3 *s3, unsigned thread, const char *key, const void *data,
-			   size_t size);
+[[nodiscard]] int bare_s3_put(struct bare_s3 *s3, unsigned thread, const char *key,
+			      const void *data, size_t size);
 /* -EFBIG it has more than SIZE bytes. */
-MUST_CHECK int bare_s3_get(struct bare_s3 *s3, unsigned thread, const char *key, void *data,
-			   size_t size, size_t *ret);
-MUST_CHECK int bare_s3_delete(struct bare_s3 *s3, unsigned thread, const char *key);
+[[nodiscard]] int bare_s3_get(struct bare_s3 *s3, unsigned thread, const char *key, void *data,
+			      size_t size, size_t *ret);
+[[nodiscard]] int bare_s3_delete(struct bare_s3 *s3, unsigned thread, const char *key);
 
 #endif

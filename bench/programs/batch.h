@@ -11,8 +11,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 enum { BATCH_THREADS_MAX = 64, BATCH_SIDES_MAX = 8 };
 
 struct batch_side {
@@ -38,8 +36,8 @@ struct batch_plan {
 };
 
 /* Runs the plan and prints a sample a line. -errno of the side that failed, whose name is on stderr. */
-MUST_CHECK int batch_run(const struct batch_plan *plan, const struct batch_side *sides,
-			 unsigned count);
+[[nodiscard]] int batch_run(const struct batch_plan *plan, const struct batch_side *sides,
+			    unsigned count);
 
 /* A figure that is not a rate: {"row": ROW, "side": SIDE, "value": VALUE, "unit": UNIT}. */
 void batch_value(const char *row, const char *side, double value, const char *unit);

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/attr.h"
 #include "batch.h"
 #include "options.h"
 #include "raw.h"

@@ -232,7 +232,7 @@ static int time_open(const char *path, const char *row)
 }
 
 /* Fills a store until it is killed: a daemon that dies in the middle of its work. */
-NORETURN static void fill_and_wait(const char *dir, const char *name, uint64_t size, int ready)
+[[noreturn]] static void fill_and_wait(const char *dir, const char *name, uint64_t size, int ready)
 {
 	struct store store;
 	int r = store_make(&store, dir, name);

@@ -16,7 +16,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/uuid.h"
 
 enum { CLIENT_PATH_MAX = 512, CLIENT_FRAME_HEADER_SIZE = 9, CLIENT_ATOM_SIZE = 503 };
@@ -32,11 +31,11 @@ struct client {
 };
 
 /* All: 0 or -errno. Begins a segment in DIR with one atom and publishes it. */
-MUST_CHECK int client_open(struct client *client, const char *dir);
+[[nodiscard]] int client_open(struct client *client, const char *dir);
 /* Flushes one atom of 503 bytes: open 'ab+', seek, write, close. Never an fsync: ProtoDB has none. */
-MUST_CHECK int client_append(struct client *client);
+[[nodiscard]] int client_append(struct client *client);
 /* Publishes the newest atom. -EAGAIN the lock was held; -ESTALE another root was there. */
-MUST_CHECK int client_publish(struct client *client);
+[[nodiscard]] int client_publish(struct client *client);
 
 /* Makes FRAME, of 9 + SIZE bytes, a raw atom. */
 void client_frame(uint8_t *frame, uint64_t size);

@@ -23,8 +23,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/attr.h"
-
 enum {
 	REQUEST_SIZE_MAX = 1 << 20,
 	BACKGROUND_MAX = 256,

@@ -5,8 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct options {
 	const char *dir;                   /* scratch, on the disk to be measured */
 	const char *mount;                 /* a mounted store, or a directory in it */
@@ -28,6 +26,6 @@ struct verb {
  * Parses the arguments and runs one of the subcommands VERBS. Returns the exit status: 0, 1 for a
  * failure, 2 for a usage error.
  */
-MUST_CHECK int options_main(int argc, char **argv, const struct verb *verbs, size_t count);
+[[nodiscard]] int options_main(int argc, char **argv, const struct verb *verbs, size_t count);
 
 #endif

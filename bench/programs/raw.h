@@ -11,7 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "batch.h"
 
 enum { RAW_WRITE_SIZE = 4096 };
@@ -31,23 +30,23 @@ struct raw_append {
 };
 
 /* All return 0 or -errno. The files are made in DIR, which the caller removes. */
-MUST_CHECK int raw_limit_open(struct raw_limit *raw, const char *dir, unsigned threads);
+[[nodiscard]] int raw_limit_open(struct raw_limit *raw, const char *dir, unsigned threads);
 int raw_limit_write(void *raw, unsigned thread); /* a batch_side's op */
 void raw_limit_close(struct raw_limit *raw);
 
-MUST_CHECK int raw_append_open(struct raw_append *raw, const char *dir, const char *name,
-			       unsigned files);
+[[nodiscard]] int raw_append_open(struct raw_append *raw, const char *dir, const char *name,
+				  unsigned files);
 int raw_append_write(void *raw, unsigned thread);
 void raw_append_close(struct raw_append *raw);
 
 /* Everything of FD is out of the page cache afterwards. */
-MUST_CHECK int raw_evict(int fd);
+[[nodiscard]] int raw_evict(int fd);
 /* The same for every regular file below DIR. */
-MUST_CHECK int raw_evict_tree(const char *dir);
+[[nodiscard]] int raw_evict_tree(const char *dir);
 
 /* Fills DATA with incompressible, nonzero bytes. */
 void raw_fill(void *data, size_t size, uint64_t seed);
 /* Writes all or fails; the offset is the file's own. */
-MUST_CHECK int raw_write_all(int fd, const void *data, size_t size);
+[[nodiscard]] int raw_write_all(int fd, const void *data, size_t size);
 
 #endif

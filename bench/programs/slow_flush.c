@@ -15,12 +15,12 @@ static int slowly(long call, int fd)
 	return (int)syscall(call, fd);
 }
 
-__attribute__((visibility("default"))) int fsync(int fd)
+[[gnu::visibility("default")]] int fsync(int fd)
 {
 	return slowly(SYS_fsync, fd);
 }
 
-__attribute__((visibility("default"))) int fdatasync(int fildes)
+[[gnu::visibility("default")]] int fdatasync(int fildes)
 {
 	return slowly(SYS_fdatasync, fildes);
 }

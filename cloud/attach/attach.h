@@ -128,8 +128,8 @@ enum attach_refusal {
  * -EROFS the last valid manifest is of another filesystem than STORE. Other errors are the remote's: what
  * the bucket lacks must not count as lost then either.
  */
-MUST_CHECK int attach_identify(struct block_store *remote, const struct attach_store *store,
-			       unsigned refusals, struct reterr *err);
+[[nodiscard]] int attach_identify(struct block_store *remote, const struct attach_store *store,
+				  unsigned refusals, struct reterr *err);
 
 /* Pure. */
 struct attach_decision attach_decide(const struct attach_store *store,

@@ -33,7 +33,7 @@ int checked_clear(const char *store, struct reterr *err)
 
 void checked_set(const char *store)
 {
-	(void)!io_save(store, CHECKED_FILE, "", 0, nullptr);
+	(void)io_save(store, CHECKED_FILE, "", 0, nullptr);
 }
 
 bool checked_is_set(const char *store)

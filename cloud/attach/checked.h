@@ -8,11 +8,10 @@
 #ifndef PROTOFS_CLOUD_ATTACH_CHECKED_H
 #define PROTOFS_CLOUD_ATTACH_CHECKED_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /* Before the first write of a session. After an error, the session must not write. */
-MUST_CHECK int checked_clear(const char *store, struct reterr *err);
+[[nodiscard]] int checked_clear(const char *store, struct reterr *err);
 /* Once the remote has accepted the session's claim. A failure only makes a later check stricter. */
 void checked_set(const char *store);
 /* False if that is unknown. */

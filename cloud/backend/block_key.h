@@ -9,7 +9,6 @@
 
 #include <protofs/block_store.h>
 
-#include "base/attr.h"
 #include "base/uuid.h"
 
 /* Key prefixes: of blocks and deltas, the atom index, manifests, key objects, key records and probes. */
@@ -49,7 +48,7 @@ struct block_key {
 };
 
 /* -EINVAL unless TEXT is a key in its only spelling. RET may be nullptr. */
-MUST_CHECK int block_key_parse(const char *text, struct block_key *ret);
+[[nodiscard]] int block_key_parse(const char *text, struct block_key *ret);
 
 /*
  * Writes the key and a NUL; returns TEXT. KEY must be one that block_key_parse could have returned.
@@ -62,8 +61,8 @@ char *block_key_of_index(const struct uuid *segment, uint64_t end,
 char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1]);
 
 /* Argument checks shared by all backends. -EINVAL KEY is malformed. */
-MUST_CHECK int block_check_key(const char *key, struct reterr *err);
+[[nodiscard]] int block_check_key(const char *key, struct reterr *err);
 /* -EFBIG SIZE exceeds the largest object. */
-MUST_CHECK int block_check_size(const char *key, size_t size, struct reterr *err);
+[[nodiscard]] int block_check_size(const char *key, size_t size, struct reterr *err);
 
 #endif

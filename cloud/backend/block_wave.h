@@ -15,6 +15,6 @@ typedef int block_wave_fn(void *arg, size_t index, struct reterr *err);
  * Calls FN concurrently for each index below COUNT, which is at most BLOCK_WAVE_MAX, and waits for all
  * calls. Returns 0, or the error of the lowest index.
  */
-MUST_CHECK int block_wave(size_t count, block_wave_fn *fn, void *arg, struct reterr *err);
+[[nodiscard]] int block_wave(size_t count, block_wave_fn *fn, void *arg, struct reterr *err);
 
 #endif

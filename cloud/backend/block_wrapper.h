@@ -74,7 +74,7 @@ struct block_wrapper *block_wrapper_find(struct block_store *store,
 					 const struct block_wrapper_ops *ops);
 
 /* Makes CALL on the store below. */
-MUST_CHECK int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call,
-				  struct reterr *err);
+[[nodiscard]] int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call,
+				     struct reterr *err);
 
 #endif

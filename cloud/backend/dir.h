@@ -6,8 +6,6 @@
 
 #include <protofs/block_store.h>
 
-#include "base/attr.h"
-
 struct dir_store {
 	struct block_store base;
 	/*
@@ -30,14 +28,14 @@ static inline struct dir_store *block_dir_of(struct block_store *base)
 }
 
 /* Checks that a call may start. -ECANCELED; -EINVAL malformed KEY; -EIO not mounted yet. */
-MUST_CHECK int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err);
+[[nodiscard]] int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err);
 
 /* Opens the directory NAME of PARENT_FD for reading, no symlink: a descriptor or -errno. */
-MUST_CHECK int block_dir_enter(int parent_fd, const char *name);
+[[nodiscard]] int block_dir_enter(int parent_fd, const char *name);
 
-MUST_CHECK int block_dir_list(struct block_store *base, const char *prefix, const char *after,
-			      block_store_list_fn *fn, void *arg, struct reterr *err);
-MUST_CHECK int block_dir_has_foreign(struct block_store *base, struct reterr *err);
+[[nodiscard]] int block_dir_list(struct block_store *base, const char *prefix, const char *after,
+				 block_store_list_fn *fn, void *arg, struct reterr *err);
+[[nodiscard]] int block_dir_has_foreign(struct block_store *base, struct reterr *err);
 
 /* As on a filesystem without O_TMPFILE, for tests. Called before anything else. */
 void block_store_dir_use_names(struct block_store *base);

@@ -11,7 +11,7 @@ enum {
 }; /* up to this size, *URGENT puts a download before all others */
 
 /* RATE is in bytes a second; 0 is no limit. Takes ownership of BELOW, even on failure. */
-MUST_CHECK int limiting_new(struct block_store *below, uint64_t rate, struct block_store **ret);
+[[nodiscard]] int limiting_new(struct block_store *below, uint64_t rate, struct block_store **ret);
 /* STORE is a stack that has this wrapper. */
 void limiting_set_rate(struct block_store *store, uint64_t rate);
 /* The calling thread's downloads let all others go first, until *URGENT is set. nullptr ends that. */

@@ -9,11 +9,11 @@
 
 struct block_memo;
 
-MUST_CHECK int block_memo_new(struct block_memo **ret);
+[[nodiscard]] int block_memo_new(struct block_memo **ret);
 void block_memo_free(struct block_memo *memo); /* accepts nullptr */
 
 /* Wraps BELOW, which it owns even after an error. Borrows MEMO. */
-MUST_CHECK int block_memo_wrap(struct block_memo *memo, struct block_store *below,
-			       struct block_store **ret);
+[[nodiscard]] int block_memo_wrap(struct block_memo *memo, struct block_store *below,
+				  struct block_store **ret);
 
 #endif

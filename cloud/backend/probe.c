@@ -43,7 +43,7 @@ int probe_conditional_put(struct block_store *stored, struct reterr *err)
 	if (r < 0)
 		return r;
 	r = try_put(stored, key, "second", err);
-	(void)!block_store_delete(stored, key, nullptr); /* a leftover is harmless */
+	(void)block_store_delete(stored, key, nullptr); /* a leftover is harmless */
 	/* If the server has rejected the condition, it was the backend that refused the put. */
 	block_store_status(stored, &status);
 	return r < 0 ? r : r == 0 && status.conditional;

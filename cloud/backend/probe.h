@@ -8,9 +8,9 @@
 #include <protofs/block_store.h>
 
 /* Returns 1 if the server refuses to overwrite an object, else 0. Sends nothing if that is known. */
-MUST_CHECK int probe_conditional_put(struct block_store *stored, struct reterr *err);
+[[nodiscard]] int probe_conditional_put(struct block_store *stored, struct reterr *err);
 
 /* -EACCES a permission or a retention policy forbids deletions. The latter also keeps the probe. */
-MUST_CHECK int probe_delete(struct block_store *stored, struct reterr *err);
+[[nodiscard]] int probe_delete(struct block_store *stored, struct reterr *err);
 
 #endif

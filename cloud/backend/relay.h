@@ -57,32 +57,32 @@ enum { RELAY_NAME_SIZE = 384, RELAY_HEADER_SIZE = 1024 };
 
 char *relay_format_request(const struct relay_request *request, char name[static RELAY_NAME_SIZE]);
 /* -ENOENT NAME is no request. */
-MUST_CHECK int relay_parse_request(const char *name, struct relay_request *ret);
+[[nodiscard]] int relay_parse_request(const char *name, struct relay_request *ret);
 void relay_store_reply(const struct relay_reply *reply, uint8_t header[static RELAY_HEADER_SIZE]);
 void relay_load_reply(const uint8_t header[static RELAY_HEADER_SIZE], struct relay_reply *ret);
-MUST_CHECK int relay_append_entry(struct buf *body, const struct block_entry *entry);
+[[nodiscard]] int relay_append_entry(struct buf *body, const struct block_entry *entry);
 /* RET borrows from BODY. -EBADMSG. */
-MUST_CHECK int relay_take_entry(struct slice *body, struct block_entry *ret);
+[[nodiscard]] int relay_take_entry(struct slice *body, struct block_entry *ret);
 
 /* ---- relay_server.c: the daemon's side ---- */
 
 /* Fills the empty OUT with the reply, which may be an error of STORE. -ENOMEM. */
-MUST_CHECK int relay_serve(struct block_store *store, const struct relay_request *request,
-			   struct buf *out);
+[[nodiscard]] int relay_serve(struct block_store *store, const struct relay_request *request,
+			      struct buf *out);
 /* The same for a reply that is only ERROR. */
-MUST_CHECK int relay_refuse(const struct reterr *error, struct buf *out);
+[[nodiscard]] int relay_refuse(const struct reterr *error, struct buf *out);
 
 /* ---- relay_client.c: the command's side. CTL is the path of the mount's .ctl/ ---- */
 
 /* Returns 0 if the daemon can serve this user. RET_ENCODED: the bucket is compressed or encrypted. */
-MUST_CHECK int relay_probe(const char *ctl, bool *ret_encoded);
+[[nodiscard]] int relay_probe(const char *ctl, bool *ret_encoded);
 
 /*
  * A read-only backend, which borrows CTL. FLAGS are those of all its requests. OWN, which may be nullptr,
  * is the same bucket with this process's credentials. It is used if those of the daemon are denied,
  * and is owned even after an error.
  */
-MUST_CHECK int relay_open(const char *ctl, unsigned flags, struct block_store *own,
-			  struct reterr *err, struct block_store **ret);
+[[nodiscard]] int relay_open(const char *ctl, unsigned flags, struct block_store *own,
+			     struct reterr *err, struct block_store **ret);
 
 #endif

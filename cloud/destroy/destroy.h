@@ -33,23 +33,23 @@ struct destroy {
 };
 
 /* Reads the newest manifest. One that is damaged, or needs another codec, makes the bucket unreadable. */
-MUST_CHECK int destroy_survey(struct destroy *destroy, struct block_store *remote,
-			      struct reterr *err);
+[[nodiscard]] int destroy_survey(struct destroy *destroy, struct block_store *remote,
+				 struct reterr *err);
 bool destroy_has_begun(const struct destroy *destroy);
 
 /* Whether the surveyed filesystem may be destroyed. Pure. -ERR_BUCKET_HELD it is held; -EPERM, -ERR_DESTROYED that needs FORCE. */
-MUST_CHECK int destroy_check(const struct destroy *destroy, struct reterr *err);
+[[nodiscard]] int destroy_check(const struct destroy *destroy, struct reterr *err);
 
-MUST_CHECK int destroy_count(const struct destroy *destroy, struct block_store *stored,
-			     struct destroy_census *ret, struct reterr *err);
+[[nodiscard]] int destroy_count(const struct destroy *destroy, struct block_store *stored,
+				struct destroy_census *ret, struct reterr *err);
 
 /* -ERR_BUCKET_HELD a manifest was added since the survey; -EACCES, also if deletions would be denied. */
-MUST_CHECK int destroy_mark(struct destroy *destroy, struct block_store *stored,
-			    struct reterr *err);
+[[nodiscard]] int destroy_mark(struct destroy *destroy, struct block_store *stored,
+			       struct reterr *err);
 /* -ESTALE the tombstone is gone: another process has finished the job. */
-MUST_CHECK int destroy_sweep(const struct destroy *destroy, struct block_store *stored,
-			     struct reterr *err);
-MUST_CHECK int destroy_unmark(const struct destroy *destroy, struct block_store *stored,
-			      struct reterr *err);
+[[nodiscard]] int destroy_sweep(const struct destroy *destroy, struct block_store *stored,
+				struct reterr *err);
+[[nodiscard]] int destroy_unmark(const struct destroy *destroy, struct block_store *stored,
+				 struct reterr *err);
 
 #endif

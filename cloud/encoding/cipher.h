@@ -16,25 +16,26 @@ enum { CIPHER_SALT_SIZE = 32, CIPHER_TAG_SIZE = 16, CIPHER_CONTEXT_MAX = 256 };
 struct cipher;
 
 /* MASTER is borrowed; nullptr: checksums only. */
-MUST_CHECK int cipher_new(const uint8_t *master, struct cipher **ret);
+[[nodiscard]] int cipher_new(const uint8_t *master, struct cipher **ret);
 void cipher_free(struct cipher *cipher);
 
 /* A fresh salt. If the random generator repeats itself, it still differs for another CONTENT. */
-MUST_CHECK int cipher_make_salt(const struct cipher *cipher, struct slice content,
-				uint8_t ret[static CIPHER_SALT_SIZE]);
+[[nodiscard]] int cipher_make_salt(const struct cipher *cipher, struct slice content,
+				   uint8_t ret[static CIPHER_SALT_SIZE]);
 
 /* Selects the object whose parts follow. PREFIX contains its salt. */
-MUST_CHECK int cipher_begin(struct cipher *cipher, struct slice prefix, const char *name);
+[[nodiscard]] int cipher_begin(struct cipher *cipher, struct slice prefix, const char *name);
 
 /* Writes PLAIN and its tag to OUT, which may be where PLAIN is. Seal each PART only once. */
-MUST_CHECK int cipher_seal(struct cipher *cipher, uint32_t part, struct slice plain, uint8_t *out);
+[[nodiscard]] int cipher_seal(struct cipher *cipher, uint32_t part, struct slice plain,
+			      uint8_t *out);
 
 /* SEALED has SIZE bytes and then the tag; OUT may be SEALED. -EBADMSG, and OUT is zeroed. */
-MUST_CHECK int cipher_open(struct cipher *cipher, uint32_t part, const uint8_t *sealed, size_t size,
-			   uint8_t *out);
+[[nodiscard]] int cipher_open(struct cipher *cipher, uint32_t part, const uint8_t *sealed,
+			      size_t size, uint8_t *out);
 
 /* A MAC of the number and the host of a tombstone, which is not encrypted. */
-MUST_CHECK int cipher_tombstone_tag(const uint8_t *master, uint64_t n, const char *host,
-				    struct hash *ret);
+[[nodiscard]] int cipher_tombstone_tag(const uint8_t *master, uint64_t n, const char *host,
+				       struct hash *ret);
 
 #endif

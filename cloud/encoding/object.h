@@ -34,7 +34,7 @@ struct object_header {
 struct object_coder;
 
 /* OPTIONS are borrowed until the coder is freed. -ENOMEM; -EIO. */
-MUST_CHECK int object_coder_new(const struct codec_options *options, struct object_coder **ret);
+[[nodiscard]] int object_coder_new(const struct codec_options *options, struct object_coder **ret);
 void object_coder_free(struct object_coder *coder);
 
 /* No object with SIZE bytes of plaintext is longer than this. */
@@ -44,41 +44,41 @@ size_t object_bound(size_t size);
  * Writes object NAME to OUT, which has room for object_bound(). SALT is nullptr except in test
  * vectors. -ENOMEM; -EIO.
  */
-MUST_CHECK int object_encode(struct object_coder *coder, const char *name, struct slice plain,
-			     uint64_t first_frame, const uint8_t *salt, uint8_t *out,
-			     size_t *ret_size);
+[[nodiscard]] int object_encode(struct object_coder *coder, const char *name, struct slice plain,
+				uint64_t first_frame, const uint8_t *salt, uint8_t *out,
+				size_t *ret_size);
 
 /*
  * The format that an object's first bytes claim. Only a manifest can be told to be plain. -EBADMSG;
  * -EPROTONOSUPPORT an unknown cipher or chunk size; -ERR_DESTROYED a tombstone (destroy/destroy.h).
  */
-MUST_CHECK int object_format(struct slice start, struct codec_format *ret);
+[[nodiscard]] int object_format(struct slice start, struct codec_format *ret);
 /* Explains and returns that -ERR_DESTROYED. */
 int object_refuse_tombstone(struct reterr *err);
 
 /* For a reader of plain objects: -ENOKEY or -ERR_WRONG_ENCODING if NAME is encoded, otherwise 0. */
-MUST_CHECK int object_refuse_encoded(const char *name, struct slice start, struct reterr *err);
+[[nodiscard]] int object_refuse_encoded(const char *name, struct slice start, struct reterr *err);
 
 /* Whether TEXT, a manifest as protofs prints it, carries deltas. */
 bool object_carries_deltas(struct slice text);
 
 /* START is OBJECT_START_SIZE bytes, or all. -EBADMSG; -ENOMEM; -EIO; as block_store_codec_new(). */
-MUST_CHECK int object_open(struct object_coder *coder, const char *name, struct slice start,
-			   struct reterr *err, struct object_header *ret);
+[[nodiscard]] int object_open(struct object_coder *coder, const char *name, struct slice start,
+			      struct reterr *err, struct object_header *ret);
 
 /* The stored bytes [FROM, TO) that hold a range of the plaintext, which must not be empty. */
 void object_locate(const struct object_header *header, uint64_t offset, size_t size,
 		   size_t *ret_from, size_t *ret_to);
 
 /* Decodes that range into OUT. STORED has the located bytes, and is overwritten. -EBADMSG; -ENOMEM; -EIO. */
-MUST_CHECK int object_decode_range(struct object_coder *coder, const char *name,
-				   const struct object_header *header, uint8_t *stored,
-				   uint64_t offset, size_t size, void *out, struct reterr *err);
+[[nodiscard]] int object_decode_range(struct object_coder *coder, const char *name,
+				      const struct object_header *header, uint8_t *stored,
+				      uint64_t offset, size_t size, void *out, struct reterr *err);
 
 /* The same for a whole object of SIZE stored bytes; every one of them is verified. */
-MUST_CHECK int object_decode(struct object_coder *coder, const char *name,
-			     const struct object_header *header, uint8_t *stored, size_t size,
-			     void *out, struct reterr *err);
+[[nodiscard]] int object_decode(struct object_coder *coder, const char *name,
+				const struct object_header *header, uint8_t *stored, size_t size,
+				void *out, struct reterr *err);
 
 /* The plaintext size that a block's or delta's stored size implies, or 0 if only its header tells. */
 uint64_t object_implied_size(const struct block_key *key, uint64_t stored_size);

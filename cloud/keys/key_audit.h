@@ -17,25 +17,25 @@ struct key_audit {
 };
 
 /* KNOWN is the store's record. */
-MUST_CHECK int key_audit_read(struct block_store *remote, const struct key_id *id,
-			      const struct key_record *known, struct key_audit *ret,
-			      struct reterr *err);
+[[nodiscard]] int key_audit_read(struct block_store *remote, const struct key_id *id,
+				 const struct key_record *known, struct key_audit *ret,
+				 struct reterr *err);
 /* The same for a report: a bucket without manifests has no problem. */
-MUST_CHECK int key_audit_check(struct block_store *remote, const struct key_id *id,
-			       const struct key_record *known, struct key_audit *ret,
-			       struct reterr *err);
+[[nodiscard]] int key_audit_check(struct block_store *remote, const struct key_id *id,
+				  const struct key_record *known, struct key_audit *ret,
+				  struct reterr *err);
 
 /* Whether key_audit_repair() would write. It also logs a record that the bucket lacks. */
 bool key_audit_can_repair(const struct key_audit *audit);
 /* Updates AUDIT, whose PROBLEM is then what remains. */
-MUST_CHECK int key_audit_repair(struct block_store *remote, struct key_audit *audit,
-				struct reterr *err);
+[[nodiscard]] int key_audit_repair(struct block_store *remote, struct key_audit *audit,
+				   struct reterr *err);
 
 /*
  * Commits a new passphrase: logs that OBJECT replaces all others. The next key_audit_repair(), by
  * any store, completes the change. Until then the old passphrase works.
  */
-MUST_CHECK int key_audit_replace(struct block_store *remote, struct key_audit *audit,
-				 const struct key_object *object, struct reterr *err);
+[[nodiscard]] int key_audit_replace(struct block_store *remote, struct key_audit *audit,
+				    const struct key_object *object, struct reterr *err);
 
 #endif

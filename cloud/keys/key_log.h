@@ -12,9 +12,9 @@ struct key_log {
 	uint64_t number_last;     /* of any record; 0: there is none */
 };
 
-MUST_CHECK int key_log_read(struct block_store *remote, struct key_log *ret, struct reterr *err);
+[[nodiscard]] int key_log_read(struct block_store *remote, struct key_log *ret, struct reterr *err);
 /* Puts RECORD, and updates LOG. -EAGAIN another process has appended since LOG was read. */
-MUST_CHECK int key_log_append(struct block_store *remote, struct key_log *log,
-			      const struct key_record *record, struct reterr *err);
+[[nodiscard]] int key_log_append(struct block_store *remote, struct key_log *log,
+				 const struct key_record *record, struct reterr *err);
 
 #endif

@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
@@ -44,8 +43,8 @@ struct key_object {
 };
 
 /* -EIO OpenSSL failed. */
-MUST_CHECK int master_key_generate(struct master_key *ret);
-MUST_CHECK int master_key_id(const struct master_key *key, struct key_id *ret);
+[[nodiscard]] int master_key_generate(struct master_key *ret);
+[[nodiscard]] int master_key_id(const struct master_key *key, struct key_id *ret);
 
 bool key_id_equal(const struct key_id *a, const struct key_id *b);
 char *key_id_format(const struct key_id *id, char text[static KEY_ID_TEXT_SIZE]);
@@ -54,7 +53,7 @@ char *recovery_key_format(const struct master_key *key, char text[static RECOVER
 /* Whether TEXT begins exactly as a recovery key is printed. No passphrase does. */
 bool recovery_key_has_prefix(struct slice text);
 /* Ignores case, white space, quotes and non-ASCII bytes. -ENOMSG no prefix; -EINVAL malformed. */
-MUST_CHECK int recovery_key_parse(struct slice text, struct master_key *ret);
+[[nodiscard]] int recovery_key_parse(struct slice text, struct master_key *ret);
 
 /* Drops what editors and shells add to a secret: a UTF-8 byte order mark, and final line ends. */
 struct slice key_secret_trim(struct slice text);
@@ -66,20 +65,20 @@ bool key_object_same_salt(const struct key_object *a, const struct key_object *b
 const uint8_t *key_object_checksum(const struct key_object *object);
 
 /* Computes the last field of a key object from the others. -ENOMEM; -EIO. */
-MUST_CHECK int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE]);
+[[nodiscard]] int key_object_set_checksum(uint8_t bytes[static KEY_OBJECT_SIZE]);
 /* -EBADMSG damaged; -ENOTSUP a newer format, or a cost out of bounds. */
-MUST_CHECK int key_object_parse(struct slice in, struct key_object *ret);
+[[nodiscard]] int key_object_parse(struct slice in, struct key_object *ret);
 
 /*
  * These two run scrypt in a child process, so that its memory never counts for a caller that goes
  * on to be the daemon. No other thread may be inside OpenSSL. -ENOSYS OpenSSL has no scrypt;
  * -ECHILD the child was killed; -EAGAIN no process could be started; -ENOMEM; -EIO.
  */
-MUST_CHECK int key_object_wrap(const struct master_key *key, struct slice passphrase, unsigned cost,
-			       bool compress, struct key_object *ret);
+[[nodiscard]] int key_object_wrap(const struct master_key *key, struct slice passphrase,
+				  unsigned cost, bool compress, struct key_object *ret);
 /* -EKEYREJECTED another passphrase. */
-MUST_CHECK int key_object_unwrap(const struct key_object *object, struct slice passphrase,
-				 struct master_key *ret);
+[[nodiscard]] int key_object_unwrap(const struct key_object *object, struct slice passphrase,
+				    struct master_key *ret);
 /* Explains one of those errors, other than -EKEYREJECTED, as "cannot ACTION". Returns R. */
 int key_object_explain(int r, const char *action, unsigned cost, struct reterr *err);
 

@@ -44,6 +44,6 @@ void key_record_advance(struct key_record *record, const struct key_object *obje
 size_t key_record_encode(const struct key_record *record,
 			 uint8_t bytes[static KEY_RECORD_SIZE_MAX]);
 /* -EBADMSG. */
-MUST_CHECK int key_record_parse(struct slice in, struct key_record *ret);
+[[nodiscard]] int key_record_parse(struct slice in, struct key_record *ret);
 
 #endif

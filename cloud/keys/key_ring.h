@@ -27,14 +27,14 @@ struct key_ring {
 	uint64_t number_last; /* of any object; 0: there is none */
 };
 
-MUST_CHECK int key_ring_read(struct block_store *remote, const struct key_id *id,
-			     struct key_ring *ret, struct reterr *err);
+[[nodiscard]] int key_ring_read(struct block_store *remote, const struct key_id *id,
+				struct key_ring *ret, struct reterr *err);
 
 bool key_ring_has(const struct key_ring *ring, const struct key_object *object);
 
 /* Puts OBJECT after the last one of RING, and reads it back. -EAGAIN that number was taken. */
-MUST_CHECK int key_ring_add(struct block_store *remote, const struct key_ring *ring,
-			    const struct key_object *object, struct reterr *err);
-MUST_CHECK int key_ring_delete(struct block_store *remote, uint64_t number, struct reterr *err);
+[[nodiscard]] int key_ring_add(struct block_store *remote, const struct key_ring *ring,
+			       const struct key_object *object, struct reterr *err);
+[[nodiscard]] int key_ring_delete(struct block_store *remote, uint64_t number, struct reterr *err);
 
 #endif

@@ -47,13 +47,13 @@ static inline uint64_t atom_span_start(uint64_t offset)
 }
 
 /* These build an object in OUT, which begins empty. */
-MUST_CHECK int atom_index_begin(struct buf *out, const struct atom_span *span,
-				const struct timeline_point *origin);
-MUST_CHECK int atom_index_add(struct buf *out, uint64_t distance);
-MUST_CHECK int atom_index_end(struct buf *out);
+[[nodiscard]] int atom_index_begin(struct buf *out, const struct atom_span *span,
+				   const struct timeline_point *origin);
+[[nodiscard]] int atom_index_add(struct buf *out, uint64_t distance);
+[[nodiscard]] int atom_index_end(struct buf *out);
 
 /* -EBADMSG IN is corrupt, or does not describe SPAN; -ENOMEM. */
-MUST_CHECK int atom_index_parse(struct slice in, const struct atom_span *span,
-				struct atom_index *ret);
+[[nodiscard]] int atom_index_parse(struct slice in, const struct atom_span *span,
+				   struct atom_index *ret);
 
 #endif

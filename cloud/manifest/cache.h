@@ -20,9 +20,9 @@ struct manifest_cache {
  * Gets manifest N, which is valid until the next call. If that takes a request, the same wave also
  * fetches predecessors of N, but none below FLOOR. The errors of manifest_get().
  */
-MUST_CHECK int manifest_cache_get(struct manifest_cache *cache, struct block_store *store,
-				  uint64_t n, uint64_t floor, struct reterr *err,
-				  const struct cached_manifest **ret);
+[[nodiscard]] int manifest_cache_get(struct manifest_cache *cache, struct block_store *store,
+				     uint64_t n, uint64_t floor, struct reterr *err,
+				     const struct cached_manifest **ret);
 void manifest_cache_done(struct manifest_cache *cache);
 
 #endif

@@ -10,7 +10,6 @@
 
 #include <protofs/block_store.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/reterr.h"
 #include "cloud/manifest/manifest.h"
@@ -57,52 +56,53 @@ struct manifest_chain {
  * Finds a manifest that was the newest at some time during the call, despite gaps in the numbers.
  * -ENOENT there is none; the errors of the store.
  */
-MUST_CHECK int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t *ret);
+[[nodiscard]] int manifest_find_newest(struct block_store *store, struct reterr *err,
+				       uint64_t *ret);
 /* Finds the last manifest that is listed; 0 if there is none. One request if that is near HINT. */
-MUST_CHECK int manifest_find_last(struct block_store *store, uint64_t hint, struct reterr *err,
-				  uint64_t *ret);
+[[nodiscard]] int manifest_find_last(struct block_store *store, uint64_t hint, struct reterr *err,
+				     uint64_t *ret);
 /* Finds the first manifest after N; 0 if there is none. */
-MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err,
-				  uint64_t *ret);
+[[nodiscard]] int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err,
+				     uint64_t *ret);
 
 /* Explains that tombstone N is unauthenticated, and returns -ERR_DESTROYED. */
 int manifest_refuse_unauthenticated(uint64_t n, struct reterr *err);
 
 /* Reads manifest N. -ENOENT; -EBADMSG invalid, or has another number. RET_HEAD may be nullptr. */
-MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr *err,
-			    struct manifest *ret, struct hash *ret_hash,
-			    struct block_head *ret_head);
+[[nodiscard]] int manifest_get(struct block_store *store, uint64_t n, struct reterr *err,
+			       struct manifest *ret, struct hash *ret_hash,
+			       struct block_head *ret_head);
 /* The same for the last valid manifest that is not after N. -ENOENT there is none. */
-MUST_CHECK int manifest_get_until(struct block_store *store, uint64_t n, struct reterr *err,
-				  struct manifest *ret, struct hash *ret_hash,
-				  struct block_head *ret_head);
+[[nodiscard]] int manifest_get_until(struct block_store *store, uint64_t n, struct reterr *err,
+				     struct manifest *ret, struct hash *ret_hash,
+				     struct block_head *ret_head);
 
 /*
  * Reads the newest state. -ENOENT no manifest; -EBADMSG broken chain; -E2BIG beyond the limits;
  * -EPROTONOSUPPORT written by a newer protofs; the errors of the store.
  */
-MUST_CHECK int manifest_chain_read(struct block_store *store, struct reterr *err,
-				   struct manifest_chain *ret);
-/* Reads the state as of manifest N. */
-MUST_CHECK int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
+[[nodiscard]] int manifest_chain_read(struct block_store *store, struct reterr *err,
 				      struct manifest_chain *ret);
+/* Reads the state as of manifest N. */
+[[nodiscard]] int manifest_chain_read_at(struct block_store *store, uint64_t n, struct reterr *err,
+					 struct manifest_chain *ret);
 /* The same for a caller that reads many states. */
-MUST_CHECK int manifest_chain_read_cached(struct block_store *store, struct manifest_cache *cache,
-					  uint64_t n, struct reterr *err,
-					  struct manifest_chain *ret);
+[[nodiscard]] int manifest_chain_read_cached(struct block_store *store,
+					     struct manifest_cache *cache, uint64_t n,
+					     struct reterr *err, struct manifest_chain *ret);
 /* The same, but reads no further back than needed by a caller that has the state as of KNOWN. */
-MUST_CHECK int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
-					 struct reterr *err, struct manifest_chain *ret);
+[[nodiscard]] int manifest_chain_read_since(struct block_store *store, uint64_t n, uint64_t known,
+					    struct reterr *err, struct manifest_chain *ret);
 /*
  * Reads the newest state, but skips missing and corrupt manifests. Entries from before GAP may be
  * outdated, and segments may be absent. NEWEST is the newest valid manifest, so GAP may follow it.
  */
-MUST_CHECK int manifest_chain_read_left(struct block_store *store, struct reterr *err,
-					struct manifest_chain *ret);
+[[nodiscard]] int manifest_chain_read_left(struct block_store *store, struct reterr *err,
+					   struct manifest_chain *ret);
 /* Adds those of the ENTRIES that CHAIN lacks, with manifest number 0, and sorts it again. */
-MUST_CHECK int manifest_chain_add(struct manifest_chain *chain,
-				  const struct manifest_segment *entries, size_t count,
-				  struct reterr *err);
+[[nodiscard]] int manifest_chain_add(struct manifest_chain *chain,
+				     const struct manifest_segment *entries, size_t count,
+				     struct reterr *err);
 void manifest_chain_done(struct manifest_chain *chain); /* accepts a zeroed one */
 
 /* nullptr: it is not listed. */

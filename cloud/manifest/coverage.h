@@ -65,16 +65,16 @@ struct coverage {
 };
 
 /* The caller releases RET, even after an error. -EBADMSG overlapping deltas differ. */
-MUST_CHECK int coverage_find(struct block_store *store, const struct manifest_chain *chain,
-			     const struct coverage_query *query, struct reterr *err,
-			     struct coverage *ret);
+[[nodiscard]] int coverage_find(struct block_store *store, const struct manifest_chain *chain,
+				const struct coverage_query *query, struct reterr *err,
+				struct coverage *ret);
 void coverage_done(struct coverage *coverage);
 
 /* restore_point.c: the restore points of earlier manifests. cloud.h has those of the newest. */
 
 /* Exactly the state that CHAIN lists, without later bytes; otherwise as restore_point_find_holes(). */
-MUST_CHECK int restore_point_of(struct block_store *store, const struct manifest_chain *chain,
-				const struct coverage_query *query, struct reterr *err,
-				struct restore_point *ret);
+[[nodiscard]] int restore_point_of(struct block_store *store, const struct manifest_chain *chain,
+				   const struct coverage_query *query, struct reterr *err,
+				   struct restore_point *ret);
 
 #endif

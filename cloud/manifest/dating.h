@@ -29,10 +29,10 @@ struct dating {
 };
 
 /* All return -ENOENT if there is no manifest, and the errors of manifest_get(). */
-MUST_CHECK int dating_begin(struct block_store *store, struct reterr *err, struct dating *ret);
+[[nodiscard]] int dating_begin(struct block_store *store, struct reterr *err, struct dating *ret);
 /* Dates the first manifest from N on. */
-MUST_CHECK int dating_get(const struct dating *dating, uint64_t n, struct dated *ret);
+[[nodiscard]] int dating_get(const struct dating *dating, uint64_t n, struct dated *ret);
 /* Moves to the manifest that introduced the point. Later ones repeat its time, and add bytes. */
-MUST_CHECK int dating_rewind(const struct dating *dating, struct dated *dated);
+[[nodiscard]] int dating_rewind(const struct dating *dating, struct dated *dated);
 
 #endif

@@ -97,7 +97,7 @@ int manifest_feed_fence(struct block_store *store, uint64_t n, uint64_t session,
 	}
 	/* If the request stays, each later session yields once. */
 	if (fence.asked)
-		(void)!block_store_delete(store, "owner", nullptr);
+		(void)block_store_delete(store, "owner", nullptr);
 	if (r != -EEXIST)
 		return r < 0 ? reterr_set(err, r, "%s", why.text) : 0;
 	return reterr_set(err, -EBUSY,

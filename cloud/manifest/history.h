@@ -13,14 +13,14 @@ struct history_range {
 };
 
 /* Finds the newest run of points that have all their objects. -EBADMSG the newest lacks some. */
-MUST_CHECK int history_range(struct block_store *store, struct reterr *err,
-			     struct history_range *ret);
+[[nodiscard]] int history_range(struct block_store *store, struct reterr *err,
+				struct history_range *ret);
 
 /*
  * Finds the newest point that is not after AT_NS. -ERANGE there is none or, without RESTORE_ACCEPT,
  * it lacks objects; ERR then has the earliest time that can be restored.
  */
-MUST_CHECK int history_find(struct block_store *store, uint64_t at_ns, unsigned flags,
-			    struct reterr *err, struct restore_point *ret);
+[[nodiscard]] int history_find(struct block_store *store, uint64_t at_ns, unsigned flags,
+			       struct reterr *err, struct restore_point *ret);
 
 #endif

@@ -26,7 +26,6 @@
 
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/reterr.h"
@@ -140,13 +139,13 @@ struct manifest {
 };
 
 /* Appends the text. Deterministic. -ENOMEM, -EFBIG; -E2BIG more segments than manifest_parse takes. */
-MUST_CHECK int manifest_print(const struct manifest *manifest, struct buf *ret);
+[[nodiscard]] int manifest_print(const struct manifest *manifest, struct buf *ret);
 
 /*
  * Parses untrusted TEXT; RET then owns its lists. Unknown members are ignored. -EBADMSG invalid;
  * -EPROTONOSUPPORT written by a newer protofs; -ENOMEM.
  */
-MUST_CHECK int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err);
+[[nodiscard]] int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err);
 
 /* Whether later manifests may name it as their SINCE. */
 bool manifest_is_run(const struct manifest *manifest);

@@ -12,14 +12,14 @@
  * loss of the newest one leaves no trace, so unlisted segments are added even to an intact chain.
  * Their entries have manifest number 0, and no class.
  */
-MUST_CHECK int rebuild_chain(struct block_store *store, struct reterr *err,
-			     struct manifest_chain *ret);
+[[nodiscard]] int rebuild_chain(struct block_store *store, struct reterr *err,
+				struct manifest_chain *ret);
 
 /*
  * Makes POINT, with its lost ranges and its root, the remote's state, by a claim of WRITER. Nothing
  * is deleted. -EBUSY another manifest follows POINT; -E2BIG too many segments for one manifest.
  */
-MUST_CHECK int rebuild_claim(struct block_store *store, const struct restore_point *point,
-			     const struct timeline_writer *writer, struct reterr *err);
+[[nodiscard]] int rebuild_claim(struct block_store *store, const struct restore_point *point,
+				const struct timeline_writer *writer, struct reterr *err);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLOUD_MANIFEST_SEGMENT_CHECKSUM_H
 #define PROTOFS_CLOUD_MANIFEST_SEGMENT_CHECKSUM_H
 
-#include "base/attr.h"
 #include "base/hash.h"
 
 struct segment_checksum {
@@ -13,7 +12,8 @@ struct segment_checksum {
 	uint64_t offset, length; /* bytes added so far, and bytes that the checksum covers */
 };
 
-MUST_CHECK int segment_checksum_init(struct segment_checksum *sum, uint64_t length); /* -ENOMEM */
+[[nodiscard]] int segment_checksum_init(struct segment_checksum *sum,
+					uint64_t length); /* -ENOMEM */
 void segment_checksum_done(struct segment_checksum *sum); /* accepts a zeroed struct */
 
 /* Adds the next SIZE bytes. Bytes past LENGTH are ignored. */

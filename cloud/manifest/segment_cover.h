@@ -23,12 +23,12 @@ struct segment_cover {
 
 /* Objects must come in the order of a listing. -EBADMSG overlapping ones differ. */
 void segment_cover_begin(struct segment_cover *cover, const struct manifest_segment *said);
-MUST_CHECK int segment_cover_take(void *cover, const struct block_object *object);
-MUST_CHECK int segment_cover_end(struct segment_cover *cover);
+[[nodiscard]] int segment_cover_take(void *cover, const struct block_object *object);
+[[nodiscard]] int segment_cover_end(struct segment_cover *cover);
 
 /* All three, with a listing of its own. Returns 1 if LOOKS listings in a row had a hole, else 0. */
-MUST_CHECK int segment_cover_list(struct segment_cover *cover, const struct manifest_segment *said,
-				  unsigned looks);
+[[nodiscard]] int segment_cover_list(struct segment_cover *cover,
+				     const struct manifest_segment *said, unsigned looks);
 
 /* Explains the error R of a function of base/segment_ranges.h, and returns it. */
 int segment_cover_refuse_ranges(int r, struct reterr *err);

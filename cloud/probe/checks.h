@@ -36,25 +36,25 @@ enum probe_segment {
 
 /* ---- scratch.c ---- */
 
-MUST_CHECK int probe_init(struct probe *probe, struct reterr *err);
+[[nodiscard]] int probe_init(struct probe *probe, struct reterr *err);
 void probe_done(struct probe *probe);
 /* Deletes all objects, also after a cancellation. */
-MUST_CHECK int probe_clean(struct probe *probe, struct reterr *err);
+[[nodiscard]] int probe_clean(struct probe *probe, struct reterr *err);
 
 /* -ECANCELED the user has interrupted the probe. */
-MUST_CHECK int probe_may_continue(const struct probe *probe, struct reterr *err);
+[[nodiscard]] int probe_may_continue(const struct probe *probe, struct reterr *err);
 struct block_key probe_block(enum probe_segment segment, uint64_t position);
 /* Chooses SIZE bytes for KEY that no other object has, and notes the key for deletion. -ECANCELED. */
-MUST_CHECK int probe_plan(struct probe *probe, struct block_key key, size_t size,
-			  struct probe_object *ret, struct reterr *err);
+[[nodiscard]] int probe_plan(struct probe *probe, struct block_key key, size_t size,
+			     struct probe_object *ret, struct reterr *err);
 /* Any thread may call these two. BUFFER holds the object's size. -EBADMSG the bytes differ. */
-MUST_CHECK int probe_put(const struct probe *probe, const struct probe_object *object,
-			 struct reterr *err);
-MUST_CHECK int probe_get(const struct probe *probe, const struct probe_object *object, void *buffer,
-			 struct reterr *err);
+[[nodiscard]] int probe_put(const struct probe *probe, const struct probe_object *object,
+			    struct reterr *err);
+[[nodiscard]] int probe_get(const struct probe *probe, const struct probe_object *object,
+			    void *buffer, struct reterr *err);
 /* probe_plan(), and then probe_put(). */
-MUST_CHECK int probe_create(struct probe *probe, struct block_key key, size_t size,
-			    struct probe_object *ret, struct reterr *err);
+[[nodiscard]] int probe_create(struct probe *probe, struct block_key key, size_t size,
+			       struct probe_object *ret, struct reterr *err);
 /* Sets the text of ERR, and returns RESULT. */
 int probe_explain(struct reterr *err, enum probe_result result, const char *text);
 

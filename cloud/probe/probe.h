@@ -65,13 +65,13 @@ struct probe_options {
 };
 
 /* Checks that BUCKET can be listed and written, without which a probe can tell nothing. */
-MUST_CHECK int probe_access(struct block_store *bucket, struct reterr *err);
+[[nodiscard]] int probe_access(struct block_store *bucket, struct reterr *err);
 
 /*
  * Runs the checks, and deletes their objects. A failed check is no error. After an error (-ETIMEDOUT,
  * -ECANCELED, -ENOMEM), RET is valid too, and the remaining checks are unknown.
  */
-MUST_CHECK int probe_run(const struct probe_options *options, struct probe_report *ret,
-			 struct reterr *err);
+[[nodiscard]] int probe_run(const struct probe_options *options, struct probe_report *ret,
+			    struct reterr *err);
 
 #endif

@@ -189,8 +189,8 @@ uint64_t cache_make_temporary(struct block_cache *cache, const char *dir, uint64
  * Opens or creates the directory and fills the table, also from LENT (may be nullptr). Call before the
  * cache is shared.
  */
-MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
-			  struct reterr *err);
+[[nodiscard]] int cache_load(struct block_cache *cache, const char *dir, const char *lent,
+			     struct reterr *err);
 
 /* Without the lock. Creates the directory again if it was deleted, and keeps DIR_FD's number. */
 void cache_restore_directory(const struct block_cache *cache);
@@ -200,9 +200,9 @@ void cache_restore_directory(const struct block_cache *cache);
 /* The bytes that CHUNKS of an object of SIZE count against the limit. Needs no lock. */
 uint64_t cache_charge(const struct block_cache *cache, uint64_t size, uint32_t chunks);
 /* Without the lock. Returns a new descriptor of ENTRY's file. Errors as cache_file_load(). */
-MUST_CHECK int cache_open_entry(const struct block_cache *cache, int dir_fd,
-				const struct cache_entry *entry, int access,
-				struct cache_header *ret);
+[[nodiscard]] int cache_open_entry(const struct block_cache *cache, int dir_fd,
+				   const struct cache_entry *entry, int access,
+				   struct cache_header *ret);
 /* CACHE_WHOLE, or the chunks of a sparse file. One that was made for another size has none. */
 uint32_t cache_chunks_on_disk(const struct block_cache *cache, const struct hash *id,
 			      uint64_t object_size);
@@ -224,12 +224,12 @@ bool cache_is_worth(const struct block_cache *cache, const struct fetch *fetch);
 /* The rest temporarily release the lock. */
 
 /* As cache_file_read(). -EAGAIN repeat the lookup: ENTRY was busy, or damaged and dropped. */
-MUST_CHECK int cache_read_entry(struct block_cache *cache, struct cache_entry *entry, void *data,
-				size_t size, uint64_t offset, size_t *ret,
-				struct block_head *ret_head);
+[[nodiscard]] int cache_read_entry(struct block_cache *cache, struct cache_entry *entry, void *data,
+				   size_t size, uint64_t offset, size_t *ret,
+				   struct block_head *ret_head);
 /* Adds PIECE to the file of its object. WARM as in a fetch. -ENOSPC; the system's errors. */
-MUST_CHECK int cache_write(struct block_cache *cache, const struct cache_file *file,
-			   const struct cache_piece *piece, bool warm);
+[[nodiscard]] int cache_write(struct block_cache *cache, const struct cache_file *file,
+			      const struct cache_piece *piece, bool warm);
 /* The same for a completed fetch. Returns whether it succeeded. */
 bool cache_keep(struct block_cache *cache, struct fetch *fetch);
 /* Removes an ENTRY that is not busy. */
@@ -265,12 +265,12 @@ void cache_fetch_queue(struct block_cache *cache, struct fetch *fetch, bool urge
  * Runs a referenced FETCH, or waits for the thread that does. Returns its error, 0 or CHUNK_UNVERIFIED.
  * Temporarily releases the lock.
  */
-MUST_CHECK int cache_fetch_await(struct block_cache *cache, struct fetch *fetch,
-				 struct reterr *err);
+[[nodiscard]] int cache_fetch_await(struct block_cache *cache, struct fetch *fetch,
+				    struct reterr *err);
 /* The same without a reference, and then reads what FETCH has from OFFSET of the object on. */
-MUST_CHECK int cache_fetch_read(struct block_cache *cache, struct fetch *fetch, void *data,
-				size_t size, uint64_t offset, size_t *ret,
-				struct block_head *ret_head, struct reterr *err);
+[[nodiscard]] int cache_fetch_read(struct block_cache *cache, struct fetch *fetch, void *data,
+				   size_t size, uint64_t offset, size_t *ret,
+				   struct block_head *ret_head, struct reterr *err);
 void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch);
 /* Wakes an idle worker, or starts one within the limit. */
 void cache_wake(struct block_cache *cache);
@@ -284,7 +284,7 @@ void cache_fetches_done(struct block_cache *cache);
 /* The most that FETCH downloads. */
 uint64_t cache_expected_size(const struct block_cache *cache, const struct fetch *fetch);
 /* Without the lock. Fills BUFFER, and the FILE or ERR of a RUNNING fetch. */
-MUST_CHECK int cache_get(struct block_cache *cache, struct fetch *fetch, void *buffer);
+[[nodiscard]] int cache_get(struct block_cache *cache, struct fetch *fetch, void *buffer);
 
 /* ---- block_cache_chunks.c: a set of chunks is a mask ---- */
 
@@ -300,23 +300,23 @@ uint32_t block_cache_want_chunks(struct block_cache *cache, const struct cache_o
  * Like block_cache_read, for exactly SIZE bytes. May return CHUNK_UNVERIFIED. -EBADMSG a chunk of the
  * same fetch is damaged, or the object is too short.
  */
-MUST_CHECK int block_cache_read_chunks(struct block_cache *cache, const struct cache_object *object,
-				       void *data, size_t size, uint64_t offset,
-				       struct reterr *err);
+[[nodiscard]] int block_cache_read_chunks(struct block_cache *cache,
+					  const struct cache_object *object, void *data,
+					  size_t size, uint64_t offset, struct reterr *err);
 
 /* ---- block_cache_upkeep.c ---- */
 
 enum cache_save_reason { CACHE_SAVE_CHANGES, CACHE_SAVE_PINS, CACHE_SAVE_FINAL };
 
 /* Call after cache_load(). -ENOMEM; -EAGAIN no thread. */
-MUST_CHECK int cache_upkeep_start(struct block_cache *cache);
+[[nodiscard]] int cache_upkeep_start(struct block_cache *cache);
 void cache_upkeep_stop(struct block_cache *cache);
 /* The lock is held. */
 void cache_mark_dirty(struct block_cache *cache);
 /* Drops the files of removed segments that were last used before USED_NS. Temporarily releases the lock. */
 void cache_sweep(struct block_cache *cache, uint64_t used_ns);
 /* Saves the index. Temporarily releases the lock. */
-MUST_CHECK int cache_save(struct block_cache *cache, enum cache_save_reason reason);
+[[nodiscard]] int cache_save(struct block_cache *cache, enum cache_save_reason reason);
 
 /* ---- peers.c ---- */
 
@@ -326,8 +326,8 @@ bool cache_get_from_peers(struct block_cache *cache, struct fetch *fetch, void *
 /* ---- For the reader ---- */
 
 /* Like block_cache_read, but neither fetches nor waits for a fetch: -ENOENT. */
-MUST_CHECK int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
-				uint64_t offset, size_t *ret);
+[[nodiscard]] int block_cache_peek(struct block_cache *cache, const char *key, void *data,
+				   size_t size, uint64_t offset, size_t *ret);
 /* Whether KEY is cached as a whole. */
 bool block_cache_is_whole(struct block_cache *cache, const char *key);
 /* The bytes that a scan can have in the cache. */
@@ -339,7 +339,7 @@ bool block_cache_head(struct block_cache *cache, const char *key, struct block_h
  * which begins with the key of a block. A non-zero return ends the walk and is the result.
  */
 typedef int block_cache_key_fn(void *arg, const char *key, uint64_t size);
-MUST_CHECK int block_cache_keys(struct block_cache *cache, const char *prefix,
-				block_cache_key_fn *fn, void *arg);
+[[nodiscard]] int block_cache_keys(struct block_cache *cache, const char *prefix,
+				   block_cache_key_fn *fn, void *arg);
 
 #endif

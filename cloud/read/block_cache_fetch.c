@@ -204,7 +204,7 @@ static bool keep_parked(struct block_cache *cache, enum keep which)
 	fetch->unwritten = false;
 	fetch->refs++;
 	cache->disk_writers++;
-	(void)!cache_keep(cache, fetch); /* a full disk does not fail the read */
+	(void)cache_keep(cache, fetch); /* a full disk does not fail the read */
 	cache->disk_writers--;
 	cache_fetch_unref(cache, fetch);
 	(void)pthread_cond_broadcast(&cache->changed); /* it can go now */

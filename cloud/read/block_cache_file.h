@@ -33,7 +33,6 @@
 
 #include <protofs/block_store.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/slice.h"
 
@@ -80,7 +79,7 @@ uint32_t cache_chunks_of(uint64_t chunk_size, uint64_t offset, uint64_t size);
 void cache_file_encode(const struct cache_header *header,
 		       uint8_t bytes[static CACHE_FILE_HEADER_SIZE]);
 /* -ENODATA shorter than a header; -EBADMSG not valid, as far as the header tells. */
-MUST_CHECK int cache_file_decode(struct slice bytes, struct cache_header *ret);
+[[nodiscard]] int cache_file_decode(struct slice bytes, struct cache_header *ret);
 
 /* The name of KEY's file. Returns NAME. */
 char *cache_file_name(const char *key, char name[static CACHE_FILE_NAME_SIZE]);
@@ -92,33 +91,33 @@ size_t cache_file_pages(uint64_t size);
 /* These three add PIECE to HEADER, whose FILE and CHUNK_SIZE are set. */
 
 /* Writes a file under a temporary name made from NUMBER, then renames it. */
-MUST_CHECK int cache_file_write(int dir_fd, uint64_t number, struct cache_header *header,
-				const struct cache_piece *piece);
+[[nodiscard]] int cache_file_write(int dir_fd, uint64_t number, struct cache_header *header,
+				   const struct cache_piece *piece);
 /* Returns the descriptor of a new file without a name. If DIR_FD is -1, it is in memory. */
-MUST_CHECK int cache_file_write_unnamed(int dir_fd, struct cache_header *header,
-					const struct cache_piece *piece);
+[[nodiscard]] int cache_file_write_unnamed(int dir_fd, struct cache_header *header,
+					   const struct cache_piece *piece);
 /* Extends the sparse file from which HEADER was loaded. */
-MUST_CHECK int cache_file_extend(int fd, struct cache_header *header,
-				 const struct cache_piece *piece);
+[[nodiscard]] int cache_file_extend(int fd, struct cache_header *header,
+				    const struct cache_piece *piece);
 
 /*
  * Reduces the file from which HEADER was loaded to those of its chunks that are in KEPT. With FLUSH, they
  * survive a crash. HEADER describes the file afterwards. -EOPNOTSUPP the filesystem has no holes.
  */
-MUST_CHECK int cache_file_trim(int fd, struct cache_header *header, uint32_t kept, bool flush);
+[[nodiscard]] int cache_file_trim(int fd, struct cache_header *header, uint32_t kept, bool flush);
 
 /* Returns a descriptor. ID is the hash of the key. -EINVAL a symlink. */
-MUST_CHECK int cache_file_open(int dir_fd, const struct hash *id, int access);
+[[nodiscard]] int cache_file_open(int dir_fd, const struct hash *id, int access);
 /* Reads the header. -EBADMSG invalid header, key or length; -EINVAL not a regular file. */
-MUST_CHECK int cache_file_load(int fd, const struct hash *id, struct cache_header *ret);
+[[nodiscard]] int cache_file_load(int fd, const struct hash *id, struct cache_header *ret);
 /* Verifies a whole object, and computes its page checksums. -EBADMSG; -ENOMEM. */
-MUST_CHECK int cache_file_verify(int fd, struct cache_header *header);
+[[nodiscard]] int cache_file_verify(int fd, struct cache_header *header);
 /*
  * Reads verified bytes; the read is short only at the end of a whole object. -ENODATA a chunk is
  * absent; -EBADMSG; -ENOMEM. If DATA is nullptr, the bytes are only verified.
  */
-MUST_CHECK int cache_file_read(int fd, const struct cache_header *header, void *data, size_t size,
-			       uint64_t offset, size_t *ret);
+[[nodiscard]] int cache_file_read(int fd, const struct cache_header *header, void *data,
+				  size_t size, uint64_t offset, size_t *ret);
 /* Whether the file at PATH has a valid header, and all bytes of KEY. */
 bool cache_file_is_complete(const char *path, const char *key);
 

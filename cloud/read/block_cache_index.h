@@ -38,14 +38,15 @@ struct cache_index {
 
 void cache_index_done(struct cache_index *index);
 /* Copies the blocks and deltas of TABLE. -ENOMEM. */
-MUST_CHECK int cache_index_of(const struct cache_table *table, struct cache_index *ret);
+[[nodiscard]] int cache_index_of(const struct cache_table *table, struct cache_index *ret);
 /* Sorts INDEX, and replaces the file; with FLUSH, durably. */
-MUST_CHECK int cache_index_save(int dir_fd, struct cache_index *index, bool flush);
+[[nodiscard]] int cache_index_save(int dir_fd, struct cache_index *index, bool flush);
 /*
  * Replaces cache_mappings.json, which is for people and for clients that know ProtoBase's. Nothing
  * reads it back.
  */
-MUST_CHECK int cache_index_export(int dir_fd, const struct cache_index *index, uint32_t chunk_size);
+[[nodiscard]] int cache_index_export(int dir_fd, const struct cache_index *index,
+				     uint32_t chunk_size);
 
 /* A missing or invalid file gives an empty index. The cache's OWNER marks the file as not final. */
 void cache_index_load(int dir_fd, bool owner, struct cache_index *ret);

@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/uuid.h"
 
 struct block_cache;
@@ -27,8 +26,8 @@ struct cache_chunks {
 uint64_t block_cache_held(struct block_cache *cache, const struct uuid *segment, uint64_t from,
 			  uint64_t to);
 /* Reads verified bytes. -ENOENT not all are on the cache's disk; the system's errors. */
-MUST_CHECK int block_cache_read_range(struct block_cache *cache, const struct uuid *segment,
-				      uint64_t offset, void *data, size_t size);
+[[nodiscard]] int block_cache_read_range(struct block_cache *cache, const struct uuid *segment,
+					 uint64_t offset, void *data, size_t size);
 /* Reads each file that overlaps the range, unless it has been verified, and drops corrupt and deleted ones. */
 void block_cache_verify(struct block_cache *cache, const struct uuid *segment, uint64_t from,
 			uint64_t to);
@@ -46,16 +45,16 @@ void block_cache_trim(struct block_cache *cache, const struct cache_chunks *kept
  * Caches SIZE verified bytes at OFFSET, which are whole chunks of a block that has LENGTH bytes.
  * -ENOSPC; -ENOMEM; -EIO.
  */
-MUST_CHECK int block_cache_put(struct block_cache *cache, const struct uuid *segment,
-			       uint64_t offset, void *data, size_t size, uint64_t length);
+[[nodiscard]] int block_cache_put(struct block_cache *cache, const struct uuid *segment,
+				  uint64_t offset, void *data, size_t size, uint64_t length);
 
 /*
  * Replaces the set of pinned chunks. A block may be named repeatedly. Those chunks, also if they arrive
  * later, are never evicted, and do not count against the cache's limit. -ENOMEM.
  */
-MUST_CHECK int block_cache_set_pins(struct block_cache *cache, const struct cache_chunks *blocks,
-				    size_t count);
+[[nodiscard]] int block_cache_set_pins(struct block_cache *cache, const struct cache_chunks *blocks,
+				       size_t count);
 /* Makes the pinned files durable. After a restart they stay pinned until the set is replaced. */
-MUST_CHECK int block_cache_flush_pins(struct block_cache *cache);
+[[nodiscard]] int block_cache_flush_pins(struct block_cache *cache);
 
 #endif

@@ -19,7 +19,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/hash_table.h"
 #include "cloud/backend/block_key.h"
@@ -86,7 +85,7 @@ void cache_entry_free(struct cache_entry *entry); /* accepts nullptr */
 char *cache_entry_key(const struct cache_entry *entry, char text[static BLOCK_KEY_MAX + 1]);
 
 /* -ENOMEM. */
-MUST_CHECK int cache_table_init(struct cache_table *table, uint64_t size_max);
+[[nodiscard]] int cache_table_init(struct cache_table *table, uint64_t size_max);
 /* Frees the entries, too. */
 void cache_table_done(struct cache_table *table);
 

@@ -83,7 +83,7 @@ int cache_save(struct block_cache *cache, enum cache_save_reason reason)
 		r = cache_index_save(cache->dir_fd, &index, flush);
 	}
 	if (reason != CACHE_SAVE_PINS) /* the next export makes up for a failed one */
-		(void)!cache_index_export(cache->dir_fd, &index, cache->chunk_size);
+		(void)cache_index_export(cache->dir_fd, &index, cache->chunk_size);
 	mutex_lock(&cache->lock);
 	cache->saving = false;
 	cache->pins_changed |= flush && r < 0;
@@ -146,7 +146,7 @@ static uint64_t upkeep(void *arg)
 		check_files(cache);
 	if (cache->dirty && clock_now_ms() >= cache->save_ms) {
 		cache->dirty = false;
-		(void)!cache_save(cache, CACHE_SAVE_CHANGES);
+		(void)cache_save(cache, CACHE_SAVE_CHANGES);
 		cache->save_ms = clock_now_ms() + SAVE_MS +
 				 (uint64_t)cache->table.by_id.count * SAVE_MS_PER_FILE;
 	}
@@ -178,6 +178,6 @@ void cache_upkeep_stop(struct block_cache *cache)
 	periodic_stop(&cache->upkeep);
 	mutex_lock(&cache->lock);
 	if (!cache->temporary && (cache->dirty || cache->table.by_id.count > 0))
-		(void)!cache_save(cache, CACHE_SAVE_FINAL);
+		(void)cache_save(cache, CACHE_SAVE_FINAL);
 	mutex_unlock(&cache->lock);
 }

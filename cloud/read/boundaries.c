@@ -152,7 +152,7 @@ static void fetch(struct block_store *store, struct cached_span *cached)
 	if (get(store, cached, cached->length < search.limit ? cached->length : search.limit) !=
 	    -ENOENT)
 		return;
-	(void)!block_list_index(store, &span->segment, span->start, note_end, &search, nullptr);
+	(void)block_list_index(store, &span->segment, span->start, note_end, &search, nullptr);
 	if (search.end > 0)
 		(void)get(store, cached, search.end);
 }

@@ -113,12 +113,12 @@ uint64_t reader_block_length(const struct cloud_reader *reader, const struct uui
 			     uint64_t position);
 
 /* As READ, without read-ahead. */
-MUST_CHECK int reader_read_blocks(struct cloud_reader *reader, enum read_access access,
-				  const struct uuid *segment, void *data, size_t size,
-				  uint64_t offset, size_t *ret, struct reterr *err);
+[[nodiscard]] int reader_read_blocks(struct cloud_reader *reader, enum read_access access,
+				     const struct uuid *segment, void *data, size_t size,
+				     uint64_t offset, size_t *ret, struct reterr *err);
 
 /* Maps a block store error to those of remote_reader. */
-MUST_CHECK static inline int reader_fail(struct reterr *err, int r)
+[[nodiscard]] static inline int reader_fail(struct reterr *err, int r)
 {
 	if (r == -EAGAIN)
 		r = -ETIMEDOUT;
@@ -143,8 +143,8 @@ static inline bool reader_is_lost(const struct block_head *head)
 /* Returns the remembered tail of the block, or nullptr. */
 struct tail *tail_find(struct cloud_reader *reader, const struct location *location);
 /* Lists the block's deltas, and remembers them if there are any. */
-MUST_CHECK int tail_list(struct cloud_reader *reader, const struct location *location,
-			 struct tail **ret, struct reterr *err);
+[[nodiscard]] int tail_list(struct cloud_reader *reader, const struct location *location,
+			    struct tail **ret, struct reterr *err);
 /*
  * Builds and remembers a tail from cached deltas, which stay valid after the remote deletes them.
  * nullptr if they do not cover SIZE bytes or the whole block is cached. Sends no request.
@@ -157,16 +157,16 @@ void tail_unref(struct cloud_reader *reader, struct tail *tail);
 void tail_forget(struct cloud_reader *reader, const struct location *location);
 void tail_forget_all(struct cloud_reader *reader);
 /* Reads as far as the deltas reach. -ENOENT they lack the first byte, or one was deleted. */
-MUST_CHECK int tail_read(struct cloud_reader *reader, const struct tail *tail,
-			 const struct location *location, void *data, size_t size, size_t *ret,
-			 struct reterr *err);
+[[nodiscard]] int tail_read(struct cloud_reader *reader, const struct tail *tail,
+			    const struct location *location, void *data, size_t size, size_t *ret,
+			    struct reterr *err);
 /*
  * Finds the last known frame at or before the position. -ENOENT no deltas, or one was deleted;
  * -ENODATA no frame starts there; 1 the metadata is lost.
  */
-MUST_CHECK int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
-				 const struct location *location, uint64_t *ret,
-				 struct reterr *err);
+[[nodiscard]] int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
+				    const struct location *location, uint64_t *ret,
+				    struct reterr *err);
 
 /* ---- chunks.c ---- */
 
@@ -176,16 +176,17 @@ bool reader_has_chunks(const struct cloud_reader *reader, uint64_t size);
  * Reads SIZE bytes at OFFSET of a block or delta from its chunks; with READ_WHOLE, only from cached
  * ones. Returns 1, or 0 if the caller must read the whole OBJECT. Errors as block store get.
  */
-MUST_CHECK int reader_read_chunks(struct cloud_reader *reader, const struct block_key *object,
-				  enum read_access access, void *data, size_t size, uint64_t offset,
-				  struct reterr *err);
+[[nodiscard]] int reader_read_chunks(struct cloud_reader *reader, const struct block_key *object,
+				     enum read_access access, void *data, size_t size,
+				     uint64_t offset, struct reterr *err);
 
 /*
  * The same after a read of the whole OBJECT has found it corrupt. Returns 0, or -EBADMSG with ERR
  * unchanged if a chunk of the range cannot be verified either.
  */
-MUST_CHECK int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *object,
-				     void *data, size_t size, uint64_t offset, struct reterr *err);
+[[nodiscard]] int reader_salvage_chunks(struct cloud_reader *reader, const struct block_key *object,
+					void *data, size_t size, uint64_t offset,
+					struct reterr *err);
 
 /*
  * Starts to fetch what the cache lacks of the bytes [FROM, TO) of OBJECT. URGENT: a read is about to

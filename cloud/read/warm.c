@@ -48,7 +48,7 @@ static int fetch_and_keep(struct block_cache *cache, const struct wanted *wanted
 		cond_wait(&cache->changed, &cache->lock);
 	if (r == 0 && missing_of(cache, wanted) & missing & -missing) {
 		fetch->unwritten = false;
-		(void)!cache_keep(cache, fetch); /* the caller looks at the entry */
+		(void)cache_keep(cache, fetch); /* the caller looks at the entry */
 	}
 	cache_fetch_unref(cache, fetch);
 	return r;

@@ -6,7 +6,6 @@
 
 #include <protofs/block_store.h>
 
-#include "base/attr.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/client.h"
 
@@ -65,47 +64,47 @@ struct s3_request {
 };
 
 /* -EINVAL KEY is malformed. REQUEST must not be moved afterwards. */
-MUST_CHECK int s3_request_init(struct s3_request *request, struct s3_store *store,
-			       enum block_request kind, const char *method, const char *key,
-			       struct reterr *err);
+[[nodiscard]] int s3_request_init(struct s3_request *request, struct s3_store *store,
+				  enum block_request kind, const char *method, const char *key,
+				  struct reterr *err);
 /* As s3_client_call. */
-MUST_CHECK int s3_request_do(struct s3_request *request, struct s3_store *store,
-			     struct reterr *err);
+[[nodiscard]] int s3_request_do(struct s3_request *request, struct s3_store *store,
+				struct reterr *err);
 /* Sets ERR to what is wrong with a reply that came, and returns R. */
 int s3_request_refuse(const struct s3_request *request, int r, const char *why, struct reterr *err);
 /* -EIO the reply has no ETag, so it comes from some other web server. */
-MUST_CHECK int s3_request_check(const struct s3_request *request, struct reterr *err);
+[[nodiscard]] int s3_request_check(const struct s3_request *request, struct reterr *err);
 /* Clears ERR after an error reply that turned out to be expected. */
 void s3_forget(struct reterr *err);
 
-MUST_CHECK int s3_store_get(struct block_store *base, const char *key, void *data, size_t size_max,
-			    struct block_head *ret, struct reterr *err);
-MUST_CHECK int s3_store_get_range(struct block_store *base, const char *key, void *data,
-				  size_t size, uint64_t offset, size_t *ret, struct reterr *err);
-MUST_CHECK int s3_store_get_chunks(struct block_store *base, const char *key, void *data,
-				   size_t size, uint64_t offset, size_t *ret,
-				   struct chunk_sums *ret_sums, struct reterr *err);
-MUST_CHECK int s3_store_head(struct block_store *base, const char *key, struct block_head *ret,
-			     struct reterr *err);
-MUST_CHECK int s3_store_list(struct block_store *base, const char *prefix, const char *after,
-			     block_store_entry_fn *fn, void *arg, struct reterr *err);
-MUST_CHECK int s3_store_has_foreign(struct block_store *base, struct reterr *err);
+[[nodiscard]] int s3_store_get(struct block_store *base, const char *key, void *data,
+			       size_t size_max, struct block_head *ret, struct reterr *err);
+[[nodiscard]] int s3_store_get_range(struct block_store *base, const char *key, void *data,
+				     size_t size, uint64_t offset, size_t *ret, struct reterr *err);
+[[nodiscard]] int s3_store_get_chunks(struct block_store *base, const char *key, void *data,
+				      size_t size, uint64_t offset, size_t *ret,
+				      struct chunk_sums *ret_sums, struct reterr *err);
+[[nodiscard]] int s3_store_head(struct block_store *base, const char *key, struct block_head *ret,
+				struct reterr *err);
+[[nodiscard]] int s3_store_list(struct block_store *base, const char *prefix, const char *after,
+				block_store_entry_fn *fn, void *arg, struct reterr *err);
+[[nodiscard]] int s3_store_has_foreign(struct block_store *base, struct reterr *err);
 /* Reads the first page of a listing, which sets UNSORTED if it is. Best effort. */
 void s3_store_check_order(struct s3_store *store);
-MUST_CHECK int s3_store_inspect(struct block_store *base, enum block_question question,
-				int64_t *ret, struct reterr *err);
+[[nodiscard]] int s3_store_inspect(struct block_store *base, enum block_question question,
+				   int64_t *ret, struct reterr *err);
 /* Returns 1 if the server refuses a PUT with a wrong checksum, else 0. Leaves no object. */
-MUST_CHECK int s3_try_wrong_checksum(struct s3_store *store, struct reterr *err);
+[[nodiscard]] int s3_try_wrong_checksum(struct s3_store *store, struct reterr *err);
 
-MUST_CHECK int s3_store_delete(struct block_store *base, const char *key, struct reterr *err);
-MUST_CHECK int s3_store_delete_all(struct block_store *base, const char *const *keys, size_t count,
-				   struct reterr *err);
+[[nodiscard]] int s3_store_delete(struct block_store *base, const char *key, struct reterr *err);
+[[nodiscard]] int s3_store_delete_all(struct block_store *base, const char *const *keys,
+				      size_t count, struct reterr *err);
 
 /*
  * As block_store_s3_open, over TRANSPORT instead of libcurl, which is taken over on success. For tests.
  */
-MUST_CHECK int block_store_s3_new(const struct s3_options *options,
-				  struct http_transport *transport, struct reterr *err,
-				  struct block_store **ret);
+[[nodiscard]] int block_store_s3_new(const struct s3_options *options,
+				     struct http_transport *transport, struct reterr *err,
+				     struct block_store **ret);
 
 #endif

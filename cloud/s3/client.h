@@ -14,7 +14,6 @@
 #include <protofs/block_store.h>
 #include <protofs/clock.h>
 
-#include "base/attr.h"
 #include "base/lock.h"
 #include "base/reterr.h"
 #include "cloud/s3/error.h"
@@ -64,8 +63,8 @@ struct s3_call {
 };
 
 /* Takes over SETTINGS and TRANSPORT on success. CLIENT must not move afterwards. -ENOMEM; -EIO. */
-MUST_CHECK int s3_client_init(struct s3_client *client, struct s3_settings *settings,
-			      struct http_transport *transport, const struct clock *clock);
+[[nodiscard]] int s3_client_init(struct s3_client *client, struct s3_settings *settings,
+				 struct http_transport *transport, const struct clock *clock);
 void s3_client_done(struct s3_client *client);
 /* As the block store's method. */
 void s3_client_end_backoff(struct s3_client *client);
@@ -75,8 +74,8 @@ void s3_client_end_backoff(struct s3_client *client);
  * error of s3_error_render(), the transport or TAKE. HEADERS and ERROR describe the last reply;
  * status 0 means none.
  */
-MUST_CHECK int s3_client_call(struct s3_client *client, const struct s3_call *call,
-			      struct s3_headers *ret_headers, struct s3_error *ret_error,
-			      struct reterr *err);
+[[nodiscard]] int s3_client_call(struct s3_client *client, const struct s3_call *call,
+				 struct s3_headers *ret_headers, struct s3_error *ret_error,
+				 struct reterr *err);
 
 #endif

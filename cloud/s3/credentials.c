@@ -194,7 +194,7 @@ static int take_value(struct parse *parse, const struct s3_ini_property *propert
 	char end[64]; /* a malformed time stays unknown */
 	if (s3_ini_is(property->name, "aws_credential_expiration") &&
 	    copy_value(property->value, end, sizeof(end)) == 0)
-		(void)!s3_time_parse(end, &credentials->end_s);
+		(void)s3_time_parse(end, &credentials->end_s);
 	const bool older = s3_ini_is(property->name, "aws_security_token") &&
 			   property->value.size > 0;
 	if (older ||

@@ -9,7 +9,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "cloud/s3/headers.h"
@@ -43,7 +42,7 @@ struct s3_credentials {
 };
 
 /* Empty ones, with one reference. -ENOMEM. */
-MUST_CHECK int s3_credentials_new(struct s3_credentials **ret);
+[[nodiscard]] int s3_credentials_new(struct s3_credentials **ret);
 struct s3_credentials *s3_credentials_ref(struct s3_credentials *credentials);
 void s3_credentials_unref(struct s3_credentials *credentials); /* accepts nullptr */
 bool s3_credentials_equal(const struct s3_credentials *a, const struct s3_credentials *b);
@@ -95,22 +94,22 @@ enum s3_ini_kind {
  * Reads profile NAME. Fields that it does not set keep their values. -EINVAL a malformed line in a
  * private file, or an overlong value; RET_LINE is its number.
  */
-MUST_CHECK int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
-			    struct s3_credentials *credentials, struct s3_profile *ret,
-			    unsigned *ret_line);
+[[nodiscard]] int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
+			       struct s3_credentials *credentials, struct s3_profile *ret,
+			       unsigned *ret_line);
 
 /*
  * Reads profile NAME from a file. A private file must exist, belong to this user or root, and be
  * inaccessible to others. -EACCES; -EINVAL; -ENOMEM.
  */
-MUST_CHECK int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
-			   struct s3_credentials *credentials, struct s3_profile *ret,
-			   struct reterr *err);
+[[nodiscard]] int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
+			      struct s3_credentials *credentials, struct s3_profile *ret,
+			      struct reterr *err);
 
 /* Returns 0, -ENOMEM, or -EINVAL with the number of the malformed line. TEXT has no NUL. */
 typedef int s3_parse_fn(void *arg, struct slice text, unsigned *ret_line);
 /* Reads a file into secret memory, and calls PARSE. Rules and errors are those of s3_ini_read(). */
-MUST_CHECK int s3_file_parse(const char *path, bool private, s3_parse_fn *parse, void *arg,
-			     struct reterr *err);
+[[nodiscard]] int s3_file_parse(const char *path, bool private, s3_parse_fn *parse, void *arg,
+				struct reterr *err);
 
 #endif

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLOUD_S3_ENDPOINT_H
 #define PROTOFS_CLOUD_S3_ENDPOINT_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "cloud/cloud.h"
@@ -28,18 +27,18 @@ bool s3_host_valid(const char *text);
  * URL is http[s]://host[:port], or nullptr for AWS. ALLOW_HTTP permits plain HTTP beyond loopback.
  * VIRTUAL_HOST applies if the bucket name and host allow it. -EINVAL.
  */
-MUST_CHECK int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host,
-				 bool allow_http, struct reterr *err, struct s3_endpoint *ret);
+[[nodiscard]] int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host,
+				    bool allow_http, struct reterr *err, struct s3_endpoint *ret);
 
 /* The header Host of a request to BUCKET in REGION. -ENOMEM, -EFBIG. */
-MUST_CHECK int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *bucket,
-				const char *region, struct buf *ret);
+[[nodiscard]] int s3_endpoint_host(const struct s3_endpoint *endpoint, const char *bucket,
+				   const char *region, struct buf *ret);
 
 /* AWS's Security Token Service in REGION. */
 void s3_endpoint_sts(const char *region, bool fips, bool dual_stack, struct s3_endpoint *ret);
 /* As s3_endpoint_parse(), but URL may have a path. */
-MUST_CHECK int s3_endpoint_parse_path(const char *url, bool allow_http, struct reterr *err,
-				      struct s3_endpoint *ret);
+[[nodiscard]] int s3_endpoint_parse_path(const char *url, bool allow_http, struct reterr *err,
+					 struct s3_endpoint *ret);
 void s3_endpoint_sts_url(const struct s3_endpoint *sts, char ret[static S3_STS_URL_SIZE]);
 
 #endif

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cloud/s3/headers.h"
 #include "cloud/s3/xml.h"
@@ -32,8 +31,8 @@ struct s3_error {
 };
 
 /* Parses an error reply. The caller bounds the body. -ENOMEM. */
-MUST_CHECK int s3_error_from(const struct s3_headers *headers, const void *body, size_t size,
-			     uint64_t now_s, struct s3_error *ret);
+[[nodiscard]] int s3_error_from(const struct s3_headers *headers, const void *body, size_t size,
+				uint64_t now_s, struct s3_error *ret);
 
 /* Whether S3 said CODE. */
 bool s3_error_is(const struct s3_error *error, const char *code);

@@ -16,7 +16,6 @@
 
 #include <stddef.h>
 
-#include "base/attr.h"
 #include "base/slice.h"
 
 /* The parser's state. Initialize as {.rest = text}. */
@@ -42,7 +41,7 @@ enum { S3_INI_PROPERTY = 1, S3_INI_SECTION };
  * Returns S3_INI_PROPERTY with RET, S3_INI_SECTION after a header, or 0 at the end. -EINVAL a
  * malformed line, which is skipped.
  */
-MUST_CHECK int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret);
+[[nodiscard]] int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret);
 
 /* Takes the next line if it is indented below the last property, and so continues its value. */
 bool s3_ini_continue(struct s3_ini *ini, struct slice *ret);

@@ -21,7 +21,7 @@ static inline bool s3_ends_soon(uint64_t end_s, uint64_t now_s)
 }
 
 /* Parses an RFC 3339 time after 1970. -EBADMSG. */
-MUST_CHECK int s3_time_parse(const char *text, uint64_t *ret_s);
+[[nodiscard]] int s3_time_parse(const char *text, uint64_t *ret_s);
 /* Sets RET to a warning with advice, unless the credentials last. */
 void s3_lifetime_explain(const struct s3_lifetime *lifetime, uint64_t now_s, struct reterr *ret);
 

@@ -12,7 +12,8 @@
  * The proxy for SERVER is that of OPTIONS, or else the environment's; loopback has none. LOGIN is
  * the profile's, and applies unless the environment has one for the same proxy. -EINVAL.
  */
-MUST_CHECK int s3_proxy_choose(const struct s3_options *options, const struct s3_endpoint *server,
-			       const char *login, struct reterr *err, struct http_proxy *ret);
+[[nodiscard]] int s3_proxy_choose(const struct s3_options *options,
+				  const struct s3_endpoint *server, const char *login,
+				  struct reterr *err, struct http_proxy *ret);
 
 #endif

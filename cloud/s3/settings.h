@@ -7,7 +7,6 @@
 #ifndef PROTOFS_CLOUD_S3_SETTINGS_H
 #define PROTOFS_CLOUD_S3_SETTINGS_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cloud/cloud.h"
 #include "cloud/s3/credentials.h"
@@ -30,8 +29,8 @@ struct s3_settings {
 };
 
 /* -EINVAL, -EACCES, -ENOMEM as block_store_s3_open. */
-MUST_CHECK int s3_settings_load(const struct s3_options *options, struct reterr *err,
-				struct s3_settings *ret);
+[[nodiscard]] int s3_settings_load(const struct s3_options *options, struct reterr *err,
+				   struct s3_settings *ret);
 void s3_settings_done(struct s3_settings *settings); /* accepts a zeroed one */
 
 /* Whether objects of this storage class must be restored before they can be read. */

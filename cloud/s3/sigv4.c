@@ -10,6 +10,7 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
+#include "base/attr.h"
 #include "base/hex.h"
 #include "base/invariant.h"
 #include "net/crypto_error.h"

@@ -11,7 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 enum {
@@ -44,15 +43,16 @@ struct sigv4_identity {
 };
 
 /* 64 lower-case hex digits. -ENOMEM; -EIO OpenSSL failed, as it can in sigv4_authorization(). */
-MUST_CHECK int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE]);
+[[nodiscard]] int sigv4_sha256(const void *data, size_t size,
+			       char ret[static SIGV4_SHA256_TEXT_SIZE]);
 
 enum { SIGV4_MD5_TEXT_SIZE = 25 }; /* 24 characters of Base64 and a NUL */
 
 /* Computes Content-MD5, an integrity check only. False if this OpenSSL has no MD5. */
-MUST_CHECK bool sigv4_md5(const void *data, size_t size, char ret[static SIGV4_MD5_TEXT_SIZE]);
+[[nodiscard]] bool sigv4_md5(const void *data, size_t size, char ret[static SIGV4_MD5_TEXT_SIZE]);
 
 /* TIME_S since 1970 as x-amz-date takes it. -EINVAL beyond the year 9999. */
-MUST_CHECK int sigv4_date(uint64_t time_s, char ret[static SIGV4_DATE_SIZE]);
+[[nodiscard]] int sigv4_date(uint64_t time_s, char ret[static SIGV4_DATE_SIZE]);
 
 /*
  * The functions below append to RET, which is undefined after an error: -ENOMEM; -EFBIG beyond its
@@ -60,18 +60,18 @@ MUST_CHECK int sigv4_date(uint64_t time_s, char ret[static SIGV4_DATE_SIZE]);
  */
 
 /* TEXT with all but A-Z a-z 0-9 - _ . ~ as %XX; slashes too unless KEEP_SLASHES. */
-MUST_CHECK int sigv4_encode(struct buf *ret, const char *text, bool keep_slashes);
+[[nodiscard]] int sigv4_encode(struct buf *ret, const char *text, bool keep_slashes);
 /* The encoded pairs, sorted: the part of a URL after its question mark. */
-MUST_CHECK int sigv4_query(struct buf *ret, const struct sigv4_pair *pairs, size_t count);
+[[nodiscard]] int sigv4_query(struct buf *ret, const struct sigv4_pair *pairs, size_t count);
 
 /* The three steps of signing, exposed so that tests can check each against AWS's examples. */
-MUST_CHECK int sigv4_canonical_request(const struct sigv4_request *request, struct buf *ret);
-MUST_CHECK int sigv4_string_to_sign(const struct sigv4_request *request,
-				    const struct sigv4_identity *identity, const char *date,
-				    struct buf *ret);
+[[nodiscard]] int sigv4_canonical_request(const struct sigv4_request *request, struct buf *ret);
+[[nodiscard]] int sigv4_string_to_sign(const struct sigv4_request *request,
+				       const struct sigv4_identity *identity, const char *date,
+				       struct buf *ret);
 /* The value of the header Authorization, which has no secret in it. */
-MUST_CHECK int sigv4_authorization(const struct sigv4_request *request,
-				   const struct sigv4_identity *identity, const char *date,
-				   struct buf *ret);
+[[nodiscard]] int sigv4_authorization(const struct sigv4_request *request,
+				      const struct sigv4_identity *identity, const char *date,
+				      struct buf *ret);
 
 #endif

@@ -9,7 +9,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "cloud/s3/credentials.h"
 #include "cloud/s3/headers.h"
 
@@ -33,7 +32,7 @@ struct s3_xml_error {
 };
 
 /* -EBADMSG: it is no error document; -ENOMEM. */
-MUST_CHECK int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_error *ret);
+[[nodiscard]] int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_error *ret);
 
 /* Of the reply to a request that deletes several objects. */
 struct s3_xml_deleted {
@@ -43,7 +42,7 @@ struct s3_xml_deleted {
 };
 
 /* -EBADMSG: it is no such document; -ENOMEM. */
-MUST_CHECK int s3_xml_deleted_parse(const void *data, size_t size, struct s3_xml_deleted *ret);
+[[nodiscard]] int s3_xml_deleted_parse(const void *data, size_t size, struct s3_xml_deleted *ret);
 
 /* Of a reply of STS, which has credentials or an error; "" what is missing. */
 struct s3_xml_session {
@@ -53,13 +52,13 @@ struct s3_xml_session {
 };
 
 /* -EBADMSG malformed, or a credential is too long; -ENOMEM. */
-MUST_CHECK int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret);
+[[nodiscard]] int s3_xml_session_parse(const void *data, size_t size, struct s3_xml_session *ret);
 
 typedef void s3_xml_element_fn(void *arg, const char *parent, const char *name, const char *text);
 
 /* Calls FN at the end of each element below ROOT. -EBADMSG: it is no such document; -ENOMEM. */
-MUST_CHECK int s3_xml_config_parse(const void *data, size_t size, const char *root,
-				   s3_xml_element_fn *fn, void *arg);
+[[nodiscard]] int s3_xml_config_parse(const void *data, size_t size, const char *root,
+				      s3_xml_element_fn *fn, void *arg);
 
 struct s3_xml_page {
 	bool truncated;
@@ -75,14 +74,14 @@ typedef int s3_xml_entry_fn(void *arg, const char *key, uint64_t size, const cha
 
 struct s3_xml_list;
 
-MUST_CHECK int s3_xml_list_new(s3_xml_entry_fn *fn, void *arg, struct s3_xml_list **ret);
+[[nodiscard]] int s3_xml_list_new(s3_xml_entry_fn *fn, void *arg, struct s3_xml_list **ret);
 void s3_xml_list_free(struct s3_xml_list *list); /* accepts nullptr */
 /*
  * The next bytes. -EBADMSG: it is no listing, or one beyond the bounds; -ENOMEM; what FN returned.
  * After an error, nothing more is parsed and the same error comes again.
  */
-MUST_CHECK int s3_xml_list_feed(struct s3_xml_list *list, const void *data, size_t size);
+[[nodiscard]] int s3_xml_list_feed(struct s3_xml_list *list, const void *data, size_t size);
 /* Call after the last byte. Errors as above. */
-MUST_CHECK int s3_xml_list_end(struct s3_xml_list *list, struct s3_xml_page *ret);
+[[nodiscard]] int s3_xml_list_end(struct s3_xml_list *list, struct s3_xml_page *ret);
 
 #endif

@@ -43,7 +43,7 @@ void census_file_save(const char *directory, const struct census_summary *summar
 	store_le64(file.data + AT_AUDITED, summary->audited_ns);
 	store_le64(file.data + AT_COUNTED, summary->counted_ns);
 	store_le64(file.data + AT_SUM, checksum(&file));
-	(void)!io_save(directory, SUMMARY_FILE, file.data, file.size, nullptr);
+	(void)io_save(directory, SUMMARY_FILE, file.data, file.size, nullptr);
 }
 
 int census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger)

@@ -21,10 +21,10 @@ void census_file_save(const char *directory, const struct census_summary *summar
 int census_file_load(const char *directory, struct census_summary *ret, struct buf *ret_ledger);
 
 /* A missing summary is no error. */
-MUST_CHECK int census_file_remove(const char *directory, struct reterr *err);
+[[nodiscard]] int census_file_remove(const char *directory, struct reterr *err);
 
 /* Returns 1 if a sweep (sweep.h) is owed, 0 if none is, or -errno. */
-MUST_CHECK int census_file_owes_sweep(const char *directory, struct reterr *err);
-MUST_CHECK int census_file_set_sweep(const char *directory, bool owed, struct reterr *err);
+[[nodiscard]] int census_file_owes_sweep(const char *directory, struct reterr *err);
+[[nodiscard]] int census_file_set_sweep(const char *directory, bool owed, struct reterr *err);
 
 #endif

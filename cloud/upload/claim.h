@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLOUD_UPLOAD_CLAIM_H
 #define PROTOFS_CLOUD_UPLOAD_CLAIM_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct cloud_position;
@@ -24,6 +23,6 @@ bool uploader_must_claim(struct uploader *uploader);
  * Asks for this session's claim, even with nothing to upload. Returns 1 once it is confirmed and
  * journaled, and 0 until then. -EROFS the source is fenced; otherwise the error of a failed attempt.
  */
-MUST_CHECK int uploader_claim(struct uploader *uploader, struct reterr *err);
+[[nodiscard]] int uploader_claim(struct uploader *uploader, struct reterr *err);
 
 #endif

@@ -45,6 +45,6 @@ struct evict_pass {
 };
 
 /* An OWNER passes only PARTS that its manifests list. Returns 0, or the remote's error. */
-MUST_CHECK int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t count);
+[[nodiscard]] int evict_pass_run(struct evict_pass *pass, struct source_part *parts, size_t count);
 
 #endif

@@ -12,7 +12,6 @@
 
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/slice.h"
@@ -41,22 +40,23 @@ struct upload_chain {
 };
 
 /* Building a record: begin, items, end. All: 0; -ENOMEM; -EFBIG. RECORD's max is set by begin. */
-MUST_CHECK int upload_record_begin(struct buf *record);
-MUST_CHECK int upload_record_chain(struct buf *record, const struct upload_chain *chain);
+[[nodiscard]] int upload_record_begin(struct buf *record);
+[[nodiscard]] int upload_record_chain(struct buf *record, const struct upload_chain *chain);
 /* Follows the chain whose newest manifest has these ranges. Writes nothing if there are none. */
-MUST_CHECK int upload_record_lost(struct buf *record, const struct segment_ranges *lost);
-MUST_CHECK int upload_record_segment(struct buf *record, const struct upload_segment *segment);
+[[nodiscard]] int upload_record_lost(struct buf *record, const struct segment_ranges *lost);
+[[nodiscard]] int upload_record_segment(struct buf *record, const struct upload_segment *segment);
 /* As above, and notes in SEGMENT what will be durable once the record is written. */
-MUST_CHECK int upload_record_note(struct buf *record, struct upload_segment *segment);
-MUST_CHECK int upload_record_manifest(struct buf *record, uint64_t n, struct slice text);
+[[nodiscard]] int upload_record_note(struct buf *record, struct upload_segment *segment);
+[[nodiscard]] int upload_record_manifest(struct buf *record, uint64_t n, struct slice text);
 /* The hash identifies the remote; all zero: unknown. */
-MUST_CHECK int upload_record_fenced(struct buf *record, const char *why, const struct hash *remote);
+[[nodiscard]] int upload_record_fenced(struct buf *record, const char *why,
+				       const struct hash *remote);
 /*
  * A marker that precedes the first removed segment. Older versions, which would resurrect that
  * segment, read it as a fence whose message asks for a newer protofs. This version ignores it.
  */
-MUST_CHECK int upload_record_newer(struct buf *record);
-MUST_CHECK int upload_record_end(struct buf *record);
+[[nodiscard]] int upload_record_newer(struct buf *record);
+[[nodiscard]] int upload_record_end(struct buf *record);
 
 /* Called for each item in order. A negative return ends the walk. */
 struct upload_record_visitor {
@@ -70,6 +70,7 @@ struct upload_record_visitor {
 };
 
 /* -EBADMSG invalid record. The visitor runs only after the checksum has matched. */
-MUST_CHECK int upload_record_read(struct slice record, const struct upload_record_visitor *visitor);
+[[nodiscard]] int upload_record_read(struct slice record,
+				     const struct upload_record_visitor *visitor);
 
 #endif

@@ -10,8 +10,6 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct uploader;
 
 struct owner_check {
@@ -24,7 +22,7 @@ struct owner_check {
 };
 
 /* Fails as periodic_start(). uploader_free() stops WORKER. */
-MUST_CHECK int owner_check_start(struct uploader *uploader);
+[[nodiscard]] int owner_check_start(struct uploader *uploader);
 
 /* Call before a change. After a pause, it waits briefly until a take-over has fenced the source. */
 void uploader_check_owner(struct uploader *uploader);

@@ -15,14 +15,14 @@ struct uploader_audit_status uploader_audit_status(struct uploader *uploader);
 /* Starts an audit, for which flushes wait. Does not block. */
 void uploader_audit(struct uploader *uploader);
 /* As uploader_note_gaps(), and the objects in RANGE are also downloaded, and replaced if corrupt. */
-MUST_CHECK int uploader_note_corrupt(struct uploader *uploader, const struct segment_range *range,
-				     struct reterr *err);
+[[nodiscard]] int uploader_note_corrupt(struct uploader *uploader,
+					const struct segment_range *range, struct reterr *err);
 /*
  * Downloads and verifies the block of SEGMENT at *OFFSET, or its deltas. Moves *OFFSET to the next
  * block, or to UINT64_MAX after the last. Returns 1 if that has scheduled a repair, else 0. -EAGAIN the
  * remote is not verified yet; -ENOENT SEGMENT is not uploaded; -EROFS fenced; or the remote's errors.
  */
-MUST_CHECK int uploader_scrub(struct uploader *uploader, const struct uuid *segment,
-			      uint64_t *offset, struct reterr *err);
+[[nodiscard]] int uploader_scrub(struct uploader *uploader, const struct uuid *segment,
+				 uint64_t *offset, struct reterr *err);
 
 #endif

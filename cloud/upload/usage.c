@@ -174,7 +174,7 @@ static void follow_sweep(struct uploader *u)
 	if (!upload_sweep_advance(&u->usage.sweep, &u->plan, uploader_now_ms(u)))
 		return;
 	mutex_unlock(&u->lock);
-	(void)!census_file_set_sweep(u->io.directory, false, nullptr);
+	(void)census_file_set_sweep(u->io.directory, false, nullptr);
 	mutex_lock(&u->lock);
 }
 

@@ -71,8 +71,8 @@ uint64_t upload_usage_wake_ms(const struct uploader *uploader, uint64_t now_ms, 
 /* The layer of STORE whose listings have the stored sizes that the next two functions need. */
 struct block_store *upload_usage_stored(struct block_store *store);
 /* As block_store_delete_all(). COUNT may be 0. */
-MUST_CHECK int upload_usage_delete(struct block_store *store, const char *const *keys,
-				   const uint64_t *sizes, size_t count, struct reterr *err);
+[[nodiscard]] int upload_usage_delete(struct block_store *store, const char *const *keys,
+				      const uint64_t *sizes, size_t count, struct reterr *err);
 /* As ledger_keep_claim(). */
 void upload_usage_keep_claim(struct block_store *store, uint64_t n, uint64_t size);
 

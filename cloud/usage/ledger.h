@@ -64,8 +64,8 @@ void ledger_set_full(struct ledger *ledger, uint64_t full);
 void ledger_keep_claim(struct ledger *ledger, uint64_t n, uint64_t size);
 
 /* Appends the ledger's bytes. -EAGAIN it is not counted; the errors of a buf. */
-MUST_CHECK int ledger_print(const struct ledger *ledger, struct buf *out);
+[[nodiscard]] int ledger_print(const struct ledger *ledger, struct buf *out);
 /* Replaces LEDGER by a printed one. -ENODATA and -ENOMEM leave it closed. */
-MUST_CHECK int ledger_parse(struct ledger *ledger, struct slice in);
+[[nodiscard]] int ledger_parse(struct ledger *ledger, struct slice in);
 
 #endif

@@ -20,7 +20,7 @@ struct metering {
 };
 
 /* Takes ownership of BELOW, even on failure. -ENOMEM. */
-MUST_CHECK int metering_new(struct block_store *below, struct block_store **ret);
+[[nodiscard]] int metering_new(struct block_store *below, struct block_store **ret);
 /* This wrapper in the stack STORE, or nullptr. */
 struct metering *metering_find(struct block_store *store);
 

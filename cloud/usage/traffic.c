@@ -52,7 +52,7 @@ void traffic_save(const struct traffic *traffic, const char *store)
 			store_le64(file + i * SLOT_SIZE + 8 + 8 * j, traffic->slots[i].sum.of[j]);
 	}
 	store_le64(file + SUM_AT, hash64_of(file, SUM_AT));
-	(void)!io_save(store, TRAFFIC_FILE, file, sizeof(file), nullptr);
+	(void)io_save(store, TRAFFIC_FILE, file, sizeof(file), nullptr);
 }
 
 void traffic_load(struct traffic *traffic, const char *store)

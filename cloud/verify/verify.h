@@ -79,14 +79,14 @@ struct verify {
 };
 
 /* Returns the fault of KEY, which should hold RANGE, or the remote's error. ERR explains UNCOMPARED. */
-MUST_CHECK int verify_object(const struct verify *v, const char *key,
-			     const struct segment_range *range, struct reterr *err);
+[[nodiscard]] int verify_object(const struct verify *v, const char *key,
+				const struct segment_range *range, struct reterr *err);
 enum verify_rule verify_rule(enum verify_authority authority, enum verify_fault fault,
 			     enum verify_copy copy);
 /* Applies that rule to an object that ends at TO, in the segment LISTED. -EPERM it must stay. */
-MUST_CHECK int verify_may_replace(const struct verify *v, enum verify_fault fault,
-				  enum verify_copy copy, const struct manifest_segment *listed,
-				  uint64_t to, struct reterr *err);
+[[nodiscard]] int verify_may_replace(const struct verify *v, enum verify_fault fault,
+				     enum verify_copy copy, const struct manifest_segment *listed,
+				     uint64_t to, struct reterr *err);
 
 #define VERIFY_ONLY_COPY "it is kept, since its data is not on this disk: it may be the only copy"
 

@@ -44,14 +44,14 @@ struct bootstrap_options {
 enum bootstrap_outcome { BOOTSTRAP_JOINED, BOOTSTRAP_FOUNDER };
 
 /* Begins to answer the other peers, on a thread. Fails as listener_open(). */
-MUST_CHECK int bootstrap_open(const struct bootstrap_options *options, struct bootstrap **ret,
-			      struct reterr *err);
+[[nodiscard]] int bootstrap_open(const struct bootstrap_options *options, struct bootstrap **ret,
+				 struct reterr *err);
 /*
  * Asks the peers, and returns the outcome. With BOOTSTRAP_JOINED, RET is the new membership.
  * -EAGAIN: repeat the call later; ERR says what is missing.
  */
-MUST_CHECK int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret,
-			      struct reterr *err);
+[[nodiscard]] int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret,
+				 struct reterr *err);
 void bootstrap_close(struct bootstrap *bootstrap); /* accepts nullptr */
 
 #endif

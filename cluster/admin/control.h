@@ -27,9 +27,9 @@ bool control_serve(struct cluster *cluster, const struct identity *identity, str
 		   uint8_t type, struct slice payload);
 
 /* For services in other files: decodes a request that LINK's peer may make. */
-MUST_CHECK int control_authorize(struct cluster *cluster, const struct link *link, uint8_t type,
-				 struct slice payload, struct control_request *ret,
-				 struct reterr *err);
+[[nodiscard]] int control_authorize(struct cluster *cluster, const struct link *link, uint8_t type,
+				    struct slice payload, struct control_request *ret,
+				    struct reterr *err);
 /* Sends PAYLOAD, or the error R. CLUSTER, which may be nullptr, names the leader for -ERR_NOT_LEADER. */
 void control_reply(struct cluster *cluster, struct link *link, int r, const struct reterr *err,
 		   struct buf *payload);

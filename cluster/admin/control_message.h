@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -57,9 +56,9 @@ struct control_request {
 	struct uuid attempt;       /* sent only with JOIN, unless zero; see join_token.h */
 };
 
-MUST_CHECK int control_write_request(const struct control_request *request, struct buf *out);
-MUST_CHECK int control_read_request(uint8_t type, struct slice payload,
-				    struct control_request *ret);
+[[nodiscard]] int control_write_request(const struct control_request *request, struct buf *out);
+[[nodiscard]] int control_read_request(uint8_t type, struct slice payload,
+				       struct control_request *ret);
 
 struct control_failure {
 	int code;        /* -errno */
@@ -69,8 +68,8 @@ struct control_failure {
 	char warning[RETERR_TEXT_SIZE]; /* of a leader that has handed over; optional on the wire */
 };
 
-MUST_CHECK int control_write_failure(const struct control_failure *failure, struct buf *out);
-MUST_CHECK int control_read_failure(struct slice payload, struct control_failure *ret);
+[[nodiscard]] int control_write_failure(const struct control_failure *failure, struct buf *out);
+[[nodiscard]] int control_read_failure(struct slice payload, struct control_failure *ret);
 
 /* The credentials and configuration of a new member. */
 struct control_joined {
@@ -84,10 +83,10 @@ struct control_joined {
 	struct slice settings; /* of struct cluster_options */
 };
 
-MUST_CHECK int control_write_joined(const struct control_joined *joined, struct buf *out);
-MUST_CHECK int control_read_joined(struct slice payload, struct control_joined *ret);
+[[nodiscard]] int control_write_joined(const struct control_joined *joined, struct buf *out);
+[[nodiscard]] int control_read_joined(struct slice payload, struct control_joined *ret);
 
-MUST_CHECK int control_write_status(const struct cluster_status *status, struct buf *out);
-MUST_CHECK int control_read_status(struct slice payload, struct cluster_status *ret);
+[[nodiscard]] int control_write_status(const struct cluster_status *status, struct buf *out);
+[[nodiscard]] int control_read_status(struct slice payload, struct cluster_status *ret);
 
 #endif

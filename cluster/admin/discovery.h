@@ -16,14 +16,16 @@ struct discovery {
 };
 
 /* -EACCES: ADDRESS has another secret, or none; -EBADMSG; or as link_dial(). */
-MUST_CHECK int discovery_ask(const struct secret *secret, const char *address,
-			     struct discovery *ret, struct reterr *err);
+[[nodiscard]] int discovery_ask(const struct secret *secret, const char *address,
+				struct discovery *ret, struct reterr *err);
 /* Appends the answer to REQUEST to OUT. SECRET may be nullptr. -EACCES; -ENOMEM. */
-MUST_CHECK int discovery_answer(const struct secret *secret, const struct control_request *request,
-				const struct discovery *self, struct buf *out, struct reterr *err);
+[[nodiscard]] int discovery_answer(const struct secret *secret,
+				   const struct control_request *request,
+				   const struct discovery *self, struct buf *out,
+				   struct reterr *err);
 
 /* Checks that REQUEST proves SECRET, which may be nullptr, for its field `store`. -EACCES. */
-MUST_CHECK int discovery_check(const struct secret *secret, enum secret_purpose purpose,
-			       const struct control_request *request, struct reterr *err);
+[[nodiscard]] int discovery_check(const struct secret *secret, enum secret_purpose purpose,
+				  const struct control_request *request, struct reterr *err);
 
 #endif

@@ -12,7 +12,7 @@ struct expected {
 };
 
 /* ADDRESS is this member's. -EINVAL: the operator must act; -EAGAIN: peers have yet to join. Pure. */
-MUST_CHECK int expected_check(const struct expected *expected, const char *address,
-			      const struct cluster_status *status, struct reterr *err);
+[[nodiscard]] int expected_check(const struct expected *expected, const char *address,
+				 const struct cluster_status *status, struct reterr *err);
 
 #endif

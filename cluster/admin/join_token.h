@@ -12,7 +12,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
 #include "cluster/transport/ca.h"
@@ -33,12 +32,12 @@ struct join_token {
 };
 
 /* Issues a token that is valid for VALID_S. */
-MUST_CHECK int join_token_issue(const struct identity *identity, uint32_t valid_s,
-				char ret[static JOIN_TOKEN_SIZE], struct reterr *err);
+[[nodiscard]] int join_token_issue(const struct identity *identity, uint32_t valid_s,
+				   char ret[static JOIN_TOKEN_SIZE], struct reterr *err);
 /* Consumes a token, and returns its expiry time. -EACCES: unknown, used or expired. */
-MUST_CHECK int join_token_redeem(const struct identity *identity,
-				 const uint8_t secret[static JOIN_SECRET_SIZE],
-				 uint64_t *ret_until_s, struct reterr *err);
+[[nodiscard]] int join_token_redeem(const struct identity *identity,
+				    const uint8_t secret[static JOIN_SECRET_SIZE],
+				    uint64_t *ret_until_s, struct reterr *err);
 /* Makes a redeemed token valid again, after a failed join. */
 void join_token_restore(const struct identity *identity,
 			const uint8_t secret[static JOIN_SECRET_SIZE], uint64_t until_s);
@@ -47,19 +46,20 @@ void join_token_keep_receipt(const struct identity *identity,
 			     const uint8_t secret[static JOIN_SECRET_SIZE],
 			     const struct uuid *attempt, uint64_t until_s);
 /* 1 if it has, otherwise 0. */
-MUST_CHECK int join_token_has_receipt(const struct identity *identity,
-				      const uint8_t secret[static JOIN_SECRET_SIZE],
-				      const struct uuid *attempt, struct reterr *err);
+[[nodiscard]] int join_token_has_receipt(const struct identity *identity,
+					 const uint8_t secret[static JOIN_SECRET_SIZE],
+					 const struct uuid *attempt, struct reterr *err);
 /* Revokes all tokens that this member has issued. */
-MUST_CHECK int join_token_revoke_all(const struct identity *identity, struct reterr *err);
+[[nodiscard]] int join_token_revoke_all(const struct identity *identity, struct reterr *err);
 
 /* The UUID of the store that a token creates, in the standard layout. It does not reveal SECRET. */
-MUST_CHECK int join_token_store(const uint8_t secret[static JOIN_SECRET_SIZE], struct uuid *ret,
-				struct reterr *err);
+[[nodiscard]] int join_token_store(const uint8_t secret[static JOIN_SECRET_SIZE], struct uuid *ret,
+				   struct reterr *err);
 /* Whether that is STORE, in any layout. */
 bool join_token_made(const uint8_t secret[static JOIN_SECRET_SIZE], const struct uuid *store);
 
 /* -EINVAL */
-MUST_CHECK int join_token_parse(const char *token_text, struct join_token *ret, struct reterr *err);
+[[nodiscard]] int join_token_parse(const char *token_text, struct join_token *ret,
+				   struct reterr *err);
 
 #endif

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_MEMBERSHIP_H
 #define PROTOFS_CLUSTER_ADMIN_MEMBERSHIP_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "cluster/admin/join_token.h"
@@ -25,36 +24,37 @@ struct membership {
 };
 
 /* Parses HOST[:PORT]; the default port is 7420. -EINVAL. */
-MUST_CHECK int membership_read_address(const char *text, struct address *ret, struct reterr *err);
+[[nodiscard]] int membership_read_address(const char *text, struct address *ret,
+					  struct reterr *err);
 /*
  * Sets the LISTEN and advertised ADDRESS; either may be nullptr. The default port is 7420, and LISTEN
  * defaults to a free loopback port. The port is not kept bound. -EINVAL: the address cannot be
  * advertised; or as listener_open().
  */
-MUST_CHECK int membership_set_addresses(const char *listen, const char *address,
-					struct identity *ret, struct reterr *err);
+[[nodiscard]] int membership_set_addresses(const char *listen, const char *address,
+					   struct identity *ret, struct reterr *err);
 
 /* The next two take the addresses from RET, and release its buffers on failure. */
 /* Founds a cluster whose first member is STORE, with the id NODE. */
-MUST_CHECK int membership_found(const struct uuid *store, uint32_t node, uint64_t block_size,
-				struct membership *ret, struct reterr *err);
+[[nodiscard]] int membership_found(const struct uuid *store, uint32_t node, uint64_t block_size,
+				   struct membership *ret, struct reterr *err);
 /*
  * Joins a cluster. The caller then creates the store with the id and block size of RET's identity.
  * It can be repeated with the same ATTEMPT (join_token.h).
  * Fails as link_dial() and join_token_redeem().
  */
-MUST_CHECK int membership_join(const struct join_token *token, const struct uuid *attempt,
-			       struct membership *ret, struct reterr *err);
+[[nodiscard]] int membership_join(const struct join_token *token, const struct uuid *attempt,
+				  struct membership *ret, struct reterr *err);
 /* The same, if TOKEN's secret is a proof (secret.h). Replaces a member with the same address. */
-MUST_CHECK int membership_enroll(const struct join_token *token, const struct uuid *store,
-				 struct membership *ret, struct reterr *err);
+[[nodiscard]] int membership_enroll(const struct join_token *token, const struct uuid *store,
+				    struct membership *ret, struct reterr *err);
 /* Whether STORE has joined with TOKEN. If so, RET gets its identity and state. */
 bool membership_has_joined(const char *store, const struct join_token *token,
 			   struct membership *ret);
 
 /* Durable on return. The store becomes a member only with the last write. */
-MUST_CHECK int membership_write(const struct membership *membership, const char *store,
-				struct reterr *err);
+[[nodiscard]] int membership_write(const struct membership *membership, const char *store,
+				   struct reterr *err);
 enum { MEMBERSHIP_CA_SIZE = 2 * CA_FINGERPRINT_SIZE + 1 };
 /* The fingerprint of the member's CA, as text. False if it cannot be read. */
 bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_CA_SIZE]);
@@ -63,14 +63,14 @@ bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_C
  * nullptr, from a new CA. Data and election state are kept. Repeat it after a crash or an error.
  * -EKEYREVOKED: the member has retired that CA.
  */
-MUST_CHECK int membership_renew(const struct identity *identity, const struct join_token *token,
-				const struct ca *own_ca, struct reterr *err);
+[[nodiscard]] int membership_renew(const struct identity *identity, const struct join_token *token,
+				   const struct ca *own_ca, struct reterr *err);
 /*
  * Builds in RET the file RETIRED_FILE for a change to the CA with FINGERPRINT, or to a new one if
  * that is nullptr. -EKEYREVOKED: the member has retired that CA.
  */
-MUST_CHECK int membership_retire(const struct identity *identity, const uint8_t *fingerprint,
-				 struct buf *ret, struct reterr *err);
+[[nodiscard]] int membership_retire(const struct identity *identity, const uint8_t *fingerprint,
+				    struct buf *ret, struct reterr *err);
 
 struct moved_member {
 	uint32_t node;
@@ -80,17 +80,17 @@ struct moved_member {
  * Saves the addresses in IDENTITY, that of a stopped member, and those of the COUNT OTHERS. -ENOENT:
  * one is no member; -EINVAL. Repeat it after a crash.
  */
-MUST_CHECK int membership_set_members(const struct identity *identity,
-				      const struct moved_member *others, unsigned count,
-				      struct reterr *err);
+[[nodiscard]] int membership_set_members(const struct identity *identity,
+					 const struct moved_member *others, unsigned count,
+					 struct reterr *err);
 /* Gives the stopped member STORE new ADDRESSES. -EBUSY: it must be ALONE, but is not. */
-MUST_CHECK int membership_move(const char *store, const struct identity *addresses, bool alone,
-			       struct reterr *err);
+[[nodiscard]] int membership_move(const char *store, const struct identity *addresses, bool alone,
+				  struct reterr *err);
 
 void membership_done(struct membership *membership);
 
 /* -ESTALE: IDENTITY belongs to another store, so STORE lacks what that member acknowledged. */
-MUST_CHECK int membership_check_store(const struct identity *identity, const struct uuid *store,
-				      struct reterr *err);
+[[nodiscard]] int membership_check_store(const struct identity *identity, const struct uuid *store,
+					 struct reterr *err);
 
 #endif

@@ -6,7 +6,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_MONITOR_H
 #define PROTOFS_CLUSTER_ADMIN_MONITOR_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "cluster/cluster.h"
@@ -14,9 +13,9 @@
 struct monitor;
 
 /* Borrows CLUSTER and IDENTITY. */
-MUST_CHECK int monitor_start(struct cluster *cluster, const struct identity *identity,
-			     const struct cluster_options *options, struct monitor **ret,
-			     struct reterr *err);
+[[nodiscard]] int monitor_start(struct cluster *cluster, const struct identity *identity,
+				const struct cluster_options *options, struct monitor **ret,
+				struct reterr *err);
 /* Both accept nullptr. The first does not wait for the thread. */
 void monitor_stop(struct monitor *monitor);
 void monitor_free(struct monitor *monitor);

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_PEER_LIST_H
 #define PROTOFS_CLUSTER_ADMIN_PEER_LIST_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
 
@@ -13,7 +12,7 @@ struct peer_list {
 };
 
 /* Adds the comma-separated HOST[:PORT] of TEXT. -EINVAL: malformed, repeated or too many. */
-MUST_CHECK int peer_list_add(struct peer_list *list, const char *text, struct reterr *err);
+[[nodiscard]] int peer_list_add(struct peer_list *list, const char *text, struct reterr *err);
 bool peer_list_equal(const struct peer_list *a, const struct peer_list *b);
 /* The index of HOST[:PORT], or -ENOENT. */
 int peer_list_find(const struct peer_list *list, const char *address);
@@ -21,6 +20,6 @@ int peer_list_find(const struct peer_list *list, const char *address);
  * The index of the only peer whose host is an address of this machine. -EAGAIN: none is, but not
  * all names resolve yet; -EINVAL: none is, or several are.
  */
-MUST_CHECK int peer_list_find_local(const struct peer_list *list, struct reterr *err);
+[[nodiscard]] int peer_list_find_local(const struct peer_list *list, struct reterr *err);
 
 #endif

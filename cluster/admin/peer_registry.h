@@ -27,16 +27,16 @@ struct peer_registration {
  * Adds ADDRESS unless it is listed. -EAGAIN: etcd does not answer, or the list has changed
  * meanwhile; -EBADMSG: the list is full or malformed.
  */
-MUST_CHECK int peer_registry_add(const struct etcd_settings *etcd, const struct secret *secret,
-				 const char *address, struct peer_registration *ret,
-				 struct reterr *err);
+[[nodiscard]] int peer_registry_add(const struct etcd_settings *etcd, const struct secret *secret,
+				    const char *address, struct peer_registration *ret,
+				    struct reterr *err);
 
 struct peer_registry;
 
 /* Keeps MEMBER, which is borrowed, registered until the close, on a thread that retries errors. */
-MUST_CHECK int peer_registry_keep(const struct etcd_settings *etcd, const struct secret *secret,
-				  const struct identity *member, struct peer_registry **ret,
-				  struct reterr *err);
+[[nodiscard]] int peer_registry_keep(const struct etcd_settings *etcd, const struct secret *secret,
+				     const struct identity *member, struct peer_registry **ret,
+				     struct reterr *err);
 void peer_registry_close(struct peer_registry *registry); /* accepts nullptr */
 
 #endif

@@ -13,7 +13,6 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_ROTATION_H
 #define PROTOFS_CLUSTER_ADMIN_ROTATION_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "cluster/cluster.h"
@@ -29,14 +28,14 @@ struct rotation_step {
 	struct slice ca_key;      /* ISSUE: empty if the CA is the operator's own */
 };
 
-MUST_CHECK int rotation_write_step(const struct rotation_step *step, struct buf *out);
+[[nodiscard]] int rotation_write_step(const struct rotation_step *step, struct buf *out);
 
 /* The member's side. As control_serve(). */
 bool rotation_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		    uint8_t type, struct slice payload);
 
 /* Rotates to OWN_CA or, if that is nullptr, to a generated one. IDENTITY is a mounted member's. */
-MUST_CHECK int rotation_run(const struct identity *identity, const struct ca *own_ca,
-			    struct reterr *err);
+[[nodiscard]] int rotation_run(const struct identity *identity, const struct ca *own_ca,
+			       struct reterr *err);
 
 #endif

@@ -10,6 +10,7 @@
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
 
+#include "base/attr.h"
 #include "base/buf.h"
 #include "base/io.h"
 #include "base/text/utf8.h"

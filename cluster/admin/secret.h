@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
@@ -25,11 +24,11 @@ struct secret {
 enum secret_purpose { SECRET_ASK = 1, SECRET_ANSWER, SECRET_PEERS, SECRET_ENROLL, SECRET_REGISTRY };
 
 /* Ignores a byte order mark and surrounding whitespace. -EINVAL: too short; or as open(2). */
-MUST_CHECK int secret_read(const char *path, struct secret *ret, struct reterr *err);
+[[nodiscard]] int secret_read(const char *path, struct secret *ret, struct reterr *err);
 
 /* -ENOMEM; -EIO OpenSSL failed. */
-MUST_CHECK int secret_prove(const struct secret *secret, enum secret_purpose purpose,
-			    struct slice data, uint8_t ret[static SECRET_PROOF_SIZE]);
+[[nodiscard]] int secret_prove(const struct secret *secret, enum secret_purpose purpose,
+			       struct slice data, uint8_t ret[static SECRET_PROOF_SIZE]);
 /* Compares in constant time. False if SECRET is nullptr. */
 bool secret_verify(const struct secret *secret, enum secret_purpose purpose, struct slice data,
 		   const uint8_t proof[static SECRET_PROOF_SIZE]);

@@ -8,7 +8,6 @@
 #include <protofs/segment_source.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/slice.h"
 
@@ -31,8 +30,8 @@ struct commit_record {
 	struct commit_election elections[COMMIT_ELECTIONS_MAX]; /* newest first */
 };
 
-MUST_CHECK int commit_record_write(const struct commit_record *record, struct buf *out);
+[[nodiscard]] int commit_record_write(const struct commit_record *record, struct buf *out);
 /* Decodes all of IN. -EBADMSG. */
-MUST_CHECK int commit_record_read(struct slice in, struct commit_record *ret);
+[[nodiscard]] int commit_record_read(struct slice in, struct commit_record *ret);
 
 #endif

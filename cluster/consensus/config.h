@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/slice.h"
 #include "base/uuid.h"
@@ -67,13 +66,13 @@ unsigned cluster_config_majority(const struct cluster_config *config);
 /* Below 0, 0 or above 0, as A is older than B, the same, or newer. */
 int cluster_config_compare(const struct cluster_config *a, const struct cluster_config *b);
 
-MUST_CHECK int cluster_config_write(const struct cluster_config *config, struct buf *out);
+[[nodiscard]] int cluster_config_write(const struct cluster_config *config, struct buf *out);
 /* Decodes a configuration from the front of IN. -EBADMSG. */
-MUST_CHECK int cluster_config_take(struct slice *in, struct cluster_config *ret);
+[[nodiscard]] int cluster_config_take(struct slice *in, struct cluster_config *ret);
 
 bool etcd_settings_equal(const struct etcd_settings *a, const struct etcd_settings *b);
-MUST_CHECK int etcd_settings_write(const struct etcd_settings *settings, struct buf *out);
+[[nodiscard]] int etcd_settings_write(const struct etcd_settings *settings, struct buf *out);
 /* Decodes the settings from the front of IN. -EBADMSG. */
-MUST_CHECK int etcd_settings_take(struct slice *in, struct etcd_settings *ret);
+[[nodiscard]] int etcd_settings_take(struct slice *in, struct etcd_settings *ret);
 
 #endif

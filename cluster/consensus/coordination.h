@@ -40,9 +40,9 @@ void core_appoint(struct core *core, uint64_t term);
  * Installs the proposal, which the coordinator has recorded. If that gives a sole voter a partner,
  * pairs the two leases. -EAGAIN while the voters are paired; or as core_install_config().
  */
-MUST_CHECK int core_approve(struct core *core, uint64_t own_lease, uint64_t partner_lease);
+[[nodiscard]] int core_approve(struct core *core, uint64_t own_lease, uint64_t partner_lease);
 /* Changes the coordinator, without asking one. Fails as core_install_config(). */
-MUST_CHECK int core_set_coordinator(struct core *core, const struct etcd_settings *etcd);
+[[nodiscard]] int core_set_coordinator(struct core *core, const struct etcd_settings *etcd);
 
 /* ---- Two voters: rules P1 to P5 of docs/internals/coordination.md ---------------------------- */
 
@@ -52,11 +52,11 @@ uint32_t core_partner(const struct core *core);
 uint64_t core_lease_of(const struct core *core, uint32_t node);
 bool core_is_paired(const struct core *core);
 /* Leader: pairs the two voters, or unpairs them with zeros. Fails as core_install_config(). */
-MUST_CHECK int core_pair(struct core *core, uint64_t own_lease, uint64_t partner_lease);
+[[nodiscard]] int core_pair(struct core *core, uint64_t own_lease, uint64_t partner_lease);
 /*
  * Makes this member the sole voter, without its partner's consent. The partner becomes a learner,
  * or with REMOVES leaves the cluster. A follower then leads TERM. Fails as core.save.
  */
-MUST_CHECK int core_go_alone(struct core *core, uint64_t term, bool removes);
+[[nodiscard]] int core_go_alone(struct core *core, uint64_t term, bool removes);
 
 #endif

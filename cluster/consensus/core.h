@@ -32,7 +32,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash_table.h"
 #include "cluster/consensus/commit_record.h"
 #include "cluster/consensus/config.h"
@@ -299,8 +298,8 @@ struct core {
 };
 
 /* STATE is the persisted state. -ENOMEM. */
-MUST_CHECK int core_init(struct core *core, uint32_t node, const struct member_state *state,
-			 uint64_t election_ms, uint64_t random, uint64_t now_ms);
+[[nodiscard]] int core_init(struct core *core, uint32_t node, const struct member_state *state,
+			    uint64_t election_ms, uint64_t random, uint64_t now_ms);
 void core_done(struct core *core);
 
 /* ---- Time ------------------------------------------------------------------------------------ */
@@ -358,8 +357,8 @@ void core_restart_replication(struct core *core, uint32_t node);
 /* Whether anything is ready to be sent to NODE. */
 bool core_has_work(struct core *core, uint32_t node);
 /* Handles a reply from NODE. On -EBADMSG, -ENOMEM or -ESTALE, close the connection. */
-MUST_CHECK int core_handle_reply(struct core *core, uint32_t node, const struct message *message,
-				 uint64_t now_ms);
+[[nodiscard]] int core_handle_reply(struct core *core, uint32_t node, const struct message *message,
+				    uint64_t now_ms);
 /* A long message from or to NODE is making progress, which counts as a reply. */
 void core_transferring(struct core *core, uint32_t node, uint64_t now_ms);
 /* CATCH_UP: SEGMENT (or the root log, if nullptr) was fetched from NODE and stored up to END. */
@@ -370,8 +369,8 @@ void core_fetched(struct core *core, uint32_t node, const struct uuid *segment, 
 void core_vote(struct core *core, uint32_t from, const struct message *message, uint64_t now_ms,
 	       struct message *ret);
 /* Accepts FROM, on CONNECTION, as the leader of TERM. -ESTALE: state.term is newer. */
-MUST_CHECK int core_accept_leader(struct core *core, uint32_t from, uint64_t term,
-				  uint64_t connection, uint64_t now_ms);
+[[nodiscard]] int core_accept_leader(struct core *core, uint32_t from, uint64_t term,
+				     uint64_t connection, uint64_t now_ms);
 /* Whether CONNECTION still belongs to the leader. */
 bool core_is_led_by(const struct core *core, uint64_t connection);
 /* The same. If so, resets the election timer. */
@@ -383,8 +382,8 @@ void core_accept_commit(struct core *core, const struct commit_record *record);
 /* Whether the removal of NODE from the cluster is known to be committed. */
 bool core_is_removed(const struct core *core, uint32_t node);
 /* Adopts CONFIG, once all that the leader sent is durable. -ESTALE, or the error of SAVE. */
-MUST_CHECK int core_accept_config(struct core *core, uint64_t connection,
-				  const struct cluster_config *config);
+[[nodiscard]] int core_accept_config(struct core *core, uint64_t connection,
+				     const struct cluster_config *config);
 
 /* ---- The leader ------------------------------------------------------------------------------ */
 
@@ -392,8 +391,8 @@ MUST_CHECK int core_accept_config(struct core *core, uint64_t connection,
  * Marks LENGTHS as urgent, because an fsync waits for them. They are sent even if not yet DURABLE
  * locally: a follower may safely hold more than a crashed leader. -ENOMEM.
  */
-MUST_CHECK int core_want(struct core *core, const struct remote_length *lengths, size_t count,
-			 bool durable);
+[[nodiscard]] int core_want(struct core *core, const struct remote_length *lengths, size_t count,
+			    bool durable);
 void core_want_root(struct core *core);
 /* Returns a point that covers all durable data and removals so far; see core.point_committed. */
 uint32_t core_want_point(struct core *core);
@@ -432,9 +431,9 @@ bool core_config_committed(const struct core *core);
  * Installs NEXT, with a new term and number. -EAGAIN: the previous configuration is not committed;
  * or the error of SAVE.
  */
-MUST_CHECK int core_install_config(struct core *core, const struct cluster_config *next);
+[[nodiscard]] int core_install_config(struct core *core, const struct cluster_config *next);
 /* The same. With etcd, only makes NEXT the proposal, and returns -EINPROGRESS. */
-MUST_CHECK int core_set_config(struct core *core, const struct cluster_config *next);
+[[nodiscard]] int core_set_config(struct core *core, const struct cluster_config *next);
 bool core_uses_etcd(const struct core *core);
 
 /* ---- Shared by the files of the core --------------------------------------------------------- */
@@ -451,9 +450,9 @@ static inline bool core_grant_is_due(const struct peer *peer)
  */
 uint64_t core_oldest_version(const struct core *core);
 bool core_is_voter(const struct core *core, uint32_t node);
-MUST_CHECK int core_save(struct core *core, const struct member_state *next);
+[[nodiscard]] int core_save(struct core *core, const struct member_state *next);
 /* -EINPROGRESS; -EAGAIN: another proposal is pending. */
-MUST_CHECK int core_propose(struct core *core, const struct cluster_config *next);
+[[nodiscard]] int core_propose(struct core *core, const struct cluster_config *next);
 void core_withdraw(struct core *core);
 /* Withdraws a proposal that has waited too long. */
 void core_check_proposal(struct core *core);
@@ -475,15 +474,15 @@ void core_peer_follows(struct core *core, struct peer *peer);
 void core_reset_peer(struct core *core, struct peer *peer);
 /* Resets PEER and requests its inventory again: the recovery from any replication error. */
 void core_probe_again(struct core *core, struct peer *peer);
-MUST_CHECK int core_push(struct work_queue *queue, const struct work *work);
+[[nodiscard]] int core_push(struct work_queue *queue, const struct work *work);
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid);
 /*
  * Finds or adds the segment INFO. Another creator or creation time means another generation. The
  * local one (OURS) wins, and otherwise the one that was entered first. RET is nullptr if INFO loses.
  */
-MUST_CHECK int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
-				struct segment **ret);
+[[nodiscard]] int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
+				   struct segment **ret);
 /* Only these change segment.local and segment_progress.match, because they keep the totals. */
 void core_set_local(struct core *core, struct segment *segment, uint64_t length);
 void core_set_match(struct core *core, struct peer *peer, struct segment *segment, uint64_t length);
@@ -497,7 +496,7 @@ bool core_can_inherit(struct segment_source *source, uint64_t version,
 		      const struct source_segment *segment);
 
 /* Brings the local lengths in the table up to date, and marks the removed segments. -ENOMEM. */
-MUST_CHECK int core_load_segments(struct core *core);
+[[nodiscard]] int core_load_segments(struct core *core);
 void core_set_in_sync(struct core *core, struct peer *peer);
 /* Promotes a learner that has caught up to a voter. */
 void core_promote_learner(struct core *core);

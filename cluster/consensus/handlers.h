@@ -11,7 +11,6 @@
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/lock.h"
 #include "base/reterr.h"
 #include "cluster/consensus/core.h"
@@ -34,12 +33,12 @@ struct handler {
  * Performs a STEP that sends a message. SOURCE is nullptr while the store is closed.
  * TAIL holds CORE_CHUNK_MAX bytes; reuse it, because fresh memory costs more than the send.
  */
-MUST_CHECK int handler_step(struct handler *handler, struct segment_source *source,
-			    const struct core_step *step, struct buf *tail, struct reterr *err);
+[[nodiscard]] int handler_step(struct handler *handler, struct segment_source *source,
+			       const struct core_step *step, struct buf *tail, struct reterr *err);
 /* Handles a reply. After an error, close the connection. */
-MUST_CHECK int handler_reply(struct handler *handler, struct segment_source *source,
-			     struct segment_sink *sink, const struct message *message,
-			     uint64_t now_ms, struct reterr *err);
+[[nodiscard]] int handler_reply(struct handler *handler, struct segment_source *source,
+				struct segment_sink *sink, const struct message *message,
+				uint64_t now_ms, struct reterr *err);
 
 /* ---- Server side ----------------------------------------------------------------------------- */
 
@@ -47,18 +46,18 @@ MUST_CHECK int handler_reply(struct handler *handler, struct segment_source *sou
  * Handles a request. Pass a nonzero RET_BARRIER to handler_flush(); a later barrier covers earlier
  * ones. -ESTALE: the sender is no longer the leader, and was sent REFUSED.
  */
-MUST_CHECK int handler_request(struct handler *handler, struct segment_source *source,
-			       struct segment_sink *sink, const struct message *message,
-			       uint64_t now_ms, uint64_t *ret_barrier, struct reterr *err);
+[[nodiscard]] int handler_request(struct handler *handler, struct segment_source *source,
+				  struct segment_sink *sink, const struct message *message,
+				  uint64_t now_ms, uint64_t *ret_barrier, struct reterr *err);
 /* Flushes SINK and acknowledges BARRIER. May run concurrently with handler_request(). */
-MUST_CHECK int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t barrier,
-			     struct reterr *err);
+[[nodiscard]] int handler_flush(struct handler *handler, struct segment_sink *sink,
+				uint64_t barrier, struct reterr *err);
 /*
  * Call it every CORE_PING_MS. Heartbeats queue up while the follower is OCCUPIED with a message: a
  * long one is arriving, or its disk is slow. That counts as hearing the leader. If the last reply,
  * at SENT_MS, is old, the leader is sent one.
  */
-MUST_CHECK int handler_keep_alive(struct handler *handler, bool occupied, uint64_t sent_ms,
-				  uint64_t now_ms, struct reterr *err);
+[[nodiscard]] int handler_keep_alive(struct handler *handler, bool occupied, uint64_t sent_ms,
+				     uint64_t now_ms, struct reterr *err);
 
 #endif

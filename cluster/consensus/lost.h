@@ -8,9 +8,9 @@
  * Sends LOST if it must precede the bytes, or the summary, from SEGMENT->length to END. Call it before
  * reading bytes, since a removal ends the ranges. -EPROTO the peer does not know lost ranges.
  */
-MUST_CHECK int lost_announce(struct handler *handler, struct segment_source *source,
-			     const struct source_segment *segment, uint64_t end,
-			     struct reterr *err);
+[[nodiscard]] int lost_announce(struct handler *handler, struct segment_source *source,
+				const struct source_segment *segment, uint64_t end,
+				struct reterr *err);
 
 /* How many of the SIZE bytes at SEGMENT->length precede a lost range; 0 if that is unknown. */
 size_t lost_clip(struct segment_source *source, const struct source_segment *segment, size_t size);

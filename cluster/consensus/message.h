@@ -9,7 +9,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/slice.h"
@@ -102,7 +101,7 @@ enum { MESSAGE_HEAD_MAX = 128 };
 /* Encodes the head and returns its size. The caller sends the tail. */
 size_t message_write(const struct message *message, uint8_t ret[static MESSAGE_HEAD_MAX]);
 /* -EBADMSG. RET borrows from PAYLOAD. */
-MUST_CHECK int message_read(uint8_t type, struct slice payload, struct message *ret);
+[[nodiscard]] int message_read(uint8_t type, struct slice payload, struct message *ret);
 
 /* ---- Tails ----------------------------------------------------------------------------------- */
 
@@ -114,15 +113,16 @@ struct message_root_digest {
 
 enum { MESSAGE_ROOT_DIGESTS_MAX = 32, MESSAGE_SEGMENTS_MAX = 16384 };
 
-MUST_CHECK int message_add_root_digest(struct buf *tail, const struct message_root_digest *root);
-MUST_CHECK int message_take_root_digest(struct slice *tail, struct message_root_digest *ret);
-MUST_CHECK int message_add_segment(struct buf *tail, const struct source_segment *segment);
-MUST_CHECK int message_take_segment(struct slice *tail, struct source_segment *ret);
+[[nodiscard]] int message_add_root_digest(struct buf *tail, const struct message_root_digest *root);
+[[nodiscard]] int message_take_root_digest(struct slice *tail, struct message_root_digest *ret);
+[[nodiscard]] int message_add_segment(struct buf *tail, const struct source_segment *segment);
+[[nodiscard]] int message_take_segment(struct slice *tail, struct source_segment *ret);
 
 /* The tail of ROOTS. */
-MUST_CHECK int message_add_root(struct buf *tail, const struct source_root *root);
-MUST_CHECK int message_take_root(struct slice *tail, struct source_root *ret);
+[[nodiscard]] int message_add_root(struct buf *tail, const struct source_root *root);
+[[nodiscard]] int message_take_root(struct slice *tail, struct source_root *ret);
 /* Computes the digest of ROOT. -ENOMEM. */
-MUST_CHECK int message_root_digest(const struct source_root *root, struct message_root_digest *ret);
+[[nodiscard]] int message_root_digest(const struct source_root *root,
+				      struct message_root_digest *ret);
 
 #endif

@@ -13,14 +13,14 @@
  * Call before handler_step(). Returns 1 if it has performed STEP by sending a summary. After 0,
  * perform STEP, which may have been changed.
  */
-MUST_CHECK int parts_step(struct handler *handler, struct segment_source *source,
-			  struct core_step *step, struct reterr *err);
+[[nodiscard]] int parts_step(struct handler *handler, struct segment_source *source,
+			     struct core_step *step, struct reterr *err);
 /* The same for GET_PART. After 0, GET is the plain request to answer. */
-MUST_CHECK int parts_answer(struct handler *handler, struct segment_source *source,
-			    struct message *get, struct reterr *err);
+[[nodiscard]] int parts_answer(struct handler *handler, struct segment_source *source,
+			       struct message *get, struct reterr *err);
 /* Performs a STEP of CORE_INHERITED. */
-MUST_CHECK int parts_step_inherited(struct handler *handler, struct segment_source *source,
-				    const struct core_step *step, struct reterr *err);
+[[nodiscard]] int parts_step_inherited(struct handler *handler, struct segment_source *source,
+				       const struct core_step *step, struct reterr *err);
 /* Leader catch-up, under the lock: like core_fetched(), for an applied PART or INHERITED. */
 void parts_fetched(struct core *core, uint32_t node, struct segment_source *source,
 		   const struct message *message);

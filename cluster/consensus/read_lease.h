@@ -35,7 +35,7 @@ uint64_t read_lease_end(struct core *core);
 /* The follower. Returns whether to send the request RET with its reply to a heartbeat. */
 bool read_lease_request(const struct core *core, struct message *ret);
 /* Takes a GRANT from the current leader. -EBADMSG. */
-MUST_CHECK int read_lease_take_grant(struct core *core, const struct message *grant);
+[[nodiscard]] int read_lease_take_grant(struct core *core, const struct message *grant);
 
 /* The leader. If it grants the REQUEST of NODE, core_next() sends the grant. */
 void read_lease_take_request(struct core *core, uint32_t node, const struct message *request);

@@ -10,7 +10,6 @@
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "cluster/consensus/core.h"
@@ -21,25 +20,25 @@ typedef int replica_send_fn(void *arg, const struct message *message, struct sli
 			    struct reterr *err);
 
 /* Replies to LEAD: flushes the store, then lists its roots and segments. */
-MUST_CHECK int replica_send_inventory(struct segment_source *source, struct segment_sink *sink,
-				      const struct message *head, replica_send_fn *send, void *arg,
-				      struct reterr *err);
+[[nodiscard]] int replica_send_inventory(struct segment_source *source, struct segment_sink *sink,
+					 const struct message *head, replica_send_fn *send,
+					 void *arg, struct reterr *err);
 
 /*
  * Reads up to SIZE bytes of message.segment, from offset message.segment.length, into TAIL. A
  * deleted segment yields none.
  */
-MUST_CHECK int replica_read(struct segment_source *source, const struct message *message,
-			    size_t size, struct buf *tail, struct reterr *err);
+[[nodiscard]] int replica_read(struct segment_source *source, const struct message *message,
+			       size_t size, struct buf *tail, struct reterr *err);
 /* Reads the roots [FROM, TO) into TAIL, skipping pruned ones. */
-MUST_CHECK int replica_read_roots(struct segment_source *source, uint64_t from, uint64_t to,
-				  struct buf *tail, struct reterr *err);
+[[nodiscard]] int replica_read_roots(struct segment_source *source, uint64_t from, uint64_t to,
+				     struct buf *tail, struct reterr *err);
 
 /*
  * Applies TRUNCATE, PRUNE, DELETE or a message with data, skipping data that is already present. -ESTALE: it
  * would leave a gap; -EBADMSG.
  */
-MUST_CHECK int replica_apply(struct segment_source *source, struct segment_sink *sink,
-			     const struct message *message, struct reterr *err);
+[[nodiscard]] int replica_apply(struct segment_source *source, struct segment_sink *sink,
+				const struct message *message, struct reterr *err);
 
 #endif

@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
 
@@ -21,9 +20,9 @@ struct member_state {
 };
 
 /* DIRECTORY is STORE/cluster. -ENOENT; -EBADMSG: corrupt. ERR names the file. */
-MUST_CHECK int state_read(const char *directory, struct member_state *ret, struct reterr *err);
+[[nodiscard]] int state_read(const char *directory, struct member_state *ret, struct reterr *err);
 /* Durable on return. After an error, the old state or the new one is there. */
-MUST_CHECK int state_write(const char *directory, const struct member_state *state,
-			   struct reterr *err);
+[[nodiscard]] int state_write(const char *directory, const struct member_state *state,
+			      struct reterr *err);
 
 #endif

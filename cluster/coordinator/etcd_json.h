@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLUSTER_COORDINATOR_ETCD_JSON_H
 #define PROTOFS_CLUSTER_COORDINATOR_ETCD_JSON_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "cluster/coordinator/etcd.h"
@@ -14,19 +13,19 @@ enum { ETCD_PREFIX_SIZE = 64, ETCD_BODY_MAX = 256 << 10, ETCD_TOKEN_SIZE = 4096 
 /* The path to which CALL is posted. */
 const char *etcd_json_path(enum etcd_call call);
 /* PREFIX ends with a slash. -ENOMEM, -EFBIG. */
-MUST_CHECK int etcd_json_write(const struct etcd_request *request, const char *prefix,
-			       struct buf *out);
+[[nodiscard]] int etcd_json_write(const struct etcd_request *request, const char *prefix,
+				  struct buf *out);
 /*
  * If TEXT reports an error, ERR has etcd's message: -ENOKEY the request needs a new token; -EPERM the
  * user or its password is refused; -ENOSPC etcd is over its quota; -EIO any other.
  * -EBADMSG: TEXT is no reply to CALL, or has keys of another program.
  */
-MUST_CHECK int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
-			      struct etcd_reply *ret, struct reterr *err);
+[[nodiscard]] int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
+				 struct etcd_reply *ret, struct reterr *err);
 
 /* The same for a login, which returns a token. */
-MUST_CHECK int etcd_json_write_login(const char *user, struct slice password, struct buf *out);
-MUST_CHECK int etcd_json_read_login(const char *text, char ret[static ETCD_TOKEN_SIZE],
-				    struct reterr *err);
+[[nodiscard]] int etcd_json_write_login(const char *user, struct slice password, struct buf *out);
+[[nodiscard]] int etcd_json_read_login(const char *text, char ret[static ETCD_TOKEN_SIZE],
+				       struct reterr *err);
 
 #endif

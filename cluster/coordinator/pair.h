@@ -28,10 +28,10 @@ bool pair_is_armed(const struct core *core, const struct lease *lease);
 bool pair_has_survived(const struct core *core, const struct lease *lease, uint64_t asked,
 		       const struct etcd_snapshot *snapshot);
 /* Leader: pairs the leases of SNAPSHOT, or unpairs them for a proposal. Fails as core_pair(). */
-MUST_CHECK int pair_update(struct core *core, const struct lease *lease,
-			   const struct etcd_snapshot *snapshot);
+[[nodiscard]] int pair_update(struct core *core, const struct lease *lease,
+			      const struct etcd_snapshot *snapshot);
 /* Leader: installs the proposal. Fails as core_approve(). */
-MUST_CHECK int pair_approve(struct core *core, const struct lease *lease,
-			    const struct etcd_snapshot *snapshot);
+[[nodiscard]] int pair_approve(struct core *core, const struct lease *lease,
+			       const struct etcd_snapshot *snapshot);
 
 #endif

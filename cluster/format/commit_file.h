@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CLUSTER_FORMAT_COMMIT_FILE_H
 #define PROTOFS_CLUSTER_FORMAT_COMMIT_FILE_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/commit_record.h"
 #include "cluster/transport/identity.h"
@@ -11,11 +10,11 @@
  * RET is zeroed if the file is missing, torn, or of another cluster. Returns 1 if the file is a
  * copy of the one that was written, 0, or an error.
  */
-MUST_CHECK int commit_file_read(const struct identity *identity, struct commit_record *ret,
-				struct reterr *err);
+[[nodiscard]] int commit_file_read(const struct identity *identity, struct commit_record *ret,
+				   struct reterr *err);
 /* Overwrites the file. It survives a power cut only with FLUSH. The caller serializes calls. */
-MUST_CHECK int commit_file_write(const struct identity *identity,
-				 const struct commit_record *record, bool flush,
-				 struct reterr *err);
+[[nodiscard]] int commit_file_write(const struct identity *identity,
+				    const struct commit_record *record, bool flush,
+				    struct reterr *err);
 
 #endif

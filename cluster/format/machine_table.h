@@ -21,21 +21,23 @@ struct machine_table {
 };
 
 /* Moves NODE to HARDWARE, in its next generation. -E2BIG. */
-MUST_CHECK int machine_table_advance(struct machine_table *table, uint32_t node, uint64_t hardware);
+[[nodiscard]] int machine_table_advance(struct machine_table *table, uint32_t node,
+					uint64_t hardware);
 /* Whether KNOWN shows that another machine has replaced the one that REPORTED names for NODE. */
 bool machine_table_refutes(const struct machine_table *known, const struct machine_table *reported,
 			   uint32_t node);
 /* Takes the later generations of FROM. Returns 1 if there were any. -E2BIG. */
-MUST_CHECK int machine_table_merge(struct machine_table *table, const struct machine_table *from);
+[[nodiscard]] int machine_table_merge(struct machine_table *table,
+				      const struct machine_table *from);
 
-MUST_CHECK int machine_table_write(const struct machine_table *table, struct buf *out);
-MUST_CHECK int machine_table_read(struct slice in, struct machine_table *ret); /* -EBADMSG */
+[[nodiscard]] int machine_table_write(const struct machine_table *table, struct buf *out);
+[[nodiscard]] int machine_table_read(struct slice in, struct machine_table *ret); /* -EBADMSG */
 
 /* A missing file is an empty table. -EBADMSG. */
-MUST_CHECK int machine_table_load(const struct identity *identity, struct machine_table *ret,
-				  struct reterr *err);
+[[nodiscard]] int machine_table_load(const struct identity *identity, struct machine_table *ret,
+				     struct reterr *err);
 /* Durable on return. */
-MUST_CHECK int machine_table_save(const struct identity *identity,
-				  const struct machine_table *table, struct reterr *err);
+[[nodiscard]] int machine_table_save(const struct identity *identity,
+				     const struct machine_table *table, struct reterr *err);
 
 #endif

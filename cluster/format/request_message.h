@@ -19,14 +19,15 @@ struct answer {
 	uint64_t published;   /* number of the root that the request published */
 };
 
-MUST_CHECK int request_send(struct link *link, const struct request *request, struct reterr *err);
-MUST_CHECK int answer_send(struct link *link, const struct answer *answer, struct reterr *err);
+[[nodiscard]] int request_send(struct link *link, const struct request *request,
+			       struct reterr *err);
+[[nodiscard]] int answer_send(struct link *link, const struct answer *answer, struct reterr *err);
 /* As in MESSAGE_READ, NUMBER is the size and SEGMENT's length is the offset. */
-MUST_CHECK int fetch_send(struct link *link, const struct message *fetch, struct reterr *err);
+[[nodiscard]] int fetch_send(struct link *link, const struct message *fetch, struct reterr *err);
 
 /* 0 or -EBADMSG. The data of a request is borrowed from PAYLOAD. */
-MUST_CHECK int request_read(uint8_t type, struct slice payload, struct request *ret);
-MUST_CHECK int answer_read(uint8_t type, struct slice payload, struct answer *ret);
-MUST_CHECK int fetch_read(struct slice payload, struct message *ret);
+[[nodiscard]] int request_read(uint8_t type, struct slice payload, struct request *ret);
+[[nodiscard]] int answer_read(uint8_t type, struct slice payload, struct answer *ret);
+[[nodiscard]] int fetch_read(struct slice payload, struct message *ret);
 
 #endif

@@ -10,7 +10,7 @@
 /* Returns MISSING_MS without the file, and the longest valid timeout if it is unreadable or corrupt. */
 uint64_t timeout_file_read(const struct identity *identity, uint64_t missing_ms);
 /* Durable on return. */
-MUST_CHECK int timeout_file_write(const struct identity *identity, uint64_t timeout_ms,
-				  struct reterr *err);
+[[nodiscard]] int timeout_file_write(const struct identity *identity, uint64_t timeout_ms,
+				     struct reterr *err);
 
 #endif

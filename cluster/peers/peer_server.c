@@ -228,7 +228,7 @@ static int greet(struct peer_server *a, struct buf *bytes, struct reterr *err)
 	if (type == FRAME_FETCH && a->link->peer != 0) {
 		/* After a failure, the client tries another peer. */
 		if (fetch_read(payload, &first) == 0)
-			(void)!peer_read_serve(a->cluster, a->link, &first, nullptr);
+			(void)peer_read_serve(a->cluster, a->link, &first, nullptr);
 		return -EPIPE;
 	}
 	if (type >= MESSAGE_TYPES && net->serve)

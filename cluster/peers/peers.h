@@ -6,23 +6,23 @@
 
 /* frames.c: consensus messages over links. */
 
-MUST_CHECK int frame_send(struct link *link, const struct message *message, struct slice tail,
-			  struct reterr *err);
+[[nodiscard]] int frame_send(struct link *link, const struct message *message, struct slice tail,
+			     struct reterr *err);
 /* BYTES keeps the payload. As link_ops.receive. */
-MUST_CHECK int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes,
-			     struct message *ret, struct reterr *err);
+[[nodiscard]] int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes,
+				struct message *ret, struct reterr *err);
 /* Exchanges HELLO. FIRST is the peer's, or nullptr on the side that sends first. -EPROTO. */
-MUST_CHECK int frame_hello(struct cluster *cluster, struct link *link, const struct message *first,
-			   struct reterr *err);
+[[nodiscard]] int frame_hello(struct cluster *cluster, struct link *link,
+			      const struct message *first, struct reterr *err);
 
 /* machines.c: both functions fail with -EPROTO if a clone has replaced either end of LINK. */
 
 /* Opens a connection: frame_hello(), then an exchange of machine tables. */
-MUST_CHECK int machines_handshake(struct cluster *cluster, struct link *link,
-				  const struct message *first, struct reterr *err);
+[[nodiscard]] int machines_handshake(struct cluster *cluster, struct link *link,
+				     const struct message *first, struct reterr *err);
 /* Merges the peer's encoded TABLE, durably. */
-MUST_CHECK int machines_record(struct cluster *cluster, const struct link *link, struct slice table,
-			       struct reterr *err);
+[[nodiscard]] int machines_record(struct cluster *cluster, const struct link *link,
+				  struct slice table, struct reterr *err);
 
 /* roster.c: refuses removed members. */
 
@@ -45,19 +45,19 @@ void peer_read_init(struct cluster *cluster);
 /* No read may be running. */
 void peer_read_done(struct cluster *cluster);
 /* Answers the MESSAGE_READ or FRAME_FETCH that arrived on LINK. After an error, close LINK. */
-MUST_CHECK int peer_read_serve(struct cluster *cluster, struct link *link,
-			       const struct message *read, struct reterr *err);
+[[nodiscard]] int peer_read_serve(struct cluster *cluster, struct link *link,
+				  const struct message *read, struct reterr *err);
 
 /* peer_client.c: the threads of outgoing connections. */
 
-MUST_CHECK int peer_clients_start(struct cluster *cluster);
+[[nodiscard]] int peer_clients_start(struct cluster *cluster);
 void peer_clients_stop(struct cluster *cluster);
 /* Under LOCK: tells the core of long frames that are under way. */
 void peer_clients_poll(struct cluster *cluster);
 
 /* peer_server.c: the threads of incoming connections. */
 
-MUST_CHECK int peer_servers_start(struct cluster *cluster);
+[[nodiscard]] int peer_servers_start(struct cluster *cluster);
 void peer_servers_stop(struct cluster *cluster);
 
 #endif

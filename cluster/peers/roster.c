@@ -73,8 +73,8 @@ bool roster_refuses(struct cluster *cluster, struct link *link, const struct mes
 				      .term = message->term};
 	mutex_unlock(&cluster->lock);
 	if (removed && outdated && message->type == MESSAGE_VOTE)
-		(void)!frame_send(link, &reply, (struct slice){},
-				  nullptr); /* so that it can say why */
+		(void)frame_send(link, &reply, (struct slice){},
+				 nullptr); /* so that it can say why */
 	return removed;
 }
 

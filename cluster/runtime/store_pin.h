@@ -13,8 +13,8 @@ void cluster_pin_store(struct cluster *cluster, struct store_pin *ret);
 void cluster_unpin_store(struct cluster *cluster, struct store_pin *use);
 
 /* Under LOCK. Implements core.defer_release; ARG is the cluster. */
-MUST_CHECK int cluster_defer_release(void *arg, struct segment_source *source,
-				     const struct source_point *point);
+[[nodiscard]] int cluster_defer_release(void *arg, struct segment_source *source,
+					const struct source_point *point);
 /* Releases the deferred points. Under LOCK, which is released while files are deleted. */
 void cluster_release_points(struct cluster *cluster);
 

@@ -26,7 +26,7 @@ bool waiter_is_over(struct cluster *cluster, struct waiter *waiter);
 
 void waiters_wake_finished(struct cluster *cluster);
 /* The caller passes the result to sleepers_wake() after releasing LOCK. */
-MUST_CHECK struct sleeper *waiters_take_finished(struct cluster *cluster);
-MUST_CHECK struct sleeper *waiters_take_all(struct cluster *cluster);
+[[nodiscard]] struct sleeper *waiters_take_finished(struct cluster *cluster);
+[[nodiscard]] struct sleeper *waiters_take_all(struct cluster *cluster);
 
 #endif

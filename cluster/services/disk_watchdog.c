@@ -23,7 +23,7 @@ static void flush_directory(const char *path)
 	if (fd < 0)
 		return;
 	(void)futimens(fd, nullptr);
-	(void)!fsync(fd);
+	(void)fsync(fd);
 	(void)close(fd);
 }
 

@@ -7,7 +7,7 @@
 /* recorder.c: keeps the commit record and the election timeout on disk. */
 
 /* Before the threads start. -ESTALE: the store was restored from a copy. */
-MUST_CHECK int recorder_load(struct cluster *cluster, struct reterr *err);
+[[nodiscard]] int recorder_load(struct cluster *cluster, struct reterr *err);
 /* The body of the thread. ARG is the cluster. */
 void *recorder_run(void *arg);
 /* Without LOCK. Writes the commit record if it has changed, and reports a failure. */
@@ -31,7 +31,7 @@ void coordination_bypass(struct cluster *cluster);
 /* members.c: what other services need of the membership. */
 
 /* Under LOCK. 0 on the leader; -ERR_NOT_LEADER, and ERR names the leader; -EAGAIN: there is none. */
-MUST_CHECK int cluster_check_leader(struct cluster *cluster, struct reterr *err);
+[[nodiscard]] int cluster_check_leader(struct cluster *cluster, struct reterr *err);
 
 /* transfer.c: automatic leadership transfer. */
 
@@ -53,27 +53,27 @@ void notices_report(struct cluster *cluster);
 /* fence.c: the durable record that the cluster has lost its bucket. */
 
 /* Before the threads start. */
-MUST_CHECK int fence_load(struct cluster *cluster, struct reterr *err);
+[[nodiscard]] int fence_load(struct cluster *cluster, struct reterr *err);
 /* As cluster_set_fenced(), but under LOCK. */
 void fence_set(struct cluster *cluster, const char *reason);
 
 /* holds.c: the removed files that followers have open. */
 
 /* Under LOCK: serves a REQUEST_HOLDS of NODE. -EBADMSG; -ENOMEM. */
-MUST_CHECK int holds_take(struct cluster *cluster, uint32_t node, const struct request *request,
-			  uint64_t *ret_round);
+[[nodiscard]] int holds_take(struct cluster *cluster, uint32_t node, const struct request *request,
+			     uint64_t *ret_round);
 
 /* root_lock.c: the cluster-wide root lock, which is a queue on the leader. */
 
 /* Under LOCK, which is released while waiting. -EAGAIN after WAIT_MS. */
-MUST_CHECK int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms);
+[[nodiscard]] int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms);
 /* Under LOCK. No effect if LOCKER does not have it. */
 void root_lock_release(struct cluster *cluster, const struct locker *locker);
 
 /* updates.c */
 
 /* Under LOCK, which it releases: runs an update of NODE for the leader of TERM. -ERR_NOT_LEADER. */
-MUST_CHECK int updates_serve(struct cluster *cluster, uint32_t node, uint64_t term,
-			     struct slice bytes, struct update_reply *ret);
+[[nodiscard]] int updates_serve(struct cluster *cluster, uint32_t node, uint64_t term,
+				struct slice bytes, struct update_reply *ret);
 
 #endif

@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
 
@@ -19,10 +18,10 @@ struct address {
 };
 
 /* Parses TEXT. The host "*" is the wildcard. -EINVAL. */
-MUST_CHECK int address_split(const char *text, struct address *ret, struct reterr *err);
+[[nodiscard]] int address_split(const char *text, struct address *ret, struct reterr *err);
 /* Formats ADDRESS as HOST:PORT. -ENAMETOOLONG. */
-MUST_CHECK int address_join(const struct address *address, char ret[static MEMBER_ADDRESS_MAX + 1],
-			    struct reterr *err);
+[[nodiscard]] int address_join(const struct address *address,
+			       char ret[static MEMBER_ADDRESS_MAX + 1], struct reterr *err);
 
 /* Resolves the name in TEXT in the background, so that a later connection need not wait. */
 void address_prefetch(const char *text);
@@ -30,18 +29,19 @@ void address_prefetch(const char *text);
  * TIMEOUT_MS starts once the name is resolved (resolver.h). -ENOENT: it does not resolve;
  * -ECONNREFUSED; -ETIMEDOUT.
  */
-MUST_CHECK int address_connect(const char *text, unsigned timeout_ms, int *ret, struct reterr *err);
+[[nodiscard]] int address_connect(const char *text, unsigned timeout_ms, int *ret,
+				  struct reterr *err);
 /*
  * Listens on every address of TEXT, and returns the number of sockets. Port 0 picks one free port
  * for all. -EADDRINUSE, -EACCES, -EADDRNOTAVAIL, -ENOENT.
  */
-MUST_CHECK int address_listen(const char *text, int ret[static ADDRESS_SOCKETS_MAX],
-			      struct reterr *err);
+[[nodiscard]] int address_listen(const char *text, int ret[static ADDRESS_SOCKETS_MAX],
+				 struct reterr *err);
 /* The Unix socket at which programs on its machine reach member NODE, without any network. */
-MUST_CHECK int address_listen_local(const struct uuid *cluster, uint32_t node, int *ret);
-MUST_CHECK int address_connect_local(const struct uuid *cluster, uint32_t node, int *ret);
+[[nodiscard]] int address_listen_local(const struct uuid *cluster, uint32_t node, int *ret);
+[[nodiscard]] int address_connect_local(const struct uuid *cluster, uint32_t node, int *ret);
 /* The port on which SOCKET listens. */
-MUST_CHECK int address_port(int socket, uint16_t *ret);
+[[nodiscard]] int address_port(int socket, uint16_t *ret);
 /* Whether only this machine can reach TEXT; false also if it cannot be found. */
 bool address_is_loopback(const char *text);
 /* Enables TCP_NODELAY and keepalives. */

@@ -9,7 +9,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -29,27 +28,27 @@ void ca_done(struct ca *ca);
 void ca_secret_done(struct buf *secret);
 
 /* Reads an operator's CA, and checks that it can certify members. -EBADMSG; errors of open(2). */
-MUST_CHECK int ca_load(const char *certificate_path, const char *key_path, struct ca *ret,
-		       struct reterr *err);
+[[nodiscard]] int ca_load(const char *certificate_path, const char *key_path, struct ca *ret,
+			  struct reterr *err);
 /* Creates a self-signed CA. */
-MUST_CHECK int ca_make(const struct uuid *cluster, struct buf *ret_certificate, struct buf *ret_key,
-		       struct reterr *err);
+[[nodiscard]] int ca_make(const struct uuid *cluster, struct buf *ret_certificate,
+			  struct buf *ret_key, struct reterr *err);
 /* Creates a member's key, which never leaves the machine, and a certificate signing request. */
-MUST_CHECK int ca_request(struct buf *ret_key, struct buf *ret_request, struct reterr *err);
+[[nodiscard]] int ca_request(struct buf *ret_key, struct buf *ret_request, struct reterr *err);
 /*
  * Issues a certificate for member NODE, valid until the Unix time UNTIL_S. Only the key of REQUEST
  * is used. -EBADMSG: REQUEST or the CA is malformed.
  */
-MUST_CHECK int ca_sign(struct slice certificate, struct slice key, struct slice request,
-		       uint32_t node, int64_t until_s, struct buf *ret, struct reterr *err);
+[[nodiscard]] int ca_sign(struct slice certificate, struct slice key, struct slice request,
+			  uint32_t node, int64_t until_s, struct buf *ret, struct reterr *err);
 /* The same, without expiry. It also names CLUSTER, which the name of an operator's CA does not. */
-MUST_CHECK int ca_certify(const struct ca *ca, struct slice request, const struct uuid *cluster,
-			  uint32_t node, struct buf *ret, struct reterr *err);
+[[nodiscard]] int ca_certify(const struct ca *ca, struct slice request, const struct uuid *cluster,
+			     uint32_t node, struct buf *ret, struct reterr *err);
 /* -EBADMSG unless peers that trust CA would accept CERTIFICATE and KEY as NODE of CLUSTER. */
-MUST_CHECK int ca_check_member(struct slice ca, struct slice certificate, struct slice key,
-			       const struct uuid *cluster, uint32_t node, struct reterr *err);
+[[nodiscard]] int ca_check_member(struct slice ca, struct slice certificate, struct slice key,
+				  const struct uuid *cluster, uint32_t node, struct reterr *err);
 /* The first half of the certificate's SHA-256, as join tokens carry it. -EBADMSG. */
-MUST_CHECK int ca_fingerprint(struct slice certificate, uint8_t ret[static CA_FINGERPRINT_SIZE],
-			      struct reterr *err);
+[[nodiscard]] int ca_fingerprint(struct slice certificate, uint8_t ret[static CA_FINGERPRINT_SIZE],
+				 struct reterr *err);
 
 #endif

@@ -16,7 +16,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -43,58 +42,59 @@ struct identity {
 };
 
 /* -ENOENT: STORE is not a member; -EBADMSG, -EACCES. ERR names the file. */
-MUST_CHECK int identity_read(const char *store, struct identity *ret, struct reterr *err);
+[[nodiscard]] int identity_read(const char *store, struct identity *ret, struct reterr *err);
 
 /* Reads the file NAME of the member's directory. Sets RET->max. */
-MUST_CHECK int identity_read_file(const struct identity *identity, const char *name,
-				  struct buf *ret, struct reterr *err);
+[[nodiscard]] int identity_read_file(const struct identity *identity, const char *name,
+				     struct buf *ret, struct reterr *err);
 
 bool identity_has_file(const struct identity *identity, const char *name);
 /* Durable on return. A missing file is no error. */
-MUST_CHECK int identity_remove_file(const struct identity *identity, const char *name,
-				    struct reterr *err);
+[[nodiscard]] int identity_remove_file(const struct identity *identity, const char *name,
+				       struct reterr *err);
 
 /*
  * To make a store a member, call these in order. The first creates the directory and sets its path
  * in IDENTITY; the last is the commit point. Each is durable on return.
  */
-MUST_CHECK int identity_prepare(const char *store, struct identity *identity, struct reterr *err);
-MUST_CHECK int identity_write_file(const struct identity *identity, const char *name,
-				   struct slice data, struct reterr *err);
-MUST_CHECK int identity_write(const struct identity *identity, struct reterr *err);
+[[nodiscard]] int identity_prepare(const char *store, struct identity *identity,
+				   struct reterr *err);
+[[nodiscard]] int identity_write_file(const struct identity *identity, const char *name,
+				      struct slice data, struct reterr *err);
+[[nodiscard]] int identity_write(const struct identity *identity, struct reterr *err);
 
 /* ---- Connections: mutual TLS 1.3 ------------------------------------------------------------- */
 
 struct listener;
 
 /* Loads the certificates and the key, as a connection would. ERR names the file. */
-MUST_CHECK int tls_check_files(const struct identity *identity, struct reterr *err);
+[[nodiscard]] int tls_check_files(const struct identity *identity, struct reterr *err);
 
 /*
  * Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's; -ERR_BLANK_PEER:
  * the server claims to be a blank peer.
  */
-MUST_CHECK int link_dial(const struct identity *identity, const char *address, uint32_t node,
-			 unsigned timeout_ms, struct link **ret, struct reterr *err);
+[[nodiscard]] int link_dial(const struct identity *identity, const char *address, uint32_t node,
+			    unsigned timeout_ms, struct link **ret, struct reterr *err);
 /* Connects to the running member IDENTITY from its own machine, which needs no network or DNS. */
-MUST_CHECK int link_dial_self(const struct identity *identity, unsigned timeout_ms,
-			      struct link **ret, struct reterr *err);
+[[nodiscard]] int link_dial_self(const struct identity *identity, unsigned timeout_ms,
+				 struct link **ret, struct reterr *err);
 /*
  * For a joining machine: connects without a client certificate, and pins the server's CA by its
  * FINGERPRINT, unless that is nullptr. -EACCES: another cluster; otherwise as link_dial().
  */
-MUST_CHECK int link_dial_anonymous(const char *address, const uint8_t *fingerprint,
-				   unsigned timeout_ms, struct link **ret, struct reterr *err);
+[[nodiscard]] int link_dial_anonymous(const char *address, const uint8_t *fingerprint,
+				      unsigned timeout_ms, struct link **ret, struct reterr *err);
 /* Waits for connections at identity->listen; port 0 is a free one. -EADDRINUSE, -EACCES, -EADDRNOTAVAIL, -ENOENT. */
-MUST_CHECK int listener_open(const struct identity *identity, struct listener **ret,
-			     struct reterr *err);
+[[nodiscard]] int listener_open(const struct identity *identity, struct listener **ret,
+				struct reterr *err);
 uint16_t listener_port(const struct listener *listener);
 /*
  * Returns the next connection that completes its handshake; slow clients delay no others. Anonymous
  * links (peer 0) are bounded in frame size, lifetime and number. One thread at a time. -ECANCELED
  * after listener_shut().
  */
-MUST_CHECK int listener_accept(struct listener *listener, struct link **ret, struct reterr *err);
+[[nodiscard]] int listener_accept(struct listener *listener, struct link **ret, struct reterr *err);
 void listener_shut(struct listener *listener); /* any thread */
 void listener_free(struct listener *listener); /* accepts nullptr */
 

@@ -8,7 +8,6 @@
 
 #include <sys/socket.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 enum { RESOLVER_ADDRESSES_MAX = 8 };
@@ -29,8 +28,8 @@ struct host_addresses {
  * refreshes it in the background. Otherwise waits up to WAIT_MS for the name server, or up to 12 s
  * from the first question about HOST. -ENOENT.
  */
-MUST_CHECK int resolver_find(const char *host, unsigned wait_ms, struct host_addresses *ret,
-			     struct reterr *err);
+[[nodiscard]] int resolver_find(const char *host, unsigned wait_ms, struct host_addresses *ret,
+				struct reterr *err);
 /* Asks for HOST in the background, unless it has an answer from the last 10 s. */
 void resolver_prefetch(const char *host);
 /* Puts ADDRESS first among those of HOST, because it has worked. */

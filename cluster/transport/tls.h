@@ -8,7 +8,6 @@
 #include <openssl/bio.h>
 #include <openssl/ssl.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/link.h"
 #include "cluster/transport/ca.h"
@@ -25,12 +24,12 @@ enum {
  * A context with this member's credentials, for both directions. It is shared until their files
  * change, so do not modify it. Free with SSL_CTX_free().
  */
-MUST_CHECK int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err);
+[[nodiscard]] int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err);
 /* A context without credentials. It verifies nothing: the caller must use tls_link_check(). */
-MUST_CHECK int tls_context_anonymous(SSL_CTX **ret, struct reterr *err);
+[[nodiscard]] int tls_context_anonymous(SSL_CTX **ret, struct reterr *err);
 
 /* Takes ownership of the connected, non-blocking FD, even on failure. -ENOMEM. */
-MUST_CHECK int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr *err);
+[[nodiscard]] int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr *err);
 
 enum tls_side { TLS_CLIENT, TLS_SERVER };
 
@@ -38,14 +37,14 @@ enum tls_side { TLS_CLIENT, TLS_SERVER };
  * Advances the handshake without blocking. 0: done, and link.peer is set; positive: poll(2) events
  * to wait for; -EACCES: untrusted; -ERR_BLANK_PEER: a blank peer; -EPROTO: not TLS; -EPIPE: disconnected.
  */
-MUST_CHECK int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr *err);
+[[nodiscard]] int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr *err);
 /* The same, waiting until it is done. */
-MUST_CHECK int tls_link_handshake_until(struct tls_link *link, enum tls_side side,
-					uint64_t until_ms, struct reterr *err);
+[[nodiscard]] int tls_link_handshake_until(struct tls_link *link, enum tls_side side,
+					   uint64_t until_ms, struct reterr *err);
 /* Verifies that the server's certificate was issued by the CA with FINGERPRINT. -EACCES. */
-MUST_CHECK int tls_link_check(struct tls_link *link,
-			      const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
-			      struct reterr *err);
+[[nodiscard]] int tls_link_check(struct tls_link *link,
+				 const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
+				 struct reterr *err);
 
 /* Whether the peer's certificate names CLUSTER. An operator's CA may certify several clusters. */
 bool tls_link_is_of(const struct tls_link *link, const struct uuid *cluster);

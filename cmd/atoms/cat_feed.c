@@ -45,7 +45,7 @@ struct reader {
 /* ---- Printing -------------------------------------------------------------------------------- */
 
 /* Makes the output end with the present cursor, and passes it on. */
-MUST_CHECK static int flush_output(struct reader *reader)
+[[nodiscard]] static int flush_output(struct reader *reader)
 {
 	char text[CURSOR_TEXT_SIZE];
 
@@ -76,8 +76,8 @@ static int print_listed(void *arg, const struct records_item *item)
 		       : record_print(&reader->printer, item, nullptr, &reader->err);
 }
 
-MUST_CHECK static int print_change(struct reader *reader, const struct call_change *change,
-				   const char *path, struct slice payload)
+[[nodiscard]] static int print_change(struct reader *reader, const struct call_change *change,
+				      const char *path, struct slice payload)
 {
 	const enum change_kind kind = change->kind;
 	const struct records_item item = {
@@ -112,7 +112,7 @@ MUST_CHECK static int print_change(struct reader *reader, const struct call_chan
 	return r;
 }
 
-MUST_CHECK static int print_changes(struct reader *reader)
+[[nodiscard]] static int print_changes(struct reader *reader)
 {
 	struct slice rest = buf_slice(&reader->output), header, path, payload;
 	struct call_change change;
@@ -135,7 +135,7 @@ MUST_CHECK static int print_changes(struct reader *reader)
 
 /* ---- Reading --------------------------------------------------------------------------------- */
 
-MUST_CHECK static int ask(struct reader *reader, struct call_changes *params)
+[[nodiscard]] static int ask(struct reader *reader, struct call_changes *params)
 {
 	const uint64_t deadline_ms = clock_now_ms() + ROLE_CHANGE_MS;
 
@@ -153,7 +153,7 @@ MUST_CHECK static int ask(struct reader *reader, struct call_changes *params)
 }
 
 /* Prints the changes up to the number LAST; if that is 0, up to the present. */
-MUST_CHECK static int catch_up(struct reader *reader, uint64_t last)
+[[nodiscard]] static int catch_up(struct reader *reader, uint64_t last)
 {
 	int r;
 
@@ -167,7 +167,7 @@ MUST_CHECK static int catch_up(struct reader *reader, uint64_t last)
 	return r == 0 && reader->at.number != last ? -EIDRM : r;
 }
 
-MUST_CHECK static int begin(struct reader *reader, bool lists)
+[[nodiscard]] static int begin(struct reader *reader, bool lists)
 {
 	struct call_changes before = {}, after = {};
 	struct records *records = nullptr;
@@ -217,7 +217,7 @@ static void warn_behind(struct reader *reader)
 	reader->told_behind = true;
 }
 
-MUST_CHECK static int check_ahead(struct reader *reader, bool follow)
+[[nodiscard]] static int check_ahead(struct reader *reader, bool follow)
 {
 	for (;; clock_sleep_ms(COPY_POLL_MS)) {
 		struct call_changes params = {.after = reader->ahead, .last = reader->ahead.number};
@@ -229,7 +229,7 @@ MUST_CHECK static int check_ahead(struct reader *reader, bool follow)
 }
 
 /* HAS_SEEN: this mount has had the state of the cursor, and so cannot merely be behind it. */
-MUST_CHECK static int follow_changes(struct reader *reader, bool has_seen)
+[[nodiscard]] static int follow_changes(struct reader *reader, bool has_seen)
 {
 	int r = flush_output(reader);
 
@@ -294,7 +294,7 @@ static bool explain(struct reader *reader, int r)
 	return r == -ETIME || r == -EIDRM || (r == -ENODATA && has_cursor);
 }
 
-MUST_CHECK static int read_feed(struct reader *reader, bool lists, bool follow)
+[[nodiscard]] static int read_feed(struct reader *reader, bool lists, bool follow)
 {
 	const bool resumes = reader->at.number != 0, is_mounted = reader->target->ops->mounted;
 

@@ -17,7 +17,7 @@ enum { CURSOR_TEXT_SIZE = 40 };
 
 const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT_SIZE]);
 /* -EINVAL. */
-MUST_CHECK int cursor_parse(const char *text, struct tree_cursor *ret);
+[[nodiscard]] int cursor_parse(const char *text, struct tree_cursor *ret);
 
 /* A cursor that is absent has the number 0. */
 struct cursor_range {
@@ -25,7 +25,7 @@ struct cursor_range {
 };
 
 /* Accepts the three forms. -EINVAL. */
-MUST_CHECK int cursor_range_parse(const char *text, struct cursor_range *ret);
+[[nodiscard]] int cursor_range_parse(const char *text, struct cursor_range *ret);
 
 struct cursor_file {
 	const char *path;
@@ -34,12 +34,12 @@ struct cursor_file {
 };
 
 /* PATH is borrowed, and may be missing. */
-MUST_CHECK int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *err);
+[[nodiscard]] int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *err);
 /* Before changes up to LAST are applied. They do not continue the saved state unless CONTINUES. */
-MUST_CHECK int cursor_file_announce(struct cursor_file *file, struct tree_cursor last,
-				    bool continues, struct reterr *err);
+[[nodiscard]] int cursor_file_announce(struct cursor_file *file, struct tree_cursor last,
+				       bool continues, struct reterr *err);
 /* Once the changes up to CURSOR are durable. */
-MUST_CHECK int cursor_file_save(struct cursor_file *file, struct tree_cursor cursor,
-				struct reterr *err);
+[[nodiscard]] int cursor_file_save(struct cursor_file *file, struct tree_cursor cursor,
+				   struct reterr *err);
 
 #endif

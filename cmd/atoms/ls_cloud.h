@@ -2,11 +2,9 @@
 #ifndef PROTOFS_CMD_ATOMS_LS_CLOUD_H
 #define PROTOFS_CMD_ATOMS_LS_CLOUD_H
 
-#include "base/attr.h"
-
 struct print;
 
 /* Prints the objects in key order. Logs any error, and returns an exit code. */
-MUST_CHECK int ls_cloud(const char *where, struct print *print);
+[[nodiscard]] int ls_cloud(const char *where, struct print *print);
 
 #endif

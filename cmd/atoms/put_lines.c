@@ -292,8 +292,8 @@ static int store_queued(struct importer *im)
 		}
 		for (; r > 0; r--, done++, im->stored++)
 			if (!im->queue[done].directory && !im->queue[done].deleted)
-				(void)!buf_printf(&im->pointers, "%s\n",
-						  text_pointer(&im->queue[done].pointer, text));
+				(void)buf_printf(&im->pointers, "%s\n",
+						 text_pointer(&im->queue[done].pointer, text));
 	}
 	if (!im->has_gap)
 		im->stored_cursor = im->queued_cursor;

@@ -36,8 +36,8 @@ struct record_printer {
  * Prints ITEM to standard output, with CURSOR unless that is nullptr. A record that cannot be printed is
  * logged and counted. Fails only if the output does. Release PRINTER with record_printer_done().
  */
-MUST_CHECK int record_print(struct record_printer *printer, const struct records_item *item,
-			    const char *cursor, struct reterr *err);
+[[nodiscard]] int record_print(struct record_printer *printer, const struct records_item *item,
+			       const char *cursor, struct reterr *err);
 void record_printer_done(struct record_printer *printer);
 
 /* The longest line that RECORD_EXACT prints. */
@@ -51,7 +51,8 @@ struct record_line {
 };
 
 /* Replaces the contents of LINE, which is zeroed at first. -EBADMSG; -EFBIG; -ENOMEM. */
-MUST_CHECK int record_line_parse(struct slice text, struct record_line *line, struct reterr *err);
+[[nodiscard]] int record_line_parse(struct slice text, struct record_line *line,
+				    struct reterr *err);
 void record_line_done(struct record_line *line);
 
 #endif

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "admin/branch/mount_path.h"
+#include "base/attr.h"
 
 const char *record_path_below(const char *path)
 {

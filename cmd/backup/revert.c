@@ -202,8 +202,8 @@ static void warn_of_root(void *arg, char change, const char *path)
 }
 
 /* RET_PATH is the one that has failed, if any. */
-MUST_CHECK static int open_subject(const struct revert_args *args, struct subject *subject,
-				   const char **ret_path, struct reterr *err)
+[[nodiscard]] static int open_subject(const struct revert_args *args, struct subject *subject,
+				      const char **ret_path, struct reterr *err)
 {
 	*ret_path = args->paths[0];
 	int r = subject_open(subject, *ret_path, err);
@@ -222,7 +222,7 @@ MUST_CHECK static int open_subject(const struct revert_args *args, struct subjec
 	return r;
 }
 
-MUST_CHECK static int plan(const struct revert_args *args, struct revert *revert)
+[[nodiscard]] static int plan(const struct revert_args *args, struct revert *revert)
 {
 	struct subject *subject = revert->subject;
 	const bool has_records = !args->no_records && !*subject->paths[0].path &&
@@ -235,8 +235,8 @@ MUST_CHECK static int plan(const struct revert_args *args, struct revert *revert
 	if (r >= 0)
 		r = revert_plan(revert);
 	if (r == 0 && has_records && !args->options.to && revert->past.source == MOMENT_SNAPSHOT)
-		(void)!target_snapshot_diff(subject->target, revert->past.snapshot, nullptr,
-					    warn_of_root, nullptr, &(struct reterr){});
+		(void)target_snapshot_diff(subject->target, revert->past.snapshot, nullptr,
+					   warn_of_root, nullptr, &(struct reterr){});
 	return r < 0 ? r : revert_check(revert);
 }
 
@@ -257,7 +257,7 @@ static void print_losses(const struct revert *revert)
 		log_error("and %zu more, which --dry-run lists", count - SHOWN_MAX);
 }
 
-MUST_CHECK static int confirm(const struct revert *revert)
+[[nodiscard]] static int confirm(const struct revert *revert)
 {
 	char time[UTC_TEXT_SIZE], answer[16] = "";
 

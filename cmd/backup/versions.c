@@ -184,8 +184,8 @@ static void print_version(struct versions *versions, const struct moment *state,
 }
 
 /* NEWER is nullptr for the present. */
-MUST_CHECK static int print_versions(struct versions *versions, struct moment *older,
-				     struct moment *newer)
+[[nodiscard]] static int print_versions(struct versions *versions, struct moment *older,
+					struct moment *newer)
 {
 	struct comparison comparison = {.subject = versions->subject, .from = older, .to = newer};
 	int found = 0;

@@ -12,8 +12,8 @@ struct versions_options {
 };
 
 /* Prints the versions of a file or record, or the changes of a directory. Sets ERR. */
-MUST_CHECK int versions_list(struct subject *subject, const struct versions_options *options,
-			     struct reterr *err);
+[[nodiscard]] int versions_list(struct subject *subject, const struct versions_options *options,
+				struct reterr *err);
 
 /* Both end a line of text or, unless W is nullptr, write members of its open map. */
 void versions_print_state(struct json_writer *w, const struct moment *state);

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CMD_CLUSTER_ACTION_H
 #define PROTOFS_CMD_CLUSTER_ACTION_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/admin/join_token.h"
 #include "cluster/transport/identity.h"
@@ -13,15 +12,16 @@ struct store;
 enum { CLUSTER_TOKEN_SIZE = 2 * JOIN_TOKEN_SIZE }; /* allows for pasted whitespace */
 
 /* Reads the identity of the store or mountpoint WHERE. -ENOENT: not a member. */
-MUST_CHECK int cluster_member_of(const char *where, struct identity *ret, struct reterr *err);
+[[nodiscard]] int cluster_member_of(const char *where, struct identity *ret, struct reterr *err);
 /* The same, and locks its store, which must not be mounted, until store_abandon(). */
-MUST_CHECK int cluster_lock_member(const char *where, struct identity *ret_identity,
-				   struct location *ret_at, struct store *ret, struct reterr *err);
+[[nodiscard]] int cluster_lock_member(const char *where, struct identity *ret_identity,
+				      struct location *ret_at, struct store *ret,
+				      struct reterr *err);
 
 /* Moves a join token to RET, and overwrites ARG, which other users can see in ps(1). */
 void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE]);
 /* Parses the join token; "-" reads it from standard input. -EINVAL. */
-MUST_CHECK int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE],
-				  struct join_token *ret, struct reterr *err);
+[[nodiscard]] int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE],
+				     struct join_token *ret, struct reterr *err);
 
 #endif

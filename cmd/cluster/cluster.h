@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cmd/subcommand.h"
 #include "store/attach/destination.h"
@@ -26,12 +25,12 @@ extern const struct command command_cluster_status;
 extern const struct command command_cluster_wait;
 
 /* Creates the store of a joining member, with the settings and the key that it has received. */
-MUST_CHECK int cluster_make_store(const struct membership *membership, struct destination *to,
-				  struct reterr *err);
+[[nodiscard]] int cluster_make_store(const struct membership *membership, struct destination *to,
+				     struct reterr *err);
 /* Warns if the member listens at a host name that only this machine can reach. */
 void cluster_warn_of_loopback(const struct identity *identity);
 
 /* Waits, with a progress bar, until WHERE is an in-sync voter. -ETIMEDOUT; -ENOTCONN: unmounted. */
-MUST_CHECK int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err);
+[[nodiscard]] int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err);
 
 #endif

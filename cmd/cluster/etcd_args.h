@@ -4,7 +4,6 @@
 
 #include <argp.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
 
@@ -36,6 +35,6 @@ enum {
 bool etcd_args_parse(int key, const char *arg, struct argp_state *state,
 		     struct etcd_settings *settings);
 /* -EAGAIN unless etcd takes writes from here, or SETTINGS names none. Warns of plain HTTP. */
-MUST_CHECK int etcd_args_check(const struct etcd_settings *settings, struct reterr *err);
+[[nodiscard]] int etcd_args_check(const struct etcd_settings *settings, struct reterr *err);
 
 #endif

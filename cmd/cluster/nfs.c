@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "admin/nfs/ganesha.h"
+#include "base/attr.h"
 #include "base/os/home.h"
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"

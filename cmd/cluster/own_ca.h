@@ -4,7 +4,6 @@
 
 #include <argp.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/transport/ca.h"
 
@@ -22,6 +21,6 @@ struct own_ca {
 /* Once all options are parsed. */
 void own_ca_check(struct argp_state *state, const struct own_ca *own);
 /* Sets RET to the CA, or to nullptr without the options. Fails as ca_load(). */
-MUST_CHECK int own_ca_load(struct own_ca *own, const struct ca **ret, struct reterr *err);
+[[nodiscard]] int own_ca_load(struct own_ca *own, const struct ca **ret, struct reterr *err);
 
 #endif

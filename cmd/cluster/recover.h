@@ -28,17 +28,17 @@ struct recovery {
 };
 
 /* SURVIVOR is nullptr if STORE is blank. GIVEN and ETCD are those of the command line. */
-MUST_CHECK int recovery_init(struct recovery *recovery, const struct identity *survivor,
-			     const struct settings *given, const struct etcd_settings *etcd,
-			     struct reterr *err);
+[[nodiscard]] int recovery_init(struct recovery *recovery, const struct identity *survivor,
+				const struct settings *given, const struct etcd_settings *etcd,
+				struct reterr *err);
 void recovery_done(struct recovery *recovery);
 
 /* Whether recovery_check() will prompt and fork. No other thread may then be at work. */
 bool recovery_needs_key(const struct recovery *recovery);
 /* Writes nothing. -EAGAIN: the bucket is not known to be that of the cluster ID; ERR has the advice. */
-MUST_CHECK int recovery_check(struct recovery *recovery, struct reterr *err);
+[[nodiscard]] int recovery_check(struct recovery *recovery, struct reterr *err);
 /* After recovery_check(). ADDRESSES are the member's. Repeat both after an error or a crash. */
-MUST_CHECK int recovery_run(struct recovery *recovery, const struct identity *addresses,
-			    struct reterr *err);
+[[nodiscard]] int recovery_run(struct recovery *recovery, const struct identity *addresses,
+			       struct reterr *err);
 
 #endif

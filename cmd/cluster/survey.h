@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CMD_CLUSTER_SURVEY_H
 #define PROTOFS_CMD_CLUSTER_SURVEY_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/cluster.h"
 #include "status/locks.h"
@@ -23,7 +22,8 @@ struct survey {
 };
 
 /* Authenticates as IDENTITY. Fails as control_call_any(); -EACCES: the member was removed. */
-MUST_CHECK int survey_make(const struct identity *identity, struct survey *ret, struct reterr *err);
+[[nodiscard]] int survey_make(const struct identity *identity, struct survey *ret,
+			      struct reterr *err);
 /* Queries the member at index AT. False if it does not reply. */
 bool survey_member(const struct identity *identity, const struct survey *survey, unsigned at,
 		   struct cluster_version *ret_version, enum cluster_writers *ret_writers);

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/attr.h"
+
 /* These lists are closed. A bar ends the shortest abbreviation, and the first match counts. */
 static const char everywhere[] = "q|uiet v|erbose h|elp usa|ge";
 

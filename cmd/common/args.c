@@ -177,7 +177,7 @@ static void print_doc(const struct command *command, FILE *out)
 		(void)fprintf(out, "\n  $ protofs %s", command->examples[i]);
 }
 
-NORETURN static void exit_without_memory(void)
+[[noreturn]] static void exit_without_memory(void)
 {
 	log_error("cannot parse the arguments: out of memory");
 	exit(EXIT_CODE_FAILED);

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CMD_COMMON_FLAGS_H
 #define PROTOFS_CMD_COMMON_FLAGS_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "cmd/common/command.h"
 
@@ -44,7 +43,7 @@ const struct argp_option *flags_find_short(const struct flags *flags, char lette
  * Spells each long option in ARGV as FLAGS do. ARGV[0] is "protofs COMMAND". The new words are never
  * freed. -EINVAL a prefix is no released abbreviation; -ENOMEM.
  */
-MUST_CHECK int abbreviations_expand(const struct flags *flags, int argc, char **argv,
-				    struct reterr *err);
+[[nodiscard]] int abbreviations_expand(const struct flags *flags, int argc, char **argv,
+				       struct reterr *err);
 
 #endif

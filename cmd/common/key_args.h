@@ -36,28 +36,28 @@ bool key_args_parse(int key, char *arg, struct argp_state *state, struct key_arg
  *
  * For a new store: generates a key. -EEXIST the bucket in SETTINGS holds a store.
  */
-MUST_CHECK int key_args_create(const struct key_args *args, struct settings *settings,
-			       struct reterr *err);
+[[nodiscard]] int key_args_create(const struct key_args *args, struct settings *settings,
+				  struct reterr *err);
 /* The same for a caller that may need no new key: a recovery key only sets RET_REFUSAL. */
-MUST_CHECK int key_args_try_create(const struct key_args *args, struct settings *settings,
-				   struct reterr *ret_refusal, struct reterr *err);
+[[nodiscard]] int key_args_try_create(const struct key_args *args, struct settings *settings,
+				      struct reterr *ret_refusal, struct reterr *err);
 /*
  * For the bucket in SETTINGS. Without a secret in ARGS, the key in SETTINGS stays if it fits.
  * -ENOKEY ARGS name no secret; -EKEYREJECTED it is wrong or unneeded.
  */
-MUST_CHECK int key_args_unlock(const struct key_args *args, struct settings *settings,
-			       struct reterr *err);
+[[nodiscard]] int key_args_unlock(const struct key_args *args, struct settings *settings,
+				  struct reterr *err);
 
 /*
  * As key_args_unlock(), for a restore. RET is the format of the new store, with a new key under the
  * same passphrase. After a recovery key it has no passphrase. --encrypt accepts a plain bucket.
  */
-MUST_CHECK int key_args_rekey(const struct key_args *args, struct settings *settings,
-			      struct bucket_format *ret, struct reterr *err);
+[[nodiscard]] int key_args_rekey(const struct key_args *args, struct settings *settings,
+				 struct bucket_format *ret, struct reterr *err);
 
 /* -EINVAL ARGS ask for what the existing STORE does not do. Reads no secret. */
-MUST_CHECK int key_args_check_store(const struct key_args *args, const char *store,
-				    struct reterr *err);
+[[nodiscard]] int key_args_check_store(const struct key_args *args, const char *store,
+				       struct reterr *err);
 
 /* Tells the creator of the encrypted STORE to save its recovery key. */
 void key_args_advise(const char *store);

@@ -19,10 +19,10 @@ struct origin_args {
 };
 
 /* Completes ORIGIN. May prompt for a passphrase. -EBUSY the store is mounted. */
-MUST_CHECK int origin_args_choose(struct origin_args *args, struct reterr *err);
+[[nodiscard]] int origin_args_choose(struct origin_args *args, struct reterr *err);
 /* Then opens the chosen state, as export_source_open() does. */
-MUST_CHECK int origin_args_open(const struct origin_args *args, struct export_source *source,
-				struct reterr *err);
+[[nodiscard]] int origin_args_open(const struct origin_args *args, struct export_source *source,
+				   struct reterr *err);
 /* Without the owner's store, only the time of SOURCE tells the user whether changes are missing. */
 void origin_args_warn_of_lag(const struct origin_args *args, const struct export_source *source);
 void origin_args_done(struct origin_args *args);

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CMD_COMMON_PASSPHRASE_H
 #define PROTOFS_CMD_COMMON_PASSPHRASE_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
@@ -14,9 +13,9 @@ struct passphrase {
 };
 
 /* Reads FILE ("-": standard input), or asks on the terminal if it is nullptr. -EINVAL unusable. */
-MUST_CHECK int passphrase_read(const char *file, struct passphrase *ret, struct reterr *err);
+[[nodiscard]] int passphrase_read(const char *file, struct passphrase *ret, struct reterr *err);
 /* The same for a new passphrase: it has a minimum size, and the terminal asks twice. */
-MUST_CHECK int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err);
+[[nodiscard]] int passphrase_read_new(const char *file, struct passphrase *ret, struct reterr *err);
 /* Also true for a mistyped one, and after passphrase_read_new() has refused it. */
 bool passphrase_is_recovery_key(const struct passphrase *passphrase);
 /* Wipes it. */

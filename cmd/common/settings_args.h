@@ -17,8 +17,8 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 /* If the argument NAME is a URL, stores it in SETTINGS. An invalid one is a usage error, which hides any password. */
 void settings_url_argument(struct argp_state *state, const char *name, struct settings *settings);
 /* As locate_bucket(), but -EINVAL if NAME is no filesystem. */
-MUST_CHECK int settings_find_bucket(const char *name, enum locate_key key,
-				    struct settings *settings, struct reterr *err);
+[[nodiscard]] int settings_find_bucket(const char *name, enum locate_key key,
+				       struct settings *settings, struct reterr *err);
 
 /* Warns where the resolved SETTINGS of a mount do not have the effect that they seem to have. */
 void settings_warn(const struct settings *settings, bool is_member);

@@ -9,7 +9,7 @@
  * Logs its findings. Skips a store that is in use, and a cluster's member. -EBADMSG damage remains.
  * After any other error, a later attempt may succeed.
  */
-MUST_CHECK int fsck_repair_lossless(const char *path, struct reterr *err);
+[[nodiscard]] int fsck_repair_lossless(const char *path, struct reterr *err);
 
 /* fsck_backup.c: `protofs fsck BACKUP` says whether a restore would bring everything back. */
 

@@ -67,7 +67,7 @@ static int describe_upload(const struct stop_progress *left, bool json, struct b
 }
 
 /* Adds LIST as the last member of the JSON object in OUT. */
-MUST_CHECK static int damage_as_json(struct slice list, struct buf *out)
+[[nodiscard]] static int damage_as_json(struct slice list, struct buf *out)
 {
 	const uint8_t *end = out->size ? memrchr(out->data, '}', out->size) : nullptr;
 	struct json_writer w = {.out = out};
@@ -95,7 +95,7 @@ static bool is_all_lost(struct slice list)
 	return true;
 }
 
-MUST_CHECK static int damage_as_text(struct slice list, struct buf *out)
+[[nodiscard]] static int damage_as_text(struct slice list, struct buf *out)
 {
 	static const char for_corrupt[] =
 		"To repair corrupt data from the bucket or another member, run `protofs scrub MNT`.\n"
@@ -111,7 +111,7 @@ MUST_CHECK static int damage_as_text(struct slice list, struct buf *out)
 			  is_all_lost(list) ? for_lost : for_corrupt);
 }
 
-MUST_CHECK static int add_damage(struct target *target, bool json, struct buf *out)
+[[nodiscard]] static int add_damage(struct target *target, bool json, struct buf *out)
 {
 	CLEANUP(buf_done) struct buf list = {.max = TREE_REPORT_MAX};
 

@@ -44,7 +44,7 @@ static void prepare_for_fstab(struct mount *mount, const char *mountpoint)
 		options->restart = OPTION_YES;
 	if (options->guard ==
 	    OPTION_YES) /* mountpoint_mount() tries again, and reports a failure */
-		(void)!guard_mountpoint(mountpoint);
+		(void)guard_mountpoint(mountpoint);
 }
 
 /* A remount changes only the kernel's flags. That includes `ro`, so that `remount,rw` works. */

@@ -71,7 +71,7 @@ static int check_unused(const struct mount *mount, struct reterr *err)
 	if (lock_owner_find(mount->store, &user) < 0 || !user.held)
 		return 0;
 	char *wanted = nullptr; /* MOUNT may not know its mountpoint yet */
-	(void)!mountinfo_resolve(mount->slots[1], &wanted);
+	(void)mountinfo_resolve(mount->slots[1], &wanted);
 	const int r = locate_serving(mount->store, wanted ? wanted : "", &there);
 	free(wanted);
 	if (r == 0)

@@ -27,9 +27,9 @@ struct job_settings {
 };
 
 /* Lets protofs check mount options. The job need not have begun. INVALID_ARGUMENT. */
-MUST_CHECK int job_check_options(const struct job *job, const char *options);
+[[nodiscard]] int job_check_options(const struct job *job, const char *options);
 
-MUST_CHECK int job_begin(struct job *job, Csi__Entry *const *secrets, size_t count);
+[[nodiscard]] int job_begin(struct job *job, Csi__Entry *const *secrets, size_t count);
 /* For CLEANUP: accepts a job that has not begun. */
 void job_done(struct job *job);
 
@@ -37,13 +37,13 @@ void job_done(struct job *job);
 bool job_is_unfinished(const struct job *job);
 
 /* Creates a released filesystem where there is none. */
-MUST_CHECK int job_create(const struct job *job, const struct job_settings *settings);
+[[nodiscard]] int job_create(const struct job *job, const struct job_settings *settings);
 /* The same with the contents of SOURCE, which the job's Secret must open. Also NOT_FOUND, OUT_OF_RANGE. */
-MUST_CHECK int job_copy(const struct job *job, const struct job_settings *settings,
-			const struct source *source);
+[[nodiscard]] int job_copy(const struct job *job, const struct job_settings *settings,
+			   const struct source *source);
 /* Reads the settings of the filesystem at URL, whoever holds it. */
-MUST_CHECK int job_inspect(const struct job *job, const char *url, struct job_settings *ret);
+[[nodiscard]] int job_inspect(const struct job *job, const char *url, struct job_settings *ret);
 /* Succeeds if there is no filesystem. Fails with IF_HELD if another has it. */
-MUST_CHECK int job_destroy(const struct job *job, enum grpc_status if_held);
+[[nodiscard]] int job_destroy(const struct job *job, enum grpc_status if_held);
 
 #endif

@@ -13,8 +13,8 @@ struct source {
 };
 
 /* KUBE is nullptr outside a cluster. SOURCE is zeroed. Errors: grpc_fail(). */
-MUST_CHECK int source_read(struct grpc_call *call, const struct csi_config *config,
-			   const struct kube *kube, const Csi__CreateVolumeRequest *request,
-			   struct source *source);
+[[nodiscard]] int source_read(struct grpc_call *call, const struct csi_config *config,
+			      const struct kube *kube, const Csi__CreateVolumeRequest *request,
+			      struct source *source);
 
 #endif

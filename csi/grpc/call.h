@@ -39,9 +39,9 @@ struct grpc_call {
 };
 
 /* -ENOSYS no method has PATH; -EBUSY too many calls; -ENOMEM. */
-MUST_CHECK int call_new(struct call_pool *pool, const char *path, struct grpc_call **ret);
+[[nodiscard]] int call_new(struct call_pool *pool, const char *path, struct grpc_call **ret);
 /* -errno of pthread_create(3). */
-MUST_CHECK int call_start(struct grpc_call *call);
+[[nodiscard]] int call_start(struct grpc_call *call);
 /* Gives up *CALL, which may be nullptr, and clears the pointer. */
 void call_abandon(struct grpc_call **call);
 

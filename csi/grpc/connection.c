@@ -15,6 +15,7 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include "base/attr.h"
 #include "base/clock.h"
 #include "base/text/decimal.h"
 #include "csi/grpc/wire.h"

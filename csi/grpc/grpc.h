@@ -4,7 +4,6 @@
 
 #include <protobuf-c/protobuf-c.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 enum grpc_status {
@@ -46,11 +45,12 @@ struct grpc_service {
 };
 
 /* Sets the message of a failure, and returns -STATUS. An argument may be grpc_error(CALL). */
-MUST_CHECK int grpc_fail(struct grpc_call *call, enum grpc_status status, const char *format, ...)
-	PRINTF_LIKE(3, 4);
+[[nodiscard]] [[gnu::format(printf, 3, 4)]] int grpc_fail(struct grpc_call *call,
+							  enum grpc_status status,
+							  const char *format, ...);
 const char *grpc_error(const struct grpc_call *call);
 /* Copies RESPONSE, which may lie on the stack. Returns as a handler does. */
-MUST_CHECK int grpc_reply(struct grpc_call *call, const ProtobufCMessage *response);
+[[nodiscard]] int grpc_reply(struct grpc_call *call, const ProtobufCMessage *response);
 
 /* TEXT as a field of a response. protobuf-c only reads it, whatever its type says. */
 static inline char *grpc_text(const char *text)
@@ -67,7 +67,7 @@ bool grpc_stopping(const struct grpc_call *call);
  * Serves SERVICES, which end with a zeroed one, until STOP_FD is readable and all handlers have
  * returned. Only the owner may connect to PATH. -EADDRINUSE another server listens there.
  */
-MUST_CHECK int grpc_serve(const char *path, const struct grpc_service *services, int stop_fd,
-			  struct reterr *err);
+[[nodiscard]] int grpc_serve(const char *path, const struct grpc_service *services, int stop_fd,
+			     struct reterr *err);
 
 #endif

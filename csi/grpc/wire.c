@@ -11,6 +11,7 @@
 #include <endian.h>
 #include <stdio.h>
 
+#include "base/attr.h"
 #include "base/text/decimal.h"
 #include "base/text/utf8.h"
 

@@ -15,16 +15,17 @@ struct kube_source {
 };
 
 /* Describes the dataSource of a claim. -ENOENT no such claim; -ESTALE its source is not bound to HANDLE. */
-MUST_CHECK int kube_claim_source(const struct kube *kube, const char *space, const char *name,
-				 const char *handle, struct kube_source *ret, struct reterr *err);
-
-/* Finds an unfinished pod that has the PersistentVolume NAME on a node that ACCEPTS selects. Otherwise as kube_pod_find(). */
-MUST_CHECK int kube_volume_find_pod(const struct kube *kube, const char *name, const char *node,
-				    kube_name_fn *accepts, const void *arg, struct kube_pod *ret,
+[[nodiscard]] int kube_claim_source(const struct kube *kube, const char *space, const char *name,
+				    const char *handle, struct kube_source *ret,
 				    struct reterr *err);
 
+/* Finds an unfinished pod that has the PersistentVolume NAME on a node that ACCEPTS selects. Otherwise as kube_pod_find(). */
+[[nodiscard]] int kube_volume_find_pod(const struct kube *kube, const char *name, const char *node,
+				       kube_name_fn *accepts, const void *arg, struct kube_pod *ret,
+				       struct reterr *err);
+
 /* -EBUSY if an unfinished pod on a node has a claim on a volume of DRIVER. */
-MUST_CHECK int kube_driver_check_unused(const struct kube *kube, const char *driver,
-					struct reterr *err);
+[[nodiscard]] int kube_driver_check_unused(const struct kube *kube, const char *driver,
+					   struct reterr *err);
 
 #endif

@@ -13,7 +13,7 @@ struct kube;
  * ACCOUNT is the directory with `token` and `ca.crt`. *RET is nullptr outside a cluster, where
  * $KUBERNETES_SERVICE_HOST is unset. Call it before starting threads.
  */
-MUST_CHECK int kube_open(const char *account, struct kube **ret, struct reterr *err);
+[[nodiscard]] int kube_open(const char *account, struct kube **ret, struct reterr *err);
 void kube_close(struct kube *kube);
 
 struct kube_request {
@@ -29,13 +29,13 @@ struct kube_request {
  * RET may be nullptr. -ENOENT: the API server says that the object does not exist; -ESTALE: a
  * precondition has failed; -EEXIST: the name is taken. No other failure has these codes.
  */
-MUST_CHECK int kube_call(const struct kube *kube, const struct kube_request *request, yajl_val *ret,
-			 struct reterr *err);
+[[nodiscard]] int kube_call(const struct kube *kube, const struct kube_request *request,
+			    yajl_val *ret, struct reterr *err);
 
 typedef bool kube_match_fn(void *arg, yajl_val item);
 
 /* Pages through a list. 1: MATCH has accepted an item; 0: the complete list has no such item. */
-MUST_CHECK int kube_search(const struct kube *kube, const struct kube_request *request,
-			   kube_match_fn *match, void *arg, struct reterr *err);
+[[nodiscard]] int kube_search(const struct kube *kube, const struct kube_request *request,
+			      kube_match_fn *match, void *arg, struct reterr *err);
 
 #endif

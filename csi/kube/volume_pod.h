@@ -5,7 +5,7 @@
 #include "csi/kube/objects.h"
 
 /* Reads a JSON object with `metadata` and `spec`. The caller frees it with json_free(). */
-MUST_CHECK int volume_pod_load_template(const char *path, yajl_val *ret, struct reterr *err);
+[[nodiscard]] int volume_pod_load_template(const char *path, yajl_val *ret, struct reterr *err);
 
 /* NODE and KEY determine the pod's name, so a volume has at most one on each node. */
 struct volume_pod {
@@ -20,14 +20,14 @@ struct volume_pod {
  * Takes the next step towards a running pod: creates it, or deletes one that has ended. Returns
  * -EINPROGRESS with the pod's state in ERR, or another error if it cannot start.
  */
-MUST_CHECK int volume_pod_start(const struct volume_pod *pod, struct reterr *err);
+[[nodiscard]] int volume_pod_start(const struct volume_pod *pod, struct reterr *err);
 /* Keeps drains and autoscalers from evicting the pod, and so from removing its node. */
-MUST_CHECK int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err);
+[[nodiscard]] int volume_pod_hold_node(const struct volume_pod *pod, struct reterr *err);
 /* 0 also if there is none. */
-MUST_CHECK int volume_pod_delete(const struct volume_pod *pod, struct reterr *err);
+[[nodiscard]] int volume_pod_delete(const struct volume_pod *pod, struct reterr *err);
 
 /* -EBUSY, with its claim in ERR, if any volume has a pod in the namespace SPACE. */
-MUST_CHECK int volume_pod_check_none(const struct kube *kube, const char *space,
-				     struct reterr *err);
+[[nodiscard]] int volume_pod_check_none(const struct kube *kube, const char *space,
+					struct reterr *err);
 
 #endif

@@ -61,44 +61,46 @@ struct attachment {
 };
 
 /* Loads the record, and adopts a running supervisor. POD_TEMPLATE is borrowed, and may be nullptr. */
-MUST_CHECK int attachment_open(const struct csi_config *config, const struct kube *kube,
-			       yajl_val pod_template, const struct volume *volume,
-			       struct attachment **ret, struct reterr *err);
+[[nodiscard]] int attachment_open(const struct csi_config *config, const struct kube *kube,
+				  yajl_val pod_template, const struct volume *volume,
+				  struct attachment **ret, struct reterr *err);
 /* The supervisor and its process go on. */
 void attachment_close(struct attachment *a);
 
-MUST_CHECK int attachment_move(struct attachment *a, enum record_state state, struct reterr *err);
-/* As record_add() and record_remove(). */
-MUST_CHECK int attachment_add_use(struct attachment *a, const struct record_use *use,
+[[nodiscard]] int attachment_move(struct attachment *a, enum record_state state,
 				  struct reterr *err);
-MUST_CHECK int attachment_remove_use(struct attachment *a, const struct record_use *use,
+/* As record_add() and record_remove(). */
+[[nodiscard]] int attachment_add_use(struct attachment *a, const struct record_use *use,
 				     struct reterr *err);
+[[nodiscard]] int attachment_remove_use(struct attachment *a, const struct record_use *use,
+					struct reterr *err);
 void attachment_report(struct attachment *a, struct attachment_report *ret);
 bool attachment_report_has(const struct attachment_report *report, const char *target);
 /* Logs, and posts an event about POD or, if that is nullptr, about the node. */
-void attachment_tell(const struct attachment *a, const struct kube_pod *pod, const char *reason,
-		     const char *format, ...) PRINTF_LIKE(4, 5);
+[[gnu::format(printf, 4, 5)]] void attachment_tell(const struct attachment *a,
+						   const struct kube_pod *pod, const char *reason,
+						   const char *format, ...);
 
 /* Adds the volume's Secret and holder to COMMAND, and starts it. Errors: launcher_start(). */
-MUST_CHECK int attachment_start(struct attachment *a, enum attachment_task task,
-				struct csi_command command, struct reterr *err);
+[[nodiscard]] int attachment_start(struct attachment *a, enum attachment_task task,
+				   struct csi_command command, struct reterr *err);
 /* As command_run(), but under the supervisor. ARG is the attachment. */
-MUST_CHECK int attachment_run(void *arg, struct csi_command command, struct reterr *err);
+[[nodiscard]] int attachment_run(void *arg, struct csi_command command, struct reterr *err);
 /* Asks the daemon, if one serves, to upload, release and exit. */
 void attachment_stop(struct attachment *a);
 /* As remote_finish(). */
 int attachment_finish(struct attachment *a, struct reterr *why);
 /* Notices that the daemon of a published volume has ended. */
-MUST_CHECK int attachment_check(struct attachment *a, struct reterr *err);
+[[nodiscard]] int attachment_check(struct attachment *a, struct reterr *err);
 
 /* Both need TASK_SERVING, and update A->probe. */
-MUST_CHECK int attachment_probe(struct attachment *a, struct reterr *err);
-MUST_CHECK int attachment_set_quota(struct attachment *a, const struct grpc_call *call,
-				    uint64_t quota, struct reterr *err);
+[[nodiscard]] int attachment_probe(struct attachment *a, struct reterr *err);
+[[nodiscard]] int attachment_set_quota(struct attachment *a, const struct grpc_call *call,
+				       uint64_t quota, struct reterr *err);
 
 /* watch.c: looks after a volume between calls. Each volume has its own thread, so none delays another. */
 
 /* attachment_close() ends it. */
-MUST_CHECK int watch_start(struct attachment *a, struct reterr *err);
+[[nodiscard]] int watch_start(struct attachment *a, struct reterr *err);
 
 #endif

@@ -13,35 +13,35 @@
 enum { BIND_GROUP_BITS = S_ISGID | 0770 };
 
 /* Creates NAME in PARENT, with mode 0755 whatever the umask, unless it exists. -errno. */
-MUST_CHECK int bind_make_directory(int parent, const char *name);
+[[nodiscard]] int bind_make_directory(int parent, const char *name);
 
 /*
  * Opens SUBDIR, and creates it if necessary. Follows no symbolic link. Returns an O_PATH
  * descriptor, or -errno.
  */
-MUST_CHECK int bind_open(const char *mountpoint, const char *subdir, struct reterr *err);
+[[nodiscard]] int bind_open(const char *mountpoint, const char *subdir, struct reterr *err);
 
 /*
  * Applies a pod's fsGroup as the kubelet does with the policy OnRootMismatch. No pod may be using
  * the mount. Calls PROGRESS for each file.
  */
-MUST_CHECK int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
-			      struct reterr *err);
+[[nodiscard]] int bind_set_group(int dir, gid_t group, void (*progress)(void *arg), void *arg,
+				 struct reterr *err);
 
 /* For a mount that other pods use: -EBUSY unless DIR has that group already. */
-MUST_CHECK int bind_check_group(int dir, gid_t group, struct reterr *err);
+[[nodiscard]] int bind_check_group(int dir, gid_t group, struct reterr *err);
 
 /* Replaces the mount at TARGET by DIR. SCRATCH is an empty directory that no pod uses. */
-MUST_CHECK int bind_attach(int dir, const char *scratch, const char *target, bool read_only,
-			   struct reterr *err);
+[[nodiscard]] int bind_attach(int dir, const char *scratch, const char *target, bool read_only,
+			      struct reterr *err);
 
 /* 1 if a volume is mounted at PATH, dead or alive; else 0. Asks no daemon. */
-MUST_CHECK int bind_exists(const char *path, struct reterr *err);
+[[nodiscard]] int bind_exists(const char *path, struct reterr *err);
 /* The same. With 1, it sets RET. */
-MUST_CHECK int bind_find(const char *path, struct mountinfo *ret, struct reterr *err);
+[[nodiscard]] int bind_find(const char *path, struct mountinfo *ret, struct reterr *err);
 /* Detaches all volumes from PATH. */
-MUST_CHECK int bind_detach(const char *path, struct reterr *err);
+[[nodiscard]] int bind_detach(const char *path, struct reterr *err);
 /* Removes the directory that bind_attach() has created, if it exists. */
-MUST_CHECK int bind_remove_target(const char *target, struct reterr *err);
+[[nodiscard]] int bind_remove_target(const char *target, struct reterr *err);
 
 #endif

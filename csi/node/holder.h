@@ -9,8 +9,6 @@
 #ifndef PROTOFS_CSI_NODE_HOLDER_H
 #define PROTOFS_CSI_NODE_HOLDER_H
 
-#include "base/attr.h"
-
 enum { HOLDER_TEXT_SIZE = 64, HOLDER_NODE_LENGTH = 43, HOLDER_UID_LENGTH = 8 };
 
 struct holder {
@@ -23,7 +21,7 @@ struct holder holder_of(const char *node, const char *cluster_uid, const char *p
 			bool lossless);
 void holder_format(const struct holder *holder, char text[static HOLDER_TEXT_SIZE]);
 /* -EINVAL: the host is not a driver. */
-MUST_CHECK int holder_parse(const char *text, struct holder *ret);
+[[nodiscard]] int holder_parse(const char *text, struct holder *ret);
 
 bool holder_is_on(const struct holder *holder, const char *node);
 /* The node's name, or "" if it was cut. */

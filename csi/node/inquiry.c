@@ -62,7 +62,7 @@ static int gather(struct inquiry *q, const struct kube *kube)
 
 /* ---- The message ----------------------------------------------------------------------------- */
 
-PRINTF_LIKE(2, 3) static void add(char *message, const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void add(char *message, const char *format, ...)
 {
 	const size_t length = strlen(message);
 	va_list args;

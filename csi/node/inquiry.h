@@ -23,7 +23,7 @@ struct inquiry {
 };
 
 /* KUBE may be nullptr. Returns whether a take-over is allowed, and the message for the pod's event. */
-MUST_CHECK bool inquiry_run(struct inquiry *inquiry, const struct kube *kube,
-			    char message[static GRPC_ERROR_SIZE]);
+[[nodiscard]] bool inquiry_run(struct inquiry *inquiry, const struct kube *kube,
+			       char message[static GRPC_ERROR_SIZE]);
 
 #endif

@@ -20,7 +20,7 @@ struct launcher {
 };
 
 /* 0: the supervisor answers. -EINPROGRESS: its pod is starting, so call again. */
-MUST_CHECK int launcher_start(struct launcher *l, struct reterr *err);
+[[nodiscard]] int launcher_start(struct launcher *l, struct reterr *err);
 
 /* These log their failures, which must not delay a release. */
 

@@ -17,12 +17,13 @@ struct order {
 	char volume_name[KUBE_NAME_SIZE]; /* of the PersistentVolume; may be empty */
 };
 
-MUST_CHECK int order_parse(struct grpc_call *call, const Csi__NodePublishVolumeRequest *request,
-			   struct order *ret);
+[[nodiscard]] int order_parse(struct grpc_call *call, const Csi__NodePublishVolumeRequest *request,
+			      struct order *ret);
 /* The same for a shared volume. Of the attributes, it sets only CREATE. */
-MUST_CHECK int order_parse_shared(struct grpc_call *call,
-				  const Csi__NodePublishVolumeRequest *request, struct order *ret);
-MUST_CHECK int order_check_target(struct grpc_call *call, const char *target);
+[[nodiscard]] int order_parse_shared(struct grpc_call *call,
+				     const Csi__NodePublishVolumeRequest *request,
+				     struct order *ret);
+[[nodiscard]] int order_check_target(struct grpc_call *call, const char *target);
 /* CSI does not pass the PersistentVolume's name, but the kubelet's path has it. NAME starts as "". */
 void order_find_volume_name(const char *target, char name[static KUBE_NAME_SIZE]);
 

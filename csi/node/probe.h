@@ -18,6 +18,6 @@ struct probe {
 };
 
 /* Blocks while the daemon hangs. */
-MUST_CHECK int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err);
+[[nodiscard]] int probe_read(const char *mountpoint, struct probe *ret, struct reterr *err);
 
 #endif

@@ -6,7 +6,7 @@
 #include "csi/node/order.h"
 
 /* Needs the volume's lock. Goes on if CALL is cancelled. Errors: grpc_fail(). */
-MUST_CHECK int publish_run(struct attachment *a, struct grpc_call *call, const char *url,
-			   const struct order *order);
+[[nodiscard]] int publish_run(struct attachment *a, struct grpc_call *call, const char *url,
+			      const struct order *order);
 
 #endif

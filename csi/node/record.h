@@ -53,10 +53,10 @@ struct record {
 };
 
 /* DIR is the volume's directory. -ENOENT; -EBADMSG damaged, or of a later version. */
-MUST_CHECK int record_load(const char *dir, struct record *ret, struct reterr *err);
+[[nodiscard]] int record_load(const char *dir, struct record *ret, struct reterr *err);
 /* Saves RECORD with STATE, and creates DIR if necessary. A failure leaves RECORD unchanged. */
-MUST_CHECK int record_move(const char *dir, struct record *record, enum record_state state,
-			   struct reterr *err);
+[[nodiscard]] int record_move(const char *dir, struct record *record, enum record_state state,
+			      struct reterr *err);
 
 /* Frees all uses but the first. For CLEANUP. */
 void record_drop_others(struct record *record);
@@ -64,10 +64,10 @@ void record_drop_others(struct record *record);
 /* The use of TARGET, or nullptr. */
 const struct record_use *record_find(const struct record *record, const char *target);
 /* Both save the record, and a failure leaves it unchanged. The last use cannot be removed. */
-MUST_CHECK int record_add(const char *dir, struct record *record, const struct record_use *use,
-			  struct reterr *err);
-MUST_CHECK int record_remove(const char *dir, struct record *record, const struct record_use *use,
+[[nodiscard]] int record_add(const char *dir, struct record *record, const struct record_use *use,
 			     struct reterr *err);
+[[nodiscard]] int record_remove(const char *dir, struct record *record,
+				const struct record_use *use, struct reterr *err);
 
 /* PUBLISHED, BROKEN or EVICTED. */
 bool record_has_pod(const struct record *record);

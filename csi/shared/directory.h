@@ -11,20 +11,20 @@
 #include "csi/grpc/grpc.h"
 
 /* NOT_FOUND: no volume can have that ID. INVALID_ARGUMENT: it is empty. The others check it too. */
-MUST_CHECK int directory_check_id(struct grpc_call *call, const char *id);
+[[nodiscard]] int directory_check_id(struct grpc_call *call, const char *id);
 
 /* Returns a descriptor. NOT_FOUND, unless CREATE. */
-MUST_CHECK int directory_open(struct grpc_call *call, const struct csi_config *config,
-			      const char *id, bool create);
+[[nodiscard]] int directory_open(struct grpc_call *call, const struct csi_config *config,
+				 const char *id, bool create);
 
 /* Also succeeds if the volume is gone. The next call continues a cancelled one. */
-MUST_CHECK int directory_remove(struct grpc_call *call, const struct csi_config *config,
-				const char *id);
+[[nodiscard]] int directory_remove(struct grpc_call *call, const struct csi_config *config,
+				   const char *id);
 
 /*
  * Gives DIR the first fsGroup that a pod asks for; FAILED_PRECONDITION for another. Pods on other
  * nodes may be using the files, so those stay as they are.
  */
-MUST_CHECK int directory_set_group(struct grpc_call *call, int dir, gid_t group);
+[[nodiscard]] int directory_set_group(struct grpc_call *call, int dir, gid_t group);
 
 #endif

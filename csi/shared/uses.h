@@ -10,10 +10,10 @@
 #include "csi/kube/objects.h"
 #include "process/mountinfo.h"
 
-MUST_CHECK int uses_add(const struct csi_config *config, const char *key, const char *target,
-			const struct kube_pod *pod, struct reterr *err);
+[[nodiscard]] int uses_add(const struct csi_config *config, const char *key, const char *target,
+			   const struct kube_pod *pod, struct reterr *err);
 /* Also succeeds if there is no such use. */
-MUST_CHECK int uses_remove(const struct csi_config *config, const char *key, struct reterr *err);
+[[nodiscard]] int uses_remove(const struct csi_config *config, const char *key, struct reterr *err);
 
 enum use_state {
 	USE_UNMOUNTED,
@@ -22,8 +22,8 @@ enum use_state {
 };
 
 /* Returns the state of TARGET, or -errno. Unless it is unmounted, sets RET. Asks no daemon. */
-MUST_CHECK int uses_state(const struct csi_config *config, const char *target,
-			  struct mountinfo *ret, struct reterr *err);
+[[nodiscard]] int uses_state(const struct csi_config *config, const char *target,
+			     struct mountinfo *ret, struct reterr *err);
 
 /* A thread that deletes each pod whose mount is lost, since a running container never sees a new one. */
 struct uses_watch {
@@ -32,7 +32,7 @@ struct uses_watch {
 	struct periodic *thread;
 };
 
-MUST_CHECK int uses_watch_start(struct uses_watch *watch, struct reterr *err);
+[[nodiscard]] int uses_watch_start(struct uses_watch *watch, struct reterr *err);
 /* Also after a failed start. */
 void uses_watch_stop(struct uses_watch *watch);
 

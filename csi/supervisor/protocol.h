@@ -27,16 +27,16 @@
 enum { PROTOCOL_PACKET_MAX = 32 << 10 };
 
 /* Creates DIR and the socket, and returns its descriptor. -EADDRINUSE a supervisor listens there. */
-MUST_CHECK int protocol_listen(const char *dir);
+[[nodiscard]] int protocol_listen(const char *dir);
 /* Removes the socket, and DIR if it is empty then. */
 void protocol_remove(const char *dir);
 
 /* The rest return -ESRCH if the peer is gone, and -EAGAIN if a supervisor is silent for 20 s. */
 
 /* Returns a descriptor. */
-MUST_CHECK int protocol_connect(const char *dir);
+[[nodiscard]] int protocol_connect(const char *dir);
 /* Closes the object that W has written into its buffer, and sends it. */
-MUST_CHECK int protocol_send(int fd, struct json_writer *w);
-MUST_CHECK int protocol_receive(int fd, yajl_val *ret);
+[[nodiscard]] int protocol_send(int fd, struct json_writer *w);
+[[nodiscard]] int protocol_receive(int fd, yajl_val *ret);
 
 #endif

@@ -14,7 +14,7 @@ struct remote {
 };
 
 /* The task of the supervisor's process, even if that has ended; 0 if there is none. */
-MUST_CHECK int remote_task(struct remote *remote, struct reterr *err);
+[[nodiscard]] int remote_task(struct remote *remote, struct reterr *err);
 /* True also if the supervisor has ended. False in doubt. */
 bool remote_has_ended(struct remote *remote);
 
@@ -24,7 +24,7 @@ void remote_start(struct remote *remote, unsigned task, const char *label,
 /* Has the process killed WAIT_MS from now; 0 removes that deadline. */
 int remote_limit(struct remote *remote, uint64_t wait_ms, struct reterr *err);
 /* Terminates the process, which becomes TASK and has WAIT_MS to exit. */
-MUST_CHECK int remote_stop(struct remote *remote, unsigned task, uint64_t wait_ms);
+[[nodiscard]] int remote_stop(struct remote *remote, unsigned task, uint64_t wait_ms);
 /*
  * Kills the process unless it has ended. Returns its exit status or -errno, and the cause in WHY.
  * OUTPUT, unless nullptr, gets the standard output of a command that had one.

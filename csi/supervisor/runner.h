@@ -10,8 +10,8 @@
 struct runner;
 
 /* LABEL precedes its lines in the log, and is borrowed. OUTPUT_FD, unless -1, is its standard output. */
-MUST_CHECK int runner_start(const struct csi_command *command, const char *label, int output_fd,
-			    struct runner **ret, struct reterr *err);
+[[nodiscard]] int runner_start(const struct csi_command *command, const char *label, int output_fd,
+			       struct runner **ret, struct reterr *err);
 
 /* Moves the deadline to WAIT_MS from now; 0 removes it. */
 void runner_limit(struct runner *runner, uint64_t wait_ms);

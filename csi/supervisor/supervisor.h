@@ -18,6 +18,6 @@ struct supervisor_options {
 };
 
 /* Returns 0 when the volume is released, or after a stop. The process must be single-threaded. */
-MUST_CHECK int supervisor_run(const struct supervisor_options *options, struct reterr *err);
+[[nodiscard]] int supervisor_run(const struct supervisor_options *options, struct reterr *err);
 
 #endif

@@ -34,8 +34,7 @@ static void words_done(struct words *words)
 		free(words->list[--words->count]);
 }
 
-PRINTF_LIKE(2, 3)
-static void add(struct words *words, const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void add(struct words *words, const char *format, ...)
 {
 	va_list args;
 

@@ -26,10 +26,10 @@ struct csi_command {
  * -ECANCELED: the command was terminated. -ECHILD it died by a signal. Other -errno: it did not
  * start, or OUTPUT is full. Does not wait for a daemon that the command leaves behind.
  */
-MUST_CHECK int command_run(const struct csi_command *command, struct reterr *err);
+[[nodiscard]] int command_run(const struct csi_command *command, struct reterr *err);
 
 /* Only starts it, with these descriptors as standard output and error. The caller reaps it. */
-MUST_CHECK int command_start(const struct csi_command *command, int output_fd, int error_fd,
-			     pid_t *ret, struct reterr *err);
+[[nodiscard]] int command_start(const struct csi_command *command, int output_fd, int error_fd,
+				pid_t *ret, struct reterr *err);
 
 #endif

@@ -29,16 +29,16 @@ struct attributes {
 };
 
 /* Both refuse unknown keys, except those that Kubernetes adds. */
-MUST_CHECK int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
-				 struct parameters *ret);
-MUST_CHECK int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
-				 struct attributes *ret);
+[[nodiscard]] int fields_parameters(struct grpc_call *call, Csi__Entry *const *entries,
+				    size_t count, struct parameters *ret);
+[[nodiscard]] int fields_attributes(struct grpc_call *call, Csi__Entry *const *entries,
+				    size_t count, struct attributes *ret);
 
 /* The same for a shared volume, which has no parameter, and only the attribute create. */
-MUST_CHECK int fields_shared_parameters(struct grpc_call *call, Csi__Entry *const *entries,
-					size_t count);
-MUST_CHECK int fields_shared_attributes(struct grpc_call *call, Csi__Entry *const *entries,
-					size_t count, struct attributes *ret);
+[[nodiscard]] int fields_shared_parameters(struct grpc_call *call, Csi__Entry *const *entries,
+					   size_t count);
+[[nodiscard]] int fields_shared_attributes(struct grpc_call *call, Csi__Entry *const *entries,
+					   size_t count, struct attributes *ret);
 
 enum { QUOTA_MIN = 1 << 20, ACCESS_OPTIONS_SIZE = 1024 };
 
@@ -49,24 +49,25 @@ struct access {
 };
 
 /* Checks the access mode, the type and the mount options. A nullptr CAPABILITY is an error. */
-MUST_CHECK int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
-				 struct access *ret);
+[[nodiscard]] int fields_capability(struct grpc_call *call, const Csi__VolumeCapability *capability,
+				    struct access *ret);
 /* The same for a shared volume, which can have any access mode, and no option but ro. */
-MUST_CHECK int fields_shared_capability(struct grpc_call *call,
-					const Csi__VolumeCapability *capability,
-					struct access *ret);
+[[nodiscard]] int fields_shared_capability(struct grpc_call *call,
+					   const Csi__VolumeCapability *capability,
+					   struct access *ret);
 
 /* The quota in bytes for RANGE; 0 if that is nullptr or empty. Also OUT_OF_RANGE. */
-MUST_CHECK int fields_quota(struct grpc_call *call, const Csi__CapacityRange *range, uint64_t *ret);
+[[nodiscard]] int fields_quota(struct grpc_call *call, const Csi__CapacityRange *range,
+			       uint64_t *ret);
 
 /* Answers ControllerGetCapabilities or NodeGetCapabilities. RPCS ends with 0. */
-MUST_CHECK int fields_reply_rpcs(struct grpc_call *call, const int *rpcs);
+[[nodiscard]] int fields_reply_rpcs(struct grpc_call *call, const int *rpcs);
 /* Answers ValidateVolumeCapabilities. RESULT is that of checking them, and is returned unless it is 0 or INVALID_ARGUMENT. */
-MUST_CHECK int fields_reply_validation(struct grpc_call *call,
-				       const Csi__ValidateVolumeCapabilitiesRequest *request,
-				       int result);
+[[nodiscard]] int fields_reply_validation(struct grpc_call *call,
+					  const Csi__ValidateVolumeCapabilitiesRequest *request,
+					  int result);
 /* Answers NodeGetVolumeStats. FS may be zeroed. TROUBLE, or nullptr, loses a torn last character. */
-MUST_CHECK int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs,
-				  const char *trouble);
+[[nodiscard]] int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs,
+				     const char *trouble);
 
 #endif

@@ -18,16 +18,16 @@ struct owner {
 };
 
 /* Errors: grpc_fail(). UNAVAILABLE the bucket could not be read. */
-MUST_CHECK int owner_read(struct grpc_call *call, const struct csi_config *config, const char *url,
-			  const char *secret_dir, struct owner *ret);
+[[nodiscard]] int owner_read(struct grpc_call *call, const struct csi_config *config,
+			     const char *url, const char *secret_dir, struct owner *ret);
 
 typedef int owner_run_fn(void *arg, struct csi_command command, struct reterr *err);
 
 /* The same by RUN, which adds the configuration and the Secret, and acts as command_run(). */
-MUST_CHECK int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run, void *arg,
-			     struct owner *ret);
+[[nodiscard]] int owner_read_by(struct grpc_call *call, const char *url, owner_run_fn *run,
+				void *arg, struct owner *ret);
 /* The same with -errno. CALL may be nullptr. */
-MUST_CHECK int owner_ask(const struct grpc_call *call, const char *url, owner_run_fn *run,
-			 void *arg, struct owner *ret, struct reterr *err);
+[[nodiscard]] int owner_ask(const struct grpc_call *call, const char *url, owner_run_fn *run,
+			    void *arg, struct owner *ret, struct reterr *err);
 
 #endif

@@ -15,8 +15,8 @@
  * Checks the Secret, and makes those files in DIR agree with it. Creates DIR, but not its parent.
  * Only changed files are replaced, each atomically. INVALID_ARGUMENT changes nothing; INTERNAL.
  */
-MUST_CHECK int secret_save(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
-			   const char *dir);
+[[nodiscard]] int secret_save(struct grpc_call *call, Csi__Entry *const *entries, size_t count,
+			      const char *dir);
 
 /* Whether secret_save() would change, add or remove the passphrase in DIR. */
 bool secret_changes_passphrase(Csi__Entry *const *entries, size_t count, const char *dir);

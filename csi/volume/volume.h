@@ -15,18 +15,18 @@ struct volume {
 };
 
 /* NOT_FOUND: ID is no URL, so no such volume can exist. INVALID_ARGUMENT: empty or refused. */
-MUST_CHECK int volume_from_id(struct grpc_call *call, const struct csi_config *config,
-			      const char *id, struct volume *ret);
+[[nodiscard]] int volume_from_id(struct grpc_call *call, const struct csi_config *config,
+				 const char *id, struct volume *ret);
 /* The volume NAME directly below URL. Different names give different volumes. INVALID_ARGUMENT. */
-MUST_CHECK int volume_from_name(struct grpc_call *call, const struct csi_config *config,
-				const char *url, const char *name, struct volume *ret);
+[[nodiscard]] int volume_from_name(struct grpc_call *call, const struct csi_config *config,
+				   const char *url, const char *name, struct volume *ret);
 
 /* False if a volume with the same key is locked. VOLUME must not move until it is unlocked. */
-MUST_CHECK bool volume_trylock(struct volume *volume);
+[[nodiscard]] bool volume_trylock(struct volume *volume);
 /* The same, with ABORTED. */
-MUST_CHECK int volume_lock(struct grpc_call *call, struct volume *volume);
+[[nodiscard]] int volume_lock(struct grpc_call *call, struct volume *volume);
 /* Locks any NAME instead of a URL, such as a shared volume's or a target. ABORTED. */
-MUST_CHECK int volume_lock_name(struct grpc_call *call, const char *name, struct volume *ret);
+[[nodiscard]] int volume_lock_name(struct grpc_call *call, const char *name, struct volume *ret);
 /* For CLEANUP: accepts a volume that is not locked. */
 void volume_unlock(struct volume *volume);
 

@@ -19,10 +19,10 @@ struct leader_cloud {
 };
 
 /* Call before the leader accepts writes. Does nothing without a cloud. Fails as store_cloud_start(). */
-MUST_CHECK int leader_cloud_start(struct leader_cloud *leader, struct reterr *err);
+[[nodiscard]] int leader_cloud_start(struct leader_cloud *leader, struct reterr *err);
 
 /* As cluster_options.approve_force. Claims the bucket, or refuses if that may have newer data. */
-MUST_CHECK int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t *term,
-					  bool elected, struct reterr *err);
+[[nodiscard]] int leader_cloud_approve_force(const struct leader_cloud *leader, uint64_t *term,
+					     bool elected, struct reterr *err);
 
 #endif

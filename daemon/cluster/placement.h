@@ -30,8 +30,8 @@ struct placement {
 };
 
 /* For one role, before FS serves requests. Borrows FS and PROPERTIES. Fails as periodic_start(). */
-MUST_CHECK int placement_start(struct placement *placement, struct fs *fs,
-			       struct properties *properties, bool leads);
+[[nodiscard]] int placement_start(struct placement *placement, struct fs *fs,
+				  struct properties *properties, bool leads);
 /* Accepts nullptr, and a PLACEMENT that has not started. */
 void placement_stop(struct placement *placement);
 

@@ -66,7 +66,7 @@ static int prove_by_bucket(struct rehost *self, const struct store_attach_candid
 				      &(struct engine_options){.read_only = true}, err);
 	if (r == 0)
 		r = store_attach_check(&self->store, candidate, err);
-	(void)!store_shut(&self->store, 0, nullptr);
+	(void)store_shut(&self->store, 0, nullptr);
 	return r;
 }
 
@@ -257,7 +257,7 @@ static int recall(struct rehost *self, const struct lock_owner *last)
 static void forget(const struct rehost *self)
 {
 	if (!self->options->read_only && unlinkat(self->directory, NOTE_FILE, 0) == 0)
-		(void)!io_sync_dir(self->directory);
+		(void)io_sync_dir(self->directory);
 }
 
 /* Such a store needs no proof. Like any copy, it claims the bucket before it serves. */
@@ -273,7 +273,7 @@ static int decide(struct rehost *self, struct reterr *err)
 {
 	struct lock_owner last = {};
 
-	(void)!lock_owner_find(self->path, &last);
+	(void)lock_owner_find(self->path, &last);
 	if (store_lock(&self->store, true, nullptr) < 0)
 		return 0; /* the mount reports it */
 	int r = recall(self, &last);

@@ -6,19 +6,17 @@
 #ifndef PROTOFS_DAEMON_GUARD_GUARD_H
 #define PROTOFS_DAEMON_GUARD_GUARD_H
 
-#include "base/attr.h"
-
 /* Opens the directory beneath all mounts at the canonical MOUNTPOINT. Returns it, or -errno. */
-MUST_CHECK int guard_open(const char *mountpoint);
+[[nodiscard]] int guard_open(const char *mountpoint);
 
 /* Returns 1, or 0 if DIRECTORY was immutable already. -ENOTTY, -EOPNOTSUPP: it cannot be. */
-MUST_CHECK int guard_set(int directory);
-MUST_CHECK int guard_clear(int directory);
+[[nodiscard]] int guard_set(int directory);
+[[nodiscard]] int guard_clear(int directory);
 
 /* Guards MOUNTPOINT for good and logs that, unless files in it have yet to be moved away (-ENOTEMPTY). */
-MUST_CHECK int guard_mountpoint(const char *mountpoint);
+[[nodiscard]] int guard_mountpoint(const char *mountpoint);
 /* Undoes that. Fails only if the directory is known to stay immutable. */
-MUST_CHECK int guard_release(const char *mountpoint);
+[[nodiscard]] int guard_release(const char *mountpoint);
 
 /* cover.c: keeps writes out of a mountpoint while no store is mounted there. */
 
@@ -26,7 +24,7 @@ MUST_CHECK int guard_release(const char *mountpoint);
  * Mounts an empty, read-only tmpfs on DIRECTORY, unless that is read-only already. The cover stays
  * after the process has exited, until umount(8) removes it. -EPERM: it needs CAP_SYS_ADMIN.
  */
-MUST_CHECK int cover_mountpoint(const char *directory);
+[[nodiscard]] int cover_mountpoint(const char *directory);
 
 /* hidden.c: files that a mount would hide, typically written while the store was not mounted. */
 

@@ -14,7 +14,6 @@
 
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct fs;
@@ -22,15 +21,15 @@ struct http;
 struct timeline;
 
 /* -EADDRNOTAVAIL ADDRESS is not HOST:PORT, or it is not loopback and IS_PUBLIC is false. */
-MUST_CHECK int http_check_address(const char *address, bool is_public, struct reterr *err);
+[[nodiscard]] int http_check_address(const char *address, bool is_public, struct reterr *err);
 
 /*
  * Listens on ADDRESS (HOST:PORT) until http_stop(), which must precede fs_free(). Meanwhile it
  * records into TIMELINE, which is nullptr if IS_PUBLIC, since there is no page then. The errors are
  * those of http_check_address() and address_listen().
  */
-MUST_CHECK int http_start(const char *address, bool is_public, uid_t owner, struct fs *fs,
-			  struct timeline *timeline, struct http **ret, struct reterr *err);
+[[nodiscard]] int http_start(const char *address, bool is_public, uid_t owner, struct fs *fs,
+			     struct timeline *timeline, struct http **ret, struct reterr *err);
 /* Accepts nullptr. On return no server thread uses the filesystem. */
 void http_stop(struct http *http);
 

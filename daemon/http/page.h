@@ -6,7 +6,6 @@
 #ifndef PROTOFS_DAEMON_HTTP_PAGE_H
 #define PROTOFS_DAEMON_HTTP_PAGE_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 
 struct fs;
@@ -23,7 +22,7 @@ struct page_asset {
 const struct page_asset *page_asset(const char *path);
 
 /* Each appends to OUT. -ENOMEM; -EFBIG. */
-MUST_CHECK int page_html(struct fs *fs, struct buf *out);
-MUST_CHECK int page_data(struct fs *fs, struct timeline *timeline, struct buf *out);
+[[nodiscard]] int page_html(struct fs *fs, struct buf *out);
+[[nodiscard]] int page_data(struct fs *fs, struct timeline *timeline, struct buf *out);
 
 #endif

@@ -4,9 +4,7 @@
 
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 /* Sets RET to the owner of the socket that CONNECTION leads to. -ENOENT it is elsewhere, or closed. */
-MUST_CHECK int peer_user(int connection, uid_t *ret);
+[[nodiscard]] int peer_user(int connection, uid_t *ret);
 
 #endif

@@ -5,17 +5,15 @@
 #ifndef PROTOFS_DAEMON_HTTP_TIMELINE_H
 #define PROTOFS_DAEMON_HTTP_TIMELINE_H
 
-#include "base/attr.h"
-
 struct fs;
 struct json_writer;
 struct timeline;
 
-MUST_CHECK int timeline_new(struct timeline **ret); /* -ENOMEM */
-void timeline_free(struct timeline *timeline);      /* accepts nullptr; it must be stopped */
+[[nodiscard]] int timeline_new(struct timeline **ret); /* -ENOMEM */
+void timeline_free(struct timeline *timeline);         /* accepts nullptr; it must be stopped */
 
 /* Samples FS every second, on a new thread, until timeline_stop(). -EAGAIN. */
-MUST_CHECK int timeline_start(struct timeline *timeline, struct fs *fs);
+[[nodiscard]] int timeline_start(struct timeline *timeline, struct fs *fs);
 /* Accepts nullptr, and a timeline that was not started. */
 void timeline_stop(struct timeline *timeline);
 

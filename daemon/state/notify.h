@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct fs;
@@ -27,7 +26,7 @@ void notify_block_signals(void);
 /* Lets these signals stop the filesystem. In the FOREGROUND, nohup(1) is respected. */
 void notify_handle_signals(bool foreground);
 /* Sleeps while signals are blocked. False: the daemon is stopping. */
-MUST_CHECK bool notify_sleep(uint64_t wait_ms);
+[[nodiscard]] bool notify_sleep(uint64_t wait_ms);
 /* Whether a SIGTERM or SIGINT has been taken. */
 bool notify_signalled(void);
 /* Whether a second SIGTERM or SIGINT has arrived. For any thread that blocks the signals. */

@@ -54,7 +54,7 @@ _engine/disk.h_ document each function's errors and ownership rules.
 The SONAME is *libprotofs_engine.so.1*. Zero-initialize every struct that you pass in, for example with a designated
 initializer: later versions add fields in the space named _reserved_, and take zero as the default.
 
-_protofs/root_log.h_ is deprecated; nothing implements it.
+The headers are C23, the default of GCC since version 15.
 
 # FILES
 

@@ -37,7 +37,7 @@ static bool save_count(struct engine *e, const char *file, uint64_t count)
 	store_le64(bytes + FIELD_SIZE, hash64_of(bytes, FIELD_SIZE));
 	if (count > 0 && disk_replace_file(e->disk, "", file, bytes, sizeof(bytes)) == 0)
 		return true;
-	(void)!disk_unlink(e->disk, file);
+	(void)disk_unlink(e->disk, file);
 	return count == 0;
 }
 

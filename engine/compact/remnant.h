@@ -56,24 +56,25 @@ struct holder_run {
 	bool is_gap;
 };
 
-MUST_CHECK int holder_open(struct engine_segment *segment, struct holder *ret, struct reterr *err);
+[[nodiscard]] int holder_open(struct engine_segment *segment, struct holder *ret,
+			      struct reterr *err);
 /* The run or gap with the byte OFFSET. The last gap has no end. */
-MUST_CHECK int holder_seek(const struct holder *holder, uint64_t offset, struct holder_run *ret,
-			   struct reterr *err);
+[[nodiscard]] int holder_seek(const struct holder *holder, uint64_t offset, struct holder_run *ret,
+			      struct reterr *err);
 
 /* ---- compacted.c: the functions of engine.h, for a compacted segment ---- */
 
 /* The compacted segment that serves the reads of SEGMENT, or nullptr. Lock-free. */
 struct engine_segment *compacted_of(const struct engine_segment *segment);
 void compacted_info(struct engine_segment *segment, struct engine_segment_info *ret);
-MUST_CHECK int compacted_read(struct engine_segment *segment, void *data, size_t size,
-			      uint64_t offset, unsigned flags, size_t *ret, struct reterr *err);
+[[nodiscard]] int compacted_read(struct engine_segment *segment, void *data, size_t size,
+				 uint64_t offset, unsigned flags, size_t *ret, struct reterr *err);
 typedef int frame_find_fn(struct engine *e, struct engine_segment *segment, uint64_t offset,
 			  struct engine_frame *ret);
-MUST_CHECK int compacted_frame_at(struct engine_segment *segment, frame_find_fn *find,
-				  uint64_t offset, struct engine_frame *ret);
-MUST_CHECK int compacted_frames(struct engine_segment *segment, uint64_t from,
-				struct engine_frame *frames, size_t count, size_t *ret);
+[[nodiscard]] int compacted_frame_at(struct engine_segment *segment, frame_find_fn *find,
+				     uint64_t offset, struct engine_frame *ret);
+[[nodiscard]] int compacted_frames(struct engine_segment *segment, uint64_t from,
+				   struct engine_frame *frames, size_t count, size_t *ret);
 /* The size of the gap (ENGINE_READ_GAPS) that begins with HEADER, or 0. */
 uint64_t compacted_gap_size(const uint8_t header[static ENGINE_FRAME_HEADER_SIZE]);
 

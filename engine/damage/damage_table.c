@@ -262,8 +262,8 @@ static int drop_ranges(struct engine *e, const struct uuid *uuid, struct reterr 
 	if (engine_damage_find(e, ENGINE_DAMAGE_ANY, &all, nullptr)) {
 		mutex_lock(&table->lock);
 		/* No range is split, so neither call can fail. */
-		(void)!segment_ranges_remove(&table->file.lost, &all);
-		(void)!segment_ranges_remove(&table->file.corrupt, &all);
+		(void)segment_ranges_remove(&table->file.lost, &all);
+		(void)segment_ranges_remove(&table->file.corrupt, &all);
 		changed_locked(table);
 		mutex_unlock(&table->lock);
 	}

@@ -22,9 +22,9 @@ void damage_table_init(struct damage_table *table);
 void damage_table_done(struct damage_table *table);
 
 /* During the open, after the superblock. */
-MUST_CHECK int damage_load(struct engine *e, struct reterr *err);
+[[nodiscard]] int damage_load(struct engine *e, struct reterr *err);
 /* Writes the files if they are outdated. No lock held. */
-MUST_CHECK int damage_save(struct engine *e, struct reterr *err);
+[[nodiscard]] int damage_save(struct engine *e, struct reterr *err);
 
 /* Whether [FROM, TO) of SEGMENT overlaps damage of KINDS; see engine_damage_find(). */
 bool damage_find(struct engine_segment *segment, enum engine_damage kinds, uint64_t from,
@@ -38,6 +38,6 @@ void damage_set_intact(struct engine_segment *segment, uint64_t from, uint64_t t
  */
 uint64_t damage_heal_table(struct engine_segment *segment, uint64_t start);
 /* Durably drops the ranges of SEGMENT, whose files are gone. No lock held. */
-MUST_CHECK int damage_drop(struct engine_segment *segment);
+[[nodiscard]] int damage_drop(struct engine_segment *segment);
 
 #endif

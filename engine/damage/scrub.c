@@ -180,7 +180,7 @@ int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from
 	int r = scrub.buffer ? 0 : -ENOMEM;
 
 	(void)e;
-	(void)!segment_load_parts(segment, nullptr); /* a read returns the error */
+	(void)segment_load_parts(segment, nullptr); /* a read returns the error */
 	for (; r == 0 && chunks_at(segment, from, to, SCRUB_READ_SIZE, &chunks); from = chunks.to)
 		r = scrub_chunks(&scrub, &chunks);
 	result->end = from;

@@ -54,7 +54,7 @@ struct copy {
 	char path[DISK_PATH_MAX];
 };
 
-MUST_CHECK static int copy_create(struct copy *copy)
+[[nodiscard]] static int copy_create(struct copy *copy)
 {
 	char name[DISK_PATH_MAX], uuid[UUID_TEXT_LENGTH + 1];
 
@@ -83,6 +83,6 @@ int engine_set_aside(struct engine *e, struct engine_segment *segment, uint64_t 
 		r = disk_flush(copy.file);
 	disk_close(copy.file);
 	if (r < 0) /* the disk may be full */
-		(void)!disk_unlink(e->disk, copy.path);
+		(void)disk_unlink(e->disk, copy.path);
 	return r < 0 ? r : disk_sync_dir(e->disk, LOST_FOUND);
 }

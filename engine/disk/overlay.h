@@ -8,6 +8,6 @@
  * On success RET owns LOWER, which it never changes, and locks only as a reader. Written blocks go
  * to an unnamed file in $TMPDIR or /tmp. Directories cannot be renamed.
  */
-MUST_CHECK int disk_overlay_new(struct disk *lower, struct disk **ret);
+[[nodiscard]] int disk_overlay_new(struct disk *lower, struct disk **ret);
 
 #endif

@@ -105,16 +105,16 @@ int posix_write_fd(const struct posix_write *w);
 int posix_write_flags(const struct posix_write *w);
 int posix_write_iov_count(const struct posix_write *w);
 /* The result of an attempt, bytes or -errno: POSIX_WRITE_... or -errno, which ends the write. */
-MUST_CHECK int posix_write_account(struct posix_write *w, ssize_t result);
+[[nodiscard]] int posix_write_account(struct posix_write *w, ssize_t result);
 /* Makes one attempt, and accounts for it. */
-MUST_CHECK int posix_write_step(struct posix_write *w);
+[[nodiscard]] int posix_write_step(struct posix_write *w);
 /* Makes attempts until it is over: POSIX_WRITE_DONE, _DURABLE, or -errno. */
-MUST_CHECK int posix_write_run(struct posix_write *w);
+[[nodiscard]] int posix_write_run(struct posix_write *w);
 
 /* Bracket an asynchronous fdatasync. The second returns POSIX_WRITE_GO_ON, _DURABLE or -errno. */
 void posix_flush_begin(struct posix_file *file);
-MUST_CHECK int posix_flush_account(struct posix_file *file, int result);
-MUST_CHECK int posix_file_flush(struct posix_file *file);
+[[nodiscard]] int posix_flush_account(struct posix_file *file, int result);
+[[nodiscard]] int posix_file_flush(struct posix_file *file);
 
 /* ---- share.c ---- */
 
@@ -167,7 +167,7 @@ struct disk_ring_op {
 };
 
 /* -ENOSYS, -EPERM, ... where io_uring cannot be used. */
-MUST_CHECK int disk_rings_new(struct disk_rings **ret);
+[[nodiscard]] int disk_rings_new(struct disk_rings **ret);
 void disk_rings_free(struct disk_rings *rings); /* accepts nullptr; no ring is taken */
 
 /* Borrows a ring exclusively, waiting if all are busy. nullptr if none can be set up. */
@@ -179,8 +179,8 @@ void disk_ring_put(struct disk_rings *rings, struct disk_ring *ring);
  * Submits OPS[FIRST, LAST), with at most DISK_RING_OPS_MAX in flight. Returns how many the kernel
  * accepted. Their iovecs stay borrowed until disk_ring_wait() returns their index.
  */
-MUST_CHECK size_t disk_ring_submit(struct disk_ring *ring, const struct disk_ring_op *ops,
-				   size_t first, size_t last);
+[[nodiscard]] size_t disk_ring_submit(struct disk_ring *ring, const struct disk_ring_op *ops,
+				      size_t first, size_t last);
 /* Waits for one completion and returns its index. RET is a byte count or -errno. */
 size_t disk_ring_wait(struct disk_ring *ring, int *ret);
 
@@ -188,7 +188,7 @@ size_t disk_ring_wait(struct disk_ring *ring, int *ret);
 
 typedef void disk_task_fn(void *arg, size_t index);
 
-MUST_CHECK int disk_workers_new(struct disk_workers **ret);
+[[nodiscard]] int disk_workers_new(struct disk_workers **ret);
 void disk_workers_free(struct disk_workers *workers); /* accepts nullptr; nothing is running */
 /* Calls FN for each index below COUNT, in the caller and idle workers in parallel; returns after the last. */
 void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg, size_t count);

@@ -371,7 +371,7 @@ static int refill_missing(struct refill *refill)
 	if (r == 0)
 		r = disk_rename(disk, FSCK_NEW_PART_PATH, path);
 	if (r < 0)
-		(void)!disk_unlink(disk, FSCK_NEW_PART_PATH);
+		(void)disk_unlink(disk, FSCK_NEW_PART_PATH);
 	return r < 0 ? r : disk_sync_dir(disk, dir);
 }
 

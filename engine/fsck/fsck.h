@@ -80,7 +80,7 @@ struct fsck {
 /* ---- segment.c ------------------------------------------------------------------------------- */
 
 /* Corruption and read errors are findings, not errors. -EAGAIN a needed copy is unreachable. */
-MUST_CHECK int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
+[[nodiscard]] int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
 
 /* ---- part.c ---------------------------------------------------------------------------------- */
 
@@ -88,26 +88,26 @@ MUST_CHECK int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
  * Checks the part at START, and stores its end in RET_END. Returns 1 if it is sealed and valid, 0
  * if it has no checksum table, and -EBADMSG with FINDING if it is corrupt.
  */
-MUST_CHECK int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
-				 uint64_t *ret_end, struct reterr *finding);
+[[nodiscard]] int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+				    uint64_t *ret_end, struct reterr *finding);
 /*
  * Checks the data of a sealed part whose index or table is damaged, and whose file reaches END. Its
  * corrupt chunks are recorded, which keeps fsck_unseal_parts() from giving them new checksums.
  */
-MUST_CHECK int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
-				    uint64_t end);
+[[nodiscard]] int fsck_check_unindexed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+				       uint64_t end);
 /* Checks an open part that ends at or before LIMIT, and sets the length of SEGMENT. */
-MUST_CHECK int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
-			       uint64_t limit);
+[[nodiscard]] int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+				  uint64_t limit);
 
 /* ---- roots.c --------------------------------------------------------------------------------- */
 
 /* Checks the root log. The segments must have been checked. */
-MUST_CHECK int fsck_check_roots(struct fsck *f);
+[[nodiscard]] int fsck_check_roots(struct fsck *f);
 /* Repairs the log and marks its newest root as acknowledged. Must precede FSCK_PASS_REPAIR. */
-MUST_CHECK int fsck_repair_root_log(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_repair_root_log(struct fsck *f, struct reterr *err);
 /* After the segments are repaired: falls back to the newest root whose data exists. */
-MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_repair_roots(struct fsck *f, struct reterr *err);
 
 /* ---- forgotten.c ----------------------------------------------------------------------------- */
 
@@ -115,28 +115,28 @@ MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
  * After fsck_restore_inherited(): forgets those of `next_uploaded` that this disk has lost.
  * -EBADMSG there is one, and the repair may not lose data.
  */
-MUST_CHECK int fsck_forget_uploaded(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_forget_uploaded(struct fsck *f, struct reterr *err);
 /* Before the catalogue is rebuilt: reports the segments of which only unusable files are left. */
-MUST_CHECK int fsck_forget_orphans(struct fsck *f);
+[[nodiscard]] int fsck_forget_orphans(struct fsck *f);
 
 /* ---- catalogue.c ----------------------------------------------------------------------------- */
 
 /* Checks the catalogue, and fills F->segments. */
-MUST_CHECK int fsck_check_catalogue(struct fsck *f);
+[[nodiscard]] int fsck_check_catalogue(struct fsck *f);
 struct fsck_segment *fsck_find_segment(struct fsck *f,
 				       const struct uuid *uuid); /* nullptr if unknown or removed */
 bool fsck_has_record(struct fsck *f, const struct uuid *uuid);   /* also of a removed segment */
 /* For a segment without a record. Lookups find the new one after fsck_sort_records(). */
-MUST_CHECK int fsck_record_removal(struct fsck *f, const struct uuid *uuid);
+[[nodiscard]] int fsck_record_removal(struct fsck *f, const struct uuid *uuid);
 void fsck_sort_records(struct fsck *f);
 /* In a repair: adds the segments that only the option `list_remote` still knows. */
-MUST_CHECK int fsck_restore_inherited(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_restore_inherited(struct fsck *f, struct reterr *err);
 /* In a repair: adds the segments that have files but no record, so that the check covers them. */
-MUST_CHECK int fsck_adopt_segments(struct fsck *f);
+[[nodiscard]] int fsck_adopt_segments(struct fsck *f);
 /* Reads a corrupt catalogue again. -EAGAIN it is readable now, so the findings are void. */
-MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
+[[nodiscard]] int fsck_confirm_catalogue(struct fsck *f);
 /* Rewrites the catalogue from F's records, if it is damaged or they have changed. */
-MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
 /* Reopens the record of SEGMENT if it may be stale. LIST holds its parts, or is nullptr if unknown. */
 void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,
 			  const struct part_list *list);
@@ -148,18 +148,18 @@ void fsck_reopen(struct catalogue_record *record);
 /* Verifies what an unconverted download (download_file.h) has of RANGE. Returns its intact bytes. */
 uint64_t fsck_check_download(struct fsck *f, const struct fsck_segment *segment,
 			     const struct segment_range *range);
-MUST_CHECK int fsck_check_evicted(struct fsck *f, const struct sealed *sealed);
-MUST_CHECK int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment);
+[[nodiscard]] int fsck_check_evicted(struct fsck *f, const struct sealed *sealed);
+[[nodiscard]] int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment);
 
 /* ---- rebuild.c ------------------------------------------------------------------------------- */
 
 /* In a repair: extends SEGMENT with new parts, up to TO or as far as the copies reach. */
-MUST_CHECK int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to);
+[[nodiscard]] int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to);
 /* After fsck_fill(): extends SEGMENT up to TO, with a lost range for each hole in the copies. */
-MUST_CHECK int fsck_fill_with_losses(struct fsck *f, struct fsck_segment *segment, uint64_t to);
+[[nodiscard]] int fsck_fill_with_losses(struct fsck *f, struct fsck_segment *segment, uint64_t to);
 /* Replaces the open part that SCAN has just passed, gaps included. -EAGAIN it reads otherwise now. */
-MUST_CHECK int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment,
-				 struct part_scan *scan);
+[[nodiscard]] int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment,
+				    struct part_scan *scan);
 
 /* ---- copy.c ---------------------------------------------------------------------------------- */
 
@@ -168,38 +168,39 @@ MUST_CHECK int fsck_rebuild_open(struct fsck *f, struct fsck_segment *segment,
 /* The length that SEGMENT once had, according to the upload journal or a backup. */
 uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment);
 /* Returns 1, or 0 if no copy has RANGE. CHECKSUM may be nullptr. */
-MUST_CHECK int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
-				const struct hash *checksum);
+[[nodiscard]] int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
+				   const struct hash *checksum);
 /* Whether a backup may hold a removed segment whose UUID SEGMENT has reused. A bucket never does. */
 bool fsck_backup_may_be_older(const struct fsck *f, const struct fsck_segment *segment);
 /* Returns 1 if the bucket lacks bytes of RANGE, and only such a backup may have them. */
-MUST_CHECK int fsck_needs_backup(struct fsck *f, const struct fsck_segment *segment,
-				 const struct segment_range *range);
+[[nodiscard]] int fsck_needs_backup(struct fsck *f, const struct fsck_segment *segment,
+				    const struct segment_range *range);
 /* Like fsck_read_copies() without a checksum, but leaves the backups out. */
-MUST_CHECK int fsck_read_bucket(struct fsck *f, const struct segment_range *range, uint8_t *data);
+[[nodiscard]] int fsck_read_bucket(struct fsck *f, const struct segment_range *range,
+				   uint8_t *data);
 /* Passes RANGE to FN, as far as the copies have it. */
 typedef int fsck_bytes_fn(void *arg, const void *data, size_t size);
-MUST_CHECK int fsck_stream_copies(struct fsck *f, const struct segment_range *range,
-				  fsck_bytes_fn *fn, void *arg);
+[[nodiscard]] int fsck_stream_copies(struct fsck *f, const struct segment_range *range,
+				     fsck_bytes_fn *fn, void *arg);
 /* Returns 1 if a copy contradicts the last bytes of SEGMENT: a UUID may have been reused. */
-MUST_CHECK int fsck_copy_differs(struct fsck *f, const struct fsck_segment *segment);
+[[nodiscard]] int fsck_copy_differs(struct fsck *f, const struct fsck_segment *segment);
 /* The copies lack the first byte of HOLE. Shortens HOLE to where they resume. */
-MUST_CHECK int fsck_measure_hole(struct fsck *f, struct segment_range *hole);
+[[nodiscard]] int fsck_measure_hole(struct fsck *f, struct segment_range *hole);
 /* Returns 1 if a copy has the byte after SEGMENT, and does not differ. */
-MUST_CHECK int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment);
+[[nodiscard]] int fsck_copy_continues(struct fsck *f, const struct fsck_segment *segment);
 struct segment_range fsck_chunk(const struct sealed_header *h, uint64_t page);
 /* Overwrites CHUNK in the part, or in its eviction marker. */
-MUST_CHECK int fsck_rewrite_chunk(struct fsck *f, const struct sealed *sealed,
-				  const struct segment_range *chunk, const uint8_t *data);
+[[nodiscard]] int fsck_rewrite_chunk(struct fsck *f, const struct sealed *sealed,
+				     const struct segment_range *chunk, const uint8_t *data);
 /* Creates the directory of SEGMENT's parts, in case it was lost with them. */
-MUST_CHECK int fsck_make_dir(struct fsck *f, const struct uuid *segment,
-			     char dir[static DISK_PATH_MAX]);
+[[nodiscard]] int fsck_make_dir(struct fsck *f, const struct uuid *segment,
+				char dir[static DISK_PATH_MAX]);
 /* Refills a missing or short sealed part whose checksum table survives; returns 1 if it did. */
-MUST_CHECK int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start);
+[[nodiscard]] int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start);
 /* The same for an evicted part. */
-MUST_CHECK int fsck_unevict(struct fsck *f, const struct sealed *sealed);
+[[nodiscard]] int fsck_unevict(struct fsck *f, const struct sealed *sealed);
 /* Recovery reads the MiB before an open part from this disk. Fetches evicted parts that lack it. */
-MUST_CHECK int fsck_fetch_tails(struct fsck *f, const struct uuid *segment);
+[[nodiscard]] int fsck_fetch_tails(struct fsck *f, const struct uuid *segment);
 
 /* ---- reseal.c -------------------------------------------------------------------------------- */
 
@@ -209,38 +210,38 @@ MUST_CHECK int fsck_fetch_tails(struct fsck *f, const struct uuid *segment);
  */
 int fsck_classify_error(struct disk *disk, const struct uuid *segment, uint64_t start, int r);
 /* For a part without a checksum table: 1 if it once had one, 0 if it is open, or an I/O error. */
-MUST_CHECK int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment,
-			       const struct part_found *found);
+[[nodiscard]] int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment,
+				  const struct part_found *found);
 /* Writes a commit table over the first LENGTH bytes of FILE, making it the open part at START. */
-MUST_CHECK int fsck_write_entries(struct fsck *f, struct disk_file *file,
-				  const struct uuid *segment, uint64_t start, uint64_t length);
+[[nodiscard]] int fsck_write_entries(struct fsck *f, struct disk_file *file,
+				     const struct uuid *segment, uint64_t start, uint64_t length);
 /* Turns parts with a corrupt table or index into open parts. Sets RET_ANY if there was one. */
-MUST_CHECK int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_any);
+[[nodiscard]] int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_any);
 
 /* ---- loss.c ---------------------------------------------------------------------------------- */
 
-MUST_CHECK int fsck_load_damage(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_load_damage(struct fsck *f, struct reterr *err);
 /* Makes the changes of the next three functions durable. */
-MUST_CHECK int fsck_save_damage(struct fsck *f, struct reterr *err);
+[[nodiscard]] int fsck_save_damage(struct fsck *f, struct reterr *err);
 void fsck_set_corrupt(struct fsck *f, const struct segment_range *range);
 void fsck_set_intact(struct fsck *f, const struct segment_range *range);
-MUST_CHECK int fsck_set_lost(struct fsck *f, const struct segment_range *range);
+[[nodiscard]] int fsck_set_lost(struct fsck *f, const struct segment_range *range);
 /* Copies RANGE to lost+found/ from FILE, whose first byte is byte START of the segment. */
-MUST_CHECK int fsck_keep_bytes(struct fsck *f, struct disk_file *file, uint64_t start,
-			       const struct segment_range *range);
+[[nodiscard]] int fsck_keep_bytes(struct fsck *f, struct disk_file *file, uint64_t start,
+				  const struct segment_range *range);
 /* Moves the part at START there. */
-MUST_CHECK int fsck_keep_part(struct fsck *f, const struct uuid *segment, uint64_t start);
+[[nodiscard]] int fsck_keep_part(struct fsck *f, const struct uuid *segment, uint64_t start);
 
 /* ---- report.c -------------------------------------------------------------------------------- */
 
 void fsck_progress(struct fsck *f, uint64_t bytes);
 void fsck_found(struct fsck *f, const struct reterr *finding);
 /* Reports a finding with the code -EBADMSG. */
-void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+[[gnu::format(printf, 2, 3)]] void fsck_damage(struct fsck *f, const char *format, ...);
 /* Passes RANGE to the option `damaged`. */
 void fsck_damaged_range(struct fsck *f, const struct segment_range *range);
 /* Reports a repair. */
-void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+[[gnu::format(printf, 2, 3)]] void fsck_fixed(struct fsck *f, const char *format, ...);
 /* Passes RANGE, which may be empty, to the option `unverified`. */
 void fsck_unverified_range(struct fsck *f, const struct segment_range *range);
 /* Reports that RANGE was taken from a backup unconfirmed. Without ALLOW_DATA_LOSS, stops the repair instead. */

@@ -89,7 +89,7 @@ int fsck_keep_part(struct fsck *f, const struct uuid *segment, uint64_t start)
 		r = disk_sync_dir(f->disk, LOST_FOUND);
 	for (enum part_file file = PART_TABLE; r == 0 && file <= PART_BLOCK_SUMS; file++) {
 		part_path(file, segment, start, path);
-		(void)!disk_unlink(f->disk, path);
+		(void)disk_unlink(f->disk, path);
 	}
 	part_dir(PART_DATA, segment, path);
 	return r < 0 ? r : disk_sync_dir(f->disk, path);

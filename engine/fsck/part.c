@@ -444,8 +444,8 @@ static int check_untabled(struct fsck *f, struct fsck_segment *segment,
 	if (r == 0)
 		r = part_file_open(f->disk, PART_DATA, &range->segment, range->from, DISK_READ,
 				   &u.part.data);
-	(void)!part_file_open(f->disk, PART_BLOCK_SUMS, &range->segment, range->from, DISK_READ,
-			      &u.part.blocks);
+	(void)part_file_open(f->disk, PART_BLOCK_SUMS, &range->segment, range->from, DISK_READ,
+			     &u.part.blocks);
 	if (r == 0)
 		r = survey(&u);
 	if (r == 0)

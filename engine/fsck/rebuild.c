@@ -33,7 +33,7 @@ static void new_part_close(struct new_part *part)
 {
 	disk_close(part->file);
 	if (part->file)
-		(void)!disk_unlink(part->f->disk, FSCK_NEW_PART_PATH); /* unless it was renamed */
+		(void)disk_unlink(part->f->disk, FSCK_NEW_PART_PATH); /* unless it was renamed */
 }
 
 static int new_part_append(void *arg, const void *data, size_t size)

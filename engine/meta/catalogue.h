@@ -10,7 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 #include "engine/disk.h"
@@ -56,7 +55,7 @@ struct catalogue_record {
 struct catalogue;
 
 /* Makes an empty catalogue, durably. -EEXIST if there is one; the disk's errors. */
-MUST_CHECK int catalogue_create(struct disk *disk, const struct uuid *store);
+[[nodiscard]] int catalogue_create(struct disk *disk, const struct uuid *store);
 
 /*
  * Opens the catalogue, and calls EACH with every segment's last record, REMOVED included, by
@@ -67,9 +66,9 @@ MUST_CHECK int catalogue_create(struct disk *disk, const struct uuid *store);
  * RET is nullptr after any other failure.
  */
 typedef int catalogue_each_fn(void *arg, const struct catalogue_record *record);
-MUST_CHECK int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
-			      catalogue_each_fn *each, void *arg, struct reterr *err,
-			      struct catalogue **ret);
+[[nodiscard]] int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
+				 catalogue_each_fn *each, void *arg, struct reterr *err,
+				 struct catalogue **ret);
 
 /*
  * Appends RECORD durably, in call order; concurrent callers share a flush. The file is compacted at
@@ -79,22 +78,22 @@ MUST_CHECK int catalogue_open(struct disk *disk, const struct uuid *store, bool 
  *  -EINVAL   RECORD is invalid, or its number belongs to another segment
  *  -EROFS    read-only or corrupt
  */
-MUST_CHECK int catalogue_put(struct catalogue *c, const struct catalogue_record *record,
-			     struct reterr *err);
+[[nodiscard]] int catalogue_put(struct catalogue *c, const struct catalogue_record *record,
+				struct reterr *err);
 /*
  * The same for records of one state, which share a flush and the result. More than CATALOGUE_GROUP_MAX
  * rewrite the file.
  */
 enum { CATALOGUE_GROUP_MAX = 64 };
-MUST_CHECK int catalogue_put_all(struct catalogue *c, const struct catalogue_record *records,
-				 size_t count, struct reterr *err);
+[[nodiscard]] int catalogue_put_all(struct catalogue *c, const struct catalogue_record *records,
+				    size_t count, struct reterr *err);
 
 /*
  * Appends a clean-shutdown mark, unless the last record is one. Bit rot in the preceding record
  * then reads as corruption, not as a torn write. Also discards the remains of failed puts. Errors
  * as for catalogue_put.
  */
-MUST_CHECK int catalogue_mark(struct catalogue *c, struct reterr *err);
+[[nodiscard]] int catalogue_mark(struct catalogue *c, struct reterr *err);
 
 /* Records in the file and segments in it. */
 void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_live);
@@ -103,13 +102,13 @@ void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_
  * Whether the open found a torn tail. Bit rot in the last record looks the same, so a segment's
  * record may then be stale.
  */
-MUST_CHECK bool catalogue_was_torn(const struct catalogue *c);
+[[nodiscard]] bool catalogue_was_torn(const struct catalogue *c);
 
 /* Whether the open needed the mirror. That may lag, so the tail then also counts as torn. */
-MUST_CHECK bool catalogue_was_restored(const struct catalogue *c);
+[[nodiscard]] bool catalogue_was_restored(const struct catalogue *c);
 
 /* Rewrites the catalogue and its mirror unless they agree, and keeps the mirror from then on. */
-MUST_CHECK int catalogue_heal(struct catalogue *c, struct reterr *err);
+[[nodiscard]] int catalogue_heal(struct catalogue *c, struct reterr *err);
 
 /*
  * Rewrites the catalogue unless its header counts all records. The loss of its last sectors then
@@ -125,8 +124,8 @@ void catalogue_close(struct catalogue *c);
  * --repair`. No catalogue of this store may be open. -EINVAL if a uuid or a number occurs twice, or
  * a record breaks a rule of the format.
  */
-MUST_CHECK int catalogue_rebuild(struct disk *disk, const struct uuid *store,
-				 const struct catalogue_record *records, size_t count,
-				 struct reterr *err);
+[[nodiscard]] int catalogue_rebuild(struct disk *disk, const struct uuid *store,
+				    const struct catalogue_record *records, size_t count,
+				    struct reterr *err);
 
 #endif

@@ -6,7 +6,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -46,16 +45,16 @@ static inline uint64_t catalogue_slot_offset(uint64_t slot)
 void catalogue_encode_header(const struct catalogue_header *header,
 			     uint8_t bytes[static CATALOGUE_HEADER_SIZE]);
 /* 0; -ENODATA short; -EBADMSG; -ENOTSUP a version that this program does not know. */
-MUST_CHECK int catalogue_decode_header(struct slice in, struct catalogue_header *ret);
+[[nodiscard]] int catalogue_decode_header(struct slice in, struct catalogue_header *ret);
 
 void catalogue_encode(const struct catalogue_entry *entry, const struct uuid *store,
 		      uint8_t bytes[static CATALOGUE_RECORD_SIZE]);
 /* 0; -ENODATA short; -ENOENT all zero: never written; -EBADMSG. */
-MUST_CHECK int catalogue_decode(struct slice in, const struct uuid *store,
-				struct catalogue_entry *ret);
+[[nodiscard]] int catalogue_decode(struct slice in, const struct uuid *store,
+				   struct catalogue_entry *ret);
 
 /* -EINVAL if no segment may have such a record; ERR says why. */
-MUST_CHECK int catalogue_check(const struct catalogue_record *record, struct reterr *err);
+[[nodiscard]] int catalogue_check(const struct catalogue_record *record, struct reterr *err);
 
 /* What a file holds. */
 struct catalogue_scan {
@@ -84,8 +83,8 @@ struct catalogue_mirror {
  * belongs to another file, and the visits are void.
  */
 typedef int catalogue_visit_fn(void *arg, const struct catalogue_record *record);
-MUST_CHECK int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror,
-			      const struct uuid *store, catalogue_visit_fn *visit, void *arg,
-			      struct reterr *err, struct catalogue_scan *ret);
+[[nodiscard]] int catalogue_scan(struct disk_file *file, const struct catalogue_mirror *mirror,
+				 const struct uuid *store, catalogue_visit_fn *visit, void *arg,
+				 struct reterr *err, struct catalogue_scan *ret);
 
 #endif

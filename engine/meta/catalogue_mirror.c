@@ -43,7 +43,7 @@ int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,
 void catalogue_mirror_append(struct log_file *mirror, struct slice records)
 {
 	if (mirror->state == LOG_FILE_READY)
-		(void)!log_file_append(mirror, records.data, records.size);
+		(void)log_file_append(mirror, records.data, records.size);
 }
 
 void catalogue_mirror_flush(struct log_file *mirror)
@@ -64,5 +64,5 @@ void catalogue_mirror_replace(struct log_file *mirror, struct slice contents)
 	if (r == 0)
 		return;
 	mirror->state = LOG_FILE_BROKEN;
-	(void)!disk_unlink(mirror->disk, mirror->path);
+	(void)disk_unlink(mirror->disk, mirror->path);
 }

@@ -15,8 +15,8 @@ struct log_file catalogue_mirror_of(struct disk *disk, bool read_only);
  * Opens MIRROR, which becomes READY if it is flawless. RET->file is nullptr if it is missing or
  * corrupt. -ENOMEM.
  */
-MUST_CHECK int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,
-				     struct catalogue_mirror *ret);
+[[nodiscard]] int catalogue_mirror_open(struct log_file *mirror, const struct uuid *store,
+					struct catalogue_mirror *ret);
 void catalogue_mirror_append(struct log_file *mirror, struct slice records);
 void catalogue_mirror_flush(struct log_file *mirror);
 /* Durably gives it the contents of a new catalogue, or else removes it. */

@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "engine/meta/catalogue.h"
 
 /* All zero is an empty table. */
@@ -21,7 +20,7 @@ struct catalogue_table {
 void catalogue_table_done(struct catalogue_table *table);
 
 /* Ensures capacity for MORE additional records. -ENOMEM. */
-MUST_CHECK int catalogue_table_reserve(struct catalogue_table *table, size_t more);
+[[nodiscard]] int catalogue_table_reserve(struct catalogue_table *table, size_t more);
 
 /* nullptr if there is none. */
 const struct catalogue_record *catalogue_table_find(const struct catalogue_table *table,
@@ -31,7 +30,7 @@ const struct catalogue_record *catalogue_table_find(const struct catalogue_table
 void catalogue_table_apply(struct catalogue_table *table, const struct catalogue_record *record);
 
 /* No UUID has two numbers: 0, -ENOMEM, or -EEXIST with one of the two in RET. */
-MUST_CHECK int catalogue_table_check_uuids(const struct catalogue_table *table,
-					   const struct catalogue_record **ret);
+[[nodiscard]] int catalogue_table_check_uuids(const struct catalogue_table *table,
+					      const struct catalogue_record **ret);
 
 #endif

@@ -20,8 +20,8 @@ static inline void checksummed_finish(uint8_t *bytes, size_t size,
 }
 
 /* 0 if IN begins with such a block of SIZE bytes; -ENODATA it is shorter; -EBADMSG. */
-MUST_CHECK static inline int checksummed_check(struct slice in, size_t size,
-					       const char magic[static CHECKSUMMED_MAGIC_SIZE])
+[[nodiscard]] static inline int checksummed_check(struct slice in, size_t size,
+						  const char magic[static CHECKSUMMED_MAGIC_SIZE])
 {
 	if (size > in.size)
 		return -ENODATA;

@@ -25,16 +25,16 @@ void damage_file_done(struct damage_file *file);
  * Returns 0, or 1 if a copy is missing, corrupt or outdated. If neither is valid although
  * SUPERBLOCK announces lost ranges, it fails, because their filler would pass for data.
  */
-MUST_CHECK int damage_file_read(struct disk *disk, const struct superblock *superblock,
-				struct damage_file *ret, struct reterr *err);
+[[nodiscard]] int damage_file_read(struct disk *disk, const struct superblock *superblock,
+				   struct damage_file *ret, struct reterr *err);
 /* Replaces both copies durably. The caller raises the generation. */
-MUST_CHECK int damage_file_write(struct disk *disk, const struct damage_file *file,
-				 struct reterr *err);
+[[nodiscard]] int damage_file_write(struct disk *disk, const struct damage_file *file,
+				    struct reterr *err);
 
 /* Returns whether anything was new. A finding that does not fit is dropped: its read still fails. */
 bool damage_file_add_corrupt(struct damage_file *file, const struct segment_range *range);
 /* Moves RANGES from the corrupt to the lost ranges of FILE. */
-MUST_CHECK int damage_file_lose(struct damage_file *file, const struct segment_ranges *ranges,
-				struct reterr *err);
+[[nodiscard]] int damage_file_lose(struct damage_file *file, const struct segment_ranges *ranges,
+				   struct reterr *err);
 
 #endif

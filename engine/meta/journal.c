@@ -240,7 +240,7 @@ int journal_replace(struct journal *j, const void *const *records, const size_t 
 	/* Scan the old file first: if the replacement fails, the next append extends it. */
 	struct reterr ignored;
 	if (!j->looked)
-		(void)!journal_load(j, nullptr, nullptr, &ignored);
+		(void)journal_load(j, nullptr, nullptr, &ignored);
 	r = draft_begin(j, total, &draft);
 	for (size_t i = 0; i < count && r == 0; i++)
 		r = draft_add(&draft, records[i], sizes[i]);
@@ -287,8 +287,8 @@ int journal_append(struct journal *j, const void *record, size_t size, struct re
 		return r;
 	/* A file that cannot be settled is BROKEN, and is replaced. */
 	if (j->log.file && j->log.state == LOG_FILE_FOUND)
-		(void)!log_file_settle(&j->log, j->at.torn,
-				       j->at.last_at ? j->at.last_at : j->at.end);
+		(void)log_file_settle(&j->log, j->at.torn,
+				      j->at.last_at ? j->at.last_at : j->at.end);
 	r = j->log.state == LOG_FILE_READY ? append_behind(j, JOURNAL_RECORD, record, size)
 					   : rewrite_with(j, record, size);
 	if (r < 0)

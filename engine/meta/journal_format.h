@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -55,12 +54,12 @@ static inline uint64_t journal_record_span(uint64_t size)
 void journal_encode_header(const struct journal_header *header,
 			   uint8_t bytes[static JOURNAL_HEADER_SIZE]);
 /* 0; -ENODATA short; -EBADMSG; -ENOTSUP a newer version. */
-MUST_CHECK int journal_decode_header(struct slice in, struct journal_header *ret);
+[[nodiscard]] int journal_decode_header(struct slice in, struct journal_header *ret);
 
 void journal_encode_record(const struct journal_record *record, uint64_t seed,
 			   uint8_t bytes[static JOURNAL_RECORD_HEADER_SIZE]);
 /* The header alone, not its payload. 0; -ENODATA short; -EBADMSG. */
-MUST_CHECK int journal_decode_record(struct slice in, uint64_t seed, struct journal_record *ret);
+[[nodiscard]] int journal_decode_record(struct slice in, uint64_t seed, struct journal_record *ret);
 
 /* What a file holds. */
 struct journal_scan {
@@ -79,7 +78,8 @@ struct journal_scan {
  * Calls FN (may be nullptr) for each valid record in order. Returns 0 even if the file is torn or
  * corrupt; or FN's error, -ENOTSUP, -ENOMEM, or the disk's error.
  */
-MUST_CHECK int journal_scan(struct disk_file *file, const struct uuid *store, engine_journal_fn *fn,
-			    void *arg, struct reterr *err, struct journal_scan *ret);
+[[nodiscard]] int journal_scan(struct disk_file *file, const struct uuid *store,
+			       engine_journal_fn *fn, void *arg, struct reterr *err,
+			       struct journal_scan *ret);
 
 #endif

@@ -149,5 +149,5 @@ void log_file_discard(struct log_file *draft)
 	if (!draft->file)
 		return;
 	disk_close(draft->file);
-	(void)!disk_unlink(draft->disk, draft_path(draft, path));
+	(void)disk_unlink(draft->disk, draft_path(draft, path));
 }

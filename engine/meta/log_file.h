@@ -25,7 +25,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "engine/disk.h"
 
@@ -49,13 +48,13 @@ struct log_file {
 };
 
 /* 1 if PATH exists, 0 if not, or the disk's error. */
-MUST_CHECK int log_file_exists(struct disk *disk, const char *path);
+[[nodiscard]] int log_file_exists(struct disk *disk, const char *path);
 
 /* The disk's errors. The owner closes `file`. */
-MUST_CHECK int log_file_open(struct log_file *log);
+[[nodiscard]] int log_file_open(struct log_file *log);
 
 /* 0, or -EROFS with ERR set. */
-MUST_CHECK int log_file_check_writable(const struct log_file *log, struct reterr *err);
+[[nodiscard]] int log_file_check_writable(const struct log_file *log, struct reterr *err);
 /* Sets ERR to "cannot VERB <path>", and returns CODE. */
 int log_file_error(const struct log_file *log, struct reterr *err, int code, const char *verb);
 
@@ -63,26 +62,26 @@ int log_file_error(const struct log_file *log, struct reterr *err, int code, con
  * Establishes invariant 4. TORN: bytes follow the end. Bytes from UNSURE on may not be durable.
  * Leaves LOG READY or BROKEN.
  */
-MUST_CHECK int log_file_settle(struct log_file *log, bool torn, uint64_t unsure);
+[[nodiscard]] int log_file_settle(struct log_file *log, bool torn, uint64_t unsure);
 
 /* Whether SIZE bytes past the end are preallocated. */
 bool log_file_has_space(const struct log_file *log, uint64_t size);
 /* Preallocates them. On error LOG is unchanged. */
-MUST_CHECK int log_file_reserve(struct log_file *log, uint64_t size);
+[[nodiscard]] int log_file_reserve(struct log_file *log, uint64_t size);
 
 /* Appends with one write and one flush. LOG must be READY; an error makes it BROKEN. */
-MUST_CHECK int log_file_append(struct log_file *log, const void *data, size_t size);
+[[nodiscard]] int log_file_append(struct log_file *log, const void *data, size_t size);
 
 /*
  * Begins the file that is to replace LOG: an empty one, READY, under a temporary name. RET was zeroed. log_file_discard must
  * follow, also after an error.
  */
-MUST_CHECK int log_file_draft(const struct log_file *log, struct log_file *ret);
+[[nodiscard]] int log_file_draft(const struct log_file *log, struct log_file *ret);
 /*
  * Replaces LOG by DRAFT durably. On error LOG keeps its old file, and is BROKEN if the rename may
  * have happened.
  */
-MUST_CHECK int log_file_replace(struct log_file *log, struct log_file *draft);
+[[nodiscard]] int log_file_replace(struct log_file *log, struct log_file *draft);
 /* Removes DRAFT and gives its space back, unless it has replaced its log. */
 void log_file_discard(struct log_file *draft);
 

@@ -7,11 +7,11 @@
 #define LOST_FOUND "lost+found"
 
 /* Creates the directory if needed, and sets PATH to an unused name based on NAME. */
-MUST_CHECK int lost_found_path(struct disk *disk, const char *name,
-			       char path[static DISK_PATH_MAX]);
+[[nodiscard]] int lost_found_path(struct disk *disk, const char *name,
+				  char path[static DISK_PATH_MAX]);
 
 /* Durably copies [FROM, TO) of FILE, or up to its end, to the new sparse file PATH. */
-MUST_CHECK int lost_found_copy(struct disk *disk, struct disk_file *file, uint64_t from,
-			       uint64_t to, const char *path);
+[[nodiscard]] int lost_found_copy(struct disk *disk, struct disk_file *file, uint64_t from,
+				  uint64_t to, const char *path);
 
 #endif

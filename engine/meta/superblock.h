@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/model/format_feature.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -64,17 +63,18 @@ struct superblock {
  * Fills RET for a new store on DISK: the current version, a random UUID and seed, DISK's identity.
  * The errors of getrandom(2) and of the disk.
  */
-MUST_CHECK int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node,
-			       uint64_t created_ns, struct superblock *ret);
+[[nodiscard]] int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node,
+				  uint64_t created_ns, struct superblock *ret);
 
 /*
  * Replaces the file, both copies, atomically and durably, then protofs.conf. A crash leaves the old
  * file or the new one. Returns 0 or the disk's error; ERR names the file.
  */
-MUST_CHECK int superblock_write(struct disk *disk, const struct superblock *sb, struct reterr *err);
+[[nodiscard]] int superblock_write(struct disk *disk, const struct superblock *sb,
+				   struct reterr *err);
 
 /* Rewrites protofs.conf unless it renders SB. */
-MUST_CHECK int superblock_update_conf(struct disk *disk, const struct superblock *sb);
+[[nodiscard]] int superblock_update_conf(struct disk *disk, const struct superblock *sb);
 
 /*
  * Reads the first copy that verifies, or else that in protofs.conf.
@@ -82,21 +82,21 @@ MUST_CHECK int superblock_update_conf(struct disk *disk, const struct superblock
  * -EBADMSG neither copy verifies; -EIO if one of them is unreadable
  * -ENOTSUP a newer version or unknown incompat bits; RET is set
  */
-MUST_CHECK int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err);
+[[nodiscard]] int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err);
 
 /*
  * 0 if the file exists, or -ENOENT. Called before locking, to leave no lock file in a directory
  * that is not a store.
  */
-MUST_CHECK int superblock_exists(struct disk *disk, struct reterr *err);
+[[nodiscard]] int superblock_exists(struct disk *disk, struct reterr *err);
 
 /*
  * The codec of one copy. superblock_decode: 0, -ENODATA short, -EBADMSG, or -ENOTSUP with RET set.
  */
 void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBLOCK_COPY_SIZE]);
-MUST_CHECK int superblock_decode(struct slice in, struct superblock *ret, struct reterr *err);
+[[nodiscard]] int superblock_decode(struct slice in, struct superblock *ret, struct reterr *err);
 /* The same for the copy in the TEXT of protofs.conf. It has no seed, so RET gets a new one. */
-MUST_CHECK int superblock_decode_conf(struct slice text, struct superblock *ret,
-				      struct reterr *err);
+[[nodiscard]] int superblock_decode_conf(struct slice text, struct superblock *ret,
+					 struct reterr *err);
 
 #endif

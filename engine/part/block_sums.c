@@ -30,7 +30,7 @@ void block_sums_write(struct disk *disk, const struct uuid *segment,
 			   sums->blocks[i] ^ load_le64(sums->pages[i / PAGE_BLOCKS].bytes));
 	if (part_file_open(disk, PART_BLOCK_SUMS, segment, sums->start,
 			   DISK_WRITE | DISK_CREATE | DISK_REPLACE, &file) == 0)
-		(void)!disk_write(file, entries, count * ENTRY_SIZE, 0);
+		(void)disk_write(file, entries, count * ENTRY_SIZE, 0);
 	disk_close(file);
 	free(entries);
 }

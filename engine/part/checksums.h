@@ -10,7 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 
 struct part_checksums {
@@ -30,10 +29,10 @@ struct part_checksums {
  * HEAD are the bytes of the segment from the last MiB boundary up to START: start % MiB of them.
  * -ENOMEM. Freed by part_checksums_free (accepts nullptr).
  */
-MUST_CHECK int part_checksums_new(uint64_t start, uint64_t length_max, const void *head,
-				  struct part_checksums **ret);
+[[nodiscard]] int part_checksums_new(uint64_t start, uint64_t length_max, const void *head,
+				     struct part_checksums **ret);
 /* Before the first byte is fed: also checksums each block (block_sums.h). -ENOMEM. */
-MUST_CHECK int part_checksums_add_blocks(struct part_checksums *sums);
+[[nodiscard]] int part_checksums_add_blocks(struct part_checksums *sums);
 void part_checksums_free(struct part_checksums *sums);
 void part_checksums_feed(struct part_checksums *sums, const void *data, size_t size);
 

@@ -11,7 +11,7 @@ void download_file_path(const struct uuid *segment, bool complete, char ret[stat
 /* The size of the file that holds LENGTH bytes. */
 uint64_t download_file_size(uint64_t length);
 /* Reads exactly SIZE bytes of SEGMENT. -ENOENT there is no file; -EBADMSG they are corrupt or absent. */
-MUST_CHECK int download_file_load(struct disk *disk, const struct uuid *segment, uint8_t *data,
-				  size_t size, uint64_t offset);
+[[nodiscard]] int download_file_load(struct disk *disk, const struct uuid *segment, uint8_t *data,
+				     size_t size, uint64_t offset);
 
 #endif

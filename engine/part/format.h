@@ -67,8 +67,8 @@ uint64_t part_tag(const struct uuid *segment, uint64_t start);
 void part_entry_store(uint8_t bytes[static PART_ENTRY_SIZE], const struct part_entry *entry,
 		      uint64_t tag);
 /* Decodes an entry without checking its data. -ENODATA never written; -EBADMSG invalid. */
-MUST_CHECK int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint64_t tag,
-			       uint64_t sequence, struct part_entry *ret);
+[[nodiscard]] int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint64_t tag,
+				  uint64_t sequence, struct part_entry *ret);
 
 /* Paths below the store: "segments/<uuid>/<start>", "sealed/<uuid>/<start>.table" and so on. */
 /* The eviction marker records that a part is remote, and holds its tail (evict.c). */
@@ -78,6 +78,6 @@ void part_path(enum part_file file, const struct uuid *segment, uint64_t start,
 /* "segments/<uuid>" and "sealed/<uuid>" */
 void part_dir(enum part_file file, const struct uuid *segment, char path[static DISK_PATH_MAX]);
 /* The start that a part file's name says: 20 digits, then SUFFIX. -EINVAL for any other name. */
-MUST_CHECK int part_name_parse(const char *name, const char *suffix, uint64_t *ret_start);
+[[nodiscard]] int part_name_parse(const char *name, const char *suffix, uint64_t *ret_start);
 
 #endif

@@ -17,7 +17,7 @@
 #include "engine/engine.h"
 
 /* Takes a header from IN. -ENODATA too short; -EBADMSG an absurd size. IN moves only on success. */
-MUST_CHECK int frame_header_take(struct slice *in, uint64_t *ret_size, uint8_t *ret_format);
+[[nodiscard]] int frame_header_take(struct slice *in, uint64_t *ret_size, uint8_t *ret_format);
 
 void frame_header_store(uint8_t header[static ENGINE_FRAME_HEADER_SIZE], uint64_t size,
 			uint8_t format);

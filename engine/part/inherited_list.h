@@ -18,10 +18,11 @@ typedef int inherited_range_fn(void *arg, enum engine_location location, uint64_
  * Calls FN for consecutive ranges that cover [0, LENGTH), until it fails. If a part with both its files
  * does not count, which no crash explains, the optional RET_DAMAGE names it.
  */
-MUST_CHECK int inherited_list_walk(struct disk *disk, const struct uuid *segment, uint64_t length,
-				   inherited_range_fn *fn, void *arg, struct reterr *ret_damage);
+[[nodiscard]] int inherited_list_walk(struct disk *disk, const struct uuid *segment,
+				      uint64_t length, inherited_range_fn *fn, void *arg,
+				      struct reterr *ret_damage);
 /* Durably deletes the files of the parts that start in [FROM, TO). */
-MUST_CHECK int inherited_list_clear(struct disk *disk, const struct uuid *segment, uint64_t from,
-				    uint64_t to);
+[[nodiscard]] int inherited_list_clear(struct disk *disk, const struct uuid *segment, uint64_t from,
+				       uint64_t to);
 
 #endif

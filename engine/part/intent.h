@@ -38,12 +38,13 @@ struct intent_map {
 };
 
 /* As disk_read_full() of the data area, but takes the commits of MAP from their positions. */
-MUST_CHECK int intent_read(const struct intent_map *map, struct disk_file *file, void *data,
-			   size_t size, uint64_t offset);
+[[nodiscard]] int intent_read(const struct intent_map *map, struct disk_file *file, void *data,
+			      size_t size, uint64_t offset);
 /*
  * Copies the commits of MAP to the data area of a part with LENGTH bytes, without a flush. Tries
  * them all, and returns the first error.
  */
-MUST_CHECK int intent_replay(const struct intent_map *map, struct disk_file *file, uint64_t length);
+[[nodiscard]] int intent_replay(const struct intent_map *map, struct disk_file *file,
+				uint64_t length);
 
 #endif

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/uuid.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -31,21 +30,23 @@ static inline bool part_is_remote(const struct part_found *found)
 }
 
 /* 0, also without directories; -E2BIG above PART_LIST_MAX names; -ENOMEM; the disk's errors. */
-MUST_CHECK int part_list_load(struct disk *disk, const struct uuid *segment, struct part_list *ret);
+[[nodiscard]] int part_list_load(struct disk *disk, const struct uuid *segment,
+				 struct part_list *ret);
 void part_list_done(struct part_list *list);
 
 /* disk_open of one file of the part at START. */
-MUST_CHECK int part_file_open(struct disk *disk, enum part_file which, const struct uuid *segment,
-			      uint64_t start, unsigned flags, struct disk_file **ret);
+[[nodiscard]] int part_file_open(struct disk *disk, enum part_file which,
+				 const struct uuid *segment, uint64_t start, unsigned flags,
+				 struct disk_file **ret);
 /* The size of the file with the part's bytes. -ENOENT there is none; the disk's errors. */
-MUST_CHECK int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start,
-			      uint64_t *ret);
+[[nodiscard]] int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start,
+				 uint64_t *ret);
 /* The offset after the last nonzero byte among the first SIZE of FILE. An unreadable one counts. */
-MUST_CHECK int part_file_nonzero_end(struct disk_file *file, uint64_t size, uint64_t *ret);
+[[nodiscard]] int part_file_nonzero_end(struct disk_file *file, uint64_t size, uint64_t *ret);
 
 /* Reads local parts without verification. Short at a gap or an evicted part. */
-MUST_CHECK int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset,
-			      void *data, size_t size, size_t *ret);
+[[nodiscard]] int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset,
+				 void *data, size_t size, size_t *ret);
 
 /*
  * Whether a sealed part's file is missing or empty without an eviction. False if it cannot be
@@ -67,23 +68,23 @@ static inline bool part_list_goes_on(const struct part_list *list, uint64_t leng
  * directory, so bytes without a record mean that the catalogue is corrupt.
  */
 typedef int segment_dir_fn(void *arg, const struct uuid *segment);
-MUST_CHECK int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg);
+[[nodiscard]] int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg);
 /* Returns 1 if that would list SEGMENT, and otherwise 0 or an error. */
-MUST_CHECK int part_list_has_dir(struct disk *disk, const struct uuid *segment);
+[[nodiscard]] int part_list_has_dir(struct disk *disk, const struct uuid *segment);
 /* Like part_list_segments(), for the directories of checksum tables. */
-MUST_CHECK int part_list_sealed(struct disk *disk, segment_dir_fn *fn, void *arg);
+[[nodiscard]] int part_list_sealed(struct disk *disk, segment_dir_fn *fn, void *arg);
 
 /*
  * Durably creates those of segments/, sealed/ and staging/ that are missing. That hides no loss:
  * the catalogue says what they must hold, and readers treat a missing directory as an empty one.
  */
-MUST_CHECK int part_dirs_create(struct disk *disk, struct reterr *err);
+[[nodiscard]] int part_dirs_create(struct disk *disk, struct reterr *err);
 
 /* 1 if SEGMENT's directories hold bytes, 0 if all that is left is of a first append that failed. */
-MUST_CHECK int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
-				   const struct uuid *segment);
+[[nodiscard]] int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
+				      const struct uuid *segment);
 
 /* class_by_first_frame() of a segment that the catalogue has lost, or the disk's error. */
-MUST_CHECK int part_list_class(struct disk *disk, const struct uuid *segment);
+[[nodiscard]] int part_list_class(struct disk *disk, const struct uuid *segment);
 
 #endif

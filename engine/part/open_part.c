@@ -134,7 +134,7 @@ int open_part_open(struct disk *disk, struct pool *pool, const struct open_part_
 		/* Remove it, so that concatenating the parts still yields the segment. */
 		char path[DISK_PATH_MAX];
 		part_path(PART_DATA, segment, start, path);
-		(void)!disk_unlink(disk, path);
+		(void)disk_unlink(disk, path);
 		return reterr_set(err, r,
 				  "segment %s: cannot create a new part at byte %" PRIu64 ": %s",
 				  uuid_format(segment, text), start, strerror(-r));

@@ -163,9 +163,9 @@ uint64_t open_part_window(uint64_t bytes);
  * Makes the file of a new part and all that its first commit needs, durably, but not yet the
  * catalogue's record. -ENOSPC and the disk's errors; ERR says what failed.
  */
-MUST_CHECK int open_part_open(struct disk *disk, struct pool *pool,
-			      const struct open_part_origin *origin, struct reterr *err,
-			      struct open_part **ret);
+[[nodiscard]] int open_part_open(struct disk *disk, struct pool *pool,
+				 const struct open_part_origin *origin, struct reterr *err,
+				 struct open_part **ret);
 /*
  * Scans a part that a crash left open, without writing, and serves reads until it is sealed.
  * Advances FRAMES to the end of the part. SCAN reports torn and corrupt entries.
@@ -174,15 +174,15 @@ MUST_CHECK int open_part_open(struct disk *disk, struct pool *pool,
  * cover corrupt bytes, so it must never be sealed.
  */
 struct part_scan;
-MUST_CHECK int open_part_recover(struct disk *disk, struct pool *pool, struct part_scan *scan,
-				 const void *head, bool pass_gaps, struct frame_scan *frames,
-				 struct open_part **ret);
+[[nodiscard]] int open_part_recover(struct disk *disk, struct pool *pool, struct part_scan *scan,
+				    const void *head, bool pass_gaps, struct frame_scan *frames,
+				    struct open_part **ret);
 /*
  * Rewrites and flushes the last commit of a recovered part. If its flush failed before the crash,
  * it exists only in the page cache. Earlier commits are known to be flushed. Also replays the
  * intent log.
  */
-MUST_CHECK int open_part_rewrite_last(struct open_part *open_part);
+[[nodiscard]] int open_part_rewrite_last(struct open_part *open_part);
 void open_part_free(
 	struct open_part
 		*open_part); /* accepts nullptr; closes the file, drops what is not durable */
@@ -194,7 +194,7 @@ bool open_part_fits(const struct open_part *open_part, uint64_t size);
 /* Segment locked: whether the part has the capacity and table slots for SIZE more bytes. */
 bool open_part_has_space(const struct open_part *open_part, uint64_t size);
 /* Segment locked: adds chunks until SIZE more bytes fit in memory. -EAGAIN the pool is empty; -ENOMEM. */
-MUST_CHECK int open_part_buffer(struct open_part *open_part, uint64_t size);
+[[nodiscard]] int open_part_buffer(struct open_part *open_part, uint64_t size);
 /* The request to open_part_reserve, and its result. */
 struct open_part_reservation {
 	uint64_t data_from, table_from; /* current values; pre-zeroing may raise them */
@@ -204,7 +204,8 @@ struct open_part_reservation {
 struct open_part_reservation open_part_reservation_for(const struct open_part *open_part,
 						       uint64_t size);
 /* Reserves it, and a window beyond if that can be had. -ENOSPC. */
-MUST_CHECK int open_part_reserve(struct open_part *open_part, struct open_part_reservation *wanted);
+[[nodiscard]] int open_part_reserve(struct open_part *open_part,
+				    struct open_part_reservation *wanted);
 /* Segment locked */
 void open_part_reserved(struct open_part *open_part, const struct open_part_reservation *got);
 /* Segment locked: copies SIZE bytes, which must fit. */
@@ -254,8 +255,8 @@ struct open_part_checkpoint {
 /* Segment locked: whether the intent log is filling up. */
 bool open_part_checkpoint_wanted(const struct open_part *open_part);
 /* Segment locked, with no checkpoint or ordinary commit in flight. -ENOMEM. */
-MUST_CHECK int open_part_checkpoint_latch(struct open_part *open_part,
-					  struct open_part_checkpoint *ret);
+[[nodiscard]] int open_part_checkpoint_latch(struct open_part *open_part,
+					     struct open_part_checkpoint *ret);
 /* Segment locked: RESULT of open_part_write_aside(). */
 void open_part_checkpoint_done(struct open_part *open_part, struct open_part_checkpoint *checkpoint,
 			       int result);
@@ -263,8 +264,8 @@ void open_part_checkpoint_done(struct open_part *open_part, struct open_part_che
  * Runs JOBS in turn, through a descriptor of their own. Writeback errors are reported once per
  * descriptor, and a commit must not miss one. WHOLE: not in slices.
  */
-MUST_CHECK int open_part_write_aside(const struct open_part *open_part, struct disk_job *jobs,
-				     size_t count, bool whole);
+[[nodiscard]] int open_part_write_aside(const struct open_part *open_part, struct disk_job *jobs,
+					size_t count, bool whole);
 
 /* Segment locked: whether so much is pending that data should be written before their commit. */
 bool open_part_data_ahead_wanted(const struct open_part *open_part, bool committing);
@@ -282,8 +283,8 @@ void open_part_zero_account(struct open_part *open_part);
 bool open_part_zero_wanted(const struct open_part *open_part);
 /* Segment locked: latches the next slice to zero-write. False if there is none. */
 bool open_part_zero_latch(struct open_part *open_part, struct open_part_zeros *ret);
-MUST_CHECK int open_part_zero_write(const struct open_part *open_part,
-				    const struct open_part_zeros *slice);
+[[nodiscard]] int open_part_zero_write(const struct open_part *open_part,
+				       const struct open_part_zeros *slice);
 /* Segment locked */
 void open_part_zero_done(struct open_part *open_part, const struct open_part_zeros *slice,
 			 int result);

@@ -10,8 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct page_key {
 	uint32_t segment; /* number */
 	uint32_t index;   /* of the page in its part */
@@ -26,7 +24,7 @@ struct page {
 
 struct page_cache;
 
-MUST_CHECK int page_cache_new(uint64_t size_max, struct page_cache **ret);
+[[nodiscard]] int page_cache_new(uint64_t size_max, struct page_cache **ret);
 void page_cache_free(struct page_cache *cache); /* accepts nullptr; no page may be pinned */
 
 /* The page, pinned until page_unpin; nullptr if it is not cached. */
@@ -35,8 +33,8 @@ const struct page *page_cache_find(struct page_cache *cache, const struct page_k
 bool page_cache_is_isolated(struct page_cache *cache, const struct page_key *key,
 			    unsigned near_max);
 /* Takes over DATA (malloc'ed) and returns the page pinned; on error DATA is freed. -ENOMEM. */
-MUST_CHECK int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t *data,
-			      size_t size, const struct page **ret);
+[[nodiscard]] int page_cache_add(struct page_cache *cache, const struct page_key *key,
+				 uint8_t *data, size_t size, const struct page **ret);
 void page_unpin(struct page_cache *cache, const struct page *page);
 /* Forgets a removed segment's pages, or all that are not pinned (0). */
 void page_cache_drop(struct page_cache *cache, uint32_t segment);

@@ -7,8 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 enum {
 	POOL_CHUNK_SIZE = 256 << 10,
 	POOL_CHUNKS_MAX = 96,    /* 24 MiB */
@@ -17,15 +15,15 @@ enum {
 
 struct pool;
 
-MUST_CHECK int pool_new(struct pool **ret);
+[[nodiscard]] int pool_new(struct pool **ret);
 void pool_free(struct pool *pool); /* accepts nullptr; all chunks must be back */
 
 /*
  * A chunk aligned for direct I/O, its content undefined. -EAGAIN at the limit; -ENOMEM. Any thread.
  */
-MUST_CHECK int pool_take(struct pool *pool, uint8_t **ret);
+[[nodiscard]] int pool_take(struct pool *pool, uint8_t **ret);
 /* Ignores the limit; for moving bytes out of a poisoned part. -ENOMEM. */
-MUST_CHECK int pool_take_reserve(struct pool *pool, uint8_t **ret);
+[[nodiscard]] int pool_take_reserve(struct pool *pool, uint8_t **ret);
 void pool_give(struct pool *pool, uint8_t *chunk);
 /* The two halves of pool_give(), in any order: a chunk stops counting, and its memory is reused. */
 void pool_detach(struct pool *pool);

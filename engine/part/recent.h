@@ -38,7 +38,7 @@ struct recent_chunk {
 struct recent;
 
 /* It keeps nothing until recent_set_limit(). POOL and CLOCK are borrowed. -ENOMEM. */
-MUST_CHECK int recent_new(struct pool *pool, const struct clock *clock, struct recent **ret);
+[[nodiscard]] int recent_new(struct pool *pool, const struct clock *clock, struct recent **ret);
 void recent_free(struct recent *recent); /* accepts nullptr */
 
 /* At most POOL_DETACHED_MAX chunks count. A surplus leaves as new chunks arrive, or expires. */

@@ -127,8 +127,8 @@ int remains_survey(struct disk *disk, const struct uuid *segment, struct disk_fi
 	struct survey s = {.sums = sums,
 			   .page_count = (size_t)((length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE)};
 
-	(void)!part_file_open(disk, PART_TABLE, segment, sums->start, DISK_READ, &s.table);
-	(void)!part_file_open(disk, PART_BLOCK_SUMS, segment, sums->start, DISK_READ, &s.blocks);
+	(void)part_file_open(disk, PART_TABLE, segment, sums->start, DISK_READ, &s.table);
+	(void)part_file_open(disk, PART_BLOCK_SUMS, segment, sums->start, DISK_READ, &s.blocks);
 	s.pages = calloc(s.page_count + 1, sizeof(*s.pages));
 	s.buffer = malloc(PART_PAGE_SIZE);
 	int r = s.pages && s.buffer ? read_pages(&s, data, length) : -ENOMEM;

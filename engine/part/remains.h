@@ -27,7 +27,8 @@ struct remains_page {
  * Feeds DATA, a part of SEGMENT, to the new SUMS, which give its start and its length. RET gets an
  * entry for each page, malloc'ed. -ENODATA the file is shorter; -ENOMEM; the disk's errors.
  */
-MUST_CHECK int remains_survey(struct disk *disk, const struct uuid *segment, struct disk_file *data,
-			      struct part_checksums *sums, struct remains_page **ret);
+[[nodiscard]] int remains_survey(struct disk *disk, const struct uuid *segment,
+				 struct disk_file *data, struct part_checksums *sums,
+				 struct remains_page **ret);
 
 #endif

@@ -44,6 +44,6 @@ struct part_scan {
 };
 
 /* 0 also when torn or damaged; -errno of the disk; -ENOMEM. */
-MUST_CHECK int part_scan(struct part_scan *scan);
+[[nodiscard]] int part_scan(struct part_scan *scan);
 
 #endif

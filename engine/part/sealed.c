@@ -210,7 +210,7 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 	/* A longer file is an interrupted seal; the excess is never read. */
 	sealed->missing = size < h->length ? h->length - size : 0;
 	part_path(PART_BLOCK_SUMS, &h->segment, h->start, path);
-	(void)!disk_open(disk, path, DISK_READ, &sealed->blocks); /* optional */
+	(void)disk_open(disk, path, DISK_READ, &sealed->blocks); /* optional */
 	return 0;
 }
 

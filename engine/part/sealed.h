@@ -81,18 +81,19 @@ struct sealed_header {
 };
 
 /* The whole table, checked. -ENODATA short; -EBADMSG damaged; -ENOTSUP a newer version. */
-MUST_CHECK int sealed_header_load(const void *table, size_t size, struct sealed_header *ret);
+[[nodiscard]] int sealed_header_load(const void *table, size_t size, struct sealed_header *ret);
 
 /*
  * The table of the part of SEGMENT at START, checked, and its bytes, malloc'ed. -ENOENT there is none; -EBADMSG it is damaged, or
  * another part's: ERR names the file; -ENOTSUP; the disk's errors.
  */
-MUST_CHECK int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t start,
-				 struct reterr *err, struct sealed_header *ret, void **ret_table);
+[[nodiscard]] int sealed_load_table(struct disk *disk, const struct uuid *segment, uint64_t start,
+				    struct reterr *err, struct sealed_header *ret,
+				    void **ret_table);
 
 /* The length that the table's header states, unverified. */
-MUST_CHECK int sealed_peek_length(struct disk *disk, const struct uuid *segment, uint64_t start,
-				  uint64_t *ret);
+[[nodiscard]] int sealed_peek_length(struct disk *disk, const struct uuid *segment, uint64_t start,
+				     uint64_t *ret);
 
 /* A sealed part, ready to be read. Immutable; any thread. */
 struct sealed {
@@ -110,29 +111,30 @@ struct sealed {
  * Opens and verifies table and index, and WITH_DATA also the part or its eviction marker. -ENOENT
  * no table; -EBADMSG corrupt (ERR names the file); -EIO.
  */
-MUST_CHECK int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start,
-			   bool with_data, struct reterr *err, struct sealed **ret);
+[[nodiscard]] int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start,
+			      bool with_data, struct reterr *err, struct sealed **ret);
 /* Opens only table and data. The functions for frames cannot be used. */
-MUST_CHECK int sealed_open_unindexed(struct disk *disk, const struct uuid *segment, uint64_t start,
-				     struct sealed **ret);
+[[nodiscard]] int sealed_open_unindexed(struct disk *disk, const struct uuid *segment,
+					uint64_t start, struct sealed **ret);
 /* Opens the same files, with the data, after sealed_open() has returned HEADER. Reads nothing. */
-MUST_CHECK int sealed_reopen(struct disk *disk, const struct sealed_header *header,
-			     struct sealed **ret);
+[[nodiscard]] int sealed_reopen(struct disk *disk, const struct sealed_header *header,
+				struct sealed **ret);
 void sealed_close(struct sealed *sealed); /* accepts nullptr */
 
-MUST_CHECK int sealed_page_checksum(const struct sealed *sealed, uint64_t page, struct hash *ret);
+[[nodiscard]] int sealed_page_checksum(const struct sealed *sealed, uint64_t page,
+				       struct hash *ret);
 /* MIB is a number from mib_first on, below mib_first + mib_count. */
-MUST_CHECK int sealed_mib_checksum(const struct sealed *sealed, uint64_t mib, struct hash *ret);
+[[nodiscard]] int sealed_mib_checksum(const struct sealed *sealed, uint64_t mib, struct hash *ret);
 
 /*
  * The frames whose headers end in the part, from the first at or after stream offset FROM: up to
  * COUNT of them.
  */
-MUST_CHECK int sealed_frames(const struct sealed *sealed, uint64_t from,
-			     struct engine_frame *frames, size_t count, size_t *ret);
+[[nodiscard]] int sealed_frames(const struct sealed *sealed, uint64_t from,
+				struct engine_frame *frames, size_t count, size_t *ret);
 
 /* Where the last of them begins. -ENOENT the part has none. */
-MUST_CHECK int sealed_last_frame(const struct sealed *sealed, uint64_t *ret_offset);
+[[nodiscard]] int sealed_last_frame(const struct sealed *sealed, uint64_t *ret_offset);
 
 /* ---- Writing: what seal.c does with an ended part ------------------------------------------- */
 
@@ -167,18 +169,18 @@ struct seal_request {
  * Writes index and table, and truncates the part, in a crash-safe order. With a valid table, only
  * the truncation is redone. -EBADMSG it reads back corrupt; ERR has the offset.
  */
-MUST_CHECK int seal_part(const struct seal_request *request, struct sealed_header *ret,
-			 struct reterr *err);
+[[nodiscard]] int seal_part(const struct seal_request *request, struct sealed_header *ret,
+			    struct reterr *err);
 
 /*
  * Durably replaces the checksum of PAGE in the table of PART. That of its MiB goes stale, so the page
  * must have a lost range. Errors as for sealed_load_table().
  */
-MUST_CHECK int seal_set_checksum(struct disk *disk, const struct sealed_header *part, uint64_t page,
-				 const struct hash *checksum);
+[[nodiscard]] int seal_set_checksum(struct disk *disk, const struct sealed_header *part,
+				    uint64_t page, const struct hash *checksum);
 
 /* Finishes an interrupted seal by truncating the part to LENGTH. */
-MUST_CHECK int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start,
-			uint64_t length, struct reterr *err);
+[[nodiscard]] int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start,
+			   uint64_t length, struct reterr *err);
 
 #endif

@@ -282,7 +282,7 @@ static int finish_segments(struct engine *e, struct reterr *err)
 		int r = 0;
 		/* On failure, the next open or a segment with the same UUID retries. */
 		if (segment->state == SEGMENT_REMOVED)
-			(void)!segment_remove_files(segment);
+			(void)segment_remove_files(segment);
 		if (segment->state != SEGMENT_OPEN)
 			continue;
 		/* An import has epoch 1 unless a repair reopened it. Empty segments go, too. */
@@ -319,7 +319,7 @@ static void leave_root_file(struct engine *e, bool finished)
 	root_log_distrust_file(e->root_log);
 	int r = finished ? root_log_leave_failed(e->root_log) : 0;
 	if (r == -ENOSPC && reserve_release(e)) {
-		(void)!root_log_leave_failed(e->root_log);
+		(void)root_log_leave_failed(e->root_log);
 		reserve_restore(e);
 	}
 }

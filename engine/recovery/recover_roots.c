@@ -255,6 +255,6 @@ void recover_roots_restore(struct engine *e)
 		segment->needed = 0;
 		/* This reports its own failures, and marks short segments if read-only. */
 		if (needed)
-			(void)!engine_restore_tail(e, &segment->uuid, needed, nullptr);
+			(void)engine_restore_tail(e, &segment->uuid, needed, nullptr);
 	}
 }

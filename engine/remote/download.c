@@ -134,7 +134,7 @@ static int continue_before(struct part_download *download)
 		return r;
 	r = part_acquire_sealed(e, &segment->uuid, download->before, &why, &sealed);
 	if (r == -EBADMSG || r == -EIO) /* the next attempt begins with that part */
-		(void)!inherited_parts_bypass(segment, &download->before, &why);
+		(void)inherited_parts_bypass(segment, &download->before, &why);
 	if (r < 0)
 		return reterr_set(download->err, r, "%s", why.text);
 	r = segment_frames_behind(segment, sealed, start, &download->frames, download->err);
@@ -276,8 +276,7 @@ static int publish(void *arg)
 		return r;
 	block_sums_write(e->disk, &segment->uuid, download->sums);
 	/* Nobody has asked for these bytes, so they should not fill the kernel's page cache. */
-	(void)!part_file_open(e->disk, PART_DATA, &segment->uuid, start, DISK_READ_FRESH,
-			      &uncached);
+	(void)part_file_open(e->disk, PART_DATA, &segment->uuid, start, DISK_READ_FRESH, &uncached);
 	disk_close(uncached);
 	return inherited_parts_add(segment, download->part, start + header.length);
 }
@@ -299,7 +298,7 @@ static int download_absent(struct part_download *download, uint64_t *ret_end)
 		r = download->sums->length > 0 ? segment_with_sealing(segment, publish, download)
 					       : fetched;
 	if (r < 0) {
-		(void)!segment_with_sealing(segment, clear_files, download);
+		(void)segment_with_sealing(segment, clear_files, download);
 		return r;
 	}
 	*ret_end = download->at;
@@ -360,7 +359,7 @@ static int download_evicted(struct part_download *download, uint64_t *ret_end)
 	if (r == 0)
 		r = fetched < 0 ? fetched
 				: segment_with_sealing(download->segment, publish_staged, download);
-	(void)!disk_unlink(disk, staged); /* unless it was renamed */
+	(void)disk_unlink(disk, staged); /* unless it was renamed */
 	if (r == 0)
 		*ret_end = download->end;
 	return r;

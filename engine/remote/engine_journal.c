@@ -28,7 +28,7 @@ static void note_journal(struct engine *e)
 
 	superblock_change_begin(e, &next);
 	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
-	(void)!superblock_change_end(e, &next, nullptr);
+	(void)superblock_change_end(e, &next, nullptr);
 }
 
 int engine_journal_append(struct engine *e, const void *record, size_t size, struct reterr *err)

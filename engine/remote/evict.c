@@ -168,9 +168,9 @@ static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t st
 	if (r < 0)
 		return reterr_set(err, r, "cannot remove %s: %s", path, strerror(-r));
 	/* If a crash undoes the unlink, the part is simply local again. */
-	(void)!disk_sync_dir(e->disk, dir);
+	(void)disk_sync_dir(e->disk, dir);
 	part_path(PART_BLOCK_SUMS, segment, start, path);
-	(void)!disk_unlink(e->disk, path); /* if there is one: only local reads use it */
+	(void)disk_unlink(e->disk, path); /* if there is one: only local reads use it */
 	return 0;
 }
 

@@ -10,16 +10,16 @@
 #include "engine/core.h"
 
 /* At open: replaces the one absent part by those that the disk has. */
-MUST_CHECK int inherited_parts_load(struct engine_segment *segment);
+[[nodiscard]] int inherited_parts_load(struct engine_segment *segment);
 /* Owns SEALING: ABSENT is now a sealed part up to END. -ENOMEM. */
-MUST_CHECK int inherited_parts_add(struct engine_segment *segment, struct part *absent,
-				   uint64_t end);
+[[nodiscard]] int inherited_parts_add(struct engine_segment *segment, struct part *absent,
+				      uint64_t end);
 /* Appends an empty absent part, unless the last one is absent. -ENOMEM. */
-MUST_CHECK int inherited_parts_extend(struct engine_segment *segment);
+[[nodiscard]] int inherited_parts_extend(struct engine_segment *segment);
 /* Exchanges the reference to *PART, whose files are unusable, for one to an absent part. -ENOMEM. */
-MUST_CHECK int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
-				      const struct reterr *why);
+[[nodiscard]] int inherited_parts_bypass(struct engine_segment *segment, struct part **part,
+					 const struct reterr *why);
 /* Owns SEALING: durably deletes all its files, which leaves one absent part. */
-MUST_CHECK int inherited_parts_drop(struct engine_segment *segment);
+[[nodiscard]] int inherited_parts_drop(struct engine_segment *segment);
 
 #endif

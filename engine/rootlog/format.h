@@ -6,7 +6,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/slice.h"
 #include "engine/rootlog/root_log.h"
@@ -53,7 +52,7 @@ static inline bool root_log_has_root(const struct root_log_entry *entry)
 }
 
 /* 0; -ENODATA short; -ENOENT all zero: never written, or cut; -EBADMSG. */
-MUST_CHECK int root_log_decode(struct slice in, struct root_log_entry *ret);
+[[nodiscard]] int root_log_decode(struct slice in, struct root_log_entry *ret);
 
 /* The file "kept". */
 struct root_log_kept {
@@ -66,11 +65,11 @@ struct root_log_kept {
 void root_log_encode_kept(const struct root_log_kept *kept,
 			  uint8_t bytes[static ROOT_LOG_KEPT_SIZE]);
 /* 0; -ENODATA short; -EBADMSG. */
-MUST_CHECK int root_log_decode_kept(struct slice in, struct root_log_kept *ret);
+[[nodiscard]] int root_log_decode_kept(struct slice in, struct root_log_kept *ret);
 
 /* The path of the file that begins with seq FIRST; returns PATH. */
 char *root_log_path(uint64_t first, char path[static ROOT_LOG_PATH_SIZE]);
 /* Parses a file name into its first seq. -EINVAL unless canonical. */
-MUST_CHECK int root_log_parse_name(const char *name, uint64_t *ret);
+[[nodiscard]] int root_log_parse_name(const char *name, uint64_t *ret);
 
 #endif

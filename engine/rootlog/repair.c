@@ -49,7 +49,7 @@ static void repairer_done(struct repairer *p)
 	free(p->bad);
 }
 
-static void PRINTF_LIKE(2, 3) notify(const struct repairer *p, const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void notify(const struct repairer *p, const char *format, ...)
 {
 	struct reterr event = {.code = -EBADMSG};
 	va_list args;

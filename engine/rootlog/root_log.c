@@ -257,7 +257,7 @@ int root_log_begin(struct root_log *log, const struct engine_root *roots, size_t
 	root_log_release_kept(log);
 	/* Remove the files before it; a failure is harmless. */
 	if (r == 0)
-		(void)!root_log_trim(log, seq, nullptr);
+		(void)root_log_trim(log, seq, nullptr);
 	return r;
 }
 

@@ -72,50 +72,51 @@ struct root_log {
  * Reads record SEQ from disk. -ENOENT no file holds it; -ENODATA short file; -EIO unreadable twice;
  * -EBADMSG invalid, zero or the wrong seq.
  */
-MUST_CHECK int root_log_read_record(struct root_log *log, uint64_t seq, struct root_log_entry *ret);
+[[nodiscard]] int root_log_read_record(struct root_log *log, uint64_t seq,
+				       struct root_log_entry *ret);
 
 /* The first seq of SEQ's file, and of the next file. The lock is held. */
 bool root_log_find_file(const struct root_log *log, uint64_t seq, uint64_t *ret_first,
 			uint64_t *ret_end);
 
 /* Appends a file to FIRSTS: -ENOMEM, -ENFILE. The lock is held, or LOG is not yet shared. */
-MUST_CHECK int root_log_add_file(struct root_log *log, uint64_t first);
+[[nodiscard]] int root_log_add_file(struct root_log *log, uint64_t first);
 
 /*
  * Makes a new, empty file that begins at SEQ the current one, durably. Publisher. On failure
  * nothing has changed, except that a file of that name may exist, empty.
  */
-MUST_CHECK int root_log_roll(struct root_log *log, uint64_t seq);
+[[nodiscard]] int root_log_roll(struct root_log *log, uint64_t seq);
 
 /* Space for SIZE bytes of the current file. Publisher. */
-MUST_CHECK int root_log_allocate(struct root_log *log, uint64_t size);
+[[nodiscard]] int root_log_allocate(struct root_log *log, uint64_t size);
 
 /* JOB becomes the write of `block` to where SEQ lies in the current file. Publisher. */
 void root_log_block_job(struct root_log *log, uint64_t seq, struct disk_job *job);
 /* Does that write, durably. */
-MUST_CHECK int root_log_write_block(struct root_log *log, uint64_t seq);
+[[nodiscard]] int root_log_write_block(struct root_log *log, uint64_t seq);
 
 /* Writes zeros to [FROM, TO) of FILE (opened DISK_DIRECT) in slices, then flushes it. */
-MUST_CHECK int root_log_write_zeros(struct disk_file *file, uint64_t from, uint64_t to);
+[[nodiscard]] int root_log_write_zeros(struct disk_file *file, uint64_t from, uint64_t to);
 
 /* Durably creates the files of an empty log in its empty directory. */
-MUST_CHECK int root_log_put_empty(struct disk *disk);
+[[nodiscard]] int root_log_put_empty(struct disk *disk);
 
 /* Reads what root_log_copy_newest has saved. */
-MUST_CHECK int root_log_read_newest(struct disk *disk, struct root_log_entry *ret);
+[[nodiscard]] int root_log_read_newest(struct disk *disk, struct root_log_entry *ret);
 
 /* Replaces the file "kept". */
-MUST_CHECK int root_log_write_kept(struct disk *disk, const struct root_log_kept *kept);
+[[nodiscard]] int root_log_write_kept(struct disk *disk, const struct root_log_kept *kept);
 
 /* Latch and release exclusive ownership of "kept". */
 void root_log_latch_kept(struct root_log *log);
 void root_log_release_kept(struct root_log *log);
 /* Replaces "kept" on disk and in LOG. */
-MUST_CHECK int root_log_keep(struct root_log *log, const struct root_log_kept *next);
+[[nodiscard]] int root_log_keep(struct root_log *log, const struct root_log_kept *next);
 
 /* Finishes a failed truncation, if LOG is UNSETTLED. Publisher; must not own "kept". */
-MUST_CHECK int root_log_settle_cut(struct root_log *log);
+[[nodiscard]] int root_log_settle_cut(struct root_log *log);
 /* At open, resumes a truncation recorded in "kept". -EBADMSG the new last record is unreadable. */
-MUST_CHECK int root_log_open_cut(struct root_log *log, struct reterr *err);
+[[nodiscard]] int root_log_open_cut(struct root_log *log, struct reterr *err);
 
 #endif

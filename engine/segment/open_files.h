@@ -19,8 +19,8 @@ void open_files_init(struct open_files *files);
 void open_files_done(struct open_files *files);
 
 /* The open files of a sealed part, until part_release_sealed. Any thread, no lock held. */
-MUST_CHECK int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct part *part,
-				   struct reterr *err, struct sealed **ret);
+[[nodiscard]] int part_acquire_sealed(struct engine *e, const struct uuid *segment,
+				      struct part *part, struct reterr *err, struct sealed **ret);
 void part_release_sealed(struct engine *e, struct part *part, struct sealed *sealed);
 /* Its segment was removed: closes the files, or has their last user do it. */
 void part_files_removed(struct engine *e, struct part *part);

@@ -20,7 +20,7 @@ enum segment_origin origin_of_flags(unsigned flags);
 /* Segment locked: its CATALOGUE_INHERITED and CATALOGUE_REMOTE. */
 unsigned origin_flags(const struct engine_segment *segment);
 /* Owns SEALING, no lock held: durably changes the origin of a sealed segment to INHERITED. */
-MUST_CHECK int origin_record_inherited(struct engine_segment *segment);
+[[nodiscard]] int origin_record_inherited(struct engine_segment *segment);
 
 /* Whether its origin permits appends. Otherwise the bucket has all of it, and sets its length. */
 bool segment_may_grow(const struct engine_segment *segment);

@@ -76,7 +76,7 @@ void segment_record_durable(struct engine_segment *segment)
 	const struct catalogue_record record = record_of(segment, CATALOGUE_OPEN);
 	segment_take(segment, SEGMENT_RECORDING);
 	segment_unlock(segment);
-	(void)!catalogue_put(segment_engine(segment)->catalogue, &record, nullptr);
+	(void)catalogue_put(segment_engine(segment)->catalogue, &record, nullptr);
 	segment_lock(segment);
 	segment_release(segment, SEGMENT_RECORDING);
 }

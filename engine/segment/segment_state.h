@@ -143,6 +143,6 @@ void segment_await_commit(struct engine_segment *segment, uint64_t length);
  * Releases COMMITTING after a successful commit. Returns the threads to wake after unlocking: the
  * satisfied waiters and the next group leader.
  */
-MUST_CHECK struct sleeper *segment_end_commit(struct engine_segment *segment);
+[[nodiscard]] struct sleeper *segment_end_commit(struct engine_segment *segment);
 
 #endif

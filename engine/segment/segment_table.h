@@ -33,14 +33,14 @@ void segment_table_done(struct engine *e);
  * Registers a segment in the tables. -EEXIST (RET is it), -EMFILE, -ENOMEM. NUMBER 0: the next free
  * one.
  */
-MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number,
-			   enum engine_class class, struct engine_segment **ret);
+[[nodiscard]] int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number,
+			      enum engine_class class, struct engine_segment **ret);
 /* The same for an inherited segment, which becomes visible fully initialized. */
-MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
-				     uint64_t now_ns, struct engine_segment **ret);
+[[nodiscard]] int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
+					uint64_t now_ns, struct engine_segment **ret);
 /* Segment locked, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
-MUST_CHECK int segment_set_absent(struct engine_segment *segment, enum segment_origin origin,
-				  uint64_t length);
+[[nodiscard]] int segment_set_absent(struct engine_segment *segment, enum segment_origin origin,
+				     uint64_t length);
 /* As engine_segment_next, retired ones included. */
 struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
 /* Call before SEGMENT becomes REMOVED. If it has remnants, its handle reads from them from now on. */

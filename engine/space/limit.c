@@ -285,7 +285,7 @@ bool limit_reclaim_pinned(struct engine *e, uint64_t frees)
 	int r = engine_pins_reclaim(e, 0);
 	if (r != -EAGAIN || !e->options.wait_for_room)
 		return frees != atomic_load(&e->points.frees);
-	(void)!engine_pins_reclaim(e, WAIT_MS);
+	(void)engine_pins_reclaim(e, WAIT_MS);
 	return true;
 }
 

@@ -36,7 +36,7 @@ uint64_t limit_download_room(struct engine *e, uint64_t *ret_total);
  * Owns APPENDING, no lock held: enforces the limit. Returns 1 if it waited, so the caller must
  * recheck the segment. -ENOSPC.
  */
-MUST_CHECK int limit_check(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int limit_check(struct engine_segment *segment, struct reterr *err);
 
 /*
  * Frees the space of retired segments, and waits a while for the uploader if appends may. Returns

@@ -125,7 +125,7 @@ static struct usage_bytes count_segment(struct engine_segment *segment)
 
 	if (engine_is_resident(segment))
 		kind = segment->class == ENGINE_CLASS_TREE_LOG ? USAGE_LOG : USAGE_METADATA;
-	(void)!segment_load_parts(segment, nullptr); /* a read will return the error */
+	(void)segment_load_parts(segment, nullptr); /* a read will return the error */
 	for (size_t at = 0; count_part(segment, at, kind, &bytes); at++)
 		;
 	bytes.of[USAGE_METADATA] += old_download_size(segment);

@@ -132,7 +132,7 @@ static void drop_empty_part(struct engine_segment *segment)
 	segment_unlock(segment);
 	part_path(PART_DATA, &segment->uuid, part->start, path);
 	/* If this fails, the next part or recovery removes the file. */
-	(void)!disk_unlink(segment_engine(segment)->disk, path);
+	(void)disk_unlink(segment_engine(segment)->disk, path);
 	part_unref(part);
 	segment_lock(segment);
 }

@@ -19,14 +19,15 @@ void current_segments_init(struct current_segments *current);
 void current_segments_done(struct current_segments *current);
 
 /* Owns APPENDING, no lock held: sets the times and the epoch for the record of the next part. */
-MUST_CHECK int segment_prepare_part(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int segment_prepare_part(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: commits and ends the open part, and queues it for the sealer. Drops the lock. */
-MUST_CHECK int segment_end_part(struct engine_segment *segment, struct reterr *err);
+[[nodiscard]] int segment_end_part(struct engine_segment *segment, struct reterr *err);
 
 /*
  * Appends to a segment of any class, for engine_import and copies. At most APPEND_PIECE_MAX bytes. -ENOENT it
  * was removed.
  */
-MUST_CHECK int segment_append_owned(struct engine_segment *segment, const void *data, size_t size);
+[[nodiscard]] int segment_append_owned(struct engine_segment *segment, const void *data,
+				       size_t size);
 
 #endif

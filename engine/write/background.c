@@ -98,8 +98,7 @@ static void flush_all(struct engine *e)
 	/* Failures were reported at their source, and a later commit returns them again. */
 	if (commit_all(e, nullptr) == -ENOSPC)
 		atomic_store(&e->background.dirty, true);
-	(void)!damage_save(e,
-			   nullptr); /* the next round retries, and the close returns the error */
+	(void)damage_save(e, nullptr); /* the next round retries, and the close returns the error */
 }
 
 uint64_t engine_flush_interval_ms(const struct engine *e)
@@ -201,7 +200,7 @@ static void *writer_main(void *arg)
 		}
 		free(list);
 		/* What cannot be prepared now is prepared when it is needed. */
-		(void)!root_log_prepare_ahead(e->root_log);
+		(void)root_log_prepare_ahead(e->root_log);
 		mutex_lock(&e->background.lock);
 		e->background.write_now |= more;
 	}
@@ -231,7 +230,7 @@ static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 static void end_part(struct engine_segment *segment)
 {
 	segment_take(segment, SEGMENT_APPENDING);
-	(void)!segment_end_part(segment, nullptr);
+	(void)segment_end_part(segment, nullptr);
 	segment_release(segment, SEGMENT_APPENDING);
 }
 

@@ -25,7 +25,7 @@ struct background {
 void background_init(struct background *background);
 void background_done(struct background *background);
 
-MUST_CHECK int background_start(struct engine *e);
+[[nodiscard]] int background_start(struct engine *e);
 void background_stop(struct engine *e);
 void background_flush(struct engine *e); /* wake the flusher now */
 void background_dirty(struct engine *e); /* schedule a background commit */

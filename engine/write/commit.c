@@ -278,7 +278,7 @@ static void discard_part(struct disk *disk, struct open_part *open_part)
 
 	part_path(PART_DATA, &open_part->segment, open_part->start, path);
 	open_part_free(open_part);
-	(void)!disk_unlink(disk, path); /* or the next part or recovery will */
+	(void)disk_unlink(disk, path); /* or the next part or recovery will */
 }
 
 /* Creates a part with space for PENDING bytes. */
@@ -355,7 +355,7 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
  * Segment locked, owns APPENDING, with no commit or slice in flight: replaces the poisoned part. Drops the lock.
  * After -ENOSPC the part stays poisoned, for a retry.
  */
-MUST_CHECK static int segment_repair(struct engine_segment *segment, struct reterr *err)
+[[nodiscard]] static int segment_repair(struct engine_segment *segment, struct reterr *err)
 {
 	struct reterr cause = {};
 	struct part *old = segment->parts[segment->part_count - 1];
@@ -553,7 +553,7 @@ static int commit_batch(struct engine *e, const struct engine_position *position
 		segment_unlock(sorted[i].segment);
 	}
 	qsort(sorted, count, sizeof(*sorted), compare_positions);
-	(void)!commit_together(e, sorted, merge_positions(sorted, count), nullptr, nullptr);
+	(void)commit_together(e, sorted, merge_positions(sorted, count), nullptr, nullptr);
 
 	int result = 0;
 	for (size_t i = 0; i < count; i++) {

@@ -232,7 +232,7 @@ int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
 		 * cleanup.
 		 */
 		if (segment->registered)
-			(void)!segment_remove_files(segment);
+			(void)segment_remove_files(segment);
 	}
 	segment_lock(segment);
 	segment_release(segment, REMOVAL_LATCHES);
@@ -256,7 +256,7 @@ void segment_purge(struct engine_segment *segment)
 	segment_unlock(segment);
 	forget_parts(segment);
 	if (writable) /* otherwise, or after a failure, the next open deletes the files */
-		(void)!segment_remove_files(segment);
+		(void)segment_remove_files(segment);
 	segment_lock(segment);
 	segment_release(segment, REMOVAL_LATCHES);
 	segment_unlock(segment);

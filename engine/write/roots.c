@@ -604,7 +604,7 @@ static int remove_holders(struct engine_segment *segment, uint32_t last, uint64_
 		r = engine_holders(e, &segment->uuid, false, &holders);
 	for (size_t i = 0; r == 0 && i < holders.count; i++) {
 		struct uuid origin = segment->uuid; /* also if its table is incomplete or damaged */
-		(void)!engine_holder_origin(holders.items[i], &origin);
+		(void)engine_holder_origin(holders.items[i], &origin);
 		if (engine_segment_number(holders.items[i]) <= last &&
 		    uuid_equal(&origin, &segment->uuid))
 			r = segment_remove(holders.items[i]);

@@ -29,19 +29,21 @@ void publisher_done(struct publisher *publisher);
 void publisher_stats(struct publisher *publisher, struct engine_stats *stats);
 
 /* Replaces the log by COUNT consecutive ROOTS of another store, which are newer than its own. */
-MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *roots, size_t count,
-			   struct reterr *err);
+[[nodiscard]] int roots_begin(struct engine *e, const struct engine_root *roots, size_t count,
+			      struct reterr *err);
 /* Publishes ROOT as it was published by another member. -EINVAL it does not follow the newest one. */
-MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
+[[nodiscard]] int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
 /* Publishes ROOT, which is newer than the newest one, without the roots between them. */
-MUST_CHECK int roots_skip_to(struct engine *e, const struct engine_root *root, struct reterr *err);
+[[nodiscard]] int roots_skip_to(struct engine *e, const struct engine_root *root,
+				struct reterr *err);
 /* Drops all roots above SEQ. */
-MUST_CHECK int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
+[[nodiscard]] int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
 /* engine_root_prune, also in a follower's engine. */
-MUST_CHECK int roots_prune(struct engine *e, uint64_t keep_from, bool dry_run,
-			   uint64_t *ret_dropped, struct reterr *err);
+[[nodiscard]] int roots_prune(struct engine *e, uint64_t keep_from, bool dry_run,
+			      uint64_t *ret_dropped, struct reterr *err);
 /* Republishes ROOT if it is the newest and its frame is local. Returns 1 if it did. */
-MUST_CHECK int roots_put_back(struct engine *e, const struct engine_root *root, struct reterr *err);
+[[nodiscard]] int roots_put_back(struct engine *e, const struct engine_root *root,
+				 struct reterr *err);
 /*
  * Waits for a publication in progress. The caller may own APPENDING of an empty segment, which no
  * publisher waits for.

@@ -264,7 +264,7 @@ static int write_table(const struct sealing *s, const struct sealed_header *h)
 	if (r == 0)
 		r = disk_rename(disk, temporary, path);
 	if (r < 0) {
-		(void)!disk_unlink(disk, temporary); /* frees its space; best effort */
+		(void)disk_unlink(disk, temporary); /* frees its space; best effort */
 		return r;
 	}
 	return disk_sync_dir(disk, dir);

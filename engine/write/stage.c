@@ -89,7 +89,7 @@ void engine_stage_free(struct engine_stage *stage)
 		return;
 	disk_close(stage->file);
 	stage_path(stage->name, path);
-	(void)!disk_unlink(stage->engine->disk, path); /* the next open retries */
+	(void)disk_unlink(stage->engine->disk, path); /* the next open retries */
 	free(stage);
 }
 
@@ -99,13 +99,13 @@ static int unlink_stage(void *arg, const char *name, bool is_dir)
 	char path[DISK_PATH_MAX];
 
 	if (!is_dir && snprintf(path, sizeof(path), STAGE_DIR "/%s", name) < DISK_PATH_MAX)
-		(void)!disk_unlink(e->disk, path);
+		(void)disk_unlink(e->disk, path);
 	return 0;
 }
 
 void stage_clear(struct engine *e)
 {
-	(void)!disk_list(e->disk, STAGE_DIR, unlink_stage, e);
+	(void)disk_list(e->disk, STAGE_DIR, unlink_stage, e);
 }
 
 /* ---- Import --------------------------------------------------------------------------------- */
@@ -198,7 +198,7 @@ int engine_import_dated(struct engine *e, const struct segment_times *times, uin
 		r = reterr_set(err, -EIO, "segment %s could not be sealed",
 			       uuid_format(uuid, text));
 	if (r < 0)
-		(void)!engine_segment_remove(e, segment);
+		(void)engine_segment_remove(e, segment);
 	return r;
 }
 

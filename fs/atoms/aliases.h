@@ -14,7 +14,7 @@
 struct aliases;
 struct alias;
 
-MUST_CHECK int aliases_new(struct fs *fs, enum node_fixed directory, struct aliases **ret);
+[[nodiscard]] int aliases_new(struct fs *fs, enum node_fixed directory, struct aliases **ret);
 void aliases_free(struct aliases *aliases); /* accepts nullptr */
 
 /* Call before reading a name that the kernel may cache. Until then nothing is invalidated. */
@@ -22,7 +22,7 @@ void aliases_enable(struct aliases *aliases);
 bool aliases_are_enabled(const struct aliases *aliases);
 
 /* These enclose a change of NAME. STALE: it has lost its link. -ENOMEM. ALIAS may be nullptr. */
-MUST_CHECK int aliases_begin(struct aliases *aliases, const char *name, struct alias **ret);
+[[nodiscard]] int aliases_begin(struct aliases *aliases, const char *name, struct alias **ret);
 void aliases_end(struct aliases *aliases, struct alias *alias, bool stale);
 /* Waits for the invalidations of the changes that have ended. */
 void aliases_await(struct aliases *aliases);

@@ -200,8 +200,8 @@ static int resume_put(struct fs_request *request, struct batch_call *call)
 	for (call->count = 0; call->count < mark; call->count++) {
 		struct batch_item *item = &call->items[call->count];
 		if (locate_item(request, call, item, &entry) == 0)
-			(void)!names_resolve(request, name_key(entry.directory, entry.name, key),
-					     &item->pointer);
+			(void)names_resolve(request, name_key(entry.directory, entry.name, key),
+					    &item->pointer);
 	}
 	return r;
 }

@@ -49,6 +49,7 @@ const char *batch_path_problem(const char *path);
 /* The format that a file at PATH would get. */
 uint8_t batch_name_format(const char *path);
 bool batch_serves(uint64_t id); /* whether that node takes the ioctls */
-MUST_CHECK int batch_serve(struct fs_request *request, unsigned command, struct batch_call *call);
+[[nodiscard]] int batch_serve(struct fs_request *request, unsigned command,
+			      struct batch_call *call);
 
 #endif

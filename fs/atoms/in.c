@@ -60,7 +60,8 @@ static int in_getattr(struct fs_request *request, const uint64_t *handle, struct
 }
 
 /* A tree with a damaged log cannot tell that a name is absent. A transient name does not need it. */
-MUST_CHECK static int find_stored(struct fs_request *request, const char *name, struct entry *ret)
+[[nodiscard]] static int find_stored(struct fs_request *request, const char *name,
+				     struct entry *ret)
 {
 	const int r = names_lookup(request, name, ret);
 
@@ -251,8 +252,8 @@ static int in_unlink(struct fs_request *request, const char *name)
 }
 
 /* Sets the pointer and the size in ATOM. */
-MUST_CHECK static int find_atom(struct fs_request *request, const char *target,
-				struct named_atom *atom)
+[[nodiscard]] static int find_atom(struct fs_request *request, const char *target,
+				   struct named_atom *atom)
 {
 	struct engine_frame frame = {};
 

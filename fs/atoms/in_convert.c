@@ -67,9 +67,9 @@ static int describe(struct fs_request *request, const char *name, struct staging
 }
 
 /* If another member replaces NAME meanwhile, its atom stays, and moves unconverted. */
-MUST_CHECK static int replace_stored(struct fs_request *request, const char *name,
-				     const struct engine_pointer *original,
-				     const struct named_atom *atom)
+[[nodiscard]] static int replace_stored(struct fs_request *request, const char *name,
+					const struct engine_pointer *original,
+					const struct named_atom *atom)
 {
 	struct engine_pointer present;
 	struct entry link = {};
@@ -83,9 +83,9 @@ MUST_CHECK static int replace_stored(struct fs_request *request, const char *nam
 }
 
 /* Links NAME to COPY if it still shows ORIGINAL. Returns as in_convert(). With in_lock. */
-MUST_CHECK static int relink(struct fs_request *request, const char *name,
-			     struct staging_file *file, const struct engine_pointer *original,
-			     const struct engine_pointer *copy, uint64_t size)
+[[nodiscard]] static int relink(struct fs_request *request, const char *name,
+				struct staging_file *file, const struct engine_pointer *original,
+				const struct engine_pointer *copy, uint64_t size)
 {
 	struct named_atom atom = {};
 
@@ -105,8 +105,8 @@ MUST_CHECK static int relink(struct fs_request *request, const char *name,
 }
 
 /* The writer may have synced ORIGINAL, so its copy must be as durable. */
-MUST_CHECK static int commit_like(struct fs_request *request, const struct payload *original,
-				  const struct engine_pointer *copy)
+[[nodiscard]] static int commit_like(struct fs_request *request, const struct payload *original,
+				     const struct engine_pointer *copy)
 {
 	const uint64_t size = ENGINE_FRAME_HEADER_SIZE + original->frame.size;
 	struct engine_segment_info info;
@@ -125,8 +125,8 @@ static bool selects_format(const char *from, const char *to)
 }
 
 /* Finds or appends the atom that PAYLOAD is to have as TO. Returns 1, 0 if it stays, or -errno. */
-MUST_CHECK static int choose_atom(struct payload *payload, const char *from, const char *to,
-				  bool reuse, struct engine_pointer *ret)
+[[nodiscard]] static int choose_atom(struct payload *payload, const char *from, const char *to,
+				     bool reuse, struct engine_pointer *ret)
 {
 	struct in_content content = {in_name_format(to), payload->frame.size, payload_source,
 				     payload};
@@ -155,8 +155,8 @@ MUST_CHECK static int choose_atom(struct payload *payload, const char *from, con
 	return r < 0 ? r : 1;
 }
 
-MUST_CHECK static int convert(struct fs_request *request, const char *from, const char *to,
-			      struct staging_file *file, bool reuse)
+[[nodiscard]] static int convert(struct fs_request *request, const char *from, const char *to,
+				 struct staging_file *file, bool reuse)
 {
 	struct payload payload = {.request = request};
 	struct named_atom atom = {};

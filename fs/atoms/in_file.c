@@ -88,8 +88,8 @@ bool in_may_append_again(struct fs_request *request, int r, unsigned tries)
 }
 
 /* The caller holds content_lock. */
-MUST_CHECK static int append_content(struct fs_request *request, struct staging_file *file,
-				     const char *name, bool reuses)
+[[nodiscard]] static int append_content(struct fs_request *request, struct staging_file *file,
+					const char *name, bool reuses)
 {
 	const uint64_t size = file->content.size;
 	char path[NESTED_PATH_SIZE];
@@ -118,7 +118,7 @@ MUST_CHECK static int append_content(struct fs_request *request, struct staging_
 }
 
 /* Links the present name of FILE to its new atom. The caller holds both locks. */
-MUST_CHECK static int link_name(struct fs_request *request, struct staging_file *file)
+[[nodiscard]] static int link_name(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE], path[NESTED_PATH_SIZE];
 	const struct named_atom atom = atom_of(file);
@@ -151,8 +151,8 @@ MUST_CHECK static int link_name(struct fs_request *request, struct staging_file 
 	return 0;
 }
 
-MUST_CHECK static int append_and_link(struct fs_request *request, struct staging_file *file,
-				      const char *name, bool reuses)
+[[nodiscard]] static int append_and_link(struct fs_request *request, struct staging_file *file,
+					 const char *name, bool reuses)
 {
 	int r = in_reconcile(request, file);
 	if (r < 0)
@@ -180,8 +180,8 @@ static bool has_lost_race(struct fs_request *request, int r, unsigned *races)
 }
 
 /* Appends the content as an atom, and links the name to it. The caller holds content_lock. */
-MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
-				const char *name)
+[[nodiscard]] static int make_atom(struct fs_request *request, struct staging_file *file,
+				   const char *name)
 {
 	char path[NESTED_PATH_SIZE];
 	struct reterr why = {};
@@ -211,7 +211,7 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 }
 
 /* Appends modified content. RELEASE does not retry a failure. The caller holds content_lock. */
-MUST_CHECK static int settle(struct fs_request *request, struct staging_file *file)
+[[nodiscard]] static int settle(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE];
 	if (file->settled == file->changes)
@@ -254,7 +254,7 @@ static int end_settle(struct fs_request *request, struct staging_file *file, int
 }
 
 /* For a truncation that no writer's close follows. */
-MUST_CHECK static int settle_now(struct fs_request *request, struct staging_file *file)
+[[nodiscard]] static int settle_now(struct fs_request *request, struct staging_file *file)
 {
 	mutex_lock(&file->content_lock);
 	return end_settle(request, file,
@@ -271,7 +271,7 @@ static int read_origin(struct fs_request *request, const struct staging_origin *
 }
 
 /* A draft copies its record only when that is needed, which `touch` and `>` spare it. */
-MUST_CHECK static int load(struct fs_request *request, struct staging_file *file)
+[[nodiscard]] static int load(struct fs_request *request, struct staging_file *file)
 {
 	uint8_t chunk[32 << 10];
 	struct slice bytes = {};
@@ -297,7 +297,7 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	struct staging_file *file = staging_file_of(request->node);
 	char name[STAGING_NAME_SIZE] = "";
 
-	(void)!in_draft_name(request->fs, file, name);
+	(void)in_draft_name(request->fs, file, name);
 	const bool changes_draft = file->is_draft && open_changes(flags);
 	int r = changes_draft ? in_allow(request, name) : 0;
 	if (r == 0 && changes_draft) {

@@ -65,11 +65,12 @@ static inline void in_unlock(const struct fs *fs)
 extern const struct view view_in, view_by_name;
 
 /* A lookup in atoms/in whose result is not for the kernel. REQUEST may be about any node. */
-MUST_CHECK int in_find(struct fs_request *request, const char *name, struct entry *ret);
+[[nodiscard]] int in_find(struct fs_request *request, const char *name, struct entry *ret);
 /* The atom of NAME, in memory or stored. Errors as names_resolve(). */
-MUST_CHECK int in_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret);
+[[nodiscard]] int in_resolve(struct fs_request *request, const char *name,
+			     struct engine_pointer *ret);
 /* Whether NAME can be written. */
-MUST_CHECK int in_allow(struct fs_request *request, const char *name);
+[[nodiscard]] int in_allow(struct fs_request *request, const char *name);
 /* Call without locks after a change, so that atoms/in and atoms/by-name show it. Returns R. */
 int in_await_aliases(struct fs_request *request, int r);
 /* The same for an operation on a directory, which the kernel has locked. */
@@ -90,19 +91,19 @@ uint8_t in_name_format(const char *name);
  * Validates a payload in that format, which must not be raw. Errors as format_check(). WHY then
  * says that NAME is an atom of the format FALLBACK.
  */
-MUST_CHECK int in_name_check(const struct fs *fs, const char *name, uint64_t size,
-			     engine_source_fn *read, void *arg, uint8_t fallback,
-			     struct reterr *why);
+[[nodiscard]] int in_name_check(const struct fs *fs, const char *name, uint64_t size,
+				engine_source_fn *read, void *arg, uint8_t fallback,
+				struct reterr *why);
 /* Whether a link of this name belongs in the tree rather than in memory. */
 bool in_name_is_durable(const char *name);
 
 /* ---- Links in memory (in_link.c) ------------------------------------------------------------ */
 
 /* Points the name of FILE at ATOM. -ENOMEM, -ENOSPC. */
-MUST_CHECK int in_link_show(struct fs *fs, struct staging_file *file,
-			    const struct named_atom *atom);
+[[nodiscard]] int in_link_show(struct fs *fs, struct staging_file *file,
+			       const struct named_atom *atom);
 /* The same for NAME, which is a link already. -ESTALE it has been evicted. */
-MUST_CHECK int in_link_replace(struct fs *fs, const char *name, const struct named_atom *atom);
+[[nodiscard]] int in_link_replace(struct fs *fs, const char *name, const struct named_atom *atom);
 /* Returns false if NODE is not such a link. */
 bool in_link_describe(struct node *node, struct named_atom *ret);
 
@@ -113,27 +114,27 @@ extern const struct view view_in_file;
 /* Returns false unless the present content of FILE is an atom. The caller holds content_lock. */
 bool in_file_describe(struct staging_file *file, struct named_atom *ret);
 /* As change_append_atom(). If the append can publish a root, commits the auxiliary files first. */
-MUST_CHECK int in_append(struct fs_request *request, const struct in_content *content,
-			 struct engine_pointer *ret);
+[[nodiscard]] int in_append(struct fs_request *request, const struct in_content *content,
+			    struct engine_pointer *ret);
 /* With writers=any, a failover or a collection can take an atom before it has its name. R may mean that. */
 bool in_may_append_again(struct fs_request *request, int r, unsigned tries);
 /* Gives FILE the rules of atoms/by-name: it may be empty, and unchanged contents keep their atom. */
 void in_file_make_regular(struct staging_file *file);
 /* Appends files whose inherited descriptor was closed successfully, but whose RELEASE never came. */
-MUST_CHECK int in_file_finish_all(struct fs *fs, struct reterr *err);
+[[nodiscard]] int in_file_finish_all(struct fs *fs, struct reterr *err);
 
 /* ---- Records (record.c) --------------------------------------------------------------------- */
 
 /* Sets the size and mode of ATOM from its pointer. Returns 1, 0 if it is lost, or -errno. */
-MUST_CHECK int record_measure(struct fs_request *request, struct named_atom *atom);
+[[nodiscard]] int record_measure(struct fs_request *request, struct named_atom *atom);
 /* Returns -EIO, with the cause. */
 int record_report_lost(struct fs_request *request, const struct engine_pointer *pointer);
 /* As view.read, for the payload of ATOM. */
-MUST_CHECK int record_read_atom(struct fs_request *request, const struct named_atom *atom,
-				void *data, size_t size, uint64_t offset, struct slice *ret);
+[[nodiscard]] int record_read_atom(struct fs_request *request, const struct named_atom *atom,
+				   void *data, size_t size, uint64_t offset, struct slice *ret);
 /* Applies the owner and times of SETTING to the node LINK. */
-MUST_CHECK int record_set_link(struct fs_request *request, uint64_t link,
-			       const struct setting *setting);
+[[nodiscard]] int record_set_link(struct fs_request *request, uint64_t link,
+				  const struct setting *setting);
 /* The listing_convert_fn of atoms/by-name. ARG is the request. */
 bool record_list(void *arg, const char *leaf, struct entry *entry);
 /*
@@ -145,24 +146,24 @@ void record_recall(struct fs_request *request, const char *name);
 /* ---- Drafts (in_draft.c) -------------------------------------------------------------------- */
 
 /* Returns the error that makes the kernel repeat an open with FLAGS on a staged file. */
-MUST_CHECK int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags);
+[[nodiscard]] int in_draft_redirect(struct fs_request *request, uint64_t name_hash, int flags);
 /* The same for the node of REQUEST, a record. *NAME_HASH is 0 until in_draft_learn_name(). */
-MUST_CHECK int in_draft_redirect_record(struct fs_request *request,
-					const atomic_uint_least64_t *name_hash, int flags);
+[[nodiscard]] int in_draft_redirect_record(struct fs_request *request,
+					   const atomic_uint_least64_t *name_hash, int flags);
 /* Whether a redirect of the caller's still lacks its name. */
 bool in_draft_lacks_name(const struct fs_request *request);
 void in_draft_learn_name(const struct fs *fs, uint64_t record, uint64_t name_hash);
 bool in_draft_exists(const struct fs *fs, const char *name);
 /* Returns 1 with that file, 0 if the caller is not redirected, or -errno. */
-MUST_CHECK int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret);
+[[nodiscard]] int in_draft_lookup(struct fs_request *request, const char *name, struct entry *ret);
 /* Call before an open of the draft FILE that changes it. Fails as in_draft_redirect() if it is another writer's. */
-MUST_CHECK int in_draft_take(struct fs_request *request, struct staging_file *file, int flags);
+[[nodiscard]] int in_draft_take(struct fs_request *request, struct staging_file *file, int flags);
 /* Ends the caller's redirect. It has opened FILE, or else nullptr. CHANGES is from open_changes(). */
 void in_draft_arrived(const struct fs_request *request, const struct staging_file *file,
 		      bool changes);
 /* As staging_file_name(), also for a draft. */
-MUST_CHECK int in_draft_name(const struct fs *fs, struct staging_file *file,
-			     char ret[static STAGING_NAME_SIZE]);
+[[nodiscard]] int in_draft_name(const struct fs *fs, struct staging_file *file,
+				char ret[static STAGING_NAME_SIZE]);
 /* Repeats a rename, or an unlink if TO is empty. With in_lock. */
 void in_draft_follow(const struct fs *fs, const char *from, const char *to, bool exchange);
 /*
@@ -183,14 +184,14 @@ void in_draft_free_all(struct atoms_in *in); /* the node table frees their files
 /* ---- Writers on other members (in_shared.c) ------------------------------------------------- */
 
 /* For an open with O_EXCL. RET stays zeroed if NAME needs no claim. -EEXIST, or as locks_set(). */
-MUST_CHECK int in_claim(struct fs_request *request, const char *name, struct staging_claim *ret);
+[[nodiscard]] int in_claim(struct fs_request *request, const char *name, struct staging_claim *ret);
 /* May block. */
 void in_unclaim(struct fs *fs, struct staging_claim claim);
 /*
  * Call with content_lock before FILE is stored. Takes in the changes of other members, and sets
  * its EXPECTED. -ESTALE: they conflict with those of FILE.
  */
-MUST_CHECK int in_reconcile(struct fs_request *request, struct staging_file *file);
+[[nodiscard]] int in_reconcile(struct fs_request *request, struct staging_file *file);
 
 /* ---- Unchanged contents (in_reuse.c) -------------------------------------------------------- */
 
@@ -210,8 +211,8 @@ bool in_reuse(struct fs_request *request, const char *name, const struct in_cont
  * is staging_find_file() of FROM, with content_lock. Returns 1 if the kernel may have cached the
  * link that was replaced. If REUSE, FROM gets the atom of TO instead, if they are equal.
  */
-MUST_CHECK int in_convert(struct fs_request *request, const char *from, const char *to,
-			  struct staging_file *file, bool reuse);
+[[nodiscard]] int in_convert(struct fs_request *request, const char *from, const char *to,
+			     struct staging_file *file, bool reuse);
 
 int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
 /* Whether atoms/by-name must not cache NAME, because it is being renamed. */

@@ -72,7 +72,7 @@ static const struct view view_link = {
 	.any_member = true,
 };
 
-MUST_CHECK static int link_new(struct fs *fs, const struct named_atom *atom, struct node **ret)
+[[nodiscard]] static int link_new(struct fs *fs, const struct named_atom *atom, struct node **ret)
 {
 	struct link *link = calloc(1, sizeof(*link));
 	if (!link)

@@ -19,7 +19,7 @@ struct rename {
 	struct named_atom atom;
 };
 
-MUST_CHECK static int rename_stored(struct fs_request *request, const struct rename *rename)
+[[nodiscard]] static int rename_stored(struct fs_request *request, const struct rename *rename)
 {
 	int r = names_rename(request, rename->from, rename->to, rename->flags);
 	if (r == 0)
@@ -28,7 +28,7 @@ MUST_CHECK static int rename_stored(struct fs_request *request, const struct ren
 	return r;
 }
 
-MUST_CHECK static int rename_staged(struct fs_request *request, const struct rename *rename)
+[[nodiscard]] static int rename_staged(struct fs_request *request, const struct rename *rename)
 {
 	char final[STAGING_NAME_SIZE];
 	struct entry shadowed = {};
@@ -61,7 +61,7 @@ MUST_CHECK static int rename_staged(struct fs_request *request, const struct ren
 }
 
 /* The caller holds the module's lock. */
-MUST_CHECK static int rename_locked(struct fs_request *request, struct rename *rename)
+[[nodiscard]] static int rename_locked(struct fs_request *request, struct rename *rename)
 {
 	struct staging *dir = in_of(request->fs)->staging;
 
@@ -102,7 +102,8 @@ static void release_file(struct fs *fs, struct staging_file *file)
 }
 
 /* Converts the atom that an exchange moves from TO to FROM. Returns as in_convert(). */
-MUST_CHECK static int convert_target(struct fs_request *request, const char *from, const char *to)
+[[nodiscard]] static int convert_target(struct fs_request *request, const char *from,
+					const char *to)
 {
 	struct staging_file *file = hold_file(request->fs, to);
 

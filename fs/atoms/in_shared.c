@@ -59,8 +59,8 @@ void in_unclaim(struct fs *fs, struct staging_claim claim)
 
 /* ---- Bases ----------------------------------------------------------------------------------- */
 
-MUST_CHECK static int copy_record(struct fs_request *request, const struct named_atom *atom,
-				  struct blob *to)
+[[nodiscard]] static int copy_record(struct fs_request *request, const struct named_atom *atom,
+				     struct blob *to)
 {
 	uint8_t chunk[CHUNK_SIZE];
 	struct slice bytes = {};
@@ -74,7 +74,7 @@ MUST_CHECK static int copy_record(struct fs_request *request, const struct named
 	return r;
 }
 
-MUST_CHECK static int copy_appended(struct staging_file *file, struct blob *to)
+[[nodiscard]] static int copy_appended(struct staging_file *file, struct blob *to)
 {
 	uint8_t chunk[CHUNK_SIZE];
 	size_t size = 0;
@@ -89,8 +89,8 @@ MUST_CHECK static int copy_appended(struct staging_file *file, struct blob *to)
 }
 
 /* Replaces the base of FILE by the record at POINTER, or by nothing if that is nullptr. */
-MUST_CHECK static int rebase(struct fs_request *request, struct staging_file *file,
-			     const struct engine_pointer *pointer)
+[[nodiscard]] static int rebase(struct fs_request *request, struct staging_file *file,
+				const struct engine_pointer *pointer)
 {
 	struct blob merged = {.engine = file->content.engine, .size_max = file->content.size_max};
 	struct named_atom atom = {};

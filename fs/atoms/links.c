@@ -51,7 +51,7 @@ struct former links_find_former(struct tree *tree, uint64_t directory, const cha
 {
 	struct former former = {};
 
-	(void)!links_read_former(tree, directory, name, &former);
+	(void)links_read_former(tree, directory, name, &former);
 	return former;
 }
 

@@ -29,12 +29,13 @@ bool names_parse_target(const char *target, struct engine_pointer *ret);
  * Creates or replaces PATH in a tree that is not mounted. The atom must be durable, and the directory
  * exist. ENGINE counts a replaced atom, and may be nullptr.
  */
-MUST_CHECK int names_make_link(struct engine *engine, struct tree *tree, const char *path,
-			       const struct named_atom *atom);
+[[nodiscard]] int names_make_link(struct engine *engine, struct tree *tree, const char *path,
+				  const struct named_atom *atom);
 
 /* The same for NAME in DIRECTORY. RECEIPT may be nullptr. Returns 1 if it has replaced a file. */
-MUST_CHECK int links_make(struct engine *engine, struct tree *tree, uint64_t directory,
-			  const char *name, const struct named_atom *atom, struct receipt *receipt);
+[[nodiscard]] int links_make(struct engine *engine, struct tree *tree, uint64_t directory,
+			     const char *name, const struct named_atom *atom,
+			     struct receipt *receipt);
 
 /* The atom that a name holds before a change. */
 struct former {
@@ -43,8 +44,8 @@ struct former {
 };
 
 /* RET is no atom if the name is absent, or something else. */
-MUST_CHECK int links_read_former(struct tree *tree, uint64_t directory, const char *name,
-				 struct former *ret);
+[[nodiscard]] int links_read_former(struct tree *tree, uint64_t directory, const char *name,
+				    struct former *ret);
 /* Likewise if it is unreadable. */
 struct former links_find_former(struct tree *tree, uint64_t directory, const char *name);
 /* Call after the change, for engine_unnamed(). KEPT is an atom that it has named, or nullptr. */

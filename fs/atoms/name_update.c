@@ -22,7 +22,7 @@ enum number { DIRECTORY, OFFSET, SIZE, UID, GID, MTIME, EXPECTED, MARK, NUMBERS 
 
 /* ---- The sender ------------------------------------------------------------------------------ */
 
-MUST_CHECK static int encode(const struct name_entry *entry, struct buf *out)
+[[nodiscard]] static int encode(const struct name_entry *entry, struct buf *out)
 {
 	const struct named_atom *atom = &entry->atom;
 	const uint64_t numbers[NUMBERS] = {[DIRECTORY] = entry->directory,
@@ -71,7 +71,7 @@ struct applying {
 	struct reterr *err;
 };
 
-MUST_CHECK static int decode(struct slice *in, struct name_entry *ret)
+[[nodiscard]] static int decode(struct slice *in, struct name_entry *ret)
 {
 	uint64_t numbers[NUMBERS];
 	struct slice segment, name;
@@ -97,7 +97,7 @@ MUST_CHECK static int decode(struct slice *in, struct name_entry *ret)
 }
 
 /* A failover or a collection may have taken the atom since its append. */
-MUST_CHECK static int depend_on(const struct applying *self, const struct named_atom *atom)
+[[nodiscard]] static int depend_on(const struct applying *self, const struct named_atom *atom)
 {
 	struct engine *engine = self->fs->engine;
 	const struct engine_position end = {
@@ -115,7 +115,7 @@ MUST_CHECK static int depend_on(const struct applying *self, const struct named_
 	return r < 0 ? r : tree_depend_on(self->tree, &end, self->caller, self->err);
 }
 
-MUST_CHECK static int link_entry(const struct applying *self, const struct name_entry *entry)
+[[nodiscard]] static int link_entry(const struct applying *self, const struct name_entry *entry)
 {
 	struct receipt *receipt = self->receipt;
 	struct tree_attr old;
@@ -138,7 +138,7 @@ MUST_CHECK static int link_entry(const struct applying *self, const struct name_
 	return r < 0 ? r : 0;
 }
 
-MUST_CHECK static int name_atom(const struct applying *self, const struct name_entry *entry)
+[[nodiscard]] static int name_atom(const struct applying *self, const struct name_entry *entry)
 {
 	struct fs *fs = self->fs;
 
@@ -152,7 +152,7 @@ MUST_CHECK static int name_atom(const struct applying *self, const struct name_e
 	return r;
 }
 
-MUST_CHECK static int name_atoms(const struct applying *self)
+[[nodiscard]] static int name_atoms(const struct applying *self)
 {
 	struct slice rest = self->update->data;
 	struct name_entry entry;
@@ -167,7 +167,7 @@ MUST_CHECK static int name_atoms(const struct applying *self)
 }
 
 /* A collection's scan may miss a name that moves, so the collection is told of its atom. */
-MUST_CHECK static int remove_or_move(const struct applying *self)
+[[nodiscard]] static int remove_or_move(const struct applying *self)
 {
 	const struct update *update = self->update;
 	const bool moves = update->kind == UPDATE_RENAME;
@@ -195,7 +195,7 @@ MUST_CHECK static int remove_or_move(const struct applying *self)
 	return r;
 }
 
-MUST_CHECK static int make(const struct applying *self)
+[[nodiscard]] static int make(const struct applying *self)
 {
 	const struct fs_properties *properties = self->fs->options.properties;
 

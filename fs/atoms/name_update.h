@@ -31,12 +31,12 @@ struct name_entry {
  * entry: -ENOENT its atom was collected or lost; -EEXIST the name holds something unexpected; or as
  * client_update().
  */
-MUST_CHECK int name_update_send(struct fs_request *request, const struct name_entry *entries,
-				size_t count, uint64_t *ret);
+[[nodiscard]] int name_update_send(struct fs_request *request, const struct name_entry *entries,
+				   size_t count, uint64_t *ret);
 
 /* On the leader: as tree_update_apply(), but with all that a change of stored names requires. */
-MUST_CHECK int name_update_apply(struct fs *fs, const struct update *update,
-				 const struct remote_caller *caller, struct receipt *receipt,
-				 struct reterr *err);
+[[nodiscard]] int name_update_apply(struct fs *fs, const struct update *update,
+				    const struct remote_caller *caller, struct receipt *receipt,
+				    struct reterr *err);
 
 #endif

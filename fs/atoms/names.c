@@ -148,8 +148,8 @@ struct change {
 enum notice { UNANNOUNCED, ANNOUNCED };
 
 /* Call change_end() also after an error. */
-MUST_CHECK static int change_begin(struct fs_request *request, const char *name, enum notice notice,
-				   struct change *ret)
+[[nodiscard]] static int change_begin(struct fs_request *request, const char *name,
+				      enum notice notice, struct change *ret)
 {
 	const struct atoms_in *in = in_of(request->fs);
 	const uint64_t top = node_top(request->id);
@@ -195,8 +195,8 @@ static int change_link(struct fs_request *request, const char *name, const struc
 	struct change change;
 
 	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
-	(void)!tree_node_rescue_name(request, name_key_directory(name), name_key_leaf(name),
-				     TREE_REMOVE);
+	(void)tree_node_rescue_name(request, name_key_directory(name), name_key_leaf(name),
+				    TREE_REMOVE);
 	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
 		r = links_make(request->engine, tree_of(request), name_key_directory(name),
@@ -327,7 +327,8 @@ struct moving {
 };
 
 /* Call moving_end() also after an error. */
-MUST_CHECK static int moving_begin(struct fs_request *request, const char *name, struct moving *ret)
+[[nodiscard]] static int moving_begin(struct fs_request *request, const char *name,
+				      struct moving *ret)
 {
 	naming_begin(fs_naming(request->fs));
 	int r = names_resolve(request, name, &ret->pointer);

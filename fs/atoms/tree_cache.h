@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "codec/atom_tree.h"
 
 /* A parsed atom. Immutable, and valid until tree_cache_put(). */
@@ -18,15 +17,15 @@ struct cached_tree {
 };
 
 struct tree_cache;
-MUST_CHECK int tree_cache_new(struct tree_cache **ret);
+[[nodiscard]] int tree_cache_new(struct tree_cache **ret);
 void tree_cache_free(struct tree_cache *cache); /* accepts nullptr; no tree may be in use */
 
 /* The tree of the atom whose frame contains ADDRESS, or nullptr on a miss. */
 const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segment,
 					 uint64_t address);
 /* Takes ownership of WANTED.tree, also on failure, and returns it pinned. -ENOMEM. */
-MUST_CHECK int tree_cache_add(struct tree_cache *cache, const struct cached_tree *wanted,
-			      const struct cached_tree **ret);
+[[nodiscard]] int tree_cache_add(struct tree_cache *cache, const struct cached_tree *wanted,
+				 const struct cached_tree **ret);
 void tree_cache_put(struct tree_cache *cache, const struct cached_tree *tree); /* accepts nullptr */
 
 #endif

@@ -73,12 +73,12 @@ static void explain_read_error(struct fs_request *request, struct engine_segment
 	uint8_t byte;
 	size_t got;
 
-	(void)!engine_read(request->engine, segment, &byte, sizeof(byte), offset, 0, &got,
-			   &request->err);
+	(void)engine_read(request->engine, segment, &byte, sizeof(byte), offset, 0, &got,
+			  &request->err);
 }
 
-MUST_CHECK static int atom_find(struct fs_request *request, struct engine_segment *segment,
-				enum node_kind kind, uint64_t offset, struct atom *ret)
+[[nodiscard]] static int atom_find(struct fs_request *request, struct engine_segment *segment,
+				   enum node_kind kind, uint64_t offset, struct atom *ret)
 {
 	int r = kind == NODE_ATOM_JSON
 			? engine_frame_at(request->engine, segment, offset, &ret->frame)
@@ -96,7 +96,7 @@ MUST_CHECK static int atom_find(struct fs_request *request, struct engine_segmen
 }
 
 /* The atom that REQUEST is about. Does not wait if atom_find() has lately noted its size and format in the memo. */
-MUST_CHECK static int atom_of(struct fs_request *request, struct atom *ret)
+[[nodiscard]] static int atom_of(struct fs_request *request, struct atom *ret)
 {
 	struct engine_segment *segment = request_segment(request);
 	uint64_t noted;
@@ -308,8 +308,8 @@ static int segment_getattr(struct fs_request *request, const uint64_t *handle, s
 /*
  * Parses "<offset>" with an optional ".json", ".frame" or ".d". The last has the kind NODE_SEGMENT.
  */
-MUST_CHECK static int parse_atom_name(const char *name, enum node_kind *ret_kind,
-				      uint64_t *ret_offset)
+[[nodiscard]] static int parse_atom_name(const char *name, enum node_kind *ret_kind,
+					 uint64_t *ret_offset)
 {
 	uint64_t offset;
 	if (decimal_take(&name, &offset) < 0 || offset > NODE_OFFSET_MAX)

@@ -38,8 +38,8 @@ static struct tree_cache *cache_of(const struct fs_request *request)
  * Finds the frame that contains ADDRESS. The engine only scans forward, so the search starts at
  * increasing distances before it. -ENOENT if there is none.
  */
-MUST_CHECK static int frame_holding(struct fs_request *request, struct engine_segment *segment,
-				    uint64_t address, struct engine_frame *ret)
+[[nodiscard]] static int frame_holding(struct fs_request *request, struct engine_segment *segment,
+				       uint64_t address, struct engine_frame *ret)
 {
 	enum { BATCH = 256 };
 	static const uint64_t steps[] = {(uint64_t)64 << 10, (uint64_t)1 << 20,
@@ -67,8 +67,8 @@ MUST_CHECK static int frame_holding(struct fs_request *request, struct engine_se
 	return engine_frame_at(request->engine, segment, last.offset, ret);
 }
 
-MUST_CHECK static int tree_make(struct fs_request *request, struct engine_segment *segment,
-				const struct engine_frame *frame, struct atom_tree **ret)
+[[nodiscard]] static int tree_make(struct fs_request *request, struct engine_segment *segment,
+				   const struct engine_frame *frame, struct atom_tree **ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], target[TARGET_SIZE];
 	struct reterr why = {};
@@ -95,7 +95,7 @@ static void value_put(struct fs_request *request, struct found *found)
 }
 
 /* Resolves the request's node id. Release the result with value_put(). */
-MUST_CHECK static int value_get(struct fs_request *request, struct found *ret)
+[[nodiscard]] static int value_get(struct fs_request *request, struct found *ret)
 {
 	uint64_t address = node_offset(request->id) - NODE_SUBTYPE_VALUES;
 	uint32_t number = node_number(request->id);
@@ -130,7 +130,7 @@ MUST_CHECK static int value_get(struct fs_request *request, struct found *ret)
 /* ---- Attributes ----------------------------------------------------------------------------- */
 
 /* "../" to atoms/ from the directory that has the link, then the target. */
-MUST_CHECK static int link_target(const struct found *found, struct buf *ret)
+[[nodiscard]] static int link_target(const struct found *found, struct buf *ret)
 {
 	struct slice target = atom_tree_text(found->atom->tree, found->value);
 	int r = 0;

@@ -13,14 +13,14 @@ struct engine_frame;
  * Appends the text of the atom FRAME of SEGMENT to OUT, whose max is RENDER_TEXT_MAX. After request_block(). Errors are
  * the engine's and render_atom()'s; REQUEST->err then says which atom it is and why.
  */
-MUST_CHECK int atom_json(struct fs_request *request, struct engine_segment *segment,
-			 const struct engine_frame *frame, struct buf *out);
+[[nodiscard]] int atom_json(struct fs_request *request, struct engine_segment *segment,
+			    const struct engine_frame *frame, struct buf *out);
 
 /* view_values.c serves atoms/<uuid>/<offset>.d/: the values of one atom as directories, files and links (atom_tree.h). */
 
 /* The entry <offset>.d of the atom FRAME. -EFBIG if its offset is too large for node ids. */
-MUST_CHECK int values_entry(struct fs_request *request, struct engine_segment *segment,
-			    const struct engine_frame *frame, struct entry *ret);
+[[nodiscard]] int values_entry(struct fs_request *request, struct engine_segment *segment,
+			       const struct engine_frame *frame, struct entry *ret);
 
 /* record.c: shows the name of an atom, which is a symlink, as a regular file with the atom's contents. */
 
@@ -28,7 +28,7 @@ MUST_CHECK int values_entry(struct fs_request *request, struct engine_segment *s
  * ENTRY is the result of a lookup of NAME, in any view. Replaces it by the entry of the file, which
  * is read-only if that view is. For listings, see listing_show_links_as_files(). May block.
  */
-MUST_CHECK int record_show(struct fs_request *request, const char *name, struct entry *entry);
+[[nodiscard]] int record_show(struct fs_request *request, const char *name, struct entry *entry);
 /* The kernel caches a record for longer than its node lasts. Returns REQUEST's node with a reference, or nullptr. */
 struct node *record_revive(struct fs_request *request);
 
@@ -38,7 +38,7 @@ extern const struct view view_snapshot_atoms; /* of the kind NODE_SNAP_ATOMS */
 /* Whether ID is atoms/by-name of a snapshot, or a directory in it. */
 bool snapshot_shows_records(uint64_t id);
 /* The atom of NAME in such a directory. Errors as names_resolve(). */
-MUST_CHECK int snapshot_resolve(struct fs_request *request, const char *name,
-				struct engine_pointer *ret);
+[[nodiscard]] int snapshot_resolve(struct fs_request *request, const char *name,
+				   struct engine_pointer *ret);
 
 #endif

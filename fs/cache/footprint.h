@@ -18,7 +18,7 @@ struct located {
 
 /* Calls FN for each part of EXTENT, until it returns other than 0. Skips a removed segment. -EBADMSG. */
 typedef int located_fn(void *arg, const struct located *located);
-MUST_CHECK int locate_extent(const struct tree_extent *extent, located_fn *fn, void *arg);
+[[nodiscard]] int locate_extent(const struct tree_extent *extent, located_fn *fn, void *arg);
 
 /* The cache holds a block in chunks. A set of them is a mask. */
 enum { FOOTPRINT_CHUNKS_MAX = 23 };
@@ -56,7 +56,7 @@ struct footprint {
 
 void footprint_done(struct footprint *footprint);
 /* A located_fn for a footprint. -EFBIG: it would exceed its SIZE_MAX. */
-MUST_CHECK int footprint_add(void *arg, const struct located *located);
+[[nodiscard]] int footprint_add(void *arg, const struct located *located);
 void footprint_sort(struct footprint *footprint);
 /* In a sorted footprint: the index of the first cell at or after OFFSET of segment NUMBER. */
 size_t footprint_seek(const struct footprint *footprint, uint64_t number, uint64_t offset);

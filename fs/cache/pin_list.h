@@ -8,12 +8,12 @@
 #include "base/buf.h"
 
 /* Initializes RET, which is empty after an error. -ENOENT: there is no file; -EBADMSG. */
-MUST_CHECK int pin_list_load(const char *store, struct buf *ret);
-MUST_CHECK int pin_list_save(const char *store, const struct buf *list);
+[[nodiscard]] int pin_list_load(const char *store, struct buf *ret);
+[[nodiscard]] int pin_list_save(const char *store, const struct buf *list);
 
 /* Initializes RET as LIST with PATH, or without it. -EFBIG: the paths exceed 1 MiB. */
-MUST_CHECK int pin_list_edit(const struct buf *list, const char *path, bool pinned,
-			     struct buf *ret);
+[[nodiscard]] int pin_list_edit(const struct buf *list, const char *path, bool pinned,
+				struct buf *ret);
 /* Iterates, oldest first. Starts and ends with nullptr. */
 const char *pin_list_next(const struct buf *list, const char *pin);
 /* PATH if it is in LIST, or else the nearest pinned directory above it, or nullptr. */

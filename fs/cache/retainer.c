@@ -64,7 +64,7 @@ static void touch_in_use(struct retainer *retainer)
 				     .fn = touch,
 				     .arg = retainer};
 	for (size_t i = 0; i < count; i++)
-		(void)!retainer_walk(&walk, retainer->in_use[i]); /* its reader gets the error */
+		(void)retainer_walk(&walk, retainer->in_use[i]); /* its reader gets the error */
 	retainer->touch_after_ms = clock_now_ms() + PAUSE_FACTOR * (cpu_ms() - began_ms);
 }
 

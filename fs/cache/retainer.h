@@ -72,37 +72,37 @@ struct retainer_walk {
 };
 
 /* As tree_walk(). -ECANCELED. */
-MUST_CHECK int retainer_walk(struct retainer_walk *walk, uint64_t inode);
+[[nodiscard]] int retainer_walk(struct retainer_walk *walk, uint64_t inode);
 /* The same; a PATH that does not exist has no files. */
-MUST_CHECK int retainer_walk_path(struct retainer_walk *walk, const char *path);
+[[nodiscard]] int retainer_walk_path(struct retainer_walk *walk, const char *path);
 bool retainer_is_cancelled(const struct retainer *retainer, const struct fs_request *request);
 
 /* ---- survey.c ---- */
 
 bool retainer_has_cached(const struct retainer *retainer, const struct cell *cell);
 /* Brings CELL into the cache, from its part or from the bucket. */
-MUST_CHECK int retainer_cache(const struct retainer *retainer, const struct cell *cell,
-			      struct reterr *err);
+[[nodiscard]] int retainer_cache(const struct retainer *retainer, const struct cell *cell,
+				 struct reterr *err);
 
 /* The rest require the lock. REQUEST may be nullptr. */
 
 /* Initializes RET, also after a failure. -EFBIG, -EBADMSG: it holds only some of the files. */
-MUST_CHECK int retainer_measure(const struct retainer *retainer, const struct buf *pins,
-				const struct fs_request *request, struct footprint *ret,
-				struct reterr *err);
+[[nodiscard]] int retainer_measure(const struct retainer *retainer, const struct buf *pins,
+				   const struct fs_request *request, struct footprint *ret,
+				   struct reterr *err);
 /* Measures the pinned files, and protects what the disk has of them, also after those two errors. */
-MUST_CHECK int retainer_survey(struct retainer *retainer, const struct fs_request *request,
-			       struct footprint *ret, struct reterr *err);
+[[nodiscard]] int retainer_survey(struct retainer *retainer, const struct fs_request *request,
+				  struct footprint *ret, struct reterr *err);
 /* A survey for a command. Unless STRICT, those two errors are left for the thread to report. */
-MUST_CHECK int retainer_resurvey(struct retainer *retainer, const struct fs_request *request,
-				 bool strict, struct reterr *err);
+[[nodiscard]] int retainer_resurvey(struct retainer *retainer, const struct fs_request *request,
+				    bool strict, struct reterr *err);
 
 /* ---- evict.c. Both take the lock ---- */
 
-MUST_CHECK int retainer_select(struct retainer *retainer, uint64_t batch, uint64_t inode);
+[[nodiscard]] int retainer_select(struct retainer *retainer, uint64_t batch, uint64_t inode);
 /* Evicts what BATCH has selected, if anything. UPLOADS: this mount does. */
-MUST_CHECK int retainer_evict(struct retainer *retainer, struct fs_request *request, uint64_t batch,
-			      bool uploads, struct reterr *err);
+[[nodiscard]] int retainer_evict(struct retainer *retainer, struct fs_request *request,
+				 uint64_t batch, bool uploads, struct reterr *err);
 
 /* ---- commands.c ---- */
 

@@ -188,8 +188,8 @@ const struct call_row *call_row(enum call_id id);
 enum call_id call_find(const char *name);
 
 /* Runs the function of CALL's row. The caller has checked the permission. Returns 0 or -errno. */
-MUST_CHECK int call_run(const struct call_site *site, struct call *call);
+[[nodiscard]] int call_run(const struct call_site *site, struct call *call);
 /* For call_host.collect: collect_run(), with the progress of CALL. */
-MUST_CHECK int call_collect(struct collection *run, struct call *call, struct reterr *err);
+[[nodiscard]] int call_collect(struct collection *run, struct call *call, struct reterr *err);
 
 #endif

@@ -30,7 +30,7 @@ struct batch {
 	uint64_t arrival_ms; /* what is left of ARRIVAL_MS */
 };
 
-MUST_CHECK static int read_atom(struct batch *batch, struct call_change *change)
+[[nodiscard]] static int read_atom(struct batch *batch, struct call_change *change)
 {
 	struct engine *engine = batch->site->engine;
 	struct engine_segment *segment =
@@ -52,7 +52,8 @@ MUST_CHECK static int read_atom(struct batch *batch, struct call_change *change)
 }
 
 /* Returns the kind of CHANGE, which has stored the link INODE. -EINPROGRESS: see changes.h. */
-MUST_CHECK static int read_version(struct batch *batch, uint64_t inode, struct call_change *change)
+[[nodiscard]] static int read_version(struct batch *batch, uint64_t inode,
+				      struct call_change *change)
 {
 	struct tree_attr link;
 	int r;
@@ -75,8 +76,8 @@ MUST_CHECK static int read_version(struct batch *batch, uint64_t inode, struct c
 			       : CHANGE_RECORD;
 }
 
-MUST_CHECK static int describe(struct batch *batch, const struct tree_change *change,
-			       struct call_change *ret)
+[[nodiscard]] static int describe(struct batch *batch, const struct tree_change *change,
+				  struct call_change *ret)
 {
 	char target[TEXT_POINTER_LENGTH + 4];
 
@@ -124,7 +125,7 @@ static bool is_cancelled(const struct call_site *site)
 	return site->host->is_cancelled && site->host->is_cancelled(site);
 }
 
-MUST_CHECK static int await_changes(struct batch *batch, struct call_changes *params)
+[[nodiscard]] static int await_changes(struct batch *batch, struct call_changes *params)
 {
 	const uint64_t deadline_ms = clock_now_ms() + MIN(params->wait_ms, WAIT_MAX_MS);
 

@@ -39,6 +39,6 @@ struct call_change {
 	uint8_t kind, format;
 };
 
-MUST_CHECK int call_changes(const struct call_site *site, struct call *call);
+[[nodiscard]] int call_changes(const struct call_site *site, struct call *call);
 
 #endif

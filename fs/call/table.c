@@ -18,7 +18,7 @@
 
 enum { PROGRESS_MS = 50 };
 
-MUST_CHECK static int tree_of(const struct call_site *site, struct call *call, struct tree **ret)
+[[nodiscard]] static int tree_of(const struct call_site *site, struct call *call, struct tree **ret)
 {
 	return site->host->tree(site, ret, call->err);
 }
@@ -37,8 +37,8 @@ static bool has_undo(const struct call_site *site)
 }
 
 /* Returns 1 with the tree, or else the result of the leader. */
-MUST_CHECK static int begin_snapshot_change(const struct call_site *site, struct call *call,
-					    bool undo, struct tree **ret)
+[[nodiscard]] static int begin_snapshot_change(const struct call_site *site, struct call *call,
+					       bool undo, struct tree **ret)
 {
 	const char *name = call->input;
 
@@ -56,8 +56,8 @@ MUST_CHECK static int begin_snapshot_change(const struct call_site *site, struct
 	return r < 0 ? r : 1;
 }
 
-MUST_CHECK static int end_snapshot_change(const struct call_site *site, struct call *call,
-					  struct tree *tree)
+[[nodiscard]] static int end_snapshot_change(const struct call_site *site, struct call *call,
+					     struct tree *tree)
 {
 	if (site->host->snapshot_changed)
 		site->host->snapshot_changed(site, call->input);
@@ -93,13 +93,13 @@ static int snapshot_delete(const struct call_site *site, struct call *call)
 }
 
 /* Sizes must be known on a full disk, where they show what to delete. So a failed flush is no error. */
-MUST_CHECK static int tree_to_measure(const struct call_site *site, struct call *call,
-				      struct tree **ret)
+[[nodiscard]] static int tree_to_measure(const struct call_site *site, struct call *call,
+					 struct tree **ret)
 {
 	const int r = tree_of(site, call, ret);
 
 	if (r == 0)
-		(void)!tree_flush(*ret);
+		(void)tree_flush(*ret);
 	return r;
 }
 
@@ -174,7 +174,7 @@ int call_collect(struct collection *run, struct call *call, struct reterr *err)
 	struct periodic *watcher = nullptr;
 
 	if (call->progress) /* without the thread, only the progress is missing */
-		(void)!periodic_start("progress", watch_collection, &watched, 0, &watcher);
+		(void)periodic_start("progress", watch_collection, &watched, 0, &watcher);
 	const int r = collect_run(run, err);
 	periodic_stop(&watcher);
 	return r;

@@ -70,7 +70,7 @@ struct collection {
  * -EBADMSG a reachable atom is missing or malformed; -EBUSY an open transaction may need the
  * segments; -EAGAIN roots were pruned meanwhile; -ECANCELED.
  */
-MUST_CHECK int collect_run(struct collection *run, struct reterr *err);
+[[nodiscard]] int collect_run(struct collection *run, struct reterr *err);
 /* May be called by another thread during collect_run(). Does not block. */
 struct collect_progress collect_progress(const struct collection *run);
 

@@ -23,11 +23,11 @@ struct marks {
 /* The next three count in RUN's result. After an error, the set is incomplete and must not be used. */
 
 /* Traces the roots published since the last call. */
-MUST_CHECK int marks_update_roots(struct marks *marks, struct reterr *err);
+[[nodiscard]] int marks_update_roots(struct marks *marks, struct reterr *err);
 /* Traces the stored names, what snapshots hold, and the feed. Call it once, after naming_watch(). */
-MUST_CHECK int marks_scan_names(struct marks *marks, struct reterr *err);
+[[nodiscard]] int marks_scan_names(struct marks *marks, struct reterr *err);
 /* Traces the atoms that have been named since then, or since the last call. */
-MUST_CHECK int marks_update_names(struct marks *marks, struct reterr *err);
+[[nodiscard]] int marks_update_names(struct marks *marks, struct reterr *err);
 
 /* A segment that holds a reachable atom. Its UUID outlasts a compaction, unlike its number. */
 struct marked_segment {

@@ -9,11 +9,11 @@
  * As tree_owners(), followed by 'atoms/in/NAME' for each stored name whose atom has bytes in RANGES.
  * FN may use only the text of an owner.
  */
-MUST_CHECK int name_damage_owners(struct engine *e, struct tree *tree,
-				  const struct segment_ranges *ranges, tree_owner_fn *fn,
-				  void *arg);
+[[nodiscard]] int name_damage_owners(struct engine *e, struct tree *tree,
+				     const struct segment_ranges *ranges, tree_owner_fn *fn,
+				     void *arg);
 
 /* The text of .ctl/lost: tree_damage_list(), followed by the corrupt and the lost records. */
-MUST_CHECK int name_damage_list(struct engine *e, struct tree *tree, struct buf *ret);
+[[nodiscard]] int name_damage_list(struct engine *e, struct tree *tree, struct buf *ret);
 
 #endif

@@ -110,7 +110,7 @@ const char *name_scan_text(struct tree *tree, const struct scanned_name *name,
 	char text[TREE_NAME_MAX + 1] = "";
 	struct search search = {.inode = name->inode, .text = text};
 
-	(void)!tree_list(tree, name->directory, name->after, take_text, &search);
+	(void)tree_list(tree, name->directory, name->after, take_text, &search);
 	if (!*text || nested_path(tree, name->directory, text, ret) < 0)
 		ret[0] = '\0';
 	return ret;

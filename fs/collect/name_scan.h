@@ -14,12 +14,12 @@ struct scanned_name {
 typedef int name_scan_fn(void *arg, const struct scanned_name *name,
 			 const struct engine_pointer *atom);
 /* Calls FN, without locks, for at least each name that is unchanged during the scan. */
-MUST_CHECK int name_scan(struct tree *tree, name_scan_fn *fn, void *arg);
+[[nodiscard]] int name_scan(struct tree *tree, name_scan_fn *fn, void *arg);
 
 /* For messages: returns RET, the path of NAME, which is empty if the directory has changed there. */
 const char *name_scan_text(struct tree *tree, const struct scanned_name *name,
 			   char ret[static NESTED_PATH_SIZE]);
 /* The atom to which INODE links. -EINVAL it is no such link, or is gone. */
-MUST_CHECK int name_scan_target(struct tree *tree, uint64_t inode, struct engine_pointer *ret);
+[[nodiscard]] int name_scan_target(struct tree *tree, uint64_t inode, struct engine_pointer *ret);
 
 #endif

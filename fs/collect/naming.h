@@ -43,12 +43,12 @@ void naming_begin(struct naming *naming);
 void naming_end(struct naming *naming, const struct engine_pointer *named);
 
 /* The rest is for one collector, between these two calls. -EBUSY there is another. */
-MUST_CHECK int naming_watch(struct naming *naming);
+[[nodiscard]] int naming_watch(struct naming *naming);
 void naming_unwatch(struct naming *naming);
 /* Takes a recorded atom and returns 1, or returns 0. -EFBIG, -ENOMEM: some were not recorded. */
-MUST_CHECK int naming_take(struct naming *naming, struct engine_pointer *ret);
+[[nodiscard]] int naming_take(struct naming *naming, struct engine_pointer *ret);
 /* -EBUSY changes were in progress for all of WAIT_MS. */
-MUST_CHECK int naming_freeze(struct naming *naming, uint64_t wait_ms);
+[[nodiscard]] int naming_freeze(struct naming *naming, uint64_t wait_ms);
 void naming_thaw(struct naming *naming);
 
 #endif

@@ -10,7 +10,7 @@
 enum { COLLECT_COMMAND_SIZE = 48 };
 const char *collect_command(const struct collect_options *options, char text[COLLECT_COMMAND_SIZE]);
 /* -EINVAL TEXT is none of COLLECT_COMMANDS. */
-MUST_CHECK int collect_command_parse(const char *text, struct collect_options *ret);
+[[nodiscard]] int collect_command_parse(const char *text, struct collect_options *ret);
 
 /* A running collection has only PROGRESS, and one that has ended only the rest. */
 struct collect_report {
@@ -21,8 +21,8 @@ struct collect_report {
 
 /* Writes the members of an open map. */
 void collect_result_as_json(const struct collect_result *result, struct json_writer *w);
-MUST_CHECK int collect_report_print(const struct collect_report *report, struct buf *out);
+[[nodiscard]] int collect_report_print(const struct collect_report *report, struct buf *out);
 /* -EBADMSG TEXT is not a report. */
-MUST_CHECK int collect_report_parse(const char *text, struct collect_report *ret);
+[[nodiscard]] int collect_report_parse(const char *text, struct collect_report *ret);
 
 #endif

@@ -16,7 +16,7 @@
 #include "tree/hidden.h"
 
 /* FOUND may be nullptr. */
-MUST_CHECK static int begin_read(struct fs_request *request, const struct capture *found)
+[[nodiscard]] static int begin_read(struct fs_request *request, const struct capture *found)
 {
 	if (!found)
 		return reterr_set(&request->err, -ESTALE,
@@ -166,7 +166,8 @@ bool captured_lacks_atom(struct fs_request *request, uint64_t lease,
 	return info.class == ENGINE_CLASS_LOG && atom->offset < info.length;
 }
 
-MUST_CHECK static int check_atom(struct fs_request *request, uint64_t lease, const struct buf *link)
+[[nodiscard]] static int check_atom(struct fs_request *request, uint64_t lease,
+				    const struct buf *link)
 {
 	struct engine_pointer pointer;
 	char target[NAMES_TARGET_SIZE] = "";

@@ -43,7 +43,7 @@ static void row_put(struct row *row)
 {
 	if (!row || atomic_fetch_sub(&row->users, 1) > 1)
 		return;
-	(void)!tree_close(row->capture.tree, nullptr); /* nothing was written to it */
+	(void)tree_close(row->capture.tree, nullptr); /* nothing was written to it */
 	free(row);
 }
 

@@ -18,12 +18,12 @@ struct capture {
 };
 
 struct captures;
-MUST_CHECK int captures_new(struct captures **ret);
+[[nodiscard]] int captures_new(struct captures **ret);
 void captures_free(struct captures *captures); /* accepts nullptr */
 
 /* Captures TREE, unless there is a capture for LEASE and DIRECTORY. May block. */
-MUST_CHECK int captures_take(struct captures *captures, struct tree *tree, uint64_t lease,
-			     uint64_t directory);
+[[nodiscard]] int captures_take(struct captures *captures, struct tree *tree, uint64_t lease,
+				uint64_t directory);
 void captures_end(struct captures *captures, uint64_t lease);
 
 /* Both return a reference, or nullptr. */

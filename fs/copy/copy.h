@@ -14,12 +14,12 @@ void copy_problem(struct fs *fs, struct reterr *ret);
 /* As import_resume(), for a tree that was loaded late. Reports errors. */
 void copy_resume(struct fs *fs, struct tree *tree);
 /* As import_accept_loss() and import_discard(). */
-MUST_CHECK int copy_accept_loss(struct fs_request *request);
-MUST_CHECK int copy_discard(struct fs_request *request);
+[[nodiscard]] int copy_accept_loss(struct fs_request *request);
+[[nodiscard]] int copy_discard(struct fs_request *request);
 
 /* Whether `protofs restore` has lost data, and that is not acknowledged yet. Never waits. */
 bool copy_restore_is_incomplete(struct fs *fs);
 /* -EINVAL there is no such loss. */
-MUST_CHECK int copy_acknowledge_restore(struct fs_request *request);
+[[nodiscard]] int copy_acknowledge_restore(struct fs_request *request);
 
 #endif

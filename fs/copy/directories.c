@@ -158,7 +158,7 @@ static struct engine_segment *revive(struct fs_request *request, const struct uu
 	if (!fs_follows(request->fs) &&
 	    incoming_exists(fs_state(request->fs, FS_MODULE_TREE), &dir) > 0 &&
 	    copy_check_importable(request, uuid) == 0)
-		(void)!engine_segment_create(request->engine, uuid, &segment);
+		(void)engine_segment_create(request->engine, uuid, &segment);
 	return segment;
 }
 

@@ -58,7 +58,7 @@ struct slot {
 	char placeholder_name[NAME_KEY_SIZE];
 };
 
-MUST_CHECK static int find_slot(struct fs_request *request, const char *name, struct slot *ret)
+[[nodiscard]] static int find_slot(struct fs_request *request, const char *name, struct slot *ret)
 {
 	char text[HASH_TEXT_LENGTH + 1];
 	struct entry entry = {};
@@ -144,7 +144,7 @@ static int refuse(struct fs_request *request, const char *name)
  * Only root and the mount's owner may restore. The kernel enforces that in the top, but a directory
  * of records shows its own owner and mode. With idmap, the requests that create a file have a caller.
  */
-MUST_CHECK static int begin_restore(struct fs_request *request)
+[[nodiscard]] static int begin_restore(struct fs_request *request)
 {
 	if (node_kind(request->id) == NODE_NESTED && request->uid != CALLER_UNKNOWN &&
 	    !caller_is_owner(request))
@@ -153,7 +153,8 @@ MUST_CHECK static int begin_restore(struct fs_request *request)
 	return copy_begin_change(request);
 }
 
-MUST_CHECK static int begin_change(struct fs_request *request, const char *name, struct slot *ret)
+[[nodiscard]] static int begin_change(struct fs_request *request, const char *name,
+				      struct slot *ret)
 {
 	const int r = begin_restore(request);
 
@@ -161,8 +162,8 @@ MUST_CHECK static int begin_change(struct fs_request *request, const char *name,
 }
 
 /* Call before a link takes the place of SLOT. If EXCLUSIVE, the caller must have unlinked it. */
-MUST_CHECK static int begin_replace(struct fs_request *request, const struct slot *slot,
-				    bool exclusive)
+[[nodiscard]] static int begin_replace(struct fs_request *request, const struct slot *slot,
+				       bool exclusive)
 {
 	if (slot->directory.id)
 		return exclusive ? -EEXIST : -EISDIR;
@@ -175,8 +176,8 @@ MUST_CHECK static int begin_replace(struct fs_request *request, const struct slo
 	return slot->placeholder.id ? names_unlink(request, slot->placeholder_name) : 0;
 }
 
-MUST_CHECK static int end_replace(struct fs_request *request, const char *name,
-				  const struct engine_pointer *atom, int added)
+[[nodiscard]] static int end_replace(struct fs_request *request, const char *name,
+				     const struct engine_pointer *atom, int added)
 {
 	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 

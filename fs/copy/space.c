@@ -19,7 +19,7 @@ static int leave(struct fs_request *request, int r)
 }
 
 /* The first use by LEASE, which may be 0, captures the files: they must be no older than its root. */
-MUST_CHECK static int begin_read(struct fs_request *request, uint64_t lease)
+[[nodiscard]] static int begin_read(struct fs_request *request, uint64_t lease)
 {
 	struct captures *captures = copy_state_of(request)->captures;
 	CLEANUP(capture_put) struct capture *capture = captures_find(captures, lease, TREE_SPACE);
@@ -72,7 +72,7 @@ static int files_fsyncdir(struct fs_request *request)
 	return space_commit_files(request);
 }
 
-MUST_CHECK static int begin_change(struct fs_request *request, const char *name)
+[[nodiscard]] static int begin_change(struct fs_request *request, const char *name)
 {
 	struct uuid uuid;
 

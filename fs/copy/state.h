@@ -35,19 +35,19 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 /* ---- module.c ------------------------------------------------------------------------------- */
 
 /* Call before any change. Blocks REQUEST, sets the property, and shows the caller the present. */
-MUST_CHECK int copy_begin_change(struct fs_request *request);
+[[nodiscard]] int copy_begin_change(struct fs_request *request);
 /* Ends the captures of LEASE unless it exists. */
 void copy_check_lease(struct fs *fs, uint64_t lease);
 /* As import_name_added(). */
-MUST_CHECK int copy_import_name(struct fs_request *request, const struct import_name *name);
+[[nodiscard]] int copy_import_name(struct fs_request *request, const struct import_name *name);
 /* As import_changed(). */
-MUST_CHECK int copy_import(struct fs_request *request, const struct incoming_dir *dir,
-			   const char *name);
+[[nodiscard]] int copy_import(struct fs_request *request, const struct incoming_dir *dir,
+			      const char *name);
 
 /* ---- selection.c ---------------------------------------------------------------------------- */
 
 /* Inspects the segments whose class does not tell whether they hold atoms. May block. */
-MUST_CHECK int copy_select(struct fs_request *request);
+[[nodiscard]] int copy_select(struct fs_request *request);
 /* Whether the segment is known to hold atoms. Does no I/O. */
 bool copy_includes(void *fs, const struct engine_segment_info *info);
 
@@ -63,7 +63,7 @@ void copy_whiteout_end(const struct fs_request *request, uint64_t id);
 
 extern const struct view view_copy, view_copy_segments, view_copy_segment;
 /* -EPERM if SEGMENT was removed, and cannot come back. */
-MUST_CHECK int copy_check_importable(struct fs_request *request, const struct uuid *segment);
+[[nodiscard]] int copy_check_importable(struct fs_request *request, const struct uuid *segment);
 /* Gives the cause of -EPERM for a NAME that no copy has. */
 void copy_explain_stray(struct fs_request *request, const char *name);
 int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
@@ -86,7 +86,7 @@ int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directo
 int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory, uint64_t offset,
 		  struct listing *listing);
 /* Describes the directory of records INODE as the caller's capture has it, or else the present. */
-MUST_CHECK int captured_directory(struct fs_request *request, uint64_t inode, struct entry *ret);
+[[nodiscard]] int captured_directory(struct fs_request *request, uint64_t inode, struct entry *ret);
 /* NAME is INODE in CAPTURE. If the kernel may cache it, sets ENTRY to the present link. */
 void copy_share_name(struct fs_request *request, const struct capture *capture, const char *name,
 		     uint64_t inode, struct entry *entry);
@@ -98,7 +98,7 @@ bool captured_lacks_atom(struct fs_request *request, uint64_t lease,
 
 extern const struct view view_copy_piece, view_copy_point;
 /* Describes the segment of the request's node, and blocks REQUEST. -ESTALE. */
-MUST_CHECK int copy_source(struct fs_request *request, struct piece_source *ret);
+[[nodiscard]] int copy_source(struct fs_request *request, struct piece_source *ret);
 void copy_piece_entry(struct fs_request *request, const struct piece_source *source,
 		      const struct piece *piece, struct entry *ret);
 /* Returns -EPERM, and says that the files cannot change. */
@@ -119,14 +119,14 @@ int copy_file_rename(struct fs_request *request, const char *from, const char *t
 
 /* The segment whose number identifies atoms/ORIGIN/, or nullptr; and the ORIGIN of a request to that node. */
 struct engine_segment *copy_atoms_directory(struct fs_request *request, const struct uuid *origin);
-MUST_CHECK int copy_atoms_origin(struct fs_request *request, struct uuid *ret);
+[[nodiscard]] int copy_atoms_origin(struct fs_request *request, struct uuid *ret);
 /* The name under which atoms/ lists HOLDER. -ENOENT it is not loose, or an earlier holder has that name. */
-MUST_CHECK int copy_atoms_name(struct fs_request *request, uint64_t lease,
-			       const struct piece_source *holder, struct uuid *ret);
-MUST_CHECK int copy_atoms_find(struct fs_request *request, const struct uuid *origin,
-			       const char *name, struct piece_source *ret_source,
-			       struct piece *ret);
-MUST_CHECK int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
-			       struct listing *listing);
+[[nodiscard]] int copy_atoms_name(struct fs_request *request, uint64_t lease,
+				  const struct piece_source *holder, struct uuid *ret);
+[[nodiscard]] int copy_atoms_find(struct fs_request *request, const struct uuid *origin,
+				  const char *name, struct piece_source *ret_source,
+				  struct piece *ret);
+[[nodiscard]] int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
+				  struct listing *listing);
 
 #endif

@@ -6,7 +6,6 @@
 #include <sys/ioctl.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/lock.h"
 
 /*
@@ -39,7 +38,7 @@ struct bulk {
 void bulk_init(struct bulk *bulk);
 void bulk_done(struct bulk *bulk);
 /* -EBUSY: too many; -ESRCH: the thread is outside the daemon's pid namespace, and has no id. */
-MUST_CHECK int bulk_begin(struct bulk *bulk, const struct bulk_thread *thread);
+[[nodiscard]] int bulk_begin(struct bulk *bulk, const struct bulk_thread *thread);
 void bulk_end(struct bulk *bulk, uint64_t directory, uint64_t handle);
 bool bulk_has(struct bulk *bulk, pid_t thread, uid_t uid);
 

@@ -19,7 +19,7 @@ uid_t caller_user(const struct fs_request *request);
  * Fills in the ids of an unknown caller from /proc. Only for an ioctl: its thread acts for itself,
  * and can neither end nor change its ids before the reply. -ESRCH: the daemon cannot see the thread.
  */
-MUST_CHECK int caller_identify(struct fs_request *request);
+[[nodiscard]] int caller_identify(struct fs_request *request);
 
 /* Whether the caller is known to be root or the mount's owner. */
 bool caller_is_owner(const struct fs_request *request);

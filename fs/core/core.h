@@ -137,7 +137,7 @@ bool fs_sends_updates(const struct fs *fs, uint64_t id);
 /* Likewise for a directory of another view, whose changes are those of records or snapshots. */
 bool fs_sends_entries(const struct fs *fs, uint64_t id);
 /* As request_check_leader(), for a change that a follower can send as an update. */
-MUST_CHECK int request_check_sender(struct fs_request *request);
+[[nodiscard]] int request_check_sender(struct fs_request *request);
 
 /* Until the reply, a long wait of this thread (base/thread/waiting.h) blocks REQUEST. */
 void request_observe_waits(struct fs_request *request);

@@ -5,13 +5,12 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 
 struct error_ring;
 
-MUST_CHECK int error_ring_new(struct error_ring **ret);
+[[nodiscard]] int error_ring_new(struct error_ring **ret);
 void error_ring_free(struct error_ring *ring); /* accepts nullptr */
 
 enum { FS_ERRORS_MAX = 64 }; /* that .ctl/errors shows */
@@ -32,13 +31,13 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 void error_ring_note_caller(struct error_ring *ring, pid_t thread, uid_t uid,
 			    const struct reterr *event);
 /* Moves that error to OUT, as .ctl/last-error shows it: the errno, a space and the text. */
-MUST_CHECK int error_ring_take_caller(struct error_ring *ring, pid_t thread, uid_t uid,
-				      struct buf *out);
+[[nodiscard]] int error_ring_take_caller(struct error_ring *ring, pid_t thread, uid_t uid,
+					 struct buf *out);
 
 /* The number of events added, evicted ones included. */
 uint64_t error_ring_total(struct error_ring *ring);
 
 /* One line per event, the newest last: time, errno name, text, how often. -ENOMEM, -EFBIG. */
-MUST_CHECK int error_ring_text(struct error_ring *ring, struct buf *out);
+[[nodiscard]] int error_ring_text(struct error_ring *ring, struct buf *out);
 
 #endif

@@ -9,7 +9,7 @@
  * Closes the gates of the format FEATURES, as fs_properties.require. Call it without locks, in a
  * request that has blocked. -EROFS; -EPERM a member of the cluster needs an upgrade.
  */
-MUST_CHECK int fs_require_features(struct fs_request *request, uint64_t features);
+[[nodiscard]] int fs_require_features(struct fs_request *request, uint64_t features);
 
 /* Lives as long as FS. */
 struct naming *fs_naming(struct fs *fs);

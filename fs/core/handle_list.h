@@ -9,7 +9,6 @@
 
 #include <stddef.h>
 
-#include "base/attr.h"
 #include "base/lock.h"
 
 /* The first member of each element. */
@@ -24,9 +23,9 @@ struct handle_list {
 	size_t count;
 };
 
-MUST_CHECK int handle_list_new(void (*free_link)(struct handle_link *link),
-			       struct handle_list **ret); /* -ENOMEM */
-void handle_list_free(struct handle_list *list);          /* accepts nullptr */
+[[nodiscard]] int handle_list_new(void (*free_link)(struct handle_link *link),
+				  struct handle_list **ret); /* -ENOMEM */
+void handle_list_free(struct handle_list *list);             /* accepts nullptr */
 
 void handle_list_add(struct handle_list *list, struct handle_link *link);
 /* Takes LINK out, and frees it. */

@@ -78,8 +78,8 @@ void mappings_write_failed(struct mappings *mappings, int error)
 
 enum occasion { FOR_CALLER, FOR_DRAIN, FOR_DRAIN_BUT_SHARED };
 
-MUST_CHECK static int invalidate(struct fs *fs, const struct invalidation *pages,
-				 enum occasion occasion)
+[[nodiscard]] static int invalidate(struct fs *fs, const struct invalidation *pages,
+				    enum occasion occasion)
 {
 	struct mappings *mappings = &fs->mappings;
 	int r = 0;
@@ -100,7 +100,7 @@ MUST_CHECK static int invalidate(struct fs *fs, const struct invalidation *pages
 	return r;
 }
 
-MUST_CHECK static int invalidate_tracked(struct fs *fs, enum occasion occasion)
+[[nodiscard]] static int invalidate_tracked(struct fs *fs, enum occasion occasion)
 {
 	struct mappings *mappings = &fs->mappings;
 	int result = 0;

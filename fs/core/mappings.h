@@ -25,7 +25,7 @@ void mappings_init(struct mappings *mappings);
 void mappings_done(struct mappings *mappings);
 
 /* Record that the node ID was opened, or released, with the FLAGS of open(2). -ENOMEM. */
-MUST_CHECK int mappings_track(struct mappings *mappings, uint64_t id, int flags);
+[[nodiscard]] int mappings_track(struct mappings *mappings, uint64_t id, int flags);
 void mappings_untrack(struct mappings *mappings, uint64_t id, int flags);
 /* Untracks all files at the end of a role. */
 void mappings_reset(struct mappings *mappings);
@@ -38,9 +38,10 @@ void mappings_write_failed(struct mappings *mappings, int error);
  * Returns once the tree has received the dirty pages of all mappings. Other workers serve the writes, so call it after
  * request_block() and without locks. Errors: that of a failed write; -ECANCELED the role is ending; -ENOMEM.
  */
-MUST_CHECK int mappings_write_back(struct fs *fs);
+[[nodiscard]] int mappings_write_back(struct fs *fs);
 /* The same for the pages of node ID from OFFSET to END, or to the end of the file if END is 0. */
-MUST_CHECK int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset, uint64_t end);
+[[nodiscard]] int mappings_write_back_range(struct fs *fs, uint64_t id, uint64_t offset,
+					    uint64_t end);
 /*
  * As mappings_write_back() at the end of a role. Stores its result in fs.drain_error. SPARES_SHARED: the
  * files for which fs_sends_updates() holds keep their pages.

@@ -8,13 +8,11 @@
 #include <sys/mount.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 struct fs;
 struct mount_flags;
 
 /* OPTIONS are those that FUSE mounts with, or nullptr. */
-MUST_CHECK int mount_flags_new(const char *options, struct mount_flags **ret);
+[[nodiscard]] int mount_flags_new(const char *options, struct mount_flags **ret);
 void mount_flags_free(struct mount_flags *flags); /* accepts nullptr */
 
 /*

@@ -195,12 +195,12 @@ void notifier_drop_refused(struct fs *fs, const struct invalidation *what)
 
 void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name)
 {
-	(void)!notifier_send(fs, &(struct invalidation){.id = parent, .name = name}, nullptr);
+	(void)notifier_send(fs, &(struct invalidation){.id = parent, .name = name}, nullptr);
 }
 
 void fs_invalidate_data(struct fs *fs, uint64_t id)
 {
-	(void)!notifier_send(fs, &(struct invalidation){.id = id}, nullptr);
+	(void)notifier_send(fs, &(struct invalidation){.id = id}, nullptr);
 }
 
 void fs_invalidate_attr(struct fs *fs, uint64_t id)

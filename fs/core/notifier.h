@@ -20,15 +20,15 @@ struct invalidation {
 	uint64_t offset, size;
 };
 
-MUST_CHECK int notifier_new(struct notifier **ret);
+[[nodiscard]] int notifier_new(struct notifier **ret);
 void notifier_free(struct notifier *notifier); /* accepts nullptr */
 
 /*
  * Returns once the kernel has done it. Any mount. REQUEST is blocked, or nullptr. After -ECANCELED (the
  * role is ending) or -EINTR (of REQUEST), the kernel may still do it.
  */
-MUST_CHECK int notifier_send(struct fs *fs, const struct invalidation *what,
-			     const struct fs_request *request);
+[[nodiscard]] int notifier_send(struct fs *fs, const struct invalidation *what,
+				const struct fs_request *request);
 /* The same in the calling thread, for the drain at the end of a role. */
 void notifier_send_directly(struct fs *fs, const struct invalidation *what);
 /*

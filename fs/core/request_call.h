@@ -6,6 +6,6 @@
 #include "fs/core/view.h"
 
 /* Blocks as the row says, and sets CALL's error to that of REQUEST. The caller has checked the permission. */
-MUST_CHECK int request_call(struct fs_request *request, struct call *call);
+[[nodiscard]] int request_call(struct fs_request *request, struct call *call);
 
 #endif

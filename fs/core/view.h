@@ -22,7 +22,6 @@
 
 #include <protofs/remote.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -101,7 +100,7 @@ void request_drop_buffers(struct fs_request *request);
 bool request_interrupted(const struct fs_request *request);
 
 /* -EROFS on a follower, with a message that names the leader. */
-MUST_CHECK int request_check_leader(struct fs_request *request);
+[[nodiscard]] int request_check_leader(struct fs_request *request);
 
 /* Whether the caller is in the group GID. */
 bool request_in_group(const struct fs_request *request, gid_t gid);
@@ -113,7 +112,7 @@ bool request_in_group(const struct fs_request *request, gid_t gid);
 struct remote_caller request_caller(struct fs_request *request);
 
 /* The caller's process id. -ESRCH it has exited, or is in an invisible PID namespace. */
-MUST_CHECK int request_process(const struct fs_request *request, pid_t *ret);
+[[nodiscard]] int request_process(const struct fs_request *request, pid_t *ret);
 
 /* ---- Results of operations ------------------------------------------------------------------ */
 
@@ -177,8 +176,8 @@ struct listing;
  * Unless listing_wants_attr(), ENTRY needs only its id and the type in attr.st_mode, with the rest
  * zeroed.
  */
-MUST_CHECK bool listing_add(struct listing *listing, const char *name, const struct entry *entry,
-			    uint64_t next);
+[[nodiscard]] bool listing_add(struct listing *listing, const char *name, const struct entry *entry,
+			       uint64_t next);
 /* The entry for a name of TYPE whose lookup fails, so that it hides no other name. */
 struct entry listing_unreadable(mode_t type);
 bool listing_wants_attr(const struct listing *listing);
@@ -361,8 +360,8 @@ uint64_t fs_started_ns(const struct fs *fs);
 /* The segment to which a computed node id belongs. nullptr: it was removed, and the answer is ENOENT. */
 struct engine_segment *request_segment(const struct fs_request *request);
 /* Describes that segment. -ESTALE it was removed. */
-MUST_CHECK int request_segment_info(const struct fs_request *request,
-				    struct engine_segment_info *ret);
+[[nodiscard]] int request_segment_info(const struct fs_request *request,
+				       struct engine_segment_info *ret);
 /* Whether some bytes of SEGMENT are only in the cloud. SEGMENT can be nullptr. */
 bool request_is_remote(const struct fs_request *request, struct engine_segment *segment);
 
@@ -377,7 +376,7 @@ void fs_invalidate_data(struct fs *fs, uint64_t id);
 void fs_invalidate_attr(struct fs *fs, uint64_t id);
 
 /* The text of .ctl/errors: some lines for each event, the newest last. -ENOMEM, -EFBIG. To add an event, see fs_report(). */
-MUST_CHECK int fs_errors_text(struct fs *fs, struct buf *out);
+[[nodiscard]] int fs_errors_text(struct fs *fs, struct buf *out);
 /* How many errors there were since the store was opened. */
 uint64_t fs_errors_total(struct fs *fs);
 
@@ -445,6 +444,6 @@ void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view);
  * Fills RET with a cacheable entry for node ID of another view. For example, atoms/ looks up atoms/in
  * this way.
  */
-MUST_CHECK int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret);
+[[nodiscard]] int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret);
 
 #endif

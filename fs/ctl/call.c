@@ -97,7 +97,7 @@ static void spill(void *arg)
 }
 
 /* -ENOSYS: the command is newer, and uses an operation or an argument that this version lacks. */
-MUST_CHECK static int find_row(const struct call_frame *frame, enum call_id *ret)
+[[nodiscard]] static int find_row(const struct call_frame *frame, enum call_id *ret)
 {
 	*ret = call_find(frame->name);
 	if (*ret == CALLS)
@@ -108,8 +108,8 @@ MUST_CHECK static int find_row(const struct call_frame *frame, enum call_id *ret
 	return 0;
 }
 
-MUST_CHECK static int run(struct exchange *exchange, ctl_call_check_fn *may_change,
-			  struct call_frame *frame)
+[[nodiscard]] static int run(struct exchange *exchange, ctl_call_check_fn *may_change,
+			     struct call_frame *frame)
 {
 	struct fs_request *request = exchange->request;
 	struct call call = {.params = frame->params,
@@ -151,7 +151,7 @@ MUST_CHECK static int run(struct exchange *exchange, ctl_call_check_fn *may_chan
 }
 
 /* With the lock held. Returns 1 if the caller is to run the call. */
-MUST_CHECK static int accept_frame(struct exchange *exchange, struct call_frame *frame)
+[[nodiscard]] static int accept_frame(struct exchange *exchange, struct call_frame *frame)
 {
 	if (frame->verb == CALL_POLL) {
 		*frame = exchange->reply;

@@ -26,7 +26,7 @@ void ctl_call_free(struct handle_link *link);
 extern const struct view view_ctl_call;
 
 /* Serves FRAME, which becomes the reply. MAY_CHANGE decides on CALL_IF_LEADER. */
-MUST_CHECK int ctl_call_serve(struct fs_request *request, uint64_t handle,
-			      ctl_call_check_fn *may_change, struct call_frame *frame);
+[[nodiscard]] int ctl_call_serve(struct fs_request *request, uint64_t handle,
+				 ctl_call_check_fn *may_change, struct call_frame *frame);
 
 #endif

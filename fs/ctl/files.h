@@ -11,7 +11,7 @@ struct call;
 struct fs;
 
 /* view_ctl.c: makes all writes durable. */
-MUST_CHECK int ctl_sync_all(struct fs_request *request);
+[[nodiscard]] int ctl_sync_all(struct fs_request *request);
 
 /* report.c: collects the status report of a mount from its tree, engine, uploader and cluster. */
 
@@ -21,9 +21,9 @@ void ctl_report(struct fs *fs, struct status_report *ret);
 /* data_loss.c serves .ctl/allow-data-loss: decisions that a mount leaves to its operator, because they can lose data. */
 
 /* Appends a line for each kind of pending decision: what to write, a colon, and the consequence. */
-MUST_CHECK int data_loss_list(struct fs_request *request, struct buf *out);
+[[nodiscard]] int data_loss_list(struct fs_request *request, struct buf *out);
 /* Takes the decision that TEXT names: one that data_loss_list() lists. */
-MUST_CHECK int data_loss_allow(struct fs_request *request, const char *text);
+[[nodiscard]] int data_loss_allow(struct fs_request *request, const char *text);
 
 /* gc.c serves .ctl/gc: a write runs a collection, and a read describes the running or the last one. */
 
@@ -36,12 +36,12 @@ struct ctl_gc {
 
 struct ctl_gc *ctl_gc_of(const struct fs *fs);
 /* TEXT is one of COLLECT_COMMANDS. */
-MUST_CHECK int ctl_gc_command(struct fs_request *request, const char *text);
+[[nodiscard]] int ctl_gc_command(struct fs_request *request, const char *text);
 /* As call_host.collect. -EBUSY a collection is running. */
-MUST_CHECK int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection *run,
-			  struct call *call);
+[[nodiscard]] int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection *run,
+			     struct call *call);
 /* Appends nothing before the first collection. */
-MUST_CHECK int ctl_gc_describe(struct ctl_gc *gc, struct buf *out);
+[[nodiscard]] int ctl_gc_describe(struct ctl_gc *gc, struct buf *out);
 
 /*
  * roots.c serves .ctl/roots: the retained roots, oldest first, as roots/<seq> shows them. Lines are padded to
@@ -66,8 +66,8 @@ int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void 
  */
 
 /* -ENOENT for any other name. */
-MUST_CHECK int ctl_snapshots_lookup(struct fs_request *request, const char *name,
-				    struct entry *ret);
+[[nodiscard]] int ctl_snapshots_lookup(struct fs_request *request, const char *name,
+				       struct entry *ret);
 
 /*
  * bucket.c: the unlisted files through which root and the mount's owner read the bucket. Their names
@@ -83,7 +83,7 @@ struct ctl_bucket {
 };
 
 /* -ENOENT for any other name. */
-MUST_CHECK int ctl_bucket_lookup(struct ctl_bucket *bucket, struct fs_request *request,
-				 const char *name, struct entry *ret);
+[[nodiscard]] int ctl_bucket_lookup(struct ctl_bucket *bucket, struct fs_request *request,
+				    const char *name, struct entry *ret);
 
 #endif

@@ -61,7 +61,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection 
 
 	/* Pages that find no space stay dirty, and need the collection all the more. */
 	if (!run->options.automatic)
-		(void)!view_tree_flush(request->fs);
+		(void)view_tree_flush(request->fs);
 	if (cluster && run->options.compact && !run->options.dry_run)
 		r = cluster->check_compaction(cluster->arg, &err);
 	if (r == 0)

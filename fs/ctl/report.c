@@ -42,7 +42,7 @@ static size_t count_ranges(struct engine *engine, enum engine_damage kind)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {};
 
-	(void)!engine_damage_list(engine, kind, &ranges); /* the next report tries again */
+	(void)engine_damage_list(engine, kind, &ranges); /* the next report tries again */
 	return ranges.count;
 }
 
@@ -102,7 +102,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	ret->stats.bytes_pending += dirty.bytes;
 	ret->stats.errors = fs_errors_total(fs); /* the engine counts only its own */
 	ret->stats.damaged |= view_tree_is_damaged(fs);
-	(void)!view_tree_check_readable(fs, &ret->metadata_error);
+	(void)view_tree_check_readable(fs, &ret->metadata_error);
 	if (options->cloud) {
 		options->cloud->status(options->cloud->arg, &ret->cloud);
 		add_buffered(&ret->cloud, ret->stats.bytes_pending, &dirty);
@@ -113,5 +113,5 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		ret->members.updates = fs->client ? client_count_updates(fs->client) : 0;
 	}
 	if (fs->locks && !tree_may_wait_for_cloud(tree))
-		(void)!locks_check_lost(fs, &ret->lost_locks);
+		(void)locks_check_lost(fs, &ret->lost_locks);
 }

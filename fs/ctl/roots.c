@@ -24,8 +24,8 @@ int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 	return 0;
 }
 
-MUST_CHECK static int print_line(struct fs_request *request, uint64_t seq,
-				 char line[static CTL_ROOTS_LINE_SIZE])
+[[nodiscard]] static int print_line(struct fs_request *request, uint64_t seq,
+				    char line[static CTL_ROOTS_LINE_SIZE])
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
 	struct engine_root root;

@@ -14,16 +14,16 @@
 
 #include "fs/core/view.h"
 
-MUST_CHECK int ctl_run_open(struct fs_request *request, int flags, struct opened *ret);
-MUST_CHECK int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-			    size_t size, uint64_t offset, struct slice *ret);
-MUST_CHECK int ctl_run_write(struct fs_request *request, uint64_t handle, int flags,
-			     const void *data, size_t size, uint64_t offset);
+[[nodiscard]] int ctl_run_open(struct fs_request *request, int flags, struct opened *ret);
+[[nodiscard]] int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			       size_t size, uint64_t offset, struct slice *ret);
+[[nodiscard]] int ctl_run_write(struct fs_request *request, uint64_t handle, int flags,
+				const void *data, size_t size, uint64_t offset);
 void ctl_run_release(struct fs_request *request, uint64_t handle, int flags);
 bool ctl_run_resume(struct fs_request *request, int flags);
 
 /* .ctl/supervisors reads as the clock of the lease, if there is one, and takes the reports of run_order.h. */
-MUST_CHECK int ctl_run_show_clock(struct fs_request *request, struct buf *out);
-MUST_CHECK int ctl_run_hear(struct fs_request *request, const char *text);
+[[nodiscard]] int ctl_run_show_clock(struct fs_request *request, struct buf *out);
+[[nodiscard]] int ctl_run_hear(struct fs_request *request, const char *text);
 
 #endif

@@ -45,7 +45,7 @@ static bool parse_pair(const char *text, uint64_t *ret_first, uint64_t *ret_seco
 }
 
 /* The range is bounded, because an unmount waits for this worker. */
-MUST_CHECK static int repair(struct fs_request *request, const char *text)
+[[nodiscard]] static int repair(struct fs_request *request, const char *text)
 {
 	char name[UUID_TEXT_LENGTH + 1] = "";
 	struct engine_scrubbed found = {};

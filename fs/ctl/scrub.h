@@ -12,9 +12,9 @@
 #include "fs/scrub/scrubber.h"
 
 /* Starts the scrubber for the current role of FS. */
-MUST_CHECK int ctl_scrub_start(struct fs *fs, struct scrubber **ret);
+[[nodiscard]] int ctl_scrub_start(struct fs *fs, struct scrubber **ret);
 struct scrubber *ctl_scrubber_of(const struct fs *fs);
-MUST_CHECK int ctl_scrub_command(struct fs_request *request, const char *text);
+[[nodiscard]] int ctl_scrub_command(struct fs_request *request, const char *text);
 
 /* The running checks of the bucket. */
 struct ctl_checks {
@@ -24,6 +24,6 @@ struct ctl_checks {
 
 struct ctl_checks *ctl_checks_of(const struct fs *fs);
 /* CALL is the argument of COMMAND, and becomes the reply. */
-MUST_CHECK int ctl_scrub_ioctl(struct fs_request *request, unsigned command, void *call);
+[[nodiscard]] int ctl_scrub_ioctl(struct fs_request *request, unsigned command, void *call);
 
 #endif

@@ -209,7 +209,7 @@ int ctl_sync_all(struct fs_request *request)
 }
 
 /* For backups: commits the log even if some file's dirty pages cannot be written. */
-MUST_CHECK static int sync_locally(struct fs_request *request)
+[[nodiscard]] static int sync_locally(struct fs_request *request)
 {
 	engine_history_sync(request->engine);
 	int flushed = view_tree_flush(request->fs);
@@ -425,7 +425,7 @@ static bool is_space(char c)
 }
 
 /* TEXT is what was written, without the white space around it; -EINVAL it cannot be a command. */
-MUST_CHECK static int command_text(const char *from, size_t size, char text[static COMMAND_SIZE])
+[[nodiscard]] static int command_text(const char *from, size_t size, char text[static COMMAND_SIZE])
 {
 	while (size > 0 && is_space(from[size - 1]))
 		size--;

@@ -13,7 +13,7 @@
  * Marks frames that a cancelled thread never returns from. AddressSanitizer would leave their stack
  * poisoned.
  */
-#define CANCELLED_FRAME __attribute__((no_sanitize("address")))
+#define CANCELLED_FRAME [[gnu::no_sanitize("address")]]
 
 struct connection {
 	struct fuse_session *session;
@@ -35,9 +35,9 @@ struct connection {
  * Waits for a request, and returns its size, or 0 after an unmount. -EAGAIN: call again. Allocates
  * REQUEST->mem if that is nullptr. The thread can be cancelled during the wait, and not afterwards.
  */
-MUST_CHECK int connection_receive(const struct connection *connection, struct fuse_buf *request);
+[[nodiscard]] int connection_receive(const struct connection *connection, struct fuse_buf *request);
 
 /* Calls the operation for REQUEST. Fails only if the kernel refuses the reply to INIT. */
-MUST_CHECK int connection_serve(const struct connection *connection, struct fuse_buf *request);
+[[nodiscard]] int connection_serve(const struct connection *connection, struct fuse_buf *request);
 
 #endif

@@ -21,8 +21,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 struct fuse_req;
 
 /*
@@ -56,8 +54,8 @@ struct interrupt_watch_options {
 };
 
 struct interrupt_watch;
-MUST_CHECK int interrupt_watch_new(const struct interrupt_watch_options *options,
-				   struct interrupt_watch **ret);
+[[nodiscard]] int interrupt_watch_new(const struct interrupt_watch_options *options,
+				      struct interrupt_watch **ret);
 void interrupt_watch_free(
 	struct interrupt_watch *watch); /* accepts nullptr; no request may be waiting */
 
@@ -100,10 +98,10 @@ void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, s
  * Returns true if the thread that calls this must answer the request, and false if it was answered with EINTR. WAIT can be
  * freed afterwards.
  */
-MUST_CHECK bool interrupt_take_reply(struct interrupt_wait *wait);
+[[nodiscard]] bool interrupt_take_reply(struct interrupt_wait *wait);
 
 /* As interrupt_take_reply(), but the request goes on. Until it is armed again, no signal answers it. */
-MUST_CHECK bool interrupt_disarm(struct interrupt_wait *wait);
+[[nodiscard]] bool interrupt_disarm(struct interrupt_wait *wait);
 
 static inline bool interrupt_armed(const struct interrupt_wait *wait)
 {

@@ -5,13 +5,11 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 /* The thread group of the thread TID. -ESRCH: it is gone, or not visible from here. */
-MUST_CHECK int process_of_thread(pid_t tid, pid_t *ret);
+[[nodiscard]] int process_of_thread(pid_t tid, pid_t *ret);
 
 /* The ids with which the thread TID accesses files. -ESRCH as above. */
-MUST_CHECK int process_ids(pid_t tid, uid_t *ret_uid, gid_t *ret_gid);
+[[nodiscard]] int process_ids(pid_t tid, uid_t *ret_uid, gid_t *ret_gid);
 
 enum process_fate {
 	PROCESS_LIVES,
@@ -33,7 +31,7 @@ bool process_was_killed(pid_t tid);
  * The device and FUSE node id (otherwise 0) of the working directory of TID. Sends no request.
  * -ESRCH, -EACCES.
  */
-MUST_CHECK int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id);
+[[nodiscard]] int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id);
 
 /*
  * Whether that directory, on DEVICE, is in a detached FUSE mount whose daemon has exited. A

@@ -7,20 +7,18 @@
 #ifndef PROTOFS_FS_FUSE_STANDBY_H
 #define PROTOFS_FS_FUSE_STANDBY_H
 
-#include "base/attr.h"
-
 struct standby;
 
 /* Starts the thread, unarmed. It calls ON_REQUEST, possibly just after standby_disarm(). -errno. */
-MUST_CHECK int standby_start(int device, void (*on_request)(void *arg), void *arg,
-			     struct standby **ret);
+[[nodiscard]] int standby_start(int device, void (*on_request)(void *arg), void *arg,
+				struct standby **ret);
 void standby_stop(struct standby *standby); /* joins the thread; accepts nullptr */
 
 /*
  * Requests one call of ON_REQUEST, as soon as the device has a request or has failed. The caller
  * serializes these two functions, and calls them in turn. -errno.
  */
-MUST_CHECK int standby_arm(struct standby *standby);
+[[nodiscard]] int standby_arm(struct standby *standby);
 void standby_disarm(struct standby *standby);
 
 #endif

@@ -6,15 +6,14 @@
 
 #include <fuse_lowlevel.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /* -ENOTSUP unless the loaded libfuse is 3.10 or a later 3.x. */
-MUST_CHECK int version_check(struct reterr *err);
+[[nodiscard]] int version_check(struct reterr *err);
 /* -ENOTSUP, with a warning in ERR, if the kernel is older than any that is tested. */
-MUST_CHECK int version_check_kernel(struct reterr *err);
+[[nodiscard]] int version_check_kernel(struct reterr *err);
 /* -ENOTSUP: the kernel has no id-mapped FUSE mounts. */
-MUST_CHECK int version_check_idmap(struct reterr *err);
+[[nodiscard]] int version_check_idmap(struct reterr *err);
 
 /* "libfuse 3.14.0" */
 const char *version_text(void);

@@ -19,8 +19,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 /* Above the kernel's max_background, because all background requests may block. */
 enum { WORKERS_THREADS_MAX = 4096 };
 
@@ -57,14 +55,14 @@ struct workers_options {
 	void *arg;
 };
 
-MUST_CHECK int workers_new(const struct workers_options *options, struct workers **ret);
+[[nodiscard]] int workers_new(const struct workers_options *options, struct workers **ret);
 void workers_free(struct workers *workers); /* accepts nullptr */
 
 /*
  * Serves CONNECTION until it is unmounted, its device fails or workers_stop() is called. Operations in
  * progress complete. Returns 0 or -errno.
  */
-MUST_CHECK int workers_run(struct workers *workers, const struct connection *connection);
+[[nodiscard]] int workers_run(struct workers *workers, const struct connection *connection);
 
 /* Async-signal-safe. */
 void workers_stop(struct workers *workers);
@@ -77,7 +75,7 @@ void workers_resume(struct workers *workers);
 /* Whether the run is ending and the current request is idempotent or RESUMABLE. May block for a second. */
 bool workers_can_postpone(bool resumable);
 /* Queues the current request for the next run. It must get no reply now. -ENOMEM. */
-MUST_CHECK int workers_postpone(void);
+[[nodiscard]] int workers_postpone(void);
 
 /* Starts the periodic callback. Never blocks. */
 void workers_poll(struct workers *workers);
@@ -87,7 +85,7 @@ void workers_poll(struct workers *workers);
  * unread request has locked, so workers keep serving until all have returned. False: the pool is
  * stopping; send nothing.
  */
-MUST_CHECK bool workers_notify(struct workers *workers);
+[[nodiscard]] bool workers_notify(struct workers *workers);
 void workers_notified(struct workers *workers);
 
 /* The calling worker stops counting as a listener until its operation returns. */

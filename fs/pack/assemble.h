@@ -23,10 +23,10 @@ uint64_t assemble_length(struct engine *e, const struct uuid *segment);
  * Appends what verifies, and deletes each piece once its bytes are durable. WHY then names the file
  * that is needed next, or the cause of an error. -EEXIST the segment has other bytes.
  */
-MUST_CHECK int assemble(const struct import_target *target, const struct uuid *segment,
-			struct reterr *why);
+[[nodiscard]] int assemble(const struct import_target *target, const struct uuid *segment,
+			   struct reterr *why);
 /* The same, but gives up as lost what is missing or corrupt below LENGTH. */
-MUST_CHECK int assemble_with_loss(const struct import_target *target, const struct uuid *segment,
-				  uint64_t length, struct reterr *why);
+[[nodiscard]] int assemble_with_loss(const struct import_target *target, const struct uuid *segment,
+				     uint64_t length, struct reterr *why);
 
 #endif

@@ -256,7 +256,7 @@ static int examine(struct import *import, const struct import_target *target, st
 		return r == -EINVAL ? 0 : r;
 	while ((missing = find_missing(target->engine, &file))) {
 		/* This names the missing file, and resumes after a crash or a full disk. */
-		(void)!assemble(target, &missing->uuid, &why);
+		(void)assemble(target, &missing->uuid, &why);
 		if (!has_arrived(target->engine, missing))
 			break;
 	}

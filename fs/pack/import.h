@@ -21,21 +21,22 @@
 #include "fs/pack/incoming.h"
 
 /* -EINPROGRESS if the state is INCOMPLETE. Sets ERR on any error. */
-MUST_CHECK int import_check_complete(struct tree *tree, struct reterr *err);
+[[nodiscard]] int import_check_complete(struct tree *tree, struct reterr *err);
 
 struct import;
 /* REPORT receives the reason why the root of a copy was not published. */
-MUST_CHECK int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
-			  struct import **ret);
+[[nodiscard]] int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
+			     struct import **ret);
 void import_free(struct import *import); /* accepts nullptr */
 
 /* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
-MUST_CHECK int import_resume(struct import *import, struct tree *tree, bool writable);
+[[nodiscard]] int import_resume(struct import *import, struct tree *tree, bool writable);
 /* Call before a file or a name is copied in, and refuse that on an error. */
-MUST_CHECK int import_prepare(struct import *import, struct tree *tree);
+[[nodiscard]] int import_prepare(struct import *import, struct tree *tree);
 /* Call after the file NAME was written, renamed or removed. */
-MUST_CHECK int import_changed(struct import *import, const struct import_target *target,
-			      const struct incoming_dir *dir, const char *name, struct reterr *err);
+[[nodiscard]] int import_changed(struct import *import, const struct import_target *target,
+				 const struct incoming_dir *dir, const char *name,
+				 struct reterr *err);
 
 struct import_name {
 	struct engine_pointer atom;
@@ -44,8 +45,8 @@ struct import_name {
 };
 
 /* Call after a copying tool has created, replaced or renamed a name. */
-MUST_CHECK int import_name_added(struct import *import, const struct import_target *target,
-				 const struct import_name *name, struct reterr *err);
+[[nodiscard]] int import_name_added(struct import *import, const struct import_target *target,
+				    const struct import_name *name, struct reterr *err);
 /* What an INCOMPLETE copy lacks; otherwise the code is 0. Never waits. */
 void import_problem(struct import *import, struct reterr *ret);
 
@@ -53,10 +54,10 @@ void import_problem(struct import *import, struct reterr *ret);
  * Completes the newest readable point with lost ranges. -EINVAL no copy is incomplete; -EEXIST only
  * its root is still missing, since the filesystem has its own.
  */
-MUST_CHECK int import_accept_loss(struct import *import, const struct import_target *target,
-				  struct reterr *err);
+[[nodiscard]] int import_accept_loss(struct import *import, const struct import_target *target,
+				     struct reterr *err);
 /* Deletes the incoming files, and keeps what was imported. -EINVAL likewise. */
-MUST_CHECK int import_discard(struct import *import, const struct import_target *target,
-			      struct reterr *err);
+[[nodiscard]] int import_discard(struct import *import, const struct import_target *target,
+				 struct reterr *err);
 
 #endif

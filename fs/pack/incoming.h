@@ -12,31 +12,33 @@
 #define INCOMING_BEGUN "name"
 
 /* These behave like the tree's functions. A directory that does not exist is empty. */
-MUST_CHECK int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const char *name,
-			       struct tree_attr *ret);
-MUST_CHECK int incoming_unlink(struct tree *tree, const struct incoming_dir *dir, const char *name);
-MUST_CHECK int incoming_rename(struct tree *tree, const struct incoming_dir *dir, const char *from,
-			       const char *to, unsigned flags);
+[[nodiscard]] int incoming_lookup(struct tree *tree, const struct incoming_dir *dir,
+				  const char *name, struct tree_attr *ret);
+[[nodiscard]] int incoming_unlink(struct tree *tree, const struct incoming_dir *dir,
+				  const char *name);
+[[nodiscard]] int incoming_rename(struct tree *tree, const struct incoming_dir *dir,
+				  const char *from, const char *to, unsigned flags);
 /* Creates or replaces the empty file NAME. */
-MUST_CHECK int incoming_create(struct tree *tree, const struct incoming_dir *dir, const char *name,
-			       struct tree_attr *ret);
+[[nodiscard]] int incoming_create(struct tree *tree, const struct incoming_dir *dir,
+				  const char *name, struct tree_attr *ret);
 /* Records that NAME has arrived, as an empty file in its place. */
-MUST_CHECK int incoming_note(struct tree *tree, const struct incoming_dir *dir, const char *name);
+[[nodiscard]] int incoming_note(struct tree *tree, const struct incoming_dir *dir,
+				const char *name);
 /* Whether a piece or a point has arrived, even if it is gone again: 1, 0 or -errno. */
-MUST_CHECK int incoming_has_begun(struct tree *tree);
+[[nodiscard]] int incoming_has_begun(struct tree *tree);
 /* The same for DIR. */
-MUST_CHECK int incoming_exists(struct tree *tree, const struct incoming_dir *dir);
+[[nodiscard]] int incoming_exists(struct tree *tree, const struct incoming_dir *dir);
 /* Calls FN for each piece or point, until it fails. FN must not use the tree. */
-MUST_CHECK int incoming_list(struct tree *tree, const struct incoming_dir *dir,
-			     int (*fn)(void *arg, const char *name), void *arg);
+[[nodiscard]] int incoming_list(struct tree *tree, const struct incoming_dir *dir,
+				int (*fn)(void *arg, const char *name), void *arg);
 
 /* The last name of INODE. */
-MUST_CHECK int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
-			       char ret_name[static TREE_NAME_MAX + 1]);
+[[nodiscard]] int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
+				  char ret_name[static TREE_NAME_MAX + 1]);
 /* Borrows TREE. */
 struct copy_files incoming_files(struct tree *tree);
 
 /* Empties TREE_INCOMING. */
-MUST_CHECK int incoming_clear(struct tree *tree);
+[[nodiscard]] int incoming_clear(struct tree *tree);
 
 #endif

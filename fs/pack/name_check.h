@@ -11,7 +11,7 @@
 /* Of the symlink PATH, which is relative to atoms/in, and its TARGET. */
 uint32_t name_checksum(const char *path, struct slice target);
 /* Fills the zeroed RET with the paths of the records in TREE. Like other directories, theirs are not listed. */
-MUST_CHECK int name_check_list(struct tree *tree, struct point_names *ret);
+[[nodiscard]] int name_check_list(struct tree *tree, struct point_names *ret);
 
 enum { NAME_CHECK_TEXT_SIZE = 4 * NESTED_PATH_SIZE };
 
@@ -28,7 +28,7 @@ struct name_check {
 };
 
 /* All of WANTED start as missing. RET needs name_check_done() even after an error. */
-MUST_CHECK int name_check_init(struct name_check *ret, const struct point_names *wanted);
+[[nodiscard]] int name_check_init(struct name_check *ret, const struct point_names *wanted);
 void name_check_done(struct name_check *check); /* accepts a zeroed one */
 
 /* Notes that a name is present. Returns whether it is wanted, as any is if the point only counts. */

@@ -39,26 +39,27 @@ void piece_source_init(struct piece_source *ret, struct engine *e, struct engine
 
 struct piece piece_of_frame(const struct engine_frame *frame);
 /* The index or pack that follows one that ends at FROM. -ENOENT at the end. */
-MUST_CHECK int piece_next(const struct piece_source *source, uint64_t from, struct piece *ret);
+[[nodiscard]] int piece_next(const struct piece_source *source, uint64_t from, struct piece *ret);
 /* Finds the file atoms/ORIGIN/NAME in the first of the HOLDERS of ORIGIN that has it. -ENOENT. */
-MUST_CHECK int piece_find_atom(struct engine *e, const struct engine_holders *holders,
-			       const char *name, struct piece_source *ret_source,
-			       struct piece *ret);
+[[nodiscard]] int piece_find_atom(struct engine *e, const struct engine_holders *holders,
+				  const char *name, struct piece_source *ret_source,
+				  struct piece *ret);
 /* The first or SECOND table of a loose remnant. -ENOENT. */
-MUST_CHECK int piece_of_table(const struct piece_source *source, bool second, struct piece *ret);
+[[nodiscard]] int piece_of_table(const struct piece_source *source, bool second, struct piece *ret);
 /* Finds a table, index or pack, of this or any shorter prefix. -ENOENT. */
-MUST_CHECK int piece_find(const struct piece_source *source, const char *name, struct piece *ret);
+[[nodiscard]] int piece_find(const struct piece_source *source, const char *name,
+			     struct piece *ret);
 char *piece_name(const struct piece *piece, char text[static PACK_NAME_SIZE]);
 
 /* A number below 2^36 that identifies a piece within its segment. -ENOENT. */
 uint64_t piece_key(const struct piece_source *source, const struct piece *piece);
-MUST_CHECK int piece_of_key(const struct piece_source *source, uint64_t key, struct piece *ret);
+[[nodiscard]] int piece_of_key(const struct piece_source *source, uint64_t key, struct piece *ret);
 
 /* Fills the empty RET with the file of an index or pack. */
-MUST_CHECK int piece_render(const struct piece_source *source, const struct piece *piece,
-			    struct buf *ret);
+[[nodiscard]] int piece_render(const struct piece_source *source, const struct piece *piece,
+			       struct buf *ret);
 /* Reads exactly SIZE bytes of the segment. Lost ones read as zeros. */
-MUST_CHECK int piece_read(const struct piece_source *source, void *data, size_t size,
-			  uint64_t offset);
+[[nodiscard]] int piece_read(const struct piece_source *source, void *data, size_t size,
+			     uint64_t offset);
 
 #endif

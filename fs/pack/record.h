@@ -17,24 +17,24 @@ struct import_record {
 };
 
 /* All zero if there is none. */
-MUST_CHECK int import_record_load(struct tree *tree, struct import_record *ret);
+[[nodiscard]] int import_record_load(struct tree *tree, struct import_record *ret);
 /* Durable after the next tree_sync(). */
-MUST_CHECK int import_record_save(struct tree *tree, const struct import_record *record);
+[[nodiscard]] int import_record_save(struct tree *tree, const struct import_record *record);
 
 /*
  * Whether `protofs restore` has lost data, and the operator has not acknowledged that: 1, 0 or
  * -errno. A filesystem need not be portable to have this mark.
  */
-MUST_CHECK int restore_mark_load(struct tree *tree);
+[[nodiscard]] int restore_mark_load(struct tree *tree);
 /* Durable after the next tree_sync(). */
-MUST_CHECK int restore_mark_save(struct tree *tree, bool incomplete);
+[[nodiscard]] int restore_mark_save(struct tree *tree, bool incomplete);
 
 /*
  * The features of format_features_marked() that TREE records. -ENOTSUP it has one of a newer version;
  * restore_mark_load() then fails likewise.
  */
-MUST_CHECK int feature_mark_load(struct tree *tree, uint64_t *ret);
+[[nodiscard]] int feature_mark_load(struct tree *tree, uint64_t *ret);
 /* Adds those of FEATURES that mark a tree. Durable no later than the tree's next change. */
-MUST_CHECK int feature_mark_add(struct tree *tree, uint64_t features);
+[[nodiscard]] int feature_mark_add(struct tree *tree, uint64_t features);
 
 #endif

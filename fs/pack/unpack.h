@@ -42,14 +42,14 @@ struct unpack {
 };
 
 /* Lists the pieces of SEGMENT. RET needs unpack_done() even after an error. */
-MUST_CHECK int unpack_init(struct unpack *ret, const struct copy_files *files,
-			   const struct uuid *segment);
+[[nodiscard]] int unpack_init(struct unpack *ret, const struct copy_files *files,
+			      const struct uuid *segment);
 void unpack_done(struct unpack *u); /* accepts a zeroed one */
 
 /* Finds and verifies the span that has the byte OFFSET. Damage is no error. */
-MUST_CHECK int unpack_seek(struct unpack *u, uint64_t offset);
+[[nodiscard]] int unpack_seek(struct unpack *u, uint64_t offset);
 /* Reads within the span. Bad bytes read as zeros. -EBADMSG the file has changed since the seek. */
-MUST_CHECK int unpack_read(struct unpack *u, void *data, size_t size, uint64_t offset);
+[[nodiscard]] int unpack_read(struct unpack *u, void *data, size_t size, uint64_t offset);
 /*
  * The bad bytes of the span within [FROM, TO). The number of lost ranges is limited: if KNOWN has
  * many, the result includes the header of an atom, so that adjacent ranges merge.
@@ -58,10 +58,10 @@ struct segment_range unpack_loss(const struct unpack *u, uint64_t from, uint64_t
 				 const struct segment_ranges *known);
 /* If the span is an intact atom, calls FN with the file of each atom in its index. */
 typedef int unpack_file_fn(void *arg, const struct incoming_dir *dir, const char *name);
-MUST_CHECK int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg);
+[[nodiscard]] int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg);
 
 /* Fills the zeroed RET from a point file. -EINVAL it is missing, incomplete or corrupt. */
-MUST_CHECK int unpack_point(const struct copy_files *files, uint64_t time_ns,
-			    struct point_file *ret);
+[[nodiscard]] int unpack_point(const struct copy_files *files, uint64_t time_ns,
+			       struct point_file *ret);
 
 #endif

@@ -28,7 +28,7 @@ static bool add_inode(void *arg, const char *, uint64_t inode, uint32_t, uint64_
 	return inodes->error == 0;
 }
 
-MUST_CHECK static int check_acl(struct tree *tree, uint64_t inode, const char *name)
+[[nodiscard]] static int check_acl(struct tree *tree, uint64_t inode, const char *name)
 {
 	CLEANUP(buf_done) struct buf acl = {.max = TREE_XATTR_MAX};
 
@@ -39,7 +39,7 @@ MUST_CHECK static int check_acl(struct tree *tree, uint64_t inode, const char *n
 }
 
 /* -ENOTSUP: INODE, or a file below it, has an ACL. */
-MUST_CHECK static int search(struct tree *tree, uint64_t inode)
+[[nodiscard]] static int search(struct tree *tree, uint64_t inode)
 {
 	struct inodes found = {};
 	struct tree_attr attr;
@@ -61,7 +61,7 @@ MUST_CHECK static int search(struct tree *tree, uint64_t inode)
 }
 
 /* Returns 1 if DIRECTORY is the one at the export's PATH, or lies below it. */
-MUST_CHECK static int is_exported(struct tree *tree, const char *path, uint64_t directory)
+[[nodiscard]] static int is_exported(struct tree *tree, const char *path, uint64_t directory)
 {
 	struct tree_attr exported = {.inode = TREE_TOP};
 	char names[EXPORT_PATH_SIZE], *rest = names;
@@ -77,8 +77,8 @@ MUST_CHECK static int is_exported(struct tree *tree, const char *path, uint64_t 
 	return directory == exported.inode;
 }
 
-MUST_CHECK static int check_move(struct tree *tree, const char *path, uint64_t from,
-				 const char *name, uint64_t to)
+[[nodiscard]] static int check_move(struct tree *tree, const char *path, uint64_t from,
+				    const char *name, uint64_t to)
 {
 	struct tree_attr moved;
 
@@ -93,7 +93,7 @@ MUST_CHECK static int check_move(struct tree *tree, const char *path, uint64_t f
 }
 
 /* A file does not know its directories, so no file of the filesystem gets a new ACL. */
-MUST_CHECK static int check(struct tree *tree, const char *path, const struct update *update)
+[[nodiscard]] static int check(struct tree *tree, const char *path, const struct update *update)
 {
 	if (update->kind == UPDATE_SETXATTR)
 		return acl_is_name(update->name) && update->data.size > ACL_MINIMAL_SIZE ? -ENOTSUP

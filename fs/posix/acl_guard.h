@@ -6,7 +6,6 @@
 #ifndef PROTOFS_FS_POSIX_ACL_GUARD_H
 #define PROTOFS_FS_POSIX_ACL_GUARD_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct fs;
@@ -16,6 +15,6 @@ struct update;
  * Call on the leader, before a change of the tree. -ENOTSUP: UPDATE would set an ACL, or move or link
  * one into the export. -EXDEV: it would move in a directory that is too large to search.
  */
-MUST_CHECK int acl_guard_admit(struct fs *fs, const struct update *update, struct reterr *err);
+[[nodiscard]] int acl_guard_admit(struct fs *fs, const struct update *update, struct reterr *err);
 
 #endif

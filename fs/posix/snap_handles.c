@@ -67,7 +67,7 @@ static void close_idle(struct snap_handles *handles, struct slot *slot)
 {
 	TAILQ_REMOVE(&handles->idle, slot, idle);
 	handles->idle_count--;
-	(void)!tree_close(slot->handle.tree, nullptr); /* nothing was written to it */
+	(void)tree_close(slot->handle.tree, nullptr); /* nothing was written to it */
 	slot->handle.tree = nullptr;
 }
 
@@ -128,8 +128,8 @@ static struct slot *slot_find_snapshot(const struct snap_handles *handles,
 }
 
 /* Finds or adds the slot of SNAPSHOT. */
-MUST_CHECK static int slot_of(struct snap_handles *handles, const struct tree_snapshot *snapshot,
-			      struct slot **ret)
+[[nodiscard]] static int slot_of(struct snap_handles *handles, const struct tree_snapshot *snapshot,
+				 struct slot **ret)
 {
 	*ret = slot_find_snapshot(handles, snapshot);
 	if (*ret)
@@ -149,8 +149,8 @@ MUST_CHECK static int slot_of(struct snap_handles *handles, const struct tree_sn
 	return 0;
 }
 
-MUST_CHECK static int slot_use(struct snap_handles *handles, struct tree *live, struct slot *slot,
-			       struct snap_handle **ret)
+[[nodiscard]] static int slot_use(struct snap_handles *handles, struct tree *live,
+				  struct slot *slot, struct snap_handle **ret)
 {
 	if (!slot->handle.tree) {
 		int r = tree_snapshot_open(live, &slot->handle.snapshot, &slot->handle.tree);
@@ -184,7 +184,7 @@ static bool assign_slot(void *arg, const struct tree_snapshot *snapshot)
 }
 
 /* The first access assigns all slots, oldest first, so that each mount resolves collisions alike. */
-MUST_CHECK static int assign_slots(struct snap_handles *handles, struct tree *live)
+[[nodiscard]] static int assign_slots(struct snap_handles *handles, struct tree *live)
 {
 	struct assignment assignment = {.handles = handles};
 

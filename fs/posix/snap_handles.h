@@ -21,7 +21,7 @@ struct snap_handle {
 	struct tree *tree; /* valid until snap_handle_put() */
 };
 
-MUST_CHECK int snap_handles_new(struct snap_handles **ret);
+[[nodiscard]] int snap_handles_new(struct snap_handles **ret);
 void snap_handles_free(struct snap_handles *handles); /* accepts nullptr */
 /* Closes all trees at the end of a role. The slots stay, so that readers continue in the next. */
 void snap_handles_suspend(struct snap_handles *handles);
@@ -29,16 +29,16 @@ void snap_handles_suspend(struct snap_handles *handles);
 bool snap_handles_are_used(const struct snap_handles *handles);
 
 /* Both take a reference. -ENOSPC: no slot is free. -ESTALE: SLOT has no snapshot. */
-MUST_CHECK int snap_handle_of(struct snap_handles *handles, struct tree *live,
-			      const struct tree_snapshot *snapshot, struct snap_handle **ret);
-MUST_CHECK int snap_handle_of_slot(struct snap_handles *handles, struct tree *live, uint32_t slot,
-				   struct snap_handle **ret);
+[[nodiscard]] int snap_handle_of(struct snap_handles *handles, struct tree *live,
+				 const struct tree_snapshot *snapshot, struct snap_handle **ret);
+[[nodiscard]] int snap_handle_of_slot(struct snap_handles *handles, struct tree *live,
+				      uint32_t slot, struct snap_handle **ret);
 /* Drops it. Returns R, the result of the operation, or -ESTALE if the snapshot has been deleted. */
-MUST_CHECK int snap_handle_put(struct snap_handles *handles, struct tree *live,
-			       struct snap_handle *handle, int r);
+[[nodiscard]] int snap_handle_put(struct snap_handles *handles, struct tree *live,
+				  struct snap_handle *handle, int r);
 
 /* An open file keeps its slot from being reused. -ESTALE. */
-MUST_CHECK int snap_slot_pin(struct snap_handles *handles, uint32_t slot);
+[[nodiscard]] int snap_slot_pin(struct snap_handles *handles, uint32_t slot);
 void snap_slot_unpin(struct snap_handles *handles, uint32_t slot);
 /* Whether a file of SNAPSHOT is open, or was some seconds ago, as between two files of a copy. */
 bool snap_handles_is_read(struct snap_handles *handles, const struct tree_snapshot *snapshot);

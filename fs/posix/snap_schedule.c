@@ -56,7 +56,7 @@ static struct tree *tree_of(const struct snap_schedule *schedule)
 	return fs_state(schedule->fs, FS_MODULE_TREE);
 }
 
-MUST_CHECK static int make(struct tree *tree, bool undo, int64_t now_ms)
+[[nodiscard]] static int make(struct tree *tree, bool undo, int64_t now_ms)
 {
 	char dated[SNAPSHOT_DATED_SIZE], name[SNAPSHOT_DATED_SIZE + sizeof(".-123")];
 	struct tree_snapshot snapshot;
@@ -91,8 +91,8 @@ static bool note_last(void *arg, const struct tree_snapshot *snapshot)
  * Takes a snapshot if one is due. It is durable like any write. An undo snapshot lacks what mmap has
  * not written back, as after a power loss: a database would otherwise lose its page cache.
  */
-MUST_CHECK static int take(const struct snap_schedule *schedule, const struct plan *plan,
-			   int64_t now_ms)
+[[nodiscard]] static int take(const struct snap_schedule *schedule, const struct plan *plan,
+			      int64_t now_ms)
 {
 	struct search search = {.series = plan->policy.undo ? SERIES_UNDO : SERIES_SCHEDULE};
 	const struct tree_snapshot *last = &search.last;
@@ -123,7 +123,7 @@ static int remove_unless_read(void *arg, const struct tree_snapshot *snapshot)
 	return 0;
 }
 
-MUST_CHECK static int thin(struct snap_schedule *schedule, const struct plan *plan)
+[[nodiscard]] static int thin(struct snap_schedule *schedule, const struct plan *plan)
 {
 	return snap_thin(tree_of(schedule), &plan->policy, remove_unless_read, schedule);
 }
@@ -150,8 +150,8 @@ static bool may_write(const struct snap_schedule *schedule, const struct plan *p
 }
 
 /* -EAGAIN: the round should be repeated shortly, and nothing is wrong. */
-MUST_CHECK static int run_round(struct snap_schedule *schedule, const struct plan *plan,
-				int64_t now_ms)
+[[nodiscard]] static int run_round(struct snap_schedule *schedule, const struct plan *plan,
+				   int64_t now_ms)
 {
 	if (!may_write(schedule, plan))
 		return -EAGAIN;
@@ -204,8 +204,8 @@ static void trim(struct snap_schedule *schedule)
 		return;
 	/* The next round reports a failure, and the snapshots still give way to a writer. */
 	if (tree_undo_count_rescues(tree_of(schedule)) >= RESCUES_KEPT + RESCUES_BATCH)
-		(void)!thin(schedule, &schedule->undo);
-	(void)!tree_undo_trim(tree_of(schedule), &schedule->trim_baseline);
+		(void)thin(schedule, &schedule->undo);
+	(void)tree_undo_trim(tree_of(schedule), &schedule->trim_baseline);
 	schedule->trim_at_ms = start_ms + TRIM_MS + TRIM_SHARE * (clock_now_ms() - start_ms);
 }
 
@@ -256,7 +256,7 @@ static uint64_t tick(void *arg)
 	follow(schedule, &schedule->undo);
 	report_losses(schedule);
 	if (!stops) /* the next round retries, and a store that cannot write reports itself */
-		(void)!tree_feed_expire(tree_of(schedule));
+		(void)tree_feed_expire(tree_of(schedule));
 	if (stops)
 		atomic_store(&schedule->stop_wanted, false);
 	return POLL_MS;

@@ -113,8 +113,8 @@ static bool keeps(const struct list *series, size_t at, const struct snap_policy
 				   policy->interval_ms, policy->keep_ms);
 }
 
-MUST_CHECK static int select_series(const struct list *all, enum snap_series series,
-				    struct list *ret)
+[[nodiscard]] static int select_series(const struct list *all, enum snap_series series,
+				       struct list *ret)
 {
 	ret->count = 0;
 	for (size_t i = 0; ret->result == 0 && i < all->count; i++)

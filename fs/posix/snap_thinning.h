@@ -24,8 +24,8 @@ struct snap_policy {
 
 /* Calls REMOVE for each snapshot that POLICY no longer keeps, until that returns an error. */
 typedef int snap_remove_fn(void *arg, const struct tree_snapshot *snapshot);
-MUST_CHECK int snap_thin(struct tree *tree, const struct snap_policy *policy,
-			 snap_remove_fn *remove, void *arg);
+[[nodiscard]] int snap_thin(struct tree *tree, const struct snap_policy *policy,
+			    snap_remove_fn *remove, void *arg);
 
 /*
  * Whether number AT of the COUNT SNAPSHOTS of a periodic series, oldest first, stays. Up to the age

@@ -202,8 +202,8 @@ static void listing_changed(const struct fs_request *request, uint64_t directory
 }
 
 /* FLAGS are those of open(2), or O_EXCL for another call. */
-MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t mode, dev_t device,
-			   const char *target, int flags, struct entry *ret)
+[[nodiscard]] static int make(struct fs_request *request, const char *name, mode_t mode,
+			      dev_t device, const char *target, int flags, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct tree_new wanted = {
@@ -302,8 +302,8 @@ static uint64_t keep(const struct fs_request *request, const struct tree_attr *a
 }
 
 /* Rescues and pins the inode of NAME. If that cannot be found, the removal reports the error. */
-MUST_CHECK static int prepare_removal(struct fs_request *request, uint64_t directory,
-				      const char *name, bool replaced, uint64_t *ret_kept)
+[[nodiscard]] static int prepare_removal(struct fs_request *request, uint64_t directory,
+					 const char *name, bool replaced, uint64_t *ret_kept)
 {
 	struct tree_attr attr;
 
@@ -364,8 +364,8 @@ int tree_node_rmdir(struct fs_request *request, const char *name)
 }
 
 /* Sets RET to the node id of NAME in DIRECTORY if that is a directory, and otherwise to 0. */
-MUST_CHECK static int find_subdirectory(const struct fs_request *request, uint64_t directory,
-					const char *name, uint64_t *ret)
+[[nodiscard]] static int find_subdirectory(const struct fs_request *request, uint64_t directory,
+					   const char *name, uint64_t *ret)
 {
 	struct tree_attr attr;
 

@@ -124,7 +124,7 @@ bool tree_node_is_remote(struct fs_request *request)
 }
 
 /* Clears the set-id bits of node ID before a kind of write for which the kernel does not. */
-MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
+[[nodiscard]] static int drop_setid(struct fs_request *request, uint64_t id)
 {
 	struct tree_attr attr;
 

@@ -12,7 +12,8 @@
 /* Bounds on the work of an open. */
 enum { OPEN_HOLES_MAX = 1024, OPEN_STORED_MAX = 1 << 30 };
 
-MUST_CHECK static int seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
+[[nodiscard]] static int seek(struct fs_request *request, uint64_t offset, int whence,
+			      uint64_t *ret)
 {
 	const int r = buffers_drain(request, inode_of(request->id));
 
@@ -26,8 +27,8 @@ static bool may_be_mapped(struct fs_request *request)
 }
 
 /* Writes back the pages from OFFSET to the next data. RET_END is where that begins, or 0 if nowhere. */
-MUST_CHECK static int write_back_hole(struct fs_request *request, uint64_t offset,
-				      uint64_t *ret_end)
+[[nodiscard]] static int write_back_hole(struct fs_request *request, uint64_t offset,
+					 uint64_t *ret_end)
 {
 	*ret_end = 0;
 	int r = seek(request, offset, SEEK_DATA, ret_end);
@@ -36,7 +37,8 @@ MUST_CHECK static int write_back_hole(struct fs_request *request, uint64_t offse
 	return r;
 }
 
-MUST_CHECK static int seek_mapped_hole(struct fs_request *request, uint64_t offset, uint64_t *ret)
+[[nodiscard]] static int seek_mapped_hole(struct fs_request *request, uint64_t offset,
+					  uint64_t *ret)
 {
 	uint64_t end;
 

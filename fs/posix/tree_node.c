@@ -101,8 +101,8 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	ret->attr.st_gid = request->fs->gid;
 }
 
-MUST_CHECK static int rescue(struct fs_request *request, const struct tree_attr *victim,
-			     enum tree_threat threat)
+[[nodiscard]] static int rescue(struct fs_request *request, const struct tree_attr *victim,
+				enum tree_threat threat)
 {
 	struct tree *tree = tree_of(request);
 	char program[LOAD_NAME_SIZE];

@@ -38,19 +38,19 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
  * Call it before VICTIM loses a name in the inode DIRECTORY. It may take a rescue snapshot. -EINTR: the
  * caller was killed meanwhile, so the kernel has released its locks, and the change must not follow.
  */
-MUST_CHECK int tree_node_rescue(struct fs_request *request, uint64_t directory,
-				const struct tree_attr *victim, enum tree_threat threat);
+[[nodiscard]] int tree_node_rescue(struct fs_request *request, uint64_t directory,
+				   const struct tree_attr *victim, enum tree_threat threat);
 /* Likewise for the file that has NAME, if any; and for that of REQUEST before it gets SIZE. */
-MUST_CHECK int tree_node_rescue_name(struct fs_request *request, uint64_t directory,
-				     const char *name, enum tree_threat threat);
-MUST_CHECK int tree_node_rescue_size(struct fs_request *request, uint64_t size);
+[[nodiscard]] int tree_node_rescue_name(struct fs_request *request, uint64_t directory,
+					const char *name, enum tree_threat threat);
+[[nodiscard]] int tree_node_rescue_size(struct fs_request *request, uint64_t size);
 /* Likewise before a write at offset 0. */
-MUST_CHECK int tree_node_rescue_start(struct fs_request *request);
+[[nodiscard]] int tree_node_rescue_start(struct fs_request *request);
 /* tree_set() for node ID, or its update. */
-MUST_CHECK int tree_node_set(struct fs_request *request, uint64_t id, unsigned set,
-			     struct tree_attr *attr);
+[[nodiscard]] int tree_node_set(struct fs_request *request, uint64_t id, unsigned set,
+				struct tree_attr *attr);
 /* Reads ATTR again if this mount has buffered writes to its file, after sending those. */
-MUST_CHECK int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr);
+[[nodiscard]] int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr);
 /* If R is 0, calls the `changed` hook of each module. Returns R. */
 int tree_node_changed(const struct fs_request *request, int r);
 /*
@@ -60,13 +60,13 @@ int tree_node_changed(const struct fs_request *request, int r);
  */
 void tree_node_note_access(struct fs_request *request, int flags, bool cached);
 /* Pins an open inode, except the top directory, so that reload.c can replace the tree while it is open. */
-MUST_CHECK int tree_node_hold(const struct fs_request *request, uint64_t id, int flags);
+[[nodiscard]] int tree_node_hold(const struct fs_request *request, uint64_t id, int flags);
 /*
  * Reads attributes for a later request_in_group(). That needs the FUSE request, which an interrupt
  * would free, so a wait in here cannot be interrupted.
  */
-MUST_CHECK int tree_node_attr_for_group(struct fs_request *request, uint64_t id,
-					struct tree_attr *ret);
+[[nodiscard]] int tree_node_attr_for_group(struct fs_request *request, uint64_t id,
+					   struct tree_attr *ret);
 
 /* ---- The operations of view_tree, as struct view describes them ------------------------------ */
 
@@ -98,8 +98,8 @@ int tree_node_readlink(struct fs_request *request, struct buf *ret);
 /* tree_file.c */
 int tree_node_open(struct fs_request *request, int flags, struct opened *ret);
 /* The end of an open or a creation that holds the file ID. A failure releases it. */
-MUST_CHECK int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags,
-				     struct opened *opened);
+[[nodiscard]] int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags,
+					struct opened *opened);
 void tree_node_release(struct fs_request *request, uint64_t handle, int flags);
 bool tree_node_resume(struct fs_request *request, int flags);
 int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,

@@ -31,8 +31,8 @@ static const char *program_of(const struct fs_request *request, char ret[static 
 
 /* ---- Names ----------------------------------------------------------------------------------- */
 
-MUST_CHECK static int make(struct fs_request *request, const struct tree_new *wanted,
-			   struct tree_attr *ret)
+[[nodiscard]] static int make(struct fs_request *request, const struct tree_new *wanted,
+			      struct tree_attr *ret)
 {
 	struct update update = {
 		.kind = UPDATE_MAKE,

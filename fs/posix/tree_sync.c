@@ -27,7 +27,7 @@
 
 enum { SYNCFS_WAIT_MAX_S = 10 };
 
-MUST_CHECK static int begin_sync(struct fs_request *request)
+[[nodiscard]] static int begin_sync(struct fs_request *request)
 {
 	/*
 	 * The caller may be syncing changes that this member accepted as leader, and those may be

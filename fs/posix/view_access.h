@@ -16,14 +16,14 @@ mode_t view_access_mode(struct fs_request *request, enum node_fixed id, mode_t m
 /* Whether SETTING is a chmod(2) that view_access_chmod() must handle instead of the node's view. */
 bool view_access_is_chmod(const struct fs_request *request, const struct setting *setting);
 /* Stores MODE durably for the directory of REQUEST. -EROFS on a follower or a read-only mount. */
-MUST_CHECK int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret);
+[[nodiscard]] int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret);
 
 /*
  * Computed nodes ignore the owners, modes and times that chown -R and copying tools set. -EPERM if
  * that would leave a node with the mode SHOWN, below the directory WITHIN (or 0), readable by users
  * whom SETTING excludes.
  */
-MUST_CHECK int view_access_ignore(struct fs_request *request, enum node_fixed within,
-				  const struct setting *setting, mode_t shown);
+[[nodiscard]] int view_access_ignore(struct fs_request *request, enum node_fixed within,
+				     const struct setting *setting, mode_t shown);
 
 #endif

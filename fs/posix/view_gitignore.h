@@ -10,6 +10,6 @@
 extern const struct view view_gitignore;
 
 /* For a NAME that the directory's own view lacks: 1 if RET is now that file, 0, or -errno. */
-MUST_CHECK int gitignore_lookup(struct fs_request *request, const char *name, struct entry *ret);
+[[nodiscard]] int gitignore_lookup(struct fs_request *request, const char *name, struct entry *ret);
 
 #endif

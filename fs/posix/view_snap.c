@@ -42,13 +42,14 @@ static struct tree *live_tree(const struct fs_request *request)
 }
 
 /* Takes the handle of the snapshot that contains the request's node. */
-MUST_CHECK static int handle_get(const struct fs_request *request, struct snap_handle **ret)
+[[nodiscard]] static int handle_get(const struct fs_request *request, struct snap_handle **ret)
 {
 	return snap_handle_of_slot(handles_of(request), live_tree(request),
 				   node_snap_slot(request->id), ret);
 }
 
-MUST_CHECK static int handle_put(const struct fs_request *request, struct snap_handle *snap, int r)
+[[nodiscard]] static int handle_put(const struct fs_request *request, struct snap_handle *snap,
+				    int r)
 {
 	return snap_handle_put(handles_of(request), live_tree(request), snap, r);
 }

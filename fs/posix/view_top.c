@@ -261,7 +261,7 @@ static int views_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	(void)handle;
 	int r = fs_entry_of(request, NODE_COPY, &entry);
 	if (r == 0 && offset == 0)
-		(void)!listing_add(listing, copy_name, &entry, 1);
+		(void)listing_add(listing, copy_name, &entry, 1);
 	return r;
 }
 

@@ -25,10 +25,10 @@ struct tree;
 enum { TOP_POSITIONS = 16 }; /* readdir offsets of reserved names; those of files follow */
 
 /* Returns the fixed node id of NAME in the top directory, 0 if NAME is not reserved, or -errno. */
-MUST_CHECK int top_find(struct fs_request *request, const char *name);
+[[nodiscard]] int top_find(struct fs_request *request, const char *name);
 /* Lists the reserved names after OFFSET. Sets RET_FULL if the reply buffer has filled up. */
-MUST_CHECK int top_list(struct fs_request *request, uint64_t offset, struct listing *listing,
-			bool *ret_full);
+[[nodiscard]] int top_list(struct fs_request *request, uint64_t offset, struct listing *listing,
+			   bool *ret_full);
 /* Call before a name is created in a view, since that can make the reserved names appear. */
 void top_expect_views(struct fs *fs);
 /* Advances the times in the top directory's ENTRY to their appearance. */
@@ -42,7 +42,7 @@ uint64_t top_views_parent(const struct fs *fs);
  * -EEXIST if LAYOUT hides a name in the top directory of TREE. Only a tree that was restored from a
  * store of the other layout can have one.
  */
-MUST_CHECK int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err);
+[[nodiscard]] int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err);
 enum layout top_layout(const struct fs *fs);
 /* Makes the kernel forget where the views were. The rules of fs_invalidate_entry() apply. */
 void top_layout_changed(struct fs *fs);

@@ -216,10 +216,10 @@ static void module_tree_stop(struct fs *fs, void *state)
 {
 	unlinked_drop_all(&fs->unlinked, state); /* other modules may have replaced names since */
 	if (fs->placeholder != state)
-		(void)!tree_close(fs->placeholder, nullptr); /* never modified */
+		(void)tree_close(fs->placeholder, nullptr); /* never modified */
 	fs->placeholder = nullptr;
 	mappings_reset(&fs->mappings);
-	(void)!tree_close(state, nullptr); /* module_tree_finish() has reported any error */
+	(void)tree_close(state, nullptr); /* module_tree_finish() has reported any error */
 }
 
 const struct module module_tree = {

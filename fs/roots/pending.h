@@ -14,22 +14,22 @@ struct root_spec {
 };
 
 /* `<seq>` or `../atoms/<uuid>/<offset>`; -EINVAL anything else. */
-MUST_CHECK int root_spec_parse(const char *target, struct root_spec *ret);
+[[nodiscard]] int root_spec_parse(const char *target, struct root_spec *ret);
 
 /* Opaque, and immutable except for its name. */
 struct pending;
 struct pending_table;
 
-MUST_CHECK int pending_table_new(struct fs *fs, struct pending_table **ret);
+[[nodiscard]] int pending_table_new(struct fs *fs, struct pending_table **ret);
 void pending_table_free(struct pending_table *pending_table); /* accepts nullptr */
 
 /*
  * Creates a link. BASE is the seq of the newest root, or 0. -EEXIST the name is taken; -ENOSPC
  * there are PENDING_MAX links.
  */
-MUST_CHECK int pending_make(struct fs_request *request, struct pending_table *pending_table,
-			    const char *name, const struct root_spec *root_spec, const char *target,
-			    uint64_t base, struct entry *ret);
+[[nodiscard]] int pending_make(struct fs_request *request, struct pending_table *pending_table,
+			       const char *name, const struct root_spec *root_spec,
+			       const char *target, uint64_t base, struct entry *ret);
 
 /* The link called NAME, with a reference that pending_put() gives back; nullptr if there is none. */
 struct pending *pending_get(struct pending_table *pending_table, const char *name);
@@ -42,11 +42,11 @@ uint64_t pending_base(const struct pending *pending);
 void pending_drop(struct pending_table *pending_table, struct pending *pending);
 
 /* Renames PENDING. A link named TO is replaced, or with STAY causes -EEXIST. */
-MUST_CHECK int pending_rename(struct pending_table *pending_table, struct pending *pending,
-			      const char *to, bool stay);
+[[nodiscard]] int pending_rename(struct pending_table *pending_table, struct pending *pending,
+				 const char *to, bool stay);
 
-MUST_CHECK int pending_entry(struct fs_request *request, const struct pending *pending,
-			     struct entry *ret);
+[[nodiscard]] int pending_entry(struct fs_request *request, const struct pending *pending,
+				struct entry *ret);
 void pending_list(struct fs_request *request, struct pending_table *pending_table, uint64_t offset,
 		  struct listing *listing);
 

@@ -36,7 +36,7 @@ uint64_t root_values_id(uint64_t seq)
 	return node_of_root(seq | SEQ_VALUES, true);
 }
 
-MUST_CHECK static int root_of(struct fs_request *request, struct engine_root *ret)
+[[nodiscard]] static int root_of(struct fs_request *request, struct engine_root *ret)
 {
 	uint64_t seq = node_root_seq(request->id) & ~(SEQ_CURRENT | SEQ_VALUES);
 	int r = visible_root_get(request, seq, ret);

@@ -30,7 +30,7 @@ static const char by_time_name[] = "by-time";
 static const char current_values_name[] = "current.d";
 
 /* The entry of `current`, which is never cached. -ENOENT if there is no root. */
-MUST_CHECK static int current_entry(struct fs_request *request, struct entry *ret)
+[[nodiscard]] static int current_entry(struct fs_request *request, struct entry *ret)
 {
 	struct engine_root root;
 	int r = visible_root_current(request, &root);
@@ -41,8 +41,8 @@ MUST_CHECK static int current_entry(struct fs_request *request, struct entry *re
 }
 
 /* `current.d`, `<seq>.d`: links to the values of a root's atom, which are not listed. -ENOENT NAME is none. */
-MUST_CHECK static int values_entry_of(struct fs_request *request, const char *name,
-				      struct entry *ret)
+[[nodiscard]] static int values_entry_of(struct fs_request *request, const char *name,
+					 struct entry *ret)
 {
 	struct engine_root root;
 	uint64_t seq;
@@ -65,8 +65,9 @@ MUST_CHECK static int values_entry_of(struct fs_request *request, const char *na
 /* ---- Publishing ----------------------------------------------------------------------------- */
 
 /* Resolves a link's target to the pointer and payload to publish. */
-MUST_CHECK static int root_spec_resolve(struct fs_request *request,
-					const struct root_spec *root_spec, struct engine_root *ret)
+[[nodiscard]] static int root_spec_resolve(struct fs_request *request,
+					   const struct root_spec *root_spec,
+					   struct engine_root *ret)
 {
 	struct engine_frame frame;
 
@@ -94,8 +95,8 @@ MUST_CHECK static int root_spec_resolve(struct fs_request *request,
 }
 
 /* Compare-and-swap against the root BASE. A conflict is -EBUSY: the kernel retries on -ESTALE. */
-MUST_CHECK static int publish(struct fs_request *request, const struct root_spec *root_spec,
-			      uint64_t base)
+[[nodiscard]] static int publish(struct fs_request *request, const struct root_spec *root_spec,
+				 uint64_t base)
 {
 	struct engine_root wanted, newest = {};
 
@@ -188,7 +189,7 @@ static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 }
 
 /* Returns 0 if a pending link may be called NAME, else -errno. */
-MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
+[[nodiscard]] static int name_allowed(struct fs_request *request, const char *name)
 {
 	struct engine_root root;
 	uint64_t seq;
@@ -234,7 +235,7 @@ static int roots_symlink(struct fs_request *request, const char *name, const cha
 }
 
 /* The error for an attempt to modify NAME, which is not a pending link. */
-MUST_CHECK static int refusal(struct fs_request *request, const char *name)
+[[nodiscard]] static int refusal(struct fs_request *request, const char *name)
 {
 	struct entry entry = {};
 	int r = roots_lookup(request, name, &entry);
@@ -257,8 +258,8 @@ static int roots_unlink(struct fs_request *request, const char *name)
 	return 0;
 }
 
-MUST_CHECK static int rename_pending(struct fs_request *request, struct pending *pending,
-				     const char *to, unsigned flags)
+[[nodiscard]] static int rename_pending(struct fs_request *request, struct pending *pending,
+					const char *to, unsigned flags)
 {
 	struct engine_root root;
 	bool stay = flags & RENAME_NOREPLACE;

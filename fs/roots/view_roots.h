@@ -20,12 +20,12 @@ uint64_t root_values_id(uint64_t seq);
 void roots_set_time(struct fs_request *request, struct stat *attr);
 
 /* ID is that of ROOT's file or of a link: by time, roots/current, roots/<seq>.d. */
-MUST_CHECK int root_entry(struct fs_request *request, uint64_t id, const struct engine_root *root,
-			  struct entry *ret);
+[[nodiscard]] int root_entry(struct fs_request *request, uint64_t id,
+			     const struct engine_root *root, struct entry *ret);
 
 /* Lists the roots after seq AFTER, named as in roots/ or by-time/, at readdir offset seq + BASE. */
-MUST_CHECK int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t base,
-			 struct listing *listing, bool *ret_full);
+[[nodiscard]] int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t base,
+			    struct listing *listing, bool *ret_full);
 
 /* prune.c: drops old roots of a mounted store, for .ctl/prune. */
 
@@ -33,8 +33,8 @@ MUST_CHECK int root_list(struct fs_request *request, bool by_time, uint64_t afte
  * TEXT is the seq of the oldest root to keep, or "keep N". The newest root is always kept. -EINVAL
  * for other text or a future seq. Call request_block() first.
  */
-MUST_CHECK int root_prune(struct fs_request *request, const char *text);
+[[nodiscard]] int root_prune(struct fs_request *request, const char *text);
 /* As engine_root_prune(), and drops the roots' names from the kernel's cache. */
-MUST_CHECK int root_prune_before(struct fs_request *request, uint64_t keep_from);
+[[nodiscard]] int root_prune_before(struct fs_request *request, uint64_t keep_from);
 
 #endif

@@ -33,8 +33,8 @@ struct scrub_record {
  * an error. -ENOENT; -EBADMSG.
  */
 int scrub_record_load(const char *store, struct scrub_record *ret);
-MUST_CHECK int scrub_record_save(const char *store, const struct scrub_record *record,
-				 struct reterr *err);
+[[nodiscard]] int scrub_record_save(const char *store, const struct scrub_record *record,
+				    struct reterr *err);
 
 /* Enters a run of `protofs scrub` on E that has just ended. */
 void scrub_record_command(struct scrub_record *record, struct engine *e, uint64_t verified,

@@ -85,7 +85,7 @@ static uint64_t due_ns(const struct scrubber *scrubber, const struct scrub_recor
 	return since_ns > now_ns + interval_ns ? now_ns : since_ns + interval_ns;
 }
 
-MUST_CHECK static int save(struct scrubber *scrubber, struct reterr *err)
+[[nodiscard]] static int save(struct scrubber *scrubber, struct reterr *err)
 {
 	mutex_lock(&scrubber->saving);
 	const struct scrub_record record = record_now(scrubber);
@@ -148,8 +148,8 @@ void scrub_step(struct engine *e, struct scrub_step *step)
 	range->to = MIN(range->to, MAX(end, step->found.end));
 	if (step->result == 0 && step->found.corrupt > 0 &&
 	    engine_damage_find(e, ENGINE_DAMAGE_CORRUPT, range, &bad))
-		(void)!engine_read(e, segment, &byte, 1, bad.from, ENGINE_READ_DISK, &got,
-				   &step->why);
+		(void)engine_read(e, segment, &byte, 1, bad.from, ENGINE_READ_DISK, &got,
+				  &step->why);
 }
 
 /* These two return false if the step should be repeated later. */
@@ -258,7 +258,7 @@ static uint64_t advance(struct scrubber *scrubber, struct scrub_pass pass, bool 
 	scrubber->record.pass = pass;
 	mutex_unlock(&scrubber->lock);
 	if (began_ms - scrubber->saved_ms >= MINUTE_MS) {
-		(void)!save(scrubber, nullptr); /* the end of the pass reports a lasting failure */
+		(void)save(scrubber, nullptr); /* the end of the pass reports a lasting failure */
 		scrubber->saved_ms = began_ms;
 	}
 	if (!done)
@@ -448,7 +448,7 @@ void scrubber_stop(struct scrubber *scrubber)
 		return;
 	do_share(scrubber);
 	if (record_now(scrubber).pass.phase != SCRUB_IDLE)
-		(void)!save(scrubber, nullptr); /* otherwise the next mount repeats some steps */
+		(void)save(scrubber, nullptr); /* otherwise the next mount repeats some steps */
 }
 
 void scrubber_free(struct scrubber *scrubber)

@@ -26,14 +26,14 @@ struct scrubber_options {
 	void *arg;
 };
 
-MUST_CHECK int scrubber_new(const struct scrubber_options *options, struct scrubber **ret);
+[[nodiscard]] int scrubber_new(const struct scrubber_options *options, struct scrubber **ret);
 /* Does no I/O. */
 void scrubber_status(struct scrubber *scrubber, struct scrub_status *ret);
 /* The properties have changed. Without this call, the scrubber notices within a minute. */
 void scrubber_wake(struct scrubber *scrubber);
 /* Stores the result of `protofs scrub`, which postpones the next pass. -EROFS. */
-MUST_CHECK int scrubber_note_command(struct scrubber *scrubber, uint64_t verified,
-				     uint64_t repaired, struct reterr *err);
+[[nodiscard]] int scrubber_note_command(struct scrubber *scrubber, uint64_t verified,
+					uint64_t repaired, struct reterr *err);
 
 /* Finishes the current step, and saves the position. Idempotent. */
 void scrubber_stop(struct scrubber *scrubber);

@@ -12,7 +12,7 @@
 #include "fs/space/space.h"
 
 /* Redirects REQUEST to TREE_SPACE until leave(). */
-MUST_CHECK static int enter(struct fs_request *request)
+[[nodiscard]] static int enter(struct fs_request *request)
 {
 	int r = space_import_check(request);
 	if (r == 0)
@@ -20,7 +20,7 @@ MUST_CHECK static int enter(struct fs_request *request)
 	return r;
 }
 
-MUST_CHECK static int enter_to_change(struct fs_request *request)
+[[nodiscard]] static int enter_to_change(struct fs_request *request)
 {
 	int r = request_check_leader(request);
 	return r < 0 ? r : enter(request);
@@ -85,7 +85,7 @@ int space_file_read(struct fs_request *request, const char *name, void *data, si
 	return r < 0 ? r : tree_read(tree, attr.inode, data, size, 0, ret);
 }
 
-MUST_CHECK static int fill(struct tree *tree, uint64_t inode, space_read_fn *read, void *arg)
+[[nodiscard]] static int fill(struct tree *tree, uint64_t inode, space_read_fn *read, void *arg)
 {
 	enum { PIECE = 256 << 10 };
 	void *data = malloc(PIECE);

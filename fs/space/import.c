@@ -58,9 +58,9 @@ static void report_unreadable(struct import *import, struct engine_segment *segm
  * Decodes the frame at OFFSET. Returns 1 for a record, with the offset of its content in
  * RET_CONTENT; 0 for another format; -ENOENT if no frame begins there; or a read error.
  */
-MUST_CHECK static int read_change(struct import *import, struct engine_segment *segment,
-				  uint64_t offset, struct small_file_change *ret,
-				  uint64_t *ret_content, struct reterr *err)
+[[nodiscard]] static int read_change(struct import *import, struct engine_segment *segment,
+				     uint64_t offset, struct small_file_change *ret,
+				     uint64_t *ret_content, struct reterr *err)
 {
 	struct engine *e = import->space->engine;
 	struct engine_frame frame;
@@ -89,8 +89,8 @@ MUST_CHECK static int read_change(struct import *import, struct engine_segment *
 }
 
 /* Replays SEGMENT or, if FIRST is not nullptr, only finds the seq of its first readable record. */
-MUST_CHECK static int read_segment(struct import *import, struct engine_segment *segment,
-				   uint64_t *first)
+[[nodiscard]] static int read_segment(struct import *import, struct engine_segment *segment,
+				      uint64_t *first)
 {
 	struct engine_frame frames[FRAME_BATCH];
 	struct small_file_change change;
@@ -127,7 +127,7 @@ MUST_CHECK static int read_segment(struct import *import, struct engine_segment 
 /* ---- Segments -------------------------------------------------------------------------------- */
 
 /* Adds SEGMENT to the sources if it may hold records of auxiliary files. */
-MUST_CHECK static int consider(struct import *import, struct engine_segment *segment)
+[[nodiscard]] static int consider(struct import *import, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
 	struct small_file_change change;
@@ -141,7 +141,7 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 	if (info.class == ENGINE_CLASS_RESTORED &&
 	    (r == 0 || (r == -ENOENT && !engine_is_own(segment)))) {
 		/* Spares later mounts this read. It fails harmlessly on a read-only store. */
-		(void)!engine_segment_fileless(import->space->engine, segment, nullptr);
+		(void)engine_segment_fileless(import->space->engine, segment, nullptr);
 		return 0;
 	}
 	struct source source = {.segment = segment, .first_seq = UINT64_MAX};
@@ -160,7 +160,7 @@ static int source_compare(const void *a, const void *b)
 	return left->first_seq < right->first_seq ? -1 : left->first_seq > right->first_seq;
 }
 
-MUST_CHECK static int read_all(struct import *import)
+[[nodiscard]] static int read_all(struct import *import)
 {
 	struct engine *e = import->space->engine;
 	struct engine_segment *segment = nullptr;
@@ -191,7 +191,7 @@ MUST_CHECK static int read_all(struct import *import)
 /* ---- The import ------------------------------------------------------------------------------ */
 
 /* Creates the files of the table in the tree. */
-MUST_CHECK static int adopt(const struct import *import)
+[[nodiscard]] static int adopt(const struct import *import)
 {
 	const struct fs *fs = import->space->fs;
 	const struct small_list *list = &import->table.files;
@@ -218,7 +218,7 @@ MUST_CHECK static int adopt(const struct import *import)
 }
 
 /* ACCEPTS: unreadable records are discarded. */
-MUST_CHECK static int run(struct import *import, bool accepts, struct reterr *err)
+[[nodiscard]] static int run(struct import *import, bool accepts, struct reterr *err)
 {
 	import->payload = malloc(SMALL_FILE_PAYLOAD_MAX);
 	int r = import->payload ? read_all(import) : -ENOMEM;
@@ -235,7 +235,7 @@ MUST_CHECK static int run(struct import *import, bool accepts, struct reterr *er
 		     : 0;
 }
 
-MUST_CHECK static int run_for_mount(struct space *space, bool accepts, struct reterr *err)
+[[nodiscard]] static int run_for_mount(struct space *space, bool accepts, struct reterr *err)
 {
 	struct import import = {.space = space, .tree = space_tree(space)};
 

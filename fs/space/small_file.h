@@ -21,7 +21,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
@@ -50,8 +49,8 @@ struct small_file_change {
 };
 
 /* -EBADMSG, with ERR saying what is wrong. */
-MUST_CHECK int small_file_decode(struct slice payload, struct small_file_change *ret,
-				 struct reterr *err);
+[[nodiscard]] int small_file_decode(struct slice payload, struct small_file_change *ret,
+				    struct reterr *err);
 
 /* Whether NAME has 1 to SMALL_FILE_NAME_MAX bytes and no '/', and is neither "." nor "..". */
 bool small_file_name_ok(const char *name, size_t length);

@@ -44,8 +44,9 @@ struct small_table {
  * Applies a change. Its content begins at CONTENT of SEGMENT. A change of a file that does not exist has no effect.
  * -ENOMEM.
  */
-MUST_CHECK int small_table_apply(struct small_table *table, const struct small_file_change *change,
-				 struct engine_segment *segment, uint64_t content);
+[[nodiscard]] int small_table_apply(struct small_table *table,
+				    const struct small_file_change *change,
+				    struct engine_segment *segment, uint64_t content);
 
 void small_table_done(struct small_table *table);
 

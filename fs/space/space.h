@@ -112,11 +112,11 @@ static inline struct tree *space_tree(const struct space *space)
 extern const struct view view_space_segment;
 void space_segment_entry(struct fs_request *request, const struct engine_segment_info *info,
 			 struct entry *ret);
-MUST_CHECK int space_segment_lookup(struct fs_request *request, const struct uuid *uuid,
-				    struct entry *ret);
-MUST_CHECK int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
-				    struct entry *ret, struct opened *ret_opened);
-MUST_CHECK int space_segment_unlink(struct fs_request *request, const struct uuid *uuid);
+[[nodiscard]] int space_segment_lookup(struct fs_request *request, const struct uuid *uuid,
+				       struct entry *ret);
+[[nodiscard]] int space_segment_create(struct fs_request *request, const struct uuid *uuid,
+				       int flags, struct entry *ret, struct opened *ret_opened);
+[[nodiscard]] int space_segment_unlink(struct fs_request *request, const struct uuid *uuid);
 /* Drops a removed segment from the kernel's caches, except for its name in space/. May block. */
 void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *info);
 /* Whether space/ lists the segment. */
@@ -124,18 +124,18 @@ bool space_segment_is_listed(const struct engine_segment_info *info);
 
 /* ---- root.c ---------------------------------------------------------------------------------- */
 /* Returns the file of the newest root, with a reference. -ENOENT if there is no root. */
-MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **ret);
+[[nodiscard]] int space_root_file(struct fs_request *request, struct space_text **ret);
 /*
  * Publishes the pointer in TEXT. FILE, if not nullptr, holds TEXT and becomes space_root. LIKE_CLIENT: it had a
  * temporary name of ProtoBase.
  */
-MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
-				  struct space_text *file, bool like_client);
+[[nodiscard]] int space_root_publish(struct fs_request *request, struct slice text,
+				     struct space_text *file, bool like_client);
 /* Sets user.protofs.swap_root, as fs/core/files/xattr.h describes it. -ENOLCK the root is another. */
-MUST_CHECK int space_root_swap(struct fs_request *request, struct slice value);
+[[nodiscard]] int space_root_swap(struct fs_request *request, struct slice value);
 
 /* The getxattr of the directory: user.protofs.root, as fs/core/files/xattr.h describes it. */
-MUST_CHECK int space_getxattr(struct fs_request *request, const char *name, struct buf *ret);
+[[nodiscard]] int space_getxattr(struct fs_request *request, const char *name, struct buf *ret);
 
 /* Whether the kernel may cache the name space_root, because only its own requests change it. */
 bool space_root_is_settled(const struct fs_request *request);
@@ -151,9 +151,9 @@ void space_root_changed(const struct fs_request *request);
 bool space_holds_root(const struct fs_request *request);
 
 /* FILE has extended attributes only while it is space_root. */
-MUST_CHECK int space_root_getxattr(struct fs_request *request, struct space_text *file,
-				   const char *name, struct buf *ret);
-MUST_CHECK int space_root_listxattr(struct space_text *file, struct buf *ret);
+[[nodiscard]] int space_root_getxattr(struct fs_request *request, struct space_text *file,
+				      const char *name, struct buf *ret);
+[[nodiscard]] int space_root_listxattr(struct space_text *file, struct buf *ret);
 
 /* ---- lock.c ---------------------------------------------------------------------------------- */
 extern const struct view view_space_lock;
@@ -163,8 +163,8 @@ void space_lock_set_removed(struct space *space, bool removed);
 
 /* ---- draft.c --------------------------------------------------------------------------------- */
 /* Opens space_root for writing. BEFORE is the current root, or nullptr. */
-MUST_CHECK int space_draft_open(struct fs_request *request, struct space_text *before, int flags,
-				struct opened *ret);
+[[nodiscard]] int space_draft_open(struct fs_request *request, struct space_text *before, int flags,
+				   struct opened *ret);
 /* Serves such descriptors. The handle is the draft, and never 0. */
 extern const struct view view_space_draft;
 
@@ -176,13 +176,13 @@ void space_held_begin(struct fs_request *request, const struct engine_pointer *p
 void space_held_closing(struct fs_request *request, const struct uuid *segment);
 void space_held_closed(struct space *space, const struct uuid *segment);
 /* The dangling root if the caller may see it, else -ENOENT. May call request_block(). */
-MUST_CHECK int space_held_root(struct fs_request *request, struct engine_root *ret);
-MUST_CHECK int space_held_start(struct space *space);
+[[nodiscard]] int space_held_root(struct fs_request *request, struct engine_root *ret);
+[[nodiscard]] int space_held_start(struct space *space);
 void space_held_stop(struct space *space); /* also if it was never started */
 
 /* ---- rename.c -------------------------------------------------------------------------------- */
-MUST_CHECK int space_names_rename(struct fs_request *request, const char *from, const char *to,
-				  unsigned flags);
+[[nodiscard]] int space_names_rename(struct fs_request *request, const char *from, const char *to,
+				     unsigned flags);
 
 /* ---- copying.c ------------------------------------------------------------------------------- */
 /* Registers NAME and returns true if it is rsync's temporary name for the segment RET. */
@@ -194,7 +194,7 @@ void space_copying_end(struct space *space, const char *name);
 /* ---- text.c ---------------------------------------------------------------------------------- */
 extern const struct view view_space_text;
 /* Creates an unnamed text. The caller holds its only reference. */
-MUST_CHECK int space_text_new(struct space *space, uint32_t mode, struct space_text **ret);
+[[nodiscard]] int space_text_new(struct space *space, uint32_t mode, struct space_text **ret);
 /* Drops a reference. Accepts nullptr. */
 void space_text_put(struct space *space, struct space_text *text);
 /* The text called NAME, with a reference, or nullptr. */
@@ -206,37 +206,38 @@ void space_text_entry(const struct fs_request *request, struct space_text *text,
 /* Reads up to SIZE bytes at OFFSET, and returns their number. */
 size_t space_text_read(struct space_text *text, void *data, size_t size, uint64_t offset);
 
-MUST_CHECK int space_text_create(struct fs_request *request, const char *name, mode_t mode,
-				 struct entry *ret, struct opened *ret_opened);
+[[nodiscard]] int space_text_create(struct fs_request *request, const char *name, mode_t mode,
+				    struct entry *ret, struct opened *ret_opened);
 /* Copies the auxiliary file NAME into an unnamed text. The caller puts RET, also after an error. */
-MUST_CHECK int space_text_copy_file(struct fs_request *request, const char *name,
-				    struct space_text **ret);
+[[nodiscard]] int space_text_copy_file(struct fs_request *request, const char *name,
+				       struct space_text **ret);
 /* Rename between a text and an auxiliary file by copying. Open descriptors keep the old file. */
-MUST_CHECK int space_text_to_file(struct fs_request *request, const char *from, const char *to);
-MUST_CHECK int space_text_of_file(struct fs_request *request, const char *from, const char *to);
-MUST_CHECK int space_text_unlink(struct space *space, const char *name);
-MUST_CHECK int space_text_rename(struct space *space, const char *from, const char *to,
-				 unsigned flags);
+[[nodiscard]] int space_text_to_file(struct fs_request *request, const char *from, const char *to);
+[[nodiscard]] int space_text_of_file(struct fs_request *request, const char *from, const char *to);
+[[nodiscard]] int space_text_unlink(struct space *space, const char *name);
+[[nodiscard]] int space_text_rename(struct space *space, const char *from, const char *to,
+				    unsigned flags);
 
 /* ---- files.c: auxiliary files by name; -EIO until they are imported -------------------------- */
-MUST_CHECK int space_file_lookup(struct fs_request *request, const char *name, struct entry *ret);
-MUST_CHECK int space_file_create(struct fs_request *request, const char *name, mode_t mode,
-				 int flags, struct entry *ret, struct opened *ret_opened);
-MUST_CHECK int space_file_unlink(struct fs_request *request, const char *name);
-MUST_CHECK int space_file_rename(struct fs_request *request, const char *from, const char *to,
-				 unsigned flags);
+[[nodiscard]] int space_file_lookup(struct fs_request *request, const char *name,
+				    struct entry *ret);
+[[nodiscard]] int space_file_create(struct fs_request *request, const char *name, mode_t mode,
+				    int flags, struct entry *ret, struct opened *ret_opened);
+[[nodiscard]] int space_file_unlink(struct fs_request *request, const char *name);
+[[nodiscard]] int space_file_rename(struct fs_request *request, const char *from, const char *to,
+				    unsigned flags);
 /* Reads up to the first SIZE bytes of the file. */
-MUST_CHECK int space_file_read(struct fs_request *request, const char *name, void *data,
-			       size_t size, size_t *ret);
+[[nodiscard]] int space_file_read(struct fs_request *request, const char *name, void *data,
+				  size_t size, size_t *ret);
 /* Reads like tree_read(). */
 typedef int space_read_fn(void *arg, void *data, size_t size, uint64_t offset, size_t *ret);
 /* Atomically creates or replaces NAME, with the mode and time of ATTR and the bytes from READ. */
-MUST_CHECK int space_file_put(struct fs_request *request, const char *name,
-			      const struct tree_attr *attr, space_read_fn *read, void *arg);
+[[nodiscard]] int space_file_put(struct fs_request *request, const char *name,
+				 const struct tree_attr *attr, space_read_fn *read, void *arg);
 /* Positions are above SPACE_FILES_BEGIN. */
 #define SPACE_FILES_BEGIN ((uint64_t)1 << 60)
-MUST_CHECK int space_file_list(struct fs_request *request, uint64_t offset,
-			       struct listing *listing);
+[[nodiscard]] int space_file_list(struct fs_request *request, uint64_t offset,
+				  struct listing *listing);
 
 /* Records a modification of an auxiliary file or of its name. */
 void space_note_change(const struct fs_request *request);
@@ -246,22 +247,22 @@ bool space_is_committed(const struct fs_request *request);
  * Makes all auxiliary files durable, as is required before a root is published. Unless
  * space_is_committed(), call request_block_unrepeatable() or request_block() first.
  */
-MUST_CHECK int space_commit_files(struct fs_request *request);
+[[nodiscard]] int space_commit_files(struct fs_request *request);
 
 /* ---- import.c -------------------------------------------------------------------------------- */
 /*
  * Runs at mount time, and under space.importing while the remote is unreachable. Reports read
  * errors.
  */
-MUST_CHECK int space_import(struct space *space, struct reterr *err);
+[[nodiscard]] int space_import(struct space *space, struct reterr *err);
 /* Whether the import still waits for the remote. */
 bool space_is_unreachable(const struct space *space);
 /* -EIO if the import is incomplete, and the loss has not been accepted. */
-MUST_CHECK int space_import_check(struct fs_request *request);
+[[nodiscard]] int space_import_check(struct fs_request *request);
 /*
  * Discards the unreadable records. -EINVAL nothing is lost; -ETIMEDOUT the remote is unreachable,
  * and may have them.
  */
-MUST_CHECK int space_accept_loss(struct fs_request *request);
+[[nodiscard]] int space_accept_loss(struct fs_request *request);
 
 #endif

@@ -275,7 +275,7 @@ int space_text_of_file(struct fs_request *request, const char *from, const char 
 		return r;
 	r = space_text_copy_file(request, from, &text);
 	if (r == 0) {
-		(void)!space_text_unlink(space, to); /* usually absent */
+		(void)space_text_unlink(space, to); /* usually absent */
 		mutex_lock(&space->lock);
 		r = link_text(space, text, to, &request->err);
 		mutex_unlock(&space->lock);

@@ -11,8 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct engine;
 struct engine_stage;
 
@@ -33,18 +31,19 @@ struct blob {
 /* Whether bytes up to END fit in memory, which is allocated if necessary. Otherwise they spill. */
 bool blob_reserve_memory(struct blob *blob, uint64_t end);
 /* A gap before OFFSET reads as zeros. */
-MUST_CHECK int blob_write(struct blob *blob, const void *data, size_t size, uint64_t offset);
+[[nodiscard]] int blob_write(struct blob *blob, const void *data, size_t size, uint64_t offset);
 /* Fewer than SIZE bytes only at the end. */
-MUST_CHECK int blob_read(struct blob *blob, void *data, size_t size, uint64_t offset, size_t *ret);
+[[nodiscard]] int blob_read(struct blob *blob, void *data, size_t size, uint64_t offset,
+			    size_t *ret);
 /* Exactly SIZE bytes of the struct blob ARG, or -EIO. An engine_source_fn. */
-MUST_CHECK int blob_source(void *arg, void *data, size_t size, uint64_t offset);
-MUST_CHECK int blob_truncate(struct blob *blob, uint64_t size);
+[[nodiscard]] int blob_source(void *arg, void *data, size_t size, uint64_t offset);
+[[nodiscard]] int blob_truncate(struct blob *blob, uint64_t size);
 
 /* Spills the content to a stage, which the blob still owns. */
-MUST_CHECK int blob_to_stage(struct blob *blob, struct engine_stage **ret);
+[[nodiscard]] int blob_to_stage(struct blob *blob, struct engine_stage **ret);
 
 /* Moves a stage into memory, so that ENGINE can be replaced. -EFBIG: it exceeds *BUDGET, which it lowers. */
-MUST_CHECK int blob_park(struct blob *blob, uint64_t *budget);
+[[nodiscard]] int blob_park(struct blob *blob, uint64_t *budget);
 
 /* Empties the blob, and frees its memory and stage. */
 void blob_done(struct blob *blob);

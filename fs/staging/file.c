@@ -251,7 +251,8 @@ int staging_file_getattr(struct fs_request *request, const uint64_t *handle, str
 	return 0;
 }
 
-MUST_CHECK static int resize(struct fs_request *request, struct staging_file *file, uint64_t size)
+[[nodiscard]] static int resize(struct fs_request *request, struct staging_file *file,
+				uint64_t size)
 {
 	if (size == 0)
 		move_copy(file, STAGING_COPY_ABORTED, STAGING_COPY_REOPENED);

@@ -44,8 +44,8 @@ struct node *staging_take_out(struct staging *dir, struct staging_name *name);
 void staging_unref(struct staging *dir);
 
 /* Prepares an existing file for an open with FLAGS. */
-MUST_CHECK int staging_file_reopen(struct fs_request *request, struct staging_file *file,
-				   int flags);
+[[nodiscard]] int staging_file_reopen(struct fs_request *request, struct staging_file *file,
+				      int flags);
 /* Counts a new descriptor, and fills in RET. */
 void staging_file_opened(struct fs_request *request, struct staging_file *file, int flags,
 			 struct opened *ret);

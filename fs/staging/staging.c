@@ -318,7 +318,7 @@ int staging_setattr(struct fs_request *request, const uint64_t *handle,
 }
 
 /* Any close may replace the node of a name, so entries are not cached. */
-MUST_CHECK static int entry_of(struct fs_request *request, struct node *node, struct entry *ret)
+[[nodiscard]] static int entry_of(struct fs_request *request, struct node *node, struct entry *ret)
 {
 	int r = fs_entry_of(request, node->id, ret);
 	ret->entry_timeout = FS_NEVER;
@@ -410,8 +410,8 @@ int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset
 }
 
 /* Links FILE as TEXT. If that name exists, RET is its node, with a reference. */
-MUST_CHECK static int enter(struct staging *dir, const char *text, struct staging_file *file,
-			    struct node **ret)
+[[nodiscard]] static int enter(struct staging *dir, const char *text, struct staging_file *file,
+			       struct node **ret)
 {
 	struct staging_name *name = calloc(1, sizeof(*name));
 	if (!name)
@@ -446,8 +446,8 @@ MUST_CHECK static int enter(struct staging *dir, const char *text, struct stagin
 }
 
 /* open(2) of a name that another process made since the kernel looked. mknod(2) opens nothing: RET_OPENED is nullptr. */
-MUST_CHECK static int open_existing(struct fs_request *request, struct node *node, int flags,
-				    struct entry *ret, struct opened *ret_opened)
+[[nodiscard]] static int open_existing(struct fs_request *request, struct node *node, int flags,
+				       struct entry *ret, struct opened *ret_opened)
 {
 	if (!ret_opened || flags & O_EXCL || node->view != dir_of(request)->options.file)
 		return -EEXIST;

@@ -132,8 +132,8 @@ struct staging_options {
 };
 
 /* Creates the directory and adds it to the mount. -ENOMEM. */
-MUST_CHECK int staging_new(struct fs *fs, const struct staging_options *options,
-			   struct staging **ret);
+[[nodiscard]] int staging_new(struct fs *fs, const struct staging_options *options,
+			      struct staging **ret);
 /* Adds it to the mount again, in a later role. */
 void staging_resume(struct staging *dir);
 /* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts nullptr. */
@@ -181,7 +181,7 @@ bool staging_file_abort_if_killed(const struct fs_request *request);
 /* Call in WRITE, before it blocks, if a process that has survived the killed writer may complete the file. */
 void staging_file_resume(struct staging_file *file);
 /* Returns 0, or why the content is incomplete. WHY can be nullptr. The caller holds content_lock. */
-MUST_CHECK int staging_file_check_whole(const struct staging_file *file, struct reterr *why);
+[[nodiscard]] int staging_file_check_whole(const struct staging_file *file, struct reterr *why);
 /* What stat(2) shows of it. */
 void staging_file_attr(struct staging_file *file, struct stat *ret);
 /* Whether the file's name still leads to the file: it was not unlinked, and did not become something else. */
@@ -190,8 +190,8 @@ bool staging_file_shown(struct staging_file *file);
 unsigned staging_file_writers(struct staging_file *file);
 bool staging_file_is_synchronous(struct staging_file *file);
 /* A file without a name, with one reference. -ENOMEM, -ENOSPC too many nodes. */
-MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
-				struct staging_file **ret);
+[[nodiscard]] int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
+				   struct staging_file **ret);
 /* Counts a descriptor with O_RDONLY, and returns FILE. */
 struct staging_file *staging_file_hold(struct staging_file *file);
 bool staging_file_is_open(struct staging_file *file);
@@ -203,15 +203,15 @@ void staging_file_release(struct staging_file *file, int flags);
 enum { STAGING_NAME_SIZE = NAME_KEY_SIZE }; /* in atoms/in, a name is a key */
 
 /* The file's name; -ENOENT it has none. */
-MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STAGING_NAME_SIZE]);
+[[nodiscard]] int staging_file_name(struct staging_file *file, char name[static STAGING_NAME_SIZE]);
 
 /*
  * Points the name of FILE at NODE, and takes over the reference to NODE. Returns false, leaving the
  * reference with the caller, if FILE has no name.
  */
-MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
+[[nodiscard]] bool staging_replace(struct staging_file *file, struct node *node);
 /* The same for NAME. Returns false if NAME is absent, or its file has not been converted. */
-MUST_CHECK bool staging_replace_result(struct staging *dir, const char *name, struct node *node);
+[[nodiscard]] bool staging_replace_result(struct staging *dir, const char *name, struct node *node);
 
 /* Returns the node of NAME with a new reference, or nullptr if it is absent or hidden. */
 struct node *staging_find(struct staging *dir, const char *name);
@@ -230,7 +230,7 @@ size_t staging_count_done(struct staging *dir);
  * If more than DONE_MAX names are converted, removes the oldest that is not open, and copies it to
  * RET. Returns whether a name was removed.
  */
-MUST_CHECK bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]);
+[[nodiscard]] bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]);
 
 /* Returns the first named file for which MATCH returns true, or nullptr. Only at the unmount, since it takes no reference. */
 struct staging_file *staging_any_file(struct staging *dir,
@@ -254,6 +254,6 @@ void staging_follow_rename(struct staging *dir, const char *from, const char *to
 
 /* Calls FN without locks for each name that is shown, oldest first, and returns its first error. */
 typedef int staging_name_fn(void *arg, const char *name, struct node *node);
-MUST_CHECK int staging_each(struct staging *dir, staging_name_fn *fn, void *arg);
+[[nodiscard]] int staging_each(struct staging *dir, staging_name_fn *fn, void *arg);
 
 #endif

@@ -85,7 +85,7 @@ static uint64_t covered(struct fs_request *request, const struct engine_segment_
 	if (info->durable > 0 || info->length == 0 || !segment)
 		return info->durable;
 	request_block(request);
-	(void)!engine_sync_here(request->engine, nullptr); /* a failure is reported to writers */
+	(void)engine_sync_here(request->engine, nullptr); /* a failure is reported to writers */
 	engine_segment_info(request->engine, segment, &now);
 	return now.durable;
 }

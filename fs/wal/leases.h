@@ -33,7 +33,8 @@ struct leases_options {
 };
 
 struct leases;
-MUST_CHECK int leases_new(struct fs *fs, const struct leases_options *options, struct leases **ret);
+[[nodiscard]] int leases_new(struct fs *fs, const struct leases_options *options,
+			     struct leases **ret);
 /* Ends all leases, after the last request. Idempotent. */
 void leases_finish(struct leases *leases);
 void leases_free(struct leases *leases); /* accepts nullptr */
@@ -53,16 +54,17 @@ void leases_set_time(struct leases *leases, struct fs_request *request, struct e
  * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
  * LISTING may be nullptr.
  */
-MUST_CHECK int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-				 const struct point_names *names, struct listing *listing);
+[[nodiscard]] int leases_list_point(struct leases *leases, struct fs_request *request,
+				    uint64_t lease, const struct point_names *names,
+				    struct listing *listing);
 /*
  * Returns the node id of the leased point with this time, or 0. While the directory's time is
  * unchanged, its last point is leased again if necessary, since a tool need not list it again.
  */
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns);
 /* Fills the zeroed RET with the point of NODE. -ESTALE it is no longer pinned. */
-MUST_CHECK int leases_describe(struct leases *leases, const struct node *node,
-			       struct point_file *ret);
+[[nodiscard]] int leases_describe(struct leases *leases, const struct node *node,
+				  struct point_file *ret);
 /* Finds the first segment above AFTER in the point of LEASE. False if LEASE does not exist. */
 bool leases_next(struct leases *leases, uint64_t lease, uint32_t after,
 		 struct engine_segment **ret);

@@ -13,7 +13,7 @@ extern const struct view view_wal_file;
 
 /* checksums.c serves wal/<uuid>.sum: the checksums of a segment's durable bytes, as of the open. */
 
-MUST_CHECK int wal_checksums_new(struct wal_checksums **ret);
+[[nodiscard]] int wal_checksums_new(struct wal_checksums **ret);
 void wal_checksums_free(struct wal_checksums *sums); /* accepts nullptr; none is open */
 
 /* Attributes of the .sum of a segment; ENTRY's id is set. */

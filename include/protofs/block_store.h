@@ -32,11 +32,9 @@
 #define PROTOFS_BLOCK_STORE_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/reterr.h"
 
@@ -222,7 +220,7 @@ struct block_store_ops {
 
 	void (*free)(struct block_store *store);
 
-	/* This header is installed: new methods go last, and may be nullptr. */
+	/* The following methods may be nullptr. */
 
 	/* Optional. Asks once whether a put would be permitted, and stores nothing. -EACCES; -ENOSPC. */
 	int (*check_write)(struct block_store *store, struct reterr *err);
@@ -251,37 +249,38 @@ struct block_store {
 };
 
 /* Wrappers of the methods. */
-MUST_CHECK static inline int block_store_put(struct block_store *store, const char *key,
-					     const void *data, size_t size, uint64_t first_frame,
-					     struct reterr *err)
+[[nodiscard]] static inline int block_store_put(struct block_store *store, const char *key,
+						const void *data, size_t size, uint64_t first_frame,
+						struct reterr *err)
 {
 	return store->ops->put(store, key, data, size, first_frame, err);
 }
 
-MUST_CHECK static inline int block_store_replace(struct block_store *store, const char *key,
-						 const void *data, size_t size, struct reterr *err)
+[[nodiscard]] static inline int block_store_replace(struct block_store *store, const char *key,
+						    const void *data, size_t size,
+						    struct reterr *err)
 {
 	return store->ops->replace(store, key, data, size, err);
 }
 
-MUST_CHECK static inline int block_store_get(struct block_store *store, const char *key, void *data,
-					     size_t size_max, struct block_head *ret,
-					     struct reterr *err)
+[[nodiscard]] static inline int block_store_get(struct block_store *store, const char *key,
+						void *data, size_t size_max, struct block_head *ret,
+						struct reterr *err)
 {
 	return store->ops->get(store, key, data, size_max, ret, err);
 }
 
-MUST_CHECK static inline int block_store_get_range(struct block_store *store, const char *key,
-						   void *data, size_t size, uint64_t offset,
-						   size_t *ret, struct reterr *err)
+[[nodiscard]] static inline int block_store_get_range(struct block_store *store, const char *key,
+						      void *data, size_t size, uint64_t offset,
+						      size_t *ret, struct reterr *err)
 {
 	return store->ops->get_range(store, key, data, size, offset, ret, err);
 }
 
-MUST_CHECK static inline int block_store_get_chunks(struct block_store *store, const char *key,
-						    void *data, size_t size, uint64_t offset,
-						    size_t *ret, struct chunk_sums *ret_sums,
-						    struct reterr *err)
+[[nodiscard]] static inline int block_store_get_chunks(struct block_store *store, const char *key,
+						       void *data, size_t size, uint64_t offset,
+						       size_t *ret, struct chunk_sums *ret_sums,
+						       struct reterr *err)
 {
 	*ret_sums = (struct chunk_sums){};
 	return store->ops->get_chunks
@@ -289,28 +288,28 @@ MUST_CHECK static inline int block_store_get_chunks(struct block_store *store, c
 		       : block_store_get_range(store, key, data, size, offset, ret, err);
 }
 
-MUST_CHECK static inline int block_store_head(struct block_store *store, const char *key,
-					      struct block_head *ret, struct reterr *err)
+[[nodiscard]] static inline int block_store_head(struct block_store *store, const char *key,
+						 struct block_head *ret, struct reterr *err)
 {
 	return store->ops->head(store, key, ret, err);
 }
 
-MUST_CHECK static inline int block_store_list(struct block_store *store, const char *prefix,
-					      const char *after, block_store_list_fn *fn, void *arg,
-					      struct reterr *err)
+[[nodiscard]] static inline int block_store_list(struct block_store *store, const char *prefix,
+						 const char *after, block_store_list_fn *fn,
+						 void *arg, struct reterr *err)
 {
 	return store->ops->list(store, prefix, after, fn, arg, err);
 }
 
-MUST_CHECK static inline int block_store_delete(struct block_store *store, const char *key,
-						struct reterr *err)
+[[nodiscard]] static inline int block_store_delete(struct block_store *store, const char *key,
+						   struct reterr *err)
 {
 	return store->ops->delete (store, key, err);
 }
 
-MUST_CHECK static inline int block_store_delete_all(struct block_store *store,
-						    const char *const *keys, size_t count,
-						    struct reterr *err)
+[[nodiscard]] static inline int block_store_delete_all(struct block_store *store,
+						       const char *const *keys, size_t count,
+						       struct reterr *err)
 {
 	int r = store->ops->delete_all ? store->ops->delete_all(store, keys, count, err)
 				       : -EOPNOTSUPP;
@@ -322,19 +321,21 @@ MUST_CHECK static inline int block_store_delete_all(struct block_store *store,
 	return r;
 }
 
-MUST_CHECK static inline int block_store_check_write(struct block_store *store, struct reterr *err)
+[[nodiscard]] static inline int block_store_check_write(struct block_store *store,
+							struct reterr *err)
 {
 	return store->ops->check_write ? store->ops->check_write(store, err) : 0;
 }
 
-MUST_CHECK static inline int block_store_has_foreign(struct block_store *store, struct reterr *err)
+[[nodiscard]] static inline int block_store_has_foreign(struct block_store *store,
+							struct reterr *err)
 {
 	return store->ops->has_foreign ? store->ops->has_foreign(store, err) : 0;
 }
 
-MUST_CHECK static inline int block_store_inspect(struct block_store *store,
-						 enum block_question question, int64_t *ret,
-						 struct reterr *err)
+[[nodiscard]] static inline int block_store_inspect(struct block_store *store,
+						    enum block_question question, int64_t *ret,
+						    struct reterr *err)
 {
 	return store->ops->inspect ? store->ops->inspect(store, question, ret, err) : -ENOSYS;
 }

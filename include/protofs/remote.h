@@ -7,11 +7,9 @@
 #ifndef PROTOFS_REMOTE_H
 #define PROTOFS_REMOTE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 

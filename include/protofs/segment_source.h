@@ -11,11 +11,9 @@
 #define PROTOFS_SEGMENT_SOURCE_H
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/reterr.h"
 #include "base/segment_ranges.h"
@@ -261,8 +259,9 @@ struct segment_source {
  * -ESTALE  *CURSOR is 0 or too old. It is advanced, and the caller visits all segments with NEXT.
  * Any other error leaves the cursor unchanged.
  */
-MUST_CHECK static inline int segment_source_changes(struct segment_source *source, uint64_t *cursor,
-						    segment_source_change_fn *fn, void *arg)
+[[nodiscard]] static inline int segment_source_changes(struct segment_source *source,
+						       uint64_t *cursor,
+						       segment_source_change_fn *fn, void *arg)
 {
 	return source->ops->changes ? source->ops->changes(source, cursor, fn, arg) : -ESTALE;
 }

@@ -72,27 +72,28 @@ bool programs_have_run(const struct programs *programs);
 /* Whether a program of an earlier role or daemon still exists. */
 bool programs_is_fenced(struct programs *programs);
 /* -EROFS if programs_is_fenced(), and ERR says why. */
-MUST_CHECK int programs_check_fence(struct programs *programs, struct reterr *err);
+[[nodiscard]] int programs_check_fence(struct programs *programs, struct reterr *err);
 
 /* Whether the mount leads with a quorum, and is neither fenced nor stopping. */
 bool programs_host_leads(struct programs *programs);
 /* Whether programs_host_leads(), and the lease allows a start. */
 bool programs_may_start(struct programs *programs);
 /* Registers a program, and sets RET to its nonzero ticket. -EAGAIN unless one may start. */
-MUST_CHECK int programs_add(struct programs *programs, uint64_t *ret);
+[[nodiscard]] int programs_add(struct programs *programs, uint64_t *ret);
 void programs_remove(struct programs *programs, uint64_t ticket);
 /* What the supervisor of TICKET has to do: RUN_ORDER_RUN, RUN_ORDER_STOP or RUN_ORDER_KILL. */
 enum run_order programs_order(struct programs *programs, uint64_t ticket);
 
 /* Answers a supervisor's REQUEST for the FUSE DEVICE. -ERR_TOO_MANY_COMMANDS: there are RUN_COMMANDS_MAX; or as tripwire_send(). */
-MUST_CHECK int programs_add_tripwire(struct programs *programs, struct slice request, int device);
+[[nodiscard]] int programs_add_tripwire(struct programs *programs, struct slice request,
+					int device);
 /* Kills the programs that have a tripwire. */
 void programs_trip(struct programs *programs);
 /* Call before replying with the errno ERROR. */
 void programs_before_error(struct programs *programs, int error);
 
 /* Takes a supervisor's REPORT on its command or its export. Errors as run_table_hear(). */
-MUST_CHECK int programs_hear(struct programs *programs, const char *report);
+[[nodiscard]] int programs_hear(struct programs *programs, const char *report);
 void programs_export(struct programs *programs, struct export_status *ret);
 
 #endif

@@ -18,8 +18,6 @@
 #include <pwd.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
-
 /* Exit statuses, as a shell reports them. */
 enum { REAPER_CANNOT_EXECUTE = 127, REAPER_SIGNALLED = 128 /* plus the signal */ };
 
@@ -38,12 +36,12 @@ struct reaper_command {
  * Starts COMMAND in a new session. It inherits the descriptors that lack FD_CLOEXEC. RET is the
  * reaper. -errno of fork(2).
  */
-MUST_CHECK int reaper_start(const struct reaper_command *command, pid_t *ret);
+[[nodiscard]] int reaper_start(const struct reaper_command *command, pid_t *ret);
 
 /* Sends the signal NUMBER to the command. SIGKILL goes to all of its descendants too. */
 void reaper_signal(pid_t reaper, int number);
 
 /* Whether the command and all its descendants have ended. RET_STATUS is then its exit status. */
-MUST_CHECK bool reaper_collect(pid_t reaper, int *ret_status);
+[[nodiscard]] bool reaper_collect(pid_t reaper, int *ret_status);
 
 #endif

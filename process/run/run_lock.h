@@ -11,15 +11,13 @@
 #ifndef PROTOFS_PROCESS_RUN_RUN_LOCK_H
 #define PROTOFS_PROCESS_RUN_RUN_LOCK_H
 
-#include "base/attr.h"
-
 /* Opens the directory that contains MOUNTPOINT. Returns the descriptor, or -errno. */
-MUST_CHECK int run_lock_open_directory(const char *mountpoint);
+[[nodiscard]] int run_lock_open_directory(const char *mountpoint);
 
 /* Returns the descriptor that holds the lock, or -errno. */
-MUST_CHECK int run_lock_take(const char *mountpoint);
+[[nodiscard]] int run_lock_take(const char *mountpoint);
 
 /* 1 if any process holds the lock, 0 if none does, or -errno. */
-MUST_CHECK int run_lock_is_held(const char *mountpoint);
+[[nodiscard]] int run_lock_is_held(const char *mountpoint);
 
 #endif

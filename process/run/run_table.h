@@ -25,7 +25,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/lock.h"
 #include "base/reterr.h"
 #include "process/run/run_order.h"
@@ -71,7 +70,7 @@ void run_table_set_programs(struct run_table *table, unsigned count);
 bool run_table_has_programs(struct run_table *table);
 
 /* REPORT is "EVENT:NAME". -EINVAL; -ENOSPC: RUN_COMMANDS_MAX other supervisors are present. */
-MUST_CHECK int run_table_hear(struct run_table *table, const char *report, uint64_t now_ms);
+[[nodiscard]] int run_table_hear(struct run_table *table, const char *report, uint64_t now_ms);
 
 void run_table_offer(struct run_table *table, uint64_t now_ms, char ret[static RUN_OFFER_SIZE]);
 /* A leader calls this periodically. Returns a bit for each of the OFFERS that it should hand over to. */

@@ -117,7 +117,7 @@ static void send_report(const char *mountpoint, const char *line)
 		return;
 	CLEANUP(fd_close) int fd = open_control(mountpoint, ".ctl/supervisors", O_WRONLY);
 	if (fd >= 0)
-		(void)!fd_write(fd, line, strlen(line));
+		(void)fd_write(fd, line, strlen(line));
 }
 
 static enum supervisor_phase phase_of(const struct supervisor *self)

@@ -5,8 +5,6 @@
 #include <pwd.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 enum supervisor_phase {
 	SUPERVISOR_STANDBY, /* the command is not meant to run here */
 	SUPERVISOR_RUNNING,
@@ -38,6 +36,6 @@ struct supervisor_options {
  * Returns the exit code after SIGTERM, SIGINT or SIGQUIT, or once the command has finished by
  * itself. Logs each change of state. The process must have one thread.
  */
-MUST_CHECK int supervisor_run(const struct supervisor_options *options);
+[[nodiscard]] int supervisor_run(const struct supervisor_options *options);
 
 #endif

@@ -17,20 +17,19 @@
 #ifndef PROTOFS_PROCESS_RUN_TRIPWIRE_H
 #define PROTOFS_PROCESS_RUN_TRIPWIRE_H
 
-#include "base/attr.h"
 #include "base/slice.h"
 
 /*
  * Asks through ORDERS, an open .ctl/run, and returns the trigger. The process must have one thread.
  * -EHOSTUNREACH: the daemon cannot reach either socket; -EPROTO: it is too old; or the write's error.
  */
-MUST_CHECK int tripwire_request(int orders, const char *mountpoint);
+[[nodiscard]] int tripwire_request(int orders, const char *mountpoint);
 /* Aims TRIGGER at the process group that the caller leads. -EPIPE: its peer is closed already. */
-MUST_CHECK int tripwire_arm(int trigger);
+[[nodiscard]] int tripwire_arm(int trigger);
 
 bool tripwire_is_request(struct slice written);
 /* Answers REQUEST without blocking, and returns the anchor. -EINVAL; -EHOSTUNREACH. */
-MUST_CHECK int tripwire_send(struct slice request, const char *mountpoint, int fuse);
+[[nodiscard]] int tripwire_send(struct slice request, const char *mountpoint, int fuse);
 
 /* Whether the peer of END is closed. */
 bool tripwire_is_cut(int end);

@@ -14,12 +14,12 @@ struct store_journal {
 };
 
 /* As journal_new(). */
-MUST_CHECK int store_journal_init(struct store_journal *self, struct disk *disk,
-				  const struct uuid *store, bool read_only);
+[[nodiscard]] int store_journal_init(struct store_journal *self, struct disk *disk,
+				     const struct uuid *store, bool read_only);
 void store_journal_done(struct store_journal *self); /* accepts a zeroed one */
 
 /* As upload_load_position(), for any store whose uploader is not running. */
-MUST_CHECK int store_journal_position(struct disk *disk, struct attach_store *store,
-				      struct reterr *err);
+[[nodiscard]] int store_journal_position(struct disk *disk, struct attach_store *store,
+					 struct reterr *err);
 
 #endif

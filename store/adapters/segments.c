@@ -397,7 +397,7 @@ static size_t sealed_parts(struct engine *e, struct engine_part *parts, size_t c
 	if (n == count || 2 * bytes >= engine_disk_evictable(e))
 		return n;
 	/* What cannot be sealed now is reported by the engine. */
-	(void)!engine_seal_large(e, nullptr);
+	(void)engine_seal_large(e, nullptr);
 	return engine_parts(e, parts, count);
 }
 

@@ -33,8 +33,8 @@ bool store_segments_is_metadata(const struct engine_segment_info *info);
 struct engine_copied store_segments_copied(const struct source_segment *segment);
 
 /* Converts ROOT for the engine. -EBADMSG its payload is too large. */
-MUST_CHECK int store_segments_root(const struct source_root *root, struct engine_root *ret,
-				   struct reterr *err);
+[[nodiscard]] int store_segments_root(const struct source_root *root, struct engine_root *ret,
+				      struct reterr *err);
 
 struct engine_part;
 struct source_part store_segments_describe_part(const struct engine_part *part);

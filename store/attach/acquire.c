@@ -49,7 +49,7 @@ int acquire_replace_refilled(const struct acquire *how, struct reterr *err)
 	const int r = store_begin(how->path, how->settings, STORE_FOR_DISK, err, &store);
 	if (r < 0)
 		return r;
-	(void)!store_attach_claim(&store, 0, &bucket, &decision, nullptr);
+	(void)store_attach_claim(&store, 0, &bucket, &decision, nullptr);
 	return is_refilled(decision) ? acquire_replace(how, ACQUIRE_REFILLED, err) : 0;
 }
 

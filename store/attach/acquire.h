@@ -50,36 +50,36 @@ struct acquire {
  * bucket, and returns 1 if the second, step 3 -> 2, is needed. Either may replace the store.
  * -ERR_BUCKET_HELD another store holds the bucket; -EBADMSG the holder is DAMAGED; as attach_explain().
  */
-MUST_CHECK int acquire_decide(const struct acquire *how, struct reterr *err);
-MUST_CHECK int acquire_put_claim(const struct acquire *how, struct reterr *err);
+[[nodiscard]] int acquire_decide(const struct acquire *how, struct reterr *err);
+[[nodiscard]] int acquire_put_claim(const struct acquire *how, struct reterr *err);
 /* Before a clone takes over: replaces it if its bucket was refilled. acquire_open() judges all else. */
-MUST_CHECK int acquire_replace_refilled(const struct acquire *how, struct reterr *err);
+[[nodiscard]] int acquire_replace_refilled(const struct acquire *how, struct reterr *err);
 
 /*
  * Takes the remaining steps, opens STORE, and starts its uploader. With ATTACH_WRITE
  * the role stays, and nothing waits for the bucket. A take-over that finds itself fenced is read-only.
  */
-MUST_CHECK int acquire_open(struct store *store, const struct acquire *how,
-			    const struct engine_options *options, struct reterr *err);
+[[nodiscard]] int acquire_open(struct store *store, const struct acquire *how,
+			       const struct engine_options *options, struct reterr *err);
 
 /*
  * All steps of a claim for a locked store, in one attempt that may be repeated. It never creates a
  * filesystem or replaces the store: -ESTALE only a mount can claim.
  */
-MUST_CHECK int acquire_locked(struct store *store, struct reterr *err);
+[[nodiscard]] int acquire_locked(struct store *store, struct reterr *err);
 
 /* Uploads the first manifest of the new store at PATH, so that the next machine finds the bucket taken. */
-MUST_CHECK int acquire_new_bucket(const char *path, struct reterr *err);
+[[nodiscard]] int acquire_new_bucket(const char *path, struct reterr *err);
 
 /*
  * For a leader whose uploader has started. If it takes over or back, waits for its claim and returns 1.
  * Otherwise returns 0 at once. WAIT and the errors are those of store_cloud_claim().
  */
-MUST_CHECK int acquire_for_leader(const struct store *store, bool (*wait)(uint64_t ms),
-				  struct reterr *err);
+[[nodiscard]] int acquire_for_leader(const struct store *store, bool (*wait)(uint64_t ms),
+				     struct reterr *err);
 
 /* Returns 1 if STORE is standalone and was cloned, so that a take-over may begin or continue there. */
-MUST_CHECK int acquire_can_continue(const struct store *store, struct reterr *err);
+[[nodiscard]] int acquire_can_continue(const struct store *store, struct reterr *err);
 
 /* Explains that no_create forbids a claim of an empty bucket. Returns -ENOENT. */
 int acquire_refuse_creation(struct reterr *err);
@@ -99,8 +99,8 @@ enum acquire_cause {
  * Puts a new clone in the store's place, and keeps the store as PATH.deposed-TIME unless it has no data.
  * A store that takes back and lacks nothing stays as it is, with its unsent changes.
  */
-MUST_CHECK int acquire_replace(const struct acquire *how, enum acquire_cause cause,
-			       struct reterr *err);
+[[nodiscard]] int acquire_replace(const struct acquire *how, enum acquire_cause cause,
+				  struct reterr *err);
 
 /* ---- wake.c ---- */
 
@@ -116,11 +116,11 @@ enum acquire_scope {
  * unfinished repair did, and the caller ends with release_locked(). Returns 0 if another store has written
  * since, or if the bucket is beyond SCOPE.
  */
-MUST_CHECK int acquire_for_repair(struct store *store, enum acquire_scope scope,
-				  struct reterr *err);
+[[nodiscard]] int acquire_for_repair(struct store *store, enum acquire_scope scope,
+				     struct reterr *err);
 /* Makes a store whose repair has claimed the bucket, but has not finished, an ordinary owner. */
-MUST_CHECK int acquire_after_repair(struct store *store, const struct acquire *how,
-				    struct reterr *err);
+[[nodiscard]] int acquire_after_repair(struct store *store, const struct acquire *how,
+				       struct reterr *err);
 
 /* ---- corrupt_end.c ---- */
 
@@ -129,7 +129,7 @@ MUST_CHECK int acquire_after_repair(struct store *store, const struct acquire *h
  * REMOTE to lost+found/. -EROFS they follow another store's; -ERR_BUCKET_EMPTY no manifest is valid, which only
  * ACQUIRE_EMPTY accepts.
  */
-MUST_CHECK int acquire_clear_corrupt_end(const struct store *store, struct block_store *remote,
-					 enum acquire_scope scope, struct reterr *err);
+[[nodiscard]] int acquire_clear_corrupt_end(const struct store *store, struct block_store *remote,
+					    enum acquire_scope scope, struct reterr *err);
 
 #endif

@@ -101,8 +101,8 @@ void store_attach_survey(const struct settings *settings, const struct attach_st
 {
 	struct periodic *timer = nullptr;
 
-	(void)!periodic_start("survey", warn_of_silence, settings->cloud,
-			      (timeout_s(settings) + 1) * UINT64_C(1000), &timer);
+	(void)periodic_start("survey", warn_of_silence, settings->cloud,
+			     (timeout_s(settings) + 1) * UINT64_C(1000), &timer);
 	(void)survey(settings, store, false, ret, nullptr);
 	periodic_stop(&timer);
 }
@@ -566,7 +566,7 @@ int store_attach_identify(const struct store *store, struct block_store *remote,
 	if (description.role == STORE_MEMBER || description.role == STORE_LOCAL)
 		return attach_identify(remote, &self, refusals, err);
 	/* A position can only prove a relation, so the check is stricter without it. */
-	(void)!store_attach_position(store, &self.position, nullptr);
+	(void)store_attach_position(store, &self.position, nullptr);
 	r = lineage_load_intact(store->path, &self.lineage, err);
 	return r < 0 ? r : attach_identify(remote, &self, refusals, err);
 }
@@ -616,7 +616,7 @@ bool store_attach_is_own_state(const struct store *store, const struct restore_p
 	struct attach_store owner;
 	struct cloud_position shown;
 
-	(void)!store_attach_journal(store, &owner, nullptr); /* a damaged one has no position */
+	(void)store_attach_journal(store, &owner, nullptr); /* a damaged one has no position */
 	const uint64_t written = owner.position.n;
 	if (point->manifest < written)
 		return false;

@@ -13,8 +13,8 @@ struct store_description;
  * For a machine without a store: returns VERDICT_CREATE or VERDICT_CLONE, else as attach_explain().
  * ENCRYPTS tells whether a new filesystem would be encrypted. Writes nothing.
  */
-MUST_CHECK int store_attach_new(const struct settings *settings, enum attach_intent intent,
-				bool encrypts, struct reterr *err);
+[[nodiscard]] int store_attach_new(const struct settings *settings, enum attach_intent intent,
+				   bool encrypts, struct reterr *err);
 
 /* Logs a warning if the URL lies in the prefix of a filesystem, as if it named a subdirectory. */
 void store_attach_warn_of_outer(const struct settings *settings);
@@ -22,9 +22,9 @@ void store_attach_warn_of_outer(const struct settings *settings);
 void store_attach_warn_of_foreign(const struct settings *settings);
 
 /* Checks that the server has the conditional writes that a claim needs. -ENOTSUP it does not. */
-MUST_CHECK int store_attach_check_server(struct block_store *remote, struct reterr *err);
+[[nodiscard]] int store_attach_check_server(struct block_store *remote, struct reterr *err);
 /* Likewise, before a store is created or changed. Other failures are left to the claim, which tests again. */
-MUST_CHECK int store_attach_precheck_server(const struct settings *settings, struct reterr *err);
+[[nodiscard]] int store_attach_precheck_server(const struct settings *settings, struct reterr *err);
 /* Explains and returns that -ENOTSUP. */
 int store_attach_refuse_server(struct reterr *err);
 
@@ -32,7 +32,7 @@ int store_attach_refuse_server(struct reterr *err);
 void store_attach_survey(const struct settings *settings, const struct attach_store *store,
 			 struct attach_bucket *ret);
 /* Fails if a writer cannot read that bucket. Retries for as long as an upload does. */
-MUST_CHECK int store_attach_reach(const struct settings *settings, struct reterr *err);
+[[nodiscard]] int store_attach_reach(const struct settings *settings, struct reterr *err);
 
 enum store_attach_purpose {
 	STORE_ATTACH_INIT,
@@ -67,23 +67,23 @@ bool store_attach_is_behind(const char *path, bool clones);
  */
 bool store_attach_claims_always(struct settings *settings, bool waits);
 /* For a write without an uploader: -EROFS if that holds, or its journal has a fence. The open reports all else. */
-MUST_CHECK int store_attach_refuse_deposed(const char *path, struct reterr *err);
+[[nodiscard]] int store_attach_refuse_deposed(const char *path, struct reterr *err);
 
 /*
  * Decides for ATTACH_CLAIM. CLAIM_FROM is as in struct attach_store. Returns
  * as attach_explain(), and always sets RET. Writes nothing.
  */
-MUST_CHECK int store_attach_claim(const struct store *store, uint64_t claim_from,
-				  struct attach_bucket *ret_bucket, struct attach_decision *ret,
-				  struct reterr *err);
-/* The position that such a decision starts from. Its number is 0 if the store has none. */
-MUST_CHECK int store_attach_position(const struct store *store, struct cloud_position *ret,
+[[nodiscard]] int store_attach_claim(const struct store *store, uint64_t claim_from,
+				     struct attach_bucket *ret_bucket, struct attach_decision *ret,
 				     struct reterr *err);
+/* The position that such a decision starts from. Its number is 0 if the store has none. */
+[[nodiscard]] int store_attach_position(const struct store *store, struct cloud_position *ret,
+					struct reterr *err);
 /* A store as a writer without a position, such as a member, whose journal may be stale. */
 struct attach_store store_attach_writer(const struct store_description *found);
 /* STORE as the owner that its upload journal describes, also after a release. Always sets RET. */
-MUST_CHECK int store_attach_journal(const struct store *store, struct attach_store *ret,
-				    struct reterr *err);
+[[nodiscard]] int store_attach_journal(const struct store *store, struct attach_store *ret,
+				       struct reterr *err);
 
 /* Whether the error R may end without the operator's help. */
 bool store_attach_is_outage(int r);
@@ -104,16 +104,16 @@ struct store_attach_candidate {
  * proof of an election. -EROFS it lacks something, or the bucket is another's; as
  * upload_check_candidate().
  */
-MUST_CHECK int store_attach_check(const struct store *store,
-				  const struct store_attach_candidate *candidate,
-				  struct reterr *err);
+[[nodiscard]] int store_attach_check(const struct store *store,
+				     const struct store_attach_candidate *candidate,
+				     struct reterr *err);
 
 /* As attach_identify(). A member's cluster decides for it. */
-MUST_CHECK int store_attach_identify(const struct store *store, struct block_store *remote,
-				     unsigned refusals, struct reterr *err);
+[[nodiscard]] int store_attach_identify(const struct store *store, struct block_store *remote,
+					unsigned refusals, struct reterr *err);
 /* Fails if REMOTE cannot be read, or its history lacks the state of that clone. Damage is left to fsck. */
-MUST_CHECK int store_attach_check_history(const struct store *store, struct block_store *remote,
-					  struct reterr *err);
+[[nodiscard]] int store_attach_check_history(const struct store *store, struct block_store *remote,
+					     struct reterr *err);
 /* Whether POINT is the last state that STORE has written or, as a clone, shown. */
 bool store_attach_is_own_state(const struct store *store, const struct restore_point *point);
 /* Whether the next mount of an open owner would be fenced, as WHY explains. False if that is unknown. */

@@ -24,25 +24,25 @@ struct bucket_survey {
 };
 
 /* Ignores the format in SETTINGS. Unless PATIENT, it gives up retrying within a second. */
-MUST_CHECK int bucket_keys_survey(const struct settings *settings, bool patient,
-				  struct bucket_survey *ret, struct reterr *err);
+[[nodiscard]] int bucket_keys_survey(const struct settings *settings, bool patient,
+				     struct bucket_survey *ret, struct reterr *err);
 /* Returns the enum bucket_kind, or -errno. Not patient. */
-MUST_CHECK int bucket_keys_kind(const struct settings *settings, struct reterr *err);
+[[nodiscard]] int bucket_keys_kind(const struct settings *settings, struct reterr *err);
 
 /*
  * Finds the key with FOUND's ID from SECRET: a recovery key, or the passphrase of an object in FOUND.
  * Only a passphrase gives RET a key record. Forks, as key_object_unwrap(). -EKEYREJECTED the wrong
  * secret; -ENOKEY no key object; -EINVAL a malformed recovery key.
  */
-MUST_CHECK int bucket_keys_unlock(const struct bucket_survey *found, struct slice secret,
-				  struct bucket_format *ret, struct reterr *err);
+[[nodiscard]] int bucket_keys_unlock(const struct bucket_survey *found, struct slice secret,
+				     struct bucket_format *ret, struct reterr *err);
 
 /*
  * Completes the FORMAT of bucket_keys_unlock() with the key record and the compression, from
  * authenticated objects of the bucket in SETTINGS. -EKEYREJECTED the passphrase is retired.
  */
-MUST_CHECK int bucket_keys_confirm(const struct settings *settings, const struct key_ring *ring,
-				   struct slice secret, struct bucket_format *format,
-				   struct reterr *err);
+[[nodiscard]] int bucket_keys_confirm(const struct settings *settings, const struct key_ring *ring,
+				      struct slice secret, struct bucket_format *format,
+				      struct reterr *err);
 
 #endif

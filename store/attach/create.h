@@ -38,11 +38,11 @@ struct store_recipe {
 };
 
 /* -EINVAL the store could not be mounted. For a command that wants to know before it prompts. */
-MUST_CHECK int store_create_check(const struct store_recipe *recipe, struct reterr *err);
+[[nodiscard]] int store_create_check(const struct store_recipe *recipe, struct reterr *err);
 /* Adds to SET the properties that RECIPE demands besides the options of its settings. */
 void store_recipe_properties(const struct store_recipe *recipe, struct property_set *set);
 /* After a failure, the caller closes or keeps TO. */
-MUST_CHECK int store_create(const struct store_recipe *recipe, struct destination *to,
-			    struct reterr *err);
+[[nodiscard]] int store_create(const struct store_recipe *recipe, struct destination *to,
+			       struct reterr *err);
 
 #endif

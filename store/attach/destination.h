@@ -9,7 +9,6 @@
 
 #include <limits.h>
 
-#include "base/attr.h"
 #include "base/os/file_owner.h"
 #include "base/reterr.h"
 
@@ -33,27 +32,27 @@ struct destination {
  * NAME must be absent or an empty directory. -EINVAL it is "mem:"; -ENOTEMPTY; -EBUSY it is a
  * mountpoint or symlink.
  */
-MUST_CHECK int destination_check(const char *name, struct reterr *err);
+[[nodiscard]] int destination_check(const char *name, struct reterr *err);
 /* Locks NAME.partial, and keeps what it holds. -EBUSY; -EEXIST no command of this user made it. */
-MUST_CHECK int destination_lock(const char *name, struct destination *ret, struct reterr *err);
+[[nodiscard]] int destination_lock(const char *name, struct destination *ret, struct reterr *err);
 /* Deletes what has been built. */
-MUST_CHECK int destination_clear(const struct destination *destination, struct reterr *err);
+[[nodiscard]] int destination_clear(const struct destination *destination, struct reterr *err);
 /* All three. */
-MUST_CHECK int destination_open(const char *name, struct destination *ret, struct reterr *err);
+[[nodiscard]] int destination_open(const char *name, struct destination *ret, struct reterr *err);
 
 /* The same in the directory NAME, which is made if missing. -EEXIST it holds a store; -ENOTEMPTY. */
-MUST_CHECK int destination_open_in_place(const char *name, struct destination *ret,
-					 struct reterr *err);
+[[nodiscard]] int destination_open_in_place(const char *name, struct destination *ret,
+					    struct reterr *err);
 
 /* Announces that the new key ID will be written to PATH, so that it is deleted with the store. */
-MUST_CHECK int destination_note_key(const struct destination *destination, const char *path,
-				    const struct key_id *id, struct reterr *err);
+[[nodiscard]] int destination_note_key(const struct destination *destination, const char *path,
+				       const struct key_id *id, struct reterr *err);
 /* Instead of a key: a durable random secret, which a repetition of the command gets again. */
-MUST_CHECK int destination_secret(const struct destination *destination, struct uuid *ret,
-				  struct reterr *err);
+[[nodiscard]] int destination_secret(const struct destination *destination, struct uuid *ret,
+				     struct reterr *err);
 
 /* Makes NAME the finished store, durably. */
-MUST_CHECK int destination_take(struct destination *destination, struct reterr *err);
+[[nodiscard]] int destination_take(struct destination *destination, struct reterr *err);
 /* Closes it, and leaves the store to the next command. */
 void destination_keep(struct destination *destination);
 /* Deletes a store that was neither taken nor kept. Accepts a zeroed one, or one that failed to open. */

@@ -86,7 +86,7 @@ static bool is_succeeded(const struct acquire *how)
 	struct attach_bucket bucket = {};
 
 	if (store_begin(how->path, how->settings, STORE_FOR_DISK, nullptr, &store) == 0)
-		(void)!store_attach_claim(&store, 0, &bucket, &decision, nullptr);
+		(void)store_attach_claim(&store, 0, &bucket, &decision, nullptr);
 	return (decision.found == CASE_OUTDATED || decision.found == CASE_SUCCEEDED) &&
 	       !bucket.has_losses;
 }

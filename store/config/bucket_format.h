@@ -36,19 +36,19 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
  * Writes the key files, if FORMAT is encrypted. Call it before the superblock is written, or before
  * the store gets its name. -EEXIST KEY_PATH holds something else.
  */
-MUST_CHECK int bucket_format_save_key(const char *store, const char *key_path,
-				      const struct bucket_format *format, struct reterr *err);
+[[nodiscard]] int bucket_format_save_key(const char *store, const char *key_path,
+					 const struct bucket_format *format, struct reterr *err);
 /* Deletes the file PATH if it holds the key whose formatted ID is KEY_ID. */
-MUST_CHECK int bucket_format_remove_key(const char *path, const char *key_id);
+[[nodiscard]] int bucket_format_remove_key(const char *path, const char *key_id);
 
 /*
  * Appends FORMAT, with its key, to the TEXT of the settings that a joining member gets. It begins
  * with a NUL, so versions that would upload plaintext refuse the settings. Plain adds nothing.
  */
-MUST_CHECK int bucket_format_share(const struct bucket_format *format, struct buf *text,
-				   struct reterr *err);
+[[nodiscard]] int bucket_format_share(const struct bucket_format *format, struct buf *text,
+				      struct reterr *err);
 /* Cuts off of TEXT what bucket_format_share() has appended. -EBADMSG. */
-MUST_CHECK int bucket_format_take(struct slice *text, struct bucket_format *ret,
-				  struct reterr *err);
+[[nodiscard]] int bucket_format_take(struct slice *text, struct bucket_format *ret,
+				     struct reterr *err);
 
 #endif

@@ -5,16 +5,15 @@
 #ifndef PROTOFS_STORE_CONFIG_CLOUD_URL_H
 #define PROTOFS_STORE_CONFIG_CLOUD_URL_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct buf;
 
 /* The caller frees *RET. -EINVAL; -ENOMEM. */
-MUST_CHECK int cloud_url_read(const char *typed, char **ret, struct reterr *err);
+[[nodiscard]] int cloud_url_read(const char *typed, char **ret, struct reterr *err);
 
 /* Appends URL as cloud_url_read() reads it back: a '%' in the name of a directory becomes %25. */
-MUST_CHECK int cloud_url_print(const char *url, struct buf *out);
+[[nodiscard]] int cloud_url_print(const char *url, struct buf *out);
 
 /* Whether two S3 endpoints differ at most in case and a trailing slash. */
 bool cloud_url_same_endpoint(const char *a, const char *b);

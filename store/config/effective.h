@@ -25,9 +25,10 @@ struct cloud_policy effective_policy(const struct settings *settings,
 				     const struct property_set *values);
 
 /* -EINVAL one of CHANGES, which VALUES include, would be dormant. */
-MUST_CHECK int effective_check(const struct settings *settings, const struct property_set *values,
-			       const struct property_set *changes, bool is_member,
-			       struct reterr *err);
+[[nodiscard]] int effective_check(const struct settings *settings,
+				  const struct property_set *values,
+				  const struct property_set *changes, bool is_member,
+				  struct reterr *err);
 
 /* By row, the defaults that depend on the store or the machine. "": see the row. */
 struct resolved_defaults {
@@ -35,13 +36,13 @@ struct resolved_defaults {
 };
 
 /* Appends "NAME\tVALUE\tSOURCE\n" for every setting. -ENOMEM; -EFBIG. */
-MUST_CHECK int effective_describe(const struct settings *settings,
-				  const struct property_set *values, bool is_member,
-				  const struct resolved_defaults *defaults, struct buf *out);
+[[nodiscard]] int effective_describe(const struct settings *settings,
+				     const struct property_set *values, bool is_member,
+				     const struct resolved_defaults *defaults, struct buf *out);
 
 /* -EINVAL VALUES, or the option that will set them, have writers=any, and a member cannot use it. */
-MUST_CHECK int effective_check_writers(const struct settings *settings,
-				       const struct property_set *values, bool fence_programs,
-				       struct reterr *err);
+[[nodiscard]] int effective_check_writers(const struct settings *settings,
+					  const struct property_set *values, bool fence_programs,
+					  struct reterr *err);
 
 #endif

@@ -8,10 +8,10 @@
 /* A file that is unreadable, damaged or not of key ID counts as absent. */
 void key_files_load(const char *store, const struct key_id *id, struct key_record *ret);
 /* Each parses one of the two files. -ENOENT; -EBADMSG. */
-MUST_CHECK int key_files_check_object(const char *store);
-MUST_CHECK int key_files_check_record(const char *store);
+[[nodiscard]] int key_files_check_object(const char *store);
+[[nodiscard]] int key_files_check_record(const char *store);
 /* Writes nothing if STORE has RECORD, or a later one. Other processes may save at the same time. */
-MUST_CHECK int key_files_save(const char *store, const struct key_record *record,
-			      struct reterr *err);
+[[nodiscard]] int key_files_save(const char *store, const struct key_record *record,
+				 struct reterr *err);
 
 #endif

@@ -10,7 +10,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "store/config/value.h"
 
@@ -169,7 +168,7 @@ bool option_is_stored(const struct option_row *option);
 /* Whether struct settings holds its value, so that it can be a line of cloud.conf. */
 bool option_has_line(const struct option_row *option);
 /* For a place that does not take the setting NAME: says where it belongs. Returns -EINVAL. */
-MUST_CHECK int option_refuse(const char *name, struct reterr *err);
+[[nodiscard]] int option_refuse(const char *name, struct reterr *err);
 
 /* ---- Values (option_value.c). RECORD is the struct that has the option's field. --------------- */
 
@@ -177,14 +176,14 @@ MUST_CHECK int option_refuse(const char *name, struct reterr *err);
  * Parses VALUE (nullptr: none was given) into the field. `none` and `off` unset it, unless they are
  * values of this option. -EINVAL, with the valid forms in ERR; -ENOMEM.
  */
-MUST_CHECK int option_set(const struct option_row *option, void *record, const char *value,
-			  struct reterr *err);
+[[nodiscard]] int option_set(const struct option_row *option, void *record, const char *value,
+			     struct reterr *err);
 /* Validates VALUE likewise, and writes it as option_show() would. */
-MUST_CHECK int option_normalize(const struct option_row *option, const char *value,
-				char ret[static OPTION_LINE_MAX + 1], struct reterr *err);
+[[nodiscard]] int option_normalize(const struct option_row *option, const char *value,
+				   char ret[static OPTION_LINE_MAX + 1], struct reterr *err);
 void option_unset(const struct option_row *option, void *record);
-MUST_CHECK int option_copy(const struct option_row *option, void *to,
-			   const void *from); /* -ENOMEM */
+[[nodiscard]] int option_copy(const struct option_row *option, void *to,
+			      const void *from); /* -ENOMEM */
 uint64_t option_number(const struct option_row *option, const void *record);
 /* Writes the canonical value, with units and without quotes; "" if it is unset. Returns RET. */
 const char *option_show(const struct option_row *option, const void *record,

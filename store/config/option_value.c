@@ -9,6 +9,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/attr.h"
 #include "base/invariant.h"
 #include "base/os/home.h"
 #include "base/os/secret_file.h"

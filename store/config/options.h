@@ -8,7 +8,6 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "store/config/option_table.h"
@@ -71,16 +70,16 @@ void options_init(struct options *options);
 void options_done(struct options *options);
 
 /* VALUE is nullptr if none was given. -EINVAL unknown name or invalid value. */
-MUST_CHECK int options_set(struct options *options, const char *name, const char *value,
-			   struct reterr *err);
+[[nodiscard]] int options_set(struct options *options, const char *name, const char *value,
+			      struct reterr *err);
 
 /* How often the option NAME was given. */
 unsigned options_count(const struct options *options, const char *name);
 
 /* Parses a list such as "ro,flush_interval=500ms". A backslash escapes a comma. */
-MUST_CHECK int options_parse(struct options *options, const char *list, struct reterr *err);
+[[nodiscard]] int options_parse(struct options *options, const char *list, struct reterr *err);
 
 /* Appends an option to those of FUSE, unchecked. VALUE may be nullptr. -ENOMEM, -EFBIG. */
-MUST_CHECK int options_add_fuse(struct options *options, const char *name, const char *value);
+[[nodiscard]] int options_add_fuse(struct options *options, const char *name, const char *value);
 
 #endif

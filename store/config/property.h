@@ -38,8 +38,8 @@ uint64_t property_ms(enum property_id id, const char *value);
 bool property_shortens(enum property_id id, const char *value, const struct property_set *stored);
 
 /* Validates TEXT, and makes it the undated value of ID. -EINVAL. */
-MUST_CHECK int property_set_put(struct property_set *set, enum property_id id, const char *text,
-				struct reterr *err);
+[[nodiscard]] int property_set_put(struct property_set *set, enum property_id id, const char *text,
+				   struct reterr *err);
 
 /* Records a change to the canonical VALUE, made at TIME_MS. */
 void property_change(struct property *property, const char *value, uint64_t time_ms);
@@ -56,20 +56,20 @@ bool property_set_is_shared(const struct property_set *set);
 enum layout property_set_layout(const struct property_set *set, enum layout initial);
 bool property_set_equal(const struct property_set *a, const struct property_set *b);
 /* The undated values that a manifest's POLICY records. -EINVAL. */
-MUST_CHECK int property_set_of_policy(const struct cloud_policy *policy, struct property_set *ret,
-				      struct reterr *err);
+[[nodiscard]] int property_set_of_policy(const struct cloud_policy *policy,
+					 struct property_set *ret, struct reterr *err);
 
 /*
  * A file copy carries the properties that suit any new store: not those of a cluster, a claim or a
  * provider. Appends a line "NAME=VALUE" for each of them that has a value. -ENOMEM; -EFBIG.
  */
-MUST_CHECK int property_set_print_copied(const struct property_set *set, struct buf *out);
+[[nodiscard]] int property_set_print_copied(const struct property_set *set, struct buf *out);
 /* Gives SET the values in such a TEXT that it lacks. Skips the names and values of later versions. */
 void property_set_fill_copied(struct property_set *set, const char *text, uint64_t time_ms);
 
 /* Appends a line "STAMP NAME=VALUE" for each value, and an empty line. -ENOMEM; -EFBIG. */
-MUST_CHECK int property_set_print(const struct property_set *set, struct buf *out);
+[[nodiscard]] int property_set_print(const struct property_set *set, struct buf *out);
 /* Takes that text from IN. Skips the names and values of later versions. -EBADMSG. */
-MUST_CHECK int property_set_take(struct slice *in, struct property_set *ret);
+[[nodiscard]] int property_set_take(struct slice *in, struct property_set *ret);
 
 #endif

@@ -18,8 +18,8 @@ struct property_file {
 /* After an error, RET counts as missing: the tree has the values too. -ENOENT; -EBADMSG. */
 int property_file_load(const char *store, struct property_file *ret);
 /* Replaces the file, durably. */
-MUST_CHECK int property_file_save(const char *store, const struct property_file *file,
-				  struct reterr *err);
+[[nodiscard]] int property_file_save(const char *store, const struct property_file *file,
+				     struct reterr *err);
 /*
  * Applies the edits that have led to LINES, those of a cloud.conf that was written at TIME_MS. If a
  * running mount has SAVED_SINCE then, the values that were set after the edit stay. A line that would

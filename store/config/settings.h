@@ -10,7 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/os/file_owner.h"
 #include "base/reterr.h"
 #include "base/slice.h"
@@ -74,19 +73,19 @@ struct settings {
 void settings_done(struct settings *settings);
 
 /* VALUE is nullptr if none was given. -EINVAL unknown name or invalid value; -ENOMEM. */
-MUST_CHECK int settings_set(struct settings *settings, const char *name, const char *value,
-			    struct reterr *err);
+[[nodiscard]] int settings_set(struct settings *settings, const char *name, const char *value,
+			       struct reterr *err);
 
 /* For the "NAME=VALUE" of `config set`. Also refuses ambiguous units. An empty VALUE unsets. */
-MUST_CHECK int settings_assign(struct settings *settings, const char *assignment,
-			       struct reterr *err);
+[[nodiscard]] int settings_assign(struct settings *settings, const char *assignment,
+				  struct reterr *err);
 /* The first setting of SCOPE that was given, or nullptr. */
 const struct option_row *settings_first_given(const struct settings *settings,
 					      enum option_scope scope);
 
 /* -EINVAL one `config set` cannot make these CHANGES, to a store that is MOUNTED or not. */
-MUST_CHECK int settings_check_changes(const struct settings *changes, bool mounted,
-				      struct reterr *err);
+[[nodiscard]] int settings_check_changes(const struct settings *changes, bool mounted,
+					 struct reterr *err);
 /* Makes the given values of CHANGES the live values of resolved SETTINGS. Others may be reading. */
 void settings_change_live(const struct settings *settings, const struct settings *changes);
 /* nullptr unless OPTION was changed so. */
@@ -99,25 +98,26 @@ bool settings_uploads(const struct settings *settings);
  * For a step that must write to the bucket: -ERR_UPLOAD_OFF unless settings_uploads(). The advice names
  * STORE, which is nullptr if the pause is an option.
  */
-MUST_CHECK int settings_check_uploads(const struct settings *settings, const char *store,
-				      struct reterr *err);
+[[nodiscard]] int settings_check_uploads(const struct settings *settings, const char *store,
+					 struct reterr *err);
 /* -EINVAL the upload is paused, and fsync at that LEVEL or the peers of a member depend on it. */
-MUST_CHECK int settings_check_pause(const struct settings *settings, enum option_durability level,
-				    bool is_member, struct reterr *err);
+[[nodiscard]] int settings_check_pause(const struct settings *settings,
+				       enum option_durability level, bool is_member,
+				       struct reterr *err);
 
 /* The value that OPTION has in a cloud.conf written from SETTINGS; "" if it has no line. Returns RET. */
 const char *settings_line(const struct settings *settings, const struct option_row *option,
 			  char ret[static OPTION_LINE_MAX + 1]);
 
 /* Copies OVER's options, and each of its fields that is set. -ENOMEM. */
-MUST_CHECK int settings_override(struct settings *settings, const struct settings *over);
+[[nodiscard]] int settings_override(struct settings *settings, const struct settings *over);
 
 /*
  * Fills unset lines from POLICY, which is untrusted, for versions that read only cloud.conf. Drops an
  * option that would shorten its retention, with a warning. -EINVAL a value is out of range.
  */
-MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
-				struct reterr *err);
+[[nodiscard]] int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
+				   struct reterr *err);
 
 /* Warns that VALUE is ignored, because the retention in STORED is longer. */
 void settings_warn_of_retention(enum property_id id, const char *value,
@@ -132,7 +132,7 @@ const char *settings_endpoint(const struct settings *settings, struct s3_url *ro
  * For a STORE that its URL alone must find again. Fills endpoints, region, profile, proxy and CA bundle
  * from the environment as if they were options, and applies settings_default_disk_max().
  */
-MUST_CHECK int settings_pin(struct settings *settings, const char *store, struct reterr *err);
+[[nodiscard]] int settings_pin(struct settings *settings, const char *store, struct reterr *err);
 /* Fills the same from the environment, but as values that yield. Warns of one that cannot be saved. */
 void settings_note_environment(struct settings *settings);
 /* Unsets each value that yields, if a variable decides that setting now. */
@@ -141,7 +141,7 @@ void settings_yield(struct settings *settings);
 /* Whether GIVEN has the URL of SAVED, and neither it nor the environment names another server or account. */
 bool settings_mean_same_bucket(const struct settings *given, const struct settings *saved);
 /* Copies from SAVED what is needed to reach the bucket, unless it was given. -ENOMEM. */
-MUST_CHECK int settings_fill_connection(struct settings *settings, const struct settings *saved);
+[[nodiscard]] int settings_fill_connection(struct settings *settings, const struct settings *saved);
 /* For a new STORE that is made from a URL: lets disk_max default to auto. */
 void settings_default_disk_max(struct settings *settings, const char *store);
 /* disk_max if it is a size, else 0. */
@@ -153,16 +153,17 @@ bool settings_evict(const struct settings *settings);
 bool settings_any(const struct settings *settings);
 
 /* -EINVAL a setting needs a cloud, and there is none; or the bucket is of an unusable kind. */
-MUST_CHECK int settings_check(const struct settings *settings, struct reterr *err);
+[[nodiscard]] int settings_check(const struct settings *settings, struct reterr *err);
 
 /* -EINVAL a setting conflicts with whether the store IS a cluster member. */
-MUST_CHECK int settings_check_member(const struct settings *settings, bool is, struct reterr *err);
+[[nodiscard]] int settings_check_member(const struct settings *settings, bool is,
+					struct reterr *err);
 
 /* Parses the contents of cloud.conf. -EINVAL, with the line in ERR; -ENOMEM. */
-MUST_CHECK int settings_parse(struct slice text, struct settings *ret, struct reterr *err);
+[[nodiscard]] int settings_parse(struct slice text, struct settings *ret, struct reterr *err);
 
 /* Reads STORE's cloud.conf; a missing file sets nothing. Errors as settings_parse(). */
-MUST_CHECK int settings_load(const char *store, struct settings *ret, struct reterr *err);
+[[nodiscard]] int settings_load(const char *store, struct settings *ret, struct reterr *err);
 /* Whether those settings can be read, and name the normalized URL. */
 bool settings_name_url(const char *store, const char *url);
 /* Whether cloud.conf exists and is not blank. Such a file without a URL disables the cloud. */
@@ -172,24 +173,24 @@ typedef int settings_uploaded_fn(const char *store, struct reterr *err); /* 1, 0
  * Completes GIVEN from the saved settings of STORE (nullptr for mem:). -EINVAL the settings conflict,
  * or GIVEN changes the URL although the store HAS_UPLOADED to the old one.
  */
-MUST_CHECK int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded,
-				struct settings *given, struct reterr *err);
+[[nodiscard]] int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded,
+				   struct settings *given, struct reterr *err);
 /* Saves the URL and connection options of resolved SETTINGS, if the URL is new. */
-MUST_CHECK int settings_remember(const char *store, const struct settings *settings,
-				 struct reterr *err);
+[[nodiscard]] int settings_remember(const char *store, const struct settings *settings,
+				    struct reterr *err);
 /* Appends the text of cloud.conf. -ENOMEM; -EFBIG. */
-MUST_CHECK int settings_print(const struct settings *settings, struct buf *text);
+[[nodiscard]] int settings_print(const struct settings *settings, struct buf *text);
 /* Likewise, with only what a joining member inherits. */
-MUST_CHECK int settings_print_shared(const struct settings *settings, struct buf *text);
+[[nodiscard]] int settings_print_shared(const struct settings *settings, struct buf *text);
 /* Replaces the file, durably. */
-MUST_CHECK int settings_save(const char *store, const struct settings *settings,
-			     struct reterr *err);
+[[nodiscard]] int settings_save(const char *store, const struct settings *settings,
+				struct reterr *err);
 /* Likewise, but changes only the lines of what was given in the resolved SETTINGS. */
-MUST_CHECK int settings_edit(const char *store, const struct settings *settings,
-			     struct reterr *err);
+[[nodiscard]] int settings_edit(const char *store, const struct settings *settings,
+				struct reterr *err);
 /* For a new STORE with its cloud.conf: makes the options in SETTINGS properties of the filesystem. */
-MUST_CHECK int settings_save_properties(const char *store, const struct settings *settings,
-					struct reterr *err);
+[[nodiscard]] int settings_save_properties(const char *store, const struct settings *settings,
+					   struct reterr *err);
 
 /* The <id> of the cache directory cloud_page_cache/server_<id>: server_id, or NODE printed into NUMBER. */
 const char *settings_server_id(const struct settings *settings, uint32_t node,

@@ -5,7 +5,6 @@
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_COPY_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_COPY_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "store/config/settings.h"
@@ -29,10 +28,10 @@ bool settings_copy_is_orphaned(const char *store);
 bool settings_copy_continues(int directory, struct slice text);
 
 /* Parses the copy, unless it is the last trace of cloud.conf. -ENOENT; -EBADMSG. */
-MUST_CHECK int settings_copy_check(const char *store);
+[[nodiscard]] int settings_copy_check(const char *store);
 /* -EBADMSG cloud.conf is damaged or missing, and the copy can replace it. */
-MUST_CHECK int settings_copy_diagnose(const char *store, struct reterr *why);
+[[nodiscard]] int settings_copy_diagnose(const char *store, struct reterr *why);
 /* Replaces cloud.conf, which moves to cloud.conf.damaged. */
-MUST_CHECK int settings_copy_restore(const char *store, struct reterr *err);
+[[nodiscard]] int settings_copy_restore(const char *store, struct reterr *err);
 
 #endif

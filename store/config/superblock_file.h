@@ -5,6 +5,6 @@
 #include "engine/meta/superblock.h"
 
 /* As superblock_read(), for the open DIRECTORY of a store. */
-MUST_CHECK int superblock_file_read(int directory, struct superblock *ret);
+[[nodiscard]] int superblock_file_read(int directory, struct superblock *ret);
 
 #endif

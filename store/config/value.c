@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/attr.h"
 #include "base/text/decimal.h"
 
 struct unit {

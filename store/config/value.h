@@ -4,7 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 enum value_unit {
@@ -23,8 +22,8 @@ enum value_unit {
  * 1        the same, but TEXT is a VALUE_TIME without a unit: it was taken as milliseconds
  * -EINVAL  it is no such value; ERR says which it takes
  */
-MUST_CHECK int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t max,
-			  uint64_t *ret, struct reterr *err);
+[[nodiscard]] int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t max,
+			     uint64_t *ret, struct reterr *err);
 
 enum { VALUE_TEXT_SIZE = 32 };
 

@@ -24,20 +24,21 @@ struct catch_up {
  * manifest_feed_poll(), and as attach_explain() if the remote does not continue the clone's position.
  * -ENOTEMPTY as local_data_check_lost(), for a former owner.
  */
-MUST_CHECK int catch_up(struct catch_up *clone, struct reterr *err);
+[[nodiscard]] int catch_up(struct catch_up *clone, struct reterr *err);
 
 /* Its first step. Returns 1 if nobody has written since the store's release, so that there is nothing to apply. */
-MUST_CHECK int catch_up_dormant(struct catch_up *clone, struct reterr *err);
+[[nodiscard]] int catch_up_dormant(struct catch_up *clone, struct reterr *err);
 
 /* Lists the segments of POINT, in an array that the caller frees. -EBADMSG a class is unknown. */
-MUST_CHECK int catch_up_describe(const struct restore_point *point, struct engine_inherited **ret,
-				 size_t *ret_count, struct reterr *err);
+[[nodiscard]] int catch_up_describe(const struct restore_point *point,
+				    struct engine_inherited **ret, size_t *ret_count,
+				    struct reterr *err);
 /* Gives a new store those segments, and the lost ranges of POINT. */
-MUST_CHECK int catch_up_inherit(struct engine *engine, const struct restore_point *point,
-				struct reterr *err);
+[[nodiscard]] int catch_up_inherit(struct engine *engine, const struct restore_point *point,
+				   struct reterr *err);
 /* Then gives it the roots. -EINVAL NEWEST points outside the segments. */
-MUST_CHECK int catch_up_roots(struct engine *engine, const struct source_root *newest,
-			      const struct root_history *history, struct reterr *err);
+[[nodiscard]] int catch_up_roots(struct engine *engine, const struct source_root *newest,
+				 const struct root_history *history, struct reterr *err);
 
 /* local_data.c: what a clone may keep of the data that it had as the bucket's owner. */
 
@@ -45,11 +46,11 @@ MUST_CHECK int catch_up_roots(struct engine *engine, const struct source_root *n
  * Deletes the local bytes that may differ from those in CHAIN, which must continue the clone's
  * position. Call it before CHAIN is applied. After a failure or a crash, it can be repeated.
  */
-MUST_CHECK int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,
-				    struct reterr *err);
+[[nodiscard]] int local_data_reconcile(struct engine *engine, const struct manifest_chain *chain,
+				       struct reterr *err);
 
 /* -ENOTEMPTY this disk has bytes of LOST, which a later owner has given up. They may be the last copy. */
-MUST_CHECK int local_data_check_lost(struct engine *engine, const struct segment_ranges *lost,
-				     struct reterr *err);
+[[nodiscard]] int local_data_check_lost(struct engine *engine, const struct segment_ranges *lost,
+					struct reterr *err);
 
 #endif

@@ -11,15 +11,15 @@
 struct disk;
 
 /* Sets STORE's position from its file. If that is lost, the journal on RELEASED stands in, unless that is nullptr. */
-MUST_CHECK int dormant_position(struct disk *released, struct attach_store *store,
-				struct reterr *err);
+[[nodiscard]] int dormant_position(struct disk *released, struct attach_store *store,
+				   struct reterr *err);
 
 /* As upload_resume(). */
-MUST_CHECK int dormant_resume(struct disk *disk, struct block_store *remote,
-			      const struct attach_store *store, enum upload_resumption how,
-			      struct reterr *err);
+[[nodiscard]] int dormant_resume(struct disk *disk, struct block_store *remote,
+				 const struct attach_store *store, enum upload_resumption how,
+				 struct reterr *err);
 
 /* Deletes the journal durably. The caller holds the store's lock. */
-MUST_CHECK int dormant_end(struct disk *disk, struct reterr *err);
+[[nodiscard]] int dormant_end(struct disk *disk, struct reterr *err);
 
 #endif

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STORE_FOLLOW_POLLER_H
 #define PROTOFS_STORE_FOLLOW_POLLER_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct block_store;
@@ -23,7 +22,7 @@ struct poller_options {
 };
 
 /* Waits a few seconds at most for the first poll, which may fail. -ENOMEM; -EAGAIN no thread. */
-MUST_CHECK int poller_start(const struct poller_options *options, struct poller **ret);
+[[nodiscard]] int poller_start(const struct poller_options *options, struct poller **ret);
 /* Accepts nullptr. Stop the block store first, or this waits for a request in progress. */
 void poller_free(struct poller *poller);
 /* Fills in the state, the lag, the newest manifest and the error. Any thread. */

@@ -10,12 +10,12 @@
 #define POSITION_FILE "cloud.position"
 
 /* Without the file, as in clones of older versions, RET is zeroed. -EBADMSG it is corrupt. */
-MUST_CHECK int position_load(const char *store, struct cloud_position *ret, struct reterr *err);
+[[nodiscard]] int position_load(const char *store, struct cloud_position *ret, struct reterr *err);
 /* Atomic and durable. */
-MUST_CHECK int position_save(const char *store, const struct cloud_position *position,
-			     struct reterr *err);
+[[nodiscard]] int position_save(const char *store, const struct cloud_position *position,
+				struct reterr *err);
 
 /* For an owner whose journal has taken the place of the file. */
-MUST_CHECK int position_remove(const char *store, struct reterr *err);
+[[nodiscard]] int position_remove(const char *store, struct reterr *err);
 
 #endif

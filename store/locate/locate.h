@@ -4,7 +4,6 @@
 
 #include <limits.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "process/mountinfo.h"
 
@@ -36,22 +35,22 @@ bool locate_is_url(const char *name);
  * NAME lies in a snapshot, which a caller must not take for the present; -ENOTSUP it is a file or directory
  * in a mount, which a caller must not take for the whole.
  */
-MUST_CHECK int locate(const char *name, struct location *ret, struct reterr *err);
+[[nodiscard]] int locate(const char *name, struct location *ret, struct reterr *err);
 /* The same, but -ENOENT unless it is mounted. */
-MUST_CHECK int locate_mounted(const char *name, struct location *ret, struct reterr *err);
+[[nodiscard]] int locate_mounted(const char *name, struct location *ret, struct reterr *err);
 /*
  * For a command that is harmless to the rest of a filesystem if the user has meant only a part. Returns
  * the mountpoint, in RET, if NAME is such a part; otherwise NAME.
  */
 const char *locate_top(const char *name, char ret[static PATH_MAX]);
 /* As locate_mounted(), but accepts a part or a snapshot, which may have a bind mount. */
-MUST_CHECK int locate_any_mount(const char *name, struct location *ret, struct reterr *err);
+[[nodiscard]] int locate_any_mount(const char *name, struct location *ret, struct reterr *err);
 /* As locate(), for a command that honours RET->kind and RET->snapshot. */
-MUST_CHECK int locate_any_state(const char *name, struct location *ret, struct reterr *err);
+[[nodiscard]] int locate_any_state(const char *name, struct location *ret, struct reterr *err);
 /* For a command that acts on the files at PATH, even if they are a store or a backup, or in a snapshot. */
-MUST_CHECK int locate_files(const char *path, struct location *ret);
+[[nodiscard]] int locate_files(const char *path, struct location *ret);
 /* Only the store's directory, which the caller frees. -EINVAL it is in memory. */
-MUST_CHECK int locate_store(const char *name, char **ret, struct reterr *err);
+[[nodiscard]] int locate_store(const char *name, char **ret, struct reterr *err);
 
 /* For a command that also reads backups, which may be kept in a mount: false for such a directory. */
 bool location_is_filesystem(const struct location *location);
@@ -61,8 +60,8 @@ enum locate_key { LOCATE_WITHOUT_KEY, LOCATE_WITH_KEY };
  * Completes the given SETTINGS with the URL of the filesystem NAME, and with the options by which its
  * store on this machine connects. They get no URL if NAME is no filesystem. -ENXIO it has no bucket.
  */
-MUST_CHECK int locate_bucket(const char *name, enum locate_key key, struct settings *settings,
-			     struct reterr *err);
+[[nodiscard]] int locate_bucket(const char *name, enum locate_key key, struct settings *settings,
+				struct reterr *err);
 
 /*
  * Whether the mount's daemon has exited. If it was killed and cannot exit, this aborts its connection,
@@ -70,6 +69,6 @@ MUST_CHECK int locate_bucket(const char *name, enum locate_key key, struct setti
  */
 bool locate_is_dead(const struct mountinfo *mount);
 /* As mountinfo_of(), but -ENOENT for a dead mount at REPLACED. Accesses no other: it may be frozen. */
-MUST_CHECK int locate_serving(const char *source, const char *replaced, struct mountinfo *ret);
+[[nodiscard]] int locate_serving(const char *source, const char *replaced, struct mountinfo *ret);
 
 #endif

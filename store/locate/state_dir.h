@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STORE_LOCATE_STATE_DIR_H
 #define PROTOFS_STORE_LOCATE_STATE_DIR_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /*
@@ -10,12 +9,12 @@
  * ~/.local/state. $PROTOFS_STATE_DIR/NAME replaces that default, unless the store exists there.
  * The caller frees *RET.
  */
-MUST_CHECK int state_dir_path(const char *url, char **ret, struct reterr *err);
+[[nodiscard]] int state_dir_path(const char *url, char **ret, struct reterr *err);
 /* The same, and creates the directories above the store with mode 0700. */
-MUST_CHECK int state_dir_store(const char *url, char **ret, struct reterr *err);
+[[nodiscard]] int state_dir_store(const char *url, char **ret, struct reterr *err);
 /* Links STORE, a canonical path elsewhere, into the state directory. After a failure it is just not listed. */
 void state_dir_remember(const char *store);
 /* Calls FN with the canonical path of each store there, and of each remembered one that still exists. */
-MUST_CHECK int state_dir_each(void (*fn)(void *arg, const char *store), void *arg);
+[[nodiscard]] int state_dir_each(void (*fn)(void *arg, const char *store), void *arg);
 
 #endif

@@ -324,7 +324,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	if (stats.read_only)
 		return 0;
 	/* If this fails, the uploader stays held until the mount has its metadata. */
-	(void)!properties_learn(cloud->options.properties, engine, nullptr);
+	(void)properties_learn(cloud->options.properties, engine, nullptr);
 	(void)snprintf(remote, sizeof(remote), "%s %s", settings->cloud,
 		       settings->endpoint ? settings->endpoint : "");
 	const struct uploader_options options = {

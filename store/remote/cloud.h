@@ -49,24 +49,24 @@ struct store_cloud_options {
 };
 
 /* -EINVAL disk_max is too small for the cache and the open parts. */
-MUST_CHECK int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
-				       struct reterr *err);
+[[nodiscard]] int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
+					  struct reterr *err);
 
 /*
  * Fails if REMOTE may be the wrong bucket for the directory STORE, which has uploaded and may be nullptr:
  * -ERR_BUCKET_EMPTY it is empty; -EROFS it holds another filesystem; or the remote's errors.
  */
-MUST_CHECK int store_cloud_check_bucket(struct block_store *remote, const char *store,
-					struct reterr *err);
+[[nodiscard]] int store_cloud_check_bucket(struct block_store *remote, const char *store,
+					   struct reterr *err);
 
 /* Does no I/O. -EINVAL as store_cloud_check_sizes(). */
-MUST_CHECK int store_cloud_new(const struct store_cloud_options *options, struct reterr *err,
-			       struct store_cloud **ret);
+[[nodiscard]] int store_cloud_new(const struct store_cloud_options *options, struct reterr *err,
+				  struct store_cloud **ret);
 
 /*
  * Opens backend and cache now, not at the first read. -EINVAL URL or option; -EACCES credentials.
  */
-MUST_CHECK int store_cloud_connect(struct store_cloud *cloud, struct reterr *err);
+[[nodiscard]] int store_cloud_connect(struct store_cloud *cloud, struct reterr *err);
 
 /* Sets the engine's remote reader and disk limit. */
 void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options *ret);
@@ -77,11 +77,11 @@ struct remote_reader *store_cloud_reader(struct store_cloud *cloud);
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine);
 
 /* An engine_verifies_fn (engine/age.h). ARG is a store_cloud. */
-MUST_CHECK int store_cloud_verifies(void *arg, const struct uuid *segment);
+[[nodiscard]] int store_cloud_verifies(void *arg, const struct uuid *segment);
 
 /* Connects, and lends the backend to a subcommand that accesses it directly. */
-MUST_CHECK int store_cloud_remote(struct store_cloud *cloud, struct reterr *err,
-				  struct block_store **ret);
+[[nodiscard]] int store_cloud_remote(struct store_cloud *cloud, struct reterr *err,
+				     struct block_store **ret);
 
 /* As cloud_checksums_find(). Also false while the remote is unreachable. */
 bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
@@ -91,8 +91,8 @@ bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment,
  * Starts the uploader unless ENGINE is read-only. With durability=cloud it becomes the engine's
  * durability barrier. -EBADMSG as uploader_start().
  */
-MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
-				 bool take_back, struct reterr *err);
+[[nodiscard]] int store_cloud_start(struct store_cloud *cloud, struct engine *engine,
+				    bool take_over, bool take_back, struct reterr *err);
 
 /* As uploader_must_claim(); false without an uploader. */
 bool store_cloud_must_claim(struct store_cloud *cloud);
@@ -100,8 +100,8 @@ bool store_cloud_must_claim(struct store_cloud *cloud);
  * Waits until this session owns the bucket. Call it before the first write. -ECANCELED WAIT, which
  * sleeps and may be nullptr, has returned false; -EROFS the engine is read-only or fenced; as uploader_claim().
  */
-MUST_CHECK int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms),
-				 struct reterr *err);
+[[nodiscard]] int store_cloud_claim(struct store_cloud *cloud, bool (*wait)(uint64_t ms),
+				    struct reterr *err);
 
 /* Call before store_cloud_start(): as uploader_expect(). */
 void store_cloud_expect(struct store_cloud *cloud, const struct cloud_position *position);
@@ -112,29 +112,29 @@ void store_cloud_skip_audit(struct store_cloud *cloud);
 void store_cloud_allow_refill(struct store_cloud *cloud);
 
 /* As store_cloud_start(), for a leader. REPORT replaces that of the options: a cloud error is no disk error. */
-MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
-					const struct uploader_member *member, bool take_over,
-					bool take_back,
-					void (*report)(void *arg, const struct reterr *event),
-					struct reterr *err);
+[[nodiscard]] int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
+					   const struct uploader_member *member, bool take_over,
+					   bool take_back,
+					   void (*report)(void *arg, const struct reterr *event),
+					   struct reterr *err);
 
 /*
  * For a clone that was opened as ENGINE_FOLLOWER, instead of an uploader: follows the remote until
  * store_cloud_stop(). APPLIED gets the options' report_arg, which needs a report callback. RELEASED is
  * as in struct catch_up.
  */
-MUST_CHECK int store_cloud_start_replica(struct store_cloud *cloud, struct disk *released,
-					 void (*applied)(void *arg), struct reterr *err);
+[[nodiscard]] int store_cloud_start_replica(struct store_cloud *cloud, struct disk *released,
+					    void (*applied)(void *arg), struct reterr *err);
 
 /*
  * For a member in either role, once a leader's uploader runs: reads from PEERS (borrowed) before the
  * remote, and starts to evict if there is a disk_max.
  */
-MUST_CHECK int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
-				      struct reterr *err);
+[[nodiscard]] int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
+					 struct reterr *err);
 /* As cloud_reader_read_cached(). */
-MUST_CHECK int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment,
-				       void *data, size_t size, uint64_t offset, size_t *ret);
+[[nodiscard]] int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment,
+					  void *data, size_t size, uint64_t offset, size_t *ret);
 /* As uploader_holds(); 0 without an uploader. */
 uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segment *segment);
 
@@ -145,7 +145,7 @@ void store_cloud_end_upload(struct store_cloud *cloud);
  * Waits until all durable data is uploaded. Outlasts an outage, but fails if the remote refuses
  * uploads. -EROFS the store is read-only, fenced or corrupt; -ECANCELED stopped.
  */
-MUST_CHECK int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err);
+[[nodiscard]] int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err);
 
 /* For the mount. Lives as long as CLOUD. */
 const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud);
@@ -166,9 +166,9 @@ enum store_cloud_open_mode {
 };
 
 /* Opens only the backend that SETTINGS name. */
-MUST_CHECK int store_cloud_open_remote(const struct settings *settings,
-				       enum store_cloud_open_mode how, struct reterr *err,
-				       struct block_store **ret);
+[[nodiscard]] int store_cloud_open_remote(const struct settings *settings,
+					  enum store_cloud_open_mode how, struct reterr *err,
+					  struct block_store **ret);
 /* For CLEANUP. */
 void store_cloud_close_remote(struct block_store **remote);
 

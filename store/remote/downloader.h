@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STORE_REMOTE_DOWNLOADER_H
 #define PROTOFS_STORE_REMOTE_DOWNLOADER_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct cloud_status;
@@ -10,12 +9,12 @@ struct downloader;
 struct store_cloud;
 
 /* Downloads all that is not local, in the calling thread, and shows its progress. */
-MUST_CHECK int downloader_run(struct store_cloud *cloud, struct reterr *err);
+[[nodiscard]] int downloader_run(struct store_cloud *cloud, struct reterr *err);
 /*
  * Starts the thread, if the store has inherited segments, and either uploads or is a member that does
  * not evict. Call it after store_cloud_start() and store_cloud_start_tier().
  */
-MUST_CHECK int downloader_start(struct store_cloud *cloud, struct reterr *err);
+[[nodiscard]] int downloader_start(struct store_cloud *cloud, struct reterr *err);
 
 /* The rest accept nullptr. */
 void downloader_status(const struct downloader *downloader, struct cloud_status *ret);

@@ -11,7 +11,7 @@
  * status has the result as KEY_ERROR. Unless READ_ONLY, the key record in STORE follows the bucket's.
  * STORE is borrowed.
  */
-MUST_CHECK int key_monitor_new(struct block_store *below, const char *store, bool read_only,
-			       const struct bucket_format *format, struct block_store **ret);
+[[nodiscard]] int key_monitor_new(struct block_store *below, const char *store, bool read_only,
+				  const struct bucket_format *format, struct block_store **ret);
 
 #endif

@@ -2,7 +2,6 @@
 #ifndef PROTOFS_STORE_REMOTE_LOCAL_LOSS_H
 #define PROTOFS_STORE_REMOTE_LOCAL_LOSS_H
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 struct engine;
@@ -22,7 +21,7 @@ enum witness_journal {
  * ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it read-only,
  * because a write would prevent a later restore. That is not an error; engine_stats() has the reason.
  */
-MUST_CHECK int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
-				     enum witness_journal journal, struct reterr *err);
+[[nodiscard]] int cloud_witness_restore(struct engine *engine, struct store_cloud *cloud,
+					enum witness_journal journal, struct reterr *err);
 
 #endif

@@ -31,7 +31,7 @@ struct root_repair {
 };
 
 /* Extends the root log of ENGINE, and logs what it has restored. REPAIR is nullptr for a mount. */
-MUST_CHECK int lost_roots_restore(struct engine *engine, const struct root_copies *copies,
-				  struct root_repair *repair, struct reterr *err);
+[[nodiscard]] int lost_roots_restore(struct engine *engine, const struct root_copies *copies,
+				     struct root_repair *repair, struct reterr *err);
 
 #endif

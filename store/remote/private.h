@@ -67,9 +67,10 @@ struct store_cloud {
 };
 
 /* As store_cloud_open_remote(). Unless PROPERTIES is nullptr, each PUT uses their current values. */
-MUST_CHECK int store_cloud_open_live(const struct settings *settings, struct properties *properties,
-				     enum store_cloud_open_mode how, struct reterr *err,
-				     struct block_store **ret);
+[[nodiscard]] int store_cloud_open_live(const struct settings *settings,
+					struct properties *properties,
+					enum store_cloud_open_mode how, struct reterr *err,
+					struct block_store **ret);
 
 extern const struct remote_reader_ops store_cloud_reader_ops;
 /*
@@ -83,7 +84,7 @@ int store_cloud_classify_missing(struct store_cloud *cloud, const struct uuid *s
 uint64_t store_cloud_generation(struct store_cloud *cloud);
 
 /* relay.c. The first is the `relay` of struct fs_cloud. */
-MUST_CHECK int store_cloud_relay(void *arg, const char *name, struct buf *out);
+[[nodiscard]] int store_cloud_relay(void *arg, const char *name, struct buf *out);
 void store_cloud_relay_stop(struct store_cloud *cloud);
 void store_cloud_relay_done(struct store_cloud *cloud);
 
@@ -103,6 +104,7 @@ uint64_t store_cloud_budget(struct store_cloud *cloud);
 uint64_t store_cloud_upload_disk_max(const struct store_cloud *cloud);
 void store_cloud_warn_of_size(const struct store_cloud *cloud);
 /* A properties_limits_fn; ARG is the cloud. */
-MUST_CHECK int store_cloud_change_limits(void *arg, struct settings *changes, struct reterr *err);
+[[nodiscard]] int store_cloud_change_limits(void *arg, struct settings *changes,
+					    struct reterr *err);
 
 #endif

@@ -157,8 +157,8 @@ void properties_attach_majority(struct properties *p, struct engine *engine,
 {
 	/* Forwarded requests arrive before the mount has read the tree. */
 	if (properties_durability(p) == DURABILITY_LOCAL)
-		(void)!properties_learn(p, engine,
-					nullptr); /* without a bucket, the tree is local */
+		(void)properties_learn(p, engine,
+				       nullptr); /* without a bucket, the tree is local */
 	mutex_lock(&p->changing);
 	p->engine = engine;
 	p->majority = majority;
@@ -492,7 +492,7 @@ int properties_learn(struct properties *p, struct engine *engine, struct reterr 
 	if (r < 0)
 		return r;
 	r = reconcile(p, tree, false, err);
-	(void)!tree_close(tree, nullptr); /* it was only read */
+	(void)tree_close(tree, nullptr); /* it was only read */
 	return r;
 }
 

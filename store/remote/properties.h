@@ -29,24 +29,24 @@ struct tree;
 struct uploader;
 
 /* STORE is nullptr for mem:. SETTINGS is borrowed. OPTIONS are those of the engine. -ENOMEM. */
-MUST_CHECK int properties_new(const char *store, bool is_member, const struct settings *settings,
-			      const struct engine_options *options, struct properties **ret);
+[[nodiscard]] int properties_new(const char *store, bool is_member, const struct settings *settings,
+				 const struct engine_options *options, struct properties **ret);
 void properties_free(struct properties *properties); /* accepts nullptr */
 
 /* Call once ENGINE is open, and before all that follows. */
 void properties_attach_superblock(struct properties *properties, struct engine *engine);
 
 /* Unless the values are known, reads them from the tree in ENGINE. -EIO it is unreachable. */
-MUST_CHECK int properties_learn(struct properties *properties, struct engine *engine,
-				struct reterr *err);
+[[nodiscard]] int properties_learn(struct properties *properties, struct engine *engine,
+				   struct reterr *err);
 /* The same for a clone that is about to take over from an owner with POLICY. */
-MUST_CHECK int properties_inherit(struct properties *properties, struct engine *engine,
-				  const struct cloud_policy *policy, struct reterr *err);
+[[nodiscard]] int properties_inherit(struct properties *properties, struct engine *engine,
+				     const struct cloud_policy *policy, struct reterr *err);
 /* Writes the values into the tree, which is closed. The store may never have been mounted. */
-MUST_CHECK int properties_publish(struct properties *properties, struct engine *engine,
-				  struct reterr *err);
+[[nodiscard]] int properties_publish(struct properties *properties, struct engine *engine,
+				     struct reterr *err);
 /* -EIO the values are not known, so nothing is uploaded. */
-MUST_CHECK int properties_check_known(struct properties *properties, struct reterr *err);
+[[nodiscard]] int properties_check_known(struct properties *properties, struct reterr *err);
 
 /*
  * From now on, CLUSTER uses read leases if the property `writers` demands them. FENCE_PROGRAMS is that

@@ -68,7 +68,7 @@ int store_cloud_verifies(void *arg, const struct uuid *segment)
 		periodic_wake(probe->worker);
 	}
 	if (!probe->worker && !probe->stopped) /* the next call retries a failure */
-		(void)!periodic_start("shed probe", run_probe, cloud, 0, &probe->worker);
+		(void)periodic_start("shed probe", run_probe, cloud, 0, &probe->worker);
 	const int verdict = probe->verdict;
 	mutex_unlock(&cloud->engine_lock);
 	return verdict;

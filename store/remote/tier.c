@@ -54,7 +54,7 @@ static int summarize(struct segment_source *source, const struct source_segment 
 		return -ENOENT;
 	if (offset == info.sealed && info.length - offset >= SEAL_SIZE_MIN &&
 	    uploaded_length(tier, &info) >= info.length)
-		(void)!engine_seal(e, segment, nullptr); /* otherwise its bytes are sent */
+		(void)engine_seal(e, segment, nullptr); /* otherwise its bytes are sent */
 	if (engine_locate(segment, offset, &part) < 0 || !part.sealed)
 		return -ENOENT;
 	*ret_end = part.end;

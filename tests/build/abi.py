@@ -41,7 +41,7 @@ def current_interface():
 
 
 def functions(interface):
-    return sorted(re.findall(r"^PROTOFS_API[^(]*?(\w+)\(", interface, re.MULTILINE))
+    return sorted(re.findall(r"^(?:\[\[nodiscard]] )?PROTOFS_API[^(]*?(\w+)\(", interface, re.MULTILINE))
 
 
 def differences(compiler, recorded, interface):
@@ -53,7 +53,7 @@ def differences(compiler, recorded, interface):
     with tempfile.TemporaryDirectory() as top:
         for name, text in (("old", recorded), ("new", interface)):
             pathlib.Path(top, "stub.c").write_text(text + stub)
-            output(compiler, "-std=gnu17", "-w", "-gdwarf-4", "-shared", "-fPIC", "stub.c", "-o", name, cwd=top)
+            output(compiler, "-std=gnu23", "-w", "-gdwarf-4", "-shared", "-fPIC", "stub.c", "-o", name, cwd=top)
         done = subprocess.run(["abidiff", "--no-default-suppression", "old", "new"], cwd=top, text=True,
                               stdout=subprocess.PIPE)
     if done.returncode & 3 or done.returncode < 0:

@@ -23,7 +23,7 @@ libdir=$(pkg-config --variable=libdir protofs-engine)
 read -r -a cflags < <(pkg-config --cflags protofs-engine)
 read -r -a libs < <(pkg-config --libs protofs-engine)
 read -r -a static_libs < <(pkg-config --static --libs protofs-engine)
-cflags+=(-std=c17 -D_GNU_SOURCE -Wall -Wextra -Werror)
+cflags+=(-std=c23 -D_GNU_SOURCE -Wall -Wextra -Werror)
 
 "$compiler" "${cflags[@]}" "$source" -o "$prefix/shared" "${libs[@]}"
 "$prefix/shared"

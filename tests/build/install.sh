@@ -22,9 +22,8 @@ ls -d protofs/var/lib/protofs protofs/usr/share/doc/protofs/{README.md,docs/guid
 	protofs/usr/share/{bash-completion/completions/protofs,zsh/vendor-completions/_protofs,fish/vendor_completions.d/protofs.fish} \
 	protofs/usr/share/protofs/{protofs.rules.yml,grafana.json} \
 	engine-dev/usr/include/protofs-engine/engine/{engine,disk}.h \
-	engine-dev/usr/include/protofs-engine/base/{array,attr,buf,clock,cond,digits,fd,hash,hex,invariant}.h \
-	engine-dev/usr/include/protofs-engine/base/{io,le,mutation,reterr,sleeper,slice,uuid}.h \
-	engine-dev/usr/include/protofs-engine/protofs/{block_store,clock,remote,request,root_log,segment_{sink,source}}.h
+	engine-dev/usr/include/protofs-engine/base/{attr,hash,reterr,uuid}.h \
+	engine-dev/usr/include/protofs-engine/protofs/{clock,remote}.h
 
 soname=$(objdump -p "$(find engine -type f)" | awk '/SONAME/ {print $2}')
 if find engine ! -type d ! -name "$soname" ! -name "$soname.*" | grep .; then

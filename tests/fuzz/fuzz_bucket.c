@@ -455,7 +455,7 @@ static void read_segment(struct engine *e, struct engine_segment *segment, bool 
 		}
 	}
 	if (info.length > 0)
-		(void)!engine_frame_at(e, segment, info.length / 2, frames);
+		(void)engine_frame_at(e, segment, info.length / 2, frames);
 }
 
 static int fill_clone(struct engine *e, const struct restore_point *point)
@@ -503,7 +503,7 @@ static void read_clone(struct disk *disk, struct block_store *remote, const char
 	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment)))
 		read_segment(e, segment, forged);
 	if (e)
-		(void)!engine_root_current(e, &root);
+		(void)engine_root_current(e, &root);
 	reader->ops->stop(reader);
 	block_cache_stop(cache);
 	(void)engine_close(e, nullptr);
@@ -561,7 +561,7 @@ static void check_and_upload(struct hostile_store *remote, unsigned flags)
 	struct engine *e = open_store(disk, (struct engine_options){});
 	invariant(e);
 	store_segments_init(&source, e);
-	(void)!cloud_check(&source.source, &remote->base, BLOCK, &options, &result, nullptr);
+	(void)cloud_check(&source.source, &remote->base, BLOCK, &options, &result, nullptr);
 	upload(&source.source, &remote->base, flags & STRANGER ? &stranger : &store_uuid,
 	       flags & TAKE_OVER, UPLOAD_STEPS_MAX);
 	(void)engine_close(e, nullptr);

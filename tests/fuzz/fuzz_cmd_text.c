@@ -117,7 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	case 1:
 		try_numbers(text);
-		(void)!time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){}, nullptr);
+		(void)time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){}, nullptr);
 		break;
 	case 2:
 		try_options(text);

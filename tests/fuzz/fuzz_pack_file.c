@@ -45,7 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		invariant(remnant_uuid(&(struct uuid){}, true, &segment) == 0);
 	memcpy(text, line.data, line.size);
 	if (!pack_name_parse(text, &name))
-		(void)!point_file_parse_checked(file, &point);
+		(void)point_file_parse_checked(file, &point);
 	else if (name.is_index)
 		check_index(&segment, file, &name);
 	else

@@ -35,9 +35,9 @@ static void walk(const struct sealed *sealed)
 			from = frames[i].offset + 1;
 		}
 	}
-	(void)!sealed_last_frame(sealed, &from);
-	(void)!sealed_page_checksum(sealed, sealed->header.page_count, &hash);
-	(void)!sealed_mib_checksum(sealed, sealed->header.mib_first, &hash);
+	(void)sealed_last_frame(sealed, &from);
+	(void)sealed_page_checksum(sealed, sealed->header.page_count, &hash);
+	(void)sealed_mib_checksum(sealed, sealed->header.mib_first, &hash);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -219,7 +219,7 @@ static void look_at_frames(const struct view *v, struct engine_segment *segment,
 						  frames[n].size);
 		}
 		if (count > 0)
-			(void)!engine_frame_at(v->e, segment, frames[0].offset, &frame);
+			(void)engine_frame_at(v->e, segment, frames[0].offset, &frame);
 	}
 }
 
@@ -250,8 +250,8 @@ static void look_at_roots(const struct view *v)
 			invariant(seq <= root_count &&
 				  memcmp(&root, &roots[seq - 1], sizeof(root)) == 0);
 	}
-	(void)!engine_root_current(v->e, &root);
-	(void)!engine_root_since(v->e, root.time_ns, &root);
+	(void)engine_root_current(v->e, &root);
+	(void)engine_root_since(v->e, root.time_ns, &root);
 }
 
 static int no_record(void *arg, const void *record, size_t size)
@@ -269,7 +269,7 @@ static bool relies_on_cloud(const struct view *v, struct engine_segment *segment
 	static uint8_t bytes[PIECE];
 	size_t got;
 	for (uint64_t at = 0; at < info->length && at < PIECES_MAX * PIECE; at += PIECE)
-		(void)!engine_read(v->e, segment, bytes, PIECE, at, 0, &got, nullptr);
+		(void)engine_read(v->e, segment, bytes, PIECE, at, 0, &got, nullptr);
 	return info->inherited || engine_table_has_failed(segment);
 }
 
@@ -291,7 +291,7 @@ static void look(const struct view *v)
 		look_at_sums(v, segment, copy);
 	}
 	look_at_roots(v);
-	(void)!engine_journal_load(v->e, no_record, nullptr, nullptr);
+	(void)engine_journal_load(v->e, no_record, nullptr, nullptr);
 	(void)engine_parts(v->e, parts, ARRAY_SIZE(parts));
 	(void)engine_disk_used(v->e);
 	engine_stats(v->e, &stats);
@@ -317,7 +317,7 @@ static void use(struct engine *e, bool forged, struct promise *promise)
 	if (engine_check_writable(e, nullptr) < 0)
 		return;
 	if (foreign)
-		(void)!engine_segment_append(e, foreign, &iov, 1, nullptr);
+		(void)engine_segment_append(e, foreign, &iov, 1, nullptr);
 	int r = engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &promise->pointer);
 	if (r == 0)
 		r = engine_sync(e, nullptr);
@@ -327,9 +327,9 @@ static void use(struct engine *e, bool forged, struct promise *promise)
 	/* Nothing is wrong with the disk: a store that says that it is writable is. */
 	invariant(r == 0 || forged || engine_check_writable(e, nullptr) < 0);
 	promise->given = r == 0;
-	(void)!engine_root_prune(e, 3, false, nullptr, nullptr);
-	(void)!engine_journal_append(e, "more", 4, nullptr);
-	(void)!engine_seal(e, foreign, nullptr);
+	(void)engine_root_prune(e, 3, false, nullptr, nullptr);
+	(void)engine_journal_append(e, "more", 4, nullptr);
+	(void)engine_seal(e, foreign, nullptr);
 }
 
 static void check_promise(struct engine *e, const struct promise *promise)
@@ -367,9 +367,9 @@ static void bring_back(struct engine *e, bool genuine)
 		invariant(info.durable == copy->length);
 	}
 	if (all)
-		(void)!engine_restore_root(e, &roots[root_count - 1], nullptr);
+		(void)engine_restore_root(e, &roots[root_count - 1], nullptr);
 	if (all)
-		(void)!engine_tails_restored(e, nullptr);
+		(void)engine_tails_restored(e, nullptr);
 }
 
 static void found(void *arg, const struct reterr *finding, bool fixed)

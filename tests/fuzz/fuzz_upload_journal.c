@@ -26,7 +26,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		int r = upload_plan_load(plan, text, &err);
 		invariant(r == 0 || r == -EBADMSG || r == -ENOMEM);
 		if (r == 0)
-			(void)!upload_plan_loaded(plan, &err);
+			(void)upload_plan_loaded(plan, &err);
 		upload_plan_done(plan);
 	}
 	free(record);

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
-int LLVMFuzzerInitialize(int *argc, char ***argv) __attribute__((weak));
+[[gnu::weak]] int LLVMFuzzerInitialize(int *argc, char ***argv);
 
 enum { INPUTS_MAX = 4096, SIZE_MAX_MADE = 64 << 10, CHANGES_MAX = 6 };
 

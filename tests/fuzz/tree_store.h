@@ -46,11 +46,11 @@ static inline bool read_entry(void *tree, const char *name, uint64_t inode)
 	uint8_t bytes[8192];
 	size_t got;
 
-	(void)!tree_lookup(tree, TREE_TOP, name, &attr);
-	(void)!tree_readlink(tree, inode, &out);
-	(void)!tree_listxattr(tree, inode, &out);
-	(void)!tree_getxattr(tree, inode, "user.a", &out);
-	(void)!tree_read(tree, inode, bytes, sizeof(bytes), 0, &got);
+	(void)tree_lookup(tree, TREE_TOP, name, &attr);
+	(void)tree_readlink(tree, inode, &out);
+	(void)tree_listxattr(tree, inode, &out);
+	(void)tree_getxattr(tree, inode, "user.a", &out);
+	(void)tree_read(tree, inode, bytes, sizeof(bytes), 0, &got);
 	return true;
 }
 
@@ -87,9 +87,9 @@ static inline void mount_forged(struct slice run, uint64_t tail, struct slice tr
 	engine_fence(e, &(struct reterr){.code = -EROFS, .text = "read-only, as in fsck"});
 	if (tree_open(e, &(struct tree_options){.no_flusher = true}, nullptr, &tree) == 0) {
 		CLEANUP(buf_done) struct buf path = {.max = 4096};
-		(void)!tree_path(tree, TREE_TOP + 1, &path); /* reads the block summaries */
-		(void)!tree_check(tree, nullptr, nullptr, &problems);
-		(void)!tree_all_names(tree, read_entry, tree);
+		(void)tree_path(tree, TREE_TOP + 1, &path); /* reads the block summaries */
+		(void)tree_check(tree, nullptr, nullptr, &problems);
+		(void)tree_all_names(tree, read_entry, tree);
 		(void)tree_close(tree, nullptr);
 	}
 	(void)engine_close(e, nullptr);

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WEAK __attribute__((weak))
+#define WEAK [[gnu::weak]]
 
 /* What --wrap calls the originals; absent from a program that was linked without it. */
 WEAK void *__real_malloc(size_t size);
@@ -30,7 +30,7 @@ static atomic_bool failed;
 static thread_local unsigned paused;
 
 /* Simulations free and allocate whole disks thousands of times. Returning that memory to the kernel doubles their run time. */
-__attribute__((constructor)) static void keep_freed_memory(void)
+[[gnu::constructor]] static void keep_freed_memory(void)
 {
 	(void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
 	(void)mallopt(M_TRIM_THRESHOLD, 256 << 20);

@@ -11,8 +11,6 @@
 #include <protofs/block_store.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct faulty_options {
 	uint64_t seed;
 	unsigned before; /* -EAGAIN, nothing happened */
@@ -34,8 +32,8 @@ struct faulty_options {
 	void *step_arg;
 };
 
-MUST_CHECK int faulty_store_new(struct block_store *below, const struct faulty_options *options,
-				struct block_store **ret);
+[[nodiscard]] int faulty_store_new(struct block_store *below, const struct faulty_options *options,
+				   struct block_store **ret);
 
 /* From now on every call fails with CODE (-EAGAIN, -EACCES, ...) and does nothing. 0 ends that. */
 void faulty_store_set_down(struct block_store *store, int code);

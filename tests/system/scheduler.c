@@ -125,7 +125,7 @@ static void thread_main(void)
 }
 
 /* Not inlined, because the compiler assumes that getcontext() returns twice. */
-__attribute__((noinline)) static void context_init(ucontext_t *context, void *stack)
+[[gnu::noinline]] static void context_init(ucontext_t *context, void *stack)
 {
 	(void)getcontext(context);
 	context->uc_stack = (stack_t){.ss_sp = stack, .ss_size = STACK_SIZE};

@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 
 /* The process of main(). It runs before all others and its I/O is instant, so it sees one moment. */
@@ -36,9 +35,9 @@ void io_delay(uint64_t max_ms);
 /* Lets the system run for COUNT such requests, or for MAX_MS. */
 void io_await(uint64_t count, uint64_t max_ms);
 
-void trace(const char *format, ...) PRINTF_LIKE(1, 2);
+[[gnu::format(printf, 1, 2)]] void trace(const char *format, ...);
 /* Reports a finding with its seed, and exits. */
-[[noreturn]] void finding(const char *format, ...) PRINTF_LIKE(1, 2);
+[[noreturn]] [[gnu::format(printf, 1, 2)]] void finding(const char *format, ...);
 /* A negative R is a finding. ERR may be nullptr. */
 void require(int r, const char *what, const struct reterr *err);
 

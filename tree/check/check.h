@@ -20,7 +20,7 @@ typedef void tree_finding_fn(void *arg, const char *pass, const char *text);
  *
  * Inconsistencies are not errors. An error means that the check is incomplete.
  */
-MUST_CHECK int tree_check(struct tree *tree, tree_finding_fn *report, void *arg,
-			  uint64_t *ret_problems);
+[[nodiscard]] int tree_check(struct tree *tree, tree_finding_fn *report, void *arg,
+			     uint64_t *ret_problems);
 
 #endif

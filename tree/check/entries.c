@@ -14,7 +14,8 @@ struct entry_scan {
 };
 
 /* A lookup misses an entry that is stored under the wrong hash or shadowed by a duplicate. */
-MUST_CHECK static int check_name(const struct entry_scan *scan, const char *name, uint64_t position)
+[[nodiscard]] static int check_name(const struct entry_scan *scan, const char *name,
+				    uint64_t position)
 {
 	const uint64_t directory = scan->directory->number;
 	struct dir_entry found;
@@ -33,7 +34,8 @@ MUST_CHECK static int check_name(const struct entry_scan *scan, const char *name
 }
 
 /* Garbage collection finds the directories of records by their numbers. */
-MUST_CHECK static int check_nested(const struct entry_scan *scan, uint64_t number, const char *name)
+[[nodiscard]] static int check_nested(const struct entry_scan *scan, uint64_t number,
+				      const char *name)
 {
 	char stored[NESTED_PATH_SIZE] = "", wanted[NESTED_PATH_SIZE] = "";
 	struct tree *tree = scan->check->tree;
@@ -56,7 +58,7 @@ MUST_CHECK static int check_nested(const struct entry_scan *scan, uint64_t numbe
 	return 0;
 }
 
-MUST_CHECK static int add_subdirectory(const struct entry_scan *scan, struct check_inode *child)
+[[nodiscard]] static int add_subdirectory(const struct entry_scan *scan, struct check_inode *child)
 {
 	struct inode inode;
 

@@ -23,7 +23,7 @@ static bool is_valid(uint64_t number, const struct inode *inode)
 		S_ISFIFO(mode) || S_ISSOCK(mode));
 }
 
-MUST_CHECK static int check_symlink(struct check *check, uint64_t number, uint64_t size)
+[[nodiscard]] static int check_symlink(struct check *check, uint64_t number, uint64_t size)
 {
 	struct item_copy target;
 
@@ -37,7 +37,7 @@ MUST_CHECK static int check_symlink(struct check *check, uint64_t number, uint64
 }
 
 /* Appends a row to the inode table. INODE is nullptr if the item does not decode. */
-MUST_CHECK static int add_inode(struct check *check, uint64_t number, const struct inode *inode)
+[[nodiscard]] static int add_inode(struct check *check, uint64_t number, const struct inode *inode)
 {
 	int r = array_reserve(&check->inodes, &check->inode_capacity, check->inode_count + 1,
 			      sizeof(*check->inodes));
@@ -54,7 +54,7 @@ MUST_CHECK static int add_inode(struct check *check, uint64_t number, const stru
 	return S_ISLNK(inode->mode) ? check_symlink(check, number, inode->size) : 0;
 }
 
-MUST_CHECK static int add_root(struct check *check, uint64_t number)
+[[nodiscard]] static int add_root(struct check *check, uint64_t number)
 {
 	struct inode inode;
 

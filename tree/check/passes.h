@@ -33,18 +33,19 @@ struct check {
 };
 
 /* Counts and reports an inconsistency. The text is prefixed with the number and path of INODE. */
-void check_report(struct check *check, uint64_t inode, const char *format, ...) PRINTF_LIKE(3, 4);
+[[gnu::format(printf, 3, 4)]] void check_report(struct check *check, uint64_t inode,
+						const char *format, ...);
 
 /* Looks NUMBER up in the inode table. Returns nullptr if there is no such inode. */
 struct check_inode *check_find(const struct check *check, uint64_t number);
 
 /* The passes; see check.c. A pass fails by returning an error or by setting check->error. */
-MUST_CHECK int check_inodes(struct check *check);
-MUST_CHECK int check_extents(struct check *check);
-MUST_CHECK int check_entries(struct check *check);
-MUST_CHECK int check_loops(struct check *check);
-MUST_CHECK int check_orphans(struct check *check);
-MUST_CHECK int check_link_counts(struct check *check);
-MUST_CHECK int check_locks(struct check *check);
+[[nodiscard]] int check_inodes(struct check *check);
+[[nodiscard]] int check_extents(struct check *check);
+[[nodiscard]] int check_entries(struct check *check);
+[[nodiscard]] int check_loops(struct check *check);
+[[nodiscard]] int check_orphans(struct check *check);
+[[nodiscard]] int check_link_counts(struct check *check);
+[[nodiscard]] int check_locks(struct check *check);
 
 #endif

@@ -127,10 +127,10 @@ struct file_table {
 
 /* ---- The table (table.c): file.lock is not required ------------------------------------------ */
 
-MUST_CHECK int files_new(struct tree_log *log, struct file_table **ret);
+[[nodiscard]] int files_new(struct tree_log *log, struct file_table **ret);
 void files_free(struct file_table *files); /* accepts nullptr */
 /* Each returns a reference for file_put(). Only the first creates one; the others may be nullptr. */
-MUST_CHECK int file_get(struct file_table *files, uint64_t inode, struct file **ret);
+[[nodiscard]] int file_get(struct file_table *files, uint64_t inode, struct file **ret);
 struct file *file_find(struct file_table *files, uint64_t inode);
 struct file *files_oldest(struct file_table *files); /* dequeues it for writeback */
 void file_put(struct file_table *files, struct file *file);
@@ -154,15 +154,15 @@ void files_touch(struct file_table *files, uint64_t number, struct inode *inode)
 void file_set_written(struct file_table *files, struct file *file, bool written);
 struct page *file_page(const struct file *file, uint64_t page); /* nullptr if clean */
 /* Gives a page that is not NEW its memory, with undefined contents. One of the next two follows. */
-MUST_CHECK int file_page_make(struct file_table *files, struct file *file, uint64_t page,
-			      struct page **ret);
+[[nodiscard]] int file_page_make(struct file_table *files, struct file *file, uint64_t page,
+				 struct page **ret);
 /* Makes such a page NEW. Returns the bytes of any NEW page. */
 uint8_t *file_page_fill(struct file_table *files, struct file *file, uint64_t page);
 /* Undoes file_page_make() for the pages from FIRST on. */
 void file_drop_unfilled(struct file_table *files, struct file *file, uint64_t first);
 /* Preallocates what file_page_stage() needs for COUNT pages. */
-MUST_CHECK int file_pages_reserve(struct file_table *files, struct file *file, uint64_t first,
-				  uint64_t count);
+[[nodiscard]] int file_pages_reserve(struct file_table *files, struct file *file, uint64_t first,
+				     uint64_t count);
 /* Makes the page STAGED at POINTER, and takes over its pin from data_stage(). */
 void file_page_stage(struct file_table *files, struct file *file, uint64_t page, uint64_t pointer,
 		     uint16_t missing);
@@ -190,17 +190,17 @@ void writeback_behind(struct file_table *files, struct file *file, uint64_t chun
 /* Under file.lock: the bytes of bulk work since file.staged_pages was STAGED_BEFORE. */
 uint64_t writeback_count_bulk(struct file *file, size_t staged_before);
 /* Logs the pages, size and times of a file. */
-MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
+[[nodiscard]] int writeback_file(struct file_table *files, struct file *file);
 /* The same for the only write since the last writeback, with its receipt. A failure undoes it. */
-MUST_CHECK int writeback_update(struct file_table *files, struct file *file);
-MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
+[[nodiscard]] int writeback_update(struct file_table *files, struct file *file);
+[[nodiscard]] int writeback_inode(struct file_table *files, uint64_t inode);
 /*
  * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With
  * BACKGROUND, it works in steps that let requests pass, until another writeback waits.
  */
-MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
+[[nodiscard]] int writeback_oldest(struct file_table *files, bool background);
 /* Likewise for every file that was written before the call. */
-MUST_CHECK int writeback_all(struct file_table *files, bool background);
+[[nodiscard]] int writeback_all(struct file_table *files, bool background);
 
 /* Files that a writer seems to be filling in bulk, through their only handle. */
 struct bulk_files {
@@ -212,18 +212,18 @@ struct bulk_files {
 };
 
 /* Writes back every file that was written before the call, except those in RET. */
-MUST_CHECK int writeback_but_bulk(struct file_table *files, struct bulk_files *ret);
+[[nodiscard]] int writeback_but_bulk(struct file_table *files, struct bulk_files *ret);
 /*
  * A close is reported late, so only a write proves that a file was still open. Writes back those of
  * BULK that have had none since the call above. Returns 1 if there was such a file.
  */
-MUST_CHECK int writeback_idle_bulk(struct file_table *files, const struct bulk_files *bulk);
+[[nodiscard]] int writeback_idle_bulk(struct file_table *files, const struct bulk_files *bulk);
 
 /* The logged inode with unlogged writes applied. -EISDIR, -EINVAL: not a regular file. */
-MUST_CHECK int file_inode(struct file_table *files, const struct file *file, struct inode *ret);
+[[nodiscard]] int file_inode(struct file_table *files, const struct file *file, struct inode *ret);
 /* Likewise for any inode. Takes file.lock, or a concurrent writeback would yield a stale size. */
-MUST_CHECK int file_attr(struct file_table *files, uint64_t number, struct inode *ret,
-			 bool *ret_settled);
+[[nodiscard]] int file_attr(struct file_table *files, uint64_t number, struct inode *ret,
+			    bool *ret_settled);
 
 /* ---- Contents (read.c, write.c) -------------------------------------------------------------- */
 
@@ -257,14 +257,14 @@ struct range files_advance_buffers(struct file_table *files, const struct file_r
 /* Call before a read, with no lock held. Returns true if the range is scattered, and thus announced. */
 bool files_read_ahead(struct file_table *files, uint64_t inode, uint64_t offset, size_t size);
 /* Implements tree_read(). */
-MUST_CHECK int files_read(struct file_table *files, uint64_t inode, void *data, size_t size,
-			  uint64_t offset, size_t *ret);
+[[nodiscard]] int files_read(struct file_table *files, uint64_t inode, void *data, size_t size,
+			     uint64_t offset, size_t *ret);
 /* The range must lie within the file. */
-MUST_CHECK int file_read(struct file_table *files, const struct file *file, uint8_t *data,
-			 size_t size, uint64_t offset);
+[[nodiscard]] int file_read(struct file_table *files, const struct file *file, uint8_t *data,
+			    size_t size, uint64_t offset);
 /* Writes all of RANGE or nothing. INODE comes from file_inode(). */
-MUST_CHECK int file_write(struct file_table *files, struct file *file, const struct inode *inode,
-			  const struct range *range, const uint8_t *data);
+[[nodiscard]] int file_write(struct file_table *files, struct file *file, const struct inode *inode,
+			     const struct range *range, const uint8_t *data);
 /* Call it for each write. True if the write continues a run of zeros that reserves space. */
 bool file_note_zeros(struct file *file, const struct inode *inode, const struct range *range,
 		     const uint8_t *data);
@@ -275,9 +275,9 @@ void file_note_written(struct file_table *files, struct file *file, const struct
  * Both return 1 after a step of a long change. Call them again; the second advances RANGE. A change
  * of up to 256 MiB is one transaction, apart from the writeback of earlier writes.
  */
-MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
-MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
-			     struct range *range);
+[[nodiscard]] int file_truncate(struct file_table *files, struct file *file, uint64_t size);
+[[nodiscard]] int file_allocate(struct file_table *files, struct file *file, int mode,
+				struct range *range);
 
 /* ---- Read buffers (read_buffers.c) ----------------------------------------------------------- */
 

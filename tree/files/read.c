@@ -36,7 +36,7 @@ struct reading {
 };
 
 /* A long span gets a read buffer, unless the read-ahead has given it one. */
-MUST_CHECK static int read_pending(struct reading *reading)
+[[nodiscard]] static int read_pending(struct reading *reading)
 {
 	const struct piece *first = reading->span, *end = first + reading->count;
 	const bool is_long = first < end && piece_end(end - 1) - first->pointer >= SPAN_SIZE_MIN;
@@ -62,8 +62,8 @@ MUST_CHECK static int read_pending(struct reading *reading)
 }
 
 /* Queues the SIZE bytes at POINTER for file offset BEGIN. Offsets must increase. */
-MUST_CHECK static int read_piece(struct reading *reading, uint64_t pointer, uint64_t begin,
-				 uint64_t size)
+[[nodiscard]] static int read_piece(struct reading *reading, uint64_t pointer, uint64_t begin,
+				    uint64_t size)
 {
 	const uint64_t from = begin > reading->offset ? begin : reading->offset;
 	const uint64_t to = begin + size < reading->end ? begin + size : reading->end;
@@ -119,7 +119,7 @@ static bool read_recent(const struct reading *reading, const struct extent_map *
 }
 
 /* Reads the logged contents of the file. */
-MUST_CHECK static int read_stored(struct reading *reading)
+[[nodiscard]] static int read_stored(struct reading *reading)
 {
 	uint64_t known = reading->offset;
 	struct extent_map map;
@@ -162,7 +162,7 @@ static bool read_page(void *arg, uint64_t number, struct page *page)
 	return reading->result == 0;
 }
 
-MUST_CHECK static int read_range(struct reading *reading)
+[[nodiscard]] static int read_range(struct reading *reading)
 {
 	const bool follows = reading->files->log->options->follows;
 	int r, tries = 0;
@@ -190,8 +190,8 @@ int file_read(struct file_table *files, const struct file *file, uint8_t *data, 
 }
 
 /* One attempt. The first that meets remote data starts the prefetch, and sets *PREFETCHED. */
-MUST_CHECK static int read_file(struct file_table *files, const struct file *file, void *data,
-				size_t size, uint64_t offset, bool *prefetched, size_t *ret)
+[[nodiscard]] static int read_file(struct file_table *files, const struct file *file, void *data,
+				   size_t size, uint64_t offset, bool *prefetched, size_t *ret)
 {
 	struct inode existing;
 	int r = file_inode(files, file, &existing);
@@ -214,8 +214,8 @@ MUST_CHECK static int read_file(struct file_table *files, const struct file *fil
 }
 
 /* On a follower, pauses replay during the read. */
-MUST_CHECK static int read_locked(struct file_table *files, struct file *file, void *data,
-				  size_t size, uint64_t offset, size_t *ret)
+[[nodiscard]] static int read_locked(struct file_table *files, struct file *file, void *data,
+				     size_t size, uint64_t offset, size_t *ret)
 {
 	const bool follows = files->log->options->follows;
 	const bool announced = files_read_ahead(files, file->inode, offset, size);
@@ -241,8 +241,8 @@ MUST_CHECK static int read_locked(struct file_table *files, struct file *file, v
 }
 
 /* A follower catches up if the data was relocated. */
-MUST_CHECK static int read_followed(struct file_table *files, struct file *file, void *data,
-				    size_t size, uint64_t offset, size_t *ret)
+[[nodiscard]] static int read_followed(struct file_table *files, struct file *file, void *data,
+				       size_t size, uint64_t offset, size_t *ret)
 {
 	for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
 		int r = read_locked(files, file, data, size, offset, ret);

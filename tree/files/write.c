@@ -18,8 +18,8 @@ static uint64_t range_end(const struct range *range)
 }
 
 /* Reads the current contents of page NUMBER, padded with zeros beyond the end of the file. */
-MUST_CHECK static int page_load(struct file_table *files, const struct file *file, uint64_t number,
-				uint64_t size, uint8_t *bytes)
+[[nodiscard]] static int page_load(struct file_table *files, const struct file *file,
+				   uint64_t number, uint64_t size, uint8_t *bytes)
 {
 	const size_t used = page_used(number, size);
 
@@ -28,8 +28,8 @@ MUST_CHECK static int page_load(struct file_table *files, const struct file *fil
 }
 
 /* Writeback needs these maps, and cannot release its locks to fetch them. RANGE is not empty. */
-MUST_CHECK static int maps_load(struct file_table *files, const struct file *file,
-				const struct range *range)
+[[nodiscard]] static int maps_load(struct file_table *files, const struct file *file,
+				   const struct range *range)
 {
 	const uint64_t first = range->offset / CHUNK_SIZE,
 		       last = (range_end(range) - 1) / CHUNK_SIZE;
@@ -47,8 +47,8 @@ static bool is_in(void *arg, uint64_t number, struct page *page)
 }
 
 /* Prepares page NUMBER, and loads its contents unless RANGE will overwrite all of them. */
-MUST_CHECK static int page_make(struct file_table *files, struct file *file, uint64_t number,
-				uint64_t size, const struct range *range)
+[[nodiscard]] static int page_make(struct file_table *files, struct file *file, uint64_t number,
+				   uint64_t size, const struct range *range)
 {
 	uint64_t begin = number * PAGE_SIZE_;
 	uint8_t old[PAGE_SIZE_];
@@ -71,8 +71,8 @@ MUST_CHECK static int page_make(struct file_table *files, struct file *file, uin
 }
 
 /* Prepares all pages of RANGE. After an error, the caller drops the unfilled ones. */
-MUST_CHECK static int pages_make(struct file_table *files, struct file *file, uint64_t size,
-				 const struct range *range)
+[[nodiscard]] static int pages_make(struct file_table *files, struct file *file, uint64_t size,
+				    const struct range *range)
 {
 	uint64_t first = range->offset / PAGE_SIZE_;
 	uint64_t end = (range_end(range) + PAGE_SIZE_ - 1) / PAGE_SIZE_;
@@ -117,8 +117,8 @@ void file_note_written(struct file_table *files, struct file *file, const struct
 }
 
 /* Stages DATA as COUNT pages starting at FIRST: all of them, or none. */
-MUST_CHECK static int pages_stage(struct file_table *files, struct file *file, uint64_t first,
-				  size_t count, const uint8_t *data)
+[[nodiscard]] static int pages_stage(struct file_table *files, struct file *file, uint64_t first,
+				     size_t count, const uint8_t *data)
 {
 	uint64_t pointers[LONG_PAGES_MAX / STAGE_PAGES_MAX];
 	size_t done = 0;
@@ -228,8 +228,8 @@ static bool note_chunk(void *arg, const struct item *item)
 }
 
 /* Fills CHUNKS from [FIRST, END), where FIRST is not 0. */
-MUST_CHECK static int find_maps(struct file_table *files, const struct file *file, uint64_t first,
-				uint64_t end, struct chunks *chunks)
+[[nodiscard]] static int find_maps(struct file_table *files, const struct file *file,
+				   uint64_t first, uint64_t end, struct chunks *chunks)
 {
 	chunks->seen = 0;
 	if (first >= end)
@@ -240,8 +240,8 @@ MUST_CHECK static int find_maps(struct file_table *files, const struct file *fil
 }
 
 /* The caller then puts INODE. */
-MUST_CHECK static int delete_maps(struct transaction *txn, const struct file *file,
-				  const struct chunks *chunks, struct inode *inode)
+[[nodiscard]] static int delete_maps(struct transaction *txn, const struct file *file,
+				     const struct chunks *chunks, struct inode *inode)
 {
 	int r = 0;
 
@@ -253,8 +253,8 @@ MUST_CHECK static int delete_maps(struct transaction *txn, const struct file *fi
 }
 
 /* An early transaction of a long truncation: the file now ends before CHUNKS. */
-MUST_CHECK static int cut_chunks(struct file_table *files, const struct file *file,
-				 const struct chunks *chunks)
+[[nodiscard]] static int cut_chunks(struct file_table *files, const struct file *file,
+				    const struct chunks *chunks)
 {
 	const size_t lowest = chunks->seen > MAPS_AT_ONCE ? chunks->seen % MAPS_AT_ONCE : 0;
 	struct transaction txn;
@@ -278,8 +278,8 @@ MUST_CHECK static int cut_chunks(struct file_table *files, const struct file *fi
  * the file. Scans only run forward, so it takes windows, which widen in holes. The last maps are left
  * in CHUNKS, for the transaction that sets the size. 1: more remain.
  */
-MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file, uint64_t size,
-			       uint64_t old_size, struct chunks *chunks)
+[[nodiscard]] static int cut_maps(struct file_table *files, const struct file *file, uint64_t size,
+				  uint64_t old_size, struct chunks *chunks)
 {
 	const uint64_t first = size ? (size + CHUNK_SIZE - 1) / CHUNK_SIZE : 1;
 	uint64_t end = (old_size + CHUNK_SIZE - 1) / CHUNK_SIZE, width = MAPS_AT_ONCE;
@@ -304,8 +304,8 @@ MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file
 }
 
 /* The last transaction of a truncation: deletes CHUNKS, trims the final chunk, and sets the size. */
-MUST_CHECK static int set_end(struct file_table *files, const struct file *file, uint64_t size,
-			      const struct chunks *chunks)
+[[nodiscard]] static int set_end(struct file_table *files, const struct file *file, uint64_t size,
+				 const struct chunks *chunks)
 {
 	uint64_t chunk = size / CHUNK_SIZE;
 	struct transaction txn;
@@ -393,9 +393,9 @@ struct zeroing {
 };
 
 /* Page NUMBER has a byte of the range. */
-MUST_CHECK static int load_edge(struct file_table *files, const struct file *file,
-				const struct inode *inode, const struct zeroing *zeroing,
-				uint64_t number, struct edge *ret)
+[[nodiscard]] static int load_edge(struct file_table *files, const struct file *file,
+				   const struct inode *inode, const struct zeroing *zeroing,
+				   uint64_t number, struct edge *ret)
 {
 	const uint64_t begin = number * PAGE_SIZE_, from = max_u64(begin, zeroing->offset);
 
@@ -412,8 +412,8 @@ MUST_CHECK static int load_edge(struct file_table *files, const struct file *fil
 }
 
 /* An edge that is a hole stays one. */
-MUST_CHECK static int replace_edge(struct transaction *txn, const struct edge *edge, uint64_t chunk,
-				   struct extent_map *map)
+[[nodiscard]] static int replace_edge(struct transaction *txn, const struct edge *edge,
+				      uint64_t chunk, struct extent_map *map)
 {
 	struct extent one = {.missing = (uint16_t)(PAGE_SIZE_ - edge->used),
 			     .first = (uint8_t)(edge->number % CHUNK_PAGES),
@@ -428,8 +428,9 @@ MUST_CHECK static int replace_edge(struct transaction *txn, const struct edge *e
 }
 
 /* For the first and the last chunk of the range. The caller then puts INODE. */
-MUST_CHECK static int zero_chunk(struct transaction *txn, const struct file *file,
-				 const struct zeroing *zeroing, uint64_t chunk, struct inode *inode)
+[[nodiscard]] static int zero_chunk(struct transaction *txn, const struct file *file,
+				    const struct zeroing *zeroing, uint64_t chunk,
+				    struct inode *inode)
 {
 	const uint64_t first = max_u64(zeroing->whole.offset, chunk * CHUNK_PAGES),
 		       end = min_u64(range_end(&zeroing->whole), (chunk + 1) * CHUNK_PAGES);
@@ -447,8 +448,8 @@ MUST_CHECK static int zero_chunk(struct transaction *txn, const struct file *fil
 }
 
 /* Zeroes as much as fits in one transaction, and advances the offset. 1: more remains. */
-MUST_CHECK static int zero_some(struct file_table *files, const struct file *file,
-				struct zeroing *zeroing)
+[[nodiscard]] static int zero_some(struct file_table *files, const struct file *file,
+				   struct zeroing *zeroing)
 {
 	const uint64_t first = zeroing->offset / CHUNK_SIZE, last = (zeroing->end - 1) / CHUNK_SIZE;
 	struct chunks between = {.truncates = false};
@@ -484,8 +485,8 @@ MUST_CHECK static int zero_some(struct file_table *files, const struct file *fil
 }
 
 /* Zeroes RANGE, which begins within the file, and advances it. The file then has SIZE. */
-MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
-				 const struct inode *inode, struct range *range, uint64_t size)
+[[nodiscard]] static int zero_range(struct file_table *files, struct file *file,
+				    const struct inode *inode, struct range *range, uint64_t size)
 {
 	const uint64_t end = min_u64(range_end(range), inode->size);
 	const uint64_t head = range->offset / PAGE_SIZE_, tail = (end - 1) / PAGE_SIZE_;

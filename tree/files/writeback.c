@@ -37,8 +37,8 @@ static void overlay(const struct file *file, struct inode *inode)
 		inode->ctime_ns = file->ctime_ns;
 }
 
-MUST_CHECK static int open_attr(struct file_table *files, struct file *file, struct inode *ret,
-				bool *ret_settled)
+[[nodiscard]] static int open_attr(struct file_table *files, struct file *file, struct inode *ret,
+				   bool *ret_settled)
 {
 	waiting_rdlock(&file->lock);
 	atomic_store(&file->ctime_unseen, false);
@@ -133,8 +133,8 @@ static bool stage_page(void *arg, uint64_t number, struct page *page)
 }
 
 /* Appends up to COUNT NEW pages to the data segment, from page *NEXT on, and advances that. */
-MUST_CHECK static int stage_some(struct file_table *files, struct file *file, uint64_t *next,
-				 size_t count)
+[[nodiscard]] static int stage_some(struct file_table *files, struct file *file, uint64_t *next,
+				    size_t count)
 {
 	struct staging staging = {.files = files, .file = file, .left = count};
 
@@ -155,7 +155,7 @@ void writeback_behind(struct file_table *files, struct file *file, uint64_t chun
 	}
 	if (appends ||
 	    (index_extent_map(files->index, file->inode, chunk, &map) == 0 && map.count == 0))
-		(void)!stage_some(files, file, &first, CHUNK_PAGES);
+		(void)stage_some(files, file, &first, CHUNK_PAGES);
 }
 
 uint64_t writeback_count_bulk(struct file *file, size_t staged_before)
@@ -250,8 +250,8 @@ static bool is_unchanged(const struct mapping *mapping, uint64_t number, const s
 }
 
 /* Stores the NEW page NUMBER in the transaction, and completes its extent ONE. */
-MUST_CHECK static int embed_page(struct mapping *mapping, uint64_t number, const struct page *page,
-				 struct extent *one)
+[[nodiscard]] static int embed_page(struct mapping *mapping, uint64_t number,
+				    const struct page *page, struct extent *one)
 {
 	const size_t used = page_used(number, mapping->file->size);
 
@@ -327,7 +327,7 @@ static bool is_same_inode(const struct inode *a, const struct inode *b)
 }
 
 /* Maps the first dirty CHUNKS, as far as they fit in one transaction. Clears file.written after the last page. */
-MUST_CHECK static int map_some(struct file_table *files, struct file *file, size_t chunks)
+[[nodiscard]] static int map_some(struct file_table *files, struct file *file, size_t chunks)
 {
 	struct transaction txn;
 	struct mapping mapping = {.files = files, .txn = &txn, .file = file, .chunks_left = chunks};
@@ -470,7 +470,7 @@ static void lock_writeback(struct file_table *files)
 }
 
 /* Requires writeback_lock. */
-MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
+[[nodiscard]] static int flush_oldest(struct file_table *files, bool background)
 {
 	struct file *file = files_oldest(files);
 

@@ -32,7 +32,7 @@ static void seal_ended(struct collector *gc)
 		const bool ended = segment != gc->log->data && segment != gc->log->segment;
 		mutex_unlock(&gc->log->lock);
 		if (ended && segment->engine)
-			(void)!engine_seal(gc->engine, segment->engine, nullptr);
+			(void)engine_seal(gc->engine, segment->engine, nullptr);
 	}
 }
 
@@ -66,13 +66,13 @@ static void collect_for(struct collector *gc, const struct goal *goal)
 }
 
 /* Under gc.lock: tries the cheapest remedies first. */
-MUST_CHECK static int make_space(struct collector *gc, enum space_use use, uint64_t size)
+[[nodiscard]] static int make_space(struct collector *gc, enum space_use use, uint64_t size)
 {
 	enum { TRIES_MAX = 3 }; /* a collection stops at its goal, which sealing may undo */
 	struct goal goal = {.percent = LIVE_PERCENT_FULL, .use = use, .size = size};
 
 	/* Until it is logged, an overwrite leaves no garbage and a write fulfils no promise. */
-	(void)!writeback_all(gc->files, false);
+	(void)writeback_all(gc->files, false);
 	promises_recount(gc, true);
 	if (!is_short(gc, &goal))
 		return 0;
@@ -184,8 +184,8 @@ static bool is_granted(struct collector *gc, enum space_use use, uint64_t size)
 
 enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
 
-MUST_CHECK static int admit_as(struct collector *gc, enum space_use use, uint64_t size,
-			       enum undo_policy undo)
+[[nodiscard]] static int admit_as(struct collector *gc, enum space_use use, uint64_t size,
+				  enum undo_policy undo)
 {
 	uint64_t total;
 
@@ -218,13 +218,13 @@ MUST_CHECK static int admit_as(struct collector *gc, enum space_use use, uint64_
 	return 0;
 }
 
-MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t size)
+[[nodiscard]] static int admit(struct collector *gc, enum space_use use, uint64_t size)
 {
 	return admit_as(gc, use, size, UNDO_YIELDS);
 }
 
 /* Stalls a caller that creates items faster than checkpoints write them. */
-MUST_CHECK static int limit_memtable(struct collector *gc)
+[[nodiscard]] static int limit_memtable(struct collector *gc)
 {
 	return atomic_load(&gc->index->memtable_size) > ITEMS_SIZE_MAX ? checkpoint_run(gc, false)
 								       : 0;
@@ -242,7 +242,7 @@ void undo_admit_atoms(struct collector *gc, uint64_t size)
 	    is_granted(gc, USE_GROWTH, size))
 		return;
 	waiting_begin();
-	(void)!admit(gc, USE_GROWTH, size);
+	(void)admit(gc, USE_GROWTH, size);
 }
 
 int free_space_check_margin(struct collector *gc, uint64_t size)
@@ -265,7 +265,8 @@ int free_space_check_margin(struct collector *gc, uint64_t size)
 			UNDO_STAYS);
 }
 
-MUST_CHECK static int admit_write(struct collector *gc, uint64_t inode, const struct range *range)
+[[nodiscard]] static int admit_write(struct collector *gc, uint64_t inode,
+				     const struct range *range)
 {
 	enum space_use use;
 

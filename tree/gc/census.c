@@ -33,7 +33,7 @@ struct scan {
 	bool only_present;
 };
 
-MUST_CHECK static int pause_if_due(struct scan *scan)
+[[nodiscard]] static int pause_if_due(struct scan *scan)
 {
 	return ++scan->items % PAUSE_ITEMS == 0 && scan->request->pause
 		       ? scan->request->pause(scan->gc)
@@ -80,7 +80,7 @@ static int tally_item(void *arg, const struct item *item, bool present)
 	return pause_if_due(scan);
 }
 
-MUST_CHECK static int tally_all(struct scan *scan)
+[[nodiscard]] static int tally_all(struct scan *scan)
 {
 	for (size_t i = 0; i < scan->request->count; i++) {
 		struct candidate *candidate = &scan->request->segments[i];
@@ -114,7 +114,7 @@ static int add_spans(void *arg, const struct item *item, bool present)
 	return pause_if_due(scan);
 }
 
-MUST_CHECK static int count_span(struct scan *scan, const struct span *span)
+[[nodiscard]] static int count_span(struct scan *scan, const struct span *span)
 {
 	struct tally *tally = tally_of(&scan->tallies, pointer_segment(span->pointer));
 
@@ -130,7 +130,7 @@ MUST_CHECK static int count_span(struct scan *scan, const struct span *span)
 }
 
 /* Memory is bounded: if the spans do not fit, further passes count the remaining segments. */
-MUST_CHECK static int count_spans(struct scan *scan)
+[[nodiscard]] static int count_spans(struct scan *scan)
 {
 	uint64_t begin = 0;
 	int r;
@@ -148,7 +148,7 @@ MUST_CHECK static int count_spans(struct scan *scan)
 }
 
 /* The present comes last, so that bytes written meanwhile do not count for the snapshots. */
-MUST_CHECK static int count_exactly(struct scan *scan)
+[[nodiscard]] static int count_exactly(struct scan *scan)
 {
 	bool any = false, any_past = false;
 

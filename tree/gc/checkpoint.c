@@ -87,7 +87,7 @@ bool compaction_take_due(struct collector *gc)
 /* ---- Freezing ------------------------------------------------------------------------------- */
 
 /* Under log.lock: lists the states that compaction must preserve: the present and each snapshot. */
-MUST_CHECK static int collect_read_points(struct collector *gc)
+[[nodiscard]] static int collect_read_points(struct collector *gc)
 {
 	uint64_t *read_points = malloc((gc->index->snapshot_count + 1) * sizeof(*read_points));
 	if (!read_points)
@@ -112,7 +112,7 @@ static void reset_declarations(struct collector *gc)
 }
 
 /* Under log.lock: step 1. */
-MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
+[[nodiscard]] static int freeze(struct collector *gc, struct memtable *fresh)
 {
 	int r = collect_read_points(gc);
 	if (r < 0)
@@ -134,7 +134,7 @@ MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
  * Starts a new one if the last may be remote, or large for the disk_max of any member, and
  * releases the lock meanwhile.
  */
-MUST_CHECK static int leave_log_segment(struct collector *gc)
+[[nodiscard]] static int leave_log_segment(struct collector *gc)
 {
 	enum { LARGE = 1 << 20 };
 	const bool may_evict = gc->log->options->member || engine_disk_max(gc->engine) > 0;
@@ -147,7 +147,7 @@ MUST_CHECK static int leave_log_segment(struct collector *gc)
 }
 
 /* Returns 1 if there is now a frozen memtable, or 0 if the tree has no log yet. */
-MUST_CHECK static int begin(struct collector *gc)
+[[nodiscard]] static int begin(struct collector *gc)
 {
 	struct memtable *fresh;
 
@@ -196,8 +196,8 @@ static unsigned runs_to_compact(const struct collector *gc, enum compaction comp
 	return count;
 }
 
-MUST_CHECK static int write_version(struct run_writer *writer, struct filter *filter,
-				    struct relocation *relocation, struct version *version)
+[[nodiscard]] static int write_version(struct run_writer *writer, struct filter *filter,
+				       struct relocation *relocation, struct version *version)
 {
 	uint8_t value[INODE_SIZE_MAX];
 	bool tombstone;
@@ -264,8 +264,8 @@ static bool is_purged(struct collector *gc, const struct job *job, const struct 
 	return true;
 }
 
-MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, const struct job *job,
-				   struct run **ret)
+[[nodiscard]] static int write_merged(struct collector *gc, struct merge *merge,
+				      const struct job *job, struct run **ret)
 {
 	const bool all = job->count == gc->index->run_set->count;
 	struct run_writer writer;
@@ -293,7 +293,7 @@ MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, co
 }
 
 /* RET is nullptr if no item survives. */
-MUST_CHECK static int compact(struct collector *gc, const struct job *job, struct run **ret)
+[[nodiscard]] static int compact(struct collector *gc, const struct job *job, struct run **ret)
 {
 	const struct version_key first = {.seq = UINT64_MAX};
 	struct memtable_iterator frozen;
@@ -319,7 +319,7 @@ MUST_CHECK static int compact(struct collector *gc, const struct job *job, struc
 /* ---- Publishing ------------------------------------------------------------------------------ */
 
 /* Step 3: durably replaces the frozen memtable and the newest COUNT runs by RUN, if any. */
-MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned count)
+[[nodiscard]] static int publish(struct collector *gc, struct run *run, unsigned count)
 {
 	struct memtable *frozen = nullptr;
 	struct run_set *set;
@@ -474,7 +474,7 @@ static void remove_dead_segments(struct collector *gc)
 		struct tree_segment *known = segment_by_uuid(gc->index, &info.uuid, &at);
 		/* After a failure, the next checkpoint retries. */
 		if (gc_owns(gc, segment, &info, known) && detach_if_dead(gc, &info, known))
-			(void)!engine_segment_remove(gc->engine, segment);
+			(void)engine_segment_remove(gc->engine, segment);
 	}
 }
 

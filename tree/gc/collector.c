@@ -186,7 +186,7 @@ static void drop_victims(const struct goal *goal, struct plan *plan)
 }
 
 /* Steps 2 to 4. */
-MUST_CHECK static int empty_victims(struct collector *gc, const struct goal *goal)
+[[nodiscard]] static int empty_victims(struct collector *gc, const struct goal *goal)
 {
 	struct relocation *relocation = nullptr;
 
@@ -202,7 +202,7 @@ MUST_CHECK static int empty_victims(struct collector *gc, const struct goal *goa
 }
 
 /* Copies must not go into a victim. */
-MUST_CHECK static int end_open_victim(struct collector *gc, const struct plan *plan)
+[[nodiscard]] static int end_open_victim(struct collector *gc, const struct plan *plan)
 {
 	for (size_t i = 0; i < plan->count; i++) {
 		if (!plan->victims[i].open)
@@ -296,7 +296,8 @@ static bool is_disturbed(const struct collector *gc)
 	return atomic_load(&gc->log->garbage) > max_u64(gc->garbage_min, gc_rewrite_cost(gc));
 }
 
-MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal, struct plan *plan)
+[[nodiscard]] static int follow_plan(struct collector *gc, const struct goal *goal,
+				     struct plan *plan)
 {
 	const bool sorts = goal->defragments && has_scattered(plan);
 	int r = end_open_victim(gc, plan);
@@ -357,8 +358,8 @@ static bool needs_copies(struct collector *gc, const struct plan *plan, bool com
 }
 
 /* Steps 2 to 5, as far as they pay. COMPACTED: step 1 has rewritten all runs. */
-MUST_CHECK static int reclaim(struct collector *gc, const struct goal *goal, struct plan *plan,
-			      bool compacted)
+[[nodiscard]] static int reclaim(struct collector *gc, const struct goal *goal, struct plan *plan,
+				 bool compacted)
 {
 	if (!goal->forced)
 		plan_weigh_downloads(plan);
@@ -419,7 +420,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 				  !is_stopping(gc));
 	/* That would take a waiting writer's space. At worst, the next mount repeats the census. */
 	if (!atomic_load(&gc->writer_collects))
-		(void)!usage_save(gc);
+		(void)usage_save(gc);
 	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) + atomic_load(&gc->deferred) : 0);
 	plan_done(&plan);
 	segments_free_retired(gc->index);
@@ -495,7 +496,7 @@ int gc_run_short(struct collector *gc)
 }
 
 /* Under gc.lock. log.garbage is an upper bound, so a census is needed only when it has grown. */
-MUST_CHECK static int collect_idle(struct collector *gc)
+[[nodiscard]] static int collect_idle(struct collector *gc)
 {
 	const uint64_t estimate = atomic_load(&gc->log->garbage);
 	struct census census;
@@ -518,7 +519,7 @@ MUST_CHECK static int collect_idle(struct collector *gc)
 }
 
 /* Under gc.lock. The saved census decides, so a mount alone causes no scan. */
-MUST_CHECK static int collect_idle_large(struct collector *gc)
+[[nodiscard]] static int collect_idle_large(struct collector *gc)
 {
 	enum { RETRY_SHARE = 50, RETRY_MS_MAX = 3600 * 1000 };
 	const uint64_t stored = census_stored(gc), start_ms = clock_now_ms();

@@ -158,46 +158,47 @@ struct goal {
 };
 
 /* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
-MUST_CHECK int free_space_take(struct collector *gc, uint64_t size);
+[[nodiscard]] int free_space_take(struct collector *gc, uint64_t size);
 /* As tree_check_margin(). */
-MUST_CHECK int free_space_check_margin(struct collector *gc, uint64_t size);
-MUST_CHECK int free_space_take_write(struct collector *gc, uint64_t inode,
-				     const struct range *range);
+[[nodiscard]] int free_space_check_margin(struct collector *gc, uint64_t size);
+[[nodiscard]] int free_space_take_write(struct collector *gc, uint64_t inode,
+					const struct range *range);
 /* Sets space aside for the holes in RANGE. */
-MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
-				  enum quota_mode mode);
+[[nodiscard]] int free_space_promise(struct collector *gc, uint64_t inode,
+				     const struct range *range, enum quota_mode mode);
 /* Deletes the undo snapshot NUMBER for space, if it still exists. */
-MUST_CHECK int undo_drop(struct collector *gc, uint64_t number);
+[[nodiscard]] int undo_drop(struct collector *gc, uint64_t number);
 /* Likewise the oldest COUNT rescue snapshots. */
-MUST_CHECK int undo_drop_rescues(struct collector *gc, size_t count);
+[[nodiscard]] int undo_drop_rescues(struct collector *gc, size_t count);
 /* No lock held: makes room for atoms if undo snapshots may take it. The append itself may yet fail. */
 void undo_admit_atoms(struct collector *gc, uint64_t size);
 /* No lock held, at disk_max: deletes some undo snapshots and collects. False if there are none. */
 bool undo_yield_room(struct collector *gc);
 
 /* collector.c. gc_run() implements tree_collect(). */
-MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
+[[nodiscard]] int gc_new(struct file_table *files, struct collector **ret);
 void gc_free(struct collector *gc); /* accepts nullptr */
-MUST_CHECK int gc_run(struct collector *gc, bool always);
-MUST_CHECK int gc_run_all(struct collector *gc);   /* implements tree_collect_all() */
-MUST_CHECK int gc_run_short(struct collector *gc); /* until the disk is no longer full */
-MUST_CHECK int gc_run_idle(struct collector *gc); /* if there is too much garbage for an idle tree */
+[[nodiscard]] int gc_run(struct collector *gc, bool always);
+[[nodiscard]] int gc_run_all(struct collector *gc);   /* implements tree_collect_all() */
+[[nodiscard]] int gc_run_short(struct collector *gc); /* until the disk is no longer full */
+[[nodiscard]] int gc_run_idle(
+	struct collector *gc); /* if there is too much garbage for an idle tree */
 /* The same at a stop, within limits on time and copies. These two require gc.lock. */
-MUST_CHECK int gc_run_share(struct collector *gc);
+[[nodiscard]] int gc_run_share(struct collector *gc);
 bool gc_has_done_share(const struct collector *gc); /* it must copy no more */
 /* If files have shrunk by much, removes the segments that are nearly dead. Cheap enough for every round. */
-MUST_CHECK int gc_run_deleted(struct collector *gc);
+[[nodiscard]] int gc_run_deleted(struct collector *gc);
 bool gc_is_due(struct collector *gc);
 /* Takes a census if one is due, and then returns 1. Collects if it finds unexpected garbage. */
-MUST_CHECK int gc_run_census(struct collector *gc);
+[[nodiscard]] int gc_run_census(struct collector *gc);
 /* Under log.lock: what deleting snapshot NUMBER adds to log.garbage. */
 uint64_t gc_snapshot_garbage(struct collector *gc, uint64_t number);
 /* Both require gc.lock. For a waiting writer, gc_reaches() first reclaims pinned segments. */
-MUST_CHECK int gc_collect(struct collector *gc, const struct goal *goal);
+[[nodiscard]] int gc_collect(struct collector *gc, const struct goal *goal);
 bool gc_reaches(struct collector *gc, const struct goal *goal);
 
 /* damaged.c. Collects if that removes corrupt or lost bytes. Cheap enough for every round. */
-MUST_CHECK int gc_run_damaged(struct collector *gc);
+[[nodiscard]] int gc_run_damaged(struct collector *gc);
 
 /* plan.c. Whether a segment has corrupt or lost bytes, and whether any of them is live. */
 enum segment_damage { DAMAGE_NONE, DAMAGE_DEAD, DAMAGE_LIVE };
@@ -227,7 +228,7 @@ struct plan {
 };
 
 /* Requires gc.lock. Call plan_done() also after a failure. */
-MUST_CHECK int plan_make(struct collector *gc, const struct goal *goal, struct plan *ret);
+[[nodiscard]] int plan_make(struct collector *gc, const struct goal *goal, struct plan *ret);
 /* Drops the costliest victims while at most ALLOWANCE of garbage stays. Returns theirs. */
 uint64_t plan_defer(struct plan *plan, uint64_t allowance);
 /* Drops the victims that have live bytes. */
@@ -237,7 +238,7 @@ void plan_weigh_downloads(struct plan *plan);
 /* Keeps the best local victims, until they have COPY_MAX live bytes. */
 void plan_limit(struct plan *plan, uint64_t copy_max);
 void plan_done(struct plan *plan);
-MUST_CHECK int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret);
+[[nodiscard]] int plan_estimate(struct collector *gc, unsigned percent, struct tree_estimate *ret);
 
 /* census.c. */
 struct census_request {
@@ -249,8 +250,8 @@ struct census_request {
 };
 
 /* Also saves its result in log.census. */
-MUST_CHECK int census_take(struct collector *gc, const struct census_request *request,
-			   struct census *ret);
+[[nodiscard]] int census_take(struct collector *gc, const struct census_request *request,
+			      struct census *ret);
 uint64_t census_stored(struct collector *gc); /* the total size of the tree's segments */
 uint64_t census_others(struct collector *gc); /* and of all other segments */
 
@@ -263,33 +264,34 @@ struct metadata_size estimate_metadata(struct tree_index *index);
 struct census_record estimate_census(struct collector *gc, uint64_t stored);
 
 /* usage.c. The first implements tree_usage(). */
-MUST_CHECK int usage_get(struct collector *gc, struct tree_usage *ret);
+[[nodiscard]] int usage_get(struct collector *gc, struct tree_usage *ret);
 /* For the collector thread, with no lock held. Returns 1 if a census was due, and fills RET. */
-MUST_CHECK int usage_update(struct collector *gc, struct census *ret);
+[[nodiscard]] int usage_update(struct collector *gc, struct census *ret);
 /* Under gc.lock: starts a log segment for the census of a large tree, unless a checkpoint will. */
-MUST_CHECK int usage_save(struct collector *gc);
+[[nodiscard]] int usage_save(struct collector *gc);
 /* How far the figures of a tree with LIVE bytes may drift between two censuses. */
 uint64_t usage_tolerance(const struct collector *gc, uint64_t live);
 /* The allocated and promised bytes of a read-only tree. Lags and fails as usage_get() does. */
-MUST_CHECK int usage_allocated(struct collector *gc, uint64_t *ret);
+[[nodiscard]] int usage_allocated(struct collector *gc, uint64_t *ret);
 
 /*
  * layout.c. Both require gc.lock. The first fills the empty SPANS with the live bytes of the victims, and their
  * file order. If it CUTS, the pages that only snapshots see get spans of their own, up to twice COUNT_MAX more.
  */
-MUST_CHECK int layout_spans(struct collector *gc, bool cuts, struct span_set *spans);
+[[nodiscard]] int layout_spans(struct collector *gc, bool cuts, struct span_set *spans);
 /* After a census of SEGMENTS, which are sorted by number, and while no victim is marked. */
-MUST_CHECK int layout_find_fixable(struct collector *gc, struct candidate *segments, size_t count);
+[[nodiscard]] int layout_find_fixable(struct collector *gc, struct candidate *segments,
+				      size_t count);
 
 /* relocate.c. Copies the live data of the victims. The caller frees RET, also after a failure. */
 struct relocation;
-MUST_CHECK int relocation_new(struct collector *gc, const struct goal *goal,
-			      struct relocation **ret);
+[[nodiscard]] int relocation_new(struct collector *gc, const struct goal *goal,
+				 struct relocation **ret);
 void relocation_free(struct relocation *relocation); /* accepts nullptr */
 /* If ITEM points to data that was copied, rebuilds ITEM in VALUE[INODE_SIZE_MAX]. */
 void relocate_item(const struct relocation *relocation, struct item *item, uint8_t *value);
 /* Likewise for the items in the memtable, with a transaction each. Requires gc.lock. */
-MUST_CHECK int relocate_changed(struct relocation *relocation);
+[[nodiscard]] int relocate_changed(struct relocation *relocation);
 
 /* checkpoint.c. Which runs to compact. */
 enum compaction {
@@ -300,23 +302,23 @@ enum compaction {
 	COMPACT_ALL,
 };
 /* Writes a run, and removes dead segments. RELOCATION may be nullptr. Requires gc.lock. */
-MUST_CHECK int checkpoint(struct collector *gc, enum compaction compaction,
-			  struct relocation *relocation);
+[[nodiscard]] int checkpoint(struct collector *gc, enum compaction compaction,
+			     struct relocation *relocation);
 /* Implements tree_checkpoint(). */
-MUST_CHECK int checkpoint_run(struct collector *gc, bool always);
+[[nodiscard]] int checkpoint_run(struct collector *gc, bool always);
 bool checkpoint_is_due(const struct collector *gc);
 /* Whether the log takes too much of disk_max. Its file data is evictable only after a checkpoint. */
 bool checkpoint_makes_room(const struct collector *gc);
 /* Returns true, once, when scans have wasted more work on tombstones than dropping them costs. */
 bool compaction_take_due(struct collector *gc);
-MUST_CHECK int checkpoint_purge(struct collector *gc); /* drops them; takes gc.lock */
+[[nodiscard]] int checkpoint_purge(struct collector *gc); /* drops them; takes gc.lock */
 /* These require gc.lock. The age of a change counts from the first call that sees it. */
 bool checkpoint_has_changes(const struct collector *gc);
 bool checkpoint_is_possible(struct collector *gc);
 bool checkpoint_is_ours(struct collector *gc); /* and no restore or take_back forbids it */
 bool checkpoint_is_old(struct collector *gc, uint64_t now_ms);
 /* Long work calls this often, to write the checkpoints that fall due. -ECANCELED: stop that work. */
-MUST_CHECK int gc_keep_up(struct collector *gc);
+[[nodiscard]] int gc_keep_up(struct collector *gc);
 /* Recomputes the live bytes of each segment, and returns gc.live. Requires gc.lock. */
 uint64_t gc_count_live(struct collector *gc);
 /* Whether SEGMENT is the tree's. If so, INFO gets the class that it had before a restore. */
@@ -325,58 +327,61 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 
 /* protect.c. All require gc.lock. The first implements tree_rewrite_damaged(). */
 enum { CHECKPOINT_AGE_MS = 5 * 60 * 1000 };
-MUST_CHECK int checkpoint_if_damaged(struct collector *gc);
+[[nodiscard]] int checkpoint_if_damaged(struct collector *gc);
 /* Both do nothing on a full disk. */
-MUST_CHECK int checkpoint_if_old(struct collector *gc, uint64_t now_ms);
+[[nodiscard]] int checkpoint_if_old(struct collector *gc, uint64_t now_ms);
 /* If this mount has logged anything. A tree that COLLECTS then calls gc_run_share(). */
-MUST_CHECK int checkpoint_for_stop(struct collector *gc, bool collects);
+[[nodiscard]] int checkpoint_for_stop(struct collector *gc, bool collects);
 
 /* localize.c. Whether a copy of a run is not on the local disk. */
 bool localize_lacks_runs(struct collector *gc);
-MUST_CHECK int localize_runs(struct collector *gc); /* downloads those; no lock held */
+[[nodiscard]] int localize_runs(struct collector *gc); /* downloads those; no lock held */
 /* Whether some of the replayed log is not on the local disk. Requires gc.lock. */
 bool localize_is_due(struct collector *gc);
-MUST_CHECK int localize_log(struct collector *gc); /* takes the next step, if so */
+[[nodiscard]] int localize_log(struct collector *gc); /* takes the next step, if so */
 /* Call before a file is read or written. Returns true if that makes a step due. Lock-free. */
 bool localize_note_use(struct collector *gc);
 
 /* promise.c. With -ENOSPC, RET_SIZE is the free space that the promise needs. */
-MUST_CHECK int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
-			    enum quota_mode mode, uint64_t *ret_size);
+[[nodiscard]] int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
+			       enum quota_mode mode, uint64_t *ret_size);
 /* Promises RANGE, an admitted append of zeros. -ENOSPC: the caller must store them instead. */
-MUST_CHECK int promise_zeros(struct collector *gc, uint64_t inode, const struct range *range);
-MUST_CHECK int promise_release(struct collector *gc, uint64_t inode, const struct range *range);
-MUST_CHECK int promise_classify(struct collector *gc, uint64_t inode, const struct range *range,
-				enum space_use *ret);
+[[nodiscard]] int promise_zeros(struct collector *gc, uint64_t inode, const struct range *range);
+[[nodiscard]] int promise_release(struct collector *gc, uint64_t inode, const struct range *range);
+[[nodiscard]] int promise_classify(struct collector *gc, uint64_t inode, const struct range *range,
+				   enum space_use *ret);
 /* Updates gc.promised unless a read fails. PRUNE deletes fulfilled promises, under gc.lock. */
 void promises_recount(struct collector *gc, bool prune);
-MUST_CHECK int promises_sum(struct collector *gc, uint64_t *ret); /* by a scan; changes nothing */
+[[nodiscard]] int promises_sum(struct collector *gc,
+			       uint64_t *ret); /* by a scan; changes nothing */
 /* Under file.lock: the bytes of the pages in RANGE that are neither mapped, dirty nor promised. */
-MUST_CHECK int promise_growth(struct collector *gc, const struct file *file,
-			      const struct inode *inode, const struct range *range, uint64_t *ret);
+[[nodiscard]] int promise_growth(struct collector *gc, const struct file *file,
+				 const struct inode *inode, const struct range *range,
+				 uint64_t *ret);
 
 /* quota.c. The first three implement tree_set_quota(), tree_quota() and tree_check_quota(). */
 void quota_set(struct collector *gc, uint64_t limit);
-MUST_CHECK int quota_get(struct collector *gc, struct tree_quota *ret);
-MUST_CHECK int quota_check(struct collector *gc, uint64_t size);
+[[nodiscard]] int quota_get(struct collector *gc, struct tree_quota *ret);
+[[nodiscard]] int quota_check(struct collector *gc, uint64_t size);
 bool quota_is_set(const struct collector *gc);
 void quota_attach(struct collector *gc); /* to the engine's appends */
 void quota_detach(struct collector *gc);
 void quota_recount_atoms(struct collector *gc);
 /* Adds SIZE to file_table.growth, under any lock. After -EDQUOT, unlock and call quota_retry(). */
-MUST_CHECK int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode);
+[[nodiscard]] int quota_take(struct collector *gc, uint64_t size, enum quota_mode mode);
 void quota_release(struct collector *gc, uint64_t size);
 /* txn_end() for a transaction that allocates GROWTH bytes. -EDQUOT as above. */
-MUST_CHECK int quota_end_txn(struct collector *gc, struct transaction *txn, uint64_t growth, int r);
+[[nodiscard]] int quota_end_txn(struct collector *gc, struct transaction *txn, uint64_t growth,
+				int r);
 /* Whether to repeat the attempt that returned *RESULT. *RETRIED starts as false. */
-MUST_CHECK bool quota_retry(struct collector *gc, bool *retried, int *result);
+[[nodiscard]] bool quota_retry(struct collector *gc, bool *retried, int *result);
 
 /* free_space.c. None of these waits or collects. A negative amount is a shortage. */
 int64_t free_space_for(struct collector *gc, enum space_use use);
 /* Checks the disk, and renews the credit that free_space_debit() spends. -ENOSPC. */
-MUST_CHECK int free_space_check(struct collector *gc, enum space_use use, uint64_t size);
+[[nodiscard]] int free_space_check(struct collector *gc, enum space_use use, uint64_t size);
 /* The same for a promise of SIZE more bytes. Sets *THIN if only eviction can make room for them. */
-MUST_CHECK int free_space_check_promise(struct collector *gc, uint64_t size, bool *thin);
+[[nodiscard]] int free_space_check_promise(struct collector *gc, uint64_t size, bool *thin);
 bool free_space_debit(struct collector *gc, uint64_t size);
 bool free_space_is_exhausted(struct collector *gc);
 bool free_space_fits_checkpoint(struct collector *gc);
@@ -391,7 +396,7 @@ struct budget free_space_budget(struct collector *gc);
 void free_space_size_reserve(struct collector *gc);
 
 /* room.c. No lock held: waits until disk_max admits a write of SIZE bytes. -ENOSPC, -EINTR. */
-MUST_CHECK int room_take(struct collector *gc, uint64_t size);
+[[nodiscard]] int room_take(struct collector *gc, uint64_t size);
 /* That write has ended. */
 void room_release(struct collector *gc, uint64_t size);
 

@@ -32,7 +32,7 @@ static uint64_t count_damaged(struct collector *gc)
 }
 
 /* Returns 1 if a damaged segment can be removed. */
-MUST_CHECK static int has_removable(struct collector *gc)
+[[nodiscard]] static int has_removable(struct collector *gc)
 {
 	const uint64_t damaged = count_damaged(gc), start_ms = clock_now_ms();
 	struct plan plan;
@@ -47,7 +47,7 @@ MUST_CHECK static int has_removable(struct collector *gc)
 	return r < 0 ? r : any;
 }
 
-MUST_CHECK static int collect_if_due(struct collector *gc)
+[[nodiscard]] static int collect_if_due(struct collector *gc)
 {
 	const uint64_t changes =
 		1 + atomic_load(&gc->index->changes) + engine_damage_changes(gc->engine);

@@ -50,8 +50,8 @@ static int add_extents(void *arg, const struct item *item, bool present)
 }
 
 /* Adds the pieces of WHOLE to OUT: the pages that PRESENT has, and those between. Advances NEXT in PRESENT. */
-MUST_CHECK static int cut_span(const struct span *whole, const struct span_set *present,
-			       size_t *next, struct span_set *out)
+[[nodiscard]] static int cut_span(const struct span *whole, const struct span_set *present,
+				  size_t *next, struct span_set *out)
 {
 	const uint64_t end = whole->pointer + whole->size;
 	uint64_t at = whole->pointer;

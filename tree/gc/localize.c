@@ -44,7 +44,7 @@ bool localize_lacks_runs(struct collector *gc)
 	return remote_copies(gc, copies) > 0;
 }
 
-MUST_CHECK static int download(struct collector *gc, struct engine_segment *run)
+[[nodiscard]] static int download(struct collector *gc, struct engine_segment *run)
 {
 	const struct engine_download how = {.scope = ENGINE_DOWNLOAD_ALL, .stop = &gc->stopping};
 
@@ -86,7 +86,7 @@ bool localize_note_use(struct collector *gc)
 	return atomic_compare_exchange_strong(&gc->locality, &cached, METADATA_REMOTE);
 }
 
-MUST_CHECK static int rewrite(struct collector *gc)
+[[nodiscard]] static int rewrite(struct collector *gc)
 {
 	if (!localize_is_due(gc))
 		return 0;

@@ -97,7 +97,7 @@ static int by_priority(const void *left, const void *right)
 	return (int)a->segment->number - (int)b->segment->number;
 }
 
-MUST_CHECK static int list_candidates(struct collector *gc, struct plan *plan, size_t *ret_count)
+[[nodiscard]] static int list_candidates(struct collector *gc, struct plan *plan, size_t *ret_count)
 {
 	size_t count = 0, capacity = 0;
 	const struct tree_segment *last = nullptr;

@@ -67,8 +67,8 @@ static bool subtract_map(void *arg, const struct item *item)
 }
 
 /* Adds the bytes of the unmapped PAGES to SUM. A deleted file has none. */
-MUST_CHECK static int add_holes(struct collector *gc, uint64_t inode, struct pages pages,
-				uint64_t *sum)
+[[nodiscard]] static int add_holes(struct collector *gc, uint64_t inode, struct pages pages,
+				   uint64_t *sum)
 {
 	struct holes holes = {.pages = pages, .count = pages.end - pages.first};
 	const struct key key = key_of(ITEM_INODE, inode, 0);
@@ -88,8 +88,8 @@ MUST_CHECK static int add_holes(struct collector *gc, uint64_t inode, struct pag
 }
 
 /* Likewise for the part of PAGES that PROMISE covers. */
-MUST_CHECK static int add_promised(struct collector *gc, const struct promise *promise,
-				   struct pages pages, uint64_t *sum)
+[[nodiscard]] static int add_promised(struct collector *gc, const struct promise *promise,
+				      struct pages pages, uint64_t *sum)
 {
 	int r = 0;
 
@@ -101,7 +101,7 @@ MUST_CHECK static int add_promised(struct collector *gc, const struct promise *p
 /* ---- Items ----------------------------------------------------------------------------------- */
 
 /* RET has no ranges if INODE has no promise. */
-MUST_CHECK static int promise_get(struct collector *gc, uint64_t inode, struct promise *ret)
+[[nodiscard]] static int promise_get(struct collector *gc, uint64_t inode, struct promise *ret)
 {
 	struct item_copy item;
 	struct slice field;
@@ -123,7 +123,7 @@ MUST_CHECK static int promise_get(struct collector *gc, uint64_t inode, struct p
 	return 0;
 }
 
-MUST_CHECK static int promise_put(struct transaction *txn, const struct promise *promise)
+[[nodiscard]] static int promise_put(struct transaction *txn, const struct promise *promise)
 {
 	const struct key key = key_of(ITEM_PROMISE, 0, promise->inode);
 	uint8_t value[PROMISE_HEADER_SIZE + RANGES_MAX * RANGE_SIZE];
@@ -327,7 +327,7 @@ static void forget(struct collector *gc, const struct promise *promise)
 	int r = promise_get(gc, promise->inode, &now);
 	if (r == 0 && now.seq == promise->seq)
 		r = txn_delete(&txn, key_of(ITEM_PROMISE, 0, promise->inode));
-	(void)!txn_end(&txn, r);
+	(void)txn_end(&txn, r);
 }
 
 struct recount {

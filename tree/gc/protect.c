@@ -10,7 +10,7 @@
 enum { SMALL_LOG_SIZE = 1 << 20, SMALL_LOGS_MAX = 256 };
 
 /* Returns 1 if a run has a damaged copy, or a log segment that a mount reads is damaged. */
-MUST_CHECK static int find_damage(struct collector *gc)
+[[nodiscard]] static int find_damage(struct collector *gc)
 {
 	CLEANUP(segment_ranges_done) struct segment_ranges damage = {};
 	const struct run_set *set = gc->index->run_set;
@@ -76,7 +76,7 @@ static void merge_small_logs(struct collector *gc)
 	    max_u64(SMALL_LOGS_MAX, 2 * gc_rewrite_cost(gc) / SMALL_SEGMENT_GAIN))
 		return;
 	/* After a failure, a later checkpoint retries. */
-	(void)!gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
+	(void)gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE, .yields = true});
 	gc->small_logs_left = count_small_logs(gc);
 }
 
@@ -105,6 +105,6 @@ int checkpoint_for_stop(struct collector *gc, bool collects)
 	if (r == 0 && checkpoint_has_changes(gc))
 		r = checkpoint(gc, COMPACT_SMALL, nullptr);
 	if (r == 0 && collects)
-		(void)!gc_run_share(gc); /* after a failure, the garbage waits for the next mount */
+		(void)gc_run_share(gc); /* after a failure, the garbage waits for the next mount */
 	return r;
 }

@@ -118,7 +118,7 @@ static void set_provisional(struct collector *gc)
 	mutex_unlock(&gc->quota.lock);
 }
 
-MUST_CHECK static int recount(struct collector *gc, bool exactly)
+[[nodiscard]] static int recount(struct collector *gc, bool exactly)
 {
 	waiting_begin();
 	int r = exactly ? allocated_count(gc->log) : 0;
@@ -129,7 +129,7 @@ MUST_CHECK static int recount(struct collector *gc, bool exactly)
 	if (r < 0)
 		return r;
 	/* Drops the dirty pages of deleted files, and counts those that predate the quota. */
-	(void)!writeback_all(gc->files, false);
+	(void)writeback_all(gc->files, false);
 	if (atomic_load(&gc->promised) > 0)
 		promises_recount(gc, false);
 	quota_recount_atoms(gc);

@@ -84,8 +84,8 @@ static void halve_sample(struct references *references)
 	references->count = count;
 }
 
-MUST_CHECK static int add_reference(struct references *references,
-				    const struct reference *reference)
+[[nodiscard]] static int add_reference(struct references *references,
+				       const struct reference *reference)
 {
 	const uint64_t hash = hash_of_cell(reference);
 

@@ -12,13 +12,13 @@ enum { REFERENCE_SHARED = 0 }; /* the owner of an extent that has several */
 struct references;
 
 /* Owners are numbers below OWNERS. The caller frees RET, also after a failure. */
-MUST_CHECK int references_new(size_t owners, size_t count_max, struct references **ret);
+[[nodiscard]] int references_new(size_t owners, size_t count_max, struct references **ret);
 void references_free(struct references *references); /* accepts nullptr */
 /* Add the shared extents last: only those near another reference are kept. */
-MUST_CHECK int references_add(struct references *references, const struct extent *extent,
-			      uint32_t owner);
-MUST_CHECK int references_add_range(struct references *references, uint64_t pointer, uint64_t size,
-				    uint32_t owner);
+[[nodiscard]] int references_add(struct references *references, const struct extent *extent,
+				 uint32_t owner);
+[[nodiscard]] int references_add_range(struct references *references, uint64_t pointer,
+				       uint64_t size, uint32_t owner);
 /* False if no owner has a reference in segment NUMBER. */
 bool references_may_touch(const struct references *references, uint32_t number);
 /* Fills EXCLUSIVE, which starts as zeros, by owner. Call it once. */

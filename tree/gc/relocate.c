@@ -193,8 +193,8 @@ static void share_disk(const struct relocation *relocation, uint64_t size)
 }
 
 /* Writes as many of the COUNT PIECES as fit in one frame. Returns their number, or an error. */
-MUST_CHECK static int write_frame(struct relocation *relocation, const struct piece *pieces,
-				  size_t count)
+[[nodiscard]] static int write_frame(struct relocation *relocation, const struct piece *pieces,
+				     size_t count)
 {
 	struct collector *gc = relocation->gc;
 	struct iovec iov[STAGE_PAGES_MAX];
@@ -225,7 +225,7 @@ MUST_CHECK static int write_frame(struct relocation *relocation, const struct pi
  * With durability=cloud every fsync waits for the copies too, so they stay only about a window ahead
  * of the upload. The wait comes when LAST has begun a block, since an incomplete one is sent twice.
  */
-MUST_CHECK static int await_upload(struct relocation *relocation, const struct piece *last)
+[[nodiscard]] static int await_upload(struct relocation *relocation, const struct piece *last)
 {
 	struct collector *gc = relocation->gc;
 	const uint64_t block_size = engine_barrier_block_size(gc->engine);
@@ -278,8 +278,8 @@ static uint64_t read_request(struct relocation *relocation, const struct read_re
 }
 
 /* Reads the queued spans [FIRST, END), and returns the number of PIECES. Skips unreadable ones. */
-MUST_CHECK static int read_window(struct relocation *relocation, size_t first, size_t end,
-				  uint8_t *window, struct piece *pieces)
+[[nodiscard]] static int read_window(struct relocation *relocation, size_t first, size_t end,
+				     uint8_t *window, struct piece *pieces)
 {
 	struct read_request request = {.end = first};
 	uint64_t buffered = 0;
@@ -314,8 +314,8 @@ MUST_CHECK static int read_window(struct relocation *relocation, size_t first, s
 }
 
 /* Copies a window of spans, and advances NEXT. Unreadable data stays, and keeps its victim live. */
-MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, uint8_t *window,
-				  uint64_t window_size, struct piece *pieces)
+[[nodiscard]] static int copy_window(struct relocation *relocation, size_t *next, uint8_t *window,
+				     uint64_t window_size, struct piece *pieces)
 {
 	const size_t first = *next;
 
@@ -339,7 +339,7 @@ MUST_CHECK static int copy_window(struct relocation *relocation, size_t *next, u
 	return 0;
 }
 
-MUST_CHECK static int copy_spans(struct relocation *relocation)
+[[nodiscard]] static int copy_spans(struct relocation *relocation)
 {
 	const uint64_t size = span_set_merge(&relocation->spans);
 	const size_t count = relocation->spans.count;
@@ -480,8 +480,8 @@ void relocate_item(const struct relocation *relocation, struct item *item, uint8
 
 enum { KEYS_AT_ONCE = 256 };
 
-MUST_CHECK static int put_relocated(const struct relocation *relocation, struct transaction *txn,
-				    struct key key)
+[[nodiscard]] static int put_relocated(const struct relocation *relocation, struct transaction *txn,
+				       struct key key)
 {
 	uint8_t value[INODE_SIZE_MAX];
 	struct item_copy now;

@@ -36,7 +36,7 @@ static bool try_take(struct collector *gc, uint64_t size)
 }
 
 /* The throttle cannot see dirty pages, so it limits how many a writeback may append at once. */
-MUST_CHECK static int throttle(struct collector *gc, uint64_t size)
+[[nodiscard]] static int throttle(struct collector *gc, uint64_t size)
 {
 	const uint64_t dirty_max = engine_throttle(gc->engine, size);
 

@@ -38,8 +38,8 @@ void tallies_init(struct tallies *tallies, uint64_t stored); /* the size of all 
 void tallies_done(struct tallies *tallies);
 /* Finds or creates the tally of segment NUMBER. nullptr: out of memory. */
 struct tally *tally_of(struct tallies *tallies, uint32_t number);
-MUST_CHECK int tally_add(const struct tallies *tallies, struct tally *tally,
-			 const struct extent *extent, bool present);
+[[nodiscard]] int tally_add(const struct tallies *tallies, struct tally *tally,
+			    const struct extent *extent, bool present);
 void tallies_finish(struct tallies *tallies); /* computes the results */
 
 #endif

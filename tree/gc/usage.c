@@ -42,8 +42,8 @@ static uint64_t next_after(uint64_t start_ms)
 	return start_ms + RECOUNT_SHARE * (clock_now_ms() - start_ms);
 }
 
-MUST_CHECK static int recount(struct collector *gc, int (*pause)(struct collector *gc),
-			      struct census *ret)
+[[nodiscard]] static int recount(struct collector *gc, int (*pause)(struct collector *gc),
+				 struct census *ret)
 {
 	const uint64_t start_ms = clock_now_ms(), before = generation(gc);
 	const uint64_t collections = atomic_load(&gc->collections);
@@ -67,7 +67,7 @@ static bool is_tiny(const struct collector *gc, struct metadata_size size)
 	return size.runs + size.memtables < gc->large_size / 4;
 }
 
-MUST_CHECK static int refresh(struct collector *gc)
+[[nodiscard]] static int refresh(struct collector *gc)
 {
 	const struct metadata_size size = estimate_metadata(gc->index);
 	const bool has_totals = allocated_is_known(gc->log);
@@ -109,7 +109,7 @@ int usage_get(struct collector *gc, struct tree_usage *ret)
 }
 
 /* Replay does not track promises. Their sum takes a scan of the files that have one. */
-MUST_CHECK static int refresh_promised(struct collector *gc)
+[[nodiscard]] static int refresh_promised(struct collector *gc)
 {
 	const uint64_t start_ms = clock_now_ms();
 	uint64_t promised;
@@ -177,7 +177,7 @@ static int keep_up(struct collector *gc)
 }
 
 /* Sleeps now and then, because log.lock is not fair to the writers that wait for it. */
-MUST_CHECK static int count_totals(struct collector *gc)
+[[nodiscard]] static int count_totals(struct collector *gc)
 {
 	int r = 0;
 

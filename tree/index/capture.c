@@ -3,7 +3,7 @@
 #include "tree/index/index.h"
 
 /* Under the present's lock. An empty memtable knows no sequence number, and is not worth keeping. */
-MUST_CHECK static int share_tables(struct tree_index *capture)
+[[nodiscard]] static int share_tables(struct tree_index *capture)
 {
 	const struct tree_index *present = capture->present;
 

@@ -89,8 +89,8 @@ static inline struct tree_index *index_contents(struct tree_index *index)
 /* ---- Changes (index.c) ----------------------------------------------------------------------- */
 
 /* Borrows OPTIONS. The caller frees RET, also after a failure. */
-MUST_CHECK int index_new(struct engine *e, const struct tree_options *options,
-			 struct tree_index **ret);
+[[nodiscard]] int index_new(struct engine *e, const struct tree_options *options,
+			    struct tree_index **ret);
 void index_free(struct tree_index *index); /* accepts nullptr */
 
 /* The time for timestamps. As in Linux, it is never before an mtime from the same tick of the clock. */
@@ -105,10 +105,10 @@ int64_t index_next_mtime(struct tree_index *index, int64_t ctime_ns, int64_t now
 /* Sets mtime and ctime of INODE, which has no unlogged writes. */
 void index_set_modified(struct tree_index *index, struct inode *inode);
 /* Preallocates the memtable for COUNT items that take SIZE bytes in all. */
-MUST_CHECK int index_reserve(struct tree_index *index, size_t count, size_t size);
+[[nodiscard]] int index_reserve(struct tree_index *index, size_t count, size_t size);
 /* Atomically inserts the COUNT encoded ITEMS of transaction SEQ. */
-MUST_CHECK int index_insert(struct tree_index *index, struct slice items, size_t count,
-			    uint64_t seq);
+[[nodiscard]] int index_insert(struct tree_index *index, struct slice items, size_t count,
+			       uint64_t seq);
 /* Freezes the memtable, and directs inserts to FRESH. */
 void index_freeze(struct tree_index *index, struct memtable *fresh);
 /* Swaps the run set with *SET, and returns the frozen memtable, which the new runs contain. */
@@ -124,53 +124,54 @@ struct item_copy {
 };
 
 /* Only -ENOENT means that KEY is absent. After any other error that is unknown. */
-MUST_CHECK int index_get(struct tree_index *index, struct key key, struct item_copy *ret);
+[[nodiscard]] int index_get(struct tree_index *index, struct key key, struct item_copy *ret);
 /* Called without a lock. Returns false to end the scan. */
 typedef bool item_fn(void *arg, const struct item *item);
 /* Scans the items that share the object and type of FROM, starting at FROM. */
-MUST_CHECK int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
+[[nodiscard]] int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
 /* Scans the items in [FROM, TO], and passes no tombstone beyond. */
-MUST_CHECK int index_range(struct tree_index *index, struct key from, struct key to, item_fn *fn,
-			   void *arg);
+[[nodiscard]] int index_range(struct tree_index *index, struct key from, struct key to, item_fn *fn,
+			      void *arg);
 /* Scans all items, except those of deleted inodes. */
-MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
+[[nodiscard]] int index_all(struct tree_index *index, item_fn *fn, void *arg);
 /* Scans all items from those of OBJECT on, including what deleted inodes have left. */
-MUST_CHECK int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg);
+[[nodiscard]] int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg);
 /* Scans every version that the PRESENT or a snapshot sees, until FN returns an error. */
 typedef int retained_fn(void *arg, const struct item *item, bool present);
-MUST_CHECK int index_retained(struct tree_index *index, retained_fn *fn, void *arg);
+[[nodiscard]] int index_retained(struct tree_index *index, retained_fn *fn, void *arg);
 /* -ESTALE: the inode does not exist. */
-MUST_CHECK int index_inode(struct tree_index *index, uint64_t number, struct inode *ret);
+[[nodiscard]] int index_inode(struct tree_index *index, uint64_t number, struct inode *ret);
 /* Like index_inode(), given the results R and ITEM of a lookup. */
-MUST_CHECK int index_decode_inode(const struct tree_index *index, uint64_t number, int r,
-				  const struct item_copy *item, struct inode *ret);
+[[nodiscard]] int index_decode_inode(const struct tree_index *index, uint64_t number, int r,
+				     const struct item_copy *item, struct inode *ret);
 /* Returns the extent map of chunk NUMBER, which is empty for a hole. */
-MUST_CHECK int index_extent_map(struct tree_index *index, uint64_t inode, uint64_t number,
-				struct extent_map *ret);
+[[nodiscard]] int index_extent_map(struct tree_index *index, uint64_t inode, uint64_t number,
+				   struct extent_map *ret);
 /*
  * If runs are in the remote, reads the extent maps of the chunks [FIRST, LAST] into the block cache.
  * A change calls this before its first step that cannot be undone.
  */
-MUST_CHECK int index_load_maps(struct tree_index *index, uint64_t inode, uint64_t first,
-			       uint64_t last);
+[[nodiscard]] int index_load_maps(struct tree_index *index, uint64_t inode, uint64_t first,
+				  uint64_t last);
 /* Lists up to MAX keys of memtable items with extents, starting at FROM. Returns the count. */
 size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, struct key *ret);
 /* Returns 0 to continue, 1 to end the scan, or an error. */
 typedef int version_fn(void *arg, const struct version *version);
 /* Scans all stored versions. A concurrent compaction can make it repeat those of the current key. */
-MUST_CHECK int index_versions(struct tree_index *index, version_fn *fn, void *arg);
-MUST_CHECK int index_versions_from(struct tree_index *index, struct key from, version_fn *fn,
-				   void *arg);
+[[nodiscard]] int index_versions(struct tree_index *index, version_fn *fn, void *arg);
+[[nodiscard]] int index_versions_from(struct tree_index *index, struct key from, version_fn *fn,
+				      void *arg);
 /* Likewise for the versions of SELECTION. Reads only the blocks that may have some. */
-MUST_CHECK int index_select(struct tree_index *index, const struct selection *selection,
-			    version_fn *fn, void *arg);
+[[nodiscard]] int index_select(struct tree_index *index, const struct selection *selection,
+			       version_fn *fn, void *arg);
 /*
  * changes.c. Likewise for all versions of the keys that were written after transaction AFTER, and of
  * the items of the inodes that were deleted since. The cost depends on these, not on the index.
  */
-MUST_CHECK int index_changes(struct tree_index *index, uint64_t after, version_fn *fn, void *arg);
-MUST_CHECK int index_changes_from(struct tree_index *index, struct key from, uint64_t after,
-				  version_fn *fn, void *arg);
+[[nodiscard]] int index_changes(struct tree_index *index, uint64_t after, version_fn *fn,
+				void *arg);
+[[nodiscard]] int index_changes_from(struct tree_index *index, struct key from, uint64_t after,
+				     version_fn *fn, void *arg);
 bool index_has_space(struct tree_index *index); /* TREE_SPACE is known to have an inode item */
 bool index_is_remote(struct tree_index *index); /* part of a run is not on the local disk */
 
@@ -182,7 +183,7 @@ enum { SNAPSHOT_FLAGS_SIZE = 2, SNAPSHOT_SIZE_MAX = 8 + TREE_NAME_MAX + SNAPSHOT
 size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out);
 bool snapshot_parse(const struct item *item, struct tree_snapshot *ret); /* false: malformed */
 /* Updates the table from a SNAPSHOT item or its tombstone. Requires exclusive access. */
-MUST_CHECK int index_note_snapshot(struct tree_index *index, const struct item *item);
+[[nodiscard]] int index_note_snapshot(struct tree_index *index, const struct item *item);
 void snapshots_free(struct tree_index *index);
 /* These take constant time, and do no I/O. */
 bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_snapshot *ret);
@@ -198,21 +199,21 @@ size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, siz
 /* ---- Captures (capture.c) -------------------------------------------------------------------- */
 
 /* Gives CAPTURE, which is as empty as the index of a snapshot, the contents of its present. */
-MUST_CHECK int index_capture(struct tree_index *capture);
+[[nodiscard]] int index_capture(struct tree_index *capture);
 bool index_pins_runs(const struct tree_index *capture); /* false: one may have been removed first */
 size_t index_capture_size(const struct tree_index *capture);
 
 /* ---- Segments (segments.c) ------------------------------------------------------------------- */
 
 /* Creates an empty segment whose UUID is greater than all earlier ones. */
-MUST_CHECK int segment_begin(struct tree_index *index, enum engine_class class,
-			     struct tree_segment **ret);
+[[nodiscard]] int segment_begin(struct tree_index *index, enum engine_class class,
+				struct tree_segment **ret);
 /* Likewise for a run. No extent points into a run, so it gets no number. */
-MUST_CHECK int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid,
-				 struct engine_segment **ret);
+[[nodiscard]] int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid,
+				    struct engine_segment **ret);
 /* Enters an existing segment. -EBADMSG: NUMBER belongs to another UUID. */
-MUST_CHECK int segment_register(struct tree_index *index, uint32_t number, const struct uuid *uuid,
-				enum engine_class class);
+[[nodiscard]] int segment_register(struct tree_index *index, uint32_t number,
+				   const struct uuid *uuid, enum engine_class class);
 /* Both return nullptr for an unknown segment. The search by UUID starts after *AT, and updates it. */
 struct tree_segment *segment_by_number(struct tree_index *index, uint32_t number);
 struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
@@ -229,11 +230,11 @@ uint32_t segments_count(struct tree_index *index); /* exceeds every segment numb
 /* Under gc.lock, while no plan of a collection exists. */
 void segments_free_retired(struct tree_index *index);
 /* Enters the attached segments of FROM into INDEX, which no other thread knows yet. */
-MUST_CHECK int segments_copy(struct tree_index *index, struct tree_index *from);
+[[nodiscard]] int segments_copy(struct tree_index *index, struct tree_index *from);
 void segments_free(struct tree_index *index);
 /* -ENOENT: garbage collection has removed the segment. Look the extent up again. */
-MUST_CHECK int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data,
-				    size_t size);
+[[nodiscard]] int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data,
+				       size_t size);
 
 /* ---- Writing a run (run_writer.c) ------------------------------------------------------------ */
 
@@ -251,12 +252,12 @@ struct run_writer {
 };
 
 /* The run will replace the newest REPLACED runs. The run set must not change meanwhile. */
-MUST_CHECK int run_write_start(struct run_writer *writer, struct tree_index *index,
-			       unsigned replaced);
+[[nodiscard]] int run_write_start(struct run_writer *writer, struct tree_index *index,
+				  unsigned replaced);
 /* Versions must arrive in sorted order. */
-MUST_CHECK int run_write(struct run_writer *writer, const struct version *version);
+[[nodiscard]] int run_write(struct run_writer *writer, const struct version *version);
 /* Makes the run durable, but not the data to which it points. RET is nullptr for an empty run. */
-MUST_CHECK int run_write_end(struct run_writer *writer, struct run **ret);
+[[nodiscard]] int run_write_end(struct run_writer *writer, struct run **ret);
 /* Must always be called. Removes the segments unless run_write_end() has returned a run. */
 void run_write_done(struct run_writer *writer);
 

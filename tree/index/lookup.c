@@ -25,7 +25,7 @@ enum {
  * Returns 0 if a read that lost its run should be retried. A follower gets new runs from
  * log_follow(), which a file read blocks; the final -ERR_RUN_REPLACED makes that read start over.
  */
-MUST_CHECK static int prepare_retry(const struct tree_index *index, unsigned tries)
+[[nodiscard]] static int prepare_retry(const struct tree_index *index, unsigned tries)
 {
 	if (tries == READ_TRIES_MAX)
 		return index->options->follows ? -ERR_RUN_REPLACED : -EIO;
@@ -47,8 +47,8 @@ static int copy_item(const struct version *version, struct item_copy *ret)
 }
 
 /* Returns 1 if RUN has a version of KEY as of AT, with the result of copy_item() in RET; else 0. */
-MUST_CHECK static int get_from_run(struct tree_index *index, struct run *run, struct key key,
-				   uint64_t at, struct item_copy *copy, int *ret)
+[[nodiscard]] static int get_from_run(struct tree_index *index, struct run *run, struct key key,
+				      uint64_t at, struct item_copy *copy, int *ret)
 {
 	const struct version_key position = {.key = key, .seq = at};
 	struct run_iterator iter;
@@ -63,8 +63,8 @@ MUST_CHECK static int get_from_run(struct tree_index *index, struct run *run, st
 	return r;
 }
 
-MUST_CHECK static int get_from_runs(struct tree_index *index, const struct run_set *set,
-				    struct key key, uint64_t at, struct item_copy *ret)
+[[nodiscard]] static int get_from_runs(struct tree_index *index, const struct run_set *set,
+				       struct key key, uint64_t at, struct item_copy *ret)
 {
 	int result = -ENOENT, r = 0;
 	for (unsigned i = 0; r == 0 && i < set->count; i++)
@@ -120,7 +120,8 @@ struct batch {
 };
 
 /* Under index.lock: copies what the batch selects, and lowers batch->to if the range is too large. */
-MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *table, struct buf *ret)
+[[nodiscard]] static int copy_range(struct batch *batch, const struct memtable *table,
+				    struct buf *ret)
 {
 	struct memtable_cursor cursor;
 	struct version version;
@@ -146,7 +147,7 @@ MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *tab
 	return r;
 }
 
-MUST_CHECK static int copy_tables(struct batch *batch)
+[[nodiscard]] static int copy_tables(struct batch *batch)
 {
 	struct tree_index *index = batch->index, *contents = batch->contents;
 
@@ -162,8 +163,8 @@ MUST_CHECK static int copy_tables(struct batch *batch)
 }
 
 /* Calls FN for the visible version of each key. Returns 1 if FN has ended the scan. */
-MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, struct key *next,
-				  item_fn *fn, void *arg)
+[[nodiscard]] static int each_merged(struct batch *batch, struct merge *merge, struct key *next,
+				     item_fn *fn, void *arg)
 {
 	struct version version;
 	int r = merge_start(merge);
@@ -189,7 +190,8 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 	return r;
 }
 
-MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_fn *fn, void *arg)
+[[nodiscard]] static int each_of_batch(struct batch *batch, struct key *next, item_fn *fn,
+				       void *arg)
 {
 	const struct version_key from = {.key = batch->from, .seq = UINT64_MAX};
 	struct selection selection = batch->selection ? *batch->selection : (struct selection){};
@@ -223,7 +225,7 @@ MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_
 }
 
 /* The caller sets the range of BATCH, and what it receives. */
-MUST_CHECK static int scan(struct tree_index *index, struct batch batch, item_fn *fn, void *arg)
+[[nodiscard]] static int scan(struct tree_index *index, struct batch batch, item_fn *fn, void *arg)
 {
 	const struct key to = batch.to;
 	unsigned tries = 0;

@@ -27,8 +27,8 @@ int run_write_start(struct run_writer *writer, struct tree_index *index, unsigne
 				    &writer->copies[1]);
 }
 
-MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const void *data,
-			     size_t size, uint64_t *ret)
+[[nodiscard]] static int append(struct run_writer *writer, uint8_t format, const void *data,
+				size_t size, uint64_t *ret)
 {
 	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
 	uint64_t offset = 0;
@@ -44,7 +44,7 @@ MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const vo
 	return 0;
 }
 
-MUST_CHECK static int commit(const struct run_writer *writer)
+[[nodiscard]] static int commit(const struct run_writer *writer)
 {
 	const struct engine_position all[] = {{.segment = writer->copies[0], .length = UINT64_MAX},
 					      {.segment = writer->copies[1], .length = UINT64_MAX}};
@@ -56,7 +56,7 @@ MUST_CHECK static int commit(const struct run_writer *writer)
  * With durability=cloud every fsync waits for this run too, so it stays only a window ahead of the
  * upload. A window ends just after an object, since an incomplete one is sent twice.
  */
-MUST_CHECK static int pace(struct run_writer *writer)
+[[nodiscard]] static int pace(struct run_writer *writer)
 {
 	enum { WINDOW_SIZE = 8 << 20 };
 	const uint64_t object_size = engine_barrier_block_size(writer->index->engine);
@@ -69,7 +69,7 @@ MUST_CHECK static int pace(struct run_writer *writer)
 }
 
 /* Appends the current block, and records its location in the last index entry. */
-MUST_CHECK static int end_block(struct run_writer *writer)
+[[nodiscard]] static int end_block(struct run_writer *writer)
 {
 	uint64_t offset;
 
@@ -85,8 +85,8 @@ MUST_CHECK static int end_block(struct run_writer *writer)
 	return r < 0 ? r : pace(writer);
 }
 
-MUST_CHECK static int add_index_entry(struct run_writer *writer, struct key key, uint64_t seq,
-				      uint64_t location)
+[[nodiscard]] static int add_index_entry(struct run_writer *writer, struct key key, uint64_t seq,
+					 uint64_t location)
 {
 	uint8_t entry[INDEX_ENTRY_SIZE] = {};
 
@@ -98,8 +98,8 @@ MUST_CHECK static int add_index_entry(struct run_writer *writer, struct key key,
 }
 
 /* Finds or inserts the entry for segment NUMBER. */
-MUST_CHECK static int reference_to(struct run_writer *writer, uint32_t number,
-				   struct segment_ref **ret)
+[[nodiscard]] static int reference_to(struct run_writer *writer, uint32_t number,
+				      struct segment_ref **ret)
 {
 	size_t low = 0, high = writer->ref_count;
 
@@ -126,7 +126,7 @@ MUST_CHECK static int reference_to(struct run_writer *writer, uint32_t number,
 	return 0;
 }
 
-MUST_CHECK static int add_reference(struct run_writer *writer, const struct extent *extent)
+[[nodiscard]] static int add_reference(struct run_writer *writer, const struct extent *extent)
 {
 	const uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
 	struct segment_ref *found;
@@ -182,8 +182,8 @@ int run_write(struct run_writer *writer, const struct version *version)
 }
 
 /* Appends a table of entries, split into frames at entry boundaries. */
-MUST_CHECK static int append_all(struct run_writer *writer, uint8_t format, size_t entry_size,
-				 const struct buf *bytes)
+[[nodiscard]] static int append_all(struct run_writer *writer, uint8_t format, size_t entry_size,
+				    const struct buf *bytes)
 {
 	size_t most = TAIL_FRAME_MAX / entry_size * entry_size;
 	uint64_t offset;
@@ -196,7 +196,7 @@ MUST_CHECK static int append_all(struct run_writer *writer, uint8_t format, size
 	return r;
 }
 
-MUST_CHECK static int append_refs(struct run_writer *writer)
+[[nodiscard]] static int append_refs(struct run_writer *writer)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = TAIL_SIZE_MAX};
 	int r = 0;
@@ -258,7 +258,7 @@ void run_write_done(struct run_writer *writer)
 		}
 		engine_segment_end(e, writer->copies[i]);
 		/* After a failure, the next checkpoint removes the segment. */
-		(void)!engine_segment_remove(e, writer->copies[i]);
+		(void)engine_segment_remove(e, writer->copies[i]);
 	}
 	buf_done(&writer->block);
 	buf_done(&writer->summaries);

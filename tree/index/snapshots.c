@@ -53,7 +53,7 @@ static struct snapshot_entry *entry_of(const struct tree_index *index, uint64_t 
 			  struct snapshot_entry, by_number);
 }
 
-MUST_CHECK static int add(struct tree_index *index, const struct item *item)
+[[nodiscard]] static int add(struct tree_index *index, const struct item *item)
 {
 	const uint64_t seq = key_rest(item->key);
 	const size_t at = read_points_from(index->snapshots, index->snapshot_count, seq);

@@ -28,7 +28,7 @@ static bool count_item(void *arg, const struct item *item)
 	return false;
 }
 
-MUST_CHECK static int count_step(struct tree_log *log)
+[[nodiscard]] static int count_step(struct tree_log *log)
 {
 	struct step step = {.end = TREE_INODE_MAX};
 

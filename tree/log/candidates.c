@@ -27,7 +27,7 @@ static size_t count_below(const struct candidate_list *list, const struct uuid *
 }
 
 /* Drops removed segments, and leaves half of the array free, so that this is rare. */
-MUST_CHECK static int make_room(struct candidate_list *list, struct engine *e)
+[[nodiscard]] static int make_room(struct candidate_list *list, struct engine *e)
 {
 	size_t kept = 0;
 
@@ -38,7 +38,8 @@ MUST_CHECK static int make_room(struct candidate_list *list, struct engine *e)
 	return array_reserve(&list->uuids, &list->capacity, 2 * kept + 1, sizeof(*list->uuids));
 }
 
-MUST_CHECK static int insert(struct candidate_list *list, struct engine *e, const struct uuid *uuid)
+[[nodiscard]] static int insert(struct candidate_list *list, struct engine *e,
+				const struct uuid *uuid)
 {
 	const int r = list->count == list->capacity ? make_room(list, e) : 0;
 	if (r < 0)
@@ -51,7 +52,7 @@ MUST_CHECK static int insert(struct candidate_list *list, struct engine *e, cons
 	return 0;
 }
 
-MUST_CHECK static int add_new(struct candidates *candidates, struct engine *e)
+[[nodiscard]] static int add_new(struct candidates *candidates, struct engine *e)
 {
 	struct engine_segment_info info;
 	struct engine_segment *segment;

@@ -32,7 +32,7 @@ static inline bool may_be_log(const struct engine_segment_info *info, bool resto
 }
 
 /* Finds the newest candidate with a UUID below BELOW (nullptr: any). Returns 1, 0 or -ENOMEM. */
-MUST_CHECK int candidates_before(struct candidates *candidates, struct engine *e, bool restored,
-				 const struct uuid *below, struct engine_segment **ret);
+[[nodiscard]] int candidates_before(struct candidates *candidates, struct engine *e, bool restored,
+				    const struct uuid *below, struct engine_segment **ret);
 
 #endif

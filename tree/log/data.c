@@ -10,7 +10,7 @@
 #include "tree/log/log.h"
 
 /* Ends *OPEN, and clears it under log.lock. */
-MUST_CHECK static int end_segment(struct tree_log *log, struct tree_segment **open)
+[[nodiscard]] static int end_segment(struct tree_log *log, struct tree_segment **open)
 {
 	if (!*open)
 		return 0;
@@ -48,7 +48,7 @@ void data_prepare_next(struct tree_log *log)
 	mutex_unlock(&log->lock);
 	mutex_unlock(&log->data_lock);
 	if (next) /* after a failure, the first append retries */
-		(void)!engine_segment_prepare(log->engine, next->engine);
+		(void)engine_segment_prepare(log->engine, next->engine);
 }
 
 void data_drop_next(struct tree_log *log)
@@ -62,7 +62,7 @@ void data_drop_next(struct tree_log *log)
 	mutex_unlock(&log->lock);
 	mutex_unlock(&log->data_lock);
 	if (unused) /* after a failure, the next checkpoint retries */
-		(void)!engine_segment_remove(log->engine, unused);
+		(void)engine_segment_remove(log->engine, unused);
 }
 
 static bool has_room(const struct tree_log *log, const struct tree_segment *segment, uint64_t size,
@@ -90,7 +90,8 @@ static uint64_t next_size_max(const struct tree_log *log, bool small)
 }
 
 /* Under data_lock: returns a segment that can take SIZE more bytes. */
-MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct tree_segment **ret)
+[[nodiscard]] static int data_segment(struct tree_log *log, uint64_t size,
+				      struct tree_segment **ret)
 {
 	if (has_room(log, log->data, size, log->data_max)) {
 		*ret = log->data;
@@ -130,8 +131,8 @@ static uint64_t pin_frame(struct tree_segment *segment, uint64_t offset, size_t 
 	return pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
 }
 
-MUST_CHECK static int stage(struct tree_log *log, engine_atom_fn *append, const struct iovec *iov,
-			    int count, size_t pages, uint64_t *ret)
+[[nodiscard]] static int stage(struct tree_log *log, engine_atom_fn *append,
+			       const struct iovec *iov, int count, size_t pages, uint64_t *ret)
 {
 	struct tree_segment *segment;
 	uint64_t offset;
@@ -207,5 +208,5 @@ void data_commit_local(struct tree_log *log)
 					    .length = UINT64_MAX};
 	mutex_unlock(&log->lock);
 	if (all.segment)
-		(void)!engine_commit_here(log->engine, &all, 1, nullptr);
+		(void)engine_commit_here(log->engine, &all, 1, nullptr);
 }

@@ -20,7 +20,7 @@
 enum { LENGTH_OFFSET = 16, DEPENDENCY_SIZE = 24 };
 
 /* Under log.lock. */
-MUST_CHECK static int append(struct tree_log *log, const struct engine_position *atoms)
+[[nodiscard]] static int append(struct tree_log *log, const struct engine_position *atoms)
 {
 	uint8_t bytes[DEPENDENCY_SIZE];
 
@@ -36,7 +36,7 @@ MUST_CHECK static int append(struct tree_log *log, const struct engine_position 
 }
 
 /* Under log.lock: rule 1, for the segment of atoms with NUMBER. */
-MUST_CHECK static int rotate_if_new(struct tree_log *log, uint32_t number)
+[[nodiscard]] static int rotate_if_new(struct tree_log *log, uint32_t number)
 {
 	if (number <= log->named_last)
 		return 0;
@@ -49,9 +49,10 @@ MUST_CHECK static int rotate_if_new(struct tree_log *log, uint32_t number)
 }
 
 /* Commits ATOMS and PREVIOUS, the value of log.atoms, which can then move to the new segment. */
-MUST_CHECK static int switch_segment(struct tree_log *log, const struct engine_position *previous,
-				     const struct engine_position *atoms,
-				     const struct remote_caller *caller, struct reterr *err)
+[[nodiscard]] static int switch_segment(struct tree_log *log,
+					const struct engine_position *previous,
+					const struct engine_position *atoms,
+					const struct remote_caller *caller, struct reterr *err)
 {
 	const struct engine_position both[] = {*atoms, *previous};
 	const size_t count = previous->segment ? 2 : 1;

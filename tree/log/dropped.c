@@ -41,7 +41,7 @@ static bool take_transaction(struct slice *in, uint64_t *ret_seq, struct slice *
 }
 
 /* Parses the window until at most KEEP bytes are left. */
-MUST_CHECK static int parse_window(struct scan *scan, size_t keep)
+[[nodiscard]] static int parse_window(struct scan *scan, size_t keep)
 {
 	struct slice rest = buf_slice(&scan->window), items, skipped;
 	struct item item;

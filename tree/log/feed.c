@@ -109,7 +109,7 @@ static bool take_previous(void *arg, const struct item *item)
 {
 	struct tree_change change;
 
-	(void)!feed_parse(item, &change, arg); /* a failure leaves a checksum that differs */
+	(void)feed_parse(item, &change, arg); /* a failure leaves a checksum that differs */
 	return false;
 }
 
@@ -151,8 +151,8 @@ struct entries {
 };
 
 /* R and ITEM are the results of a lookup of KEY. Only links and directories are added. */
-MUST_CHECK static int add_entry(struct entries *entries, struct key key, int r,
-				const struct item_copy *item)
+[[nodiscard]] static int add_entry(struct entries *entries, struct key key, int r,
+				   const struct item_copy *item)
 {
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
@@ -178,7 +178,7 @@ static bool has_name(const struct entries *entries, const struct entry *wanted)
 }
 
 /* Returns how many slots of directories of records TXN writes. */
-MUST_CHECK static int find_slots(const struct transaction *txn, struct key ret[static SLOTS_MAX])
+[[nodiscard]] static int find_slots(const struct transaction *txn, struct key ret[static SLOTS_MAX])
 {
 	struct slice rest = buf_slice(&txn->items);
 	struct item item;
@@ -197,8 +197,8 @@ MUST_CHECK static int find_slots(const struct transaction *txn, struct key ret[s
 }
 
 /* Appends the target of a link, or the path of a directory of records. */
-MUST_CHECK static int append_target(struct transaction *txn, uint64_t inode, bool is_link,
-				    struct buf *out)
+[[nodiscard]] static int append_target(struct transaction *txn, uint64_t inode, bool is_link,
+				       struct buf *out)
 {
 	struct item_copy item;
 	size_t at = 0;
@@ -211,8 +211,8 @@ MUST_CHECK static int append_target(struct transaction *txn, uint64_t inode, boo
 	return buf_append(out, item.bytes + at, item.value.size - at);
 }
 
-MUST_CHECK static int add_change(struct transaction *txn, const struct entry *entry, unsigned flags,
-				 struct tree_cursor *newest)
+[[nodiscard]] static int add_change(struct transaction *txn, const struct entry *entry,
+				    unsigned flags, struct tree_cursor *newest)
 {
 	CLEANUP(buf_done) struct buf value = {.max = ITEM_VALUE_MAX};
 	const uint64_t first = txn->seq << FEED_INDEX_BITS;

@@ -39,11 +39,12 @@ static inline struct key feed_key(uint64_t number)
 }
 
 /* -ENODATA: the feed is off. */
-MUST_CHECK int feed_head_get(struct tree_index *index, struct feed_head *ret);
-MUST_CHECK int feed_head_put(struct transaction *txn, const struct feed_head *head);
+[[nodiscard]] int feed_head_get(struct tree_index *index, struct feed_head *ret);
+[[nodiscard]] int feed_head_put(struct transaction *txn, const struct feed_head *head);
 /* RET points into ITEM. RET_PREVIOUS is the checksum of the state before the change. -EBADMSG. */
-MUST_CHECK int feed_parse(const struct item *item, struct tree_change *ret, uint64_t *ret_previous);
+[[nodiscard]] int feed_parse(const struct item *item, struct tree_change *ret,
+			     uint64_t *ret_previous);
 /* If the feed is on, adds an item for each name of a record that TXN changes. */
-MUST_CHECK int feed_note(struct transaction *txn);
+[[nodiscard]] int feed_note(struct transaction *txn);
 
 #endif

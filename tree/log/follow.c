@@ -25,8 +25,8 @@ static bool reaches(const struct chain *chain, const struct uuid *segment)
 }
 
 /* Applies new transactions. -ESTALE: the chain from NEWEST does not contain the last applied one. */
-MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *newest,
-			       struct reterr *err)
+[[nodiscard]] static int catch_up(struct tree_log *log, const struct log_header *newest,
+				  struct reterr *err)
 {
 	uint64_t before = log->seq;
 	struct chain chain = {};
@@ -84,8 +84,8 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
  * Rebuilds the state from NEWEST. Only if the log has DIVERGED may the result be older.
  * -EINPROGRESS: segments that NEWEST needs have not arrived.
  */
-MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newest, bool diverged,
-			     struct reterr *err)
+[[nodiscard]] static int reload(struct tree_log *log, const struct log_header *newest,
+				bool diverged, struct reterr *err)
 {
 	struct chain chain = {};
 	struct tree_log *fresh = nullptr;
@@ -119,7 +119,7 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 }
 
 /* The whole log was rolled back: the first leader failed before a majority had any of it. */
-MUST_CHECK static int reset_to_empty(struct tree_log *log)
+[[nodiscard]] static int reset_to_empty(struct tree_log *log)
 {
 	struct tree_log *blank;
 
@@ -157,8 +157,8 @@ static bool is_superseded(struct tree_log *log, const struct log_header *header)
 	       options->replica(options->arg) != TREE_REPLICA_IN_SYNC;
 }
 
-MUST_CHECK static int follow_header(struct tree_log *log, const struct log_header *header,
-				    struct reterr *err)
+[[nodiscard]] static int follow_header(struct tree_log *log, const struct log_header *header,
+				       struct reterr *err)
 {
 	/* A checkpoint ahead of the visible state saves the replay of all that it contains. */
 	const bool lags = !uuid_is_zero(&log->previous) && header->run_count > 0 &&
@@ -178,8 +178,8 @@ MUST_CHECK static int follow_header(struct tree_log *log, const struct log_heade
 }
 
 /* As header_newest(), but a former leader's tree skips the headers of other members. */
-MUST_CHECK static int header_to_follow(struct tree_log *log, struct log_header *ret,
-				       struct reterr *err)
+[[nodiscard]] static int header_to_follow(struct tree_log *log, struct log_header *ret,
+					  struct reterr *err)
 {
 	struct engine_segment_info info;
 
@@ -194,7 +194,7 @@ MUST_CHECK static int header_to_follow(struct tree_log *log, struct log_header *
 }
 
 /* -EINPROGRESS: nothing has changed, and the newest header lacks segments. */
-MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
+[[nodiscard]] static int follow(struct tree_log *log, struct reterr *err)
 {
 	struct log_header newest;
 	bool fell_back = false;
@@ -245,8 +245,8 @@ static struct engine_point *take_next_pin(struct tree_log *log, uint64_t removal
  *
  * The caller releases RET_SPARE.
  */
-MUST_CHECK static int follow_pinned(struct tree_log *log, struct engine_point **ret_spare,
-				    struct reterr *err)
+[[nodiscard]] static int follow_pinned(struct tree_log *log, struct engine_point **ret_spare,
+				       struct reterr *err)
 {
 	const uint64_t removals = engine_segments_removed(log->engine), seq = log->seq;
 	uint32_t last = log->shown ? log->shown->last : 0;

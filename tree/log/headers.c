@@ -6,8 +6,8 @@
 #include "tree/log/replay.h"
 
 /* Reads the first frame, or SIZE bytes. A lost range may begin right after that frame. */
-MUST_CHECK static int read_start(struct tree_log *log, struct engine_segment *segment,
-				 uint8_t *bytes, size_t size, size_t *ret, struct reterr *err)
+[[nodiscard]] static int read_start(struct tree_log *log, struct engine_segment *segment,
+				    uint8_t *bytes, size_t size, size_t *ret, struct reterr *err)
 {
 	enum { PREFIX = ENGINE_FRAME_HEADER_SIZE };
 	struct reterr why = {};
@@ -53,9 +53,9 @@ static bool is_unreadable(int r, const struct engine_segment_info *info)
 }
 
 /* Finds the newest header among the candidates. Older ones are not read, and may be corrupt. */
-MUST_CHECK static int header_among(struct tree_log *log, bool restored, bool skips,
-				   const struct uuid *below, struct log_header *ret,
-				   struct reterr *err)
+[[nodiscard]] static int header_among(struct tree_log *log, bool restored, bool skips,
+				      const struct uuid *below, struct log_header *ret,
+				      struct reterr *err)
 {
 	struct engine_segment_info info;
 	struct engine_segment *segment;
@@ -76,8 +76,8 @@ MUST_CHECK static int header_among(struct tree_log *log, bool restored, bool ski
 	return r;
 }
 
-MUST_CHECK static int header_below(struct tree_log *log, bool skips, const struct uuid *below,
-				   struct log_header *ret, struct reterr *err)
+[[nodiscard]] static int header_below(struct tree_log *log, bool skips, const struct uuid *below,
+				      struct log_header *ret, struct reterr *err)
 {
 	int r = header_among(log, false, skips, below, ret, err);
 	return r == 0 ? header_among(log, true, skips, below, ret, err) : r;

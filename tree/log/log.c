@@ -116,7 +116,7 @@ static struct totals totals_to_log(const struct tree_log *log, const struct tran
 }
 
 /* Under log.lock. Every segment passes through log.next, so their UUIDs ascend along the chain. */
-MUST_CHECK static int name_next(struct tree_log *log)
+[[nodiscard]] static int name_next(struct tree_log *log)
 {
 	if (log->next)
 		return 0;
@@ -125,7 +125,7 @@ MUST_CHECK static int name_next(struct tree_log *log)
 }
 
 /* Starts a segment. Requires log.lock, which also keeps the run set stable. */
-MUST_CHECK static int log_begin(struct tree_log *log)
+[[nodiscard]] static int log_begin(struct tree_log *log)
 {
 	uint8_t bytes[LOG_HEADER_SIZE_MAX];
 	uint64_t offset;
@@ -181,7 +181,7 @@ void log_account(struct tree_log *log, uint64_t size, const uint8_t *header)
 	atomic_fetch_add(&log->garbage, size + freed);
 }
 
-MUST_CHECK static int append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
+[[nodiscard]] static int append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
 {
 	uint8_t header[TXN_HEADER_SIZE] = {}, totals[TOTALS_SIZE];
 	const size_t data_size = txn->data.size + sizeof(totals);
@@ -329,8 +329,8 @@ static size_t ended_positions(struct tree_log *log, uint32_t first, size_t max,
 }
 
 /* MAJORITY is nullptr for the configured barrier. */
-MUST_CHECK static int commit(struct tree_log *log, bool all_data, struct remote_keeper *majority,
-			     const struct remote_caller *caller, struct reterr *err)
+[[nodiscard]] static int commit(struct tree_log *log, bool all_data, struct remote_keeper *majority,
+				const struct remote_caller *caller, struct reterr *err)
 {
 	uint32_t *first = majority ? &log->unreplicated_first : &log->unconfirmed_first;
 	struct engine_position few[OPEN_SEGMENTS_MAX];

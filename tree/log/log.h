@@ -113,33 +113,35 @@ struct transaction {
 };
 
 /* Takes log.lock. -EROFS: the tree is read-only. */
-MUST_CHECK int txn_begin(struct tree_log *log, struct transaction *ret);
+[[nodiscard]] int txn_begin(struct tree_log *log, struct transaction *ret);
 /* Logs and applies all items atomically if R is 0; otherwise aborts and returns R. Unlocks. */
-MUST_CHECK int txn_end(struct transaction *txn, int r);
+[[nodiscard]] int txn_end(struct transaction *txn, int r);
 /* The same pair for a caller that holds log.lock and keeps it. */
 void txn_start(struct tree_log *log, struct transaction *ret);
-MUST_CHECK int txn_finish(struct transaction *txn, int r);
+[[nodiscard]] int txn_finish(struct transaction *txn, int r);
 
 /* Copies VALUE. -EFBIG: the transaction is full. */
-MUST_CHECK int txn_put(struct transaction *txn, struct key key, const void *value, size_t size);
-MUST_CHECK int txn_put_inode(struct transaction *txn, uint64_t number, const struct inode *inode);
+[[nodiscard]] int txn_put(struct transaction *txn, struct key key, const void *value, size_t size);
+[[nodiscard]] int txn_put_inode(struct transaction *txn, uint64_t number,
+				const struct inode *inode);
 /* Replaces the map of CHUNK, which covered STORED_BEFORE bytes. The caller then puts INODE. */
-MUST_CHECK int txn_put_map(struct transaction *txn, uint64_t number, struct inode *inode,
-			   uint64_t chunk, uint64_t stored_before, const struct extent_map *map);
-MUST_CHECK int txn_delete(struct transaction *txn, struct key key);
+[[nodiscard]] int txn_put_map(struct transaction *txn, uint64_t number, struct inode *inode,
+			      uint64_t chunk, uint64_t stored_before, const struct extent_map *map);
+[[nodiscard]] int txn_delete(struct transaction *txn, struct key key);
 /* Like index_get() and index_inode(), but the transaction sees its own writes. */
-MUST_CHECK int txn_get(struct transaction *txn, struct key key, struct item_copy *ret);
-MUST_CHECK int txn_inode(struct transaction *txn, uint64_t number, struct inode *ret);
+[[nodiscard]] int txn_get(struct transaction *txn, struct key key, struct item_copy *ret);
+[[nodiscard]] int txn_inode(struct transaction *txn, uint64_t number, struct inode *ret);
 /* Stores DATA in the transaction itself, and returns a relative pointer to it. */
-MUST_CHECK int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret);
+[[nodiscard]] int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret);
 /* Makes the pointers of ITEMS, logged in SEGMENT at OFFSET, absolute, and inserts the items. */
-MUST_CHECK int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment,
-			 uint64_t offset);
+[[nodiscard]] int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment,
+			    uint64_t offset);
 
 /* ---- Appending and committing (log.c) -------------------------------------------------------- */
 
 /* Creates an empty log and index. Borrows OPTIONS. The caller frees RET, also after a failure. */
-MUST_CHECK int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret);
+[[nodiscard]] int log_new(struct engine *e, const struct tree_options *options,
+			  struct tree_log **ret);
 void log_free(struct tree_log *log); /* accepts nullptr */
 void report_event(struct tree_log *log, const struct reterr *event);
 /* If R is an error, reports "WHAT: cause. THEN". */
@@ -156,30 +158,31 @@ void log_account(struct tree_log *log, uint64_t size, const uint8_t *header);
  * Makes the log and the data to which it points durable at the configured level; with ALL_DATA,
  * staged pages too. Waiting for a majority or an upload is unbounded, so it holds no lock.
  */
-MUST_CHECK int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
-			  struct reterr *err);
-/* The same without staged pages, at the barrier MAJORITY instead of the configured one. */
-MUST_CHECK int log_replicate(struct tree_log *log, struct remote_keeper *majority,
+[[nodiscard]] int log_commit(struct tree_log *log, bool all_data,
 			     const struct remote_caller *caller, struct reterr *err);
+/* The same without staged pages, at the barrier MAJORITY instead of the configured one. */
+[[nodiscard]] int log_replicate(struct tree_log *log, struct remote_keeper *majority,
+				const struct remote_caller *caller, struct reterr *err);
 /* No lock held: makes the log and the data to which it points durable on the local disk. */
-MUST_CHECK int log_flush(struct tree_log *log);
+[[nodiscard]] int log_flush(struct tree_log *log);
 /* No lock held: rotates a log whose segment is nearly full, before a transaction has to. */
-MUST_CHECK int log_rotate_early(struct tree_log *log);
+[[nodiscard]] int log_rotate_early(struct tree_log *log);
 
 /* The rest of this section requires log.lock. RET is the offset of the appended frame. */
-MUST_CHECK int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
+[[nodiscard]] int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
 /* Appends a frame that is not a transaction. */
-MUST_CHECK int log_append_frame(struct tree_log *log, uint8_t format, const struct iovec *payload);
-MUST_CHECK int log_append_adopted(struct tree_log *log);
+[[nodiscard]] int log_append_frame(struct tree_log *log, uint8_t format,
+				   const struct iovec *payload);
+[[nodiscard]] int log_append_adopted(struct tree_log *log);
 /* As log_flush(), but all changes wait for it. Not for background work. */
-MUST_CHECK int log_commit_locked(struct tree_log *log);
+[[nodiscard]] int log_commit_locked(struct tree_log *log);
 /*
  * Releases log.lock to create the next segment and to flush the log. Then commits, under the lock,
  * only what was logged meanwhile. After a success, log_rotate() needs no flush.
  */
-MUST_CHECK int log_prepare_rotation(struct tree_log *log);
+[[nodiscard]] int log_prepare_rotation(struct tree_log *log);
 /* Starts a segment whose header has log.replay and the current runs. The log must be durable. */
-MUST_CHECK int log_rotate(struct tree_log *log);
+[[nodiscard]] int log_rotate(struct tree_log *log);
 /* Segment NUMBER is complete and locally durable. The next log_commit() includes it. */
 void log_note_ended(struct tree_log *log, uint32_t number);
 /* Whether the next mount would replay this segment. */
@@ -194,8 +197,8 @@ bool log_is_remote(struct tree_log *log);     /* a replayed segment is not all o
 
 bool allocated_is_known(const struct tree_log *log); /* log.allocated covers all inodes */
 /* No lock held: scans the inodes that it does not cover yet. May wait for the remote. */
-MUST_CHECK int allocated_count(struct tree_log *log);
-MUST_CHECK int allocated_count_some(struct tree_log *log); /* one short step of that */
+[[nodiscard]] int allocated_count(struct tree_log *log);
+[[nodiscard]] int allocated_count_some(struct tree_log *log); /* one short step of that */
 /* Under log.lock: the index has changed in a way that no transaction has accounted for. */
 void allocated_forget(struct tree_log *log);
 struct totals log_totals(const struct tree_log *log);            /* may be TOTALS_UNKNOWN */
@@ -210,25 +213,25 @@ void log_usage_from_data(struct tree_log *log, const struct log_header *header, 
 
 enum { STAGE_PAGES_MAX = 2 * CHUNK_PAGES }; /* in one frame */
 /* Appends a frame, and pins its segment until data_unstage() was called for PAGES pages. */
-MUST_CHECK int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
-			  uint64_t *ret_pointer);
+[[nodiscard]] int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
+			     uint64_t *ret_pointer);
 /* The same for the collector, which may use the engine's reserve. */
-MUST_CHECK int data_stage_copy(struct tree_log *log, const struct iovec *iov, int count,
-			       size_t pages, uint64_t *ret_pointer);
+[[nodiscard]] int data_stage_copy(struct tree_log *log, const struct iovec *iov, int count,
+				  size_t pages, uint64_t *ret_pointer);
 /* The open segment for the copies of one relocation, under gc.lock. Starts zeroed. */
 struct survivors {
 	struct tree_segment *segment;
 	uint64_t size_max;
 };
 /* As data_stage_copy(), for COUNT pages. No item may point to them before the next call succeeds. */
-MUST_CHECK int data_stage_survivor(struct tree_log *log, struct survivors *to,
-				   const struct iovec *iov, int count, uint64_t *ret_pointer);
-MUST_CHECK int data_end_survivors(struct tree_log *log, struct survivors *survivors);
+[[nodiscard]] int data_stage_survivor(struct tree_log *log, struct survivors *to,
+				      const struct iovec *iov, int count, uint64_t *ret_pointer);
+[[nodiscard]] int data_end_survivors(struct tree_log *log, struct survivors *survivors);
 void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages);
 /* Flushes the open data segment. A failure surfaces in the next fsync of its bytes. */
 void data_commit_local(struct tree_log *log);
 /* Ends the open data segment. Flushes it first, because an fsync flushes only the open one. */
-MUST_CHECK int data_segment_end(struct tree_log *log);
+[[nodiscard]] int data_segment_end(struct tree_log *log);
 /* Under gc.lock: creates the next data segment, so that no writer waits for that. Best effort. */
 void data_prepare_next(struct tree_log *log);
 /* Under gc.lock: removes that segment if it is still unused. */
@@ -237,30 +240,30 @@ void data_drop_next(struct tree_log *log);
 /* ---- Dependencies on atoms (dependency.c) ---------------------------------------------------- */
 
 /* Implements tree_depend_on(). */
-MUST_CHECK int dependency_add(struct tree_log *log, const struct engine_position *atoms,
-			      const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int dependency_add(struct tree_log *log, const struct engine_position *atoms,
+				 const struct remote_caller *caller, struct reterr *err);
 /* Implements tree_drop_held_back(). */
-MUST_CHECK int dependency_drop_held_back(struct tree_log *log);
+[[nodiscard]] int dependency_drop_held_back(struct tree_log *log);
 /* Returns 1 if replay may pass this frame, or 0. RESTORED: its log segment came from a backup. */
-MUST_CHECK int dependency_is_met(struct tree_log *log, struct slice payload, bool restored);
+[[nodiscard]] int dependency_is_met(struct tree_log *log, struct slice payload, bool restored);
 
 /* ---- Replay (headers.c, replay.c, dropped.c, follow.c) --------------------------------------- */
 
 /* Finds the newest log header, opens its runs and applies all valid transactions. */
-MUST_CHECK int log_replay(struct tree_log *log, struct reterr *err);
+[[nodiscard]] int log_replay(struct tree_log *log, struct reterr *err);
 /* Calls FN for the items of the readable transactions that replay has not reached, in order. */
 typedef int dropped_fn(void *arg, const struct item *item);
-MUST_CHECK int log_each_dropped(struct tree_log *log, dropped_fn *fn, void *arg);
+[[nodiscard]] int log_each_dropped(struct tree_log *log, dropped_fn *fn, void *arg);
 /* Only the tree writes its formats, so the first frame tells the class. RESTORED: it does not. */
 enum engine_class class_by_format(struct engine *e, struct engine_segment *segment);
 /* Whether part of the log or of a run may exist only on the remote. */
 bool log_may_be_remote(struct tree_log *log);
 /* -EIO on a follower that has no whole state, and so must not appear empty. */
-MUST_CHECK int log_check_whole(struct tree_log *log);
+[[nodiscard]] int log_check_whole(struct tree_log *log);
 /* Whether a follower that is catching up has no whole state yet, or has dropped it for space. */
 bool log_is_between_points(struct tree_log *log);
 /* Implements tree_follow(). */
-MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
+[[nodiscard]] int log_follow(struct tree_log *log, struct reterr *err);
 /* Takes over the replayed state of FRESH, which can then only be freed. */
 void log_swap(struct tree_log *log, struct tree_log *fresh);
 

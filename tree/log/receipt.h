@@ -37,7 +37,7 @@ bool receipt_encode(const struct transaction *txn, struct key *ret_key,
 void receipt_note_logged(const struct transaction *txn);
 
 /* The last receipt of SLOT on the member NODE, of any registration. -ENOENT, -EBADMSG. */
-MUST_CHECK int receipt_get(struct tree_index *index, uint32_t node, uint32_t slot,
-			   struct receipt *ret);
+[[nodiscard]] int receipt_get(struct tree_index *index, uint32_t node, uint32_t slot,
+			      struct receipt *ret);
 
 #endif

@@ -42,8 +42,8 @@ static size_t reader_piece(const struct reader *reader, size_t size)
 }
 
 /* Returns SIZE bytes at the current offset. -ENODATA: the segment ends earlier. */
-MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct slice *ret,
-				  struct reterr *err)
+[[nodiscard]] static int reader_need(struct reader *reader, size_t size, struct slice *ret,
+				     struct reterr *err)
 {
 	size_t skip = (size_t)(reader->at - reader->buffer_at), got;
 
@@ -73,8 +73,8 @@ MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct sli
 }
 
 /* Finds the payload of the next frame. */
-MUST_CHECK static int reader_next(struct reader *reader, uint8_t *ret_format, struct slice *ret,
-				  struct reterr *err)
+[[nodiscard]] static int reader_next(struct reader *reader, uint8_t *ret_format, struct slice *ret,
+				     struct reterr *err)
 {
 	struct slice prefix;
 
@@ -124,8 +124,8 @@ bool run_has_referenced_data(const struct tree_log *log, const struct run *run)
 }
 
 /* A follower keeps the runs that a checkpoint has not changed: their block indexes can be large. */
-MUST_CHECK static int open_run(struct tree_log *log, const struct run_handle *name,
-			       struct run **ret, struct reterr *err)
+[[nodiscard]] static int open_run(struct tree_log *log, const struct run_handle *name,
+				  struct run **ret, struct reterr *err)
 {
 	const struct run_set *shown = log->index->run_set;
 
@@ -142,8 +142,8 @@ MUST_CHECK static int open_run(struct tree_log *log, const struct run_handle *na
 }
 
 /* With WHOLE, a run is found only if all data to which it points exists. */
-MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *header, bool whole,
-				struct run_set **ret, struct reterr *err)
+[[nodiscard]] static int open_runs(struct tree_log *log, const struct log_header *header,
+				   bool whole, struct run_set **ret, struct reterr *err)
 {
 	bool there = true;
 	struct run_set *set;
@@ -235,7 +235,7 @@ static bool map_is_backed(struct tree_log *log, struct slice bytes)
 }
 
 /* Registers the segments that ITEMS declare. */
-MUST_CHECK static int register_declared(struct tree_log *log, struct slice items)
+[[nodiscard]] static int register_declared(struct tree_log *log, struct slice items)
 {
 	struct item item;
 
@@ -257,7 +257,7 @@ MUST_CHECK static int register_declared(struct tree_log *log, struct slice items
 }
 
 /* Registers declared segments. Returns 1 if all data to which ITEMS point exists, else 0. */
-MUST_CHECK static int items_are_backed(struct tree_log *log, struct slice items)
+[[nodiscard]] static int items_are_backed(struct tree_log *log, struct slice items)
 {
 	struct item item;
 	int r = register_declared(log, items);
@@ -287,8 +287,8 @@ MUST_CHECK static int items_are_backed(struct tree_log *log, struct slice items)
 }
 
 /* Applies the transaction and returns 1, or returns 0 if it is not valid. */
-MUST_CHECK static int replay_transaction(struct reader *reader, const struct log_header *header,
-					 struct slice payload, struct reterr *err)
+[[nodiscard]] static int replay_transaction(struct reader *reader, const struct log_header *header,
+					    struct slice payload, struct reterr *err)
 {
 	struct tree_log *log = reader->log;
 	struct slice prefix, data;
@@ -321,9 +321,9 @@ MUST_CHECK static int replay_transaction(struct reader *reader, const struct log
 }
 
 /* Applies the valid transactions of one segment from offset AT. RET_END is where they end. */
-MUST_CHECK static int replay_segment(struct tree_log *log, const struct log_header *header,
-				     uint64_t at, uint64_t end, uint64_t *ret_end,
-				     struct reterr *err)
+[[nodiscard]] static int replay_segment(struct tree_log *log, const struct log_header *header,
+					uint64_t at, uint64_t end, uint64_t *ret_end,
+					struct reterr *err)
 {
 	struct engine_segment_info info;
 	struct slice payload;
@@ -358,7 +358,7 @@ MUST_CHECK static int replay_segment(struct tree_log *log, const struct log_head
 	return r < 0 ? r : 0;
 }
 
-MUST_CHECK static int chain_add(struct chain *chain, const struct log_header *header)
+[[nodiscard]] static int chain_add(struct chain *chain, const struct log_header *header)
 {
 	struct log_header *headers = realloc(chain->headers, (chain->count + 1) * sizeof(*headers));
 	if (!headers)
@@ -451,7 +451,7 @@ int chain_replay(struct tree_log *log, const struct chain *chain, uint64_t from,
 }
 
 /* Registers the segments that runs reference. A transaction must declare them again. */
-MUST_CHECK static int register_referenced(struct tree_log *log)
+[[nodiscard]] static int register_referenced(struct tree_log *log)
 {
 	int r = 0;
 
@@ -511,9 +511,9 @@ int replay_begin(struct tree_log *log, const struct log_header *newest, const st
  * Finds the runs of HEADER and the segments to replay. If a damaged tree has the runs but not the
  * log, CHECKPOINT receives the last sequence number in those runs.
  */
-MUST_CHECK static int header_open(struct tree_log *log, const struct log_header *header,
-				  struct chain *chain, struct run_set **ret_set,
-				  uint64_t *checkpoint, struct reterr *err)
+[[nodiscard]] static int header_open(struct tree_log *log, const struct log_header *header,
+				     struct chain *chain, struct run_set **ret_set,
+				     uint64_t *checkpoint, struct reterr *err)
 {
 	int r = header_open_runs(log, header, ret_set, err);
 	if (r != 1)
@@ -529,8 +529,9 @@ MUST_CHECK static int header_open(struct tree_log *log, const struct log_header 
 }
 
 /* Finds the newest usable header, with its runs and the segments to replay. */
-MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, struct chain *chain,
-				  struct run_set **ret_set, struct reterr *err)
+[[nodiscard]] static int header_find(struct tree_log *log, struct log_header *ret,
+				     struct chain *chain, struct run_set **ret_set,
+				     struct reterr *err)
 {
 	const struct uuid *below = nullptr;
 	uint64_t checkpoint = 0; /* never fall back to a state older than this */
@@ -573,8 +574,8 @@ static bool is_cut(struct tree_log *log, struct engine_segment *segment, uint64_
 }
 
 /* Distinguishes a torn tail from corruption that took the last transactions or their data. */
-MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *newest,
-				struct reterr *err)
+[[nodiscard]] static int check_end(struct tree_log *log, const struct log_header *newest,
+				   struct reterr *err)
 {
 	const struct segment_range rest = {
 		.segment = log->previous, .from = log->previous_end, .to = UINT64_MAX};
@@ -590,7 +591,7 @@ MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *n
 }
 
 /* Sets RET_BEGUN if a usable header was found, even if replay then fails. */
-MUST_CHECK static int replay_newest(struct tree_log *log, struct reterr *err, bool *ret_begun)
+[[nodiscard]] static int replay_newest(struct tree_log *log, struct reterr *err, bool *ret_begun)
 {
 	struct chain chain = {};
 	struct log_header newest;
@@ -619,7 +620,7 @@ MUST_CHECK static int replay_newest(struct tree_log *log, struct reterr *err, bo
 }
 
 /* Falls back to the last checkpoint, which needs one intact header and no other part of the log. */
-MUST_CHECK static int begin_with_runs(struct tree_log *log)
+[[nodiscard]] static int begin_with_runs(struct tree_log *log)
 {
 	struct log_header newest;
 	struct run_set *set;

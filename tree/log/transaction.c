@@ -72,7 +72,7 @@ static void account_allocated(struct transaction *txn, const struct item *item, 
  * Counts files and estimates unmapped bytes, from the cached old inodes. A transaction that
  * adds pages has one inode, and added bytes by which it does not grow have overwritten others.
  */
-MUST_CHECK static int account(struct transaction *txn)
+[[nodiscard]] static int account(struct transaction *txn)
 {
 	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
 	struct item_copy before;
@@ -183,7 +183,7 @@ static void note_segments(struct transaction *txn)
 	}
 }
 
-MUST_CHECK static int put_receipt(struct transaction *txn)
+[[nodiscard]] static int put_receipt(struct transaction *txn)
 {
 	uint8_t value[RECEIPT_SIZE];
 	struct key key;

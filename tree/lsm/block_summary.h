@@ -25,16 +25,16 @@ struct block_summary {
 };
 
 /* Appends the summary of BLOCK, which holds encoded versions. */
-MUST_CHECK int block_summary_append(struct buf *out, struct slice block);
+[[nodiscard]] int block_summary_append(struct buf *out, struct slice block);
 /* Consumes one summary, whose filter points into IN. -EBADMSG. */
-MUST_CHECK int block_summary_take(struct slice *in, struct block_summary *ret);
+[[nodiscard]] int block_summary_take(struct slice *in, struct block_summary *ret);
 /* False only if the block has no version of SELECTION. */
 bool block_summary_admits(const struct block_summary *summary, const struct selection *selection);
 
 /* A Bloom filter of the keys in a BLOCK that has only one object, and so of their second halves. */
 enum { BLOCK_KEYS_SIZE = 512 };
 /* FILTER is zeroed. -EBADMSG. */
-MUST_CHECK int block_keys_fill(uint8_t filter[static BLOCK_KEYS_SIZE], struct slice block);
+[[nodiscard]] int block_keys_fill(uint8_t filter[static BLOCK_KEYS_SIZE], struct slice block);
 bool block_keys_admit(const uint8_t filter[static BLOCK_KEYS_SIZE], struct key key);
 
 #endif

@@ -11,7 +11,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/slice.h"
 
 enum {
@@ -73,7 +72,7 @@ static inline uint64_t extent_stored(const struct extent *extent)
 struct extent extent_part(const struct extent *extent, unsigned skip, unsigned count);
 
 /* -EBADMSG: IN is malformed. */
-MUST_CHECK int map_parse(struct slice in, struct extent_map *ret);
+[[nodiscard]] int map_parse(struct slice in, struct extent_map *ret);
 /* Encodes MAP, and returns the size: at most MAP_SIZE_MAX. */
 size_t map_store(const struct extent_map *map, uint8_t *out);
 

@@ -25,8 +25,8 @@ struct fetched {
 /* The thread's loop, or nullptr. Every lookup of the index would otherwise have to pass it on. */
 static thread_local struct fetches *current;
 
-MUST_CHECK static int read_exactly(struct engine *e, struct engine_segment *segment, void *data,
-				   size_t size, uint64_t offset, unsigned flags)
+[[nodiscard]] static int read_exactly(struct engine *e, struct engine_segment *segment, void *data,
+				      size_t size, uint64_t offset, unsigned flags)
 {
 	size_t got = 0;
 
@@ -67,7 +67,7 @@ static const struct fetched *find(struct fetches *fetches, const struct fetched 
 	return nullptr;
 }
 
-MUST_CHECK static int note(struct fetches *fetches, const struct fetched *item)
+[[nodiscard]] static int note(struct fetches *fetches, const struct fetched *item)
 {
 	int r = ARRAY_APPEND(fetches, items, *item);
 	if (r < 0)

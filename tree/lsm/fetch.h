@@ -56,10 +56,10 @@ void fetches_end_prefetch(void);
  * Returns whether to repeat the attempt that returned *RESULT. Otherwise the loop has ended, and
  * *RESULT is final: -EINTR if the caller has left during a fetch.
  */
-MUST_CHECK bool fetches_retry(struct fetches *fetches, int *result);
+[[nodiscard]] bool fetches_retry(struct fetches *fetches, int *result);
 
 /* Reads exactly SIZE bytes. -ENOENT: the segment was removed. */
-MUST_CHECK int segment_read(struct engine *e, struct engine_segment *segment, void *data,
-			    size_t size, uint64_t offset);
+[[nodiscard]] int segment_read(struct engine *e, struct engine_segment *segment, void *data,
+			       size_t size, uint64_t offset);
 
 #endif

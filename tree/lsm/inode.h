@@ -22,7 +22,7 @@ enum { CLOCK_TICK_MAX_NS = 20 * 1000 * 1000 };
 /* Encodes INODE, and returns the size: at most INODE_SIZE_MAX. */
 size_t inode_store(const struct inode *inode, uint8_t *out);
 /* -EBADMSG: IN is malformed. */
-MUST_CHECK int inode_parse(struct slice in, struct inode *ret);
+[[nodiscard]] int inode_parse(struct slice in, struct inode *ret);
 /* Decodes the extent map of an INODE or MAP item. Returns false if ITEM has none. */
 bool item_map(const struct item *item, struct extent_map *ret);
 /* Whether A and B are versions of one inode that differ in the access time, and in nothing else. */

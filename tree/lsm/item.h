@@ -29,7 +29,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/slice.h"
 
@@ -117,8 +116,8 @@ struct version {
 	uint64_t seq; /* of the transaction that wrote it */
 };
 
-MUST_CHECK int item_append(struct buf *out, const struct item *item);
+[[nodiscard]] int item_append(struct buf *out, const struct item *item);
 /* Consumes one item, whose value points into IN. -EBADMSG: IN is malformed. */
-MUST_CHECK int item_take(struct slice *in, struct item *ret);
+[[nodiscard]] int item_take(struct slice *in, struct item *ret);
 
 #endif

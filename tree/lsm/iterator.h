@@ -22,9 +22,9 @@ void memtable_iterator_start(struct memtable_iterator *iter, const struct memtab
 			     struct key from);
 
 /* The encoding of versions in the blocks of a run. */
-MUST_CHECK int version_append(struct buf *out, const struct version *version);
+[[nodiscard]] int version_append(struct buf *out, const struct version *version);
 /* -EBADMSG. */
-MUST_CHECK int version_take(struct slice *in, struct version *ret);
+[[nodiscard]] int version_take(struct slice *in, struct version *ret);
 
 struct bytes_iterator {
 	struct iterator base;
@@ -43,9 +43,9 @@ struct merge {
 };
 
 /* Starts the merge. Set INPUTS and COUNT first. */
-MUST_CHECK int merge_start(struct merge *merge);
+[[nodiscard]] int merge_start(struct merge *merge);
 /* Returns 1, or 0 at the end. RET is valid until the next call. */
-MUST_CHECK int merge_next(struct merge *merge, struct version *ret);
+[[nodiscard]] int merge_next(struct merge *merge, struct version *ret);
 
 /* Returns how many of the descending READ_POINTS are at least SEQ. */
 size_t read_points_from(const uint64_t *read_points, size_t count, uint64_t seq);
@@ -79,8 +79,8 @@ struct filter {
 };
 
 /* Borrows READ_POINTS. -ENOMEM. */
-MUST_CHECK int filter_start(struct filter *filter, const uint64_t *read_points,
-			    size_t read_point_count, bool all);
+[[nodiscard]] int filter_start(struct filter *filter, const uint64_t *read_points,
+			       size_t read_point_count, bool all);
 void filter_done(struct filter *filter);
 /* Whether to keep VERSION. RET_TOMBSTONE: in either case, first write a tombstone at filter.tombstone_seq. */
 bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_tombstone);

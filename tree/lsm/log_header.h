@@ -2,7 +2,6 @@
 #ifndef PROTOFS_TREE_LSM_LOG_HEADER_H
 #define PROTOFS_TREE_LSM_LOG_HEADER_H
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/slice.h"
 #include "base/uuid.h"
@@ -91,6 +90,6 @@ struct log_header {
 /* Returns the encoded size. */
 size_t log_header_store(const struct log_header *header, uint8_t out[static LOG_HEADER_SIZE_MAX]);
 /* -EBADMSG: IN is malformed. */
-MUST_CHECK int log_header_parse(struct slice in, struct log_header *ret);
+[[nodiscard]] int log_header_parse(struct slice in, struct log_header *ret);
 
 #endif

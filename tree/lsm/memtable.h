@@ -11,7 +11,7 @@
 
 struct memtable;
 
-MUST_CHECK int memtable_new(struct memtable **ret);
+[[nodiscard]] int memtable_new(struct memtable **ret);
 /* Adds a user, for whom the present versions are kept. A shared lock suffices. Returns TABLE. */
 struct memtable *memtable_share(struct memtable *table);
 void memtable_free(struct memtable *table); /* takes effect with the last user; accepts nullptr */
@@ -19,7 +19,7 @@ unsigned memtable_users(const struct memtable *table);
 uint64_t memtable_last_seq(const struct memtable *table); /* 0 if it is empty */
 
 /* Preallocates for COUNT items with SIZE bytes of values, so that memtable_put() cannot fail. */
-MUST_CHECK int memtable_reserve(struct memtable *table, size_t count, size_t size);
+[[nodiscard]] int memtable_reserve(struct memtable *table, size_t count, size_t size);
 /* FLOOR is the sequence number of the newest snapshot, or 0. SEQ must never decrease. */
 void memtable_put(struct memtable *table, const struct item *item, uint64_t seq, uint64_t floor);
 

@@ -86,9 +86,9 @@ void run_remove(struct engine *e, const struct run *run)
 {
 	struct engine_segment *spare = run_spare(e, run);
 
-	(void)!engine_segment_remove(e, run->segment);
+	(void)engine_segment_remove(e, run->segment);
 	if (spare)
-		(void)!engine_segment_remove(e, spare);
+		(void)engine_segment_remove(e, spare);
 }
 
 /* Returns the copy to read first, or nullptr. It is short only if neither copy is long enough. */
@@ -103,8 +103,8 @@ static struct engine_segment *best_copy(struct engine *e, const struct run_handl
 }
 
 /* Returns FAILURE, the error of the first copy, if the other one has no better answer. */
-MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *data, size_t size,
-				 uint64_t offset, int failure)
+[[nodiscard]] static int read_spare(struct engine *e, const struct run *run, void *data,
+				    size_t size, uint64_t offset, int failure)
 {
 	const uint64_t inner = run->name.length + ENGINE_FRAME_HEADER_SIZE + GAP_SIZE;
 	struct engine_segment *spare = run_spare(e, run);
@@ -129,8 +129,8 @@ MUST_CHECK static int read_spare(struct engine *e, const struct run *run, void *
 	return engine_segment_find(e, &info.uuid) ? failure : -ENOENT;
 }
 
-MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
-			       uint64_t offset)
+[[nodiscard]] static int run_read(struct engine *e, struct run *run, void *data, size_t size,
+				  uint64_t offset)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
@@ -159,7 +159,7 @@ MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, si
 
 /* ---- Opening -------------------------------------------------------------------------------- */
 
-MUST_CHECK static int parse_index(struct run *run, struct slice in)
+[[nodiscard]] static int parse_index(struct run *run, struct slice in)
 {
 	size_t count = in.size / INDEX_ENTRY_SIZE;
 	struct run_block *blocks =
@@ -180,7 +180,7 @@ MUST_CHECK static int parse_index(struct run *run, struct slice in)
 	return 0;
 }
 
-MUST_CHECK static int parse_refs(struct run *run, struct slice in)
+[[nodiscard]] static int parse_refs(struct run *run, struct slice in)
 {
 	size_t count = in.size / REFERENCE_SIZE;
 	struct segment_ref *refs = realloc(run->refs, (run->ref_count + count + 1) * sizeof(*refs));
@@ -199,7 +199,7 @@ MUST_CHECK static int parse_refs(struct run *run, struct slice in)
 }
 
 /* Consumes a frame, and returns its format. */
-MUST_CHECK static int take_frame(struct slice *in, struct slice *ret_payload)
+[[nodiscard]] static int take_frame(struct slice *in, struct slice *ret_payload)
 {
 	struct slice header;
 
@@ -223,7 +223,7 @@ static void take_final_entry(struct run *run)
 }
 
 /* Parses the last frames: the block index and the segment references. */
-MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
+[[nodiscard]] static int parse_tail(struct run *run, struct slice tail)
 {
 	struct slice payload = {};
 	int r = 0;
@@ -364,7 +364,7 @@ struct run_summaries {
 };
 
 /* The first SIZE bytes are frames, which may split a summary. */
-MUST_CHECK static int parse_summaries(struct run_summaries *summaries, size_t size, size_t count)
+[[nodiscard]] static int parse_summaries(struct run_summaries *summaries, size_t size, size_t count)
 {
 	struct slice frames = {summaries->bytes, size}, joined = {summaries->bytes, 0}, payload;
 	int r = 0;
@@ -381,7 +381,7 @@ MUST_CHECK static int parse_summaries(struct run_summaries *summaries, size_t si
 }
 
 /* Does nothing for a run that has none. */
-MUST_CHECK static int load_summaries(struct engine *e, struct run *run)
+[[nodiscard]] static int load_summaries(struct engine *e, struct run *run)
 {
 	const struct run_block *last = &run->blocks[run->block_count - 1];
 	const uint64_t from = last->offset + last->size;
@@ -431,7 +431,8 @@ static size_t next_selected(const struct run *run, size_t number, const struct s
 /* ---- Reading -------------------------------------------------------------------------------- */
 
 /* The block NUMBER, from the cache or the disk. */
-MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number, struct block **ret)
+[[nodiscard]] static int block_read(const struct run_iterator *iter, size_t number,
+				    struct block **ret)
 {
 	const struct run_block *position = &iter->run->blocks[number];
 	uint32_t run = engine_segment_number(iter->run->segment);
@@ -454,7 +455,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 }
 
 /* Returns 1, or 0 after the last block. */
-MUST_CHECK static int next_block(struct run_iterator *iter)
+[[nodiscard]] static int next_block(struct run_iterator *iter)
 {
 	block_put(iter->block);
 	iter->block = nullptr;
@@ -498,7 +499,7 @@ static size_t block_of(const struct run *run, const struct version_key *position
 	return low ? low - 1 : 0;
 }
 
-MUST_CHECK static int seek(struct run_iterator *iter, const struct version_key *position)
+[[nodiscard]] static int seek(struct run_iterator *iter, const struct version_key *position)
 {
 	struct version version;
 

@@ -60,8 +60,8 @@ static inline bool run_reaches(const struct run *run, struct key from, struct ke
 }
 
 /* Loads the block index and references. -ENOENT: missing or incomplete. -EBADMSG: corrupt. */
-MUST_CHECK int run_open(struct engine *e, run_report_fn *report, void *arg,
-			const struct run_handle *name, struct run **ret, struct reterr *err);
+[[nodiscard]] int run_open(struct engine *e, run_report_fn *report, void *arg,
+			   const struct run_handle *name, struct run **ret, struct reterr *err);
 struct run *run_get(struct run *run);
 void run_put(struct run *run); /* accepts nullptr */
 
@@ -85,8 +85,8 @@ struct run_set {
 };
 
 /* Builds a set of FIRST and all but the newest SKIPPED runs of OLD. Both may be nullptr. */
-MUST_CHECK int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
-			   struct run_set **ret);
+[[nodiscard]] int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
+			      struct run_set **ret);
 /* No version in SET is newer than SEQ. Runs of earlier versions do not record such a bound. */
 void run_set_bound(const struct run_set *set, uint64_t seq);
 bool run_set_has(const struct run_set *set, const struct uuid *segment); /* as either copy */
@@ -106,20 +106,21 @@ struct run_iterator {
 };
 
 /* Seeks to POSITION, and borrows RUN. Call run_iterator_done() even after an error. */
-MUST_CHECK int run_iterator_start(struct run_iterator *iter, struct engine *e,
-				  struct run_cache *cache, struct run *run,
-				  const struct version_key *position);
+[[nodiscard]] int run_iterator_start(struct run_iterator *iter, struct engine *e,
+				     struct run_cache *cache, struct run *run,
+				     const struct version_key *position);
 /* Likewise, but skips blocks that have no version of SELECTION, which it borrows. */
-MUST_CHECK int run_iterator_select(struct run_iterator *iter, struct engine *e,
-				   struct run_cache *cache, struct run *run,
-				   const struct selection *selection);
+[[nodiscard]] int run_iterator_select(struct run_iterator *iter, struct engine *e,
+				      struct run_cache *cache, struct run *run,
+				      const struct selection *selection);
 /*
  * Likewise for the version of one key. Returns 1 with RET, which lasts as long as ITER, or 0.
  * Each new name is searched in every run, at a random place. So a block of a large directory keeps a
  * filter of its keys in memory, once a search of it has failed.
  */
-MUST_CHECK int run_find(struct run_iterator *iter, struct engine *e, struct run_cache *cache,
-			struct run *run, const struct version_key *position, struct version *ret);
+[[nodiscard]] int run_find(struct run_iterator *iter, struct engine *e, struct run_cache *cache,
+			   struct run *run, const struct version_key *position,
+			   struct version *ret);
 void run_iterator_done(struct run_iterator *iter);
 
 #endif

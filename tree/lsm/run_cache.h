@@ -6,8 +6,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct block {
 	atomic_uint users;
 	uint32_t run; /* the engine's number of its segment */
@@ -17,7 +15,7 @@ struct block {
 };
 
 struct run_cache;
-MUST_CHECK int run_cache_new(struct run_cache **ret);
+[[nodiscard]] int run_cache_new(struct run_cache **ret);
 void run_cache_free(struct run_cache *cache); /* accepts nullptr */
 
 /* Returns a reference for block_put(), or nullptr on a miss. */

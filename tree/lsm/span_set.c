@@ -35,7 +35,7 @@ uint64_t span_set_merge(struct span_set *set)
 }
 
 /* Leaves the array at most half full, so that merges take amortized logarithmic time. */
-MUST_CHECK static int make_space(struct span_set *set)
+[[nodiscard]] static int make_space(struct span_set *set)
 {
 	(void)span_set_merge(set);
 	if (set->count_max && set->count > set->count_max / 2) {

@@ -5,8 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct span {
 	uint64_t pointer;
 	uint32_t size;
@@ -23,7 +21,8 @@ struct span_set {
 };
 
 void span_set_done(struct span_set *set);
-MUST_CHECK int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size, uint32_t order);
+[[nodiscard]] int span_set_add(struct span_set *set, uint64_t pointer, uint64_t size,
+			       uint32_t order);
 /* Sorts the spans, and joins those that overlap (not those that only touch). Returns their bytes. */
 uint64_t span_set_merge(struct span_set *set);
 /* After a merge: returns the span that contains POINTER, or nullptr. */

@@ -44,7 +44,7 @@ static bool select_change(void *arg, const struct item *item)
 	return trim->count < TRIM_MAX;
 }
 
-MUST_CHECK static int trim_once(struct tree *tree, struct trim *trim)
+[[nodiscard]] static int trim_once(struct tree *tree, struct trim *trim)
 {
 	struct transaction txn;
 	struct feed_head head;
@@ -68,7 +68,7 @@ MUST_CHECK static int trim_once(struct tree *tree, struct trim *trim)
 }
 
 /* Returns 1 if STEPS_MAX transactions were too few. */
-MUST_CHECK static int trim_feed(struct tree *tree, struct trim *trim, uint64_t steps_max)
+[[nodiscard]] static int trim_feed(struct tree *tree, struct trim *trim, uint64_t steps_max)
 {
 	struct fetches fetches;
 	int r;
@@ -119,7 +119,7 @@ int tree_feed_expire(struct tree *tree)
 
 /* ---- Starting -------------------------------------------------------------------------------- */
 
-MUST_CHECK static int start(struct tree *tree)
+[[nodiscard]] static int start(struct tree *tree)
 {
 	struct transaction txn;
 
@@ -151,7 +151,7 @@ int tree_feed_keep(struct tree *tree, uint64_t keep_ms)
 /* ---- Reading --------------------------------------------------------------------------------- */
 
 /* A tree whose log is corrupt shows an older state, which must not pass for the present. */
-MUST_CHECK static int read_head(struct tree *tree, struct feed_head *ret)
+[[nodiscard]] static int read_head(struct tree *tree, struct feed_head *ret)
 {
 	if (tree_is_damaged(tree) && !tree->options.follows)
 		return -EIO;
@@ -190,8 +190,8 @@ static bool visit_change(void *arg, const struct item *item)
 	return reading->result == 0;
 }
 
-MUST_CHECK static int read_changes(struct tree *tree, struct reading *reading,
-				   struct tree_cursor *ret_newest)
+[[nodiscard]] static int read_changes(struct tree *tree, struct reading *reading,
+				      struct tree_cursor *ret_newest)
 {
 	struct feed_head head;
 

@@ -31,14 +31,14 @@ struct tree_change {
  * Starts the feed if it is off, and has it keep changes for KEEP_MS. 0 ends it, and deletes the
  * changes. The caller has required FEATURE_STRUCTURED. One caller at a time.
  */
-MUST_CHECK int tree_feed_keep(struct tree *tree, uint64_t keep_ms);
+[[nodiscard]] int tree_feed_keep(struct tree *tree, uint64_t keep_ms);
 /* Deletes some of the expired changes. One thread calls it often; it mostly returns at once. */
-MUST_CHECK int tree_feed_expire(struct tree *tree);
+[[nodiscard]] int tree_feed_expire(struct tree *tree);
 /* Deletes all changes so far. The newest cursor stays valid. */
-MUST_CHECK int tree_feed_purge(struct tree *tree);
+[[nodiscard]] int tree_feed_purge(struct tree *tree);
 
 /* The present state, which may not be durable yet. -ENODATA: the feed is off. */
-MUST_CHECK int tree_feed_cursor(struct tree *tree, struct tree_cursor *ret);
+[[nodiscard]] int tree_feed_cursor(struct tree *tree, struct tree_cursor *ret);
 /*
  * Calls FN for the changes after FROM, until it returns 1 or an error. Sets RET_NEWEST to the state
  * at which it would end.
@@ -49,14 +49,14 @@ MUST_CHECK int tree_feed_cursor(struct tree *tree, struct tree_cursor *ret);
  * -EAGAIN   a follower has not come as far as FROM, and so cannot judge it
  */
 typedef int tree_change_fn(void *arg, const struct tree_change *change);
-MUST_CHECK int tree_feed_read(struct tree *tree, struct tree_cursor from, tree_change_fn *fn,
-			      void *arg, struct tree_cursor *ret_newest);
+[[nodiscard]] int tree_feed_read(struct tree *tree, struct tree_cursor from, tree_change_fn *fn,
+				 void *arg, struct tree_cursor *ret_newest);
 /* As tree_feed_read(), for all kept changes whose numbers are above AFTER, and at most LAST. */
-MUST_CHECK int tree_feed_scan(struct tree *tree, uint64_t after, uint64_t last, tree_change_fn *fn,
-			      void *arg);
+[[nodiscard]] int tree_feed_scan(struct tree *tree, uint64_t after, uint64_t last,
+				 tree_change_fn *fn, void *arg);
 /* Makes the changes so far as durable as fsync would. Does nothing in a tree that only reads. */
-MUST_CHECK int tree_feed_commit(struct tree *tree, const struct remote_caller *caller,
-				struct reterr *err);
+[[nodiscard]] int tree_feed_commit(struct tree *tree, const struct remote_caller *caller,
+				   struct reterr *err);
 
 /* Grows whenever the feed may have changed. */
 uint64_t tree_feed_version(struct tree *tree);

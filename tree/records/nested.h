@@ -22,22 +22,22 @@ enum { NESTED_PATH_SIZE = 1024, NESTED_DEPTH_MAX = 64 };
  * Formats the path of NAME in DIRECTORY, and returns the number of directories in that path. NAME
  * may be empty. A DIRECTORY that has been removed may give -ESTALE.
  */
-MUST_CHECK int nested_path(struct tree *tree, uint64_t directory, const char *name,
-			   char ret[static NESTED_PATH_SIZE]);
+[[nodiscard]] int nested_path(struct tree *tree, uint64_t directory, const char *name,
+			      char ret[static NESTED_PATH_SIZE]);
 /* The number of slashes in PATH. */
 unsigned nested_depth(struct slice path);
 /* Skips every leading "../" of the target of a link. */
 struct slice nested_skip_parents(struct slice target);
 
 /* Finds the directory of *PATH, and leaves its last component in *PATH. -ENOENT, -ENOTDIR. */
-MUST_CHECK int nested_descend(struct tree *tree, const char **path, uint64_t *ret);
+[[nodiscard]] int nested_descend(struct tree *tree, const char **path, uint64_t *ret);
 /* As tree_lookup(), for a PATH. */
-MUST_CHECK int nested_lookup(struct tree *tree, const char *path, struct tree_attr *ret);
+[[nodiscard]] int nested_lookup(struct tree *tree, const char *path, struct tree_attr *ret);
 
 /* The directory with the next higher inode number, or 0 after the last. TREE_NAMES counts as the first. */
-MUST_CHECK int nested_next(struct tree *tree, uint64_t directory, uint64_t *ret);
+[[nodiscard]] int nested_next(struct tree *tree, uint64_t directory, uint64_t *ret);
 /* As tree_list(), but a directory that has been removed is empty. */
-MUST_CHECK int nested_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_fn *fn,
-			   void *arg);
+[[nodiscard]] int nested_list(struct tree *tree, uint64_t directory, uint64_t after,
+			      tree_list_fn *fn, void *arg);
 
 #endif

@@ -173,7 +173,7 @@ static bool needs_rescue(enum verdict verdict)
 
 /* ---- Taking ---------------------------------------------------------------------------------- */
 
-MUST_CHECK static int log_rescue(struct tree *tree)
+[[nodiscard]] static int log_rescue(struct tree *tree)
 {
 	char name[SNAPSHOT_DATED_SIZE + sizeof(".123456")], dated[SNAPSHOT_DATED_SIZE];
 	struct tree_snapshot snapshot;

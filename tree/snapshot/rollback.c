@@ -61,7 +61,7 @@ static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mod
 }
 
 /* Adds the hidden directories and everything below them, as STATE has them. */
-MUST_CHECK static int exempt_hidden(struct rollback *rollback, struct tree *state)
+[[nodiscard]] static int exempt_hidden(struct rollback *rollback, struct tree *state)
 {
 	size_t next = rollback->exempt_count;
 
@@ -112,7 +112,7 @@ static struct totals totals_of(const struct item *item)
 }
 
 /* ITEM has the current key. */
-MUST_CHECK static int put(struct rollback *rollback, const struct item *item)
+[[nodiscard]] static int put(struct rollback *rollback, const struct item *item)
 {
 	rollback->change.files += totals_of(item).files - rollback->present.files;
 	rollback->change.allocated += totals_of(item).allocated - rollback->present.allocated;
@@ -120,7 +120,7 @@ MUST_CHECK static int put(struct rollback *rollback, const struct item *item)
 }
 
 /* A root directory had no item in the snapshot. It becomes empty, but keeps its owner and mode. */
-MUST_CHECK static int empty_root(struct rollback *rollback)
+[[nodiscard]] static int empty_root(struct rollback *rollback)
 {
 	uint8_t value[INODE_SIZE_MAX];
 	struct inode top;
@@ -137,7 +137,7 @@ MUST_CHECK static int empty_root(struct rollback *rollback)
 }
 
 /* Deletes the current key, unless it has been restored. */
-MUST_CHECK static int end_key(struct rollback *rollback)
+[[nodiscard]] static int end_key(struct rollback *rollback)
 {
 	const bool deletes = rollback->pending && rollback->exists;
 
@@ -150,7 +150,7 @@ MUST_CHECK static int end_key(struct rollback *rollback)
 }
 
 /* The scan has passed over the inode item of OBJECT, which is therefore as in the snapshot. */
-MUST_CHECK static int keep_inode(struct rollback *rollback, uint64_t object)
+[[nodiscard]] static int keep_inode(struct rollback *rollback, uint64_t object)
 {
 	struct inode inode;
 
@@ -162,7 +162,7 @@ MUST_CHECK static int keep_inode(struct rollback *rollback, uint64_t object)
 	return r == -ESTALE ? 0 : r;
 }
 
-MUST_CHECK static int begin_key(struct rollback *rollback, const struct version *newest)
+[[nodiscard]] static int begin_key(struct rollback *rollback, const struct version *newest)
 {
 	const struct item *item = &newest->item;
 	struct extent_map map;
@@ -200,7 +200,7 @@ static int revert_version(void *arg, const struct version *version)
 }
 
 /* Step 2. RET is nullptr if nothing has changed. */
-MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
+[[nodiscard]] static int write_run(struct rollback *rollback, struct run **ret)
 {
 	SORT(rollback->exempt, rollback->exempt_count, compare_u64);
 	rollback->seq = log_last_seq(rollback->tree->log) + 1;
@@ -216,8 +216,8 @@ MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
 }
 
 /* Step 3. After a failure, no transaction may follow the sequence number that the log lacks. */
-MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t seq,
-				 struct totals change)
+[[nodiscard]] static int commit_run(struct tree *tree, struct run *run, uint64_t seq,
+				    struct totals change)
 {
 	struct run_set *set;
 
@@ -244,8 +244,8 @@ MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t se
 	return r;
 }
 
-MUST_CHECK static int roll_back(struct tree *tree, const struct tree_snapshot *snapshot,
-				bool with_names)
+[[nodiscard]] static int roll_back(struct tree *tree, const struct tree_snapshot *snapshot,
+				   bool with_names)
 {
 	struct rollback rollback = {.tree = tree, .at = snapshot->number, .with_names = with_names};
 	struct tree *past = nullptr;

@@ -76,7 +76,7 @@ static bool skip(void *arg, const struct tree_snapshot *snapshot)
 }
 
 /* The table of a damaged tree is incomplete if its SNAPSHOT items cannot be read. */
-MUST_CHECK static int why_absent(struct tree *tree, int otherwise)
+[[nodiscard]] static int why_absent(struct tree *tree, int otherwise)
 {
 	int r = tree_is_damaged(tree) ? tree_snapshots(tree, skip, nullptr) : 0;
 	return r < 0 ? r : otherwise;
@@ -101,8 +101,8 @@ int tree_snapshot_date(const char *prefix, int64_t seconds, char ret[static SNAP
 	return 0;
 }
 
-MUST_CHECK static int log_snapshot(struct tree *tree, const char *name, enum snapshot_origin origin,
-				   struct tree_snapshot *ret)
+[[nodiscard]] static int log_snapshot(struct tree *tree, const char *name,
+				      enum snapshot_origin origin, struct tree_snapshot *ret)
 {
 	uint8_t value[SNAPSHOT_SIZE_MAX];
 	struct tree_snapshot existing;
@@ -147,8 +147,8 @@ int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin orig
 	return r;
 }
 
-MUST_CHECK static int make(struct tree *tree, const char *name, enum snapshot_origin origin,
-			   struct tree_snapshot *ret)
+[[nodiscard]] static int make(struct tree *tree, const char *name, enum snapshot_origin origin,
+			      struct tree_snapshot *ret)
 {
 	if (strlen(name) + (origin != BY_USER ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
@@ -173,7 +173,7 @@ int tree_undo_make(struct tree *tree, const char *name, struct tree_snapshot *re
 	return make(tree, name, FOR_UNDO, ret);
 }
 
-MUST_CHECK static int remove_named(struct tree *tree, const char *name, bool only_scheduled)
+[[nodiscard]] static int remove_named(struct tree *tree, const char *name, bool only_scheduled)
 {
 	struct tree_snapshot snapshot;
 	struct transaction txn;
@@ -241,7 +241,7 @@ static int compare_version(void *arg, const struct version *version)
 	return 0;
 }
 
-MUST_CHECK static int root_has_changed(struct tree *tree, uint64_t number)
+[[nodiscard]] static int root_has_changed(struct tree *tree, uint64_t number)
 {
 	struct engine_root now, then;
 	struct tree *past = nullptr;

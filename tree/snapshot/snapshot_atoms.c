@@ -62,7 +62,7 @@ int tree_snapshot_root(struct tree *state, struct engine_root *ret)
 }
 
 /* RET stays unchanged if there is no root. */
-MUST_CHECK static int root_of(struct tree *state, struct engine_root *ret)
+[[nodiscard]] static int root_of(struct tree *state, struct engine_root *ret)
 {
 	const int r = state->options.is_snapshot ? tree_snapshot_root(state, ret)
 						 : engine_root_current(state->engine, ret);
@@ -105,8 +105,8 @@ static bool snapshot_since(struct tree_index *index, uint64_t seq, struct tree_s
 	return number != 0;
 }
 
-MUST_CHECK static int visit(const struct scan *scan, const struct tree_snapshot *snapshot,
-			    const char *name, uint64_t inode)
+[[nodiscard]] static int visit(const struct scan *scan, const struct tree_snapshot *snapshot,
+			       const char *name, uint64_t inode)
 {
 	scan->past->index->at = snapshot->number;
 	return scan->fn(scan->arg, &(struct tree_held){snapshot, scan->past, name, inode});

@@ -16,12 +16,12 @@
  * snapshot that was made with one, even if it has been deleted. -ENOENT: there was no root, or the
  * snapshot is from version 0.6.0 or earlier.
  */
-MUST_CHECK int tree_snapshot_root(struct tree *state, struct engine_root *ret);
+[[nodiscard]] int tree_snapshot_root(struct tree *state, struct engine_root *ret);
 /* Compares the roots' pointers. The present has the newest root. Returns '+', '-', 'M', 0 or -errno. */
-MUST_CHECK int tree_snapshot_root_change(struct tree *from, struct tree *to);
+[[nodiscard]] int tree_snapshot_root_change(struct tree *from, struct tree *to);
 
 /* As tree_rollback(), but includes the names. The root is left to the caller. */
-MUST_CHECK int tree_rollback_with_names(struct tree *tree, const struct tree_snapshot *snapshot);
+[[nodiscard]] int tree_rollback_with_names(struct tree *tree, const struct tree_snapshot *snapshot);
 
 /* Valid during the callback. */
 struct tree_held {
@@ -37,6 +37,6 @@ struct tree_held {
  * depends on the changed names only. An error from FN ends the scan, which returns it.
  */
 typedef int tree_held_fn(void *arg, const struct tree_held *held);
-MUST_CHECK int tree_snapshots_held(struct tree *tree, tree_held_fn *fn, void *arg);
+[[nodiscard]] int tree_snapshots_held(struct tree *tree, tree_held_fn *fn, void *arg);
 
 #endif

@@ -36,7 +36,7 @@ struct diff {
 	int result;
 };
 
-MUST_CHECK static int fingerprint_of(struct tree *tree, uint64_t inode, struct fingerprint *ret)
+[[nodiscard]] static int fingerprint_of(struct tree *tree, uint64_t inode, struct fingerprint *ret)
 {
 	const int r = fingerprint_contents(tree, inode, &ret->contents);
 
@@ -44,7 +44,7 @@ MUST_CHECK static int fingerprint_of(struct tree *tree, uint64_t inode, struct f
 }
 
 /* Returns 1 if two inodes of one type differ. */
-MUST_CHECK static int is_modified(const struct diff *diff, const uint64_t inodes[SIDES])
+[[nodiscard]] static int is_modified(const struct diff *diff, const uint64_t inodes[SIDES])
 {
 	struct fingerprint prints[SIDES] = {};
 	struct tree_attr attrs[SIDES] = {};
@@ -66,8 +66,8 @@ MUST_CHECK static int is_modified(const struct diff *diff, const uint64_t inodes
 	       prints[OLD].xattrs != prints[NEW].xattrs;
 }
 
-MUST_CHECK static int push(struct diff *diff, const uint64_t inodes[SIDES], const char *parent,
-			   const char *name)
+[[nodiscard]] static int push(struct diff *diff, const uint64_t inodes[SIDES], const char *parent,
+			      const char *name)
 {
 	struct pending *pending = malloc(sizeof(*pending));
 
@@ -83,7 +83,8 @@ MUST_CHECK static int push(struct diff *diff, const uint64_t inodes[SIDES], cons
 }
 
 /* OUT has the line of one difference. */
-MUST_CHECK static int pass_on(const struct diff *diff, const uint64_t inodes[SIDES], uint32_t mode)
+[[nodiscard]] static int pass_on(const struct diff *diff, const uint64_t inodes[SIDES],
+				 uint32_t mode)
 {
 	const char *line = (const char *)diff->out->data;
 	const uint64_t same[SIDES] = {inodes[NEW], inodes[NEW]};
@@ -98,8 +99,8 @@ MUST_CHECK static int pass_on(const struct diff *diff, const uint64_t inodes[SID
 	return r;
 }
 
-MUST_CHECK static int record(const struct diff *diff, const uint64_t inodes[SIDES],
-			     const char *name, uint32_t mode)
+[[nodiscard]] static int record(const struct diff *diff, const uint64_t inodes[SIDES],
+				const char *name, uint32_t mode)
 {
 	const char *change = !inodes[OLD] ? "+" : !inodes[NEW] ? "-" : "M";
 
@@ -141,7 +142,7 @@ static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t 
 	return r == 0;
 }
 
-MUST_CHECK static int compare_trail(struct diff *diff, uint64_t directory)
+[[nodiscard]] static int compare_trail(struct diff *diff, uint64_t directory)
 {
 	const struct key_set *trail = diff->trail;
 	char name[TREE_NAME_MAX + 1];
@@ -161,7 +162,7 @@ MUST_CHECK static int compare_trail(struct diff *diff, uint64_t directory)
 	return r;
 }
 
-MUST_CHECK static int compare_side(struct diff *diff, enum side side)
+[[nodiscard]] static int compare_side(struct diff *diff, enum side side)
 {
 	const uint64_t inode = diff->directory->inodes[side];
 
@@ -172,7 +173,7 @@ MUST_CHECK static int compare_side(struct diff *diff, enum side side)
 	return r < 0 && r != -ESTALE ? r : diff->result;
 }
 
-MUST_CHECK static int walk(struct diff *diff)
+[[nodiscard]] static int walk(struct diff *diff)
 {
 	int r = push(diff, (const uint64_t[]){TREE_TOP, TREE_TOP}, "", "");
 
@@ -197,7 +198,7 @@ static int inode_is_modified(void *arg, uint64_t inode)
 	return is_modified(arg, (const uint64_t[]){inode, inode});
 }
 
-MUST_CHECK static int compare_roots(const struct diff *diff)
+[[nodiscard]] static int compare_roots(const struct diff *diff)
 {
 	const int change = tree_snapshot_root_change(diff->trees[OLD], diff->trees[NEW]);
 	if (change <= 0)
@@ -206,7 +207,7 @@ MUST_CHECK static int compare_roots(const struct diff *diff)
 	return r < 0 ? r : buf_append(diff->out, "", 1);
 }
 
-MUST_CHECK static int compare(struct diff *diff)
+[[nodiscard]] static int compare(struct diff *diff)
 {
 	struct key_set trail;
 

@@ -79,8 +79,8 @@ static bool parse_record(struct slice target, struct engine_pointer *ret)
 }
 
 /* A lost or damaged atom counts as nothing. */
-MUST_CHECK static int add_record(struct survey *survey, const struct engine_pointer *atom,
-				 uint32_t owner)
+[[nodiscard]] static int add_record(struct survey *survey, const struct engine_pointer *atom,
+				    uint32_t owner)
 {
 	const uint32_t number =
 		ATOM_NUMBERS +
@@ -125,7 +125,7 @@ static int add_references(void *arg, const struct version *version)
 	return r;
 }
 
-MUST_CHECK static int scan_after(struct tree_index *index, struct survey *survey, uint64_t seq)
+[[nodiscard]] static int scan_after(struct tree_index *index, struct survey *survey, uint64_t seq)
 {
 	int r = filter_start(&survey->filter, survey->read_points, survey->count + 1, true);
 	if (r == 0)
@@ -161,7 +161,7 @@ static uint64_t last_unrelated(struct tree_index *index, const struct references
 }
 
 /* Fills EXCLUSIVE by read point. */
-MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t *exclusive)
+[[nodiscard]] static int measure(struct tree *tree, struct survey *survey, uint64_t *exclusive)
 {
 	survey->read_points = calloc(survey->count + 1, sizeof(*survey->read_points));
 	if (!survey->read_points)
@@ -184,7 +184,7 @@ MUST_CHECK static int measure(struct tree *tree, struct survey *survey, uint64_t
 	return r;
 }
 
-MUST_CHECK static int list(struct tree *tree, bool with_sizes, struct buf *ret)
+[[nodiscard]] static int list(struct tree *tree, bool with_sizes, struct buf *ret)
 {
 	struct survey survey = {.engine = tree->engine};
 
@@ -207,8 +207,8 @@ MUST_CHECK static int list(struct tree *tree, bool with_sizes, struct buf *ret)
 	return r;
 }
 
-MUST_CHECK static int measure_set(struct tree *tree, bool with_records, tree_snapshot_fn *choose,
-				  void *arg, uint64_t *ret)
+[[nodiscard]] static int measure_set(struct tree *tree, bool with_records, tree_snapshot_fn *choose,
+				     void *arg, uint64_t *ret)
 {
 	struct survey survey = {.engine = with_records ? tree->engine : nullptr};
 

@@ -121,7 +121,7 @@ static bool is_rescue(void *arg, const struct tree_snapshot *snapshot)
 }
 
 /* Each round costs a scan, and so deletes a quarter of them. The newest stays. */
-MUST_CHECK static int trim_rescues(struct tree *tree)
+[[nodiscard]] static int trim_rescues(struct tree *tree)
 {
 	struct tree_usage usage;
 
@@ -142,7 +142,7 @@ MUST_CHECK static int trim_rescues(struct tree *tree)
 }
 
 /* *BASELINE is the live size when the snapshots were last within their share. */
-MUST_CHECK static int trim_all(struct tree *tree, uint64_t *baseline)
+[[nodiscard]] static int trim_all(struct tree *tree, uint64_t *baseline)
 {
 	const uint64_t stored = census_stored(tree->gc);
 	struct tree_usage usage = {.live = stored};

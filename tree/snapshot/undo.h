@@ -33,7 +33,7 @@ void tree_undo_status(struct tree *tree, struct tree_undo_status *ret);
 /* Also has the stored times, unless they are damaged or remote. */
 void tree_undo_load_status(struct tree *tree, struct tree_undo_status *ret);
 /* Stores the times of the status in the tree, for later mounts and other members. */
-MUST_CHECK int tree_undo_save_status(struct tree *tree);
+[[nodiscard]] int tree_undo_save_status(struct tree *tree);
 size_t tree_undo_count_rescues(struct tree *tree);
 
 /* From now on, appends of atoms make room as writes do. Never concurrent with tree_set_quota(). */
@@ -43,10 +43,10 @@ void tree_undo_make_room(struct tree *tree, uint64_t size);
 /* False while a new owner has changed nothing, since any upload would rule out take_back. */
 bool tree_undo_is_allowed(struct tree *tree);
 /* As tree_snapshot_make_scheduled(). */
-MUST_CHECK int tree_undo_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
+[[nodiscard]] int tree_undo_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
 /* *BASELINE is the caller's state between calls, and starts as 0. May scan the metadata. */
-MUST_CHECK int tree_undo_trim(struct tree *tree, uint64_t *baseline);
+[[nodiscard]] int tree_undo_trim(struct tree *tree, uint64_t *baseline);
 /* Deletes those that hold a deleted record or a pruned root, if the atoms' space is limited. */
-MUST_CHECK int tree_undo_release_atoms(struct tree *tree);
+[[nodiscard]] int tree_undo_release_atoms(struct tree *tree);
 
 #endif

@@ -14,7 +14,7 @@ enum number {
 };
 /* clang-format on */
 
-MUST_CHECK static int append_text(struct buf *out, const char *text, size_t length_max)
+[[nodiscard]] static int append_text(struct buf *out, const char *text, size_t length_max)
 {
 	const size_t length = text ? strlen(text) : 0;
 
@@ -61,7 +61,7 @@ int update_encode(const struct update *update, struct buf *out)
 	return r < 0 ? r : buf_append(out, update->data.data, update->data.size);
 }
 
-MUST_CHECK static int take_text(struct slice *in, size_t length_max, const char **ret)
+[[nodiscard]] static int take_text(struct slice *in, size_t length_max, const char **ret)
 {
 	const uint8_t *end = in->size ? memchr(in->data, '\0', in->size) : nullptr;
 	struct slice text;

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/slice.h"
 
@@ -50,8 +49,8 @@ struct lock_set {
 };
 
 void lock_set_done(struct lock_set *set);
-MUST_CHECK int lock_set_append(struct lock_set *set, const struct file_lock *lock);
-MUST_CHECK int lock_set_append_all(struct lock_set *set, const struct lock_set *more);
+[[nodiscard]] int lock_set_append(struct lock_set *set, const struct file_lock *lock);
+[[nodiscard]] int lock_set_append_all(struct lock_set *set, const struct lock_set *more);
 /* The oldest lock of another owner that excludes WANTED, or nullptr. */
 const struct file_lock *lock_set_conflict(const struct lock_set *set,
 					  const struct file_lock *wanted);
@@ -60,7 +59,7 @@ bool lock_set_covers(const struct lock_set *set, const struct file_lock *lock);
 bool lock_set_covers_all(const struct lock_set *set, const struct lock_set *other);
 
 /* Makes room for one lock_set_apply(). The capacity never shrinks. */
-MUST_CHECK int lock_set_reserve(struct lock_set *set);
+[[nodiscard]] int lock_set_reserve(struct lock_set *set);
 /*
  * Gives the owner of WANTED its mode on its range, whatever it had there. Splits and merges that
  * owner's locks, and checks no conflict. Returns whether the set has changed.
@@ -74,11 +73,12 @@ bool lock_set_drop_handle(struct lock_set *set, uint64_t handle);
  * Fills the empty RET with locks of OWNER that exclude what all of SET does. It omits each lock that
  * an older one covers, so any number of readers of one range count as one.
  */
-MUST_CHECK int lock_set_summarize(const struct lock_set *set, uint64_t owner, struct lock_set *ret);
+[[nodiscard]] int lock_set_summarize(const struct lock_set *set, uint64_t owner,
+				     struct lock_set *ret);
 
 /* Each lock is {u64 owner, first, last; u32 pid; u8 kind, mode}. */
-MUST_CHECK int lock_set_encode(const struct lock_set *set, struct buf *out);
+[[nodiscard]] int lock_set_encode(const struct lock_set *set, struct buf *out);
 /* Appends to RET. -EBADMSG. */
-MUST_CHECK int lock_set_decode(struct slice in, struct lock_set *ret);
+[[nodiscard]] int lock_set_decode(struct slice in, struct lock_set *ret);
 
 #endif

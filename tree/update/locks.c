@@ -14,7 +14,7 @@ static struct key locks_key(uint64_t inode)
 }
 
 /* Decodes VALUE into the empty RET, and omits the void locks. */
-MUST_CHECK static int decode_valid(struct tree *tree, struct slice value, struct lock_set *ret)
+[[nodiscard]] static int decode_valid(struct tree *tree, struct slice value, struct lock_set *ret)
 {
 	int r = lock_set_decode(value, ret);
 
@@ -42,7 +42,8 @@ int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret)
 	return decode_valid(tree, item.value, ret);
 }
 
-MUST_CHECK static int put_locks(struct transaction *txn, uint64_t inode, const struct lock_set *set)
+[[nodiscard]] static int put_locks(struct transaction *txn, uint64_t inode,
+				   const struct lock_set *set)
 {
 	CLEANUP(buf_done) struct buf value = {.max = ITEM_VALUE_MAX};
 
@@ -55,9 +56,9 @@ MUST_CHECK static int put_locks(struct transaction *txn, uint64_t inode, const s
 /* ---- Updating -------------------------------------------------------------------------------- */
 
 /* After -EAGAIN, RET_HOLDER is the registration that is in the way. */
-MUST_CHECK static int replace(struct tree *tree, struct transaction *txn,
-			      const struct update *update, const struct lock_set *wanted,
-			      uint64_t *ret_holder)
+[[nodiscard]] static int replace(struct tree *tree, struct transaction *txn,
+				 const struct update *update, const struct lock_set *wanted,
+				 uint64_t *ret_holder)
 {
 	CLEANUP(lock_set_done) struct lock_set held = {};
 
@@ -88,8 +89,8 @@ MUST_CHECK static int replace(struct tree *tree, struct transaction *txn,
 	return r < 0 ? r : put_locks(txn, update->inode, &held);
 }
 
-MUST_CHECK static int replace_once(struct tree *tree, const struct update *update,
-				   const struct lock_set *wanted, uint64_t *ret_holder)
+[[nodiscard]] static int replace_once(struct tree *tree, const struct update *update,
+				      const struct lock_set *wanted, uint64_t *ret_holder)
 {
 	struct transaction txn;
 
@@ -98,7 +99,7 @@ MUST_CHECK static int replace_once(struct tree *tree, const struct update *updat
 }
 
 /* -EAGAIN: the holder is not silent after all. */
-MUST_CHECK static int expel(struct tree *tree, uint64_t holder)
+[[nodiscard]] static int expel(struct tree *tree, uint64_t holder)
 {
 	struct transaction txn;
 
@@ -109,8 +110,9 @@ MUST_CHECK static int expel(struct tree *tree, uint64_t holder)
 }
 
 /* Each round of the loop ends a registration. */
-MUST_CHECK static int replace_or_expel(struct tree *tree, const struct update_sender *sender,
-				       const struct update *update, const struct lock_set *wanted)
+[[nodiscard]] static int replace_or_expel(struct tree *tree, const struct update_sender *sender,
+					  const struct update *update,
+					  const struct lock_set *wanted)
 {
 	for (;;) {
 		uint64_t holder = 0;
@@ -177,7 +179,7 @@ int tree_locks_each(struct tree *tree, tree_lock_fn *fn, void *arg)
 }
 
 /* Reads the item again under log.lock, because an update may have come between. */
-MUST_CHECK static int rewrite(struct tree *tree, uint64_t inode)
+[[nodiscard]] static int rewrite(struct tree *tree, uint64_t inode)
 {
 	CLEANUP(lock_set_done) struct lock_set set = {};
 	struct transaction txn;

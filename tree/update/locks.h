@@ -23,15 +23,15 @@ enum { TREE_LOCKS_TEST = 1 }; /* only looks for a conflict */
  * Implements UPDATE_LOCKS. If a lock of a silent member is in the way, first ends that member's
  * registration. A release succeeds on a full disk. -EAGAIN: a conflict; -ENOLCK: too many locks.
  */
-MUST_CHECK int tree_locks_update(struct tree *tree, const struct update_sender *sender,
-				 const struct update *update);
+[[nodiscard]] int tree_locks_update(struct tree *tree, const struct update_sender *sender,
+				    const struct update *update);
 
 /* Fills the empty RET. Also on a follower. */
-MUST_CHECK int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret);
+[[nodiscard]] int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret);
 /* Calls FN for each lock, by rising inode, until it returns false. */
 typedef bool tree_lock_fn(void *arg, uint64_t inode, const struct file_lock *lock);
-MUST_CHECK int tree_locks_each(struct tree *tree, tree_lock_fn *fn, void *arg);
+[[nodiscard]] int tree_locks_each(struct tree *tree, tree_lock_fn *fn, void *arg);
 /* Deletes the void locks. */
-MUST_CHECK int tree_locks_sweep(struct tree *tree);
+[[nodiscard]] int tree_locks_sweep(struct tree *tree);
 
 #endif

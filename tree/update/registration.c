@@ -124,7 +124,7 @@ struct registration {
 };
 
 /* A member that has never registered has an ended registration with the number 0. */
-MUST_CHECK static int load(struct tree *tree, uint32_t node, struct registration *ret)
+[[nodiscard]] static int load(struct tree *tree, uint32_t node, struct registration *ret)
 {
 	struct item_copy item;
 
@@ -139,7 +139,7 @@ MUST_CHECK static int load(struct tree *tree, uint32_t node, struct registration
 }
 
 /* It may use the reserve of a full disk, where a mount must still be able to remove files. */
-MUST_CHECK static int store(struct transaction *txn, struct registration registration)
+[[nodiscard]] static int store(struct transaction *txn, struct registration registration)
 {
 	uint8_t value[REGISTRATION_SIZE];
 

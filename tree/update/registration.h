@@ -19,15 +19,16 @@ int update_compare(const struct update *update, uint64_t registration, uint64_t 
  * Waits until the slot of UPDATE is idle. 1: the update is new to this leader, and slot_end() must
  * follow. 0: RET is its earlier outcome. -EALREADY, -ENOMEM.
  */
-MUST_CHECK int slot_begin(struct senders *senders, const struct update *update,
-			  struct outcome *ret);
+[[nodiscard]] int slot_begin(struct senders *senders, const struct update *update,
+			     struct outcome *ret);
 void slot_end(struct senders *senders, const struct update *update, struct outcome outcome);
 
 /* After slot_begin(): as tree_check_registration(), and the answer holds until slot_end(). */
-MUST_CHECK int registration_admit(struct tree *tree, uint64_t registration);
+[[nodiscard]] int registration_admit(struct tree *tree, uint64_t registration);
 /* Ends it in TXN, unless it has ended. -EBUSY: one of its updates is running. */
-MUST_CHECK int registration_end(struct tree *tree, struct transaction *txn, uint64_t registration);
+[[nodiscard]] int registration_end(struct tree *tree, struct transaction *txn,
+				   uint64_t registration);
 /* Implements UPDATE_REGISTER. */
-MUST_CHECK int registration_renew(struct tree *tree, uint32_t node, uint64_t *ret);
+[[nodiscard]] int registration_renew(struct tree *tree, uint32_t node, uint64_t *ret);
 
 #endif

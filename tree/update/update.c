@@ -87,7 +87,7 @@ static void rescue(struct tree *tree, const struct update *update)
 
 /* ---- The operations -------------------------------------------------------------------------- */
 
-MUST_CHECK static int make(struct tree *tree, const struct update *update)
+[[nodiscard]] static int make(struct tree *tree, const struct update *update)
 {
 	const struct tree_new wanted = {
 		.parent = update->inode,
@@ -104,7 +104,8 @@ MUST_CHECK static int make(struct tree *tree, const struct update *update)
 	return tree_make(tree, &wanted, &attr);
 }
 
-MUST_CHECK static int copy(struct tree *tree, const struct update *update, struct receipt *receipt)
+[[nodiscard]] static int copy(struct tree *tree, const struct update *update,
+			      struct receipt *receipt)
 {
 	struct tree_snapshot snapshot;
 	struct tree *past = nullptr;
@@ -117,8 +118,8 @@ MUST_CHECK static int copy(struct tree *tree, const struct update *update, struc
 		r = tree_copy_from(tree, past ? past : tree, update->other, update->other_offset,
 				   update->inode, update->offset, update->size,
 				   (update->write_flags & TREE_KEEP_SETID) | WRITE_LOGGED, &copied);
-	(void)!tree_close(past, nullptr); /* read-only */
-	if (receipt->progress > 0) { /* a copy may be short, so each interim receipt is final */
+	(void)tree_close(past, nullptr); /* read-only */
+	if (receipt->progress > 0) {     /* a copy may be short, so each interim receipt is final */
 		receipt->result = receipt->progress;
 		receipt->is_logged = true;
 	}
@@ -126,8 +127,8 @@ MUST_CHECK static int copy(struct tree *tree, const struct update *update, struc
 }
 
 /* Set-id bits go first, or a failover could keep both them and the new contents. */
-MUST_CHECK static int change_contents(struct tree *tree, const struct update *update,
-				      struct receipt *receipt)
+[[nodiscard]] static int change_contents(struct tree *tree, const struct update *update,
+					 struct receipt *receipt)
 {
 	const unsigned flags = update->write_flags & (TREE_KEEP_SETID | TREE_WRITEBACK);
 	const bool allocates = update->kind == UPDATE_ALLOCATE;
@@ -155,8 +156,8 @@ MUST_CHECK static int change_contents(struct tree *tree, const struct update *up
 	return r;
 }
 
-MUST_CHECK static int set(struct tree *tree, const struct update *update,
-			  const struct receipt *receipt)
+[[nodiscard]] static int set(struct tree *tree, const struct update *update,
+			     const struct receipt *receipt)
 {
 	const unsigned done = receipt->progress > 0 ? TREE_SET_SIZE : 0;
 	const unsigned flags = update->flags & ~(done | UPDATE_ATIME_NOW | UPDATE_MTIME_NOW);
@@ -171,7 +172,8 @@ MUST_CHECK static int set(struct tree *tree, const struct update *update,
 }
 
 /* The caller ends RECEIPT. */
-MUST_CHECK static int apply(struct tree *tree, const struct update *update, struct receipt *receipt)
+[[nodiscard]] static int apply(struct tree *tree, const struct update *update,
+			       struct receipt *receipt)
 {
 	const char *name = text_of(update->name);
 	const uint64_t inode = update->inode;
@@ -229,8 +231,8 @@ static bool is_sticky(struct tree *tree, uint64_t directory)
 	return tree_attr(tree, directory, &attr) == 0 && S_ISDIR(attr.mode) && attr.mode & S_ISVTX;
 }
 
-MUST_CHECK static int check_sticky(struct tree *tree, uint64_t directory, const char *name,
-				   uint32_t uid)
+[[nodiscard]] static int check_sticky(struct tree *tree, uint64_t directory, const char *name,
+				      uint32_t uid)
 {
 	struct tree_attr parent, victim;
 
@@ -266,7 +268,7 @@ int tree_update_apply(struct tree *tree, const struct update *update, struct rec
 /* ---- Exactly once ---------------------------------------------------------------------------- */
 
 /* For an update that no transaction has completed. It follows a change that may have freed space. */
-MUST_CHECK static int log_receipt(struct tree *tree, struct receipt *receipt)
+[[nodiscard]] static int log_receipt(struct tree *tree, struct receipt *receipt)
 {
 	struct transaction txn;
 
@@ -281,9 +283,9 @@ MUST_CHECK static int log_receipt(struct tree *tree, struct receipt *receipt)
 }
 
 /* PROGRESS is that of an earlier leader's interim receipt, or 0. */
-MUST_CHECK static int run(struct tree *tree, const struct update_sender *sender,
-			  const struct update *update, uint64_t progress, uint64_t *ret,
-			  struct reterr *err)
+[[nodiscard]] static int run(struct tree *tree, const struct update_sender *sender,
+			     const struct update *update, uint64_t progress, uint64_t *ret,
+			     struct reterr *err)
 {
 	struct receipt receipt = {.registration = update->registration,
 				  .sequence = update->sequence,
@@ -302,15 +304,15 @@ MUST_CHECK static int run(struct tree *tree, const struct update_sender *sender,
 	return receipt.is_logged ? 0 : r;
 }
 
-MUST_CHECK static int admit(const struct update_sender *sender, const struct update *update,
-			    struct reterr *err)
+[[nodiscard]] static int admit(const struct update_sender *sender, const struct update *update,
+			       struct reterr *err)
 {
 	return sender->admit ? sender->admit(sender->arg, update, err) : 0;
 }
 
 /* The receipt counts even if the registration has ended since. */
-MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *sender,
-			       const struct update *update, uint64_t *ret, struct reterr *err)
+[[nodiscard]] static int run_once(struct tree *tree, const struct update_sender *sender,
+				  const struct update *update, uint64_t *ret, struct reterr *err)
 {
 	struct receipt last = {};
 
@@ -338,8 +340,8 @@ MUST_CHECK static int run_once(struct tree *tree, const struct update_sender *se
 					    : run(tree, sender, update, progress, ret, err);
 }
 
-MUST_CHECK static int run_in_slot(struct tree *tree, const struct update_sender *sender,
-				  const struct update *update, uint64_t *ret, struct reterr *err)
+[[nodiscard]] static int run_in_slot(struct tree *tree, const struct update_sender *sender,
+				     const struct update *update, uint64_t *ret, struct reterr *err)
 {
 	struct outcome outcome = {};
 

@@ -83,9 +83,9 @@ struct update {
 bool update_is_idempotent(enum update_kind kind);
 
 /* -EFBIG, -ENAMETOOLONG, -ENOMEM. */
-MUST_CHECK int update_encode(const struct update *update, struct buf *out);
+[[nodiscard]] int update_encode(const struct update *update, struct buf *out);
 /* RET points into BYTES. -EBADMSG. */
-MUST_CHECK int update_decode(struct slice bytes, struct update *ret);
+[[nodiscard]] int update_decode(struct slice bytes, struct update *ret);
 
 struct receipt;
 struct remote_keeper;
@@ -104,8 +104,8 @@ struct update_sender {
 };
 
 /* The operation of UPDATE, which logs RECEIPT (tree/log/receipt.h) with its last transaction. */
-MUST_CHECK int tree_update_apply(struct tree *tree, const struct update *update,
-				 struct receipt *receipt);
+[[nodiscard]] int tree_update_apply(struct tree *tree, const struct update *update,
+				    struct receipt *receipt);
 
 /*
  * On the leader: runs UPDATE, or finds its earlier outcome. RET is the new registration or inode,
@@ -114,12 +114,12 @@ MUST_CHECK int tree_update_apply(struct tree *tree, const struct update *update,
  * Fails as the operation does, or with -ERR_UNREGISTERED. -EALREADY: the slot has had a later
  * update. UPDATE_REGISTER fails with -EBUSY while the old registration has one running.
  */
-MUST_CHECK int tree_update(struct tree *tree, const struct update_sender *sender,
-			   const struct update *update, uint64_t *ret, struct reterr *err);
+[[nodiscard]] int tree_update(struct tree *tree, const struct update_sender *sender,
+			      const struct update *update, uint64_t *ret, struct reterr *err);
 
 /* Commits the log, but waits only at the barrier MAJORITY, whatever the option durability says. */
-MUST_CHECK int tree_replicate(struct tree *tree, struct remote_keeper *majority,
-			      const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int tree_replicate(struct tree *tree, struct remote_keeper *majority,
+				 const struct remote_caller *caller, struct reterr *err);
 
 /* The sequence number of the last transaction, also on a follower. */
 uint64_t tree_position(struct tree *tree);
@@ -137,8 +137,8 @@ static inline uint32_t registration_node(uint64_t registration)
 }
 
 /* Also on a follower. -ERR_UNREGISTERED: it has ended. */
-MUST_CHECK int tree_check_registration(struct tree *tree, uint64_t registration);
+[[nodiscard]] int tree_check_registration(struct tree *tree, uint64_t registration);
 /* For a leader that changes files without updates, and so ignores all locks. */
-MUST_CHECK int tree_end_registrations(struct tree *tree);
+[[nodiscard]] int tree_end_registrations(struct tree *tree);
 
 #endif

@@ -70,7 +70,7 @@ int legacy_gc(struct target *target, struct call *call)
 	if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) < 0)
 		return explain(target, -errno, call);
 	if (call->progress) /* without the thread, only the progress is missing */
-		(void)!periodic_start("progress", poll_report, &watch, 0, &poller);
+		(void)periodic_start("progress", poll_report, &watch, 0, &poller);
 	int r = write_command(fd, &options);
 	if (r == -EINVAL && options.dry_run && options.force) { /* up to 0.6.0, it takes only one */
 		options.force = false;

@@ -27,15 +27,15 @@ int legacy_explain(struct target *target, int r, struct call *call)
 	return why[0] ? reterr_set(call->err, r, "%s", why) : r;
 }
 
-MUST_CHECK static int ask(struct target *target, const char *path, struct call *call)
+[[nodiscard]] static int ask(struct target *target, const char *path, struct call *call)
 {
 	const int r = io_read_file(target_mount_of(target)->top, path, call->output);
 
 	return r == -ESTALE ? r : legacy_explain(target, r, call);
 }
 
-MUST_CHECK static int tell(struct target *target, const char *path, const char *text,
-			   struct call *call)
+[[nodiscard]] static int tell(struct target *target, const char *path, const char *text,
+			      struct call *call)
 {
 	return legacy_explain(target, target_mount_command(target, path, text), call);
 }

@@ -8,12 +8,12 @@
 #include "admin/target/call.h"
 
 /* As target_ops.call. */
-MUST_CHECK int legacy_call(struct target *target, struct call *call);
+[[nodiscard]] int legacy_call(struct target *target, struct call *call);
 
 /* For legacy.c: explains the failure R of a control file, or passes 0 on. */
 int legacy_explain(struct target *target, int r, struct call *call);
-MUST_CHECK int legacy_gc(struct target *target, struct call *call);
-MUST_CHECK int legacy_scrub_step(struct target *target, struct call *call);
-MUST_CHECK int legacy_scrub_bucket(struct target *target, struct call *call);
+[[nodiscard]] int legacy_gc(struct target *target, struct call *call);
+[[nodiscard]] int legacy_scrub_step(struct target *target, struct call *call);
+[[nodiscard]] int legacy_scrub_bucket(struct target *target, struct call *call);
 
 #endif

@@ -11,7 +11,7 @@
 enum { POLL_MS = 100 };
 
 /* -ENOSYS: the daemon is older still, or belongs to another user. */
-MUST_CHECK static int call_daemon(struct target *target, unsigned long command, void *argument)
+[[nodiscard]] static int call_daemon(struct target *target, unsigned long command, void *argument)
 {
 	CLEANUP(fd_close) int fd = openat(target_mount_of(target)->top, ".", O_RDONLY | O_CLOEXEC);
 

@@ -63,7 +63,7 @@ const struct s3_dialect *s3_dialect_of(enum cloud_service service);
 /* NAME and VALUE are borrowed. */
 void s3_signing_add(struct s3_signing *signing, const char *name, const char *value);
 /* Sets the date, and appends a signature of version 4 to RET. */
-MUST_CHECK int s3_signing_v4(struct s3_signing *signing, enum sigv4_vendor vendor,
-			     const char *region, const char *service, struct buf *ret);
+[[nodiscard]] int s3_signing_v4(struct s3_signing *signing, enum sigv4_vendor vendor,
+				const char *region, const char *service, struct buf *ret);
 
 #endif

@@ -62,7 +62,7 @@ static int take_environment(struct walk *walk)
 		const char *end = s3_variable("AWS_CREDENTIAL_EXPIRATION");
 		walk->chain->lifetime.token = "AWS_SESSION_TOKEN";
 		if (end) /* a malformed time stays unknown */
-			(void)!s3_time_parse(end, &walk->chain->lifetime.end_s);
+			(void)s3_time_parse(end, &walk->chain->lifetime.end_s);
 	}
 	return r < 0 ? r : 1;
 }

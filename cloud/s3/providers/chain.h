@@ -56,9 +56,9 @@ struct s3_chain {
  * Resolves profile NAME into RET, which must be zeroed, and returns its settings in RET_PROFILE.
  * The caller releases RET's keys, also after an error. -EACCES; -EINVAL; -ENOMEM.
  */
-MUST_CHECK int s3_chain_resolve(const struct s3_options *options, const char *name,
-				struct reterr *err, struct s3_profile *ret_profile,
-				struct s3_chain *ret);
+[[nodiscard]] int s3_chain_resolve(const struct s3_options *options, const char *name,
+				   struct reterr *err, struct s3_profile *ret_profile,
+				   struct s3_chain *ret);
 
 /* Whether the credentials must be fetched, as opposed to being keys that are used as they are. */
 static inline bool s3_chain_is_fetched(const struct s3_chain *chain)

@@ -43,18 +43,18 @@ struct s3_login {
 extern const struct s3_login s3_login_azure, s3_login_google;
 
 /* As s3_chain_resolve(). Of RET_PROFILE, it sets the endpoint, the CA bundle and the proxy's login. */
-MUST_CHECK int s3_login_resolve(const struct s3_login *login, const struct s3_options *options,
-				struct reterr *err, struct s3_profile *ret_profile,
-				struct s3_chain *ret);
-MUST_CHECK int s3_login_fetch(const struct s3_fetch *fetch, struct reterr *err,
-			      struct s3_credentials *ret);
+[[nodiscard]] int s3_login_resolve(const struct s3_login *login, const struct s3_options *options,
+				   struct reterr *err, struct s3_profile *ret_profile,
+				   struct s3_chain *ret);
+[[nodiscard]] int s3_login_fetch(const struct s3_fetch *fetch, struct reterr *err,
+				 struct s3_credentials *ret);
 /* The endpoint that the environment names, or "". Reads no file. */
 void s3_login_environment_endpoint(const struct s3_login *login, const struct s3_options *options,
 				   char ret[static S3_URL_SIZE]);
 
 /* Returns the size of the account's key. -EINVAL it is not Base64. */
-MUST_CHECK int s3_azure_key_decode(const struct s3_credentials *credentials,
-				   uint8_t ret[static S3_SECRET_SIZE]);
+[[nodiscard]] int s3_azure_key_decode(const struct s3_credentials *credentials,
+				      uint8_t ret[static S3_SECRET_SIZE]);
 /* A field of a SAS, still percent-encoded; empty if it is absent. */
 struct slice s3_azure_sas_field(const char *sas, const char *name);
 
@@ -65,22 +65,23 @@ const char *s3_login_identity(const struct s3_variables *variables, const char *
 /* The address of a server: from the environment, or else from the file. */
 const char *s3_login_address(const struct s3_variables *variables, const char *name);
 /* As s3_fetch_token_file(). A relative PATH starts where the command was run. */
-MUST_CHECK int s3_login_read(const struct s3_variables *variables, const char *path,
-			     struct reterr *err, struct buf *ret);
+[[nodiscard]] int s3_login_read(const struct s3_variables *variables, const char *path,
+				struct reterr *err, struct buf *ret);
 /* Whether a CLI has the file NAME in its directory: that of VARIABLE, or else IN_HOME. RET is its path. */
 bool s3_login_find(const struct s3_variables *variables, const char *variable, const char *in_home,
 		   const char *name, char ret[static S3_PATH_SIZE]);
 
 /* Grants the token of the session that the command LOGIN has begun. */
-MUST_CHECK int s3_grant_cli(struct s3_grant *grant, enum s3_cli cli, const char *login,
-			    struct reterr *err);
+[[nodiscard]] int s3_grant_cli(struct s3_grant *grant, enum s3_cli cli, const char *login,
+			       struct reterr *err);
 /* Grants TOKEN, which messages call WHAT. */
-MUST_CHECK int s3_grant_token(struct s3_grant *grant, enum s3_credentials_kind kind,
-			      struct slice token, const char *what, struct reterr *err);
+[[nodiscard]] int s3_grant_token(struct s3_grant *grant, enum s3_credentials_kind kind,
+				 struct slice token, const char *what, struct reterr *err);
 /* Prepares a request to BASE followed by PATH. Fields without a value are omitted. */
-MUST_CHECK int s3_grant_request(struct s3_grant *grant, const char *base, const char *path,
-				const struct sigv4_pair *fields, size_t count, struct reterr *err);
+[[nodiscard]] int s3_grant_request(struct s3_grant *grant, const char *base, const char *path,
+				   const struct sigv4_pair *fields, size_t count,
+				   struct reterr *err);
 /* Sends that request now, which completes the credentials. */
-MUST_CHECK int s3_grant_exchange(struct s3_grant *grant, struct reterr *err);
+[[nodiscard]] int s3_grant_exchange(struct s3_grant *grant, struct reterr *err);
 
 #endif

@@ -22,15 +22,15 @@ struct s3_renewer;
 void s3_renewer_share(void);
 
 /* Borrows CHAIN. CA_BUNDLE is for STS; "" the system's. Sends nothing. -ENOMEM; -EIO. */
-MUST_CHECK int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle,
-			      const struct clock *clock, struct s3_renewer **ret);
+[[nodiscard]] int s3_renewer_new(const struct s3_chain *chain, const char *ca_bundle,
+				 const struct clock *clock, struct s3_renewer **ret);
 /* Ends the attempt in progress and all calls, now and later, with -ECANCELED. */
 void s3_renewer_stop(struct s3_renewer *renewer);
 void s3_renewer_free(struct s3_renewer *renewer); /* accepts nullptr */
 
 /* Returns a reference to valid credentials. -EAGAIN; -EACCES; -ECANCELED; -ENOMEM. */
-MUST_CHECK int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err,
-			      struct s3_credentials **ret);
+[[nodiscard]] int s3_renewer_get(struct s3_renewer *renewer, struct reterr *err,
+				 struct s3_credentials **ret);
 
 /*
  * The server has refused USED. Renews them, at most every five seconds, and returns whether there

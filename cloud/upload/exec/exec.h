@@ -75,8 +75,8 @@ void upload_check_segment(struct upload_io *io, const struct manifest_segment *l
  * Downloads the block at SUSPECT_FROM of a REPAIR step, or the deltas from there on. Returns 1 if
  * they need that repair, else 0.
  */
-MUST_CHECK int upload_scrub(struct upload_io *io, const struct upload_step *step,
-			    struct reterr *err);
+[[nodiscard]] int upload_scrub(struct upload_io *io, const struct upload_step *step,
+			       struct reterr *err);
 
 /* exec_expired.c */
 void upload_trace(struct upload_io *io, const struct upload_step *step, struct upload_result *ret);
@@ -93,10 +93,10 @@ void upload_put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			 const struct upload_step *step, struct upload_result *ret);
 
 /* exec_lineage.c. They take the lineage from plan->chain_read, give it to the draft, and save that. */
-MUST_CHECK int upload_lineage_recover(const struct upload_io *io, struct upload_plan *plan,
-				      struct upload_result *ret);
-MUST_CHECK int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
-				    struct upload_result *ret);
+[[nodiscard]] int upload_lineage_recover(const struct upload_io *io, struct upload_plan *plan,
+					 struct upload_result *ret);
+[[nodiscard]] int upload_lineage_draft(const struct upload_io *io, struct upload_plan *plan,
+				       struct upload_result *ret);
 void upload_lineage_confirm(const struct upload_io *io, struct upload_plan *plan);
 
 /* exec_attach.c */
@@ -106,8 +106,8 @@ void upload_recover(struct upload_io *io, struct upload_plan *plan, const struct
  * Decides again, since the remote does not end as the journal says. Returns 0 only if the remote is
  * empty and may be filled.
  */
-MUST_CHECK int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
-				 const struct upload_step *step, struct upload_result *ret);
+[[nodiscard]] int upload_reconsider(struct upload_io *io, const struct upload_plan *plan,
+				    const struct upload_step *step, struct upload_result *ret);
 
 /* What entitles a store to continue the chain in plan->chain_read. */
 enum upload_title {
@@ -117,12 +117,12 @@ enum upload_title {
 	TITLE_SUCCESSOR, /* it takes over */
 };
 /* cover.c. Fills in plan->coverage. -EROFS the chain lists something that the store lacks. */
-MUST_CHECK int upload_cover(struct upload_io *io, struct upload_plan *plan, enum upload_title title,
-			    struct upload_result *ret);
+[[nodiscard]] int upload_cover(struct upload_io *io, struct upload_plan *plan,
+			       enum upload_title title, struct upload_result *ret);
 
 /* exec_scan.c. MAJORITY is nullptr outside a cluster. -ENOMEM, -E2BIG. */
-MUST_CHECK int upload_run_scan(struct upload_io *io, struct upload_scan *scan,
-			       struct remote_keeper *majority);
+[[nodiscard]] int upload_run_scan(struct upload_io *io, struct upload_scan *scan,
+				  struct remote_keeper *majority);
 void upload_unpin(struct upload_io *io);
 
 /* owner.c. CLAIMING replaces an older session of this store or, with take_over, any owner. */
@@ -130,7 +130,7 @@ void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bo
 			struct upload_result *ret);
 
 /* Deletes the objects that block_list_index() names, if the remote permits that. */
-MUST_CHECK int upload_delete_index(struct upload_io *io, const struct uuid *segment, uint64_t from,
-				   struct reterr *err);
+[[nodiscard]] int upload_delete_index(struct upload_io *io, const struct uuid *segment,
+				      uint64_t from, struct reterr *err);
 
 #endif

@@ -130,7 +130,7 @@ static int delete_bad(struct repair *m, const char *key)
 	struct block_head stored = {.size = 0};
 
 	/* Only the ledger needs the size. */
-	(void)!block_store_head(upload_usage_stored(m->io->store), key, &stored, nullptr);
+	(void)block_store_head(upload_usage_stored(m->io->store), key, &stored, nullptr);
 	const int r = upload_usage_delete(m->io->store, &key, &stored.size, 1, err);
 	if (r != -EACCES)
 		return r < 0 ? r : 1;

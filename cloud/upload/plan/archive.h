@@ -34,7 +34,8 @@ uint64_t upload_archive_count(const struct upload_plan *plan);
 bool upload_recall_due(const struct upload_plan *plan);
 void upload_recall_ask(const struct upload_plan *plan, struct upload_step *step);
 /* Schedules the deletion of the segments that a recall has read. -ENOMEM, -E2BIG. */
-MUST_CHECK int upload_recall_take(struct upload_plan *plan, const struct upload_expired *expired);
+[[nodiscard]] int upload_recall_take(struct upload_plan *plan,
+				     const struct upload_expired *expired);
 /* Shrinks the archive if all recalled segments are deleted. */
 void upload_recall_finish(struct upload_plan *plan);
 

@@ -54,8 +54,8 @@ void upload_audit_note_broken(struct upload_plan *plan);
 /* A listing lacks an object of SEGMENT. */
 void upload_audit_note_missing(struct upload_plan *plan, const struct uuid *segment);
 /* A scrub has found a bad object in RANGE. Returns as upload_plan_note_gaps(). */
-MUST_CHECK int upload_audit_note_corrupt(struct upload_plan *plan,
-					 const struct segment_range *range);
+[[nodiscard]] int upload_audit_note_corrupt(struct upload_plan *plan,
+					    const struct segment_range *range);
 /* A manifest was confirmed. */
 void upload_audit_listed(struct upload_audit *audit, bool full);
 

@@ -57,13 +57,13 @@ void upload_set_fenced(struct upload_backoff *backoff, const struct upload_resul
 /* Makes a scheduled retry due. */
 void upload_retry_now(struct upload_backoff *backoff, uint64_t now_ms);
 /* Retries at once, after the operator confirmed the empty remote. -ENOENT not paused for that. */
-MUST_CHECK int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms);
+[[nodiscard]] int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms);
 /* Warns that the remote lacks conditional writes. */
 void upload_note_weak(struct upload_backoff *backoff);
 
 /* Queues a one-time notice, replacing any that is not yet reported. */
-void upload_notify(struct upload_backoff *backoff, int code, const char *format, ...)
-	PRINTF_LIKE(3, 4);
+[[gnu::format(printf, 3, 4)]] void upload_notify(struct upload_backoff *backoff, int code,
+						 const char *format, ...);
 /* Take the pending notice, or state change, for the caller to report. False: there is none. */
 bool upload_take_notice(struct upload_backoff *backoff, struct reterr *ret);
 bool upload_take_news(struct upload_backoff *backoff, struct reterr *ret);

@@ -12,7 +12,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "cloud/manifest/manifest.h"
@@ -40,9 +39,9 @@ bool upload_carry_awaits_majority(const struct upload_plan *plan, uint64_t now_m
 /* True: the round's last deltas are chosen, and the caller prepares the draft that carries them. */
 bool upload_carry_begin(struct upload_plan *plan, uint64_t now_ms);
 /* Adds the chosen deltas, if any, to DRAFT. The SUM step reads their bytes. -ENOMEM. */
-MUST_CHECK int upload_carry_list(const struct upload_plan *plan, struct manifest *draft);
+[[nodiscard]] int upload_carry_list(const struct upload_plan *plan, struct manifest *draft);
 /* Adds their intents to the RECORD that journals the draft. */
-MUST_CHECK int upload_carry_record(struct upload_plan *plan, struct buf *record);
+[[nodiscard]] int upload_carry_record(struct upload_plan *plan, struct buf *record);
 /* Turns them into ordinary deltas. */
 void upload_carry_cancel(struct upload_plan *plan);
 /* The deltas of DRAFT are in the remote. An earlier session may have chosen them. */

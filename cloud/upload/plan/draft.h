@@ -12,7 +12,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/reterr.h"
@@ -66,16 +65,16 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 /* False: the round has brought nothing new, and needs no manifest. */
 bool upload_has_news(const struct upload_plan *plan);
 /* Chooses the draft's entries. -ENOMEM; -E2BIG more segments than a chain can list. */
-MUST_CHECK int upload_draft_prepare(struct upload_plan *plan, bool claim);
+[[nodiscard]] int upload_draft_prepare(struct upload_plan *plan, bool claim);
 /* Drops a draft that is not printed yet. Its deltas are uploaded on their own. */
 void upload_draft_abandon(struct upload_plan *plan);
 /* Moves LISTED to SUMMED, or PRINTED to SAVED. */
 void upload_draft_advance(struct upload_draft *draft);
 /* Makes the text, and RECORD for the journal. */
-MUST_CHECK int upload_draft_print(struct upload_plan *plan, struct buf *record);
+[[nodiscard]] int upload_draft_print(struct upload_plan *plan, struct buf *record);
 /* The journal holds TEXT as manifest N. It is parsed after replay, unless superseded. */
-MUST_CHECK int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
-MUST_CHECK int upload_draft_parse(struct upload_draft *draft, struct reterr *err);
+[[nodiscard]] int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
+[[nodiscard]] int upload_draft_parse(struct upload_draft *draft, struct reterr *err);
 /* After replay: the mark of the last manifest that was journaled, confirmed or not. */
 enum manifest_mark upload_draft_loaded_mark(const struct upload_draft *draft);
 /* The upload succeeded: extends the chain, and updates the table. */

@@ -23,7 +23,8 @@ uint64_t upload_newest_run(const struct upload_chain *chain);
  * Sets SINCE and SLICE of the draft, which lists CHANGES segments. ALL: no other has changed.
  * WHOLE: it closes a round that has missed nothing. -E2BIG too many runs.
  */
-MUST_CHECK int upload_choose_list(struct upload_plan *plan, size_t changes, bool all, bool whole);
+[[nodiscard]] int upload_choose_list(struct upload_plan *plan, size_t changes, bool all,
+				     bool whole);
 /*
  * How many segments that await deletion a full list can repeat. The journal has the others, and a
  * new owner finds them as unlisted.

@@ -23,7 +23,7 @@ void upload_lost_done(struct upload_lost_ranges *lost);
 void upload_lost_scanned(struct upload_plan *plan, struct segment_ranges *set);
 void upload_lost_listed(struct upload_plan *plan, struct segment_ranges *set);
 /* Adds the ranges for the next manifest to RET. -ENOMEM, -E2BIG. */
-MUST_CHECK int upload_lost_list(const struct upload_plan *plan, struct segment_ranges *ret);
+[[nodiscard]] int upload_lost_list(const struct upload_plan *plan, struct segment_ranges *ret);
 
 /* Whether LOST has any range of SEGMENT. */
 bool upload_lost_any(const struct segment_ranges *lost, const struct uuid *segment);

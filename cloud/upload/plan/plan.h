@@ -19,7 +19,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "cloud/cloud.h"
@@ -138,16 +137,17 @@ static inline bool upload_is_member(const struct upload_plan *plan)
 }
 
 /* -ENOMEM. upload_plan_done() also accepts a zeroed or partly initialized plan. */
-MUST_CHECK int upload_plan_init(struct upload_plan *plan,
-				const struct upload_plan_options *options);
+[[nodiscard]] int upload_plan_init(struct upload_plan *plan,
+				   const struct upload_plan_options *options);
 void upload_plan_done(struct upload_plan *plan);
 
 /*
  * Replay: pass each journal record in order, then call upload_plan_loaded(). -EBADMSG an invalid
  * record, or one of another store or block size.
  */
-MUST_CHECK int upload_plan_load(struct upload_plan *plan, struct slice record, struct reterr *err);
-MUST_CHECK int upload_plan_loaded(struct upload_plan *plan, struct reterr *err);
+[[nodiscard]] int upload_plan_load(struct upload_plan *plan, struct slice record,
+				   struct reterr *err);
+[[nodiscard]] int upload_plan_loaded(struct upload_plan *plan, struct reterr *err);
 
 /* The source changed. */
 void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms);
@@ -162,10 +162,10 @@ uint64_t upload_plan_finish(struct upload_plan *plan, uint64_t now_ms);
 void upload_plan_reverify(struct upload_plan *plan);
 
 /* Confirms that the empty remote may be filled. -ENOENT no confirmation is pending. */
-MUST_CHECK int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms);
+[[nodiscard]] int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms);
 
 /* The remote has lost objects of SEGMENT. -ENOENT: it was never uploaded, or is not local. */
-MUST_CHECK int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment);
+[[nodiscard]] int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment);
 
 /* True: execute RET and report its result. False: idle until an event or upload_plan_wake_ms(). */
 bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret);

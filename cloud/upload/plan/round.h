@@ -17,7 +17,6 @@
 
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "cloud/upload/plan/table.h"
 
 struct buf;
@@ -125,8 +124,8 @@ void upload_disable_pins(struct upload_source *source);
 bool upload_unpin_take(struct upload_plan *plan);
 /* The age of the oldest scanned change that the remote's newest whole point lacks. */
 uint64_t upload_lag_ms(const struct upload_plan *plan, uint64_t now_ms);
-MUST_CHECK int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms);
-MUST_CHECK int upload_scan_take(struct upload_plan *plan, uint64_t now_ms);
+[[nodiscard]] int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms);
+[[nodiscard]] int upload_scan_take(struct upload_plan *plan, uint64_t now_ms);
 /* After a failed scan, nothing may be reported as fully uploaded until the next one. */
 void upload_scan_failed(struct upload_source *source);
 /* No scan begins before UNTIL_MS, unless a round is due. */
@@ -151,6 +150,6 @@ void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *seg
  */
 void upload_raise_targets(struct upload_plan *plan, uint64_t now_ms);
 /* Plans the next deltas and writes their journal RECORD. Returns 1, or 0 if there are none. */
-MUST_CHECK int upload_intents_prepare(struct upload_plan *plan, struct buf *record);
+[[nodiscard]] int upload_intents_prepare(struct upload_plan *plan, struct buf *record);
 
 #endif

@@ -5,7 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 
@@ -34,23 +33,23 @@ struct upload_state {
 };
 
 /* Ends replay. Returns 1 if the session can resume from the journal, 0 if it must RECOVER. */
-MUST_CHECK int upload_state_loaded(struct upload_plan *plan, struct reterr *err);
+[[nodiscard]] int upload_state_loaded(struct upload_plan *plan, struct reterr *err);
 
 bool upload_some_due(const struct upload_plan *plan);
 /* Makes the record for SAVING. 1: it is to be appended; 0: there are no intents; -ENOMEM, -EFBIG. */
-MUST_CHECK int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving);
+[[nodiscard]] int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving);
 /* The uploader is fenced. Returns true if the caller must append the fence record. */
 bool upload_fence_prepare(struct upload_plan *plan);
 void upload_saved(struct upload_plan *plan);
 
 bool upload_compact_due(const struct upload_plan *plan);
-MUST_CHECK int upload_compact_prepare(struct upload_plan *plan);
+[[nodiscard]] int upload_compact_prepare(struct upload_plan *plan);
 /* RECORDS have replaced the journal. If that fails, they are only freed. */
 void upload_compacted(struct upload_plan *plan);
 void upload_records_done(struct upload_state *journal);
 
 /* Applies what RECOVER read from the remote; upload_read_done() frees it. */
-MUST_CHECK int upload_recovered(struct upload_plan *plan);
+[[nodiscard]] int upload_recovered(struct upload_plan *plan);
 void upload_read_done(struct upload_plan *plan);
 /* Clears all state that describes the remote. The caller decides on the next phase. */
 void upload_forget_remote(struct upload_plan *plan);
@@ -58,6 +57,6 @@ void upload_forget_remote(struct upload_plan *plan);
  * Adds a segment that has objects, but is in no manifest. Unless the next scan finds it, it is marked
  * as gone and deleted like any other. The errors of upload_table_add().
  */
-MUST_CHECK int upload_learn_unlisted(struct upload_plan *plan, const struct uuid *uuid);
+[[nodiscard]] int upload_learn_unlisted(struct upload_plan *plan, const struct uuid *uuid);
 
 #endif

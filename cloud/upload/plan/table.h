@@ -20,7 +20,6 @@
 
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
 #include "base/hash.h"
 #include "base/hash_table.h"
 #include "base/uuid.h"
@@ -152,8 +151,8 @@ void upload_table_done(struct upload_table *table);
 /* nullptr: there is none. Pointers live until the next upload_table_add. */
 struct upload_segment *upload_table_find(const struct upload_table *table, const struct uuid *uuid);
 /* Finds or adds an entry. -ENOMEM; -E2BIG more than UPLOAD_SEGMENTS_MAX. */
-MUST_CHECK int upload_table_add(struct upload_table *table, const struct uuid *uuid,
-				struct upload_segment **ret);
+[[nodiscard]] int upload_table_add(struct upload_table *table, const struct uuid *uuid,
+				   struct upload_segment **ret);
 /* Adds SEGMENT to the active list. */
 void upload_table_wake(struct upload_table *table, struct upload_segment *segment);
 /* Deactivates finished segments, and drops removed ones that were never uploaded. */

@@ -12,12 +12,12 @@
 
 struct bucket_sync;
 
-MUST_CHECK int bucket_sync_new(struct bucket_sync **ret);
+[[nodiscard]] int bucket_sync_new(struct bucket_sync **ret);
 void bucket_sync_free(struct bucket_sync *sync); /* accepts nullptr */
 
 /* Whether this mount sends updates, and has durability=cloud. */
 bool bucket_sync_is_needed(const struct fs *fs);
 /* Returns 0 at once unless that holds. Fails as client_update(). */
-MUST_CHECK int bucket_sync_wait(struct fs_request *request);
+[[nodiscard]] int bucket_sync_wait(struct fs_request *request);
 
 #endif

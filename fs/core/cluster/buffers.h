@@ -22,30 +22,30 @@ struct buffers;
 
 enum { BUFFERS_BYPASSED = 1 }; /* the caller must send its update itself */
 
-MUST_CHECK int buffers_new(struct buffers **ret);
+[[nodiscard]] int buffers_new(struct buffers **ret);
 void buffers_free(struct buffers *buffers); /* accepts nullptr */
 
 /* Adds a writer of INODE, whose handle is RET. -ENOMEM. */
-MUST_CHECK int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret);
+[[nodiscard]] int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret);
 void buffers_remove_writer(struct buffers *buffers, uint64_t writer); /* accepts 0 */
 
 /* Copies the UPDATE_WRITE, or returns BUFFERS_BYPASSED once all earlier writes to its file are sent. */
-MUST_CHECK int buffers_write(struct fs_request *request, uint64_t writer,
-			     const struct update *write);
+[[nodiscard]] int buffers_write(struct fs_request *request, uint64_t writer,
+				const struct update *write);
 /* The same for a write that must not be buffered. */
-MUST_CHECK int buffers_bypass(struct fs_request *request, uint64_t writer);
+[[nodiscard]] int buffers_bypass(struct fs_request *request, uint64_t writer);
 /* Sends the UPDATE_SET together with the buffer of its file, or returns BUFFERS_BYPASSED. */
-MUST_CHECK int buffers_carry(struct fs_request *request, const struct update *set);
+[[nodiscard]] int buffers_carry(struct fs_request *request, const struct update *set);
 
 /* Send the earlier writes to INODE, or to all files. Their errors stay for the writers. Any mount. */
-MUST_CHECK int buffers_drain(struct fs_request *request, uint64_t inode);
-MUST_CHECK int buffers_drain_all(struct fs_request *request);
+[[nodiscard]] int buffers_drain(struct fs_request *request, uint64_t inode);
+[[nodiscard]] int buffers_drain_all(struct fs_request *request);
 /* As buffers_drain() for the request's file, and returns the error of WRITER, which may be 0. */
-MUST_CHECK int buffers_flush(struct fs_request *request, uint64_t writer);
-MUST_CHECK int buffers_close(struct fs_request *request, uint64_t writer);
+[[nodiscard]] int buffers_flush(struct fs_request *request, uint64_t writer);
+[[nodiscard]] int buffers_close(struct fs_request *request, uint64_t writer);
 
 /* Outside of a request: sends the buffers that are at least AGE_MS old. -ECANCELED. */
-MUST_CHECK int buffers_send(struct fs *fs, uint64_t age_ms);
+[[nodiscard]] int buffers_send(struct fs *fs, uint64_t age_ms);
 /* After a role whose updates do not resume: drops all buffers, and reports that. */
 void buffers_discard(struct fs *fs);
 

@@ -13,11 +13,9 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct cached_pages;
 
-MUST_CHECK int cached_pages_new(struct cached_pages **ret);
+[[nodiscard]] int cached_pages_new(struct cached_pages **ret);
 void cached_pages_free(struct cached_pages *pages); /* accepts nullptr */
 
 /* The ticket of a reader of node ID. Its VERSION must never recur. 0: it has to drop the pages. */

@@ -13,32 +13,32 @@
 #include "fs/core/view.h"
 
 /* engine_check_writable */
-MUST_CHECK int change_check(struct fs_request *request);
+[[nodiscard]] int change_check(struct fs_request *request);
 
 /* engine_segment_check. It calls request_block() itself. */
-MUST_CHECK int change_check_segment(struct fs_request *request, struct engine_segment *segment);
+[[nodiscard]] int change_check_segment(struct fs_request *request, struct engine_segment *segment);
 
 /* engine_segment_append_at, of 1 MiB at most. OFFSET can be CHANGE_AT_END. */
 #define CHANGE_AT_END UINT64_MAX
-MUST_CHECK int change_append(struct fs_request *request, struct engine_segment *segment,
-			     uint64_t offset, const void *data, size_t size);
+[[nodiscard]] int change_append(struct fs_request *request, struct engine_segment *segment,
+				uint64_t offset, const void *data, size_t size);
 
 /* engine_append_from, of an atom of the log. */
-MUST_CHECK int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
-				  engine_source_fn *read, void *arg, struct engine_pointer *ret);
+[[nodiscard]] int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
+				     engine_source_fn *read, void *arg, struct engine_pointer *ret);
 
 /* engine_commit_for, and engine_sync_for if SEGMENT is nullptr. */
-MUST_CHECK int change_commit(struct fs_request *request, struct engine_segment *segment,
-			     uint64_t length);
+[[nodiscard]] int change_commit(struct fs_request *request, struct engine_segment *segment,
+				uint64_t length);
 
 /*
  * engine_root_publish_for. While a local process holds the cluster's root lock,
  * ENGINE_ROOT_EXPECT_ANY means the last root that this process saw. -ENOLCK a newer root exists.
  */
-MUST_CHECK int change_publish(struct fs_request *request, uint64_t expected,
-			      const struct engine_pointer *pointer, struct slice payload);
+[[nodiscard]] int change_publish(struct fs_request *request, uint64_t expected,
+				 const struct engine_pointer *pointer, struct slice payload);
 
 /* Waits until this member shows every root whose publication has returned on any member. -EROFS no leader answers. */
-MUST_CHECK int change_await_root(struct fs_request *request);
+[[nodiscard]] int change_await_root(struct fs_request *request);
 
 #endif

@@ -12,7 +12,7 @@
 
 struct client;
 
-MUST_CHECK int client_new(struct client **ret);
+[[nodiscard]] int client_new(struct client **ret);
 void client_free(struct client *client); /* accepts nullptr */
 
 /*
@@ -26,20 +26,20 @@ void client_free(struct client *client); /* accepts nullptr */
  * -EINTR: the caller was killed. The update takes effect before the next one of this mount, or never.
  * -EROFS: the leader's mount lacks the setting.
  */
-MUST_CHECK int client_update(struct fs_request *request, struct update *update, uint64_t *ret);
+[[nodiscard]] int client_update(struct fs_request *request, struct update *update, uint64_t *ret);
 /* The same outside of a request. After -ECANCELED, the update is as after -EINTR. */
-MUST_CHECK int client_update_alone(struct fs *fs, struct update *update, uint64_t *ret,
-				   struct reterr *err);
+[[nodiscard]] int client_update_alone(struct fs *fs, struct update *update, uint64_t *ret,
+				      struct reterr *err);
 /*
  * As the last, but after -ECANCELED the update may keep a slot. The caller must pass it again in the
  * next role, or else to client_abandon().
  */
-MUST_CHECK int client_send(struct fs *fs, struct update *update, struct reterr *err);
+[[nodiscard]] int client_send(struct fs *fs, struct update *update, struct reterr *err);
 void client_abandon(struct client *client, struct update *update);
 /* For an operation whose other wait has been cancelled. Returns -ECANCELED, as client_update() does. */
-MUST_CHECK int client_postpone(struct fs_request *request);
+[[nodiscard]] int client_postpone(struct fs_request *request);
 /* For one that has failed with R. Returns R, unless the cause is the end of this member's leadership. */
-MUST_CHECK int client_postpone_if_deposed(struct fs_request *request, int r);
+[[nodiscard]] int client_postpone_if_deposed(struct fs_request *request, int r);
 /* Whether an earlier role has sent an update of KIND for REQUEST, so the tree may already show it. */
 bool client_resumes(const struct fs_request *request, enum update_kind kind);
 

@@ -21,7 +21,7 @@ enum {
 
 struct flock_table;
 
-MUST_CHECK int flock_table_new(struct flock_table **ret);
+[[nodiscard]] int flock_table_new(struct flock_table **ret);
 void flock_table_free(struct flock_table *table); /* accepts nullptr */
 /* While it is STOPPED, all waits end with -ECANCELED. The locks stay. */
 void flock_table_stop(struct flock_table *table, bool stopped);
@@ -30,7 +30,7 @@ void flock_table_stop(struct flock_table *table, bool stopped);
  * Applies OP of flock(2) to the request's node. A conversion releases the old lock first. -EAGAIN
  * with LOCK_NB; -EINTR; -ENOLCK too many locks.
  */
-MUST_CHECK int flock_apply(struct fs_request *request, uint64_t owner, int op);
+[[nodiscard]] int flock_apply(struct fs_request *request, uint64_t owner, int op);
 void flock_release(struct fs *fs, uint64_t node, uint64_t owner);
 
 /* Whether PROCESS has the root lock. */

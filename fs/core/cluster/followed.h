@@ -54,7 +54,7 @@ struct followed {
 	bool is_stopped; /* the role is ending */
 };
 
-MUST_CHECK int followed_new(struct followed **ret);
+[[nodiscard]] int followed_new(struct followed **ret);
 void followed_free(struct followed *table); /* accepts nullptr */
 /* While it is STOPPED, all waits end. The locks stay. */
 void followed_stop(struct fs *fs, bool stopped);
@@ -66,7 +66,7 @@ void followed_begin_role(struct fs *fs);
 void followed_note_name(struct fs_request *request, uint64_t directory, const char *name,
 			uint64_t id);
 /* Counts an open of node ID. -ENOMEM. */
-MUST_CHECK int followed_open(struct fs *fs, uint64_t id);
+[[nodiscard]] int followed_open(struct fs *fs, uint64_t id);
 /* Ends that open, and the locks that were taken through the kernel's HANDLE. */
 void followed_close(struct fs *fs, uint64_t id, uint64_t handle);
 /* A process closes node ID: releases the POSIX locks of OWNER. */
@@ -80,24 +80,24 @@ bool followed_is_broken(struct fs *fs, uint64_t id);
 void followed_limit_caching(struct fs *fs, struct entry *entry);
 
 /* Call before the kernel learns the SIZE of node ID. May block REQUEST, and fails as notifier_send(). */
-MUST_CHECK int followed_show(struct fs_request *request, uint64_t id, uint64_t size);
+[[nodiscard]] int followed_show(struct fs_request *request, uint64_t id, uint64_t size);
 /* A read of the request's node has met the end of the file at SIZE. */
 void followed_note_end(struct fs_request *request, uint64_t size);
 /*
  * Call after reading the request's node through the kernel's HANDLE, for the lock OWNER. IS_CACHED: the
  * result enters the page cache. -EIO: it would break rule 2.
  */
-MUST_CHECK int followed_check_read(struct fs_request *request, uint64_t handle, uint64_t owner,
-				   bool is_cached);
+[[nodiscard]] int followed_check_read(struct fs_request *request, uint64_t handle, uint64_t owner,
+				      bool is_cached);
 /* Pins the present state of the request's FILE, which has a pinner. -EAGAIN: an earlier pin is broken. */
-MUST_CHECK int followed_pin(struct fs_request *request, struct followed_file *file);
+[[nodiscard]] int followed_pin(struct fs_request *request, struct followed_file *file);
 /* Returns ERROR, with a broken pin of the request's node as its cause. */
 int followed_refuse_broken(struct fs_request *request, int error);
 
 /* The rest requires the mutex. nullptr: node ID is not open. */
 struct followed_file *followed_find(struct followed *table, uint64_t id);
 /* Waits briefly for a change. -ECANCELED: the role is ending; -EINTR; -ENOLCK: too many wait. */
-MUST_CHECK int followed_await(struct fs_request *request);
+[[nodiscard]] int followed_await(struct fs_request *request);
 /* Subtracts one of its OPENS, and frees FILE after the last. */
 void followed_put(struct followed *table, struct followed_file *file);
 /* Call after changing the locks or pinners of FILE, which had HOLDS before. Wakes the waiters. */

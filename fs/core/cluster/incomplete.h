@@ -14,7 +14,7 @@ enum { INCOMPLETE_MAX = 64 };
 
 struct incomplete;
 
-MUST_CHECK int incomplete_new(struct incomplete **ret);
+[[nodiscard]] int incomplete_new(struct incomplete **ret);
 void incomplete_free(struct incomplete *files); /* accepts nullptr */
 
 size_t incomplete_count(const struct incomplete *files);
@@ -26,6 +26,6 @@ int incomplete_remove(struct incomplete *files, uint64_t inode, uint64_t size);
 void incomplete_prune(struct fs *fs);
 
 /* Fails with the error of the lost write if INODE is such a file, or a directory above one. */
-MUST_CHECK int incomplete_check(struct fs_request *request, uint64_t inode);
+[[nodiscard]] int incomplete_check(struct fs_request *request, uint64_t inode);
 
 #endif

@@ -36,7 +36,7 @@ struct lock_table {
 /* The inode of node ID, or 0 for a file of a view, whose locks stay on this member. */
 uint64_t lock_table_inode(uint64_t id);
 
-MUST_CHECK int lock_table_new(struct lock_table **ret);
+[[nodiscard]] int lock_table_new(struct lock_table **ret);
 void lock_table_free(struct lock_table *table); /* accepts nullptr */
 /* While it is STOPPED, all waits end with -ECANCELED. The locks stay. Accepts nullptr. */
 void lock_table_stop(struct lock_table *table, bool stopped);
@@ -45,10 +45,10 @@ void lock_table_stop(struct lock_table *table, bool stopped);
  * Call before the mount replaces its REGISTRATION, whose locks are void by then. -EIO: a process
  * still believes that it holds one, or its writes are buffered, so the mount must not change anything.
  */
-MUST_CHECK int lock_table_retire(struct lock_table *table, uint64_t registration,
-				 struct reterr *err);
+[[nodiscard]] int lock_table_retire(struct lock_table *table, uint64_t registration,
+				    struct reterr *err);
 /* The same test alone, for the locks of all registrations but VALID. */
-MUST_CHECK int lock_table_check(struct lock_table *table, uint64_t valid, struct reterr *err);
+[[nodiscard]] int lock_table_check(struct lock_table *table, uint64_t valid, struct reterr *err);
 
 /* The rest requires the mutex. These return the file of node ID with one more user, or nullptr. */
 struct locked_file *lock_table_find(struct lock_table *table, uint64_t id);

@@ -22,14 +22,14 @@
 struct moves;
 
 /* -ENOMEM. moves_free() accepts nullptr. */
-MUST_CHECK int moves_new(struct moves **ret);
+[[nodiscard]] int moves_new(struct moves **ret);
 void moves_free(struct moves *moves);
 
 /* The lookup of NAME has found ENTRY, whose id this may replace. -ESTALE. */
-MUST_CHECK int moves_look_up(const struct fs_request *request, const char *name,
-			     struct entry *entry);
+[[nodiscard]] int moves_look_up(const struct fs_request *request, const char *name,
+				struct entry *entry);
 /* -ESTALE: the request's node is an alias. The caller's next lookup returns the usual id. */
-MUST_CHECK int moves_open(const struct fs_request *request);
+[[nodiscard]] int moves_open(const struct fs_request *request);
 /* This mount's kernel is renaming or removing NAME in the request's directory, so it needs no alias. */
 void moves_forget(const struct fs_request *request, const char *name);
 

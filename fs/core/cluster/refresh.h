@@ -8,13 +8,13 @@ bool refresh_has_lease(const struct fs *fs);
 /* Read it before a replay, and store it in fs.replayed afterwards. Any mount. */
 uint64_t refresh_arrivals(const struct fs *fs);
 /* Replays all that has arrived. Both functions block REQUEST if they must. */
-MUST_CHECK int refresh_replay(struct fs_request *request);
+[[nodiscard]] int refresh_replay(struct fs_request *request);
 /* Waits for a read lease first. -EINTR; -ECANCELED: the role is ending. */
-MUST_CHECK int refresh_tree(struct fs_request *request);
+[[nodiscard]] int refresh_tree(struct fs_request *request);
 /* Only the wait, for a REQUEST that is already blocked. */
-MUST_CHECK int refresh_lease(struct fs_request *request);
+[[nodiscard]] int refresh_lease(struct fs_request *request);
 /* The same on a follower, until the tree also has the committed transaction POSITION. */
-MUST_CHECK int refresh_until(struct fs *fs, uint64_t position, const struct remote_caller *caller,
-			     struct reterr *err);
+[[nodiscard]] int refresh_until(struct fs *fs, uint64_t position,
+				const struct remote_caller *caller, struct reterr *err);
 
 #endif

@@ -9,10 +9,10 @@
 #include "fs/core/view.h"
 
 /* engine_root_current */
-MUST_CHECK int visible_root_current(const struct fs_request *request, struct engine_root *ret);
+[[nodiscard]] int visible_root_current(const struct fs_request *request, struct engine_root *ret);
 /* engine_root_get */
-MUST_CHECK int visible_root_get(const struct fs_request *request, uint64_t seq,
-				struct engine_root *ret);
+[[nodiscard]] int visible_root_get(const struct fs_request *request, uint64_t seq,
+				   struct engine_root *ret);
 /* engine_root_range */
 void visible_root_range(const struct fs_request *request, uint64_t *ret_first, uint64_t *ret_last);
 

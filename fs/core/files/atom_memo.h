@@ -9,12 +9,10 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct atom_memo;
 
-MUST_CHECK int atom_memo_new(struct atom_memo **ret); /* -ENOMEM */
-void atom_memo_free(struct atom_memo *memo);          /* accepts nullptr */
+[[nodiscard]] int atom_memo_new(struct atom_memo **ret); /* -ENOMEM */
+void atom_memo_free(struct atom_memo *memo);             /* accepts nullptr */
 
 /* Stores an opaque VALUE for node ID, possibly evicting another node. */
 void atom_memo_put(struct atom_memo *memo, uint64_t id, uint64_t value);

@@ -50,9 +50,9 @@ void segment_file_open(const struct engine_segment_info *info, struct opened *re
  * Reads at most SIZE bytes at OFFSET; O_DIRECT in FLAGS reads and verifies on the disk. READ_FLAGS go
  * to engine_read(). After an error, RET has the bytes before it.
  */
-MUST_CHECK int segment_file_read(struct fs_request *request, struct engine_segment *segment,
-				 int flags, unsigned read_flags, void *data, size_t size,
-				 uint64_t offset, struct slice *ret);
+[[nodiscard]] int segment_file_read(struct fs_request *request, struct engine_segment *segment,
+				    int flags, unsigned read_flags, void *data, size_t size,
+				    uint64_t offset, struct slice *ret);
 
 /* view.read for the segment of the request's node. */
 

@@ -16,7 +16,7 @@ void text_free(struct handle_link *link);
  * Takes TEXT's bytes, leaving it empty, into RET's handle, and sets direct_io: st_size may be 0.
  * -ENOMEM.
  */
-MUST_CHECK int text_open(struct fs_request *request, struct buf *text, struct opened *ret);
+[[nodiscard]] int text_open(struct fs_request *request, struct buf *text, struct opened *ret);
 
 /* A text that may be too long for memory. Its start is in an unnamed file, and the rest in TAIL. */
 struct long_text {
@@ -29,11 +29,11 @@ struct long_text {
 /* Moves a large tail of the struct long_text ARG to its file. On a full disk it stays in memory. */
 void long_text_spill(void *arg);
 /* As text_open(). */
-MUST_CHECK int long_text_open(struct fs_request *request, struct long_text *text,
-			      struct opened *ret);
+[[nodiscard]] int long_text_open(struct fs_request *request, struct long_text *text,
+				 struct opened *ret);
 /* As view.read. */
-MUST_CHECK int long_text_read(struct fs_request *request, const struct long_text *text, void *data,
-			      size_t size, uint64_t offset, struct slice *ret);
+[[nodiscard]] int long_text_read(struct fs_request *request, const struct long_text *text,
+				 void *data, size_t size, uint64_t offset, struct slice *ret);
 void long_text_done(struct long_text *text);
 
 /* For struct view. */

@@ -54,7 +54,7 @@ bool xattr_is_ours(const char *name)
 	return strcmp(name, store_name) == 0 || xattr_of(name) != XATTR_OTHER;
 }
 
-MUST_CHECK static int list_from(enum xattr first, struct buf *ret)
+[[nodiscard]] static int list_from(enum xattr first, struct buf *ret)
 {
 	int r = 0;
 	for (size_t i = first; r == 0 && i < ARRAY_SIZE(names); i++)
@@ -79,20 +79,20 @@ int xattr_root_list(struct buf *ret)
 	return list_from(XATTR_FORMAT, ret);
 }
 
-MUST_CHECK static int put_hash(const struct hash *hash, struct buf *ret)
+[[nodiscard]] static int put_hash(const struct hash *hash, struct buf *ret)
 {
 	char text[HASH_TEXT_LENGTH + 1];
 	return buf_append_text(ret, hash_format(hash, text));
 }
 
-MUST_CHECK static int put_pointer(const struct uuid *uuid, uint64_t offset, struct buf *ret)
+[[nodiscard]] static int put_pointer(const struct uuid *uuid, uint64_t offset, struct buf *ret)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	return buf_printf(ret, "%s/%" PRIu64, uuid_format(uuid, text), offset);
 }
 
-MUST_CHECK static int put_durable(uint64_t local, uint64_t quorum, uint64_t in_cloud,
-				  struct buf *ret)
+[[nodiscard]] static int put_durable(uint64_t local, uint64_t quorum, uint64_t in_cloud,
+				     struct buf *ret)
 {
 	return buf_printf(ret, "local=%" PRIu64 " quorum=%" PRIu64 " cloud=%" PRIu64, local, quorum,
 			  in_cloud);
@@ -212,8 +212,8 @@ int xattr_top_list(struct buf *ret)
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-MUST_CHECK static int hash_checksums(struct fs_request *request, struct engine_segment *segment,
-				     struct hash_stream *stream)
+[[nodiscard]] static int hash_checksums(struct fs_request *request, struct engine_segment *segment,
+					struct hash_stream *stream)
 {
 	struct engine_sum sums[64];
 	uint64_t from = 0;
@@ -248,8 +248,8 @@ static bool checksum_is_known(struct fs_request *request, struct engine_segment 
 	       cloud->sum(cloud->arg, &info.uuid, info.durable, ret);
 }
 
-MUST_CHECK static int segment_hash(struct fs_request *request, struct engine_segment *segment,
-				   struct buf *ret)
+[[nodiscard]] static int segment_hash(struct fs_request *request, struct engine_segment *segment,
+				      struct buf *ret)
 {
 	struct hash_stream *stream;
 	struct hash known;
@@ -305,8 +305,8 @@ int xattr_segment(struct fs_request *request, struct engine_segment *segment, co
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */
 
-MUST_CHECK static int hash_payload(struct fs_request *request, struct engine_segment *segment,
-				   const struct engine_frame *frame, struct hash_stream *stream)
+[[nodiscard]] static int hash_payload(struct fs_request *request, struct engine_segment *segment,
+				      const struct engine_frame *frame, struct hash_stream *stream)
 {
 	enum { PIECE = 64 << 10 };
 	uint64_t at = frame->offset + ENGINE_FRAME_HEADER_SIZE, end = at + frame->size;
@@ -331,8 +331,8 @@ MUST_CHECK static int hash_payload(struct fs_request *request, struct engine_seg
 	return r;
 }
 
-MUST_CHECK static int atom_hash(struct fs_request *request, struct engine_segment *segment,
-				const struct engine_frame *frame, struct buf *ret)
+[[nodiscard]] static int atom_hash(struct fs_request *request, struct engine_segment *segment,
+				   const struct engine_frame *frame, struct buf *ret)
 {
 	struct hash_stream *stream;
 	int r = hash_stream_new(&stream);
@@ -390,8 +390,8 @@ int xattr_atom(struct fs_request *request, struct engine_segment *segment, uint6
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
-MUST_CHECK static int root_durable(struct fs_request *request, const struct engine_root *root,
-				   struct buf *ret)
+[[nodiscard]] static int root_durable(struct fs_request *request, const struct engine_root *root,
+				      struct buf *ret)
 {
 	struct engine_segment *segment =
 		engine_segment_find(request->engine, &root->pointer.segment);

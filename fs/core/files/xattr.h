@@ -49,21 +49,21 @@ bool xattr_is_ours(const char *name);
 bool xattr_is_supported(const char *name);
 
 /* For struct view's getxattr and listxattr. They may block. */
-MUST_CHECK int xattr_segment(struct fs_request *request, struct engine_segment *segment,
-			     const char *name, struct buf *ret);
-MUST_CHECK int xattr_segment_list(struct fs_request *request, struct buf *ret);
+[[nodiscard]] int xattr_segment(struct fs_request *request, struct engine_segment *segment,
+				const char *name, struct buf *ret);
+[[nodiscard]] int xattr_segment_list(struct fs_request *request, struct buf *ret);
 
 /* For the frame that starts at OFFSET. */
-MUST_CHECK int xattr_atom(struct fs_request *request, struct engine_segment *segment,
-			  uint64_t offset, const char *name, struct buf *ret);
-MUST_CHECK int xattr_atom_list(struct fs_request *request, struct buf *ret);
+[[nodiscard]] int xattr_atom(struct fs_request *request, struct engine_segment *segment,
+			     uint64_t offset, const char *name, struct buf *ret);
+[[nodiscard]] int xattr_atom_list(struct fs_request *request, struct buf *ret);
 
 /* TEXT is what the root's file holds. */
-MUST_CHECK int xattr_root(struct fs_request *request, const struct engine_root *root,
-			  struct slice text, const char *name, struct buf *ret);
-MUST_CHECK int xattr_root_list(struct buf *ret);
+[[nodiscard]] int xattr_root(struct fs_request *request, const struct engine_root *root,
+			     struct slice text, const char *name, struct buf *ret);
+[[nodiscard]] int xattr_root_list(struct buf *ret);
 
-MUST_CHECK int xattr_top(struct fs_request *request, const char *name, struct buf *ret);
-MUST_CHECK int xattr_top_list(struct buf *ret);
+[[nodiscard]] int xattr_top(struct fs_request *request, const char *name, struct buf *ret);
+[[nodiscard]] int xattr_top_list(struct buf *ret);
 
 #endif

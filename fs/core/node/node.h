@@ -30,7 +30,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash_table.h"
 
 struct view;
@@ -221,7 +220,7 @@ struct node {
 };
 
 struct node_table;
-MUST_CHECK int node_table_new(struct node_table **ret);
+[[nodiscard]] int node_table_new(struct node_table **ret);
 /* Accepts nullptr. Every node that is left is freed, whatever its references. */
 void node_table_free(struct node_table *table);
 /* Frees the nodes that are not kept, while no request is being served. Their ids are not reused. */
@@ -233,12 +232,12 @@ struct node *node_table_next(struct node_table *table, struct node *after);
  * Adds NODE with one reference, the caller's, and an id that is new in this mount. -ENOSPC the
  * table is full.
  */
-MUST_CHECK int node_add(struct node_table *table, struct node *node, const struct view *view,
-			void (*free_node)(struct node *node));
+[[nodiscard]] int node_add(struct node_table *table, struct node *node, const struct view *view,
+			   void (*free_node)(struct node *node));
 /* The same with the given ID, unless that is 0 or taken. The table allocates only lower ones. */
 #define NODE_CHOSEN_MIN ((uint64_t)1 << (NODE_OFFSET_BITS - 2))
-MUST_CHECK int node_add_as(struct node_table *table, uint64_t id, struct node *node,
-			   const struct view *view, void (*free_node)(struct node *node));
+[[nodiscard]] int node_add_as(struct node_table *table, uint64_t id, struct node *node,
+			      const struct view *view, void (*free_node)(struct node *node));
 
 /* The chosen id of the record that shows the stored link INODE, or 0 if it has none. */
 static inline uint64_t node_of_record(uint64_t inode)

@@ -26,7 +26,6 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/hash_table.h"
 #include "base/lock.h"
 
@@ -51,7 +50,7 @@ bool revoked_has(struct revoked *revoked, uint64_t id);
  * Counts an open of a regular file. RET is nullptr if ID needs no tracking; the next two functions
  * accept that. -ESTALE: the file is open under another id. -ENOMEM.
  */
-MUST_CHECK int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret);
+[[nodiscard]] int revoked_open(struct revoked *revoked, uint64_t id, struct open_id **ret);
 void revoked_close(struct revoked *revoked, struct open_id *open);
 
 /* Revokes the id of an open file. Call between roles. */

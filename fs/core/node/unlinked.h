@@ -12,7 +12,6 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
-#include "base/attr.h"
 #include "base/hash_table.h"
 #include "base/lock.h"
 
@@ -31,7 +30,7 @@ void unlinked_init(struct unlinked *unlinked);
 void unlinked_done(struct unlinked *unlinked);
 
 /* Call before the last name of the tree's node ID is removed. */
-MUST_CHECK int unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t id);
+[[nodiscard]] int unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t id);
 /* Unpins ID after FORGET or a failed removal. Accepts any node of the tree. */
 void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t id);
 /* After the last request of a role. */

@@ -4,8 +4,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
-
 struct tree;
 
 enum database_kind { DATABASE_NONE, DATABASE_OTHER, DATABASE_SQLITE };
@@ -18,7 +16,7 @@ enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags
  * names finds them. Stops at the first error of the tree or of FN, and returns it.
  */
 typedef int database_side_file_fn(void *arg, uint64_t inode, bool is_wal_index);
-MUST_CHECK int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg);
+[[nodiscard]] int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg);
 
 /* Whether the open INODE has the header of SQLite's rollback journal. Never waits for the remote. */
 bool database_is_journal(struct tree *tree, uint64_t inode);

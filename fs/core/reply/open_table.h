@@ -23,15 +23,15 @@ void open_table_free_file(struct handle_link *link);
  * Records that node ID was opened with FLAGS, and replaces the view's HANDLE by the kernel's.
  * A directory has O_DIRECTORY. Fails as revoked_open() does.
  */
-MUST_CHECK int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket,
-			      uint64_t *handle);
+[[nodiscard]] int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket,
+				 uint64_t *handle);
 
 /* The next three functions replace the kernel's HANDLE by the view's. */
 
 /* -ESTALE, and ERR says why. */
-MUST_CHECK int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err);
+[[nodiscard]] int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err);
 /* The same for a change or an fsync. */
-MUST_CHECK int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
+[[nodiscard]] int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
 /*
  * Removes a closed file, and its locks. Returns false if it was stale, in which case its view has
  * nothing to release.

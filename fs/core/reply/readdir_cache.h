@@ -39,7 +39,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/slice.h"
 
 enum {
@@ -56,8 +55,8 @@ struct readdir_cache;
 /* Drops the kernel's pages of ID. It may be called with the mutex held, if no reader can have locked a page. */
 typedef void readdir_cache_drop_fn(void *arg, uint64_t id);
 
-MUST_CHECK int readdir_cache_new(readdir_cache_drop_fn *drop, void *arg,
-				 struct readdir_cache **ret);
+[[nodiscard]] int readdir_cache_new(readdir_cache_drop_fn *drop, void *arg,
+				    struct readdir_cache **ret);
 void readdir_cache_free(struct readdir_cache *cache); /* accepts nullptr */
 
 /* Returns whether a new handle may use the cache. If so, call readdir_cache_release() when it is closed. */

@@ -35,6 +35,6 @@ void reply_statfs(struct fs_request *request, const struct statvfs *statfs);
 void reply_xattr(struct fs_request *request, const struct buf *value, size_t size);
 
 /* Ends REQUEST without a reply, so that dispatch_begin() can take it again. False: it was interrupted. */
-MUST_CHECK bool reply_pass_on(struct fs_request *request);
+[[nodiscard]] bool reply_pass_on(struct fs_request *request);
 
 #endif

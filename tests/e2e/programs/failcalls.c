@@ -71,7 +71,7 @@ static _Atomic bool inside[FDS_MAX];
 
 #define NEXT(name) ((typeof(&(name)))(uintptr_t)dlsym(RTLD_NEXT, #name))
 
-__attribute__((constructor)) static void begin(void)
+[[gnu::constructor]] static void begin(void)
 {
 	const char *path = getenv("FAILCALLS_CONTROL");
 	char log_path[PATH_MAX];

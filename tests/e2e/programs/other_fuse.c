@@ -109,7 +109,7 @@ static ssize_t imitate_syncfs(void *data, ssize_t size)
 }
 
 /* Workers are cancelled in here, and AddressSanitizer would leave this frame poisoned. */
-__attribute__((no_sanitize("address"))) ssize_t read(int fd, void *data, size_t size)
+[[gnu::no_sanitize("address")]] ssize_t read(int fd, void *data, size_t size)
 {
 	const union next next = {.symbol = dlsym(RTLD_NEXT, "read")};
 

@@ -19,7 +19,6 @@
 
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/reterr.h"
 #include "engine/disk.h"
 
@@ -76,7 +75,7 @@ struct engine_model *engine_model_clone(const struct engine_model *model);
 void engine_model_free(struct engine_model *model); /* accepts nullptr */
 
 /* Makes the store on DISK. -errno. */
-MUST_CHECK int engine_model_format(struct engine_model *model, struct disk *disk);
+[[nodiscard]] int engine_model_format(struct engine_model *model, struct disk *disk);
 
 enum engine_model_flags {
 	ENGINE_MODEL_GO_ON = 1 << 0, /* after errors, as with a disk that fails now and then */

@@ -68,9 +68,10 @@ struct engine_model {
 };
 
 /* Records a problem; only the first one is kept. */
-void model_problem(struct engine_model *model, const char *format, ...) PRINTF_LIKE(2, 3);
+[[gnu::format(printf, 2, 3)]] void model_problem(struct engine_model *model, const char *format,
+						 ...);
 /* Opens the engine with few background effects. -errno. */
-MUST_CHECK int model_open(struct engine_model *model, struct reterr *err);
+[[nodiscard]] int model_open(struct engine_model *model, struct reterr *err);
 /* As a crash. */
 void model_abandon(struct engine_model *model);
 /* The index of UUID; it is added if it is new. */

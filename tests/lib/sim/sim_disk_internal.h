@@ -171,6 +171,6 @@ struct sim_lookup {
 	const char *name;
 	struct sim_inode *inode; /* nullptr if there is none */
 };
-MUST_CHECK int sim_lookup_find(struct sim_disk *disk, const char *path, struct sim_lookup *ret);
+[[nodiscard]] int sim_lookup_find(struct sim_disk *disk, const char *path, struct sim_lookup *ret);
 
 #endif

@@ -32,7 +32,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/attr.h"
 #include "base/uuid.h"
 
 enum {
@@ -51,8 +50,8 @@ struct ack {
 };
 
 /* WHERE is "dm:DEVICE" or "file:PATH". 0 or -errno. */
-MUST_CHECK int ack_open(struct ack *ack, const char *where);
-MUST_CHECK int ack_write(const struct ack *ack, const char *text);
+[[nodiscard]] int ack_open(struct ack *ack, const char *where);
+[[nodiscard]] int ack_write(const struct ack *ack, const char *text);
 
 /* ---- stream.c ---- */
 
@@ -110,25 +109,26 @@ unsigned work_random(struct writer *writer, unsigned limit);
 /* The entry of this UUID, created if necessary. nullptr: the table is full. */
 struct tally *work_tally(struct work *work, const char *uuid, uint64_t written);
 /* MNT/NAME, opened as open(2) does. A descriptor or -errno. */
-MUST_CHECK int work_open(const struct work *work, const char *name, int flags);
-MUST_CHECK int work_write(int fd, const void *data, size_t size);
+[[nodiscard]] int work_open(const struct work *work, const char *name, int flags);
+[[nodiscard]] int work_write(int fd, const void *data, size_t size);
 /* Records what is about to be tried, in a file outside the disk under test. */
-MUST_CHECK int work_note(const struct work *work, const char *line, size_t length);
+[[nodiscard]] int work_note(const struct work *work, const char *line, size_t length);
 /* Makes names durable. */
-MUST_CHECK int work_sync_directory(const struct work *work, const char *name);
+[[nodiscard]] int work_sync_directory(const struct work *work, const char *name);
 
 /* The subcommand. Returns the exit code. */
 int power_work(int argc, char **argv);
 
 /* ---- the writers: 0 or -errno of one operation ---- */
 
-MUST_CHECK int writer_sync(struct writer *writer);    /* append.c: fdatasync after each write */
-MUST_CHECK int writer_dsync(struct writer *writer);   /* opens O_DSYNC, writes, closes */
-MUST_CHECK int writer_lazy(struct writer *writer);    /* no sync of its own */
-MUST_CHECK int writer_control(struct writer *writer); /* .ctl/sync and .ctl/seal */
-MUST_CHECK int writer_root(struct writer *writer);    /* root.c: as ProtoDB does, and fdatasync */
-MUST_CHECK int writer_barrier(struct writer *writer); /* no fdatasync: the rename is the barrier */
-MUST_CHECK int writer_files(struct writer *writer);   /* files.c: auxiliary files */
-MUST_CHECK int writer_atoms(struct writer *writer);   /* atoms/in */
+[[nodiscard]] int writer_sync(struct writer *writer);    /* append.c: fdatasync after each write */
+[[nodiscard]] int writer_dsync(struct writer *writer);   /* opens O_DSYNC, writes, closes */
+[[nodiscard]] int writer_lazy(struct writer *writer);    /* no sync of its own */
+[[nodiscard]] int writer_control(struct writer *writer); /* .ctl/sync and .ctl/seal */
+[[nodiscard]] int writer_root(struct writer *writer); /* root.c: as ProtoDB does, and fdatasync */
+[[nodiscard]] int writer_barrier(
+	struct writer *writer);                        /* no fdatasync: the rename is the barrier */
+[[nodiscard]] int writer_files(struct writer *writer); /* files.c: auxiliary files */
+[[nodiscard]] int writer_atoms(struct writer *writer); /* atoms/in */
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "base/buf.h"
 #include "tests/lib/fault_alloc.h"
 

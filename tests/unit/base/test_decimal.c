@@ -2,6 +2,7 @@
 #include <check.h>
 #include <errno.h>
 
+#include "base/attr.h"
 #include "base/text/decimal.h"
 
 START_TEST(test_take)

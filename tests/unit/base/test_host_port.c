@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "base/text/host_port.h"
 
 START_TEST(test_forms)

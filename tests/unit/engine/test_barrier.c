@@ -364,7 +364,7 @@ static void *append_main(void *arg)
 	(void)arg;
 	while (!atomic_load(&appender_done)) {
 		(void)append("z");
-		(void)!engine_sync(e, nullptr);
+		(void)engine_sync(e, nullptr);
 	}
 	return nullptr;
 }

@@ -762,7 +762,7 @@ START_TEST(a_removal_is_recorded_first)
 		append(segment, 'a');
 		ck_assert_int_eq(engine_seal(e, segment, nullptr), 0);
 		sim_disk_cut_after(disk, cut);
-		(void)!engine_segment_remove(e, segment);
+		(void)engine_segment_remove(e, segment);
 		done = !sim_disk_is_off(disk);
 		for (uint64_t seed = 1; seed <= CRASHES; seed++) {
 			struct disk *after = sim_disk_crash(disk, seed);

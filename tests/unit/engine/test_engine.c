@@ -426,7 +426,7 @@ static void *race(void *arg)
 		struct engine_root root = {};
 		if (engine_append(e, ENGINE_CLASS_LOG, 1, &iov, 1, &pointer) < 0)
 			return nullptr;
-		(void)!engine_root_current(e, &root);
+		(void)engine_root_current(e, &root);
 		if (engine_root_publish(e, root.seq, &pointer, nullptr, 0, nullptr, nullptr) == 0)
 			(*won)++;
 	}

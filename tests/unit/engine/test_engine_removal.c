@@ -244,7 +244,7 @@ END_TEST
 
 static void *seal_it(void *arg)
 {
-	(void)!engine_seal(e, arg, nullptr);
+	(void)engine_seal(e, arg, nullptr);
 	return nullptr;
 }
 

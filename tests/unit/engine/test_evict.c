@@ -85,9 +85,8 @@ static void teardown(void)
 /* ---- Segments ---- */
 
 /* The contents of every segment from OFFSET on. Sanitizers would check each of its many megabytes byte by byte. */
-__attribute__((no_sanitize("address", "thread", "undefined"))) static void fill(uint8_t *data,
-										size_t size,
-										uint64_t offset)
+[[gnu::no_sanitize("address", "thread", "undefined")]] static void fill(uint8_t *data, size_t size,
+									uint64_t offset)
 {
 	for (size_t i = 0; i < size; i++)
 		data[i] = (uint8_t)(((offset + i) * 0x9E3779B97F4A7C15u) >> 56);

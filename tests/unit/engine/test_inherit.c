@@ -548,7 +548,7 @@ START_TEST(fsck_does_not_call_a_clone_with_lost_records_repaired)
 		const uint64_t at = catalogue_slot_offset((uint64_t)slot) + 40;
 		struct disk_file *file;
 		uint8_t byte;
-		(void)!disk_unlink(disk, CATALOGUE_MIRROR_PATH);
+		(void)disk_unlink(disk, CATALOGUE_MIRROR_PATH);
 		ck_assert_int_eq(disk_open(disk, CATALOGUE_PATH, DISK_WRITE, &file), 0);
 		ck_assert_int_eq(disk_read_full(file, &byte, 1, at), 0);
 		byte ^= 1;
@@ -873,7 +873,7 @@ static void write_old_download(bool intact)
 	memcpy(record + 8, copy->data, copy->length);
 	part_dir(PART_TABLE, &foreign_uuid, dir);
 	download_file_path(&foreign_uuid, true, path);
-	(void)!disk_mkdir(disk, dir);
+	(void)disk_mkdir(disk, dir);
 	ck_assert_int_eq(disk_sync_dir(disk, "sealed"), 0);
 	ck_assert_int_eq(disk_replace_file(disk, dir, path, record, 8 + copy->length), 0);
 	free(record);

@@ -558,7 +558,7 @@ static bool grows_in_two_stores(enum engine_member member, struct reterr *err)
 	original = open_as(original_disk, member);
 	segment = engine_segment_find(original, &(struct uuid){{1}});
 	ck_assert_uint_eq(length_in(original, &(struct uuid){{1}}), 10);
-	(void)!engine_segment_check(original, segment, err);
+	(void)engine_segment_check(original, segment, err);
 	iov.iov_base = "y";
 	int r = engine_segment_append(original, segment, &iov, 1, nullptr);
 	ck_assert(r == 0 || r == -EROFS);
@@ -773,7 +773,7 @@ START_TEST(a_power_cut_at_every_step)
 		struct disk *before = new_store(n);
 		e = open_as(before, ENGINE_FOLLOWER);
 		sim_disk_cut_after(before, n);
-		(void)!follow(&acked);
+		(void)follow(&acked);
 		off = sim_disk_is_off(before);
 		engine_abandon(e);
 		disk = sim_disk_crash(before, n + 1);

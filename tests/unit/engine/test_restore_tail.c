@@ -509,9 +509,9 @@ START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 				 * requested again.
 				 */
 				if (crash % 2)
-					(void)!engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
-								   &pointer, "far", 3, &root,
-								   nullptr);
+					(void)engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
+								  &pointer, "far", 3, &root,
+								  nullptr);
 				engine_abandon(e);
 				e = open_engine(disk, &options);
 				ck_assert_msg(!stats_of().read_only, "%s",

@@ -82,7 +82,7 @@ static int test_commit(struct disk *d, struct disk_job *jobs, size_t count)
 		return sim_ops->commit(d, jobs, count);
 	(void)atomic_fetch_sub(&failing_roots, 1);
 	if (count > 1)
-		(void)!sim_ops->commit(d, jobs, count - 1);
+		(void)sim_ops->commit(d, jobs, count - 1);
 	jobs[count - 1].result = -EIO;
 	return -EIO;
 }

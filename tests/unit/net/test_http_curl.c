@@ -94,7 +94,7 @@ static bool receive(int fd, const char *head, const struct step *step)
 		       !strcasestr(head, "\r\nExpect: 100-continue") ||
 		       send(fd, go_on, strlen(go_on), MSG_NOSIGNAL) > 0;
 	(void)atomic_fetch_add(&requests, 1);
-	(void)!send(fd, step->reply, strlen(step->reply), MSG_NOSIGNAL);
+	(void)send(fd, step->reply, strlen(step->reply), MSG_NOSIGNAL);
 	return false;
 }
 

@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/attr.h"
+
 static const struct activity idle = {.mounted_ns = 1, .time_ms = 1000};
 
 static void assert_near(double seconds, uint64_t want_us)

@@ -152,7 +152,7 @@ static void run_without_commit(const struct request *request, uint32_t node)
 
 	OK(update_decode(request->data, &update));
 	if (request->base_seq == leader->cluster.core.state.term)
-		(void)!tree_update(world.tree, &sender, &update, &result, nullptr);
+		(void)tree_update(world.tree, &sender, &update, &result, nullptr);
 }
 
 static void serve(const struct request *request, struct message_in_flight *message)

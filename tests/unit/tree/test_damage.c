@@ -292,9 +292,9 @@ static bool cut_short(uint64_t count, bool accepts)
 {
 	sim_disk_cut_after(disk, count);
 	if (accepts)
-		(void)!tree_accept_loss(tree, nullptr);
-	(void)!tree_close(tree, nullptr);
-	(void)!engine_close(engine, nullptr);
+		(void)tree_accept_loss(tree, nullptr);
+	(void)tree_close(tree, nullptr);
+	(void)engine_close(engine, nullptr);
 	const bool was_cut = sim_disk_is_off(disk);
 	struct disk *crashed = sim_disk_crash(disk, count);
 	disk_free(disk);

@@ -146,7 +146,7 @@ START_TEST(each_stop_copies_only_its_share)
 		mutex_lock(&tree->gc->lock);
 		tree->gc->stored_at_open = census_stored(tree->gc);
 		ck_assert_int_eq(checkpoint(tree->gc, COMPACT_SMALL, nullptr), 0);
-		(void)!gc_run_share(tree->gc); /* it may run out of time */
+		(void)gc_run_share(tree->gc); /* it may run out of time */
 		mutex_unlock(&tree->gc->lock);
 		ck_assert_uint_le(atomic_load(&tree->gc->copied) / PIECE, 32);
 	}

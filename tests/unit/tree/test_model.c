@@ -398,7 +398,7 @@ static void op_write(struct model *model)
 static void flush(struct model *model, int node)
 {
 	uint64_t found;
-	(void)!tree_seek(model->tree, model->nodes[node].inode, 0, SEEK_DATA, &found);
+	(void)tree_seek(model->tree, model->nodes[node].inode, 0, SEEK_DATA, &found);
 	if (model->nodes[node].now.size)
 		log_node(&model->nodes[node]);
 }
@@ -854,10 +854,10 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 
 	sim_disk_cut_after(after->disk, seed * 31 % OPERATIONS);
 	if (seed % 3 == 0)
-		(void)!tree_checkpoint(after->tree, true);
-	(void)!(seed / 3 % 2 ? tree_collect_all(after->tree) : tree_collect(after->tree, true));
-	(void)!tree_close(after->tree, nullptr);
-	(void)!engine_close(after->engine, nullptr);
+		(void)tree_checkpoint(after->tree, true);
+	(void)(seed / 3 % 2 ? tree_collect_all(after->tree) : tree_collect(after->tree, true));
+	(void)tree_close(after->tree, nullptr);
+	(void)engine_close(after->engine, nullptr);
 	struct disk *crashed = sim_disk_crash(after->disk, seed);
 	struct model last = {.disk = crashed};
 	start_tree(&last);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "cloud/s3/sigv4.h"
 #include "tests/lib/fault_alloc.h"
 

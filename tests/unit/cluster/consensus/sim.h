@@ -94,7 +94,7 @@ static void sim_fail(const struct sim *sim, const char *what)
 }
 
 /* SIM_TRACE=1 shows what happens. */
-PRINTF_LIKE(2, 3) static void sim_trace(const struct sim *sim, const char *format, ...)
+[[gnu::format(printf, 2, 3)]] static void sim_trace(const struct sim *sim, const char *format, ...)
 {
 	va_list args;
 

@@ -6,6 +6,8 @@
 
 #include "cluster/coordinator/etcd_json.h"
 
+#include "base/attr.h"
+
 #define PREFIX "/p/"
 #define READ_ALL "{\"request_range\":{\"key\":\"L3Av\",\"range_end\":\"L3Aw\"}}"
 #define KEYS(kvs) "{\"header\":{},\"responses\":[{\"response_range\":{\"kvs\":[" kvs "]}}]}"

@@ -2,6 +2,7 @@
 #include <check.h>
 #include <errno.h>
 
+#include "base/attr.h"
 #include "csi/node/holder.h"
 #include "csi/node/takeover.h"
 

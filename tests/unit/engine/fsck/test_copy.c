@@ -336,8 +336,8 @@ static void assert_unchanged(const struct store_image *before)
 	struct store_image after;
 
 	/* The finding may have been recorded. */
-	(void)!disk_unlink(disk, "damage");
-	(void)!disk_unlink(disk, "damage.copy");
+	(void)disk_unlink(disk, "damage");
+	(void)disk_unlink(disk, "damage.copy");
 	store_image_take(&after, disk);
 	ck_assert_uint_eq(after.count, before->count);
 	for (size_t i = 0; i < after.count; i++) {

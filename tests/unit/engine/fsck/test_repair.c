@@ -147,7 +147,7 @@ static uint64_t catalogue_slots(void)
 
 static void rot_slots(uint64_t from, uint64_t to)
 {
-	(void)!disk_unlink(disk, CATALOGUE_MIRROR_PATH);
+	(void)disk_unlink(disk, CATALOGUE_MIRROR_PATH);
 	for (uint64_t slot = from; slot < to; slot++)
 		rot(CATALOGUE_PATH, catalogue_slot_offset(slot) + 40);
 }

@@ -326,7 +326,7 @@ static void work(void)
 	(void)try_commit(TWO_BLOCKS);
 	(void)try_commit(LARGE);
 	(void)try_commit(SMALL);
-	(void)!engine_seal(e, segment, nullptr);
+	(void)engine_seal(e, segment, nullptr);
 }
 
 enum { WORK_OPERATIONS = 30, WORK_WRITES = 13, WORK_FLUSHES = 7 };

@@ -2,6 +2,7 @@
 #include <check.h>
 #include <errno.h>
 
+#include "base/attr.h"
 #include "engine/part/pool.h"
 #include "tests/lib/fault_alloc.h"
 

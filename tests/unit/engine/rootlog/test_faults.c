@@ -216,7 +216,7 @@ START_TEST(power_cuts_around_a_gap)
 			struct disk *first = sim_disk_crash(run.disk, seed);
 			struct root_log *cut_off = nullptr;
 			sim_disk_cut_after(first, seed % 7);
-			(void)!root_log_open(first, false, nullptr, &cut_off);
+			(void)root_log_open(first, false, nullptr, &cut_off);
 			struct disk *second = sim_disk_crash(first, seed + 1);
 			check_behind_gap(second, gap, done, seed + 2);
 			disk_free(second);

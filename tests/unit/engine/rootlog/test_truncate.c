@@ -81,7 +81,7 @@ static void lose_power(uint64_t seed, uint64_t after)
 	if (after == 0)
 		return;
 	sim_disk_cut_after(disk, after);
-	(void)!root_log_open(disk, false, nullptr, &root_log);
+	(void)root_log_open(disk, false, nullptr, &root_log);
 	lose_power(seed + 1, 0);
 }
 

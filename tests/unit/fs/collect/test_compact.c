@@ -99,7 +99,7 @@ static void open_store(void)
 
 static void close_store(void)
 {
-	(void)!tree_close(run.tree, nullptr);
+	(void)tree_close(run.tree, nullptr);
 	(void)engine_close(e, nullptr);
 }
 

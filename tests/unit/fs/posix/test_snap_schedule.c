@@ -316,7 +316,7 @@ static uint32_t visit_deleted(struct snap_handles *handles, struct tree *tree, u
 		snap_handle_of(handles, tree, &(struct tree_snapshot){.number = number}, &handle),
 		0);
 	const uint32_t slot = handle->slot;
-	(void)!snap_handle_put(handles, tree, handle, 0);
+	(void)snap_handle_put(handles, tree, handle, 0);
 	return slot;
 }
 

@@ -575,7 +575,7 @@ START_TEST(a_crash_loses_nothing)
 		sim_disk_cut_after(disk, cut);
 		const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
 		if (fs_new(engine, &options, nullptr, &fs) == 0) {
-			(void)!tree_collect(tree(), true);
+			(void)tree_collect(tree(), true);
 			fs_free(fs);
 		}
 		engine_abandon(engine);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "fs/space/small_file.h"
 #include "tests/lib/old_change.h"
 
