@@ -31,15 +31,13 @@ void clock_sleep_ms(uint64_t ms)
 	(void)nanosleep(&pause, nullptr);
 }
 
-static uint64_t system_now_ms(const struct clock *clock)
+static uint64_t system_now_ms(const struct clock *)
 {
-	(void)clock;
 	return clock_now_ms();
 }
 
-static uint64_t system_wall_ns(const struct clock *clock)
+static uint64_t system_wall_ns(const struct clock *)
 {
-	(void)clock;
 	return clock_wall_ns();
 }
 

@@ -158,11 +158,8 @@ int io_dir_is_empty(const char *path)
 	return r < 0 ? r : empty;
 }
 
-static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *ftw)
+static int remove_entry(const char *path, const struct stat *, int, struct FTW *)
 {
-	(void)st;
-	(void)type;
-	(void)ftw;
 	(void)remove(path);
 	return 0;
 }

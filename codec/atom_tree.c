@@ -166,12 +166,10 @@ static int on_number(void *arg, const char *text, size_t size)
 	return on_word(b, text, size);
 }
 
-static int on_string(void *arg, const unsigned char *text, size_t size)
+static int on_string(void *arg, const unsigned char *, size_t)
 {
 	struct builder *b = arg;
 
-	(void)text;
-	(void)size;
 	const int r = json_string_decode(b->yajl, b->json, &b->string);
 	if (r < 0)
 		return done(b, r);
@@ -183,12 +181,10 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 	return done(b, add_file(b, string));
 }
 
-static int on_key(void *arg, const unsigned char *text, size_t size)
+static int on_key(void *arg, const unsigned char *, size_t)
 {
 	struct builder *b = arg;
 
-	(void)text;
-	(void)size;
 	const int r = json_string_decode(b->yajl, b->json, &b->string);
 	if (r < 0)
 		return done(b, r);

@@ -69,17 +69,13 @@ static int on_any_string(struct indenter *in, bool key)
 	return done(in, json_verbatim(in->w, string, key));
 }
 
-static int on_string(void *arg, const unsigned char *text, size_t size)
+static int on_string(void *arg, const unsigned char *, size_t)
 {
-	(void)text;
-	(void)size;
 	return on_any_string(arg, false);
 }
 
-static int on_key(void *arg, const unsigned char *text, size_t size)
+static int on_key(void *arg, const unsigned char *, size_t)
 {
-	(void)text;
-	(void)size;
 	return on_any_string(arg, true);
 }
 

@@ -117,9 +117,8 @@ static int on_null(void *arg)
 	return on_value(arg, LITERAL, "", 0);
 }
 
-static int on_boolean(void *arg, int value)
+static int on_boolean(void *arg, int)
 {
-	(void)value;
 	return on_value(arg, LITERAL, "", 0);
 }
 

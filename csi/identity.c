@@ -6,12 +6,11 @@
 #include "csi/config.h"
 #include "process/log.h"
 
-static int get_plugin_info(void *arg, struct grpc_call *call, const void *request)
+static int get_plugin_info(void *arg, struct grpc_call *call, const void *)
 {
 	const struct csi_config *config = arg;
 	Csi__GetPluginInfoResponse response;
 
-	(void)request;
 	csi__get_plugin_info_response__init(&response);
 	response.name = grpc_text(config->name);
 	response.vendor_version = PROTOFS_VERSION;
@@ -19,7 +18,7 @@ static int get_plugin_info(void *arg, struct grpc_call *call, const void *reques
 }
 
 /* These describe the whole driver, so the node gives the same answer as the controller. */
-static int get_plugin_capabilities(void *arg, struct grpc_call *call, const void *request)
+static int get_plugin_capabilities(void *arg, struct grpc_call *call, const void *)
 {
 	const struct csi_config *config = arg;
 	Csi__GetCapabilitiesResponse response = CSI__GET_CAPABILITIES_RESPONSE__INIT;
@@ -27,7 +26,6 @@ static int get_plugin_capabilities(void *arg, struct grpc_call *call, const void
 	Csi__Capability service = CSI__CAPABILITY__INIT, other = service;
 	Csi__Capability *list[] = {&service, &other};
 
-	(void)request;
 	controller.type = CSI__PLUGIN_SERVICE__CONTROLLER_SERVICE;
 	service.rpc = &controller;
 	if (config->shared) {
@@ -43,11 +41,8 @@ static int get_plugin_capabilities(void *arg, struct grpc_call *call, const void
 }
 
 /* An empty response means ready. */
-static int probe(void *arg, struct grpc_call *call, const void *request)
+static int probe(void *, struct grpc_call *, const void *)
 {
-	(void)arg;
-	(void)call;
-	(void)request;
 	return 0;
 }
 
@@ -60,13 +55,12 @@ const struct grpc_method identity_methods[] = {
 };
 
 /* The response names no endpoint, so the kubelet also uses this socket for CSI. */
-static int get_info(void *arg, struct grpc_call *call, const void *request)
+static int get_info(void *arg, struct grpc_call *call, const void *)
 {
 	const struct csi_config *config = arg;
 	Csi__PluginInfo response;
 	char *versions[] = {"1.0.0"};
 
-	(void)request;
 	csi__plugin_info__init(&response);
 	response.type = "CSIPlugin";
 	response.name = grpc_text(config->name);
@@ -76,12 +70,11 @@ static int get_info(void *arg, struct grpc_call *call, const void *request)
 }
 
 /* The kubelet retries a failed registration. An exit would only end the node's mounts. */
-static int notify_status(void *arg, struct grpc_call *call, const void *request)
+static int notify_status(void *arg, struct grpc_call *, const void *request)
 {
 	const struct csi_config *config = arg;
 	const Csi__RegistrationStatus *status = request;
 
-	(void)call;
 	if (status->plugin_registered)
 		log_info("the kubelet has registered %s", config->name);
 	else

@@ -344,9 +344,8 @@ static bool syncs_to_bucket(void *arg)
 	return properties_durability(((struct self *)arg)->store.properties) == DURABILITY_CLOUD;
 }
 
-static bool is_stopping(void *arg)
+static bool is_stopping(void *)
 {
-	(void)arg;
 	return lifecycle_state() != LIFECYCLE_DRAINING && lifecycle_state() != LIFECYCLE_CLOSED;
 }
 

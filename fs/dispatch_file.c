@@ -188,9 +188,8 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	reply_error(&request, commits ? dispatch_commit(&request, changed, r) : r);
 }
 
-void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *info)
+void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int, struct fuse_file_info *info)
 {
-	(void)datasync;
 	struct fs_request request;
 	const struct view *view;
 	if (!dispatch_begin_change(&request, req, id, info, &view))
@@ -246,10 +245,8 @@ void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, o
 }
 
 void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file_info *info,
-		   fuse_ino_t to, off_t to_offset, struct fuse_file_info *to_info, size_t size,
-		   int flags)
+		   fuse_ino_t to, off_t to_offset, struct fuse_file_info *to_info, size_t size, int)
 {
-	(void)flags;
 	uint64_t copied = 0;
 	struct fs_request request;
 	const struct view *view;

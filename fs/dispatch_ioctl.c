@@ -276,7 +276,7 @@ static void serve_warm(fuse_req_t req, fuse_ino_t id, unsigned command, struct f
 		serve_fetch(&request, view, in, _IOC_SIZE(command));
 }
 
-void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
+void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *,
 		    struct fuse_file_info *info, unsigned flags, const void *in, size_t in_size,
 		    size_t out_size)
 {
@@ -284,7 +284,6 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *arg,
 	struct fs_request request;
 	const struct view *view;
 
-	(void)arg;
 	if (command == CALL_FRAME && !(flags & FUSE_IOCTL_DIR) && is_whole) {
 		serve_call(req, id, info, in);
 		return;

@@ -28,11 +28,10 @@ static void report_failure(struct fs *fs, int r, const char *what)
 	fs_report(fs, &event);
 }
 
-static bool is_not_of(void *arg, uint64_t inode, const struct file_lock *lock)
+static bool is_not_of(void *arg, uint64_t, const struct file_lock *lock)
 {
 	uint32_t *node = arg;
 
-	(void)inode;
 	if (registration_node(lock->owner) == *node)
 		*node = 0;
 	return *node != 0;

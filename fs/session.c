@@ -91,12 +91,8 @@ static struct fuse_session *session_with(struct fs *fs, const char *options)
 	return session;
 }
 
-[[gnu::format(printf, 2, 0)]] static void say_nothing(enum fuse_log_level level, const char *format,
-						      va_list args)
+[[gnu::format(printf, 2, 0)]] static void say_nothing(enum fuse_log_level, const char *, va_list)
 {
-	(void)level;
-	(void)format;
-	(void)args;
 }
 
 bool fs_takes_option(const char *option)

@@ -141,9 +141,8 @@ static int verify(X509_STORE_CTX *context, void *index)
 	return X509_verify_cert(context) > 0;
 }
 
-static CURLcode on_context(CURL *easy, void *context, void *index)
+static CURLcode on_context(CURL *, void *context, void *index)
 {
-	(void)easy;
 	SSL_CTX_set_cert_verify_callback(context, verify, index);
 	return CURLE_OK;
 }

@@ -74,11 +74,10 @@ bool fstab_find(const char *mountpoint, struct fstab_line *ret)
 	return search(mounts_at, mountpoint, ret);
 }
 
-static bool is_missing(struct libmnt_fs *line, const char *target, const char *path, void *err)
+static bool is_missing(struct libmnt_fs *, const char *target, const char *path, void *err)
 {
 	struct statx st;
 
-	(void)line;
 	if (!mountinfo_is_below(path, target) ||
 	    (look(target, &st) && st.stx_attributes & STATX_ATTR_MOUNT_ROOT))
 		return false;

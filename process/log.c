@@ -242,8 +242,7 @@ void log_info(const char *format, ...)
 	va_end(args);
 }
 
-void log_event(void *arg, const struct reterr *event)
+void log_event(void *, const struct reterr *event)
 {
-	(void)arg;
 	log_warning("%s", event->text);
 }

@@ -133,12 +133,10 @@ static void visit_inode(struct walker *w, uint64_t number)
 	}
 }
 
-static bool visit_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
-			uint64_t position)
+static bool visit_entry(void *arg, const char *, uint64_t inode, uint32_t, uint64_t)
 {
 	struct walker *w = arg;
 
-	(void)name, (void)mode, (void)position;
 	visit_inode(w, inode);
 	return w->result == 0;
 }

@@ -271,12 +271,9 @@ struct names {
 	uint64_t position; /* of the last entry */
 };
 
-static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t mode,
-		       uint64_t position)
+static bool note_inode(void *arg, const char *, uint64_t inode, uint32_t, uint64_t position)
 {
 	struct names *names = arg;
-	(void)name;
-	(void)mode;
 	names->inodes[names->count++] = inode;
 	names->position = position;
 	return names->count < ARRAY_SIZE(names->inodes);

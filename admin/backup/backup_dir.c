@@ -435,10 +435,8 @@ int backup_dir_list_others(const struct backup_dir *dir, backup_dir_fn *fn, void
 	return list_files(dir, "", false, fn, arg, err);
 }
 
-int backup_dir_count(void *arg, const struct uuid *segment, uint64_t size)
+int backup_dir_count(void *arg, const struct uuid *, uint64_t)
 {
-	(void)segment;
-	(void)size;
 	++*(uint64_t *)arg;
 	return 0;
 }
@@ -455,9 +453,8 @@ int backup_dir_drop(const struct backup_dir *dir, const struct uuid *segment)
 	return 0;
 }
 
-static int drop_segment(void *arg, const struct uuid *segment, uint64_t size)
+static int drop_segment(void *arg, const struct uuid *segment, uint64_t)
 {
-	(void)size;
 	return backup_dir_drop(arg, segment);
 }
 
@@ -480,13 +477,12 @@ struct missing {
 };
 
 /* Passes SEGMENT on if its file is missing. Without a list, only a .sum reveals that. */
-static int pass_missing(void *arg, const struct uuid *segment, uint64_t size)
+static int pass_missing(void *arg, const struct uuid *segment, uint64_t)
 {
 	const struct missing *missing = arg;
 	struct checksum_file sums;
 	char name[NAME_SIZE];
 
-	(void)size;
 	if (faccessat(missing->dir->segments, file_name(segment, "", name), F_OK, 0) == 0)
 		return 0;
 	if (errno != ENOENT)

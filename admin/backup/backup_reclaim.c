@@ -14,11 +14,10 @@ struct reclaim {
 	uint8_t *chunk;
 };
 
-static int drop_unused(void *arg, const struct uuid *segment, uint64_t size)
+static int drop_unused(void *arg, const struct uuid *segment, uint64_t)
 {
 	const struct reclaim *reclaim = arg;
 
-	(void)size;
 	if (!segments_find(&reclaim->next, segment))
 		(void)backup_dir_drop(reclaim->dir, segment);
 	return 0;

@@ -290,13 +290,12 @@ static int open_piece(void *self, const struct incoming_dir *dir, const char *na
 	return 0;
 }
 
-static int read_piece(void *self, const struct copy_file *file, void *data, size_t size,
+static int read_piece(void *, const struct copy_file *file, void *data, size_t size,
 		      uint64_t offset)
 {
 	struct stat st;
 	size_t got = 0;
 
-	(void)self;
 	const int r = fd_read_at((int)file->handle, data, size, offset, &got);
 	if (r < 0 || fstat((int)file->handle, &st) < 0)
 		return as_damage(r < 0 ? r : -errno);

@@ -351,11 +351,10 @@ int copy_tree(int from, int to, const char *name, const struct copy_tree_options
 	return r;
 }
 
-static int remove_path(void *arg, const struct dir_iter *entry)
+static int remove_path(void *arg, const struct dir_iter *)
 {
 	char *path = arg;
 
-	(void)entry;
 	if (unlink(path) == 0 || errno == ENOENT)
 		return 0;
 	if (errno != EISDIR)

@@ -115,13 +115,12 @@ static int read_verified(struct remote_reader *reader, const struct uuid *segmen
 
 /* The failed read has recorded a lost range, unless it began beyond the backup's checksums. */
 static int next_piece(struct remote_reader *reader, const struct uuid *segment, uint64_t offset,
-		      uint64_t *ret, struct reterr *err)
+		      uint64_t *ret, struct reterr *)
 {
 	const struct restore_from *from = ((struct reader *)reader)->backup->from;
 	const struct segment_range rest = {*segment, offset, UINT64_MAX};
 	struct segment_range lost;
 
-	(void)err;
 	*ret = segment_ranges_find(&from->lost, &rest, &lost) ? lost.to : UINT64_MAX;
 	return 0;
 }

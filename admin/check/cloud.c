@@ -57,9 +57,8 @@ static void on_gone(void *arg, const struct segment_range *range)
 		fsck->gone(fsck->gone_arg, range);
 }
 
-static bool on_progress(void *arg, uint64_t done, uint64_t total)
+static bool on_progress(void *, uint64_t done, uint64_t total)
 {
-	(void)arg;
 	progress_total(total);
 	progress_at(done);
 	return true;

@@ -242,9 +242,8 @@ static void on_unverified(void *arg, const struct uuid *segment, uint64_t from, 
 					       &(struct segment_range){*segment, from, to}));
 }
 
-static void on_progress(void *arg, uint64_t done, uint64_t total)
+static void on_progress(void *, uint64_t done, uint64_t total)
 {
-	(void)arg;
 	progress_total(total);
 	progress_at(done);
 }

@@ -54,10 +54,8 @@ void export_listing_done(struct export_listing *listing)
 }
 
 /* No mount creates the names that this refuses. They would lead out of the destination. */
-static bool add_inode(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+static bool add_inode(void *arg, const char *name, uint64_t inode, uint32_t, uint64_t)
 {
-	(void)mode;
-	(void)position;
 	if (!*name || strchr(name, '/') || strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
 		note_error(arg, -EBADMSG);
 	else

@@ -176,11 +176,8 @@ static int tar_enter(struct sink *sink, const struct export_entry *entry, struct
 	return r < 0 ? r : tar_commit(sink, entry, err);
 }
 
-static int tar_leave(struct sink *sink, const struct export_entry *entry, struct reterr *err)
+static int tar_leave(struct sink *, const struct export_entry *, struct reterr *)
 {
-	(void)sink;
-	(void)entry;
-	(void)err;
 	return 0;
 }
 

@@ -67,9 +67,8 @@ static void note_event(void *arg, const struct reterr *event)
 	source->lacks_changes |= event->code == -ENODATA && !source->may_follow;
 }
 
-static void log_loss(void *arg, const char *line)
+static void log_loss(void *, const char *line)
 {
-	(void)arg;
 	log_error("%s", line);
 }
 

@@ -308,12 +308,11 @@ static bool only_removes(const struct revert_changes *changes)
 	return WALK_ON;
 }
 
-static int take_step(void *arg, struct moment *older, struct moment *newer, struct inventory *step)
+static int take_step(void *arg, struct moment *older, struct moment *, struct inventory *step)
 {
 	struct choice *choice = arg;
 	struct revert *revert = choice->revert;
 
-	(void)newer;
 	if (older->time_ns >= choice->before_ns)
 		return WALK_ON;
 	if (choice->phase == EXTENDING) {
@@ -387,14 +386,11 @@ static int64_t newest_mtime(const struct revert *revert)
 }
 
 /* Stops at the saved version that `history` lists with the modification time AT_NS. */
-static int take_modified(void *arg, struct moment *older, struct moment *newer,
-			 struct inventory *step)
+static int take_modified(void *arg, struct moment *older, struct moment *, struct inventory *)
 {
 	struct choice *choice = arg;
 	const int64_t at_ns = (int64_t)choice->revert->options.at_ns;
 
-	(void)newer;
-	(void)step;
 	if (older->files.count == 0)
 		return WALK_ON;
 	const struct version_attr *file = &older->files.entries->attr;

@@ -76,12 +76,11 @@ static int read_record(struct records *records, uint64_t inode, struct records_i
 }
 
 static int get(struct records *records, const struct records_dir *dir, const char *names,
-	       const struct records_entry *entries, size_t count, records_fn *fn, void *arg)
+	       const struct records_entry *entries, size_t, records_fn *fn, void *arg)
 {
 	struct records_item item = {.name = names + entries->name_at};
 	struct tree_attr link = {.inode = entries->inode};
 
-	(void)count;
 	int r = link.inode ? 0 : tree_lookup(records->tree, dir->inode, item.name, &link);
 	if (r == 0)
 		r = S_ISDIR(link.mode) ? -EINVAL : read_record(records, link.inode, &item);
@@ -103,7 +102,7 @@ static bool is_unchanged(struct records *records, uint64_t inode, struct records
 	return true;
 }
 
-static int put(struct records *records, struct records_item *items, size_t count)
+static int put(struct records *records, struct records_item *items, size_t)
 {
 	const struct iovec iov = {(void *)(uintptr_t)items->payload.data, items->payload.size};
 	struct named_atom atom = {.uid = geteuid(), .gid = getegid(), .mtime_ns = clock_wall_ns()};
@@ -111,7 +110,6 @@ static int put(struct records *records, struct records_item *items, size_t count
 	uint64_t directory = 0;
 	struct tree_attr old;
 
-	(void)count;
 	int r = nested_descend(records->tree, &name, &directory);
 	if (r < 0)
 		return r;

@@ -520,12 +520,11 @@ struct listing {
 	struct reterr *err;
 };
 
-static int pass_measured(void *arg, const struct uuid *segment, uint64_t size)
+static int pass_measured(void *arg, const struct uuid *segment, uint64_t)
 {
 	const struct listing *listing = arg;
 	struct copy *copy;
 
-	(void)size;
 	const int r = find_copy(listing->reader, segment, &copy, listing->err);
 	return r < 0 ? r : listing->fn(listing->arg, segment, copy->length);
 }

@@ -31,10 +31,9 @@ struct restore {
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static int add_size(void *arg, const struct uuid *segment, uint64_t size)
+static int add_size(void *arg, const struct uuid *, uint64_t size)
 {
 	struct restore *restore = arg;
-	(void)segment;
 	restore->total += size;
 	return 0;
 }

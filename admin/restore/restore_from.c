@@ -166,20 +166,15 @@ static int view_read(struct remote_reader *reader, const struct uuid *segment, v
 	return r;
 }
 
-static int view_frame_before(struct remote_reader *reader, const struct uuid *segment,
-			     uint64_t offset, uint64_t *ret, struct reterr *err)
+static int view_frame_before(struct remote_reader *, const struct uuid *, uint64_t, uint64_t *ret,
+			     struct reterr *)
 {
-	(void)reader;
-	(void)segment;
-	(void)offset;
-	(void)err;
 	*ret = 0;
 	return 0;
 }
 
-static void view_stop(struct remote_reader *reader)
+static void view_stop(struct remote_reader *)
 {
-	(void)reader;
 }
 
 struct inheriting {

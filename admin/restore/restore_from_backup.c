@@ -112,13 +112,12 @@ static void backup_close(struct restore_from *from)
 /* ---- Checking the directory ------------------------------------------------------------------ */
 
 /* Returns -ESTALE if SEGMENT's file was modified more than an hour after the point file. */
-static int check_mtime(void *arg, const struct uuid *segment, uint64_t size)
+static int check_mtime(void *arg, const struct uuid *segment, uint64_t)
 {
 	const struct backup *backup = arg;
 	char uuid[UUID_TEXT_LENGTH + 1], name[POINT_FILE_NAME_SIZE];
 	struct stat point, file;
 
-	(void)size;
 	if (fstatat(backup->dir.segments, point_file_name(backup->dir.point.time_ns, name), &point,
 		    0) < 0 ||
 	    fstatat(backup->dir.segments, uuid_format(segment, uuid), &file, 0) < 0)
@@ -192,11 +191,10 @@ struct others {
 	uint64_t count;
 };
 
-static int count_other(void *arg, const struct uuid *segment, uint64_t size)
+static int count_other(void *arg, const struct uuid *segment, uint64_t)
 {
 	struct others *others = arg;
 
-	(void)size;
 	if (others->count++ == 0)
 		others->first = *segment;
 	return 0;
@@ -265,9 +263,8 @@ static int check_beside_space(struct backup *backup, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;
 }
 
-static int note_bytes(void *arg, const struct uuid *segment, uint64_t size)
+static int note_bytes(void *arg, const struct uuid *, uint64_t size)
 {
-	(void)segment;
 	*(bool *)arg |= size > 0;
 	return 0;
 }

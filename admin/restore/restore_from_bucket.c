@@ -85,12 +85,11 @@ static int bucket_older_root(struct restore_from *from, struct engine_root *ret,
 }
 
 static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
-		       struct reterr *err)
+		       struct reterr *)
 {
 	const struct restore_point *point = &bucket_of(from)->point;
 	int r = 0;
 
-	(void)err;
 	for (size_t i = 0; r == 0 && i < point->segment_count; i++)
 		r = fn(arg, &point->segments[i].uuid, point->segments[i].length);
 	return r;
@@ -152,12 +151,11 @@ static int bucket_read(struct restore_from *from, const struct segment_range *ra
 }
 
 static int bucket_coverage(struct restore_from *from, const struct uuid *uuid,
-			   struct restore_coverage *ret, struct reterr *err)
+			   struct restore_coverage *ret, struct reterr *)
 {
 	struct bucket *bucket = bucket_of(from);
 	const struct restore_segment *segment = restore_point_segment(&bucket->point, uuid);
 
-	(void)err;
 	ret->recorded = segment->summed ? segment->length_manifest : 0;
 	ret->verified = bucket->point.has_metadata ? segment->length : ret->recorded;
 	return 0;

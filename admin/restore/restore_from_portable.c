@@ -140,9 +140,8 @@ static void suggest_earlier_point(struct portable *p)
 	p->suggested = true;
 }
 
-static int portable_root(struct restore_from *from, struct engine_root *ret, struct reterr *err)
+static int portable_root(struct restore_from *from, struct engine_root *ret, struct reterr *)
 {
-	(void)err;
 	*ret = portable_of(from)->point.root;
 	return ret->seq > 0 ? 0 : -ENOENT;
 }
@@ -223,12 +222,11 @@ static int add_further_atoms(struct portable *p)
 }
 
 static int portable_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
-			 struct reterr *err)
+			 struct reterr *)
 {
 	const struct point_file *point = &portable_of(from)->point;
 	int r = 0;
 
-	(void)err;
 	for (size_t i = 0; r == 0 && i < point->count; i++)
 		r = fn(arg, &point->segments[i].uuid, point->segments[i].length);
 	return r;

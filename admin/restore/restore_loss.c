@@ -40,16 +40,14 @@ static int log_lost(void *arg, const struct tree_owner *owner)
 	return 0;
 }
 
-static int log_lost_earlier(void *arg, const struct tree_owner *owner)
+static int log_lost_earlier(void *, const struct tree_owner *owner)
 {
-	(void)arg;
 	log_warning("already lost in the original: %s", owner->text);
 	return 0;
 }
 
-static void log_change(void *arg, const char *line)
+static void log_change(void *, const char *line)
 {
-	(void)arg;
 	log_warning("%s", line);
 }
 
@@ -75,9 +73,8 @@ static void name_absent(const struct restore_from *from, struct engine *e)
 	(void)tree_close(tree, nullptr); /* it was only read */
 }
 
-static int log_unverified(void *arg, const struct tree_owner *owner)
+static int log_unverified(void *, const struct tree_owner *owner)
 {
-	(void)arg;
 	log_warning("unverified: %s", owner->text);
 	return 0;
 }

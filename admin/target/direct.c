@@ -276,13 +276,11 @@ static int direct_cat(struct target *target, const struct engine_pointer *pointe
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static int direct_segments(struct target *target, target_segment_fn *fn, void *arg,
-			   struct reterr *err)
+static int direct_segments(struct target *target, target_segment_fn *fn, void *arg, struct reterr *)
 {
 	struct engine *e = direct_of(target)->engine;
 	struct engine_segment *segment = engine_segment_next(e, 0);
 
-	(void)err;
 	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment))) {
 		struct engine_segment_info info;
 		engine_segment_info(e, segment, &info);
@@ -565,11 +563,10 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
 
-static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *err)
+static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *)
 {
 	struct engine_stats stats;
 
-	(void)err;
 	engine_stats(direct_of(target)->engine, &stats);
 	*ret = stats.store;
 	return 0;
@@ -630,9 +627,8 @@ static const struct target_ops direct_ops = {
 	.encrypts = direct_encrypts,
 };
 
-static int borrowed_close(struct target *target, struct reterr *err)
+static int borrowed_close(struct target *target, struct reterr *)
 {
-	(void)err;
 	free_direct(direct_of(target));
 	return 0;
 }

@@ -35,12 +35,11 @@ static int prune(const struct call_site *site, uint64_t keep_from, struct reterr
 	return r;
 }
 
-static int configured(const struct call_site *site, int r, enum layout before, struct reterr *err)
+static int configured(const struct call_site *site, int r, enum layout, struct reterr *err)
 {
 	struct reterr why = {};
 	struct tree *tree = nullptr;
 
-	(void)before;
 	if (r >= 0)
 		r = get_tree(site, &tree, err);
 	if (r >= 0)

@@ -37,9 +37,8 @@ static void free_mounted(struct mounted *mounted)
 	free(mounted);
 }
 
-static int mounted_close(struct target *target, struct reterr *err)
+static int mounted_close(struct target *target, struct reterr *)
 {
-	(void)err;
 	free_mounted(target_mount_of(target));
 	return 0;
 }
@@ -180,13 +179,12 @@ static int mounted_lost(struct target *target, struct buf *ret)
 }
 
 /* For a remote segment, the daemon takes this hash from the manifest. */
-static bool mounted_sum_known(struct target *target, const struct uuid *segment, uint64_t length,
+static bool mounted_sum_known(struct target *target, const struct uuid *segment, uint64_t,
 			      struct hash *ret)
 {
 	struct mounted *mounted = target_mount_of(target);
 	char path[PATH_MAX], uuid[UUID_TEXT_LENGTH + 1], text[HASH_TEXT_LENGTH + 1];
 
-	(void)length;
 	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->views_path,
 			 uuid_format(segment, uuid));
 	if (n < 0 || (size_t)n >= sizeof(path))

@@ -42,13 +42,8 @@ static int source_read(struct segment_source *base, const struct uuid *uuid, voi
 }
 
 /* A mount does not report which bytes are local. */
-static bool source_here(struct segment_source *base, const struct uuid *uuid, uint64_t from,
-			uint64_t to)
+static bool source_here(struct segment_source *, const struct uuid *, uint64_t, uint64_t)
 {
-	(void)base;
-	(void)uuid;
-	(void)from;
-	(void)to;
 	return false;
 }
 

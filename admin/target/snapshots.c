@@ -147,11 +147,10 @@ struct lost_names {
 	uint64_t count;
 };
 
-static int count_lost(void *arg, const struct scanned_name *name, const struct engine_pointer *atom)
+static int count_lost(void *arg, const struct scanned_name *, const struct engine_pointer *atom)
 {
 	struct lost_names *lost = arg;
 
-	(void)name;
 	lost->count += !engine_segment_find(lost->engine, &atom->segment);
 	return 0;
 }

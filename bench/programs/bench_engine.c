@@ -35,13 +35,12 @@ struct committer {
 	uint8_t data[RAW_WRITE_SIZE];
 };
 
-static int commit_bytes(void *arg, unsigned thread)
+static int commit_bytes(void *arg, unsigned)
 {
 	struct committer *c = arg;
 	struct iovec iov = {.iov_base = c->data, .iov_len = sizeof(c->data)};
 	uint64_t offset;
 
-	(void)thread;
 	int r = engine_segment_append(c->store.engine, c->segment, &iov, 1, &offset);
 	if (r < 0)
 		return r;
@@ -49,13 +48,12 @@ static int commit_bytes(void *arg, unsigned thread)
 	return engine_commit(c->store.engine, &until, 1, nullptr);
 }
 
-static int commit_atom(void *arg, unsigned thread)
+static int commit_atom(void *arg, unsigned)
 {
 	struct committer *c = arg;
 	struct iovec iov = {.iov_base = c->data, .iov_len = sizeof(c->data)};
 	struct engine_pointer at;
 
-	(void)thread;
 	int r = engine_append(c->store.engine, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &at);
 	if (r < 0)
 		return r;
@@ -125,13 +123,12 @@ struct small {
 	uint8_t data[ATOM_SIZE];
 };
 
-static int append_small(void *arg, unsigned thread)
+static int append_small(void *arg, unsigned)
 {
 	struct small *s = arg;
 	struct iovec iov = {.iov_base = s->data, .iov_len = sizeof(s->data)};
 	struct engine_pointer at;
 
-	(void)thread;
 	return engine_append(s->store.engine, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &at);
 }
 
@@ -153,12 +150,11 @@ struct loop {
 	uint8_t buffer[1 << 20];
 };
 
-static int append_loop(void *arg, unsigned thread)
+static int append_loop(void *arg, unsigned)
 {
 	struct loop *loop = arg;
 	uint64_t size = sizeof(loop->atom);
 
-	(void)thread;
 	if (sizeof(loop->buffer) - loop->used < ENGINE_FRAME_HEADER_SIZE + sizeof(loop->atom)) {
 		int r = raw_write_all(loop->fd, loop->buffer, loop->used);
 		if (r < 0)

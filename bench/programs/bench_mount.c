@@ -135,15 +135,13 @@ static int run_commits(const struct options *options)
 
 /* ---- ProtoDB's publication ------------------------------------------------------------------ */
 
-static int publish(void *arg, unsigned thread)
+static int publish(void *arg, unsigned)
 {
-	(void)thread;
 	return client_publish(arg);
 }
 
-static int write_publish(void *arg, unsigned thread)
+static int write_publish(void *arg, unsigned)
 {
-	(void)thread;
 	int r = client_append(arg);
 	return r < 0 ? r : client_publish(arg);
 }
@@ -216,11 +214,10 @@ static const char *next_path(struct hot *hot)
 	return hot->paths[hot->next];
 }
 
-static int hot_cat(void *arg, unsigned thread)
+static int hot_cat(void *arg, unsigned)
 {
 	struct hot *hot = arg;
 
-	(void)thread;
 	int fd = open(next_path(hot), O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return -errno;
@@ -230,20 +227,18 @@ static int hot_cat(void *arg, unsigned thread)
 	return r;
 }
 
-static int hot_read(void *arg, unsigned thread)
+static int hot_read(void *arg, unsigned)
 {
 	struct hot *hot = arg;
 
-	(void)thread;
 	ssize_t n = pread(hot->fd, hot->data, sizeof(hot->data), 0);
 	return n < 0 ? -errno : n == 0 ? -ENODATA : 0;
 }
 
-static int hot_stat(void *arg, unsigned thread)
+static int hot_stat(void *arg, unsigned)
 {
 	struct stat st;
 
-	(void)thread;
 	return stat(next_path(arg), &st) < 0 ? -errno : 0;
 }
 

@@ -68,7 +68,7 @@ static void path_close(struct path *path)
 	*path = (struct path){.file = nullptr};
 }
 
-static int path_commit(void *arg, unsigned thread)
+static int path_commit(void *arg, unsigned)
 {
 	struct path *path = arg;
 	struct iovec iov = {.iov_base = path->block, .iov_len = DISK_BLOCK_SIZE};
@@ -83,7 +83,6 @@ static int path_commit(void *arg, unsigned thread)
 		.write_count = 3,
 	};
 
-	(void)thread;
 	return disk_commit(path->disk, &job, 1);
 }
 

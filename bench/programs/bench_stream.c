@@ -53,11 +53,10 @@ static void stream_close(struct stream *s)
 	*s = (struct stream){.fd = -1};
 }
 
-static int write_call(void *arg, unsigned thread)
+static int write_call(void *arg, unsigned)
 {
 	struct stream *s = arg;
 
-	(void)thread;
 	return raw_write_all(s->fd, s->data, CALL_SIZE);
 }
 
@@ -68,11 +67,10 @@ static int sync_call(void *arg)
 	return fsync(s->fd) < 0 ? -errno : 0;
 }
 
-static int read_call(void *arg, unsigned thread)
+static int read_call(void *arg, unsigned)
 {
 	struct stream *s = arg;
 
-	(void)thread;
 	for (size_t done = 0; done < CALL_SIZE;) {
 		ssize_t n = pread(s->fd, (uint8_t *)s->data + done, CALL_SIZE - done,
 				  (off_t)(s->at + done));

@@ -165,56 +165,45 @@ static long answer_due(void)
 
 /* ---- FUSE ------------------------------------------------------------------------------------ */
 
-static void on_init(void *arg, struct fuse_conn_info *conn)
+static void on_init(void *, struct fuse_conn_info *conn)
 {
-	(void)arg;
 	conn->want = FUSE_CAP_ASYNC_DIO | FUSE_CAP_ASYNC_READ;
 	conn->max_write = REQUEST_SIZE_MAX;
 	conn->max_background = conn->congestion_threshold = PENDING_MAX;
 }
 
-static void on_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
+static void on_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *)
 {
 	const struct stat attr = {
 		.st_ino = id, .st_mode = S_IFREG | 0600, .st_nlink = 1, .st_size = DISK_SIZE};
 
-	(void)info;
 	(void)fuse_reply_attr(req, &attr, 86400);
 }
 
-static void on_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
+static void on_open(fuse_req_t req, fuse_ino_t, struct fuse_file_info *info)
 {
-	(void)id;
 	info->direct_io = 1;
 	(void)fuse_reply_open(req, info);
 }
 
-static void on_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
-		    struct fuse_file_info *info)
+static void on_read(fuse_req_t req, fuse_ino_t, size_t size, off_t offset, struct fuse_file_info *)
 {
-	(void)id;
-	(void)info;
 	delay((struct request){req, now_ns(), (uint64_t)offset, size, true});
 }
 
-static void on_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size, off_t offset,
-		     struct fuse_file_info *info)
+static void on_write(fuse_req_t req, fuse_ino_t, const char *data, size_t size, off_t offset,
+		     struct fuse_file_info *)
 {
 	const struct request request = {req, now_ns(), (uint64_t)offset, size, false};
 
-	(void)id;
-	(void)info;
 	store((const uint8_t *)data, request.offset, size);
 	delay(request);
 }
 
 /* A loop device uses fallocate only to discard or zero a range. */
-static void on_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size,
-			 struct fuse_file_info *info)
+static void on_fallocate(fuse_req_t req, fuse_ino_t, int, off_t offset, off_t size,
+			 struct fuse_file_info *)
 {
-	(void)id;
-	(void)mode;
-	(void)info;
 	store(nullptr, (uint64_t)offset, (uint64_t)size);
 	(void)fuse_reply_err(req, 0);
 }

@@ -70,9 +70,8 @@ static void fill_stat(const struct nullfs *fs, fuse_ino_t ino, struct stat *ret)
 	};
 }
 
-static void null_init(void *userdata, struct fuse_conn_info *conn)
+static void null_init(void *, struct fuse_conn_info *conn)
 {
-	(void)userdata;
 	conn->max_write = REQUEST_SIZE_MAX;
 	conn->max_background = BACKGROUND_MAX;
 	conn->congestion_threshold = CONGESTION;
@@ -110,12 +109,11 @@ static void null_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	(void)fuse_reply_entry(req, &entry);
 }
 
-static void null_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+static void null_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *)
 {
 	const struct nullfs *fs = nullfs_of(req);
 	struct stat st;
 
-	(void)fi;
 	if (!exists(fs, ino)) {
 		(void)fuse_reply_err(req, ENOENT);
 		return;
@@ -124,26 +122,23 @@ static void null_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *
 	(void)fuse_reply_attr(req, &st, fs->timeout);
 }
 
-static void null_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+static void null_open(fuse_req_t req, fuse_ino_t, struct fuse_file_info *fi)
 {
 	const struct nullfs *fs = nullfs_of(req);
 	bool writes = (fi->flags & O_ACCMODE) != O_RDONLY;
 
-	(void)ino;
 	fi->direct_io = fs->direct;
 	fi->keep_cache = !fs->direct;
 	fi->noflush = !writes;
 	(void)fuse_reply_open(req, fi);
 }
 
-static void null_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
-		      struct fuse_file_info *fi)
+static void null_read(fuse_req_t req, fuse_ino_t, size_t size, off_t offset,
+		      struct fuse_file_info *)
 {
 	uint64_t length = nullfs_of(req)->size;
 	uint64_t left = (uint64_t)offset < length ? length - (uint64_t)offset : 0;
 
-	(void)ino;
-	(void)fi;
 	if (size > left)
 		size = (size_t)left;
 	if (size > sizeof(zeros))
@@ -151,33 +146,25 @@ static void null_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	(void)fuse_reply_buf(req, zeros, size);
 }
 
-static void null_write(fuse_req_t req, fuse_ino_t ino, const char *data, size_t size, off_t offset,
-		       struct fuse_file_info *fi)
+static void null_write(fuse_req_t req, fuse_ino_t, const char *, size_t size, off_t,
+		       struct fuse_file_info *)
 {
-	(void)ino;
-	(void)data;
-	(void)offset;
-	(void)fi;
 	(void)fuse_reply_write(req, size);
 }
 
-static void null_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+static void null_flush(fuse_req_t req, fuse_ino_t, struct fuse_file_info *)
 {
-	(void)ino;
-	(void)fi;
 	(void)fuse_reply_err(req, 0);
 }
 
-static void null_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
+static void null_fsync(fuse_req_t req, fuse_ino_t ino, int, struct fuse_file_info *fi)
 {
-	(void)datasync;
 	null_flush(req, ino, fi);
 }
 
-static void null_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+static void null_opendir(fuse_req_t req, fuse_ino_t, struct fuse_file_info *fi)
 {
 	/* Without cache_readdir: the first listing of 10 million names takes twice as long with it. */
-	(void)ino;
 	(void)fuse_reply_open(req, fi);
 }
 
@@ -235,16 +222,14 @@ static void list(fuse_req_t req, fuse_ino_t dir, size_t size, off_t from, bool p
 }
 
 static void null_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
-			 struct fuse_file_info *fi)
+			 struct fuse_file_info *)
 {
-	(void)fi;
 	list(req, ino, size, offset, false);
 }
 
 static void null_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
-			     struct fuse_file_info *fi)
+			     struct fuse_file_info *)
 {
-	(void)fi;
 	list(req, ino, size, offset, true);
 }
 

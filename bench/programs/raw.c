@@ -150,10 +150,8 @@ int raw_evict(int fd)
 	return -posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-static int evict_path(const char *path, const struct stat *st, int type, struct FTW *walk)
+static int evict_path(const char *path, const struct stat *, int type, struct FTW *)
 {
-	(void)st;
-	(void)walk;
 	if (type != FTW_F)
 		return 0;
 	int fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -75,11 +75,8 @@ int store_fill(struct store *store, uint64_t count, uint64_t size)
 	return r;
 }
 
-static int remove_path(const char *path, const struct stat *st, int type, struct FTW *walk)
+static int remove_path(const char *path, const struct stat *, int, struct FTW *)
 {
-	(void)st;
-	(void)type;
-	(void)walk;
 	return remove(path) < 0 ? -errno : 0;
 }
 

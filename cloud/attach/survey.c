@@ -14,12 +14,10 @@ static void set_unreadable(struct attach_bucket *bucket, int r)
 	bucket->detail.code = r;
 }
 
-static int note_object(void *arg, const char *key, uint64_t size)
+static int note_object(void *arg, const char *, uint64_t)
 {
 	struct attach_bucket *bucket = arg;
 
-	(void)key;
-	(void)size;
 	bucket->content = ATTACH_REMAINS;
 	return -EEXIST; /* one is enough */
 }

@@ -161,9 +161,8 @@ static int ask(struct block_store *base, struct block_call *call, struct reterr 
 					     : block_wrapper_pass(wrapper, call, err);
 }
 
-static int ask_foreign(struct block_store *store, const struct block_call *call, struct reterr *err)
+static int ask_foreign(struct block_store *store, const struct block_call *, struct reterr *err)
 {
-	(void)call;
 	return block_store_has_foreign(store, err);
 }
 

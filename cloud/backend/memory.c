@@ -299,9 +299,8 @@ static int memory_delete(struct block_store *base, const char *key, struct reter
 	return 0;
 }
 
-static void memory_status(struct block_store *base, struct block_store_status *ret)
+static void memory_status(struct block_store *, struct block_store_status *ret)
 {
-	(void)base;
 	*ret = (struct block_store_status){.place = "memory", .conditional = true};
 }
 

@@ -61,10 +61,8 @@ static int survey_newest(struct destroy *destroy, struct block_store *remote, st
 	return 0;
 }
 
-static int note_key(void *arg, const char *key, uint64_t size)
+static int note_key(void *arg, const char *, uint64_t)
 {
-	(void)key;
-	(void)size;
 	*(bool *)arg = true;
 	return 0;
 }

@@ -37,10 +37,8 @@ static int visit_owner(struct block_store *stored, block_store_list_fn *fn, void
 		       : 0;
 }
 
-static int note_found(void *arg, const char *key, uint64_t size)
+static int note_found(void *arg, const char *, uint64_t)
 {
-	(void)key;
-	(void)size;
 	*(bool *)arg = true;
 	return 0;
 }
@@ -68,11 +66,10 @@ struct counting {
 	struct destroy_census census;
 };
 
-static int count_object(void *arg, const char *key, uint64_t size)
+static int count_object(void *arg, const char *, uint64_t size)
 {
 	struct counting *counting = arg;
 
-	(void)key;
 	counting->census.objects++;
 	counting->census.bytes += size;
 	counting->destroy->progress(1);
@@ -150,11 +147,10 @@ static int delete_batch(struct sweep *sweep)
 	return 0;
 }
 
-static int add_object(void *arg, const char *key, uint64_t size)
+static int add_object(void *arg, const char *key, uint64_t)
 {
 	struct sweep *sweep = arg;
 
-	(void)size;
 	if (strcmp(key, sweep->tombstone) == 0)
 		return 0;
 	(void)snprintf(sweep->texts[sweep->count], sizeof(sweep->texts[0]), "%s", key);

@@ -556,9 +556,8 @@ static int codec_around(struct block_wrapper *wrapper, struct block_call *call, 
 	return r;
 }
 
-static void codec_status(struct block_wrapper *wrapper, struct block_store_status *status)
+static void codec_status(struct block_wrapper *, struct block_store_status *status)
 {
-	(void)wrapper;
 	status->encoded = true;
 	status->lacks_checksums = false;
 }

@@ -103,9 +103,8 @@ int key_audit_read(struct block_store *remote, const struct key_id *id,
 	return 0;
 }
 
-static int stop_at_first(void *arg, const struct block_object *manifest)
+static int stop_at_first(void *arg, const struct block_object *)
 {
-	(void)manifest;
 	*(bool *)arg = true;
 	return -ERANGE;
 }

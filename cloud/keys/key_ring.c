@@ -19,12 +19,11 @@ static char *name_of(uint64_t number, char text[static BLOCK_KEY_MAX + 1])
 	return block_key_format(&key, text);
 }
 
-static int take_number(void *arg, const char *name, uint64_t size)
+static int take_number(void *arg, const char *name, uint64_t)
 {
 	struct numbers *listed = arg;
 	struct block_key key;
 
-	(void)size;
 	if (block_key_parse(name, &key) < 0 || key.kind != BLOCK_KEY_WRAPPED)
 		return 0;
 	if (key.position < BLOCK_KEY_POSITION_MAX)

@@ -114,12 +114,11 @@ struct leftovers {
 };
 
 /* A listing may lag behind the deletions, so only a HEAD proves that an object remains. */
-static int delete_listed(void *arg, const char *key, uint64_t size)
+static int delete_listed(void *arg, const char *key, uint64_t)
 {
 	const struct leftovers *leftovers = arg;
 	struct block_head head;
 
-	(void)size;
 	int r = block_store_delete(leftovers->store, key, leftovers->err);
 	if (r == 0)
 		r = block_store_head(leftovers->store, key, &head, leftovers->err);

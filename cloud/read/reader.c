@@ -220,11 +220,10 @@ static void note_chunks(struct piece_search *search, uint64_t from, uint64_t to)
 		search->next = from;
 }
 
-static int note_delta(void *arg, const char *text, uint64_t size)
+static int note_delta(void *arg, const char *text, uint64_t)
 {
 	struct block_key key;
 
-	(void)size;
 	if (block_key_parse(text, &key) == 0 && key.kind == BLOCK_KEY_DELTA)
 		note_chunks(arg, key.from, key.to);
 	return 0;

@@ -62,9 +62,8 @@ static void begin_reply(void *arg)
 	buf_clear(arg);
 }
 
-static int take_reply(void *arg, const struct s3_headers *headers, const void *data, size_t size)
+static int take_reply(void *arg, const struct s3_headers *, const void *data, size_t size)
 {
-	(void)headers;
 	return buf_append(arg, data, size);
 }
 

@@ -26,9 +26,8 @@ static void begin_config(void *arg)
 	buf_clear(arg);
 }
 
-static int take_config(void *arg, const struct s3_headers *headers, const void *data, size_t size)
+static int take_config(void *arg, const struct s3_headers *, const void *data, size_t size)
 {
-	(void)headers;
 	return buf_append(arg, data, size);
 }
 
@@ -67,9 +66,8 @@ static int get_config(struct s3_store *store, const struct config *config, void 
 	return r < 0 ? s3_request_refuse(&request, r, "cannot parse the reply", err) : 0;
 }
 
-static void versioning_element(void *arg, const char *parent, const char *name, const char *text)
+static void versioning_element(void *arg, const char *, const char *name, const char *text)
 {
-	(void)parent;
 	if (is(name, "Status"))
 		*(bool *)arg = is(text, "Enabled");
 }

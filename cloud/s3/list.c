@@ -146,10 +146,9 @@ static int on_entry(void *arg, const char *name, uint64_t size, const char *stor
 	return insert(listing, key, size, storage_class);
 }
 
-static int take_page(void *arg, const struct s3_headers *headers, const void *data, size_t size)
+static int take_page(void *arg, const struct s3_headers *, const void *data, size_t size)
 {
 	struct listing *listing = arg;
-	(void)headers;
 	return s3_xml_list_feed(listing->xml, data, size);
 }
 

@@ -17,10 +17,9 @@ enum { BUCKET_TRUSTED_MS = 60000 };
 
 /* ---- Denied or missing ---- */
 
-static int compare_first(void *arg, const char *key, uint64_t size)
+static int compare_first(void *arg, const char *key, uint64_t)
 {
 	const struct s3_request *request = arg;
-	(void)size;
 	return strcmp(key, request->call.what) == 0 ? -EEXIST : -ENOENT;
 }
 
@@ -307,9 +306,8 @@ static int request_head(struct s3_request *request, struct s3_store *store, stru
 	return cause;
 }
 
-static int take_hash(void *arg, const struct s3_headers *headers, const void *data, size_t size)
+static int take_hash(void *arg, const struct s3_headers *, const void *data, size_t size)
 {
-	(void)headers;
 	hash_stream_update(arg, data, size);
 	return 0;
 }

@@ -65,10 +65,9 @@ static void fail(struct reader *reader, int error)
 	(void)XML_StopParser(reader->parser, XML_FALSE);
 }
 
-static void on_start(void *arg, const XML_Char *name, const XML_Char **attributes)
+static void on_start(void *arg, const XML_Char *name, const XML_Char **)
 {
 	struct reader *reader = arg;
-	(void)attributes;
 	if (reader->depth >= DEPTH_MAX) {
 		fail(reader, -EBADMSG);
 		return;
@@ -94,10 +93,9 @@ static void on_text(void *arg, const XML_Char *text, int length)
 	reader->text_size += taken;
 }
 
-static void on_end(void *arg, const XML_Char *name)
+static void on_end(void *arg, const XML_Char *)
 {
 	struct reader *reader = arg;
-	(void)name;
 	invariant(reader->depth > 0);
 	if (reader->error)
 		return;
@@ -109,13 +107,8 @@ static void on_end(void *arg, const XML_Char *name)
 		fail(reader, r);
 }
 
-static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_id,
-		       const XML_Char *public_id, int has_internal_subset)
+static void on_doctype(void *arg, const XML_Char *, const XML_Char *, const XML_Char *, int)
 {
-	(void)name;
-	(void)system_id;
-	(void)public_id;
-	(void)has_internal_subset;
 	fail(arg, -EBADMSG);
 }
 

@@ -129,10 +129,8 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 	return r;
 }
 
-static bool never_safe(struct uploader *u, const void *what)
+static bool never_safe(struct uploader *, const void *)
 {
-	(void)u;
-	(void)what;
 	return false;
 }
 

@@ -284,12 +284,11 @@ static int scan_all(struct core *core)
 	return r;
 }
 
-static int scan_changed(void *arg, uint32_t number, const struct uuid *uuid)
+static int scan_changed(void *arg, uint32_t, const struct uuid *uuid)
 {
 	struct core *core = arg;
 	struct source_segment info;
 
-	(void)number;
 	if (core->source->ops->find(core->source, uuid, &info))
 		return scan_segment(core, &info);
 	struct segment *segment = core_segment(core, uuid);

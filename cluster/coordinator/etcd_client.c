@@ -190,11 +190,8 @@ void etcd_client_close(struct etcd_client *client)
 }
 
 /* The body tells success from failure: a stream reports its errors with status 200. */
-static void ignore_line(void *arg, const char *line, size_t size)
+static void ignore_line(void *, const char *, size_t)
 {
-	(void)arg;
-	(void)line;
-	(void)size;
 }
 
 static int take_body(void *arg, const void *data, size_t size)

@@ -9,12 +9,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
-int certificate_no_password(char *buffer, int size, int writing, void *arg)
+int certificate_no_password(char *, int, int, void *)
 {
-	(void)buffer;
-	(void)size;
-	(void)writing;
-	(void)arg;
 	return -1;
 }
 

@@ -25,11 +25,8 @@ static int socket_read(BIO *bio, char *data, int size)
 	return (int)n;
 }
 
-static long socket_control(BIO *bio, int command, long number, void *pointer)
+static long socket_control(BIO *, int command, long, void *)
 {
-	(void)bio;
-	(void)number;
-	(void)pointer;
 	return command == BIO_CTRL_FLUSH;
 }
 

@@ -38,9 +38,8 @@ static void take_arguments(struct argp_state *state)
 		argp_error(state, "'%s' is not a segment UUID", action.arguments[0]);
 }
 
-static error_t parse_ls(int key, char *arg, struct argp_state *state)
+static error_t parse_ls(int key, char *, struct argp_state *state)
 {
-	(void)arg;
 	if (key == ARGP_KEY_NO_ARGS)
 		argp_error(state, "an argument is missing: WHERE");
 	if (key != ARGP_KEY_ARGS)

@@ -60,12 +60,11 @@ static void print_object(struct listing *listing, const char *key, const struct 
 }
 
 /* An object may vanish after the listing: a delta is deleted when its block is complete. */
-static int on_object(void *arg, const char *key, uint64_t size)
+static int on_object(void *arg, const char *key, uint64_t)
 {
 	struct listing *listing = arg;
 	struct block_head head = {};
 
-	(void)size;
 	int r = block_store_head(listing->remote, key, &head, &listing->err);
 	if (r == 0)
 		print_object(listing, key, &head);

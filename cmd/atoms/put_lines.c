@@ -88,12 +88,10 @@ static int on_number(void *arg, const char *text, size_t size)
 	return !search->found;
 }
 
-static int on_string(void *arg, const unsigned char *text, size_t size)
+static int on_string(void *arg, const unsigned char *, size_t)
 {
 	struct search *search = arg;
 
-	(void)text;
-	(void)size;
 	search->found = search->matches;
 	if (search->found)
 		search->error = json_string_decode(search->parser, search->line, search->value);

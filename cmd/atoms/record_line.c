@@ -176,16 +176,13 @@ static int on_value_end(void *arg)
 	return 1;
 }
 
-static int on_boolean(void *arg, int value)
+static int on_boolean(void *arg, int)
 {
-	(void)value;
 	return on_value_end(arg);
 }
 
-static int on_number(void *arg, const char *text, size_t size)
+static int on_number(void *arg, const char *, size_t)
 {
-	(void)text;
-	(void)size;
 	return on_value_end(arg);
 }
 

@@ -69,9 +69,8 @@ static void check_output(struct argp_state *state, struct request *request)
 		argp_error(state, "standard output is a terminal: redirect it, or use --tar FILE");
 }
 
-static error_t parse_export(int key, char *arg, struct argp_state *state)
+static error_t parse_export(int key, char *, struct argp_state *state)
 {
-	(void)arg;
 	if (key == ARGP_KEY_NO_ARGS)
 		argp_error(state, "a store, a bucket's URL or a backup is missing");
 	if (key != ARGP_KEY_ARGS)

@@ -193,9 +193,8 @@ static void print_failure(const struct revert *revert, const struct revert_args 
 
 /* ---- The command ----------------------------------------------------------------------------- */
 
-static void warn_of_root(void *arg, char change, const char *path)
+static void warn_of_root(void *, char change, const char *path)
 {
-	(void)arg;
 	if (change == 'M' && strcmp(path, TREE_ROOT_PATH) == 0)
 		log_warning(
 			"the root has changed since the snapshot, and stays as it is; `protofs root set` publishes the old one");

@@ -217,9 +217,8 @@ static const struct command *const actions[] = {
 };
 
 /* Reached only for --help and usage errors. */
-static error_t parse_cluster(int key, char *arg, struct argp_state *state)
+static error_t parse_cluster(int key, char *, struct argp_state *state)
 {
-	(void)arg;
 	if (key != ARGP_KEY_ARGS && key != ARGP_KEY_NO_ARGS)
 		return ARGP_ERR_UNKNOWN;
 	(void)args_action(state, &command_cluster);

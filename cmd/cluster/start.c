@@ -121,9 +121,8 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 
 /* ---- Waiting ---------------------------------------------------------------------------------- */
 
-static void exit_at_once(int number)
+static void exit_at_once(int)
 {
-	(void)number;
 	_exit(EXIT_CODE_DONE);
 }
 

@@ -23,11 +23,10 @@ struct parse {
 	void *input; /* of the command */
 };
 
-static error_t parse_common(int key, char *arg, struct argp_state *state)
+static error_t parse_common(int key, char *, struct argp_state *state)
 {
 	const struct parse *parse = state->input;
 
-	(void)arg;
 	switch (key) {
 	case ARGP_KEY_INIT:
 		state->child_inputs[0] = state->input;

@@ -112,9 +112,8 @@ void settings_warn_of_expiry(const struct settings *settings)
 		log_warning("%s", warning.text);
 }
 
-static int is_public(void *url, struct reterr *err)
+static int is_public(void *url, struct reterr *)
 {
-	(void)err;
 	return block_store_dir_is_public(backend_url_directory(url));
 }
 

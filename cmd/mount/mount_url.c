@@ -108,9 +108,8 @@ static int finish_owner(const struct mount *mount, struct destination *to, int r
 	return 0;
 }
 
-static int claim_bucket(void *arg, const char *path, struct reterr *err)
+static int claim_bucket(void *, const char *path, struct reterr *err)
 {
-	(void)arg;
 	return acquire_new_bucket(path, err);
 }
 

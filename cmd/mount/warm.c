@@ -4,11 +4,10 @@
 #include "cmd/common/args.h"
 #include "cmd/subcommand.h"
 
-static error_t parse_warm(int key, char *arg, struct argp_state *state)
+static error_t parse_warm(int key, char *, struct argp_state *state)
 {
 	char ***paths = state->input;
 
-	(void)arg;
 	if (key == ARGP_KEY_NO_ARGS)
 		argp_error(state, "an argument is missing: a file or directory in a mount");
 	if (key != ARGP_KEY_ARGS)

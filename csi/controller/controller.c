@@ -223,7 +223,7 @@ static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 	return grpc_reply(call, &response.base);
 }
 
-static int get_capabilities(void *arg, struct grpc_call *call, const void *request)
+static int get_capabilities(void *, struct grpc_call *call, const void *)
 {
 	static const int rpcs[] = {
 		CSI__CONTROLLER__RPC__CREATE_DELETE_VOLUME,
@@ -233,8 +233,6 @@ static int get_capabilities(void *arg, struct grpc_call *call, const void *reque
 		0,
 	};
 
-	(void)arg;
-	(void)request;
 	return fields_reply_rpcs(call, rpcs);
 }
 

@@ -70,13 +70,12 @@ static int refuse(nghttp2_session *session, struct stream *stream, enum grpc_sta
 }
 
 static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *data, size_t size,
-			     uint32_t *flags, nghttp2_data_source *source, void *arg)
+			     uint32_t *flags, nghttp2_data_source *source, void *)
 {
 	struct stream *stream = source->ptr;
 	const struct buf *response = &stream->call->response;
 	const nghttp2_nv trailer = header("grpc-status", "0");
 
-	(void)arg;
 	size = buf_read(response, data, size, stream->sent);
 	stream->sent += size;
 	if (stream->sent == response->size) {
@@ -178,16 +177,13 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
 }
 
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-		     size_t name_size, const uint8_t *value, size_t value_size, uint8_t flags,
-		     void *arg)
+		     size_t name_size, const uint8_t *value, size_t value_size, uint8_t, void *)
 {
 	struct stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
 	const struct slice key = {.data = name, .size = name_size};
 	const char *text = (const char *)value; /* nghttp2 adds a NUL */
 	uint64_t timeout_ms = 0;
 
-	(void)flags;
-	(void)arg;
 	if (!stream || stream->state != STREAM_HEADERS || strlen(text) != value_size)
 		return 0;
 	if (slice_is_text(key, ":path")) {
@@ -203,13 +199,11 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
 	return 0;
 }
 
-static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data,
-		   size_t size, void *arg)
+static int on_data(nghttp2_session *session, uint8_t, int32_t id, const uint8_t *data, size_t size,
+		   void *)
 {
 	struct stream *stream = nghttp2_session_get_stream_user_data(session, id);
 
-	(void)flags;
-	(void)arg;
 	if (stream && stream->state == STREAM_BODY &&
 	    buf_append(&stream->call->request, data, size) < 0)
 		return refuse(session, stream, GRPC_RESOURCE_EXHAUSTED, "the request is too large");
@@ -228,12 +222,10 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 	return r;
 }
 
-static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error, void *arg)
+static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t, void *)
 {
 	struct stream *stream = nghttp2_session_get_stream_user_data(session, id);
 
-	(void)error;
-	(void)arg;
 	if (stream) {
 		call_abandon(&stream->call);
 		stream->state = STREAM_FREE;
@@ -243,13 +235,10 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
 
 /* ---- The socket ---- */
 
-static ssize_t on_send(nghttp2_session *session, const uint8_t *data, size_t size, int flags,
-		       void *arg)
+static ssize_t on_send(nghttp2_session *, const uint8_t *data, size_t size, int, void *arg)
 {
 	const struct connection *connection = arg;
 
-	(void)session;
-	(void)flags;
 	ssize_t n = send(connection->fd, data, size, MSG_NOSIGNAL);
 	if (n < 0)
 		return errno == EAGAIN ? NGHTTP2_ERR_WOULDBLOCK : NGHTTP2_ERR_CALLBACK_FAILURE;

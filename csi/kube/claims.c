@@ -116,9 +116,8 @@ struct driver_search {
 	int result;
 };
 
-static bool is_scheduled(const void *arg, const char *node)
+static bool is_scheduled(const void *, const char *node)
 {
-	(void)arg;
 	return *node;
 }
 

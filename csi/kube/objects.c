@@ -185,11 +185,10 @@ int kube_node_find(const struct kube *kube, const char *name, kube_name_fn *acce
 }
 
 /* The kubelet reports a shutdown only by this text. */
-static bool match_shutdown(void *arg, yajl_val item)
+static bool match_shutdown(void *, yajl_val item)
 {
 	yajl_val conditions = json_get(json_get(item, "status"), "conditions");
 
-	(void)arg;
 	for (size_t i = 0; json_at(conditions, i); i++)
 		if (strstr(json_get_text(json_at(conditions, i), "message"),
 			   "node is shutting down"))

@@ -239,24 +239,21 @@ static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 }
 
 /* Without VOLUME_MOUNT_GROUP, the kubelet would change the mode of every file at each republish. */
-static int get_capabilities(void *arg, struct grpc_call *call, const void *message)
+static int get_capabilities(void *, struct grpc_call *call, const void *)
 {
 	static const int rpcs[] = {
 		CSI__NODE__RPC__GET_VOLUME_STATS,   CSI__NODE__RPC__EXPAND_VOLUME,
 		CSI__NODE__RPC__VOLUME_CONDITION,   CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER,
 		CSI__NODE__RPC__VOLUME_MOUNT_GROUP, 0};
 
-	(void)arg;
-	(void)message;
 	return fields_reply_rpcs(call, rpcs);
 }
 
-static int get_info(void *arg, struct grpc_call *call, const void *message)
+static int get_info(void *arg, struct grpc_call *call, const void *)
 {
 	Csi__NodeGetInfoResponse response;
 	const struct node *node = arg;
 
-	(void)message;
 	csi__node_get_info_response__init(&response);
 	response.node_id = grpc_text(node->config->host);
 	return grpc_reply(call, &response.base);

@@ -85,13 +85,11 @@ static int validate_capabilities(void *arg, struct grpc_call *call, const void *
 							  request->n_volume_capabilities));
 }
 
-static int get_capabilities(void *arg, struct grpc_call *call, const void *request)
+static int get_capabilities(void *, struct grpc_call *call, const void *)
 {
 	static const int rpcs[] = {CSI__CONTROLLER__RPC__CREATE_DELETE_VOLUME,
 				   CSI__CONTROLLER__RPC__SINGLE_NODE_MULTI_WRITER, 0};
 
-	(void)arg;
-	(void)request;
 	return fields_reply_rpcs(call, rpcs);
 }
 

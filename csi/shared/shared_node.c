@@ -144,24 +144,21 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 				  probe.trouble.code ? probe.trouble.text : nullptr);
 }
 
-static int get_capabilities(void *arg, struct grpc_call *call, const void *message)
+static int get_capabilities(void *, struct grpc_call *call, const void *)
 {
 	static const int rpcs[] = {
 		CSI__NODE__RPC__GET_VOLUME_STATS, CSI__NODE__RPC__VOLUME_CONDITION,
 		CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER, CSI__NODE__RPC__VOLUME_MOUNT_GROUP, 0};
 
-	(void)arg;
-	(void)message;
 	return fields_reply_rpcs(call, rpcs);
 }
 
-static int get_info(void *arg, struct grpc_call *call, const void *message)
+static int get_info(void *arg, struct grpc_call *call, const void *)
 {
 	const struct csi_config *config = arg;
 	Csi__NodeGetInfoResponse response;
 	struct topology topology = {};
 
-	(void)message;
 	csi__node_get_info_response__init(&response);
 	response.node_id = grpc_text(config->host);
 	response.accessible_topology = topology_init(&topology, config);

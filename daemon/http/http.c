@@ -161,17 +161,12 @@ static const char *why_denied(const struct http *http, struct MHD_Connection *co
 }
 
 static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, const char *url,
-			      const char *method, const char *version, const char *upload,
-			      size_t *upload_size, void **state)
+			      const char *method, const char *, const char *, size_t *, void **)
 {
 	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
 	const struct http *http = arg;
 	const char *denial = nullptr;
 
-	(void)version;
-	(void)upload;
-	(void)upload_size;
-	(void)state;
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
 		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET is supported");
 	if (!http->is_public && !has_literal_host(connection))

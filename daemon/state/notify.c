@@ -126,9 +126,8 @@ void notify_set_fs(struct fs *fs)
 	mutex_unlock(&reporting);
 }
 
-void notify_reopen(void *arg)
+void notify_reopen(void *)
 {
-	(void)arg;
 	mutex_lock(&reporting);
 	(void)lifecycle_step(ON_REOPEN);
 	struct fs *fs = atomic_load(&serving);
@@ -166,9 +165,8 @@ bool notify_signalled_again(void)
 	return atomic_load(&signalled_again);
 }
 
-void notify_replicated(void *arg)
+void notify_replicated(void *)
 {
-	(void)arg;
 	mutex_lock(&reporting);
 	struct fs *fs = atomic_load(&serving);
 	if (fs)

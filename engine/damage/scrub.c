@@ -169,7 +169,7 @@ static int scrub_chunks(struct scrub *scrub, const struct chunks *chunks)
 	return r;
 }
 
-int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from, uint64_t to,
+int engine_scrub(struct engine *, struct engine_segment *segment, uint64_t from, uint64_t to,
 		 bool remote, struct engine_scrubbed *result, struct reterr *err)
 {
 	struct scrub scrub = {.segment = segment,
@@ -179,7 +179,6 @@ int engine_scrub(struct engine *e, struct engine_segment *segment, uint64_t from
 	struct chunks chunks;
 	int r = scrub.buffer ? 0 : -ENOMEM;
 
-	(void)e;
 	(void)segment_load_parts(segment, nullptr); /* a read returns the error */
 	for (; r == 0 && chunks_at(segment, from, to, SCRUB_READ_SIZE, &chunks); from = chunks.to)
 		r = scrub_chunks(&scrub, &chunks);

@@ -571,9 +571,8 @@ static int memory_commit(struct disk *base, struct disk_job *jobs, size_t count)
 	return first;
 }
 
-static int memory_flush(struct disk_file *file)
+static int memory_flush(struct disk_file *)
 {
-	(void)file;
 	return 0;
 }
 
@@ -642,19 +641,15 @@ static int memory_space(struct disk *base, struct disk_space *ret)
 	return 0;
 }
 
-static int memory_identity(struct disk *disk, struct disk_identity *ret)
+static int memory_identity(struct disk *, struct disk_identity *ret)
 {
-	(void)disk;
 	*ret = (struct disk_identity){};
 	return 0;
 }
 
 /* No other process can reach it. */
-static int memory_lock(struct disk *disk, bool exclusive, struct reterr *err)
+static int memory_lock(struct disk *, bool, struct reterr *)
 {
-	(void)disk;
-	(void)exclusive;
-	(void)err;
 	return 0;
 }
 

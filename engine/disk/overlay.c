@@ -443,16 +443,13 @@ static int overlay_reserve(struct disk_file *base, uint64_t offset, uint64_t siz
 
 /* ---- The disk -------------------------------------------------------------------------------- */
 
-static int overlay_flush(struct disk_file *file)
+static int overlay_flush(struct disk_file *)
 {
-	(void)file;
 	return 0;
 }
 
-static int overlay_sync_dir(struct disk *disk, const char *path)
+static int overlay_sync_dir(struct disk *, const char *)
 {
-	(void)disk;
-	(void)path;
 	return 0;
 }
 
@@ -466,9 +463,8 @@ static int overlay_identity(struct disk *disk, struct disk_identity *ret)
 	return lower_of(disk)->ops->identity(lower_of(disk), ret);
 }
 
-static int overlay_lock(struct disk *disk, bool exclusive, struct reterr *err)
+static int overlay_lock(struct disk *disk, bool, struct reterr *err)
 {
-	(void)exclusive;
 	return lower_of(disk)->ops->lock(lower_of(disk), false, err);
 }
 

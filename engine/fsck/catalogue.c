@@ -427,10 +427,8 @@ int fsck_adopt_segments(struct fsck *f)
 
 /* ---- The repair ----------------------------------------------------------------------------- */
 
-static int ignore_record(void *arg, const struct catalogue_record *record)
+static int ignore_record(void *, const struct catalogue_record *)
 {
-	(void)arg;
-	(void)record;
 	return 0;
 }
 

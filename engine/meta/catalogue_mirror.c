@@ -11,10 +11,8 @@ struct log_file catalogue_mirror_of(struct disk *disk, bool read_only)
 				 .unflushed = true};
 }
 
-static int ignore_record(void *arg, const struct catalogue_record *record)
+static int ignore_record(void *, const struct catalogue_record *)
 {
-	(void)arg;
-	(void)record;
 	return 0;
 }
 

@@ -182,11 +182,8 @@ int part_list_sealed(struct disk *disk, segment_dir_fn *fn, void *arg)
 	return list_segments(disk, "sealed", fn, arg);
 }
 
-static int stop_listing(void *arg, const char *name, bool is_dir)
+static int stop_listing(void *, const char *, bool)
 {
-	(void)arg;
-	(void)name;
-	(void)is_dir;
 	return -EEXIST;
 }
 

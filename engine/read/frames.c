@@ -461,17 +461,15 @@ static int find_frame(struct engine_segment *segment, frame_find_fn *find, uint6
 		       : r;
 }
 
-int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+int engine_frame_at(struct engine *, struct engine_segment *segment, uint64_t offset,
 		    struct engine_frame *ret)
 {
-	(void)e;
 	return find_frame(segment, stored_frame_at, offset, ret);
 }
 
-int engine_frame_size_at(struct engine *e, struct engine_segment *segment, uint64_t offset,
+int engine_frame_size_at(struct engine *, struct engine_segment *segment, uint64_t offset,
 			 struct engine_frame *ret)
 {
-	(void)e;
 	return find_frame(segment, stored_frame_size_at, offset, ret);
 }
 

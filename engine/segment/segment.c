@@ -169,9 +169,8 @@ int engine_segment_create(struct engine *e, const struct uuid *uuid, struct engi
 	return r < 0 ? r : segment_add(e, uuid, 0, ENGINE_CLASS_FOREIGN, ret);
 }
 
-void engine_segment_set_time(struct engine *e, struct engine_segment *segment, uint64_t time_ns)
+void engine_segment_set_time(struct engine *, struct engine_segment *segment, uint64_t time_ns)
 {
-	(void)e;
 	segment_lock(segment);
 	segment->modified_ns = time_ns;
 	segment_unlock(segment);
@@ -184,9 +183,8 @@ int engine_segment_begin(struct engine *e, enum engine_class class, const struct
 	return r < 0 ? r : segment_add(e, uuid, 0, class, ret);
 }
 
-void engine_segment_forget(struct engine *e, struct engine_segment *segment)
+void engine_segment_forget(struct engine *, struct engine_segment *segment)
 {
-	(void)e;
 	segment_lock(segment);
 	/* If its first part could not be made, the next segment of its UUID clears the record. */
 	const bool unused = segment->state == SEGMENT_NEW &&
@@ -198,9 +196,8 @@ void engine_segment_forget(struct engine *e, struct engine_segment *segment)
 		segment_discard(segment);
 }
 
-void engine_writer_add(struct engine *e, struct engine_segment *segment)
+void engine_writer_add(struct engine *, struct engine_segment *segment)
 {
-	(void)e;
 	segment_lock(segment);
 	segment->writers++;
 	segment_unlock(segment);

@@ -357,9 +357,8 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 	return 0;
 }
 
-int engine_segment_check(struct engine *e, struct engine_segment *segment, struct reterr *err)
+int engine_segment_check(struct engine *, struct engine_segment *segment, struct reterr *err)
 {
-	(void)e;
 	segment_lock(segment);
 	int r = check_takes_bytes(segment, err);
 	segment_unlock(segment);
@@ -693,9 +692,8 @@ int engine_segment_prepare(struct engine *e, struct engine_segment *segment)
 	return r == -ENOSPC ? 0 : r;
 }
 
-void engine_segment_end(struct engine *e, struct engine_segment *segment)
+void engine_segment_end(struct engine *, struct engine_segment *segment)
 {
-	(void)e;
 	segment_lock(segment);
 	segment_set_full(segment);
 	segment_unlock(segment);

@@ -91,10 +91,9 @@ static int by_name_create(struct fs_request *request, const char *name, mode_t m
 	return r;
 }
 
-static int by_name_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+static int by_name_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t,
 			 struct entry *ret)
 {
-	(void)device;
 	return by_name_create(request, name, mode, 0, ret, nullptr);
 }
 

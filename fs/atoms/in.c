@@ -136,10 +136,9 @@ static void in_releasedir(struct fs_request *request, uint64_t handle)
 		readdir_cache_release(request->fs->readdir_cache, request->id);
 }
 
-static int in_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int in_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 		      struct listing *listing)
 {
-	(void)handle;
 	if (listing_wants_attr(listing))
 		aliases_enable(aliases_of_top(request));
 	if (offset < STORED_BEGIN && !staging_list(request, offset, listing))

@@ -381,10 +381,9 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 	return r < 0 ? r : staging_file_write(request, handle, flags, data, size, offset);
 }
 
-static int file_fsync(struct fs_request *request, uint64_t handle)
+static int file_fsync(struct fs_request *request, uint64_t)
 {
 	struct staging_file *file = staging_file_of(request->node);
-	(void)handle;
 	request_block(request);
 	mutex_lock(&file->content_lock);
 	int r = settle(request, file);

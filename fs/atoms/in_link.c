@@ -27,11 +27,10 @@ static void link_free(struct node *node)
 	free(link_of(node));
 }
 
-static int link_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int link_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct link *link = link_of(request->node);
 	char target[NAMES_TARGET_SIZE];
-	(void)handle;
 	attr_symlink(request->fs, &ret->attr, request->id, names_target(&link->pointer, 0, target),
 		     atomic_load(&link->mtime_ns));
 	ret->attr.st_mode = S_IFLNK | link->mode;

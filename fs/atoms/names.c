@@ -60,9 +60,8 @@ static int directory_entry(struct fs_request *request, uint64_t inode, struct en
 	return 0;
 }
 
-int names_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+int names_directory_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	return directory_entry(request, node_names_directory(request->id), ret);
 }
 

@@ -131,11 +131,10 @@ static void convert(const struct fs *fs, const struct record *record, struct ent
 		entry->attr.st_uid = fs->uid;
 }
 
-static int record_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int record_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	const struct record *record = record_of(request->node);
 
-	(void)handle;
 	if (fs_entry_of(request, record->link.id, ret) < 0)
 		*ret = record->link;
 	convert(request->fs, record, ret);
@@ -180,10 +179,8 @@ static int record_open(struct fs_request *request, int flags, struct opened *ret
 	return 0;
 }
 
-static void record_release(struct fs_request *request, uint64_t handle, int flags)
+static void record_release(struct fs_request *request, uint64_t, int)
 {
-	(void)handle;
-	(void)flags;
 	node_unref(request->fs->nodes, request->node, 1);
 }
 
@@ -207,11 +204,9 @@ int record_read_atom(struct fs_request *request, const struct named_atom *atom, 
 		       : r;
 }
 
-static int record_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		       size_t size, uint64_t offset, struct slice *ret)
+static int record_read(struct fs_request *request, uint64_t, int, void *data, size_t size,
+		       uint64_t offset, struct slice *ret)
 {
-	(void)handle;
-	(void)flags;
 	return record_read_atom(request, &record_of(request->node)->atom, data, size, offset, ret);
 }
 
@@ -226,9 +221,8 @@ static bool record_is_remote(struct fs_request *request)
 	return request_is_remote(request, segment_of(request));
 }
 
-static int record_fsync(struct fs_request *request, uint64_t handle)
+static int record_fsync(struct fs_request *request, uint64_t)
 {
-	(void)handle;
 	return view_in.fsyncdir(request);
 }
 

@@ -89,12 +89,11 @@ static int contents_of(struct fs_request *request, struct buf *ret)
 		       : buf_printf(ret, PRESENT_ATOMS "%s.d", text_pointer(&root.pointer, text));
 }
 
-static int place_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int place_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	CLEANUP(buf_done) struct buf contents = {.max = ROOT_TEXT_MAX};
 	const uint64_t place = place_of(request);
 
-	(void)handle;
 	if (is_nested(request->id)) {
 		const int r = fs_entry_of(request, id_in_snapshot(request->id), ret);
 		ret->id = request->id;

@@ -137,10 +137,9 @@ static void atom_entry(struct fs_request *request, const struct atom *atom, stru
 	attr_file(request->fs, &ret->attr, ret->id, atom->mode, atom_size(atom), atom->created_ns);
 }
 
-static int atom_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int atom_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct atom atom;
-	(void)handle;
 	int r = atom_of(request, &atom);
 	if (r == 0)
 		atom_entry(request, &atom, ret);
@@ -192,12 +191,11 @@ static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 	return 0;
 }
 
-static int atom_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		     size_t size, uint64_t offset, struct slice *ret)
+static int atom_read(struct fs_request *request, uint64_t, int flags, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
 {
 	struct atom atom;
 
-	(void)handle;
 	int r = atom_of(request, &atom);
 	if (r < 0 || offset >= atom_size(&atom))
 		return r;
@@ -295,10 +293,9 @@ static void segment_entry(struct fs_request *request, struct engine_segment *seg
 	attr_set_time(&ret->attr, info.modified_ns);
 }
 
-static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int segment_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct engine_segment *segment = request_segment(request);
-	(void)handle;
 	if (!segment)
 		return -ENOENT;
 	segment_entry(request, segment, ret);
@@ -390,7 +387,7 @@ static bool list_atom(struct fs_request *request, const struct atom *atom, struc
 			   atom->frame.offset + 1);
 }
 
-static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int segment_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			   struct listing *listing)
 {
 	/* The frames that do not fit the reply are found in vain, which is costly without an index. */
@@ -399,7 +396,6 @@ static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t
 	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 
-	(void)handle;
 	if (!segment)
 		return -ENOENT;
 	request_block(request);
@@ -461,9 +457,8 @@ static bool segment_shown(struct fs_request *request, struct engine_segment *seg
 	return info.state != ENGINE_SEGMENT_VOLATILE && info.state != ENGINE_SEGMENT_REMOVED;
 }
 
-static int atoms_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int atoms_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	/* A link count of 1 means that subdirectories are not counted. */
 	attr_directory(request->fs, &ret->attr, request->id,
@@ -502,10 +497,9 @@ static bool is_listed(struct fs_request *request, struct engine_segment *segment
 }
 
 /* Readdir offsets: 1 after "in", and number + 1 after a segment. */
-static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int atoms_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			 struct listing *listing)
 {
-	(void)handle;
 	if (offset == 0) {
 		struct entry entry = {};
 		int r = fs_entry_of(request, NODE_ATOMS_IN, &entry);
@@ -550,11 +544,10 @@ static const struct view view_atoms = {
 	.read_only = true,
 };
 
-static int module_atoms_start(struct fs *fs, struct reterr *err, void **ret_state)
+static int module_atoms_start(struct fs *fs, struct reterr *, void **ret_state)
 {
 	struct atom_memo *memo;
 
-	(void)err;
 	int r = atom_memo_new(&memo);
 	if (r < 0)
 		return r;
@@ -568,9 +561,8 @@ static int module_atoms_start(struct fs *fs, struct reterr *err, void **ret_stat
 	return 0;
 }
 
-static void module_atoms_stop(struct fs *fs, void *state)
+static void module_atoms_stop(struct fs *, void *state)
 {
-	(void)fs;
 	atom_memo_free(state);
 }
 

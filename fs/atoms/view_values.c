@@ -193,10 +193,9 @@ int values_entry(struct fs_request *request, struct engine_segment *segment,
 
 /* ---- Operations ----------------------------------------------------------------------------- */
 
-static int values_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int values_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct found found;
-	(void)handle;
 	int r = value_get(request, &found);
 	if (r < 0)
 		return r;
@@ -231,21 +230,19 @@ static int values_lookup(struct fs_request *request, const char *name, struct en
 	return 0;
 }
 
-static int values_opendir(struct fs_request *request, struct opened *ret)
+static int values_opendir(struct fs_request *, struct opened *ret)
 {
-	(void)request;
 	ret->cache_readdir = true;
 	ret->keep_cache = true;
 	return 0;
 }
 
-static int values_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int values_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			  struct listing *listing)
 {
 	struct found directory;
 	uint32_t number;
 
-	(void)handle;
 	int r = value_get(request, &directory);
 	if (r < 0)
 		return r;
@@ -305,11 +302,10 @@ static const struct view view_values = {
 	.read_only = true,
 };
 
-static int module_values_start(struct fs *fs, struct reterr *err, void **ret_state)
+static int module_values_start(struct fs *fs, struct reterr *, void **ret_state)
 {
 	struct tree_cache *cache;
 
-	(void)err;
 	int r = tree_cache_new(&cache);
 	if (r < 0)
 		return r;
@@ -318,9 +314,8 @@ static int module_values_start(struct fs *fs, struct reterr *err, void **ret_sta
 	return 0;
 }
 
-static void module_values_stop(struct fs *fs, void *state)
+static void module_values_stop(struct fs *, void *state)
 {
-	(void)fs;
 	tree_cache_free(state);
 }
 

@@ -256,11 +256,10 @@ static int module_cache_start(struct fs *fs, struct reterr *err, void **ret_stat
 }
 
 /* The thread outlasts `finish`, since the last writeback may wait for eviction. */
-static void module_cache_stop(struct fs *fs, void *state)
+static void module_cache_stop(struct fs *, void *state)
 {
 	struct retainer *retainer = state;
 
-	(void)fs;
 	atomic_store(&retainer->stopping, true);
 	periodic_stop(&retainer->thread);
 	buf_done(&retainer->pins);

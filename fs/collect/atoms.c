@@ -311,11 +311,10 @@ static int is_remnant_reached(const struct sweep *sweep)
 }
 
 /* Whether more of the current victim is reachable than its remnant has. */
-static int is_reached(void *arg, const struct engine_segment *segment)
+static int is_reached(void *arg, const struct engine_segment *)
 {
 	struct sweep *sweep = arg;
 
-	(void)segment;
 	int r = marks_update_roots(&sweep->marks, sweep->err);
 	if (r == 0)
 		r = is_remnant_reached(sweep);

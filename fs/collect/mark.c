@@ -121,12 +121,10 @@ static int add_mention(struct marks *marks, const struct engine_pointer *pointer
 }
 
 /* An atom_pointer_fn for raw atoms. */
-static int found_in_raw(void *arg, enum atom_pointer_kind kind,
-			const struct engine_pointer *pointer)
+static int found_in_raw(void *arg, enum atom_pointer_kind, const struct engine_pointer *pointer)
 {
 	const int r = add_mention(arg, pointer);
 
-	(void)kind;
 	return r < 0 ? r : 0;
 }
 

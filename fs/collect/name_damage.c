@@ -64,15 +64,13 @@ static bool has_lost_its_table(const struct search *search, const struct engine_
 	return false;
 }
 
-static int note_nearest(void *arg, const struct scanned_name *name,
-			const struct engine_pointer *named)
+static int note_nearest(void *arg, const struct scanned_name *, const struct engine_pointer *named)
 {
 	struct search *search = arg;
 	const struct engine_pointer stored = engine_pointer_stored(search->engine, named),
 				    *atom = &stored;
 	const struct segment_range *range = next_range(search->ranges, atom);
 
-	(void)name;
 	search->has_candidates = search->has_candidates || has_lost_its_table(search, atom);
 	if (!range)
 		return 0;

@@ -33,11 +33,10 @@ int name_scan_target(struct tree *tree, uint64_t inode, struct engine_pointer *r
 	return text_parse_pointer((const char *)target.data, ret) < 0 ? -EINVAL : 0;
 }
 
-static bool add_entry(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+static bool add_entry(void *arg, const char *, uint64_t inode, uint32_t mode, uint64_t position)
 {
 	struct batch *batch = arg;
 
-	(void)name;
 	if (!S_ISDIR(mode))
 		batch->names[batch->count++] =
 			(struct scanned_name){inode, batch->directory, batch->position};
@@ -93,12 +92,10 @@ struct search {
 	char *text;
 };
 
-static bool take_text(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+static bool take_text(void *arg, const char *name, uint64_t inode, uint32_t, uint64_t)
 {
 	const struct search *search = arg;
 
-	(void)mode;
-	(void)position;
 	if (inode == search->inode)
 		(void)snprintf(search->text, TREE_NAME_MAX + 1, "%s", name);
 	return false;

@@ -138,12 +138,11 @@ int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
-static int captured_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int captured_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	CLEANUP(capture_put) struct capture *capture = capture_of(request);
 	struct tree_attr attr;
 
-	(void)handle;
 	int r = begin_read(request, capture);
 	if (r == 0)
 		r = tree_attr(capture->tree, inode_of(request->id), &attr);
@@ -192,13 +191,11 @@ static int captured_readlink(struct fs_request *request, struct buf *ret)
 	return r < 0 ? r : check_atom(request, capture->lease, ret);
 }
 
-static int captured_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-			 size_t size, uint64_t offset, struct slice *ret)
+static int captured_read(struct fs_request *request, uint64_t, int, void *data, size_t size,
+			 uint64_t offset, struct slice *ret)
 {
 	CLEANUP(capture_put) struct capture *capture = capture_of(request);
 
-	(void)handle;
-	(void)flags;
 	request_block(request);
 	*ret = (struct slice){.data = data};
 	int r = begin_read(request, capture);
@@ -255,19 +252,13 @@ static int captured_setattr(struct fs_request *request, const uint64_t *handle,
 	return r < 0 ? r : captured_getattr(request, handle, ret);
 }
 
-static int captured_setxattr(struct fs_request *request, const char *name, const void *value,
-			     size_t size, int flags)
+static int captured_setxattr(struct fs_request *request, const char *, const void *, size_t, int)
 {
-	(void)name;
-	(void)value;
-	(void)size;
-	(void)flags;
 	return switch_to_present(request);
 }
 
-static int captured_removexattr(struct fs_request *request, const char *name)
+static int captured_removexattr(struct fs_request *request, const char *)
 {
-	(void)name;
 	return switch_to_present(request);
 }
 

@@ -61,12 +61,11 @@ static int find_piece(struct fs_request *request, struct piece_source *ret_sourc
 	return r == -ENOENT ? -ESTALE : r;
 }
 
-static int piece_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int piece_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct piece_source source;
 	struct piece piece;
 
-	(void)handle;
 	int r = find_piece(request, &source, &piece);
 	if (r == 0)
 		copy_piece_entry(request, &source, &piece, ret);
@@ -124,10 +123,9 @@ static int computed_write(struct fs_request *request, uint64_t handle, int flags
 	return r;
 }
 
-static int computed_setattr(struct fs_request *request, const uint64_t *handle,
+static int computed_setattr(struct fs_request *request, const uint64_t *,
 			    const struct setting *setting, struct entry *ret)
 {
-	(void)handle;
 	int r = fs_entry_of(request, request->id, ret);
 	return r < 0 ? r : view_access_ignore(request, NODE_COPY, setting, ret->attr.st_mode);
 }
@@ -152,11 +150,10 @@ const struct view view_copy_piece = {
 
 /* ---- Point files ---------------------------------------------------------------------------- */
 
-static int point_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int point_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	const struct leased_point *point = (const struct leased_point *)request->node;
 
-	(void)handle;
 	attr_file(request->fs, &ret->attr, request->id, ATTR_FILE_MODE, point->size,
 		  point->time_ns);
 	ret->attr.st_ino = NODE_COPY_POINT;
@@ -164,13 +161,12 @@ static int point_getattr(struct fs_request *request, const uint64_t *handle, str
 	return 0;
 }
 
-static int point_open(struct fs_request *request, int flags, struct opened *ret)
+static int point_open(struct fs_request *request, int, struct opened *ret)
 {
 	struct leases *leases = copy_state_of(request)->leases;
 	CLEANUP(point_file_done) struct point_file file = {};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
-	(void)flags;
 	request_block(request);
 	/* As the newest point of a backup, it would hide the root and the atoms that are missing here. */
 	int r = import_check_complete(fs_state(request->fs, FS_MODULE_TREE), &request->err);

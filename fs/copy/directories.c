@@ -55,11 +55,10 @@ static void segment_entry(struct fs_request *request, const struct engine_segmen
 			DIRECTORY_MODE, ret);
 }
 
-static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int segment_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct engine_segment_info info;
 
-	(void)handle;
 	const bool exists = node_offset(request->id) == NODE_SUBTYPE_COPY_ATOMS
 				    ? copy_atoms_origin(request, &info.uuid) == 0
 				    : leases_segment(copy_state_of(request)->leases,
@@ -140,9 +139,8 @@ static enum node_subtype subtype_in(const struct fs_request *request)
 	return request->id == NODE_COPY_LOG ? NODE_SUBTYPE_COPY_LOG : NODE_SUBTYPE_COPY_ATOMS;
 }
 
-int copy_directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+int copy_directory_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	directory_entry(request, request->id, DIRECTORY_MODE, ret);
 	return 0;
 }
@@ -206,13 +204,11 @@ int copy_check_importable(struct fs_request *request, const struct uuid *segment
 }
 
 /* The directory is an empty segment, which lasts until the unmount. */
-static int segments_mkdir(struct fs_request *request, const char *name, mode_t mode,
-			  struct entry *ret)
+static int segments_mkdir(struct fs_request *request, const char *name, mode_t, struct entry *ret)
 {
 	struct engine_segment *segment;
 	struct uuid uuid;
 
-	(void)mode;
 	if (uuid_parse(name, &uuid) < 0) {
 		copy_explain_stray(request, name);
 		return -EPERM;
@@ -280,9 +276,8 @@ static const struct {
 	enum node_fixed id;
 } children[] = {{".log", NODE_COPY_LOG}, {"atoms", NODE_COPY_ATOMS}, {"space", NODE_COPY_SPACE}};
 
-static int data_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int data_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	directory_entry(request, request->id, view_access_mode(request, NODE_COPY, DIRECTORY_MODE),
 			ret);
 	return 0;

@@ -27,11 +27,10 @@ static uint64_t incoming_id(const struct fs_request *request, uint64_t inode)
 				  node_of_tree(inode) | NODE_AUXILIARY | NODE_INCOMING);
 }
 
-static int incoming_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int incoming_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct tree_attr attr;
 
-	(void)handle;
 	int r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
 	if (r == 0)
 		incoming_entry(request, request->id, &attr, ret);
@@ -189,14 +188,11 @@ int copy_file_lookup(struct fs_request *request, const char *name, struct entry 
 	return 0;
 }
 
-int copy_file_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
-		    struct entry *ret)
+int copy_file_mknod(struct fs_request *request, const char *name, mode_t, dev_t, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct place place;
 
-	(void)mode;
-	(void)device;
 	int r = find_place_to_change(request, name, &place);
 	if (r < 0)
 		return r;

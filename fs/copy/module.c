@@ -144,11 +144,10 @@ static void report(void *fs, const struct reterr *event)
 	fs_report(fs, event);
 }
 
-static void copy_stop(struct fs *fs, void *state)
+static void copy_stop(struct fs *, void *state)
 {
 	struct copy_state *copy = state;
 
-	(void)fs;
 	leases_free(copy->leases);
 	captures_free(copy->captures);
 	import_free(copy->import);
@@ -157,7 +156,7 @@ static void copy_stop(struct fs *fs, void *state)
 	free(copy);
 }
 
-static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
+static int copy_start(struct fs *fs, struct reterr *, void **ret_state)
 {
 	const struct leases_options options = {
 		.directory = NODE_COPY,
@@ -171,7 +170,6 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 		.print = point_file_print_checked,
 	};
 
-	(void)err;
 	struct copy_state *copy = calloc(1, sizeof(*copy));
 	if (!copy)
 		return -ENOMEM;
@@ -200,12 +198,10 @@ static int copy_start(struct fs *fs, struct reterr *err, void **ret_state)
 	return 0;
 }
 
-static int copy_finish(struct fs *fs, void *state, struct reterr *err)
+static int copy_finish(struct fs *, void *state, struct reterr *)
 {
 	const struct copy_state *copy = state;
 
-	(void)fs;
-	(void)err;
 	leases_finish(copy->leases);
 	return 0;
 }

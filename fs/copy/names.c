@@ -118,10 +118,8 @@ static int links_lookup(struct fs_request *request, const char *name, struct ent
 	return uncached(0, ret);
 }
 
-static enum view_tree_verdict list_uncached(struct fs *fs, const char *name)
+static enum view_tree_verdict list_uncached(struct fs *, const char *)
 {
-	(void)fs;
-	(void)name;
 	return VIEW_TREE_LIST_UNCACHED;
 }
 
@@ -303,9 +301,8 @@ static int links_mkdir(struct fs_request *request, const char *name, mode_t mode
 	return r < 0 ? r : captured_directory(request, node_tree_inode(ret->id), ret);
 }
 
-static int directory_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int directory_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	return captured_directory(request, node_names_directory(request->id), ret);
 }
 

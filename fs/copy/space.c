@@ -115,10 +115,9 @@ static int files_create(struct fs_request *request, const char *name, mode_t mod
 	return end_change(request, r == -EEXIST && !(flags & O_EXCL) ? -ESTALE : r);
 }
 
-static int files_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+static int files_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t,
 		       struct entry *ret)
 {
-	(void)device;
 	return files_create(request, name, mode, O_EXCL, ret, nullptr);
 }
 

@@ -231,10 +231,8 @@ const struct view *fs_view_of(struct fs *fs, uint64_t id, const struct node *nod
 	return kind == NODE_TREE && (id & NODE_INCOMING) ? fs->incoming : fs->kinds[kind];
 }
 
-bool view_always_resumes(struct fs_request *request, int flags)
+bool view_always_resumes(struct fs_request *, int)
 {
-	(void)request;
-	(void)flags;
 	return true;
 }
 

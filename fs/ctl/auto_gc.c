@@ -122,19 +122,16 @@ static int module_auto_gc_start(struct fs *fs, struct reterr *err, void **ret_st
 	return 0;
 }
 
-static int module_auto_gc_finish(struct fs *fs, void *state, struct reterr *err)
+static int module_auto_gc_finish(struct fs *, void *state, struct reterr *)
 {
 	struct auto_gc *gc = state;
 
-	(void)fs;
-	(void)err;
 	periodic_stop(&gc->worker);
 	return 0;
 }
 
-static void module_auto_gc_stop(struct fs *fs, void *state)
+static void module_auto_gc_stop(struct fs *, void *state)
 {
-	(void)fs;
 	free(state);
 }
 

@@ -14,9 +14,8 @@ struct bucket_file {
 	char name[];
 };
 
-static int bucket_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int bucket_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
 	attr_file(request->fs, &ret->attr, request->node->id, 0400, 0, fs_started_ns(request->fs));
 	return 0;

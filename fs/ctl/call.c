@@ -82,11 +82,10 @@ void ctl_call_queue(const struct fs_request *request, const struct reterr *findi
 	}
 }
 
-static void on_found(void *arg, const struct reterr *finding, bool fixed)
+static void on_found(void *arg, const struct reterr *finding, bool)
 {
 	struct exchange *exchange = arg;
 
-	(void)fixed;
 	ctl_call_queue(exchange->request, finding, &exchange->lock, exchange->reply.text,
 		       sizeof(exchange->reply.text));
 }
@@ -187,9 +186,8 @@ int ctl_call_serve(struct fs_request *request, uint64_t handle, ctl_call_check_f
 
 /* ---- The file -------------------------------------------------------------------------------- */
 
-static int call_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int call_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
 	attr_file(request->fs, &ret->attr, request->id, 0600, 0, fs_started_ns(request->fs));
 	return 0;
@@ -212,12 +210,11 @@ static int call_open(struct fs_request *request, int flags, struct opened *ret)
 	return 0;
 }
 
-static int call_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		     size_t size, uint64_t offset, struct slice *ret)
+static int call_read(struct fs_request *request, uint64_t handle, int, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
 {
 	struct exchange *exchange = exchange_from(handle);
 
-	(void)flags;
 	atomic_fetch_add(&exchange->references, 1);
 	mutex_lock(&exchange->lock);
 	const bool ended = exchange->state == ENDED;
@@ -228,22 +225,19 @@ static int call_read(struct fs_request *request, uint64_t handle, int flags, voi
 	return r;
 }
 
-static void call_release(struct fs_request *request, uint64_t handle, int flags)
+static void call_release(struct fs_request *request, uint64_t handle, int)
 {
-	(void)flags;
 	handle_list_drop(request->fs->calls, &exchange_from(handle)->link);
 }
 
-static bool call_resume(struct fs_request *request, int flags)
+static bool call_resume(struct fs_request *request, int)
 {
-	(void)flags;
 	return request->fs->client != nullptr;
 }
 
 /* The open is allowed in every role. The row decides later. */
-static bool call_stores_nothing(const struct fs_request *request)
+static bool call_stores_nothing(const struct fs_request *)
 {
-	(void)request;
 	return true;
 }
 

@@ -21,12 +21,11 @@ static struct fs *fs_of(const struct call_site *site)
 	return ((const struct fs_request *)site->arg)->fs;
 }
 
-static int tree(const struct call_site *site, struct tree **ret, struct reterr *err)
+static int tree(const struct call_site *site, struct tree **ret, struct reterr *)
 {
 	struct fs *fs = fs_of(site);
 	struct fs_request *request = site->arg;
 
-	(void)err;
 	/* As in snap/, a call answers without a lease. The follower thread reports a failed replay. */
 	if (request->req && fs_is_shared(fs) && refresh_has_lease(fs) &&
 	    refresh_replay(request) < 0)

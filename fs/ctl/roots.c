@@ -40,14 +40,13 @@ int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 	return r == -ENOENT ? 0 : r;
 }
 
-int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+int ctl_roots_read(struct fs_request *request, uint64_t handle, int, void *data, size_t size,
 		   uint64_t offset, struct slice *ret)
 {
 	char line[CTL_ROOTS_LINE_SIZE];
 	uint64_t first, last;
 	size_t done = 0;
 
-	(void)flags;
 	request_block(request);
 	visible_root_range(request, &first, &last);
 	uint64_t seq = handle + offset / CTL_ROOTS_LINE_SIZE;

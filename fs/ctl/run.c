@@ -28,13 +28,12 @@ static enum run_order order_for(struct fs *fs, uint64_t ticket)
 	return !fs_only_reads(fs) && fs_is_fenced(fs) ? RUN_ORDER_FENCED : RUN_ORDER_WAIT;
 }
 
-int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+int ctl_run_read(struct fs_request *request, uint64_t handle, int, void *data, size_t size,
 		 uint64_t offset, struct slice *ret)
 {
 	struct run_lease *lease = request->fs->programs.lease;
 	const char *line = offset == 0 ? run_order_line(order_for(request->fs, handle)) : "";
 
-	(void)flags;
 	if (offset == RUN_LEASE_OFFSET && handle != 0 && lease && size >= DECIMAL_SIZE)
 		line = decimal_format(run_lease_relay_ms(lease), data);
 	const size_t length = strlen(line);
@@ -42,14 +41,11 @@ int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *d
 	return 0;
 }
 
-int ctl_run_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
-		  size_t size, uint64_t offset)
+int ctl_run_write(struct fs_request *request, uint64_t, int, const void *data, size_t size,
+		  uint64_t)
 {
 	const struct slice written = {.data = data, .size = size};
 
-	(void)handle;
-	(void)flags;
-	(void)offset;
 	request_block(request);
 	if (tripwire_is_request(written))
 		return programs_add_tripwire(&request->fs->programs, written,
@@ -62,17 +58,14 @@ int ctl_run_write(struct fs_request *request, uint64_t handle, int flags, const 
 		"mountpoint, so the next daemon could not wait for the program to end");
 }
 
-void ctl_run_release(struct fs_request *request, uint64_t handle, int flags)
+void ctl_run_release(struct fs_request *request, uint64_t handle, int)
 {
-	(void)flags;
 	if (handle != 0)
 		programs_remove(&request->fs->programs, handle);
 }
 
-bool ctl_run_resume(struct fs_request *request, int flags)
+bool ctl_run_resume(struct fs_request *, int)
 {
-	(void)request;
-	(void)flags;
 	return true;
 }
 

@@ -95,11 +95,10 @@ static void on_progress(void *arg, const struct call_progress *progress)
 	mutex_unlock(check->lock);
 }
 
-static void on_found(void *arg, const struct reterr *finding, bool fixed)
+static void on_found(void *arg, const struct reterr *finding, bool)
 {
 	struct ctl_check *check = arg;
 
-	(void)fixed;
 	ctl_call_queue(check->request, finding, check->lock, check->call->findings,
 		       sizeof(check->call->findings));
 }

@@ -18,9 +18,8 @@ struct query {
 	char set[]; /* of snapshot-freed; otherwise empty */
 };
 
-static int query_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int query_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	attr_file(request->fs, &ret->attr, request->node->id, 0400, 0, fs_started_ns(request->fs));
 	return 0;
 }

@@ -371,12 +371,11 @@ static const struct ctl_file *file_of(const struct fs_request *request)
 	return &ctl_files[request->id - NODE_FIXED_FREE];
 }
 
-static int file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int file_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	const struct ctl_file *file = file_of(request);
 	const bool writable = file->command || (file->view && file->view->write);
 
-	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
 	attr_file(request->fs, &ret->attr, request->id, writable ? 0600 : 0400, 0,
 		  fs_started_ns(request->fs));
@@ -441,15 +440,12 @@ static bool is_space(char c)
 }
 
 /* Runs one command. */
-static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
-		      size_t size, uint64_t offset)
+static int file_write(struct fs_request *request, uint64_t, int, const void *data, size_t size,
+		      uint64_t)
 {
 	const struct ctl_file *file = file_of(request);
 	char text[COMMAND_SIZE];
 
-	(void)handle;
-	(void)flags;
-	(void)offset;
 	if (!file->command)
 		return -EINVAL;
 	int r = command_text(data, size, text);
@@ -503,9 +499,8 @@ static const struct view view_ctl_run = {
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-static int ctl_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int ctl_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
 	attr_directory(request->fs, &ret->attr, request->id, 0700, 0);
 	return 0;
@@ -523,10 +518,9 @@ static int ctl_lookup(struct fs_request *request, const char *name, struct entry
 	return r == -ENOENT ? ctl_snapshots_lookup(request, name, ret) : r;
 }
 
-static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int ctl_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 		       struct listing *listing)
 {
-	(void)handle;
 	for (size_t i = offset; i < ARRAY_SIZE(ctl_files); i++) {
 		struct entry entry = {};
 		if (!exists(request->fs, &ctl_files[i]))
@@ -541,13 +535,9 @@ static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 }
 
 /* A shell's `>` tries to create a control file that is missing. */
-static int ctl_create(struct fs_request *request, const char *name, mode_t mode, int flags,
-		      struct entry *ret, struct opened *ret_opened)
+static int ctl_create(struct fs_request *request, const char *name, mode_t, int, struct entry *,
+		      struct opened *)
 {
-	(void)mode;
-	(void)flags;
-	(void)ret;
-	(void)ret_opened;
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
 		if (ctl_files[i].of_cloud && strcmp(name, ctl_files[i].name) == 0)
 			return reterr_set(
@@ -592,19 +582,16 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	return 0;
 }
 
-static int module_ctl_finish(struct fs *fs, void *state, struct reterr *err)
+static int module_ctl_finish(struct fs *, void *state, struct reterr *)
 {
 	const struct ctl *ctl = state;
-	(void)fs;
-	(void)err;
 	scrubber_stop(ctl->scrubber);
 	return 0;
 }
 
-static void module_ctl_stop(struct fs *fs, void *state)
+static void module_ctl_stop(struct fs *, void *state)
 {
 	struct ctl *ctl = state;
-	(void)fs;
 	scrubber_free(ctl->scrubber);
 	mutex_done(&ctl->checks.lock);
 	mutex_done(&ctl->gc.lock);

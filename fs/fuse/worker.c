@@ -402,9 +402,8 @@ void workers_wait_long(void)
 	workers_block();
 }
 
-static void begin_wait(void *arg)
+static void begin_wait(void *)
 {
-	(void)arg;
 	workers_wait_long();
 }
 

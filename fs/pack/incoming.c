@@ -197,14 +197,10 @@ struct visit {
 	int result;
 };
 
-static bool visit_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
-			uint64_t position)
+static bool visit_entry(void *arg, const char *name, uint64_t, uint32_t, uint64_t)
 {
 	struct visit *visit = arg;
 
-	(void)inode;
-	(void)mode;
-	(void)position;
 	visit->result = visit->fn(visit->arg, name);
 	return visit->result == 0;
 }
@@ -227,12 +223,10 @@ struct cursor {
 	uint64_t inode, position;
 };
 
-static bool stop_at_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
-			  uint64_t position)
+static bool stop_at_entry(void *arg, const char *name, uint64_t inode, uint32_t, uint64_t position)
 {
 	struct cursor *cursor = arg;
 
-	(void)mode;
 	(void)snprintf(cursor->name, sizeof(cursor->name), "%s", name);
 	cursor->inode = inode;
 	cursor->position = position;

@@ -39,11 +39,10 @@ struct links {
 };
 
 /* Skips the placeholders of an interrupted tar. */
-static bool note_link(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+static bool note_link(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t)
 {
 	struct links *links = arg;
 
-	(void)position;
 	if (!S_ISLNK(mode))
 		return true;
 	links->error = ARRAY_APPEND(links, items,

@@ -179,13 +179,12 @@ int view_tree_list_filtered(struct fs_request *request, uint64_t base, uint64_t 
 	return r;
 }
 
-int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+int tree_node_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 		      struct listing *listing)
 {
 	bool full = false;
 	int r = 0;
 
-	(void)handle;
 	if (offset == 0)
 		tree_node_note_access(request, O_DIRECTORY, false);
 	if (request->id == NODE_TOP && offset < TOP_POSITIONS)

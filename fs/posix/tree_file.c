@@ -102,11 +102,10 @@ static void report_unreadable(struct fs_request *request, int r, uint64_t offset
 				   : strerror(-r));
 }
 
-int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+int tree_node_read(struct fs_request *request, uint64_t, int flags, void *data, size_t size,
 		   uint64_t offset, struct slice *ret)
 {
 	size_t count = 0;
-	(void)handle;
 	tree_node_note_access(request, flags, false);
 	int r = buffers_drain(request, inode_of(request->id));
 	if (r == 0)

@@ -186,10 +186,9 @@ int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr)
 	return r < 0 ? r : tree_attr(tree_of(request), attr->inode, attr);
 }
 
-int tree_node_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+int tree_node_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct tree_attr attr;
-	(void)handle;
 	int r = buffers_drain(request, inode_of(request->id));
 	if (r == 0)
 		r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
@@ -200,8 +199,8 @@ int tree_node_getattr(struct fs_request *request, const uint64_t *handle, struct
 	return r;
 }
 
-int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
-		      const struct setting *setting, struct entry *ret)
+int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct setting *setting,
+		      struct entry *ret)
 {
 	static const struct {
 		unsigned ours, trees;
@@ -219,7 +218,6 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 	};
 	unsigned set = 0;
 
-	(void)handle;
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
 	if (tree_node_is_shared(request))

@@ -48,32 +48,26 @@ int gitignore_lookup(struct fs_request *request, const char *name, struct entry 
 	return r;
 }
 
-static int gitignore_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int gitignore_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	attr_file(request->fs, &ret->attr, request->id, 0444, PATTERNS_SIZE,
 		  fs_started_ns(request->fs));
 	ret->attr_timeout = FS_FOREVER;
 	return 0;
 }
 
-static int gitignore_open(struct fs_request *request, int flags, struct opened *ret)
+static int gitignore_open(struct fs_request *, int flags, struct opened *ret)
 {
-	(void)request;
 	ret->flushless = true;
 	return open_changes(flags) ? -EROFS : 0;
 }
 
-static int gitignore_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-			  size_t size, uint64_t offset, struct slice *ret)
+static int gitignore_read(struct fs_request *, uint64_t, int, void *, size_t size, uint64_t offset,
+			  struct slice *ret)
 {
 	const size_t from = offset < PATTERNS_SIZE ? (size_t)offset : PATTERNS_SIZE;
 	const size_t left = PATTERNS_SIZE - from;
 
-	(void)request;
-	(void)handle;
-	(void)flags;
-	(void)data;
 	*ret = (struct slice){.data = (const uint8_t *)patterns + from,
 			      .size = size < left ? size : left};
 	return 0;

@@ -137,12 +137,11 @@ int view_snap_root(struct fs_request *request, struct engine_root *ret)
 	return r < 0 ? r : handle_put(request, snap, tree_snapshot_root(snap->tree, ret));
 }
 
-static int snap_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int snap_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct snap_handle *snap;
 
-	(void)handle;
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
@@ -200,13 +199,12 @@ static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode
 	return listing_add(filling->listing, name, &entry, POSITION_SPACE + position);
 }
 
-static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int snap_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			struct listing *listing)
 {
 	struct filling filling = {.listing = listing};
 	struct snap_handle *snap;
 
-	(void)handle;
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
@@ -232,18 +230,14 @@ static int snap_open(struct fs_request *request, int flags, struct opened *ret)
 	return snap_slot_pin(handles_of(request), node_snap_slot(request->id));
 }
 
-static void snap_release(struct fs_request *request, uint64_t handle, int flags)
+static void snap_release(struct fs_request *request, uint64_t, int)
 {
-	(void)handle;
-	(void)flags;
 	snap_slot_unpin(handles_of(request), node_snap_slot(request->id));
 }
 
 /* The handles last as long as the mount. */
-static bool snap_resume(struct fs_request *request, int flags)
+static bool snap_resume(struct fs_request *, int)
 {
-	(void)request;
-	(void)flags;
 	return true;
 }
 
@@ -283,14 +277,12 @@ static int snap_copy(struct fs_request *request, uint64_t offset, uint64_t to, u
 	return handle_put(request, snap, r);
 }
 
-static int snap_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		     size_t size, uint64_t offset, struct slice *ret)
+static int snap_read(struct fs_request *request, uint64_t, int, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
 {
 	struct snap_handle *snap;
 	size_t count = 0;
 
-	(void)handle;
-	(void)flags;
 	request_block(request);
 	int r = handle_get(request, &snap);
 	if (r < 0)
@@ -332,13 +324,9 @@ static int snap_listxattr(struct fs_request *request, struct buf *ret)
 }
 
 /* The attributes in a snapshot are stored ones, so a change must fail instead of being ignored. */
-static int snap_setattr(struct fs_request *request, const uint64_t *handle,
-			const struct setting *setting, struct entry *ret)
+static int snap_setattr(struct fs_request *, const uint64_t *, const struct setting *,
+			struct entry *)
 {
-	(void)request;
-	(void)handle;
-	(void)setting;
-	(void)ret;
 	return -EROFS;
 }
 
@@ -364,11 +352,10 @@ const struct view view_snapshot = {
 
 /* ---- snap/ ---------------------------------------------------------------------------------- */
 
-static int snaps_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int snaps_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	int64_t newest_ns;
 
-	(void)handle;
 	if (tree_log_is_unreachable(live_tree(request)))
 		return -EIO;
 	const size_t count = tree_snapshot_count(live_tree(request), &newest_ns);
@@ -428,11 +415,10 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 	       listing_add(listing->listing, snapshot->name, &entry, snapshot->number);
 }
 
-static int snaps_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int snaps_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			 struct listing *listing)
 {
 	struct listing_snaps snaps = {.request = request, .listing = listing};
-	(void)handle;
 	int r = tree_snapshots_after(live_tree(request), offset, list_snapshot, &snaps);
 	return r < 0 ? r : snaps.result;
 }
@@ -464,9 +450,8 @@ static const struct view view_snaps = {
 
 /* ---- The module ----------------------------------------------------------------------------- */
 
-static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state)
+static int module_snap_start(struct fs *fs, struct reterr *, void **ret_state)
 {
-	(void)err;
 	fs_add_fixed(fs, NODE_SNAPS, &view_snaps);
 	fs_set_view(fs, NODE_SNAP, &view_snapshot);
 	if (!*ret_state)
@@ -487,30 +472,26 @@ void view_snap_prepare_stop(struct fs *fs, const struct remote_caller *caller)
 	snap_schedule_prepare_stop(snaps ? snaps->schedule : nullptr, caller);
 }
 
-static int module_snap_finish(struct fs *fs, void *state, struct reterr *err)
+static int module_snap_finish(struct fs *, void *state, struct reterr *)
 {
 	struct snaps *snaps = state;
 
-	(void)fs;
-	(void)err;
 	snap_schedule_stop(snaps->schedule);
 	snaps->schedule = nullptr;
 	return 0;
 }
 
-static void module_snap_suspend(struct fs *fs, void *state)
+static void module_snap_suspend(struct fs *, void *state)
 {
 	const struct snaps *snaps = state;
 
-	(void)fs;
 	snap_handles_suspend(snaps->handles);
 }
 
-static void module_snap_stop(struct fs *fs, void *state)
+static void module_snap_stop(struct fs *, void *state)
 {
 	struct snaps *snaps = state;
 
-	(void)fs;
 	snap_handles_free(snaps->handles);
 	free(snaps);
 }

@@ -235,9 +235,8 @@ int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
 
 static const char copy_name[] = "data";
 
-static int views_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int views_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_VIEWS, 0755), 1);
 	ret->attr_timeout = FS_BRIEFLY;
@@ -253,12 +252,11 @@ static int views_lookup(struct fs_request *request, const char *name, struct ent
 	return i < VIEWS ? view_entry(request, i, ret) : -ENOENT;
 }
 
-static int views_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int views_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			 struct listing *listing)
 {
 	struct entry entry;
 
-	(void)handle;
 	int r = fs_entry_of(request, NODE_COPY, &entry);
 	if (r == 0 && offset == 0)
 		(void)listing_add(listing, copy_name, &entry, 1);
@@ -283,9 +281,8 @@ static const char *link_target(const struct fs_request *request, char text[stati
 	return text;
 }
 
-static int link_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int link_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	attr_symlink(request->fs, &ret->attr, request->id,
 		     strlen(link_target(request, (char[LINK_TARGET_SIZE]){})),
 		     fs_started_ns(request->fs));
@@ -326,9 +323,8 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	return 0;
 }
 
-static void top_stop(struct fs *fs, void *state)
+static void top_stop(struct fs *, void *state)
 {
-	(void)fs;
 	free(state);
 }
 

@@ -75,10 +75,9 @@ static void pending_free(struct node *node)
 	free(pending_of(node));
 }
 
-static int pending_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int pending_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	const struct pending *pending = pending_of(request->node);
-	(void)handle;
 	ret->attr_timeout = FS_NEVER;
 	attr_symlink(request->fs, &ret->attr, request->id, strlen(pending->target),
 		     pending->made_ns);

@@ -77,10 +77,9 @@ int root_entry(struct fs_request *request, uint64_t id, const struct engine_root
 	return r;
 }
 
-static int root_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int root_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct engine_root root;
-	(void)handle;
 	int r = root_of(request, &root);
 	return r < 0 ? r : root_entry(request, request->id, &root, ret);
 }
@@ -95,14 +94,12 @@ static int root_open(struct fs_request *request, int flags, struct opened *ret)
 	return root_of(request, &root);
 }
 
-static int root_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		     size_t size, uint64_t offset, struct slice *ret)
+static int root_read(struct fs_request *request, uint64_t, int, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
 	struct engine_root root;
 
-	(void)handle;
-	(void)flags;
 	int r = root_of(request, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
@@ -202,9 +199,8 @@ void roots_set_time(struct fs_request *request, struct stat *attr)
 					   ARRAY_SIZE(range)));
 }
 
-static int by_time_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int by_time_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	attr_directory(request->fs, &ret->attr, request->id, 0755, 0);
 	roots_set_time(request, &ret->attr);
@@ -225,11 +221,10 @@ static int by_time_lookup(struct fs_request *request, const char *name, struct e
 	return root_entry(request, node_of_root(seq, true), &root, ret);
 }
 
-static int by_time_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int by_time_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			   struct listing *listing)
 {
 	bool full;
-	(void)handle;
 	return root_list(request, true, offset, 0, listing, &full);
 }
 

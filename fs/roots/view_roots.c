@@ -127,9 +127,8 @@ static struct pending_table *pending_table_of(const struct fs *fs)
 	return fs_state(fs, FS_MODULE_ROOTS);
 }
 
-static int roots_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int roots_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_ROOTS, 0755), 1);
@@ -161,11 +160,10 @@ static int roots_lookup(struct fs_request *request, const char *name, struct ent
 /* Readdir offsets: 1 by-time, 2 current, seq + 2 for a root, then the pending links. */
 enum { POSITION_BY_TIME = 1, POSITION_CURRENT = 2 };
 
-static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int roots_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			 struct listing *listing)
 {
 	bool full = false;
-	(void)handle;
 	for (uint64_t position = offset + 1; position <= POSITION_CURRENT; position++) {
 		const char *name = position == POSITION_BY_TIME ? by_time_name : current_name;
 		struct entry entry = {};
@@ -314,9 +312,8 @@ static int module_roots_start(struct fs *fs, struct reterr *err, void **ret_stat
 	return 0;
 }
 
-static void module_roots_stop(struct fs *fs, void *state)
+static void module_roots_stop(struct fs *, void *state)
 {
-	(void)fs;
 	pending_table_free(state);
 }
 

@@ -114,13 +114,11 @@ static int draft_setattr(struct fs_request *request, const uint64_t *handle,
 	return r < 0 ? explain_size(request, r) : draft_getattr(request, handle, ret);
 }
 
-static int draft_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		      size_t size, uint64_t offset, struct slice *ret)
+static int draft_read(struct fs_request *, uint64_t handle, int, void *data, size_t size,
+		      uint64_t offset, struct slice *ret)
 {
 	struct space_draft *draft = draft_of(handle);
 
-	(void)request;
-	(void)flags;
 	mutex_lock(&draft->lock);
 	size = buf_read(&draft->text, data, size, offset);
 	mutex_unlock(&draft->lock);
@@ -187,9 +185,8 @@ static int draft_fsync(struct fs_request *request, uint64_t handle)
 	return draft_publish(request, draft_of(handle));
 }
 
-static void draft_release(struct fs_request *request, uint64_t handle, int flags)
+static void draft_release(struct fs_request *request, uint64_t handle, int)
 {
-	(void)flags;
 	if (draft_publish(request, draft_of(handle)) < 0)
 		fs_report(request->fs, &request->err);
 	draft_free(draft_of(handle));

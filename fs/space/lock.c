@@ -11,9 +11,8 @@
 #include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 
-static int lock_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int lock_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	/* Whoever may replace space_root may swap the root. */
 	const mode_t mode = 0644 | (view_access_mode(request, NODE_SPACE, 0) & 0022);
 	attr_file(request->fs, &ret->attr, request->id, mode, 0, fs_started_ns(request->fs));
@@ -39,23 +38,16 @@ static int lock_setxattr(struct fs_request *request, const char *name, const voi
 	return xattr_is_ours(name) ? 0 : -ENOTSUP;
 }
 
-static int lock_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		     size_t size, uint64_t offset, struct slice *ret)
+static int lock_read(struct fs_request *, uint64_t, int, void *data, size_t, uint64_t,
+		     struct slice *ret)
 {
-	(void)request;
-	(void)handle;
-	(void)flags;
-	(void)size;
-	(void)offset;
 	*ret = (struct slice){.data = data, .size = 0};
 	return 0;
 }
 
 /* Nothing is ever written to it. */
-static int lock_open(struct fs_request *request, int flags, struct opened *ret)
+static int lock_open(struct fs_request *, int, struct opened *ret)
 {
-	(void)request;
-	(void)flags;
 	ret->flushless = true;
 	return 0;
 }

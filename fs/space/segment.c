@@ -84,9 +84,8 @@ static int segment_info(struct fs_request *request, struct engine_segment **ret_
 	return *ret_segment ? describe(request, *ret_segment, ret) : -ESTALE;
 }
 
-static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int segment_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	struct engine_segment *segment;
 	struct engine_segment_info info;
 	int r = segment_info(request, &segment, &info);
@@ -228,12 +227,11 @@ static int segment_open(struct fs_request *request, int flags, struct opened *re
 }
 
 /* Clients read far ahead, so a read ends short before lost bytes. That needs direct_io. */
-static int segment_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-			size_t size, uint64_t offset, struct slice *ret)
+static int segment_read(struct fs_request *request, uint64_t, int flags, void *data, size_t size,
+			uint64_t offset, struct slice *ret)
 {
 	struct engine_segment *segment = request_segment(request);
 
-	(void)handle;
 	if (!segment)
 		return -ESTALE;
 	struct segment_range lost = {*engine_segment_uuid(segment), offset, offset + size};
@@ -385,15 +383,13 @@ static int segment_flush(struct fs_request *request, uint64_t handle)
 }
 
 /* A segment that was created under another leader accepts no more appends. */
-static bool segment_resume(struct fs_request *request, int flags)
+static bool segment_resume(struct fs_request *, int flags)
 {
-	(void)request;
 	return !open_changes(flags);
 }
 
-static void segment_release(struct fs_request *request, uint64_t handle, int flags)
+static void segment_release(struct fs_request *request, uint64_t handle, int)
 {
-	(void)flags;
 	struct engine_segment *segment =
 		engine_segment_at(request->engine, node_number(request->id));
 	struct rewrite *rewrite = rewrite_of(handle);

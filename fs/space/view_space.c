@@ -81,9 +81,8 @@ static uint64_t update_time(struct fs_request *request)
 	return change_time_of(request->fs, NODE_SPACE, known_ns, state, ARRAY_SIZE(state));
 }
 
-static int space_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int space_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_SPACE, SPACE_MODE), 0);
 	attr_set_time(&ret->attr, update_time(request));
@@ -246,10 +245,9 @@ static int space_create(struct fs_request *request, const char *name, mode_t mod
 	return space_changed(request, r);
 }
 
-static int space_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+static int space_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t,
 		       struct entry *ret)
 {
-	(void)device;
 	return space_changed(request, space_create_any(request, name, mode, 0, ret, nullptr));
 }
 
@@ -343,10 +341,9 @@ static bool list_texts(struct fs_request *request, uint64_t order, struct listin
 	return added;
 }
 
-static int space_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+static int space_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			 struct listing *listing)
 {
-	(void)handle;
 	if (offset < POSITION_LOCK) {
 		struct entry entry;
 		int r = fs_entry_of(request, NODE_ROOT_LOCK, &entry);
@@ -422,17 +419,14 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 	return r;
 }
 
-static int space_finish(struct fs *fs, void *state, struct reterr *err)
+static int space_finish(struct fs *, void *state, struct reterr *)
 {
-	(void)fs;
-	(void)err;
 	space_held_stop(state);
 	return 0;
 }
 
-static void space_stop(struct fs *fs, void *state)
+static void space_stop(struct fs *, void *state)
 {
-	(void)fs;
 	struct space *space = state;
 
 	space_held_stop(space);

@@ -243,9 +243,8 @@ int staging_file_check_whole(const struct staging_file *file, struct reterr *why
 	return 0;
 }
 
-int staging_file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+int staging_file_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	staging_file_attr(staging_file_of(request->node), &ret->attr);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
@@ -320,14 +319,12 @@ int staging_file_open(struct fs_request *request, int flags, struct opened *ret)
 	return 0;
 }
 
-int staging_file_read(struct fs_request *request, uint64_t handle, int flags, void *data,
-		      size_t size, uint64_t offset, struct slice *ret)
+int staging_file_read(struct fs_request *request, uint64_t, int, void *data, size_t size,
+		      uint64_t offset, struct slice *ret)
 {
 	struct staging_file *file = staging_file_of(request->node);
 	size_t n = 0;
 
-	(void)handle;
-	(void)flags;
 	request_block(request);
 	mutex_lock(&file->content_lock);
 	int r = blob_read(&file->content, data, size, offset, &n);
@@ -352,12 +349,11 @@ static void update_gap(struct staging_gap *gap, uint64_t start, uint64_t end, in
 	}
 }
 
-int staging_file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+int staging_file_write(struct fs_request *request, uint64_t, int flags, const void *data,
 		       size_t size, uint64_t offset)
 {
 	struct staging_file *file = staging_file_of(request->node);
 
-	(void)handle;
 	move_copy(file, STAGING_COPY_REOPENED, STAGING_COPY_INTACT);
 	waiting_lock(&file->content_lock);
 	/* The caller was killed during a wait, so the kernel may have given OFFSET to another appender. */

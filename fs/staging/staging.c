@@ -293,11 +293,10 @@ static struct staging *dir_of(const struct fs_request *request)
 	return (struct staging *)request->node;
 }
 
-int staging_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+int staging_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	struct staging *dir = dir_of(request);
 	uint64_t mtime_ns = atomic_load(&dir->mtime_ns);
-	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	attr_directory(request->fs, &ret->attr, request->id, atomic_load(&dir->mode), 0);
 	attr_set_time(&ret->attr, mtime_ns);
@@ -401,10 +400,8 @@ bool staging_list(struct fs_request *request, uint64_t offset, struct listing *l
 	return fits;
 }
 
-int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
-		    struct listing *listing)
+int staging_readdir(struct fs_request *request, uint64_t, uint64_t offset, struct listing *listing)
 {
-	(void)handle;
 	(void)staging_list(request, offset, listing);
 	return 0;
 }
@@ -493,10 +490,9 @@ int staging_create(struct fs_request *request, const char *text, mode_t mode, in
 	return r;
 }
 
-int staging_mknod(struct fs_request *request, const char *text, mode_t mode, dev_t device,
+int staging_mknod(struct fs_request *request, const char *text, mode_t mode, dev_t,
 		  struct entry *ret)
 {
-	(void)device;
 	return staging_create(request, text, mode, 0, ret, nullptr);
 }
 

@@ -111,9 +111,8 @@ void wal_checksums_attr(struct fs_request *request, const struct engine_segment_
 	entry->attr_timeout = final ? FS_FOREVER : FS_NEVER;
 }
 
-static int sum_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int sum_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	struct engine_segment_info info;
 
 	if (!leases_segment(wal_leases(request), node_number(request->id), &info))
@@ -170,9 +169,8 @@ static struct checksum_text *sums_share(struct wal_checksums *sums, uint32_t num
 	return text;
 }
 
-static int sum_open(struct fs_request *request, int flags, struct opened *ret)
+static int sum_open(struct fs_request *request, int, struct opened *ret)
 {
-	(void)flags;
 	struct wal_checksums *sums = sums_of(request);
 	struct checksum_text *text = sums_share(sums, node_number(request->id));
 
@@ -209,19 +207,16 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 	return 0;
 }
 
-static int sum_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+static int sum_read(struct fs_request *, uint64_t handle, int, void *data, size_t size,
 		    uint64_t offset, struct slice *ret)
 {
-	(void)request;
-	(void)flags;
 	const struct checksum_text *text = (const struct checksum_text *)(uintptr_t)handle;
 	*ret = (struct slice){.data = data, .size = buf_read(&text->text, data, size, offset)};
 	return 0;
 }
 
-static void sum_release(struct fs_request *request, uint64_t handle, int flags)
+static void sum_release(struct fs_request *request, uint64_t handle, int)
 {
-	(void)flags;
 	struct wal_checksums *sums = sums_of(request);
 	struct checksum_text *text = (struct checksum_text *)(uintptr_t)handle;
 

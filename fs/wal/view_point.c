@@ -13,11 +13,10 @@
 #define RECENT_NS UINT64_C(3600000000000)
 enum { SUM_BATCH = 64 };
 
-static int point_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int point_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
 	const struct leased_point *point = (const struct leased_point *)request->node;
 
-	(void)handle;
 	attr_file(request->fs, &ret->attr, request->id, ATTR_FILE_MODE, point->size,
 		  point->time_ns);
 	ret->entry_timeout = ret->attr_timeout = FS_NEVER;
@@ -66,13 +65,12 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 	listed->has_checksum = true;
 }
 
-static int point_open(struct fs_request *request, int flags, struct opened *ret)
+static int point_open(struct fs_request *request, int, struct opened *ret)
 {
 	CLEANUP(point_file_done) struct point_file file = {};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 	struct hash_stream *stream = nullptr;
 
-	(void)flags;
 	request_block(request);
 	(void)leases_opened(wal_leases(request), request);
 	int r = leases_describe(wal_leases(request), request->node, &file);

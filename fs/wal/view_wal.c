@@ -27,9 +27,8 @@ enum { WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix) };
 
 /* ---- The files ------------------------------------------------------------------------------- */
 
-static int wal_file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int wal_file_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	struct engine_segment_info info;
 
 	if (!leases_segment(wal_leases(request), node_number(request->id), &info))
@@ -38,9 +37,8 @@ static int wal_file_getattr(struct fs_request *request, const uint64_t *handle, 
 	return 0;
 }
 
-static int wal_file_open(struct fs_request *request, int flags, struct opened *ret)
+static int wal_file_open(struct fs_request *request, int, struct opened *ret)
 {
-	(void)flags;
 	struct engine_segment_info info;
 
 	if (!leases_segment(wal_leases(request), node_number(request->id), &info))
@@ -134,9 +132,8 @@ static int wal_lookup(struct fs_request *request, const char *name, struct entry
 	return 0;
 }
 
-static int wal_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int wal_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	(void)handle;
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_WAL, 0755), 0);
 	leases_set_time(wal_leases(request), request, ret);
@@ -282,17 +279,16 @@ static const struct view view_wal = {
 
 /* ---- The module ------------------------------------------------------------------------------ */
 
-static void wal_stop(struct fs *fs, void *state)
+static void wal_stop(struct fs *, void *state)
 {
 	struct wal_state *wal = state;
 
-	(void)fs;
 	leases_free(wal->leases);
 	wal_checksums_free(wal->checksums);
 	free(wal);
 }
 
-static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
+static int wal_start(struct fs *fs, struct reterr *, void **ret_state)
 {
 	const struct leases_options options = {
 		.directory = NODE_WAL,
@@ -302,7 +298,6 @@ static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 		.print = point_file_print,
 	};
 
-	(void)err;
 	struct wal_state *wal = calloc(1, sizeof(*wal));
 	if (!wal)
 		return -ENOMEM;
@@ -320,12 +315,10 @@ static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 	return 0;
 }
 
-static int wal_finish(struct fs *fs, void *state, struct reterr *err)
+static int wal_finish(struct fs *, void *state, struct reterr *)
 {
 	const struct wal_state *wal = state;
 
-	(void)fs;
-	(void)err;
 	leases_finish(wal->leases);
 	return 0;
 }

@@ -508,16 +508,14 @@ static int source_point_take(struct segment_source *source, enum source_pin pin,
 	return 0;
 }
 
-static void source_point_release(struct segment_source *source, struct source_point *point)
+static void source_point_release(struct segment_source *, struct source_point *point)
 {
-	(void)source;
 	engine_point_release(point->pin);
 	*point = (struct source_point){};
 }
 
-static bool source_point_broken(struct segment_source *source, const struct source_point *point)
+static bool source_point_broken(struct segment_source *, const struct source_point *point)
 {
-	(void)source;
 	return engine_point_is_broken(point->pin);
 }
 

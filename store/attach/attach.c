@@ -435,12 +435,11 @@ bool store_attach_is_behind(const char *path, bool clones)
 	       child_call(is_behind, &store, timeout_s(store.settings), &err) > 0;
 }
 
-static int read_claims(void *settings, struct reterr *err)
+static int read_claims(void *settings, struct reterr *)
 {
 	const struct attach_store reader = {.role = ATTACH_CLONE};
 	struct attach_bucket bucket;
 
-	(void)err;
 	store_attach_survey(settings, &reader, &bucket);
 	if (bucket.content != ATTACH_FILESYSTEM)
 		return -ENODATA;

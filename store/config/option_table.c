@@ -39,9 +39,8 @@ static int check_endpoint(const struct option_row *option, const char *url, stru
 			  option->name, url);
 }
 
-static int check_proxy(const struct option_row *option, const char *url, struct reterr *err)
+static int check_proxy(const struct option_row *, const char *url, struct reterr *err)
 {
-	(void)option;
 	return s3_proxy_check(url, err);
 }
 
@@ -65,15 +64,13 @@ static int check_not_url(const struct option_row *option, const char *value, str
 			  option->name);
 }
 
-static int check_kms_key(const struct option_row *option, const char *value, struct reterr *err)
+static int check_kms_key(const struct option_row *, const char *value, struct reterr *err)
 {
-	(void)option;
 	return s3_options_check_storage(&(struct s3_options){.sse_kms_key = value}, err);
 }
 
-static int check_class(const struct option_row *option, const char *value, struct reterr *err)
+static int check_class(const struct option_row *, const char *value, struct reterr *err)
 {
-	(void)option;
 	return s3_options_check_storage(&(struct s3_options){.storage_class = value}, err);
 }
 

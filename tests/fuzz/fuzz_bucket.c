@@ -539,9 +539,8 @@ static void make_clone(struct hostile_store *remote, unsigned flags, bool forged
 	restore_point_done(&point);
 }
 
-static void found(void *arg, const struct reterr *finding, bool fixed)
+static void found(void *, const struct reterr *finding, bool fixed)
 {
-	(void)arg;
 	invariant((fixed || finding->code < 0) && finding->text[0]);
 }
 

@@ -18,12 +18,8 @@ static int read_slice(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-static int ignore_pointer(void *arg, enum atom_pointer_kind kind,
-			  const struct engine_pointer *pointer)
+static int ignore_pointer(void *, enum atom_pointer_kind, const struct engine_pointer *)
 {
-	(void)arg;
-	(void)kind;
-	(void)pointer;
 	return 0;
 }
 

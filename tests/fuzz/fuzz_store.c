@@ -88,10 +88,8 @@ static void publish(struct engine *e, struct engine_pointer pointer)
 	invariant(root->seq == root_count);
 }
 
-static int zeros(void *arg, void *data, size_t size, uint64_t offset)
+static int zeros(void *, void *data, size_t size, uint64_t)
 {
-	(void)arg;
-	(void)offset;
 	memset(data, 0, size);
 	return 0;
 }
@@ -254,10 +252,8 @@ static void look_at_roots(const struct view *v)
 	(void)engine_root_since(v->e, root.time_ns, &root);
 }
 
-static int no_record(void *arg, const void *record, size_t size)
+static int no_record(void *, const void *, size_t size)
 {
-	(void)arg;
-	(void)record;
 	invariant(size <= ENGINE_JOURNAL_RECORD_MAX);
 	return 0;
 }

@@ -12,10 +12,9 @@ void fixed_random_seed(uint64_t seed)
 	atomic_store(&state, seed);
 }
 
-ssize_t getrandom(void *buffer, size_t size, unsigned flags)
+ssize_t getrandom(void *buffer, size_t size, unsigned)
 {
 	uint8_t *bytes = buffer;
-	(void)flags;
 	for (size_t i = 0; i < size; i++) {
 		uint64_t x = atomic_fetch_add(&state, 0x9e3779b97f4a7c15);
 		x = (x ^ x >> 30) * 0xbf58476d1ce4e5b9;

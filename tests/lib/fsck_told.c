@@ -7,10 +7,9 @@
 
 char fsck_told[64 << 10];
 
-static void note(void *arg, const struct reterr *finding, bool fixed)
+static void note(void *, const struct reterr *finding, bool fixed)
 {
 	size_t used = strlen(fsck_told);
-	(void)arg;
 	(void)snprintf(fsck_told + used, sizeof(fsck_told) - used, "%s%s\n", fixed ? "fixed: " : "",
 		       finding->text);
 }

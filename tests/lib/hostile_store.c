@@ -199,20 +199,17 @@ static int hostile_delete(struct block_store *store, const char *key, struct ret
 	return end(remote, r);
 }
 
-static void hostile_status(struct block_store *store, struct block_store_status *ret)
+static void hostile_status(struct block_store *, struct block_store_status *ret)
 {
-	(void)store;
 	*ret = (struct block_store_status){.place = "hostile", .conditional = true};
 }
 
-static void hostile_stop(struct block_store *store)
+static void hostile_stop(struct block_store *)
 {
-	(void)store;
 }
 
-static void hostile_free(struct block_store *store)
+static void hostile_free(struct block_store *)
 {
-	(void)store;
 }
 
 void hostile_store_init(struct hostile_store *remote)

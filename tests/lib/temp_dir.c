@@ -14,11 +14,8 @@ void temp_dir_make(char path[static TEMP_DIR_SIZE])
 	invariant(mkdtemp(path));
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
+static int remove_one(const char *path, const struct stat *, int, struct FTW *)
 {
-	(void)st;
-	(void)type;
-	(void)ftw;
 	return remove(path);
 }
 

@@ -9,12 +9,11 @@
 
 #include "base/invariant.h"
 
-void let_time_pass_us(uint64_t us, const char *why)
+void let_time_pass_us(uint64_t us, const char *)
 {
 	const struct timespec time = {.tv_sec = (time_t)(us / 1000000),
 				      .tv_nsec = (long)(us % 1000000) * 1000};
 
-	(void)why;
 	(void)nanosleep(&time, nullptr); /* sleeps: for all tests */
 }
 

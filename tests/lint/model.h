@@ -30,9 +30,8 @@ int model_dirfd(DIR *directory);
 #define dirfd(directory) model_dirfd(directory)
 
 /* reterr_set() returns CODE. */
-static inline int model_result(int unknown, int known)
+static inline int model_result(int, int known)
 {
-	(void)unknown;
 	return known;
 }
 #define reterr_set(err, code, ...) model_result(reterr_set(err, code, __VA_ARGS__), code)

@@ -16,18 +16,16 @@ static char latest[PATH_MAX]; /* the directory of the last complete backup; "": 
 static unsigned latest_oldest;
 static bool changed;
 
-static int segment_copied(void *arg)
+static int segment_copied(void *)
 {
-	(void)arg;
 	changed = true;
 	io_delay(SEGMENT_MS);
 	return 0;
 }
 
 /* In place of a follower's tree. */
-static int describe_loss(struct target *target, struct buf *ret)
+static int describe_loss(struct target *, struct buf *ret)
 {
-	(void)target;
 	return network_may_drop(machine_current()) ? buf_append_text(ret, "its disk is full\n") : 0;
 }
 
@@ -130,9 +128,8 @@ struct disk *backup_restore(unsigned *ret_oldest)
 	return disk;
 }
 
-static int add_size(void *arg, const struct uuid *segment, uint64_t size)
+static int add_size(void *arg, const struct uuid *, uint64_t size)
 {
-	(void)segment;
 	*(uint64_t *)arg += size;
 	return 0;
 }

@@ -11,9 +11,8 @@ static struct block_store *bucket, *wire, *connection;
 static uint64_t request_ms = 1;
 static bool changed;
 
-static void on_request(void *arg, enum block_request kind, const char *key, bool before)
+static void on_request(void *, enum block_request kind, const char *key, bool before)
 {
-	(void)arg;
 	if (!before && (kind == BLOCK_REQUEST_PUT || kind == BLOCK_REQUEST_DELETE)) {
 		trace("%s %s", kind == BLOCK_REQUEST_PUT ? "put" : "delete", key);
 		changed = true;
@@ -59,9 +58,8 @@ bool bucket_take_changed(void)
 	return result;
 }
 
-static int add_size(void *arg, const char *key, uint64_t size)
+static int add_size(void *arg, const char *, uint64_t size)
 {
-	(void)key;
 	*(uint64_t *)arg += size;
 	return 0;
 }
@@ -99,33 +97,27 @@ static int read_object(void *arg, const char *name, uint64_t size)
 	return r;
 }
 
-static int read_segment(struct remote_reader *reader, const struct uuid *segment, void *data,
-			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int read_segment(struct remote_reader *, const struct uuid *segment, void *data, size_t size,
+			uint64_t offset, size_t *ret, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX];
 	struct range range = {data, offset, size};
 
-	(void)reader;
 	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(segment, uuid));
 	int r = block_store_list(bucket, prefix, "", read_object, &range, err);
 	*ret = size - range.left;
 	return r == 0 && *ret == 0 ? reterr_set(err, -ENOENT, "the bucket lacks %s", prefix) : r;
 }
 
-static int frame_before(struct remote_reader *reader, const struct uuid *segment, uint64_t offset,
-			uint64_t *ret, struct reterr *err)
+static int frame_before(struct remote_reader *, const struct uuid *, uint64_t, uint64_t *ret,
+			struct reterr *)
 {
-	(void)reader;
-	(void)segment;
-	(void)offset;
-	(void)err;
 	*ret = 0;
 	return 0;
 }
 
-static void stop_reading(struct remote_reader *reader)
+static void stop_reading(struct remote_reader *)
 {
-	(void)reader;
 }
 
 struct remote_reader *bucket_reader(void)

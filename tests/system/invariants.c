@@ -9,9 +9,8 @@ static const char *const member_names[MACHINES_MAX] = {"member 1", "member 2", "
 static struct state in_bucket;
 static unsigned bucket_oldest;
 
-static void report(void *arg, const struct reterr *event)
+static void report(void *, const struct reterr *event)
 {
-	(void)arg;
 	trace("mounting a copy: %s", event->text);
 }
 

@@ -9,9 +9,8 @@
 enum { UPLOAD_INTERVAL_MS = 300, BUCKET_KEEP_MS = 1000, DATA_SEGMENT_BYTES = 256 << 10 };
 enum { CACHE_BYTES = 1 << 20 }; /* a killed daemon leaks its cache */
 
-static void report(void *arg, const struct reterr *event)
+static void report(void *, const struct reterr *event)
 {
-	(void)arg;
 	trace("reported: %s", event->text);
 }
 
@@ -99,9 +98,8 @@ static void lead(struct machine *m)
 }
 
 /* Nothing is evicted, but only an engine with this callback waits for the uploader's pin. */
-static int wait_for_eviction(void *arg)
+static int wait_for_eviction(void *)
 {
-	(void)arg;
 	return -ENOSPC;
 }
 

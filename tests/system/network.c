@@ -14,18 +14,14 @@ static struct member_state states[MACHINES_MAX];
 static struct commit_record records[MACHINES_MAX];
 static bool full[MACHINES_MAX];
 
-WRAP(state_read, const char *directory, struct member_state *ret, struct reterr *err)
+WRAP(state_read, const char *, struct member_state *ret, struct reterr *)
 {
-	(void)directory;
-	(void)err;
 	*ret = states[machine_current()->node - 1];
 	return 0;
 }
 
-WRAP(state_write, const char *directory, const struct member_state *state, struct reterr *err)
+WRAP(state_write, const char *, const struct member_state *state, struct reterr *)
 {
-	(void)directory;
-	(void)err;
 	const uint32_t i = machine_current()->node - 1;
 	if (cluster_config_compare(&state->config, &states[i].config) > 0)
 		full[i] = false;
@@ -34,29 +30,23 @@ WRAP(state_write, const char *directory, const struct member_state *state, struc
 }
 
 /* A power cut loses the unflushed record. */
-WRAP(commit_file_read, const struct identity *identity, struct commit_record *ret,
-     struct reterr *err)
+WRAP(commit_file_read, const struct identity *identity, struct commit_record *ret, struct reterr *)
 {
-	(void)err;
 	*ret = records[identity->node - 1];
 	return 0;
 }
 
 WRAP(commit_file_write, const struct identity *identity, const struct commit_record *record,
-     bool flush, struct reterr *err)
+     bool flush, struct reterr *)
 {
-	(void)err;
 	if (flush)
 		records[identity->node - 1] = *record;
 	return 0;
 }
 
 /* No member changes its hardware. */
-WRAP(machine_table_load, const struct identity *identity, struct machine_table *ret,
-     struct reterr *err)
+WRAP(machine_table_load, const struct identity *, struct machine_table *ret, struct reterr *)
 {
-	(void)identity;
-	(void)err;
 	*ret = (struct machine_table){};
 	return 0;
 }
@@ -97,9 +87,8 @@ static void role_changed(void *arg)
 	thread_wake_all(&d->closing);
 }
 
-static void report(void *arg, const struct reterr *event)
+static void report(void *, const struct reterr *event)
 {
-	(void)arg;
 	trace("the cluster reported: %s", event->text);
 }
 

@@ -20,50 +20,41 @@ static uint64_t ms_of(const struct timespec *time)
 	return (uint64_t)time->tv_sec * 1000 + (uint64_t)time->tv_nsec / 1000000;
 }
 
-WRAP(clock_gettime, clockid_t clock, struct timespec *ret)
+WRAP(clock_gettime, clockid_t, struct timespec *ret)
 {
-	(void)clock;
 	*ret = (struct timespec){.tv_sec = (time_t)(now_ms() / 1000),
 				 .tv_nsec = (long)(now_ms() % 1000) * 1000000};
 	return 0;
 }
 
-WRAP(nanosleep, const struct timespec *time, struct timespec *left)
+WRAP(nanosleep, const struct timespec *time, struct timespec *)
 {
-	(void)left;
 	thread_sleep(ms_of(time));
 	return 0;
 }
 
 /* ---- Threads ---- */
 
-WRAP(pthread_create, pthread_t *ret, const pthread_attr_t *attr, void *(*run)(void *), void *arg)
+WRAP(pthread_create, pthread_t *ret, const pthread_attr_t *, void *(*run)(void *), void *arg)
 {
-	(void)attr;
 	*ret = (pthread_t)thread_start(process_current(), run, arg);
 	return 0;
 }
 
-WRAP(pthread_join, pthread_t thread, void **result)
+WRAP(pthread_join, pthread_t thread, void **)
 {
-	(void)result;
 	thread_join((unsigned)thread);
 	return 0;
 }
 
 /* These two would apply to the whole simulation. */
-WRAP(pthread_setname_np, pthread_t thread, const char *name)
+WRAP(pthread_setname_np, pthread_t, const char *)
 {
-	(void)thread;
-	(void)name;
 	return 0;
 }
 
-WRAP(setpriority, __priority_which_t which, id_t who, int priority)
+WRAP(setpriority, __priority_which_t, id_t, int)
 {
-	(void)which;
-	(void)who;
-	(void)priority;
 	return 0;
 }
 
@@ -174,9 +165,8 @@ WRAP(sem_wait, sem_t *semaphore)
 	return wait_for_post(semaphore, FOREVER);
 }
 
-WRAP(sem_clockwait, sem_t *semaphore, clockid_t clock, const struct timespec *until)
+WRAP(sem_clockwait, sem_t *semaphore, clockid_t, const struct timespec *until)
 {
-	(void)clock;
 	return wait_for_post(semaphore, ms_of(until));
 }
 
@@ -201,17 +191,14 @@ WRAP(disk_sync_dir, struct disk *disk, const char *path)
 }
 
 /* Only the backup is in a real directory. Its writer may be killed, but its disk loses nothing. */
-WRAP(fsync, int fd)
+WRAP(fsync, int)
 {
-	(void)fd;
 	io_delay(DISK_DELAY_MS);
 	return 0;
 }
 
 /* A killed process would keep its lock, since its descriptors stay open. */
-WRAP(flock, int fd, int operation)
+WRAP(flock, int, int)
 {
-	(void)fd;
-	(void)operation;
 	return 0;
 }

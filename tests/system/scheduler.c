@@ -82,10 +82,8 @@ enum { LOCALS_MAX = 2048 };
 static void *locals;
 static size_t locals_size;
 
-static int find_locals(struct dl_phdr_info *program, size_t size, void *arg)
+static int find_locals(struct dl_phdr_info *program, size_t, void *)
 {
-	(void)size;
-	(void)arg;
 	for (size_t i = 0; i < program->dlpi_phnum; i++) {
 		const ElfW(Phdr) *segment = &program->dlpi_phdr[i];
 		if (segment->p_type != PT_TLS)

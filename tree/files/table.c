@@ -483,10 +483,8 @@ void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end)
 	drop_pages(files, file, 0, end, nullptr, nullptr, page_clear);
 }
 
-static bool is_unfilled(void *arg, uint64_t number, struct page *page)
+static bool is_unfilled(void *, uint64_t, struct page *page)
 {
-	(void)arg;
-	(void)number;
 	return page->unfilled;
 }
 

@@ -39,10 +39,9 @@ static uint64_t range_end(const struct range *range)
 			       last - first < STEP_CHUNKS ? last : first + STEP_CHUNKS);
 }
 
-static bool is_in(void *arg, uint64_t number, struct page *page)
+static bool is_in(void *arg, uint64_t number, struct page *)
 {
 	const struct range *pages = arg;
-	(void)page;
 	return number >= pages->offset && number < range_end(pages);
 }
 

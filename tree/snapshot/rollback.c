@@ -45,14 +45,10 @@ static bool is_reverted_root(const struct rollback *rollback, uint64_t inode)
 	return inode == TREE_TOP || (inode == TREE_NAMES && rollback->with_names);
 }
 
-static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mode,
-		       uint64_t position)
+static bool add_exempt(void *arg, const char *, uint64_t inode, uint32_t, uint64_t)
 {
 	struct rollback *rollback = arg;
 
-	(void)name;
-	(void)mode;
-	(void)position;
 	rollback->result = array_reserve(&rollback->exempt, &rollback->exempt_capacity,
 					 rollback->exempt_count + 1, sizeof(inode));
 	if (rollback->result == 0)

@@ -68,10 +68,8 @@ size_t tree_snapshots_newest(struct tree *tree, struct tree_snapshot *ret, size_
 	return snapshots_newest(tree->index, ret, max);
 }
 
-static bool skip(void *arg, const struct tree_snapshot *snapshot)
+static bool skip(void *, const struct tree_snapshot *)
 {
-	(void)arg;
-	(void)snapshot;
 	return true;
 }
 

@@ -117,8 +117,7 @@ struct diff {
 }
 
 /* An entry that has changed its type counts as removed and added. */
-static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
-			  uint64_t position)
+static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t)
 {
 	struct diff *diff = arg;
 	const enum side other = diff->side == OLD ? NEW : OLD;
@@ -126,7 +125,6 @@ static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t 
 	uint64_t inodes[SIDES] = {};
 	struct dir_entry entry;
 
-	(void)position;
 	inodes[diff->side] = inode;
 	int r = parent ? dirent_find(diff->trees[other]->index, nullptr, parent, name, &entry)
 		       : -ENOENT;

@@ -108,15 +108,13 @@ static bool has_grace(struct tree *tree, const struct tree_snapshot *oldest)
 	       next.stamp_ns > tree_aging_now_ns(tree) - GRACE_NS;
 }
 
-static bool is_undo(void *arg, const struct tree_snapshot *snapshot)
+static bool is_undo(void *, const struct tree_snapshot *snapshot)
 {
-	(void)arg;
 	return snapshot->undo;
 }
 
-static bool is_rescue(void *arg, const struct tree_snapshot *snapshot)
+static bool is_rescue(void *, const struct tree_snapshot *snapshot)
 {
-	(void)arg;
 	return snapshot->rescue;
 }
 

@@ -157,11 +157,10 @@ static int scan_once(struct upload_io *io, struct upload_scan *scan, struct remo
 	return r;
 }
 
-static int note_changed(void *arg, uint32_t number, const struct uuid *uuid)
+static int note_changed(void *arg, uint32_t, const struct uuid *uuid)
 {
 	struct upload_removed *removed = arg;
 
-	(void)number;
 	return ARRAY_APPEND(removed, uuids, *uuid);
 }
 

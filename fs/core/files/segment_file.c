@@ -107,12 +107,11 @@ int segment_file_read(struct fs_request *request, struct engine_segment *segment
 	return r;
 }
 
-int segment_file_fsync(struct fs_request *request, uint64_t handle)
+int segment_file_fsync(struct fs_request *request, uint64_t)
 {
 	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 
-	(void)handle;
 	if (!segment)
 		return -ESTALE;
 	engine_segment_info(request->engine, segment, &info);

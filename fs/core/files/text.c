@@ -92,23 +92,19 @@ int long_text_read(struct fs_request *request, const struct long_text *text, voi
 	return 0;
 }
 
-int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+int text_read(struct fs_request *request, uint64_t handle, int, void *data, size_t size,
 	      uint64_t offset, struct slice *ret)
 {
-	(void)flags;
 	return long_text_read(request, &text_from(handle)->bytes, data, size, offset, ret);
 }
 
-void text_release(struct fs_request *request, uint64_t handle, int flags)
+void text_release(struct fs_request *request, uint64_t handle, int)
 {
-	(void)flags;
 	handle_list_drop(fs_texts(request->fs), &text_from(handle)->link);
 }
 
 /* The list lasts as long as the mount. */
-bool text_resume(struct fs_request *request, int flags)
+bool text_resume(struct fs_request *, int)
 {
-	(void)request;
-	(void)flags;
 	return true;
 }

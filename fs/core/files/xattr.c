@@ -62,15 +62,13 @@ bool xattr_is_ours(const char *name)
 	return r;
 }
 
-int xattr_segment_list(struct fs_request *request, struct buf *ret)
+int xattr_segment_list(struct fs_request *, struct buf *ret)
 {
-	(void)request;
 	return list_from(XATTR_POINTER, ret); /* its frames may have many formats */
 }
 
-int xattr_atom_list(struct fs_request *request, struct buf *ret)
+int xattr_atom_list(struct fs_request *, struct buf *ret)
 {
-	(void)request;
 	return list_from(XATTR_FORMAT, ret);
 }
 

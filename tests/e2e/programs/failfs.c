@@ -117,9 +117,8 @@ static int verdict(enum operation operation)
 	return -error;
 }
 
-static int fail_getattr(const char *path, struct stat *ret, struct fuse_file_info *info)
+static int fail_getattr(const char *path, struct stat *ret, struct fuse_file_info *)
 {
-	(void)info;
 	memset(ret, 0, sizeof(*ret));
 	if (strcmp(path, "/") == 0) {
 		ret->st_mode = S_IFDIR | 0755;
@@ -134,13 +133,9 @@ static int fail_getattr(const char *path, struct stat *ret, struct fuse_file_inf
 	return 0;
 }
 
-static int fail_readdir(const char *path, void *list, fuse_fill_dir_t fill, off_t offset,
-			struct fuse_file_info *info, enum fuse_readdir_flags flags)
+static int fail_readdir(const char *, void *list, fuse_fill_dir_t fill, off_t,
+			struct fuse_file_info *, enum fuse_readdir_flags)
 {
-	(void)path;
-	(void)offset;
-	(void)info;
-	(void)flags;
 	(void)fill(list, ".", nullptr, 0, 0);
 	(void)fill(list, "..", nullptr, 0, 0);
 	(void)fill(list, image_path + 1, nullptr, 0, 0);
@@ -155,11 +150,8 @@ static int fail_open(const char *path, struct fuse_file_info *info)
 	return 0;
 }
 
-static int fail_read(const char *path, char *data, size_t size, off_t offset,
-		     struct fuse_file_info *info)
+static int fail_read(const char *, char *data, size_t size, off_t offset, struct fuse_file_info *)
 {
-	(void)path;
-	(void)info;
 	int r = verdict(OPERATION_READ);
 	if (r < 0)
 		return r;
@@ -167,11 +159,9 @@ static int fail_read(const char *path, char *data, size_t size, off_t offset,
 	return n < 0 ? -errno : (int)n;
 }
 
-static int fail_write(const char *path, const char *data, size_t size, off_t offset,
-		      struct fuse_file_info *info)
+static int fail_write(const char *, const char *data, size_t size, off_t offset,
+		      struct fuse_file_info *)
 {
-	(void)path;
-	(void)info;
 	int r = verdict(OPERATION_WRITE);
 	if (r < 0)
 		return r;
@@ -181,11 +171,8 @@ static int fail_write(const char *path, const char *data, size_t size, off_t off
 	return n < 0 ? -errno : (int)n;
 }
 
-static int fail_fsync(const char *path, int data_only, struct fuse_file_info *info)
+static int fail_fsync(const char *, int, struct fuse_file_info *)
 {
-	(void)path;
-	(void)data_only;
-	(void)info;
 	int r = verdict(OPERATION_FLUSH);
 	if (r == 0)
 		settle(0);

@@ -298,9 +298,8 @@ static int open_and_compare(struct engine_model *model, struct disk *disk)
 	return 0;
 }
 
-static void note_finding(void *arg, const struct reterr *finding, bool fixed)
+static void note_finding(void *arg, const struct reterr *finding, bool)
 {
-	(void)fixed;
 	model_problem(arg, "fsck: %s", finding->text);
 }
 
@@ -373,10 +372,9 @@ struct part_names {
 	size_t count;
 };
 
-static int add_part_name(void *arg, const char *name, bool is_dir)
+static int add_part_name(void *arg, const char *name, bool)
 {
 	struct part_names *parts = arg;
-	(void)is_dir;
 	invariant(parts->count < 64);
 	(void)snprintf(parts->names[parts->count++], sizeof(parts->names[0]), "%s", name);
 	return 0;

@@ -91,9 +91,8 @@ static int model_frame_before(struct remote_reader *reader, const struct uuid *s
 	return r < 0 ? reterr_set(err, r, "the model says %d", r) : 0;
 }
 
-static void reader_stop(struct remote_reader *reader)
+static void reader_stop(struct remote_reader *)
 {
-	(void)reader;
 }
 
 /* ---- Durability barrier ---- */
@@ -140,16 +139,13 @@ static int model_wait_root(struct remote_keeper *keeper, uint64_t seq,
 		    err);
 }
 
-static uint64_t model_safe_length(struct remote_keeper *keeper, const struct uuid *segment)
+static uint64_t model_safe_length(struct remote_keeper *, const struct uuid *)
 {
-	(void)keeper;
-	(void)segment;
 	return 0;
 }
 
-static uint64_t model_safe_root(struct remote_keeper *keeper)
+static uint64_t model_safe_root(struct remote_keeper *)
 {
-	(void)keeper;
 	return 0;
 }
 

@@ -216,12 +216,11 @@ static int model_changes(struct segment_source *source, uint64_t *cursor,
 	return r;
 }
 
-static int model_point_take(struct segment_source *source, enum source_pin pin,
+static int model_point_take(struct segment_source *source, enum source_pin,
 			    struct source_point *ret)
 {
 	struct sink_model *m = of_source(source);
 
-	(void)pin;
 	pthread_mutex_lock(&m->lock);
 	struct sink_model_point *p = grown(nullptr, sizeof(*p) + m->count * sizeof(*p->segments));
 	p->older = m->points;
@@ -261,12 +260,11 @@ static bool model_point_broken(struct segment_source *source, const struct sourc
 	return broken;
 }
 
-static bool model_point_next(struct segment_source *source, const struct source_point *point,
+static bool model_point_next(struct segment_source *, const struct source_point *point,
 			     uint32_t after, struct source_segment *ret)
 {
 	const struct sink_model_point *p = point->pin;
 
-	(void)source;
 	while (after < p->count && p->segments[after].durable == 0)
 		after++;
 	if (after < p->count)

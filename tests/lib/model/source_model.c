@@ -202,11 +202,10 @@ static int model_sums(struct segment_source *source, const struct uuid *segment,
 	return 0;
 }
 
-static int model_first_frame(struct segment_source *source, const struct uuid *segment,
-			     uint64_t from, uint64_t to, uint64_t *ret)
+static int model_first_frame(struct segment_source *source, const struct uuid *, uint64_t from,
+			     uint64_t to, uint64_t *ret)
 {
 	struct source_model *m = model_of(source);
-	(void)segment;
 	if (m->frame_size == 0)
 		return -ENOENT;
 	*ret = (from + m->frame_size - 1) / m->frame_size * m->frame_size;
@@ -235,10 +234,9 @@ static void changed(struct source_model *m)
 /* ---- The journal ---------------------------------------------------------------------------- */
 
 static int model_journal_load(struct segment_source *source, segment_source_record_fn *fn,
-			      void *arg, struct reterr *err)
+			      void *arg, struct reterr *)
 {
 	struct source_model *m = model_of(source);
-	(void)err;
 	for (size_t i = 0; i < m->journal_count; i++) {
 		int r = fn(arg, m->journal[i].data, m->journal[i].size);
 		if (r < 0)
@@ -378,11 +376,10 @@ static bool model_point_broken(struct segment_source *source, const struct sourc
 	return point->number == model_of(source)->broken_point;
 }
 
-static int model_point_take(struct segment_source *source, enum source_pin pin,
+static int model_point_take(struct segment_source *source, enum source_pin,
 			    struct source_point *ret)
 {
 	struct source_model *m = model_of(source);
-	(void)pin;
 	pthread_mutex_lock(&m->lock);
 	m->points++;
 	*ret = (struct source_point){.number = m->points,

@@ -529,17 +529,15 @@ static int sim_space(struct disk *base, struct disk_space *ret)
 	return r;
 }
 
-static int sim_identity(struct disk *disk, struct disk_identity *ret)
+static int sim_identity(struct disk *, struct disk_identity *ret)
 {
-	(void)disk;
 	*ret = (struct disk_identity){.inode = 1};
 	return 0;
 }
 
-static int sim_lock(struct disk *base, bool exclusive, struct reterr *err)
+static int sim_lock(struct disk *base, bool, struct reterr *err)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	(void)exclusive;
 	lock_disk(disk);
 	int r = read_enter(disk, SIM_LOCK);
 	unlock_disk(disk);

@@ -174,18 +174,16 @@ static void edit(struct disk *base, const char *path, uint64_t end, edit_fn *fn,
 }
 
 /* B is the mask. */
-static void edit_flip(struct sim_image *image, uint64_t offset, uint64_t mask, uint64_t size)
+static void edit_flip(struct sim_image *image, uint64_t offset, uint64_t mask, uint64_t)
 {
-	(void)size;
 	uint8_t byte;
 	sim_image_read(image, &byte, 1, offset);
 	byte ^= (uint8_t)mask;
 	sim_image_write(image, &byte, 1, offset);
 }
 
-static void edit_zero(struct sim_image *image, uint64_t offset, uint64_t b, uint64_t size)
+static void edit_zero(struct sim_image *image, uint64_t offset, uint64_t, uint64_t size)
 {
-	(void)b;
 	sim_image_write(image, nullptr, (size_t)size, offset);
 }
 

@@ -97,20 +97,15 @@ static int remote_read(struct remote_reader *reader, const struct uuid *segment,
 	return r;
 }
 
-static int remote_frame_before(struct remote_reader *reader, const struct uuid *segment,
-			       uint64_t offset, uint64_t *ret, struct reterr *err)
+static int remote_frame_before(struct remote_reader *, const struct uuid *, uint64_t, uint64_t *ret,
+			       struct reterr *)
 {
-	(void)reader;
-	(void)segment;
-	(void)offset;
-	(void)err;
 	*ret = 0;
 	return 0;
 }
 
-static void remote_stop(struct remote_reader *reader)
+static void remote_stop(struct remote_reader *)
 {
-	(void)reader;
 }
 
 /* ---- What must hold at each open ---- */
@@ -189,12 +184,11 @@ struct listing {
 	bool any;
 };
 
-static int check_key(void *arg, const char *text, uint64_t size)
+static int check_key(void *arg, const char *text, uint64_t)
 {
 	struct listing *listing = arg;
 	struct block_key key;
 
-	(void)size;
 	int r = block_key_parse(text, &key);
 	invariant(r == 0);
 	if (listing->any && uuid_equal(&listing->last, &key.segment))
@@ -444,11 +438,10 @@ static bool drive(struct sim_cloud *cloud)
 }
 
 /* The remote must hold no object of a removed segment. */
-static int check_left(void *arg, const char *text, uint64_t size)
+static int check_left(void *arg, const char *text, uint64_t)
 {
 	const struct sim_cloud *cloud = arg;
 	struct block_key key;
-	(void)size;
 	int r = block_key_parse(text, &key);
 	invariant(r == 0);
 	if (!engine_segment_find(cloud->engine, &key.segment))

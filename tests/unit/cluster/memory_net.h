@@ -228,9 +228,8 @@ static void memory_port_shut(void *arg)
 	mutex_unlock(&port->hub->lock);
 }
 
-static void memory_port_free(void *arg)
+static void memory_port_free(void *)
 {
-	(void)arg;
 }
 
 /* Of the member NODE, which can be reached from now on. */

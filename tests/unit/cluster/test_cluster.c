@@ -666,11 +666,10 @@ struct mount {
 };
 
 static int serve_update(void *arg, const struct update_request *request,
-			const struct remote_caller *caller, struct update_reply *ret)
+			const struct remote_caller *, struct update_reply *ret)
 {
 	struct mount *mount = arg;
 
-	(void)caller;
 	if (slice_is_text(request->bytes, "slow")) {
 		atomic_store(&mount->has_slow, true);
 		while (!atomic_load(&mount->may_reply))

@@ -10,13 +10,8 @@
 static struct cluster cluster = {.identity.cluster = {{1}}};
 static unsigned sent;
 
-static int count_frame(struct link *link, uint8_t type, const struct iovec *iov, int count,
-		       struct reterr *err)
+static int count_frame(struct link *, uint8_t type, const struct iovec *, int, struct reterr *)
 {
-	(void)link;
-	(void)iov;
-	(void)count;
-	(void)err;
 	ck_assert_uint_eq(type, MESSAGE_HELLO);
 	sent++;
 	return 0;

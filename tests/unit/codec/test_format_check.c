@@ -236,12 +236,8 @@ START_TEST(test_huge)
 }
 END_TEST
 
-static int read_fails(void *arg, void *data, size_t size, uint64_t offset)
+static int read_fails(void *, void *, size_t, uint64_t)
 {
-	(void)arg;
-	(void)data;
-	(void)size;
-	(void)offset;
 	return -EIO;
 }
 

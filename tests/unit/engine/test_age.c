@@ -257,9 +257,8 @@ END_TEST
 
 /* ---- Work by the change ---- */
 
-static int note_number(void *bits, uint32_t number, const struct uuid *uuid)
+static int note_number(void *bits, uint32_t number, const struct uuid *)
 {
-	(void)uuid;
 	*(uint64_t *)bits |= (uint64_t)1 << number;
 	return 0;
 }
@@ -303,10 +302,8 @@ END_TEST
 
 static unsigned asked;
 
-static uint64_t nothing_is_safe(struct remote_keeper *keeper, const struct uuid *segment)
+static uint64_t nothing_is_safe(struct remote_keeper *, const struct uuid *)
 {
-	(void)keeper;
-	(void)segment;
 	asked++;
 	return 0;
 }
@@ -351,9 +348,8 @@ static struct engine_segment *evicted(bool readable)
 	return segment;
 }
 
-static int count_name(void *count, const char *name, bool is_dir)
+static int count_name(void *count, const char *, bool is_dir)
 {
-	(void)name;
 	*(unsigned *)count += is_dir;
 	return 0;
 }
@@ -372,10 +368,8 @@ static unsigned shed_all(void)
 
 static atomic_bool lacks_checksums;
 
-static int remote_verifies(void *arg, const struct uuid *segment)
+static int remote_verifies(void *, const struct uuid *)
 {
-	(void)arg;
-	(void)segment;
 	return !lacks_checksums;
 }
 

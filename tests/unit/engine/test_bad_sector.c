@@ -444,10 +444,8 @@ START_TEST(metadata_survives_a_transient_error)
 }
 END_TEST
 
-static void pass_when_told(void *arg, const struct reterr *finding, bool fixed)
+static void pass_when_told(void *, const struct reterr *, bool fixed)
 {
-	(void)arg;
-	(void)finding;
 	if (!fixed)
 		bad_sector_pass();
 }

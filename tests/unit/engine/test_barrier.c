@@ -79,11 +79,10 @@ END_TEST
 static atomic_uint expected, early;
 
 /* The bytes can be sent, and are not durable yet. */
-static void expect(struct remote_keeper *keeper, const struct remote_length *lengths, size_t count)
+static void expect(struct remote_keeper *, const struct remote_length *lengths, size_t count)
 {
 	struct engine_segment_info info;
 
-	(void)keeper;
 	ck_assert_uint_eq(count, 1);
 	engine_segment_info(e, engine_segment_find(e, &lengths[0].segment), &info);
 	ck_assert_uint_le(lengths[0].length, info.length);
@@ -352,16 +351,14 @@ END_TEST
 
 static atomic_bool listener_gone, appender_done;
 
-static void slow_listener(void *arg)
+static void slow_listener(void *)
 {
-	(void)arg;
 	let_time_pass_us(300, "a slow listener");
 	ck_assert(!atomic_load(&listener_gone));
 }
 
-static void *append_main(void *arg)
+static void *append_main(void *)
 {
-	(void)arg;
 	while (!atomic_load(&appender_done)) {
 		(void)append("z");
 		(void)engine_sync(e, nullptr);

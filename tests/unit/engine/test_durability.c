@@ -963,9 +963,8 @@ START_TEST(a_recovered_record_is_rewritten)
 }
 END_TEST
 
-static int take_record(void *arg, const void *record, size_t size)
+static int take_record(void *arg, const void *, size_t size)
 {
-	(void)record;
 	*(uint64_t *)arg += JOURNAL_RECORD_HEADER_SIZE + (size + 7) / 8 * 8;
 	return 0;
 }

@@ -282,9 +282,8 @@ START_TEST(all_atoms_are_listed_open_sealed_and_reopened)
 }
 END_TEST
 
-static int read_fill(void *arg, void *data, size_t size, uint64_t offset)
+static int read_fill(void *, void *data, size_t size, uint64_t offset)
 {
-	(void)arg;
 	fill(data, size, offset);
 	return 0;
 }
@@ -309,9 +308,8 @@ START_TEST(an_atom_larger_than_a_part_is_one_frame)
 }
 END_TEST
 
-static int read_failing(void *arg, void *data, size_t size, uint64_t offset)
+static int read_failing(void *, void *data, size_t size, uint64_t offset)
 {
-	(void)arg;
 	memset(data, 1, size);
 	return offset > 1 << 20 ? -EIO : 0;
 }

@@ -219,9 +219,8 @@ START_TEST(an_open_part_that_cannot_be_read_is_damage_of_its_segment)
 END_TEST
 
 /* `.ctl/seal` while a segment is copied in, and then a crash: a part of a copy is no segment. */
-static int seal_and_die(void *arg, void *data, size_t size, uint64_t offset)
+static int seal_and_die(void *, void *data, size_t size, uint64_t offset)
 {
-	(void)arg;
 	memset(data, 'i', size);
 	if (offset == 0)
 		return 0;

@@ -284,10 +284,8 @@ START_TEST(removal_frees_the_space_of_recently_read_files)
 }
 END_TEST
 
-static int read_import(void *arg, void *data, size_t size, uint64_t offset)
+static int read_import(void *, void *data, size_t size, uint64_t)
 {
-	(void)arg;
-	(void)offset;
 	memset(data, 'i', size);
 	return 0;
 }

@@ -206,9 +206,8 @@ END_TEST
 
 static atomic_bool committer_done;
 
-static void *commit_beyond_the_window(void *arg)
+static void *commit_beyond_the_window(void *)
 {
-	(void)arg;
 	commit_bytes(2 * WINDOW_MAX / ENTRY);
 	atomic_store(&committer_done, true);
 	return nullptr;

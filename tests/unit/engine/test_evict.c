@@ -820,10 +820,8 @@ START_TEST(a_removed_segment_leaves_no_marker)
 }
 END_TEST
 
-static void print_finding(void *arg, const struct reterr *finding, bool fixed)
+static void print_finding(void *, const struct reterr *finding, bool)
 {
-	(void)arg;
-	(void)fixed;
 	(void)fprintf(stderr, "%s\n", finding->text);
 }
 
@@ -1188,11 +1186,10 @@ static void note_final(struct engine_segment *segment)
 }
 
 /* What the uploader does while an append waits for space that nothing else can free. */
-static int evict_all(void *arg)
+static int evict_all(void *)
 {
 	struct engine_part parts[8];
 
-	(void)arg;
 	engine_roll(e, ENGINE_CLASS_LOG);
 	ck_assert_int_eq(engine_seal(e, nullptr, nullptr), 0);
 	size_t n = engine_parts(e, parts, 8);
@@ -1232,11 +1229,10 @@ START_TEST(waiting_for_space_blocks_nothing_else)
 }
 END_TEST
 
-static int read_import(void *arg, void *data, size_t size, uint64_t offset)
+static int read_import(void *, void *data, size_t size, uint64_t offset)
 {
 	struct engine_part part;
 
-	(void)arg;
 	ck_assert_uint_eq(engine_parts(e, &part, 1), 0);
 	fill(data, size, offset);
 	return 0;

@@ -18,15 +18,13 @@ static struct engine_stats stats;
 
 static long user_of_original;
 
-static long original_user(struct disk *of)
+static long original_user(struct disk *)
 {
-	(void)of;
 	return user_of_original;
 }
 
-static int identity(struct disk *of, struct disk_identity *ret)
+static int identity(struct disk *, struct disk_identity *ret)
 {
-	(void)of;
 	*ret = here;
 	return 0;
 }

@@ -976,10 +976,9 @@ START_TEST(a_followed_segment_keeps_its_parts_unless_it_shrinks)
 }
 END_TEST
 
-static int read_and_remove(struct remote_reader *reader, const struct uuid *segment, void *data,
+static int read_and_remove(struct remote_reader *, const struct uuid *segment, void *data,
 			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
-	(void)reader;
 	const int r = model.reader.ops->read(&model.reader, segment, data, size, offset, ret, err);
 	ck_assert_int_eq(engine_segment_remove(e, find(segment)), 0);
 	return r;
@@ -1002,9 +1001,8 @@ START_TEST(a_removal_ends_a_download_and_leaves_no_file)
 }
 END_TEST
 
-static uint64_t log_is_gone(void *arg, const struct uuid *segment)
+static uint64_t log_is_gone(void *, const struct uuid *segment)
 {
-	(void)arg;
 	return uuid_equal(segment, &log_uuid) ? 0 : UINT64_MAX;
 }
 

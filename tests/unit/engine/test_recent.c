@@ -23,9 +23,8 @@ static struct engine_segment *segment;
 static uint8_t written[12 * MIB];
 static uint64_t length;
 
-static void ignore_change(void *arg)
+static void ignore_change(void *)
 {
-	(void)arg;
 }
 
 static void start_engine(enum engine_member member)

@@ -33,9 +33,8 @@ static pthread_mutex_t report_lock = PTHREAD_MUTEX_INITIALIZER;
 static unsigned reports;
 static struct reterr reported;
 
-static void on_report(void *arg, const struct reterr *event)
+static void on_report(void *, const struct reterr *event)
 {
-	(void)arg;
 	(void)pthread_mutex_lock(&report_lock);
 	reports++;
 	reported = *event;
@@ -169,10 +168,8 @@ static void check_frames(const struct uuid *uuid, unsigned count)
 	ck_assert_uint_eq(info_of(uuid).frames_end, (uint64_t)count * FRAME);
 }
 
-static void print_finding(void *arg, const struct reterr *finding, bool fixed)
+static void print_finding(void *, const struct reterr *finding, bool)
 {
-	(void)arg;
-	(void)fixed;
 	(void)fprintf(stderr, "%s\n", finding->text);
 }
 

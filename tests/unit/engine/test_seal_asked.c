@@ -59,9 +59,8 @@ static int hooked_rename(struct disk *d, const char *from, const char *to)
 }
 
 /* The last MiB comes when the background seals the first part. */
-static int read_source(void *arg, void *data, size_t size, uint64_t offset)
+static int read_source(void *, void *data, size_t size, uint64_t offset)
 {
-	(void)arg;
 	memset(data, (int)(offset >> 20) + 1, size);
 	(void)pthread_mutex_lock(&lock);
 	while (offset + size == SIZE && !held)

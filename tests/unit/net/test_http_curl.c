@@ -146,9 +146,8 @@ static bool was_sent(const struct hash *hash)
 	return same;
 }
 
-static void *accept_all(void *arg)
+static void *accept_all(void *)
 {
-	(void)arg;
 	for (;;) {
 		int fd = accept(listener, nullptr, nullptr);
 		if (fd < 0)

@@ -132,9 +132,8 @@ static void fail_over(void)
 		world.members[node].has_lease = false;
 }
 
-static bool is_silent(void *arg, uint32_t node)
+static bool is_silent(void *, uint32_t node)
 {
-	(void)arg;
 	return node == world.silent_node;
 }
 
@@ -251,11 +250,10 @@ static void step(void)
 
 /* A request may take the place of another, which is then lost. */
 static int link_send(struct link *link, uint8_t type, const struct iovec *iov, int count,
-		     struct reterr *err)
+		     struct reterr *)
 {
 	struct frame *frame = &((struct connection *)link)->answer;
 
-	(void)err;
 	if (type == FRAME_REQUEST) {
 		struct message_in_flight *message = &world.messages[draw(MESSAGES_MAX)];
 		*message = world.sending;
@@ -272,12 +270,11 @@ static int link_send(struct link *link, uint8_t type, const struct iovec *iov, i
 
 /* The rest of the world runs while a mount waits here. */
 static int link_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_type, struct buf *ret,
-			struct reterr *err)
+			struct reterr *)
 {
 	struct frame *answer = &((struct connection *)link)->answer;
 	const size_t size = answer->size;
 
-	(void)err;
 	if (size == 0) {
 		if (timeout_ms > 0)
 			step();
@@ -296,13 +293,12 @@ static void link_free(struct link *link)
 	free(link);
 }
 
-static int dial(void *arg, const struct member *to, struct link **ret, struct reterr *err)
+static int dial(void *, const struct member *, struct link **ret, struct reterr *)
 {
 	static const struct link_ops ops = {
 		.send = link_send, .receive = link_receive, .free = link_free};
 	struct connection *connection = calloc(1, sizeof(*connection));
 
-	(void)arg, (void)to, (void)err;
 	ck_assert_ptr_nonnull(connection);
 	connection->link.ops = &ops;
 	*ret = &connection->link;
@@ -391,9 +387,8 @@ static void end_call(struct sim_member *m, struct call *call, const struct updat
 						       : UNLOCKED;
 }
 
-static bool gives_up(void *arg)
+static bool gives_up(void *)
 {
-	(void)arg;
 	return draw(2 * MESSAGES_MAX) == 0;
 }
 
@@ -423,9 +418,8 @@ static void attempt(void)
 
 /* ---- A seed ---------------------------------------------------------------------------------- */
 
-static bool is_shared(void *arg)
+static bool is_shared(void *)
 {
-	(void)arg;
 	return true;
 }
 
@@ -434,16 +428,14 @@ static bool has_lease(void *arg)
 	return ((const struct sim_member *)arg)->has_lease;
 }
 
-static int await_lease(void *arg, const struct remote_caller *caller, uint64_t wait_ms)
+static int await_lease(void *arg, const struct remote_caller *, uint64_t)
 {
-	(void)caller, (void)wait_ms;
 	return has_lease(arg) ? 0 : -EINTR;
 }
 
 /* Always 0, so that no mount replays a tree. */
-static uint64_t arrivals(void *arg)
+static uint64_t arrivals(void *)
 {
-	(void)arg;
 	return 0;
 }
 

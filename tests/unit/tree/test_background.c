@@ -79,9 +79,8 @@ END_TEST
 static atomic_uint trims;
 
 /* Replaces that of the C library, whose effect depends on the layout of its heaps. */
-int malloc_trim(size_t pad)
+int malloc_trim(size_t)
 {
-	(void)pad;
 	(void)atomic_fetch_add(&trims, 1);
 	return 0;
 }

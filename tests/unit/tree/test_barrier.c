@@ -27,11 +27,9 @@ static void write_byte(void)
 }
 
 /* A program changes a file during each wait of the checkpoint. */
-static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *lengths,
-		      size_t count, const struct remote_caller *caller, struct reterr *err)
+static int wait_bytes(struct remote_keeper *, const struct remote_length *lengths, size_t count,
+		      const struct remote_caller *, struct reterr *err)
 {
-	(void)keeper;
-	(void)caller;
 	ck_assert(mutex_trylock(&tree->log->lock));
 	mutex_unlock(&tree->log->lock);
 	if (away)

@@ -57,11 +57,8 @@ static void change(char letter)
 		OK(tree_collect_all(tree));
 }
 
-static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t mode,
-		       uint64_t position)
+static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t, uint64_t)
 {
-	(void)mode;
-	(void)position;
 	if (strcmp(name, "name") == 0)
 		*(uint64_t *)arg = inode;
 	return true;

@@ -334,9 +334,8 @@ START_TEST(an_unmount_lets_a_waiting_writer_collect)
 }
 END_TEST
 
-static void ignore_begin(void *arg)
+static void ignore_begin(void *)
 {
-	(void)arg;
 }
 
 /* Nothing is evicted, as during an outage. The automatic limit then holds back no copy. */

@@ -43,9 +43,8 @@ static void setup(void)
 	open_store();
 }
 
-static void fail_finding(void *arg, const char *pass, const char *text)
+static void fail_finding(void *, const char *pass, const char *text)
 {
-	(void)arg;
 	ck_abort_msg("%s: %s", pass, text);
 }
 
@@ -244,9 +243,8 @@ START_TEST(two_changes_in_a_large_run_take_few_reads)
 }
 END_TEST
 
-static int count_version(void *arg, const struct version *version)
+static int count_version(void *arg, const struct version *)
 {
-	(void)version;
 	++*(unsigned *)arg;
 	return 0;
 }

@@ -31,9 +31,8 @@ static unsigned reports;
 static struct reterr last_report;
 static bool only_copy; /* of the next open_store() */
 
-static void report(void *arg, const struct reterr *event)
+static void report(void *, const struct reterr *event)
 {
-	(void)arg;
 	reports++;
 	last_report = *event;
 	second_copies += strstr(event->text, "second copy") != nullptr;
@@ -151,14 +150,9 @@ START_TEST(any_page_of_the_log_may_be_damaged)
 }
 END_TEST
 
-static int change_meanwhile(struct remote_keeper *keeper, const struct remote_length *lengths,
-			    size_t count, const struct remote_caller *caller, struct reterr *err)
+static int change_meanwhile(struct remote_keeper *, const struct remote_length *, size_t,
+			    const struct remote_caller *, struct reterr *)
 {
-	(void)keeper;
-	(void)lengths;
-	(void)count;
-	(void)caller;
-	(void)err;
 	if (!is_there("meanwhile"))
 		(void)make("meanwhile");
 	return 0;

@@ -527,9 +527,8 @@ START_TEST(a_follower_keeps_a_whole_state_between_two_points)
 }
 END_TEST
 
-static enum tree_replica is_in_sync(void *arg)
+static enum tree_replica is_in_sync(void *)
 {
-	(void)arg;
 	return TREE_REPLICA_IN_SYNC;
 }
 

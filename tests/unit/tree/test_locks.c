@@ -18,9 +18,8 @@ static struct tree *tree;
 static uint64_t file, sequence, registrations[1 + MOUNTS];
 static uint32_t silent_node;
 
-static bool is_silent(void *arg, uint32_t node)
+static bool is_silent(void *, uint32_t node)
 {
-	(void)arg;
 	return node == silent_node;
 }
 

@@ -24,9 +24,8 @@ static struct tree *tree;
 static char said[8192];
 static uint8_t bytes[2 * LARGE];
 
-static void note_line(void *arg, const char *line)
+static void note_line(void *, const char *line)
 {
-	(void)arg;
 	(void)snprintf(said + strlen(said), sizeof(said) - strlen(said), "%s\n", line);
 }
 
@@ -170,9 +169,8 @@ static void write_and_checkpoint(void)
 	ck_assert_int_eq(tree_checkpoint(tree, true), 0);
 }
 
-static void no_finding(void *arg, const char *pass, const char *text)
+static void no_finding(void *, const char *pass, const char *text)
 {
-	(void)arg;
 	ck_abort_msg("%s: %s", pass, text);
 }
 

@@ -138,13 +138,8 @@ static uint64_t model_state(const struct model *model, int directory, bool logge
 	return state;
 }
 
-static bool count_name(void *arg, const char *name, uint64_t inode, uint32_t mode,
-		       uint64_t position)
+static bool count_name(void *arg, const char *, uint64_t, uint32_t, uint64_t)
 {
-	(void)name;
-	(void)inode;
-	(void)mode;
-	(void)position;
 	++*(unsigned *)arg;
 	return true;
 }
@@ -208,9 +203,8 @@ static int free_node(const struct model *model, int from, int to)
 	return -1;
 }
 
-static void tell_event(void *arg, const struct reterr *event)
+static void tell_event(void *, const struct reterr *event)
 {
-	(void)arg;
 	(void)printf("  the tree: %s\n", event->text);
 }
 

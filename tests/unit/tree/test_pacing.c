@@ -13,9 +13,8 @@ enum { PAGE = 4096, MIB = 1 << 20 };
 
 static uint64_t paced;
 
-static uint64_t count_paced(struct disk *disk, uint64_t size)
+static uint64_t count_paced(struct disk *, uint64_t size)
 {
-	(void)disk;
 	paced += size;
 	return 0;
 }

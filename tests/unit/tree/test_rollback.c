@@ -161,9 +161,8 @@ static void check_exclusive(unsigned i)
 	ck_assert_ptr_nonnull(memmem(list.data, list.size, end, strlen(end) + 1));
 }
 
-static void fail_finding(void *arg, const char *pass, const char *text)
+static void fail_finding(void *, const char *pass, const char *text)
 {
-	(void)arg;
 	ck_abort_msg("%s: %s", pass, text);
 }
 

@@ -40,13 +40,9 @@ static int write_page(unsigned page)
 }
 
 /* The write copies a map with extents in old segments. Without power it fails the collection. */
-static int change_a_page(struct remote_keeper *keeper, const struct remote_length *lengths,
-			 size_t count, const struct remote_caller *caller, struct reterr *err)
+static int change_a_page(struct remote_keeper *, const struct remote_length *, size_t,
+			 const struct remote_caller *, struct reterr *err)
 {
-	(void)keeper;
-	(void)lengths;
-	(void)count;
-	(void)caller;
 	if (!store.sweeps)
 		return 0;
 	int r = write_page(1);

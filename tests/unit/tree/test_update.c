@@ -308,14 +308,12 @@ START_TEST(a_write_that_cannot_be_logged_leaves_nothing)
 }
 END_TEST
 
-static void ignore_wait(void *arg)
+static void ignore_wait(void *)
 {
-	(void)arg;
 }
 
-static bool has_left(void *arg)
+static bool has_left(void *)
 {
-	(void)arg;
 	return true;
 }
 
@@ -502,10 +500,8 @@ START_TEST(an_ended_registration_keeps_only_its_receipts)
 }
 END_TEST
 
-static int try_to_register(void *arg, const struct update *update, struct reterr *err)
+static int try_to_register(void *arg, const struct update *, struct reterr *)
 {
-	(void)update;
-	(void)err;
 	*(int *)arg = deliver(NODE, &(struct update){.kind = UPDATE_REGISTER}, nullptr);
 	return 0;
 }

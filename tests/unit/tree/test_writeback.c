@@ -301,10 +301,8 @@ START_TEST(a_table_that_grows_by_zeros_is_stored_once)
 }
 END_TEST
 
-static uint64_t allow_no_dirty_pages(void *arg, uint64_t size)
+static uint64_t allow_no_dirty_pages(void *, uint64_t)
 {
-	(void)arg;
-	(void)size;
 	return 0;
 }
 

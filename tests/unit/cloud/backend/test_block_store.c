@@ -37,9 +37,8 @@ static void open_dir(void)
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
-static void no_sleep(uint64_t ms)
+static void no_sleep(uint64_t)
 {
-	(void)ms;
 }
 
 static void stack_up(void)
@@ -75,11 +74,8 @@ static void setup_kind(int kind)
 		block_store_dir_use_names(store);
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
+static int remove_one(const char *path, const struct stat *, int, struct FTW *)
 {
-	(void)st;
-	(void)type;
-	(void)ftw;
 	return remove(path);
 }
 
@@ -133,10 +129,8 @@ static void check_content(const char *key, const char *text)
 static char listed[64][BLOCK_KEY_MAX + 1];
 static size_t listed_count;
 
-static int note(void *arg, const char *key, uint64_t size)
+static int note(void *, const char *key, uint64_t)
 {
-	(void)arg;
-	(void)size;
 	ck_assert_uint_lt(listed_count, ARRAY_SIZE(listed));
 	if (listed_count)
 		ck_assert_str_lt(listed[listed_count - 1], key);
@@ -222,11 +216,9 @@ START_TEST(only_the_owner_is_replaced)
 }
 END_TEST
 
-static int stop_it(void *arg, const char *key, uint64_t size)
+static int stop_it(void *arg, const char *, uint64_t)
 {
 	unsigned *calls = arg;
-	(void)key;
-	(void)size;
 	++*calls;
 	block_store_stop(store);
 	return 0;
@@ -439,18 +431,15 @@ START_TEST(listings_are_sorted_and_bounded)
 }
 END_TEST
 
-static int stop_at_two(void *arg, const char *key, uint64_t size)
+static int stop_at_two(void *arg, const char *, uint64_t size)
 {
 	unsigned *calls = arg;
-	(void)key;
 	ck_assert_uint_eq(size, 1);
 	return ++*calls == 2 ? -ECANCELED : 0;
 }
 
-static int delete_it(void *arg, const char *key, uint64_t size)
+static int delete_it(void *, const char *key, uint64_t)
 {
-	(void)arg;
-	(void)size;
 	return block_store_delete(store, key, nullptr);
 }
 

@@ -137,9 +137,8 @@ static void scripted_status(struct block_store *base, struct block_store_status 
 	block_store_status(((struct scripted *)base)->remote, ret);
 }
 
-static void scripted_stop(struct block_store *base)
+static void scripted_stop(struct block_store *)
 {
-	(void)base;
 }
 
 static void scripted_free(struct block_store *base)
@@ -400,11 +399,10 @@ struct told {
 	int r; /* returned for the second */
 };
 
-static int count_keys(void *arg, const char *key, uint64_t size)
+static int count_keys(void *arg, const char *key, uint64_t)
 {
 	struct told *told = arg;
 	char want[64];
-	(void)size;
 	(void)snprintf(want, sizeof(want), "roots/%020u", told->count++);
 	ck_assert_str_eq(key, want);
 	return told->count == 2 ? told->r : 0;
@@ -490,11 +488,8 @@ END_TEST
 
 /* ---- Counting ---- */
 
-static int nothing(void *arg, const char *key, uint64_t size)
+static int nothing(void *, const char *, uint64_t)
 {
-	(void)arg;
-	(void)key;
-	(void)size;
 	return 0;
 }
 

@@ -159,9 +159,8 @@ static struct block_store *memory, *store;
 static struct fake_clock fake;
 static atomic_uint requests, answers;
 
-static void hold_block(void *arg, enum block_request kind, const char *key, bool before)
+static void hold_block(void *, enum block_request kind, const char *key, bool before)
 {
-	(void)arg;
 	if (before && (kind == BLOCK_REQUEST_PUT || kind == BLOCK_REQUEST_GET) &&
 	    strncmp(key, "wal/", 4) == 0) {
 		const unsigned number = requests++;

@@ -249,9 +249,8 @@ static int bucket_around(struct block_wrapper *wrapper, struct block_call *call,
 	return block_wrapper_pass(wrapper, call, why);
 }
 
-static void bucket_status(struct block_wrapper *wrapper, struct block_store_status *s)
+static void bucket_status(struct block_wrapper *, struct block_store_status *s)
 {
-	(void)wrapper;
 	s->place = "s3";
 }
 
@@ -314,10 +313,9 @@ START_TEST(test_wrong_guesses_stop)
 }
 END_TEST
 
-static int note_size(void *arg, const char *key, uint64_t size)
+static int note_size(void *arg, const char *, uint64_t size)
 {
 	uint64_t **next = arg;
-	(void)key;
 	*(*next)++ = size;
 	return 0;
 }

@@ -726,9 +726,8 @@ END_TEST
 
 static pthread_barrier_t barrier;
 
-static void *read_together(void *arg)
+static void *read_together(void *)
 {
-	(void)arg;
 	for (unsigned i = 0; i < 40; i++) {
 		(void)pthread_barrier_wait(&barrier);
 		check_read(i, 0, BLOCK);
@@ -785,10 +784,9 @@ static void shorten(const char *path)
 }
 
 /* Files that vanish, or are cut, while others read them. */
-static void *vandalise(void *arg)
+static void *vandalise(void *)
 {
 	uint64_t random = 9;
-	(void)arg;
 	while (atomic_load(&watching)) {
 		char path[512];
 		random = random * UINT64_C(6364136223846793005) + 1442695040888963407U;
@@ -821,10 +819,9 @@ END_TEST
 /* Demand reads succeed while all prefetches hang. */
 static atomic_bool hanging;
 
-static void hang_for_late_blocks(void *arg, enum block_request kind, const char *key, bool before)
+static void hang_for_late_blocks(void *, enum block_request kind, const char *key, bool before)
 {
 	char first[BLOCK_KEY_MAX + 1];
-	(void)arg;
 	while (before && kind == BLOCK_REQUEST_GET && strcmp(key, key_of(10, first)) >= 0 &&
 	       atomic_load(&hanging))
 		poll_pause();
@@ -1119,9 +1116,8 @@ START_TEST(a_reader_does_not_wait_for_the_disk)
 }
 END_TEST
 
-static void report_encoded(struct block_store *unused, struct block_store_status *ret)
+static void report_encoded(struct block_store *, struct block_store_status *ret)
 {
-	(void)unused;
 	*ret = (struct block_store_status){.encoded = true};
 }
 
@@ -1153,9 +1149,8 @@ static void *read_hanging(void *arg)
 	return nullptr;
 }
 
-static void *stop_soon(void *arg)
+static void *stop_soon(void *)
 {
-	(void)arg;
 	wait_until_others_block();
 	block_cache_stop(cache);
 	block_store_stop(store);

@@ -27,17 +27,14 @@ static struct block_cache *cache;
 static atomic_uint budget_blocks;
 static uint8_t bytes[BLOCK]; /* of every block */
 
-static bool budget(void *arg, uint64_t wanted, struct block_cache_budget *ret)
+static bool budget(void *, uint64_t, struct block_cache_budget *ret)
 {
-	(void)arg;
-	(void)wanted;
 	ret->size_max = ret->reach = atomic_load(&budget_blocks) * DISK;
 	return true;
 }
 
-static bool is_removed(void *arg, const struct uuid *uuid)
+static bool is_removed(void *, const struct uuid *uuid)
 {
-	(void)arg;
 	return !uuid_equal(uuid, &segment);
 }
 

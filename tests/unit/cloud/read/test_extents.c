@@ -29,11 +29,10 @@ static const struct uuid segment = {{1}};
 static int corrupt_chunk;
 static struct chunk_sums sums[BLOCKS];
 
-static int serve(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err)
+static int serve(struct block_wrapper *, struct block_call *call, struct reterr *err)
 {
 	struct block_key key;
 
-	(void)wrapper;
 	if (block_key_parse(call->key, &key) < 0 || key.position / BLOCK >= BLOCKS)
 		return reterr_set(err, -ENOENT, "no such block");
 	const uint64_t bad = (uint64_t)corrupt_chunk * CHUNK - call->offset;
@@ -50,10 +49,8 @@ static int serve(struct block_wrapper *wrapper, struct block_call *call, struct 
 	return 0;
 }
 
-static uint64_t length_of(void *arg, const struct uuid *uuid)
+static uint64_t length_of(void *, const struct uuid *)
 {
-	(void)arg;
-	(void)uuid;
 	return (uint64_t)BLOCKS * BLOCK;
 }
 

@@ -68,9 +68,8 @@ static void delete_key(const char *key)
 /* The segment's length as given to the reader; UINT64_MAX: unknown. */
 static uint64_t known_length;
 
-static uint64_t length_known(void *arg, const struct uuid *segment)
+static uint64_t length_known(void *, const struct uuid *segment)
 {
-	(void)arg;
 	ck_assert(uuid_equal(segment, &uuid));
 	return known_length;
 }
@@ -339,10 +338,9 @@ END_TEST
  */
 static unsigned looks;
 
-static void finish_block(void *arg, enum block_request kind, const char *key, bool before)
+static void finish_block(void *, enum block_request kind, const char *key, bool before)
 {
 	char own[BLOCK_KEY_MAX + 1];
-	(void)arg;
 	if (before || kind != BLOCK_REQUEST_GET || strcmp(key, block_key(0, own)) != 0 || looks++)
 		return;
 	put_block(0, BLOCK, 0);
@@ -720,9 +718,8 @@ END_TEST
 /* A reader follows an uploader that is replacing deltas with blocks. */
 static _Atomic uint64_t uploaded;
 
-static void *upload(void *arg)
+static void *upload(void *)
 {
-	(void)arg;
 	for (uint64_t block = 0; block < 20; block++) {
 		char key[BLOCK_KEY_MAX + 1];
 		const uint64_t step = BLOCK / 8;
@@ -757,9 +754,8 @@ END_TEST
 
 /* ---- Stop, memory ---- */
 
-static void *stop_soon(void *arg)
+static void *stop_soon(void *)
 {
-	(void)arg;
 	wait_until_others_block();
 	reader->ops->stop(reader);
 	block_store_stop(store);

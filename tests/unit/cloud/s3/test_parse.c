@@ -208,10 +208,9 @@ struct names {
 	int result;
 };
 
-static int remember(void *arg, const char *key, uint64_t size, const char *storage_class)
+static int remember(void *arg, const char *key, uint64_t size, const char *)
 {
 	struct names *names = arg;
-	(void)storage_class;
 	names->count++;
 	size_t at = strlen(names->text);
 	int length = snprintf(names->text + at, sizeof(names->text) - at, "%s=%lu ", key,

@@ -251,9 +251,8 @@ END_TEST
 
 static _Atomic uint64_t fake_s;
 
-static uint64_t fake_now_ms(const struct clock *clock)
+static uint64_t fake_now_ms(const struct clock *)
 {
-	(void)clock;
 	return 1000 * atomic_load(&fake_s);
 }
 

@@ -51,11 +51,10 @@ static uint32_t number_of(const struct uuid *uuid)
 
 /* ---- The store ---- */
 
-static bool next(struct segment_source *source, uint32_t after, struct source_segment *ret)
+static bool next(struct segment_source *, uint32_t after, struct source_segment *ret)
 {
 	const uint32_t number = (after > world.retired ? after : world.retired) + 1;
 
-	(void)source;
 	world.lookups++;
 	*ret = (struct source_segment){.uuid = uuid_of(number),
 				       .number = number,
@@ -67,9 +66,8 @@ static bool next(struct segment_source *source, uint32_t after, struct source_se
 	return number <= world.last;
 }
 
-static bool removed(struct segment_source *source, const struct uuid *uuid)
+static bool removed(struct segment_source *, const struct uuid *uuid)
 {
-	(void)source;
 	world.lookups++;
 	return number_of(uuid) <= world.retired;
 }
@@ -79,19 +77,17 @@ static bool find(struct segment_source *source, const struct uuid *uuid, struct 
 	return !removed(source, uuid) && next(source, number_of(uuid) - 1, ret);
 }
 
-static uint64_t removals(struct segment_source *source)
+static uint64_t removals(struct segment_source *)
 {
-	(void)source;
 	return world.retired;
 }
 
 /* Reports only removals, which is all that the uploader takes from it. */
-static int changes(struct segment_source *source, uint64_t *cursor, segment_source_change_fn *fn,
+static int changes(struct segment_source *, uint64_t *cursor, segment_source_change_fn *fn,
 		   void *arg)
 {
 	const uint32_t first = (uint32_t)*cursor;
 
-	(void)source;
 	*cursor = world.retired + 1;
 	if (first == 0 || *cursor - first > CHANGES_MAX)
 		return -ESTALE;
@@ -102,10 +98,9 @@ static int changes(struct segment_source *source, uint64_t *cursor, segment_sour
 	return 0;
 }
 
-static int read_byte(struct segment_source *source, const struct uuid *segment, void *data,
-		     size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int read_byte(struct segment_source *, const struct uuid *, void *data, size_t size,
+		     uint64_t, size_t *ret, struct reterr *)
 {
-	(void)source, (void)segment, (void)offset, (void)err;
 	memset(data, 1, size);
 	*ret = size;
 	return 0;

@@ -12,22 +12,18 @@ static uint64_t used, now_ms;
 static unsigned reports;
 static struct reterr event;
 
-static uint64_t disk_used(struct segment_source *source)
+static uint64_t disk_used(struct segment_source *)
 {
-	(void)source;
 	return used;
 }
 
-static uint64_t disk_max(struct segment_source *source)
+static uint64_t disk_max(struct segment_source *)
 {
-	(void)source;
 	return LIMIT;
 }
 
-static size_t one_part(struct segment_source *source, struct source_part *parts, size_t max)
+static size_t one_part(struct segment_source *, struct source_part *parts, size_t)
 {
-	(void)source;
-	(void)max;
 	parts[0] = (struct source_part){.size = 1};
 	return 1;
 }

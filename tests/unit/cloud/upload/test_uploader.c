@@ -19,9 +19,8 @@ static atomic_uint reports;
 static struct reterr last_report, why_kept;
 static pthread_mutex_t report_lock = PTHREAD_MUTEX_INITIALIZER;
 
-static void on_report(void *arg, const struct reterr *event)
+static void on_report(void *, const struct reterr *event)
 {
-	(void)arg;
 	pthread_mutex_lock(&report_lock);
 	last_report = *event;
 	if (strstr(event->text, "the model keeps it"))
@@ -136,16 +135,14 @@ END_TEST
 /*
  * A clock that advances by 1 ms at every read, so that a deadline soon falls between any two reads.
  */
-static uint64_t ticking_now_ms(const struct clock *clock)
+static uint64_t ticking_now_ms(const struct clock *)
 {
 	static _Atomic uint64_t ms = 1000;
-	(void)clock;
 	return atomic_fetch_add(&ms, 1);
 }
 
-static uint64_t ticking_wall_ns(const struct clock *clock)
+static uint64_t ticking_wall_ns(const struct clock *)
 {
-	(void)clock;
 	return 0;
 }
 
@@ -386,9 +383,8 @@ END_TEST
 
 static atomic_bool held, holding;
 
-static void hold_puts(void *arg, enum block_request kind, const char *key, bool before)
+static void hold_puts(void *, enum block_request kind, const char *key, bool before)
 {
-	(void)arg;
 	if (kind != BLOCK_REQUEST_PUT || strncmp(key, "wal/", 4) != 0 || !before)
 		return;
 	atomic_store(&holding, true);
@@ -471,9 +467,8 @@ END_TEST
 
 static atomic_int in_puts, in_puts_max;
 
-static void count_puts(void *arg, enum block_request kind, const char *key, bool before)
+static void count_puts(void *, enum block_request kind, const char *key, bool before)
 {
-	(void)arg;
 	if (kind != BLOCK_REQUEST_PUT || strncmp(key, "wal/", 4) != 0)
 		return;
 	int now = atomic_fetch_add(&in_puts, before ? 1 : -1) + 1;
@@ -735,10 +730,8 @@ START_TEST(test_directory_rolled_back)
 }
 END_TEST
 
-static int count_key(void *arg, const char *key, uint64_t size)
+static int count_key(void *arg, const char *, uint64_t)
 {
-	(void)key;
-	(void)size;
 	++*(unsigned *)arg;
 	return 0;
 }
@@ -783,11 +776,8 @@ END_TEST
 
 static atomic_uint requests;
 
-static void count_requests(void *arg, enum block_request kind, const char *key, bool before)
+static void count_requests(void *, enum block_request, const char *, bool before)
 {
-	(void)arg;
-	(void)kind;
-	(void)key;
 	atomic_fetch_add(&requests, before);
 }
 
@@ -863,9 +853,8 @@ END_TEST
 static unsigned findings, fixes;
 static struct reterr last_finding;
 
-static void on_found(void *arg, const struct reterr *finding, bool fixed)
+static void on_found(void *, const struct reterr *finding, bool fixed)
 {
-	(void)arg;
 	findings++;
 	fixes += fixed;
 	last_finding = *finding;

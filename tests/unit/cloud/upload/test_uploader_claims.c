@@ -60,13 +60,10 @@ static void start_successor(void)
 						       .take_back = true});
 }
 
-static void pause_at(void *arg, enum block_request kind, const char *key, bool before)
+static void pause_at(void *, enum block_request, const char *, bool before)
 {
 	const struct uuid uuid = source_model_uuid(8);
 
-	(void)arg;
-	(void)kind;
-	(void)key;
 	if (!before || world.requests_left-- != 0)
 		return;
 	if (!world.other.plan)

@@ -391,15 +391,13 @@ END_TEST
 static _Atomic uint64_t skipped_ms;
 
 /* It must also run by itself, or the pause between two scans would never end. */
-static uint64_t skipping_now_ms(const struct clock *clock)
+static uint64_t skipping_now_ms(const struct clock *)
 {
-	(void)clock;
 	return clock_system()->now_ms(clock_system()) + skipped_ms;
 }
 
-static uint64_t skipped_ns(const struct clock *clock)
+static uint64_t skipped_ns(const struct clock *)
 {
-	(void)clock;
 	return skipped_ms * 1000000;
 }
 
@@ -493,10 +491,8 @@ START_TEST(bytes_without_a_copy_are_reported_until_they_are_lost)
 }
 END_TEST
 
-static uint64_t all_bytes(struct remote_keeper *majority, const struct uuid *of)
+static uint64_t all_bytes(struct remote_keeper *, const struct uuid *)
 {
-	(void)majority;
-	(void)of;
 	return UINT64_MAX;
 }
 

@@ -204,11 +204,9 @@ END_TEST
 
 /* ---- What the uploader does without one ---- */
 
-static int count_key(void *arg, const char *key, uint64_t size)
+static int count_key(void *arg, const char *, uint64_t)
 {
 	unsigned *count = arg;
-	(void)key;
-	(void)size;
 	++*count;
 	return 0;
 }
@@ -490,10 +488,9 @@ START_TEST(after_a_cut_of_the_journal_a_loss_stops_one_segment)
 }
 END_TEST
 
-static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
+static int remote_of(void *arg, struct reterr *, struct block_store **ret)
 {
 	unsigned *asked = arg;
-	(void)err;
 	++*asked;
 	*ret = remote;
 	return 0;
@@ -570,9 +567,8 @@ END_TEST
 static struct reterr last_finding;
 static unsigned fixes;
 
-static void on_found(void *arg, const struct reterr *finding, bool fixed)
+static void on_found(void *, const struct reterr *finding, bool fixed)
 {
-	(void)arg;
 	last_finding = *finding;
 	fixes += fixed;
 }

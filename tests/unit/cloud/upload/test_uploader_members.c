@@ -71,12 +71,8 @@ static void step(struct member *member)
 }
 
 /* Other members take steps in the middle of one member's request. */
-static void interleave(void *arg, enum block_request kind, const char *key, bool before)
+static void interleave(void *, enum block_request, const char *, bool)
 {
-	(void)arg;
-	(void)kind;
-	(void)key;
-	(void)before;
 	if (world.depth > 0 || chance(4) > 0)
 		return;
 	world.depth++;

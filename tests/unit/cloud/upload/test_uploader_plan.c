@@ -454,11 +454,9 @@ START_TEST(test_unreadable_afar)
 }
 END_TEST
 
-static int count_object(void *arg, const char *key, uint64_t size)
+static int count_object(void *arg, const char *, uint64_t)
 {
 	unsigned *count = arg;
-	(void)key;
-	(void)size;
 	++*count;
 	return 0;
 }

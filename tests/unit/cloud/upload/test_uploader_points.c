@@ -181,15 +181,13 @@ END_TEST
 
 static uint64_t replicated;
 
-static uint64_t safe_length(struct remote_keeper *keeper, const struct uuid *segment)
+static uint64_t safe_length(struct remote_keeper *, const struct uuid *segment)
 {
-	(void)keeper;
 	return uuid_equal(segment, &source.segments[0].info.uuid) ? replicated : UINT64_MAX;
 }
 
-static uint64_t safe_root(struct remote_keeper *keeper)
+static uint64_t safe_root(struct remote_keeper *)
 {
-	(void)keeper;
 	return 0;
 }
 
@@ -204,9 +202,8 @@ static void run_leader(void)
 
 static bool old_member;
 
-static bool has_old_member(struct remote_keeper *keeper)
+static bool has_old_member(struct remote_keeper *)
 {
-	(void)keeper;
 	return old_member;
 }
 
@@ -354,13 +351,9 @@ START_TEST(a_take_over_deletes_unlisted_blocks_and_collected_segments)
 }
 END_TEST
 
-static bool find_nothing(struct segment_source *from, const struct source_point *point,
-			 const struct uuid *uuid, struct source_segment *ret)
+static bool find_nothing(struct segment_source *, const struct source_point *, const struct uuid *,
+			 struct source_segment *)
 {
-	(void)from;
-	(void)point;
-	(void)uuid;
-	(void)ret;
 	return false;
 }
 
@@ -389,10 +382,9 @@ START_TEST(a_log_that_was_empty_at_the_point_waits_for_the_next_round)
 }
 END_TEST
 
-static bool find_first_half(struct segment_source *from, const struct source_point *point,
+static bool find_first_half(struct segment_source *from, const struct source_point *,
 			    const struct uuid *uuid, struct source_segment *ret)
 {
-	(void)point;
 	const bool found = from->ops->find(from, uuid, ret);
 	ret->durable /= 2;
 	return found;

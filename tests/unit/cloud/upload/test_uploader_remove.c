@@ -188,11 +188,9 @@ static void check_readers(bool all)
 
 /* ---- One world ------------------------------------------------------------------------------- */
 
-static int check_needed(void *arg, const char *text, uint64_t size)
+static int check_needed(void *, const char *text, uint64_t)
 {
 	struct block_key key;
-	(void)arg;
-	(void)size;
 	ck_assert_int_eq(block_key_parse(text, &key), 0);
 	ck_assert_msg(source_model_find(&world.source, &key.segment), "seed %llu: %s is left",
 		      (unsigned long long)world.seed, text);
@@ -309,10 +307,9 @@ static void run_rounds(uint32_t number, unsigned rounds)
 	}
 }
 
-static int note_first(void *arg, const char *text, uint64_t size)
+static int note_first(void *arg, const char *text, uint64_t)
 {
 	struct block_key key;
-	(void)size;
 	ck_assert_int_eq(block_key_parse(text, &key), 0);
 	*(uint64_t *)arg = key.position;
 	return -EEXIST;

@@ -47,12 +47,9 @@ static void side_step(struct side *side)
 }
 
 /* One store takes steps in the middle of the other's request. */
-static void interleave(void *arg, enum block_request kind, const char *key, bool before)
+static void interleave(void *arg, enum block_request, const char *, bool)
 {
 	struct side *other = &world.sides[arg == &world.sides[0]];
-	(void)kind;
-	(void)key;
-	(void)before;
 	if (world.depth > 0 || chance(4) > 0)
 		return;
 	world.depth++;

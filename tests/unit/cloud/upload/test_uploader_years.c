@@ -14,15 +14,13 @@ enum { ROUNDS_A_DAY = 8, YEAR = 365, MANY = MANIFEST_SEGMENTS_MAX + 1000 };
 
 /* ---- Owners ---- */
 
-static uint64_t safe_length(struct remote_keeper *majority, const struct uuid *segment)
+static uint64_t safe_length(struct remote_keeper *, const struct uuid *)
 {
-	(void)majority, (void)segment;
 	return 1;
 }
 
-static uint64_t safe_root(struct remote_keeper *majority)
+static uint64_t safe_root(struct remote_keeper *)
 {
-	(void)majority;
 	return 0;
 }
 

@@ -12,9 +12,8 @@ static uint64_t now_ms;
 static unsigned lines;
 static struct reterr last;
 
-static void keep(void *arg, const struct reterr *event)
+static void keep(void *, const struct reterr *event)
 {
-	(void)arg;
 	last = *event;
 	lines++;
 }

@@ -47,17 +47,15 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	(void)pthread_mutex_unlock(&lock);
 }
 
-void cluster_get_config(struct cluster *cluster, struct cluster_config *ret)
+void cluster_get_config(struct cluster *, struct cluster_config *ret)
 {
-	(void)cluster;
 	(void)pthread_mutex_lock(&lock);
 	*ret = config;
 	(void)pthread_mutex_unlock(&lock);
 }
 
-struct slice cluster_settings(struct cluster *cluster)
+struct slice cluster_settings(struct cluster *)
 {
-	(void)cluster;
 	return (struct slice){.size = 0};
 }
 
@@ -97,9 +95,8 @@ int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 	return last ? 0 : reterr_set(err, -ENOENT, "there is no member %u", node);
 }
 
-int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
+int cluster_promote(struct cluster *, uint32_t node, struct reterr *err)
 {
-	(void)cluster;
 	return reterr_set(err, -EAGAIN, "member %u cannot be the leader of this model", node);
 }
 
@@ -108,10 +105,8 @@ int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
 	return cluster_promote(cluster, node, err);
 }
 
-int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
-			    struct reterr *err)
+int cluster_set_coordinator(struct cluster *, const struct etcd_settings *etcd, struct reterr *err)
 {
-	(void)cluster;
 	return reterr_set(err, -EAGAIN, "this model cannot use %s", etcd->urls);
 }
 

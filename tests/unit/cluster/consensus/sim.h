@@ -247,11 +247,10 @@ struct sim_end {
 	struct sim_pipe *pipe;
 };
 
-static int sim_send(void *arg, const struct message *message, struct slice tail, struct reterr *err)
+static int sim_send(void *arg, const struct message *message, struct slice tail, struct reterr *)
 {
 	const struct sim_end *end = arg;
 
-	(void)err;
 	if (message->type == MESSAGE_TIMEOUT_NOW) /* the daemon has stopped its commands */
 		end->sim->members[end->connection->from].lease_ms = 0;
 	if (end->connection->cut)

@@ -13,31 +13,27 @@ static struct segment_ranges recorded;
 static uint64_t local_length;
 static unsigned chunks;
 
-static int list_lost(struct segment_source *from, struct segment_ranges *ret)
+static int list_lost(struct segment_source *, struct segment_ranges *ret)
 {
-	(void)from;
 	return segment_ranges_add(ret, &hole);
 }
 
-static bool find(struct segment_source *from, const struct uuid *uuid, struct source_segment *ret)
+static bool find(struct segment_source *, const struct uuid *uuid, struct source_segment *ret)
 {
-	(void)from;
 	*ret = (struct source_segment){.uuid = *uuid, .length = local_length};
 	return true;
 }
 
-static int read_zeros(struct segment_source *from, const struct uuid *uuid, void *data, size_t size,
-		      uint64_t offset, size_t *ret, struct reterr *err)
+static int read_zeros(struct segment_source *, const struct uuid *, void *data, size_t size,
+		      uint64_t, size_t *ret, struct reterr *)
 {
-	(void)from, (void)uuid, (void)offset, (void)err;
 	memset(data, 0, size);
 	*ret = size;
 	return 0;
 }
 
-static int lose(struct segment_sink *to, const struct segment_ranges *ranges, struct reterr *err)
+static int lose(struct segment_sink *, const struct segment_ranges *ranges, struct reterr *)
 {
-	(void)to, (void)err;
 	ck_assert_uint_eq(chunks, 0);
 	return segment_ranges_add_all(&recorded, ranges);
 }
@@ -48,11 +44,10 @@ static const struct segment_sink_ops sink_ops = {.lose = lose};
 static struct segment_source source = {&source_ops};
 static struct segment_sink sink = {&sink_ops};
 
-static int deliver(void *arg, const struct message *head, struct slice tail, struct reterr *err)
+static int deliver(void *, const struct message *head, struct slice tail, struct reterr *err)
 {
 	struct message message = *head;
 
-	(void)arg;
 	message.tail = tail;
 	chunks += message.type == MESSAGE_BYTES;
 	return message.type == MESSAGE_LOST ? replica_apply(&source, &sink, &message, err) : 0;

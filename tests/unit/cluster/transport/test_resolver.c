@@ -17,11 +17,8 @@ static atomic_bool hangs;     /* until it is cleared */
 static atomic_uint questions; /* that have reached the name server */
 
 /* Replaces the C library's. */
-int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
-		struct addrinfo **ret)
+int getaddrinfo(const char *, const char *, const struct addrinfo *hints, struct addrinfo **ret)
 {
-	(void)host;
-	(void)service;
 	if (hints->ai_flags & AI_NUMERICHOST)
 		return EAI_NONAME;
 	atomic_fetch_add(&questions, 1);

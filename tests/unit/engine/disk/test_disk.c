@@ -556,10 +556,9 @@ static int add_name(void *arg, const char *name, bool is_dir)
 	return --listing->stop_after == 0 ? -ECANCELED : 0;
 }
 
-static int unlink_listed(void *arg, const char *name, bool is_dir)
+static int unlink_listed(void *arg, const char *name, bool)
 {
 	char path[64];
-	(void)is_dir;
 	(*(int *)arg)++;
 	(void)snprintf(path, sizeof(path), "d/%s", name);
 	return disk_unlink(disk, path);

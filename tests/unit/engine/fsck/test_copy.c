@@ -134,11 +134,10 @@ static void first_is_gone_with_its_table(void)
 	ck_assert_int_eq(disk_unlink(disk, table), 0);
 }
 
-static int drop(void *arg, const char *name, bool is_dir)
+static int drop(void *arg, const char *name, bool)
 {
 	char path[DISK_PATH_MAX];
 
-	(void)is_dir;
 	(void)snprintf(path, sizeof(path), "%s/%s", (const char *)arg, name);
 	return disk_unlink(disk, path);
 }
@@ -233,17 +232,13 @@ static const struct harm {
 
 /* ---- Checking ------------------------------------------------------------------------------- */
 
-static uint64_t known_length(void *arg, const struct uuid *segment)
+static uint64_t known_length(void *, const struct uuid *segment)
 {
-	(void)arg;
 	return uuid_equal(segment, &uuid) ? known : 0;
 }
 
-static void note_lost(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns)
+static void note_lost(void *, const struct uuid *, uint64_t length, uint64_t)
 {
-	(void)arg;
-	(void)segment;
-	(void)created_ns;
 	lost_at = length;
 }
 
@@ -438,9 +433,8 @@ END_TEST
 
 static bool unverified;
 
-static void note_unverified(void *arg, const struct reterr *finding, bool fixed)
+static void note_unverified(void *, const struct reterr *finding, bool fixed)
 {
-	(void)arg;
 	unverified |= fixed && finding->code == -ENODATA;
 }
 

@@ -40,9 +40,8 @@ static void teardown(void)
 	disk_free(disk);
 }
 
-static void note(void *arg, const struct reterr *finding, bool fixed)
+static void note(void *, const struct reterr *finding, bool fixed)
 {
-	(void)arg;
 	if (!fixed)
 		memcpy(last_finding, finding->text, sizeof(last_finding));
 }
@@ -57,9 +56,8 @@ static struct engine_fsck_result check(bool repair)
 
 static struct catalogue_record record;
 
-static int keep_record(void *arg, const struct catalogue_record *found)
+static int keep_record(void *, const struct catalogue_record *found)
 {
-	(void)arg;
 	record = *found;
 	return 0;
 }

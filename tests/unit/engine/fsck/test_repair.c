@@ -155,9 +155,8 @@ static void rot_slots(uint64_t from, uint64_t to)
 static struct catalogue_record records[8];
 static size_t record_count;
 
-static int keep_record(void *arg, const struct catalogue_record *record)
+static int keep_record(void *, const struct catalogue_record *record)
 {
-	(void)arg;
 	records[record_count++] = *record;
 	return 0;
 }
@@ -176,10 +175,8 @@ static void load_records(struct uuid *ret_store)
 	catalogue_close(catalogue);
 }
 
-static int read_source(void *arg, void *data, size_t size, uint64_t offset)
+static int read_source(void *, void *data, size_t size, uint64_t)
 {
-	(void)arg;
-	(void)offset;
 	memset(data, 0, size);
 	return 0;
 }

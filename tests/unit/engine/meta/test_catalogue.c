@@ -21,9 +21,8 @@ static const struct uuid store = {{1, 2, 3, 4}};
 static struct catalogue_record seen[SEEN_MAX];
 static size_t seen_count;
 
-static int see(void *arg, const struct catalogue_record *record)
+static int see(void *, const struct catalogue_record *record)
 {
-	(void)arg;
 	ck_assert_uint_lt(seen_count, SEEN_MAX);
 	if (seen_count > 0)
 		ck_assert_uint_gt(record->number, seen[seen_count - 1].number);
@@ -218,10 +217,9 @@ START_TEST(only_one_and_only_its_own_store)
 }
 END_TEST
 
-static int refuse(void *arg, const struct catalogue_record *record)
+static int refuse(void *arg, const struct catalogue_record *)
 {
 	unsigned *calls = arg;
-	(void)record;
 	(*calls)++;
 	return -ECANCELED;
 }

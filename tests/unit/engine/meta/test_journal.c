@@ -52,9 +52,8 @@ static void teardown(void)
 /* The records that a load reported, as words of a text. */
 static char told[4096];
 
-static int tell(void *arg, const void *record, size_t size)
+static int tell(void *, const void *record, size_t size)
 {
-	(void)arg;
 	size_t used = strlen(told);
 	ck_assert_uint_lt(used + size + 2, sizeof(told));
 	if (size) /* an empty record has no bytes to point to */
@@ -131,10 +130,8 @@ START_TEST(replace_supersedes_all_records)
 }
 END_TEST
 
-static int refuse(void *arg, const void *record, size_t size)
+static int refuse(void *arg, const void *, size_t)
 {
-	(void)record;
-	(void)size;
 	++*(int *)arg;
 	return -ECANCELED;
 }
@@ -373,10 +370,8 @@ START_TEST(after_a_failure_nothing_is_appended_behind_unknown_bytes)
 }
 END_TEST
 
-static int count(void *arg, const void *record, size_t size)
+static int count(void *arg, const void *, size_t)
 {
-	(void)record;
-	(void)size;
 	++*(unsigned *)arg;
 	return 0;
 }

@@ -543,10 +543,9 @@ END_TEST
 
 /* ---- Files ---- */
 
-static int count_file(void *arg, const char *name, bool is_dir)
+static int count_file(void *arg, const char *name, bool)
 {
 	uint64_t first;
-	(void)is_dir;
 	if (root_log_parse_name(name, &first) == 0)
 		++*(unsigned *)arg;
 	return 0;
@@ -844,11 +843,10 @@ END_TEST
 
 static atomic_bool stop;
 
-static void *read_all_the_time(void *arg)
+static void *read_all_the_time(void *)
 {
 	struct root_record record;
 	uint64_t first, last;
-	(void)arg;
 	while (!atomic_load(&stop)) {
 		root_log_range(root_log, &first, &last);
 		for (uint64_t seq = last > 20 ? last - 20 : first; seq <= last && seq; seq++) {
@@ -864,10 +862,9 @@ static void *read_all_the_time(void *arg)
 	return nullptr;
 }
 
-static void *make_room_all_the_time(void *arg)
+static void *make_room_all_the_time(void *)
 {
 	uint64_t first, last;
-	(void)arg;
 	while (!atomic_load(&stop)) {
 		ck_assert_int_eq(root_log_prepare_ahead(root_log), 0);
 		root_log_range(root_log, &first, &last);
@@ -903,9 +900,8 @@ END_TEST
 
 static unsigned fixes;
 
-static void count_fix(void *arg, const struct reterr *event)
+static void count_fix(void *, const struct reterr *event)
 {
-	(void)arg;
 	ck_assert_int_ne(event->text[0], 0);
 	fixes++;
 }

@@ -127,11 +127,10 @@ static void teardown(void)
 
 enum action { NOTHING, PUBLISH, APPEND, OPEN, NAME, NAME_REFERRER, ACTIONS };
 
-static void act(void *arg, const struct engine_segment_info *removed)
+static void act(void *arg, const struct engine_segment_info *)
 {
 	const int *action = arg;
 
-	(void)removed;
 	if (*action == PUBLISH)
 		ck_assert_int_eq(publish(pointing_to(second, "0")), 0);
 	if (*action == NAME)
@@ -176,11 +175,10 @@ static uint64_t newest_root(void)
 	return root.seq;
 }
 
-static int publish_too_late(void *arg, const struct engine_segment *segment)
+static int publish_too_late(void *arg, const struct engine_segment *)
 {
 	struct late_root *late = arg;
 
-	(void)segment;
 	ck_assert_int_eq(pthread_create(&late->thread, nullptr, publish_in_thread, late->segment),
 			 0);
 	for (bool is_held_back = false; !is_held_back; poll_pause()) {
@@ -192,10 +190,8 @@ static int publish_too_late(void *arg, const struct engine_segment *segment)
 	return 1;
 }
 
-static int expect_late_root(void *arg, const struct engine_segment *segment)
+static int expect_late_root(void *, const struct engine_segment *)
 {
-	(void)arg;
-	(void)segment;
 	ck_assert_uint_eq(newest_root(), 2);
 	return 1;
 }

@@ -350,11 +350,9 @@ START_TEST(incomplete_holders_do_no_harm)
 static int remnant_wait_result;
 static uint64_t awaited_length; /* of a remnant, while its origin was still there */
 
-static int wait_for_remnant(struct remote_keeper *keeper, const struct remote_length *lengths,
-			    size_t count, const struct remote_caller *caller, struct reterr *err)
+static int wait_for_remnant(struct remote_keeper *, const struct remote_length *lengths,
+			    size_t count, const struct remote_caller *, struct reterr *err)
 {
-	(void)keeper;
-	(void)caller;
 	for (size_t i = 0; i < count; i++) {
 		if (!uuid_is_remnant_of(&lengths[i].segment, &origin) ||
 		    !engine_segment_find_stored(e, &origin))

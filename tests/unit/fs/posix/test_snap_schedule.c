@@ -180,9 +180,8 @@ static void rescue(void)
 }
 
 /* The snapshot of a revert goes only by age, so its deletion shows how fast it has aged. */
-static int remove_checked(void *arg, const struct tree_snapshot *snapshot)
+static int remove_checked(void *, const struct tree_snapshot *snapshot)
 {
-	(void)arg;
 	for (size_t i = 0; snap_series_of(snapshot) == SERIES_REQUESTED && i < world.count; i++)
 		if (world.taken[i].number == snapshot->number)
 			ck_assert_int_gt(world.budget_ms - world.taken[i].budget_ms,

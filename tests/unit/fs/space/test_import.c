@@ -150,14 +150,9 @@ static void check_file(const char *name, const char *want)
 	ck_assert_str_eq(got, want);
 }
 
-static bool count_name(void *arg, const char *name, uint64_t inode, uint32_t mode,
-		       uint64_t position)
+static bool count_name(void *arg, const char *, uint64_t, uint32_t, uint64_t)
 {
 	unsigned *count = arg;
-	(void)name;
-	(void)inode;
-	(void)mode;
-	(void)position;
 	++*count;
 	return true;
 }
@@ -361,10 +356,9 @@ static struct uuid away;    /* a segment that ... */
 static unsigned away_reads; /* ... this many reads cannot reach */
 static int away_error;
 
-static int read_cloud(struct remote_reader *reader, const struct uuid *segment, void *data,
-		      size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int read_cloud(struct remote_reader *, const struct uuid *segment, void *data, size_t size,
+		      uint64_t offset, size_t *ret, struct reterr *err)
 {
-	(void)reader;
 	if (away_reads > 0 && uuid_equal(segment, &away)) {
 		away_reads--;
 		return reterr_set(err, away_error, "it does not answer");

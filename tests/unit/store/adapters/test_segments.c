@@ -19,9 +19,8 @@ static struct engine *engine;
 static struct store_segments source;
 static uint64_t paced;
 
-static uint64_t count_paced(struct disk *unused, uint64_t size)
+static uint64_t count_paced(struct disk *, uint64_t size)
 {
-	(void)unused;
 	paced += size;
 	return 0;
 }

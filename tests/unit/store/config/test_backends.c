@@ -61,9 +61,8 @@ START_TEST(a_new_url_is_read_and_has_its_properties)
 }
 END_TEST
 
-static void report_place(struct block_wrapper *wrapper, struct block_store_status *status)
+static void report_place(struct block_wrapper *, struct block_store_status *status)
 {
-	(void)wrapper;
 	status->place = share.place;
 }
 

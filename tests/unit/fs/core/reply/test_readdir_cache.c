@@ -11,9 +11,8 @@ enum { ID = 7, RIVAL = ID + READDIR_CACHE_SLOTS };
 static struct readdir_cache *cache;
 static unsigned drops;
 
-static void drop(void *arg, uint64_t id)
+static void drop(void *, uint64_t id)
 {
-	(void)arg;
 	ck_assert_uint_eq(id, ID);
 	drops++;
 }
