@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CAPACITY_MIN = 4 };
+constexpr int CAPACITY_MIN = 4;
 
 int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size)
 {

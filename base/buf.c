@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { BUF_CAPACITY_MIN = 256 };
+constexpr int BUF_CAPACITY_MIN = 256;
 
 int buf_reserve(struct buf *buf, size_t more)
 {

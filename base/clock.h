@@ -4,6 +4,10 @@
 
 #include <stdint.h>
 
+constexpr int MICROSECOND_NS = 1000;
+constexpr int MILLISECOND_NS = 1000 * MICROSECOND_NS;
+constexpr int SECOND_NS = 1000 * MILLISECOND_NS;
+
 /* As the methods of clock_system() in <protofs/clock.h>. */
 uint64_t clock_now_ms(void);
 uint64_t clock_wall_ns(void);

@@ -1,5 +1,6 @@
 /* Condition variables with monotonic deadlines. */
 #include "base/cond.h"
+#include "base/clock.h"
 
 void cond_init_monotonic(pthread_cond_t *cond)
 {
@@ -18,9 +19,9 @@ struct timespec cond_deadline(uint64_t wait_ms)
 	(void)clock_gettime(CLOCK_MONOTONIC, &until);
 	until.tv_sec += (time_t)(wait_ms / 1000);
 	until.tv_nsec += (long)(wait_ms % 1000) * 1000000;
-	if (until.tv_nsec >= 1000000000) {
+	if (until.tv_nsec >= SECOND_NS) {
 		until.tv_sec++;
-		until.tv_nsec -= 1000000000;
+		until.tv_nsec -= SECOND_NS;
 	}
 	return until;
 }

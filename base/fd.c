@@ -6,7 +6,8 @@
 #include <unistd.h>
 
 /* Linux transfers just under 2 GiB per call; stay below that, page-aligned. */
-enum { PIECE_MAX = 1 << 30, COPY_SIZE = 64 << 10 };
+constexpr int PIECE_MAX = 1 << 30;
+constexpr int COPY_SIZE = 64 << 10;
 
 void fd_close(int *fd)
 {

@@ -7,7 +7,7 @@
 #include <sys/random.h>
 #include <xxhash.h>
 
-enum { BUCKETS_MIN = 16 };
+constexpr int BUCKETS_MIN = 16;
 
 static uint64_t seed;
 

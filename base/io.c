@@ -17,7 +17,9 @@
 #include "base/os/dir_iter.h"
 #include "base/reterr.h"
 
-enum { READ_CHUNK_SIZE = 16384, DIRECT_ALIGNMENT = 4096, TREE_FDS = 16 };
+constexpr int READ_CHUNK_SIZE = 16384;
+constexpr int DIRECT_ALIGNMENT = 4096;
+constexpr int TREE_FDS = 16;
 
 int io_read_file(int at, const char *name, struct buf *buf)
 {

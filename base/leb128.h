@@ -4,7 +4,7 @@
 
 #include "base/slice.h"
 
-enum { LEB128_MAX = 6 };
+constexpr int LEB128_MAX = 6;
 
 /* Returns the number of bytes. */
 static inline size_t leb128_store(uint8_t out[static LEB128_MAX], uint64_t value)

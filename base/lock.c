@@ -1,6 +1,7 @@
 /* The locks of pthreads, with calls to the lock checker in debug builds. */
 #include "base/lock.h"
 
+#include "base/clock.h"
 #include "base/thread/lock_check.h"
 
 #ifdef NDEBUG
@@ -8,8 +9,6 @@
 #else
 #define CHECKED(call) (call)
 #endif
-
-enum { MILLISECOND_NS = 1000000, SECOND_NS = 1000000000 };
 
 /* On the wall clock, because ThreadSanitizer does not know the locks that take another. */
 static const struct timespec *deadline(uint64_t wait_ms, struct timespec *ret)

@@ -8,7 +8,7 @@
 #define ELLIPSIS " ..."
 
 /* Two paths and a cause fit. */
-enum { WHOLE_SIZE = 9 << 10 };
+constexpr int WHOLE_SIZE = 9 << 10;
 
 /* Cuts at spaces: half a character would be invalid, and the log cannot hide the secret in half a URL. */
 static void shorten(const char *whole, size_t length, char text[static RETERR_TEXT_SIZE])

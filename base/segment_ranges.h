@@ -11,7 +11,8 @@
 #include "base/buf.h"
 #include "base/uuid.h"
 
-enum { SEGMENT_RANGES_MAX = 16384, SEGMENT_RANGE_ENCODED_SIZE = 32 };
+constexpr int SEGMENT_RANGES_MAX = 16384;
+constexpr int SEGMENT_RANGE_ENCODED_SIZE = 32;
 
 /* The bytes [FROM, TO) of a segment. */
 struct segment_range {

@@ -87,7 +87,8 @@ struct s3_options {
 [[nodiscard]] int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 				      struct block_store **ret);
 
-enum { S3_STS_URL_SIZE = 560, S3_PROXY_URL_SIZE = 320 };
+constexpr int S3_STS_URL_SIZE = 560;
+constexpr int S3_PROXY_URL_SIZE = 320;
 
 /*
  * The STS at which OPTIONS assume a role, if a process with another environment might choose another
@@ -146,7 +147,8 @@ typedef bool manifest_verifier_fn(void *arg, const struct uuid *segment, uint64_
 
 /* ---- Compression and encryption: docs/internals/bucket-format.md ---- */
 
-enum { CODEC_KEY_SIZE = 32, CODEC_KEY_ID_SIZE = 16 };
+constexpr int CODEC_KEY_SIZE = 32;
+constexpr int CODEC_KEY_ID_SIZE = 16;
 
 /* With neither ENCRYPT nor COMPRESS, objects are plain. */
 struct codec_options {
@@ -419,7 +421,7 @@ void cloud_reader_free(struct remote_reader *reader); /* accepts nullptr */
 struct uploader;
 
 /* Each takes a thread, a connection and a block of memory. */
-#define CLOUD_TRANSFERS_MAX 64
+constexpr int CLOUD_TRANSFERS_MAX = 64;
 
 /* Set if the store is a cluster's leader. Successive leaders share one remote. */
 struct uploader_member {
@@ -595,7 +597,7 @@ struct upload_backlog {
 [[nodiscard]] int cloud_is_removed(struct block_store *remote, const struct uuid *segment,
 				   struct reterr *err);
 
-enum { CLOUD_CLASS_FOREIGN = 2 }; /* in a manifest: a client appends to the segment */
+constexpr int CLOUD_CLASS_FOREIGN = 2; /* in a manifest: a client appends to the segment */
 
 struct cloud_check_options {
 	bool deep;   /* get every object and compare its bytes; else sizes and recorded checksums */

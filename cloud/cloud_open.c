@@ -26,7 +26,7 @@
 #include "cloud/cloud.h"
 #include "cloud/usage/metering.h"
 
-#define MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
+constexpr uint64_t MEMORY_SIZE_DEFAULT = 1 << 30;
 
 /* ---- mem: ---- */
 

@@ -12,7 +12,7 @@
 #include "base/thread/periodic.h"
 #include "cloud/upload/plan/eviction.h"
 
-enum { FIRST_PASS_MS = 100 };
+constexpr int FIRST_PASS_MS = 100;
 
 struct evictor {
 	struct evictor_options options;

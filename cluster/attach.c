@@ -60,7 +60,7 @@ static void cut_users(struct cluster *cluster)
 
 void cluster_detach(struct cluster *cluster)
 {
-	enum { PATIENCE_MS = 500 };
+	constexpr int PATIENCE_MS = 500;
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
 	mutex_lock(&cluster->lock);

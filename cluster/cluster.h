@@ -154,7 +154,7 @@ struct cluster_member_status {
 	uint32_t delay_ms;
 };
 
-enum { CLUSTER_PROGRAM_SIZE = 32 };
+constexpr int CLUSTER_PROGRAM_SIZE = 32;
 
 /* A member's software. All zero if it is too old to report it. */
 struct cluster_version {
@@ -226,7 +226,7 @@ void cluster_set_needs_room(struct cluster *cluster, bool needs_room);
  * If a voter that cluster_force() has removed had gone on alone and returns, it elects itself, one
  * term per start. It must never reach the term in the bucket, or it would replace that state.
  */
-enum { CLUSTER_FORCE_SKIPS_TERMS = 1000000 };
+constexpr int CLUSTER_FORCE_SKIPS_TERMS = 1000000;
 /*
  * Makes NODE, which is this member and one of two voters, the leader, and removes the other voter.
  * Data that the other one has acknowledged alone is lost. -EINVAL; -EBUSY: the other one answers;

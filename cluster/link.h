@@ -17,10 +17,10 @@
 #include "base/buf.h"
 #include "base/reterr.h"
 
-#define LINK_FRAME_MAX ((size_t)(1 << 20) + 4096) /* of a payload */
+constexpr size_t LINK_FRAME_MAX = (size_t)(1 << 20) + 4096; /* of a payload */
 
 /* A peer that makes no progress for this long is disconnected. */
-enum { LINK_SILENCE_MS = 10000 };
+constexpr int LINK_SILENCE_MS = 10000;
 
 struct link;
 

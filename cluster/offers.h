@@ -7,7 +7,8 @@
 
 #include "cluster/cluster.h"
 
-enum { CLUSTER_OFFER_SIZE = 2049, CLUSTER_LEASE_MARGIN_MS = 1000 };
+constexpr int CLUSTER_OFFER_SIZE = 2049;
+constexpr int CLUSTER_LEASE_MARGIN_MS = 1000;
 
 /* Records the offer of member NODE, which may be this one. One that is too long counts as empty. */
 void cluster_set_offer(struct cluster *cluster, uint32_t node, struct slice text);

@@ -15,7 +15,7 @@
 #include "codec/msgpack_reader.h"
 #include "codec/render_impl.h"
 
-enum { STRING_WINDOW_SIZE = 1 << 20 };
+constexpr int STRING_WINDOW_SIZE = 1 << 20;
 
 /* An open map or array. */
 struct container {

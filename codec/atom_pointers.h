@@ -14,9 +14,10 @@
 #include "base/slice.h"
 #include "engine/engine.h"
 
-#define ATOM_POINTERS_PAYLOAD_MAX ((size_t)2 << 30)
-#define ATOM_POINTERS_BAD_OFFSET UINT64_MAX /* stands for one that is no natural number */
-enum { ATOM_POINTERS_DEPTH_MAX = 1 << 20 };
+constexpr size_t ATOM_POINTERS_PAYLOAD_MAX = (size_t)2 << 30;
+constexpr uint64_t ATOM_POINTERS_BAD_OFFSET =
+	UINT64_MAX; /* stands for one that is no natural number */
+constexpr int ATOM_POINTERS_DEPTH_MAX = 1 << 20;
 constexpr uint64_t ATOM_POINTERS_PROTOBASE_FORMAT = 9; /* the newest whose pointers are known */
 
 /* From the most certain to the least. */
@@ -52,7 +53,7 @@ uint8_t atom_pointers_guess_format(uint8_t first);
 bool atom_pointers_is_text(struct slice start);
 
 /* The guesses for one UUID depend on at most this many bytes before its end, and after its start. */
-enum { ATOM_POINTERS_GUESS_SPAN = 1024 };
+constexpr int ATOM_POINTERS_GUESS_SPAN = 1024;
 
 /*
  * Calls FN for the mentions in TEXT: each UUID/OFFSET. If TEXT has a brace or a quote, any other UUID

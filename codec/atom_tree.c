@@ -68,7 +68,8 @@ struct builder {
 	int result; /* why the parser was stopped */
 };
 
-enum { GO_ON = 1, STOP = 0 };
+constexpr int GO_ON = 1;
+constexpr int STOP = 0;
 
 static int done(struct builder *b, int r)
 {

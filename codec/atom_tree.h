@@ -26,7 +26,7 @@
 
 struct atom_tree;
 
-enum { ATOM_TREE_VALUES_MAX = 1 << 20 };
+constexpr int ATOM_TREE_VALUES_MAX = 1 << 20;
 
 enum value_kind { VALUE_DIRECTORY, VALUE_FILE, VALUE_LINK };
 
@@ -71,7 +71,7 @@ size_t atom_tree_size(const struct atom_tree *tree);
  * is cut, and ends in '%' and the key's XXH3-64 as 16 hex digits. So different keys have different names.
  */
 
-enum { VALUE_NAME_MAX = 255 };
+constexpr int VALUE_NAME_MAX = 255;
 
 /* Appends KEY's name and a NUL to OUT. -ENOMEM, -EFBIG as buf_append; OUT is then useless. */
 [[nodiscard]] int value_name(struct slice key, struct buf *out);

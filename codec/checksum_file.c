@@ -13,9 +13,10 @@
 #include "base/text/utf8.h"
 #include "engine/damage.h"
 
-enum { OFFSET_DIGITS = 11, LENGTH_DIGITS = 7 };
+constexpr int OFFSET_DIGITS = 11;
+constexpr int LENGTH_DIGITS = 7;
 
-#define LOST_PREFIX "lost "
+constexpr char LOST_PREFIX[] = "lost ";
 
 uint64_t checksum_file_size(uint64_t length)
 {

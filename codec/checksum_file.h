@@ -30,15 +30,13 @@
 #include "base/slice.h"
 #include "engine/engine.h"
 
-enum {
-	CHECKSUM_FILE_LINE_SIZE = 11 + 1 + 7 + 1 + HASH_TEXT_LENGTH + 1,
-	CHECKSUM_FILE_LOST_SIZE = 5 + 11 + 1 + 11 + 1 + 16 + 1,
-	/* 64 GiB and a frame header, a line per MiB. */
-	CHECKSUM_FILE_LINES_MAX = 65537,
-	CHECKSUM_FILE_SIZE_MAX =
-		(CHECKSUM_FILE_LINES_MAX + SEGMENT_RANGES_MAX) * (CHECKSUM_FILE_LINE_SIZE + 1) +
-		16, /* with CRLF */
-};
+constexpr int CHECKSUM_FILE_LINE_SIZE = 11 + 1 + 7 + 1 + HASH_TEXT_LENGTH + 1;
+constexpr int CHECKSUM_FILE_LOST_SIZE = 5 + 11 + 1 + 11 + 1 + 16 + 1;
+/* 64 GiB and a frame header, a line per MiB. */
+constexpr int CHECKSUM_FILE_LINES_MAX = 65537;
+constexpr int CHECKSUM_FILE_SIZE_MAX =
+	(CHECKSUM_FILE_LINES_MAX + SEGMENT_RANGES_MAX) * (CHECKSUM_FILE_LINE_SIZE + 1) +
+	16; /* with CRLF */
 
 /* The size of the file of a segment of LENGTH bytes, without lost ranges. */
 uint64_t checksum_file_size(uint64_t length);

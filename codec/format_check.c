@@ -13,11 +13,9 @@
 #include "codec/msgpack_reader.h"
 #include "engine/engine.h"
 
-enum {
-	WINDOW_SIZE = 64 << 10,
-	WORD_MAX = 1 << 20, /* of a number, which yajl rescans with each piece */
-	MARK_SIZE = 3,
-};
+constexpr int WINDOW_SIZE = 64 << 10;
+constexpr int WORD_MAX = 1 << 20; /* of a number, which yajl rescans with each piece */
+constexpr int MARK_SIZE = 3;
 
 /*
  * yajl validates the structure. It would buffer and rescan a string that arrives in pieces, so

@@ -6,7 +6,7 @@
 
 #include "base/invariant.h"
 
-enum { ESCAPE_SIZE = 6 /* \uXXXX */ };
+constexpr int ESCAPE_SIZE = 6 /* \uXXXX */;
 
 /* The text between the quotes of the string that ends before END. */
 static struct slice string_before(struct slice text, size_t end)

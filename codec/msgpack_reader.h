@@ -40,7 +40,7 @@ struct msgpack_item {
 	uint32_t count;
 };
 
-enum { MSGPACK_HEADER_MAX = 9 };
+constexpr int MSGPACK_HEADER_MAX = 9;
 
 /*
  * Takes the header of one item: what follows it is data_size bytes or COUNT items. IN moves only on

@@ -9,7 +9,9 @@
 #include "base/model/remnant.h"
 #include "base/text/decimal.h"
 
-enum { ADDRESS_SIZE = 24, OFFSET_BITS = 24, READ_SIZE = 1 << 20 };
+constexpr int ADDRESS_SIZE = 24;
+constexpr int OFFSET_BITS = 24;
+constexpr int READ_SIZE = 1 << 20;
 
 char *pack_name_format(const struct pack_name *name, char text[static PACK_NAME_SIZE])
 {

@@ -22,15 +22,13 @@
 #include "base/segment_ranges.h"
 #include "engine/engine.h"
 
-enum {
-	/* The bytes of a pack, and the starts of an index's frames, lie in one aligned window. */
-	PACK_WINDOW = 4 << 20,
-	PACK_FILE_SIZE_MAX = PACK_WINDOW + (1 << 20),
-	PACK_ENTRY_SIZE = 8,
-	PACK_ENTRY_SIZE_MAX = 32,
-	PACK_INDEX_SIZE_MAX = 4 * PACK_WINDOW, /* a frame has at least 9 bytes */
-	PACK_NAME_SIZE = 48,
-};
+/* The bytes of a pack, and the starts of an index's frames, lie in one aligned window. */
+constexpr int PACK_WINDOW = 4 << 20;
+constexpr int PACK_FILE_SIZE_MAX = PACK_WINDOW + (1 << 20);
+constexpr int PACK_ENTRY_SIZE = 8;
+constexpr int PACK_ENTRY_SIZE_MAX = 32;
+constexpr int PACK_INDEX_SIZE_MAX = 4 * PACK_WINDOW; /* a frame has at least 9 bytes */
+constexpr int PACK_NAME_SIZE = 48;
 
 struct pack_name {
 	uint64_t from, to;

@@ -16,7 +16,7 @@
 #include "engine/damage.h"
 #include "engine/portable.h"
 
-enum { NAME_DIGITS = 2 * sizeof(uint32_t) };
+constexpr int NAME_DIGITS = 2 * sizeof(uint32_t);
 
 static const char no_checksum[HASH_TEXT_LENGTH + 1] = "--------------------------------";
 

@@ -18,8 +18,9 @@
 #include "engine/engine.h"
 
 #define POINT_FILE_PREFIX ".point-"
-#define POINT_FILE_SIZE_MAX ((size_t)3 << 30) /* for 2^25 segments */
-enum { POINT_FILE_NAME_SIZE = sizeof(POINT_FILE_PREFIX) + 20, POINT_PROPERTIES_SIZE = 1024 };
+constexpr size_t POINT_FILE_SIZE_MAX = (size_t)3 << 30; /* for 2^25 segments */
+constexpr int POINT_FILE_NAME_SIZE = sizeof(POINT_FILE_PREFIX) + 20;
+constexpr int POINT_PROPERTIES_SIZE = 1024;
 
 struct point_segment {
 	struct uuid uuid;

@@ -28,8 +28,8 @@
 #include "base/slice.h"
 #include "engine/engine.h"
 
-#define RENDER_PAYLOAD_MAX ((size_t)16 << 20)
-#define RENDER_TEXT_MAX ((size_t)64 << 20)
+constexpr size_t RENDER_PAYLOAD_MAX = 16 << 20;
+constexpr size_t RENDER_TEXT_MAX = 64 << 20;
 
 /*
  * Appends the text of PAYLOAD, of the given FORMAT, to OUT, whose max bounds it (RENDER_TEXT_MAX is

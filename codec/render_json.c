@@ -25,7 +25,8 @@ struct indenter {
 	int result;       /* of the writer; stops the parser */
 };
 
-enum { GO_ON = 1, STOP = 0 };
+constexpr int GO_ON = 1;
+constexpr int STOP = 0;
 
 static int done(struct indenter *in, int r)
 {

@@ -42,7 +42,7 @@ struct decoder {
 	return 0;
 }
 
-enum { NUMBER_SIZE = 40 };
+constexpr int NUMBER_SIZE = 40;
 
 static void format_float(const struct msgpack_item *item, char text[static NUMBER_SIZE])
 {

@@ -14,7 +14,7 @@
 #include "base/text/utf8.h"
 #include "codec/text.h"
 
-enum { DEPTH_MAX = 16 };
+constexpr int DEPTH_MAX = 16;
 enum key {
 	SEGMENT,
 	OFFSET,

@@ -20,12 +20,11 @@
 #include "base/text/json_writer.h"
 #include "engine/engine.h"
 
-enum {
-	ROOT_JSON_SIZE_MAX = ENGINE_ROOT_PAYLOAD_MAX, /* of space_root */
-	ROOT_TEXT_MAX = 256,                          /* of roots/<seq>, as written */
-	ROOT_PARSE_SIZE_MAX = 16 << 10,               /* of roots/<seq>, as read */
-};
-#define ROOT_JSON_OFFSET_MAX (((uint64_t)1 << 36) - 1) /* a segment holds at most 64 GiB */
+constexpr int ROOT_JSON_SIZE_MAX = ENGINE_ROOT_PAYLOAD_MAX; /* of space_root */
+constexpr int ROOT_TEXT_MAX = 256;                          /* of roots/<seq>, as written */
+constexpr int ROOT_PARSE_SIZE_MAX = 16 << 10;               /* of roots/<seq>, as read */
+constexpr uint64_t ROOT_JSON_OFFSET_MAX =
+	((uint64_t)1 << 36) - 1; /* a segment holds at most 64 GiB */
 
 /* Parses space_root. ERR says what is wrong with it. */
 [[nodiscard]] int root_json_parse(struct slice text, struct engine_pointer *ret,

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/text/decimal.h"
 #include "engine/engine.h"
 
@@ -29,7 +30,7 @@ int text_parse_time(const char *text, uint64_t *ret_ns)
 	time_t seconds = timegm(&utc);
 	if (seconds < 0)
 		return -ERANGE;
-	*ret_ns = (uint64_t)seconds * 1000000000 + part_ns;
+	*ret_ns = (uint64_t)seconds * SECOND_NS + part_ns;
 	return 0;
 }
 

@@ -21,7 +21,7 @@ struct engine_pointer;
  */
 [[nodiscard]] int text_parse_pointer(const char *text, struct engine_pointer *ret);
 
-enum { TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22 };
+constexpr int TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22;
 
 /* Writes a NUL too, and returns TEXT. */
 char *text_pointer(const struct engine_pointer *pointer, char text[static TEXT_POINTER_LENGTH]);

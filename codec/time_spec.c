@@ -12,12 +12,17 @@
 #include <time.h>
 
 #include "base/attr.h"
+#include "base/clock.h"
 #include "base/text/decimal.h"
 
-enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };
-enum { HALF_YEAR = 184 * DAY, LEAP_YEAR_GAP_MAX = 8 };
+constexpr int MINUTE = 60;
+constexpr int HOUR = 3600;
+constexpr int DAY = 86400;
+constexpr int WEEK = 7 * DAY;
+constexpr int HALF_YEAR = 184 * DAY;
+constexpr int LEAP_YEAR_GAP_MAX = 8;
 
-#define SECONDS_MAX (INT64_MAX / NS_PER_S)
+constexpr int64_t SECONDS_MAX = INT64_MAX / SECOND_NS;
 
 static int invalid(struct reterr *err)
 {
@@ -82,7 +87,7 @@ static uint64_t fraction(const char **at, const char *marks)
 	if (strspn(*at, marks) != 1 || !isdigit((unsigned char)(*at)[1]))
 		return 0;
 	++*at;
-	for (uint64_t unit = NS_PER_S / 10; isdigit((unsigned char)**at); unit /= 10, ++*at)
+	for (uint64_t unit = SECOND_NS / 10; isdigit((unsigned char)**at); unit /= 10, ++*at)
 		value += (uint64_t)(**at - '0') * unit;
 	return value;
 }
@@ -112,7 +117,7 @@ static bool take_span(const char **at, uint64_t *ret_ns, bool *ambiguous_unit)
 			continue;
 		*ambiguous_unit = *ambiguous_unit || seconds == 0;
 		*ret_ns = seconds && whole < SECONDS_MAX / seconds
-				  ? (whole * NS_PER_S + part) * seconds
+				  ? (whole * SECOND_NS + part) * seconds
 				  : UINT64_MAX;
 		*at = next;
 		return true;
@@ -349,7 +354,7 @@ static int resolve(const struct civil *civil, time_t now, uint64_t *ret_ns, stru
 		return r;
 	if (time < 0 || time >= SECONDS_MAX)
 		return invalid(err);
-	*ret_ns = (uint64_t)time * NS_PER_S + civil->ns;
+	*ret_ns = (uint64_t)time * SECOND_NS + civil->ns;
 	return 0;
 }
 
@@ -387,7 +392,7 @@ static int parse_absolute(const char *at, uint64_t now_ns, uint64_t *ret_ns, str
 		return ambiguous(err, "add a time of day, or write \"24 hours ago\"");
 	if (needs_clock && !civil.has_clock)
 		return invalid(err);
-	return resolve(&civil, (time_t)(now_ns / NS_PER_S), ret_ns, err);
+	return resolve(&civil, (time_t)(now_ns / SECOND_NS), ret_ns, err);
 }
 
 /* ---- Other forms ---------------------------------------------------------------------------- */
@@ -423,7 +428,7 @@ static bool parse_recent(const char *at, uint64_t now_ns, uint64_t *ret_ns)
 	uint64_t ns = 0;
 
 	if (!begins_like(at, "00-00 00:00") || parse_absolute(at, now_ns, &ns, nullptr) < 0 ||
-	    ns / NS_PER_S + HALF_YEAR < now_ns / NS_PER_S)
+	    ns / SECOND_NS + HALF_YEAR < now_ns / SECOND_NS)
 		return false;
 	*ret_ns = ns;
 	return true;
@@ -441,7 +446,7 @@ static int parse_unix(const char *at, uint64_t *ret_ns, struct reterr *err)
 		at += strlen(" +0000");
 	if (*skip(at))
 		return invalid(err);
-	*ret_ns = seconds * NS_PER_S + ns;
+	*ret_ns = seconds * SECOND_NS + ns;
 	return 0;
 }
 
@@ -451,7 +456,7 @@ static bool parse_bare_unix(const char *at, uint64_t now_ns, uint64_t *ret_ns)
 	uint64_t ns = 0;
 
 	if (*at == '0' || !begins_like(at, "0000000000") || parse_unix(at, &ns, nullptr) < 0 ||
-	    ns / NS_PER_S > now_ns / NS_PER_S + DAY)
+	    ns / SECOND_NS > now_ns / SECOND_NS + DAY)
 		return false;
 	*ret_ns = ns;
 	return true;
@@ -480,14 +485,14 @@ int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns, struct 
 
 char *time_spec_format(uint64_t time_ns, unsigned digits, char text[static TIME_SPEC_SIZE])
 {
-	const time_t time = (time_t)(time_ns / NS_PER_S);
+	const time_t time = (time_t)(time_ns / SECOND_NS);
 	struct tm local = {};
 	char decimals[sizeof(".123456789")];
 
 	tzset();
 	(void)localtime_r(&time, &local);
 	size_t length = strftime(text, TIME_SPEC_SIZE, "%Y-%m-%d %H:%M:%S", &local);
-	(void)snprintf(decimals, sizeof(decimals), ".%09u", (unsigned)(time_ns % NS_PER_S));
+	(void)snprintf(decimals, sizeof(decimals), ".%09u", (unsigned)(time_ns % SECOND_NS));
 	length += (size_t)snprintf(text + length, TIME_SPEC_SIZE - length, "%.*s",
 				   digits ? (int)digits + 1 : 0, decimals);
 

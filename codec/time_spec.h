@@ -28,7 +28,7 @@
 /* Whether TEXT is the name of a dated snapshot. Its time may lie just before that snapshot. */
 bool time_spec_is_name(const char *text);
 
-enum { TIME_SPEC_SIZE = 48 };
+constexpr int TIME_SPEC_SIZE = 48;
 
 /*
  * Writes local time as "2026-01-31 14:00:59", with DIGITS (0 to 9) truncated decimals, and returns

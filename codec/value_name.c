@@ -5,7 +5,7 @@
 
 #include "base/hash.h"
 
-enum { HASH_SUFFIX_SIZE = 17 }; /* '%' and 16 digits */
+constexpr int HASH_SUFFIX_SIZE = 17; /* '%' and 16 digits */
 
 /* Whether the byte AT of KEY must be written as '%' and two digits. DOTS: only dots came before. */
 static bool is_escaped(struct slice key, size_t at, bool dots)

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-enum { CSI_NAME_MAX = 63 };
+constexpr int CSI_NAME_MAX = 63;
 
 struct csi_config {
 	const char *name;    /* of the driver */

@@ -24,9 +24,9 @@
 #include "process/inherited.h"
 #include "process/log.h"
 
-#define SHARED_NAME "shared.csi.protofs"
+constexpr char SHARED_NAME[] = "shared.csi.protofs";
 
-enum { DAY_S = 86400 };
+constexpr int DAY_S = 86400;
 
 enum {
 	KEY_SOCKET = 256,

@@ -39,13 +39,11 @@
 #include "store/remote/tier.h"
 #include "store/store.h"
 
-enum {
-	ROLE_WAIT_MS = 5000, /* for a leader, before mounting without one */
-	POLL_MS = 10,
-	TICK_MS = 20, /* by which the kernel's timeouts can be late */
-	SETTINGS_SIZE_MAX = 16 << 10,
-	DISK_FAILURES_MAX = 3, /* then a leader exits */
-};
+constexpr int ROLE_WAIT_MS = 5000; /* for a leader, before mounting without one */
+constexpr int POLL_MS = 10;
+constexpr int TICK_MS = 20; /* by which the kernel's timeouts can be late */
+constexpr int SETTINGS_SIZE_MAX = 16 << 10;
+constexpr int DISK_FAILURES_MAX = 3; /* then a leader exits */
 
 struct self {
 	struct serve *serve;

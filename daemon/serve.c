@@ -37,14 +37,13 @@
 #include "store/set_aside.h"
 #include "store/store.h"
 
-enum {
-	BUSY_WAIT_MS = 5000, /* for a daemon that has just been unmounted and still commits */
-	BUSY_POLL_MS = 20,
-	BUFFERS_MMAPPED = 128 << 10, /* larger ones go back to the kernel when they are freed */
-	FENCED_MS = 2000, /* for killed programs to exit, before a fenced leader hands over */
-	RELOAD_PAUSE_MS = 500,
-	RELOAD_PAUSE_MAX_MS = 15000, /* requests cost money, and an outage can last days */
-};
+constexpr int BUSY_WAIT_MS = 5000; /* for a daemon that has just been unmounted and still commits */
+constexpr int BUSY_POLL_MS = 20;
+constexpr int BUFFERS_MMAPPED = 128
+				<< 10; /* larger ones go back to the kernel when they are freed */
+constexpr int FENCED_MS = 2000; /* for killed programs to exit, before a fenced leader hands over */
+constexpr int RELOAD_PAUSE_MS = 500;
+constexpr int RELOAD_PAUSE_MAX_MS = 15000; /* requests cost money, and an outage can last days */
 
 struct engine_options serve_engine_options(const struct serve *serve)
 {

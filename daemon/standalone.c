@@ -25,7 +25,7 @@
 #include "store/remote/stop.h"
 #include "store/store.h"
 
-enum { SIGNAL_POLL_MS = 10 };
+constexpr int SIGNAL_POLL_MS = 10;
 
 struct standalone {
 	struct serve *serve;

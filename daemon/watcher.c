@@ -32,10 +32,13 @@
 #include "process/proc_self.h"
 #include "store/config/options.h"
 
-#define RESTART_VARIABLE "PROTOFS_RESTARTED"
+constexpr char RESTART_VARIABLE[] = "PROTOFS_RESTARTED";
 
-enum { PAUSE_MS = 500, PAUSE_MAX_MS = 32000, ARGUMENTS_MAX = 256, COMMAND_SIZE_MAX = 1 << 20 };
-enum { KILLED_POLL_MS = 3000 };
+constexpr int PAUSE_MS = 500;
+constexpr int PAUSE_MAX_MS = 32000;
+constexpr int ARGUMENTS_MAX = 256;
+constexpr int COMMAND_SIZE_MAX = 1 << 20;
+constexpr int KILLED_POLL_MS = 3000;
 
 static int pipe_fd = -1;   /* the daemon's end, which stays open until it exits */
 static pid_t idle_watcher; /* the watcher, if it neither unmounts nor restarts */

@@ -7,10 +7,8 @@
 
 #include "engine/engine.h"
 
-enum {
-	ENGINE_NUMBER_MAX = (1 << 25) - 1,
-	ENGINE_RENUMBER_ABOVE = 1 << 23, /* so every mount can create 25 million segments */
-};
+constexpr int ENGINE_NUMBER_MAX = (1 << 25) - 1;
+constexpr int ENGINE_RENUMBER_ABOVE = 1 << 23; /* so every mount can create 25 million segments */
 
 /*
  * Before engine_open(): if a segment's number exceeds ENGINE_RENUMBER_ABOVE, numbers all segments

@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 /* The free space that a store which evicts offers. A bucket has no size to report. */
-#define BUCKET_FREE_SIZE (UINT64_C(1) << 50)
+constexpr uint64_t BUCKET_FREE_SIZE = UINT64_C(1) << 50;
 
 struct engine;
 

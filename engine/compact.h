@@ -27,7 +27,7 @@
  * For engine_read(): freed bytes read as 0xff, in which no client finds a valid frame. The first five
  * bytes of a gap hold its size, so that the atoms in a copy of the stream can still be listed.
  */
-enum { ENGINE_READ_GAPS = 1 << 25 };
+constexpr int ENGINE_READ_GAPS = 1 << 25;
 
 /* ---- Compacted segments --------------------------------------------------------------------- */
 

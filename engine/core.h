@@ -48,15 +48,13 @@
 #include "engine/write/background.h"
 #include "engine/write/roots.h"
 
-enum {
-	OPEN_PARTS_MAX = 64,        /* the sealer seals the excess, in LRU order */
-	OPEN_PARTS_HARD_MAX = 192,  /* beyond this, appenders seal parts themselves */
-	APPEND_PIECE_MAX = 1 << 20, /* accepted at once; larger appends go in pieces */
-	FLUSH_SIZE = 8 << 20,       /* pending bytes that trigger a background commit */
-};
+constexpr int OPEN_PARTS_MAX = 64;        /* the sealer seals the excess, in LRU order */
+constexpr int OPEN_PARTS_HARD_MAX = 192;  /* beyond this, appenders seal parts themselves */
+constexpr int APPEND_PIECE_MAX = 1 << 20; /* accepted at once; larger appends go in pieces */
+constexpr int FLUSH_SIZE = 8 << 20;       /* pending bytes that trigger a background commit */
 
 /* With ENGINE_READ_DISK: a corrupt chunk is restored from a copy, as in any other read. */
-enum { ENGINE_READ_HEAL = 1 << 18 };
+constexpr int ENGINE_READ_HEAL = 1 << 18;
 
 /*
  * One file of a segment. Reference-counted. START, *OPEN_PART and *SEALED are immutable, except as open_part.h

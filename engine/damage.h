@@ -22,7 +22,7 @@
 #include "engine/engine.h"
 
 /* A flag of engine_read, for copies of a segment: lost bytes read as zeros, as in engine_sums. */
-enum { ENGINE_READ_FILL = 1 << 17 };
+constexpr int ENGINE_READ_FILL = 1 << 17;
 
 enum engine_damage {
 	ENGINE_DAMAGE_CORRUPT = 1,

@@ -11,15 +11,15 @@
 #include "engine/part/list.h"
 #include "engine/remote/inherited_parts.h"
 
-#define FLUSH_INTERVAL_MS_DEFAULT ((uint64_t)1000)
-#define SEGMENT_SIZE_DEFAULT ((uint64_t)1 << 30)
-#define IDLE_SEAL_MS_DEFAULT ((uint64_t)60 * 1000)
+constexpr uint64_t FLUSH_INTERVAL_MS_DEFAULT = 1000;
+constexpr uint64_t SEGMENT_SIZE_DEFAULT = 1 << 30;
+constexpr uint64_t IDLE_SEAL_MS_DEFAULT = (uint64_t)60 * 1000;
 /*
  * Each part costs files. Only the leader knows whether a client keeps a segment open for occasional
  * appends, so a follower waits longer before it seals.
  */
-#define IDLE_SEAL_FOLLOWER_MS ((uint64_t)3600 * 1000)
-#define CACHE_SIZE_DEFAULT ((uint64_t)8 << 20)
+constexpr uint64_t IDLE_SEAL_FOLLOWER_MS = (uint64_t)3600 * 1000;
+constexpr uint64_t CACHE_SIZE_DEFAULT = 8 << 20;
 
 /* ---- Format --------------------------------------------------------------------------------- */
 

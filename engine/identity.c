@@ -33,7 +33,7 @@ static bool inode_differs(const struct disk_identity *a, const struct disk_ident
 	return a->inode && b->inode && a->inode != b->inode;
 }
 
-enum { ID_SIZE = 16 };
+constexpr int ID_SIZE = 16;
 
 static bool is_known(const uint8_t id[static ID_SIZE])
 {

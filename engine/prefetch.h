@@ -8,7 +8,7 @@
 #include "engine/engine.h"
 
 /* A flag of engine_read: the caller prefetches, so nothing is read ahead along the segment. */
-enum { ENGINE_READ_EXACT = 1 << 19 };
+constexpr int ENGINE_READ_EXACT = 1 << 19;
 
 /* Announces a read of [FROM, TO). FLAGS are enum remote_extent_flags. The read reports any error. */
 void engine_prefetch(struct engine_segment *segment, uint64_t from, uint64_t to, unsigned flags);
@@ -17,7 +17,7 @@ void engine_prefetch(struct engine_segment *segment, uint64_t from, uint64_t to,
 struct remote_window engine_prefetch_window(struct engine *e, uint64_t served, unsigned streams);
 
 /* A flag of engine_read: take no more from the disk than engine_read_ahead() of that range does. */
-enum { ENGINE_READ_BLOCKS = 1 << 20 };
+constexpr int ENGINE_READ_BLOCKS = 1 << 20;
 
 /* Has the disk read the local bytes of [FROM, TO) into its cache. Waits only if its queue is full. */
 void engine_read_ahead(struct engine_segment *segment, uint64_t from, uint64_t to);

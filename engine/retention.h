@@ -13,7 +13,7 @@
 #include "engine/engine.h"
 
 /* For engine_read(): the read is for an upload or a peer, so it does not make the part recent. */
-enum { ENGINE_READ_UNTOUCHED = 1 << 22 };
+constexpr int ENGINE_READ_UNTOUCHED = 1 << 22;
 
 /* Makes the part that holds OFFSET the most recently used one. */
 void engine_touch(struct engine_segment *segment, uint64_t offset);

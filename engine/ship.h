@@ -10,7 +10,7 @@
 #include "engine/engine.h"
 
 /* For engine_read(), without ENGINE_READ_DISK: prefers that memory to a local part's file. */
-enum { ENGINE_READ_RECENT = 1 << 26 };
+constexpr int ENGINE_READ_RECENT = 1 << 26;
 
 /* Whether the byte at OFFSET is in that memory now. */
 bool engine_is_recent(struct engine_segment *segment, uint64_t offset);

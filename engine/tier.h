@@ -13,7 +13,7 @@
 #include "engine/engine.h"
 
 /* A flag of engine_read: uses no other copy, and returns -EREMOTE for evicted bytes. */
-enum { ENGINE_READ_LOCAL = 1 << 16 };
+constexpr int ENGINE_READ_LOCAL = 1 << 16;
 
 /* Fills RET with the summary of the sealed part at START. -ENOENT; -EBADMSG; -EFBIG above RET->max. */
 [[nodiscard]] int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf *ret,
@@ -34,7 +34,7 @@ bool engine_is_resident(const struct engine_segment *segment);
  * Durably adds to a follower 1 to ENGINE_COPY_INHERITED_MAX segments of LENGTHS, as inherited ones.
  * The caller guarantees that the remote has them. -ESTALE one of them has bytes here.
  */
-enum { ENGINE_COPY_INHERITED_MAX = 64 };
+constexpr int ENGINE_COPY_INHERITED_MAX = 64;
 [[nodiscard]] int engine_copy_inherited(struct engine *e, const struct engine_copied *segments,
 					const uint64_t *lengths, size_t count, struct reterr *err);
 

@@ -23,7 +23,8 @@
 #include "tree/acl.h"
 #include "tree/tree.h"
 
-enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
+constexpr int XATTR_VALUE_MAX = 64 << 10;
+constexpr int LINK_TARGET_MAX = 4096;
 
 static void dispatch_forget_one(struct fs *fs, uint64_t id, uint64_t count)
 {
@@ -172,7 +173,7 @@ static void dispatch_readlink(fuse_req_t req, fuse_ino_t id)
 /* df reports the filesystem that holds the store, including its use by other programs. */
 static void disk_below(const struct fs_request *request, struct statvfs *ret)
 {
-	enum { UNIT = 4096 };
+	constexpr int UNIT = 4096;
 	struct engine_stats stats;
 
 	engine_stats(request->engine, &stats);

@@ -16,11 +16,9 @@
 #include "status/cloud.h"
 #include "tree/tree.h"
 
-enum {
-	CHUNKS_MAX = 4096, /* of a file, in one request */
-	/* With its margins, an extent touches up to 3 blocks; long ones more, but they are fewer. */
-	CHUNK_BLOCKS_MAX = 3 * TREE_EXTENTS_MAX,
-};
+constexpr int CHUNKS_MAX = 4096; /* of a file, in one request */
+/* With its margins, an extent touches up to 3 blocks; long ones more, but they are fewer. */
+constexpr int CHUNK_BLOCKS_MAX = 3 * TREE_EXTENTS_MAX;
 
 static_assert((int)WARM_BLOCKS_MAX >= (int)CHUNK_BLOCKS_MAX, "one chunk fits into a reply");
 

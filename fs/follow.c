@@ -12,7 +12,8 @@
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
 
-enum { RETRY_MS = 1000, PAUSE_MIN_MS = 3 };
+constexpr int RETRY_MS = 1000;
+constexpr int PAUSE_MIN_MS = 3;
 
 /* Only the tree caches state; requests read roots and segments from the engine. */
 static bool update(struct fs *fs)

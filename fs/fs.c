@@ -32,12 +32,12 @@
 #include "tree/tree.h"
 
 /* Unless the user has set the number of receivers. Under pgbench, four gain no more than two. */
-enum { SPARE_RECEIVERS = 2 };
+constexpr int SPARE_RECEIVERS = 2;
 
 /* Few, because a worker that blocks is replaced, and most requests take less time than a wakeup. */
 static unsigned receivers_default(void)
 {
-	enum { RECEIVERS_MAX = 4 };
+	constexpr int RECEIVERS_MAX = 4;
 	long processors = sysconf(_SC_NPROCESSORS_ONLN);
 	if (processors < 4)
 		return 1;

@@ -32,9 +32,9 @@ struct run_table;
 struct tree;
 struct uuid;
 
-#define FS_BLOB_SIZE_MAX_DEFAULT ((uint64_t)2 << 30)
+constexpr uint64_t FS_BLOB_SIZE_MAX_DEFAULT = (uint64_t)2 << 30;
 /* The kernel's entry and attribute timeout on a leader, which may be deposed at any time. */
-#define FS_MEMBER_CACHE_MS 1000
+constexpr int FS_MEMBER_CACHE_MS = 1000;
 
 /* The filesystem's access to the remote. Thread-safe; only SUM, FLUSH and CHECK_OWNER block. */
 struct fs_cloud {
@@ -108,7 +108,7 @@ struct fs_cluster {
 	void *arg;
 };
 
-enum { FS_PROPERTIES_TEXT_MAX = 1024 };
+constexpr int FS_PROPERTIES_TEXT_MAX = 1024;
 
 struct fs_schedule {
 	int64_t interval_ms; /* 0: no snapshots are made or deleted automatically */

@@ -10,12 +10,10 @@
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
 
-enum {
-	HOLD_MAX_MS = 10000,   /* how long the replay waits for readers */
-	JOIN_MS = 100,         /* after that much of it, new readers wait for the replay */
-	TURN_WAIT_MS = 15000,  /* and for how long, unless they asked to wait */
-	COMMIT_WAIT_MS = 2000, /* how long a reader waits for the end of a commit */
-};
+constexpr int HOLD_MAX_MS = 10000;   /* how long the replay waits for readers */
+constexpr int JOIN_MS = 100;         /* after that much of it, new readers wait for the replay */
+constexpr int TURN_WAIT_MS = 15000;  /* and for how long, unless they asked to wait */
+constexpr int COMMIT_WAIT_MS = 2000; /* how long a reader waits for the end of a commit */
 
 /* ---- With the mutex -------------------------------------------------------------------------- */
 

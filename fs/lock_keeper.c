@@ -15,7 +15,8 @@
 #include "status/members.h"
 #include "tree/update/locks.h"
 
-enum { ROUND_MS = 1000, SWEEP_MS = 10000 };
+constexpr int ROUND_MS = 1000;
+constexpr int SWEEP_MS = 10000;
 
 /* The end of a role, a read-only store and lost locks are reported elsewhere. */
 static void report_failure(struct fs *fs, int r, const char *what)

@@ -19,11 +19,9 @@
 #include "fs/sharing.h"
 #include "tree/tree.h"
 
-enum {
-	GAP_MS = 1000,
-	POLL_MS = 100,         /* for the reports */
-	ORPHANS_MAX = 1 << 17, /* in a round, and in a report */
-};
+constexpr int GAP_MS = 1000;
+constexpr int POLL_MS = 100;         /* for the reports */
+constexpr int ORPHANS_MAX = 1 << 17; /* in a round, and in a report */
 
 struct orphans {
 	struct fs *fs;

@@ -20,7 +20,7 @@
 #include "process/fusermount.h"
 #include "process/killed.h"
 
-enum { MOUNT_OPTIONS_MAX = 16 << 10 };
+constexpr int MOUNT_OPTIONS_MAX = 16 << 10;
 
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
@@ -156,9 +156,9 @@ static dev_t device_there(const struct fs *fs)
 	return makedev(attr.stx_dev_major, attr.stx_dev_minor);
 }
 
-#define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
-#define MEMORY_AMPLE ((uint64_t)2 << 30)
-#define MEMORY_LEAST ((uint64_t)64 << 20)
+constexpr uint64_t READ_AHEAD_SIZE_DEFAULT = 8 << 20;
+constexpr uint64_t MEMORY_AMPLE = (uint64_t)2 << 30;
+constexpr uint64_t MEMORY_LEAST = 64 << 20;
 
 /*
  * Pages that wait for the bucket cannot be reclaimed, so many cold readers could stall a small machine.

@@ -14,7 +14,7 @@
 #include "fs/sharing.h"
 #include "tree/update/locks.h"
 
-enum { LEASE_WAIT_MS = 1000 };
+constexpr int LEASE_WAIT_MS = 1000;
 
 struct admission {
 	struct fs *fs;

@@ -13,7 +13,8 @@
 #include "base/reterr.h"
 #include "base/uuid.h"
 
-enum { WARM_BLOCKS_MAX = 192, WARM_WHY_SIZE = 400 };
+constexpr int WARM_BLOCKS_MAX = 192;
+constexpr int WARM_WHY_SIZE = 400;
 
 /* A block of the remote that holds data which is not on the store's disk, other than in its cache. */
 struct warm_block {

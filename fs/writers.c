@@ -14,7 +14,8 @@
 #include "fs/sharing.h"
 #include "fs/update_server.h"
 
-enum { SEND_EVERY_MS = 250, BUFFER_AGE_MS = 500 };
+constexpr int SEND_EVERY_MS = 250;
+constexpr int BUFFER_AGE_MS = 500;
 
 static uint64_t send_in_background(void *arg)
 {

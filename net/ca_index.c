@@ -16,7 +16,8 @@
 #include "base/buf.h"
 #include "base/lock.h"
 
-enum { BUNDLE_SIZE_MIN = 16 << 10, ENTRIES_MAX = 1 << 16 };
+constexpr int BUNDLE_SIZE_MIN = 16 << 10;
+constexpr int ENTRIES_MAX = 1 << 16;
 
 struct entry {
 	X509_NAME *subject;
@@ -36,7 +37,9 @@ struct ca_index {
 /* Skips to the subject (RFC 5280, 4.1). d2i_X509() would also decode the key, which is the slow part. */
 static X509_NAME *subject_of(const uint8_t *der, long size)
 {
-	enum { ENCLOSING = 2, PRECEDING = 4, MALFORMED = 0x80 };
+	constexpr int ENCLOSING = 2;
+	constexpr int PRECEDING = 4;
+	constexpr int MALFORMED = 0x80;
 	const uint8_t *end = der + size;
 
 	for (int passed = 0; passed < ENCLOSING + PRECEDING;) {

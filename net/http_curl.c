@@ -20,19 +20,17 @@
 #include "net/http_pool.h"
 #include "net/http_transport.h"
 
-enum {
-	/* curl allocates these for each transfer, and malloc() would map larger ones anew. */
-	UPLOAD_BUFFER_SIZE = 112 << 10,
-	RECEIVE_BUFFER_SIZE = 64 << 10,
-	POLL_MS = 1000,
-	/* A rate below this many bytes per second counts as a stall. */
-	STALL_BYTES = 128,
-	/*
-	 * Smaller bodies are sent without Expect: 100-continue, which costs a round trip. That includes
-	 * the manifest of a small commit, which carries up to 128 KiB in base64.
-	 */
-	ASK_FIRST_SIZE = 512 << 10,
-};
+/* curl allocates these for each transfer, and malloc() would map larger ones anew. */
+constexpr int UPLOAD_BUFFER_SIZE = 112 << 10;
+constexpr int RECEIVE_BUFFER_SIZE = 64 << 10;
+constexpr int POLL_MS = 1000;
+/* A rate below this many bytes per second counts as a stall. */
+constexpr int STALL_BYTES = 128;
+/*
+ * Smaller bodies are sent without Expect: 100-continue, which costs a round trip. That includes
+ * the manifest of a small commit, which carries up to 128 KiB in base64.
+ */
+constexpr int ASK_FIRST_SIZE = 512 << 10;
 
 /*
  * When to send Expect: 100-continue. Without it, the error reply of a server that refuses early and
@@ -84,7 +82,8 @@ static void moved(const struct exchange *exchange)
 /* HTTP/1.1 100 Continue */
 static void note_status(struct exchange *exchange, const char *line, size_t size)
 {
-	enum { AT = 9, DIGITS = 3 };
+	constexpr int AT = 9;
+	constexpr int DIGITS = 3;
 	if (size < AT + DIGITS || memcmp(line, "HTTP/", 5) != 0)
 		return;
 	exchange->status = 0;

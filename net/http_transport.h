@@ -12,10 +12,8 @@
 
 #include "base/reterr.h"
 
-enum {
-	HTTP_HEADERS_MAX = 16,
-	HTTP_HEADER_BYTES_MAX = 256 << 10, /* of a reply's header */
-};
+constexpr int HTTP_HEADERS_MAX = 16;
+constexpr int HTTP_HEADER_BYTES_MAX = 256 << 10; /* of a reply's header */
 
 #define HTTP_PROXY_LOGIN_ADVICE                                                                    \
 	"put `proxy_login = NAME:PASSWORD` into the credentials file or profile"

@@ -21,7 +21,7 @@ enum exit_code {
  * A repair before a mount or release has no exit code. If the CSI driver has set this variable, the
  * program therefore writes the event as a line of its own to standard error.
  */
-#define EVENTS_VARIABLE "PROTOFS_EVENTS"
+constexpr char EVENTS_VARIABLE[] = "PROTOFS_EVENTS";
 #define EVENT_REPAIRED "EVENT=repaired"
 #define REPAIRED_MESSAGE "was damaged, and is repaired without loss; check the disk"
 

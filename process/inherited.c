@@ -13,7 +13,7 @@
  * An open part takes one descriptor and a sealed one three, so a large store exceeds the usual
  * 1,024. If the limit cannot be raised, the failing open reports it later.
  */
-enum { DESCRIPTORS = 16384 };
+constexpr int DESCRIPTORS = 16384;
 
 void inherited_signals(void)
 {

@@ -16,7 +16,9 @@
 #include "base/os/dir_iter.h"
 #include "process/mountinfo.h"
 
-enum { PATH_SIZE = 320, STATUS_SIZE = 4096, NAME_SIZE = 32 };
+constexpr int PATH_SIZE = 320;
+constexpr int STATUS_SIZE = 4096;
+constexpr int NAME_SIZE = 32;
 
 /* A pid from another namespace can name an unrelated process here. */
 static bool runs_this_program(pid_t pid)

@@ -14,7 +14,7 @@
 
 #include "base/lock.h"
 
-enum { LOG_LINE_SIZE = 2048 };
+constexpr int LOG_LINE_SIZE = 2048;
 
 static struct {
 	enum log_level level;

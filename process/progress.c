@@ -10,8 +10,11 @@
 #include "codec/text.h"
 #include "process/log.h"
 
-enum { REDRAW_MS = 100, FIRST_DRAW_MS = 300, BAR_WIDTH_MAX = 40, LINE_WIDTH_DEFAULT = 80 };
-enum { AMOUNT_SIZE = 32 };
+constexpr int REDRAW_MS = 100;
+constexpr int FIRST_DRAW_MS = 300;
+constexpr int BAR_WIDTH_MAX = 40;
+constexpr int LINE_WIDTH_DEFAULT = 80;
+constexpr int AMOUNT_SIZE = 32;
 
 static struct {
 	const char *what;  /* nullptr: no bar */

@@ -9,7 +9,7 @@
 
 #define DIRECTORY "/run/protofs"
 
-enum { NAME_SIZE = 48 };
+constexpr int NAME_SIZE = 48;
 
 static const char *name_of(dev_t device, char name[static NAME_SIZE])
 {

@@ -11,7 +11,8 @@
 
 /* ---- The histogram ---------------------------------------------------------------------------- */
 
-enum { STEPS = 4, LAST = ACTIVITY_BUCKETS - 1 };
+constexpr int STEPS = 4;
+constexpr int LAST = ACTIVITY_BUCKETS - 1;
 
 /* The shortest latency in BUCKET: 0, 1, ... 8, 10, 12, 14, 16, 20, ... */
 static uint64_t bucket_start_us(size_t bucket)
@@ -103,7 +104,7 @@ void activity_rates_as_json(const struct activity_rates *rates, struct json_writ
 
 /* ---- JSON and metrics ------------------------------------------------------------------------- */
 
-enum { NUMBERS = 3 };
+constexpr int NUMBERS = 3;
 
 static void numbers_of(const struct activity *activity, struct metric ret[static NUMBERS])
 {

@@ -13,7 +13,7 @@
 struct json_writer;
 
 /* Four buckets per power of two, from 1 us to 2^26 us (67 s), and one for longer times. */
-enum { ACTIVITY_BUCKETS = 101 };
+constexpr int ACTIVITY_BUCKETS = 101;
 
 struct activity {
 	uint64_t mounted_ns; /* identifies the mount */

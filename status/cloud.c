@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/model/errors.h"
 #include "base/text/json_writer.h"
 #include "base/text/text_size.h"
@@ -62,10 +63,8 @@ bool cloud_status_only_reads(const struct cloud_status *status)
 
 /* ---- Outage detection ------------------------------------------------------------------------ */
 
-enum {
-	GRACE_MS = 3000,   /* transient errors are hidden for this long */
-	SILENCE_MS = 5000, /* requests without progress for this long are an outage */
-};
+constexpr int GRACE_MS = 3000;   /* transient errors are hidden for this long */
+constexpr int SILENCE_MS = 5000; /* requests without progress for this long are an outage */
 
 /* Brief throttling is not reported. */
 static void hide_transient_error(struct cloud_status *ret, uint64_t now_ms)
@@ -149,7 +148,7 @@ static double hit_ratio(const struct cloud_status *status)
 
 static uint64_t audit_seconds(const struct cloud_status *status)
 {
-	return status->audit_ns / 1000000000;
+	return status->audit_ns / SECOND_NS;
 }
 
 [[nodiscard]] static int text_audit(const struct cloud_status *status, struct buf *out)
@@ -358,7 +357,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 
 static const char metric_prefix[] = "protofs_cloud_";
 
-enum { NUMBERS = 29 };
+constexpr int NUMBERS = 29;
 
 static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {

@@ -12,7 +12,7 @@
 
 struct json_writer;
 
-enum { CLOUD_URL_SIZE = 256 };
+constexpr int CLOUD_URL_SIZE = 256;
 
 enum cloud_state {
 	CLOUD_IDLE,      /* everything is uploaded */

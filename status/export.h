@@ -12,15 +12,13 @@
 
 struct json_writer;
 
-#define EXPORT_IGNORES_ACLS "export:ignores-acls"
-#define EXPORT_ENFORCES_ACLS "export:enforces-acls"
+constexpr char EXPORT_IGNORES_ACLS[] = "export:ignores-acls";
+constexpr char EXPORT_ENFORCES_ACLS[] = "export:enforces-acls";
 
-enum {
-	EXPORT_ADDRESS_SIZE = 64,
-	EXPORT_PATH_SIZE = 256,
-	EXPORT_REPORT_SIZE = EXPORT_ADDRESS_SIZE + EXPORT_PATH_SIZE + 32,
-	EXPORT_SILENCE_MS = 10000,
-};
+constexpr int EXPORT_ADDRESS_SIZE = 64;
+constexpr int EXPORT_PATH_SIZE = 256;
+constexpr int EXPORT_REPORT_SIZE = EXPORT_ADDRESS_SIZE + EXPORT_PATH_SIZE + 32;
+constexpr int EXPORT_SILENCE_MS = 10000;
 
 enum export_state {
 	EXPORT_NONE,

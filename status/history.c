@@ -3,7 +3,8 @@
 
 #include "engine/engine.h"
 
-enum { MS_PER_HOUR = 60 * 60 * 1000, MS_PER_DAY = 24 * MS_PER_HOUR };
+constexpr int MS_PER_HOUR = 60 * 60 * 1000;
+constexpr int MS_PER_DAY = 24 * MS_PER_HOUR;
 
 static const struct status_sample *sample_at(const struct status_history *history, uint64_t n)
 {

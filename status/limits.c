@@ -8,7 +8,7 @@
 #include "engine/age.h"
 #include "status/status.h"
 
-enum { NEAR_PERCENT = 75 };
+constexpr int NEAR_PERCENT = 75;
 
 struct limit {
 	uint64_t used, max; /* MAX 0: it does not apply */

@@ -10,7 +10,8 @@
 struct json_writer;
 struct tree;
 
-enum { LOCKS_SHOWN_MAX = 20, LOCK_PATH_SIZE = 256 };
+constexpr int LOCKS_SHOWN_MAX = 20;
+constexpr int LOCK_PATH_SIZE = 256;
 
 /* The names in JSON. */
 extern const char *const lock_kind_names[LOCK_KINDS];

@@ -9,7 +9,8 @@
 
 struct json_writer;
 
-enum { MEMBERS_SHOWN_MAX = 7, MEMBER_ADDRESS_SIZE = 256 };
+constexpr int MEMBERS_SHOWN_MAX = 7;
+constexpr int MEMBER_ADDRESS_SIZE = 256;
 
 struct member_status {
 	uint32_t node;

@@ -8,7 +8,8 @@
 #include "base/text/utc.h"
 #include "status/metric.h"
 
-enum { FIGURES = 11, SECOND_NS = 1000000000, OVERDUE_S = 24 * 3600 };
+constexpr int FIGURES = 11;
+constexpr int OVERDUE_S = 24 * 3600;
 
 [[nodiscard]] static int text_last(const struct scrub_status *status, struct buf *out)
 {

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/compare.h"
 #include "base/text/json_writer.h"
 #include "base/text/text_size.h"
@@ -64,7 +65,7 @@ void status_count_files(struct status_report *report, const struct engine *e, st
 
 /* ---- Text ------------------------------------------------------------------------------------ */
 
-enum { DURATION_TEXT_SIZE = 32 };
+constexpr int DURATION_TEXT_SIZE = 32;
 
 static const char *duration_format(uint64_t seconds, char text[static DURATION_TEXT_SIZE])
 {
@@ -84,7 +85,7 @@ static const char *duration_format(uint64_t seconds, char text[static DURATION_T
 
 static uint64_t seconds_since(uint64_t then_ns, uint64_t now_ns)
 {
-	return now_ns > then_ns ? (now_ns - then_ns) / 1000000000 : 0; /* the clock may go back */
+	return now_ns > then_ns ? (now_ns - then_ns) / SECOND_NS : 0; /* the clock may go back */
 }
 
 [[nodiscard]] static int text_disk(const struct engine_stats *stats,
@@ -254,7 +255,7 @@ int status_as_text(const struct status_report *report, struct buf *out)
 
 /* ---- JSON and metrics ------------------------------------------------------------------------ */
 
-enum { NUMBERS = 31 };
+constexpr int NUMBERS = 31;
 
 static void numbers_of(const struct engine_stats *s, struct metric ret[static NUMBERS])
 {
@@ -298,7 +299,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-enum { USAGE_NUMBERS = 11 };
+constexpr int USAGE_NUMBERS = 11;
 
 /* Returns how many of the numbers, from the first on, are known. */
 static size_t usage_of(const struct status_report *report, struct metric ret[static USAGE_NUMBERS])
@@ -361,7 +362,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_open(&w, JSON_MAP);
 	json_identity(&w, &stats, report->now_ns);
 	json_name_string(&w, "version", report->version);
-	json_name_uint(&w, "oldest_snapshot_seconds", report->oldest_snapshot_ns / 1000000000);
+	json_name_uint(&w, "oldest_snapshot_seconds", report->oldest_snapshot_ns / SECOND_NS);
 	json_name_bool(&w, "portable", report->portable);
 	json_name_string(&w, "records_directory", report->records_directory);
 	metrics_as_json(numbers, NUMBERS, &w);

@@ -15,7 +15,7 @@
 #include "status/undo.h"
 #include "tree/tree.h"
 
-enum { STATUS_TEXT_MAX = 64 << 10 };
+constexpr int STATUS_TEXT_MAX = 64 << 10;
 
 /* The growth rate of a store. Zero if unknown. */
 struct status_growth {
@@ -96,7 +96,7 @@ void status_count_files(struct status_report *report, const struct engine *e, st
 [[nodiscard]] int status_as_metrics(const struct status_report *report, struct buf *out);
 
 /* Samples of the store's size, taken on status requests, at most hourly. Not thread-safe. */
-enum { STATUS_SAMPLES_MAX = 25 };
+constexpr int STATUS_SAMPLES_MAX = 25;
 
 struct status_history {
 	struct status_sample {

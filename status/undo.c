@@ -4,11 +4,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/text/json_writer.h"
 #include "base/text/utc.h"
 #include "status/metric.h"
 
-enum { NUMBERS = 5 };
+constexpr int NUMBERS = 5;
 
 static uint64_t resume_seconds(const struct tree_undo_status *status)
 {
@@ -23,13 +24,13 @@ static void numbers_of(const struct tree_undo_status *status, struct metric ret[
 		 resume_seconds(status)},
 		{"rescues_refused_seconds", GAUGE,
 		 "When a program that had used up its allowance last destroyed work under a second old, or 0.",
-		 (uint64_t)status->refused_ns / 1000000000},
+		 (uint64_t)status->refused_ns / SECOND_NS},
 		{"undo_deleted", COUNTER, "Undo snapshots that were deleted to free space.",
 		 status->dropped},
 		{"undo_deleted_seconds", GAUGE, "When that last happened, or 0.",
-		 (uint64_t)status->dropped_ns / 1000000000},
+		 (uint64_t)status->dropped_ns / SECOND_NS},
 		{"undo_deleted_until_seconds", GAUGE, "When the newest of them was taken, or 0.",
-		 (uint64_t)status->dropped_until_ns / 1000000000},
+		 (uint64_t)status->dropped_until_ns / SECOND_NS},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }

@@ -23,7 +23,7 @@ int usage_as_text(const struct bucket_usage *usage, struct buf *out)
 		       : buf_append_text(out, "upload rate unknown\n");
 }
 
-enum { FIGURES = 6 };
+constexpr int FIGURES = 6;
 
 struct figures {
 	struct metric metrics[FIGURES];

@@ -235,7 +235,7 @@ static int publish(const char *store, const char *path, char ret[static SNAPSHOT
 	CLEANUP(fd_close) int at = make_and_open(AT_FDCWD, parent);
 	if (at < 0)
 		return at;
-	int64_t seconds = (int64_t)(clock_wall_ns() / 1000000000);
+	int64_t seconds = (int64_t)(clock_wall_ns() / SECOND_NS);
 	int r = -EEXIST;
 	while (r == -EEXIST || r == -ENOTEMPTY) {
 		r = tree_snapshot_date("", seconds++, ret);

@@ -21,12 +21,10 @@
 #include "process/log.h"
 #include "process/progress.h"
 
-enum {
-	LOCK_SIZE = 160 + RETERR_TEXT_SIZE,
-	POLL_MS = 10,
-	SILENT_MS = 2000, /* after this long, a message explains the wait */
-	FROZEN_S = 60,    /* without an update of the progress */
-};
+constexpr int LOCK_SIZE = 160 + RETERR_TEXT_SIZE;
+constexpr int POLL_MS = 10;
+constexpr int SILENT_MS = 2000; /* after this long, a message explains the wait */
+constexpr int FROZEN_S = 60;    /* without an update of the progress */
 
 static const char closed_line[] = "closed\n", fenced_line[] = "fenced\n",
 		  unreleased_line[] = "unreleased\n", kept_line[] = "kept\n",

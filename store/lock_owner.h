@@ -36,7 +36,7 @@ struct stop_progress {
 	char cause[RETERR_TEXT_SIZE]; /* why the upload fails, or empty */
 };
 
-enum { STOP_PROGRESS_TEXT_SIZE = 2 * TEXT_SIZE_LENGTH + 64 };
+constexpr int STOP_PROGRESS_TEXT_SIZE = 2 * TEXT_SIZE_LENGTH + 64;
 
 struct lock_owner {
 	pid_t pid;                     /* in its own PID namespace; 0: unknown */

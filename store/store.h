@@ -62,7 +62,7 @@ struct store {
 	bool in_fsck;
 };
 
-#define STORE_MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
+constexpr uint64_t STORE_MEMORY_SIZE_DEFAULT = 1 << 30;
 
 /* "mem:" names a volatile store in memory. */
 bool store_is_memory(const char *path);

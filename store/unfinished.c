@@ -13,7 +13,8 @@
 #include "base/io.h"
 
 /* The children of a killed command share its lock, and may outlive it for a moment. */
-enum { LOCK_WAIT_MS = 2000, LOCK_POLL_MS = 10 };
+constexpr int LOCK_WAIT_MS = 2000;
+constexpr int LOCK_POLL_MS = 10;
 
 /* -EAGAIN it is locked, or has just been removed. */
 static int try_lock(int directory, const char *name)

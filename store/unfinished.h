@@ -13,7 +13,7 @@
 
 #include "base/reterr.h"
 
-enum { UNFINISHED_NOTE_SIZE = PATH_MAX + 128 };
+constexpr int UNFINISHED_NOTE_SIZE = PATH_MAX + 128;
 
 /*
  * Creates or adopts the marker NAME in DIRECTORY, and returns the descriptor that holds its lock.

@@ -14,7 +14,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { CANNOT_RUN = 127, SIGNALLED = 128 };
+constexpr int CANNOT_RUN = 127;
+constexpr int SIGNALLED = 128;
 
 static double children_cpu_s(void)
 {

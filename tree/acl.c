@@ -5,11 +5,9 @@
 #include <linux/posix_acl.h>
 #include <linux/posix_acl_xattr.h>
 
-enum {
-	HEADER_SIZE = sizeof(struct posix_acl_xattr_header),
-	ENTRY_SIZE = sizeof(struct posix_acl_xattr_entry),
-	PERMISSIONS = 0777,
-};
+constexpr int HEADER_SIZE = sizeof(struct posix_acl_xattr_header);
+constexpr int ENTRY_SIZE = sizeof(struct posix_acl_xattr_entry);
+constexpr int PERMISSIONS = 0777;
 
 /* Pointers to the permission fields of the ACL entries that correspond to mode bits. */
 struct classes {

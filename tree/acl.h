@@ -10,8 +10,8 @@
 #include "base/buf.h"
 #include "base/slice.h"
 
-#define ACL_ACCESS "system.posix_acl_access"
-#define ACL_DEFAULT "system.posix_acl_default"
+constexpr char ACL_ACCESS[] = "system.posix_acl_access";
+constexpr char ACL_DEFAULT[] = "system.posix_acl_default";
 
 /* Of an ACL with only the three entries of a mode. */
 static constexpr size_t ACL_MINIMAL_SIZE = 28;

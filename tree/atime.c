@@ -14,10 +14,8 @@
 #include "base/lock.h"
 #include "tree/core.h"
 
-enum {
-	PENDING_MAX = 1 << 13,
-	WRITTEN_AT_ONCE = 512, /* inodes per transaction */
-};
+constexpr int PENDING_MAX = 1 << 13;
+constexpr int WRITTEN_AT_ONCE = 512; /* inodes per transaction */
 
 struct access {
 	uint64_t inode;

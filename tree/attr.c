@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "base/thread/waiting.h"
 #include "tree/core.h"
 
@@ -44,7 +45,7 @@ int64_t tree_now_ns(const struct tree *tree)
 	return index_now_ns(tree->index);
 }
 
-#define DAY_NS ((int64_t)24 * 60 * 60 * 1000000000)
+constexpr int64_t DAY_NS = (int64_t)24 * 60 * 60 * SECOND_NS;
 
 bool tree_access_counts(struct tree *tree, uint64_t inode, bool strict)
 {
@@ -95,7 +96,7 @@ static void apply(unsigned set, const struct tree_attr *wanted, struct inode *in
 
 void pace_long_change(struct tree *tree)
 {
-	enum { MEMTABLE_SIZE_MAX = 48 << 20 };
+	constexpr int MEMTABLE_SIZE_MAX = 48 << 20;
 
 	/* A deletion must go on even if the disk is too full for a checkpoint. */
 	if (atomic_load(&tree->index->memtable_size) > MEMTABLE_SIZE_MAX)

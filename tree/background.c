@@ -11,7 +11,11 @@
 #include "engine/resident.h"
 #include "tree/core.h"
 
-enum { PAUSE_S = 60, ROUND_MS = 1000, IDLE_ROUNDS = 3, PROMISE_ROUNDS = 10, PROMISE_SHARE = 50 };
+constexpr int PAUSE_S = 60;
+constexpr int ROUND_MS = 1000;
+constexpr int IDLE_ROUNDS = 3;
+constexpr int PROMISE_ROUNDS = 10;
+constexpr int PROMISE_SHARE = 50;
 
 enum run_download { RUNS_LOCAL, RUNS_DOWNLOADING, RUNS_AWAITING_RETRY };
 
@@ -174,7 +178,7 @@ static void report_once(struct flusher *flusher, int r, bool *reported, const ch
  */
 static void trim_heap(struct flusher *flusher)
 {
-	enum { TRIM_PAUSE_MS = 5000 }; /* a steady writer faults its pages in again */
+	constexpr int TRIM_PAUSE_MS = 5000; /* a steady writer faults its pages in again */
 
 	if (flusher->seq == flusher->trimmed_seq || clock_now_ms() < flusher->trim_next_ms)
 		return;
@@ -225,7 +229,9 @@ static bool is_downloading(const struct flusher *flusher)
 /* The threads do the work, because it may wait for the remote without a limit. */
 void flusher_localize(struct flusher *flusher)
 {
-	enum { AWAITED_SIZE_MAX = 32 << 20, WAIT_MS = 10000, POLL_MS = 2 };
+	constexpr int AWAITED_SIZE_MAX = 32 << 20;
+	constexpr int WAIT_MS = 10000;
+	constexpr int POLL_MS = 2;
 	const uint64_t until_ms = clock_now_ms() + WAIT_MS;
 	struct collector *gc = flusher->tree->gc;
 
@@ -256,7 +262,7 @@ static void report_localize(struct flusher *flusher, int r, bool *reported)
 
 static void download_round(struct flusher *flusher)
 {
-	enum { RETRY_MS = 10000 };
+	constexpr int RETRY_MS = 10000;
 	struct collector *gc = flusher->tree->gc;
 
 	if (!may_localize(flusher->tree) || !localize_lacks_runs(gc)) {
@@ -274,10 +280,11 @@ static void download_round(struct flusher *flusher)
 	atomic_store(&flusher->download, r < 0 ? RUNS_AWAITING_RETRY : RUNS_LOCAL);
 }
 
+constexpr int RETRY_ROUNDS = 10;
+
 /* Looks again now and then: a restored log may have been evicted before it was marked resident. */
 static void localize_if_due(struct flusher *flusher)
 {
-	enum { RETRY_ROUNDS = 10 };
 	struct collector *gc = flusher->tree->gc;
 
 	if (!may_localize(flusher->tree) || flusher->localize_pause-- > 0)

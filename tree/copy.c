@@ -6,13 +6,11 @@
 #include "tree/core.h"
 #include "tree/log/receipt.h"
 
-enum {
-	CHUNKS_AT_ONCE = 512,  /* extent maps per transaction */
-	PIECE_SIZE = 64 << 10, /* bytes per call that cannot clone */
-};
+constexpr int CHUNKS_AT_ONCE = 512;  /* extent maps per transaction */
+constexpr int PIECE_SIZE = 64 << 10; /* bytes per call that cannot clone */
 
 /* Limit on the bytes cloned by one call, during which both files are locked. */
-#define SHARED_MAX ((uint64_t)1 << 30)
+constexpr uint64_t SHARED_MAX = 1 << 30;
 
 struct copy {
 	struct tree *tree;

@@ -7,7 +7,7 @@
 #include "base/lock.h"
 #include "tree/gc/collector.h"
 
-enum { AGING_HOURS = 24 };
+constexpr int AGING_HOURS = 24;
 
 /* See aging.h. */
 struct aging {
@@ -46,11 +46,10 @@ struct tree {
 };
 
 /* Further flags of tree_write() and tree_set(), for updates. */
-enum {
-	WRITE_LOGGED = 1 << 16,  /* in one transaction, before the call returns */
-	WRITE_AT_END = 1 << 17,  /* the offset is only an estimate of the end */
-	SET_COMPLETES = 1 << 16, /* even a mere truncation ends with a transaction that does */
-};
+constexpr int WRITE_LOGGED = 1 << 16; /* in one transaction, before the call returns */
+constexpr int WRITE_AT_END = 1 << 17; /* the offset is only an estimate of the end */
+constexpr int SET_COMPLETES =
+	1 << 16; /* even a mere truncation ends with a transaction that does */
 
 static inline uint64_t tree_now_ms(const struct tree *tree)
 {
@@ -118,7 +117,8 @@ struct dir_entry {
 [[nodiscard]] int nested_touch_top(struct transaction *txn);
 
 /* xattr.c. A function that is passed INODE updates it, and the caller puts it. */
-#define XATTR_CAPABILITY "security.capability" /* removed together with the set-id bits */
+constexpr char XATTR_CAPABILITY[] =
+	"security.capability"; /* removed together with the set-id bits */
 /* Returns 0 if the attribute exists, and -ENODATA if not. */
 [[nodiscard]] int xattr_probe(struct tree_index *index, uint64_t inode, const char *name);
 [[nodiscard]] int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,

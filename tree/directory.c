@@ -6,7 +6,7 @@
 
 #include "tree/core.h"
 
-enum { LINKS_MAX = 65000 };
+constexpr int LINKS_MAX = 65000;
 
 int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct tree_attr *ret)
 {

@@ -10,7 +10,8 @@
 #include "base/hash.h"
 #include "tree/core.h"
 
-enum { NAME_HEADER_SIZE = 9, HASH_BITS = 55 };
+constexpr int NAME_HEADER_SIZE = 9;
+constexpr int HASH_BITS = 55;
 
 static uint64_t hash_of_name(const struct tree_index *index, const char *name, size_t size)
 {

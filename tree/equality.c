@@ -9,7 +9,7 @@
 #include "base/thread/waiting.h"
 #include "tree/core.h"
 
-enum { XATTR_NAMES_MAX = 16 << 20 };
+constexpr int XATTR_NAMES_MAX = 16 << 20;
 
 /* ---- Attributes ------------------------------------------------------------------------------ */
 

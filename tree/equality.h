@@ -17,7 +17,7 @@
 #include "tree/tree.h"
 
 /* The attribute of a regular file with its CONTENTS in decimal. It is not listed. */
-#define EQUALITY_CONTENTS_XATTR "user.protofs.contents"
+constexpr char EQUALITY_CONTENTS_XATTR[] = "user.protofs.contents";
 
 enum difference {
 	DIFFERS_IN_TYPE = 1,

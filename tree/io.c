@@ -9,8 +9,8 @@
 #include "tree/core.h"
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
-enum { MEMORY_MAX = 64 << 20 };
-enum { BULK_WRITE_MIN = 32 << 10 };
+constexpr int MEMORY_MAX = 64 << 20;
+constexpr int BULK_WRITE_MIN = 32 << 10;
 
 int tree_hold(struct tree *tree, uint64_t inode)
 {

@@ -6,7 +6,7 @@
 
 #include <errno.h>
 
-enum { NEAR_INODES = 1 << 14 };
+constexpr int NEAR_INODES = 1 << 14;
 
 struct search {
 	struct tree_index *index;

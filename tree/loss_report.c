@@ -15,9 +15,13 @@
 #include "tree/layout.h"
 #include "tree/loss.h"
 
-enum { ENTRY_PREFIX_SIZE = 9, DEPTH_MAX = 1024, LINE_SIZE_MAX = 1 << 20, NS_PER_S = 1000000000 };
+#include "base/clock.h"
+
+constexpr int ENTRY_PREFIX_SIZE = 9;
+constexpr int DEPTH_MAX = 1024;
+constexpr int LINE_SIZE_MAX = 1 << 20;
 /* Writeback logs a write within about a second. This allows for a slow disk. */
-enum { WRITEBACK_S = 10 };
+constexpr int WRITEBACK_S = 10;
 
 enum effect { EFFECT_UNWRITTEN, EFFECT_OLDER };
 
@@ -84,7 +88,7 @@ static int note_unwritten(struct report *report, const struct item *item)
 
 	if (!key_is_file(item->key) || inode_parse(item->value, &inode) < 0 ||
 	    !S_ISREG(inode.mode) || inode.size % PAGE_SIZE_ != 0 ||
-	    inode.ctime_ns < report->last_ns - (int64_t)WRITEBACK_S * NS_PER_S)
+	    inode.ctime_ns < report->last_ns - (int64_t)WRITEBACK_S * SECOND_NS)
 		return 0;
 	return mark(report, item->key.object, EFFECT_UNWRITTEN);
 }
@@ -258,7 +262,7 @@ static int name_missing(struct report *report, const struct item *item)
 [[nodiscard]] static int state_bound(const struct report *report)
 {
 	CLEANUP(buf_done) struct buf line = {.max = LINE_SIZE_MAX};
-	const time_t seconds = (time_t)(report->last_ns / NS_PER_S);
+	const time_t seconds = (time_t)(report->last_ns / SECOND_NS);
 	char when[64] = "the creation of the filesystem";
 	struct tm tm;
 

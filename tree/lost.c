@@ -6,7 +6,9 @@
 #include "tree/core.h"
 #include "tree/owners.h"
 
-enum { REPORTED_MAX = 64, REPORTED_SIZE_MAX = 1 << 20 }; /* lines that the open passes to the log */
+/* Lines that the open passes to the log. */
+constexpr int REPORTED_MAX = 64;
+constexpr int REPORTED_SIZE_MAX = 1 << 20;
 
 static uint64_t stored_length(struct tree *tree, const struct tree_segment *segment)
 {

@@ -23,7 +23,8 @@
 #include "tree/core.h"
 #include "tree/layout.h"
 
-#define PRESENT (UINT64_MAX - 1) /* a read point that only the newest versions include */
+constexpr uint64_t PRESENT =
+	UINT64_MAX - 1; /* a read point that only the newest versions include */
 
 /* A hit or a link of INODE, which the read points in [BORN, REPLACED) see. */
 struct fact {

@@ -7,7 +7,8 @@
 #include "tree/layout.h"
 #include "tree/links.h"
 
-enum { DEPTH_MAX = 1024, NAME_HEADER_SIZE = 9 };
+constexpr int DEPTH_MAX = 1024;
+constexpr int NAME_HEADER_SIZE = 9;
 
 struct found_name {
 	uint64_t parent;

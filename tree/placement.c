@@ -28,7 +28,7 @@ uint64_t tree_generation(const struct tree *tree)
 
 bool tree_leave_segment(struct tree *tree, struct engine_segment *segment)
 {
-	enum { CHECKPOINTS = 2 }; /* the first may have its replay point in SEGMENT */
+	constexpr int CHECKPOINTS = 2; /* the first may have its replay point in SEGMENT */
 	const bool replayed = engine_is_resident(segment);
 
 	mutex_lock(&tree->log->lock);

@@ -29,7 +29,7 @@ struct tree_walk {
 	void *arg;
 };
 
-enum { TREE_WALK_SKIP = 1 };
+constexpr int TREE_WALK_SKIP = 1;
 
 /*
  * Visits the logged data of INODE and of everything below it, once for all hard links. Takes no lock

@@ -13,7 +13,7 @@
 #include "base/compare.h"
 #include "tree/links.h"
 
-enum { KEYS_MAX = 1 << 19 }; /* in each set: 8 MiB */
+constexpr int KEYS_MAX = 1 << 19; /* in each set: 8 MiB */
 
 struct search {
 	struct tree_index *earlier, *later;

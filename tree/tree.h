@@ -27,16 +27,14 @@ struct engine;
 struct uuid;
 struct tree;
 
-enum {
-	TREE_TOP = 1,
-	TREE_NAME_MAX = 255,
-	TREE_XATTR_MAX = 64 << 10, /* size of an extended attribute's value */
-};
+constexpr int TREE_TOP = 1;
+constexpr int TREE_NAME_MAX = 255;
+constexpr int TREE_XATTR_MAX = 64 << 10; /* size of an extended attribute's value */
 
 /* Exceeds every inode number. */
-#define TREE_INODE_MAX ((uint64_t)1 << 45)
+constexpr uint64_t TREE_INODE_MAX = (uint64_t)1 << 45;
 /* Holds the auxiliary files of space/. The number is high because older stores use the low ones. */
-#define TREE_SPACE (TREE_INODE_MAX - 1)
+constexpr uint64_t TREE_SPACE = TREE_INODE_MAX - 1;
 
 struct tree_attr {
 	uint64_t inode;
@@ -243,7 +241,7 @@ bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset);
 [[nodiscard]] int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
 				uint64_t size);
 
-enum { TREE_EXTENTS_MAX = 64 };
+constexpr int TREE_EXTENTS_MAX = 64;
 
 struct tree_extents {
 	struct tree_extent {
@@ -388,7 +386,7 @@ struct tree_quota {
 
 /* ---- Snapshots ------------------------------------------------------------------------------ */
 
-enum { TREE_SNAPSHOTS_MAX = 1 << 15 };
+constexpr int TREE_SNAPSHOTS_MAX = 1 << 15;
 
 struct tree_snapshot {
 	uint64_t number; /* never reused */
@@ -400,7 +398,7 @@ struct tree_snapshot {
 	bool rescue;    /* undo, and taken just before a deletion: see rescue.h */
 };
 
-enum { SNAPSHOT_DATED_SIZE = 48 };
+constexpr int SNAPSHOT_DATED_SIZE = 48;
 /* Writes the name of an automatic snapshot: a short PREFIX, and the date in UTC. -EOVERFLOW. */
 [[nodiscard]] int tree_snapshot_date(const char *prefix, int64_t seconds,
 				     char ret[static SNAPSHOT_DATED_SIZE]);
@@ -439,7 +437,7 @@ typedef bool tree_snapshot_fn(void *arg, const struct tree_snapshot *snapshot);
 				 uint64_t from_offset, uint64_t to, uint64_t to_offset,
 				 uint64_t size, unsigned flags, uint64_t *ret);
 
-enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next three functions */
+constexpr int TREE_REPORT_MAX = 1 << 30; /* limit on the output of the next three functions */
 /*
  * Appends "NUMBER TIME_NS EXCLUSIVE SCHEDULED NAME" and a NUL for each snapshot, oldest first.
  * EXCLUSIVE counts the data bytes to which nothing else refers. SCHEDULED is 2 for undo. Scans all metadata.

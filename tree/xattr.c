@@ -15,10 +15,8 @@
 #include "tree/acl.h"
 #include "tree/core.h"
 
-enum {
-	INLINE_MAX = 1024,  /* the largest inline value */
-	READ_TRIES_MAX = 8, /* garbage collection may relocate a value during a read */
-};
+constexpr int INLINE_MAX = 1024;  /* the largest inline value */
+constexpr int READ_TRIES_MAX = 8; /* garbage collection may relocate a value during a read */
 
 /* ---- Items ---------------------------------------------------------------------------------- */
 

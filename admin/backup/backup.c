@@ -39,11 +39,9 @@
 #define REMEDY                                                                                     \
 	"`protofs fsck --repair --allow-data-loss [--from BACKUP] STORE` restores or gives up corrupt data"
 
-enum {
-	ATTEMPTS_MAX = 10,
-	PAUSE_MS = 50,
-	PAUSES_MAX = 60,
-};
+constexpr int ATTEMPTS_MAX = 10;
+constexpr int PAUSE_MS = 50;
+constexpr int PAUSES_MAX = 60;
 
 /* What the store says of its files when the point is taken. */
 enum point_state {

@@ -22,12 +22,10 @@
 #include "engine/engine.h"
 #include "process/log.h"
 
-enum {
-	NAME_SIZE = UUID_TEXT_LENGTH + sizeof(".sum.tmp"),
-	DIR_MODE = 0700, /* as private as a store */
-	LOCK_POLL_MS = 100,
-	LOCK_WAIT_MS = 24 * 3600 * 1000, /* daily jobs do not pile up behind a hung one */
-};
+constexpr int NAME_SIZE = UUID_TEXT_LENGTH + sizeof(".sum.tmp");
+constexpr int DIR_MODE = 0700; /* as private as a store */
+constexpr int LOCK_POLL_MS = 100;
+constexpr int LOCK_WAIT_MS = 24 * 3600 * 1000; /* daily jobs do not pile up behind a hung one */
 
 static int open_below(int at, const char *name)
 {

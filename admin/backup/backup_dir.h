@@ -39,7 +39,7 @@
 #include "codec/point_file.h"
 
 #define BACKUP_DIR_PRESERVED "before-loss-"
-enum { BACKUP_DIR_PRESERVED_SIZE = sizeof(BACKUP_DIR_PRESERVED) + 20 };
+constexpr int BACKUP_DIR_PRESERVED_SIZE = sizeof(BACKUP_DIR_PRESERVED) + 20;
 
 /* Where a recovery point comes from. */
 struct backup_origin {

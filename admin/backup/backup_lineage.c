@@ -13,7 +13,8 @@
 #include "engine/part/frame.h"
 #include "tree/lsm/log_header.h"
 
-enum { HEAD_SIZE = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX, COMPARE_SIZE = 32 << 10 };
+constexpr int HEAD_SIZE = ENGINE_FRAME_HEADER_SIZE + LOG_HEADER_SIZE_MAX;
+constexpr int COMPARE_SIZE = 32 << 10;
 
 int backup_origin_of(struct target *target, struct backup_origin *ret, struct reterr *err)
 {

@@ -24,11 +24,11 @@
 
 #define CURRENT "roots/current"
 #define SPARE "roots/spare"
-#define STORE "roots/store"
-#define ENCRYPTED "roots/encrypted"
+constexpr char STORE[] = "roots/store";
+constexpr char ENCRYPTED[] = "roots/encrypted";
 
 /* A store has at most 2^25 segments. */
-#define LIST_MAX ((size_t)1 << 25)
+constexpr size_t LIST_MAX = 1 << 25;
 
 static bool is_absent(int r)
 {

@@ -24,10 +24,8 @@
 #include "process/progress.h"
 #include "store/store.h"
 
-enum {
-	SURVEY_PIECE_SIZE = 4096,
-	SURVEY_WAIT_MS_MAX = 5000, /* in all reads of a segment that fail */
-};
+constexpr int SURVEY_PIECE_SIZE = 4096;
+constexpr int SURVEY_WAIT_MS_MAX = 5000; /* in all reads of a segment that fail */
 
 struct update {
 	struct backup_segment *job;

@@ -17,13 +17,12 @@
 #include "base/os/dir_iter.h"
 #include "process/progress.h"
 
-enum {
-	PIECE_SIZE = 1 << 30, /* bytes per copy_file_range(2); it shares only aligned ranges */
-	SEND_SIZE = 64 << 20,
-	/* A file has these permissions until it is complete. */
-	NEW_FILE_MODE = 0600,
-	NEW_DIRECTORY_MODE = 0700,
-};
+constexpr int PIECE_SIZE =
+	1 << 30; /* bytes per copy_file_range(2); it shares only aligned ranges */
+constexpr int SEND_SIZE = 64 << 20;
+/* A file has these permissions until it is complete. */
+constexpr int NEW_FILE_MODE = 0600;
+constexpr int NEW_DIRECTORY_MODE = 0700;
 
 /* The first copy of a file that has several names. */
 struct linked {

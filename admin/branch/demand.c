@@ -5,13 +5,11 @@
 
 #include "fs/core/bulk.h"
 
-enum {
-	QUOTA_UNIT = 4096,
-	NAME_DISK_BYTES = 256, /* a low estimate of a file's metadata */
-	/* A check is due after this much. */
-	STEP_NAMES = 64,
-	STEP_BYTES = 256 << 10,
-};
+constexpr int QUOTA_UNIT = 4096;
+constexpr int NAME_DISK_BYTES = 256; /* a low estimate of a file's metadata */
+/* A check is due after this much. */
+constexpr int STEP_NAMES = 64;
+constexpr int STEP_BYTES = 256 << 10;
 
 uint64_t demand_bytes_of(const struct stat *st)
 {

@@ -17,10 +17,10 @@
 #include "base/hash.h"
 #include "process/views.h"
 
-enum { DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
+constexpr int DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
 
 /* The kernel keeps a directory's lock to itself, so with writers=any a file in it is locked too. */
-#define LOCK_FILE "lock"
+constexpr char LOCK_FILE[] = "lock";
 
 bool stage_is_name(const char *name)
 {

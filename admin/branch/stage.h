@@ -9,9 +9,9 @@
 #include "base/reterr.h"
 
 #define STAGE_PREFIX ".protofs-branch-"
-#define STAGE_COPY "unfinished-branch" /* in the staging directory */
+constexpr char STAGE_COPY[] = "unfinished-branch"; /* in the staging directory */
 
-enum { STAGE_HASH_DIGITS = 16 };
+constexpr int STAGE_HASH_DIGITS = 16;
 
 /* The caller sets PARENT, and closes it. It makes FD -1, and calls stage_close(). */
 struct stage {

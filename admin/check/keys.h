@@ -6,8 +6,8 @@
 
 #include "store/config/bucket_format.h"
 
-#define KEYS_UNVERIFIABLE                                                                          \
-	"'%s': no key record authenticates the bucket's key object: `protofs key import` verifies it with the passphrase"
+constexpr char KEYS_UNVERIFIABLE[] =
+	"'%s': no key record authenticates the bucket's key object: `protofs key import` verifies it with the passphrase";
 
 struct keys_fsck {
 	const char *store; /* the directory */

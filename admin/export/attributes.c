@@ -14,7 +14,7 @@
 
 #include "tree/acl.h"
 
-enum { PROC_PATH_SIZE = 32 + TREE_NAME_MAX };
+constexpr int PROC_PATH_SIZE = 32 + TREE_NAME_MAX;
 
 /* The calls for extended attributes take no directory. */
 static const char *proc_path(const struct new_file *file, char path[static PROC_PATH_SIZE])

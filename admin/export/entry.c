@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "base/clock.h"
+
 void export_entry_done(struct export_entry *entry)
 {
 	for (size_t i = 0; i < entry->xattr_count; i++)
@@ -15,7 +17,7 @@ void export_entry_done(struct export_entry *entry)
 
 struct timespec export_timespec(int64_t time_ns)
 {
-	const int64_t second = 1000000000, rest = time_ns % second;
+	const int64_t second = SECOND_NS, rest = time_ns % second;
 
 	return (struct timespec){.tv_sec = time_ns / second - (rest < 0),
 				 .tv_nsec = rest < 0 ? rest + second : rest};

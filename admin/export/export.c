@@ -19,11 +19,9 @@
 #include "process/log.h"
 #include "process/progress.h"
 
-enum {
-	READ_SIZE = 1 << 20,
-	DEPTH_MAX = 1024, /* bounds the stack */
-	PATH_SIZE = (DEPTH_MAX + 1) * (TREE_NAME_MAX + 1),
-};
+constexpr int READ_SIZE = 1 << 20;
+constexpr int DEPTH_MAX = 1024; /* bounds the stack */
+constexpr int PATH_SIZE = (DEPTH_MAX + 1) * (TREE_NAME_MAX + 1);
 
 /* Where a file with several names was exported. */
 struct first_name {

@@ -7,7 +7,7 @@
 
 #include "base/attr.h"
 
-#define SONAME "libarchive.so.13" /* of every version 3 */
+constexpr char SONAME[] = "libarchive.so.13"; /* of every version 3 */
 #define FUNCTION(name) "archive_" #name, (void *)&libarchive.name
 
 struct libarchive libarchive;

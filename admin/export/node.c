@@ -19,10 +19,11 @@
 #include "store/remote/properties.h"
 #include "tree/hidden.h"
 
-#define SPACE_NAME "space"
-#define ATOMS_NAME "atoms"
+constexpr char SPACE_NAME[] = "space";
+constexpr char ATOMS_NAME[] = "atoms";
 
-enum { XATTR_NAMES_SIZE_MAX = 16 << 20, TARGET_SIZE_MAX = 64 << 10 };
+constexpr int XATTR_NAMES_SIZE_MAX = 16 << 20;
+constexpr int TARGET_SIZE_MAX = 64 << 10;
 
 /* ---- Directories ----------------------------------------------------------------------------- */
 

@@ -30,7 +30,7 @@ int partial_check(const struct partial *partial, int at, const char *name)
 	return partial->overwrite ? 0 : -EEXIST;
 }
 
-enum { COPY_SIZE = 32 << 10 };
+constexpr int COPY_SIZE = 32 << 10;
 
 /* Whether the file NAME begins with all bytes of the file FROM. */
 static bool begins_with(int at, const char *name, int from)

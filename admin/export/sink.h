@@ -13,7 +13,7 @@
 #include "admin/export/entry.h"
 
 /* From commit and leave: the entry is there, but ERR names an attribute that it lacks. */
-enum { SINK_INEXACT = 1 };
+constexpr int SINK_INEXACT = 1;
 
 struct sink;
 

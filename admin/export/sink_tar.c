@@ -22,7 +22,8 @@
 #include "base/io.h"
 #include "store/unfinished.h"
 
-enum { BUFFER_SIZE = 64 << 10, ZEROS_SIZE = 16 << 20 };
+constexpr int BUFFER_SIZE = 64 << 10;
+constexpr int ZEROS_SIZE = 16 << 20;
 
 struct tar {
 	struct sink sink;

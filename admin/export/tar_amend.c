@@ -8,9 +8,10 @@
 #include <string.h>
 
 #include "base/attr.h"
+#include "base/clock.h"
 #include "base/text/decimal.h"
 
-enum { BLOCK_SIZE = 512, NS_PER_S = 1000000000 };
+constexpr int BLOCK_SIZE = 512;
 
 /* An octal number in a ustar block, which a space or a NUL ends. */
 struct field {
@@ -116,8 +117,8 @@ static int amend_record(struct slice key, struct slice value, const struct expor
 							      : 0;
 
 	if (time_ns < 0) {
-		(void)snprintf(time, sizeof(time), "-%" PRId64 ".%09" PRId64, -(time_ns / NS_PER_S),
-			       -(time_ns % NS_PER_S));
+		(void)snprintf(time, sizeof(time), "-%" PRId64 ".%09" PRId64,
+			       -(time_ns / SECOND_NS), -(time_ns % SECOND_NS));
 		return append_record(out, key, slice_of_text(time));
 	}
 	if (slice_is_text(key, "GNU.sparse.name"))

@@ -11,7 +11,7 @@
 #include "base/compare.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-enum { ENTRIES_MAX = 1 << 22 /* about 600 MiB */ };
+constexpr int ENTRIES_MAX = 1 << 22 /* about 600 MiB */;
 
 void inventory_done(struct inventory *inventory)
 {

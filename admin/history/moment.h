@@ -9,6 +9,8 @@
 #include "admin/export/node.h"
 #include "admin/history/subject.h"
 
+#include "base/clock.h"
+
 enum moment_source { MOMENT_PRESENT, MOMENT_SNAPSHOT, MOMENT_BUCKET };
 
 struct moment {
@@ -35,7 +37,7 @@ struct moment {
 
 static inline int64_t moment_ns_of(struct timespec time)
 {
-	return (int64_t)((uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec);
+	return (int64_t)((uint64_t)time.tv_sec * SECOND_NS + (uint64_t)time.tv_nsec);
 }
 
 /* Forgets what was read, and keeps the source. */

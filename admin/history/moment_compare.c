@@ -14,7 +14,7 @@
 #include "base/compare.h"
 #include "base/fd.h"
 
-enum { READ_SIZE = 1 << 20 };
+constexpr int READ_SIZE = 1 << 20;
 
 void comparison_done(struct comparison *comparison)
 {

@@ -29,7 +29,8 @@
 #include "base/hash.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-enum { SAVE_TRIES_MAX = 100, STAGE_KEY_SIZE = PATH_MAX + 16 };
+constexpr int SAVE_TRIES_MAX = 100;
+constexpr int STAGE_KEY_SIZE = PATH_MAX + 16;
 
 struct job {
 	struct revert *revert;
@@ -327,7 +328,7 @@ static int restore_directory(const struct job *job, const struct revert_change *
 static const char *aside_name(const struct job *job, const char *name, const char *infix,
 			      char ret[static NAME_MAX + 1])
 {
-	enum { KEPT_MAX = 160 };
+	constexpr int KEPT_MAX = 160;
 	char hash[sizeof("-0123456789abcdef")] = "";
 
 	if (strlen(name) > KEPT_MAX)

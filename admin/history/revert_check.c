@@ -23,7 +23,7 @@
 #include "process/log.h"
 #include "process/views.h"
 
-enum { LISTED_MAX = 20 };
+constexpr int LISTED_MAX = 20;
 
 /* A kind of warning, which is logged once for all of its files. */
 struct remark {
@@ -97,7 +97,8 @@ enum use { USE_NONE, USE_READ, USE_WRITE, USE_ELSEWHERE, USE_UNKNOWN };
 /* The writers of a record have an inode of their own. The daemon learns of a close a moment later. */
 static enum use use_of_record(const struct revert *revert, const char *path)
 {
-	enum { POLLS_MAX = 100, POLL_MS = 10 };
+	constexpr int POLLS_MAX = 100;
+	constexpr int POLL_MS = 10;
 	char whole[PATH_MAX], value = 0;
 
 	(void)present_path(revert, path, whole);

@@ -14,13 +14,13 @@
 #include <string.h>
 
 #include "admin/history/revert_internal.h"
+#include "base/clock.h"
 #include "base/compare.h"
 #include "base/text/utc.h"
 
-#define DELETION_GAP_MAX_NS INT64_C(3000000000)  /* between the snapshots of one `rm -r` */
-#define WORK_PAUSE_MAX_NS INT64_C(250000000)     /* between the files of one `sed -i` */
-#define REVERT_AGE_MAX_NS INT64_C(3600000000000) /* of one that EARLIER continues */
-#define SECOND_NS INT64_C(1000000000)
+constexpr int64_t DELETION_GAP_MAX_NS = 3000000000;  /* between the snapshots of one `rm -r` */
+constexpr int64_t WORK_PAUSE_MAX_NS = 250000000;     /* between the files of one `sed -i` */
+constexpr int64_t REVERT_AGE_MAX_NS = 3600000000000; /* of one that EARLIER continues */
 
 enum { WALK_ON, WALK_ENDS }; /* the results of a timeline_fn */
 
@@ -402,7 +402,7 @@ static int take_modified(void *arg, struct moment *older, struct moment *, struc
 
 [[nodiscard]] static int choose_by_time(struct choice *choice)
 {
-	enum { VERSIONS_MAX = 20 };
+	constexpr int VERSIONS_MAX = 20;
 	struct revert *revert = choice->revert;
 	struct timeline *timeline = &choice->timeline;
 	const struct inventory *now = &revert->present.files;

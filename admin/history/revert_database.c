@@ -192,7 +192,9 @@ static size_t number_at(const uint8_t *bytes)
  */
 static void apply_log(struct slice log, uint8_t *database, size_t size)
 {
-	enum { HEADER_SIZE = 32, FRAME_HEADER_SIZE = 24, SALT_SIZE = 8 };
+	constexpr int HEADER_SIZE = 32;
+	constexpr int FRAME_HEADER_SIZE = 24;
+	constexpr int SALT_SIZE = 8;
 	struct slice header, frame;
 
 	if (slice_take(&log, HEADER_SIZE, &header) < 0)

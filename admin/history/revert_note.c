@@ -19,9 +19,9 @@
 #include "base/os/dir_iter.h"
 #include "base/text/decimal.h"
 
-#define NOTE_XATTR "user.protofs-revert"
+constexpr char NOTE_XATTR[] = "user.protofs-revert";
 /* A killed revert leaves its note in all later states, which are none of its doing. */
-#define NOTE_AGE_MAX_NS INT64_C(60000000000)
+constexpr int64_t NOTE_AGE_MAX_NS = 60000000000;
 
 void revert_note_done(struct revert_note *note)
 {

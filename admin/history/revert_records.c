@@ -52,7 +52,7 @@
 int revert_put_record(const struct revert *revert, const struct revert_place *place,
 		      const struct revert_change *change, const struct revert_place *staged)
 {
-	enum { TAIL_MAX = 200 };
+	constexpr int TAIL_MAX = 200;
 	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT},
 					 revert->options.touch
 						 ? (struct timespec){.tv_nsec = UTIME_NOW}

@@ -10,7 +10,9 @@
 
 #include "admin/history/revert_internal.h"
 
-#define TEMPORARY_AGE_MAX_NS INT64_C(1000000000)
+#include "base/clock.h"
+
+constexpr int64_t TEMPORARY_AGE_MAX_NS = SECOND_NS;
 
 enum kind {
 	KIND_ORDINARY,

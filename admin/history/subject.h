@@ -59,7 +59,7 @@ bool subject_matches(const struct subject *subject, const struct subject_exclusi
 		     const char *path);
 bool subject_excludes(const struct subject *subject, const char *path);
 
-enum { SUBJECT_SHOWN_SIZE = 2 * PATH_MAX };
+constexpr int SUBJECT_SHOWN_SIZE = 2 * PATH_MAX;
 /* Returns RET: PATH as the user would write it. */
 const char *subject_show(const struct subject *subject, const char *path,
 			 char ret[static SUBJECT_SHOWN_SIZE]);

@@ -34,7 +34,9 @@
 #include "tree/lsm/inode.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-enum { MISSES_MAX = 8, OLDEST_TRIES_MAX = 12, PATIENCE_MS = 2000, SECOND_NS = 1000000000 };
+constexpr int MISSES_MAX = 8;
+constexpr int OLDEST_TRIES_MAX = 12;
+constexpr int PATIENCE_MS = 2000;
 
 /* ---- The sources ----------------------------------------------------------------------------- */
 

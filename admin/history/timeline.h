@@ -50,7 +50,7 @@ const struct moment *timeline_snapshot_at(const struct timeline *timeline, int64
 
 /* ---- timeline_advice.c ----------------------------------------------------------------------- */
 
-enum { TIMELINE_ADVICE_SIZE = 160 };
+constexpr int TIMELINE_ADVICE_SIZE = 160;
 /* Returns RET: the end of a message that no version was found. It may be empty. */
 const char *timeline_advice(const struct timeline *timeline, char ret[static TIMELINE_ADVICE_SIZE]);
 /* Sets ERR for the error R of these functions or of moment_read(), unless it is set. Returns R. */

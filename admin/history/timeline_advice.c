@@ -11,7 +11,7 @@
 #include "codec/time_spec.h"
 #include "process/views.h"
 
-enum { REFUSAL_RECENT_S = 600 };
+constexpr int REFUSAL_RECENT_S = 600;
 
 /* Writes RET only if the status has a reason. An older daemon's has none. */
 static void advise_by_status(const struct subject *subject, char ret[static TIMELINE_ADVICE_SIZE])
@@ -27,16 +27,16 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 	if (deleted_s > 0)
 		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
 			       "; undo snapshots were deleted to free disk space, last at %s",
-			       time_spec_format(deleted_s * 1000000000, 0, time));
+			       time_spec_format(deleted_s * SECOND_NS, 0, time));
 	else if (strcmp(rescues, "suspended") == 0 || strcmp(rescues, "failing") == 0)
 		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
 			       "; snapshots before deletions are %s, as `protofs status` explains",
 			       rescues);
-	else if (refused_s > 0 && refused_s + REFUSAL_RECENT_S > clock_wall_ns() / 1000000000)
+	else if (refused_s > 0 && refused_s + REFUSAL_RECENT_S > clock_wall_ns() / SECOND_NS)
 		(void)snprintf(
 			ret, TIMELINE_ADVICE_SIZE,
 			"; a program has recently destroyed so many versions under a second old that not all were saved, last at %s",
-			time_spec_format(refused_s * 1000000000, 0, time));
+			time_spec_format(refused_s * SECOND_NS, 0, time));
 }
 
 /* Returns nullptr unless the user may have meant other files. */

@@ -26,11 +26,9 @@
 
 #define PROGRAM "ganesha.nfsd"
 
-enum {
-	MAJOR_MIN = 4,
-	MAJOR_STRICT = 6 /* has -x: exit on an error in the configuration */,
-	GRACE_LEASES = 3
-};
+constexpr int MAJOR_MIN = 4;
+constexpr int MAJOR_STRICT = 6; /* has -x: exit on an error in the configuration */
+constexpr int GRACE_LEASES = 3;
 
 /* ---- The installation ------------------------------------------------------------------------ */
 
@@ -218,7 +216,7 @@ void ganesha_print_config(const struct ganesha *ganesha, const struct nfs_export
  */
 static int hide_interfaces(void)
 {
-	enum { LOW_HALF = __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0 };
+	constexpr int LOW_HALF = __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__ ? 4 : 0;
 	struct sock_filter filter[] = {
 		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
 		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_socket, 0, 3),

@@ -7,7 +7,7 @@
 #include "admin/nfs/directory.h"
 #include "admin/nfs/network.h"
 
-enum { GANESHA_ACL_MAJOR = 6 }; /* from this version on, Debian's build reads ACLs */
+constexpr int GANESHA_ACL_MAJOR = 6; /* from this version on, Debian's build reads ACLs */
 
 struct nfs_export {
 	struct nfs_directory directory;

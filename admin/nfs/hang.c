@@ -10,7 +10,7 @@
 #include "base/io.h"
 #include "base/os/dir_iter.h"
 
-enum { TEXT_SIZE = 128 };
+constexpr int TEXT_SIZE = 128;
 
 static int read_start(const struct dir_iter *thread, const char *name, char ret[static TEXT_SIZE])
 {

@@ -15,7 +15,8 @@ enum hang_activity {
 	HANG_STOPPED, /* by a signal */
 };
 
-enum { HANG_IDLE_LOOKS = 15, HANG_BUSY_LOOKS = 45 };
+constexpr int HANG_IDLE_LOOKS = 15;
+constexpr int HANG_BUSY_LOOKS = 45;
 
 /* The looks since the server last answered or waited. Zero it after each answer. */
 struct hang {

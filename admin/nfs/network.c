@@ -10,7 +10,8 @@
 #include "base/text/decimal.h"
 #include "base/text/host_port.h"
 
-enum { WORD_SIZE = 64, GANESHA_PREFIX_MAX = 99 };
+constexpr int WORD_SIZE = 64;
+constexpr int GANESHA_PREFIX_MAX = 99;
 
 bool nfs_has_ipv6(void)
 {
@@ -154,7 +155,12 @@ int nfs_clients_add(struct buf *list, const char *text, struct reterr *err)
 /* An RPC call (RFC 5531) as one record. The procedure, credentials and verifier are all zeros. */
 static ssize_t send_null_call(int fd)
 {
-	enum { WORDS = 10, XID = 1, CALL = 0, RPC_VERSION = 2, PROGRAM = 100003, VERSION = 4 };
+	constexpr int WORDS = 10;
+	constexpr int XID = 1;
+	constexpr int CALL = 0;
+	constexpr int RPC_VERSION = 2;
+	constexpr int PROGRAM = 100003;
+	constexpr int VERSION = 4;
 	const uint32_t record[1 + WORDS] = {htonl(0x80000000 | WORDS * 4),
 					    htonl(XID),
 					    htonl(CALL),

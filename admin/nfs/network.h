@@ -8,7 +8,8 @@
 #include "base/buf.h"
 #include "base/reterr.h"
 
-enum { NFS_PORT = 2049, NFS_CLIENTS_TEXT_MAX = 16 << 10 };
+constexpr int NFS_PORT = 2049;
+constexpr int NFS_CLIENTS_TEXT_MAX = 16 << 10;
 
 struct nfs_address {
 	enum { NFS_LOOPBACK, NFS_ONE_ADDRESS, NFS_ALL_ADDRESSES } reach;

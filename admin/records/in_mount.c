@@ -13,7 +13,7 @@
 #include "codec/render.h"
 #include "codec/text.h"
 
-#define OLD_DAEMON "an older version serves it: mount it again"
+constexpr char OLD_DAEMON[] = "an older version serves it: mount it again";
 
 static int failed(struct records *records, int r)
 {

@@ -11,7 +11,8 @@
 #include "tree/records/nested.h"
 
 /* Of the names that are sorted at once: on all levels together, and at least on each. */
-enum { LISTED_SIZE_MAX = 64 << 20, LISTED_SIZE_MIN = 16 << 10 };
+constexpr int LISTED_SIZE_MAX = 64 << 20;
+constexpr int LISTED_SIZE_MIN = 16 << 10;
 
 static int begin(struct reterr *err, struct records **ret)
 {

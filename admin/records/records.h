@@ -7,8 +7,8 @@
 
 struct records;
 
-#define RECORDS_LOST "its atom is missing or corrupt"
-#define RECORDS_TOO_LARGE "it has more than 16 MiB"
+constexpr char RECORDS_LOST[] = "its atom is missing or corrupt";
+constexpr char RECORDS_TOO_LARGE[] = "it has more than 16 MiB";
 
 /* A record, a directory of records, or the deletion of either. */
 struct records_item {

@@ -23,11 +23,9 @@
 #include "base/hash_table.h"
 #include "process/log.h"
 
-enum {
-	CHUNK_SIZE = ENGINE_SUM_SIZE,
-	CHUNKS_MAX = 64,
-	COPIES_SIZE_MAX = 64 << 20, /* of the memory for examined segments */
-};
+constexpr int CHUNK_SIZE = ENGINE_SUM_SIZE;
+constexpr int CHUNKS_MAX = 64;
+constexpr int COPIES_SIZE_MAX = 64 << 20; /* of the memory for examined segments */
 
 enum point_check {
 	POINT_UNUSABLE, /* it has no checksum, or the file is too short for it */

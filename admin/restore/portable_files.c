@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/clock.h"
 #include "base/compare.h"
 #include "base/fd.h"
 #include "base/hash_table.h"
@@ -21,13 +22,11 @@
 
 #define AUXILIARY PORTABLE_DATA "/space"
 
-enum {
-	UNREADABLE = 1, /* a result: the flaw has been reported */
-	READ_SIZE = 1 << 20,
-	DEPTH_MAX = 1024, /* bounds the stack */
-	PATH_SIZE = (DEPTH_MAX + 2) * (NAME_MAX + 1),
-	OPEN_FLAGS = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC,
-};
+constexpr int UNREADABLE = 1; /* a result: the flaw has been reported */
+constexpr int READ_SIZE = 1 << 20;
+constexpr int DEPTH_MAX = 1024; /* bounds the stack */
+constexpr int PATH_SIZE = (DEPTH_MAX + 2) * (NAME_MAX + 1);
+constexpr int OPEN_FLAGS = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC;
 
 struct file_origin {
 	uint64_t inode, parent;
@@ -87,7 +86,7 @@ static int unreadable(struct walk *walk, const char *part, int r)
 
 static int64_t time_ns_of(struct timespec time)
 {
-	const int64_t second_ns = 1000000000, limit = INT64_MAX / second_ns;
+	const int64_t second_ns = SECOND_NS, limit = INT64_MAX / second_ns;
 
 	if (time.tv_sec >= limit || time.tv_sec < -limit)
 		return time.tv_sec < 0 ? INT64_MIN : INT64_MAX;

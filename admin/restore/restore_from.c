@@ -142,7 +142,7 @@ int restore_from_populate(struct restore_from *from, struct engine *e, bool with
 /* ---- The view -------------------------------------------------------------------------------- */
 
 /* Allocated as needed, for the metadata of a file copy. */
-#define VIEW_SIZE_MAX ((uint64_t)64 << 30)
+constexpr uint64_t VIEW_SIZE_MAX = (uint64_t)64 << 30;
 
 /* A store in memory that inherits the segments, as a clone does. The source is its remote. */
 struct restore_view {

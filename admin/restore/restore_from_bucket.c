@@ -32,7 +32,7 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { ROOT_MANIFESTS_MAX = 4096 }; /* that are read in search of an older root */
+constexpr int ROOT_MANIFESTS_MAX = 4096; /* that are read in search of an older root */
 
 struct bucket {
 	struct restore_from from;

@@ -12,10 +12,8 @@
 #include "process/log.h"
 #include "store/remote/cloud.h"
 
-enum {
-	ATTEMPTS = 3, /* a mismatch may come from the transfer */
-	EDGES_MAX = 1 << 22,
-};
+constexpr int ATTEMPTS = 3; /* a mismatch may come from the transfer */
+constexpr int EDGES_MAX = 1 << 22;
 
 bool salvage_is_damage(int r)
 {

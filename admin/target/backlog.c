@@ -21,7 +21,7 @@
 #define LACKS "the bucket lacks the latest changes of '%s' (%s), and so will this copy. "
 
 /* A frozen daemon must not block a recovery from its bucket. */
-enum { DAEMON_WAIT_S = 2 };
+constexpr int DAEMON_WAIT_S = 2;
 
 static bool is_writer(const void *url, const char *store, uid_t user)
 {

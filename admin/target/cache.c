@@ -19,7 +19,7 @@
 #include "process/views.h"
 #include "store/locate/locate.h"
 
-enum { PIN_ROUNDS = 3 }; /* files may move into a directory during its download */
+constexpr int PIN_ROUNDS = 3; /* files may move into a directory during its download */
 
 static const char *const verbs[] = {
 	[CACHE_STATUS] = "report on",      [CACHE_PIN] = "pin",

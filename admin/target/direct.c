@@ -41,7 +41,8 @@
 #include "store/store.h"
 #include "tree/hidden.h"
 
-enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
+constexpr int CHUNK_SIZE = 1 << 20;
+constexpr int ATOMS_BATCH = 512;
 
 struct direct {
 	struct target target;

@@ -15,10 +15,8 @@
 #include "process/progress.h"
 #include "process/views.h"
 
-enum {
-	POLL_MS = 100,
-	RETRY_MS = 1000, /* for the daemon to begin the retry that a flush causes */
-};
+constexpr int POLL_MS = 100;
+constexpr int RETRY_MS = 1000; /* for the daemon to begin the retry that a flush causes */
 
 struct flush {
 	const char *mountpoint;

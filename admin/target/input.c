@@ -13,7 +13,7 @@
 #include "codec/format_check.h"
 #include "engine/engine.h"
 
-enum { CHECK_CHUNK_SIZE = 1 << 18 };
+constexpr int CHECK_CHUNK_SIZE = 1 << 18;
 
 int source_open(const char *name, uint8_t format, struct source *ret, struct reterr *err)
 {

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "admin/target/call.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/model/lineage.h"
@@ -85,8 +86,7 @@ static int look_at_segment(struct mounted *mounted, struct target_segment *found
 		return target_mount_failed(mounted, r, path, err);
 	found->length = (uint64_t)st.st_size;
 	found->durable = durable_bytes(durable, found->length);
-	found->modified_ns =
-		(uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
+	found->modified_ns = (uint64_t)st.st_mtim.tv_sec * SECOND_NS + (uint64_t)st.st_mtim.tv_nsec;
 	return 0;
 }
 

@@ -8,7 +8,8 @@
 #include "base/buf.h"
 #include "tree/records/nested.h"
 
-enum { TARGET_MOUNT_CHUNK_SIZE = 1 << 20, TARGET_MOUNT_NAME_SIZE = 64 };
+constexpr int TARGET_MOUNT_CHUNK_SIZE = 1 << 20;
+constexpr int TARGET_MOUNT_NAME_SIZE = 64;
 
 struct mounted {
 	struct target target;
@@ -52,7 +53,7 @@ static inline struct mounted *target_mount_of(struct target *target)
 /* Generates a unique temporary name. */
 char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE]);
 
-enum { TARGET_MOUNT_ATOMS_PATH_SIZE = NAME_MAX + NESTED_PATH_SIZE + 64 };
+constexpr int TARGET_MOUNT_ATOMS_PATH_SIZE = NAME_MAX + NESTED_PATH_SIZE + 64;
 /* The path atoms/DIRECTORY/NAME below TOP, in SNAPSHOT if that is set. NAME may be empty. */
 const char *target_mount_atoms_path(const struct mounted *mounted, const char *directory,
 				    const char *name,

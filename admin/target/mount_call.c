@@ -14,7 +14,9 @@
 #include "base/thread/periodic.h"
 #include "fs/call/wire.h"
 
-enum { POLL_MS = 50, TRIES_MAX = 5, RETRY_MS = 100 };
+constexpr int POLL_MS = 50;
+constexpr int TRIES_MAX = 5;
+constexpr int RETRY_MS = 100;
 
 struct exchange {
 	int fd;

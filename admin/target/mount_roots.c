@@ -19,12 +19,10 @@
 #include "codec/text.h"
 #include "fs/ctl/files.h"
 
-enum {
-	PUBLISH_TRIES_MAX = 100,
-	PAYLOAD_TRIES_MAX = 100,
-	PAYLOAD_POLL_MS = 10,
-	LINES_AT_ONCE = 512,
-};
+constexpr int PUBLISH_TRIES_MAX = 100;
+constexpr int PAYLOAD_TRIES_MAX = 100;
+constexpr int PAYLOAD_POLL_MS = 10;
+constexpr int LINES_AT_ONCE = 512;
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 

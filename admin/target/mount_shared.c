@@ -16,7 +16,7 @@
 #include "base/model/layout.h"
 #include "base/text/decimal.h"
 
-enum { ERRORS_SIZE_MAX = 1 << 20 };
+constexpr int ERRORS_SIZE_MAX = 1 << 20;
 
 char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE])
 {

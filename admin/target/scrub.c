@@ -12,7 +12,7 @@
 #include "admin/target/mount.h"
 #include "engine/damage.h"
 
-enum { COMMAND_SIZE = 128 };
+constexpr int COMMAND_SIZE = 128;
 
 static const char control[] = ".ctl/scrub";
 

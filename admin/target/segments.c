@@ -8,7 +8,7 @@
 #include "base/compare.h"
 
 /* A store has at most 2^25 segments. */
-#define SEGMENTS_SIZE_MAX (((size_t)1 << 25) * sizeof(struct target_segment))
+constexpr size_t SEGMENTS_SIZE_MAX = ((size_t)1 << 25) * sizeof(struct target_segment);
 
 struct listing {
 	struct buf items;

@@ -11,7 +11,7 @@ struct target_snapshot {
 	bool scheduled, undo;
 };
 
-enum { TARGET_SNAPSHOT_NAME_SIZE = 64 };
+constexpr int TARGET_SNAPSHOT_NAME_SIZE = 64;
 
 /* PREFIX and the time to the millisecond, without the colons that rsync and scp take for a host. */
 const char *target_snapshot_name(const char *prefix, char name[static TARGET_SNAPSHOT_NAME_SIZE]);

@@ -37,9 +37,9 @@ struct target_segment {
 };
 
 /* Recovery found that acknowledged bytes from LENGTH on are lost. */
-#define TARGET_DAMAGED "damaged"
+constexpr char TARGET_DAMAGED[] = "damaged";
 /* Removed during the listing. The other fields are 0. */
-#define TARGET_REMOVED "removed"
+constexpr char TARGET_REMOVED[] = "removed";
 
 /* Called for each; a negative return ends the listing with that value. */
 typedef int target_segment_fn(void *arg, const struct target_segment *segment);

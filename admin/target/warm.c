@@ -27,11 +27,9 @@
 #include "process/views.h"
 #include "store/locate/locate.h"
 
-enum {
-	THREADS = 8,
-	POLL_MS = 20,
-	BLOCK_OVERHEAD = 8192, /* of a file in the cache: its header, and its last page */
-};
+constexpr int THREADS = 8;
+constexpr int POLL_MS = 20;
+constexpr int BLOCK_OVERHEAD = 8192; /* of a file in the cache: its header, and its last page */
 
 struct job {
 	struct warm_fetch fetch;

@@ -14,9 +14,11 @@
 #include "base/fd.h"
 #include "base/io.h"
 
-#define BOOKMARK_FILE "bookmarks"
+constexpr char BOOKMARK_FILE[] = "bookmarks";
 
-enum { ENTRY_SIZE = 8, LOCK_PAUSE_MS = 10, LOCK_PAUSES_MAX = 500 };
+constexpr int ENTRY_SIZE = 8;
+constexpr int LOCK_PAUSE_MS = 10;
+constexpr int LOCK_PAUSES_MAX = 500;
 
 struct table {
 	uint8_t entries[BOOKMARKS_MAX][ENTRY_SIZE];

@@ -10,7 +10,7 @@
 
 #include "base/model/lineage.h"
 
-enum { BOOKMARKS_MAX = 4096 }; /* a further one replaces the oldest */
+constexpr int BOOKMARKS_MAX = 4096; /* a further one replaces the oldest */
 
 /*
  * Durably adds a bookmark to the directory STORE. It continues the series of PREVIOUS, unless that is 0.

@@ -9,28 +9,28 @@
 
 #include <errno.h>
 
-enum {
-	/* Buckets */
-	ERR_BUCKET_HELD = EUSERS,         /* another store holds it */
-	ERR_BUCKET_EMPTY = ENOMEDIUM,     /* it lacks the expected objects, or any valid manifest */
-	ERR_DESTROYED = EIDRM,            /* the object is the tombstone of `protofs destroy` */
-	ERR_WRONG_ENCODING = EMEDIUMTYPE, /* compressed where plain is expected, or the reverse */
-	ERR_UPLOAD_OFF = ESHUTDOWN,       /* the setting upload=no forbids writing to it */
+/* Buckets */
+constexpr int ERR_BUCKET_HELD = EUSERS; /* another store holds it */
+constexpr int ERR_BUCKET_EMPTY =
+	ENOMEDIUM;                   /* it lacks the expected objects, or any valid manifest */
+constexpr int ERR_DESTROYED = EIDRM; /* the object is the tombstone of `protofs destroy` */
+constexpr int ERR_WRONG_ENCODING =
+	EMEDIUMTYPE;                      /* compressed where plain is expected, or the reverse */
+constexpr int ERR_UPLOAD_OFF = ESHUTDOWN; /* the setting upload=no forbids writing to it */
 
-	/* Paths that a command is given */
-	ERR_NO_BACKUP = ENOMEDIUM,           /* the directory holds nothing to restore */
-	ERR_WRONG_BACKUP_KIND = EMEDIUMTYPE, /* see admin/backup/portable_copy.h */
-	ERR_IN_SNAPSHOT = EMEDIUMTYPE,       /* the command acts only on the present */
+/* Paths that a command is given */
+constexpr int ERR_NO_BACKUP = ENOMEDIUM;           /* the directory holds nothing to restore */
+constexpr int ERR_WRONG_BACKUP_KIND = EMEDIUMTYPE; /* see admin/backup/portable_copy.h */
+constexpr int ERR_IN_SNAPSHOT = EMEDIUMTYPE;       /* the command acts only on the present */
 
-	/* Clusters */
-	ERR_NOT_LEADER = EREMCHG,       /* the request had no effect; repeat it on the leader */
-	ERR_BLANK_PEER = ENOMEDIUM,     /* the peer is still waiting to join */
-	ERR_TOO_MANY_COMMANDS = EUSERS, /* of `protofs run` on one mount */
-	ERR_UNREGISTERED =
-		EKEYREVOKED, /* the mount's registration has ended (tree/update/update.h) */
+/* Clusters */
+constexpr int ERR_NOT_LEADER = EREMCHG;   /* the request had no effect; repeat it on the leader */
+constexpr int ERR_BLANK_PEER = ENOMEDIUM; /* the peer is still waiting to join */
+constexpr int ERR_TOO_MANY_COMMANDS = EUSERS; /* of `protofs run` on one mount */
+constexpr int ERR_UNREGISTERED =
+	EKEYREVOKED; /* the mount's registration has ended (tree/update/update.h) */
 
-	/* The tree's index */
-	ERR_RUN_REPLACED = EREMCHG, /* a newer run set has the same items */
-};
+/* The tree's index */
+constexpr int ERR_RUN_REPLACED = EREMCHG; /* a newer run set has the same items */
 
 #endif

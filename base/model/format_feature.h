@@ -17,19 +17,19 @@
 #include "base/slice.h"
 
 /* The incompat bits of the superblock. Each has a row, which explains it. */
-#define FEATURE_REMOTE ((uint64_t)1)
-#define FEATURE_TREE ((uint64_t)2)
-#define FEATURE_XATTRS ((uint64_t)4)
-#define FEATURE_RUNS ((uint64_t)8)
-#define FEATURE_COMPRESSED ((uint64_t)16)
-#define FEATURE_ENCRYPTED ((uint64_t)32)
-#define FEATURE_LOST ((uint64_t)64)
-#define FEATURE_PORTABLE ((uint64_t)128)
-#define FEATURE_REMNANTS ((uint64_t)256)
-#define FEATURE_INTENT ((uint64_t)512)
-#define FEATURE_LAYOUT ((uint64_t)4096)
-#define FEATURE_STRUCTURED ((uint64_t)8192)
-#define FEATURE_WRITERS ((uint64_t)32768)
+constexpr uint64_t FEATURE_REMOTE = 1;
+constexpr uint64_t FEATURE_TREE = 2;
+constexpr uint64_t FEATURE_XATTRS = 4;
+constexpr uint64_t FEATURE_RUNS = 8;
+constexpr uint64_t FEATURE_COMPRESSED = 16;
+constexpr uint64_t FEATURE_ENCRYPTED = 32;
+constexpr uint64_t FEATURE_LOST = 64;
+constexpr uint64_t FEATURE_PORTABLE = 128;
+constexpr uint64_t FEATURE_REMNANTS = 256;
+constexpr uint64_t FEATURE_INTENT = 512;
+constexpr uint64_t FEATURE_LAYOUT = 4096;
+constexpr uint64_t FEATURE_STRUCTURED = 8192;
+constexpr uint64_t FEATURE_WRITERS = 32768;
 
 /* Each path has either its gate or OPEN, the reason why it has none. */
 struct format_feature {

@@ -7,7 +7,8 @@
 #include <errno.h>
 #include <string.h>
 
-enum { VERSION_BYTE = 6, FILES_TAG = 0x81 };
+constexpr int VERSION_BYTE = 6;
+constexpr int FILES_TAG = 0x81;
 
 static const struct {
 	const char *name, *reserved[7];

@@ -15,7 +15,7 @@
 
 #define LAYOUT_DIRECTORY ".protofs"
 /* The inode numbers of all that lies in a snapshot begin at this power of two. */
-enum { LAYOUT_SNAPSHOT_INODE_BITS = 52 };
+constexpr int LAYOUT_SNAPSHOT_INODE_BITS = 52;
 
 enum layout {
 	LAYOUT_STANDARD, /* in the top directory; .protofs/ holds symlinks to them */

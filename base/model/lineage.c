@@ -12,7 +12,7 @@
 #include "base/hash.h"
 #include "base/io.h"
 
-enum { FILE_SIZE_MAX = LINEAGE_TEXT_SIZE + HASH_TEXT_LENGTH + 2 };
+constexpr int FILE_SIZE_MAX = LINEAGE_TEXT_SIZE + HASH_TEXT_LENGTH + 2;
 
 static const struct lineage_writer *find(const struct lineage *lineage, const struct uuid *id)
 {

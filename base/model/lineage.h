@@ -15,17 +15,17 @@
 
 #define LINEAGE_FILE "lineage"
 /* As UNTIL_NS: the state is the writer's own, and includes all its work. */
-#define LINEAGE_OPEN UINT64_MAX
+constexpr uint64_t LINEAGE_OPEN = UINT64_MAX;
 /* As TERM: the member is not in sync with the leader of its term, so it may yet drop data. */
-#define LINEAGE_UNSYNCED UINT64_MAX
+constexpr uint64_t LINEAGE_UNSYNCED = UINT64_MAX;
 
-enum {
-	LINEAGE_WRITERS_MAX = 32,  /* older ones are forgotten */
-	LINEAGE_BOOKMARKS_MAX = 8, /* likewise */
-	LINEAGE_SERIES = 65536,    /* the bookmarks of one backup directory are equal modulo this */
-	LINEAGE_TEXT_SIZE = (LINEAGE_WRITERS_MAX + 1) * (UUID_TEXT_LENGTH + 2 * DECIMAL_SIZE + 1) +
-			    (LINEAGE_BOOKMARKS_MAX + 1) * DECIMAL_SIZE,
-};
+constexpr int LINEAGE_WRITERS_MAX = 32;  /* older ones are forgotten */
+constexpr int LINEAGE_BOOKMARKS_MAX = 8; /* likewise */
+constexpr int LINEAGE_SERIES =
+	65536; /* the bookmarks of one backup directory are equal modulo this */
+constexpr int LINEAGE_TEXT_SIZE =
+	(LINEAGE_WRITERS_MAX + 1) * (UUID_TEXT_LENGTH + 2 * DECIMAL_SIZE + 1) +
+	(LINEAGE_BOOKMARKS_MAX + 1) * DECIMAL_SIZE;
 
 struct lineage_writer {
 	struct uuid id;    /* of a store or a cluster */

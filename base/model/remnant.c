@@ -4,9 +4,12 @@
 #include "base/hash.h"
 #include "base/le.h"
 
-enum { VERSION = 8, VERSION_OFFSET = 6, LOOSE = 8, MARK_OFFSET = 12 };
+constexpr int VERSION = 8;
+constexpr int VERSION_OFFSET = 6;
+constexpr int LOOSE = 8;
+constexpr int MARK_OFFSET = 12;
 
-#define KEY_MASK (~((uint64_t)0xff << 8 * VERSION_OFFSET))
+constexpr uint64_t KEY_MASK = ~((uint64_t)0xff << 8 * VERSION_OFFSET);
 
 static uint32_t mark_of(const struct uuid *uuid)
 {

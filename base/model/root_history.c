@@ -9,10 +9,8 @@
 #include "base/le.h"
 #include "base/text/json_writer.h"
 
-enum {
-	HEADER_SIZE = 48,
-	RECORDS_SIZE_MAX = ROOT_HISTORY_ROOTS_MAX * (HEADER_SIZE + ROOT_ENTRY_PAYLOAD_MAX),
-};
+constexpr int HEADER_SIZE = 48;
+constexpr int RECORDS_SIZE_MAX = ROOT_HISTORY_ROOTS_MAX * (HEADER_SIZE + ROOT_ENTRY_PAYLOAD_MAX);
 
 bool root_entry_take(struct slice *in, struct root_entry *ret)
 {
@@ -144,7 +142,9 @@ bool root_history_continues(const struct root_history *history, const struct roo
 
 /* ---- The UUID of a batch: see docs/internals/formats.md --------------------------------------- */
 
-enum { FIRST_BYTES = 5, VERSION = 8, MARK_OFFSET = 12 };
+constexpr int FIRST_BYTES = 5;
+constexpr int VERSION = 8;
+constexpr int MARK_OFFSET = 12;
 
 static uint32_t mark_of(const struct uuid *uuid)
 {

@@ -22,11 +22,9 @@
 
 struct json_writer;
 
-enum {
-	ROOT_BATCH_ROOTS = 1024,
-	ROOT_HISTORY_ROOTS_MAX = 4 * ROOT_BATCH_ROOTS, /* batches may lag */
-	ROOT_ENTRY_PAYLOAD_MAX = 512,
-};
+constexpr int ROOT_BATCH_ROOTS = 1024;
+constexpr int ROOT_HISTORY_ROOTS_MAX = 4 * ROOT_BATCH_ROOTS; /* batches may lag */
+constexpr int ROOT_ENTRY_PAYLOAD_MAX = 512;
 
 struct root_entry {
 	uint64_t seq;

@@ -9,7 +9,7 @@
 
 #include "base/fd.h"
 
-#define LOADED_SIZE_MAX ((size_t)2 << 30)
+constexpr size_t LOADED_SIZE_MAX = (size_t)2 << 30;
 
 int dir_iter_open(int at, const char *name, struct dir_iter *ret)
 {

@@ -7,7 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-enum { HUGE_PAGE_SIZE = 2 << 20, BUFFER_ALIGNMENT = 4096 };
+constexpr int HUGE_PAGE_SIZE = 2 << 20;
+constexpr int BUFFER_ALIGNMENT = 4096;
 
 struct huge_buffers {
 	uint8_t *mapping, *first;

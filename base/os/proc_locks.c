@@ -11,7 +11,9 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 
-enum { READ_SIZE_MAX = 4096, READ_SIZE_MIN = 2048, READ_SIZE_STEP = 384 };
+constexpr int READ_SIZE_MAX = 4096;
+constexpr int READ_SIZE_MIN = 2048;
+constexpr int READ_SIZE_STEP = 384;
 
 /* The zero value of each member but INODE matches all. */
 struct query {

@@ -13,7 +13,7 @@
 [[nodiscard]] int decimal_take(const char **text, uint64_t *ret);
 [[nodiscard]] int decimal_parse(const char *text, uint64_t *ret);
 
-enum { DECIMAL_SIZE = 21 };
+constexpr int DECIMAL_SIZE = 21;
 
 /* Writes VALUE and a NUL; returns TEXT. snprintf(3) would cost a fifth of a large listing. */
 char *decimal_format(uint64_t value, char text[static DECIMAL_SIZE]);

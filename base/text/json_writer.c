@@ -157,7 +157,7 @@ static void base64_group(const uint8_t *bytes, size_t count, char out[static 4])
 
 int json_base64(struct json_writer *w, struct slice bytes, bool key)
 {
-	enum { GROUPS = 256 };
+	constexpr int GROUPS = 256;
 	char text[4 * GROUPS];
 	begin(w);
 	put(w, "\"", 1);

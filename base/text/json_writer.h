@@ -16,7 +16,7 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 
-enum { JSON_DEPTH_MAX = 128 };
+constexpr int JSON_DEPTH_MAX = 128;
 
 enum json_style {
 	JSON_COMPACT,  /* {"a":1,"b":2} */

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-enum { TEXT_SIZE_LENGTH = 16 };
+constexpr int TEXT_SIZE_LENGTH = 16;
 
 /* Returns TEXT. */
 char *text_size(uint64_t bytes, char text[static TEXT_SIZE_LENGTH]);

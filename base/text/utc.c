@@ -1,14 +1,13 @@
 /* Formats RFC 3339 timestamps. */
 #include "base/text/utc.h"
+#include "base/clock.h"
 
 #include <stdio.h>
 #include <time.h>
 
-enum { NS_PER_S = 1000000000 };
-
 char *utc_format(uint64_t time_ns, char text[static UTC_TEXT_SIZE])
 {
-	time_t seconds = (time_t)(time_ns / NS_PER_S);
+	time_t seconds = (time_t)(time_ns / SECOND_NS);
 	struct tm utc;
 	size_t length = 0;
 
@@ -16,6 +15,6 @@ char *utc_format(uint64_t time_ns, char text[static UTC_TEXT_SIZE])
 	if (gmtime_r(&seconds, &utc))
 		length = strftime(text, UTC_TEXT_SIZE, "%Y-%m-%dT%H:%M:%S", &utc);
 	(void)snprintf(text + length, UTC_TEXT_SIZE - length, ".%09uZ",
-		       (unsigned)(time_ns % NS_PER_S));
+		       (unsigned)(time_ns % SECOND_NS));
 	return text;
 }

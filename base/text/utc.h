@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-enum { UTC_TEXT_SIZE = 40 };
+constexpr int UTC_TEXT_SIZE = 40;
 
 /* "2024-05-01T12:00:00.123456789Z" and a NUL; returns TEXT. */
 char *utc_format(uint64_t time_ns, char text[static UTC_TEXT_SIZE]);

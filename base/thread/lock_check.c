@@ -8,7 +8,7 @@
 #include "base/invariant.h"
 
 /* The engine locks all segments on a page of memory, which may have 64 KiB. */
-enum { HELD_LOCKS_MAX = 128 };
+constexpr int HELD_LOCKS_MAX = 128;
 
 static thread_local struct {
 	struct lock_id *items[HELD_LOCKS_MAX];

@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 /* A pause that only periodic_wake() ends. */
-#define PERIODIC_IDLE UINT64_MAX
+constexpr uint64_t PERIODIC_IDLE = UINT64_MAX;
 
 struct periodic;
 

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 
 /* Longer than ordinary contention. */
-enum { PATIENCE_MS = 20 };
+constexpr int PATIENCE_MS = 20;
 
 /* Per thread, because a wait lies many layers below the request that causes it. */
 static thread_local const struct waiting_observer *current;

@@ -10,14 +10,12 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
-enum {
-	SHA_SIZE = 32,
-	HEX_SIZE = 2 * SHA_SIZE + 1,
-	DATE_SIZE = 17,
-	DAY_LENGTH = 8,
-	CALL_BUFFER = 512 << 10,
-	UPLOAD_BUFFER = 2 << 20
-};
+constexpr int SHA_SIZE = 32;
+constexpr int HEX_SIZE = 2 * SHA_SIZE + 1;
+constexpr int DATE_SIZE = 17;
+constexpr int DAY_LENGTH = 8;
+constexpr int CALL_BUFFER = 512 << 10;
+constexpr int UPLOAD_BUFFER = 2 << 20;
 
 static const char empty_hash[] = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 

@@ -9,7 +9,8 @@
 
 #include "batch.h"
 
-enum { BARE_URL_SIZE = 1024, BARE_TEXT_SIZE = 256 };
+constexpr int BARE_URL_SIZE = 1024;
+constexpr int BARE_TEXT_SIZE = 256;
 
 /* One for each thread: it keeps its connection. */
 struct bare_connection {

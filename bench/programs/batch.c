@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-enum { SETTLE_MS = 3 }; /* lets one side's background work end before the next runs */
+constexpr int SETTLE_MS = 3; /* lets one side's background work end before the next runs */
 
 struct thread_group {
 	const struct batch_side *side;

@@ -11,7 +11,8 @@
 
 #include <stdint.h>
 
-enum { BATCH_THREADS_MAX = 64, BATCH_SIDES_MAX = 8 };
+constexpr int BATCH_THREADS_MAX = 64;
+constexpr int BATCH_SIDES_MAX = 8;
 
 struct batch_side {
 	const char *name;

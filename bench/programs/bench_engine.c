@@ -27,7 +27,8 @@
 #include "raw.h"
 #include "store.h"
 
-enum { ATOM_SIZE = 100, CRASH_TAIL = 4096 };
+constexpr int ATOM_SIZE = 100;
+constexpr int CRASH_TAIL = 4096;
 
 struct committer {
 	struct store store;

@@ -30,7 +30,8 @@
 #include "options.h"
 #include "raw.h"
 
-enum { HOT_ATOMS = 64, READ_MAX = 64 << 10 };
+constexpr int HOT_ATOMS = 64;
+constexpr int READ_MAX = 64 << 10;
 
 /* ---- Append and fsync ----------------------------------------------------------------------- */
 

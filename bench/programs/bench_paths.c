@@ -16,7 +16,10 @@
 #include "options.h"
 #include "raw.h"
 
-enum { PATHS = 3, DATA_AREA = 64 << 20, TABLE_SIZE = 1 << 20, ENTRY_SIZE = 64 };
+constexpr int PATHS = 3;
+constexpr int DATA_AREA = 64 << 20;
+constexpr int TABLE_SIZE = 1 << 20;
+constexpr int ENTRY_SIZE = 64;
 
 struct path {
 	struct disk *disk;

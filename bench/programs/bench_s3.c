@@ -28,7 +28,10 @@
 #include "options.h"
 #include "raw.h"
 
-enum { KEY_SIZE = BLOCK_KEY_MAX + 1, LINE_SIZE = 1024, URL_SIZE = 512, DIRECT_ALIGNMENT = 4096 };
+constexpr int KEY_SIZE = BLOCK_KEY_MAX + 1;
+constexpr int LINE_SIZE = 1024;
+constexpr int URL_SIZE = 512;
+constexpr int DIRECT_ALIGNMENT = 4096;
 
 /* One side of a comparison: a loop that puts or gets blocks of a segment of its own. */
 struct side {

@@ -23,7 +23,9 @@
 #include "options.h"
 #include "raw.h"
 
-enum { CALL_SIZE = 1 << 20, BATCH_CALLS = 128, ALIGNMENT = 4096 };
+constexpr int CALL_SIZE = 1 << 20;
+constexpr int BATCH_CALLS = 128;
+constexpr int ALIGNMENT = 4096;
 
 struct stream {
 	int fd;

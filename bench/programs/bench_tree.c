@@ -12,7 +12,7 @@
 #include "store.h"
 #include "tree/tree.h"
 
-enum { FILES_IN_DIRECTORY = 1000 };
+constexpr int FILES_IN_DIRECTORY = 1000;
 
 /* A file holds its name. */
 static int make(struct tree *tree, uint64_t parent, uint64_t number, uint32_t mode, uint64_t *ret)

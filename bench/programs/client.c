@@ -11,7 +11,8 @@
 #include "base/le.h"
 #include "raw.h"
 
-enum { ROOT_READ_SIZE = 8192, PAGE_SIZE_READ = 1 << 20 };
+constexpr int ROOT_READ_SIZE = 8192;
+constexpr int PAGE_SIZE_READ = 1 << 20;
 
 void client_frame(uint8_t *frame, uint64_t size)
 {

@@ -18,7 +18,9 @@
 
 #include "base/uuid.h"
 
-enum { CLIENT_PATH_MAX = 512, CLIENT_FRAME_HEADER_SIZE = 9, CLIENT_ATOM_SIZE = 503 };
+constexpr int CLIENT_PATH_MAX = 512;
+constexpr int CLIENT_FRAME_HEADER_SIZE = 9;
+constexpr int CLIENT_ATOM_SIZE = 503;
 
 struct client {
 	char dir[CLIENT_PATH_MAX];

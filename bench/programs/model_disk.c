@@ -24,20 +24,18 @@
 #include "base/slice.h"
 #include "base/text/decimal.h"
 
-enum {
-	SECOND_NS = 1000000000,
-	LINK_BYTE_NS = 1, /* the speed of a burst */
-	BURST_NS = SECOND_NS / 10,
-	READ_NS = 500000,
-	WRITE_NS = 700000,
+constexpr int SECOND_NS = 1000000000;
+constexpr int LINK_BYTE_NS = 1; /* the speed of a burst */
+constexpr int BURST_NS = SECOND_NS / 10;
+constexpr int READ_NS = 500000;
+constexpr int WRITE_NS = 700000;
 
-	CHUNK_SIZE = 64 << 10,
-	CHUNKS = 1 << 19, /* 32 GiB */
-	REQUEST_SIZE_MAX = 256 << 10,
-	PENDING_MAX = 1024,
-};
+constexpr int CHUNK_SIZE = 64 << 10;
+constexpr int CHUNKS = 1 << 19; /* 32 GiB */
+constexpr int REQUEST_SIZE_MAX = 256 << 10;
+constexpr int PENDING_MAX = 1024;
 
-#define DISK_SIZE ((uint64_t)CHUNKS * CHUNK_SIZE)
+constexpr uint64_t DISK_SIZE = (uint64_t)CHUNKS * CHUNK_SIZE;
 
 struct request {
 	fuse_req_t req;

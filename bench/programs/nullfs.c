@@ -23,16 +23,14 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum {
-	REQUEST_SIZE_MAX = 1 << 20,
-	BACKGROUND_MAX = 256,
-	CONGESTION = 192,
-	DAY_S = 86400,
-	DIR_REPLY_MAX = 128 << 10,
-	DIR_DEPTH = 2, /* below the root */
-	LAST_DIR = FUSE_ROOT_ID + DIR_DEPTH,
-	FIRST_FILE = LAST_DIR + 1,
-};
+constexpr int REQUEST_SIZE_MAX = 1 << 20;
+constexpr int BACKGROUND_MAX = 256;
+constexpr int CONGESTION = 192;
+constexpr int DAY_S = 86400;
+constexpr int DIR_REPLY_MAX = 128 << 10;
+constexpr int DIR_DEPTH = 2; /* below the root */
+constexpr int LAST_DIR = FUSE_ROOT_ID + DIR_DEPTH;
+constexpr int FIRST_FILE = LAST_DIR + 1;
 
 static const char *const dir_names[DIR_DEPTH] = {"atoms", "00000000-0000-0000-0000-000000000000"};
 

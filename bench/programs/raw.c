@@ -11,7 +11,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LIMIT_FILE_SIZE = 64 << 20, FILL_CHUNK = 1 << 20, WALK_FDS = 16 };
+constexpr int LIMIT_FILE_SIZE = 64 << 20;
+constexpr int FILL_CHUNK = 1 << 20;
+constexpr int WALK_FDS = 16;
 
 void raw_fill(void *data, size_t size, uint64_t seed)
 {

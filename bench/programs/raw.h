@@ -13,7 +13,7 @@
 
 #include "batch.h"
 
-enum { RAW_WRITE_SIZE = 4096 };
+constexpr int RAW_WRITE_SIZE = 4096;
 
 struct raw_limit {
 	int fd;

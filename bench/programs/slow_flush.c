@@ -6,7 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { FLUSH_US = 1000 };
+constexpr int FLUSH_US = 1000;
 
 static int slowly(long call, int fd)
 {

@@ -11,7 +11,7 @@
 #include "engine/engine.h"
 #include "raw.h"
 
-enum { WALK_FDS = 16 };
+constexpr int WALK_FDS = 16;
 
 static int failed(const char *what, const char *path, int code, const struct reterr *err)
 {

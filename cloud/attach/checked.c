@@ -9,7 +9,7 @@
 #include "base/fd.h"
 #include "base/io.h"
 
-#define CHECKED_FILE "cloud.checked"
+constexpr char CHECKED_FILE[] = "cloud.checked";
 
 static int open_store(const char *store)
 {

@@ -30,14 +30,12 @@ enum block_key_kind {
 	BLOCK_KEY_INDEX,   /* index/<uuid>/<end> */
 };
 
-enum {
-	BLOCK_KEY_POSITION_DIGITS = 20,
-	BLOCK_KEY_RANGE_DIGITS = 10,
-	BLOCK_KEY_DEPTH_MAX = 3, /* components between slashes */
-};
+constexpr int BLOCK_KEY_POSITION_DIGITS = 20;
+constexpr int BLOCK_KEY_RANGE_DIGITS = 10;
+constexpr int BLOCK_KEY_DEPTH_MAX = 3; /* components between slashes */
 
 /* The largest valid position or manifest number. */
-#define BLOCK_KEY_POSITION_MAX ((uint64_t)1 << 62)
+constexpr uint64_t BLOCK_KEY_POSITION_MAX = (uint64_t)1 << 62;
 
 struct block_key {
 	enum block_key_kind kind;

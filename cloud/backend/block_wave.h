@@ -4,7 +4,7 @@
 
 #include <protofs/block_store.h>
 
-enum { BLOCK_WAVE_MAX = 16 };
+constexpr int BLOCK_WAVE_MAX = 16;
 
 /* The size of wave that suits STORE: the concurrency of its backend. */
 size_t block_wave_width(struct block_store *store);

@@ -7,13 +7,11 @@
 
 #include "base/slice.h"
 
-enum {
-	SHIFT_MIN = 18,
-	SHIFT_MAX = 26,
-	CHUNKS_MAX = 23,
-	SUM_SIZE = 8,
-	BYTES_MAX = (CHUNK_SUMS_SIZE - 1) / 4 * 3,
-};
+constexpr int SHIFT_MIN = 18;
+constexpr int SHIFT_MAX = 26;
+constexpr int CHUNKS_MAX = 23;
+constexpr int SUM_SIZE = 8;
+constexpr int BYTES_MAX = (CHUNK_SUMS_SIZE - 1) / 4 * 3;
 
 static_assert(1 + CHUNKS_MAX * SUM_SIZE <= BYTES_MAX, "the text holds every checksum");
 

@@ -3,14 +3,12 @@
 
 #include <errno.h>
 
-enum {
-	SAMPLE_MIN_MS = 50,
-	IDLE_MS = 10000,
-	SLOW_MS = 10000, /* if blocks take this long, more of them risk timeouts */
-	GAIN_PART = 6,   /* twice the transfers must be faster by this fraction */
-	MEMORY_PART = 4,
-	FAILURES_MAX = 6, /* the rest doubles with each */
-};
+constexpr int SAMPLE_MIN_MS = 50;
+constexpr int IDLE_MS = 10000;
+constexpr int SLOW_MS = 10000; /* if blocks take this long, more of them risk timeouts */
+constexpr int GAIN_PART = 6;   /* twice the transfers must be faster by this fraction */
+constexpr int MEMORY_PART = 4;
+constexpr int FAILURES_MAX = 6; /* the rest doubles with each */
 
 void concurrency_init(struct concurrency *c, const struct concurrency_options *options)
 {

@@ -43,16 +43,14 @@
 #include "cloud/backend/dir_remove.h"
 #include "cloud/cloud.h"
 
-#define XATTR_HASH "user.protofs.xxh3"
-#define XATTR_CHUNKS "user.protofs.chunks"
-#define XATTR_FIRST_FRAME "user.protofs.first_frame"
+constexpr char XATTR_HASH[] = "user.protofs.xxh3";
+constexpr char XATTR_CHUNKS[] = "user.protofs.chunks";
+constexpr char XATTR_FIRST_FRAME[] = "user.protofs.first_frame";
 #define TEMPORARY_PREFIX ".tmp-"
 
-enum {
-	TEMPORARY_MAX = 64,
-	CHUNK_SIZE = 64 << 10,
-	LOCK_WAIT_MS = 5000,
-};
+constexpr int TEMPORARY_MAX = 64;
+constexpr int CHUNK_SIZE = 64 << 10;
+constexpr int LOCK_WAIT_MS = 5000;
 
 /* Maps an errno to the errors of the block store interface. */
 static int code_of(int error)
@@ -91,7 +89,7 @@ static int fail(struct dir_store *store, struct reterr *err, int r, const char *
 
 static bool is_on_local_disk(int fd)
 {
-	enum { ZFS_MAGIC = 0x2fc12fc1 };
+	constexpr int ZFS_MAGIC = 0x2fc12fc1;
 	static const uint32_t types[] = {EXT4_SUPER_MAGIC,     XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,
 					 F2FS_SUPER_MAGIC,     ZFS_MAGIC,       TMPFS_MAGIC,
 					 OVERLAYFS_SUPER_MAGIC};

@@ -18,7 +18,7 @@
 #include "cloud/backend/dir.h"
 
 /* Per directory: a 64 GiB segment has 2^20 of the smallest blocks, plus deltas. */
-enum { NAMES_MAX = 1 << 21 };
+constexpr int NAMES_MAX = 1 << 21;
 
 /* The sorted names of a directory. */
 struct names {

@@ -6,9 +6,8 @@
 
 #include <protofs/block_store.h>
 
-enum {
-	LIMITING_SMALL_SIZE = 1 << 20
-}; /* up to this size, *URGENT puts a download before all others */
+constexpr int LIMITING_SMALL_SIZE =
+	1 << 20; /* up to this size, *URGENT puts a download before all others */
 
 /* RATE is in bytes a second; 0 is no limit. Takes ownership of BELOW, even on failure. */
 [[nodiscard]] int limiting_new(struct block_store *below, uint64_t rate, struct block_store **ret);

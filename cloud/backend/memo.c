@@ -8,7 +8,8 @@
 #include "base/lock.h"
 #include "cloud/backend/block_wrapper.h"
 
-enum { OBJECT_SIZE_MAX = 8 << 20, MEMO_SIZE_MAX = 64 << 20 };
+constexpr int OBJECT_SIZE_MAX = 8 << 20;
+constexpr int MEMO_SIZE_MAX = 64 << 20;
 
 struct object {
 	struct hash_link link;

@@ -27,13 +27,12 @@ enum relay_method {
 	RELAY_METHODS,
 };
 
-enum {
-	RELAY_BRIEF = 1,   /* wait only seconds for a server that does not answer */
-	RELAY_DECODED = 2, /* the daemon decrypts and decompresses */
-	RELAY_SUMS = 4,    /* a range comes with the checksums of its chunks */
-};
+constexpr int RELAY_BRIEF = 1;   /* wait only seconds for a server that does not answer */
+constexpr int RELAY_DECODED = 2; /* the daemon decrypts and decompresses */
+constexpr int RELAY_SUMS = 4;    /* a range comes with the checksums of its chunks */
 
-enum { RELAY_BRIEF_MS = 4000, RELAY_PAGE_MAX = 64000 };
+constexpr int RELAY_BRIEF_MS = 4000;
+constexpr int RELAY_PAGE_MAX = 64000;
 
 struct relay_request {
 	enum relay_method method;
@@ -52,7 +51,8 @@ struct relay_reply {
 
 /* ---- relay_wire.c: the encoding ---- */
 
-enum { RELAY_NAME_SIZE = 384, RELAY_HEADER_SIZE = 1024 };
+constexpr int RELAY_NAME_SIZE = 384;
+constexpr int RELAY_HEADER_SIZE = 1024;
 #define RELAY_REPLY_MAX (RELAY_HEADER_SIZE + BLOCK_STORE_OBJECT_MAX)
 
 char *relay_format_request(const struct relay_request *request, char name[static RELAY_NAME_SIZE]);

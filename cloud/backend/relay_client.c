@@ -12,7 +12,9 @@
 #include "cloud/cloud.h"
 
 /* Many listings end early, so the first page is one request to the bucket. Later ones grow. */
-enum { PAGE_FIRST = 1000, PAGE_GROWTH = 8, LISTING_CHUNK_SIZE = 1 << 17 };
+constexpr int PAGE_FIRST = 1000;
+constexpr int PAGE_GROWTH = 8;
+constexpr int LISTING_CHUNK_SIZE = 1 << 17;
 
 struct relay {
 	struct block_wrapper wrapper; /* below is OWN, or an empty store that gets no call */

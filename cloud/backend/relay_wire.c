@@ -14,20 +14,22 @@
 #include "base/text/decimal.h"
 #include "cloud/backend/relay.h"
 
-enum { AT_HASH = 48, AT_ETAG = 64, AT_SUMS = 136, AT_TEXT = 400, ERRNO_MAX = 4095 };
+constexpr int AT_HASH = 48;
+constexpr int AT_ETAG = 64;
+constexpr int AT_SUMS = 136;
+constexpr int AT_TEXT = 400;
+constexpr int ERRNO_MAX = 4095;
 static_assert(AT_ETAG + BLOCK_ETAG_SIZE <= AT_SUMS && AT_SUMS + CHUNK_SUMS_SIZE <= AT_TEXT &&
 		      AT_TEXT + RETERR_TEXT_SIZE <= RELAY_HEADER_SIZE,
 	      "the fields of the header overlap");
 
-enum {
-	FLAG_ANSWERED = 1 << 0,
-	FLAG_RECORDED = 1 << 1,
-	FLAG_ARCHIVED = 1 << 2,
-	FLAG_TIERED = 1 << 3,
-	FLAG_ANONYMOUS = 1 << 4,
-	FLAG_ENCODED = 1 << 5,
-	FLAG_LACKS_CHECKSUMS = 1 << 6,
-};
+constexpr int FLAG_ANSWERED = 1 << 0;
+constexpr int FLAG_RECORDED = 1 << 1;
+constexpr int FLAG_ARCHIVED = 1 << 2;
+constexpr int FLAG_TIERED = 1 << 3;
+constexpr int FLAG_ANONYMOUS = 1 << 4;
+constexpr int FLAG_ENCODED = 1 << 5;
+constexpr int FLAG_LACKS_CHECKSUMS = 1 << 6;
 
 static void replace_all(char *text, char from, char to)
 {

@@ -26,16 +26,14 @@
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 
-enum {
-	DEADLINE_MS = 60000,
-	SLOW_PUT_MS = 45000, /* a put without progress would have timed out earlier */
-	DELAY_MAX_MS = 20000,
-	DELAY_FIRST_MS = 1000,
-	DELAYS_MIN = 3, /* that fit into any deadline */
-	SOON_MS = 5000,
-	TOKENS_MAX = 500,
-	TOKENS_RETRY = 5,
-};
+constexpr int DEADLINE_MS = 60000;
+constexpr int SLOW_PUT_MS = 45000; /* a put without progress would have timed out earlier */
+constexpr int DELAY_MAX_MS = 20000;
+constexpr int DELAY_FIRST_MS = 1000;
+constexpr int DELAYS_MIN = 3; /* that fit into any deadline */
+constexpr int SOON_MS = 5000;
+constexpr int TOKENS_MAX = 500;
+constexpr int TOKENS_RETRY = 5;
 
 /* A call in backoff. It lives on the caller's stack, and is listed while the caller sleeps. */
 struct sleeper {

@@ -10,7 +10,7 @@
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 
-enum { ATTEMPTS = 2 };
+constexpr int ATTEMPTS = 2;
 
 static int verify(const char *key, const void *data, size_t size_max, struct block_head *head,
 		  struct reterr *err)

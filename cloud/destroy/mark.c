@@ -8,7 +8,7 @@
 #include "cloud/manifest/timeline.h"
 
 /* A manifest must name one. */
-enum { TOMBSTONE_BLOCK_SIZE = 64 << 10 };
+constexpr int TOMBSTONE_BLOCK_SIZE = 64 << 10;
 
 /* Key objects alone are what an interrupted creation leaves, and count as nothing. */
 static int survey_remains(struct destroy *destroy, struct block_store *remote, struct reterr *err)

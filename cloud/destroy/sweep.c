@@ -11,15 +11,13 @@
 #include "cloud/destroy/destroy.h"
 #include "cloud/manifest/chain.h"
 
-#define OWNER "owner"
+constexpr char OWNER[] = "owner";
 
-enum {
-	REQUEST_KEYS_MAX = 1000,
-	REQUEST_KEYS_MIN = 50, /* below this, a further request at once gains nothing */
-	REQUESTS_MAX = 8,
-	BATCH_MAX = REQUESTS_MAX * REQUEST_KEYS_MAX,
-	PASSES_MAX = 10,
-};
+constexpr int REQUEST_KEYS_MAX = 1000;
+constexpr int REQUEST_KEYS_MIN = 50; /* below this, a further request at once gains nothing */
+constexpr int REQUESTS_MAX = 8;
+constexpr int BATCH_MAX = REQUESTS_MAX * REQUEST_KEYS_MAX;
+constexpr int PASSES_MAX = 10;
 
 /* This is the only key that another program may also use, so the contents decide. */
 static int visit_owner(struct block_store *stored, block_store_list_fn *fn, void *arg,

@@ -14,7 +14,7 @@
 #include "base/le.h"
 #include "net/crypto_error.h"
 
-enum { NONCE_SIZE = 12 };
+constexpr int NONCE_SIZE = 12;
 
 struct cipher {
 	const uint8_t *master;

@@ -11,7 +11,9 @@
 #include "base/slice.h"
 #include "cloud/cloud.h"
 
-enum { CIPHER_SALT_SIZE = 32, CIPHER_TAG_SIZE = 16, CIPHER_CONTEXT_MAX = 256 };
+constexpr int CIPHER_SALT_SIZE = 32;
+constexpr int CIPHER_TAG_SIZE = 16;
+constexpr int CIPHER_CONTEXT_MAX = 256;
 
 struct cipher;
 

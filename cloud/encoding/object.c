@@ -28,24 +28,30 @@
 #include "base/model/errors.h"
 #include "net/crypto_error.h"
 
-#define MAGIC "{\"version\":3}\n"
+constexpr char MAGIC[] = "{\"version\":3}\n";
 
-enum { AT_CIPHER = 14, AT_SHIFT = 15, AT_KEY_ID = 16, AT_SALT = 32, AT_COUNT = 64, AT_CHECK = 68 };
-enum { AT_FIRST_FRAME = 8, AT_HASH = 16, AT_PADDING = 32, AT_SIZES = 36 };
+constexpr int AT_CIPHER = 14;
+constexpr int AT_SHIFT = 15;
+constexpr int AT_KEY_ID = 16;
+constexpr int AT_SALT = 32;
+constexpr int AT_COUNT = 64;
+constexpr int AT_CHECK = 68;
+constexpr int AT_FIRST_FRAME = 8;
+constexpr int AT_HASH = 16;
+constexpr int AT_PADDING = 32;
+constexpr int AT_SIZES = 36;
 
-enum {
-	CHUNK_SHIFT = 17,
-	LEVEL_DEFAULT = 1,
-	/* The size of a small compressed delta would tell too much about one write. */
-	SECRET_DELTA_SIZE = 64 << 10,
-	/* See object_implied_size(). */
-	BLOCK_UNIT = 64 << 10,
-	BLOCK_MODULUS = 2048,
-	DELTA_MODULUS = 64,
-	DELTA_REMAINDER = 61,
-	SHORT_MODULUS = 64,
-	SHORT_REMAINDER = 62,
-};
+constexpr int CHUNK_SHIFT = 17;
+constexpr int LEVEL_DEFAULT = 1;
+/* The size of a small compressed delta would tell too much about one write. */
+constexpr int SECRET_DELTA_SIZE = 64 << 10;
+/* See object_implied_size(). */
+constexpr int BLOCK_UNIT = 64 << 10;
+constexpr int BLOCK_MODULUS = 2048;
+constexpr int DELTA_MODULUS = 64;
+constexpr int DELTA_REMAINDER = 61;
+constexpr int SHORT_MODULUS = 64;
+constexpr int SHORT_REMAINDER = 62;
 
 static_assert(OBJECT_CHUNK_SIZE == 1 << CHUNK_SHIFT, "the prefix states the chunk size");
 static_assert(BLOCK_STORE_SIZE_MAX / BLOCK_UNIT * 2 <= BLOCK_MODULUS, "each size has a remainder");

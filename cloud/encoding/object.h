@@ -13,12 +13,10 @@
 #include "cloud/cloud.h"
 #include "cloud/encoding/cipher.h"
 
-enum {
-	OBJECT_CHUNK_SIZE = 128 << 10,
-	OBJECT_CHUNKS_MAX = BLOCK_STORE_SIZE_MAX / OBJECT_CHUNK_SIZE,
-	OBJECT_PREFIX_SIZE = 72,
-	OBJECT_START_SIZE = 4096, /* this much of an object holds its prefix and its header */
-};
+constexpr int OBJECT_CHUNK_SIZE = 128 << 10;
+constexpr int OBJECT_CHUNKS_MAX = BLOCK_STORE_SIZE_MAX / OBJECT_CHUNK_SIZE;
+constexpr int OBJECT_PREFIX_SIZE = 72;
+constexpr int OBJECT_START_SIZE = 4096; /* this much of an object holds its prefix and its header */
 
 /* An authenticated header, with what it takes to open the chunks. */
 struct object_header {

@@ -3,13 +3,11 @@
 
 #include "base/compare.h"
 
-enum {
-	RAW_CHUNK_SIZE = OBJECT_CHUNK_SIZE + CIPHER_TAG_SIZE,
-	RANGE_SIZE_MAX = 1 << 20, /* bounds the cost of a wrong guess */
-	MARGIN_PART = 8,
-	DOUBT_TO_DISTRUST = 2,
-	DOUBT_MAX = 4,
-};
+constexpr int RAW_CHUNK_SIZE = OBJECT_CHUNK_SIZE + CIPHER_TAG_SIZE;
+constexpr int RANGE_SIZE_MAX = 1 << 20; /* bounds the cost of a wrong guess */
+constexpr int MARGIN_PART = 8;
+constexpr int DOUBT_TO_DISTRUST = 2;
+constexpr int DOUBT_MAX = 4;
 
 bool range_guess_make(const struct range_guesser *guesser, uint64_t offset, size_t size,
 		      struct range_guess *ret)

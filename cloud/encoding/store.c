@@ -22,13 +22,12 @@
 #include "cloud/encoding/range_guess.h"
 #include "net/crypto_error.h"
 
-enum {
-	HEADERS_MAX = 256, /* 2.3 KiB each */
-	IDLE_MAX = 4,
-	IDLE_BUFFER_MAX = 8 << 20,
-	PROBES_MAX = 16, /* damaged manifests that are skipped to find the format */
-	ATTEMPTS = 2,    /* a mismatch may come from the transfer, or from a stale cached header */
-};
+constexpr int HEADERS_MAX = 256; /* 2.3 KiB each */
+constexpr int IDLE_MAX = 4;
+constexpr int IDLE_BUFFER_MAX = 8 << 20;
+constexpr int PROBES_MAX = 16; /* damaged manifests that are skipped to find the format */
+constexpr int ATTEMPTS =
+	2; /* a mismatch may come from the transfer, or from a stale cached header */
 
 /* What one call works with. A few are kept, since fresh memory costs more than the cipher. */
 struct workspace {

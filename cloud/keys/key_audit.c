@@ -14,9 +14,9 @@
 #include "base/model/remedy.h"
 #include "cloud/backend/block_list.h"
 
-#define BY_PASSWD "set the passphrase again with `protofs key passwd`"
+constexpr char BY_PASSWD[] = "set the passphrase again with `protofs key passwd`";
 
-enum { ROUNDS_MAX = 16 }; /* of a repair; each sees up to KEY_RING_READ_MAX objects */
+constexpr int ROUNDS_MAX = 16; /* of a repair; each sees up to KEY_RING_READ_MAX objects */
 
 /* ---- Checking --------------------------------------------------------------------------------- */
 

@@ -6,7 +6,7 @@
 
 #include "cloud/backend/block_key.h"
 
-enum { READ_MAX = 16 }; /* records that are tried, from the last one back */
+constexpr int READ_MAX = 16; /* records that are tried, from the last one back */
 
 struct tail {
 	uint64_t numbers[READ_MAX]; /* a ring buffer */

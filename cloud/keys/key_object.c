@@ -39,19 +39,22 @@
 #include "cloud/cloud.h"
 #include "net/crypto_error.h"
 
-enum {
-	AT_ID = 8,
-	AT_COST = 24,
-	AT_R = 25,
-	AT_P = 26,
-	AT_FLAGS = 27,
-	AT_SALT = 32,
-	AT_WRAPPED = 64,
-	AT_TAG = 96,
-	AT_SUM = 112,
-};
-enum { SALT_SIZE = 32, TAG_SIZE = 16, NONCE_SIZE = 12, WRAPPING_KEY_SIZE = 32 };
-enum { SCRYPT_R = 8, SCRYPT_P = 1, FLAG_COMPRESS = 1 };
+constexpr int AT_ID = 8;
+constexpr int AT_COST = 24;
+constexpr int AT_R = 25;
+constexpr int AT_P = 26;
+constexpr int AT_FLAGS = 27;
+constexpr int AT_SALT = 32;
+constexpr int AT_WRAPPED = 64;
+constexpr int AT_TAG = 96;
+constexpr int AT_SUM = 112;
+constexpr int SALT_SIZE = 32;
+constexpr int TAG_SIZE = 16;
+constexpr int NONCE_SIZE = 12;
+constexpr int WRAPPING_KEY_SIZE = 32;
+constexpr int SCRYPT_R = 8;
+constexpr int SCRYPT_P = 1;
+constexpr int FLAG_COMPRESS = 1;
 
 static_assert((int)MASTER_KEY_SIZE == (int)CODEC_KEY_SIZE, "the codec takes the master key");
 static_assert((int)KEY_ID_SIZE == (int)CODEC_KEY_ID_SIZE, "the codec derives the key ID");

@@ -12,18 +12,16 @@
 
 #define RECOVERY_KEY_PREFIX "protofs-key-"
 
-enum {
-	MASTER_KEY_SIZE = 32,
-	KEY_ID_SIZE = 16,
-	KEY_ID_TEXT_SIZE = 2 * KEY_ID_SIZE + 1,
-	KEY_OBJECT_SIZE = 128,
-	KEY_CHECKSUM_SIZE = 16,
-	RECOVERY_KEY_TEXT_SIZE = sizeof(RECOVERY_KEY_PREFIX) + (size_t)2 * MASTER_KEY_SIZE,
-	/* scrypt's N is 2^cost, and it takes 2^cost KiB. */
-	KEY_COST_MIN = 14,
-	KEY_COST_DEFAULT = 17,
-	KEY_COST_MAX = 20,
-};
+constexpr int MASTER_KEY_SIZE = 32;
+constexpr int KEY_ID_SIZE = 16;
+constexpr int KEY_ID_TEXT_SIZE = 2 * KEY_ID_SIZE + 1;
+constexpr int KEY_OBJECT_SIZE = 128;
+constexpr int KEY_CHECKSUM_SIZE = 16;
+constexpr int RECOVERY_KEY_TEXT_SIZE = sizeof(RECOVERY_KEY_PREFIX) + (size_t)2 * MASTER_KEY_SIZE;
+/* scrypt's N is 2^cost, and it takes 2^cost KiB. */
+constexpr int KEY_COST_MIN = 14;
+constexpr int KEY_COST_DEFAULT = 17;
+constexpr int KEY_COST_MAX = 20;
 
 struct master_key {
 	uint8_t bytes[MASTER_KEY_SIZE];

@@ -17,8 +17,11 @@
 #include "base/invariant.h"
 #include "base/le.h"
 
-enum { AT_GENERATION = 8, AT_FLAGS = 16, AT_OBJECT = 24, AT_RETIRED = AT_OBJECT + KEY_OBJECT_SIZE };
-enum { FLAG_IN_DOUBT = 1 };
+constexpr int AT_GENERATION = 8;
+constexpr int AT_FLAGS = 16;
+constexpr int AT_OBJECT = 24;
+constexpr int AT_RETIRED = AT_OBJECT + KEY_OBJECT_SIZE;
+constexpr int FLAG_IN_DOUBT = 1;
 
 static bool is_retired(const struct key_record *record, const struct key_object *object)
 {

@@ -8,10 +8,8 @@
 
 #include "cloud/keys/key_object.h"
 
-enum {
-	KEY_RETIRED_MAX = 64, /* older objects are forgotten, and then count as unknown */
-	KEY_RECORD_SIZE_MAX = 24 + KEY_OBJECT_SIZE + KEY_RETIRED_MAX * KEY_CHECKSUM_SIZE,
-};
+constexpr int KEY_RETIRED_MAX = 64; /* older objects are forgotten, and then count as unknown */
+constexpr int KEY_RECORD_SIZE_MAX = 24 + KEY_OBJECT_SIZE + KEY_RETIRED_MAX * KEY_CHECKSUM_SIZE;
 
 enum key_record_state {
 	KEY_RECORD_NONE,    /* no key object is known */

@@ -7,10 +7,8 @@
 #include "cloud/keys/key_object.h"
 
 /* These bound the work that a bucket can demand. */
-enum {
-	KEY_RING_MAX = 16,      /* objects of one key: each costs a run of scrypt */
-	KEY_RING_READ_MAX = 64, /* objects that are fetched */
-};
+constexpr int KEY_RING_MAX = 16;      /* objects of one key: each costs a run of scrypt */
+constexpr int KEY_RING_READ_MAX = 64; /* objects that are fetched */
 
 /* The objects that wrap one master key, oldest first. */
 struct key_ring {

@@ -6,7 +6,10 @@
 #include "base/hash.h"
 #include "base/leb128.h"
 
-enum { IDENTITY_SIZE = 40, HEADER_SIZE = 56, SUM_SIZE = 8, FRAME_SIZE_MIN = 9 };
+constexpr int IDENTITY_SIZE = 40;
+constexpr int HEADER_SIZE = 56;
+constexpr int SUM_SIZE = 8;
+constexpr int FRAME_SIZE_MIN = 9;
 
 static void store_identity(uint8_t out[static IDENTITY_SIZE], const struct atom_span *span)
 {

@@ -23,11 +23,10 @@
 #include "base/uuid.h"
 #include "cloud/manifest/timeline.h"
 
-enum {
-	ATOM_INDEX_SPAN = 16 << 20,
-	ATOM_INDEX_SIZE_MAX = 2 << 20,   /* fits a span of empty frames */
-	ATOM_INDEX_WORTH_MIN = 64 << 10, /* fewer bytes are as cheap to download as their index */
-};
+constexpr int ATOM_INDEX_SPAN = 16 << 20;
+constexpr int ATOM_INDEX_SIZE_MAX = 2 << 20; /* fits a span of empty frames */
+constexpr int ATOM_INDEX_WORTH_MIN =
+	64 << 10; /* fewer bytes are as cheap to download as their index */
 
 struct atom_span {
 	struct uuid segment;

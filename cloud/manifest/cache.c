@@ -7,7 +7,7 @@
 #include "cloud/backend/block_wave.h"
 #include "cloud/manifest/chain.h"
 
-enum { ENTRIES_MAX = 1 << 18 }; /* of all lists, before a wave */
+constexpr int ENTRIES_MAX = 1 << 18; /* of all lists, before a wave */
 
 struct fetch {
 	struct manifest_cache *cache;

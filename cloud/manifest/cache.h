@@ -4,7 +4,7 @@
 
 #include "cloud/manifest/manifest.h"
 
-enum { MANIFEST_CACHE_SLOTS = 251 }; /* a prime, since runs come at regular distances */
+constexpr int MANIFEST_CACHE_SLOTS = 251; /* a prime, since runs come at regular distances */
 
 struct cached_manifest {
 	struct manifest manifest;

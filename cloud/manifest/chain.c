@@ -14,13 +14,11 @@
 #include "cloud/encoding/object.h"
 #include "cloud/manifest/cache.h"
 
-enum {
-	FIRST_READ_SIZE = 65536,
-	FIND_ROUNDS_MAX = 10000,
-	LISTED_MAX = 512, /* within one page of a listing; beyond that, a search is faster */
-	PROBES_MAX = 4,   /* of a search, at once */
-	GROWTH = 8,       /* of its steps */
-};
+constexpr int FIRST_READ_SIZE = 65536;
+constexpr int FIND_ROUNDS_MAX = 10000;
+constexpr int LISTED_MAX = 512; /* within one page of a listing; beyond that, a search is faster */
+constexpr int PROBES_MAX = 4;   /* of a search, at once */
+constexpr int GROWTH = 8;       /* of its steps */
 
 /* ---- The newest ----------------------------------------------------------------------------- */
 

@@ -16,13 +16,11 @@
 
 struct manifest_cache;
 
-enum {
-	MANIFEST_RUNS_MAX = 128,
-	MANIFEST_STEPS_MAX = 1024, /* manifests that are read to know all segments */
-};
+constexpr int MANIFEST_RUNS_MAX = 128;
+constexpr int MANIFEST_STEPS_MAX = 1024; /* manifests that are read to know all segments */
 
 /* The most segments that can be uploaded or restored. */
-#define MANIFEST_CHAIN_SEGMENTS_MAX ((size_t)1 << 19)
+constexpr size_t MANIFEST_CHAIN_SEGMENTS_MAX = 1 << 19;
 
 /* A run: a manifest whose list covers several rounds, so that readers can skip them. */
 struct manifest_run {

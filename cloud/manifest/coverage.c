@@ -9,14 +9,12 @@
 #include "cloud/encoding/object.h"
 #include "cloud/manifest/segment_cover.h"
 
-enum {
-	LOOKS_MAX = 3,   /* listings of a segment that races with the uploader */
-	PAGE_KEYS = 900, /* fit into one page of a listing */
-	SAMPLE_SIZE = 8, /* for each rule of the sample */
-	FEW_MAX = 32,    /* so many segments need no sample */
-	UNLISTED_MAX = 1 << 18,
-	CLASS_TREE_RUN = 7,
-};
+constexpr int LOOKS_MAX = 3;   /* listings of a segment that races with the uploader */
+constexpr int PAGE_KEYS = 900; /* fit into one page of a listing */
+constexpr int SAMPLE_SIZE = 8; /* for each rule of the sample */
+constexpr int FEW_MAX = 32;    /* so many segments need no sample */
+constexpr int UNLISTED_MAX = 1 << 18;
+constexpr int CLASS_TREE_RUN = 7;
 
 /* What a search knows of a segment. The first two end as trusted. */
 enum mark {

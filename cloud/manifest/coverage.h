@@ -16,7 +16,7 @@
 
 #include "cloud/manifest/chain.h"
 
-enum { COVERAGE_SMALL_MAX = 8192 }; /* objects of a small remote */
+constexpr int COVERAGE_SMALL_MAX = 8192; /* objects of a small remote */
 
 struct restore_coverage {
 	uint64_t length; /* blocks, deltas and lost ranges cover [0, length) */

@@ -8,10 +8,11 @@
 
 #include "base/clock.h"
 
-#define RESOLUTION_NS (UINT64_C(1000) * 1000 * 1000) /* of S3's times */
-#define TOLERANCE_NS (10 * RESOLUTION_NS)
+constexpr uint64_t RESOLUTION_NS = UINT64_C(1000) * 1000 * 1000; /* of S3's times */
+constexpr uint64_t TOLERANCE_NS = 10 * RESOLUTION_NS;
 
-enum { WITNESSES_MAX = 8, SKIPPED_MAX = 1024 };
+constexpr int WITNESSES_MAX = 8;
+constexpr int SKIPPED_MAX = 1024;
 
 static bool is_after(uint64_t a_ns, uint64_t b_ns)
 {

@@ -7,10 +7,8 @@
 
 #include <errno.h>
 
-enum {
-	FENCE_ATTEMPTS_MAX = 200,
-	FENCE_STEPS = 4, /* single steps along the chain, before a listing skips ahead */
-};
+constexpr int FENCE_ATTEMPTS_MAX = 200;
+constexpr int FENCE_STEPS = 4; /* single steps along the chain, before a listing skips ahead */
 
 int manifest_feed_poll(struct block_store *store, uint64_t applied, struct reterr *err,
 		       struct manifest_chain *ret)

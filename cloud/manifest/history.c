@@ -13,7 +13,9 @@
 #include "cloud/manifest/segment_cover.h"
 
 /* Beyond so many manifests, a search takes steps that grow by FAR_GROWTH instead of doubling. */
-enum { NEAR_MAX = 128, FAR_GROWTH = 16, RUN_DISTANCE = 64 };
+constexpr int NEAR_MAX = 128;
+constexpr int FAR_GROWTH = 16;
+constexpr int RUN_DISTANCE = 64;
 
 struct span {
 	uint64_t first;

@@ -35,13 +35,11 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
 
-enum {
-	MANIFEST_HOST_MAX = 64,        /* bytes of a host's name, without its NUL */
-	MANIFEST_SEGMENTS_MAX = 32768, /* in one manifest */
-	MANIFEST_DEPTH_MAX = 16,
-	MANIFEST_CARRIED_MAX = 8,              /* deltas in one manifest */
-	MANIFEST_CARRIED_SIZE_MAX = 128 << 10, /* of all of them */
-};
+constexpr int MANIFEST_HOST_MAX = 64;        /* bytes of a host's name, without its NUL */
+constexpr int MANIFEST_SEGMENTS_MAX = 32768; /* in one manifest */
+constexpr int MANIFEST_DEPTH_MAX = 16;
+constexpr int MANIFEST_CARRIED_MAX = 8;              /* deltas in one manifest */
+constexpr int MANIFEST_CARRIED_SIZE_MAX = 128 << 10; /* of all of them */
 
 /* Version 3 marks an encoded object (encoding/object.h). base/model/format_feature.h has further ones. */
 enum manifest_version {
@@ -52,7 +50,7 @@ enum manifest_version {
 };
 
 /* No manifest is larger: 32,768 segments of 150 bytes and 16,384 ranges of 100 are 6.3 MiB. */
-#define MANIFEST_SIZE_MAX ((size_t)7 << 20)
+constexpr size_t MANIFEST_SIZE_MAX = 7 << 20;
 
 struct manifest_segment {
 	struct uuid uuid; /* first, for compare_uuids() */

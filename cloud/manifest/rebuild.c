@@ -8,7 +8,7 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/manifest/carried.h"
 
-enum { CLASS_TREE_DATA = SOURCE_CLASS_TREE_LOG + 1 };
+constexpr int CLASS_TREE_DATA = SOURCE_CLASS_TREE_LOG + 1;
 
 /* What the listing shows of one segment. */
 struct extent {

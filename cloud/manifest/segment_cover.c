@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { COMPARE_SIZE = 1 << 20 };
+constexpr int COMPARE_SIZE = 1 << 20;
 
 /* ---- What overlaps must be equal --------------------------------------------------- */
 

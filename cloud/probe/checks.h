@@ -6,7 +6,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/probe/probe.h"
 
-enum { PROBE_SAMPLE_SIZE = 300001 }; /* two chunks */
+constexpr int PROBE_SAMPLE_SIZE = 300001; /* two chunks */
 
 struct probe_object {
 	char key[BLOCK_KEY_MAX + 1];

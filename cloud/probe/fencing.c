@@ -4,12 +4,10 @@
 #include "cloud/backend/probe.h"
 #include "cloud/probe/checks.h"
 
-enum {
-	MANIFEST_SIZE = 1000,
-	RACERS = 8,
-	RACES = 20,
-	RACING_MS = 20000, /* a server that throttles writes to one key gets fewer races */
-};
+constexpr int MANIFEST_SIZE = 1000;
+constexpr int RACERS = 8;
+constexpr int RACES = 20;
+constexpr int RACING_MS = 20000; /* a server that throttles writes to one key gets fewer races */
 
 static struct block_key manifest(uint64_t n)
 {

@@ -6,7 +6,10 @@
 #include "cloud/backend/probe.h"
 #include "cloud/probe/checks.h"
 
-enum { FIRST_FRAME = 9, SMALL_SIZE = 100, LISTED = 2 * PROBE_PAGE_MAX + 1, BATCH = 3 };
+constexpr int FIRST_FRAME = 9;
+constexpr int SMALL_SIZE = 100;
+constexpr int LISTED = 2 * PROBE_PAGE_MAX + 1;
+constexpr int BATCH = 3;
 
 static int ok_unless(int r)
 {

@@ -3,13 +3,11 @@
 
 #include "cloud/probe/checks.h"
 
-enum {
-	CLAIM = 1 << PROBE_CLAIM,
-	EVICTION = 1 << PROBE_EVICTION,
-	DESTROY = 1 << PROBE_DESTROY,
-	MOUNTS = 1 << PROBE_OWNER | CLAIM | EVICTION,
-	ALL = MOUNTS | DESTROY,
-};
+constexpr int CLAIM = 1 << PROBE_CLAIM;
+constexpr int EVICTION = 1 << PROBE_EVICTION;
+constexpr int DESTROY = 1 << PROBE_DESTROY;
+constexpr int MOUNTS = 1 << PROBE_OWNER | CLAIM | EVICTION;
+constexpr int ALL = MOUNTS | DESTROY;
 
 struct check {
 	const char *name, *assumption;

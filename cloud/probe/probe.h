@@ -9,10 +9,8 @@
 
 #include <protofs/block_store.h>
 
-enum {
-	PROBE_CHECKS = 17,
-	PROBE_PAGE_MAX = 3, /* with such pages, the probe's listings need several */
-};
+constexpr int PROBE_CHECKS = 17;
+constexpr int PROBE_PAGE_MAX = 3; /* with such pages, the probe's listings need several */
 
 /* From the best to the worst. */
 enum probe_result {

@@ -6,7 +6,7 @@
 #include "cloud/backend/block_wave.h"
 #include "cloud/probe/checks.h"
 
-enum { OBJECTS_MAX = 4096 };
+constexpr int OBJECTS_MAX = 4096;
 
 /* Object N has the noise from byte N on. A server cannot compress that. */
 int probe_init(struct probe *probe, struct reterr *err)

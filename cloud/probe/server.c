@@ -4,7 +4,8 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/probe/checks.h"
 
-enum { SKEW_MAX_S = 60, ENTRIES_MAX = 1000 };
+constexpr int SKEW_MAX_S = 60;
+constexpr int ENTRIES_MAX = 1000;
 
 struct glance {
 	size_t entries;

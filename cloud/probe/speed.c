@@ -6,13 +6,11 @@
 #include "cloud/backend/block_wave.h"
 #include "cloud/probe/checks.h"
 
-enum {
-	SMALL_SIZE = 4096,
-	SAMPLES = 5,
-	WIDTH_MAX = 8,
-	WAVE_US = 2000000,      /* a slower link gets no wider waves */
-	TRANSFER_US = 10000000, /* no wave starts later */
-};
+constexpr int SMALL_SIZE = 4096;
+constexpr int SAMPLES = 5;
+constexpr int WIDTH_MAX = 8;
+constexpr int WAVE_US = 2000000;      /* a slower link gets no wider waves */
+constexpr int TRANSFER_US = 10000000; /* no wave starts later */
 
 /* Objects that are uploaded at once, and then downloaded at once. */
 struct wave {

@@ -12,7 +12,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/chunk_sums.h"
 
-#define SIZE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
+constexpr uint64_t SIZE_MAX_DEFAULT = (uint64_t)500 * 1000 * 1000;
 
 /* ---- Reading ---- */
 

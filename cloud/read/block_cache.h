@@ -23,26 +23,26 @@
 #include "cloud/read/block_cache_table.h"
 
 /* The limits on threads and buffers rise by cache_growth(). */
-enum {
-	CACHE_FETCHES_MIN = 8,      /* where the limit on concurrent fetches starts */
-	CACHE_THREADS_MAX = 10,     /* workers, which prefetch and write to disk */
-	CACHE_DISK_WRITERS_MAX = 2, /* more only for needed blocks, while no fetch is queued */
-	CACHE_BUFFERS_MIN = 4,
-	/*
-	 * A stream's read-ahead must fit beside the blocks that are being read and written. Otherwise
-	 * it spills to the disk, and the stream waits for that.
-	 */
-	CACHE_BUFFERS_MAX = 16,
-	CACHE_BUFFERS_ASKED = 2, /* buffers reserved for demand reads */
-	CACHE_PARKED_MS = 2000,
-	CACHE_QUEUE_MAX = 256,
-	CACHE_QUEUE_AHEAD_MAX = 192, /* the rest is for urgent fetches */
-	CACHE_MEMORY_PART = 4, /* the buffers take at most this fraction of the available memory */
-	CACHE_FILES_MAX = 1 << 17, /* of a cache that follows a budget; bounds its memory */
-};
+constexpr int CACHE_FETCHES_MIN = 8;  /* where the limit on concurrent fetches starts */
+constexpr int CACHE_THREADS_MAX = 10; /* workers, which prefetch and write to disk */
+constexpr int CACHE_DISK_WRITERS_MAX =
+	2; /* more only for needed blocks, while no fetch is queued */
+constexpr int CACHE_BUFFERS_MIN = 4;
+/*
+ * A stream's read-ahead must fit beside the blocks that are being read and written. Otherwise
+ * it spills to the disk, and the stream waits for that.
+ */
+constexpr int CACHE_BUFFERS_MAX = 16;
+constexpr int CACHE_BUFFERS_ASKED = 2; /* buffers reserved for demand reads */
+constexpr int CACHE_PARKED_MS = 2000;
+constexpr int CACHE_QUEUE_MAX = 256;
+constexpr int CACHE_QUEUE_AHEAD_MAX = 192; /* the rest is for urgent fetches */
+constexpr int CACHE_MEMORY_PART =
+	4; /* the buffers take at most this fraction of the available memory */
+constexpr int CACHE_FILES_MAX = 1 << 17; /* of a cache that follows a budget; bounds its memory */
 
-#define CACHE_BUFFERS_SIZE                                                                         \
-	((uint64_t)128 << 20) /* of all buffers, unless CACHE_BUFFERS_MIN is more */
+constexpr uint64_t CACHE_BUFFERS_SIZE =
+	128 << 20; /* of all buffers, unless CACHE_BUFFERS_MIN is more */
 
 enum flight_state {
 	FETCH_NEW,     /* its creator queues or runs it before releasing the lock */
@@ -249,7 +249,7 @@ uint32_t cache_pinned_chunks(const struct block_cache *cache, const struct cache
 /* ---- block_cache_fetch.c: fetches in flight. The lock is held unless noted ---- */
 
 /* The object has no checksums for the chunks that were fetched. */
-enum { CHUNK_UNVERIFIED = 1 };
+constexpr int CHUNK_UNVERIFIED = 1;
 
 /* nullptr if the object is not being fetched as a whole. */
 struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id);

@@ -23,7 +23,7 @@
 #include "cloud/backend/limiting.h"
 #include "cloud/read/block_cache.h"
 
-enum { IDLE_BUFFERS = 2 }; /* kept while no buffer is in use */
+constexpr int IDLE_BUFFERS = 2; /* kept while no buffer is in use */
 
 /* Which parked fetches to write. Each includes the one before. */
 enum keep { KEEP_NEEDED, KEEP_WORTH, KEEP_ALL };

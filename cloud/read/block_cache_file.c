@@ -18,28 +18,26 @@
 
 static const uint8_t magic[8] = {'p', 'r', 'o', 't', 'o', 'b', 'l', 'k'};
 
-enum {
-	VERSION_WHOLE = 1,
-	VERSION_SPARSE = 2,
-	FLAG_RECORDED = 1,
-	FLAG_SUMMED = 2,
-	OFFSET_VERSION = 8,
-	OFFSET_FLAGS = 12,
-	OFFSET_SIZE = 16,
-	OFFSET_FIRST_FRAME = 24,
-	OFFSET_MODIFIED = 32,
-	OFFSET_HASH = 40,
-	OFFSET_KEY_LENGTH = 56,
-	OFFSET_ETAG = 60,
-	OFFSET_KEY = OFFSET_ETAG + BLOCK_ETAG_SIZE,
-	OFFSET_CHUNK_SIZE = 260,
-	OFFSET_CHUNKS = 264,
-	OFFSET_PAGE_SUMS = 272,
-	OFFSET_SUM = 4080,
-	DISK_UNIT = 4096,
-	PAGE_MIN = 64 << 10,
-	CHUNKS_MAX = 31,
-};
+constexpr int VERSION_WHOLE = 1;
+constexpr int VERSION_SPARSE = 2;
+constexpr int FLAG_RECORDED = 1;
+constexpr int FLAG_SUMMED = 2;
+constexpr int OFFSET_VERSION = 8;
+constexpr int OFFSET_FLAGS = 12;
+constexpr int OFFSET_SIZE = 16;
+constexpr int OFFSET_FIRST_FRAME = 24;
+constexpr int OFFSET_MODIFIED = 32;
+constexpr int OFFSET_HASH = 40;
+constexpr int OFFSET_KEY_LENGTH = 56;
+constexpr int OFFSET_ETAG = 60;
+constexpr int OFFSET_KEY = OFFSET_ETAG + BLOCK_ETAG_SIZE;
+constexpr int OFFSET_CHUNK_SIZE = 260;
+constexpr int OFFSET_CHUNKS = 264;
+constexpr int OFFSET_PAGE_SUMS = 272;
+constexpr int OFFSET_SUM = 4080;
+constexpr int DISK_UNIT = 4096;
+constexpr int PAGE_MIN = 64 << 10;
+constexpr int CHUNKS_MAX = 31;
 
 static uint64_t round_to_disk(uint64_t size)
 {

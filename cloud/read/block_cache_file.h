@@ -36,18 +36,16 @@
 #include "base/hash.h"
 #include "base/slice.h"
 
-enum {
-	CACHE_FILE_HEADER_SIZE = 4096,
-	CACHE_FILE_NAME_SIZE = HASH_TEXT_LENGTH + 1,
-	CACHE_FILE_PAGES = 448,
-};
+constexpr int CACHE_FILE_HEADER_SIZE = 4096;
+constexpr int CACHE_FILE_NAME_SIZE = HASH_TEXT_LENGTH + 1;
+constexpr int CACHE_FILE_PAGES = 448;
 
 /* As a set of chunks: the object was fetched whole, so its metadata is known. */
-#define CACHE_WHOLE UINT32_MAX
+constexpr uint32_t CACHE_WHOLE = UINT32_MAX;
 
 #define CACHE_FILE_TEMPORARY ".tmp-"
 /* The smallest object that is written with O_DIRECT. */
-#define CACHE_FILE_DIRECT_MIN ((uint64_t)1 << 20)
+constexpr uint64_t CACHE_FILE_DIRECT_MIN = 1 << 20;
 
 struct cache_file {
 	char key[BLOCK_KEY_MAX + 1];

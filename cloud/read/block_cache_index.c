@@ -18,19 +18,20 @@
 
 static const uint8_t magic[8] = {'p', 'r', 'o', 't', 'o', 'i', 'x', '1'};
 
-enum { OFFSET_FINAL = 8, OFFSET_SUM = 16, HEADER_SIZE = 32, FILE_SIZE_MAX = 256 << 20 };
+constexpr int OFFSET_FINAL = 8;
+constexpr int OFFSET_SUM = 16;
+constexpr int HEADER_SIZE = 32;
+constexpr int FILE_SIZE_MAX = 256 << 20;
 
-enum {
-	RECORD_SEGMENT = 16,
-	RECORD_POSITION = 32,
-	RECORD_FROM = 40,
-	RECORD_TO = 44,
-	RECORD_OBJECT_SIZE = 48,
-	RECORD_CHUNKS = 52,
-	RECORD_USED = 56,
-	RECORD_LIST = 64,
-	RECORD_SIZE = 72,
-};
+constexpr int RECORD_SEGMENT = 16;
+constexpr int RECORD_POSITION = 32;
+constexpr int RECORD_FROM = 40;
+constexpr int RECORD_TO = 44;
+constexpr int RECORD_OBJECT_SIZE = 48;
+constexpr int RECORD_CHUNKS = 52;
+constexpr int RECORD_USED = 56;
+constexpr int RECORD_LIST = 64;
+constexpr int RECORD_SIZE = 72;
 
 /* ---- Records ---- */
 

@@ -18,8 +18,8 @@
 
 #include "cloud/read/block_cache_table.h"
 
-#define CACHE_INDEX ".entries"
-#define CACHE_MAPPINGS "cache_mappings.json"
+constexpr char CACHE_INDEX[] = ".entries";
+constexpr char CACHE_MAPPINGS[] = "cache_mappings.json";
 
 struct cache_record {
 	struct hash id;

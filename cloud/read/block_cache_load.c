@@ -18,11 +18,10 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/block_cache_index.h"
 
-enum {
-	MEMORY_SIZE = 32 << 20, /* a cache in memory holds this much, and MEMORY_BLOCKS more */
-	MEMORY_BLOCKS = 2,
-	DESCRIPTORS_PART = 4, /* a temporary cache uses this fraction of RLIMIT_NOFILE */
-};
+constexpr int MEMORY_SIZE =
+	32 << 20; /* a cache in memory holds this much, and MEMORY_BLOCKS more */
+constexpr int MEMORY_BLOCKS = 2;
+constexpr int DESCRIPTORS_PART = 4; /* a temporary cache uses this fraction of RLIMIT_NOFILE */
 
 /* ---- The directory ---- */
 

@@ -8,12 +8,16 @@
 #include "base/fd.h"
 #include "base/le.h"
 
-#define SCAN_NS (UINT64_C(60) * 1000 * 1000 * 1000) /* a scan replaces entries faster */
-#define AHEAD_SIZE ((uint64_t)64 << 20) /* for read-ahead in a cache that is full of hot data */
+constexpr uint64_t SCAN_NS = UINT64_C(60) * 1000 * 1000 * 1000; /* a scan replaces entries faster */
+constexpr uint64_t AHEAD_SIZE = 64 << 20; /* for read-ahead in a cache that is full of hot data */
 
 /* A scan is fast once it is BURST_SIZE ahead of a reader at 40 MB/s. The disk could slow it down. */
-enum { BURST_SIZE = 256 << 20, BURST_MAX = 2 * BURST_SIZE, BURST_NS_PER_BYTE = 25 };
-enum { USE_SLOTS = 64, GHOST_SETS = 1 << 14, GHOST_WAYS = 8 };
+constexpr int BURST_SIZE = 256 << 20;
+constexpr int BURST_MAX = 2 * BURST_SIZE;
+constexpr int BURST_NS_PER_BYTE = 25;
+constexpr int USE_SLOTS = 64;
+constexpr int GHOST_SETS = 1 << 14;
+constexpr int GHOST_WAYS = 8;
 
 struct cache_ghost {
 	uint64_t tag;

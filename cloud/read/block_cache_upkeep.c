@@ -7,14 +7,12 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/block_cache_index.h"
 
-enum {
-	FIT_MS = 1000,
-	SWEEP_MS = 10000,
-	FILES_PER_MS = 2, /* the pause after a look at all files grows with their number */
-	UNUSED_S = 10,    /* a replica caches some blocks before it lists their segment */
-	SAVE_MS = 5000,
-	SAVE_MS_PER_FILE = 5, /* so saving writes at most about 70 KB a second */
-};
+constexpr int FIT_MS = 1000;
+constexpr int SWEEP_MS = 10000;
+constexpr int FILES_PER_MS = 2; /* the pause after a look at all files grows with their number */
+constexpr int UNUSED_S = 10;    /* a replica caches some blocks before it lists their segment */
+constexpr int SAVE_MS = 5000;
+constexpr int SAVE_MS_PER_FILE = 5; /* so saving writes at most about 70 KB a second */
 
 void block_cache_fit(struct block_cache *cache, uint64_t wanted)
 {

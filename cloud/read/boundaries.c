@@ -12,7 +12,9 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum { SPANS_MAX = 1024, FRAMES_MAX = 4 << 20, RETRY_MS = 60000 };
+constexpr int SPANS_MAX = 1024;
+constexpr int FRAMES_MAX = 4 << 20;
+constexpr int RETRY_MS = 60000;
 
 struct cached_span {
 	struct cached_span *next;

@@ -20,7 +20,7 @@
 #include "cloud/read/reader.h"
 
 /* From a distant bucket, these take about twice as long as the block. */
-enum { CHUNK_FETCHES_MAX = 6 };
+constexpr int CHUNK_FETCHES_MAX = 6;
 
 /* A read from an object that is not cached as a whole. */
 struct chunk_read {

@@ -5,7 +5,9 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum { QUIET_MS = 200, AWAIT_STEP_MS = 5, AWAIT_MAX_MS = 200 };
+constexpr int QUIET_MS = 200;
+constexpr int AWAIT_STEP_MS = 5;
+constexpr int AWAIT_MAX_MS = 200;
 
 /* Whether the fetches in flight could fill the cache. A small cache is always that full. */
 static bool is_nearly_full(struct block_cache *cache)

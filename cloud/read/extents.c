@@ -17,14 +17,12 @@
 #include "cloud/read/block_cache_ranges.h"
 #include "cloud/read/reader.h"
 
-enum {
-	MISSES_TO_GUESS = 4,
-	SPILL_MAX = 64 << 10, /* the engine rounds an extent up to its pages */
-	HITS_PART = 4,
-	CREDIT_UNIT = 16, /* the price of a chunk */
-	CREDIT_FIRST_BLOCKS = 2,
-	CREDIT_MAX_BLOCKS = 12,
-};
+constexpr int MISSES_TO_GUESS = 4;
+constexpr int SPILL_MAX = 64 << 10; /* the engine rounds an extent up to its pages */
+constexpr int HITS_PART = 4;
+constexpr int CREDIT_UNIT = 16; /* the price of a chunk */
+constexpr int CREDIT_FIRST_BLOCKS = 2;
+constexpr int CREDIT_MAX_BLOCKS = 12;
 
 /* The bytes [FROM, TO) of one block. */
 struct span {

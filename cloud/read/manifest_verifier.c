@@ -19,10 +19,9 @@
 #include "cloud/manifest/chain.h"
 #include "cloud/manifest/segment_checksum.h"
 
-enum {
-	RESCAN_MS = 60000, /* a failed scan is repeated after this, as the bucket may be repaired */
-	OBJECTS_MAX = 1 << 20, /* per segment */
-};
+constexpr int RESCAN_MS =
+	60000; /* a failed scan is repeated after this, as the bucket may be repaired */
+constexpr int OBJECTS_MAX = 1 << 20; /* per segment */
 
 struct scanned_object {
 	uint64_t from;

@@ -16,14 +16,13 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum {
-	WINDOW_FIRST = 2,
-	SERVED_PART = 3, /* a window beyond AHEAD_MAX is at most this fraction of what was read */
-};
+constexpr int WINDOW_FIRST = 2;
+constexpr int SERVED_PART =
+	3; /* a window beyond AHEAD_MAX is at most this fraction of what was read */
 
-#define SLACK ((uint64_t)2 << 20)       /* reordering that still counts as sequential */
-#define SLACK_LONG ((uint64_t)16 << 20) /* in a stream this long: twice the kernel's read-ahead */
-#define DENSE_MIN ((uint64_t)256 << 10) /* bytes read before prefetching starts */
+constexpr uint64_t SLACK = 2 << 20;       /* reordering that still counts as sequential */
+constexpr uint64_t SLACK_LONG = 16 << 20; /* in a stream this long: twice the kernel's read-ahead */
+constexpr uint64_t DENSE_MIN = 256 << 10; /* bytes read before prefetching starts */
 
 static uint64_t length_of(const struct stream *stream)
 {

@@ -16,8 +16,8 @@
 #include "cloud/read/block_cache.h"
 
 /* Attempts before a race with the uploader is taken for a missing object. */
-enum { ROUNDS = 4 };
-enum { SHORT_READ_MAX = 64 << 10 }; /* such a read never yields to a download */
+constexpr int ROUNDS = 4;
+constexpr int SHORT_READ_MAX = 64 << 10; /* such a read never yields to a download */
 
 static struct cloud_reader *reader_of(struct remote_reader *base)
 {

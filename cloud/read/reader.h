@@ -12,16 +12,14 @@
 #include "cloud/cloud.h"
 #include "cloud/read/boundaries.h"
 
-enum {
-	READER_STREAMS_MAX = 16,
-	READER_TAILS_MAX = 8,
-	READER_DELTAS_MAX = 1 << 16, /* of one block */
-	READER_AHEAD_DEFAULT = 8,
-	READER_AHEAD_MAX = 32,
-	READER_CHUNK_COUNTS_MAX = 1024,
-	READER_GUESSES_MAX = 1024,
-	READER_UNSUMMED_MAX = 256,
-};
+constexpr int READER_STREAMS_MAX = 16;
+constexpr int READER_TAILS_MAX = 8;
+constexpr int READER_DELTAS_MAX = 1 << 16; /* of one block */
+constexpr int READER_AHEAD_DEFAULT = 8;
+constexpr int READER_AHEAD_MAX = 32;
+constexpr int READER_CHUNK_COUNTS_MAX = 1024;
+constexpr int READER_GUESSES_MAX = 1024;
+constexpr int READER_UNSUMMED_MAX = 256;
 
 /* What a read may fetch. */
 enum read_access {

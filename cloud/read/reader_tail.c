@@ -16,11 +16,9 @@
 #include "cloud/read/block_cache.h"
 #include "cloud/read/reader.h"
 
-enum {
-	COMPARE_SIZE = 64 << 10,
-	WANTED_MAX = 32,
-	CROWDED = 4096, /* from this count on, deltas contained in another are dropped */
-};
+constexpr int COMPARE_SIZE = 64 << 10;
+constexpr int WANTED_MAX = 32;
+constexpr int CROWDED = 4096; /* from this count on, deltas contained in another are dropped */
 
 /* ---- Cached listings ---- */
 

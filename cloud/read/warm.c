@@ -7,7 +7,7 @@
 #include "cloud/read/reader.h"
 
 /* Attempts before a race with the uploader is taken for a missing object. */
-enum { ROUNDS = 4 };
+constexpr int ROUNDS = 4;
 
 /* The CHUNKS of an object, or CACHE_WHOLE. */
 struct wanted {

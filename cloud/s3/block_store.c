@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/model/backend.h"
 #include "cloud/backend/block_key.h"
@@ -21,14 +22,12 @@
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/checksum.h"
 
-enum {
-	CONNECTIONS_MAX = 3 * CLOUD_TRANSFERS_MAX, /* uploads, downloads, and all the rest */
-	CONNECT_TIMEOUT_MS = 10000,
-	STALL_TIMEOUT_MS = 30000,
-	LISTING_TIMEOUT_MS = 5 * 60 * 1000,
-	CRC_SIZE_MIN = 64 << 10,
-	CRC_TEST_BYTES = 64 << 20, /* uploaded before a test of CRCs is worth its request */
-};
+constexpr int CONNECTIONS_MAX = 3 * CLOUD_TRANSFERS_MAX; /* uploads, downloads, and all the rest */
+constexpr int CONNECT_TIMEOUT_MS = 10000;
+constexpr int STALL_TIMEOUT_MS = 30000;
+constexpr int LISTING_TIMEOUT_MS = 5 * 60 * 1000;
+constexpr int CRC_SIZE_MIN = 64 << 10;
+constexpr int CRC_TEST_BYTES = 64 << 20; /* uploaded before a test of CRCs is worth its request */
 
 int s3_request_init(struct s3_request *request, struct s3_store *store, enum block_request kind,
 		    const char *method, const char *key, struct reterr *err)
@@ -428,7 +427,7 @@ static void s3_status(struct block_store *base, struct block_store_status *ret)
 		lifetime.end_s = s3_renewer_end_s(client->renewer);
 	}
 	ret->credentials_end_s = lifetime.end_s;
-	const uint64_t now_s = client->clock->wall_ns(client->clock) / 1000000000;
+	const uint64_t now_s = client->clock->wall_ns(client->clock) / SECOND_NS;
 	if (!ret->renewal_error.code && s3_ends_soon(lifetime.end_s, now_s))
 		s3_lifetime_explain(&lifetime, now_s, &ret->renewal_error);
 }

@@ -8,7 +8,7 @@
 
 #include <stddef.h>
 
-enum { S3_CRC_TEXT_SIZE = 9 }; /* 8 characters of Base64 and a NUL */
+constexpr int S3_CRC_TEXT_SIZE = 9; /* 8 characters of Base64 and a NUL */
 
 /* Whether the CPU computes CRC32C. Without that, s3_crc() is slower than MD5. */
 bool s3_crc_is_fast(void);

@@ -6,18 +6,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "net/crypto_error.h"
 #include "net/secret.h"
 
-enum {
-	URL_MAX = 16 << 10,
-	HEADER_TEXT_MAX = 16 << 10, /* of the signed headers: a session token is the longest */
-	AUTHORIZATION_MAX = S3_SESSION_TOKEN_SIZE + 64,
-	RELOAD_MS = 5000, /* between reloads of the credentials file */
-	SKEW_MIN_S = 300, /* a smaller skew does not explain a refusal */
-	CLOCK_LIMIT_S = 1 << 30,
-};
+constexpr int URL_MAX = 16 << 10;
+constexpr int HEADER_TEXT_MAX = 16
+				<< 10; /* of the signed headers: a session token is the longest */
+constexpr int AUTHORIZATION_MAX = S3_SESSION_TOKEN_SIZE + 64;
+constexpr int RELOAD_MS = 5000; /* between reloads of the credentials file */
+constexpr int SKEW_MIN_S = 300; /* a smaller skew does not explain a refusal */
+constexpr int CLOCK_LIMIT_S = 1 << 30;
 
 /* Corrections that a call may each make once. */
 enum correction {
@@ -82,7 +82,7 @@ void s3_client_end_backoff(struct s3_client *client)
 
 static int64_t wall_s(const struct s3_client *client)
 {
-	return (int64_t)(client->clock->wall_ns(client->clock) / 1000000000);
+	return (int64_t)(client->clock->wall_ns(client->clock) / SECOND_NS);
 }
 
 /* ---- The reply, as it comes ---- */
@@ -601,7 +601,7 @@ static int send_hashed(struct s3_client *client, const struct s3_call *call,
  */
 static bool may_skip_sha256(struct s3_client *client, const struct s3_call *call)
 {
-	enum { SIZE_MIN = 1 << 20 };
+	constexpr int SIZE_MIN = 1 << 20;
 	const struct s3_endpoint *endpoint = &client->settings.endpoint;
 
 	return call->has_checksum && call->body_size >= SIZE_MIN &&

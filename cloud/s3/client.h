@@ -23,7 +23,7 @@
 #include "cloud/s3/sigv4.h"
 #include "net/http_transport.h"
 
-enum { S3_OBJECT_SIZE = S3_PREFIX_SIZE + BLOCK_KEY_MAX + 1 };
+constexpr int S3_OBJECT_SIZE = S3_PREFIX_SIZE + BLOCK_KEY_MAX + 1;
 
 struct s3_client {
 	struct s3_settings settings;      /* constant except for region and chain.keys */

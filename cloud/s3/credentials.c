@@ -367,7 +367,7 @@ static bool is_absent(const char *path)
 /* Secret memory is locked, so the buffer fits the file. The margin is for a pipe, or growth. */
 static size_t size_max_of(int fd)
 {
-	enum { MARGIN = 256 << 10 };
+	constexpr int MARGIN = 256 << 10;
 	struct stat st;
 	if (fstat(fd, &st) < 0 || st.st_size > S3_INI_SIZE_MAX - MARGIN)
 		return S3_INI_SIZE_MAX;

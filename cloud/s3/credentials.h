@@ -13,16 +13,14 @@
 #include "base/slice.h"
 #include "cloud/s3/headers.h"
 
-enum {
-	S3_KEY_ID_SIZE = 129,
-	S3_SECRET_SIZE = 257,
-	S3_SESSION_TOKEN_SIZE = (14 << 10) + 1, /* Azure's token lists a user's groups */
-	S3_PROFILE_SIZE = 129,
-	S3_ENDPOINT_SIZE = 256,
-	S3_PATH_SIZE = 1024,
-	S3_COMMAND_SIZE = 4096,
-	S3_INI_SIZE_MAX = 16 << 20,
-};
+constexpr int S3_KEY_ID_SIZE = 129;
+constexpr int S3_SECRET_SIZE = 257;
+constexpr int S3_SESSION_TOKEN_SIZE = (14 << 10) + 1; /* Azure's token lists a user's groups */
+constexpr int S3_PROFILE_SIZE = 129;
+constexpr int S3_ENDPOINT_SIZE = 256;
+constexpr int S3_PATH_SIZE = 1024;
+constexpr int S3_COMMAND_SIZE = 4096;
+constexpr int S3_INI_SIZE_MAX = 16 << 20;
 
 enum s3_credentials_kind {
 	S3_CREDENTIALS_KEY,    /* SECRET signs each request */

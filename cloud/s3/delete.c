@@ -11,7 +11,7 @@
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/xml.h"
 
-enum { BODY_SIZE_MAX = 4 << 20 };
+constexpr int BODY_SIZE_MAX = 4 << 20;
 
 static void note_versions(struct s3_store *store, bool versions)
 {

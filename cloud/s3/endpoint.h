@@ -6,7 +6,8 @@
 #include "base/reterr.h"
 #include "cloud/cloud.h"
 
-enum { S3_HOST_SIZE = 280, S3_BUCKET_SIZE = 64 };
+constexpr int S3_HOST_SIZE = 280;
+constexpr int S3_BUCKET_SIZE = 64;
 
 struct s3_endpoint {
 	bool aws; /* AWS's own: the host follows from the region */

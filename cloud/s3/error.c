@@ -7,17 +7,17 @@
 
 #include "net/http_transport.h"
 
-enum { TOO_MANY_WAIT_MS = 1000 };
+constexpr int TOO_MANY_WAIT_MS = 1000;
 
-#define ADVICE_KEYS "check the access key and its secret"
-#define ADVICE_RENEW "renew the session's credentials"
-#define ADVICE_POLICY                                                                              \
-	"the credentials need s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket here"
-#define ADVICE_REGION "set the region"
-#define ADVICE_CLOCK "set this machine's clock"
-#define ADVICE_BUCKET "create the bucket, or correct its name"
-#define ADVICE_BUSY ""
-#define ADVICE_SPACE "free space there, or raise the quota"
+constexpr char ADVICE_KEYS[] = "check the access key and its secret";
+constexpr char ADVICE_RENEW[] = "renew the session's credentials";
+constexpr char ADVICE_POLICY[] =
+	"the credentials need s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket here";
+constexpr char ADVICE_REGION[] = "set the region";
+constexpr char ADVICE_CLOCK[] = "set this machine's clock";
+constexpr char ADVICE_BUCKET[] = "create the bucket, or correct its name";
+constexpr char ADVICE_BUSY[] = "";
+constexpr char ADVICE_SPACE[] = "free space there, or raise the quota";
 
 /* Error codes are matched before statuses, which are ambiguous. Includes compatible servers. */
 static const struct s3_meaning by_code[] = {
@@ -143,7 +143,7 @@ static void copy_text(char *to, size_t size, const char *text)
 /* Azure quotes the request's signature, which is 32 bytes in Base64. */
 static void hide_signature(char *text)
 {
-	enum { LENGTH = 44 };
+	constexpr int LENGTH = 44;
 
 	for (char *at = text; (at = strchr(at, '\''));) {
 		at++;

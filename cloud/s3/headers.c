@@ -9,7 +9,7 @@
 
 #include "base/text/decimal.h"
 
-enum { VALUE_MAX = 256 };
+constexpr int VALUE_MAX = 256;
 
 void s3_headers_init(struct s3_headers *headers)
 {

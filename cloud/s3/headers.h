@@ -13,12 +13,10 @@
 
 #include "base/hash.h"
 
-enum {
-	S3_REGION_SIZE = 40,
-	S3_REQUEST_ID_SIZE = 96,
-	S3_LOCATION_SIZE = 128,
-	S3_RETRY_AFTER_MAX_S = 300, /* cap on Retry-After */
-};
+constexpr int S3_REGION_SIZE = 40;
+constexpr int S3_REQUEST_ID_SIZE = 96;
+constexpr int S3_LOCATION_SIZE = 128;
+constexpr int S3_RETRY_AFTER_MAX_S = 300; /* cap on Retry-After */
 
 struct s3_headers {
 	unsigned status; /* 0: no status line yet */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/xml.h"
@@ -214,10 +215,10 @@ static int ask_soft_delete(struct s3_store *store, int64_t *ret, struct reterr *
 	return settings->service == CLOUD_AZURE ? 0 : -ENOSYS;
 }
 
+constexpr int WASABI_DAYS = 90;
+
 static int64_t billed_days(struct s3_store *store)
 {
-	enum { WASABI_DAYS = 90 };
-
 	if (strcasestr(store->client.settings.endpoint.host, ".wasabisys.com"))
 		return WASABI_DAYS;
 	return atomic_load(&store->billed_days);
@@ -227,7 +228,7 @@ static int64_t billed_days(struct s3_store *store)
 
 static int64_t now_s(const struct clock *clock)
 {
-	return (int64_t)(clock->wall_ns(clock) / 1000000000);
+	return (int64_t)(clock->wall_ns(clock) / SECOND_NS);
 }
 
 /* Any reply has a date, also an error. The time that the request takes does not count as skew. */

@@ -4,7 +4,7 @@
 
 #include "cloud/s3/credentials.h"
 
-enum { S3_NOTICE_S = 3 * 24 * 3600 }; /* longer than a weekend */
+constexpr int S3_NOTICE_S = 3 * 24 * 3600; /* longer than a weekend */
 
 /* Credentials that last have neither LOGIN nor TOKEN. */
 struct s3_lifetime {

@@ -20,11 +20,9 @@
 #include "cloud/s3/block_store.h"
 #include "cloud/s3/xml.h"
 
-enum {
-	PAGES_MAX = 1 << 20, /* a billion names */
-	HELD_MAX = 1 << 16,  /* deltas that wait for their block on a later page */
-	SLOW_PAGE_MS = 20000,
-};
+constexpr int PAGES_MAX = 1 << 20; /* a billion names */
+constexpr int HELD_MAX = 1 << 16;  /* deltas that wait for their block on a later page */
+constexpr int SLOW_PAGE_MS = 20000;
 
 struct entry {
 	char key[BLOCK_KEY_MAX + 1];

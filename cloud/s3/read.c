@@ -7,13 +7,14 @@
 
 #include <openssl/evp.h>
 
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/hex.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 
 /* How long a bucket is assumed to exist after it was last seen. */
-enum { BUCKET_TRUSTED_MS = 60000 };
+constexpr int BUCKET_TRUSTED_MS = 60000;
 
 /* ---- Denied or missing ---- */
 
@@ -97,7 +98,7 @@ static void fill_head(const struct s3_headers *headers, uint64_t size, struct bl
 	*ret = (struct block_head){
 		.size = size,
 		.first_frame = headers->first_frame,
-		.modified_ns = headers->modified_s * 1000000000,
+		.modified_ns = headers->modified_s * SECOND_NS,
 		.recorded = headers->has_hash,
 		.archived = headers->archived,
 	};

@@ -14,7 +14,7 @@
 #include "cloud/s3/endpoint.h"
 #include "cloud/s3/providers/chain.h"
 
-enum { S3_PREFIX_SIZE = 513 };
+constexpr int S3_PREFIX_SIZE = 513;
 
 struct s3_settings {
 	enum cloud_service service;

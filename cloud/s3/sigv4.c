@@ -23,13 +23,11 @@ static const struct {
 	[SIGV4_GOOGLE] = {"GOOG4", "goog4_request"},
 };
 
-enum {
-	SHA256_SIZE = 32,
-	MD5_SIZE = 16,
-	DATE_DAY_SIZE = 8, /* 20150830 */
-	SECRET_MAX = 512,
-	SCRATCH_MAX = 64 << 10, /* a canonical request */
-};
+constexpr int SHA256_SIZE = 32;
+constexpr int MD5_SIZE = 16;
+constexpr int DATE_DAY_SIZE = 8; /* 20150830 */
+constexpr int SECRET_MAX = 512;
+constexpr int SCRATCH_MAX = 64 << 10; /* a canonical request */
 
 int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE])
 {

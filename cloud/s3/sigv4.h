@@ -13,11 +13,9 @@
 
 #include "base/buf.h"
 
-enum {
-	SIGV4_SHA256_TEXT_SIZE = 65, /* 64 hex digits and a NUL */
-	SIGV4_DATE_SIZE = 17,        /* 20150830T123600Z and a NUL */
-	SIGV4_PAIRS_MAX = 24,        /* of a query, and headers of a request */
-};
+constexpr int SIGV4_SHA256_TEXT_SIZE = 65; /* 64 hex digits and a NUL */
+constexpr int SIGV4_DATE_SIZE = 17;        /* 20150830T123600Z and a NUL */
+constexpr int SIGV4_PAIRS_MAX = 24;        /* of a query, and headers of a request */
 
 struct sigv4_pair {
 	const char *name, *value;
@@ -46,7 +44,7 @@ struct sigv4_identity {
 [[nodiscard]] int sigv4_sha256(const void *data, size_t size,
 			       char ret[static SIGV4_SHA256_TEXT_SIZE]);
 
-enum { SIGV4_MD5_TEXT_SIZE = 25 }; /* 24 characters of Base64 and a NUL */
+constexpr int SIGV4_MD5_TEXT_SIZE = 25; /* 24 characters of Base64 and a NUL */
 
 /* Computes Content-MD5, an integrity check only. False if this OpenSSL has no MD5. */
 [[nodiscard]] bool sigv4_md5(const void *data, size_t size, char ret[static SIGV4_MD5_TEXT_SIZE]);

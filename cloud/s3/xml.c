@@ -12,15 +12,13 @@
 #include "base/text/decimal.h"
 #include "cloud/s3/headers.h"
 
-enum {
-	DEPTH_MAX = 16,
-	DEPTH_S3 = 3,    /* in S3's documents, elements further in are of no interest */
-	DEPTH_NAMED = 6, /* the same in those of STS and Azure, and in lifecycle rules */
-	NAME_SIZE = 40,
-	KEY_SIZE = 3 * 1024 + 1,               /* 1,024 bytes, each of them escaped, and a NUL */
-	TEXT_SIZE = S3_SESSION_TOKEN_SIZE + 1, /* a truncated text is too long for any use */
-	CHUNK_SIZE = 64 << 10,
-};
+constexpr int DEPTH_MAX = 16;
+constexpr int DEPTH_S3 = 3;    /* in S3's documents, elements further in are of no interest */
+constexpr int DEPTH_NAMED = 6; /* the same in those of STS and Azure, and in lifecycle rules */
+constexpr int NAME_SIZE = 40;
+constexpr int KEY_SIZE = 3 * 1024 + 1; /* 1,024 bytes, each of them escaped, and a NUL */
+constexpr int TEXT_SIZE = S3_SESSION_TOKEN_SIZE + 1; /* a truncated text is too long for any use */
+constexpr int CHUNK_SIZE = 64 << 10;
 
 /* Expat's allocations pass through our own calls, so that a test can make each of them fail. */
 static void *xml_malloc(size_t size)

@@ -12,14 +12,12 @@
 #include "cloud/s3/credentials.h"
 #include "cloud/s3/headers.h"
 
-enum {
-	S3_CODE_SIZE = 64,
-	S3_MESSAGE_SIZE = 256,
-	S3_TOKEN_SIZE = 2048,
-	S3_PAGE_MAX = 1000,           /* entries */
-	S3_PAGE_SIZE_MAX = 8 << 20,   /* bytes of XML */
-	S3_ERROR_SIZE_MAX = 64 << 10, /* the same */
-};
+constexpr int S3_CODE_SIZE = 64;
+constexpr int S3_MESSAGE_SIZE = 256;
+constexpr int S3_TOKEN_SIZE = 2048;
+constexpr int S3_PAGE_MAX = 1000;           /* entries */
+constexpr int S3_PAGE_SIZE_MAX = 8 << 20;   /* bytes of XML */
+constexpr int S3_ERROR_SIZE_MAX = 64 << 10; /* the same */
 
 /* Of an error document; texts are cut to fit, "" if missing. */
 struct s3_xml_error {

@@ -10,17 +10,15 @@
 #include "base/io.h"
 #include "base/le.h"
 
-#define SUMMARY_FILE "cloud.audit"
+constexpr char SUMMARY_FILE[] = "cloud.audit";
 #define SWEEP_FILE "cloud.sweep"
 
-enum {
-	AT_SUM = 8,
-	AT_REMOTE = 16,
-	AT_MANIFEST = 32,
-	AT_AUDITED = 48,
-	AT_COUNTED = 56,
-	AT_LEDGER = 64
-};
+constexpr int AT_SUM = 8;
+constexpr int AT_REMOTE = 16;
+constexpr int AT_MANIFEST = 32;
+constexpr int AT_AUDITED = 48;
+constexpr int AT_COUNTED = 56;
+constexpr int AT_LEDGER = 64;
 
 static const char magic[] = "PFSAUD01";
 

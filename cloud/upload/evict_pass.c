@@ -12,7 +12,7 @@
 #include "cloud/upload/source.h"
 #include "cloud/verify/verify.h"
 
-enum { OBJECTS_MAX = 65536 }; /* of one part: its blocks, and the deltas of the last one */
+constexpr int OBJECTS_MAX = 65536; /* of one part: its blocks, and the deltas of the last one */
 
 /* Functions that return a verdict may return the remote's error instead. */
 enum verdict { UNPROVEN, PROVEN };
@@ -219,7 +219,8 @@ static int evict_part(struct evict_pass *pass, struct cover *cover, struct sourc
  */
 static size_t after_miss(struct evict_pass *pass, size_t at, size_t count, unsigned misses)
 {
-	enum { MISSES_OLDEST = 4, MISSES_MAX = 8 };
+	constexpr int MISSES_OLDEST = 4;
+	constexpr int MISSES_MAX = 8;
 	const size_t resume = pass->resume;
 
 	if (misses == MISSES_MAX) {

@@ -1,11 +1,10 @@
 /* Decides how long the uploader pauses between rounds. gather.h has the rules. */
 #include "cloud/upload/gather.h"
 
-enum {
-	GAP_SHARE = 4,    /* a manifest's duration as a multiple of the wait for one more caller */
-	LIMIT_SHARE = 2,  /* ... and of the whole pause */
-	TOOK_MAX_MS = 64, /* a slower or retried manifest does not lengthen the pause */
-};
+constexpr int GAP_SHARE =
+	4; /* a manifest's duration as a multiple of the wait for one more caller */
+constexpr int LIMIT_SHARE = 2;  /* ... and of the whole pause */
+constexpr int TOOK_MAX_MS = 64; /* a slower or retried manifest does not lengthen the pause */
 
 void upload_gather_begin(struct upload_gather *gather, unsigned waiting, uint64_t now_ms,
 			 uint64_t took_ms)

@@ -4,9 +4,8 @@
 
 #include <stdint.h>
 
-enum {
-	UPLOADER_INDEX_WAIT_MS = 10000
-}; /* the longest that a flush or a stop waits for the atom index */
+constexpr int UPLOADER_INDEX_WAIT_MS =
+	10000; /* the longest that a flush or a stop waits for the atom index */
 
 struct uploader;
 

@@ -7,7 +7,8 @@
 #include "cloud/manifest/atom_index.h"
 #include "cloud/upload/uploader.h"
 
-enum { DELAY_MS = 300000, BOUNDARIES_AT_ONCE = 512 };
+constexpr int DELAY_MS = 300000;
+constexpr int BOUNDARIES_AT_ONCE = 512;
 
 /* ---- What is due ---- */
 

@@ -15,7 +15,7 @@
 
 #include "base/uuid.h"
 
-enum { INDEXER_STALE_MAX = 256 }; /* the next census finds any others */
+constexpr int INDEXER_STALE_MAX = 256; /* the next census finds any others */
 
 struct uploader;
 

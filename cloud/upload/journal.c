@@ -11,24 +11,20 @@
 
 enum item { ITEM_CHAIN = 1, ITEM_SEGMENT = 2, ITEM_MANIFEST = 3, ITEM_FENCED = 4, ITEM_LOST = 5 };
 
-enum {
-	RECORD_MAGIC = 0x314a5550, /* "PUJ1" */
-	ITEM_HEADER_SIZE = 8,
-	SUM_SIZE = 8,
-	SEGMENT_SIZE = 112,
-};
+constexpr int RECORD_MAGIC = 0x314a5550; /* "PUJ1" */
+constexpr int ITEM_HEADER_SIZE = 8;
+constexpr int SUM_SIZE = 8;
+constexpr int SEGMENT_SIZE = 112;
 
 /* The last number is TAIL_COUNT, or LOST_AT for a lost segment, which gets no more deltas. */
-enum {
-	FLAG_ENDED = 1,
-	FLAG_SUMMED = 2,
-	FLAG_LOST = 4,
-	FLAG_GONE = 8,     /* a manifest lists it as gone */
-	FLAG_DELETED = 16, /* ... and all its objects are deleted */
-	FLAG_DATED = 32,   /* ... and the place of SUM holds GONE_N */
-	FLAG_STAYS = 64,
-	NUMBER_SIZE = 6,
-};
+constexpr int FLAG_ENDED = 1;
+constexpr int FLAG_SUMMED = 2;
+constexpr int FLAG_LOST = 4;
+constexpr int FLAG_GONE = 8;     /* a manifest lists it as gone */
+constexpr int FLAG_DELETED = 16; /* ... and all its objects are deleted */
+constexpr int FLAG_DATED = 32;   /* ... and the place of SUM holds GONE_N */
+constexpr int FLAG_STAYS = 64;
+constexpr int NUMBER_SIZE = 6;
 
 static const char newer_text[] = "a newer protofs has uploaded this store: use a newer protofs";
 

@@ -9,7 +9,7 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/source.h"
 
-enum { LAST_SIZE = 4096 };
+constexpr int LAST_SIZE = 4096;
 
 static uint64_t known_length(const struct upload_segment *s)
 {

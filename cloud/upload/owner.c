@@ -9,7 +9,7 @@
 #include "cloud/attach/attach.h"
 #include "cloud/upload/exec/exec.h"
 
-enum { OWNER_SIZE_MAX = 4096 };
+constexpr int OWNER_SIZE_MAX = 4096;
 
 /* It has the form of a manifest without segments. */
 static int read_owner(struct block_store *store, struct manifest *ret, struct reterr *err)

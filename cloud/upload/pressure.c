@@ -3,7 +3,8 @@
 
 #include "cloud/upload/uploader.h"
 
-enum { PRESSED_MS = 2000, LATE_MS = WINDOW_DELAY_MS / 2 };
+constexpr int PRESSED_MS = 2000;
+constexpr int LATE_MS = WINDOW_DELAY_MS / 2;
 
 static enum upload_activity activity_of(const struct upload_plan *plan)
 {

@@ -8,7 +8,7 @@ struct reterr;
 struct uploader;
 
 /* As uploader_options.disk_max: the source has the limit, which changes even without writes. */
-#define UPLOAD_DISK_MAX_AUTO UINT64_MAX
+constexpr uint64_t UPLOAD_DISK_MAX_AUTO = UINT64_MAX;
 
 enum upload_activity {
 	ACTIVITY_NONE,

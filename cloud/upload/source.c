@@ -6,7 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SUMS_AT_ONCE = 256, INHERITED_AT_ONCE = 32768, PROBE_SIZE = 65536 };
+constexpr int SUMS_AT_ONCE = 256;
+constexpr int INHERITED_AT_ONCE = 32768;
+constexpr int PROBE_SIZE = 65536;
 
 /* ---- The bytes of segments ------------------------------------------------------------------ */
 

@@ -32,7 +32,7 @@ uint64_t upload_first_frame(struct segment_source *source, const struct uuid *se
 [[nodiscard]] int upload_find_absent(struct segment_source *source,
 				     const struct segment_range *range, struct segment_ranges *ret);
 
-enum { UPLOAD_TAILS_MAX = 4 };
+constexpr int UPLOAD_TAILS_MAX = 4;
 
 /* The running checksum of a segment's incomplete last MiB, so that a commit hashes only its own bytes. */
 struct upload_tail {

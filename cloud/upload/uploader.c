@@ -22,18 +22,16 @@
 #include "cloud/upload/hurry.h"
 #include "cloud/upload/pressure.h"
 
-enum {
-	TRANSFERS_MIN = 8,
-	TRANSFERS_MIN_ENCODED = 6, /* the codec holds a second buffer for each */
-	INTERVAL_DEFAULT_MS = 5000,
-	INTERVAL_PRESSED_MS = 250,
-	KEEP_DEFAULT_MS = 86400000,
-	DELETE_SIZE = 128, /* of the request that deletes an object */
-	TRANSFER_NICE = 10,
-	SCAN_PAUSE_MS = 10,     /* minimum pause between scans */
-	SCAN_SHARE = 20,        /* the pause as a multiple of a scan's duration */
-	FAKE_CLOCK_POLL_MS = 2, /* polling interval for a test's fake clock */
-};
+constexpr int TRANSFERS_MIN = 8;
+constexpr int TRANSFERS_MIN_ENCODED = 6; /* the codec holds a second buffer for each */
+constexpr int INTERVAL_DEFAULT_MS = 5000;
+constexpr int INTERVAL_PRESSED_MS = 250;
+constexpr int KEEP_DEFAULT_MS = 86400000;
+constexpr int DELETE_SIZE = 128; /* of the request that deletes an object */
+constexpr int TRANSFER_NICE = 10;
+constexpr int SCAN_PAUSE_MS = 10;     /* minimum pause between scans */
+constexpr int SCAN_SHARE = 20;        /* the pause as a multiple of a scan's duration */
+constexpr int FAKE_CLOCK_POLL_MS = 2; /* polling interval for a test's fake clock */
 
 /* ---- Time ----------------------------------------------------------------------------------- */
 

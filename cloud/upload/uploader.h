@@ -17,9 +17,7 @@
 #include "cloud/upload/usage.h"
 #include "cloud/upload/window.h"
 
-enum {
-	UPLOADER_AHEAD = 2, /* threads that read what is sent next, while the others send */
-};
+constexpr int UPLOADER_AHEAD = 2; /* threads that read what is sent next, while the others send */
 
 struct uploader {
 	struct remote_keeper keeper; /* must be first */

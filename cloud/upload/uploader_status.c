@@ -8,7 +8,7 @@
 #include "cloud/upload/pressure.h"
 #include "cloud/upload/uploader.h"
 
-enum { CALLER_LOOK_MS = 1000 };
+constexpr int CALLER_LOOK_MS = 1000;
 
 /* ---- Waiting -------------------------------------------------------------------------------- */
 

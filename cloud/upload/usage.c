@@ -5,16 +5,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/model/errors.h"
 #include "base/thread/backoff.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/uploader.h"
 #include "cloud/usage/metering.h"
 
-enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 600000, NS_PER_MS = 1000000 };
+constexpr int PAUSE_MIN_MS = 1000;
+constexpr int PAUSE_MAX_MS = 600000;
 
 /* A ledger does not see what other programs change, so it is not passed on for ever. */
-#define RECOUNT_MS (30 * (uint64_t)UPLOAD_AUDIT_MS)
+constexpr uint64_t RECOUNT_MS = 30 * (uint64_t)UPLOAD_AUDIT_MS;
 
 /* ---- Between sessions ---- */
 
@@ -78,7 +80,7 @@ void upload_usage_done(struct upload_usage *usage)
 static uint64_t age_ms(const struct uploader *u, uint64_t then_ns)
 {
 	const uint64_t now_ns = u->clock->wall_ns(u->clock);
-	return now_ns >= then_ns ? (now_ns - then_ns) / NS_PER_MS : UINT64_MAX;
+	return now_ns >= then_ns ? (now_ns - then_ns) / MILLISECOND_NS : UINT64_MAX;
 }
 
 /* Takes the last session's results, if they still hold. */
@@ -278,7 +280,7 @@ static int count_object(const struct listing *listing, const struct block_entry 
 /* Each answer costs a request. An archive tier takes many objects, so a sample reveals it. */
 static int take_entry(void *arg, const struct block_entry *listed)
 {
-	enum { TIER_SAMPLE = 64 };
+	constexpr int TIER_SAMPLE = 64;
 	struct listing *listing = arg;
 	struct block_entry entry = *listed;
 

@@ -1,13 +1,11 @@
 /* Measures the upload of blocks, and sizes the window; see window.h. */
 #include "cloud/upload/window.h"
 
-enum {
-	RATE_INITIAL = 2 << 20,
-	CONTENDED_MS = 10000,
-	/* The least delay, in percent of block_ms. What exceeds 100 lets the window grow. */
-	GAIN_ALONE = 200,
-	GAIN_CONTENDED = 125,
-};
+constexpr int RATE_INITIAL = 2 << 20;
+constexpr int CONTENDED_MS = 10000;
+/* The least delay, in percent of block_ms. What exceeds 100 lets the window grow. */
+constexpr int GAIN_ALONE = 200;
+constexpr int GAIN_CONTENDED = 125;
 
 static void add_load(struct upload_window *window, uint64_t now_ms)
 {

@@ -11,7 +11,7 @@
 
 #include <stdint.h>
 
-enum { WINDOW_DELAY_MS = 300 };
+constexpr int WINDOW_DELAY_MS = 300;
 
 /* Starts zeroed. */
 struct upload_window {

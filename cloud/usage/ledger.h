@@ -16,7 +16,8 @@
 #include "base/hash_table.h"
 #include "cloud/backend/block_key.h"
 
-enum { LEDGER_NOTES_MAX = 1 << 18 /* of 64 bytes */, LEDGER_PRINTED_MAX = 64 << 20 };
+constexpr int LEDGER_NOTES_MAX = 1 << 18 /* of 64 bytes */;
+constexpr int LEDGER_PRINTED_MAX = 64 << 20;
 
 enum ledger_state {
 	LEDGER_CLOSED,   /* not opened, or out of memory or notes: nothing is booked */

@@ -37,7 +37,7 @@ static void book_traffic(struct metering *metering)
 		more.of[i] -= min_u64(more.of[i], metering->booked.of[i]);
 		metering->booked.of[i] += more.of[i];
 	}
-	traffic_add(&metering->traffic, clock_wall_ns() / 1000000000, &more);
+	traffic_add(&metering->traffic, clock_wall_ns() / SECOND_NS, &more);
 	mutex_unlock(&metering->lock);
 }
 
@@ -94,7 +94,7 @@ struct metering_status metering_status(struct block_store *store)
 	status.counted = metering->ledger.state == LEDGER_COUNTED;
 	status.live = metering->ledger.live;
 	status.history = metering->ledger.history;
-	status.day = traffic_of_day(&metering->traffic, clock_wall_ns() / 1000000000);
+	status.day = traffic_of_day(&metering->traffic, clock_wall_ns() / SECOND_NS);
 	mutex_unlock(&metering->lock);
 	return status;
 }

@@ -6,13 +6,11 @@
 #include "base/io.h"
 #include "base/le.h"
 
-#define TRAFFIC_FILE "cloud.traffic"
+constexpr char TRAFFIC_FILE[] = "cloud.traffic";
 
-enum {
-	SLOT_SIZE = 8 + 8 * TRAFFIC_FIGURES,
-	SUM_AT = SLOT_SIZE * (int)TRAFFIC_SLOTS,
-	FILE_SIZE = SUM_AT + 8
-};
+constexpr int SLOT_SIZE = 8 + 8 * TRAFFIC_FIGURES;
+constexpr int SUM_AT = SLOT_SIZE * (int)TRAFFIC_SLOTS;
+constexpr int FILE_SIZE = SUM_AT + 8;
 
 static void add(struct traffic_sum *sum, const struct traffic_sum *more)
 {

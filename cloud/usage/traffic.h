@@ -4,7 +4,8 @@
 
 #include <stdint.h>
 
-enum { TRAFFIC_SLOT_S = 900, TRAFFIC_SLOTS = 96 };
+constexpr int TRAFFIC_SLOT_S = 900;
+constexpr int TRAFFIC_SLOTS = 96;
 
 enum traffic_figure {
 	TRAFFIC_SENT,

@@ -27,7 +27,7 @@
 #include "cloud/upload/uploader_audit.h"
 #include "cloud/verify/verify.h"
 
-enum { MISSING_REPORTED_MAX = 100 }; /* blocks of one gap reported individually */
+constexpr int MISSING_REPORTED_MAX = 100; /* blocks of one gap reported individually */
 
 /* Whether the backup stands in for a segment. */
 enum stand_in { STAND_IN_UNTRIED, STAND_IN_NONE, STAND_IN_CONFIRMED };

@@ -88,6 +88,7 @@ enum verify_rule verify_rule(enum verify_authority authority, enum verify_fault 
 				     enum verify_copy copy, const struct manifest_segment *listed,
 				     uint64_t to, struct reterr *err);
 
-#define VERIFY_ONLY_COPY "it is kept, since its data is not on this disk: it may be the only copy"
+constexpr char VERIFY_ONLY_COPY[] =
+	"it is kept, since its data is not on this disk: it may be the only copy";
 
 #endif

@@ -9,7 +9,7 @@
 #include "cluster/admin/discovery.h"
 #include "net/crypto_error.h"
 
-enum { REQUEST_MS = 2000 }; /* a silent client delays the others by this much */
+constexpr int REQUEST_MS = 2000; /* a silent client delays the others by this much */
 
 enum state { BLANK, JOINING };
 

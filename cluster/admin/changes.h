@@ -10,7 +10,8 @@
 #include "base/reterr.h"
 #include "cluster/cluster.h"
 
-enum { CHANGES_LOST_MS = 3000, CHANGES_BEHIND_MS = 10000 };
+constexpr int CHANGES_LOST_MS = 3000;
+constexpr int CHANGES_BEHIND_MS = 10000;
 
 enum trouble {
 	TROUBLE_NONE,

@@ -16,7 +16,7 @@ struct cluster;
 struct control_request;
 
 /* Frame types below this belong to the consensus protocol. */
-enum { CONTROL_TYPE_FIRST = 64 };
+constexpr int CONTROL_TYPE_FIRST = 64;
 
 /*
  * Serves the first frame of the accepted LINK; false if TYPE is unknown. Can block as long as

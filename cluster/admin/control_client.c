@@ -7,11 +7,9 @@
 #include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 
-enum {
-	DIAL_MS = 5000,
-	ANSWER_MS = 60000, /* a request may wait for a quorum */
-	HOPS_MAX = 4,      /* the leader may change between redirects */
-};
+constexpr int DIAL_MS = 5000;
+constexpr int ANSWER_MS = 60000; /* a request may wait for a quorum */
+constexpr int HOPS_MAX = 4;      /* the leader may change between redirects */
 
 /* Decodes CONTROL_FAILED, and returns its error. */
 static int take_failure(struct slice payload, struct control_failure *ret, struct reterr *err)

@@ -19,7 +19,10 @@
 
 #include "base/invariant.h"
 
-enum { REQUEST_FIXED = 40, JOINED_FIXED = 28, STATUS_FIXED = 14, STATUS_MEMBER = 18 };
+constexpr int REQUEST_FIXED = 40;
+constexpr int JOINED_FIXED = 28;
+constexpr int STATUS_FIXED = 14;
+constexpr int STATUS_MEMBER = 18;
 
 /* ---- Parts ------------------------------------------------------------------------------------ */
 
@@ -123,7 +126,7 @@ int control_write_failure(const struct control_failure *failure, struct buf *out
 
 int control_read_failure(struct slice payload, struct control_failure *ret)
 {
-	enum { ERRNO_MAX = 4095 };
+	constexpr int ERRNO_MAX = 4095;
 	struct control_failure failure = {};
 	struct slice fixed;
 

@@ -15,7 +15,7 @@
 #include "cluster/cluster.h"
 
 /* Enough for three certificates or keys, and a configuration. */
-enum { CONTROL_SIZE_MAX = 64 << 10 };
+constexpr int CONTROL_SIZE_MAX = 64 << 10;
 
 enum control_type {
 	CONTROL_STATUS = CONTROL_TYPE_FIRST, /* returns cluster_status */

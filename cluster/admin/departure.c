@@ -6,7 +6,8 @@
 #include "cluster/admin/control_client.h"
 #include "cluster/runtime/running.h"
 
-enum { ANSWER_SIZE = 10, ANSWER_MS = 3000 };
+constexpr int ANSWER_SIZE = 10;
+constexpr int ANSWER_MS = 3000;
 
 void departure_serve(struct cluster *cluster, struct link *link, struct slice payload)
 {

@@ -16,14 +16,12 @@
 #include "cluster/admin/control_client.h"
 #include "net/crypto_error.h"
 
-enum {
-	AT_MEMBER = 16,
-	AT_FINGERPRINT = 17,
-	AT_INCARNATION = 33,
-	AT_PEERS = 49,
-	AT_PROOF = 65,
-	ANSWER_SIZE = AT_PROOF + SECRET_PROOF_SIZE,
-};
+constexpr int AT_MEMBER = 16;
+constexpr int AT_FINGERPRINT = 17;
+constexpr int AT_INCARNATION = 33;
+constexpr int AT_PEERS = 49;
+constexpr int AT_PROOF = 65;
+constexpr int ANSWER_SIZE = AT_PROOF + SECRET_PROOF_SIZE;
 
 static_assert((int)SECRET_PROOF_SIZE == (int)JOIN_SECRET_SIZE, "a proof replaces a join token");
 static_assert(AT_FINGERPRINT + CA_FINGERPRINT_SIZE == AT_INCARNATION, "the layout above");

@@ -13,6 +13,7 @@
 
 #include <protofs/clock.h>
 
+#include "base/clock.h"
 #include "base/hex.h"
 #include "base/lock.h"
 #include "base/model/layout.h"
@@ -20,8 +21,8 @@
 #include "cluster/transport/identity.h"
 #include "net/crypto_error.h"
 
-#define TOKENS_FILE "words"
-#define RECEIPT_PREFIX "used " /* versions before 0.5.0 skip such a line */
+constexpr char TOKENS_FILE[] = "words";
+constexpr char RECEIPT_PREFIX[] = "used "; /* versions before 0.5.0 skip such a line */
 
 struct issued {
 	uint8_t secret[JOIN_SECRET_SIZE];
@@ -40,7 +41,7 @@ static struct mutex lock = MUTEX_INITIALIZER("cluster.join_token");
 static uint64_t now_s(void)
 {
 	const struct clock *clock = clock_system();
-	return clock->wall_ns(clock) / 1000000000;
+	return clock->wall_ns(clock) / SECOND_NS;
 }
 
 static int hash_secret(const uint8_t secret[static JOIN_SECRET_SIZE], const struct uuid *salt,
@@ -274,7 +275,7 @@ bool join_token_made(const uint8_t secret[static JOIN_SECRET_SIZE], const struct
 
 int join_token_parse(const char *token_text, struct join_token *ret, struct reterr *err)
 {
-	enum { DIGITS = 2 * (CA_FINGERPRINT_SIZE + JOIN_SECRET_SIZE) };
+	constexpr int DIGITS = 2 * (CA_FINGERPRINT_SIZE + JOIN_SECRET_SIZE);
 	const char *slash = strchr(token_text, '/');
 	struct address address;
 	struct join_token token;

@@ -18,12 +18,10 @@
 
 struct identity;
 
-enum {
-	JOIN_SECRET_SIZE = 16,
-	JOIN_TOKEN_SIZE = MEMBER_ADDRESS_MAX + 2 +
-			  2 * (CA_FINGERPRINT_SIZE + JOIN_SECRET_SIZE), /* with a NUL */
-	JOIN_TOKENS_MAX = 16, /* beyond this, a receipt or the next to expire is dropped */
-};
+constexpr int JOIN_SECRET_SIZE = 16;
+constexpr int JOIN_TOKEN_SIZE =
+	MEMBER_ADDRESS_MAX + 2 + 2 * (CA_FINGERPRINT_SIZE + JOIN_SECRET_SIZE); /* with a NUL */
+constexpr int JOIN_TOKENS_MAX = 16; /* beyond this, a receipt or the next to expire is dropped */
 
 struct join_token {
 	char address[MEMBER_ADDRESS_MAX + 1];

@@ -12,10 +12,10 @@
 #include "cluster/transport/address.h"
 #include "cluster/transport/ca.h"
 
-#define DEFAULT_LISTEN "127.0.0.1:0"
+constexpr char DEFAULT_LISTEN[] = "127.0.0.1:0";
 #define DEFAULT_PORT "7420"
 
-enum { RETIRED_SIZE_MAX = 8 << 10 };
+constexpr int RETIRED_SIZE_MAX = 8 << 10;
 
 static_assert((int)CA_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
 

@@ -11,7 +11,7 @@
 #include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 
-#define RETIRED_FILE "retired"
+constexpr char RETIRED_FILE[] = "retired";
 
 struct address;
 
@@ -55,7 +55,7 @@ bool membership_has_joined(const char *store, const struct join_token *token,
 /* Durable on return. The store becomes a member only with the last write. */
 [[nodiscard]] int membership_write(const struct membership *membership, const char *store,
 				   struct reterr *err);
-enum { MEMBERSHIP_CA_SIZE = 2 * CA_FINGERPRINT_SIZE + 1 };
+constexpr int MEMBERSHIP_CA_SIZE = 2 * CA_FINGERPRINT_SIZE + 1;
 /* The fingerprint of the member's CA, as text. False if it cannot be read. */
 bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_CA_SIZE]);
 /*

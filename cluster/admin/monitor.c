@@ -18,7 +18,10 @@
 #include "cluster/offers.h"
 #include "cluster/transport/address.h"
 
-enum { TICK_MS = 500, ASK_LEADER_MS = 3000, ASK_ALL_MS = 1000, ANSWER_MS = 2000 };
+constexpr int TICK_MS = 500;
+constexpr int ASK_LEADER_MS = 3000;
+constexpr int ASK_ALL_MS = 1000;
+constexpr int ANSWER_MS = 2000;
 
 struct monitor {
 	struct cluster *cluster;

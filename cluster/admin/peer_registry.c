@@ -13,7 +13,9 @@
 #define KEY "peers"
 #define CLUSTER_KEY "cluster"
 
-enum { CALL_MS = 2000, RENEW_MS = 1000, RETRY_MS = 300 };
+constexpr int CALL_MS = 2000;
+constexpr int RENEW_MS = 1000;
+constexpr int RETRY_MS = 300;
 
 static_assert(ETCD_VALUE_SIZE >= MEMBERS_MAX * (MEMBER_ADDRESS_MAX + 1), "a full list fits");
 

@@ -16,7 +16,7 @@
 #include "cluster/transport/identity.h"
 
 /* A founder leaves running members this long to register in an etcd that has lost its data. */
-enum { PEER_REGISTRY_SETTLE_MS = 3000 };
+constexpr int PEER_REGISTRY_SETTLE_MS = 3000;
 
 struct peer_registration {
 	struct peer_list peers;

@@ -19,7 +19,7 @@
 #include "cluster/transport/ca.h"
 
 /* The first protocol version that has these steps. */
-enum { ROTATION_VERSION = 3 };
+constexpr int ROTATION_VERSION = 3;
 
 /* The tail of each request: three times u32 size and PEM text. */
 struct rotation_step {

@@ -6,7 +6,8 @@
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/rotation.h"
 
-enum { SETTLE_MS = 5000, POLL_MS = 50 };
+constexpr int SETTLE_MS = 5000;
+constexpr int POLL_MS = 50;
 
 struct rotation {
 	const struct identity *identity;

@@ -16,7 +16,7 @@
 #include "base/text/utf8.h"
 #include "net/crypto_error.h"
 
-enum { FILE_SIZE_MAX = 4096 };
+constexpr int FILE_SIZE_MAX = 4096;
 
 static struct slice trim(struct slice text)
 {

@@ -10,11 +10,9 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 
-enum {
-	/* A proof can be recorded and attacked offline, so a password is not enough. */
-	SECRET_LENGTH_MIN = 32,
-	SECRET_PROOF_SIZE = 16,
-};
+/* A proof can be recorded and attacked offline, so a password is not enough. */
+constexpr int SECRET_LENGTH_MIN = 32;
+constexpr int SECRET_PROOF_SIZE = 16;
 
 struct secret {
 	uint8_t key[32];

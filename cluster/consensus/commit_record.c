@@ -19,7 +19,8 @@
 #include "base/le.h"
 #include "cluster/consensus/message.h"
 
-enum { HEAD_SIZE = 36, ELECTION_SIZE = 32 };
+constexpr int HEAD_SIZE = 36;
+constexpr int ELECTION_SIZE = 32;
 
 int commit_record_write(const struct commit_record *record, struct buf *out)
 {

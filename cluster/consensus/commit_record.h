@@ -11,7 +11,9 @@
 #include "base/buf.h"
 #include "base/slice.h"
 
-enum { COMMIT_SEGMENTS_MAX = 4, COMMIT_ELECTIONS_MAX = 8, COMMIT_RECORD_SIZE_MAX = 460 };
+constexpr int COMMIT_SEGMENTS_MAX = 4;
+constexpr int COMMIT_ELECTIONS_MAX = 8;
+constexpr int COMMIT_RECORD_SIZE_MAX = 460;
 
 /* The leader of TERM was elected with this configuration, so no newer one was committed before. */
 struct commit_election {

@@ -18,8 +18,8 @@
 
 #include "base/invariant.h"
 
-#define COUNT_HAS_ETCD ((uint32_t)1 << 31)
-#define SIZE_HAS_USER ((size_t)1 << 15)
+constexpr uint32_t COUNT_HAS_ETCD = (uint32_t)1 << 31;
+constexpr size_t SIZE_HAS_USER = 1 << 15;
 
 const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node)
 {

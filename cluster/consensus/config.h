@@ -11,9 +11,12 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 
-enum { MEMBERS_MAX = 7, MEMBER_ADDRESS_MAX = 255 };
+constexpr int MEMBERS_MAX = 7;
+constexpr int MEMBER_ADDRESS_MAX = 255;
 
-enum { ETCD_URLS_SIZE = 1024, ETCD_PATH_SIZE = 256, ETCD_USER_SIZE = 128 };
+constexpr int ETCD_URLS_SIZE = 1024;
+constexpr int ETCD_PATH_SIZE = 256;
+constexpr int ETCD_USER_SIZE = 128;
 
 /* How the members reach etcd. Each one has files of its own at these paths. */
 struct etcd_settings {
@@ -44,7 +47,7 @@ struct cluster_config {
  * half the recovery points of its term. Version 0.2 stores and compares the number as a whole, so
  * it votes correctly among newer members; as a leader, it stays at one point.
  */
-#define CONFIG_POINT_UNIT ((uint64_t)1 << 32)
+constexpr uint64_t CONFIG_POINT_UNIT = (uint64_t)1 << 32;
 
 static inline uint32_t config_number_point(uint64_t number)
 {

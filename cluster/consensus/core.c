@@ -8,7 +8,7 @@
 #include "base/invariant.h"
 #include "cluster/consensus/promise.h"
 
-enum { QUEUE_CAPACITY_MIN = 64 };
+constexpr int QUEUE_CAPACITY_MIN = 64;
 
 int core_init(struct core *core, uint32_t node, const struct member_state *state,
 	      uint64_t election_ms, uint64_t random, uint64_t now_ms)

@@ -38,27 +38,25 @@
 #include "cluster/consensus/message.h"
 #include "cluster/consensus/state.h"
 
-enum {
-	CORE_ELECTION_MS = 1500, /* the default of core.election_ms */
-	CORE_PING_MS = 250,
-	CORE_SCAN_MS = 20,        /* interval of scans for data that no fsync waits for */
-	CORE_LATER_MS = 50,       /* retry interval while a peer reopens its store */
-	CORE_BARRIERS_AHEAD = 4,  /* unacknowledged; then urgent data is batched */
-	CORE_BATCH_MS = 3,        /* longest delay of such a batch */
-	CORE_THROTTLE_MAX_MS = 5, /* throttling leaves a lagging peer 50 MiB/s */
-	CORE_CHUNK_MAX = 1 << 20,
-	CORE_CHUNK_BACKGROUND = 256 << 10, /* small, so that urgent data waits little */
-	CORE_INFLIGHT_BYTES_MAX = 8 << 20, /* unacknowledged bytes per peer */
-	CORE_INFLIGHTS_MAX = 512,
-	CORE_UNFLUSHED_MAX = 2 << 20, /* bytes between two flush barriers */
-	CORE_ROOTS_CHUNK = 256,
-	CORE_REMOVED_MAX = 4096,     /* fewer removed segments stay in the table */
-	CORE_POINTS_MAX = 1 << 30,   /* per term; then an election restarts the count */
-	CORE_SPACE_FULL = 16 << 20,  /* with less free space, a disk is full */
-	CORE_SPACE_AMPLE = 64 << 20, /* with this much, it can relieve a full one */
-};
+constexpr int CORE_ELECTION_MS = 1500; /* the default of core.election_ms */
+constexpr int CORE_PING_MS = 250;
+constexpr int CORE_SCAN_MS = 20;        /* interval of scans for data that no fsync waits for */
+constexpr int CORE_LATER_MS = 50;       /* retry interval while a peer reopens its store */
+constexpr int CORE_BARRIERS_AHEAD = 4;  /* unacknowledged; then urgent data is batched */
+constexpr int CORE_BATCH_MS = 3;        /* longest delay of such a batch */
+constexpr int CORE_THROTTLE_MAX_MS = 5; /* throttling leaves a lagging peer 50 MiB/s */
+constexpr int CORE_CHUNK_MAX = 1 << 20;
+constexpr int CORE_CHUNK_BACKGROUND = 256 << 10; /* small, so that urgent data waits little */
+constexpr int CORE_INFLIGHT_BYTES_MAX = 8 << 20; /* unacknowledged bytes per peer */
+constexpr int CORE_INFLIGHTS_MAX = 512;
+constexpr int CORE_UNFLUSHED_MAX = 2 << 20; /* bytes between two flush barriers */
+constexpr int CORE_ROOTS_CHUNK = 256;
+constexpr int CORE_REMOVED_MAX = 4096;     /* fewer removed segments stay in the table */
+constexpr int CORE_POINTS_MAX = 1 << 30;   /* per term; then an election restarts the count */
+constexpr int CORE_SPACE_FULL = 16 << 20;  /* with less free space, a disk is full */
+constexpr int CORE_SPACE_AMPLE = 64 << 20; /* with this much, it can relieve a full one */
 
-#define CORE_SPACE_UNKNOWN UINT64_MAX
+constexpr uint64_t CORE_SPACE_UNKNOWN = UINT64_MAX;
 
 enum core_phase { CORE_FOLLOWER, CORE_PRE_CANDIDATE, CORE_CANDIDATE, CORE_CATCH_UP, CORE_LEADER };
 enum peer_phase {
@@ -172,7 +170,7 @@ struct peer {
 	struct source_segment inherited[SINK_INHERIT_MAX]; /* of the last CORE_INHERITED */
 };
 
-#define SEGMENT_NONE UINT32_MAX
+constexpr uint32_t SEGMENT_NONE = UINT32_MAX;
 
 struct segment_progress {
 	uint64_t sent, match; /* lengths: sent to the peer, and durable there */

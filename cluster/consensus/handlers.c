@@ -8,7 +8,7 @@
 #include "cluster/consensus/promise.h"
 #include "cluster/consensus/read_lease.h"
 
-#define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
+constexpr size_t TAIL_MAX = (size_t)CORE_CHUNK_MAX;
 
 static int send_head(struct handler *handler, const struct message *message, struct reterr *err)
 {

@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-enum { TAIL_SIZE_MAX = 4 + SEGMENT_RANGES_MAX * SEGMENT_RANGE_ENCODED_SIZE };
+constexpr int TAIL_SIZE_MAX = 4 + SEGMENT_RANGES_MAX * SEGMENT_RANGE_ENCODED_SIZE;
 static_assert((size_t)TAIL_SIZE_MAX <= (size_t)CORE_CHUNK_MAX, "all ranges fit into one message");
 
 /* The lost ranges from SEGMENT->length on. */

@@ -17,7 +17,8 @@
 #include "base/invariant.h"
 #include "base/le.h"
 
-enum { SEGMENT_SIZE = 40, ROOT_SIZE = 48 };
+constexpr int SEGMENT_SIZE = 40;
+constexpr int ROOT_SIZE = 48;
 
 enum field {
 	FLAGS = 1,

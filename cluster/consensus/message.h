@@ -15,18 +15,21 @@
 #include "base/uuid.h"
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 7, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
+constexpr int MESSAGE_VERSION_OLDEST = 1;
+constexpr int MESSAGE_VERSION = 7;
+constexpr int MESSAGE_VERSION_TIMEOUT_NOW = 2;
 /* The first that has COMMIT, SPACE and DIVERGED. */
-enum { MESSAGE_VERSION_COMMIT = 3 };
-enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has PART, GET_PART and READ */
-enum {
-	MESSAGE_VERSION_CARRIED = 3
-}; /* the first whose leaders upload a manifest's carried deltas */
-enum { MESSAGE_VERSION_MACHINES = 4, MESSAGE_VERSION_LOST = 5 };
-enum { MESSAGE_VERSION_INHERITED = 5, MESSAGE_VERSION_PRUNE = 5 };
+constexpr int MESSAGE_VERSION_COMMIT = 3;
+constexpr int MESSAGE_VERSION_TIER = 3; /* the first that has PART, GET_PART and READ */
+constexpr int MESSAGE_VERSION_CARRIED =
+	3; /* the first whose leaders upload a manifest's carried deltas */
+constexpr int MESSAGE_VERSION_MACHINES = 4;
+constexpr int MESSAGE_VERSION_LOST = 5;
+constexpr int MESSAGE_VERSION_INHERITED = 5;
+constexpr int MESSAGE_VERSION_PRUNE = 5;
 /* Versions 6 and 7 have the messages of 5. They are gates of format features (base/model/format_feature.h). */
-enum { MESSAGE_VERSION_TIMED = 5 };  /* the first that has message.time_ms */
-enum { MESSAGE_VERSION_LEASES = 7 }; /* the first that has ASK_LEASE and LEASE */
+constexpr int MESSAGE_VERSION_TIMED = 5;  /* the first that has message.time_ms */
+constexpr int MESSAGE_VERSION_LEASES = 7; /* the first that has ASK_LEASE and LEASE */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -96,7 +99,7 @@ static inline bool message_has_data(uint8_t type)
 	       type == MESSAGE_LOST || type == MESSAGE_INHERITED;
 }
 
-enum { MESSAGE_HEAD_MAX = 128 };
+constexpr int MESSAGE_HEAD_MAX = 128;
 
 /* Encodes the head and returns its size. The caller sends the tail. */
 size_t message_write(const struct message *message, uint8_t ret[static MESSAGE_HEAD_MAX]);
@@ -111,7 +114,8 @@ struct message_root_digest {
 	struct hash digest; /* of the whole root */
 };
 
-enum { MESSAGE_ROOT_DIGESTS_MAX = 32, MESSAGE_SEGMENTS_MAX = 16384 };
+constexpr int MESSAGE_ROOT_DIGESTS_MAX = 32;
+constexpr int MESSAGE_SEGMENTS_MAX = 16384;
 
 [[nodiscard]] int message_add_root_digest(struct buf *tail, const struct message_root_digest *root);
 [[nodiscard]] int message_take_root_digest(struct slice *tail, struct message_root_digest *ret);

@@ -4,13 +4,11 @@
 #include "base/compare.h"
 #include "cluster/consensus/coordination.h"
 
-enum {
-	DRIFT_DIVISOR = 1000,    /* two clocks differ in rate by at most 0.1% */
-	OLD_LEADER_TIMEOUTS = 3, /* it runs its commands until check-quorum deposes it */
-	KEEPALIVE_AGE_MS = 2 * CORE_PING_MS, /* of what handler_keep_alive() has heard */
-	RENEWAL_GAP_MS = 500,
-	WAIT_MAX_MS = 200000, /* more than any election timeout can justify */
-};
+constexpr int DRIFT_DIVISOR = 1000;    /* two clocks differ in rate by at most 0.1% */
+constexpr int OLD_LEADER_TIMEOUTS = 3; /* it runs its commands until check-quorum deposes it */
+constexpr int KEEPALIVE_AGE_MS = 2 * CORE_PING_MS; /* of what handler_keep_alive() has heard */
+constexpr int RENEWAL_GAP_MS = 500;
+constexpr int WAIT_MAX_MS = 200000; /* more than any election timeout can justify */
 
 static void extend(uint64_t *until_ms, uint64_t to_ms)
 {

@@ -13,7 +13,7 @@
 
 #include "cluster/consensus/core.h"
 
-enum { PROMISE_MARGIN_MS = 1000 }; /* from the end of all promises to the successor's start */
+constexpr int PROMISE_MARGIN_MS = 1000; /* from the end of all promises to the successor's start */
 
 /* A member that starts may have forgotten a promise that it made with the election timeout TIMEOUT_MS. */
 void promise_assume(struct core *core, uint64_t timeout_ms);

@@ -7,7 +7,7 @@
 #include "cluster/consensus/promise.h"
 
 /* By how much two clocks can differ during one lease, with their rounding. */
-enum { DRIFT_MS = 5 };
+constexpr int DRIFT_MS = 5;
 
 /* R4. The end of a lease that the leader grants now, to a follower or to itself. */
 static uint64_t longest_lease(struct core *core)

@@ -21,13 +21,13 @@
 
 #include "cluster/consensus/core.h"
 
-enum {
-	READ_LEASE_MS = 1500,      /* the longest lease, and the pause when a follower dies */
-	READ_LEASE_LAG_MS = 750,   /* a follower that delays a change this long is not renewed */
-	READ_LEASE_DELAY_MS = 100, /* and from this delay on, the status names it */
-	SILENCE_MS = 10000,  /* after which a member's file locks and removed files are given up */
-	RECONNECT_MS = 3000, /* but its locks no earlier than this after an election */
-};
+constexpr int READ_LEASE_MS = 1500; /* the longest lease, and the pause when a follower dies */
+constexpr int READ_LEASE_LAG_MS =
+	750; /* a follower that delays a change this long is not renewed */
+constexpr int READ_LEASE_DELAY_MS = 100; /* and from this delay on, the status names it */
+constexpr int SILENCE_MS =
+	10000; /* after which a member's file locks and removed files are given up */
+constexpr int RECONNECT_MS = 3000; /* but its locks no earlier than this after an election */
 
 /* R1. Until when this member may serve files. A time that has passed: it has no lease. */
 uint64_t read_lease_end(struct core *core);

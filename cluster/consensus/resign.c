@@ -6,12 +6,10 @@
 #include "cluster/consensus/coordination.h"
 #include "cluster/consensus/core.h"
 
-enum {
-	PATIENCE_TIMEOUTS = 2,  /* election timeouts without a quorum, or without progress */
-	DOUBLINGS_MAX = 3,      /* of the patience, after consecutive failures of catch-up */
-	FULL_TIMEOUTS = 3,      /* by which a member with a full disk lets the others go first */
-	YIELD_AGAIN_MS = 30000, /* each attempt reopens the store, which disrupts programs */
-};
+constexpr int PATIENCE_TIMEOUTS = 2; /* election timeouts without a quorum, or without progress */
+constexpr int DOUBLINGS_MAX = 3;     /* of the patience, after consecutive failures of catch-up */
+constexpr int FULL_TIMEOUTS = 3; /* by which a member with a full disk lets the others go first */
+constexpr int YIELD_AGAIN_MS = 30000; /* each attempt reopens the store, which disrupts programs */
 
 static uint64_t patience_ms(const struct core *core)
 {

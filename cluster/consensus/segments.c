@@ -8,7 +8,8 @@
 #include "base/compare.h"
 #include "cluster/consensus/core.h"
 
-enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26 };
+constexpr int TABLE_CAPACITY_MIN = 256;
+constexpr int TABLE_CAPACITY_MAX = 1 << 26;
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid)
 {

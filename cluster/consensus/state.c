@@ -13,10 +13,13 @@
 #include "base/hash.h"
 #include "base/io.h"
 
-enum { MAGIC_SIZE = 8, HEAD_SIZE = MAGIC_SIZE + 12, STATE_SIZE_MAX = 8192, STATE_MODE = 0600 };
-enum { SPARE_SIZE = 4096 };
+constexpr int MAGIC_SIZE = 8;
+constexpr int HEAD_SIZE = MAGIC_SIZE + 12;
+constexpr int STATE_SIZE_MAX = 8192;
+constexpr int STATE_MODE = 0600;
+constexpr int SPARE_SIZE = 4096;
 
-#define SPARE_FILE "spare"
+constexpr char SPARE_FILE[] = "spare";
 
 static const char magic[MAGIC_SIZE + 1] = "pfstate1";
 

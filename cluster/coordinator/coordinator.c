@@ -4,10 +4,8 @@
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/records.h"
 
-enum {
-	READ_IDLE_MS = 500, /* between reads while all is well; else COORDINATOR_POLL_MS */
-	FAILURES_MAX = 2,
-};
+constexpr int READ_IDLE_MS = 500; /* between reads while all is well; else COORDINATOR_POLL_MS */
+constexpr int FAILURES_MAX = 2;
 
 static void delay_campaign(struct coordinator *coordinator, uint64_t until_ms)
 {

@@ -26,7 +26,7 @@
 #include "cluster/coordinator/outage.h"
 #include "cluster/coordinator/pair.h"
 
-enum { COORDINATOR_POLL_MS = 100 }; /* the longest pause between calls of coordinator_next() */
+constexpr int COORDINATOR_POLL_MS = 100; /* the longest pause between calls of coordinator_next() */
 
 enum coordinator_state {
 	COORDINATOR_WATCHING,

@@ -7,13 +7,11 @@
 
 #include <stdint.h>
 
-enum {
-	ETCD_KEY_SIZE = 24,
-	ETCD_VALUE_SIZE = 2048,
-	ETCD_ENTRIES_MAX = 24, /* removed members that still run have a key too */
-	ETCD_COMPARES_MAX = 2,
-	ETCD_WRITES_MAX = 3,
-};
+constexpr int ETCD_KEY_SIZE = 24;
+constexpr int ETCD_VALUE_SIZE = 2048;
+constexpr int ETCD_ENTRIES_MAX = 24; /* removed members that still run have a key too */
+constexpr int ETCD_COMPARES_MAX = 2;
+constexpr int ETCD_WRITES_MAX = 3;
 
 struct etcd_entry {
 	char key[ETCD_KEY_SIZE];

@@ -20,14 +20,12 @@
 #include "net/http_transport.h"
 #include "net/secret.h"
 
-enum {
-	PROBE_MS = 5000,
-	LOGIN_MS = 5000,       /* etcd hashes the password with bcrypt, which is slow on purpose */
-	LOGIN_AGAIN_MS = 2000, /* after a refusal, for the same reason */
-	PASSWORD_SIZE_MAX = 1024,
-	LOGIN_SIZE_MAX = 8 * (PASSWORD_SIZE_MAX + ETCD_USER_SIZE), /* with JSON's escapes */
-	PATH_SIZE_MAX = 32,
-};
+constexpr int PROBE_MS = 5000;
+constexpr int LOGIN_MS = 5000; /* etcd hashes the password with bcrypt, which is slow on purpose */
+constexpr int LOGIN_AGAIN_MS = 2000; /* after a refusal, for the same reason */
+constexpr int PASSWORD_SIZE_MAX = 1024;
+constexpr int LOGIN_SIZE_MAX = 8 * (PASSWORD_SIZE_MAX + ETCD_USER_SIZE); /* with JSON's escapes */
+constexpr int PATH_SIZE_MAX = 32;
 
 struct etcd_client {
 	struct etcd_settings settings;

@@ -16,12 +16,10 @@
 #include "base/text/json_writer.h"
 #include "net/base64.h"
 
-enum {
-	FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE,
-	TTL_MAX_S = 1 << 30,
-	CONTAINERS_MAX = 1024,
-	QUOTED_MAX = 120,
-};
+constexpr int FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE;
+constexpr int TTL_MAX_S = 1 << 30;
+constexpr int CONTAINERS_MAX = 1024;
+constexpr int QUOTED_MAX = 120;
 
 #define NOT_ETCD "unexpected reply: etcd 3.4 or later with its JSON gateway is required"
 

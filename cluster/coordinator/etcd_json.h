@@ -6,9 +6,11 @@
 #include "base/reterr.h"
 #include "cluster/coordinator/etcd.h"
 
-enum { ETCD_PREFIX_SIZE = 64, ETCD_BODY_MAX = 256 << 10, ETCD_TOKEN_SIZE = 4096 };
+constexpr int ETCD_PREFIX_SIZE = 64;
+constexpr int ETCD_BODY_MAX = 256 << 10;
+constexpr int ETCD_TOKEN_SIZE = 4096;
 
-#define ETCD_LOGIN_PATH "/v3/auth/authenticate"
+constexpr char ETCD_LOGIN_PATH[] = "/v3/auth/authenticate";
 
 /* The path to which CALL is posted. */
 const char *etcd_json_path(enum etcd_call call);

@@ -4,11 +4,10 @@
 #include "cluster/consensus/coordination.h"
 #include "cluster/coordinator/records.h"
 
-enum {
-	RENEW_MS = 500,
-	TTL_LEAST_S = 1,        /* etcd raises it to its floor */
-	TRUSTED_MS_PER_S = 900, /* the clocks of etcd and of this machine may differ in rate */
-};
+constexpr int RENEW_MS = 500;
+constexpr int TTL_LEAST_S = 1; /* etcd raises it to its floor */
+constexpr int TRUSTED_MS_PER_S =
+	900; /* the clocks of etcd and of this machine may differ in rate */
 
 static bool may_be_paired(const struct core *core)
 {

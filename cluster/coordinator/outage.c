@@ -1,7 +1,7 @@
 /* Detects an etcd that takes no writes; outage.h has the states. */
 #include "cluster/coordinator/outage.h"
 
-enum { PROBE_MS = 2000 };
+constexpr int PROBE_MS = 2000;
 
 /* The key never exists, so the comparison fails, and etcd's history does not grow. */
 void outage_make_probe(struct etcd_request *ret)

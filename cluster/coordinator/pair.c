@@ -5,7 +5,8 @@
 #include "cluster/coordinator/records.h"
 
 /* In election timeouts. Dropping a slow partner leaves one copy, so a busy disk is given time. */
-enum { SLOW_TIMEOUTS = 7, REPLACED_TIMEOUTS = 2 };
+constexpr int SLOW_TIMEOUTS = 7;
+constexpr int REPLACED_TIMEOUTS = 2;
 
 void pair_watch(struct pair *pair, struct core *core, const struct lease *lease)
 {

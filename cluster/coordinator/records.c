@@ -9,7 +9,7 @@
 #include "base/text/decimal.h"
 
 /* No cluster gets this far. A greater term in etcd would exhaust the members' own counters. */
-#define TERM_MAX ((uint64_t)1 << 48)
+constexpr uint64_t TERM_MAX = (uint64_t)1 << 48;
 
 static_assert(sizeof("4294967295 learner \n") + MEMBER_ADDRESS_MAX <= ETCD_VALUE_SIZE / MEMBERS_MAX,
 	      "every configuration fits into a value");

@@ -18,12 +18,18 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/le.h"
 #include "base/lock.h"
 
-enum { FILE_SIZE = 512, BORN_AT = 24, SIZE_AT = 32, RECORD_AT = 36, HASH_AT = 496, MODE = 0600 };
+constexpr int FILE_SIZE = 512;
+constexpr int BORN_AT = 24;
+constexpr int SIZE_AT = 32;
+constexpr int RECORD_AT = 36;
+constexpr int HASH_AT = 496;
+constexpr int MODE = 0600;
 static_assert(RECORD_AT + COMMIT_RECORD_SIZE_MAX <= HASH_AT, "the record fits");
 
 static const char magic[8] = {'p', 'f', 'c', 'o', 'm', 'm', 'i', 't'};
@@ -50,7 +56,7 @@ static uint64_t born_ns(int fd)
 
 	if (statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &attr) < 0 || !(attr.stx_mask & STATX_BTIME))
 		return 0;
-	return (uint64_t)attr.stx_btime.tv_sec * 1000000000 + attr.stx_btime.tv_nsec;
+	return (uint64_t)attr.stx_btime.tv_sec * SECOND_NS + attr.stx_btime.tv_nsec;
 }
 
 static bool decode(const struct identity *identity, const uint8_t bytes[static FILE_SIZE],

@@ -12,7 +12,7 @@
 
 #define FILE_NAME "machines"
 
-enum { ENTRY_SIZE = 16 };
+constexpr int ENTRY_SIZE = 16;
 
 static unsigned index_of(const struct machine_table *table, uint32_t node)
 {

@@ -7,7 +7,8 @@
 
 #include "cluster/transport/identity.h"
 
-enum { MACHINE_TABLE_MAX = 256, MACHINE_TABLE_SIZE_MAX = 8192 };
+constexpr int MACHINE_TABLE_MAX = 256;
+constexpr int MACHINE_TABLE_SIZE_MAX = 8192;
 
 struct machine_entry {
 	uint32_t node;

@@ -6,14 +6,12 @@
 
 #include "base/le.h"
 
-enum {
-	POSITION_SIZE = 24,
-	REQUEST_BASE = 8 + POSITION_SIZE,
-	REQUEST_FIXED = REQUEST_BASE + 8 + POSITION_SIZE,
-	ANSWER_FIXED = 24,
-	FETCH_FIXED = POSITION_SIZE + 8,
-	ERRNO_MAX = 511,
-};
+constexpr int POSITION_SIZE = 24;
+constexpr int REQUEST_BASE = 8 + POSITION_SIZE;
+constexpr int REQUEST_FIXED = REQUEST_BASE + 8 + POSITION_SIZE;
+constexpr int ANSWER_FIXED = 24;
+constexpr int FETCH_FIXED = POSITION_SIZE + 8;
+constexpr int ERRNO_MAX = 511;
 
 static int send_two(struct link *link, uint8_t type, struct slice fixed, struct slice rest,
 		    struct reterr *err)

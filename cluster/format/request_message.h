@@ -10,7 +10,7 @@
 /* Types of frames, above those of control.h. */
 enum { FRAME_REQUEST = 96, FRAME_ANSWER, FRAME_FETCH, FRAME_FETCHED };
 
-enum { PEER_READ_MAX = 1 << 20 };
+constexpr int PEER_READ_MAX = 1 << 20;
 
 /* For REQUEST_UPDATE, NEWEST and PUBLISHED are the position and the result of the reply. */
 struct answer {

@@ -7,9 +7,9 @@
 
 #include "base/text/decimal.h"
 
-#define FILE_NAME "timeout"
+constexpr char FILE_NAME[] = "timeout";
 
-enum { TIMEOUT_MAX_MS = 60000 }; /* of the option election_timeout */
+constexpr int TIMEOUT_MAX_MS = 60000; /* of the option election_timeout */
 
 uint64_t timeout_file_read(const struct identity *identity, uint64_t missing_ms)
 {

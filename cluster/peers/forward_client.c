@@ -15,12 +15,10 @@
 #include "cluster/services/services.h"
 #include "cluster/sharing.h"
 
-enum {
-	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */
-	LEADER_WAIT_MS = 10000, /* for an election */
-	CONFIRM_MS = 5000,
-	COPY_WAIT_MS = 30000,
-};
+constexpr int POLL_MS = 100;          /* for an interrupted caller, a failover or an unmount */
+constexpr int LEADER_WAIT_MS = 10000; /* for an election */
+constexpr int CONFIRM_MS = 5000;
+constexpr int COPY_WAIT_MS = 30000;
 
 struct forwarding {
 	struct cluster *cluster;

@@ -8,7 +8,7 @@
 #include "base/invariant.h"
 #include "cluster/runtime/events.h"
 
-enum { KEY_ID_SIZE_MAX = 32 };
+constexpr int KEY_ID_SIZE_MAX = 32;
 
 int frame_send(struct link *link, const struct message *message, struct slice tail,
 	       struct reterr *err)

@@ -16,11 +16,9 @@
 #include "cluster/format/request_message.h"
 #include "cluster/runtime/store_pin.h"
 
-enum {
-	ANSWER_MS = 5000,
-	SKIP_FACTOR = 10, /* times the duration of the failure */
-	SKIP_MIN_MS = 500,
-};
+constexpr int ANSWER_MS = 5000;
+constexpr int SKIP_FACTOR = 10; /* times the duration of the failure */
+constexpr int SKIP_MIN_MS = 500;
 
 static uint8_t reply_type(const struct message *read)
 {

@@ -16,7 +16,8 @@
 #include "cluster/runtime/wake.h"
 #include "cluster/services/services.h"
 
-enum { FIRST_FRAME_MS = 10000, ACCEPT_PAUSE_MS = 100 };
+constexpr int FIRST_FRAME_MS = 10000;
+constexpr int ACCEPT_PAUSE_MS = 100;
 
 /* Under SENDING. */
 static int send_locked(void *arg, const struct message *message, struct slice tail,

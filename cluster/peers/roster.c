@@ -4,7 +4,7 @@
 #include "cluster/services/services.h"
 
 /* The monitor asks the leader more often than this. */
-enum { VIEW_VALID_MS = 10000 };
+constexpr int VIEW_VALID_MS = 10000;
 
 /* ---- The leader's view ------------------------------------------------------------------------ */
 

@@ -27,22 +27,21 @@
 #include "cluster/runtime/net.h"
 #include "cluster/runtime/pooled_link.h"
 
-enum {
-	POOL_SIZE = 8,       /* concurrent forwarded requests per member */
-	READ_POOL_SIZE = 4,  /* concurrent reads from one member */
-	FORWARDERS_MAX = 96, /* forwarding connections on the leader */
-	PEER_SERVERS_MAX = 64 + FORWARDERS_MAX,
-	LOCK_TURN_MS = 200,       /* a waiter for the root lock retries after this */
-	HOLDER_SILENCE_MS = 2000, /* a silent holder loses the root lock after this */
-	DIAL_MS = 2000,
-	DIAL_PAUSE_MS = 100,
-	DIAL_PAUSE_MAX_MS = 2000,
-	REDIAL_MAX_MS = 500, /* a restarted member hears the leader before its timer expires */
-	DISK_HANGS_MS =
-		20000, /* a failover invalidates open files, so a busy disk must cause none */
-	EVENTS_MAX = 8,
-	EVENT_AGAIN_MS = 60000, /* duplicate events are suppressed this long */
-};
+constexpr int POOL_SIZE = 8;       /* concurrent forwarded requests per member */
+constexpr int READ_POOL_SIZE = 4;  /* concurrent reads from one member */
+constexpr int FORWARDERS_MAX = 96; /* forwarding connections on the leader */
+constexpr int PEER_SERVERS_MAX = 64 + FORWARDERS_MAX;
+constexpr int LOCK_TURN_MS = 200;       /* a waiter for the root lock retries after this */
+constexpr int HOLDER_SILENCE_MS = 2000; /* a silent holder loses the root lock after this */
+constexpr int DIAL_MS = 2000;
+constexpr int DIAL_PAUSE_MS = 100;
+constexpr int DIAL_PAUSE_MAX_MS = 2000;
+constexpr int REDIAL_MAX_MS =
+	500; /* a restarted member hears the leader before its timer expires */
+constexpr int DISK_HANGS_MS =
+	20000; /* a failover invalidates open files, so a busy disk must cause none */
+constexpr int EVENTS_MAX = 8;
+constexpr int EVENT_AGAIN_MS = 60000; /* duplicate events are suppressed this long */
 
 struct event {
 	struct reterr what;

@@ -11,14 +11,12 @@
 #include "cluster/runtime/waiters.h"
 #include "cluster/runtime/wake.h"
 
-enum {
-	ASK_CALLER_MS = 1000,
-	/* For so long, one sleep covers the quorum and the holders of leases. Then a lag is timed. */
-	AWAIT_READERS_MS = 10,
-	ADMIT_POLL_MS = 50,
-	ADMIT_TIMEOUTS =
-		20, /* election timeouts; check-quorum normally ends the wait after three */
-};
+constexpr int ASK_CALLER_MS = 1000;
+/* For so long, one sleep covers the quorum and the holders of leases. Then a lag is timed. */
+constexpr int AWAIT_READERS_MS = 10;
+constexpr int ADMIT_POLL_MS = 50;
+constexpr int ADMIT_TIMEOUTS =
+	20; /* election timeouts; check-quorum normally ends the wait after three */
 
 static struct cluster *cluster_of(struct remote_keeper *keeper)
 {

@@ -10,7 +10,7 @@
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/wake.h"
 
-enum { APPOINT_MS = 30000 };
+constexpr int APPOINT_MS = 30000;
 
 /* ---- The thread. All functions run under LOCK, and release it while they talk to etcd -------- */
 

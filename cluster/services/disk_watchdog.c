@@ -13,7 +13,7 @@
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/wake.h"
 
-enum { PROBE_MS = 5000 };
+constexpr int PROBE_MS = 5000;
 
 /* The new timestamp gives fsync something to write. I/O errors are left to the engine. */
 static void flush_directory(const char *path)

@@ -11,7 +11,7 @@
 
 #include "cluster/runtime/events.h"
 
-#define FILE_NAME "fenced"
+constexpr char FILE_NAME[] = "fenced";
 
 int fence_load(struct cluster *cluster, struct reterr *err)
 {

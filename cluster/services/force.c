@@ -6,7 +6,8 @@
 #include "cluster/runtime/store_pin.h"
 #include "cluster/runtime/wake.h"
 
-enum { REOPEN_MS = 30000, POLL_MS = 10 };
+constexpr int REOPEN_MS = 30000;
+constexpr int POLL_MS = 10;
 
 static int check_force(struct cluster *cluster, uint32_t node, struct reterr *err)
 {

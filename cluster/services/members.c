@@ -10,11 +10,9 @@
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/runtime/wake.h"
 
-enum {
-	COMMIT_MS = 30000, /* for a majority to take a change */
-	ANSWER_MS = 5000,  /* for the members that would be left after a removal to reply */
-	DELAY_SHOWN_MS = 60000,
-};
+constexpr int COMMIT_MS = 30000; /* for a majority to take a change */
+constexpr int ANSWER_MS = 5000;  /* for the members that would be left after a removal to reply */
+constexpr int DELAY_SHOWN_MS = 60000;
 
 /* ---- Status ---------------------------------------------------------------------------------- */
 

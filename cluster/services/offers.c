@@ -7,7 +7,7 @@
 #include "cluster/runtime/running.h"
 
 /* The monitor repeats an offer more often than this. */
-enum { OFFER_VALID_MS = 7000 };
+constexpr int OFFER_VALID_MS = 7000;
 
 static_assert((int)CLUSTER_LEASE_MARGIN_MS == (int)PROMISE_MARGIN_MS, "the margin");
 

@@ -7,7 +7,7 @@
 #include "cluster/runtime/running.h"
 #include "cluster/runtime/wake.h"
 
-enum { POLL_MS = 100 }; /* for an interrupted caller, and for the end of the role */
+constexpr int POLL_MS = 100; /* for an interrupted caller, and for the end of the role */
 
 void cluster_use_read_leases(struct cluster *cluster, bool enabled)
 {

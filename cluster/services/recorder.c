@@ -14,7 +14,10 @@
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/wake.h"
 
-enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000, TIMEOUT_RETRY_MS = 10000 };
+constexpr int FLUSH_MS = 1000;
+constexpr int POLL_MS = 100;
+constexpr int AWAIT_MS = 5000;
+constexpr int TIMEOUT_RETRY_MS = 10000;
 
 /* ---- Saving ---------------------------------------------------------------------------------- */
 

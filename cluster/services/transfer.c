@@ -12,13 +12,11 @@
 #include "cluster/runtime/events.h"
 #include "cluster/runtime/wake.h"
 
-enum {
-	DRAIN_MS = 10000,   /* for the followers to catch up */
-	ELECT_MS = 2000,    /* for the target to request this member's vote */
-	PROMOTE_MS = 45000, /* for both members to reopen their stores */
-	ANSWER_MS = 5000,   /* for the target to reply, even if it has just stepped down */
-	POLL_MS = 10,
-};
+constexpr int DRAIN_MS = 10000;   /* for the followers to catch up */
+constexpr int ELECT_MS = 2000;    /* for the target to request this member's vote */
+constexpr int PROMOTE_MS = 45000; /* for both members to reopen their stores */
+constexpr int ANSWER_MS = 5000;   /* for the target to reply, even if it has just stepped down */
+constexpr int POLL_MS = 10;
 
 /* Under LOCK, like all static functions here. A peer's reply ends the pause early. */
 static void pause_briefly(struct cluster *cluster)

@@ -19,13 +19,11 @@
 #include "base/text/host_port.h"
 #include "cluster/transport/resolver.h"
 
-enum {
-	BACKLOG = 64,
-	KEEPALIVE_IDLE_S = 5,
-	KEEPALIVE_INTERVAL_S = 2,
-	KEEPALIVE_COUNT = 3,
-	PORT_TRIES = 16
-};
+constexpr int BACKLOG = 64;
+constexpr int KEEPALIVE_IDLE_S = 5;
+constexpr int KEEPALIVE_INTERVAL_S = 2;
+constexpr int KEEPALIVE_COUNT = 3;
+constexpr int PORT_TRIES = 16;
 
 /* ---- Text ------------------------------------------------------------------------------------- */
 

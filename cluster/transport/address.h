@@ -10,7 +10,8 @@
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
 
-enum { ADDRESS_SOCKETS_MAX = 4, ADDRESS_PORT_SIZE = 6 };
+constexpr int ADDRESS_SOCKETS_MAX = 4;
+constexpr int ADDRESS_PORT_SIZE = 6;
 
 struct address {
 	char host[MEMBER_ADDRESS_MAX + 1]; /* without brackets; "" is the wildcard */

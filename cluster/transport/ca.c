@@ -20,7 +20,8 @@
 #include "cluster/transport/certificate.h"
 #include "net/crypto_error.h"
 
-enum { SERIAL_BITS = 127, CA_FILE_MAX = 16 << 10 };
+constexpr int SERIAL_BITS = 127;
+constexpr int CA_FILE_MAX = 16 << 10;
 
 static void request_done(X509_REQ **request)
 {

@@ -14,10 +14,11 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 
-enum { CA_PEM_MAX = 8192, CA_FINGERPRINT_SIZE = 16 };
+constexpr int CA_PEM_MAX = 8192;
+constexpr int CA_FINGERPRINT_SIZE = 16;
 
 /* No expiry: the membership configuration decides how long a member is trusted. */
-#define CA_FOREVER INT64_MAX
+constexpr int64_t CA_FOREVER = INT64_MAX;
 
 struct ca {
 	struct buf certificate, key;

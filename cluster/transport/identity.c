@@ -17,7 +17,8 @@
 #include "base/io.h"
 #include "cluster/transport/address.h"
 
-enum { CONF_SIZE_MAX = 16 << 10, LINE_SIZE_MAX = 512 };
+constexpr int CONF_SIZE_MAX = 16 << 10;
+constexpr int LINE_SIZE_MAX = 512;
 
 static int set_directory(const char *store, struct identity *identity, struct reterr *err)
 {

@@ -26,11 +26,11 @@
 #define CLUSTER_DIRECTORY "cluster"
 #define MEMBER_CONF "member.conf"
 #define CLUSTER_COMMIT_FILE "committed" /* in that directory, once the member has run */
-#define TRUSTED_FILE "trusted.pem"
-#define NEXT_KEY_FILE "next.key"
+constexpr char TRUSTED_FILE[] = "trusted.pem";
+constexpr char NEXT_KEY_FILE[] = "next.key";
 
 /* The id in the temporary certificate of a blank peer (admin/bootstrap.h). */
-#define IDENTITY_BLANK_NODE UINT32_MAX
+constexpr uint32_t IDENTITY_BLANK_NODE = UINT32_MAX;
 
 struct identity {
 	struct uuid cluster;

@@ -16,13 +16,11 @@
 #include "cluster/transport/address.h"
 #include "cluster/transport/tls.h"
 
-enum {
-	HANDSHAKES_MAX = 32,
-	HANDSHAKE_MS = 10000,                  /* for a whole handshake */
-	ANONYMOUS_MAX = 8,                     /* connections without a certificate */
-	PAUSE_MS = 100,                        /* when there are no file descriptors left */
-	SOCKETS_MAX = ADDRESS_SOCKETS_MAX + 1, /* with the local socket */
-};
+constexpr int HANDSHAKES_MAX = 32;
+constexpr int HANDSHAKE_MS = 10000;                  /* for a whole handshake */
+constexpr int ANONYMOUS_MAX = 8;                     /* connections without a certificate */
+constexpr int PAUSE_MS = 100;                        /* when there are no file descriptors left */
+constexpr int SOCKETS_MAX = ADDRESS_SOCKETS_MAX + 1; /* with the local socket */
 
 /* A connection whose handshake is in progress. */
 struct handshake {

@@ -17,12 +17,10 @@
 #include "base/lock.h"
 #include "cluster/consensus/config.h"
 
-enum {
-	ENTRIES_MAX = 4 * MEMBERS_MAX, /* replaced members leave stale entries behind */
-	FIRST_ANSWER_MS = 12000,       /* two dead name servers take 5 s each */
-	REFRESH_MS = 500,
-	PREFETCH_MS = 10000,
-};
+constexpr int ENTRIES_MAX = 4 * MEMBERS_MAX; /* replaced members leave stale entries behind */
+constexpr int FIRST_ANSWER_MS = 12000;       /* two dead name servers take 5 s each */
+constexpr int REFRESH_MS = 500;
+constexpr int PREFETCH_MS = 10000;
 
 struct entry {
 	char host[MEMBER_ADDRESS_MAX + 1]; /* "": free; constant while RESOLVING */

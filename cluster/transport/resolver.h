@@ -10,7 +10,7 @@
 
 #include "base/reterr.h"
 
-enum { RESOLVER_ADDRESSES_MAX = 8 };
+constexpr int RESOLVER_ADDRESSES_MAX = 8;
 
 /* A socket address with port 0. */
 struct host_address {

@@ -23,12 +23,10 @@
 #include "base/model/errors.h"
 #include "cluster/transport/certificate.h"
 
-enum {
-	HEADER_SIZE = 5,
-	RECORD_SIZE = 16384, /* the largest TLS record */
-	/* AES-GCM wants a new key after 2^24 records; a new one is cheap. */
-	KEY_BYTES_MAX = 64 << 20,
-};
+constexpr int HEADER_SIZE = 5;
+constexpr int RECORD_SIZE = 16384; /* the largest TLS record */
+/* AES-GCM wants a new key after 2^24 records; a new one is cheap. */
+constexpr int KEY_BYTES_MAX = 64 << 20;
 
 struct tls_link {
 	struct link link;

@@ -15,10 +15,9 @@
 
 struct tls_link;
 
-enum {
-	TLS_FRAME_ANONYMOUS_MAX = 8192, /* largest frame from a client without a certificate */
-	TLS_ANONYMOUS_MS = 60000,       /* longest lifetime of its connection */
-};
+constexpr int TLS_FRAME_ANONYMOUS_MAX =
+	8192;                           /* largest frame from a client without a certificate */
+constexpr int TLS_ANONYMOUS_MS = 60000; /* longest lifetime of its connection */
 
 /*
  * A context with this member's credentials, for both directions. It is shared until their files

@@ -10,10 +10,11 @@
 #include "cluster/transport/tls.h"
 #include "net/crypto_error.h"
 
-enum { READ_BUFFER_SIZE = 64 << 10 };
+constexpr int READ_BUFFER_SIZE = 64 << 10;
 
 /* Prefer AES-128, which is sufficient and faster. */
-#define CIPHERS "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_256_GCM_SHA384"
+constexpr char CIPHERS[] =
+	"TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_256_GCM_SHA384";
 
 static void context_done(SSL_CTX **context)
 {
@@ -191,7 +192,7 @@ static void share(SSL_CTX *context, const struct stamp *stamp)
 
 int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err)
 {
-	enum { TRIES_MAX = 8 };
+	constexpr int TRIES_MAX = 8;
 	struct stamp before, after;
 
 	take_stamp(identity, &before);

@@ -23,12 +23,10 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 
-enum {
-	WAIT_MS = 2000,         /* of one call */
-	ROLE_CHANGE_MS = 60000, /* how long interrupted calls are repeated */
-	RETRY_MS = 100,
-	COPY_POLL_MS = 500,
-};
+constexpr int WAIT_MS = 2000;         /* of one call */
+constexpr int ROLE_CHANGE_MS = 60000; /* how long interrupted calls are repeated */
+constexpr int RETRY_MS = 100;
+constexpr int COPY_POLL_MS = 500;
 
 struct reader {
 	struct target *target;

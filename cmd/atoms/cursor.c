@@ -13,8 +13,9 @@
 #include "base/fd.h"
 #include "base/io.h"
 
-#define INCOMPLETE "incomplete"
-enum { CHECKSUM_DIGITS = 16, RANGE_TEXT_SIZE = 2 * CURSOR_TEXT_SIZE + 4 };
+constexpr char INCOMPLETE[] = "incomplete";
+constexpr int CHECKSUM_DIGITS = 16;
+constexpr int RANGE_TEXT_SIZE = 2 * CURSOR_TEXT_SIZE + 4;
 
 const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT_SIZE])
 {

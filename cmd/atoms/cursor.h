@@ -13,7 +13,7 @@
 
 #include "tree/records/feed.h"
 
-enum { CURSOR_TEXT_SIZE = 40 };
+constexpr int CURSOR_TEXT_SIZE = 40;
 
 const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT_SIZE]);
 /* -EINVAL. */

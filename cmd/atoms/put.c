@@ -18,8 +18,8 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { BATCH_MAX = 1024 }; /* atoms per commit */
-enum { KEY_INTO = 256 };
+constexpr int BATCH_MAX = 1024; /* atoms per commit */
+constexpr int KEY_INTO = 256;
 
 struct put {
 	const char *target;

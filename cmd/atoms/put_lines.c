@@ -27,8 +27,11 @@
 #include "process/progress.h"
 #include "tree/records/nested.h"
 
-enum { QUEUED_MAX = 256, READ_SIZE = 256 << 10, COMMIT_RECORDS = 50000, COMMIT_MS = 1000 };
-enum { SHOWN_MAX = 80 }; /* bytes of a refused name */
+constexpr int QUEUED_MAX = 256;
+constexpr int READ_SIZE = 256 << 10;
+constexpr int COMMIT_RECORDS = 50000;
+constexpr int COMMIT_MS = 1000;
+constexpr int SHOWN_MAX = 80; /* bytes of a refused name */
 
 #define ARRAY_ADVICE "a JSON array, not JSON Lines: convert it with `jq -c '.[]'`"
 

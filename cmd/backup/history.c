@@ -24,7 +24,7 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { OPTION_SINCE = 256 };
+constexpr int OPTION_SINCE = 256;
 
 struct history {
 	const char *source;

@@ -4,6 +4,7 @@
 
 #include "admin/history/moment.h"
 #include "admin/target/snapshots.h"
+#include "base/clock.h"
 #include "base/model/errors.h"
 #include "base/text/text_size.h"
 #include "base/text/utc.h"
@@ -42,7 +43,6 @@ struct listing {
  */
 static void print_row(struct listing *listing, const struct target_snapshot *snapshot)
 {
-	enum { SECOND_NS = 1000000000, MICROSECOND_NS = 1000 };
 	const bool to_terminal = isatty(STDOUT_FILENO);
 	const bool is_first = !moment_names_rescue(snapshot->name) &&
 			      snapshot->time_ns / SECOND_NS != listing->previous_ns / SECOND_NS;

@@ -20,7 +20,8 @@
 #include "codec/time_spec.h"
 #include "process/log.h"
 
-enum { LIMIT_DEFAULT = 20, DIFFERENCES_SIZE = 96 };
+constexpr int LIMIT_DEFAULT = 20;
+constexpr int DIFFERENCES_SIZE = 96;
 
 struct versions {
 	const struct subject *subject;

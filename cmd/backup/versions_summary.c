@@ -5,7 +5,8 @@
 #include "cmd/backup/versions.h"
 #include "cmd/common/print.h"
 
-enum { LINES_MAX = 20, GROUP_MIN = 4 };
+constexpr int LINES_MAX = 20;
+constexpr int GROUP_MIN = 4;
 
 /* Prints how many of the changes [FROM, TO) are of each kind. */
 static void print_counts(const struct inventory *changes, size_t from, size_t to)

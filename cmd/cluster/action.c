@@ -8,7 +8,7 @@
 
 #include "store/store.h"
 
-#define BLANKS " \t\r\n"
+constexpr char BLANKS[] = " \t\r\n";
 
 void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE])
 {

@@ -9,7 +9,7 @@
 
 struct store;
 
-enum { CLUSTER_TOKEN_SIZE = 2 * JOIN_TOKEN_SIZE }; /* allows for pasted whitespace */
+constexpr int CLUSTER_TOKEN_SIZE = 2 * JOIN_TOKEN_SIZE; /* allows for pasted whitespace */
 
 /* Reads the identity of the store or mountpoint WHERE. -ENOENT: not a member. */
 [[nodiscard]] int cluster_member_of(const char *where, struct identity *ret, struct reterr *err);

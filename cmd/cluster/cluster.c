@@ -13,7 +13,8 @@
 
 /* ---- invite ----------------------------------------------------------------------------------- */
 
-enum { VALID_MIN_MS = 1000, VALID_MAX_MS = 7 * 86400 * 1000 };
+constexpr int VALID_MIN_MS = 1000;
+constexpr int VALID_MAX_MS = 7 * 86400 * 1000;
 
 struct invite_args {
 	const char *where;

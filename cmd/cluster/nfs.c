@@ -20,7 +20,9 @@ enum { OPTION_CLIENTS = 256, OPTION_SQUASH, OPTION_LEASE };
  * so a shorter lease loses locks. The grace period lasts half a lease, and clients retry after 6.3 s and
  * 12.7 s, so a longer one prolongs failovers.
  */
-enum { LEASE_DEFAULT_S = 12, LEASE_MIN_MS = 10000, LEASE_MAX_MS = 90000 };
+constexpr int LEASE_DEFAULT_S = 12;
+constexpr int LEASE_MIN_MS = 10000;
+constexpr int LEASE_MAX_MS = 90000;
 
 struct nfs_args {
 	const char *path, *listen;

@@ -141,7 +141,7 @@ int recovery_check(struct recovery *recovery, struct reterr *err)
 
 /* ---- Founding -------------------------------------------------------------------------------- */
 
-enum { STALE = 1 }; /* the bucket has something that the store lacks */
+constexpr int STALE = 1; /* the bucket has something that the store lacks */
 
 static int found_in_open(const struct store *store, struct membership *ret, struct reterr *err)
 {

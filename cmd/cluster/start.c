@@ -29,8 +29,11 @@
 #include "store/store.h"
 
 enum { OPTION_PEERS = 256, OPTION_RECOVER };
-enum { MEMBERS_DEFAULT = 3 };
-enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
+constexpr int MEMBERS_DEFAULT = 3;
+constexpr int PAUSE_MIN_MS = 50;
+constexpr int PAUSE_MAX_MS = 1000;
+constexpr int REMIND_MS = 60000;
+constexpr int REGISTER_MS = 5000;
 
 struct start {
 	struct mount mount;

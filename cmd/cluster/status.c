@@ -16,7 +16,9 @@
 #include "process/log.h"
 #include "store/locate/locate.h"
 
-enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120 };
+constexpr int JSON_SIZE_MAX = 64 << 10;
+constexpr int STATE_SIZE = 80;
+constexpr int WHOLE_STATE_SIZE = 120;
 
 struct status_args {
 	const char *where;

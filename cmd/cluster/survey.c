@@ -12,7 +12,7 @@
 #include "process/views.h"
 #include "store/locate/locate.h"
 
-enum { PROBE_MS = 2000 };
+constexpr int PROBE_MS = 2000;
 
 static const struct control_request request = {.type = CONTROL_STATUS};
 

@@ -12,7 +12,9 @@
 #include "process/progress.h"
 #include "store/locate/locate.h"
 
-enum { POLL_MS = 200, SILENT_MS = 5000, MOUNT_MS = 30000 };
+constexpr int POLL_MS = 200;
+constexpr int SILENT_MS = 5000;
+constexpr int MOUNT_MS = 30000;
 
 enum stage { STAGE_NO_LEADER, STAGE_UNREACHED, STAGE_CATCHING_UP, STAGE_DONE };
 

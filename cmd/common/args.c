@@ -14,7 +14,7 @@
 #include "process/log.h"
 #include "store/config/option_table.h"
 
-enum { HELP_TEXT_SIZE = 8192 };
+constexpr int HELP_TEXT_SIZE = 8192;
 
 /* The input of parse_common(), and of its child parse_own(). */
 struct parse {
@@ -129,7 +129,8 @@ static void print_usage_of_actions(const struct command *command, FILE *out)
 /* In the columns of the options. argp would not indent the lines that it wraps itself. */
 static void print_property(const struct option_row *row, FILE *out)
 {
-	enum { INDENT = 28, WIDTH = 78 };
+	constexpr int INDENT = 28;
+	constexpr int WIDTH = 78;
 	char help[FLAG_HELP_SIZE], *rest = help;
 
 	(void)snprintf(help, sizeof(help), "%s (default: %s)", row->help, option_default(row));

@@ -7,7 +7,7 @@
 #include "base/text/utc.h"
 
 /* The times that `history` prints come from the clock of another machine. */
-#define CLOCK_SKEW_MAX_NS UINT64_C(60000000000)
+constexpr uint64_t CLOCK_SKEW_MAX_NS = 60000000000;
 
 uint64_t at_argument(struct argp_state *state, const char *option, const char *text)
 {
@@ -26,7 +26,6 @@ uint64_t at_argument(struct argp_state *state, const char *option, const char *t
 
 const char *at_format_local(uint64_t time_ns, uint64_t next_ns, char text[static TIME_SPEC_SIZE])
 {
-	enum { MILLISECOND_NS = 1000000, SECOND_NS = 1000000000 };
 	const uint64_t rounded_ns =
 		(time_ns + MILLISECOND_NS - 1) / MILLISECOND_NS * MILLISECOND_NS;
 

@@ -8,7 +8,7 @@
 #include "base/text/json_writer.h"
 #include "codec/time_spec.h"
 
-enum { AT_KEY = 300 };
+constexpr int AT_KEY = 300;
 
 #define AT_HELP                                                                                    \
 	"Use the newest state that is not after TIME: \"10 minutes ago\", "                        \

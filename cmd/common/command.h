@@ -12,7 +12,9 @@
 
 #include "store/config/value.h"
 
-enum { COMMAND_EXAMPLES_MAX = 4, FORM_WORDS_MAX = 6, FORM_SIZE = 80 };
+constexpr int COMMAND_EXAMPLES_MAX = 4;
+constexpr int FORM_WORDS_MAX = 6;
+constexpr int FORM_SIZE = 80;
 
 /* The rows of option_table that a command takes as flags. */
 enum command_rows {

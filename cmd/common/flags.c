@@ -8,7 +8,8 @@
 #include "base/invariant.h"
 #include "store/config/option_table.h"
 
-enum { KEY_FIRST_ROW = 512, KEY_FIRST_FIELD = 1024 };
+constexpr int KEY_FIRST_ROW = 512;
+constexpr int KEY_FIRST_FIELD = 1024;
 
 const struct argp_option flags_general[] = {
 	{nullptr, 0, nullptr, 0, "General options:", -1},

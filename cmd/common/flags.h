@@ -7,7 +7,9 @@
 
 struct option_row;
 
-enum { FLAGS_MAX = 128, FLAG_NAME_SIZE = 32, FLAG_HELP_SIZE = 192 };
+constexpr int FLAGS_MAX = 128;
+constexpr int FLAG_NAME_SIZE = 32;
+constexpr int FLAG_HELP_SIZE = 192;
 
 struct flags {
 	struct argp_option options[FLAGS_MAX + 1]; /* ends with a zero entry */
@@ -15,7 +17,7 @@ struct flags {
 	char names[FLAGS_MAX][FLAG_NAME_SIZE], helps[FLAGS_MAX][FLAG_HELP_SIZE];
 };
 
-enum { FLAG_KEY_HELP_ALL = 'H' << 8 };
+constexpr int FLAG_KEY_HELP_ALL = 'H' << 8;
 
 /* -h, --help-all, -v and -q, which every command takes besides. */
 extern const struct argp_option flags_general[];

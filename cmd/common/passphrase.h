@@ -5,7 +5,8 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 
-enum { PASSPHRASE_SIZE_MIN = 8, PASSPHRASE_SIZE_MAX = 4000 };
+constexpr int PASSPHRASE_SIZE_MIN = 8;
+constexpr int PASSPHRASE_SIZE_MAX = 4000;
 
 struct passphrase {
 	uint8_t bytes[PASSPHRASE_SIZE_MAX + 1];

@@ -107,7 +107,7 @@ void settings_warn_of_expiry(const struct settings *settings)
 		return;
 	const struct s3_options route = settings_route(settings);
 	const struct s3_lifetime lifetime = s3_resolve_lifetime(&route);
-	s3_lifetime_explain(&lifetime, clock_wall_ns() / 1000000000, &warning);
+	s3_lifetime_explain(&lifetime, clock_wall_ns() / SECOND_NS, &warning);
 	if (warning.code)
 		log_warning("%s", warning.text);
 }
@@ -120,7 +120,7 @@ static int is_public(void *url, struct reterr *)
 /* The child's timeout keeps an unreachable NAS from blocking the mount. */
 static void warn_if_public(const struct settings *settings)
 {
-	enum { TIMEOUT_S = 3 };
+	constexpr int TIMEOUT_S = 3;
 	const char *directory = settings->cloud ? backend_url_directory(settings->cloud) : nullptr;
 
 	if (directory && !settings->format.encrypted &&

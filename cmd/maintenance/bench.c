@@ -22,13 +22,11 @@
 #include "store/attach/create.h"
 #include "store/store.h"
 
-enum {
-	WRITE_SIZE = 4096, /* for the engine, including the frame header */
-	BATCH = 32,
-	SAMPLES_MAX = 1 << 16, /* batches per method */
-	RAW_FILE_SIZE = 64 << 20,
-	DURATION_DEFAULT_MS = 3000,
-};
+constexpr int WRITE_SIZE = 4096; /* for the engine, including the frame header */
+constexpr int BATCH = 32;
+constexpr int SAMPLES_MAX = 1 << 16; /* batches per method */
+constexpr int RAW_FILE_SIZE = 64 << 20;
+constexpr int DURATION_DEFAULT_MS = 3000;
 
 enum method { METHOD_RAW, METHOD_FILE, METHOD_ENGINE, METHODS };
 
@@ -122,7 +120,7 @@ static int measure(struct bench *bench, struct reterr *err)
 
 static int make_raw_file(struct bench *bench, const char *path)
 {
-	enum { FILL_SIZE = 1 << 20 };
+	constexpr int FILL_SIZE = 1 << 20;
 	int fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	uint8_t *zeros = io_alloc(FILL_SIZE);
 	int r = fd < 0 ? -errno : zeros ? 0 : -ENOMEM;

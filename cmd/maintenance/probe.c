@@ -24,7 +24,9 @@
 #include "store/locate/locate.h"
 #include "store/remote/cloud.h"
 
-enum { TRANSFER_DEFAULT = 75 << 20, TRANSFER_MAX = 1 << 30, RETRY_DEADLINE_MS = 15000 };
+constexpr int TRANSFER_DEFAULT = 75 << 20;
+constexpr int TRANSFER_MAX = 1 << 30;
+constexpr int RETRY_DEADLINE_MS = 15000;
 
 struct request {
 	const char *url;

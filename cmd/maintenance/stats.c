@@ -22,15 +22,13 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum {
-	COUNTERS_SIZE_MAX = 64 << 10,
-	INTERVAL_MIN_MS = 100,
-	INTERVAL_MAX_MS = 24 * 60 * 60 * 1000,
-	MOUNT_POLL_MS = 1000,
-	CELL_SIZE = 32,
-	TALLIES_MAX = 128,
-	TALLIES_SHOWN = 3,
-};
+constexpr int COUNTERS_SIZE_MAX = 64 << 10;
+constexpr int INTERVAL_MIN_MS = 100;
+constexpr int INTERVAL_MAX_MS = 24 * 60 * 60 * 1000;
+constexpr int MOUNT_POLL_MS = 1000;
+constexpr int CELL_SIZE = 32;
+constexpr int TALLIES_MAX = 128;
+constexpr int TALLIES_SHOWN = 3;
 
 struct stats {
 	const char *path;

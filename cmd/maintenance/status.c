@@ -26,7 +26,9 @@
 #include "store/store.h"
 #include "tree/owners.h"
 
-enum { INTERVAL_MS = 1000, ANSWER_S = 20, LIST_SIZE_MAX = 16 << 20 };
+constexpr int INTERVAL_MS = 1000;
+constexpr int ANSWER_S = 20;
+constexpr int LIST_SIZE_MAX = 16 << 20;
 
 struct status {
 	const char *target;

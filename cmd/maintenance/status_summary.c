@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "base/compare.h"
 #include "base/fd.h"
 #include "base/os/dir_iter.h"
@@ -80,7 +81,7 @@ void status_summary_print_upload(yajl_val status)
 /* As du(1): adds NAME below AT to *TOTAL, and the cache in it to *CACHE. Files may vanish meanwhile. */
 static int measure(int at, const char *name, unsigned depth, uint64_t *total, uint64_t *cache)
 {
-	enum { DEPTH_MAX = 16 };
+	constexpr int DEPTH_MAX = 16;
 	CLEANUP(dir_iter_close) struct dir_iter it = {};
 	const uint64_t before = *total;
 	struct stat st;
@@ -167,7 +168,7 @@ static bool format_local(yajl_val status, const char *key, char ret[static TIME_
 {
 	const uint64_t seconds = json_get_uint(status, key);
 
-	(void)time_spec_format(seconds * 1000000000, 0, ret);
+	(void)time_spec_format(seconds * SECOND_NS, 0, ret);
 	return seconds > 0;
 }
 

@@ -18,7 +18,10 @@
 #include "store/locate/locate.h"
 #include "store/store.h"
 
-enum { ROWS_MAX = 64, TEXT_MAX = 64 << 10, WAIT_DEFAULT_MS = 300000, WAIT_MAX_MS = 86400000 };
+constexpr int ROWS_MAX = 64;
+constexpr int TEXT_MAX = 64 << 10;
+constexpr int WAIT_DEFAULT_MS = 300000;
+constexpr int WAIT_MAX_MS = 86400000;
 
 struct config {
 	bool sets, json, claim;

@@ -33,7 +33,7 @@
 #include "store/config/effective.h"
 #include "store/locate/locate.h"
 
-enum { OPTION_CHECK_OPTIONS = 256 };
+constexpr int OPTION_CHECK_OPTIONS = 256;
 
 /* Treats -o encrypt, key_file and compression like their flags. */
 static void take_key_options(struct mount *mount, struct argp_state *state)

@@ -21,12 +21,10 @@
 #include "store/set_aside.h"
 #include "store/store.h"
 
-enum {
-	PAUSE_FIRST_MS = 100,
-	PAUSE_MAX_MS = 2000,
-	REMIND_MS = 60000,
-	EXIT_SIGNALLED = 128, /* as in a shell */
-};
+constexpr int PAUSE_FIRST_MS = 100;
+constexpr int PAUSE_MAX_MS = 2000;
+constexpr int REMIND_MS = 60000;
+constexpr int EXIT_SIGNALLED = 128; /* as in a shell */
 
 static bool has_other_intent(const struct options *options)
 {

@@ -21,12 +21,10 @@
 #include "store/lock_owner.h"
 #include "store/store.h"
 
-enum {
-	WAIT_DEFAULT_MS = 60000,
-	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
-	POLL_MIN_MS = 1,
-	POLL_MAX_MS = 50,
-};
+constexpr int WAIT_DEFAULT_MS = 60000;
+constexpr int WAIT_SILENT_MS = 2000; /* after this long, a message explains the wait */
+constexpr int POLL_MIN_MS = 1;
+constexpr int POLL_MAX_MS = 50;
 
 struct umount {
 	const char *mountpoint;

@@ -7,7 +7,7 @@
 #include "csi/kube/client.h"
 
 /* Marks a filesystem that is still being created. No machine can have this name. */
-#define CONTROLLER_HOST "protofs-csi:controller"
+constexpr char CONTROLLER_HOST[] = "protofs-csi:controller";
 
 struct controller {
 	const struct csi_config *config; /* its host is CONTROLLER_HOST */

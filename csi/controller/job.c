@@ -16,12 +16,10 @@
 #include "process/exit_code.h"
 #include "process/json_reader.h"
 
-enum {
-	STEP_TIMEOUT_MS = 2 * 60 * 1000,
-	DESTROY_TIMEOUT_MS = 60 * 60 * 1000,       /* a retry resumes it */
-	COPY_TIMEOUT_MS = 7 * 24 * 60 * 60 * 1000, /* a retry starts again */
-	OUTPUT_SIZE_MAX = 4096,
-};
+constexpr int STEP_TIMEOUT_MS = 2 * 60 * 1000;
+constexpr int DESTROY_TIMEOUT_MS = 60 * 60 * 1000;       /* a retry resumes it */
+constexpr int COPY_TIMEOUT_MS = 7 * 24 * 60 * 60 * 1000; /* a retry starts again */
+constexpr int OUTPUT_SIZE_MAX = 4096;
 
 int job_check_options(const struct job *job, const char *options)
 {

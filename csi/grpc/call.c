@@ -11,7 +11,7 @@
 #include "csi/grpc/wire.h"
 #include "process/log.h"
 
-enum { CALLS_MAX = 256 };
+constexpr int CALLS_MAX = 256;
 
 /* A message quotes its request, and may be cut within a character. */
 static void make_printable(char *text)

@@ -20,7 +20,10 @@
 #include "base/text/decimal.h"
 #include "csi/grpc/wire.h"
 
-enum { STREAMS_MAX = 64, PATH_SIZE = 128, READ_SIZE = 16384, RECEIVE_TIMEOUT_MS = 60000 };
+constexpr int STREAMS_MAX = 64;
+constexpr int PATH_SIZE = 128;
+constexpr int READ_SIZE = 16384;
+constexpr int RECEIVE_TIMEOUT_MS = 60000;
 
 static const char content_type[] = "application/grpc";
 

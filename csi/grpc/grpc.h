@@ -23,7 +23,7 @@ enum grpc_status {
 };
 
 /* Kubernetes shows no more in an event. */
-enum { GRPC_ERROR_SIZE = 1024 };
+constexpr int GRPC_ERROR_SIZE = 1024;
 
 struct grpc_call;
 

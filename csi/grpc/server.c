@@ -10,11 +10,9 @@
 #include "csi/grpc/connection.h"
 #include "process/log.h"
 
-enum {
-	CONNECTIONS_MAX = 256, /* further clients wait in the socket's backlog */
-	POLL_MAX_MS = 3600000,
-	ERROR_PAUSE_MS = 100,
-};
+constexpr int CONNECTIONS_MAX = 256; /* further clients wait in the socket's backlog */
+constexpr int POLL_MAX_MS = 3600000;
+constexpr int ERROR_PAUSE_MS = 100;
 
 struct server {
 	const char *path;

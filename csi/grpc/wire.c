@@ -15,7 +15,7 @@
 #include "base/text/decimal.h"
 #include "base/text/utf8.h"
 
-enum { PREFIX_SIZE = 5 };
+constexpr int PREFIX_SIZE = 5;
 
 static int take_varint(struct slice *in, uint64_t *ret)
 {
@@ -119,7 +119,7 @@ int wire_pack(const ProtobufCMessage *message, struct buf *body)
 
 int wire_parse_timeout(const char *text, uint64_t *ret_ms)
 {
-	enum { COUNT_MAX = 99999999 };
+	constexpr int COUNT_MAX = 99999999;
 	static const struct {
 		const char *name;
 		uint64_t ms, per;

@@ -6,7 +6,7 @@
 #include "csi/grpc/grpc.h"
 
 /* The largest Secret, and room for the other fields */
-enum { WIRE_BODY_SIZE_MAX = (1024 + 64) * 1024 };
+constexpr int WIRE_BODY_SIZE_MAX = (1024 + 64) * 1024;
 
 /*
  * Decodes a body of exactly one message, for protobuf_c_message_free_unpacked(). -ENOTSUP it is

@@ -6,7 +6,7 @@
 
 #include "csi/kube/objects.h"
 
-#define KUBE_RESTORE_AT "csi.protofs/restore-at"
+constexpr char KUBE_RESTORE_AT[] = "csi.protofs/restore-at";
 
 struct kube_source {
 	bool has_time;

@@ -12,16 +12,14 @@
 
 #include "base/io.h"
 
-enum {
-	TIMEOUT_S = 10,
-	TEXT_MAX = 16 << 10, /* of a token or a URL */
-	REPLY_MAX = 16 << 20,
-	PAGE_ITEMS = 100,
-	PAGES_MAX = 2000,
-};
+constexpr int TIMEOUT_S = 10;
+constexpr int TEXT_MAX = 16 << 10; /* of a token or a URL */
+constexpr int REPLY_MAX = 16 << 20;
+constexpr int PAGE_ITEMS = 100;
+constexpr int PAGES_MAX = 2000;
 
-#define CONTENT "Content-Type: application/json"
-#define CONTENT_PATCH "Content-Type: application/merge-patch+json"
+constexpr char CONTENT[] = "Content-Type: application/json";
+constexpr char CONTENT_PATCH[] = "Content-Type: application/merge-patch+json";
 #define ACCEPT "Accept: application/json"
 #define ACCEPT_METADATA ACCEPT ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 

@@ -5,7 +5,7 @@
 #include "base/reterr.h"
 #include "process/json_reader.h"
 
-enum { KUBE_PATH_SIZE = 1024 };
+constexpr int KUBE_PATH_SIZE = 1024;
 
 struct kube;
 

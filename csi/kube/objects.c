@@ -10,7 +10,7 @@
 #include "base/text/json_writer.h"
 #include "base/text/utc.h"
 
-enum { BODY_MAX = 16 << 10 };
+constexpr int BODY_MAX = 16 << 10;
 
 bool kube_is_name(const char *text)
 {

@@ -6,7 +6,7 @@
 
 #include "csi/kube/client.h"
 
-enum { KUBE_NAME_SIZE = 254 };
+constexpr int KUBE_NAME_SIZE = 254;
 
 /* Whether TEXT can be a name or UID. Callers pass no others, so paths need no escaping. */
 bool kube_is_name(const char *text);

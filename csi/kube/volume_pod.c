@@ -20,9 +20,10 @@
 #include "base/io.h"
 #include "base/model/backend.h"
 
-enum { TEMPLATE_MAX = 256 << 10, LABEL_SIZE = 64 };
+constexpr int TEMPLATE_MAX = 256 << 10;
+constexpr int LABEL_SIZE = 64;
 
-#define NAME_LABEL "csi.protofs/pod"
+constexpr char NAME_LABEL[] = "csi.protofs/pod";
 #define AUTOSCALER "cluster-autoscaler.kubernetes.io/"
 
 static const char *namespace_of(yajl_val template)

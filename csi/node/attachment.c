@@ -19,7 +19,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 
-enum { QUOTA_TIMEOUT_MS = 60000 };
+constexpr int QUOTA_TIMEOUT_MS = 60000;
 
 static void update_report(struct attachment *a)
 {

@@ -10,11 +10,9 @@
 #include "csi/node/probe.h"
 #include "csi/node/stores.h"
 
-enum {
-	ATTACHMENT_POLL_MS = 10,
-	/* For a claim or a release. The next attempt goes on where this one was killed. */
-	ATTACHMENT_ATTEMPT_MS = 3600 * 1000,
-};
+constexpr int ATTACHMENT_POLL_MS = 10;
+/* For a claim or a release. The next attempt goes on where this one was killed. */
+constexpr int ATTACHMENT_ATTEMPT_MS = 3600 * 1000;
 
 /* Supervisors keep these numbers across an upgrade of the driver: only append. */
 enum attachment_task {

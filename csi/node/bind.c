@@ -14,7 +14,8 @@
 #include "base/fd.h"
 #include "base/os/dir_iter.h"
 
-enum { FD_PATH_SIZE = 32, FILE_BITS = 0660 };
+constexpr int FD_PATH_SIZE = 32;
+constexpr int FILE_BITS = 0660;
 
 static int fail(struct reterr *err, const char *verb, const char *path)
 {

@@ -10,7 +10,7 @@
 
 #define BIND_NO_GROUP ((gid_t)-1)
 /* What an fsGroup adds to the mode of a directory */
-enum { BIND_GROUP_BITS = S_ISGID | 0770 };
+constexpr int BIND_GROUP_BITS = S_ISGID | 0770;
 
 /* Creates NAME in PARENT, with mode 0755 whatever the umask, unless it exists. -errno. */
 [[nodiscard]] int bind_make_directory(int parent, const char *name);

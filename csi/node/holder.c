@@ -8,7 +8,7 @@
 
 #include "base/hash.h"
 
-enum { HASH_DIGITS = 16 };
+constexpr int HASH_DIGITS = 16;
 
 struct holder holder_of(const char *node, const char *cluster_uid, const char *pod_uid,
 			bool lossless)

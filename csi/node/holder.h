@@ -9,7 +9,9 @@
 #ifndef PROTOFS_CSI_NODE_HOLDER_H
 #define PROTOFS_CSI_NODE_HOLDER_H
 
-enum { HOLDER_TEXT_SIZE = 64, HOLDER_NODE_LENGTH = 43, HOLDER_UID_LENGTH = 8 };
+constexpr int HOLDER_TEXT_SIZE = 64;
+constexpr int HOLDER_NODE_LENGTH = 43;
+constexpr int HOLDER_UID_LENGTH = 8;
 
 struct holder {
 	char node[HOLDER_NODE_LENGTH + 1];

@@ -8,7 +8,7 @@
 #include "process/child.h"
 #include "process/log.h"
 
-enum { POD_POLL_MS = 500 };
+constexpr int POD_POLL_MS = 500;
 
 static int start_process(struct launcher *l, struct reterr *err)
 {

@@ -15,13 +15,11 @@
 #include "csi/supervisor/supervisor.h"
 #include "process/log.h"
 
-enum {
-	/* Together below the kubelet's timeout of two minutes, so that it gets the reason. */
-	LOCK_WAIT_MS = 20000,
-	UNPUBLISH_WAIT_MS = 90000,
+/* Together below the kubelet's timeout of two minutes, so that it gets the reason. */
+constexpr int LOCK_WAIT_MS = 20000;
+constexpr int UNPUBLISH_WAIT_MS = 90000;
 
-	SWEEPS_PER_INQUIRY = 12, /* an inquiry costs one request for each released store */
-};
+constexpr int SWEEPS_PER_INQUIRY = 12; /* an inquiry costs one request for each released store */
 
 struct node {
 	const struct csi_config *config;

@@ -6,7 +6,7 @@
 
 #include "base/reterr.h"
 
-enum { PROBE_REASON_SIZE = 64 };
+constexpr int PROBE_REASON_SIZE = 64;
 
 struct probe {
 	struct statvfs usage;

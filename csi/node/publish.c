@@ -20,7 +20,9 @@
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
 
-enum { RELEASE_WAIT_MS = 20000, LAUNCH_WAIT_MS = 60000, MOUNT_POLL_MS = 25 };
+constexpr int RELEASE_WAIT_MS = 20000;
+constexpr int LAUNCH_WAIT_MS = 60000;
+constexpr int MOUNT_POLL_MS = 25;
 
 struct publish {
 	struct attachment *a;

@@ -14,10 +14,10 @@
 #include "base/io.h"
 #include "base/text/json_writer.h"
 
-enum { TEXT_MAX = 64 << 10 };
+constexpr int TEXT_MAX = 64 << 10;
 
 #define RECORD_FILE "record"
-#define RESERVE_FILE "reserve"
+constexpr char RESERVE_FILE[] = "reserve";
 
 #define FROM(state) (1U << RECORD_##state)
 #define WITH_POD (FROM(PUBLISHED) | FROM(BROKEN) | FROM(EVICTED))

@@ -33,7 +33,7 @@ enum record_state {
 	RECORD_STATES,
 };
 
-enum { RECORD_USES_MAX = 128 };
+constexpr int RECORD_USES_MAX = 128;
 
 /* One pod's bind mount */
 struct record_use {

@@ -13,7 +13,8 @@
 #include "csi/volume/owner.h"
 #include "process/exit_code.h"
 
-enum { RETRY_FIRST_MS = 500, RETRY_MAX_MS = 15000 };
+constexpr int RETRY_FIRST_MS = 500;
+constexpr int RETRY_MAX_MS = 15000;
 
 int release_keep_deposed(struct attachment *a, bool current, struct reterr *err)
 {

@@ -17,13 +17,11 @@
 #include "base/text/utc.h"
 #include "process/log.h"
 
-enum {
-	ROOT_LENGTH_MAX = STORES_PATH_SIZE - 128,
-	/* The kubelet evicts pods at 15. Its images alone often leave less than 20. */
-	FREE_PERCENT_MIN = 16,
-	FREE_PERCENT_KEEP = 22, /* released stores give way before a mounted one runs short */
-	FREE_MIN_LEAST = 1 << 20,
-};
+constexpr int ROOT_LENGTH_MAX = STORES_PATH_SIZE - 128;
+/* The kubelet evicts pods at 15. Its images alone often leave less than 20. */
+constexpr int FREE_PERCENT_MIN = 16;
+constexpr int FREE_PERCENT_KEEP = 22; /* released stores give way before a mounted one runs short */
+constexpr int FREE_MIN_LEAST = 1 << 20;
 
 static const char *in_state(const struct csi_config *config, const char *name,
 			    char path[static STORES_PATH_SIZE])

@@ -12,7 +12,7 @@
 #include "csi/config.h"
 #include "csi/node/record.h"
 
-enum { STORES_PATH_SIZE = 512 };
+constexpr int STORES_PATH_SIZE = 512;
 
 struct store_paths {
 	char dir[STORES_PATH_SIZE], secret[STORES_PATH_SIZE], store[STORES_PATH_SIZE];

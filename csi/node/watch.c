@@ -10,11 +10,9 @@
 #include "csi/node/release.h"
 #include "process/log.h"
 
-enum {
-	LOCKED_PAUSE_MS = 200,
-	CHECKS_PER_EVENT = 6,             /* bounds the events of a health that flaps */
-	EVENT_REPEAT_MS = 30 * 60 * 1000, /* Kubernetes keeps an event for an hour */
-};
+constexpr int LOCKED_PAUSE_MS = 200;
+constexpr int CHECKS_PER_EVENT = 6;             /* bounds the events of a health that flaps */
+constexpr int EVENT_REPEAT_MS = 30 * 60 * 1000; /* Kubernetes keeps an event for an hour */
 
 static bool knows_pod(const struct attachment *a, const struct record_use *use)
 {

@@ -15,7 +15,7 @@
 #include "csi/node/bind.h"
 #include "csi/node/probe.h"
 
-enum { OPEN_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
+constexpr int OPEN_FLAGS = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
 
 static int fail(struct grpc_call *call, int r, const char *verb, const char *name)
 {

@@ -16,7 +16,8 @@
 #include "csi/shared/uses.h"
 #include "csi/volume/volume.h"
 
-#define LOST "the mount is lost, because this node's member has stopped: replace the pod"
+constexpr char LOST[] =
+	"the mount is lost, because this node's member has stopped: replace the pod";
 
 static int attach(const struct csi_config *config, const struct order *order, const char *key,
 		  int dir, struct reterr *err)

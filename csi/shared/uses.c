@@ -11,7 +11,7 @@
 #include "csi/node/bind.h"
 #include "process/log.h"
 
-enum { TEXT_MAX = 3 * KUBE_NAME_SIZE + PATH_MAX };
+constexpr int TEXT_MAX = 3 * KUBE_NAME_SIZE + PATH_MAX;
 
 int uses_add(const struct csi_config *config, const char *key, const char *target,
 	     const struct kube_pod *pod, struct reterr *err)

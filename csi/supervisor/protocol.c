@@ -10,7 +10,8 @@
 
 #include "base/fd.h"
 
-enum { TIMEOUT_S = 20, BACKLOG = 16 };
+constexpr int TIMEOUT_S = 20;
+constexpr int BACKLOG = 16;
 
 #define SOCKET_FILE "socket"
 

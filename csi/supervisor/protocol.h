@@ -24,7 +24,7 @@
 #include "base/text/json_writer.h"
 #include "process/json_reader.h"
 
-enum { PROTOCOL_PACKET_MAX = 32 << 10 };
+constexpr int PROTOCOL_PACKET_MAX = 32 << 10;
 
 /* Creates DIR and the socket, and returns its descriptor. -EADDRINUSE a supervisor listens there. */
 [[nodiscard]] int protocol_listen(const char *dir);

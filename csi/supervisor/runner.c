@@ -17,7 +17,9 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 
-enum { LINE_SIZE = 2048, POLL_MS = 500, EXIT_POLL_MS = 5 };
+constexpr int LINE_SIZE = 2048;
+constexpr int POLL_MS = 500;
+constexpr int EXIT_POLL_MS = 5;
 
 struct runner {
 	pid_t pid;

@@ -15,7 +15,10 @@
 #include "csi/supervisor/runner.h"
 #include "csi/volume/volume.h"
 
-enum { ARGS_MAX = 32, OUTPUT_MAX = 4096, IDLE_POLL_MS = 1000, BUSY_POLL_MS = 20 };
+constexpr int ARGS_MAX = 32;
+constexpr int OUTPUT_MAX = 4096;
+constexpr int IDLE_POLL_MS = 1000;
+constexpr int BUSY_POLL_MS = 20;
 
 struct process {
 	uint64_t task;         /* 0: there is no process */

@@ -17,7 +17,10 @@
 #include "csi/volume/secret.h"
 #include "process/exit_code.h"
 
-enum { WORDS_MAX = 64, POLL_MAX_MS = 100, SIGNAL_WAIT_MS = 5000, PIPE_SIZE = 65536 };
+constexpr int WORDS_MAX = 64;
+constexpr int POLL_MAX_MS = 100;
+constexpr int SIGNAL_WAIT_MS = 5000;
+constexpr int PIPE_SIZE = 65536;
 
 /* ---- Starting ---- */
 

@@ -11,7 +11,7 @@
 #include "csi/kube/objects.h"
 #include "csi/volume/volume.h"
 
-enum { RPCS_MAX = 8 };
+constexpr int RPCS_MAX = 8;
 
 /* None names a file, URL, port or identity, or affects ownership. protofs checks the values. */
 static const char *const mount_options[] = {

@@ -40,7 +40,8 @@ struct attributes {
 [[nodiscard]] int fields_shared_attributes(struct grpc_call *call, Csi__Entry *const *entries,
 					   size_t count, struct attributes *ret);
 
-enum { QUOTA_MIN = 1 << 20, ACCESS_OPTIONS_SIZE = 1024 };
+constexpr int QUOTA_MIN = 1 << 20;
+constexpr int ACCESS_OPTIONS_SIZE = 1024;
 
 struct access {
 	bool read_only; /* by the access mode, or the option ro */

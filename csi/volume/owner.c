@@ -6,7 +6,8 @@
 
 #include "process/json_reader.h"
 
-enum { OWNER_TIMEOUT_MS = 60000, OUTPUT_SIZE_MAX = 16384 };
+constexpr int OWNER_TIMEOUT_MS = 60000;
+constexpr int OUTPUT_SIZE_MAX = 16384;
 
 static bool parse(yajl_val object, struct owner *ret)
 {

@@ -24,7 +24,7 @@ enum key {
 	KEY_GOOGLE,
 	KEY_VARIABLES, /* from here on, they are lines of SECRET_VARIABLES */
 };
-enum { PROFILE_SIZE_MAX = 65536 };
+constexpr int PROFILE_SIZE_MAX = 65536;
 
 static const struct {
 	const char *name;
@@ -52,7 +52,7 @@ static const struct {
 	{"STORAGE_EMULATOR_HOST", nullptr},
 };
 
-enum { KEYS = ARRAY_SIZE(keys) };
+constexpr int KEYS = ARRAY_SIZE(keys);
 
 /* Drops what an editor or `echo` adds: a byte-order mark, and final line ends. */
 static struct slice trim(const char *text)

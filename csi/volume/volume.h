@@ -6,7 +6,7 @@
 #include "csi/config.h"
 #include "csi/grpc/grpc.h"
 
-enum { VOLUME_URL_SIZE = 768 };
+constexpr int VOLUME_URL_SIZE = 768;
 
 struct volume {
 	char url[VOLUME_URL_SIZE];      /* canonical */

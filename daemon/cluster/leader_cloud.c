@@ -16,11 +16,9 @@
 #include "store/attach/attach.h"
 #include "store/remote/cloud.h"
 
-enum {
-	ANSWER_MS = 250, /* delays a failover */
-	ANSWER_IF_FENCED_MS = 10000,
-	POLL_MS = 5,
-};
+constexpr int ANSWER_MS = 250; /* delays a failover */
+constexpr int ANSWER_IF_FENCED_MS = 10000;
+constexpr int POLL_MS = 5;
 
 /* The fence of a superseded leader ends with its role. A sole voter has no leader to follow. */
 static void fence(void *arg, const struct reterr *reason, bool superseded)

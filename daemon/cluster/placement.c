@@ -10,12 +10,11 @@
 #include "process/run/run_table.h"
 #include "store/remote/properties.h"
 
-enum {
-	YIELD_AGAIN_MS = 30000, /* each attempt stops all commands, and reopens the store */
-	RESUME_MS = 3000, /* for `protofs config set` to finish, which a handover would interrupt */
-	BRIDGE_MS = 20000,  /* after which a disk counts as hung */
-	UNPROMISED_MS = 20, /* between renewals while the leader has no promise */
-};
+constexpr int YIELD_AGAIN_MS = 30000; /* each attempt stops all commands, and reopens the store */
+constexpr int RESUME_MS =
+	3000; /* for `protofs config set` to finish, which a handover would interrupt */
+constexpr int BRIDGE_MS = 20000;  /* after which a disk counts as hung */
+constexpr int UNPROMISED_MS = 20; /* between renewals while the leader has no promise */
 
 static_assert((int)RUN_OFFER_SIZE == (int)CLUSTER_OFFER_SIZE, "an offer");
 static_assert(RUN_LEASE_SLACK_MS + RUN_LEASE_KILL_MS <= (int)CLUSTER_LEASE_MARGIN_MS, "the margin");

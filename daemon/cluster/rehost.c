@@ -37,10 +37,13 @@
 #include "store/store.h"
 
 /* How the store left its old hardware. The lock file tells that only until the next attempt. */
-#define NOTE_FILE "rehost"
+constexpr char NOTE_FILE[] = "rehost";
 static const char closed_note[] = "closed\n", open_note[] = "open\n";
 
-enum { TIMEOUT_S = 60, PEERS_WAIT_MS = 10000, PEERS_POLL_MS = 250, ANSWER_MS = 5000 };
+constexpr int TIMEOUT_S = 60;
+constexpr int PEERS_WAIT_MS = 10000;
+constexpr int PEERS_POLL_MS = 250;
+constexpr int ANSWER_MS = 5000;
 
 struct rehost {
 	const char *path;

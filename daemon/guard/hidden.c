@@ -6,11 +6,9 @@
 
 #include "base/os/dir_iter.h"
 
-enum {
-	NAMES = 3,
-	NAME_LENGTH = 50,   /* of each, as it is shown */
-	COUNT_MAX = 100000, /* bounds the delay of the mount */
-};
+constexpr int NAMES = 3;
+constexpr int NAME_LENGTH = 50;   /* of each, as it is shown */
+constexpr int COUNT_MAX = 100000; /* bounds the delay of the mount */
 
 struct found {
 	unsigned count;

@@ -15,7 +15,9 @@
 #include "fs/fs.h"
 #include "status/health.h"
 
-enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 64, IDLE_S = 10 };
+constexpr int PAGE_SIZE_MAX = 1 << 20;
+constexpr int CONNECTIONS_MAX = 64;
+constexpr int IDLE_S = 10;
 
 struct http {
 	struct fs *fs;

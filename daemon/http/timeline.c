@@ -11,7 +11,8 @@
 #include "fs/fs.h"
 #include "status/activity.h"
 
-enum { INTERVAL_MS = 1000, SAMPLES_MAX = 300 };
+constexpr int INTERVAL_MS = 1000;
+constexpr int SAMPLES_MAX = 300;
 
 struct sample {
 	uint64_t time_ms;

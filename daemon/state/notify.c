@@ -30,7 +30,7 @@ static struct {
 
 static const int stop_signals[] = {SIGTERM, SIGINT, SIGHUP};
 
-enum { ECHO_MS = 1000 }; /* timeout(1) and sudo can deliver one signal twice */
+constexpr int ECHO_MS = 1000; /* timeout(1) and sudo can deliver one signal twice */
 
 static _Atomic(uint64_t) first_signal_ms;
 static atomic_bool signalled_again;

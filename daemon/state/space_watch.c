@@ -7,11 +7,9 @@
 #include "daemon/state/notify.h"
 #include "process/log.h"
 
-enum {
-	SPACE_POLL_MS = 1000,
-	SPACE_POLLS_MAX = 300, /* then reopen anyway: statvfs does not show a raised quota */
-	SPACE_GAIN_MIN = 1 << 20,
-};
+constexpr int SPACE_POLL_MS = 1000;
+constexpr int SPACE_POLLS_MAX = 300; /* then reopen anyway: statvfs does not show a raised quota */
+constexpr int SPACE_GAIN_MIN = 1 << 20;
 
 static uint64_t free_space(const char *path)
 {

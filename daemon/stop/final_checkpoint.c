@@ -8,7 +8,7 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { WAIT_MS = 3000 };
+constexpr int WAIT_MS = 3000;
 
 static bool leads_majority(const struct fs_cluster *cluster)
 {

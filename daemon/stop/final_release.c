@@ -14,7 +14,7 @@
 #include "store/remote/properties.h"
 #include "store/store.h"
 
-enum { PAUSE_MS = 500 };
+constexpr int PAUSE_MS = 500;
 
 void final_release_upload(struct final_upload *upload, struct reterr *ret_obstacle)
 {

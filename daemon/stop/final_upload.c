@@ -20,14 +20,12 @@
 #include "store/remote/stop.h"
 #include "store/store.h"
 
-enum {
-	POLL_MS = 10,
-	SHOW_MS = 200,
-	LOG_FIRST_MS = 2000,
-	LOG_MS = 10000,
-	RETRY_MS = 2000,
-	BRIEF_MS = 1000, /* for a round that has no data to upload, or will get none */
-};
+constexpr int POLL_MS = 10;
+constexpr int SHOW_MS = 200;
+constexpr int LOG_FIRST_MS = 2000;
+constexpr int LOG_MS = 10000;
+constexpr int RETRY_MS = 2000;
+constexpr int BRIEF_MS = 1000; /* for a round that has no data to upload, or will get none */
 
 static void read_status(struct store *store, struct cloud_status *status,
 			struct engine_stats *stats)

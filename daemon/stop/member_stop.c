@@ -11,14 +11,12 @@
 #include "store/remote/stop.h"
 #include "store/store.h"
 
-enum {
-	POLL_MS = 100,
-	POLL_MAX_MS = 500,
-	ELECTION_MS = 15000, /* for a leader with an uploader */
-	FAREWELL_MS = 4000,  /* for the followers to learn that they need not elect another */
-	SHRINK_MS =
-		15000, /* for a leader that still takes writes to get its backlog to a new low */
-};
+constexpr int POLL_MS = 100;
+constexpr int POLL_MAX_MS = 500;
+constexpr int ELECTION_MS = 15000; /* for a leader with an uploader */
+constexpr int FAREWELL_MS = 4000;  /* for the followers to learn that they need not elect another */
+constexpr int SHRINK_MS =
+	15000; /* for a leader that still takes writes to get its backlog to a new low */
 
 void member_stop_set_leading(struct member_stop *stop, struct store *store)
 {

@@ -11,7 +11,7 @@ struct block_store_status;
 struct uploader_status;
 
 /* Less than the worker pool waits at a stop before it aborts the connection to the kernel. */
-enum { STALL_MS = 8000 };
+constexpr int STALL_MS = 8000;
 
 struct stall {
 	uint64_t uploaded, failures; /* counters at the last sample */

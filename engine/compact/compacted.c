@@ -10,7 +10,7 @@
 #include "engine/core.h"
 #include "engine/part/class.h"
 
-#define GAP_MARK (UINT64_MAX << 8 * REMNANT_OFFSET_SIZE)
+constexpr uint64_t GAP_MARK = UINT64_MAX << 8 * REMNANT_OFFSET_SIZE;
 
 /* The holders during one attempt. */
 struct attempt {

@@ -8,10 +8,11 @@
 #include "engine/core.h"
 #include "engine/locate.h"
 
-#define GARBAGE_FILE "garbage"
-#define UNNAMED_FILE "unnamed"
+constexpr char GARBAGE_FILE[] = "garbage";
+constexpr char UNNAMED_FILE[] = "unnamed";
 
-enum { FIELD_SIZE = 8, FILE_SIZE = 2 * FIELD_SIZE };
+constexpr int FIELD_SIZE = 8;
+constexpr int FILE_SIZE = 2 * FIELD_SIZE;
 
 static uint64_t load_count(struct engine *e, const char *file)
 {

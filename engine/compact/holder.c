@@ -5,7 +5,9 @@
 #include "base/le.h"
 #include "engine/core.h"
 
-enum { BLOCK_ENTRIES = 100, BLOCK_BYTES = BLOCK_ENTRIES * REMNANT_ENTRY_SIZE, CACHE_BITS = 12 };
+constexpr int BLOCK_ENTRIES = 100;
+constexpr int BLOCK_BYTES = BLOCK_ENTRIES * REMNANT_ENTRY_SIZE;
+constexpr int CACHE_BITS = 12;
 
 /* The head of a table, or up to BLOCK_ENTRIES of its entries. */
 struct table_block {

@@ -19,13 +19,11 @@
 #include "base/lock.h"
 #include "engine/compact.h"
 
-enum {
-	REMNANT_FORMAT = 0x8c,
-	REMNANT_HEAD_SIZE = 41,
-	REMNANT_OFFSET_SIZE = 5,
-	REMNANT_ENTRY_SIZE = 2 * REMNANT_OFFSET_SIZE,
-	REMNANT_TAIL_SIZE = 8,
-};
+constexpr int REMNANT_FORMAT = 0x8c;
+constexpr int REMNANT_HEAD_SIZE = 41;
+constexpr int REMNANT_OFFSET_SIZE = 5;
+constexpr int REMNANT_ENTRY_SIZE = 2 * REMNANT_OFFSET_SIZE;
+constexpr int REMNANT_TAIL_SIZE = 8;
 
 static inline uint64_t remnant_table_size(uint64_t runs)
 {

@@ -8,7 +8,7 @@
 #include "engine/core.h"
 #include "engine/part/class.h"
 
-enum { FRAME_BATCH = 256 };
+constexpr int FRAME_BATCH = 256;
 
 /* ---- Extents -------------------------------------------------------------------------------- */
 

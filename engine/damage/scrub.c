@@ -5,7 +5,7 @@
 #include "engine/core.h"
 #include "engine/tier.h"
 
-enum { SCRUB_READ_SIZE = 16 * PART_PAGE_SIZE };
+constexpr int SCRUB_READ_SIZE = 16 * PART_PAGE_SIZE;
 
 /* Whole chunks of one part. */
 struct chunks {

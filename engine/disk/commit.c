@@ -19,11 +19,10 @@
 #include "engine/disk/path.h"
 #include "engine/disk/posix.h"
 
-enum {
-	PARTS_MAX = DISK_RING_OPS_MAX,
-	JOBS_MAX = PARTS_MAX / (DISK_WRITES_MAX + 1), /* of one round: all writes and all flushes */
-	JOB_DURABLE = 1,                              /* interim result: no flush is needed */
-};
+constexpr int PARTS_MAX = DISK_RING_OPS_MAX;
+constexpr int JOBS_MAX =
+	PARTS_MAX / (DISK_WRITES_MAX + 1); /* of one round: all writes and all flushes */
+constexpr int JOB_DURABLE = 1;             /* interim result: no flush is needed */
 
 /* What can run in parallel: one write, or the flush of a job's file. */
 struct part {

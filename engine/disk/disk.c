@@ -48,7 +48,7 @@ int disk_read_full(struct disk_file *file, void *data, size_t size, uint64_t off
 	return got == size ? 0 : -ENODATA;
 }
 
-enum { REFUSED_BYTE = 0xdb };
+constexpr int REFUSED_BYTE = 0xdb;
 
 /*
  * Whether the device can read either superblock copy, bypassing the page cache. If not, it is
@@ -247,7 +247,7 @@ int disk_replace_file(struct disk *disk, const char *dir, const char *path, cons
 
 int disk_free_path(struct disk *disk, char path[static DISK_PATH_MAX])
 {
-	enum { TRIES_MAX = 10000 };
+	constexpr int TRIES_MAX = 10000;
 	size_t length = strlen(path);
 
 	for (unsigned i = 1; i <= TRIES_MAX; i++) {

@@ -16,7 +16,8 @@
 #include "base/os/proc_locks.h"
 #include "engine/disk/posix.h"
 
-enum { COMMAND_SIZE = 128, LOCK_TEXT_SIZE = 64 };
+constexpr int COMMAND_SIZE = 128;
+constexpr int LOCK_TEXT_SIZE = 64;
 
 static const char original_line[] = "original ";
 

@@ -19,10 +19,11 @@
 #include "engine/disk.h"
 #include "engine/disk/path.h"
 
-enum { PAGE_SIZE = 64 << 10, NODE_COST = 512 };
+constexpr int PAGE_SIZE = 64 << 10;
+constexpr int NODE_COST = 512;
 
 /* The largest file offset; keeps offset arithmetic from overflowing. */
-#define FILE_SIZE_MAX ((uint64_t)1 << 46)
+constexpr uint64_t FILE_SIZE_MAX = (uint64_t)1 << 46;
 
 struct node {
 	char *name;

@@ -3,28 +3,26 @@
 
 #include <sys/param.h>
 
-enum {
-	SECOND_US = 1000000,
+constexpr int SECOND_US = 1000000;
 
-	/* Pacing takes five contended commits a second, and ends soon after the last. */
-	COMMIT_WORTH_US = 200000,
-	AHEAD_PACED_US = 700000,
-	AHEAD_MAX_US = 1000000,
-	COMMITS_PER_BULK_COMMIT = 2, /* such as the fsync of the file's directory */
+/* Pacing takes five contended commits a second, and ends soon after the last. */
+constexpr int COMMIT_WORTH_US = 200000;
+constexpr int AHEAD_PACED_US = 700000;
+constexpr int AHEAD_MAX_US = 1000000;
+constexpr int COMMITS_PER_BULK_COMMIT = 2; /* such as the fsync of the file's directory */
 
-	/* A sample is exact only if it ends while no transfer is in flight. */
-	SAMPLE_US = 50000,
-	SAMPLE_MAX_US = 100000,
-	SAMPLE_SIZE = 16 << 20, /* ends a sample early on a fast disk */
+/* A sample is exact only if it ends while no transfer is in flight. */
+constexpr int SAMPLE_US = 50000;
+constexpr int SAMPLE_MAX_US = 100000;
+constexpr int SAMPLE_SIZE = 16 << 20; /* ends a sample early on a fast disk */
 
-	/* A moving average takes one part in so many from a new value. */
-	LATENCY_WEIGHT = 32,
-	SATURATED_WEIGHT = 4,
-	BURST_WEIGHT = 512,
+/* A moving average takes one part in so many from a new value. */
+constexpr int LATENCY_WEIGHT = 32;
+constexpr int SATURATED_WEIGHT = 4;
+constexpr int BURST_WEIGHT = 512;
 
-	BURST_FACTOR_MAX = 8, /* the most by which the estimate may be below a sample */
-	CATCH_UP_US = 10000,  /* work that has overslept keeps this much of its share */
-};
+constexpr int BURST_FACTOR_MAX = 8; /* the most by which the estimate may be below a sample */
+constexpr int CATCH_UP_US = 10000;  /* work that has overslept keeps this much of its share */
 
 static uint64_t average(uint64_t mean, uint64_t value, unsigned weight)
 {

@@ -16,10 +16,8 @@
 
 #include <stdint.h>
 
-enum {
-	PACER_RATE_MIN = 16 << 20, /* bytes a second */
-	PACER_DELAY_MAX_US = 500000,
-};
+constexpr int PACER_RATE_MIN = 16 << 20; /* bytes a second */
+constexpr int PACER_DELAY_MAX_US = 500000;
 
 /* All zeros is a new pacer. */
 struct pacer {

@@ -5,8 +5,8 @@
 #include "engine/disk.h"
 
 /* Every store has this file, so reading it tests whether the device responds at all. */
-#define SUPERBLOCK_PATH "superblock"
-enum { SUPERBLOCK_COPY_SIZE = 4096 };
+constexpr char SUPERBLOCK_PATH[] = "superblock";
+constexpr int SUPERBLOCK_COPY_SIZE = 4096;
 
 /*
  * -EINVAL for a path that is absolute, or has an empty component, "." or ".."; -ENAMETOOLONG beyond

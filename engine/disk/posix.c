@@ -21,13 +21,11 @@
 #include "base/thread/waiting.h"
 #include "engine/disk/path.h"
 
-enum {
-	READ_LONG = 64 << 10,         /* shorter ones gain from the kernel's read-ahead */
-	READ_AHEAD_PIECE = 128 << 10, /* the kernel may ignore the rest of a longer range */
-	QUICK_READ_US = 30,           /* more than a copy from the page cache takes */
-	QUICK_READS_MIN = 32,
-	RESERVE_PIECE = 64 << 10,
-};
+constexpr int READ_LONG = 64 << 10;         /* shorter ones gain from the kernel's read-ahead */
+constexpr int READ_AHEAD_PIECE = 128 << 10; /* the kernel may ignore the rest of a longer range */
+constexpr int QUICK_READ_US = 30;           /* more than a copy from the page cache takes */
+constexpr int QUICK_READS_MIN = 32;
+constexpr int RESERVE_PIECE = 64 << 10;
 
 /* ---- Files ---- */
 

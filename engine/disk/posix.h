@@ -78,11 +78,9 @@ int posix_flush(struct disk_file *file);
 
 /* ---- write.c ---- */
 
-enum {
-	POSIX_WRITE_GO_ON = 0,   /* make another attempt */
-	POSIX_WRITE_DONE = 1,    /* all written; a flush makes it durable */
-	POSIX_WRITE_DURABLE = 2, /* all written and flushed */
-};
+constexpr int POSIX_WRITE_GO_ON = 0;   /* make another attempt */
+constexpr int POSIX_WRITE_DONE = 1;    /* all written; a flush makes it durable */
+constexpr int POSIX_WRITE_DURABLE = 2; /* all written and flushed */
 
 /* A write in progress. The fields describe its next attempt. */
 struct posix_write {
@@ -118,7 +116,7 @@ void posix_flush_begin(struct posix_file *file);
 
 /* ---- share.c ---- */
 
-enum { POSIX_SHARE_SLICE = 256 << 10 };
+constexpr int POSIX_SHARE_SLICE = 256 << 10;
 
 /* JOB was committed just now. */
 void posix_share_note(struct posix_disk *disk, const struct disk_job *job);
@@ -156,7 +154,7 @@ bool posix_volume_replaces(int dir_fd, const uint8_t former[static HASH_SIZE]);
 
 /* ---- uring.c ---- */
 
-enum { DISK_RING_OPS_MAX = 128 };
+constexpr int DISK_RING_OPS_MAX = 128;
 
 struct disk_ring_op {
 	int fd;

@@ -13,11 +13,9 @@
 #include "engine/disk/path.h"
 #include "engine/disk/posix.h"
 
-enum {
-	SHORT_SIZE_MAX = 128 << 10,
-	COMMIT_WORTH_MS = 50,
-	AHEAD_MAX_MS = 500,
-};
+constexpr int SHORT_SIZE_MAX = 128 << 10;
+constexpr int COMMIT_WORTH_MS = 50;
+constexpr int AHEAD_MAX_MS = 500;
 
 static size_t job_size(const struct disk_job *job)
 {

@@ -13,7 +13,7 @@
 #include "base/lock.h"
 #include "engine/disk/posix.h"
 
-enum { HELPERS_MAX = 4 };
+constexpr int HELPERS_MAX = 4;
 
 struct task {
 	disk_task_fn *fn;

@@ -14,7 +14,7 @@
 #include "base/invariant.h"
 #include "engine/disk/posix.h"
 
-enum { RINGS_MAX = 4 };
+constexpr int RINGS_MAX = 4;
 
 #ifndef IORING_SETUP_COOP_TASKRUN /* before liburing 2.2 */
 #define IORING_SETUP_COOP_TASKRUN (1U << 8)

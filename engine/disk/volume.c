@@ -27,7 +27,7 @@
 
 #define ZFS_SUPER_MAGIC 0x2fc12fc1
 
-enum { DEPTH_MAX = 8 }; /* of stacked devices */
+constexpr int DEPTH_MAX = 8; /* of stacked devices */
 
 /* Appends the first line of the sysfs attribute NAME to TEXT. False if absent or empty. */
 static bool add_line(int device, const char *name, char text[static PATH_MAX])

@@ -13,10 +13,8 @@
 #include "engine/disk/path.h"
 #include "engine/disk/posix.h"
 
-enum {
-	WINDOW_MAX = 32,          /* iovecs of a write that is continued */
-	INTERRUPTIONS_MAX = 1000, /* in a row, without a byte written */
-};
+constexpr int WINDOW_MAX = 32;          /* iovecs of a write that is continued */
+constexpr int INTERRUPTIONS_MAX = 1000; /* in a row, without a byte written */
 
 bool posix_file_is_direct(const struct posix_file *file)
 {

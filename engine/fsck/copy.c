@@ -13,7 +13,7 @@
 #include "engine/fsck/fsck.h"
 #include "engine/part/download_file.h"
 
-enum { COMPARE_SIZE = 64 << 10 };
+constexpr int COMPARE_SIZE = 64 << 10;
 
 /* ---- Fetching -------------------------------------------------------------------------------- */
 
@@ -428,7 +428,7 @@ static int refetch_without_tail(struct fsck *f, const struct uuid *segment, uint
 
 int fsck_fetch_tails(struct fsck *f, const struct uuid *segment)
 {
-	enum { SUMMED_SIZE = 1 << 20 };
+	constexpr int SUMMED_SIZE = 1 << 20;
 	uint64_t open_start = UINT64_MAX;
 	struct part_list list;
 

@@ -16,7 +16,7 @@
 
 struct part_scan;
 
-#define FSCK_NEW_PART_PATH "staging/part"
+constexpr char FSCK_NEW_PART_PATH[] = "staging/part";
 
 enum fsck_pass {
 	FSCK_PASS_CHECK,  /* reports findings; a repair also restores what copies have */

@@ -526,7 +526,7 @@ int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t sta
  */
 static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 {
-	enum { PIECE = 64 << 10 };
+	constexpr int PIECE = 64 << 10;
 	uint8_t *piece = malloc(PIECE);
 	const uint64_t end = min_u64(scan->length + OPEN_PART_PENDING_MAX,
 				     scan->has_intent ? intent_start(&scan->geometry)

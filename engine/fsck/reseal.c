@@ -13,7 +13,7 @@
 #include "engine/part/list.h"
 #include "engine/part/sealed.h"
 
-enum { RESEAL_ENTRY = 1 << 20 };
+constexpr int RESEAL_ENTRY = 1 << 20;
 
 static bool is_refused(struct disk *disk, enum part_file which, const struct uuid *segment,
 		       uint64_t start)

@@ -8,7 +8,7 @@
 #include "base/lock.h"
 #include "engine/history.h"
 
-enum { ROOT_BATCH_FORMAT = 0x8b }; /* of a batch's only frame */
+constexpr int ROOT_BATCH_FORMAT = 0x8b; /* of a batch's only frame */
 
 struct batch_index {
 	atomic_bool reported; /* a corrupt record of the root log */

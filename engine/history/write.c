@@ -11,10 +11,8 @@
 #include "engine/core.h"
 #include "engine/damage.h"
 
-enum {
-	STEP_CHANGES_MAX = 8,     /* before the sealer returns to its parts */
-	FREE_SPACE_MIN = 8 << 20, /* on a full disk, an import would wait for the uploader */
-};
+constexpr int STEP_CHANGES_MAX = 8;     /* before the sealer returns to its parts */
+constexpr int FREE_SPACE_MIN = 8 << 20; /* on a full disk, an import would wait for the uploader */
 
 struct pass {
 	struct engine *engine;

@@ -30,13 +30,11 @@
 #include "engine/meta/catalogue_table.h"
 #include "engine/meta/log_file.h"
 
-enum {
-	GROUP_MAX = CATALOGUE_GROUP_MAX,
-	RESERVE_RECORDS = 64,
-	WINDOW_RECORDS = 128, /* reserved at once: 16 KiB */
-	COMPACT_FACTOR = 4,
-	COMPACT_SIZE_MIN = 64 << 10,
-};
+constexpr int GROUP_MAX = CATALOGUE_GROUP_MAX;
+constexpr int RESERVE_RECORDS = 64;
+constexpr int WINDOW_RECORDS = 128; /* reserved at once: 16 KiB */
+constexpr int COMPACT_FACTOR = 4;
+constexpr int COMPACT_SIZE_MIN = 64 << 10;
 
 /* A queued record, on its caller's stack. */
 struct put {

@@ -15,10 +15,10 @@
 #include "engine/disk.h"
 
 #define CATALOGUE_PATH "catalogue"
-#define CATALOGUE_MIRROR_PATH "catalogue.mirror"
+constexpr char CATALOGUE_MIRROR_PATH[] = "catalogue.mirror";
 
 /* Segment numbers are 1..2^25-1: they are a field of the mount's node ids. */
-#define CATALOGUE_NUMBER_MAX (((uint32_t)1 << 25) - 1)
+constexpr uint32_t CATALOGUE_NUMBER_MAX = ((uint32_t)1 << 25) - 1;
 
 enum catalogue_state {
 	CATALOGUE_OPEN = 1,    /* an open part begins at part_start: scan it after a crash */
@@ -84,7 +84,7 @@ typedef int catalogue_each_fn(void *arg, const struct catalogue_record *record);
  * The same for records of one state, which share a flush and the result. More than CATALOGUE_GROUP_MAX
  * rewrite the file.
  */
-enum { CATALOGUE_GROUP_MAX = 64 };
+constexpr int CATALOGUE_GROUP_MAX = 64;
 [[nodiscard]] int catalogue_put_all(struct catalogue *c, const struct catalogue_record *records,
 				    size_t count, struct reterr *err);
 

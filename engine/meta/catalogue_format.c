@@ -57,11 +57,9 @@
 #include "base/le.h"
 #include "engine/meta/checksummed.h"
 
-enum {
-	RECORD_SUM_OFFSET = CATALOGUE_RECORD_SIZE - HASH_SIZE,
-	CHUNK_SLOTS = 512,
-	CHUNK_SIZE = CHUNK_SLOTS * CATALOGUE_RECORD_SIZE,
-};
+constexpr int RECORD_SUM_OFFSET = CATALOGUE_RECORD_SIZE - HASH_SIZE;
+constexpr int CHUNK_SLOTS = 512;
+constexpr int CHUNK_SIZE = CHUNK_SLOTS * CATALOGUE_RECORD_SIZE;
 
 static const char magic[] = "protocat";
 

@@ -13,13 +13,11 @@
 #include "engine/disk.h"
 #include "engine/meta/catalogue.h"
 
-enum {
-	CATALOGUE_VERSION = 1,
-	CATALOGUE_HEADER_SIZE = 4096,
-	CATALOGUE_RECORD_SIZE = 128,
-	/* The state of a clean-shutdown mark, which describes no segment. */
-	CATALOGUE_MARK = 5,
-};
+constexpr int CATALOGUE_VERSION = 1;
+constexpr int CATALOGUE_HEADER_SIZE = 4096;
+constexpr int CATALOGUE_RECORD_SIZE = 128;
+/* The state of a clean-shutdown mark, which describes no segment. */
+constexpr int CATALOGUE_MARK = 5;
 
 /* A slot is a record's index in the file, from 0. */
 #define CATALOGUE_SLOT_MAX ((uint64_t)UINT32_MAX)

@@ -8,7 +8,7 @@
 #include "base/hash.h"
 #include "base/slice.h"
 
-enum { CHECKSUMMED_MAGIC_SIZE = 8 };
+constexpr int CHECKSUMMED_MAGIC_SIZE = 8;
 
 /* Writes the magic and the checksum around the other fields. */
 static inline void checksummed_finish(uint8_t *bytes, size_t size,

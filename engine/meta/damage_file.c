@@ -6,13 +6,11 @@
 
 #include "engine/meta/checksummed.h"
 
-#define MAGIC "protodmg"
+constexpr char MAGIC[] = "protodmg";
 
-enum {
-	HEADER_SIZE = 16,
-	LIST_SIZE_MAX = 4 + SEGMENT_RANGES_MAX * SEGMENT_RANGE_ENCODED_SIZE,
-	FILE_SIZE_MAX = HEADER_SIZE + 2 * LIST_SIZE_MAX + HASH_SIZE,
-};
+constexpr int HEADER_SIZE = 16;
+constexpr int LIST_SIZE_MAX = 4 + SEGMENT_RANGES_MAX * SEGMENT_RANGE_ENCODED_SIZE;
+constexpr int FILE_SIZE_MAX = HEADER_SIZE + 2 * LIST_SIZE_MAX + HASH_SIZE;
 
 static const char *const paths[] = {"damage", "damage.copy"};
 

@@ -14,7 +14,7 @@
 #include "engine/meta/log_file.h"
 #include "engine/meta/lost_found.h"
 
-enum { WINDOW_SIZE = 64 << 10 };
+constexpr int WINDOW_SIZE = 64 << 10;
 
 struct journal {
 	struct uuid store;

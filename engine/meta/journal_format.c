@@ -41,10 +41,8 @@
 #include "base/le.h"
 #include "engine/meta/checksummed.h"
 
-enum {
-	RECORD_SUM_OFFSET = JOURNAL_RECORD_HEADER_SIZE - 8,
-	CHUNK_SIZE = 64 << 10,
-};
+constexpr int RECORD_SUM_OFFSET = JOURNAL_RECORD_HEADER_SIZE - 8;
+constexpr int CHUNK_SIZE = 64 << 10;
 
 static const char magic[] = "protojnl";
 

@@ -14,17 +14,15 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 
-#define JOURNAL_PATH "journal"
+constexpr char JOURNAL_PATH[] = "journal";
 
-enum {
-	JOURNAL_VERSION = 1,
-	JOURNAL_HEADER_SIZE = 64,
-	JOURNAL_RECORD_HEADER_SIZE = 40,
-	JOURNAL_ALIGN = 8,
-};
+constexpr int JOURNAL_VERSION = 1;
+constexpr int JOURNAL_HEADER_SIZE = 64;
+constexpr int JOURNAL_RECORD_HEADER_SIZE = 40;
+constexpr int JOURNAL_ALIGN = 8;
 
 /* The size limit; the uploader must compact the journal before it. */
-#define JOURNAL_SIZE_MAX ((uint64_t)1 << 30)
+constexpr uint64_t JOURNAL_SIZE_MAX = 1 << 30;
 
 enum journal_kind {
 	JOURNAL_RECORD = 1,

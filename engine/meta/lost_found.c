@@ -7,7 +7,7 @@
 
 #include "base/slice.h"
 
-enum { PIECE_SIZE = 1 << 20 };
+constexpr int PIECE_SIZE = 1 << 20;
 
 int lost_found_path(struct disk *disk, const char *name, char path[static DISK_PATH_MAX])
 {

@@ -47,18 +47,17 @@
 #include <time.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/hex.h"
 #include "base/le.h"
 #include "engine/engine.h"
 
-enum {
-	MAGIC_SIZE = 8,
-	SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE,
-	FILE_SIZE = SUPERBLOCK_COPY_SIZE * SUPERBLOCK_COPY_COUNT,
-	FIELDS_SIZE = 160,
-	SPARE_SIZE = FIELDS_SIZE + HASH_SIZE,
-};
+constexpr int MAGIC_SIZE = 8;
+constexpr int SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE;
+constexpr int FILE_SIZE = SUPERBLOCK_COPY_SIZE * SUPERBLOCK_COPY_COUNT;
+constexpr int FIELDS_SIZE = 160;
+constexpr int SPARE_SIZE = FIELDS_SIZE + HASH_SIZE;
 
 static const char magic[MAGIC_SIZE] = "protofs";
 static const char spare_key[] = "\ncopy = ";
@@ -210,7 +209,7 @@ int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node, uint6
 
 static int format_time(uint64_t time_ns, struct buf *conf)
 {
-	time_t seconds = (time_t)(time_ns / 1000000000);
+	time_t seconds = (time_t)(time_ns / SECOND_NS);
 	struct tm tm;
 	char text[40];
 	if (!gmtime_r(&seconds, &tm) ||
@@ -219,7 +218,7 @@ static int format_time(uint64_t time_ns, struct buf *conf)
 	return buf_printf(conf, "created = %s\n", text);
 }
 
-enum { ID_TEXT_SIZE = 33 };
+constexpr int ID_TEXT_SIZE = 33;
 
 static int format_spare(struct superblock sb, struct buf *conf)
 {

@@ -16,28 +16,27 @@
 
 #define SUPERBLOCK_CONF_PATH "protofs.conf"
 
-enum {
-	SUPERBLOCK_COPY_COUNT = 2,
-	SUPERBLOCK_CONF_SIZE_MAX = 4096,
-	SUPERBLOCK_SEED_SIZE = 16,
-	SUPERBLOCK_KEY_ID_SIZE = 16,
-	SUPERBLOCK_VERSION = 1, /* the one that this program writes, and the newest that it reads */
-};
+constexpr int SUPERBLOCK_COPY_COUNT = 2;
+constexpr int SUPERBLOCK_CONF_SIZE_MAX = 4096;
+constexpr int SUPERBLOCK_SEED_SIZE = 16;
+constexpr int SUPERBLOCK_KEY_ID_SIZE = 16;
+constexpr int SUPERBLOCK_VERSION =
+	1; /* the one that this program writes, and the newest that it reads */
 
 /* The feature bits that this program knows. */
-#define SUPERBLOCK_COMPAT_INHERITS ((uint64_t)1) /* started as a clone; permanent */
+constexpr uint64_t SUPERBLOCK_COMPAT_INHERITS = 1; /* started as a clone; permanent */
 /* Mounts list the views in the top directory only once these hold data. */
-#define SUPERBLOCK_COMPAT_FILES ((uint64_t)2)
+constexpr uint64_t SUPERBLOCK_COMPAT_FILES = 2;
 /* A clone of a chosen state, which neither follows its remote nor takes it over. */
-#define SUPERBLOCK_COMPAT_FIXED ((uint64_t)4)
+constexpr uint64_t SUPERBLOCK_COMPAT_FIXED = 4;
 /* A released store that is the owner only for a repair. */
-#define SUPERBLOCK_COMPAT_REPAIR ((uint64_t)8)
+constexpr uint64_t SUPERBLOCK_COMPAT_REPAIR = 8;
 /* A clone that was once the owner, although its lineage does not name it. Permanent. */
-#define SUPERBLOCK_COMPAT_FORMER_OWNER ((uint64_t)16)
+constexpr uint64_t SUPERBLOCK_COMPAT_FORMER_OWNER = 16;
 /* It has written an upload journal. Unless it is a clone, a missing one was lost. */
-#define SUPERBLOCK_COMPAT_UPLOADS ((uint64_t)32)
-#define SUPERBLOCK_RO_COMPAT_CLONE ((uint64_t)1) /* a clone, not taken over */
-#define SUPERBLOCK_RO_COMPAT_KNOWN SUPERBLOCK_RO_COMPAT_CLONE
+constexpr uint64_t SUPERBLOCK_COMPAT_UPLOADS = 32;
+constexpr uint64_t SUPERBLOCK_RO_COMPAT_CLONE = 1; /* a clone, not taken over */
+constexpr uint64_t SUPERBLOCK_RO_COMPAT_KNOWN = SUPERBLOCK_RO_COMPAT_CLONE;
 /* The incompat bits are in base/model/format_feature.h. */
 
 struct superblock {

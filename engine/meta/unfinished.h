@@ -2,6 +2,6 @@
 #ifndef PROTOFS_ENGINE_META_UNFINISHED_H
 #define PROTOFS_ENGINE_META_UNFINISHED_H
 
-#define STORE_UNFINISHED_PATH ".protofs-unfinished"
+constexpr char STORE_UNFINISHED_PATH[] = ".protofs-unfinished";
 
 #endif

@@ -5,12 +5,10 @@
 
 #include "engine/part/list.h"
 
-enum {
-	ENTRY_SIZE = 8,
-	PART_SIZE_MIN = 1 << 20,
-	AVAILABLE_MIN =
-		256 << 20, /* a fuller disk needs its space for data and garbage collection */
-};
+constexpr int ENTRY_SIZE = 8;
+constexpr int PART_SIZE_MIN = 1 << 20;
+constexpr int AVAILABLE_MIN =
+	256 << 20; /* a fuller disk needs its space for data and garbage collection */
 
 void block_sums_write(struct disk *disk, const struct uuid *segment,
 		      const struct part_checksums *sums)

@@ -11,7 +11,7 @@
 
 #include "engine/part/sealed.h"
 
-enum { PAGE_BLOCKS = PART_PAGE_SIZE / DISK_BLOCK_SIZE };
+constexpr int PAGE_BLOCKS = PART_PAGE_SIZE / DISK_BLOCK_SIZE;
 
 /* Writes the file, best effort, if SUMS has block checksums. Not for a small part or a full disk. */
 void block_sums_write(struct disk *disk, const struct uuid *segment,

@@ -1,7 +1,7 @@
 /* The mark in the UUID of a segment of atoms. */
 #include "engine/part/class.h"
 
-enum { MARK_OFFSET = 12 };
+constexpr int MARK_OFFSET = 12;
 
 void class_mark_log(struct uuid *uuid)
 {

@@ -6,7 +6,9 @@
 #include "engine/engine.h"
 
 /* The formats with which the file tree's segments begin. */
-enum { CLASS_FORMAT_DATA = 0x82, CLASS_FORMAT_RUN = 0x83, CLASS_FORMAT_LOG = 0x85 };
+constexpr int CLASS_FORMAT_DATA = 0x82;
+constexpr int CLASS_FORMAT_RUN = 0x83;
+constexpr int CLASS_FORMAT_LOG = 0x85;
 
 /*
  * HEADER holds the segment's first bytes, or zeros if they are unavailable. ENGINE_CLASS_RESTORED

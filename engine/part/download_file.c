@@ -7,7 +7,8 @@
 
 #include "base/le.h"
 
-enum { SUM_SIZE = 8, RECORD_SIZE = SUM_SIZE + PART_PAGE_SIZE };
+constexpr int SUM_SIZE = 8;
+constexpr int RECORD_SIZE = SUM_SIZE + PART_PAGE_SIZE;
 
 void download_file_path(const struct uuid *segment, bool complete, char ret[static DISK_PATH_MAX])
 {

@@ -28,14 +28,12 @@
 #include "base/uuid.h"
 #include "engine/disk.h"
 
-enum {
-	PART_BLOCKS = 64,
-	PART_ENTRY_SIZE = 64,
-	PART_ENTRIES_PER_BLOCK = DISK_BLOCK_SIZE / PART_ENTRY_SIZE,
-	PART_TABLE_COPIES = 2,
-	/* The unit of verified reads. */
-	PART_PAGE_SIZE = 64 << 10,
-};
+constexpr int PART_BLOCKS = 64;
+constexpr int PART_ENTRY_SIZE = 64;
+constexpr int PART_ENTRIES_PER_BLOCK = DISK_BLOCK_SIZE / PART_ENTRY_SIZE;
+constexpr int PART_TABLE_COPIES = 2;
+/* The unit of verified reads. */
+constexpr int PART_PAGE_SIZE = 64 << 10;
 
 /* The diagnostic for a part whose file is missing; takes its start offset. */
 #define PART_LOST_TEXT "the part at byte %" PRIu64 " is missing or empty, but once held data"

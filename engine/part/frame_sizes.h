@@ -9,7 +9,7 @@
 #include "base/buf.h"
 #include "engine/part/frame.h"
 
-enum { FRAME_SIZES_BYTES_MAX = 4 << 20 };
+constexpr int FRAME_SIZES_BYTES_MAX = 4 << 20;
 
 struct frame_sizes {
 	struct buf sizes;     /* u32 each; with a MAX of 0, the list stays empty */

@@ -19,7 +19,8 @@
 
 #include "engine/part/format.h"
 
-enum { INTENT_CELLS = 256, INTENT_CELL_SIZE_MAX = 32 << 10 };
+constexpr int INTENT_CELLS = 256;
+constexpr int INTENT_CELL_SIZE_MAX = 32 << 10;
 
 /* All offsets are from the start of the part's file. */
 uint64_t intent_cell_size(const struct part_geometry *geometry);

@@ -22,7 +22,7 @@ struct part_list {
 	size_t count, capacity;
 };
 
-enum { PART_LIST_MAX = 4 << 20 };
+constexpr int PART_LIST_MAX = 4 << 20;
 
 static inline bool part_is_remote(const struct part_found *found)
 {

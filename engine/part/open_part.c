@@ -11,7 +11,7 @@
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
 
-enum { INTENT_SPACE_MIN = 512 << 20 }; /* a store with less space left spares the intent log */
+constexpr int INTENT_SPACE_MIN = 512 << 20; /* a store with less space left spares the intent log */
 
 /* ---- Open and free -------------------------------------------------------------------------- */
 

@@ -34,26 +34,25 @@
 #include "engine/part/pool.h"
 #include "engine/part/recent.h"
 
-enum {
-	OPEN_PART_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
-	OPEN_PART_UNPLACED_MAX = 3 << 20, /* bytes that wait for a checkpoint */
-	OPEN_PART_CHUNKS_MAX =
-		(OPEN_PART_PENDING_MAX + OPEN_PART_UNPLACED_MAX) / POOL_CHUNK_SIZE + 3,
-	OPEN_PART_PAGES_MAX = OPEN_PART_CHUNKS_MAX * RECENT_CHUNK_PAGES, /* in its chunks */
-	/* Bounds of the preallocation window, which grows with the part. */
-	OPEN_PART_WINDOW_MIN = 64 << 10,
-	OPEN_PART_WINDOW = 16 << 20,
-	OPEN_PART_ZERO_SLICE = 2 << 20, /* one slice at a time: a commit waits for no more */
-	OPEN_PART_ZERO_AHEAD_MAX = 4 << 20,
-	/* The same for each copy of the table. */
-	OPEN_PART_TABLE_WINDOW_MIN = 16 << 10,
-	OPEN_PART_TABLE_WINDOW = 256 << 10,
-	OPEN_PART_AHEAD_MIN =
-		1 << 20, /* pending bytes from which data are written before their commit */
-	OPEN_PART_AHEAD_SLICE = 4 << 20,
-	OPEN_PART_SMALL_COMMIT = 128 << 10, /* commits up to this size gain from pre-zeroing */
-	OPEN_PART_INTENT_COMMITS_MIN = 64,  /* before an intent log is worth its zeros */
-};
+constexpr int OPEN_PART_PENDING_MAX = 16 << 20; /* bytes of one part that wait for the disk */
+constexpr int OPEN_PART_UNPLACED_MAX = 3 << 20; /* bytes that wait for a checkpoint */
+constexpr int OPEN_PART_CHUNKS_MAX =
+	(OPEN_PART_PENDING_MAX + OPEN_PART_UNPLACED_MAX) / POOL_CHUNK_SIZE + 3;
+constexpr int OPEN_PART_PAGES_MAX = OPEN_PART_CHUNKS_MAX * RECENT_CHUNK_PAGES; /* in its chunks */
+/* Bounds of the preallocation window, which grows with the part. */
+constexpr int OPEN_PART_WINDOW_MIN = 64 << 10;
+constexpr int OPEN_PART_WINDOW = 16 << 20;
+constexpr int OPEN_PART_ZERO_SLICE = 2 << 20; /* one slice at a time: a commit waits for no more */
+constexpr int OPEN_PART_ZERO_AHEAD_MAX = 4 << 20;
+/* The same for each copy of the table. */
+constexpr int OPEN_PART_TABLE_WINDOW_MIN = 16 << 10;
+constexpr int OPEN_PART_TABLE_WINDOW = 256 << 10;
+constexpr int OPEN_PART_AHEAD_MIN =
+	1 << 20; /* pending bytes from which data are written before their commit */
+constexpr int OPEN_PART_AHEAD_SLICE = 4 << 20;
+constexpr int OPEN_PART_SMALL_COMMIT = 128
+				       << 10;    /* commits up to this size gain from pre-zeroing */
+constexpr int OPEN_PART_INTENT_COMMITS_MIN = 64; /* before an intent log is worth its zeros */
 
 /* A part passes through these in order, or falls back to the first if the zeros fail. */
 enum open_part_intent {

@@ -46,7 +46,7 @@ static inline uint64_t open_part_table_needed(const struct open_part *open_part)
  */
 static inline bool open_part_writes_whole(const struct open_part *open_part)
 {
-	enum { COMMITS_MIN = 160 };
+	constexpr int COMMITS_MIN = 160;
 
 	return open_part->commit_size_mean <= OPEN_PART_ZERO_SLICE / COMMITS_MIN;
 }

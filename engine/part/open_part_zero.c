@@ -7,7 +7,8 @@
 #include "engine/part/open_part.h"
 #include "engine/part/open_part_blocks.h"
 
-enum { MEAN_COMMITS = 16, SLICE_MAX = INTENT_CELLS / 2 * INTENT_CELL_SIZE_MAX };
+constexpr int MEAN_COMMITS = 16;
+constexpr int SLICE_MAX = INTENT_CELLS / 2 * INTENT_CELL_SIZE_MAX;
 
 /* One slice of zeros for all: never written to. */
 static const uint8_t *zeros(void)

@@ -11,7 +11,7 @@
 #include "base/lock.h"
 #include "base/os/huge_buffers.h"
 
-enum { PLAIN_CHUNKS = 8 }; /* small commits need no more, and no huge page */
+constexpr int PLAIN_CHUNKS = 8; /* small commits need no more, and no huge page */
 
 struct pool {
 	struct mutex lock; /* of all below */

@@ -7,11 +7,9 @@
 
 #include <stdint.h>
 
-enum {
-	POOL_CHUNK_SIZE = 256 << 10,
-	POOL_CHUNKS_MAX = 96,    /* 24 MiB */
-	POOL_DETACHED_MAX = 256, /* 64 MiB more, for recent.h */
-};
+constexpr int POOL_CHUNK_SIZE = 256 << 10;
+constexpr int POOL_CHUNKS_MAX = 96;    /* 24 MiB */
+constexpr int POOL_DETACHED_MAX = 256; /* 64 MiB more, for recent.h */
 
 struct pool;
 

@@ -22,10 +22,8 @@
 #include "engine/part/format.h"
 #include "engine/part/pool.h"
 
-enum {
-	RECENT_CHUNK_PAGES = POOL_CHUNK_SIZE / PART_PAGE_SIZE,
-	RECENT_KEEP_MS = 30 * 1000,
-};
+constexpr int RECENT_CHUNK_PAGES = POOL_CHUNK_SIZE / PART_PAGE_SIZE;
+constexpr int RECENT_KEEP_MS = 30 * 1000;
 
 struct recent_chunk {
 	uint32_t segment; /* number */

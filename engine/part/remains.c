@@ -41,7 +41,7 @@ static struct hash entry_at(const struct survey *s, size_t index)
 
 static bool either_half_equal(const struct hash *a, const struct hash *b)
 {
-	enum { HALF = HASH_SIZE / 2 };
+	constexpr int HALF = HASH_SIZE / 2;
 
 	return memcmp(a->bytes, b->bytes, HALF) == 0 ||
 	       memcmp(a->bytes + HALF, b->bytes + HALF, HALF) == 0;

@@ -21,12 +21,10 @@
 
 #include "base/slice.h"
 
-enum {
-	SLOTS_PER_READ = 1024,
-	PIECE_SIZE = 1 << 20,       /* read and delivered at once */
-	DATA_MAX = 16 << 20,        /* an entry up to here is read once */
-	RECORD = PART_TABLE_COPIES, /* the copy of an entry in the intent log */
-};
+constexpr int SLOTS_PER_READ = 1024;
+constexpr int PIECE_SIZE = 1 << 20;       /* read and delivered at once */
+constexpr int DATA_MAX = 16 << 20;        /* an entry up to here is read once */
+constexpr int RECORD = PART_TABLE_COPIES; /* the copy of an entry in the intent log */
 
 struct tables {
 	uint8_t *copy[PART_TABLE_COPIES]; /* SLOTS_PER_READ entries each */
@@ -267,7 +265,7 @@ static bool same_data(const struct part_entry *a, const struct part_entry *b)
 static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slot,
 		     struct hash_stream *stream)
 {
-	enum { IN_CELL = RECORD + 1 }; /* the record's entry is first tried on the data area */
+	constexpr int IN_CELL = RECORD + 1; /* the record's entry is first tried on the data area */
 	struct part_entry entry[IN_CELL + 1] = {};
 	bool usable[IN_CELL + 1];
 	const struct part_entry *unreadable = nullptr;

@@ -123,7 +123,7 @@ static int open_table(struct sealed *sealed, struct disk *disk, const struct uui
 static int open_index(struct sealed *sealed, struct disk *disk, struct reterr *err)
 {
 	const struct sealed_header *h = &sealed->header;
-	enum { PIECE = 64 << 10 };
+	constexpr int PIECE = 64 << 10;
 	char path[DISK_PATH_MAX];
 	struct hash_stream *stream = nullptr;
 	uint8_t *piece = malloc(PIECE);
@@ -214,7 +214,8 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 	return 0;
 }
 
-enum { WITH_INDEX = 1, WITH_DATA = 2 };
+constexpr int WITH_INDEX = 1;
+constexpr int WITH_DATA = 2;
 
 static int open_files(struct disk *disk, const struct uuid *segment, uint64_t start, unsigned with,
 		      struct reterr *err, struct sealed **ret)
@@ -314,7 +315,7 @@ static uint64_t directory_offset(const struct sealed *sealed)
 static int find_start(const struct sealed *sealed, uint64_t page, uint64_t *ret_position,
 		      uint64_t *ret_offset)
 {
-	enum { ENTRIES = 512 };
+	constexpr int ENTRIES = 512;
 	uint8_t entries[ENTRIES * INDEX_ENTRY_SIZE];
 
 	/* Pages inside a large frame have no entry: go back in strides of one read. */

@@ -51,18 +51,16 @@
 #define SEALED_TABLE_MAGIC "PFSEALED"
 #define SEALED_INDEX_MAGIC "PFINDEX1"
 
-enum {
-	SEALED_MAGIC_SIZE = 8,
-	SEALED_HEADER_SIZE = 128,
-	SEALED_VERSION = 1,
-	SEALED_FRAMES_BAD = 1,
-	INDEX_HEADER_SIZE = 32,
-	INDEX_ENTRY_SIZE = 8,
-	/* A frame's header may begin this many bytes before the part in which it ends. */
-	INDEX_BIAS = ENGINE_FRAME_HEADER_SIZE - 1,
-	SEALED_TABLE_SIZE_MAX = 4 << 20,
-};
-#define INDEX_NO_FRAME UINT32_MAX
+constexpr int SEALED_MAGIC_SIZE = 8;
+constexpr int SEALED_HEADER_SIZE = 128;
+constexpr int SEALED_VERSION = 1;
+constexpr int SEALED_FRAMES_BAD = 1;
+constexpr int INDEX_HEADER_SIZE = 32;
+constexpr int INDEX_ENTRY_SIZE = 8;
+/* A frame's header may begin this many bytes before the part in which it ends. */
+constexpr int INDEX_BIAS = ENGINE_FRAME_HEADER_SIZE - 1;
+constexpr int SEALED_TABLE_SIZE_MAX = 4 << 20;
+constexpr uint32_t INDEX_NO_FRAME = UINT32_MAX;
 
 struct sealed_header {
 	struct uuid segment;

@@ -1,7 +1,7 @@
 /* A slot holds a segment's number above the offset of the first known frame of one span. */
 #include "engine/read/frame_marks.h"
 
-enum { OFFSET_BITS = 39 }; /* a segment's number has 25 */
+constexpr int OFFSET_BITS = 39; /* a segment's number has 25 */
 
 static uint64_t mark_of(uint32_t number, uint64_t offset)
 {
@@ -11,7 +11,7 @@ static uint64_t mark_of(uint32_t number, uint64_t offset)
 /* The spans of a segment take consecutive slots, so they do not evict each other. */
 static _Atomic uint64_t *slot_of(struct frame_marks *marks, uint32_t number, uint64_t span)
 {
-	enum { STRIDE = 40503 }; /* the slots divided by the golden ratio */
+	constexpr int STRIDE = 40503; /* the slots divided by the golden ratio */
 
 	return &marks->slots[((uint64_t)number * STRIDE + span) % FRAME_MARKS_SLOTS];
 }

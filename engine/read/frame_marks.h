@@ -11,7 +11,8 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-enum { FRAME_MARKS_SPAN = 4096, FRAME_MARKS_SLOTS = 1 << 16 };
+constexpr int FRAME_MARKS_SPAN = 4096;
+constexpr int FRAME_MARKS_SLOTS = 1 << 16;
 
 /* Empty if zeroed. */
 struct frame_marks {

@@ -15,7 +15,8 @@
 #include "engine/follow.h"
 #include "engine/ship.h"
 
-enum { WALK_WINDOW = 4096, BOUNDARIES_AT_ONCE = 128 };
+constexpr int WALK_WINDOW = 4096;
+constexpr int BOUNDARIES_AT_ONCE = 128;
 
 /* A lookup does not fetch the remote's index, so that cached atoms stay readable in an outage. */
 enum walk_purpose { WALK_LOOKUP, WALK_LIST, WALK_LIST_RECENT };

@@ -24,7 +24,8 @@
  * Longer runs bypass the cache, so that a scan does not evict the working set. Remote reads have
  * their own cache, and pay for each call.
  */
-enum { READ_AROUND_SIZE = 256 << 10, READ_AROUND_REMOTE_SIZE = 2 * PART_PAGE_SIZE };
+constexpr int READ_AROUND_SIZE = 256 << 10;
+constexpr int READ_AROUND_REMOTE_SIZE = 2 * PART_PAGE_SIZE;
 
 static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports the page size");
 

@@ -9,7 +9,7 @@
 #include "engine/core.h"
 #include "engine/part/list.h"
 
-enum { INSPECT_MAX = 64 }; /* besides the root's; each costs a few seeks */
+constexpr int INSPECT_MAX = 64; /* besides the root's; each costs a few seeks */
 
 void segment_note_lost(struct engine_segment *segment, uint64_t start)
 {

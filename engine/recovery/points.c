@@ -233,7 +233,7 @@ static struct engine_segment *reclaimable(struct engine *e, bool *ret_upload)
 
 int engine_pins_reclaim(struct engine *e, uint64_t wait_ms)
 {
-	enum { CLOSE_WAIT_MS = 30000 };
+	constexpr int CLOSE_WAIT_MS = 30000;
 	const struct timespec until = cond_deadline(wait_ms);
 	const struct timespec closed_by = cond_deadline(CLOSE_WAIT_MS);
 	bool upload, overdue = false;

@@ -16,7 +16,7 @@
 #include "base/le.h"
 #include "engine/core.h"
 
-enum { WHAT_SIZE = 160 };
+constexpr int WHAT_SIZE = 160;
 
 struct audit {
 	struct engine *e;

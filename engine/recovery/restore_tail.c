@@ -13,7 +13,7 @@
 #include "engine/core.h"
 #include "engine/fetch.h"
 
-enum { COMPARE_SIZE = 64 << 10 };
+constexpr int COMPARE_SIZE = 64 << 10;
 
 void segment_set_emptied(struct engine_segment *segment)
 {

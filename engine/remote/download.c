@@ -23,10 +23,9 @@
 #include "engine/resident.h"
 #include "engine/tier.h"
 
-enum {
-	PART_SIZE = 64 << 20,
-	DISK_SHARE = 256, /* bounds a part, since stores on one disk all see the same free space */
-};
+constexpr int PART_SIZE = 64 << 20;
+constexpr int DISK_SHARE =
+	256; /* bounds a part, since stores on one disk all see the same free space */
 
 struct part_download {
 	struct engine_segment *segment;

@@ -26,11 +26,10 @@
 #include "engine/retention.h"
 #include "engine/tier.h"
 
-enum {
-	SEAL_LARGE_SIZE = 1 << 20,
-	OLD_SEGMENTS = 4, /* a replica with so many successors is unlikely to grow */
-};
-#define OLD_IDLE_NS ((uint64_t)10 * 1000 * 1000 * 1000) /* then its open part may be sealed */
+constexpr int SEAL_LARGE_SIZE = 1 << 20;
+constexpr int OLD_SEGMENTS = 4; /* a replica with so many successors is unlikely to grow */
+constexpr uint64_t OLD_IDLE_NS =
+	(uint64_t)10 * 1000 * 1000 * 1000; /* then its open part may be sealed */
 
 /* The first offset that must stay local in a growing segment sealed up to END. */
 static uint64_t needed_from(const struct engine_segment *segment, uint64_t end)
@@ -293,7 +292,8 @@ int engine_segment_fileless(struct engine *e, struct engine_segment *segment, st
 
 /* ---- Eviction candidates --------------------------------------------------------------------- */
 
-#define USED_LAST ((uint64_t)1 << 63) /* sorts a part behind all others, but still by its use */
+constexpr uint64_t USED_LAST = (uint64_t)1
+			       << 63; /* sorts a part behind all others, but still by its use */
 
 /* Inserts into PARTS, sorted by used_ns, keeping the COUNT least recently used. */
 static size_t insert_part(struct engine_part *parts, size_t n, size_t count,

@@ -7,7 +7,7 @@
 
 #include "engine/core.h"
 
-enum { SHRINK_FACTOR = 16 };
+constexpr int SHRINK_FACTOR = 16;
 
 /* Continues a read of which *DONE bytes have arrived. */
 static int read_copy(const struct fetch *fetch, struct remote_reader *copy, uint8_t *data,

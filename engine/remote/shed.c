@@ -16,7 +16,7 @@
 #include "engine/resident.h"
 #include "engine/tier.h"
 
-enum { SHED_LATCHES = SEGMENT_APPENDING | SEGMENT_SEALING };
+constexpr int SHED_LATCHES = SEGMENT_APPENDING | SEGMENT_SEALING;
 
 struct shed_entry {
 	uint32_t number;
@@ -158,7 +158,8 @@ static void note_result(struct engine_segment *segment, int r)
 /* Without memory, the segment waits for the next mount. */
 static bool enqueue(struct shed_queue *queue, struct engine_segment *segment)
 {
-	enum { TABLE_SHARE = 2500, PART_OVERHEAD = 3 * DISK_BLOCK_SIZE };
+	constexpr int TABLE_SHARE = 2500;
+	constexpr int PART_OVERHEAD = 3 * DISK_BLOCK_SIZE;
 
 	segment_lock(segment);
 	const bool wanted = may_shed(segment);

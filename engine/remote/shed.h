@@ -8,10 +8,8 @@
 #include "engine/age.h"
 #include "engine/engine.h"
 
-enum {
-	SHED_KEPT_MAX = 256,  /* wholly evicted segments that keep their tables */
-	SHED_DISK_SHARE = 16, /* which take at most this fraction of disk_max */
-};
+constexpr int SHED_KEPT_MAX = 256;  /* wholly evicted segments that keep their tables */
+constexpr int SHED_DISK_SHARE = 16; /* which take at most this fraction of disk_max */
 
 struct shed_queue {
 	atomic_bool enabled;

@@ -69,7 +69,8 @@ static bool is_tail(const struct sealed_header *header, struct slice table, stru
 /* Splits SUMMARY into its files, and verifies them. */
 static int split(struct slice summary, struct sealed_header *ret, struct slice files[static FILES])
 {
-	enum { PAGE_COUNT_AT = 48, MIB_COUNT_AT = 52 };
+	constexpr int PAGE_COUNT_AT = 48;
+	constexpr int MIB_COUNT_AT = 52;
 	struct slice *table = &files[FILE_TABLE], *index = &files[FILE_INDEX];
 
 	if (summary.size < SEALED_HEADER_SIZE)

@@ -6,7 +6,7 @@
 #include "engine/retention.h"
 
 /* Less than a writer waits for room. A command on an unmounted store makes no surveys. */
-enum { PATIENCE_MS = 20000 };
+constexpr int PATIENCE_MS = 20000;
 
 static void mark(struct engine_segment *segment, uint64_t offset, bool spare)
 {

@@ -78,18 +78,16 @@
 #include "base/text/decimal.h"
 #include "engine/meta/checksummed.h"
 
-enum {
-	MAGIC = 0x74526650, /* "PfRt" */
-	FLAGS_OFFSET = 56,
-	FLAG_LOST = 1,
-	PREVIOUS_OFFSET = 72,
-	STANDS_FOR_OFFSET = 88,
-	SUM_OFFSET = 112,
-	BARRIER_OFFSET = 128,
-	BARRIER_SIZE = 24,
-	PAYLOAD_OFFSET = 512,
-	KEPT_VERSION_CUT = 2, /* keeps older versions from reading truncated roots */
-};
+constexpr int MAGIC = 0x74526650; /* "PfRt" */
+constexpr int FLAGS_OFFSET = 56;
+constexpr int FLAG_LOST = 1;
+constexpr int PREVIOUS_OFFSET = 72;
+constexpr int STANDS_FOR_OFFSET = 88;
+constexpr int SUM_OFFSET = 112;
+constexpr int BARRIER_OFFSET = 128;
+constexpr int BARRIER_SIZE = 24;
+constexpr int PAYLOAD_OFFSET = 512;
+constexpr int KEPT_VERSION_CUT = 2; /* keeps older versions from reading truncated roots */
 
 static const char kept_magic[] = "rootkept";
 

@@ -14,19 +14,17 @@
 #define ROOT_LOG_KEPT_PATH ROOT_LOG_DIR "/kept"
 #define ROOT_LOG_SPARE_PATH ROOT_LOG_DIR "/spare"
 
-enum {
-	ROOT_LOG_VERSION = 1,
-	ROOT_LOG_RECORD_SIZE = 1024,
-	ROOT_LOG_BLOCK_RECORDS = DISK_BLOCK_SIZE / ROOT_LOG_RECORD_SIZE,
-	ROOT_LOG_FILE_RECORDS = 65536,
-	ROOT_LOG_FILE_SIZE = ROOT_LOG_FILE_RECORDS * ROOT_LOG_RECORD_SIZE, /* 64 MiB */
-	ROOT_LOG_NAME_LENGTH = 20,
-	ROOT_LOG_PATH_SIZE = sizeof(ROOT_LOG_DIR) + 1 + ROOT_LOG_NAME_LENGTH,
-	ROOT_LOG_KEPT_SIZE = 64,
-};
+constexpr int ROOT_LOG_VERSION = 1;
+constexpr int ROOT_LOG_RECORD_SIZE = 1024;
+constexpr int ROOT_LOG_BLOCK_RECORDS = DISK_BLOCK_SIZE / ROOT_LOG_RECORD_SIZE;
+constexpr int ROOT_LOG_FILE_RECORDS = 65536;
+constexpr int ROOT_LOG_FILE_SIZE = ROOT_LOG_FILE_RECORDS * ROOT_LOG_RECORD_SIZE; /* 64 MiB */
+constexpr int ROOT_LOG_NAME_LENGTH = 20;
+constexpr int ROOT_LOG_PATH_SIZE = sizeof(ROOT_LOG_DIR) + 1 + ROOT_LOG_NAME_LENGTH;
+constexpr int ROOT_LOG_KEPT_SIZE = 64;
 
 /* Keeps arithmetic on seqs from overflowing. */
-#define ROOT_LOG_SEQ_MAX ((uint64_t)1 << 62)
+constexpr uint64_t ROOT_LOG_SEQ_MAX = (uint64_t)1 << 62;
 
 /* PREVIOUS is the hash in the record before, all zero for seq 1. Returns RECORD's own hash. */
 struct hash root_log_encode(const struct root_record *record, const struct hash *previous,

@@ -17,13 +17,11 @@
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
-enum {
-	CHUNK_SIZE = 64 << 10,
-	TAIL_RECORDS = 64,                  /* newest records whose hash chain each open checks */
-	SEARCH_MAX = ROOT_LOG_FILE_RECORDS, /* how far back to seek a valid record */
-	LIST_MAX = 2 * ROOT_LOG_FILES_MAX,
-	TRACE_MIN = 16, /* bytes */
-};
+constexpr int CHUNK_SIZE = 64 << 10;
+constexpr int TAIL_RECORDS = 64; /* newest records whose hash chain each open checks */
+constexpr int SEARCH_MAX = ROOT_LOG_FILE_RECORDS; /* how far back to seek a valid record */
+constexpr int LIST_MAX = 2 * ROOT_LOG_FILES_MAX;
+constexpr int TRACE_MIN = 16; /* bytes */
 
 int root_log_put_empty(struct disk *disk)
 {

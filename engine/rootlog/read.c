@@ -12,7 +12,8 @@
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
-enum { CHUNK_RECORDS = 64, CHUNK_SIZE = CHUNK_RECORDS * ROOT_LOG_RECORD_SIZE };
+constexpr int CHUNK_RECORDS = 64;
+constexpr int CHUNK_SIZE = CHUNK_RECORDS * ROOT_LOG_RECORD_SIZE;
 
 bool root_log_find_file(const struct root_log *log, uint64_t seq, uint64_t *ret_first,
 			uint64_t *ret_end)

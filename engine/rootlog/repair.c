@@ -26,7 +26,8 @@
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
-enum { BAD_MAX = 1 << 20, CHUNK_SIZE = 64 << 10 };
+constexpr int BAD_MAX = 1 << 20;
+constexpr int CHUNK_SIZE = 64 << 10;
 
 struct repairer {
 	struct root_log *log;

@@ -26,7 +26,7 @@ struct root_barrier {
 };
 
 /* Recovery checks the dependencies of this many recent roots: a tail that one needs is not torn. */
-enum { ROOTS_CHECKED_MAX = 64 };
+constexpr int ROOTS_CHECKED_MAX = 64;
 
 struct root_record {
 	struct engine_root root;

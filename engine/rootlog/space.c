@@ -15,7 +15,7 @@
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
-enum { ZEROS_SIZE = 64 << 10 };
+constexpr int ZEROS_SIZE = 64 << 10;
 
 /* Not const, so that it goes into .bss. */
 static alignas(DISK_BLOCK_SIZE) uint8_t zeros[ZEROS_SIZE];

@@ -16,11 +16,9 @@
 #include "engine/disk.h"
 #include "engine/rootlog/format.h"
 
-enum {
-	ROOT_LOG_WINDOW_SIZE = 1 << 20, /* zero-written ahead at once: 1024 records */
-	ROOT_LOG_STEP_SIZE = 64 << 10,  /* reserved by a publisher that finds nothing ahead */
-	ROOT_LOG_FILES_MAX = 1 << 20,
-};
+constexpr int ROOT_LOG_WINDOW_SIZE = 1 << 20; /* zero-written ahead at once: 1024 records */
+constexpr int ROOT_LOG_STEP_SIZE = 64 << 10;  /* reserved by a publisher that finds nothing ahead */
+constexpr int ROOT_LOG_FILES_MAX = 1 << 20;
 
 enum root_log_spare { ROOT_LOG_SPARE_NONE, ROOT_LOG_SPARE_BUSY, ROOT_LOG_SPARE_READY };
 

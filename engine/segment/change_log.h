@@ -10,7 +10,7 @@
 #include "base/lock.h"
 #include "engine/engine.h"
 
-enum { CHANGE_LOG_SIZE = 4096 };
+constexpr int CHANGE_LOG_SIZE = 4096;
 
 struct segment_change {
 	uint32_t number;

@@ -6,7 +6,7 @@
 #include "engine/core.h"
 
 /* Recent commits take at most this fraction of the available memory. */
-enum { RECENT_MEMORY_PART = 8 };
+constexpr int RECENT_MEMORY_PART = 8;
 
 void listeners_init(struct listeners *listeners)
 {

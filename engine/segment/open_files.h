@@ -6,7 +6,7 @@
 #include "engine/engine.h"
 #include "engine/part/sealed.h"
 
-enum { SEALED_OPEN_MAX = 128 };
+constexpr int SEALED_OPEN_MAX = 128;
 
 struct open_files {
 	struct mutex lock; /* of all below, and of the last fields of struct part */

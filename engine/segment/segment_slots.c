@@ -11,15 +11,13 @@ void __lsan_register_root_region(const void *start, size_t size);
 void __lsan_unregister_root_region(const void *start, size_t size);
 #endif
 
-enum {
-	ARENA_SIZE = 16 << 20,
-	SLOT_PAGE_SIZE = 4 << 10,
-	HEADER_SIZE = 64 << 10, /* also the largest page of the kernel that can be returned */
-	ARENA_SLOTS = (ARENA_SIZE - HEADER_SIZE) / SLOT_PAGE_SIZE * SLOTS_PER_PAGE,
-	SLOT_SIZE = sizeof(struct engine_segment),
-	WORD_BITS = 64,
-	ARENA_WORDS = (ARENA_SLOTS + WORD_BITS - 1) / WORD_BITS,
-};
+constexpr int ARENA_SIZE = 16 << 20;
+constexpr int SLOT_PAGE_SIZE = 4 << 10;
+constexpr int HEADER_SIZE = 64 << 10; /* also the largest page of the kernel that can be returned */
+constexpr int ARENA_SLOTS = (ARENA_SIZE - HEADER_SIZE) / SLOT_PAGE_SIZE * SLOTS_PER_PAGE;
+constexpr int SLOT_SIZE = sizeof(struct engine_segment);
+constexpr int WORD_BITS = 64;
+constexpr int ARENA_WORDS = (ARENA_SLOTS + WORD_BITS - 1) / WORD_BITS;
 
 struct slot_arena {
 	struct engine *engine;

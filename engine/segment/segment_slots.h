@@ -20,11 +20,9 @@
 #include "base/lock.h"
 #include "engine/engine.h"
 
-enum {
-	SLOTS_PER_PAGE = 7,
-	SLOT_LOCKS = 32 * SLOTS_PER_PAGE,
-	SLOT_ARENAS = 1175,
-};
+constexpr int SLOTS_PER_PAGE = 7;
+constexpr int SLOT_LOCKS = 32 * SLOTS_PER_PAGE;
+constexpr int SLOT_ARENAS = 1175;
 
 struct slot_lock {
 	struct mutex mutex;

@@ -10,7 +10,7 @@
 #include "engine/segment/origin.h"
 
 /* The most recently removed segments keep their fields, for the calls that are still using them. */
-enum { DISCARDED_KEPT = 256 };
+constexpr int DISCARDED_KEPT = 256;
 
 struct segment_table {
 	struct mutex lock; /* of all below; the atomic fields may be read without it */

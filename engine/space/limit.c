@@ -15,7 +15,7 @@ static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
 
 /* ---- The cache's share ----------------------------------------------------------------------- */
 
-enum { FREE_SHARE = 5 }; /* the cache and downloads leave this fraction to other programs */
+constexpr int FREE_SHARE = 5; /* the cache and downloads leave this fraction to other programs */
 
 void engine_set_cache(struct engine *e, const struct engine_cache *cache)
 {
@@ -59,7 +59,9 @@ static uint64_t usable_of(const struct engine *e, uint64_t space)
 
 static uint64_t slack(uint64_t limit)
 {
-	enum { SHARE = 32, SLACK_MIN = 4 << 20, SLACK_MAX = 128 << 20 };
+	constexpr int SHARE = 32;
+	constexpr int SLACK_MIN = 4 << 20;
+	constexpr int SLACK_MAX = 128 << 20;
 
 	return clamp(limit / SHARE, SLACK_MIN, SLACK_MAX);
 }
@@ -169,7 +171,9 @@ static uint64_t charged_of(const struct usage_bytes *usage, uint64_t limit)
 static uint64_t fitting_limit(struct engine *e, const struct usage_bytes *usage, uint64_t available)
 {
 	/* Below the minimum, the tails of open segments would leave no room. */
-	enum { SPARE_SHARE = 16, LIMIT_MIN = 64 << 20, BLOCKS_MIN = 12 };
+	constexpr int SPARE_SHARE = 16;
+	constexpr int LIMIT_MIN = 64 << 20;
+	constexpr int BLOCKS_MIN = 12;
 	const uint64_t usable = usable_of(e, usage->of[USAGE_DATA] + available);
 	const uint64_t data = usable - usable / SPARE_SHARE;
 	const uint64_t least = clamp(BLOCKS_MIN * e->superblock.block_size, LIMIT_MIN, UINT64_MAX);
@@ -212,7 +216,8 @@ uint64_t engine_disk_evictable(struct engine *e)
 
 uint64_t limit_part_size(const struct engine *e)
 {
-	enum { SHARE = 16, PART_MIN = 16 << 20 };
+	constexpr int SHARE = 16;
+	constexpr int PART_MIN = 16 << 20;
 	const uint64_t limit = engine_disk_max(e);
 
 	return limit ? clamp(limit / SHARE, PART_MIN, UINT64_MAX) : UINT64_MAX;
@@ -224,7 +229,7 @@ uint64_t limit_part_size(const struct engine *e)
  */
 uint64_t limit_download_room(struct engine *e, uint64_t *ret_total)
 {
-	enum { TINY_SHARE = 100 };
+	constexpr int TINY_SHARE = 100;
 
 	(void)engine_cache_shrink(e, 0);
 	const uint64_t available = obtainable(e, ret_total);
@@ -278,7 +283,7 @@ uint64_t engine_throttle(struct engine *e, uint64_t size)
 
 bool limit_reclaim_pinned(struct engine *e, uint64_t frees)
 {
-	enum { WAIT_MS = 1000 };
+	constexpr int WAIT_MS = 1000;
 
 	if (frees != atomic_load(&e->points.frees))
 		return true;

@@ -4,10 +4,10 @@
 #include "engine/core.h"
 #include "engine/resident.h"
 
-#define RESERVE_PATH "reserve"
+constexpr char RESERVE_PATH[] = "reserve";
 /* Ample for one part's table and index, plus a window of the root log. */
-#define RESERVE_SIZE ((uint64_t)8 << 20)
-#define RESERVE_SIZE_MIN ((uint64_t)64 << 10)
+constexpr uint64_t RESERVE_SIZE = 8 << 20;
+constexpr uint64_t RESERVE_SIZE_MIN = 64 << 10;
 
 void reserve_init(struct reserve *reserve)
 {
@@ -112,7 +112,7 @@ uint64_t engine_reserve_size(const struct engine *e)
 int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
 			const struct iovec *iov, int iov_count, uint64_t *ret)
 {
-	enum { TRIES_MAX = 4 }; /* another thread may restore the reserve in between */
+	constexpr int TRIES_MAX = 4; /* another thread may restore the reserve in between */
 	uint64_t total;
 
 	int r = engine_segment_atom(e, segment, format, iov, iov_count, ret);

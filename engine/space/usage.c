@@ -65,7 +65,8 @@ static uint64_t sidecar_size(struct engine_segment *segment, const struct part *
 /* Estimates the table and index of SIZE bytes of file data, so that a mount need not open them all. */
 static uint64_t summary_size(uint64_t size)
 {
-	enum { SHARE = 2500, HEADERS = 512 };
+	constexpr int SHARE = 2500;
+	constexpr int HEADERS = 512;
 
 	return HEADERS + size / SHARE;
 }

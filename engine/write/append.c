@@ -393,7 +393,7 @@ static int append_piece(struct engine_segment *segment, const struct iovec *iov,
 	return 0;
 }
 
-#define ANYWHERE UINT64_MAX /* an offset */
+constexpr uint64_t ANYWHERE = UINT64_MAX; /* an offset */
 
 static int append_iov(struct engine *e, struct engine_segment *segment, const struct iovec *iov,
 		      int iov_count, uint64_t wanted_offset, uint64_t *ret_offset)

@@ -7,7 +7,7 @@
 #include "base/lock.h"
 #include "engine/engine.h"
 
-enum { OWN_CLASSES = 2 };
+constexpr int OWN_CLASSES = 2;
 
 /* The segments that engine_append() writes to. */
 struct current_segments {

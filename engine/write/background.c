@@ -17,7 +17,8 @@
 #include "base/cond.h"
 #include "engine/core.h"
 
-enum { SEALER_TICK_MS = 1000, ROOT_COPY_MS = 10000 };
+constexpr int SEALER_TICK_MS = 1000;
+constexpr int ROOT_COPY_MS = 10000;
 
 /* ---- Waking --------------------------------------------------------------------------------- */
 

@@ -8,7 +8,7 @@
 #include "engine/core.h"
 #include "engine/part/block_sums.h"
 
-enum { SEAL_RETRY_MS = 60 * 1000 };
+constexpr int SEAL_RETRY_MS = 60 * 1000;
 
 int segment_frames_before(struct engine_segment *segment, struct part *before,
 			  struct seal_request *request, uint8_t *carry, struct reterr *err)

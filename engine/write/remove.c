@@ -100,7 +100,7 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 	return 0;
 }
 
-enum { REMOVAL_LATCHES = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING };
+constexpr int REMOVAL_LATCHES = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING;
 
 /* Latches the segment against appends, commits and seals. -EBUSY it has writers; -ENOENT removed. */
 static int take_for_removal(struct engine_segment *segment, uint64_t length_max)

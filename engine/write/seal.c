@@ -24,7 +24,7 @@
 #include "base/leb128.h"
 #include "engine/part/scan.h"
 
-enum { INDEX_WRITE_SIZE = 64 << 10 };
+constexpr int INDEX_WRITE_SIZE = 64 << 10;
 
 struct sealing {
 	const struct seal_request *request;

@@ -11,7 +11,9 @@
 #include "base/thread/periodic.h"
 #include "fs/core/node/name_key.h"
 
-enum { ALIASES_MAX = 1 << 16, WAIT_MS = 1000, CROSSED_WAIT_MS = 5 };
+constexpr int ALIASES_MAX = 1 << 16;
+constexpr int WAIT_MS = 1000;
+constexpr int CROSSED_WAIT_MS = 5;
 
 struct alias {
 	TAILQ_ENTRY(alias) link;

@@ -13,7 +13,9 @@
 
 struct fs_request;
 
-enum { BATCH_ITEMS_MAX = 64, BATCH_DATA_SIZE = 13600 }; /* an ioctl carries less than 16 KiB */
+/* An ioctl carries less than 16 KiB. */
+constexpr int BATCH_ITEMS_MAX = 64;
+constexpr int BATCH_DATA_SIZE = 13600;
 
 enum batch_state {
 	BATCH_ABSENT,  /* the name is gone, or has no atom yet */

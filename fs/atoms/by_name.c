@@ -8,7 +8,7 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/atoms/views.h"
 
-enum { LOOKUPS_MAX = 100 };
+constexpr int LOOKUPS_MAX = 100;
 
 /* Fixed nodes count no references. The request's id still tells the directories apart. */
 static struct fs_request *as_in(struct fs_request *request)

@@ -28,14 +28,15 @@
  * Beyond LINKS_MAX links in memory, the oldest are evicted. The rest of NAMES_MAX is for staged
  * files. A name takes up to two nodes, and the node table is shared with the other views.
  */
-enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
+constexpr int LINKS_MAX = 100000;
+constexpr int NAMES_MAX = 1 << 17;
 static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
 	      "a full directory of names must not keep others from making nodes");
 
-enum { PARKED_MAX = 64 << 20 }; /* of large staged files, at a role change */
+constexpr int PARKED_MAX = 64 << 20; /* of large staged files, at a role change */
 
 /* The readdir offsets of stored names follow those of staged ones. */
-#define STORED_BEGIN ((uint64_t)1 << 56)
+constexpr uint64_t STORED_BEGIN = (uint64_t)1 << 56;
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
@@ -173,7 +174,7 @@ int in_allow(struct fs_request *request, const char *name)
 /* For the same reason, the write reports the quota. */
 static int admit(struct fs_request *request, uint64_t end)
 {
-	enum { WRITE_MAX = 1 << 20 }; /* by which the scratch file of a large record grows */
+	constexpr int WRITE_MAX = 1 << 20; /* by which the scratch file of a large record grows */
 
 	tree_undo_make_room(tree_of(request), end < WRITE_MAX ? end : WRITE_MAX);
 	return tree_check_quota(tree_of(request), ENGINE_FRAME_HEADER_SIZE + end);

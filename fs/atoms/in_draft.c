@@ -24,10 +24,8 @@
 #include "fs/core/caller.h"
 #include "fs/core/core.h"
 
-enum {
-	REDIRECT_MS = 10000, /* an open by a file handle is never repeated */
-	RELEASE_WAIT_MS = 50,
-};
+constexpr int REDIRECT_MS = 10000; /* an open by a file handle is never repeated */
+constexpr int RELEASE_WAIT_MS = 50;
 
 struct in_draft {
 	LIST_ENTRY(in_draft) link;

@@ -79,7 +79,7 @@ int in_append(struct fs_request *request, const struct in_content *content,
 
 bool in_may_append_again(struct fs_request *request, int r, unsigned tries)
 {
-	enum { TRIES_MAX = 5 };
+	constexpr int TRIES_MAX = 5;
 
 	if (r != -ENOENT || !names_are_sent(request) || tries == TRIES_MAX)
 		return false;
@@ -171,7 +171,7 @@ bool in_may_append_again(struct fs_request *request, int r, unsigned tries)
 /* Whether another member has changed the name between in_reconcile() and the update. */
 static bool has_lost_race(struct fs_request *request, int r, unsigned *races)
 {
-	enum { RACES_MAX = 1000 };
+	constexpr int RACES_MAX = 1000;
 
 	if (r != -EEXIST || !names_are_sent(request) || ++*races == RACES_MAX)
 		return false;

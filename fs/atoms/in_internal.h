@@ -10,7 +10,9 @@
 #include "fs/atoms/names.h"
 #include "fs/staging/staging.h"
 
-enum { RECORDS_RECENT = 8192, IN_REMOVED_MAX = 256, IN_REPEATED_MAX = 256 };
+constexpr int RECORDS_RECENT = 8192;
+constexpr int IN_REMOVED_MAX = 256;
+constexpr int IN_REPEATED_MAX = 256;
 
 struct atoms_in {
 	struct staging *staging;

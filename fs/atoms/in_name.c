@@ -17,7 +17,7 @@ uint64_t in_name_hash(const char *name)
 
 bool in_name_is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 {
-	enum { SUFFIX = 7 }; /* a dot and six characters */
+	constexpr int SUFFIX = 7; /* a dot and six characters */
 	const char *leaf = name_key_leaf(name);
 	const size_t length = strlen(leaf);
 

@@ -7,7 +7,7 @@
 
 #include "fs/atoms/in_internal.h"
 
-enum { CHUNK_SIZE = 16 << 10 };
+constexpr int CHUNK_SIZE = 16 << 10;
 
 void in_reuse_remember(struct fs_request *request, const char *name)
 {

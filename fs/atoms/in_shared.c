@@ -20,7 +20,7 @@
 #include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 
-enum { CHUNK_SIZE = 32 << 10 };
+constexpr int CHUNK_SIZE = 32 << 10;
 
 static bool is_shared(const struct fs_request *request, const char *name)
 {

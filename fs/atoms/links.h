@@ -17,7 +17,7 @@ struct named_atom {
 	uint64_t mtime_ns;
 };
 
-enum { NAMES_TARGET_SIZE = 3 * (1 + NESTED_DEPTH_MAX) + UUID_TEXT_LENGTH + 1 + 20 + 1 };
+constexpr int NAMES_TARGET_SIZE = 3 * (1 + NESTED_DEPTH_MAX) + UUID_TEXT_LENGTH + 1 + 20 + 1;
 
 /* Formats the target of a symlink to POINTER, below DEPTH directories. Returns its length. */
 size_t names_target(const struct engine_pointer *pointer, unsigned depth,

@@ -15,8 +15,8 @@
 #include "tree/update/update.h"
 
 /* What a name must hold for its entry to take effect. Any other value is the inode of a link. */
-#define NAME_UPDATE_ANY 0
-#define NAME_UPDATE_ABSENT UINT64_MAX
+constexpr int NAME_UPDATE_ANY = 0;
+constexpr uint64_t NAME_UPDATE_ABSENT = UINT64_MAX;
 
 struct name_entry {
 	uint64_t directory;

@@ -7,10 +7,10 @@
 
 #include "base/lock.h"
 
-enum { SLOTS = 32 };
+constexpr int SLOTS = 32;
 
 /* Memory limit of unpinned trees. A larger tree is freed by its last user. */
-#define IDLE_SIZE_MAX ((size_t)64 << 20)
+constexpr size_t IDLE_SIZE_MAX = 64 << 20;
 
 struct kept {
 	struct cached_tree shown; /* must be first: callers hold its address */

@@ -31,7 +31,7 @@
 #include "fs/posix/view_access.h"
 
 /* The largest segment, in bytes, whose listing the kernel may cache. */
-#define LISTING_KEPT_MAX ((uint64_t)16 << 20)
+constexpr uint64_t LISTING_KEPT_MAX = 16 << 20;
 
 /* One of the three files of an atom. */
 struct atom {
@@ -391,7 +391,8 @@ static int segment_readdir(struct fs_request *request, uint64_t, uint64_t offset
 			   struct listing *listing)
 {
 	/* The frames that do not fit the reply are found in vain, which is costly without an index. */
-	enum { BATCH = 512, BATCH_UNINDEXED = 16 };
+	constexpr int BATCH = 512;
+	constexpr int BATCH_UNINDEXED = 16;
 	struct engine_frame frames[BATCH];
 	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;

@@ -17,7 +17,7 @@
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/text.h"
 
-enum { TARGET_SIZE = UUID_TEXT_LENGTH + DECIMAL_SIZE + 2 };
+constexpr int TARGET_SIZE = UUID_TEXT_LENGTH + DECIMAL_SIZE + 2;
 
 /* The value that a request refers to, with its pinned tree. */
 struct found {
@@ -41,7 +41,7 @@ static struct tree_cache *cache_of(const struct fs_request *request)
 [[nodiscard]] static int frame_holding(struct fs_request *request, struct engine_segment *segment,
 				       uint64_t address, struct engine_frame *ret)
 {
-	enum { BATCH = 256 };
+	constexpr int BATCH = 256;
 	static const uint64_t steps[] = {(uint64_t)64 << 10, (uint64_t)1 << 20,
 					 RENDER_PAYLOAD_MAX + ENGINE_FRAME_HEADER_SIZE};
 	struct engine_frame frames[BATCH], last = {};

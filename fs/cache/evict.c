@@ -23,7 +23,8 @@
 #include "status/cloud.h"
 #include "tree/placement.h"
 
-enum { SELECTED_MAX = 1 << 22, ABANDONED_MS = 24 * 3600 * 1000 };
+constexpr int SELECTED_MAX = 1 << 22;
+constexpr int ABANDONED_MS = 24 * 3600 * 1000;
 
 static const char busy[] = "they are still being written, collected or uploaded: try again later";
 

@@ -21,7 +21,7 @@ typedef int located_fn(void *arg, const struct located *located);
 [[nodiscard]] int locate_extent(const struct tree_extent *extent, located_fn *fn, void *arg);
 
 /* The cache holds a block in chunks. A set of them is a mask. */
-enum { FOOTPRINT_CHUNKS_MAX = 23 };
+constexpr int FOOTPRINT_CHUNKS_MAX = 23;
 uint64_t footprint_chunk_size(uint64_t block_size);
 /* The chunks of the block at POSITION that overlap RANGE, which overlaps that block. */
 uint32_t footprint_chunks_of(uint64_t block_size, uint64_t position,

@@ -8,7 +8,8 @@
 #include <stdint.h>
 #include <sys/ioctl.h>
 
-enum { CACHE_PATH_SIZE = 4096, CACHE_WHY_SIZE = 512 };
+constexpr int CACHE_PATH_SIZE = 4096;
+constexpr int CACHE_WHY_SIZE = 512;
 
 enum cache_action {
 	CACHE_STATUS,

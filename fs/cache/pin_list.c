@@ -7,9 +7,10 @@
 #include "base/hash.h"
 #include "base/io.h"
 
-#define PINS_FILE "pins"
+constexpr char PINS_FILE[] = "pins";
 
-enum { LIST_MAX = 1 << 20, FILE_MAX = LIST_MAX + sizeof(struct hash) };
+constexpr int LIST_MAX = 1 << 20;
+constexpr int FILE_MAX = LIST_MAX + sizeof(struct hash);
 
 static bool is_intact(const struct buf *file)
 {

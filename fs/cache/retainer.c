@@ -14,17 +14,16 @@
 #include "fs/cache/pin_list.h"
 #include "tree/placement.h"
 
-enum {
-	TICK_MS = 250,
-	SURVEY_PAUSE_MS = 1000,
-	SURVEY_AGE_MS = 60000, /* the budget may shrink */
-	FETCH_MS = 2000,       /* of downloads between two surveys, at least */
-	RETRY_MS = 10000,
-	/* A pause lasts this many times the CPU time of the work before it. */
-	PAUSE_FACTOR = 50,
-	PAUSE_FACTOR_EVICTING = 4,
-	FILE_SHARE = 4, /* a file above this share of the budget counts only where it is read */
-};
+constexpr int TICK_MS = 250;
+constexpr int SURVEY_PAUSE_MS = 1000;
+constexpr int SURVEY_AGE_MS = 60000; /* the budget may shrink */
+constexpr int FETCH_MS = 2000;       /* of downloads between two surveys, at least */
+constexpr int RETRY_MS = 10000;
+/* A pause lasts this many times the CPU time of the work before it. */
+constexpr int PAUSE_FACTOR = 50;
+constexpr int PAUSE_FACTOR_EVICTING = 4;
+constexpr int FILE_SHARE =
+	4; /* a file above this share of the budget counts only where it is read */
 
 static uint64_t cpu_ms(void)
 {

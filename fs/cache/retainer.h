@@ -11,7 +11,7 @@
 #include "fs/core/view.h"
 #include "fs/fs.h"
 
-enum { RETAINER_IN_USE_MAX = 16384 };
+constexpr int RETAINER_IN_USE_MAX = 16384;
 
 /* The inodes that commands have named with CACHE_SELECT, and not evicted yet. */
 struct selection {

@@ -10,10 +10,9 @@
 #include "fs/cache/pin_list.h"
 #include "fs/cache/retainer.h"
 
-enum {
-	PINNED_SHARE = 2, /* pins take at most one part in this many of the budget */
-	OTHERS_SHARE = 4, /* and other files' data in spared parts, one in this many of that */
-};
+constexpr int PINNED_SHARE = 2; /* pins take at most one part in this many of the budget */
+constexpr int OTHERS_SHARE =
+	4; /* and other files' data in spared parts, one in this many of that */
 
 int retainer_measure(const struct retainer *retainer, const struct buf *pins,
 		     const struct fs_request *request, struct footprint *ret, struct reterr *err)

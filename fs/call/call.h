@@ -54,14 +54,12 @@ struct call_diff {
 	uint64_t from, to;
 };
 
-enum {
-	CALL_GC_ATOMS = 1 << 0,
-	CALL_GC_COMPACT = 1 << 1,
-	CALL_GC_ALL = 1 << 2,
-	CALL_GC_DRY_RUN = 1 << 3,
-	CALL_GC_FORCE = 1 << 4,
-	CALL_GC_KNOWN = (1 << 5) - 1,
-};
+constexpr int CALL_GC_ATOMS = 1 << 0;
+constexpr int CALL_GC_COMPACT = 1 << 1;
+constexpr int CALL_GC_ALL = 1 << 2;
+constexpr int CALL_GC_DRY_RUN = 1 << 3;
+constexpr int CALL_GC_FORCE = 1 << 4;
+constexpr int CALL_GC_KNOWN = (1 << 5) - 1;
 
 struct call_gc {
 	uint64_t flags;

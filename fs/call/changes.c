@@ -13,13 +13,11 @@
 #include "engine/compact.h"
 #include "fs/pack/import.h"
 
-enum {
-	OUTPUT_SIZE = 1 << 20,
-	WAIT_MAX_MS = 10000,
-	CANCEL_POLL_MS = 250,
-	ARRIVAL_MS = 2000, /* how long a call waits for atoms whose names are here */
-	ARRIVAL_POLL_MS = 10,
-};
+constexpr int OUTPUT_SIZE = 1 << 20;
+constexpr int WAIT_MAX_MS = 10000;
+constexpr int CANCEL_POLL_MS = 250;
+constexpr int ARRIVAL_MS = 2000; /* how long a call waits for atoms whose names are here */
+constexpr int ARRIVAL_POLL_MS = 10;
 
 struct batch {
 	const struct call_site *site;

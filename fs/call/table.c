@@ -16,7 +16,7 @@
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
-enum { PROGRESS_MS = 50 };
+constexpr int PROGRESS_MS = 50;
 
 [[nodiscard]] static int tree_of(const struct call_site *site, struct call *call, struct tree **ret)
 {

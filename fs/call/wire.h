@@ -17,7 +17,8 @@
 
 #include "fs/call/call.h"
 
-enum { CALL_INPUT_MAX = 1 << 20, CALL_PARAMS_MAX = 1024 };
+constexpr int CALL_INPUT_MAX = 1 << 20;
+constexpr int CALL_PARAMS_MAX = 1024;
 
 enum call_verb { CALL_FEED, CALL_RUN, CALL_POLL };
 

@@ -19,8 +19,8 @@
 #include "tree/hidden.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-#define GRACE_NS ((uint64_t)COLLECT_GRACE_MINUTES * 60 * 1000000000)
-enum { FREEZE_WAIT_MS = 30000 };
+constexpr uint64_t GRACE_NS = (uint64_t)COLLECT_GRACE_MINUTES * 60 * SECOND_NS;
+constexpr int FREEZE_WAIT_MS = 30000;
 
 struct victim {
 	struct engine_segment_info info;

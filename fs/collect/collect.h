@@ -11,7 +11,7 @@ struct naming;
 struct tree;
 
 /* The longest transaction of a client that a collection of atoms allows for. */
-enum { COLLECT_GRACE_MINUTES = 10 };
+constexpr int COLLECT_GRACE_MINUTES = 10;
 
 struct collect_options {
 	bool atoms;   /* also remove the segments that no kept root and no name reaches */

@@ -22,10 +22,11 @@
 #include "tree/records/feed.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-enum { MARKS_MAX = 1 << 25 /* about 2 GiB of memory */ };
-enum { GUESS_FIRST_SIZE = 4096, GUESS_WINDOW_SIZE = 1 << 20 };
+constexpr int MARKS_MAX = 1 << 25 /* about 2 GiB of memory */;
+constexpr int GUESS_FIRST_SIZE = 4096;
+constexpr int GUESS_WINDOW_SIZE = 1 << 20;
 
-#define OFFSET_MAX ((uint64_t)1 << 38)
+constexpr uint64_t OFFSET_MAX = (uint64_t)1 << 38;
 
 struct mark_key {
 	struct marked_segment *segment;
@@ -450,7 +451,7 @@ static int trace_held(void *arg, const struct tree_held *held)
 			  cause.code ? cause.text : strerror(-r));
 }
 
-enum { VERSIONS_MAX = 256 };
+constexpr int VERSIONS_MAX = 256;
 
 /* The feed is read in batches, since a trace may wait for the bucket. */
 struct versions {

@@ -13,7 +13,7 @@
 #include "base/compare.h"
 #include "codec/text.h"
 
-enum { BATCH_MAX = 1 << 18 /* 6 MiB */ };
+constexpr int BATCH_MAX = 1 << 18 /* 6 MiB */;
 
 struct batch {
 	struct scanned_name *names;

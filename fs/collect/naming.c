@@ -9,7 +9,8 @@
 #include "base/thread/waiting.h"
 #include "engine/engine.h"
 
-enum { NAMED_MAX = 1 << 20, PAUSE_MS = 100 };
+constexpr int NAMED_MAX = 1 << 20;
+constexpr int PAUSE_MS = 100;
 
 void naming_init(struct naming *naming)
 {

@@ -5,9 +5,10 @@
 #include "base/text/json_writer.h"
 #include "fs/collect/collect.h"
 
-#define COLLECT_COMMANDS "files [dry-run] [all], or atoms [dry-run] [force] [all] [compact]"
+constexpr char COLLECT_COMMANDS[] =
+	"files [dry-run] [all], or atoms [dry-run] [force] [all] [compact]";
 
-enum { COLLECT_COMMAND_SIZE = 48 };
+constexpr int COLLECT_COMMAND_SIZE = 48;
 const char *collect_command(const struct collect_options *options, char text[COLLECT_COMMAND_SIZE]);
 /* -EINVAL TEXT is none of COLLECT_COMMANDS. */
 [[nodiscard]] int collect_command_parse(const char *text, struct collect_options *ret);

@@ -11,7 +11,8 @@
 #include "tree/capture.h"
 #include "tree/hidden.h"
 
-enum { CAPTURES_MAX = 256, CAPTURES_SIZE_MAX = 128 << 20 };
+constexpr int CAPTURES_MAX = 256;
+constexpr int CAPTURES_SIZE_MAX = 128 << 20;
 
 struct row {
 	struct capture capture; /* first */

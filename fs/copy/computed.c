@@ -13,7 +13,7 @@
 #include "fs/pack/record.h"
 #include "fs/posix/view_access.h"
 
-enum { PIECE_TIMEOUT_S = 60 };
+constexpr int PIECE_TIMEOUT_S = 60;
 
 int copy_refuse_change(struct fs_request *request)
 {

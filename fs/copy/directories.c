@@ -19,7 +19,7 @@
 #include "fs/space/space.h"
 #include "tree/hidden.h"
 
-enum { DIRECTORY_MODE = 0755 };
+constexpr int DIRECTORY_MODE = 0755;
 
 static void directory_entry(struct fs_request *request, uint64_t id, mode_t mode, struct entry *ret)
 {
@@ -84,7 +84,7 @@ static bool list_piece(struct fs_request *request, const struct piece_source *so
 static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
-	enum { TABLES = 2 };
+	constexpr int TABLES = 2;
 	struct piece_source source;
 	struct piece piece;
 

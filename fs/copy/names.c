@@ -28,7 +28,7 @@
 #include "fs/posix/tree_node.h"
 #include "tree/hidden.h"
 
-enum { CACHED_DAYS = 8 }; /* outlasts the pause between two backups */
+constexpr int CACHED_DAYS = 8; /* outlasts the pause between two backups */
 
 /* Returns R. */
 static int uncached(int r, struct entry *entry)

@@ -8,7 +8,7 @@
 #include "fs/pack/piece.h"
 #include "fs/wal/leases.h"
 
-enum { COPY_WHITEOUTS_MAX = 256 };
+constexpr int COPY_WHITEOUTS_MAX = 256;
 
 struct copy_state {
 	struct leases *leases;

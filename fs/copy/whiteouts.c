@@ -7,7 +7,7 @@
 #include "fs/copy/state.h"
 #include "fs/core/caller.h"
 
-enum { TIMEOUT_MS = 60000 };
+constexpr int TIMEOUT_MS = 60000;
 
 /* A program in Go may make the two calls in different threads. */
 static pid_t process_of(const struct fs_request *request)

@@ -2,28 +2,29 @@
 #include "fs/core/core.h"
 #include "fs/core/node/inode_number.h"
 
-enum { ATTR_BLOCK_SIZE = 4096, ATTR_STAT_UNIT = 512 };
+#include "base/clock.h"
 
-enum { NS_PER_S = 1000000000 };
+constexpr int ATTR_BLOCK_SIZE = 4096;
+constexpr int ATTR_STAT_UNIT = 512;
 
 struct timespec attr_timespec_of(int64_t ns)
 {
-	struct timespec ret = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
+	struct timespec ret = {.tv_sec = ns / SECOND_NS, .tv_nsec = ns % SECOND_NS};
 
 	if (ret.tv_nsec < 0) {
 		ret.tv_sec--;
-		ret.tv_nsec += NS_PER_S;
+		ret.tv_nsec += SECOND_NS;
 	}
 	return ret;
 }
 
 uint64_t attr_ns_of(const struct timespec *time)
 {
-	const time_t last = INT64_MAX / NS_PER_S - 1;
+	const time_t last = INT64_MAX / SECOND_NS - 1;
 	const time_t seconds = time->tv_sec > last    ? last
 			       : time->tv_sec < -last ? -last
 						      : time->tv_sec;
-	return (uint64_t)(seconds * NS_PER_S + time->tv_nsec);
+	return (uint64_t)(seconds * SECOND_NS + time->tv_nsec);
 }
 
 static void attr_begin(const struct fs *fs, struct stat *attr, uint64_t id, mode_t mode,

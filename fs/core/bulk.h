@@ -21,7 +21,7 @@ struct bulk_need {
 /* Fails as tree_check_quota() or tree_check_margin() unless the rest of a job fits now. */
 #define BULK_CHECK _IOW(0xb7, 0x73, struct bulk_need)
 
-enum { BULK_THREADS_MAX = 64 };
+constexpr int BULK_THREADS_MAX = 64;
 
 struct bulk_thread {
 	pid_t id;

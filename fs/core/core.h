@@ -22,8 +22,8 @@
 #include "fs/fuse/version.h"
 
 /* The largest READ and WRITE. */
-enum { FS_SCRATCH_SIZE = 1 << 20 };
-enum { FS_REFUSED_MOVES = 1024 };
+constexpr int FS_SCRATCH_SIZE = 1 << 20;
+constexpr int FS_REFUSED_MOVES = 1024;
 
 struct workers;
 struct bucket_sync;

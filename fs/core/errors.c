@@ -16,7 +16,7 @@ struct error_event {
 	uint64_t count;
 };
 
-enum { CALLERS_MAX = 64 };
+constexpr int CALLERS_MAX = 64;
 
 struct caller_error {
 	pid_t thread;

@@ -13,9 +13,9 @@ struct error_ring;
 [[nodiscard]] int error_ring_new(struct error_ring **ret);
 void error_ring_free(struct error_ring *ring); /* accepts nullptr */
 
-enum { FS_ERRORS_MAX = 64 }; /* that .ctl/errors shows */
+constexpr int FS_ERRORS_MAX = 64; /* that .ctl/errors shows */
 
-#define FS_ERRORS_QUIET_NS (60 * UINT64_C(1000000000))
+constexpr uint64_t FS_ERRORS_QUIET_NS = 60 * UINT64_C(1000000000);
 
 /*
  * Adds EVENT. A repeated event is counted, and becomes the newest. A full list evicts the oldest

@@ -5,7 +5,7 @@
 #include "base/thread/periodic.h"
 #include "engine/follow.h"
 
-enum { GRACE_MS = 1000 };
+constexpr int GRACE_MS = 1000;
 
 /* Pins all present and future segments. Returns nullptr without memory. */
 static struct engine_point *pin(struct engine *e)

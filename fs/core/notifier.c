@@ -13,12 +13,10 @@
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
 
-enum {
-	POLL_MS = 50, /* for an interrupted caller */
-	IDLE_WAIT_MS = 2000,
-	REFUSAL_WAIT_MS = 1000,
-	THREADS_MAX = WORKERS_THREADS_MAX,
-};
+constexpr int POLL_MS = 50; /* for an interrupted caller */
+constexpr int IDLE_WAIT_MS = 2000;
+constexpr int REFUSAL_WAIT_MS = 1000;
+constexpr int THREADS_MAX = WORKERS_THREADS_MAX;
 
 struct notifier {
 	struct mutex lock; /* protects the rest, and the states of all jobs */

@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "fs/fuse/process.h"
 
-enum { RECENT_S = 10 };
+constexpr int RECENT_S = 10;
 
 void syncers_add(struct syncers *syncers, pid_t thread, uint64_t id)
 {

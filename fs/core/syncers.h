@@ -17,7 +17,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-enum { SYNCERS_MAX = 256 };
+constexpr int SYNCERS_MAX = 256;
 
 struct syncers {
 	/* By thread id: that id, and in the upper half the second in which the entry expires. */

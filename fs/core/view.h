@@ -336,7 +336,7 @@ struct handle_list *fs_texts(const struct fs *fs);
  * The mode of a computed file, also of one that refuses writes. A copy inherits it, and the next
  * copy must be able to overwrite that one.
  */
-enum { ATTR_FILE_MODE = 0644 };
+constexpr int ATTR_FILE_MODE = 0644;
 
 /*
  * These set all of ATTR: id, type, mode, owner, times, sizes and link count. A directory's link count is 2 + SUBDIRECTORIES.

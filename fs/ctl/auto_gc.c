@@ -18,14 +18,12 @@
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
-enum {
-	POLL_MS = 1000,
-	SAVE_MS = 60000,
-	PAUSE_MIN_MS = 3600000, /* between two runs */
-	PAUSE_MAX_MS = 24 * PAUSE_MIN_MS,
-	DEAD_MIN = 64 << 20,
-	DEAD_SHARE = 4, /* a compaction leaves less than a fifth */
-};
+constexpr int POLL_MS = 1000;
+constexpr int SAVE_MS = 60000;
+constexpr int PAUSE_MIN_MS = 3600000; /* between two runs */
+constexpr int PAUSE_MAX_MS = 24 * PAUSE_MIN_MS;
+constexpr int DEAD_MIN = 64 << 20;
+constexpr int DEAD_SHARE = 4; /* a compaction leaves less than a fifth */
 
 struct auto_gc {
 	struct fs *fs;

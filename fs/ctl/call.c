@@ -19,7 +19,7 @@
 #include "fs/core/request_call.h"
 #include "tree/tree.h"
 
-enum { FULL_PAUSE_MS = 20 };
+constexpr int FULL_PAUSE_MS = 20;
 
 enum exchange_state { FEEDING, RUNNING, ENDED };
 

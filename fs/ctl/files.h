@@ -49,7 +49,7 @@ struct ctl_gc *ctl_gc_of(const struct fs *fs);
  * root. A blank line is a root that a repair discarded, or that was pruned after open().
  */
 
-enum { CTL_ROOTS_LINE_SIZE = 256 };
+constexpr int CTL_ROOTS_LINE_SIZE = 256;
 
 /* The file's open and read handlers. */
 int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret);
@@ -74,7 +74,7 @@ int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void 
  * and contents are those of cloud/backend/relay.h.
  */
 
-enum { CTL_BUCKET_NODES = 256 };
+constexpr int CTL_BUCKET_NODES = 256;
 
 /* The newest nodes. The open of an older one gets ESTALE, and the kernel looks its name up again. */
 struct ctl_bucket {

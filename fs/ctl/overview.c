@@ -4,7 +4,7 @@
 #include "status/status.h"
 #include "tree/tree.h"
 
-enum { SNAPSHOTS_SHOWN = 50 };
+constexpr int SNAPSHOTS_SHOWN = 50;
 
 static void add_snapshots(struct tree *tree, struct json_writer *w)
 {

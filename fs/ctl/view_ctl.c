@@ -309,7 +309,7 @@ struct ctl_file {
 
 static const struct view view_ctl_roots, view_ctl_run;
 
-#define LOSS_COMMANDS "space, cloud, restore, copy or discard-copy"
+constexpr char LOSS_COMMANDS[] = "space, cloud, restore, copy or discard-copy";
 
 static const struct ctl_file ctl_files[] = {
 	{.name = "status", .make = make_status},
@@ -416,7 +416,7 @@ int fs_ctl_text(struct fs *fs, const char *name, struct buf *out)
 	return -ENOENT;
 }
 
-enum { COMMAND_SIZE = FS_PROPERTIES_TEXT_MAX };
+constexpr int COMMAND_SIZE = FS_PROPERTIES_TEXT_MAX;
 
 static bool is_space(char c)
 {

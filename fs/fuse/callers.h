@@ -11,7 +11,7 @@
 #include <stdatomic.h>
 
 /* For this many requests after the last sign, callers count as concurrent. */
-enum { CALLERS_MEMORY = 256 };
+constexpr int CALLERS_MEMORY = 256;
 
 struct callers {
 	atomic_uint syncing;       /* unanswered fsyncs */

@@ -12,21 +12,20 @@
 
 #include "fs/fuse/protocol.h"
 
-enum {
-	PROTOCOL_MINOR = 31,     /* as in libfuse 3.10; later features do not depend on it */
-	HEADERS_SIZE_MAX = 4096, /* what precedes the data of a write */
-	/* The kernel asks for security.capability once, not before each write. Since Linux 5.11. */
-	INIT_HANDLE_KILLPRIV_V2 = 1 << 28,
-	INIT_SETXATTR_EXT = 1 << 29, /* SETXATTR says whether an ACL clears the set-gid bit */
-	INIT_EXT = 1 << 30,
-	INIT2_ALLOW_IDMAP = 1 << (40 - 32),
-};
+constexpr int PROTOCOL_MINOR = 31;     /* as in libfuse 3.10; later features do not depend on it */
+constexpr int HEADERS_SIZE_MAX = 4096; /* what precedes the data of a write */
+/* The kernel asks for security.capability once, not before each write. Since Linux 5.11. */
+constexpr int INIT_HANDLE_KILLPRIV_V2 = 1 << 28;
+constexpr int INIT_SETXATTR_EXT = 1 << 29; /* SETXATTR says whether an ACL clears the set-gid bit */
+constexpr int INIT_EXT = 1 << 30;
+constexpr int INIT2_ALLOW_IDMAP = 1 << (40 - 32);
 
 /* The offsets of the field FLAGS2, which the headers of Linux before 5.17 lack. */
-enum { OFFER_FLAGS2_AT = 16, TERMS_FLAGS2_AT = 32 };
+constexpr int OFFER_FLAGS2_AT = 16;
+constexpr int TERMS_FLAGS2_AT = 32;
 
 /* The id of no request. It is even, because odd ids belong to interrupts. */
-#define UNIQUE_UNUSED (UINT64_MAX - 1)
+constexpr uint64_t UNIQUE_UNUSED = UINT64_MAX - 1;
 
 CANCELLED_FRAME static int device_read(const struct connection *connection, void *data, size_t size)
 {

@@ -35,13 +35,11 @@ enum interrupt_mode {
 	INTERRUPT_ANY_SIGNAL, /* every signalled caller */
 };
 
-enum {
-	INTERRUPT_UNSEEN_MS = 30000,
-	INTERRUPT_GRACE_MS = 1000,
-	/* After one has expired there is none for this long, since the process may have many files. */
-	INTERRUPT_GRACE_PAUSE_MS = 10000,
-	INTERRUPT_POLL_MS = 200, /* how often interrupt_poll() is to be called */
-};
+constexpr int INTERRUPT_UNSEEN_MS = 30000;
+constexpr int INTERRUPT_GRACE_MS = 1000;
+/* After one has expired there is none for this long, since the process may have many files. */
+constexpr int INTERRUPT_GRACE_PAUSE_MS = 10000;
+constexpr int INTERRUPT_POLL_MS = 200; /* how often interrupt_poll() is to be called */
 
 /* ---- The callers that are watched ------------------------------------------------------------- */
 

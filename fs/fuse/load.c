@@ -16,7 +16,10 @@
 #include "base/lock.h"
 #include "fs/fuse/process.h"
 
-enum { WATCH_MS = 60000, WATCHERS = 4, THREADS = 256, PROGRAMS = 128 };
+constexpr int WATCH_MS = 60000;
+constexpr int WATCHERS = 4;
+constexpr int THREADS = 256;
+constexpr int PROGRAMS = 128;
 enum { OPCODE_TMPFILE = 51, OPCODE_STATX, OPCODES = 64 }; /* older headers lack these */
 
 /* The rest, such as RELEASE and FORGET, follow from these. */

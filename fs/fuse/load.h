@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 
-enum { LOAD_NAME_SIZE = 16 };
+constexpr int LOAD_NAME_SIZE = 16;
 
 struct load;
 

@@ -20,7 +20,7 @@
 #include "process/mountinfo.h"
 #include "process/proc_self.h"
 
-enum { STATUS_SIZE = 2048 };
+constexpr int STATUS_SIZE = 2048;
 
 /* Whether /proc/TID is the thread that the kernel calls TID in its requests. */
 static bool is_visible(pid_t tid)
@@ -128,7 +128,8 @@ enum process_fate process_fate(pid_t tid)
 
 bool process_was_killed(pid_t tid)
 {
-	enum { FIELDS_BEFORE_FLAGS = 6, SIGNALED = 0x400 /* PF_SIGNALED */ };
+	constexpr int FIELDS_BEFORE_FLAGS = 6;
+	constexpr int SIGNALED = 0x400 /* PF_SIGNALED */;
 	char text[STATUS_SIZE];
 
 	if (proc_read(tid, "stat", text) < 0)
@@ -143,7 +144,7 @@ bool process_was_killed(pid_t tid)
 /* A FUSE file handle consists of the node id, high half first, and the generation. */
 static int node_id_at(const char *path, uint64_t *ret)
 {
-	enum { FUSE_HANDLE_TYPE = 0x81 };
+	constexpr int FUSE_HANDLE_TYPE = 0x81;
 	uint32_t words[3] = {};
 	union {
 		struct file_handle handle;

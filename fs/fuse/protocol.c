@@ -11,9 +11,14 @@
 #include "base/invariant.h"
 
 /* Older kernel headers lack these. */
-enum { OPCODE_SYNCFS = 50, OPCODE_TMPFILE = 51, OPCODE_STATX = 52, OPEN_NOFLUSH = 1 << 5 };
-enum { WRITE_KILL_SUIDGID = 1 << 2, SETATTR_KILL_SUIDGID = 1 << 11, OPEN_KILL_SUIDGID = 1 << 0 };
-enum { SETXATTR_KILL_SGID = 1 << 0 };
+constexpr int OPCODE_SYNCFS = 50;
+constexpr int OPCODE_TMPFILE = 51;
+constexpr int OPCODE_STATX = 52;
+constexpr int OPEN_NOFLUSH = 1 << 5;
+constexpr int WRITE_KILL_SUIDGID = 1 << 2;
+constexpr int SETATTR_KILL_SUIDGID = 1 << 11;
+constexpr int OPEN_KILL_SUIDGID = 1 << 0;
+constexpr int SETXATTR_KILL_SGID = 1 << 0;
 
 struct long_open_in {
 	uint32_t flags, open_flags;
@@ -190,7 +195,7 @@ struct protocol_statx protocol_statx_of(const struct stat *attr, struct timespec
 
 void protocol_prune(struct fuse_session *session, uint64_t id)
 {
-	enum { NOTIFY_PRUNE = 9 }; /* FUSE 7.45 */
+	constexpr int NOTIFY_PRUNE = 9; /* FUSE 7.45 */
 	const struct {
 		struct fuse_out_header header;
 		uint32_t count, padding;

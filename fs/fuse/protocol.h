@@ -18,9 +18,9 @@
 #include "fs/fuse/version.h"
 
 /* Not a valid file name. */
-#define PROTOCOL_NO_NAME "/"
+constexpr char PROTOCOL_NO_NAME[] = "/";
 /* No open directory has this handle. */
-#define PROTOCOL_SYNCFS_HANDLE UINT64_MAX
+constexpr uint64_t PROTOCOL_SYNCFS_HANDLE = UINT64_MAX;
 
 /* Rewrites REQUEST in place, before libfuse sees it. Returns its new size. LONG_SETXATTR: SETXATTR_EXT was negotiated. */
 size_t protocol_translate(void *request, bool long_setxattr);

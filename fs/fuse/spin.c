@@ -4,17 +4,17 @@
 #include <poll.h>
 #include <time.h>
 
-enum {
-	SPIN_PREEMPTED_NS = 500000,
-	SPIN_MISSES_MAX = 8,
-	SPIN_TRIAL_NS = 20000000, /* several time slices */
-};
+#include "base/clock.h"
+
+constexpr int SPIN_PREEMPTED_NS = 500000;
+constexpr int SPIN_MISSES_MAX = 8;
+constexpr int SPIN_TRIAL_NS = 20000000; /* several time slices */
 
 static int64_t now_ns(void)
 {
 	struct timespec now;
 	clock_gettime(CLOCK_MONOTONIC, &now);
-	return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+	return (int64_t)now.tv_sec * SECOND_NS + now.tv_nsec;
 }
 
 void spin_pause(struct spin *spin, int64_t ns)

@@ -13,7 +13,10 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-enum { SPIN_PAUSE_MIN_NS = 10000000, SPIN_PAUSE_MAX_NS = 1000000000 };
+#include "base/clock.h"
+
+constexpr int SPIN_PAUSE_MIN_NS = 10000000;
+constexpr int SPIN_PAUSE_MAX_NS = SECOND_NS;
 
 struct spin {
 	int64_t limit_ns;     /* of one spin; immutable */

@@ -6,7 +6,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { SLICE_MIN_NS = 100000 };
+constexpr int SLICE_MIN_NS = 100000;
 
 /* The argument of sched_setattr(2), which glibc declares only since 2.41. */
 struct scheduling {

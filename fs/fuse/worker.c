@@ -11,16 +11,15 @@
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/standby.h"
 
-enum {
-	WORKERS_STACK_SIZE = 256 << 10,
-	WORKERS_IDLE_KEEP_S = 1,   /* how long an idle thread keeps its buffers */
-	WORKERS_IDLE_KEEP_MAX = 8, /* how many of them do */
-	SCRATCH_ALIGNMENT = 4096,  /* for O_DIRECT */
-	WORKERS_EAGER_COUNT = 64,  /* immediate replacements after the standby was needed */
-	WORKERS_LARGE_SIZE = 64 << 10,
-	WORKERS_LARGE_MAX = 8,                /* blocked workers with larger buffers */
-	WORKERS_WAITING_SIZE_MAX = 256 << 20, /* bytes in the large requests of waiting workers */
-};
+constexpr int WORKERS_STACK_SIZE = 256 << 10;
+constexpr int WORKERS_IDLE_KEEP_S = 1;   /* how long an idle thread keeps its buffers */
+constexpr int WORKERS_IDLE_KEEP_MAX = 8; /* how many of them do */
+constexpr int SCRATCH_ALIGNMENT = 4096;  /* for O_DIRECT */
+constexpr int WORKERS_EAGER_COUNT = 64;  /* immediate replacements after the standby was needed */
+constexpr int WORKERS_LARGE_SIZE = 64 << 10;
+constexpr int WORKERS_LARGE_MAX = 8; /* blocked workers with larger buffers */
+constexpr int WORKERS_WAITING_SIZE_MAX = 256
+					 << 20; /* bytes in the large requests of waiting workers */
 
 /* libfuse passes no per-thread context to operations. */
 static thread_local struct worker *worker_self;

@@ -12,12 +12,11 @@
 #include "fs/fuse/standby.h"
 #include "fs/fuse/worker.h"
 
-enum {
-	WORKERS_NOTIFY_S = 10,  /* how long notifications may delay shutdown */
-	WORKERS_DRAIN_S = 1,    /* how long they run before their waits are cancelled */
-	WORKERS_DELAY_MS = 10,  /* between two calls of delays_stop */
-	WORKERS_POSTPONE_S = 1, /* how long a request waits for them in order to be postponed */
-};
+constexpr int WORKERS_NOTIFY_S = 10; /* how long notifications may delay shutdown */
+constexpr int WORKERS_DRAIN_S = 1;   /* how long they run before their waits are cancelled */
+constexpr int WORKERS_DELAY_MS = 10; /* between two calls of delays_stop */
+constexpr int WORKERS_POSTPONE_S =
+	1; /* how long a request waits for them in order to be postponed */
 
 int workers_new(const struct workers_options *options, struct workers **ret)
 {

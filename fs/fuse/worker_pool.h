@@ -20,7 +20,7 @@
 #include <stdint.h>
 
 /* Above the kernel's max_background, because all background requests may block. */
-enum { WORKERS_THREADS_MAX = 4096 };
+constexpr int WORKERS_THREADS_MAX = 4096;
 
 struct workers;
 struct connection;

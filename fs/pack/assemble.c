@@ -8,7 +8,7 @@
 #include "fs/pack/piece.h"
 #include "fs/pack/unpack.h"
 
-enum { APPEND_MAX = 1 << 20 };
+constexpr int APPEND_MAX = 1 << 20;
 
 struct assembly {
 	const struct import_target *target;
@@ -38,7 +38,7 @@ uint64_t assemble_length(struct engine *e, const struct uuid *segment)
  * A copy may have a segment both before and after its compaction. The two share the files of their
  * atoms, so the second reads those from the first. Such a file has this stamp, and its offset as handle.
  */
-#define STAMP_OF_HOLDER INT64_MIN
+constexpr int64_t STAMP_OF_HOLDER = INT64_MIN;
 
 static int list_files(void *self, const struct incoming_dir *dir, copy_name_fn *fn, void *arg)
 {

@@ -19,7 +19,7 @@
 #include "fs/pack/unpack.h"
 #include "tree/hidden.h"
 
-enum { POINTS_MAX = 16 };
+constexpr int POINTS_MAX = 16;
 
 static const struct incoming_dir points_dir = {.area = INCOMING_POINTS};
 

@@ -19,7 +19,8 @@
 
 static const char location_attribute[] = "protofs.location", temporary_prefix[] = "tmp.";
 
-enum { LOCATION_HEAD = 1 + sizeof(struct uuid), DIR_NAME_SIZE = UUID_TEXT_LENGTH + 12 };
+constexpr int LOCATION_HEAD = 1 + sizeof(struct uuid);
+constexpr int DIR_NAME_SIZE = UUID_TEXT_LENGTH + 12;
 
 static bool is_temporary(const struct incoming_dir *dir, const char *name)
 {

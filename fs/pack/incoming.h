@@ -9,7 +9,7 @@
 #include "tree/tree.h"
 
 /* Noted among the points if a copy begins with something else than a file. */
-#define INCOMING_BEGUN "name"
+constexpr char INCOMING_BEGUN[] = "name";
 
 /* These behave like the tree's functions. A directory that does not exist is empty. */
 [[nodiscard]] int incoming_lookup(struct tree *tree, const struct incoming_dir *dir,

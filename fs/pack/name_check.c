@@ -12,7 +12,7 @@
 #include "base/compare.h"
 #include "base/text/utf8.h"
 
-#define SLASH "\\x2f" /* of a path in the list, whose separator is the slash */
+constexpr char SLASH[] = "\\x2f"; /* of a path in the list, whose separator is the slash */
 
 static uint32_t hash32_of(struct slice text)
 {

@@ -13,7 +13,7 @@ uint32_t name_checksum(const char *path, struct slice target);
 /* Fills the zeroed RET with the paths of the records in TREE. Like other directories, theirs are not listed. */
 [[nodiscard]] int name_check_list(struct tree *tree, struct point_names *ret);
 
-enum { NAME_CHECK_TEXT_SIZE = 4 * NESTED_PATH_SIZE };
+constexpr int NAME_CHECK_TEXT_SIZE = 4 * NESTED_PATH_SIZE;
 
 struct name_cursor {
 	size_t index;

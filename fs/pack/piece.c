@@ -8,7 +8,8 @@
 #include "engine/part/class.h"
 
 /* In a loose segment, the type of a piece follows these bits of its key. */
-enum { LOOSE_BITS = 34, FRAME_BATCH = 512 };
+constexpr int LOOSE_BITS = 34;
+constexpr int FRAME_BATCH = 512;
 
 static uint64_t window_of(uint64_t offset)
 {

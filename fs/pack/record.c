@@ -17,7 +17,8 @@
 static const char attribute[] = "protofs.imported";
 static const char mark_attribute[] = "protofs.restore_incomplete";
 
-enum { RECORD_SIZE = 40, MARKS_SIZE = 9 };
+constexpr int RECORD_SIZE = 40;
+constexpr int MARKS_SIZE = 9;
 
 struct marks {
 	bool incomplete;

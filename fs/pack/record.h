@@ -7,7 +7,7 @@
 struct tree;
 
 /* In place of a point's time: the incoming files are being deleted. */
-#define IMPORT_CLEARING UINT64_MAX
+constexpr uint64_t IMPORT_CLEARING = UINT64_MAX;
 
 struct import_record {
 	uint64_t point_ns; /* the newest incoming point that is complete, or 0 */

@@ -10,7 +10,7 @@
 #include "base/model/remnant.h"
 #include "base/text/decimal.h"
 
-enum { POINT_SIZE_MAX = 1 << 30 /* over 100 million names */ };
+constexpr int POINT_SIZE_MAX = 1 << 30 /* over 100 million names */;
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 

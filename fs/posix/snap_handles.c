@@ -9,13 +9,11 @@
 #include "base/lock.h"
 #include "fs/core/node/node.h"
 
-enum {
-	SLOTS = NODE_SNAP_SLOT_MAX + 1,
-	QUARANTINE_SIZE = SLOTS / 4,
-	IDLE_MAX = 8,
-	LINGER_MS = 10000,
-	DELETED_MIN = 16, /* fewer handles of deleted snapshots are not worth a search */
-};
+constexpr int SLOTS = NODE_SNAP_SLOT_MAX + 1;
+constexpr int QUARANTINE_SIZE = SLOTS / 4;
+constexpr int IDLE_MAX = 8;
+constexpr int LINGER_MS = 10000;
+constexpr int DELETED_MIN = 16; /* fewer handles of deleted snapshots are not worth a search */
 
 struct slot {
 	struct snap_handle handle; /* first */

@@ -20,17 +20,16 @@
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 
-#define MS_NS INT64_C(1000000)
+constexpr int64_t MS_NS = 1000000;
 
-enum {
-	UNDO_INTERVAL_MS = 300000,
-	POLL_MS = 500,
-	RETRY_MS = 60000,
-	TRIM_MS = 5000,
-	TRIM_SHARE = 100,
-	RESCUES_BATCH = 64, /* are deleted together, since a deletion causes a garbage collection */
-	REPORT_MS = 3600000, /* between two reports of one kind */
-};
+constexpr int UNDO_INTERVAL_MS = 300000;
+constexpr int POLL_MS = 500;
+constexpr int RETRY_MS = 60000;
+constexpr int TRIM_MS = 5000;
+constexpr int TRIM_SHARE = 100;
+constexpr int RESCUES_BATCH =
+	64; /* are deleted together, since a deletion causes a garbage collection */
+constexpr int REPORT_MS = 3600000; /* between two reports of one kind */
 
 struct plan {
 	struct snap_policy policy;

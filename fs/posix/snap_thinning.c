@@ -8,11 +8,12 @@
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 
-#define MS_NS INT64_C(1000000)
-#define HOUR_MS INT64_C(3600000)
-#define DAY_MS (24 * HOUR_MS)
+constexpr int64_t MS_NS = 1000000;
+constexpr int64_t HOUR_MS = 3600000;
+constexpr int64_t DAY_MS = 24 * HOUR_MS;
 
-enum { RECENT_COUNT = 24, PAUSE_SHARE = 4 };
+constexpr int RECENT_COUNT = 24;
+constexpr int PAUSE_SHARE = 4;
 
 enum snap_series snap_series_of(const struct tree_snapshot *snapshot)
 {

@@ -13,7 +13,7 @@ enum snap_series {
 	SERIES_REQUESTED, /* other undo snapshots, such as that of a revert; all stay for KEEP_MS */
 };
 
-enum { RESCUES_KEPT = 640 };
+constexpr int RESCUES_KEPT = 640;
 
 enum snap_series snap_series_of(const struct tree_snapshot *snapshot);
 

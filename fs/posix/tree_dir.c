@@ -99,7 +99,7 @@ void tree_node_releasedir(struct fs_request *request, uint64_t handle)
 }
 
 /* Names are read in batches, because attributes cannot be fetched from within tree_list(). */
-enum { LIST_BATCH = 64 };
+constexpr int LIST_BATCH = 64;
 
 struct batch {
 	struct listed {

@@ -10,7 +10,8 @@
 #include "fs/posix/tree_node.h"
 
 /* Bounds on the work of an open. */
-enum { OPEN_HOLES_MAX = 1024, OPEN_STORED_MAX = 1 << 30 };
+constexpr int OPEN_HOLES_MAX = 1024;
+constexpr int OPEN_STORED_MAX = 1 << 30;
 
 [[nodiscard]] static int seek(struct fs_request *request, uint64_t offset, int whence,
 			      uint64_t *ret)

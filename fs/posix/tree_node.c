@@ -19,7 +19,7 @@
 #include "fs/posix/view_tree.h"
 #include "tree/placement.h"
 
-enum { STAT_UNIT = 512 };
+constexpr int STAT_UNIT = 512;
 
 uint64_t tree_node_id(const struct fs_request *request, uint64_t inode)
 {

@@ -65,7 +65,7 @@ static bool may_open(const struct fs_request *request, const struct tree_attr *a
 int tree_shared_make(struct fs_request *request, const struct tree_new *wanted, int flags,
 		     struct tree_attr *ret)
 {
-	enum { TRIES_MAX = 64 };
+	constexpr int TRIES_MAX = 64;
 	int r = -ENOENT;
 
 	for (unsigned i = 0; (r == -ENOENT || r == -ESTALE) && i < TRIES_MAX; i++) {

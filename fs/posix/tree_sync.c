@@ -25,7 +25,7 @@
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
 
-enum { SYNCFS_WAIT_MAX_S = 10 };
+constexpr int SYNCFS_WAIT_MAX_S = 10;
 
 [[nodiscard]] static int begin_sync(struct fs_request *request)
 {

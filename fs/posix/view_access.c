@@ -10,7 +10,8 @@
 
 #include "tree/tree.h"
 
-enum { NAME_SIZE = 32, DENIABLE = S_IRGRP | S_IXGRP | S_IROTH | S_IXOTH };
+constexpr int NAME_SIZE = 32;
+constexpr int DENIABLE = S_IRGRP | S_IXGRP | S_IROTH | S_IXOTH;
 
 static const char *attribute_name(uint64_t id, char name[static NAME_SIZE])
 {

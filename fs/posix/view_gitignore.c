@@ -9,7 +9,7 @@
 
 static const char patterns[] = "*\n";
 
-enum { PATTERNS_SIZE = sizeof(patterns) - 1 };
+constexpr int PATTERNS_SIZE = sizeof(patterns) - 1;
 
 /* 1, 0 or -errno. */
 static int top_is_repository(struct fs_request *request)

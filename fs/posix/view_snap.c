@@ -172,7 +172,7 @@ static int snap_lookup(struct fs_request *request, const char *name, struct entr
 	return handle_put(request, snap, r);
 }
 
-enum { POSITION_SPACE = 1 }; /* readdir offset after space/; those of files follow */
+constexpr int POSITION_SPACE = 1; /* readdir offset after space/; those of files follow */
 
 struct filling {
 	const struct snap_handle *snap;

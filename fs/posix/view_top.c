@@ -22,11 +22,11 @@ static const struct {
 	{"roots", NODE_ROOTS}, {".ctl", NODE_CTL}, {"snap", NODE_SNAPS},
 };
 
-enum { VIEWS = ARRAY_SIZE(views) };
-enum { NODE_ATOMS_LINK = (int)NODE_VIEW_LINKS + VIEWS }; /* in the top directory */
+constexpr int VIEWS = ARRAY_SIZE(views);
+constexpr int NODE_ATOMS_LINK = (int)NODE_VIEW_LINKS + VIEWS; /* in the top directory */
 static_assert(NODE_ATOMS_LINK < (int)NODE_COPY, "each symlink needs a fixed node id");
 
-enum { CLOCK_TICK_NS = 10 * 1000 * 1000 };
+constexpr int CLOCK_TICK_NS = 10 * 1000 * 1000;
 
 struct top {
 	enum layout layout; /* that of the UUID */
@@ -271,7 +271,7 @@ static const struct view view_views = {
 	.read_only = true,
 };
 
-enum { LINK_TARGET_SIZE = 32 };
+constexpr int LINK_TARGET_SIZE = 32;
 
 static const char *link_target(const struct fs_request *request, char text[static LINK_TARGET_SIZE])
 {

@@ -22,7 +22,7 @@
 
 struct tree;
 
-enum { TOP_POSITIONS = 16 }; /* readdir offsets of reserved names; those of files follow */
+constexpr int TOP_POSITIONS = 16; /* readdir offsets of reserved names; those of files follow */
 
 /* Returns the fixed node id of NAME in the top directory, 0 if NAME is not reserved, or -errno. */
 [[nodiscard]] int top_find(struct fs_request *request, const char *name);

@@ -18,7 +18,7 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 extern const struct view view_tree;
 
 /* The handle of an open directory that has acquired the readdir cache. Other handles are 0. */
-enum { VIEW_TREE_CACHING = 1 };
+constexpr int VIEW_TREE_CACHING = 1;
 
 /* The ctime of a hidden DIRECTORY, or 0 if it is unreadable. Its listing then fails. */
 uint64_t view_tree_ctime(struct fs_request *request, uint64_t directory);

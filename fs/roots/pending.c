@@ -10,7 +10,7 @@
 #include "base/lock.h"
 #include "base/text/decimal.h"
 
-enum { TARGET_SIZE = 64 /* "../atoms/", a UUID, "/", 11 digits */ };
+constexpr int TARGET_SIZE = 64 /* "../atoms/", a UUID, "/", 11 digits */;
 
 struct pending {
 	struct node node;             /* first; one reference is the list's */

@@ -5,7 +5,8 @@
 #include "engine/engine.h"
 #include "fs/core/view.h"
 
-enum { PENDING_MAX = 64, PENDING_NAME_SIZE = 256 };
+constexpr int PENDING_MAX = 64;
+constexpr int PENDING_NAME_SIZE = 256;
 
 /* The root that a pending link would publish. */
 struct root_spec {
@@ -55,6 +56,6 @@ uint64_t pending_table_changed_ns(struct pending_table *pending_table);
 void pending_table_changed(struct pending_table *pending_table);
 
 /* The readdir offsets of pending links are above this. */
-#define PENDING_POSITION ((uint64_t)1 << 61)
+constexpr uint64_t PENDING_POSITION = (uint64_t)1 << 61;
 
 #endif

@@ -15,7 +15,8 @@
 #include "fs/roots/pending.h"
 
 /* Roots per batch. Their times are read first, to invalidate by-time/ afterwards. */
-enum { SLICE = 4096, NAME_SIZE = 48 };
+constexpr int SLICE = 4096;
+constexpr int NAME_SIZE = 48;
 
 static const char keep_prefix[] = "keep ";
 

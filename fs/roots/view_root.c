@@ -16,15 +16,16 @@
 #include "fs/roots/pending.h"
 #include "fs/roots/view_roots.h"
 
-enum { SEQ_TEXT_SIZE = 24, TARGET_SIZE = UUID_TEXT_LENGTH + 2 * SEQ_TEXT_SIZE };
+constexpr int SEQ_TEXT_SIZE = 24;
+constexpr int TARGET_SIZE = UUID_TEXT_LENGTH + 2 * SEQ_TEXT_SIZE;
 
 /* ---- A root: its file, and the links to it and to its atom ---------------------------------- */
 
 /*
  * Flags in the seq of the node ids of roots/current and roots/<seq>.d. No real seq is that large.
  */
-#define SEQ_CURRENT ((uint64_t)1 << 59)
-#define SEQ_VALUES ((uint64_t)1 << 58)
+constexpr uint64_t SEQ_CURRENT = (uint64_t)1 << 59;
+constexpr uint64_t SEQ_VALUES = (uint64_t)1 << 58;
 
 uint64_t root_current_id(uint64_t seq)
 {

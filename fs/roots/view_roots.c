@@ -158,7 +158,8 @@ static int roots_lookup(struct fs_request *request, const char *name, struct ent
 }
 
 /* Readdir offsets: 1 by-time, 2 current, seq + 2 for a root, then the pending links. */
-enum { POSITION_BY_TIME = 1, POSITION_CURRENT = 2 };
+constexpr int POSITION_BY_TIME = 1;
+constexpr int POSITION_CURRENT = 2;
 
 static int roots_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 			 struct listing *listing)

@@ -9,9 +9,11 @@
 #include "base/le.h"
 #include "engine/damage.h"
 
-#define RECORD_FILE "scrub"
+constexpr char RECORD_FILE[] = "scrub";
 
-enum { FIELDS = 16, FIELDS_SIZE = FIELDS * 8, FILE_SIZE = FIELDS_SIZE + sizeof(struct hash) };
+constexpr int FIELDS = 16;
+constexpr int FIELDS_SIZE = FIELDS * 8;
+constexpr int FILE_SIZE = FIELDS_SIZE + sizeof(struct hash);
 
 static_assert(sizeof(struct scrub_record) == FIELDS_SIZE, "the record is a stored format");
 

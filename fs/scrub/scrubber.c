@@ -28,16 +28,14 @@
 #include "engine/pace.h"
 #include "fs/scrub/record.h"
 
-enum {
-	MS_NS = 1000000,
-	MINUTE_MS = 60000,
-	HEAL_PAUSE_MAX_MS = 24 * 60 * MINUTE_MS,
-	SHARE_MS = 500,
-	STEP_SIZE = 1 << 20,
-	BYTES_PER_SECOND = 32 << 20, /* leaves the disk and the CPU to readers, too */
-	REST_FACTOR = 3,       /* a slow or busy network serves the scrub a quarter of the time */
-	BUCKET_TRIES_MAX = 60, /* each waits a second longer: half an hour in all */
-};
+constexpr int MS_NS = 1000000;
+constexpr int MINUTE_MS = 60000;
+constexpr int HEAL_PAUSE_MAX_MS = 24 * 60 * MINUTE_MS;
+constexpr int SHARE_MS = 500;
+constexpr int STEP_SIZE = 1 << 20;
+constexpr int BYTES_PER_SECOND = 32 << 20; /* leaves the disk and the CPU to readers, too */
+constexpr int REST_FACTOR = 3; /* a slow or busy network serves the scrub a quarter of the time */
+constexpr int BUCKET_TRIES_MAX = 60; /* each waits a second longer: half an hour in all */
 
 struct scrubber {
 	struct scrubber_options options;

@@ -87,7 +87,7 @@ int space_file_read(struct fs_request *request, const char *name, void *data, si
 
 [[nodiscard]] static int fill(struct tree *tree, uint64_t inode, space_read_fn *read, void *arg)
 {
-	enum { PIECE = 256 << 10 };
+	constexpr int PIECE = 256 << 10;
 	void *data = malloc(PIECE);
 	int r = data ? 0 : -ENOMEM;
 

@@ -20,7 +20,7 @@
 #include "codec/atom_pointers.h"
 #include "fs/space/space.h"
 
-enum { LOOK_DELAY_MS = 1000 };
+constexpr int LOOK_DELAY_MS = 1000;
 
 /* Stops watching the publisher. The caller holds space.lock. */
 static void publisher_forget(struct space_held *held)

@@ -17,7 +17,7 @@
 #include "fs/space/small_table.h"
 #include "fs/space/space.h"
 
-enum { FRAME_BATCH = 128 };
+constexpr int FRAME_BATCH = 128;
 
 struct source {
 	struct engine_segment *segment;

@@ -25,12 +25,13 @@
 #include "status/members.h"
 
 /* Python's buffers, and so its writes, have this size. */
-enum { SEGMENT_BLOCK_SIZE = 1 << 20 };
+constexpr int SEGMENT_BLOCK_SIZE = 1 << 20;
 
-enum { SEGMENT_MODE = 0644 };
+constexpr int SEGMENT_MODE = 0644;
 
 /* Writes of this size let another worker receive requests meanwhile. */
-enum { SEGMENT_LONG_WRITE = 64 << 10, SEGMENT_COMPARE_SIZE = 64 << 10 };
+constexpr int SEGMENT_LONG_WRITE = 64 << 10;
+constexpr int SEGMENT_COMPARE_SIZE = 64 << 10;
 
 static bool segment_is_writable(const struct engine_segment_info *info)
 {
@@ -141,7 +142,7 @@ static int segment_setattr(struct fs_request *request, const uint64_t *handle,
 	if ((setting->valid & SET_MTIME) && segment_is_writable(&info))
 		engine_segment_set_time(request->engine, segment,
 					time->tv_sec < 0 ? 0
-							 : (uint64_t)time->tv_sec * 1000000000 +
+							 : (uint64_t)time->tv_sec * SECOND_NS +
 								   (uint64_t)time->tv_nsec);
 	return segment_getattr(request, handle, ret);
 }
@@ -158,7 +159,8 @@ int space_segment_lookup(struct fs_request *request, const struct uuid *uuid, st
 }
 
 /* File handles. Any other value points to a struct rewrite, and is writable too. */
-enum { HANDLE_READER = 0, HANDLE_WRITER = 1 };
+constexpr int HANDLE_READER = 0;
+constexpr int HANDLE_WRITER = 1;
 
 /*
  * A segment opened with O_TRUNC keeps its bytes, on the assumption that it is being copied again.
@@ -436,7 +438,7 @@ void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *i
  */
 static void prepare_removal(const struct fs_cluster *cluster)
 {
-	enum { WAIT_MS = 5000 };
+	constexpr int WAIT_MS = 5000;
 	uint64_t until_ms = clock_now_ms() + WAIT_MS;
 	const struct remote_caller timer = {.gone = waiting_is_past, .arg = &until_ms};
 	struct members_status status;

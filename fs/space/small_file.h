@@ -24,12 +24,10 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 
-enum {
-	SMALL_FILE_NAME_MAX = 255,
-	SMALL_FILE_SIZE_MAX = 1 << 20,
-	SMALL_FILE_PREFIX_MAX = 512,
-	SMALL_FILE_PAYLOAD_MAX = SMALL_FILE_PREFIX_MAX + SMALL_FILE_SIZE_MAX,
-};
+constexpr int SMALL_FILE_NAME_MAX = 255;
+constexpr int SMALL_FILE_SIZE_MAX = 1 << 20;
+constexpr int SMALL_FILE_PREFIX_MAX = 512;
+constexpr int SMALL_FILE_PAYLOAD_MAX = SMALL_FILE_PREFIX_MAX + SMALL_FILE_SIZE_MAX;
 
 enum small_file_op {
 	SMALL_FILE_SET,

@@ -12,11 +12,9 @@
 #include "fs/core/view.h"
 #include "tree/tree.h"
 
-enum {
-	SPACE_TEXTS_MAX = 1000,          /* temporary names */
-	SPACE_TEXT_SIZE_MAX = 1 << 20,   /* bytes per text */
-	SPACE_TEXTS_SIZE_MAX = 32 << 20, /* bytes of all texts */
-};
+constexpr int SPACE_TEXTS_MAX = 1000;          /* temporary names */
+constexpr int SPACE_TEXT_SIZE_MAX = 1 << 20;   /* bytes per text */
+constexpr int SPACE_TEXTS_SIZE_MAX = 32 << 20; /* bytes of all texts */
 
 /* An in-memory file: a published root, or a temporary file that may become the next root. */
 struct space_text {
@@ -48,7 +46,8 @@ struct space_held {
 	struct periodic *watcher; /* polls whether the publisher has exited */
 };
 
-enum { SPACE_COPYING_MAX = 64, SPACE_COPYING_SUFFIX = 7 /* a dot and six characters */ };
+constexpr int SPACE_COPYING_MAX = 64;
+constexpr int SPACE_COPYING_SUFFIX = 7 /* a dot and six characters */;
 
 /* The temporary name under which rsync copies a segment: see copying.c. */
 struct space_copying {
@@ -235,7 +234,7 @@ typedef int space_read_fn(void *arg, void *data, size_t size, uint64_t offset, s
 [[nodiscard]] int space_file_put(struct fs_request *request, const char *name,
 				 const struct tree_attr *attr, space_read_fn *read, void *arg);
 /* Positions are above SPACE_FILES_BEGIN. */
-#define SPACE_FILES_BEGIN ((uint64_t)1 << 60)
+constexpr uint64_t SPACE_FILES_BEGIN = (uint64_t)1 << 60;
 [[nodiscard]] int space_file_list(struct fs_request *request, uint64_t offset,
 				  struct listing *listing);
 

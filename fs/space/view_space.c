@@ -60,7 +60,7 @@ static int name_check(const char *name)
 
 /* ---- The directory --------------------------------------------------------------------------- */
 
-enum { SPACE_MODE = 0755 };
+constexpr int SPACE_MODE = 0755;
 
 /* Returns the mtime. Names also change by other views, and on a follower by replication. */
 static uint64_t update_time(struct fs_request *request)
@@ -300,9 +300,10 @@ static int space_fsyncdir(struct fs_request *request)
  * Readdir order: the lock, the root, segments by number, temporary files by age, then auxiliary
  * files (SPACE_FILES_BEGIN).
  */
-enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
-#define POSITION_SEGMENTS ((uint64_t)1 << 32)
-#define POSITION_TEXTS ((uint64_t)1 << 40)
+constexpr int POSITION_LOCK = 1;
+constexpr int POSITION_ROOT = 2;
+constexpr uint64_t POSITION_SEGMENTS = (uint64_t)1 << 32;
+constexpr uint64_t POSITION_TEXTS = (uint64_t)1 << 40;
 
 /* Returns 1 if the reply is full. */
 static int list_segments(struct fs_request *request, uint32_t after, struct listing *listing)

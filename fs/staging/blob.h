@@ -14,10 +14,8 @@
 struct engine;
 struct engine_stage;
 
-enum {
-	BLOB_MEMORY_MAX = 64 << 10,      /* of one blob */
-	BLOB_MEMORY_TOTAL_MAX = 8 << 20, /* of all blobs; beyond it, small ones spill too */
-};
+constexpr int BLOB_MEMORY_MAX = 64 << 10;      /* of one blob */
+constexpr int BLOB_MEMORY_TOTAL_MAX = 8 << 20; /* of all blobs; beyond it, small ones spill too */
 
 struct blob {
 	struct engine *engine;

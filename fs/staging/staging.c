@@ -379,7 +379,7 @@ int staging_each(struct staging *dir, staging_name_fn *fn, void *arg)
 bool staging_list(struct fs_request *request, uint64_t offset, struct listing *listing)
 {
 	struct staging *dir = dir_of(request);
-	enum { BATCH = 64 }; /* so that a long list is not walked once for each name */
+	constexpr int BATCH = 64; /* so that a long list is not walked once for each name */
 	const uint64_t directory = node_names_directory(request->id);
 	struct listed listed[BATCH];
 	bool fits = true;

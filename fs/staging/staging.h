@@ -173,7 +173,7 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
  * The file is complete when that process closes it. A child that inherited the descriptor closes it when the child ends,
  * which says nothing about the file.
  */
-#define STAGING_READER UINT64_MAX
+constexpr uint64_t STAGING_READER = UINT64_MAX;
 /* Whether REQUEST comes from another process than the one that opened HANDLE. False if that is unknown. */
 bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle);
 /* Call in FLUSH, before it blocks. Returns whether the caller was killed, and then aborts a copy that is not shared. */
@@ -200,7 +200,7 @@ void staging_file_release(struct staging_file *file, int flags);
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-enum { STAGING_NAME_SIZE = NAME_KEY_SIZE }; /* in atoms/in, a name is a key */
+constexpr int STAGING_NAME_SIZE = NAME_KEY_SIZE; /* in atoms/in, a name is a key */
 
 /* The file's name; -ENOENT it has none. */
 [[nodiscard]] int staging_file_name(struct staging_file *file, char name[static STAGING_NAME_SIZE]);

@@ -12,7 +12,7 @@
 #include "codec/checksum_file.h"
 #include "fs/wal/state.h"
 
-enum { SUMS_OPEN_MAX = 256 };
+constexpr int SUMS_OPEN_MAX = 256;
 
 /* The shared text of an open .sum. */
 struct checksum_text {

@@ -23,7 +23,9 @@
 #include "fs/core/change_time.h"
 #include "fs/posix/view_top.h"
 
-enum { LEASES_MAX = 64, TICK_MS = 500, WALK_IDLE_MS = 60000 };
+constexpr int LEASES_MAX = 64;
+constexpr int TICK_MS = 500;
+constexpr int WALK_IDLE_MS = 60000;
 
 enum lease_state { LEASE_LISTED, LEASE_QUEUED, LEASE_COPYING, LEASE_ORPHANED };
 

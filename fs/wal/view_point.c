@@ -10,8 +10,8 @@
 #include "fs/core/files/text.h"
 #include "fs/wal/state.h"
 
-#define RECENT_NS UINT64_C(3600000000000)
-enum { SUM_BATCH = 64 };
+constexpr uint64_t RECENT_NS = 3600000000000;
+constexpr int SUM_BATCH = 64;
 
 static int point_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {

@@ -23,7 +23,7 @@
 
 static const char wal_sum_suffix[] = ".sum";
 
-enum { WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix) };
+constexpr int WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix);
 
 /* ---- The files ------------------------------------------------------------------------------- */
 

@@ -38,19 +38,19 @@
 #include "base/hash.h"
 #include "base/reterr.h"
 
-enum { BLOCK_KEY_MAX = 128 }; /* bytes of a key, without its NUL */
+constexpr int BLOCK_KEY_MAX = 128; /* bytes of a key, without its NUL */
 
 /* The largest block that a store must take: the largest block size, and manifests. */
-#define BLOCK_STORE_SIZE_MAX ((uint64_t)64 << 20)
+constexpr uint64_t BLOCK_STORE_SIZE_MAX = 64 << 20;
 /* The largest object that a backend must take: such a block with the codec's header and tags. */
-#define BLOCK_STORE_OBJECT_MAX (BLOCK_STORE_SIZE_MAX + 65536)
+constexpr uint64_t BLOCK_STORE_OBJECT_MAX = BLOCK_STORE_SIZE_MAX + 65536;
 
 struct block_store;
 
 /* No frame header is known to start in the block. */
-#define BLOCK_NO_FRAME UINT64_MAX
+constexpr uint64_t BLOCK_NO_FRAME = UINT64_MAX;
 
-enum { BLOCK_ETAG_SIZE = 72 };
+constexpr int BLOCK_ETAG_SIZE = 72;
 
 /* What is known of a block without reading it. */
 struct block_head {
@@ -72,7 +72,7 @@ struct block_head {
 	bool archived; /* it cannot be read without a restore */
 };
 
-enum { CHUNK_SUMS_SIZE = 249 };
+constexpr int CHUNK_SUMS_SIZE = 249;
 
 /* The checksums of a block's chunks, as stored: see cloud/backend/chunk_sums.h. "": it has none. */
 struct chunk_sums {
@@ -146,12 +146,10 @@ enum block_question {
 	BLOCK_ASK_ERASURE,     /* 1 if these credentials may delete an object's versions, else 0 */
 };
 
-enum {
-	BLOCK_RULE_EXPIRES = 1,  /* current objects */
-	BLOCK_RULE_ARCHIVES = 2, /* likewise */
-	BLOCK_RULE_EXPIRES_VERSIONS = 4,
-	BLOCK_RULE_EXPIRES_MARKERS = 8,
-};
+constexpr int BLOCK_RULE_EXPIRES = 1;  /* current objects */
+constexpr int BLOCK_RULE_ARCHIVES = 2; /* likewise */
+constexpr int BLOCK_RULE_EXPIRES_VERSIONS = 4;
+constexpr int BLOCK_RULE_EXPIRES_MARKERS = 8;
 
 struct block_store_ops {
 	const char *name; /* "memory", "directory", ...: shown by status */

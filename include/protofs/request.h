@@ -12,7 +12,8 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 
-enum { REQUEST_DATA_MAX = 1 << 20, REQUEST_UPDATE_MAX = REQUEST_DATA_MAX + 1024 };
+constexpr int REQUEST_DATA_MAX = 1 << 20;
+constexpr int REQUEST_UPDATE_MAX = REQUEST_DATA_MAX + 1024;
 
 enum request_kind {
 	/* Appends DATA at AT, creating the segment if needed. Empty DATA only tests writability. */
@@ -29,13 +30,11 @@ enum request_kind {
 };
 
 /* As the offset of a REQUEST_SYNC with a zero UUID. */
-enum {
-	REQUEST_SYNC_POINT = 1, /* also commits a point, whatever the durability level */
-	REQUEST_SYNC_ROOT =
-		2, /* commits nothing, and returns when the follower has the newest root */
-};
+constexpr int REQUEST_SYNC_POINT = 1; /* also commits a point, whatever the durability level */
+constexpr int REQUEST_SYNC_ROOT =
+	2; /* commits nothing, and returns when the follower has the newest root */
 
-#define REQUEST_BASE_ANY UINT64_MAX
+constexpr uint64_t REQUEST_BASE_ANY = UINT64_MAX;
 
 struct request {
 	enum request_kind kind;

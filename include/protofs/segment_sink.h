@@ -12,7 +12,7 @@
 
 #include <protofs/segment_source.h>
 
-enum { SINK_INHERIT_MAX = 64 };
+constexpr int SINK_INHERIT_MAX = 64;
 
 struct segment_sink;
 

@@ -19,13 +19,14 @@
 #include "base/segment_ranges.h"
 #include "base/uuid.h"
 
-enum { SOURCE_ROOT_PAYLOAD_MAX = 512 };
+constexpr int SOURCE_ROOT_PAYLOAD_MAX = 512;
 
 /* The file tree's classes begin with that of its log, which decides what files a copy shows. */
-enum { SOURCE_CLASS_TREE_LOG = 5, SOURCE_CLASS_TREE_RUN = 7 };
+constexpr int SOURCE_CLASS_TREE_LOG = 5;
+constexpr int SOURCE_CLASS_TREE_RUN = 7;
 
 /* Bytes covered by one checksum. */
-#define SOURCE_SUM_SIZE ((uint64_t)1 << 20)
+constexpr uint64_t SOURCE_SUM_SIZE = 1 << 20;
 
 struct source_segment {
 	struct uuid uuid;
@@ -245,8 +246,8 @@ struct segment_source_ops {
 			     uint64_t from, uint64_t *offsets, size_t count);
 };
 
-#define SOURCE_SUMMARY_MAX ((size_t)64 << 20)
-#define SOURCE_RECORD_MAX ((size_t)8 << 20)
+constexpr size_t SOURCE_SUMMARY_MAX = 64 << 20;
+constexpr size_t SOURCE_RECORD_MAX = 8 << 20;
 
 /* Implementations put this first in their own struct. */
 struct segment_source {

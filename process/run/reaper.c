@@ -20,7 +20,10 @@
 #include "process/proc_self.h"
 #include "process/run/tripwire.h"
 
-enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200, POLL_MS = 50, GENERATIONS_MAX = 64 };
+constexpr int SWEEP_PAUSE_MS = 5;
+constexpr int SWEEP_PAUSE_MAX_MS = 200;
+constexpr int POLL_MS = 50;
+constexpr int GENERATIONS_MAX = 64;
 
 /* Asks the reaper to kill the command, since it could not forward a SIGKILL. */
 #define SIGNAL_KILL_COMMAND SIGRTMAX

@@ -19,7 +19,8 @@
 #include <sys/types.h>
 
 /* Exit statuses, as a shell reports them. */
-enum { REAPER_CANNOT_EXECUTE = 127, REAPER_SIGNALLED = 128 /* plus the signal */ };
+constexpr int REAPER_CANNOT_EXECUTE = 127;
+constexpr int REAPER_SIGNALLED = 128 /* plus the signal */;
 
 struct reaper_command {
 	char *const *argv;

@@ -10,9 +10,10 @@
 #include "process/run/run_lock.h"
 
 /* An offset is bit 62, which run_lock.c leaves clear, a hash of the mountpoint's name, and a time. */
-enum { NAME_BITS = 19, TIME_BITS = 42 };
+constexpr int NAME_BITS = 19;
+constexpr int TIME_BITS = 42;
 
-#define TIME_END_MS (UINT64_C(1) << TIME_BITS)
+constexpr uint64_t TIME_END_MS = UINT64_C(1) << TIME_BITS;
 
 static struct flock range(const char *mountpoint, short type, uint64_t from_ms, uint64_t until_ms)
 {

@@ -16,14 +16,12 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-enum {
-	RUN_LEASE_RENEW_MS = 250,
-	RUN_LEASE_SLACK_MS = 750, /* by which it outlasts the cluster's promise */
-	RUN_LEASE_KILL_MS = 250,  /* for a reaper to notice its end, and to kill the command */
-	RUN_LEASE_WAIT_MS = 1000, /* before a start, once it has expired */
-};
+constexpr int RUN_LEASE_RENEW_MS = 250;
+constexpr int RUN_LEASE_SLACK_MS = 750; /* by which it outlasts the cluster's promise */
+constexpr int RUN_LEASE_KILL_MS = 250; /* for a reaper to notice its end, and to kill the command */
+constexpr int RUN_LEASE_WAIT_MS = 1000; /* before a start, once it has expired */
 
-#define RUN_LEASE_FOREVER UINT64_MAX
+constexpr uint64_t RUN_LEASE_FOREVER = UINT64_MAX;
 
 /* One thread at a time renews it, and any may test it. */
 struct run_lease {

@@ -13,10 +13,9 @@ enum run_order {
 	RUN_ORDERS,
 };
 
-enum {
-	RUN_STOP_TIMEOUT_MAX_MS = 30000,
-	RUN_STOP_WAIT_MS = RUN_STOP_TIMEOUT_MAX_MS + 2000, /* then the daemon goes on without it */
-};
+constexpr int RUN_STOP_TIMEOUT_MAX_MS = 30000;
+constexpr int RUN_STOP_WAIT_MS =
+	RUN_STOP_TIMEOUT_MAX_MS + 2000; /* then the daemon goes on without it */
 
 /* The line that reading .ctl/run returns. */
 static inline const char *run_order_line(enum run_order order)
@@ -27,7 +26,7 @@ static inline const char *run_order_line(enum run_order order)
 }
 
 /* At this offset of .ctl/run, a registered program reads the milliseconds that remain of the lease. */
-enum { RUN_LEASE_OFFSET = 4096 };
+constexpr int RUN_LEASE_OFFSET = 4096;
 
 /* What a supervisor writes to .ctl/supervisors: the prefix of an event, then its name. */
 enum run_event {
@@ -39,11 +38,9 @@ enum run_event {
 	RUN_EVENTS,
 };
 
-enum {
-	RUN_NAME_SIZE = 64,
-	RUN_PRESENT_MS = 1000, /* between two reports */
-	RUN_STABLE_MS = 10000, /* a command that has run this long has started successfully */
-};
+constexpr int RUN_NAME_SIZE = 64;
+constexpr int RUN_PRESENT_MS = 1000; /* between two reports */
+constexpr int RUN_STABLE_MS = 10000; /* a command that has run this long has started successfully */
 
 static inline const char *run_event_prefix(enum run_event event)
 {

@@ -29,16 +29,14 @@
 #include "base/reterr.h"
 #include "process/run/run_order.h"
 
-enum {
-	RUN_COMMANDS_MAX = 32,
-	RUN_OFFER_SIZE = RUN_COMMANDS_MAX * RUN_NAME_SIZE + 1,
-	RUN_ABSENT_MS = 3 * RUN_PRESENT_MS,
-	RUN_GRACE_MS = 5000, /* for an absent supervisor to be restarted */
-	RUN_FAILURES_MAX = 3,
-	RUN_SHORT_MS = 60000,
-	RUN_REST_MS = 60000,
-	RUN_REST_MAX_MS = 32 * RUN_REST_MS,
-};
+constexpr int RUN_COMMANDS_MAX = 32;
+constexpr int RUN_OFFER_SIZE = RUN_COMMANDS_MAX * RUN_NAME_SIZE + 1;
+constexpr int RUN_ABSENT_MS = 3 * RUN_PRESENT_MS;
+constexpr int RUN_GRACE_MS = 5000; /* for an absent supervisor to be restarted */
+constexpr int RUN_FAILURES_MAX = 3;
+constexpr int RUN_SHORT_MS = 60000;
+constexpr int RUN_REST_MS = 60000;
+constexpr int RUN_REST_MAX_MS = 32 * RUN_REST_MS;
 
 struct run_command {
 	char name[RUN_NAME_SIZE];

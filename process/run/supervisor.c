@@ -39,12 +39,11 @@
 #include "process/run/tripwire.h"
 #include "process/views.h"
 
-enum {
-	POLL_MS = 50,
-	RESTART_MS = 1000, /* after a failure; doubles until the command runs for RUN_STABLE_MS */
-	RESTART_MAX_MS = 8000,
-	INHERITED_FD_MIN = 100, /* shell scripts redirect the low numbers */
-};
+constexpr int POLL_MS = 50;
+constexpr int RESTART_MS =
+	1000; /* after a failure; doubles until the command runs for RUN_STABLE_MS */
+constexpr int RESTART_MAX_MS = 8000;
+constexpr int INHERITED_FD_MIN = 100; /* shell scripts redirect the low numbers */
 
 enum state { WAITING, RUNNING, STOPPING, KILLING };
 

@@ -18,7 +18,10 @@
 
 #define KEYWORD "tripwire "
 
-enum { ABSTRACT = '@', BESIDE_MOUNT = '/', REQUEST_SIZE = 96, DATAGRAMS_MAX = 1024 };
+constexpr int ABSTRACT = '@';
+constexpr int BESIDE_MOUNT = '/';
+constexpr int REQUEST_SIZE = 96;
+constexpr int DATAGRAMS_MAX = 1024;
 
 /* Where the supervisor awaits the trigger. */
 struct rendezvous {

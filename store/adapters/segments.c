@@ -19,7 +19,8 @@
 #include "engine/ship.h"
 #include "engine/tier.h"
 
-enum { SUMS_BATCH = 64, SMALL_FILES_PART = 4 };
+constexpr int SUMS_BATCH = 64;
+constexpr int SMALL_FILES_PART = 4;
 
 static struct engine *engine_of(struct segment_source *source)
 {
@@ -218,7 +219,7 @@ static int read_segment(struct engine *e, const struct uuid *uuid, void *data, s
 /* Commits wait for the reads of replication, and with durability=cloud for those of the upload. */
 static bool is_bulk_read(struct segment_source *source, size_t size)
 {
-	enum { BULK_SIZE_MIN = 128 << 10 };
+	constexpr int BULK_SIZE_MIN = 128 << 10;
 
 	return size >= BULK_SIZE_MIN &&
 	       ((struct store_segments *)source)->listener != ENGINE_LISTENER_CLUSTER &&
@@ -327,7 +328,7 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 static size_t source_boundaries(struct segment_source *source, const struct uuid *uuid,
 				uint64_t from, uint64_t *offsets, size_t count)
 {
-	enum { BATCH = 512 };
+	constexpr int BATCH = 512;
 	struct engine *e = engine_of(source);
 	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
 	struct engine_frame frames[BATCH];
@@ -363,7 +364,7 @@ static void source_listen(struct segment_source *source, segment_source_changed_
 
 /* ---- The journal ---------------------------------------------------------------------------- */
 
-enum { RECORD_MAX = SOURCE_RECORD_MAX };
+constexpr int RECORD_MAX = SOURCE_RECORD_MAX;
 static_assert(RECORD_MAX == ENGINE_JOURNAL_RECORD_MAX, "records of the journal");
 
 static int source_journal_load(struct segment_source *source, segment_source_record_fn *fn,

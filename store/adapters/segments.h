@@ -13,7 +13,7 @@
  * The manifests' class for an ENGINE_CLASS_RESTORED segment without live auxiliary files. A clone
  * that cannot read such a segment would otherwise have to assume that it holds the newest ones.
  */
-enum { CLOUD_CLASS_FILELESS = 4 };
+constexpr int CLOUD_CLASS_FILELESS = 4;
 
 struct store_segments {
 	struct segment_source source;

@@ -30,7 +30,10 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { TIMEOUT_S = 3, LOGIN_TIMEOUT_S = 15, RETRY_DEADLINE_MS = 500, PRECHECK_DEADLINE_MS = 5000 };
+constexpr int TIMEOUT_S = 3;
+constexpr int LOGIN_TIMEOUT_S = 15;
+constexpr int RETRY_DEADLINE_MS = 500;
+constexpr int PRECHECK_DEADLINE_MS = 5000;
 
 /* See block_store_dir_await(). */
 static bool looks_unmounted(const char *url)

@@ -11,7 +11,7 @@
 #include "store/remote/cloud.h"
 #include "store/store.h"
 
-enum { IMPATIENT_MS = 500 };
+constexpr int IMPATIENT_MS = 500;
 
 /* No manifest has told the format. An interrupted creation leaves only a key object. */
 static int survey_remains(struct block_store *remote, struct bucket_survey *ret, struct reterr *err)

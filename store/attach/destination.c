@@ -22,7 +22,7 @@
 #include "store/store.h"
 #include "store/unfinished.h"
 
-#define BEGUN "begun"
+constexpr char BEGUN[] = "begun";
 
 static int failed(int r, struct reterr *err)
 {

@@ -18,7 +18,7 @@
 #include "store/remote/stop.h"
 #include "store/store.h"
 
-enum { RETRY_DEADLINE_MS = 3000 };
+constexpr int RETRY_DEADLINE_MS = 3000;
 
 int release_check_server(const struct store *store, struct reterr *err)
 {

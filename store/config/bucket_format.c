@@ -17,8 +17,10 @@
 #include "store/config/superblock_file.h"
 
 /* The shared form: a NUL, the flags, the master key, and optionally a key object. */
-enum { SHARED_COMPRESSED = 1, SHARED_ENCRYPTED = 2, SHARED_FIXED = 2 + MASTER_KEY_SIZE };
-enum { KEY_FILE_SIZE_MAX = 4096 };
+constexpr int SHARED_COMPRESSED = 1;
+constexpr int SHARED_ENCRYPTED = 2;
+constexpr int SHARED_FIXED = 2 + MASTER_KEY_SIZE;
+constexpr int KEY_FILE_SIZE_MAX = 4096;
 
 void bucket_format_done(struct bucket_format *format)
 {

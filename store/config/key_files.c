@@ -15,10 +15,11 @@
 #include "base/io.h"
 #include "engine/meta/superblock.h"
 
-#define OBJECT_FILE "cloud.wrapped"
-#define RECORD_FILE "cloud.keylog"
+constexpr char OBJECT_FILE[] = "cloud.wrapped";
+constexpr char RECORD_FILE[] = "cloud.keylog";
 
-enum { LOCK_WAIT_MS = 30000, LOCK_POLL_MS = 10 };
+constexpr int LOCK_WAIT_MS = 30000;
+constexpr int LOCK_POLL_MS = 10;
 
 static int read_record(int directory, struct key_record *ret)
 {

@@ -107,10 +107,10 @@ static int check_disk_max(const struct option_row *option, const char *value, st
 		value);
 }
 
-#define KIB UINT64_C(1024)
-#define MIB (KIB * KIB)
-#define GIB (MIB * KIB)
-#define DAY_MS UINT64_C(86400000)
+constexpr uint64_t KIB = 1024;
+constexpr uint64_t MIB = KIB * KIB;
+constexpr uint64_t GIB = MIB * KIB;
+constexpr uint64_t DAY_MS = 86400000;
 
 #define FILESYSTEM(id) .scope = SCOPE_FILESYSTEM, .property = (id)
 #define MACHINE(name) .scope = SCOPE_MACHINE, .field = offsetof(struct settings, name)

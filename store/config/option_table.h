@@ -150,10 +150,8 @@ struct option_row {
 	int (*check)(const struct option_row *option, const char *value, struct reterr *err);
 };
 
-enum {
-	OPTION_ROWS_MAX = 96,
-	OPTION_LINE_MAX = 180, /* the longest value in cloud.conf, in bytes */
-};
+constexpr int OPTION_ROWS_MAX = 96;
+constexpr int OPTION_LINE_MAX = 180; /* the longest value in cloud.conf, in bytes */
 
 /* Ends with a nullptr name. */
 extern const struct option_row option_table[];

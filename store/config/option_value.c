@@ -194,7 +194,7 @@ static int set_owner(const struct option_row *option, struct option_owner *owner
 /* A number is stored in its canonical form, so that "07" and "7" name the same thing. */
 static int set_id(const struct option_row *option, char **id, const char *value, struct reterr *err)
 {
-	enum { ID_MAX = 64 };
+	constexpr int ID_MAX = 64;
 	char canonical[DECIMAL_SIZE];
 	uint64_t number;
 

@@ -12,10 +12,8 @@
 #include "fs/fs.h"
 #include "fs/fuse/version.h"
 
-enum {
-	FUSE_OPTIONS_SIZE_MAX = 4096,
-	GIVEN_SIZE_MAX = 1 << 20,
-};
+constexpr int FUSE_OPTIONS_SIZE_MAX = 4096;
+constexpr int GIVEN_SIZE_MAX = 1 << 20;
 
 static const char *const ignored[] = {
 	"rw",

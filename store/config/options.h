@@ -63,8 +63,8 @@ struct options {
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */
 };
 
-#define OPTIONS_FORCED_PRIVILEGES                                                                  \
-	"force_owner cannot be combined with suid or dev, which would trust the owners that it shows"
+constexpr char OPTIONS_FORCED_PRIVILEGES[] =
+	"force_owner cannot be combined with suid or dev, which would trust the owners that it shows";
 
 void options_init(struct options *options);
 void options_done(struct options *options);

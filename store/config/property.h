@@ -14,11 +14,9 @@
 struct buf;
 struct cloud_policy;
 
-enum {
-	PROPERTY_ABSENT = 0,
-	PROPERTY_UNDATED = 1, /* the stamp of a value that yields to every change */
-	PROPERTY_TEXT_MAX = 1024,
-};
+constexpr int PROPERTY_ABSENT = 0;
+constexpr int PROPERTY_UNDATED = 1; /* the stamp of a value that yields to every change */
+constexpr int PROPERTY_TEXT_MAX = 1024;
 
 struct property {
 	uint64_t stamp;                  /* one of the above, or milliseconds since 1970 */

@@ -8,7 +8,7 @@
 #include "base/hash.h"
 #include "base/io.h"
 
-enum { FILE_SIZE_MAX = 16 << 10 };
+constexpr int FILE_SIZE_MAX = 16 << 10;
 
 static const char *checksum(const uint8_t *data, size_t size,
 			    char text[static HASH_TEXT_LENGTH + 1])

@@ -7,7 +7,7 @@
 
 #include "store/config/property.h"
 
-#define PROPERTY_FILE "properties"
+constexpr char PROPERTY_FILE[] = "properties";
 
 struct property_file {
 	bool exists; /* and is intact */

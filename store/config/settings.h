@@ -31,7 +31,7 @@ struct live_value {
 	_Atomic uint64_t number;
 };
 
-#define LIVE_VALUES_SIZE (OPTION_ROWS_MAX * sizeof(struct live_value))
+constexpr size_t LIVE_VALUES_SIZE = OPTION_ROWS_MAX * sizeof(struct live_value);
 
 /* 0 and nullptr mean "unset". */
 struct settings {

@@ -13,7 +13,8 @@
 #include "base/hash.h"
 #include "base/io.h"
 
-enum { HEAD_SIZE = 2 + HASH_TEXT_LENGTH + 1, COPY_SIZE_MAX = HEAD_SIZE + SETTINGS_SIZE_MAX };
+constexpr int HEAD_SIZE = 2 + HASH_TEXT_LENGTH + 1;
+constexpr int COPY_SIZE_MAX = HEAD_SIZE + SETTINGS_SIZE_MAX;
 
 static int open_store(const char *store)
 {

@@ -12,7 +12,7 @@
 #define SETTINGS_COPY_FILE SETTINGS_FILE ".copy"
 #define SETTINGS_REMOVED_FILE SETTINGS_FILE ".removed"
 
-enum { SETTINGS_SIZE_MAX = 16 << 10 };
+constexpr int SETTINGS_SIZE_MAX = 16 << 10;
 
 /*
  * Updates the copy, unless cloud.conf is damaged. Best effort. If cloud.conf was removed, the copy

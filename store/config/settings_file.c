@@ -19,15 +19,13 @@
 #include "store/config/settings.h"
 #include "store/config/settings_copy.h"
 
-enum {
-	LINE_MAX_SIZE = 199, /* inih silently truncates longer lines */
-};
+constexpr int LINE_MAX_SIZE = 199; /* inih silently truncates longer lines */
 
 /* Precedes a line that versions before 0.5.0 would refuse. They take it for a comment. */
-#define SINCE_MARK "#since-0.5 "
+constexpr char SINCE_MARK[] = "#since-0.5 ";
 /* Ends a line whose value yields to the environment. */
-#define YIELD_MARK " # unless in environment"
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+constexpr char YIELD_MARK[] = " # unless in environment";
+constexpr char BYTE_ORDER_MARK[] = "\xef\xbb\xbf";
 
 static int open_store(const char *store, struct reterr *err)
 {

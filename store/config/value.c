@@ -43,7 +43,7 @@ static const struct unit sizes[] = {
 	{"T", UINT64_C(1) << 40},
 };
 
-enum { TIMES_PRINTED = 5 };
+constexpr int TIMES_PRINTED = 5;
 
 static bool is_time(enum value_unit unit)
 {

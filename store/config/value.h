@@ -25,7 +25,7 @@ enum value_unit {
 [[nodiscard]] int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t max,
 			     uint64_t *ret, struct reterr *err);
 
-enum { VALUE_TEXT_SIZE = 32 };
+constexpr int VALUE_TEXT_SIZE = 32;
 
 /* Uses the largest unit that divides VALUE, up to days. Returns TEXT. */
 const char *value_print(enum value_unit unit, uint64_t value, char text[static VALUE_TEXT_SIZE]);

@@ -13,7 +13,7 @@
 #include "engine/follow.h"
 #include "engine/locate.h"
 
-enum { SUMS_AT_ONCE = 64 };
+constexpr int SUMS_AT_ONCE = 64;
 
 /* Returns 1 if SEGMENT has the checksum of ENTRY, else 0. Reads only its tables and its last MiB. */
 static int has_checksum(struct engine *engine, struct engine_segment *segment,

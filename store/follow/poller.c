@@ -16,14 +16,13 @@
 #include "store/follow/catch_up.h"
 #include "store/store.h"
 
-enum {
-	PAUSE_MIN_MS = 25,
-	PAUSE_DEFAULT_MS = 2500,
-	PAUSE_MAX_MS = 30000,      /* the owner may shorten its interval */
-	PAUSE_FAILED_MS = 1000,    /* at least, after a failure */
-	FIRST_POLL_WAIT_MS = 5000, /* then the mount begins with the state that the clone has */
-	STALE_AFTER_MS = 10000,    /* of lag beyond a pause */
-};
+constexpr int PAUSE_MIN_MS = 25;
+constexpr int PAUSE_DEFAULT_MS = 2500;
+constexpr int PAUSE_MAX_MS = 30000;   /* the owner may shorten its interval */
+constexpr int PAUSE_FAILED_MS = 1000; /* at least, after a failure */
+constexpr int FIRST_POLL_WAIT_MS =
+	5000;                         /* then the mount begins with the state that the clone has */
+constexpr int STALE_AFTER_MS = 10000; /* of lag beyond a pause */
 
 enum poller_state {
 	POLLER_STARTING, /* no poll has ended */

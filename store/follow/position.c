@@ -8,15 +8,13 @@
 #include "base/io.h"
 #include "base/le.h"
 
-enum {
-	AT_N = 8,
-	AT_EPOCH = 16,
-	AT_CLAIM = 24,
-	AT_SESSION = 32,
-	AT_HASH = 40,
-	AT_SUM = 56,
-	SIZE = 64
-};
+constexpr int AT_N = 8;
+constexpr int AT_EPOCH = 16;
+constexpr int AT_CLAIM = 24;
+constexpr int AT_SESSION = 32;
+constexpr int AT_HASH = 40;
+constexpr int AT_SUM = 56;
+constexpr int SIZE = 64;
 
 static const char magic[] = "PFSPOS01";
 

@@ -29,7 +29,9 @@
 #include "store/lock_owner.h"
 #include "store/store.h"
 
-enum { USUAL_EXIT_MS = 500, SLOW_EXIT_MS = 10000, POLL_MS = 10 };
+constexpr int USUAL_EXIT_MS = 500;
+constexpr int SLOW_EXIT_MS = 10000;
+constexpr int POLL_MS = 10;
 
 bool locate_is_url(const char *name)
 {

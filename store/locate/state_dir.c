@@ -24,9 +24,10 @@
 
 #define ELSEWHERE "; --store DIR keeps the store elsewhere"
 #define LINK_PREFIX "link-"
-#define BELOW_HOME "/.local/state/protofs"
+constexpr char BELOW_HOME[] = "/.local/state/protofs";
 
-enum { LABEL_SIZE = 65, HASH_DIGITS = 16 };
+constexpr int LABEL_SIZE = 65;
+constexpr int HASH_DIGITS = 16;
 
 /* Under `sudo -E` the variables name another user's directories, and at boot they are unset. */
 static const char *own_directory(const char *variable)

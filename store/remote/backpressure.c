@@ -11,16 +11,15 @@
 #include "engine/retention.h"
 #include "store/remote/private.h"
 
-enum {
-	POLL_MS = 10,
-	STALL_MS = 30000,        /* with nothing to upload, and still no room */
-	EPISODE_GAP_MS = 1000,   /* a wait after such a pause starts afresh */
-	FOLLOWER_WAIT_MS = 500,  /* an fsync may be waiting for this follower */
-	WINDOW_STEP = 256 << 10, /* bytes that are admitted between two checks of the window */
-	WINDOW_STALL_MS = 10000, /* a full window that does not move counts as an outage */
-	DIRTY_MS = 100,          /* dirty pages may take this long to upload, beyond DIRTY_MIN */
-	DIRTY_MIN = 1 << 20,
-};
+constexpr int POLL_MS = 10;
+constexpr int STALL_MS = 30000;       /* with nothing to upload, and still no room */
+constexpr int EPISODE_GAP_MS = 1000;  /* a wait after such a pause starts afresh */
+constexpr int FOLLOWER_WAIT_MS = 500; /* an fsync may be waiting for this follower */
+constexpr int WINDOW_STEP =
+	256 << 10; /* bytes that are admitted between two checks of the window */
+constexpr int WINDOW_STALL_MS = 10000; /* a full window that does not move counts as an outage */
+constexpr int DIRTY_MS = 100; /* dirty pages may take this long to upload, beyond DIRTY_MIN */
+constexpr int DIRTY_MIN = 1 << 20;
 
 /* Pinned files and files in use take space that the backlog could have had. */
 static uint64_t rate_for(struct engine *engine, const struct upload_pressure *upload)

@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "cloud/manifest/chain.h"
 
-enum { RETRY_MS = 60000 };
+constexpr int RETRY_MS = 60000;
 
 void cloud_checksums_init(struct cloud_checksums *checksums)
 {

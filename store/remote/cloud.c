@@ -30,11 +30,9 @@
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
 
-enum {
-	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
-	REMOTE_NAME_SIZE = 1024,
-	CLAIM_POLL_MS = 5,
-};
+constexpr int CACHE_TEMPORARY_BLOCKS = 64; /* cache size of a read-only store */
+constexpr int REMOTE_NAME_SIZE = 1024;
+constexpr int CLAIM_POLL_MS = 5;
 
 /* ---- Backend, cache and reader --------------------------------------------------------------- */
 

@@ -21,12 +21,10 @@
 #include "store/config/settings.h"
 #include "store/remote/private.h"
 
-enum {
-	IDLE_POLL_MS = 1000, /* a read that finds a bad table makes its part absent again */
-	RETRY_FIRST_MS = 1000,
-	RETRY_MAX_MS = 60 * 1000,
-	RETRY_DAMAGE_MAX_MS = 3600 * 1000, /* each attempt pays for the corrupt objects */
-};
+constexpr int IDLE_POLL_MS = 1000; /* a read that finds a bad table makes its part absent again */
+constexpr int RETRY_FIRST_MS = 1000;
+constexpr int RETRY_MAX_MS = 60 * 1000;
+constexpr int RETRY_DAMAGE_MAX_MS = 3600 * 1000; /* each attempt pays for the corrupt objects */
 
 struct downloader {
 	struct remote_reader reader; /* for the engine */
@@ -159,7 +157,7 @@ static uint64_t count_remote(struct engine *e)
 
 int downloader_run(struct store_cloud *cloud, struct reterr *err)
 {
-	enum { PASSES_MAX = 3 }; /* a pass may find a bad table, which makes its part absent */
+	constexpr int PASSES_MAX = 3; /* a pass may find a bad table, which makes its part absent */
 	struct downloader downloader = {};
 	int r = 0;
 

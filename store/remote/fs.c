@@ -21,7 +21,7 @@
 #include "store/remote/properties.h"
 #include "store/remote/stop.h"
 
-enum { FLUSH_SLICE_MS = 200 };
+constexpr int FLUSH_SLICE_MS = 200;
 
 static enum cloud_state state_of(enum uploader_state state)
 {

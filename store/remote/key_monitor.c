@@ -17,12 +17,10 @@
 #include "cloud/keys/key_audit.h"
 #include "store/config/key_files.h"
 
-enum {
-	PAUSE_MS = 5000,
-	PAUSE_S3_MS = 300000, /* requests cost money there */
-	PAUSE_S3_PROBLEM_MS = 30000,
-	SAMPLE_MAX = 4, /* manifests; one alone may be corrupt */
-};
+constexpr int PAUSE_MS = 5000;
+constexpr int PAUSE_S3_MS = 300000; /* requests cost money there */
+constexpr int PAUSE_S3_PROBLEM_MS = 30000;
+constexpr int SAMPLE_MAX = 4; /* manifests; one alone may be corrupt */
 
 struct monitor {
 	struct block_wrapper wrapper;
@@ -38,7 +36,7 @@ struct monitor {
 	uint64_t repairs; /* a check that overlaps a repair is discarded */
 };
 
-enum { AFTER_REPAIR = 0 };
+constexpr int AFTER_REPAIR = 0;
 
 /* Gets the latest record, which `protofs key` may have saved. Returns a ticket for publish(). */
 static uint64_t recall(struct monitor *monitor, struct key_record *ret)

@@ -14,15 +14,13 @@
 #include "store/remote/private.h"
 #include "store/remote/properties.h"
 
-#define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
-#define CACHE_MIN ((uint64_t)64 << 20)        /* the cache keeps this much of a full disk */
-#define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
+constexpr uint64_t CACHE_MAX_DEFAULT = (uint64_t)500 * 1000 * 1000;
+constexpr uint64_t CACHE_MIN = 64 << 20;        /* the cache keeps this much of a full disk */
+constexpr uint64_t DISK_MIN_ENOUGH = 256 << 20; /* for parts that are smaller than this */
 
-enum {
-	CACHE_PART = 10,      /* the cache starts with this part of disk_max or the disk */
-	DISK_PARTS_MIN = 4,   /* small parts that must fit into disk_max */
-	EVICT_EARLY_PART = 8, /* eviction starts this fraction below the limit */
-};
+constexpr int CACHE_PART = 10;      /* the cache starts with this part of disk_max or the disk */
+constexpr int DISK_PARTS_MIN = 4;   /* small parts that must fit into disk_max */
+constexpr int EVICT_EARLY_PART = 8; /* eviction starts this fraction below the limit */
 
 /* The size of the store's filesystem, or UINT64_MAX if it is unknown. */
 static uint64_t disk_capacity(const char *store)

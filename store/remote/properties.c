@@ -27,7 +27,7 @@
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
-#define ATTRIBUTE "protofs.properties"
+constexpr char ATTRIBUTE[] = "protofs.properties";
 
 struct properties {
 	struct fs_properties fs;

@@ -7,7 +7,7 @@
 #include "engine/age.h"
 #include "store/remote/private.h"
 
-enum { RETRY_MS = 10000 };
+constexpr int RETRY_MS = 10000;
 
 static int take_first(void *key, const struct block_object *object)
 {

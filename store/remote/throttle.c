@@ -1,16 +1,14 @@
 /* The write throttle's curve and token bucket. */
 #include "store/remote/throttle.h"
 
-enum {
-	BAND_SHARE = 4,
-	/* The free part of the band lasts this long. It must outlast a manifest and an eviction. */
-	SMOOTHING_S = 10,
-	RATE_MIN = 16 << 10,
-	BACKLOG_MIN = 32 << 20, /* a smaller maximum is filled before the uploader sees it */
-	BURST_MS = 100,
-	FULL_WINDOW_SHARE = 8, /* of the upload rate */
-	DELAY_MAX_MS = 10000,
-};
+constexpr int BAND_SHARE = 4;
+/* The free part of the band lasts this long. It must outlast a manifest and an eviction. */
+constexpr int SMOOTHING_S = 10;
+constexpr int RATE_MIN = 16 << 10;
+constexpr int BACKLOG_MIN = 32 << 20; /* a smaller maximum is filled before the uploader sees it */
+constexpr int BURST_MS = 100;
+constexpr int FULL_WINDOW_SHARE = 8; /* of the upload rate */
+constexpr int DELAY_MAX_MS = 10000;
 
 uint64_t throttle_rate(uint64_t backlog, uint64_t backlog_max)
 {

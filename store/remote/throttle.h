@@ -14,7 +14,7 @@
 
 #include <stdint.h>
 
-#define THROTTLE_OPEN UINT64_MAX /* as a rate */
+constexpr uint64_t THROTTLE_OPEN = UINT64_MAX; /* as a rate */
 
 /* A token bucket that serves writers in their order of arrival. Starts zeroed. */
 struct throttle {

@@ -10,7 +10,7 @@
 #include "store/remote/cloud.h"
 
 /* An uploaded open part of this size is sealed, so that it need not be copied. */
-#define SEAL_SIZE_MIN ((uint64_t)4 << 20)
+constexpr uint64_t SEAL_SIZE_MIN = 4 << 20;
 
 static struct store_tier *tier_of(struct segment_source *source)
 {

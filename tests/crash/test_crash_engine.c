@@ -16,7 +16,9 @@
 #include "tests/lib/model/engine_model.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { STEPS = 40, CRASHES = 3, SECONDS_DEFAULT = 15 };
+constexpr int STEPS = 40;
+constexpr int CRASHES = 3;
+constexpr int SECONDS_DEFAULT = 15;
 
 struct trial {
 	uint64_t seed;  /* of the work */

@@ -18,7 +18,9 @@
 #include "tests/lib/seeds.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { STEPS = 40, STRIDE = 3, SECONDS_LONG = 120 };
+constexpr int STEPS = 40;
+constexpr int STRIDE = 3;
+constexpr int SECONDS_LONG = 120;
 
 struct mode {
 	const char *name;

@@ -30,27 +30,23 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum {
-	CHAIN = 1, /* manifests name each other's hashes again */
-	TAILS = 2, /* objects beyond the manifests get HEAD requests */
-	DEEP = 4,
-	REPAIR = 8,
-	FORGETFUL = 16, /* the uploader has no journal */
-	STRANGER = 32,  /* the uploader is another store's */
-	TAKE_OVER = 64,
-	UPLOAD = 128 /* ... else a clone is made and read */
-};
+constexpr int CHAIN = 1; /* manifests name each other's hashes again */
+constexpr int TAILS = 2; /* objects beyond the manifests get HEAD requests */
+constexpr int DEEP = 4;
+constexpr int REPAIR = 8;
+constexpr int FORGETFUL = 16; /* the uploader has no journal */
+constexpr int STRANGER = 32;  /* the uploader is another store's */
+constexpr int TAKE_OVER = 64;
+constexpr int UPLOAD = 128; /* ... else a clone is made and read */
 
-enum {
-	BLOCK = 64 << 10,
-	DISK_SIZE = 64 << 20,
-	STEPS_MAX = 48,
-	UPLOAD_STEPS_MAX = 600,
-	REQUESTS_MAX = 20000,
-	INTERVAL_MS = 5000,
-	READS_MAX = 40,
-	FRAMES = 64
-};
+constexpr int BLOCK = 64 << 10;
+constexpr int DISK_SIZE = 64 << 20;
+constexpr int STEPS_MAX = 48;
+constexpr int UPLOAD_STEPS_MAX = 600;
+constexpr int REQUESTS_MAX = 20000;
+constexpr int INTERVAL_MS = 5000;
+constexpr int READS_MAX = 40;
+constexpr int FRAMES = 64;
 
 /* What was uploaded, and from where. */
 static struct hostile_store honest;

@@ -11,9 +11,11 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-#define NAME "owner"
+constexpr char NAME[] = "owner";
 
-enum { INPUT_MAX = 8192, HEADER_SIZE = 40 }; /* of an object with one chunk */
+/* Of an object with one chunk. */
+constexpr int INPUT_MAX = 8192;
+constexpr int HEADER_SIZE = 40;
 
 static uint8_t stored[2 * INPUT_MAX], plain[OBJECT_CHUNK_SIZE];
 

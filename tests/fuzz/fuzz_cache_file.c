@@ -11,7 +11,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { SUMMED = 4080 };
+constexpr int SUMMED = 4080;
 
 static void judge(struct slice bytes)
 {

@@ -14,7 +14,10 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { FIX_HEADER = 1, FIX_SUMS = 2, FIX_SLOTS = 4, RECORDS_MAX = 512 };
+constexpr int FIX_HEADER = 1;
+constexpr int FIX_SUMS = 2;
+constexpr int FIX_SLOTS = 4;
+constexpr int RECORDS_MAX = 512;
 
 static const struct uuid store = {{1, 2, 3}};
 

@@ -14,7 +14,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { FIX_HEADER = 1, FIX_RECORDS = 2, SIZE_LIMIT = 64 << 10 };
+constexpr int FIX_HEADER = 1;
+constexpr int FIX_RECORDS = 2;
+constexpr int SIZE_LIMIT = 64 << 10;
 
 static const struct uuid store = {{1, 2, 3}};
 static const uint64_t seed = 42;

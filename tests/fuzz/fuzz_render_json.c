@@ -60,7 +60,7 @@ static void check_tree(struct slice json)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	enum { TEXT_MAX = 256 << 10 };
+	constexpr int TEXT_MAX = 256 << 10;
 	struct buf first = {.max = TEXT_MAX}, second = {.max = TEXT_MAX};
 	struct slice payload = {.data = data, .size = size};
 	struct reterr err = {};

@@ -40,7 +40,7 @@ static int check_bytes(struct slice payload)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	enum { TEXT_MAX = 256 << 10 };
+	constexpr int TEXT_MAX = 256 << 10;
 	struct buf out = {.max = TEXT_MAX};
 	struct slice payload = {.data = data, .size = size};
 	struct reterr err = {};

@@ -15,8 +15,13 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { FIX_SUMS = 1, FIX_SEQS = 2, FIX_CHAIN = 4, FUZZ_KEPT = 8, RECORDS_MAX = 64 };
-enum { SUM_OFFSET = 112, PREVIOUS_OFFSET = 72 };
+constexpr int FIX_SUMS = 1;
+constexpr int FIX_SEQS = 2;
+constexpr int FIX_CHAIN = 4;
+constexpr int FUZZ_KEPT = 8;
+constexpr int RECORDS_MAX = 64;
+constexpr int SUM_OFFSET = 112;
+constexpr int PREVIOUS_OFFSET = 72;
 
 static void fix_record(uint8_t *bytes, uint64_t seq, struct hash *previous, unsigned how)
 {

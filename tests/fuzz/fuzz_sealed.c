@@ -8,7 +8,8 @@
 #include "engine/disk.h"
 #include "engine/part/sealed.h"
 
-enum { FRAMES = 32, ROUNDS_MAX = 10000 };
+constexpr int FRAMES = 32;
+constexpr int ROUNDS_MAX = 10000;
 
 static void write_file(struct disk *disk, const char *path, const void *data, size_t size)
 {

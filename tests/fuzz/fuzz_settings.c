@@ -8,7 +8,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { TEXT_MAX = 64 << 10 };
+constexpr int TEXT_MAX = 64 << 10;
 
 static void check_properties(struct slice text)
 {

@@ -19,18 +19,20 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum {
-	CLEAN = 1,     /* the store was closed; else its machine crashed */
-	FORGE = 2,     /* checksums are recomputed */
-	READ_ONLY = 4, /* it is opened so */
-	ALONE = 8,     /* there is no cloud: what was evicted is not to be had */
-	LIES = 16,     /* the cloud brings a wrong byte */
-	TAKE_OVER = 32,
-	WITNESS = 64, /* the segments' earlier lengths are known */
-	SHALLOW = 128 /* fsck is not deep */
-};
+constexpr int CLEAN = 1;     /* the store was closed; else its machine crashed */
+constexpr int FORGE = 2;     /* checksums are recomputed */
+constexpr int READ_ONLY = 4; /* it is opened so */
+constexpr int ALONE = 8;     /* there is no cloud: what was evicted is not to be had */
+constexpr int LIES = 16;     /* the cloud brings a wrong byte */
+constexpr int TAKE_OVER = 32;
+constexpr int WITNESS = 64;  /* the segments' earlier lengths are known */
+constexpr int SHALLOW = 128; /* fsck is not deep */
 
-enum { DISK_SIZE = 256 << 20, PIECE = 64 << 10, PIECES_MAX = 64, ROOTS_MAX = 64, FRAMES = 64 };
+constexpr int DISK_SIZE = 256 << 20;
+constexpr int PIECE = 64 << 10;
+constexpr int PIECES_MAX = 64;
+constexpr int ROOTS_MAX = 64;
+constexpr int FRAMES = 64;
 
 /* What was stored. */
 static struct store_image crashed, closed, old;

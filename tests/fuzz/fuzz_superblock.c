@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE };
+constexpr int SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE;
 
 static void judge(struct slice in)
 {

@@ -22,7 +22,9 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 [[gnu::weak]] int LLVMFuzzerInitialize(int *argc, char ***argv);
 
-enum { INPUTS_MAX = 4096, SIZE_MAX_MADE = 64 << 10, CHANGES_MAX = 6 };
+constexpr int INPUTS_MAX = 4096;
+constexpr int SIZE_MAX_MADE = 64 << 10;
+constexpr int CHANGES_MAX = 6;
 
 struct input {
 	uint8_t *data;

@@ -11,11 +11,9 @@
 #include "tree/check/check.h"
 #include "tree/lsm/log_header.h"
 
-enum {
-	FORGED_SIZE_MAX = 64 << 10,
-	/* Higher numbers are valid, but the table that they index exceeds the fuzzer's memory. */
-	FORGED_SEGMENT_NUMBER_MAX = 1 << 12,
-};
+constexpr int FORGED_SIZE_MAX = 64 << 10;
+/* Higher numbers are valid, but the table that they index exceeds the fuzzer's memory. */
+constexpr int FORGED_SEGMENT_NUMBER_MAX = 1 << 12;
 
 static inline void forge_frame(struct engine *e, struct engine_segment *segment, uint8_t format,
 			       struct slice payload)

@@ -8,7 +8,7 @@
 
 #include "base/invariant.h"
 
-enum { OPEN_MAX_HERE = 16 };
+constexpr int OPEN_MAX_HERE = 16;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static const struct disk_ops *plain;

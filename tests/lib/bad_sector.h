@@ -9,7 +9,7 @@
 
 #include "engine/disk.h"
 
-#define BAD_SECTOR_FOREVER UINT32_MAX
+constexpr uint32_t BAD_SECTOR_FOREVER = UINT32_MAX;
 
 /*
  * From now on the next TIMES reads of the block at OFFSET (a multiple of DISK_BLOCK_SIZE) of PATH fail with -EIO. One at a time, of one

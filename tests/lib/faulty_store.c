@@ -9,7 +9,7 @@
 
 #include "tests/lib/sim/sim_alloc.h"
 
-enum { LATE_MAX = 64 };
+constexpr int LATE_MAX = 64;
 
 /* A put (or, without DATA, a delete) that is still on its way. */
 struct late {

@@ -12,7 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { HOSTILE_BLOCKS_MAX = 1024 };
+constexpr int HOSTILE_BLOCKS_MAX = 1024;
 
 struct hostile_block {
 	char key[BLOCK_KEY_MAX + 1];

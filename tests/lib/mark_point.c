@@ -10,7 +10,7 @@
 #include <stdint.h>
 #include <time.h>
 
-enum { MARK_NS = 1000000 };
+constexpr int MARK_NS = 1000000;
 
 void __real__mark_point(const char *file, int line);
 void __wrap__mark_point(const char *file, int line);

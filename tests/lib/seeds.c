@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-enum { LONG_FACTOR = 5 };
+constexpr int LONG_FACTOR = 5;
 
 bool is_long_run(void)
 {

@@ -12,7 +12,8 @@
 #include "engine/part/format.h"
 #include "tests/lib/store_image.h"
 
-enum { BYTES_MAX = 4096, NAME_MAX_FROM_INPUT = 40 };
+constexpr int BYTES_MAX = 4096;
+constexpr int NAME_MAX_FROM_INPUT = 40;
 
 struct damage {
 	const struct store_image *image, *old;

@@ -13,7 +13,8 @@
 #include "engine/rootlog/format.h"
 #include "tests/lib/store_image.h"
 
-enum { FILE_SIZE_MAX = 8 << 20, ROOT_RECORDS_MAX = 256 };
+constexpr int FILE_SIZE_MAX = 8 << 20;
+constexpr int ROOT_RECORDS_MAX = 256;
 
 struct bytes {
 	uint8_t *data;
@@ -75,7 +76,7 @@ static struct uuid forge_superblock(struct disk *disk)
 
 static void forge_catalogue(struct disk *disk, const struct uuid *store)
 {
-	enum { COVERED = CATALOGUE_RECORD_SIZE - HASH_SIZE };
+	constexpr int COVERED = CATALOGUE_RECORD_SIZE - HASH_SIZE;
 	struct bytes bytes = load(disk, CATALOGUE_PATH);
 	sum(bytes, 0, CATALOGUE_HEADER_SIZE - HASH_SIZE);
 	for (uint64_t slot = 0; catalogue_slot_offset(slot + 1) <= bytes.size; slot++) {
@@ -93,7 +94,8 @@ static void forge_catalogue(struct disk *disk, const struct uuid *store)
 
 static void forge_roots(struct disk *disk, const char *path)
 {
-	enum { SUM = 112, PREVIOUS = 72 };
+	constexpr int SUM = 112;
+	constexpr int PREVIOUS = 72;
 	struct bytes bytes = load(disk, path);
 	for (size_t i = 0; i < ROOT_RECORDS_MAX && (i + 1) * ROOT_LOG_RECORD_SIZE <= bytes.size;
 	     i++) {

@@ -41,7 +41,7 @@ void store_image_done(struct store_image *image);
  * Damages the files of IMAGE on DISK as IN says, to its end: bytes, sizes, names, whole files, and files as they
  * were in OLD. Any input is good. At most DAMAGE_MAX steps. Returns how many had an effect.
  */
-enum { STORE_DAMAGE_MAX = 64 };
+constexpr int STORE_DAMAGE_MAX = 64;
 unsigned store_damage(const struct store_image *image, const struct store_image *old,
 		      struct disk *disk, struct slice *in);
 

@@ -6,12 +6,12 @@
 #define PROTOFS_TESTS_LIB_THOROUGH_H
 
 #if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
-#define THOROUGH 0
+constexpr int THOROUGH = 0;
 #else
-#define THOROUGH 1
+constexpr int THOROUGH = 1;
 #endif
 
 /* The step of such a loop. It is prime, so that the sample does not follow a short period of the workload. */
-enum { SAMPLE_STEP = THOROUGH ? 1 : 7 };
+constexpr int SAMPLE_STEP = THOROUGH ? 1 : 7;
 
 #endif

@@ -10,7 +10,9 @@
 #include "codec/point_file.h"
 #include "tests/system/world.h"
 
-enum { BACKUP_PERIOD_MS = 2500, FOLLOWER_PERIOD_MS = 5000, SEGMENT_MS = 100 };
+constexpr int BACKUP_PERIOD_MS = 2500;
+constexpr int FOLLOWER_PERIOD_MS = 5000;
+constexpr int SEGMENT_MS = 100;
 
 static char latest[PATH_MAX]; /* the directory of the last complete backup; "": none */
 static unsigned latest_oldest;

@@ -3,7 +3,7 @@
 #include "tests/system/world.h"
 
 /* What a store without files may keep: log headers, a run, and the atoms of the roots. */
-enum { EMPTY_BYTES_MAX = 96 << 10 };
+constexpr int EMPTY_BYTES_MAX = 96 << 10;
 
 static const char *const member_names[MACHINES_MAX] = {"member 1", "member 2", "member 3"};
 static struct state in_bucket;

@@ -6,8 +6,10 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/system/world.h"
 
-enum { UPLOAD_INTERVAL_MS = 300, BUCKET_KEEP_MS = 1000, DATA_SEGMENT_BYTES = 256 << 10 };
-enum { CACHE_BYTES = 1 << 20 }; /* a killed daemon leaks its cache */
+constexpr int UPLOAD_INTERVAL_MS = 300;
+constexpr int BUCKET_KEEP_MS = 1000;
+constexpr int DATA_SEGMENT_BYTES = 256 << 10;
+constexpr int CACHE_BYTES = 1 << 20; /* a killed daemon leaks its cache */
 
 static void report(void *, const struct reterr *event)
 {

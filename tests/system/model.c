@@ -9,7 +9,7 @@
 #include "tests/lib/sim/sim_alloc.h"
 #include "tests/system/scheduler.h"
 
-enum { HISTORY_MAX = 4096 };
+constexpr int HISTORY_MAX = 4096;
 
 static struct {
 	struct state state;

@@ -7,7 +7,10 @@
 #include "tree/tree.h"
 
 /* A file fits in one extent map, so that each write is one transaction. */
-enum { FILES = 4, SNAPSHOTS = 2, FILE_PAGES = 36, PAGE_BYTES = 4096 };
+constexpr int FILES = 4;
+constexpr int SNAPSHOTS = 2;
+constexpr int FILE_PAGES = 36;
+constexpr int PAGE_BYTES = 4096;
 
 struct model_file {
 	uint32_t exists, pages;

@@ -7,7 +7,8 @@
 #include "tests/system/wrap.h"
 #include "tests/unit/cluster/memory_net.h"
 
-enum { ELECTION_MS = 750, LINK_DELAY_MS = 4 };
+constexpr int ELECTION_MS = 750;
+constexpr int LINK_DELAY_MS = 4;
 
 static struct memory_hub hub;
 static struct member_state states[MACHINES_MAX];

@@ -11,7 +11,8 @@
 #include "tests/system/scheduler.h"
 #include "tests/system/wrap.h"
 
-enum { DISK_DELAY_MS = 3, EXCLUSIVE = -1 };
+constexpr int DISK_DELAY_MS = 3;
+constexpr int EXCLUSIVE = -1;
 
 /* ---- Time: all clocks show the same ---- */
 

@@ -2,7 +2,11 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/system/world.h"
 
-enum { STEPS = 30, STEP_REQUESTS = 120, STEP_MS = 1000, SETTLE_MS = 180000, CALM_BUCKET_MS = 4 };
+constexpr int STEPS = 30;
+constexpr int STEP_REQUESTS = 120;
+constexpr int STEP_MS = 1000;
+constexpr int SETTLE_MS = 180000;
+constexpr int CALM_BUCKET_MS = 4;
 
 struct world world;
 

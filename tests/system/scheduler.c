@@ -14,7 +14,9 @@
 #include "tests/lib/fixed_random.h"
 #include "tests/lib/sim/sim_disk_internal.h"
 
-enum { THREADS_MAX = 256, STACK_SIZE = 1 << 20, START_MS = 1000000 };
+constexpr int THREADS_MAX = 256;
+constexpr int STACK_SIZE = 1 << 20;
+constexpr int START_MS = 1000000;
 enum thread_state { THREAD_FREE, THREAD_READY, THREAD_WAITING, THREAD_ENDED };
 
 struct thread {
@@ -78,7 +80,7 @@ static unsigned choose_thread(void)
 }
 
 /* The program's thread-local variables, which all start as zeros. Each coroutine needs its own. */
-enum { LOCALS_MAX = 2048 };
+constexpr int LOCALS_MAX = 2048;
 static void *locals;
 static size_t locals_size;
 

@@ -10,8 +10,8 @@
 #include "base/reterr.h"
 
 /* The process of main(). It runs before all others and its I/O is instant, so it sees one moment. */
-enum { OBSERVER = 0 };
-#define FOREVER UINT64_MAX
+constexpr int OBSERVER = 0;
+constexpr uint64_t FOREVER = UINT64_MAX;
 
 void scheduler_init(uint64_t seed, bool traces);
 uint64_t random_below(uint64_t bound);

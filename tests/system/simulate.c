@@ -13,7 +13,9 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/system/world.h"
 
-enum { DEFAULT_SEEDS = 1000, SEED_CPU_S = 60, HEAP_SIZE = 256 << 20 };
+constexpr int DEFAULT_SEEDS = 1000;
+constexpr int SEED_CPU_S = 60;
+constexpr int HEAP_SIZE = 256 << 20;
 
 static bool run_seed(uint64_t seed, bool traces)
 {

@@ -5,7 +5,9 @@
 
 #include "tests/system/world.h"
 
-enum { THINK_MS = 120, COLLECT_MS = 1000, RETRY_MS = 200 };
+constexpr int THINK_MS = 120;
+constexpr int COLLECT_MS = 1000;
+constexpr int RETRY_MS = 200;
 
 struct client {
 	struct machine *machine;

@@ -8,7 +8,8 @@
 #include "tests/system/model.h"
 #include "tests/system/scheduler.h"
 
-enum { MACHINES_MAX = 3, BLOCK_BYTES = 64 << 10 };
+constexpr int MACHINES_MAX = 3;
+constexpr int BLOCK_BYTES = 64 << 10;
 
 /* What the workload does. */
 enum phase { PHASE_RANDOM, PHASE_LAST_WRITE, PHASE_DELETE_ALL };

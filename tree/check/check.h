@@ -8,7 +8,7 @@
 #include "tree/tree.h"
 
 /* Findings beyond this number are only counted: naming a file takes a scan of all directories. */
-enum { TREE_CHECK_REPORTS_MAX = 100 };
+constexpr int TREE_CHECK_REPORTS_MAX = 100;
 
 /* Receives one inconsistency. PASS names the pass that found it. */
 typedef void tree_finding_fn(void *arg, const char *pass, const char *text);

@@ -4,7 +4,7 @@
 
 #include "tree/check/passes.h"
 
-enum { PIECE_MAX = 512 };
+constexpr int PIECE_MAX = 512;
 
 void check_report(struct check *check, uint64_t inode, const char *format, ...)
 {

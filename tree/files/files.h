@@ -19,10 +19,11 @@
 #include "tree/files/recent.h"
 #include "tree/log/log.h"
 
-#define FILE_SIZE_MAX ((uint64_t)1 << 62)
+constexpr uint64_t FILE_SIZE_MAX = (uint64_t)1 << 62;
 
 /* A write of this many whole pages is staged at once, which saves a copy in memory. */
-enum { LONG_PAGES_MIN = 32, LONG_PAGES_MAX = 2 * STAGE_PAGES_MAX };
+constexpr int LONG_PAGES_MIN = 32;
+constexpr int LONG_PAGES_MAX = 2 * STAGE_PAGES_MAX;
 
 struct page {
 	uint8_t *bytes;   /* if NEW: PAGE_SIZE_ bytes */
@@ -80,7 +81,7 @@ struct file {
 	uint64_t growth;                  /* its share of file_table.growth, while WRITTEN */
 };
 
-enum { FILE_STREAMS_MAX = 64 };
+constexpr int FILE_STREAMS_MAX = 64;
 
 /* The readers of one kind of data: see prefetch.c. */
 struct file_streams {
@@ -99,7 +100,8 @@ struct file_streams {
 	_Atomic uint64_t last_end; /* a pointer: where the file that was announced last ends */
 };
 
-enum { READ_BUFFER_SIZE = 1 << 20, READ_WINDOW_MAX = 8 << 20 /* for all streams together */ };
+constexpr int READ_BUFFER_SIZE = 1 << 20;
+constexpr int READ_WINDOW_MAX = 8 << 20 /* for all streams together */;
 
 struct file_table {
 	struct tree_log *log;

@@ -17,15 +17,14 @@
 #include "base/compare.h"
 #include "tree/files/files.h"
 
-enum {
-	SMALL_FILE_MAX = 1 << 20, /* also more than the kernel reads for a file's header */
-	SLACK_READS = 16,         /* a read may be this many times its size away from its stream */
-	REFILL_PART = 8,          /* the window is refilled when this fraction has been read */
-	ACTIVE_READS = 4 * FILE_STREAMS_MAX, /* a stream is idle after these reads of others */
-	GAP_MAX = ENGINE_PAGE_SIZE,          /* between extents that are announced as one run */
-	LOCAL_WINDOW_MAX = 32 << 20,         /* for all streams together */
-	LOCAL_WINDOW_GROWTH = 4, /* a window has this many times what its stream has read */
-};
+constexpr int SMALL_FILE_MAX = 1 << 20; /* also more than the kernel reads for a file's header */
+constexpr int SLACK_READS = 16; /* a read may be this many times its size away from its stream */
+constexpr int REFILL_PART = 8;  /* the window is refilled when this fraction has been read */
+constexpr int ACTIVE_READS =
+	4 * FILE_STREAMS_MAX;              /* a stream is idle after these reads of others */
+constexpr int GAP_MAX = ENGINE_PAGE_SIZE;  /* between extents that are announced as one run */
+constexpr int LOCAL_WINDOW_MAX = 32 << 20; /* for all streams together */
+constexpr int LOCAL_WINDOW_GROWTH = 4; /* a window has this many times what its stream has read */
 
 /* ---- The walk along the extents ---- */
 

@@ -6,9 +6,10 @@
 #include "base/thread/waiting.h"
 #include "tree/files/files.h"
 
-enum { READ_TRIES_MAX = 8 }; /* garbage collection may relocate data during a read */
+constexpr int READ_TRIES_MAX = 8; /* garbage collection may relocate data during a read */
 
-enum { SPAN_PIECES_MAX = 16, SPAN_SIZE_MIN = 256 << 10 };
+constexpr int SPAN_PIECES_MAX = 16;
+constexpr int SPAN_SIZE_MIN = 256 << 10;
 
 /* The file range [FROM, TO), stored at POINTER. */
 struct piece {

@@ -15,11 +15,10 @@
 #include "tree/files/files.h"
 #include "tree/lsm/span_set.h"
 
-enum {
-	LONG_SIZE =
-		64 << 10, /* such a read looks ahead, and such an extent is worth its own request */
-	GAP_MAX = 32 << 10, /* a cloud disk transfers about this much for the price of a request */
-};
+constexpr int LONG_SIZE =
+	64 << 10; /* such a read looks ahead, and such an extent is worth its own request */
+constexpr int GAP_MAX =
+	32 << 10; /* a cloud disk transfers about this much for the price of a request */
 
 static bool is_scattered(struct file_table *files, const struct file_request *read)
 {

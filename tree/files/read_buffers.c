@@ -15,13 +15,12 @@
 #include "engine/tier.h"
 #include "tree/files/files.h"
 
-enum {
-	CAPACITY = READ_BUFFER_SIZE + 2 * ENGINE_PAGE_SIZE, /* frame headers misalign a read */
-	BUFFERS = 21,                                       /* as many as fit in 12 huge pages */
-	AHEAD_BUFFERS = 12,             /* the others are left to reads that are waiting */
-	LIFETIME = 2 * READ_WINDOW_MAX, /* in bytes that readers ask for */
-	LOADERS = 4,
-};
+constexpr int CAPACITY =
+	READ_BUFFER_SIZE + 2 * ENGINE_PAGE_SIZE; /* frame headers misalign a read */
+constexpr int BUFFERS = 21;                      /* as many as fit in 12 huge pages */
+constexpr int AHEAD_BUFFERS = 12;                /* the others are left to reads that are waiting */
+constexpr int LIFETIME = 2 * READ_WINDOW_MAX;    /* in bytes that readers ask for */
+constexpr int LOADERS = 4;
 
 struct read_buffers {
 	struct engine *engine;

@@ -5,7 +5,7 @@
 #include <string.h>
 
 /* Near RECENT_SLOTS divided by the golden ratio, which spreads the starts of files evenly. */
-enum { FILE_STRIDE = 1265 };
+constexpr int FILE_STRIDE = 1265;
 
 struct recent_page {
 	struct recent_key key;

@@ -11,7 +11,7 @@
 #include "base/lock.h"
 #include "tree/lsm/extent_map.h"
 
-enum { RECENT_SLOTS = 2048 };
+constexpr int RECENT_SLOTS = 2048;
 
 struct recent_pages {
 	struct mutex lock; /* a leaf */

@@ -136,7 +136,7 @@ bool file_hold(struct file_table *files, struct file *file)
 	return is_late;
 }
 
-enum { OPENED_MAX = 4096 };
+constexpr int OPENED_MAX = 4096;
 
 void files_note_reader(struct file_table *files, uint64_t inode)
 {

@@ -8,7 +8,7 @@
 #include "tree/files/files.h"
 #include "tree/log/receipt.h"
 
-enum { STEP_CHUNKS = 32 << 10 }; /* extent maps that one call deletes */
+constexpr int STEP_CHUNKS = 32 << 10; /* extent maps that one call deletes */
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 
@@ -201,7 +201,8 @@ bool file_note_zeros(struct file *file, const struct inode *inode, const struct 
 
 /* ---- Truncating ------------------------------------------------------------------------------ */
 
-enum { MAPS_AT_ONCE = TXN_ITEMS_MAX / 2, STEP_TRANSACTIONS = STEP_CHUNKS / MAPS_AT_ONCE };
+constexpr int MAPS_AT_ONCE = TXN_ITEMS_MAX / 2;
+constexpr int STEP_TRANSACTIONS = STEP_CHUNKS / MAPS_AT_ONCE;
 
 /* As many mapped chunks as one transaction can delete. */
 struct chunks {

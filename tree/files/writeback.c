@@ -13,17 +13,17 @@
 #include "engine/pace.h"
 #include "tree/files/files.h"
 
-enum {
-	EMBED_PAGES_MAX = 16,
-	REUSE_DISTANCE_MAX = 1 << 20, /* from the end of the log */
-	STEPWISE_PAGES_MIN = 256,     /* dirty pages that justify a separate flush */
-	/* One step in the background holds its locks about as long as a flush takes. */
-	STEP_PAGES = 64,
-	STEP_CHUNKS = 16,
-	STEP_PAUSE_NS = 50000,
-	STEP_PACE_MAX_MS = 4,    /* other files wait for their turn: this adds a second to 64 MiB */
-	COMMIT_PAGES_MAX = 1024, /* between two fsyncs of a file; further ones are bulk work */
-};
+constexpr int EMBED_PAGES_MAX = 16;
+constexpr int REUSE_DISTANCE_MAX = 1 << 20; /* from the end of the log */
+constexpr int STEPWISE_PAGES_MIN = 256;     /* dirty pages that justify a separate flush */
+/* One step in the background holds its locks about as long as a flush takes. */
+constexpr int STEP_PAGES = 64;
+constexpr int STEP_CHUNKS = 16;
+constexpr int STEP_PAUSE_NS = 50000;
+constexpr int STEP_PACE_MAX_MS =
+	4; /* other files wait for their turn: this adds a second to 64 MiB */
+constexpr int COMMIT_PAGES_MAX =
+	1024; /* between two fsyncs of a file; further ones are bulk work */
 
 /* ---- Attributes of dirty files --------------------------------------------------------------- */
 
@@ -208,7 +208,7 @@ static int chunk_end(struct mapping *mapping)
 /* Whether the current map, one more and the inode still fit, with their segment declarations. */
 static bool fits_another_chunk(const struct transaction *txn)
 {
-	enum { NAMES_SIZE = 3 * CHUNK_PAGES * (ITEM_HEADER_SIZE + sizeof(struct uuid) + 1) };
+	constexpr int NAMES_SIZE = 3 * CHUNK_PAGES * (ITEM_HEADER_SIZE + sizeof(struct uuid) + 1);
 
 	return txn->count + 8 < TXN_ITEMS_MAX &&
 	       txn->items.size + txn->data.size + 4 * ITEM_VALUE_MAX + PAGE_SIZE_ + NAMES_SIZE <

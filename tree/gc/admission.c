@@ -13,15 +13,14 @@
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
 
-enum {
-	ITEMS_SIZE_MAX =
-		128 << 20, /* hard limit on the memtable; a checkpoint is due far earlier */
-	POLL_MS = 2,
-	/* A futile collection is repeated after this time, or with this much new garbage. */
-	RETRY_MS = 1000,
-	RETRY_GARBAGE = 64 << 10,
-	RETRY_SHARE = 50, /* in a large tree, the time grows by this many times its duration */
-};
+constexpr int ITEMS_SIZE_MAX =
+	128 << 20; /* hard limit on the memtable; a checkpoint is due far earlier */
+constexpr int POLL_MS = 2;
+/* A futile collection is repeated after this time, or with this much new garbage. */
+constexpr int RETRY_MS = 1000;
+constexpr int RETRY_GARBAGE = 64 << 10;
+constexpr int RETRY_SHARE =
+	50; /* in a large tree, the time grows by this many times its duration */
 
 /* Ended segments keep their preallocated tails until they are sealed. */
 static void seal_ended(struct collector *gc)
@@ -68,7 +67,7 @@ static void collect_for(struct collector *gc, const struct goal *goal)
 /* Under gc.lock: tries the cheapest remedies first. */
 [[nodiscard]] static int make_space(struct collector *gc, enum space_use use, uint64_t size)
 {
-	enum { TRIES_MAX = 3 }; /* a collection stops at its goal, which sealing may undo */
+	constexpr int TRIES_MAX = 3; /* a collection stops at its goal, which sealing may undo */
 	struct goal goal = {.percent = LIVE_PERCENT_FULL, .use = use, .size = size};
 
 	/* Until it is logged, an overwrite leaves no garbage and a write fulfils no promise. */
@@ -247,7 +246,8 @@ void undo_admit_atoms(struct collector *gc, uint64_t size)
 
 int free_space_check_margin(struct collector *gc, uint64_t size)
 {
-	enum { MARGIN_SHARE = 16, MARGIN_MAX = 64 << 20 };
+	constexpr int MARGIN_SHARE = 16;
+	constexpr int MARGIN_MAX = 64 << 20;
 	uint64_t total;
 
 	/* Such a disk is nearly full by design, and eviction makes room as the job proceeds. */
@@ -295,7 +295,7 @@ int free_space_take_write(struct collector *gc, uint64_t inode, const struct ran
 int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
 		       enum quota_mode mode)
 {
-	enum { TRIES_MAX = 4 }; /* other writers may take the space first */
+	constexpr int TRIES_MAX = 4; /* other writers may take the space first */
 	uint64_t total, size = 0;
 	bool retried = false;
 

@@ -12,6 +12,8 @@
 #include "tree/gc/collector.h"
 #include "tree/gc/tally.h"
 
+#include "base/clock.h"
+
 uint64_t census_stored(struct collector *gc)
 {
 	return engine_shares(gc->engine).file_bytes;
@@ -216,7 +218,7 @@ int census_take(struct collector *gc, const struct census_request *request, stru
 	struct census_record *record = &scan.record;
 
 	atomic_fetch_add(&gc->censuses, 1);
-	record->time_s = max_u64(1, (uint64_t)inode_now_ns() / 1000000000);
+	record->time_s = max_u64(1, (uint64_t)inode_now_ns() / SECOND_NS);
 	record->freed = atomic_load(&gc->log->garbage);
 	rwlock_rdlock(&gc->index->lock);
 	record->newest_snapshot = gc->index->snapshot_count ? gc->index->snapshots[0] : 0;

@@ -22,7 +22,9 @@
 #include "tree/gc/collector.h"
 
 /* A checkpoint is due when the memtable or the log to replay exceeds its limit. */
-enum { ITEMS_SIZE = 32 << 20, LOG_SIZE = 128 << 20, LOG_SHARE = 8 };
+constexpr int ITEMS_SIZE = 32 << 20;
+constexpr int LOG_SIZE = 128 << 20;
+constexpr int LOG_SHARE = 8;
 
 bool checkpoint_makes_room(const struct collector *gc)
 {
@@ -72,7 +74,8 @@ static uint64_t purge_size(const struct collector *gc)
 /* Like LevelDB's seek compaction. A snapshot can pin tombstones, so each one needs new deletions. */
 bool compaction_take_due(struct collector *gc)
 {
-	enum { BYTES_PER_SKIP = 64, SKIPS_MIN = 1 << 16 };
+	constexpr int BYTES_PER_SKIP = 64;
+	constexpr int SKIPS_MIN = 1 << 16;
 	struct tree_index *index = gc->index;
 	const uint64_t size = min_u64(atomic_load(&gc->runs_size), purge_size(gc)) +
 			      atomic_load(&index->memtable_size);
@@ -136,7 +139,7 @@ static void reset_declarations(struct collector *gc)
  */
 [[nodiscard]] static int leave_log_segment(struct collector *gc)
 {
-	enum { LARGE = 1 << 20 };
+	constexpr int LARGE = 1 << 20;
 	const bool may_evict = gc->log->options->member || engine_disk_max(gc->engine) > 0;
 
 	if (atomic_load(&gc->locality) == METADATA_LOCAL &&
@@ -225,7 +228,7 @@ struct job {
 
 static bool takes_long(const struct collector *gc, unsigned count)
 {
-	enum { LARGE_TREES = 16 };
+	constexpr int LARGE_TREES = 16;
 	uint64_t size = 0;
 
 	for (unsigned i = 0; i < count; i++)
@@ -519,7 +522,7 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 /* Polls, because a collection writes the checkpoint long before it releases the lock. */
 static bool lock_if_due(struct collector *gc)
 {
-	enum { POLL_MS = 2 };
+	constexpr int POLL_MS = 2;
 
 	while (checkpoint_is_due(gc)) {
 		if (mutex_trylock(&gc->lock))
@@ -549,7 +552,7 @@ int checkpoint_run(struct collector *gc, bool always)
 /* Most deleted entries are young. Only if the newest runs have few does the next purge take more. */
 int checkpoint_purge(struct collector *gc)
 {
-	enum { GROWTH = 4 };
+	constexpr int GROWTH = 4;
 
 	mutex_lock(&gc->lock);
 	const bool all = atomic_load(&gc->runs_size) <= purge_size(gc);

@@ -20,19 +20,18 @@
 
 #include "tree/gc/collector.h"
 
-enum {
-	GARBAGE_MIN = 64 << 20,
-	LARGE_SIZE = 4 << 20, /* the runs of 13 GiB, or of 12,000 files */
-	STEP_REWRITES = 16,   /* a step should copy this many times the size of the runs */
-	DEAD_REWRITES = 8,    /* dead segments of this many times that size start a collection */
-	UNUSED_SHARE = 3,     /* deferred garbage takes one part in this many of the unused space */
-	PIN_WAIT_MS = 100,
-	PASSES_MAX = 3, /* of gc_run_all() */
-	/* Of gc_run_share(). It copies in the first half of its time. */
-	SHARE_MS = 2000,
-	SHARE_SIZE_MIN = 16 << 20,
-	SHARE_RUNS_MAX = 64 << 20, /* more cannot be scanned and compacted in that time */
-};
+constexpr int GARBAGE_MIN = 64 << 20;
+constexpr int LARGE_SIZE = 4 << 20; /* the runs of 13 GiB, or of 12,000 files */
+constexpr int STEP_REWRITES = 16;   /* a step should copy this many times the size of the runs */
+constexpr int DEAD_REWRITES = 8; /* dead segments of this many times that size start a collection */
+constexpr int UNUSED_SHARE =
+	3; /* deferred garbage takes one part in this many of the unused space */
+constexpr int PIN_WAIT_MS = 100;
+constexpr int PASSES_MAX = 3; /* of gc_run_all() */
+/* Of gc_run_share(). It copies in the first half of its time. */
+constexpr int SHARE_MS = 2000;
+constexpr int SHARE_SIZE_MIN = 16 << 20;
+constexpr int SHARE_RUNS_MAX = 64 << 20; /* more cannot be scanned and compacted in that time */
 
 int gc_new(struct file_table *files, struct collector **ret)
 {
@@ -521,7 +520,8 @@ int gc_run_short(struct collector *gc)
 /* Under gc.lock. The saved census decides, so a mount alone causes no scan. */
 [[nodiscard]] static int collect_idle_large(struct collector *gc)
 {
-	enum { RETRY_SHARE = 50, RETRY_MS_MAX = 3600 * 1000 };
+	constexpr int RETRY_SHARE = 50;
+	constexpr int RETRY_MS_MAX = 3600 * 1000;
 	const uint64_t stored = census_stored(gc), start_ms = clock_now_ms();
 	const struct census_record census = estimate_census(gc, stored);
 	const uint64_t garbage = stored - census.live;

@@ -9,20 +9,19 @@
 #include "tree/files/files.h"
 #include "tree/lsm/span_set.h"
 
-enum {
-	/* A segment with a smaller live share is a victim: under load, at rest, and on a full disk. */
-	LIVE_PERCENT_BUSY = 60,
-	LIVE_PERCENT_IDLE = 90,
-	LIVE_PERCENT_FULL = 99,
-	LIVE_PERCENT_DELETED = 10,      /* after a large deletion */
-	LIVE_PERCENT_ALL = 100,         /* one dead byte makes a victim */
-	LIVE_PERCENT_NONE = 0,          /* only damage does */
-	SPANS_MAX = 1 << 22,            /* in memory at a time */
-	SMALL_SEGMENT_SIZE = 4 << 20,   /* smaller segments are merged, even without garbage */
-	SMALL_SEGMENT_GAIN = 256 << 10, /* merging a small segment is worth this much garbage */
-	PAUSE_ITEMS = 4096,             /* a long scan calls gc_keep_up() this often */
-	FULL_SIZE = 1 << 20,            /* a disk is full if files cannot grow by this much */
-};
+/* A segment with a smaller live share is a victim: under load, at rest, and on a full disk. */
+constexpr int LIVE_PERCENT_BUSY = 60;
+constexpr int LIVE_PERCENT_IDLE = 90;
+constexpr int LIVE_PERCENT_FULL = 99;
+constexpr int LIVE_PERCENT_DELETED = 10;    /* after a large deletion */
+constexpr int LIVE_PERCENT_ALL = 100;       /* one dead byte makes a victim */
+constexpr int LIVE_PERCENT_NONE = 0;        /* only damage does */
+constexpr int SPANS_MAX = 1 << 22;          /* in memory at a time */
+constexpr int SMALL_SEGMENT_SIZE = 4 << 20; /* smaller segments are merged, even without garbage */
+constexpr int SMALL_SEGMENT_GAIN = 256
+				   << 10; /* merging a small segment is worth this much garbage */
+constexpr int PAUSE_ITEMS = 4096;         /* a long scan calls gc_keep_up() this often */
+constexpr int FULL_SIZE = 1 << 20;        /* a disk is full if files cannot grow by this much */
 
 /* Bytes in the tree's segments. LIVE includes METADATA. */
 struct census {
@@ -326,7 +325,7 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 	     const struct tree_segment *known);
 
 /* protect.c. All require gc.lock. The first implements tree_rewrite_damaged(). */
-enum { CHECKPOINT_AGE_MS = 5 * 60 * 1000 };
+constexpr int CHECKPOINT_AGE_MS = 5 * 60 * 1000;
 [[nodiscard]] int checkpoint_if_damaged(struct collector *gc);
 /* Both do nothing on a full disk. */
 [[nodiscard]] int checkpoint_if_old(struct collector *gc, uint64_t now_ms);

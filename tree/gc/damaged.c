@@ -7,11 +7,9 @@
 #include "engine/damage.h"
 #include "tree/gc/collector.h"
 
-enum {
-	CHECK_SHARE = 50, /* checks take at most one part in this many of the time */
-	CHECK_SHARE_LARGE = 1000,
-	RETRY_MS = 10 * 60 * 1000, /* after a failed or futile collection */
-};
+constexpr int CHECK_SHARE = 50; /* checks take at most one part in this many of the time */
+constexpr int CHECK_SHARE_LARGE = 1000;
+constexpr int RETRY_MS = 10 * 60 * 1000; /* after a failed or futile collection */
 
 /* The tree's segments that have damage. Unlike a plan, this includes the runs. */
 static uint64_t count_damaged(struct collector *gc)

@@ -4,7 +4,8 @@
  */
 #include "tree/gc/collector.h"
 
-enum { FILE_ITEMS_SIZE = 168 }; /* in a run: an inode with one extent, and a name of 15 bytes */
+constexpr int FILE_ITEMS_SIZE =
+	168; /* in a run: an inode with one extent, and a name of 15 bytes */
 
 static uint64_t size_of_runs(const struct run_set *set)
 {
@@ -29,7 +30,7 @@ struct metadata_size estimate_metadata(struct tree_index *index)
 /* Counts the inodes of RUN above *SEEN, and advances that. Their numbers are mostly consecutive. */
 static uint64_t guess_files(const struct run *run, uint64_t *seen)
 {
-	enum { LARGE_FILE_CHUNKS = 16 };
+	constexpr int LARGE_FILE_CHUNKS = 16;
 	uint64_t files = 0;
 
 	for (size_t i = 0; i < run->block_count; i++) {

@@ -13,10 +13,9 @@
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
 
-enum {
-	CREDIT_MAX = 16 << 20,    /* the most that is granted between two checks of the disk */
-	OVERHEAD_SIZE = 512 << 10 /* preallocation of the segments that a checkpoint starts */
-};
+constexpr int CREDIT_MAX = 16 << 20; /* the most that is granted between two checks of the disk */
+constexpr int OVERHEAD_SIZE =
+	512 << 10; /* preallocation of the segments that a checkpoint starts */
 
 /* What a full compaction writes before it frees anything. */
 static uint64_t compaction_size(struct collector *gc)
@@ -28,7 +27,7 @@ static uint64_t compaction_size(struct collector *gc)
 /* The size of disk for which space is set aside. Without eviction, it suits the existing segments. */
 static uint64_t scale_of(struct collector *gc, uint64_t total, uint64_t available)
 {
-	enum { SEGMENTS = 64 };
+	constexpr int SEGMENTS = 64;
 	const uint64_t least = engine_evicts(gc->engine) ? 0 : SEGMENTS * atomic_load(&gc->largest);
 
 	return max_u64(disk_scale(total, available), min_u64(least, total));
@@ -159,7 +158,8 @@ uint64_t free_space_without(struct collector *gc, uint64_t garbage)
 
 struct budget free_space_budget(struct collector *gc)
 {
-	enum { STEP_SEGMENTS = 8, STEP_COMPACTIONS = 16 };
+	constexpr int STEP_SEGMENTS = 8;
+	constexpr int STEP_COMPACTIONS = 16;
 	struct engine_stats stats;
 
 	engine_stats(gc->engine, &stats);
@@ -186,7 +186,7 @@ struct budget free_space_budget(struct collector *gc)
 /* A small store keeps a small reserve, whatever the size of its disk. */
 void free_space_size_reserve(struct collector *gc)
 {
-	enum { STORED_SHARE = 16 };
+	constexpr int STORED_SHARE = 16;
 	uint64_t total;
 	const uint64_t available = engine_disk_available(gc->engine, &total);
 	const uint64_t segment = data_segment_max(scale_of(gc, total, available));

@@ -12,9 +12,9 @@
 #include "base/compare.h"
 #include "tree/gc/collector.h"
 
-enum { RANKS = 1 << 25 };
+constexpr int RANKS = 1 << 25;
 
-#define ONLY_SNAPSHOTS ((uint32_t)RANKS * CHUNK_PAGES)
+constexpr uint32_t ONLY_SNAPSHOTS = (uint32_t)RANKS * CHUNK_PAGES;
 
 struct layout_scan {
 	struct collector *gc;

@@ -7,10 +7,8 @@
 #include "engine/damage.h"
 #include "tree/gc/collector.h"
 
-enum {
-	GAIN_MIN = 256 << 10,   /* this and SMALL_SEGMENT_SIZE are lower on a small disk */
-	LIVE_PERCENT_CHEAP = 3, /* waiting for less than this saves nothing */
-};
+constexpr int GAIN_MIN = 256 << 10;   /* this and SMALL_SEGMENT_SIZE are lower on a small disk */
+constexpr int LIVE_PERCENT_CHEAP = 3; /* waiting for less than this saves nothing */
 
 /* Called before the census, so that bytes appended meanwhile are not taken for garbage. */
 static void describe(struct collector *gc, struct tree_segment *segment, struct candidate *ret)

@@ -7,7 +7,8 @@
 #include "engine/damage.h"
 #include "tree/gc/collector.h"
 
-enum { SMALL_LOG_SIZE = 1 << 20, SMALL_LOGS_MAX = 256 };
+constexpr int SMALL_LOG_SIZE = 1 << 20;
+constexpr int SMALL_LOGS_MAX = 256;
 
 /* Returns 1 if a run has a damaged copy, or a log segment that a mount reads is damaged. */
 [[nodiscard]] static int find_damage(struct collector *gc)

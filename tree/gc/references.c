@@ -8,7 +8,9 @@
 #include "base/compare.h"
 #include "base/hash.h"
 
-enum { CELL_SHIFT = 20, CELL_BITS = 1 << 23, SEGMENT_BITS = 1 << 20 };
+constexpr int CELL_SHIFT = 20;
+constexpr int CELL_BITS = 1 << 23;
+constexpr int SEGMENT_BITS = 1 << 20;
 
 struct reference {
 	uint64_t start;

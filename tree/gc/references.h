@@ -7,7 +7,7 @@
 
 #include "tree/lsm/extent_map.h"
 
-enum { REFERENCE_SHARED = 0 }; /* the owner of an extent that has several */
+constexpr int REFERENCE_SHARED = 0; /* the owner of an extent that has several */
 
 struct references;
 

@@ -18,18 +18,16 @@
 #include "engine/tier.h"
 #include "tree/gc/collector.h"
 
-enum {
-	WINDOW_SIZE = 16 << 20,
-	WINDOW_SPANS = 16 << 10,
-	FRAME_SIZE = STAGE_PAGES_MAX * PAGE_SIZE_,
-	/* Spans that lie close together are read in one request. */
-	GAP_MAX = ENGINE_PAGE_SIZE - 1, /* so that it reads no page without live bytes */
-	REQUEST_SIZE_MAX = 1 << 20,
-	REQUEST_SIZE_LONG =
-		256 << 10,           /* from here on, the engine reads whole pages past its cache */
-	REQUEST_COST_MIN = 64 << 10, /* a shorter request costs the disk as much */
-	COST_FACTOR_MAX = 3,         /* of file order, relative to stored order */
-};
+constexpr int WINDOW_SIZE = 16 << 20;
+constexpr int WINDOW_SPANS = 16 << 10;
+constexpr int FRAME_SIZE = STAGE_PAGES_MAX * PAGE_SIZE_;
+/* Spans that lie close together are read in one request. */
+constexpr int GAP_MAX = ENGINE_PAGE_SIZE - 1; /* so that it reads no page without live bytes */
+constexpr int REQUEST_SIZE_MAX = 1 << 20;
+constexpr int REQUEST_SIZE_LONG =
+	256 << 10; /* from here on, the engine reads whole pages past its cache */
+constexpr int REQUEST_COST_MIN = 64 << 10; /* a shorter request costs the disk as much */
+constexpr int COST_FACTOR_MAX = 3;         /* of file order, relative to stored order */
 
 struct relocation {
 	struct collector *gc;
@@ -181,7 +179,7 @@ static bool has_remote_victim(struct collector *gc)
  */
 static void share_disk(const struct relocation *relocation, uint64_t size)
 {
-	enum { LIVE_SHARE = 4 };
+	constexpr int LIVE_SHARE = 4;
 	struct collector *gc = relocation->gc;
 	const uint64_t garbage_max =
 		max_u64(gc->garbage_min, atomic_load(&gc->counted) / LIVE_SHARE);
@@ -478,7 +476,7 @@ void relocate_item(const struct relocation *relocation, struct item *item, uint8
 
 /* ---- Items written during the compaction ----------------------------------------------------- */
 
-enum { KEYS_AT_ONCE = 256 };
+constexpr int KEYS_AT_ONCE = 256;
 
 [[nodiscard]] static int put_relocated(const struct relocation *relocation, struct transaction *txn,
 				       struct key key)

@@ -9,10 +9,8 @@
 #include "engine/resident.h"
 #include "tree/gc/collector.h"
 
-enum {
-	CREDIT_MAX = 16 << 20, /* the most that is granted between two checks */
-	POLL_MS = 2,
-};
+constexpr int CREDIT_MAX = 16 << 20; /* the most that is granted between two checks */
+constexpr int POLL_MS = 2;
 
 /* Reads the counters in the order in which bytes pass through them, so that none is missed. */
 static bool try_take(struct collector *gc, uint64_t size)

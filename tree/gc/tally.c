@@ -7,7 +7,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 
-enum { SAMPLES_MAX = 1 << 26 }; /* two bits each, in arrays that may be half empty */
+constexpr int SAMPLES_MAX = 1 << 26; /* two bits each, in arrays that may be half empty */
 
 void tallies_init(struct tallies *tallies, uint64_t stored)
 {

@@ -15,13 +15,12 @@
 #include "base/clock.h"
 #include "tree/gc/collector.h"
 
-enum {
-	RECOUNT_SHARE = 50, /* counts take at most one part in this many of the time */
-	TOLERANCE_SHARE = 32,
-	SCANNED_PER_S = 32 << 10, /* of the runs, on average, by the last rule: 2.6 GiB a day */
-	RETRY_MS = 60 * 1000,
-	STEPS_AT_ONCE = 16,
-};
+constexpr int RECOUNT_SHARE = 50; /* counts take at most one part in this many of the time */
+constexpr int TOLERANCE_SHARE = 32;
+constexpr int SCANNED_PER_S =
+	32 << 10; /* of the runs, on average, by the last rule: 2.6 GiB a day */
+constexpr int RETRY_MS = 60 * 1000;
+constexpr int STEPS_AT_ONCE = 16;
 
 /* Changes whenever the counts may have. */
 static uint64_t generation(struct collector *gc)
@@ -162,7 +161,7 @@ static bool census_is_due(struct collector *gc, uint64_t size)
 		return true;
 	/* One deleted snapshot may have held far more than its share. */
 	return freed > 0 && freed + last.only_snapshots > size &&
-	       distance((uint64_t)inode_now_ns() / 1000000000, last.time_s) > size / SCANNED_PER_S;
+	       distance((uint64_t)inode_now_ns() / SECOND_NS, last.time_s) > size / SCANNED_PER_S;
 }
 
 /* A thread that holds gc.lock writes the checkpoints itself. */

@@ -4,7 +4,7 @@
  */
 #include "tree/index/index.h"
 
-enum { UNCHANGED_MAX = 256 }; /* keys in a row; passing them costs as much as a new search */
+constexpr int UNCHANGED_MAX = 256; /* keys in a row; passing them costs as much as a new search */
 
 struct changes {
 	struct selection rest;

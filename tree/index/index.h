@@ -11,7 +11,7 @@
 #include "tree/lsm/inode.h"
 #include "tree/lsm/run.h"
 
-enum { TREE_SEGMENT_NUMBER_MAX = (1 << (64 - POINTER_OFFSET_BITS)) - 1 };
+constexpr int TREE_SEGMENT_NUMBER_MAX = (1 << (64 - POINTER_OFFSET_BITS)) - 1;
 
 /*
  * An engine segment to which extents point. Pointers identify it by NUMBER. The struct stays valid
@@ -39,7 +39,7 @@ static inline bool key_is_file(struct key key)
 
 #define KEY_LAST ((struct key){.object = TREE_INODE_MAX, .sub = UINT64_MAX})
 
-enum { TOMBSTONES_MANY = 1024 }; /* fewer do not slow a scan noticeably */
+constexpr int TOMBSTONES_MANY = 1024; /* fewer do not slow a scan noticeably */
 
 struct tree_index {
 	/* Reads see PRESENT as of transaction AT. Except in a snapshot: itself, and UINT64_MAX. */
@@ -177,7 +177,8 @@ bool index_is_remote(struct tree_index *index); /* part of a run is not on the l
 
 /* ---- Snapshots (snapshots.c) ----------------------------------------------------------------- */
 
-enum { SNAPSHOT_FLAGS_SIZE = 2, SNAPSHOT_SIZE_MAX = 8 + TREE_NAME_MAX + SNAPSHOT_FLAGS_SIZE };
+constexpr int SNAPSHOT_FLAGS_SIZE = 2;
+constexpr int SNAPSHOT_SIZE_MAX = 8 + TREE_NAME_MAX + SNAPSHOT_FLAGS_SIZE;
 
 /* Encodes a SNAPSHOT item's value in OUT[SNAPSHOT_SIZE_MAX], and returns its size. */
 size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out);

@@ -15,11 +15,9 @@
 #include "engine/locate.h"
 #include "tree/index/index.h"
 
-enum {
-	READ_TRIES_MAX = 8,    /* compaction may remove a run during a read */
-	BATCH_SIZE = 16 << 10, /* bytes copied from a memtable at a time */
-	BATCH_VISITS = 4096    /* versions of a memtable that a selection examines at a time */
-};
+constexpr int READ_TRIES_MAX = 8;    /* compaction may remove a run during a read */
+constexpr int BATCH_SIZE = 16 << 10; /* bytes copied from a memtable at a time */
+constexpr int BATCH_VISITS = 4096; /* versions of a memtable that a selection examines at a time */
 
 /*
  * Returns 0 if a read that lost its run should be retried. A follower gets new runs from

@@ -58,7 +58,7 @@ int run_write_start(struct run_writer *writer, struct tree_index *index, unsigne
  */
 [[nodiscard]] static int pace(struct run_writer *writer)
 {
-	enum { WINDOW_SIZE = 8 << 20 };
+	constexpr int WINDOW_SIZE = 8 << 20;
 	const uint64_t object_size = engine_barrier_block_size(writer->index->engine);
 	const uint64_t length = writer->name.length;
 

@@ -5,7 +5,10 @@
 
 #include "tree/index/index.h"
 
-enum { TIME_SIZE = 8, FLAG_SCHEDULED = 1, FLAG_RESCUE = 0x40, FLAG_UNDO = 0x80 };
+constexpr int TIME_SIZE = 8;
+constexpr int FLAG_SCHEDULED = 1;
+constexpr int FLAG_RESCUE = 0x40;
+constexpr int FLAG_UNDO = 0x80;
 
 struct snapshot_entry {
 	struct hash_link by_name, by_number;

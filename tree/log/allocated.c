@@ -8,7 +8,7 @@
 #include "base/thread/waiting.h"
 #include "tree/log/log.h"
 
-enum { STEP_ITEMS = 256 };
+constexpr int STEP_ITEMS = 256;
 
 struct step {
 	uint64_t files, allocated, end;

@@ -82,7 +82,9 @@ static bool has_room(const struct tree_log *log, const struct tree_segment *segm
  */
 static uint64_t next_size_max(const struct tree_log *log, bool small)
 {
-	enum { SHARE = 32, LEAST = 35 << 20 }; /* whole blocks of the default size */
+	/* Whole blocks of the default size. */
+	constexpr int SHARE = 32;
+	constexpr int LEAST = 35 << 20;
 	const uint64_t share = small ? engine_shares(log->engine).file_bytes / SHARE : UINT64_MAX;
 	const uint64_t most = log_segment_max(log);
 

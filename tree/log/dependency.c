@@ -17,7 +17,8 @@
 #include "engine/damage.h"
 #include "tree/log/log.h"
 
-enum { LENGTH_OFFSET = 16, DEPENDENCY_SIZE = 24 };
+constexpr int LENGTH_OFFSET = 16;
+constexpr int DEPENDENCY_SIZE = 24;
 
 /* Under log.lock. */
 [[nodiscard]] static int append(struct tree_log *log, const struct engine_position *atoms)

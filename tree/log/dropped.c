@@ -8,7 +8,8 @@
 #include "engine/set_aside.h"
 #include "tree/log/replay.h"
 
-enum { FRAME_SIZE_MAX = ENGINE_FRAME_HEADER_SIZE + TXN_SIZE_MAX, WINDOW_SIZE = 4 << 20 };
+constexpr int FRAME_SIZE_MAX = ENGINE_FRAME_HEADER_SIZE + TXN_SIZE_MAX;
+constexpr int WINDOW_SIZE = 4 << 20;
 
 struct scan {
 	uint64_t after; /* the last replayed transaction */

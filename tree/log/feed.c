@@ -26,12 +26,10 @@
 #include "base/hash.h"
 #include "tree/log/log.h"
 
-enum {
-	HEAD_SIZE = 24,
-	CHANGE_HEADER_SIZE = 27,
-	ENTRY_HEADER_SIZE = 9,
-	SLOTS_MAX = 4, /* a rename frees two slots, and fills two */
-};
+constexpr int HEAD_SIZE = 24;
+constexpr int CHANGE_HEADER_SIZE = 27;
+constexpr int ENTRY_HEADER_SIZE = 9;
+constexpr int SLOTS_MAX = 4; /* a rename frees two slots, and fills two */
 
 static_assert(2 * SLOTS_MAX <= 1 << FEED_INDEX_BITS, "each slot can lose a name, and gain one");
 

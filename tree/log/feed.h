@@ -26,7 +26,7 @@ void feed_wake(struct feed *feed);
 void feed_before_swap(struct feed *feed, struct tree_index *shown, struct tree_index *fresh);
 
 /* A change's number is that of its transaction, followed by this many bits. */
-enum { FEED_INDEX_BITS = 3 };
+constexpr int FEED_INDEX_BITS = 3;
 
 struct feed_head {
 	uint64_t expired; /* the changes up to this number are deleted */

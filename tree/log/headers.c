@@ -9,7 +9,7 @@
 [[nodiscard]] static int read_start(struct tree_log *log, struct engine_segment *segment,
 				    uint8_t *bytes, size_t size, size_t *ret, struct reterr *err)
 {
-	enum { PREFIX = ENGINE_FRAME_HEADER_SIZE };
+	constexpr int PREFIX = ENGINE_FRAME_HEADER_SIZE;
 	struct reterr why = {};
 
 	int r = engine_read(log->engine, segment, bytes, size, 0, 0, ret, &why);

@@ -78,7 +78,10 @@ void report_failure(struct tree_log *log, int r, const char *what, const char *t
 /* A segment is a small share of the disk, because space is reclaimed in whole segments. */
 uint64_t data_segment_max(uint64_t disk_total)
 {
-	enum { LEAST = 256 << 10, USUAL = 16 << 20, MOST = 1 << 30, SHARE = 64 };
+	constexpr int LEAST = 256 << 10;
+	constexpr int USUAL = 16 << 20;
+	constexpr int MOST = 1 << 30;
+	constexpr int SHARE = 64;
 	const uint64_t size = disk_total / SHARE;
 
 	if (size >= USUAL)
@@ -88,7 +91,8 @@ uint64_t data_segment_max(uint64_t disk_total)
 
 uint64_t disk_scale(uint64_t total, uint64_t available)
 {
-	enum { LEAST = 1 << 30, FREE_SHARE = 4 };
+	constexpr int LEAST = 1 << 30;
+	constexpr int FREE_SHARE = 4;
 
 	if (total <= LEAST || available >= total / FREE_SHARE)
 		return total;
@@ -260,7 +264,7 @@ int log_append_frame(struct tree_log *log, uint8_t format, const struct iovec *p
 
 /* ---- Committing ------------------------------------------------------------------------------ */
 
-enum { OPEN_SEGMENTS_MAX = 3 };
+constexpr int OPEN_SEGMENTS_MAX = 3;
 
 /* Under log.lock: lists the log's end, DATA_LENGTH of the data, and the atoms. Returns the count. */
 static size_t open_positions(const struct tree_log *log, uint64_t data_length,
@@ -426,7 +430,7 @@ int log_rotate(struct tree_log *log)
 
 int log_rotate_early(struct tree_log *log)
 {
-	enum { SIZE_MIN = 8 << 20 }; /* smaller segments fill up between two calls */
+	constexpr int SIZE_MIN = 8 << 20; /* smaller segments fill up between two calls */
 	int r = 0;
 
 	mutex_lock(&log->lock);

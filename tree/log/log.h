@@ -18,7 +18,7 @@ enum tree_state {
 	TREE_UNREACHABLE, /* the log is on a remote that did not respond */
 };
 
-enum { LOG_CHANGE_SLOTS = 1 << 14 };
+constexpr int LOG_CHANGE_SLOTS = 1 << 14;
 
 struct tree_log {
 	/* Immutable once the tree is open: */
@@ -84,12 +84,11 @@ static inline bool log_is_damaged(const struct tree_log *log)
 
 /* ---- Transactions (transaction.c) ------------------------------------------------------------ */
 
-enum {
-	TXN_ITEMS_MAX = 2048,
-	TXN_SIZE_MAX = (1 << 20) - 4096, /* the engine appends a frame of this size atomically */
-	TXN_HEADER_SIZE = 16,
-	TXN_BODY_MAX = TXN_SIZE_MAX - TXN_HEADER_SIZE - TOTALS_SIZE, /* its data and items */
-};
+constexpr int TXN_ITEMS_MAX = 2048;
+constexpr int TXN_SIZE_MAX =
+	(1 << 20) - 4096; /* the engine appends a frame of this size atomically */
+constexpr int TXN_HEADER_SIZE = 16;
+constexpr int TXN_BODY_MAX = TXN_SIZE_MAX - TXN_HEADER_SIZE - TOTALS_SIZE; /* its data and items */
 
 struct remote_keeper;
 
@@ -211,7 +210,7 @@ void log_usage_from_data(struct tree_log *log, const struct log_header *header, 
 
 /* ---- Data segments (data.c) ------------------------------------------------------------------ */
 
-enum { STAGE_PAGES_MAX = 2 * CHUNK_PAGES }; /* in one frame */
+constexpr int STAGE_PAGES_MAX = 2 * CHUNK_PAGES; /* in one frame */
 /* Appends a frame, and pins its segment until data_unstage() was called for PAGES pages. */
 [[nodiscard]] int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
 			     uint64_t *ret_pointer);

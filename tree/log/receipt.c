@@ -5,7 +5,7 @@
 
 #include "tree/update/update.h"
 
-enum { SLOT_BITS = 8 };
+constexpr int SLOT_BITS = 8;
 
 static thread_local struct receipt *pending;
 

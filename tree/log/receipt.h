@@ -14,10 +14,10 @@
 
 #include "tree/log/log.h"
 
-enum { RECEIPT_SIZE = 3 * sizeof(uint64_t) };
+constexpr int RECEIPT_SIZE = 3 * sizeof(uint64_t);
 
 /* As `progress` of a truncation or fallocate: the size and all contents are final. */
-#define RECEIPT_PROGRESS_ALL UINT64_MAX
+constexpr uint64_t RECEIPT_PROGRESS_ALL = UINT64_MAX;
 
 struct receipt {
 	uint64_t registration, sequence;

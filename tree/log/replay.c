@@ -26,13 +26,16 @@ struct reader {
 	bool near_damage; /* no read-ahead, so as to get every frame before a corrupt page */
 };
 
+constexpr int LARGE = 4 << 20;
+constexpr int SMALL = 64 << 10;
+constexpr int RECENT = 1 << 20;
+
 /*
  * Chooses the read-ahead. A follower makes many short reads at the tail, for which the page faults
  * of a large buffer would cost more than the transactions.
  */
 static size_t reader_piece(const struct reader *reader, size_t size)
 {
-	enum { LARGE = 4 << 20, SMALL = 64 << 10, RECENT = 1 << 20 };
 	const uint64_t left = reader->end - reader->at;
 	size_t piece = reader->log->options->follows && left <= RECENT ? SMALL : LARGE;
 

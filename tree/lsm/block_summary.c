@@ -7,11 +7,9 @@
 #include "base/hash.h"
 #include "tree/lsm/iterator.h"
 
-enum {
-	HEADER_SIZE = 10,
-	PROBES = 4,       /* with a byte for each entry, one query in 40 is a false positive */
-	QUERIES_MAX = 128 /* so more inodes than this match nearly every filter */
-};
+constexpr int HEADER_SIZE = 10;
+constexpr int PROBES = 4; /* with a byte for each entry, one query in 40 is a false positive */
+constexpr int QUERIES_MAX = 128; /* so more inodes than this match nearly every filter */
 
 uint64_t item_target(const struct item *item)
 {

@@ -32,7 +32,7 @@ struct block_summary {
 bool block_summary_admits(const struct block_summary *summary, const struct selection *selection);
 
 /* A Bloom filter of the keys in a BLOCK that has only one object, and so of their second halves. */
-enum { BLOCK_KEYS_SIZE = 512 };
+constexpr int BLOCK_KEYS_SIZE = 512;
 /* FILTER is zeroed. -EBADMSG. */
 [[nodiscard]] int block_keys_fill(uint8_t filter[static BLOCK_KEYS_SIZE], struct slice block);
 bool block_keys_admit(const uint8_t filter[static BLOCK_KEYS_SIZE], struct key key);

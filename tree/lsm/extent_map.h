@@ -13,20 +13,18 @@
 
 #include "base/slice.h"
 
-enum {
-	PAGE_SHIFT = 12,
-	PAGE_SIZE_ = 1 << PAGE_SHIFT,
-	CHUNK_PAGES = 64,
-	CHUNK_SIZE = CHUNK_PAGES * PAGE_SIZE_,
-	EXTENT_SIZE = 12,
-	MAP_SIZE_MAX = CHUNK_PAGES * EXTENT_SIZE,
-	POINTER_OFFSET_BITS = 36,
-};
+constexpr int PAGE_SHIFT = 12;
+constexpr int PAGE_SIZE_ = 1 << PAGE_SHIFT;
+constexpr int CHUNK_PAGES = 64;
+constexpr int CHUNK_SIZE = CHUNK_PAGES * PAGE_SIZE_;
+constexpr int EXTENT_SIZE = 12;
+constexpr int MAP_SIZE_MAX = CHUNK_PAGES * EXTENT_SIZE;
+constexpr int POINTER_OFFSET_BITS = 36;
 
 /* Chunk numbers from here on hold the values of long extended attributes, not file contents. */
-#define CHUNKS_OF_XATTRS ((uint64_t)1 << 55)
+constexpr uint64_t CHUNKS_OF_XATTRS = (uint64_t)1 << 55;
 
-#define POINTER_OFFSET_MAX (((uint64_t)1 << POINTER_OFFSET_BITS) - 1)
+constexpr uint64_t POINTER_OFFSET_MAX = ((uint64_t)1 << POINTER_OFFSET_BITS) - 1;
 
 static inline uint64_t pointer_make(uint32_t segment, uint64_t offset)
 {
@@ -88,7 +86,8 @@ uint64_t map_stored(const struct extent_map *map);
  * A chunk is scattered if it is stored in SCATTERED_FRAGMENTS or more separate places. Two are common
  * in a file that was written in order. A gap of up to FRAGMENT_GAP, such as a frame header, separates nothing.
  */
-enum { SCATTERED_FRAGMENTS = 3, FRAGMENT_GAP = 64 };
+constexpr int SCATTERED_FRAGMENTS = 3;
+constexpr int FRAGMENT_GAP = 64;
 bool map_is_scattered(const struct extent_map *map);
 /* Returns the extent that covers PAGE, or nullptr. */
 const struct extent *map_find(const struct extent_map *map, unsigned page);

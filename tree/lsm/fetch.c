@@ -9,7 +9,8 @@
 #include "engine/prefetch.h"
 #include "engine/tier.h"
 
-enum { ATTEMPTS_MAX = 64, FETCHED_SIZE_MAX = 4 << 20 };
+constexpr int ATTEMPTS_MAX = 64;
+constexpr int FETCHED_SIZE_MAX = 4 << 20;
 
 struct fetched {
 	struct engine *engine;

@@ -21,7 +21,7 @@
 
 #include "engine/engine.h"
 
-enum { FETCH_NEEDED = -EINPROGRESS };
+constexpr int FETCH_NEEDED = -EINPROGRESS;
 
 /* Private to fetch.c. */
 struct fetches {

@@ -4,11 +4,13 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/clock.h"
+
 int64_t inode_now_ns(void)
 {
 	struct timespec now;
 	(void)clock_gettime(CLOCK_REALTIME_COARSE, &now);
-	return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+	return (int64_t)now.tv_sec * SECOND_NS + now.tv_nsec;
 }
 
 size_t inode_store(const struct inode *inode, uint8_t *out)
@@ -77,7 +79,8 @@ bool item_map(const struct item *item, struct extent_map *ret)
 
 bool item_is_access(const struct item *a, const struct item *b)
 {
-	enum { ATIME_AT = 40, ATIME_END = 48 };
+	constexpr int ATIME_AT = 40;
+	constexpr int ATIME_END = 48;
 	const uint8_t *left = a->value.data, *right = b->value.data;
 
 	if (key_compare(a->key, b->key) != 0 || key_type(a->key) != ITEM_INODE || a->tombstone ||

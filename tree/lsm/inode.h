@@ -5,7 +5,8 @@
 #include "tree/lsm/extent_map.h"
 #include "tree/lsm/item.h"
 
-enum { INODE_HEADER_SIZE = 80, INODE_SIZE_MAX = INODE_HEADER_SIZE + MAP_SIZE_MAX };
+constexpr int INODE_HEADER_SIZE = 80;
+constexpr int INODE_SIZE_MAX = INODE_HEADER_SIZE + MAP_SIZE_MAX;
 
 struct inode {
 	uint32_t mode, links, uid, gid, device, flags;
@@ -18,7 +19,7 @@ struct inode {
 
 /* The time for a new timestamp. It comes from the coarse clock, as on ext4. */
 int64_t inode_now_ns(void);
-enum { CLOCK_TICK_MAX_NS = 20 * 1000 * 1000 };
+constexpr int CLOCK_TICK_MAX_NS = 20 * 1000 * 1000;
 /* Encodes INODE, and returns the size: at most INODE_SIZE_MAX. */
 size_t inode_store(const struct inode *inode, uint8_t *out);
 /* -EBADMSG: IN is malformed. */

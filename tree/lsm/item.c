@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <limits.h>
 
-enum { LENGTH_TOMBSTONE = 0xffff };
+constexpr int LENGTH_TOMBSTONE = 0xffff;
 
 int item_append(struct buf *out, const struct item *item)
 {
@@ -24,7 +24,8 @@ int item_append(struct buf *out, const struct item *item)
 /* Readers copy the names of entries and snapshots into fixed buffers, and rely on this check. */
 static bool has_valid_size(const struct item *item)
 {
-	enum { ENTRY_PREFIX_SIZE = 9, SNAPSHOT_PREFIX_SIZE = 8 };
+	constexpr int ENTRY_PREFIX_SIZE = 9;
+	constexpr int SNAPSHOT_PREFIX_SIZE = 8;
 	const size_t size = item->value.size;
 
 	if (key_type(item->key) == ITEM_NAME)

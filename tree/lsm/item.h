@@ -48,13 +48,11 @@ enum item_type {
 	ITEM_LOCKS = 12,
 };
 
-enum {
-	ITEM_TYPE_SHIFT = 56,
-	ITEM_VALUE_MAX = 4096, /* for a symlink target; other values are shorter */
-	ITEM_HEADER_SIZE = 18,
-};
+constexpr int ITEM_TYPE_SHIFT = 56;
+constexpr int ITEM_VALUE_MAX = 4096; /* for a symlink target; other values are shorter */
+constexpr int ITEM_HEADER_SIZE = 18;
 
-#define ITEM_REST_MAX (((uint64_t)1 << ITEM_TYPE_SHIFT) - 1)
+constexpr uint64_t ITEM_REST_MAX = ((uint64_t)1 << ITEM_TYPE_SHIFT) - 1;
 
 struct key {
 	uint64_t object;

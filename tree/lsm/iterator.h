@@ -34,7 +34,7 @@ void bytes_iterator_start(struct bytes_iterator *iter, struct slice bytes);
 
 /* ---- Merging -------------------------------------------------------------------------------- */
 
-enum { ITERATORS_MAX = RUNS_MAX + 2 };
+constexpr int ITERATORS_MAX = RUNS_MAX + 2;
 
 struct merge {
 	struct iterator *inputs[ITERATORS_MAX]; /* the newest first */

@@ -7,28 +7,24 @@
 #include "base/uuid.h"
 
 /* Formats of the frames in the tree's segments. */
-enum {
-	FORMAT_TRANSACTION = 0x81,
-	FORMAT_DATA = 0x82,
-	FORMAT_BLOCK = 0x83, /* in a run, like INDEX, REFERENCES and GAP */
-	FORMAT_INDEX = 0x84,
-	FORMAT_LOG_HEADER = 0x85,
-	FORMAT_REFERENCES = 0x86,
-	FORMAT_GAP = 0x88,        /* only earlier versions write it */
-	FORMAT_DEPENDENCY = 0x89, /* in the log of a portable filesystem */
-	FORMAT_SUMMARIES = 0x8a,  /* of the blocks of a run */
-};
+constexpr int FORMAT_TRANSACTION = 0x81;
+constexpr int FORMAT_DATA = 0x82;
+constexpr int FORMAT_BLOCK = 0x83; /* in a run, like INDEX, REFERENCES and GAP */
+constexpr int FORMAT_INDEX = 0x84;
+constexpr int FORMAT_LOG_HEADER = 0x85;
+constexpr int FORMAT_REFERENCES = 0x86;
+constexpr int FORMAT_GAP = 0x88;        /* only earlier versions write it */
+constexpr int FORMAT_DEPENDENCY = 0x89; /* in the log of a portable filesystem */
+constexpr int FORMAT_SUMMARIES = 0x8a;  /* of the blocks of a run */
 
-enum {
-	RUNS_MAX = 32,
-	LOG_HEADER_SIZE = 120, /* without its runs */
-	RUN_HANDLE_SIZE = 32,
-	LOG_HEADER_SIZE_MAX = LOG_HEADER_SIZE + RUNS_MAX * RUN_HANDLE_SIZE,
-	/* Earlier versions refuse a longer header, so the usage takes the room of three runs. */
-	RUNS_MAX_WITH_USAGE = RUNS_MAX - 3,
-	LOG_USAGE_SIZE = 88,
-	TOTALS_SIZE = 16,
-};
+constexpr int RUNS_MAX = 32;
+constexpr int LOG_HEADER_SIZE = 120; /* without its runs */
+constexpr int RUN_HANDLE_SIZE = 32;
+constexpr int LOG_HEADER_SIZE_MAX = LOG_HEADER_SIZE + RUNS_MAX * RUN_HANDLE_SIZE;
+/* Earlier versions refuse a longer header, so the usage takes the room of three runs. */
+constexpr int RUNS_MAX_WITH_USAGE = RUNS_MAX - 3;
+constexpr int LOG_USAGE_SIZE = 88;
+constexpr int TOTALS_SIZE = 16;
 
 struct engine_segment;
 

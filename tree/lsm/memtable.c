@@ -11,7 +11,9 @@
 #include "base/invariant.h"
 #include "tree/lsm/block_summary.h"
 
-enum { NODE_ENTRIES = 40, BLOCK_SIZE = 1 << 20, HEIGHT_MAX = 16 };
+constexpr int NODE_ENTRIES = 40;
+constexpr int BLOCK_SIZE = 1 << 20;
+constexpr int HEIGHT_MAX = 16;
 
 struct entry {
 	struct version_key position;

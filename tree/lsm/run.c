@@ -12,9 +12,8 @@
 #include "engine/tier.h"
 #include "tree/lsm/run_format.h"
 
-enum {
-	FILTERS_MAX = (32 << 20) / BLOCK_KEYS_SIZE
-}; /* in the process; for about 15 million names */
+constexpr int FILTERS_MAX =
+	(32 << 20) / BLOCK_KEYS_SIZE; /* in the process; for about 15 million names */
 static atomic_size_t filter_count;
 
 /* ---- The two copies -------------------------------------------------------------------------- */

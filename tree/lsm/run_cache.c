@@ -8,7 +8,8 @@
 #include "base/lock.h"
 
 /* 4096 blocks of 16 KiB: 64 MiB. */
-enum { SETS = 1024, WAYS = 4 };
+constexpr int SETS = 1024;
+constexpr int WAYS = 4;
 
 struct set {
 	struct mutex lock;
@@ -96,7 +97,7 @@ static struct block *take_victim(struct set *set)
  */
 struct block *block_new(struct run_cache *cache, uint32_t run, uint32_t number, size_t size)
 {
-	enum { GRAIN = 512 }; /* so that most blocks fit without a move */
+	constexpr int GRAIN = 512; /* so that most blocks fit without a move */
 	struct block *victim = cache ? take_victim(set_of(cache, run, number)) : nullptr;
 	struct block *block = realloc(victim, sizeof(*block) + (size + GRAIN - 1) / GRAIN * GRAIN);
 

@@ -10,13 +10,11 @@
 #include "tree/core.h"
 #include "tree/snapshot/aging.h"
 
-#define MS_NS INT64_C(1000000)
+constexpr int64_t MS_NS = 1000000;
 
-enum {
-	TRIM_MAX = 1024,       /* changes in one transaction */
-	EXPIRE_STEPS_MAX = 64, /* such transactions in one call of tree_feed_expire() */
-	EXPIRE_PAUSE_MAX_MS = 60000,
-};
+constexpr int TRIM_MAX = 1024;       /* changes in one transaction */
+constexpr int EXPIRE_STEPS_MAX = 64; /* such transactions in one call of tree_feed_expire() */
+constexpr int EXPIRE_PAUSE_MAX_MS = 60000;
 
 /* ---- Deleting -------------------------------------------------------------------------------- */
 

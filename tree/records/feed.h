@@ -15,7 +15,8 @@ struct tree_cursor {
 	uint64_t number, checksum;
 };
 
-enum { CHANGE_DELETES = 1 << 0, CHANGE_OF_DIRECTORY = 1 << 1 };
+constexpr int CHANGE_DELETES = 1 << 0;
+constexpr int CHANGE_OF_DIRECTORY = 1 << 1;
 
 struct tree_change {
 	struct tree_cursor cursor; /* the state after the change */

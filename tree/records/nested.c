@@ -6,7 +6,7 @@
 
 #include "tree/core.h"
 
-#define PARENT "../"
+constexpr char PARENT[] = "../";
 
 unsigned nested_depth(struct slice path)
 {

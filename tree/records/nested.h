@@ -16,7 +16,8 @@
 #include "tree/hidden.h"
 
 /* tree_make() of a directory gives -ENAMETOOLONG unless every name in it stays within these limits. */
-enum { NESTED_PATH_SIZE = 1024, NESTED_DEPTH_MAX = 64 };
+constexpr int NESTED_PATH_SIZE = 1024;
+constexpr int NESTED_DEPTH_MAX = 64;
 
 /*
  * Formats the path of NAME in DIRECTORY, and returns the number of directories in that path. NAME

@@ -3,9 +3,9 @@
 
 #include "tree/core.h"
 
-#define MS_NS INT64_C(1000000)
+constexpr int64_t MS_NS = 1000000;
 
-enum { HOUR_MS = 3600000 };
+constexpr int HOUR_MS = 3600000;
 
 /* Moves the clock towards WALL_NS, by LEAST_NS to MOST_NS. A stored stamp can have any value. */
 static int64_t advance(int64_t from_ns, int64_t wall_ns, int64_t least_ns, int64_t most_ns)

@@ -11,7 +11,8 @@
 
 #include "tree/tree.h"
 
-enum { AGING_PACE_MAX = 24, AGING_CREDIT_MS = 86400000 };
+constexpr int AGING_PACE_MAX = 24;
+constexpr int AGING_CREDIT_MS = 86400000;
 
 /* Advances the clock, and returns it. Call it often: a long pause permits a long jump. */
 int64_t tree_aging_now_ns(struct tree *tree);

@@ -14,14 +14,12 @@
 
 #include <stdint.h>
 
-enum {
-	ALLOWANCE_OF_PROGRAM = 16,
-	ALLOWANCE_TOTAL = 64,
-	ALLOWANCE_RESERVED = 16,
-	ALLOWANCE_PERIOD_MS = 300000,
-	ALLOWANCE_PAUSE_MS = 2000,
-	ALLOWANCE_PROGRAMS_MAX = 32, /* a new one replaces the one that has paused longest */
-};
+constexpr int ALLOWANCE_OF_PROGRAM = 16;
+constexpr int ALLOWANCE_TOTAL = 64;
+constexpr int ALLOWANCE_RESERVED = 16;
+constexpr int ALLOWANCE_PERIOD_MS = 300000;
+constexpr int ALLOWANCE_PAUSE_MS = 2000;
+constexpr int ALLOWANCE_PROGRAMS_MAX = 32; /* a new one replaces the one that has paused longest */
 
 struct allowance {
 	struct ration {

@@ -13,12 +13,10 @@
 #include "tree/snapshot/allowance.h"
 #include "tree/snapshot/undo.h"
 
-enum {
-	EMPTIED_MAX = 64,
-	TICK_MS = 10,          /* by which the times of an inode may lag */
-	SQUEEZES_MS = 60000,   /* two squeezes within this time suspend the rescues */
-	SUSPENSION_MS = 300000 /* for this time */
-};
+constexpr int EMPTIED_MAX = 64;
+constexpr int TICK_MS = 10;           /* by which the times of an inode may lag */
+constexpr int SQUEEZES_MS = 60000;    /* two squeezes within this time suspend the rescues */
+constexpr int SUSPENSION_MS = 300000; /* for this time */
 
 struct rescues {
 	atomic_bool enabled;

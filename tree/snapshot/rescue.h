@@ -22,7 +22,8 @@
 
 #include "tree/tree.h"
 
-enum { RESCUE_MS = 1000, RESCUE_REWRITE_SIZE_MAX = 8 << 20 };
+constexpr int RESCUE_MS = 1000;
+constexpr int RESCUE_REWRITE_SIZE_MAX = 8 << 20;
 
 /* What is about to happen to a victim. */
 enum tree_threat {

@@ -19,7 +19,7 @@
 
 static const char attribute[] = "protofs.snapshot-root";
 
-enum { HEADER_SIZE = 52 };
+constexpr int HEADER_SIZE = 52;
 
 int snapshot_put_root(struct tree *tree, struct transaction *txn)
 {

@@ -21,9 +21,9 @@
 #include "tree/gc/references.h"
 #include "tree/records/nested.h"
 
-enum { REFERENCES_MAX = 1 << 21 }; /* 32 MiB, and as much to sort them */
+constexpr int REFERENCES_MAX = 1 << 21; /* 32 MiB, and as much to sort them */
 /* Segments of atoms have no number. They get one from here on, by a hash of their UUID. */
-enum { ATOM_NUMBERS = 1 << (63 - POINTER_OFFSET_BITS) };
+constexpr int ATOM_NUMBERS = 1 << (63 - POINTER_OFFSET_BITS);
 
 struct survey {
 	struct engine *engine;           /* nullptr to omit the records */

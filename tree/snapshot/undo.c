@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/clock.h"
 #include "base/le.h"
 #include "engine/budget.h"
 #include "engine/resident.h"
@@ -10,9 +11,10 @@
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-#define GRACE_NS (INT64_C(86400) * 1000000000)
+constexpr int64_t GRACE_NS = INT64_C(86400) * SECOND_NS;
 
-enum { SHARE = 4, SHORT_SHARE = 10 };
+constexpr int SHARE = 4;
+constexpr int SHORT_SHARE = 10;
 
 void tree_undo_enable(struct tree *tree)
 {
@@ -42,7 +44,7 @@ size_t tree_undo_count_rescues(struct tree *tree)
 /* An attribute of TREE_SPACE: s64 dropped_ns, s64 dropped_until_ns. */
 static const char attribute[] = "protofs.undo-dropped";
 
-enum { ATTRIBUTE_SIZE = 16 };
+constexpr int ATTRIBUTE_SIZE = 16;
 
 void tree_undo_status(struct tree *tree, struct tree_undo_status *ret)
 {

@@ -16,7 +16,7 @@
 
 #include "tree/snapshot/rescue.h"
 
-#define UNDO_PREFIX "undo-" /* of the names that the daemon chooses */
+constexpr char UNDO_PREFIX[] = "undo-"; /* of the names that the daemon chooses */
 
 struct tree_undo_status {
 	enum tree_rescues rescues;

@@ -166,7 +166,11 @@ int lock_set_summarize(const struct lock_set *set, uint64_t owner, struct lock_s
 
 /* ---- Encoding -------------------------------------------------------------------------------- */
 
-enum { FIRST_AT = 8, LAST_AT = 16, PID_AT = 24, KIND_AT = 28, MODE_AT = 29 };
+constexpr int FIRST_AT = 8;
+constexpr int LAST_AT = 16;
+constexpr int PID_AT = 24;
+constexpr int KIND_AT = 28;
+constexpr int MODE_AT = 29;
 
 int lock_set_encode(const struct lock_set *set, struct buf *out)
 {

@@ -28,10 +28,8 @@ enum lock_mode { LOCK_MODE_NONE, LOCK_MODE_SHARED, LOCK_MODE_EXCLUSIVE };
 
 #define LOCK_END ((uint64_t)INT64_MAX) /* the last byte of a lock that reaches to infinity */
 
-enum {
-	LOCK_ENCODED_SIZE = 30,
-	LOCK_SET_GROWTH_MAX = 2, /* by one lock_set_apply(), which may split a lock */
-};
+constexpr int LOCK_ENCODED_SIZE = 30;
+constexpr int LOCK_SET_GROWTH_MAX = 2; /* by one lock_set_apply(), which may split a lock */
 
 struct file_lock {
 	uint64_t owner;

@@ -14,10 +14,10 @@
 #include "tree/update/lock_set.h"
 #include "tree/update/update.h"
 
-enum { TREE_LOCKS_MAX = 128 }; /* on one file */
+constexpr int TREE_LOCKS_MAX = 128; /* on one file */
 
 /* The FLAGS of UPDATE_LOCKS. */
-enum { TREE_LOCKS_TEST = 1 }; /* only looks for a conflict */
+constexpr int TREE_LOCKS_TEST = 1; /* only looks for a conflict */
 
 /*
  * Implements UPDATE_LOCKS. If a lock of a silent member is in the way, first ends that member's

@@ -12,7 +12,7 @@
 #include "base/model/errors.h"
 #include "base/thread/waiting.h"
 
-enum { REGISTRATION_SIZE = sizeof(uint64_t) + 1 };
+constexpr int REGISTRATION_SIZE = sizeof(uint64_t) + 1;
 
 struct sender {
 	struct sender *next;

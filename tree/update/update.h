@@ -20,12 +20,10 @@
 
 #include "tree/tree.h"
 
-enum {
-	UPDATE_SLOTS = 8,
-	UPDATE_DATA_MAX = 1 << 20,
-	UPDATE_PROGRAM_SIZE = 32,
-	UPDATE_SIZE_MAX = UPDATE_DATA_MAX + 1024, /* of an encoded one */
-};
+constexpr int UPDATE_SLOTS = 8;
+constexpr int UPDATE_DATA_MAX = 1 << 20;
+constexpr int UPDATE_PROGRAM_SIZE = 32;
+constexpr int UPDATE_SIZE_MAX = UPDATE_DATA_MAX + 1024; /* of an encoded one */
 
 /* The numbers pass between members. Each comment names the fields that the kind uses. */
 enum update_kind {
@@ -52,7 +50,8 @@ enum update_kind {
 };
 
 /* Further FLAGS of UPDATE_SET: that time comes from the leader's clock, as those of writes do. */
-enum { UPDATE_ATIME_NOW = 1 << 8, UPDATE_MTIME_NOW = 1 << 9 };
+constexpr int UPDATE_ATIME_NOW = 1 << 8;
+constexpr int UPDATE_MTIME_NOW = 1 << 9;
 
 /*
  * Unused fields are zero. Names and DATA are borrowed. An UPDATE_SET with DATA is two updates: an

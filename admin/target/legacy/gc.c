@@ -11,7 +11,8 @@
 #include "base/thread/periodic.h"
 #include "fs/collect/report.h"
 
-enum { POLL_MS = 50, REPORT_SIZE_MAX = 64 << 10 };
+constexpr int POLL_MS = 50;
+constexpr int REPORT_SIZE_MAX = 64 << 10;
 
 static const char control[] = ".ctl/gc";
 

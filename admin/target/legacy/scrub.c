@@ -8,7 +8,7 @@
 #include "base/thread/periodic.h"
 #include "fs/scrub/ioctl.h"
 
-enum { POLL_MS = 100 };
+constexpr int POLL_MS = 100;
 
 /* -ENOSYS: the daemon is older still, or belongs to another user. */
 [[nodiscard]] static int call_daemon(struct target *target, unsigned long command, void *argument)

@@ -14,11 +14,12 @@
 #include "cloud/s3/dialects/dialect.h"
 #include "net/crypto_error.h"
 
-#define API_VERSION "2023-11-03"
-#define ADVICE_LOGIN "check the account's name, and that the key or token is current"
-#define ADVICE_CONTAINER "create the container, or correct its name"
+constexpr char API_VERSION[] = "2023-11-03";
+constexpr char ADVICE_LOGIN[] = "check the account's name, and that the key or token is current";
+constexpr char ADVICE_CONTAINER[] = "create the container, or correct its name";
 
-enum { TEXT_SIZE_MAX = 32 << 10, SHA256_SIZE = 32 };
+constexpr int TEXT_SIZE_MAX = 32 << 10;
+constexpr int SHA256_SIZE = 32;
 
 /* Leases and retention also give 409 and 412, so only a code says that a blob exists or is absent. */
 static const struct s3_meaning errors[] = {

@@ -10,7 +10,9 @@
 #include "base/text/decimal.h"
 #include "cloud/s3/providers/provider.h"
 
-enum { DURATION_MIN_S = 900, DURATION_MAX_S = 43200 }; /* STS's limits */
+/* STS's limits. */
+constexpr int DURATION_MIN_S = 900;
+constexpr int DURATION_MAX_S = 43200;
 
 struct walk {
 	const struct s3_options *options;

@@ -18,7 +18,8 @@
 #include "cloud/s3/profiles.h"
 #include "net/http_transport.h"
 
-enum { S3_ROLES_MAX = 8, S3_URL_SIZE = 2048 };
+constexpr int S3_ROLES_MAX = 8;
+constexpr int S3_URL_SIZE = 2048;
 
 enum s3_origin {
 	S3_ORIGIN_KEYS, /* of the environment or a file */

@@ -49,7 +49,8 @@ int s3_fetch_http(struct http_transport *transport, const struct http_request *r
 int s3_fetch_metadata(const struct s3_fetch *fetch, const struct http_request *request,
 		      const char *who, struct reterr *err, struct s3_reply *ret)
 {
-	enum { ATTEMPTS = 3, PAUSE_MS = 300 };
+	constexpr int ATTEMPTS = 3;
+	constexpr int PAUSE_MS = 300;
 
 	for (int attempt = 1;; attempt++) {
 		const int r = s3_fetch_http(fetch->metadata, request, who, err, ret);
@@ -61,7 +62,7 @@ int s3_fetch_metadata(const struct s3_fetch *fetch, const struct http_request *r
 
 int s3_fetch_form(const struct sigv4_pair *fields, size_t count, struct buf *ret)
 {
-	enum { FORM_SIZE_MAX = 4 * S3_DOCUMENT_SIZE_MAX }; /* escaping triples a token */
+	constexpr int FORM_SIZE_MAX = 4 * S3_DOCUMENT_SIZE_MAX; /* escaping triples a token */
 
 	int r = s3_secret_buf_init(ret, FORM_SIZE_MAX);
 	for (size_t i = 0; i < count && r == 0; i++) {

@@ -16,14 +16,12 @@
 #include "net/secret.h"
 
 #define SCOPE "https://www.googleapis.com/auth/devstorage.read_write"
-#define IAM_SCOPE "https://www.googleapis.com/auth/cloud-platform"
-#define TOKEN_URL "https://oauth2.googleapis.com/token"
+constexpr char IAM_SCOPE[] = "https://www.googleapis.com/auth/cloud-platform";
+constexpr char TOKEN_URL[] = "https://oauth2.googleapis.com/token";
 
-enum {
-	TEXT_SIZE = 1024,
-	SIGNATURE_SIZE_MAX = 1024,
-	ASSERTION_LIFE_S = 3600,
-};
+constexpr int TEXT_SIZE = 1024;
+constexpr int SIGNATURE_SIZE_MAX = 1024;
+constexpr int ASSERTION_LIFE_S = 3600;
 
 /* The members of a JSON file; "" if absent. It lies in secret memory. */
 struct account {

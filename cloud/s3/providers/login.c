@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/os/home.h"
 #include "base/os/secret_file.h"
 #include "base/text/decimal.h"
@@ -14,7 +15,7 @@
 #include "cloud/s3/ini.h"
 #include "net/secret.h"
 
-enum { LIFE_MAX_S = 24 * 3600 };
+constexpr int LIFE_MAX_S = 24 * 3600;
 
 /* ---- Variables ---- */
 
@@ -94,7 +95,7 @@ static void name_bare_value(struct s3_ini_property *line)
 
 static int parse_file(void *arg, struct slice text, unsigned *ret_line)
 {
-	enum { ADDED_NAMES_SIZE = 256 };
+	constexpr int ADDED_NAMES_SIZE = 256;
 	struct s3_variables *variables = arg;
 	struct s3_ini ini = {.rest = text, .exports = true};
 	struct s3_ini_property line;
@@ -280,7 +281,7 @@ int s3_login_fetch(const struct s3_fetch *fetch, struct reterr *err, struct s3_c
 	CLEANUP(grant_done) struct s3_grant grant = {.credentials = s3_credentials_ref(ret)};
 
 	grant.fetch = fetch;
-	grant.now_s = fetch->clock->wall_ns(fetch->clock) / 1000000000;
+	grant.now_s = fetch->clock->wall_ns(fetch->clock) / SECOND_NS;
 	const int r = find_grant(&variables, err, &grant);
 	return r == 0 && grant.url[0] ? s3_grant_exchange(&grant, err) : r;
 }

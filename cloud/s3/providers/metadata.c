@@ -11,12 +11,13 @@
 #include "cloud/s3/providers/provider.h"
 #include "net/secret.h"
 
-#define CONTAINER "the container's credentials endpoint"
+constexpr char CONTAINER[] = "the container's credentials endpoint";
 #define INSTANCE "the instance metadata service"
 #define ROLES_PATH "/latest/meta-data/iam/security-credentials/"
-#define ROLE_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+=,.@_-"
+constexpr char ROLE_CHARACTERS[] =
+	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+=,.@_-";
 
-enum { ROLE_NAME_MAX = 128 };
+constexpr int ROLE_NAME_MAX = 128;
 
 /* Makes the line "NAME: TOKEN" in RET, which is zeroed. */
 static int token_header(const char *name, const char *token, const char *who, struct reterr *err,

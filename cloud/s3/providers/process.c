@@ -19,9 +19,10 @@
 #include "cloud/s3/providers/provider.h"
 #include "net/secret.h"
 
-#define BLANKS " \t\n"
+constexpr char BLANKS[] = " \t\n";
 
-enum { POLL_MS = 20, CLI_TIMEOUT_MS = 20 * 1000 };
+constexpr int POLL_MS = 20;
+constexpr int CLI_TIMEOUT_MS = 20 * 1000;
 
 /* Unquotes the word at *TEXT in place, and advances past it. False if a quote is not closed. */
 static bool take_word(char **text)

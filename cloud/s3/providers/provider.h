@@ -15,10 +15,8 @@
 #include "cloud/s3/sigv4.h"
 #include "net/http_transport.h"
 
-enum {
-	S3_DOCUMENT_SIZE_MAX = 64 << 10, /* of a reply, a program's output and a token file */
-	S3_WORDS_MAX = 64,               /* of a command */
-};
+constexpr int S3_DOCUMENT_SIZE_MAX = 64 << 10; /* of a reply, a program's output and a token file */
+constexpr int S3_WORDS_MAX = 64;               /* of a command */
 
 /* What a provider works with. */
 struct s3_fetch {
@@ -85,7 +83,7 @@ bool s3_credentials_usable(const struct s3_credentials *credentials);
 [[nodiscard]] int s3_process_fetch(const struct s3_fetch *fetch, struct reterr *err,
 				   struct s3_credentials *ret);
 
-enum { S3_PROGRAM_VARIABLES_MAX = 3 };
+constexpr int S3_PROGRAM_VARIABLES_MAX = 3;
 
 struct s3_program {
 	const char *kind; /* precedes its name in messages */

@@ -20,21 +20,19 @@
 #include "base/thread/periodic.h"
 #include "cloud/s3/providers/provider.h"
 
-enum {
-	AHEAD_MS = 15 * 60 * 1000,
-	/*
-	 * Credentials that arrive expired are used for this long. This machine's clock may be
-	 * wrong, and EC2 extends credentials during an outage, so only S3 can judge them.
-	 */
-	GRACE_MS = 60 * 1000,
-	BACKOFF_MIN_MS = 1000,
-	BACKOFF_MAX_MS = 60 * 1000,
-	REPLACE_MS = 5000, /* between renewals that a refusal causes */
-	TICK_MS = 1000,    /* between looks at the wall clock */
-	PROCESS_TIMEOUT_MS = 60 * 1000,
-	STS_TIMEOUT_MS = 20 * 1000,
-	METADATA_TIMEOUT_MS = 5000,
-};
+constexpr int AHEAD_MS = 15 * 60 * 1000;
+/*
+ * Credentials that arrive expired are used for this long. This machine's clock may be
+ * wrong, and EC2 extends credentials during an outage, so only S3 can judge them.
+ */
+constexpr int GRACE_MS = 60 * 1000;
+constexpr int BACKOFF_MIN_MS = 1000;
+constexpr int BACKOFF_MAX_MS = 60 * 1000;
+constexpr int REPLACE_MS = 5000; /* between renewals that a refusal causes */
+constexpr int TICK_MS = 1000;    /* between looks at the wall clock */
+constexpr int PROCESS_TIMEOUT_MS = 60 * 1000;
+constexpr int STS_TIMEOUT_MS = 20 * 1000;
+constexpr int METADATA_TIMEOUT_MS = 5000;
 
 enum renewer_state { UNSTARTED, FETCHING, RESTING };
 

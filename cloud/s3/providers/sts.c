@@ -10,12 +10,12 @@
 #include "net/crypto_error.h"
 #include "net/secret.h"
 
+#include "base/clock.h"
+
 #define FORM "application/x-www-form-urlencoded; charset=utf-8"
 
-enum {
-	LINES_SIZE_MAX = 16 << 10,
-	SKEW_MIN_S = 300, /* a smaller skew does not explain a refusal */
-};
+constexpr int LINES_SIZE_MAX = 16 << 10;
+constexpr int SKEW_MIN_S = 300; /* a smaller skew does not explain a refusal */
 
 struct assumption {
 	const struct s3_fetch *fetch;
@@ -164,7 +164,7 @@ int s3_sts_assume(const struct s3_fetch *fetch, const struct s3_role *role,
 {
 	CLEANUP(assumption_done) struct assumption assumption = {.fetch = fetch, .caller = caller};
 	const struct s3_headers *headers = &assumption.reply.headers;
-	const uint64_t now_s = fetch->clock->wall_ns(fetch->clock) / 1000000000;
+	const uint64_t now_s = fetch->clock->wall_ns(fetch->clock) / SECOND_NS;
 
 	(void)snprintf(assumption.who, sizeof(assumption.who), "assuming %.120s at %.80s",
 		       role->arn, fetch->chain->sts.host);

@@ -14,11 +14,9 @@
 #include "cloud/manifest/timeline.h"
 #include "cloud/upload/usage.h"
 
-enum {
-	COMPARE_SIZE = 65536,
-	READ_PIECE_SIZE = 1 << 20,
-	HUGE_PAGE_SIZE = 2 << 20,
-};
+constexpr int COMPARE_SIZE = 65536;
+constexpr int READ_PIECE_SIZE = 1 << 20;
+constexpr int HUGE_PAGE_SIZE = 2 << 20;
 
 void upload_io_done(struct upload_io *io)
 {

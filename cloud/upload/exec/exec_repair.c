@@ -12,7 +12,7 @@
 #include "cloud/verify/verify.h"
 
 /* The cache or a peer may have evicted bytes. But each read that fails costs many requests. */
-enum { FAILED_READS_MAX = 8 };
+constexpr int FAILED_READS_MAX = 8;
 
 struct repair {
 	struct upload_io *io;

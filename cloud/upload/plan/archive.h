@@ -18,11 +18,10 @@
 
 struct upload_plan;
 
-enum {
-	UPLOAD_ARCHIVE_ABOVE = 1024,    /* removed segments that wait in the table */
-	UPLOAD_RECALL_MANIFESTS = 1024, /* that one recall covers ... */
-	UPLOAD_RECALL_SEGMENTS = 8192,  /* ... or fewer, if they have more removals than this */
-};
+constexpr int UPLOAD_ARCHIVE_ABOVE = 1024;    /* removed segments that wait in the table */
+constexpr int UPLOAD_RECALL_MANIFESTS = 1024; /* that one recall covers ... */
+constexpr int UPLOAD_RECALL_SEGMENTS =
+	8192; /* ... or fewer, if they have more removals than this */
 
 /* If many removed segments wait, archives all but the latest. */
 void upload_archive_extend(struct upload_plan *plan);

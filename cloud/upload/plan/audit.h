@@ -18,7 +18,8 @@ struct block_entry;
 struct block_object;
 struct upload_plan;
 
-enum { UPLOAD_AUDIT_MS = 86400000, UPLOAD_REPAIRS_MAX = 2 /* segments at once */ };
+constexpr int UPLOAD_AUDIT_MS = 86400000;
+constexpr int UPLOAD_REPAIRS_MAX = 2 /* segments at once */;
 
 /* Whether readers can follow the manifests back to a full one. */
 enum upload_chain_state {

@@ -18,10 +18,8 @@
 #include "cloud/upload/plan/step.h"
 #include "cloud/upload/plan/table.h"
 
-enum {
-	UPLOAD_PROBE_MS = 60000, /* longest backoff */
-	UPLOAD_BACKOFF_MS = 1000,
-};
+constexpr int UPLOAD_PROBE_MS = 60000; /* longest backoff */
+constexpr int UPLOAD_BACKOFF_MS = 1000;
 
 /* Segments that cannot be uploaded. They do not hold up the others. */
 struct upload_damage {

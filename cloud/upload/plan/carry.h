@@ -19,11 +19,9 @@
 
 struct upload_plan;
 
-enum {
-	UPLOAD_LISTEN_EVERY = 16, /* manifests between looks for a request to yield */
-	UPLOAD_YIELD_MS = 60000,
-	UPLOAD_MAJORITY_MS = 100, /* the limit of upload_carry_awaits_majority() */
-};
+constexpr int UPLOAD_LISTEN_EVERY = 16; /* manifests between looks for a request to yield */
+constexpr int UPLOAD_YIELD_MS = 60000;
+constexpr int UPLOAD_MAJORITY_MS = 100; /* the limit of upload_carry_awaits_majority() */
 
 struct upload_carry {
 	bool enabled;

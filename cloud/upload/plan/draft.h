@@ -20,11 +20,10 @@
 
 struct upload_plan;
 
-enum {
-	UPLOAD_CHANGES_MAX = 8192, /* segments that one round's manifest lists */
-	UPLOAD_RUN_EVERY = 64,     /* manifests between cumulative lists (runs) */
-	UPLOAD_FULL_EVERY = 1024,  /* manifests and deleted segments before a full list is due */
-};
+constexpr int UPLOAD_CHANGES_MAX = 8192; /* segments that one round's manifest lists */
+constexpr int UPLOAD_RUN_EVERY = 64;     /* manifests between cumulative lists (runs) */
+constexpr int UPLOAD_FULL_EVERY =
+	1024; /* manifests and deleted segments before a full list is due */
 
 enum upload_draft_state { DRAFT_NONE, DRAFT_LISTED, DRAFT_SUMMED, DRAFT_PRINTED, DRAFT_SAVED };
 

@@ -6,7 +6,7 @@
 
 #include "base/thread/backoff.h"
 
-enum { IDLE_MS = 1000 }; /* the longest pause after a search that has sent no request */
+constexpr int IDLE_MS = 1000; /* the longest pause after a search that has sent no request */
 
 enum trouble { TROUBLE_OVER = 1 /* above the limit */, TROUBLE_STUCK = 2 /* an eviction failed */ };
 

@@ -20,7 +20,7 @@
 #include "cloud/upload/plan/table.h"
 #include "cloud/upload/pressure.h"
 
-enum { UPLOAD_PARTS_MAX = 1024 };
+constexpr int UPLOAD_PARTS_MAX = 1024;
 
 enum upload_eviction_state { EVICTION_IDLE, EVICTION_LIST, EVICTION_EVICT };
 

@@ -8,7 +8,7 @@
 #include "cloud/upload/plan/plan.h"
 
 /* From this many runs on, as many are merged as one list can hold. */
-enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
+constexpr int RUNS_CROWDED = MANIFEST_RUNS_MAX / 2;
 
 /* How many runs are older than manifest N. */
 static unsigned runs_before(const struct upload_chain *chain, uint64_t n)

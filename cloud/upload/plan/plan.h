@@ -38,10 +38,8 @@
 #include "cloud/upload/plan/step.h"
 #include "cloud/upload/plan/table.h"
 
-enum {
-	UPLOAD_VERIFY_MS = 30000,     /* idle time after which the chain is verified again */
-	UPLOAD_REMOTE_READ_TRIES = 5, /* reads of evicted bytes before a segment is skipped */
-};
+constexpr int UPLOAD_VERIFY_MS = 30000;     /* idle time after which the chain is verified again */
+constexpr int UPLOAD_REMOTE_READ_TRIES = 5; /* reads of evicted bytes before a segment is skipped */
 
 enum upload_phase { PHASE_RECOVER, PHASE_VERIFY, PHASE_CLAIM, PHASE_RUN };
 

@@ -21,12 +21,10 @@ struct upload_plan;
 struct upload_result;
 struct upload_step;
 
-enum {
-	UPLOAD_REMOVE_MAX = 1000,       /* objects in one step; S3 deletes so many in one request */
-	UPLOAD_DELETE_MS = 600000,      /* until deletions that were refused are tried again */
-	UPLOAD_REMOVE_PAUSE_MS = 60000, /* after a failure */
-	UPLOAD_REMOVE_LOOKS = 16,       /* age checks per KEEP_MS */
-};
+constexpr int UPLOAD_REMOVE_MAX = 1000; /* objects in one step; S3 deletes so many in one request */
+constexpr int UPLOAD_DELETE_MS = 600000; /* until deletions that were refused are tried again */
+constexpr int UPLOAD_REMOVE_PAUSE_MS = 60000; /* after a failure */
+constexpr int UPLOAD_REMOVE_LOOKS = 16;       /* age checks per KEEP_MS */
 
 struct upload_removals {
 	uint64_t keep_ms;

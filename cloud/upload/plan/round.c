@@ -3,10 +3,9 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "cloud/upload/plan/plan.h"
-
-enum { NS_PER_MS = 1000000 };
 
 /* ---- The pin -------------------------------------------------------------------------------- */
 
@@ -100,7 +99,7 @@ static uint64_t age_at_start_ms(const struct upload_plan *plan)
 	}
 	if (oldest_ns < plan->chain.point_ns)
 		oldest_ns = plan->chain.point_ns;
-	return now_ns > oldest_ns ? (now_ns - oldest_ns) / NS_PER_MS : 0;
+	return now_ns > oldest_ns ? (now_ns - oldest_ns) / MILLISECOND_NS : 0;
 }
 
 /* After a scan. Removals do not lower the lag: only a whole point does. */
@@ -352,7 +351,7 @@ void upload_raise_targets(struct upload_plan *plan, uint64_t now_ms)
 static uint64_t date_point(const struct upload_plan *plan)
 {
 	const uint64_t taken_ns = plan->source.scan.point_ns, last_ns = plan->chain.point_ns;
-	const uint64_t isolated_ns = plan->source.scan.isolated_ms * NS_PER_MS;
+	const uint64_t isolated_ns = plan->source.scan.isolated_ms * MILLISECOND_NS;
 
 	if (taken_ns < last_ns) /* the clock was set back */
 		return taken_ns;
@@ -390,7 +389,8 @@ static void open_round(struct upload_plan *plan, uint64_t now_ms)
  */
 static void skip_dead_data(struct upload_plan *plan)
 {
-	enum { REPLACEMENTS_MAX = 4, GAIN_BLOCKS_MIN = 2 };
+	constexpr int REPLACEMENTS_MAX = 4;
+	constexpr int GAIN_BLOCKS_MIN = 2;
 	const struct upload_scan *scan = &plan->source.scan;
 	struct upload_round *round = &plan->round;
 	uint64_t dead = 0, added = 0;

@@ -22,7 +22,7 @@
 struct buf;
 struct upload_plan;
 
-enum { UPLOAD_INTENTS_MAX = 4096 /* deltas in one record */ };
+constexpr int UPLOAD_INTENTS_MAX = 4096 /* deltas in one record */;
 
 enum upload_seen {
 	SEEN_HERE,

@@ -5,12 +5,10 @@
 
 #include "cloud/upload/plan/plan.h"
 
-enum {
-	SOME_MAX = 4096,              /* segments in one record */
-	COMPACT_SEGMENTS_MAX = 32768, /* ... when all are written */
-	COMPACT_BYTES_MIN = 1 << 20,
-	SEGMENT_BYTES = 120, /* of a segment in a record */
-};
+constexpr int SOME_MAX = 4096;              /* segments in one record */
+constexpr int COMPACT_SEGMENTS_MAX = 32768; /* ... when all are written */
+constexpr int COMPACT_BYTES_MIN = 1 << 20;
+constexpr int SEGMENT_BYTES = 120; /* of a segment in a record */
 
 /* ---- Loading -------------------------------------------------------------------------------- */
 

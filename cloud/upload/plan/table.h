@@ -24,16 +24,14 @@
 #include "base/hash_table.h"
 #include "base/uuid.h"
 
-enum {
-	UPLOAD_WINDOW = 64, /* blocks of a segment that may be in flight at once */
-	UPLOAD_AHEAD = 128,
-	UPLOAD_DELTAS_MAX = 2000,       /* per block; each costs a reader a request */
-	UPLOAD_DELTA_WORTH = 128 << 10, /* saving that request is worth this much upload */
-};
+constexpr int UPLOAD_WINDOW = 64; /* blocks of a segment that may be in flight at once */
+constexpr int UPLOAD_AHEAD = 128;
+constexpr int UPLOAD_DELTAS_MAX = 2000;       /* per block; each costs a reader a request */
+constexpr int UPLOAD_DELTA_WORTH = 128 << 10; /* saving that request is worth this much upload */
 
 /* A restore must hold all of them in memory. */
-#define UPLOAD_SEGMENTS_MAX ((size_t)1 << 19)
-#define UPLOAD_NONE UINT64_MAX
+constexpr size_t UPLOAD_SEGMENTS_MAX = 1 << 19;
+constexpr uint64_t UPLOAD_NONE = UINT64_MAX;
 
 /* Whether confirmed objects of a segment are missing from the remote, or corrupt. */
 enum upload_gaps {

@@ -10,7 +10,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/sharing.h"
 
-enum { POLL_MS = 100 }; /* for a killed caller */
+constexpr int POLL_MS = 100; /* for a killed caller */
 
 struct bucket_sync {
 	struct mutex lock; /* protects the rest */

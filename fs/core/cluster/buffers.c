@@ -28,14 +28,12 @@
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/worker_pool.h"
 
-enum {
-	BUFFERS_MAX = 32,
-	WRITE_SIZE_MAX = UPDATE_DATA_MAX / 2, /* a longer write would gain nothing */
-	POLL_MS = 100,                        /* for a killed caller */
-};
+constexpr int BUFFERS_MAX = 32;
+constexpr int WRITE_SIZE_MAX = UPDATE_DATA_MAX / 2; /* a longer write would gain nothing */
+constexpr int POLL_MS = 100;                        /* for a killed caller */
 
 /* A write beyond it is sent at once, so that its own call gets EFBIG. */
-#define OFFSET_MAX ((uint64_t)1 << 61)
+constexpr uint64_t OFFSET_MAX = (uint64_t)1 << 61;
 
 enum buffer_state { BUFFER_FREE, BUFFER_FILLING, BUFFER_SENDING, BUFFER_PENDING };
 

@@ -20,7 +20,7 @@
 
 struct buffers;
 
-enum { BUFFERS_BYPASSED = 1 }; /* the caller must send its update itself */
+constexpr int BUFFERS_BYPASSED = 1; /* the caller must send its update itself */
 
 [[nodiscard]] int buffers_new(struct buffers **ret);
 void buffers_free(struct buffers *buffers); /* accepts nullptr */

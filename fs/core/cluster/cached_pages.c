@@ -7,7 +7,7 @@
 
 #include "base/hash.h"
 
-enum { SLOTS = 1 << 17 };
+constexpr int SLOTS = 1 << 17;
 
 struct slot {
 	atomic_uint_least64_t confirmed; /* a ticket */

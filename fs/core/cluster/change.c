@@ -15,10 +15,11 @@
 #include "fs/core/core.h"
 
 /* At this size, a follower starts a new segment for its atoms. */
-#define ATOMS_SEGMENT_SIZE ((uint64_t)1 << 30)
+constexpr uint64_t ATOMS_SEGMENT_SIZE = 1 << 30;
 /* With writers=any also at this age, since a collection spares a segment that is still growing. */
-enum { ATOMS_SEGMENT_AGE_MS = 3600 * 1000 };
-enum { APPEND_TRIES_MAX = 8, APPEND_PAUSE_MS = 100 };
+constexpr int ATOMS_SEGMENT_AGE_MS = 3600 * 1000;
+constexpr int APPEND_TRIES_MAX = 8;
+constexpr int APPEND_PAUSE_MS = 100;
 
 static bool follows(const struct fs_request *request)
 {

@@ -19,7 +19,7 @@
 [[nodiscard]] int change_check_segment(struct fs_request *request, struct engine_segment *segment);
 
 /* engine_segment_append_at, of 1 MiB at most. OFFSET can be CHANGE_AT_END. */
-#define CHANGE_AT_END UINT64_MAX
+constexpr uint64_t CHANGE_AT_END = UINT64_MAX;
 [[nodiscard]] int change_append(struct fs_request *request, struct engine_segment *segment,
 				uint64_t offset, const void *data, size_t size);
 

@@ -26,11 +26,9 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/sharing.h"
 
-enum {
-	POLL_MS = 100, /* for a killed caller */
-	RESEND_MS = 20,
-	REPORT_AFTER_MS = 5000, /* longer than a failover */
-};
+constexpr int POLL_MS = 100; /* for a killed caller */
+constexpr int RESEND_MS = 20;
+constexpr int REPORT_AFTER_MS = 5000; /* longer than a failover */
 
 enum slot_state { SLOT_FREE, SLOT_BUSY, SLOT_ABANDONED, SLOT_FENCING };
 

@@ -12,7 +12,7 @@
 #include "fs/core/cluster/visible_roots.h"
 #include "fs/core/core.h"
 
-enum { POLL_MS = 50 }; /* how often a waiter checks for an interrupt */
+constexpr int POLL_MS = 50; /* how often a waiter checks for an interrupt */
 
 enum flock_state {
 	FLOCK_WAITING,   /* for a local holder */

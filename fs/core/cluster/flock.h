@@ -14,10 +14,8 @@
 #include "engine/engine.h"
 #include "fs/core/view.h"
 
-enum {
-	FLOCKS_MAX = 65536,
-	FLOCK_WAITERS_MAX = 200, /* each occupies a worker */
-};
+constexpr int FLOCKS_MAX = 65536;
+constexpr int FLOCK_WAITERS_MAX = 200; /* each occupies a worker */
 
 struct flock_table;
 

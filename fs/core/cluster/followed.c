@@ -14,7 +14,7 @@
 #include "fs/core/notifier.h"
 #include "fs/fuse/worker_pool.h"
 
-enum { POLL_MS = 50 }; /* how often a waiter checks for an interrupt */
+constexpr int POLL_MS = 50; /* how often a waiter checks for an interrupt */
 
 /* ---- The table ------------------------------------------------------------------------------- */
 

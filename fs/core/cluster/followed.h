@@ -19,7 +19,7 @@
 #include "tree/tree.h"
 #include "tree/update/lock_set.h"
 
-enum { FOLLOWED_NAMES = 64 };
+constexpr int FOLLOWED_NAMES = 64;
 
 struct followed_name {
 	uint64_t id, directory;

@@ -10,7 +10,7 @@
 
 #include "fs/core/view.h"
 
-enum { INCOMPLETE_MAX = 64 };
+constexpr int INCOMPLETE_MAX = 64;
 
 struct incomplete;
 

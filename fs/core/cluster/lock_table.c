@@ -104,7 +104,7 @@ struct locked_file *lock_table_next(struct lock_table *table, const struct locke
 
 /* ---- Lost locks ------------------------------------------------------------------------------ */
 
-enum { PIDS_SHOWN_MAX = 5 };
+constexpr int PIDS_SHOWN_MAX = 5;
 
 struct holders {
 	uint32_t pids[PIDS_SHOWN_MAX];

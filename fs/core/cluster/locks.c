@@ -20,12 +20,10 @@
 #include "fs/fuse/worker_pool.h"
 #include "tree/update/locks.h"
 
-enum {
-	POLL_MS = 50,      /* how often a waiter checks for an interrupt */
-	WATCH_MAX_MS = 16, /* and at least how often it reads the replica */
-	ASK_MS = 250,      /* and asks the leader, which then may find the holder silent */
-	SUMMARY_SIZE_MAX = TREE_LOCKS_MAX * LOCK_ENCODED_SIZE,
-};
+constexpr int POLL_MS = 50;      /* how often a waiter checks for an interrupt */
+constexpr int WATCH_MAX_MS = 16; /* and at least how often it reads the replica */
+constexpr int ASK_MS = 250;      /* and asks the leader, which then may find the holder silent */
+constexpr int SUMMARY_SIZE_MAX = TREE_LOCKS_MAX * LOCK_ENCODED_SIZE;
 
 static struct tree *tree_in(const struct fs *fs)
 {

@@ -17,10 +17,8 @@
 #include "fs/core/view.h"
 #include "tree/update/lock_set.h"
 
-enum {
-	LOCKS_PER_FILE_MAX = 4096, /* on one mount */
-	LOCK_WAITERS_MAX = 1000,   /* each occupies a worker */
-};
+constexpr int LOCKS_PER_FILE_MAX = 4096; /* on one mount */
+constexpr int LOCK_WAITERS_MAX = 1000;   /* each occupies a worker */
 
 /*
  * Sets or releases WANTED on the request's node. -EAGAIN: a conflict, unless it WAITS; -EINTR;

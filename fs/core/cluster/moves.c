@@ -9,7 +9,8 @@
 #include "fs/core/core.h"
 #include "tree/tree.h"
 
-enum { LOOKUPS_MAX = 1024 }; /* two threads rarely share a slot, and need it for microseconds */
+constexpr int LOOKUPS_MAX =
+	1024; /* two threads rarely share a slot, and need it for microseconds */
 
 struct lookup {
 	uint64_t directory; /* its inode */

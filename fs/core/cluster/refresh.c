@@ -8,10 +8,8 @@
 #include "fs/sharing.h"
 #include "tree/update/update.h"
 
-enum {
-	REPORT_AFTER_MS = 5000, /* longer than a failover */
-	POLL_MS = 2,
-};
+constexpr int REPORT_AFTER_MS = 5000; /* longer than a failover */
+constexpr int POLL_MS = 2;
 
 bool refresh_has_lease(const struct fs *fs)
 {

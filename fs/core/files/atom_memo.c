@@ -6,7 +6,7 @@
 
 #include "base/lock.h"
 
-enum { SLOT_BITS = 10 };
+constexpr int SLOT_BITS = 10;
 
 struct slot {
 	uint64_t id; /* 0: empty; no node has it */

@@ -11,7 +11,7 @@
 #include "fs/core/files/xattr.h"
 
 /* Below this size, copying is faster than waking another worker. */
-enum { SEGMENT_FILE_LONG_READ = 64 << 10 };
+constexpr int SEGMENT_FILE_LONG_READ = 64 << 10;
 
 bool segment_file_is_collectable(const struct engine_segment_info *info)
 {

@@ -7,7 +7,7 @@
 
 #include "base/fd.h"
 
-enum { SPILL_SIZE = 1 << 20 };
+constexpr int SPILL_SIZE = 1 << 20;
 
 /* Its bytes never change, so reads take no lock. */
 struct text {

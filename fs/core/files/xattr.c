@@ -306,7 +306,7 @@ int xattr_segment(struct fs_request *request, struct engine_segment *segment, co
 [[nodiscard]] static int hash_payload(struct fs_request *request, struct engine_segment *segment,
 				      const struct engine_frame *frame, struct hash_stream *stream)
 {
-	enum { PIECE = 64 << 10 };
+	constexpr int PIECE = 64 << 10;
 	uint64_t at = frame->offset + ENGINE_FRAME_HEADER_SIZE, end = at + frame->size;
 	uint8_t *data = malloc(PIECE);
 	if (!data)

@@ -36,8 +36,8 @@
 
 #include "fs/core/view.h"
 
-#define XATTR_APPENDED "user.protofs.appended"
-#define XATTR_USED_BY "user.protofs.used_by"
+constexpr char XATTR_APPENDED[] = "user.protofs.appended";
+constexpr char XATTR_USED_BY[] = "user.protofs.used_by";
 
 struct engine_root;
 

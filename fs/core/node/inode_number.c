@@ -7,8 +7,11 @@
 #include "base/model/layout.h"
 #include "fs/core/node/node.h"
 
-enum { PIECE_BITS = 48, ROOT_BITS = 49, TREE_BITS = 50, SEGMENT_BITS = 51 };
-enum { SNAPSHOT_BITS = LAYOUT_SNAPSHOT_INODE_BITS };
+constexpr int PIECE_BITS = 48;
+constexpr int ROOT_BITS = 49;
+constexpr int TREE_BITS = 50;
+constexpr int SEGMENT_BITS = 51;
+constexpr int SNAPSHOT_BITS = LAYOUT_SNAPSHOT_INODE_BITS;
 
 static uint64_t bit(unsigned number)
 {

@@ -12,7 +12,7 @@
 #include "fs/core/node/node.h"
 
 /* A name that is too long is cut, but stays too long. */
-enum { NAME_KEY_SIZE = sizeof("26388279066624/") + 256 };
+constexpr int NAME_KEY_SIZE = sizeof("26388279066624/") + 256;
 
 /* The key of NAME in DIRECTORY, an inode. Returns RET, or NAME in the top. */
 const char *name_key(uint64_t directory, const char *name, char ret[static NAME_KEY_SIZE]);

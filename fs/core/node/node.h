@@ -67,16 +67,14 @@ enum node_subtype {
 	NODE_SUBTYPES = 9,
 };
 
-enum {
-	NODE_OFFSET_BITS = 36,
-	NODE_NUMBER_BITS = 25,
-	NODE_KIND_SHIFT = 61,
-	NODE_TABLE_MAX = 1 << 19, /* allocated nodes at once: -ENOSPC beyond */
-};
+constexpr int NODE_OFFSET_BITS = 36;
+constexpr int NODE_NUMBER_BITS = 25;
+constexpr int NODE_KIND_SHIFT = 61;
+constexpr int NODE_TABLE_MAX = 1 << 19; /* allocated nodes at once: -ENOSPC beyond */
 
-#define NODE_OFFSET_MAX (((uint64_t)1 << NODE_OFFSET_BITS) - 1)
-#define NODE_NUMBER_MAX (((uint32_t)1 << NODE_NUMBER_BITS) - 1)
-#define NODE_ROOT_SEQ_MAX (((uint64_t)1 << (NODE_KIND_SHIFT - 1)) - 1)
+constexpr uint64_t NODE_OFFSET_MAX = ((uint64_t)1 << NODE_OFFSET_BITS) - 1;
+constexpr uint32_t NODE_NUMBER_MAX = ((uint32_t)1 << NODE_NUMBER_BITS) - 1;
+constexpr uint64_t NODE_ROOT_SEQ_MAX = ((uint64_t)1 << (NODE_KIND_SHIFT - 1)) - 1;
 
 /* Nodes that always exist. The id is also the index into the table. */
 enum node_fixed {
@@ -123,23 +121,23 @@ static inline uint64_t node_offset(uint64_t id)
  * Marks an auxiliary file: a file of the tree whose directory belongs to another module. It never
  * leaves that directory.
  */
-#define NODE_AUXILIARY ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
+constexpr uint64_t NODE_AUXILIARY = (uint64_t)1 << (NODE_KIND_SHIFT - 1);
 
 /* Marks an auxiliary file that is being copied into .protofs/data. It has a view of its own. */
-#define NODE_INCOMING (NODE_AUXILIARY >> 1)
+constexpr uint64_t NODE_INCOMING = NODE_AUXILIARY >> 1;
 
 /* The incarnation distinguishes the ids of one file (revoked.h). */
-#define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
-#define NODE_INCARNATION_MASK (NODE_INCOMING - NODE_INCARNATION_ONE)
+constexpr uint64_t NODE_INCARNATION_ONE = (uint64_t)1 << 45;
+constexpr uint64_t NODE_INCARNATION_MASK = NODE_INCOMING - NODE_INCARNATION_ONE;
 /* Its highest bit does not change the inode number (fs/core/cluster/moves.h). */
-#define NODE_ALIAS (NODE_INCOMING >> 1)
+constexpr uint64_t NODE_ALIAS = NODE_INCOMING >> 1;
 
 /* Begins 2^32 inode numbers that lie below the hidden directories, and far above all files. */
-#define NODE_SNAP_PLACES (NODE_INCARNATION_ONE - ((uint64_t)2 << 32))
+constexpr uint64_t NODE_SNAP_PLACES = NODE_INCARNATION_ONE - ((uint64_t)2 << 32);
 
 /* The inode numbers of the directories of records. As many before them are unused. */
-#define NODE_NESTED_MIN (NODE_INCARNATION_ONE / 4 * 3)
-#define NODE_NESTED_COUNT (NODE_INCARNATION_ONE / 8)
+constexpr uint64_t NODE_NESTED_MIN = NODE_INCARNATION_ONE / 4 * 3;
+constexpr uint64_t NODE_NESTED_COUNT = NODE_INCARNATION_ONE / 8;
 
 static inline enum node_kind node_kind(uint64_t id)
 {
@@ -182,7 +180,8 @@ static inline bool node_is_auxiliary(uint64_t id)
 }
 
 /* Ids of files in snapshots. */
-enum { NODE_SNAP_SHIFT = 45, NODE_SNAP_SLOT_MAX = (1 << (NODE_KIND_SHIFT - NODE_SNAP_SHIFT)) - 1 };
+constexpr int NODE_SNAP_SHIFT = 45;
+constexpr int NODE_SNAP_SLOT_MAX = (1 << (NODE_KIND_SHIFT - NODE_SNAP_SHIFT)) - 1;
 
 static inline uint64_t node_of_snap(uint32_t slot, uint64_t inode)
 {
@@ -235,7 +234,7 @@ struct node *node_table_next(struct node_table *table, struct node *after);
 [[nodiscard]] int node_add(struct node_table *table, struct node *node, const struct view *view,
 			   void (*free_node)(struct node *node));
 /* The same with the given ID, unless that is 0 or taken. The table allocates only lower ones. */
-#define NODE_CHOSEN_MIN ((uint64_t)1 << (NODE_OFFSET_BITS - 2))
+constexpr uint64_t NODE_CHOSEN_MIN = (uint64_t)1 << (NODE_OFFSET_BITS - 2);
 [[nodiscard]] int node_add_as(struct node_table *table, uint64_t id, struct node *node,
 			      const struct view *view, void (*free_node)(struct node *node));
 

@@ -10,10 +10,8 @@
 #include "fs/fuse/version.h"
 #include "tree/tree.h"
 
-enum {
-	RECENT_MAX = 8,   /* the kernel lets this many requests pass a FORGET */
-	RECENT_MS = 1000, /* an older pin is really in use */
-};
+constexpr int RECENT_MAX = 8;   /* the kernel lets this many requests pass a FORGET */
+constexpr int RECENT_MS = 1000; /* an older pin is really in use */
 
 struct unlinked_pin {
 	struct hash_link link;

@@ -10,13 +10,14 @@
 #include "base/slice.h"
 #include "tree/tree.h"
 
-enum { DATABASE_SIZE_MIN = 4096 }; /* lock files are smaller */
+constexpr int DATABASE_SIZE_MIN = 4096; /* lock files are smaller */
 
 static const char magic[] = "SQLite format 3";
 
 bool database_is_in_wal_mode(struct tree *tree, uint64_t inode)
 {
-	enum { READ_VERSION_AT = 19, VERSION_WAL = 2 };
+	constexpr int READ_VERSION_AT = 19;
+	constexpr int VERSION_WAL = 2;
 	char head[READ_VERSION_AT + 1] = {};
 	size_t size;
 
@@ -42,7 +43,7 @@ enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags
 }
 
 /* A journal starts with a magic number and a page count, which is -1 if SQLite does not sync. */
-enum { MAGIC_SIZE = 8 };
+constexpr int MAGIC_SIZE = 8;
 static const uint8_t unsynced[] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1,
 				   0x63, 0xd7, 0xff, 0xff, 0xff, 0xff};
 
@@ -56,7 +57,9 @@ static bool is_block_size(const uint8_t *bytes)
 
 bool database_is_journal(struct tree *tree, uint64_t inode)
 {
-	enum { SECTOR_SIZE_AT = 20, PAGE_SIZE_AT = 24, HEADER_SIZE = 28 };
+	constexpr int SECTOR_SIZE_AT = 20;
+	constexpr int PAGE_SIZE_AT = 24;
+	constexpr int HEADER_SIZE = 28;
 	uint8_t head[HEADER_SIZE] = {};
 
 	if (tree_peek(tree, inode, head, sizeof(head)) < 0)

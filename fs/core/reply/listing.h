@@ -5,10 +5,10 @@
 #include "fs/core/core.h"
 
 /* Allocated nodes per reply. Their references are dropped if the reply is not delivered. */
-enum { LISTING_NODES_MAX = 128 };
+constexpr int LISTING_NODES_MAX = 128;
 
 /* Offsets 1 and 2 belong to "." and "..". The offsets of the view follow. */
-enum { LISTING_DOTS = 2 };
+constexpr int LISTING_DOTS = 2;
 
 struct listing {
 	fuse_req_t req;

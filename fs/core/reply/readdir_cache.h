@@ -41,14 +41,12 @@
 
 #include "base/slice.h"
 
-enum {
-	READDIR_CACHE_SLOTS = 65521, /* a prime, because ids often have a constant stride */
-	/*
-	 * A cached listing does not renew the kernel's entries. Once those have expired, one
-	 * READDIRPLUS is cheaper than a LOOKUP for each name.
-	 */
-	READDIR_CACHE_AGE_MAX_MS = 3600 * 1000,
-};
+constexpr int READDIR_CACHE_SLOTS = 65521; /* a prime, because ids often have a constant stride */
+/*
+ * A cached listing does not renew the kernel's entries. Once those have expired, one
+ * READDIRPLUS is cheaper than a LOOKUP for each name.
+ */
+constexpr int READDIR_CACHE_AGE_MAX_MS = 3600 * 1000;
 
 struct readdir_cache;
 

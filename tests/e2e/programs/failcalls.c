@@ -45,7 +45,8 @@ enum call_kind {
 	CALL_KINDS,
 };
 
-enum { FDS_MAX = 4096, HALF = -1 };
+constexpr int FDS_MAX = 4096;
+constexpr int HALF = -1;
 
 struct control {
 	_Atomic int32_t error[CALL_KINDS];

@@ -39,7 +39,7 @@ struct control {
 };
 
 enum power { POWER_ALWAYS, POWER_ON, POWER_CUT, POWER_OFF };
-enum { SECTOR = 512 };
+constexpr int SECTOR = 512;
 
 /* A write that no flush has covered yet: what was there before it. */
 struct unflushed {

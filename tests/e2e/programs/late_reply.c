@@ -18,7 +18,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { POLL_US = 20000 };
+constexpr int POLL_US = 20000;
 
 union next {
 	void *symbol;

@@ -21,7 +21,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-enum { SHORT_MINOR = 34, SHORT_FLAGS = (1 << 30) - 1 };
+constexpr int SHORT_MINOR = 34;
+constexpr int SHORT_FLAGS = (1 << 30) - 1;
 
 struct short_init {
 	struct fuse_in_header header;

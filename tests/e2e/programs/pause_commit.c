@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 /* Lets the commit's other requests finish. Their answers are then stale after the pause. */
-enum { HEAD_START_US = 20000 };
+constexpr int HEAD_START_US = 20000;
 
 static bool holds_manifests(int dir_fd)
 {

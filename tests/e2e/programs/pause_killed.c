@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { POLL_US = 1000 };
+constexpr int POLL_US = 1000;
 
 union next {
 	void *symbol;

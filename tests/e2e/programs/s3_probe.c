@@ -31,7 +31,10 @@
 #include "base/hash.h"
 #include "cloud/cloud.h"
 
-enum { WORDS_MAX = 8, LINE_SIZE = 1024, NAME_SIZE = 512, THREADS_MAX = 64 };
+constexpr int WORDS_MAX = 8;
+constexpr int LINE_SIZE = 1024;
+constexpr int NAME_SIZE = 512;
+constexpr int THREADS_MAX = 64;
 
 struct probe {
 	struct block_store *store;

@@ -15,7 +15,7 @@
 
 #define NEXT(name) ((typeof(&(name)))(uintptr_t)dlsym(RTLD_NEXT, #name))
 
-enum { LATENCY_US = 1000 };
+constexpr int LATENCY_US = 1000;
 
 ssize_t pread64(int fd, void *data, size_t size, off64_t offset)
 {

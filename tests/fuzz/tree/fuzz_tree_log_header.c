@@ -8,7 +8,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	enum { PADDING_OFFSET = 62, PADDING_SIZE = 2 };
+	constexpr int PADDING_OFFSET = 62;
+	constexpr int PADDING_SIZE = 2;
 	uint8_t again[LOG_HEADER_SIZE_MAX];
 	struct log_header header;
 

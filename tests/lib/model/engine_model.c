@@ -11,7 +11,7 @@
 #include "tests/lib/sim/sim_alloc.h"
 
 /* A timer that never fires within a test, so that only requested work happens. */
-#define NEVER_MS ((uint64_t)24 * 3600 * 1000)
+constexpr uint64_t NEVER_MS = (uint64_t)24 * 3600 * 1000;
 
 struct engine_model *engine_model_new(uint64_t seed)
 {

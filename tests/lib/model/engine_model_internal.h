@@ -13,13 +13,11 @@
 #include "tests/lib/model/engine_model.h"
 #include "tests/lib/sim/sim_disk_internal.h"
 
-enum {
-	MODEL_SEGMENTS_MAX = 64,
-	MODEL_FRAMES_MAX = 1024,
-	MODEL_ROOTS_MAX = 512,
-	MODEL_FOREIGN = 3,
-	MODEL_PAYLOAD_SIZE = 24,
-};
+constexpr int MODEL_SEGMENTS_MAX = 64;
+constexpr int MODEL_FRAMES_MAX = 1024;
+constexpr int MODEL_ROOTS_MAX = 512;
+constexpr int MODEL_FOREIGN = 3;
+constexpr int MODEL_PAYLOAD_SIZE = 24;
 
 struct model_segment {
 	struct uuid uuid;

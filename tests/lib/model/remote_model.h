@@ -13,7 +13,8 @@
 
 #include "engine/engine.h"
 
-enum { REMOTE_SEGMENTS_MAX = 64, REMOTE_LOG_SIZE = 4096 };
+constexpr int REMOTE_SEGMENTS_MAX = 64;
+constexpr int REMOTE_LOG_SIZE = 4096;
 
 struct remote_copy {
 	struct uuid uuid;

@@ -11,7 +11,8 @@
 #include <pthread.h>
 #include <stdint.h>
 
-enum { SOURCE_MODEL_SEGMENTS_MAX = 256, SOURCE_MODEL_ROOTS_MAX = 512 };
+constexpr int SOURCE_MODEL_SEGMENTS_MAX = 256;
+constexpr int SOURCE_MODEL_ROOTS_MAX = 512;
 
 struct source_model_segment {
 	struct source_segment info;

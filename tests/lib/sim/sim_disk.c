@@ -11,7 +11,7 @@
 #include "tests/lib/wait.h"
 
 /* What an inode takes of the disk's space, besides its bytes. */
-enum { INODE_COST = 4096 };
+constexpr int INODE_COST = 4096;
 
 struct sim_file {
 	struct disk_file base;

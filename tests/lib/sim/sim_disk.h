@@ -56,7 +56,7 @@ struct disk *sim_disk_crash(struct disk *disk, uint64_t seed);
  * difference is a decision, whose options may depend on earlier decisions. Start with a zeroed
  * struct.
  */
-enum { SIM_DECISIONS_MAX = 64 };
+constexpr int SIM_DECISIONS_MAX = 64;
 struct sim_choices {
 	uint16_t chosen[SIM_DECISIONS_MAX]; /* 0: it is lost */
 	uint16_t ways[SIM_DECISIONS_MAX];   /* there were, set by sim_disk_crash_as */

@@ -7,7 +7,7 @@
 #include "base/slice.h"
 #include "tests/lib/sim/sim_alloc.h"
 
-enum { TABLE_PAGES = 256 };
+constexpr int TABLE_PAGES = 256;
 
 /* Images share their pages and tables, and copy one before they change it. */
 struct page {

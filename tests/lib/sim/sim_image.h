@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { SIM_PAGE_SIZE = 4096 };
+constexpr int SIM_PAGE_SIZE = 4096;
 
 /* Zeroed: empty. */
 struct sim_image {

@@ -18,7 +18,10 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/sim/sim_disk_internal.h"
 
-enum { LIVES_MAX = 4, FAULTS_MAX = 3, STEPS_MAX = 60, NTH_MAX = 400 };
+constexpr int LIVES_MAX = 4;
+constexpr int FAULTS_MAX = 3;
+constexpr int STEPS_MAX = 60;
+constexpr int NTH_MAX = 400;
 
 struct counts {
 	unsigned long long trials;

@@ -9,7 +9,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-enum { TEXT_MAX = 400 }; /* a mark has one sector, header included */
+constexpr int TEXT_MAX = 400; /* a mark has one sector, header included */
 
 int ack_open(struct ack *ack, const char *where)
 {

@@ -34,13 +34,11 @@
 
 #include "base/uuid.h"
 
-enum {
-	POWER_FRAME_MAX = 64 << 10,
-	POWER_PATH_MAX = 512,
-	POWER_TALLY_MAX = 256,
-	POWER_ROLL_SIZE = 1 << 20, /* a segment of this length is followed by a new one */
-	POWER_FILES = 6,
-};
+constexpr int POWER_FRAME_MAX = 64 << 10;
+constexpr int POWER_PATH_MAX = 512;
+constexpr int POWER_TALLY_MAX = 256;
+constexpr int POWER_ROLL_SIZE = 1 << 20; /* a segment of this length is followed by a new one */
+constexpr int POWER_FILES = 6;
 
 /* ---- ack.c ---- */
 

@@ -12,7 +12,9 @@
 
 #include "base/le.h"
 
-enum { ROOT_TEXT_MAX = 256, ATOM_MAX = 48 << 10, HEADER_SIZE = 9 };
+constexpr int ROOT_TEXT_MAX = 256;
+constexpr int ATOM_MAX = 48 << 10;
+constexpr int HEADER_SIZE = 9;
 
 struct pointer {
 	char uuid[UUID_TEXT_LENGTH + 1]; /* empty: none */

@@ -8,7 +8,8 @@
 
 #include "base/le.h"
 
-enum { HEADER_SIZE = 9, LINE_SIZE = 32 };
+constexpr int HEADER_SIZE = 9;
+constexpr int LINE_SIZE = 32;
 
 static uint64_t mix(uint64_t value)
 {

@@ -19,7 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { ERRORS_MAX = 40 }; /* in a row; then a writer gives up */
+constexpr int ERRORS_MAX = 40; /* in a row; then a writer gives up */
 
 bool work_continues(struct writer *writer)
 {
@@ -128,7 +128,7 @@ static const struct writer all_writers[] = {
 	{.name = "control", .run = writer_control},
 };
 
-enum { WRITERS = sizeof(all_writers) / sizeof(all_writers[0]) };
+constexpr int WRITERS = sizeof(all_writers) / sizeof(all_writers[0]);
 
 /* LIST is NAME,NAME...; nullptr is all of them. */
 static bool takes_part(const char *list, const char *name)

@@ -20,9 +20,12 @@
 #include "tests/lib/sim/sim_alloc.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { INTERVAL_MS = 5000, STEPS_MAX = 120, ROUNDS_MAX = 200, ROUND_STEPS_MAX = 20000 };
+constexpr int INTERVAL_MS = 5000;
+constexpr int STEPS_MAX = 120;
+constexpr int ROUNDS_MAX = 200;
+constexpr int ROUND_STEPS_MAX = 20000;
 
-#define PLACE_SIZE ((uint64_t)256 << 20)
+constexpr uint64_t PLACE_SIZE = 256 << 20;
 
 struct sim_cloud {
 	struct engine_model_guest guest; /* first */

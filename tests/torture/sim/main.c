@@ -18,7 +18,10 @@
 #include "tests/lib/sim/sim_disk_internal.h"
 #include "tests/torture/sim/sim.h"
 
-enum { RUNS_DEFAULT = 60, STATES_DEFAULT = 64, SAMPLED = 6, CUTS = 48 };
+constexpr int RUNS_DEFAULT = 60;
+constexpr int STATES_DEFAULT = 64;
+constexpr int SAMPLED = 6;
+constexpr int CUTS = 48;
 
 static const struct sim_world worlds[] = {
 	{

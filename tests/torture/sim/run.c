@@ -9,11 +9,9 @@
 #include "tests/torture/sim/cloud.h"
 #include "tests/torture/sim/sim.h"
 
-enum {
-	THOROUGH_EVERY =
-		8, /* states: the store is also written to, and loses power while it recovers */
-	DISK_MAX_EVERY = 2, /* runs: parts are evicted */
-};
+constexpr int THOROUGH_EVERY =
+	8; /* states: the store is also written to, and loses power while it recovers */
+constexpr int DISK_MAX_EVERY = 2; /* runs: parts are evicted */
 
 /* The state of a run at its power cut. */
 struct run {

@@ -5,7 +5,7 @@
 
 #include "tests/torture/sim/sim.h"
 
-enum { TRIES = 2 }; /* the engine's threads make some runs nondeterministic */
+constexpr int TRIES = 2; /* the engine's threads make some runs nondeterministic */
 
 static bool fails(const struct sim_plan *plan, const struct sim_budget *budget,
 		  struct sim_failure *ret)

@@ -14,7 +14,8 @@
 #include "tests/lib/model/engine_model.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { SIM_STEPS_MAX = 40, SIM_PROBLEM_SIZE = 1200 };
+constexpr int SIM_STEPS_MAX = 40;
+constexpr int SIM_PROBLEM_SIZE = 1200;
 
 /* The configuration of a run. */
 struct sim_world {

@@ -5,7 +5,7 @@
 
 #include "base/hash.h"
 
-enum { SIZE = 3000 };
+constexpr int SIZE = 3000;
 
 static uint8_t data[SIZE];
 

@@ -4,7 +4,8 @@
 #include "base/hash_table.h"
 #include "tests/lib/fault_alloc.h"
 
-enum { ENTRIES = 600, KEYS = 200 };
+constexpr int ENTRIES = 600;
+constexpr int KEYS = 200;
 
 struct entry {
 	unsigned key;

@@ -7,7 +7,8 @@
 #include "base/clock.h"
 #include "base/thread/periodic.h"
 
-enum { SHORT_MS = 10, HOUR_MS = 3600000 };
+constexpr int SHORT_MS = 10;
+constexpr int HOUR_MS = 3600000;
 
 /* Each run announces itself, waits for a permit, and sleeps. */
 struct probe {

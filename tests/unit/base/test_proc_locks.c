@@ -52,7 +52,8 @@ static void *lock_and_unlock(void *arg)
 
 START_TEST(a_lock_is_found_while_others_are_released)
 {
-	enum { LOCKS = 200, ROUNDS = 4 };
+	constexpr int LOCKS = 200;
+	constexpr int ROUNDS = 4;
 	static struct stat held[LOCKS];
 	atomic_bool done = false;
 	pthread_t thread;

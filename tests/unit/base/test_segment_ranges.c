@@ -6,7 +6,8 @@
 
 #include "base/segment_ranges.h"
 
-enum { SEGMENTS = 3, LENGTH = 40 };
+constexpr int SEGMENTS = 3;
+constexpr int LENGTH = 40;
 
 static struct segment_ranges set;
 static uint8_t model[SEGMENTS][LENGTH];

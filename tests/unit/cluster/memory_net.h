@@ -11,7 +11,8 @@
 #include "base/invariant.h"
 #include "cluster/runtime/wake.h"
 
-enum { MEMORY_PIPE_MAX = 1 << 20, MEMORY_NODES_MAX = 8 };
+constexpr int MEMORY_PIPE_MAX = 1 << 20;
+constexpr int MEMORY_NODES_MAX = 8;
 
 struct memory_frame {
 	struct memory_frame *next;

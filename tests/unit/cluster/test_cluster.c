@@ -18,7 +18,9 @@
 #include "tests/unit/cluster/memory_net.h"
 
 /* The timeout of every wait: enough for a machine that is a hundred times slower. */
-enum { PATIENCE_MS = 120000, NODES = 4, ANYBODY = 0 };
+constexpr int PATIENCE_MS = 120000;
+constexpr int NODES = 4;
+constexpr int ANYBODY = 0;
 
 /*
  * Only this member can call the others, so only it can be elected. A thread that is stalled for CORE_ELECTION_MS causes an

@@ -10,7 +10,7 @@
 
 #include "cmd/commands.h"
 
-enum { EXIT_PARSED = 42 };
+constexpr int EXIT_PARSED = 42;
 
 /* Takes the place of libc's, and ends the process before the command begins its work. */
 error_t argp_parse(const struct argp *argp, int argc, char **argv, unsigned flags, int *index,

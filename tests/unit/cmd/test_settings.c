@@ -12,7 +12,7 @@
 #include "store/config/effective.h"
 
 enum place { LONG_OPTION, OPTION_LIST, CONF_FILE, CONFIG_SET, PLACES };
-enum { TEXT_SIZE = OPTION_LINE_MAX + 1 };
+constexpr int TEXT_SIZE = OPTION_LINE_MAX + 1;
 
 static struct mount mount;
 static struct settings *const settings = &mount.options.settings;

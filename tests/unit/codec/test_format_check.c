@@ -10,7 +10,7 @@
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/thorough.h"
 
-enum { WINDOW = 64 << 10 };
+constexpr int WINDOW = 64 << 10;
 
 static int read_slice(void *arg, void *data, size_t size, uint64_t offset)
 {
@@ -146,7 +146,8 @@ START_TEST(test_pieces_end_anywhere)
 	static const char msgpack[] =
 		"\x83\xa1k\xcb\x3f\xf0\x00\x00\x00\x00\x00\x00\xc4\x03xyz\xcf\x01\x02\x03\x04\x05\x06"
 		"\x07\x08\x01\xd8\x01qwertyuiqwertyui";
-	enum { ROOM = 100, STEP = THOROUGH ? 1 : 23 };
+	constexpr int ROOM = 100;
+	constexpr int STEP = THOROUGH ? 1 : 23;
 	char *text = malloc(WINDOW + ROOM);
 	ck_assert_ptr_nonnull(text);
 

@@ -6,7 +6,7 @@
 #include "codec/text.h"
 #include "codec/time_spec.h"
 
-#define NOW "2026-10-25T12:00:00Z"
+constexpr char NOW[] = "2026-10-25T12:00:00Z";
 
 static const char *const accepted[][2] = {
 	{" NOW\n", NOW},

@@ -14,7 +14,8 @@
 #include "tests/lib/model/remote_model.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { SIZE = 100, LENGTH = ENGINE_FRAME_HEADER_SIZE + SIZE };
+constexpr int SIZE = 100;
+constexpr int LENGTH = ENGINE_FRAME_HEADER_SIZE + SIZE;
 
 static struct disk *disk;
 static struct engine *e;
@@ -138,7 +139,7 @@ static uint64_t file_size(const char *path)
 /* Half of them are pinned when they are removed. Their numbers span two arenas. */
 START_TEST(memory_and_the_catalogue_level_off)
 {
-	enum { COUNT = 1200 };
+	constexpr int COUNT = 1200;
 	struct engine_segment *kept = sealed(), *all[COUNT];
 	unsigned resident = 0;
 

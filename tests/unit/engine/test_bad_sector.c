@@ -20,7 +20,10 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fsck_told.h"
 
-enum { BLOCK = 64 << 10, PIECE = DISK_BLOCK_SIZE, PIECES = 3, ROOTS = 8 };
+constexpr int BLOCK = 64 << 10;
+constexpr int PIECE = DISK_BLOCK_SIZE;
+constexpr int PIECES = 3;
+constexpr int ROOTS = 8;
 
 static struct disk *disk;
 static struct engine *e;
@@ -218,7 +221,8 @@ END_TEST
 /* A disk takes seconds for each block that it cannot read, and an entry of which one is lost is of no use. */
 START_TEST(a_bad_area_is_not_read_through)
 {
-	enum { SIZE = 512 << 10, BAD = 64 };
+	constexpr int SIZE = 512 << 10;
+	constexpr int BAD = 64;
 	const struct uuid large = {{0xf0, 5}};
 	static uint8_t bytes[SIZE];
 	struct iovec iov = {.iov_base = bytes, .iov_len = SIZE};
@@ -377,7 +381,8 @@ END_TEST
  */
 START_TEST(a_sealed_part_lacks_one_page)
 {
-	enum { PAGE = 64 << 10, PAGES = 8 };
+	constexpr int PAGE = 64 << 10;
+	constexpr int PAGES = 8;
 	const struct uuid large = {{0xf0, 5}};
 	static uint8_t bytes[PAGES * PAGE];
 	char path[DISK_PATH_MAX];

@@ -14,7 +14,7 @@
 #include "tests/lib/model/remote_model.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10 };
+constexpr int BLOCK = 64 << 10;
 
 static struct disk *disk;
 static struct engine *e;

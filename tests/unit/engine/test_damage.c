@@ -11,7 +11,11 @@
 #include "tests/lib/sim/sim_disk.h"
 
 /* Each atom is a commit. The damage hits the header of atom VICTIM, and the second chunk. */
-enum { ATOM = 30000, ATOMS = 8, LENGTH = ATOMS * ATOM, VICTIM = 3, CHUNK = ENGINE_PAGE_SIZE };
+constexpr int ATOM = 30000;
+constexpr int ATOMS = 8;
+constexpr int LENGTH = ATOMS * ATOM;
+constexpr int VICTIM = 3;
+constexpr int CHUNK = ENGINE_PAGE_SIZE;
 
 static const struct uuid uuid = {{0xf0, 7}};
 static struct disk *disk;

@@ -22,7 +22,10 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { BLOCK = 64 << 10, SIZE = 4096, CRASHES = THOROUGH ? 10 : 1, TIMEOUT_S = 30 };
+constexpr int BLOCK = 64 << 10;
+constexpr int SIZE = 4096;
+constexpr int CRASHES = THOROUGH ? 10 : 1;
+constexpr int TIMEOUT_S = 30;
 
 static struct disk *disk;
 static struct engine *e;

@@ -12,7 +12,8 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10, PART_DATA_SIZE = 64 * BLOCK };
+constexpr int BLOCK = 64 << 10;
+constexpr int PART_DATA_SIZE = 64 * BLOCK;
 
 static struct disk *disk;
 static struct engine *e;
@@ -259,7 +260,7 @@ static uint64_t count_frames(struct engine_segment *segment)
 
 START_TEST(all_atoms_are_listed_open_sealed_and_reopened)
 {
-	enum { ATOMS = 100000 };
+	constexpr int ATOMS = 100000;
 	struct engine_pointer first = append_text("0"), pointer = first;
 
 	for (int i = 1; i < ATOMS; i++) {
@@ -412,7 +413,8 @@ START_TEST(strict_root_refuses_a_dangling_one)
 }
 END_TEST
 
-enum { RACERS = 8, RACES = 200 };
+constexpr int RACERS = 8;
+constexpr int RACES = 200;
 
 static void *race(void *arg)
 {

@@ -15,7 +15,12 @@
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10, READERS = 140, PIECE = 10, SEGMENTS = 300, CREATORS = 8, OPEN_MAX = 220 };
+constexpr int BLOCK = 64 << 10;
+constexpr int READERS = 140;
+constexpr int PIECE = 10;
+constexpr int SEGMENTS = 300;
+constexpr int CREATORS = 8;
+constexpr int OPEN_MAX = 220;
 
 static struct disk *disk;
 static const struct disk_ops *memory_ops;

@@ -9,7 +9,9 @@
 #include "engine/engine.h"
 #include "tests/lib/engine_fixture.h"
 
-enum { BLOCK = 64 << 10, PAGE = 64 << 10, HEADER = ENGINE_FRAME_HEADER_SIZE };
+constexpr int BLOCK = 64 << 10;
+constexpr int PAGE = 64 << 10;
+constexpr int HEADER = ENGINE_FRAME_HEADER_SIZE;
 
 static struct disk *disk;
 static const struct disk_ops *memory_ops;

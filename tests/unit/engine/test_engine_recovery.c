@@ -12,7 +12,8 @@
 #include "tests/lib/bad_sector.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { BLOCK = 64 << 10, SIZE = 4096 };
+constexpr int BLOCK = 64 << 10;
+constexpr int SIZE = 4096;
 
 static struct disk *disk;
 static struct engine *e;

@@ -13,7 +13,9 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10, OLD_SIZE = 10000, NEW_SIZE = 20000 };
+constexpr int BLOCK = 64 << 10;
+constexpr int OLD_SIZE = 10000;
+constexpr int NEW_SIZE = 20000;
 
 static struct disk *disk;
 static const struct disk_ops *memory_ops;
@@ -403,7 +405,7 @@ END_TEST
 /* Removed segments stay in the table of names, which is rebuilt as it grows. */
 START_TEST(a_recreated_segment_is_found_among_many)
 {
-	enum { MANY = 600 };
+	constexpr int MANY = 600;
 	struct engine_segment *old;
 
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &old), 0);

@@ -14,13 +14,11 @@
 #include "tests/lib/wait.h"
 
 /* Table copies of 1 MiB, which are zero-written in windows that grow. A late one has room for many commits before it. */
-enum {
-	BLOCK = 1 << 20,
-	DATA_SIZE = 64 * BLOCK,
-	LATE = 128 << 10,
-	WINDOW_MAX = 256 << 10,
-	ENTRY = 64
-};
+constexpr int BLOCK = 1 << 20;
+constexpr int DATA_SIZE = 64 * BLOCK;
+constexpr int LATE = 128 << 10;
+constexpr int WINDOW_MAX = 256 << 10;
+constexpr int ENTRY = 64;
 
 static struct disk *disk;
 static const struct disk_ops *memory_ops;
@@ -301,7 +299,7 @@ static uint64_t zeros_after_commit(size_t size)
 
 START_TEST(a_bulk_load_with_some_small_commits_is_not_written_twice)
 {
-	enum { ROUNDS = 8 };
+	constexpr int ROUNDS = 8;
 	uint64_t zeros = 0;
 
 	background_stop(e);

@@ -20,7 +20,11 @@
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10, PART = 64 * BLOCK, ATOM = 65536 - 9, ATOMS = 160, PAGE = 64 << 10 };
+constexpr int BLOCK = 64 << 10;
+constexpr int PART = 64 * BLOCK;
+constexpr int ATOM = 65536 - 9;
+constexpr int ATOMS = 160;
+constexpr int PAGE = 64 << 10;
 
 static struct disk *disk;
 static struct engine *e;
@@ -490,7 +494,7 @@ static void check_local(struct engine_segment *segment, uint64_t from)
 
 START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 {
-	enum { BIG = 4 << 20 };
+	constexpr int BIG = 4 << 20;
 	static const uint64_t sizes[] = {3 * BIG - 1, 3 * BIG, 3 * BIG + 1, 3 * BIG + (5 << 19)};
 
 	for (size_t i = THOROUGH ? 0 : 2; i < sizeof(sizes) / sizeof(*sizes); i++) {
@@ -553,7 +557,7 @@ END_TEST
 
 START_TEST(many_open_parts_take_little_of_a_small_disk_max)
 {
-	enum { MANY = 27 };
+	constexpr int MANY = 27;
 	const struct uuid nobody = {{}};
 
 	disk_max = 64 << 20;
@@ -1135,7 +1139,7 @@ static void check_after(const struct uuid *own, uint64_t foreign_length, uint64_
 }
 
 /* Each power cut costs three starts and a read of every byte. */
-enum { CUT_STEP = THOROUGH ? 1 : 60 };
+constexpr int CUT_STEP = THOROUGH ? 1 : 60;
 
 START_TEST(a_power_cut_leaves_every_part_or_its_marker)
 {

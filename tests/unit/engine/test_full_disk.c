@@ -14,7 +14,10 @@
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 
-enum { STREAMS = 3, PIECE = 5000, ROUNDS = 3, FRAME = 100 };
+constexpr int STREAMS = 3;
+constexpr int PIECE = 5000;
+constexpr int ROUNDS = 3;
+constexpr int FRAME = 100;
 
 struct stream {
 	struct uuid uuid;
@@ -293,7 +296,8 @@ END_TEST
 /* Space is preallocated, but not much beyond what is written. */
 START_TEST(many_small_segments_fit_on_a_small_disk)
 {
-	enum { SEGMENTS = 100, SPACE = 24 << 20 };
+	constexpr int SEGMENTS = 100;
+	constexpr int SPACE = 24 << 20;
 
 	begin(1, 60 * 1000);
 	sim_disk_set_space(disk, SPACE);

@@ -10,7 +10,8 @@
 #include "tests/lib/model/remote_model.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { BATCH = ROOT_BATCH_ROOTS, ROOTS = 2 * BATCH + 9 };
+constexpr int BATCH = ROOT_BATCH_ROOTS;
+constexpr int ROOTS = 2 * BATCH + 9;
 
 static struct remote_model remote;
 static struct disk *owner_disk, *copy_disk;

@@ -24,7 +24,9 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { BLOCK = 64 << 10, ATOMS = 300, ATOM_MAX = 30000 };
+constexpr int BLOCK = 64 << 10;
+constexpr int ATOMS = 300;
+constexpr int ATOM_MAX = 30000;
 
 static struct remote_model model;
 static struct uuid log_uuid, meta_uuid, foreign_uuid = {{0xf0, 2}};

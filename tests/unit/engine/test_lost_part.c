@@ -14,7 +14,8 @@
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10, SIZE = 4096 };
+constexpr int BLOCK = 64 << 10;
+constexpr int SIZE = 4096;
 
 static struct disk *disk;
 static struct engine *e;

@@ -10,7 +10,9 @@
 #include "engine/engine.h"
 #include "tests/lib/engine_fixture.h"
 
-enum { SIZE = 10000, DISK_SIZE = 64 << 20, LONG_WAIT_MS = 600000 };
+constexpr int SIZE = 10000;
+constexpr int DISK_SIZE = 64 << 20;
+constexpr int LONG_WAIT_MS = 600000;
 
 static const struct uuid first = {{1}}, second = {{2}};
 static struct disk *disk;

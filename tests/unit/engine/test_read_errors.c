@@ -10,7 +10,8 @@
 #include "tests/lib/sim/sim_disk.h"
 
 /* The second header lies just before a chunk boundary, and the third after it. */
-enum { ATOMS = 8, PAYLOAD = ENGINE_PAGE_SIZE - 100 };
+constexpr int ATOMS = 8;
+constexpr int PAYLOAD = ENGINE_PAGE_SIZE - 100;
 
 static const struct engine_options read_only = {.read_only = true};
 static struct disk *disk;

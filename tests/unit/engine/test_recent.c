@@ -12,7 +12,9 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/wait.h"
 
-enum { MIB = 1 << 20, LIMIT = 2 * MIB, FLIPPED = PART_PAGE_SIZE + 100 };
+constexpr int MIB = 1 << 20;
+constexpr int LIMIT = 2 * MIB;
+constexpr int FLIPPED = PART_PAGE_SIZE + 100;
 
 static const struct uuid uuid = {{1}};
 static struct fake_clock fake;
@@ -77,7 +79,7 @@ static void commit(size_t size)
 
 static void check_bytes(uint64_t from, uint64_t to, unsigned flags)
 {
-	enum { PIECE = 300007 };
+	constexpr int PIECE = 300007;
 	uint8_t *data = malloc(PIECE);
 
 	for (size_t got; from < to; from += got) {

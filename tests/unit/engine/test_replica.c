@@ -16,14 +16,12 @@
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 
-enum {
-	BLOCK = 64 << 10,    /* so that a part has 4 MiB */
-	LARGE = 5 << 20,     /* more than one part */
-	PIECE_MAX = 2 << 20, /* of a copy */
-	FRAMES_MAX = 64,
-	CLASSES = 10, /* segments of the original, at least one of each class */
-	ROOTS = 3,
-};
+constexpr int BLOCK = 64 << 10;    /* so that a part has 4 MiB */
+constexpr int LARGE = 5 << 20;     /* more than one part */
+constexpr int PIECE_MAX = 2 << 20; /* of a copy */
+constexpr int FRAMES_MAX = 64;
+constexpr int CLASSES = 10; /* segments of the original, at least one of each class */
+constexpr int ROOTS = 3;
 
 static struct disk *original_disk, *disk;
 static struct engine *original, *e;
@@ -759,7 +757,7 @@ static void check_survivor(const struct acked *acked)
 }
 
 /* One in so many operations is the last one. */
-enum { CUT_STEP = THOROUGH ? 2 : 9 };
+constexpr int CUT_STEP = THOROUGH ? 2 : 9;
 
 START_TEST(a_power_cut_at_every_step)
 {
@@ -796,7 +794,8 @@ END_TEST
  */
 START_TEST(recent_commits_are_read_from_memory)
 {
-	enum { SIZE = 1 << 20, RECENT = SIZE - (200 << 10) };
+	constexpr int SIZE = 1 << 20;
+	constexpr int RECENT = SIZE - (200 << 10);
 	struct engine_segment *segment = client_segment(0x77, SIZE);
 	char path[DISK_PATH_MAX];
 	uint8_t byte;

@@ -16,9 +16,14 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { BLOCK = 64 << 10, PART = 64 * BLOCK, FRAME = 8009, FRAMES = 5, WHOLE = FRAMES * FRAME };
+constexpr int BLOCK = 64 << 10;
+constexpr int PART = 64 * BLOCK;
+constexpr int FRAME = 8009;
+constexpr int FRAMES = 5;
+constexpr int WHOLE = FRAMES * FRAME;
 /* Power cuts after every CUT_STEP-th operation, and STATES of the disk after each of them. */
-enum { CUT_STEP = THOROUGH ? 1 : 3, STATES = THOROUGH ? 3 : 1 };
+constexpr int CUT_STEP = THOROUGH ? 1 : 3;
+constexpr int STATES = THOROUGH ? 3 : 1;
 
 static struct disk *disk;
 static struct engine *e;

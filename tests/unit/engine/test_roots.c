@@ -14,11 +14,9 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/wait.h"
 
-enum {
-	FRAME = ENGINE_FRAME_HEADER_SIZE + 3,
-	SLOW_US = 200 * 1000,
-	SEGMENTS = 4 * ENGINE_ROOT_BARRIER_MAX, /* what memory can keep open at once, about */
-};
+constexpr int FRAME = ENGINE_FRAME_HEADER_SIZE + 3;
+constexpr int SLOW_US = 200 * 1000;
+constexpr int SEGMENTS = 4 * ENGINE_ROOT_BARRIER_MAX; /* what memory can keep open at once, about */
 
 static struct disk *disk;
 static const struct disk_ops *sim_ops;

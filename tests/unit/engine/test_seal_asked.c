@@ -20,7 +20,10 @@
  * sees the state that it left. The test cannot choose which gets the lock first, but it is nearly
  * always the running one.
  */
-enum { BLOCK = 64 << 10, PART = 64 * BLOCK, SIZE = PART + (2 << 20), ROUNDS = 5 };
+constexpr int BLOCK = 64 << 10;
+constexpr int PART = 64 * BLOCK;
+constexpr int SIZE = PART + (2 << 20);
+constexpr int ROUNDS = 5;
 
 static struct disk *disk;
 static const struct disk_ops *memory_ops;

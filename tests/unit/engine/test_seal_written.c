@@ -7,7 +7,8 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/sim/sim_disk.h"
 
-enum { ATOMS = 100, ATOM_SIZE_MAX = 200000 };
+constexpr int ATOMS = 100;
+constexpr int ATOM_SIZE_MAX = 200000;
 
 static const enum engine_class classes[] = {ENGINE_CLASS_TREE_LOG, ENGINE_CLASS_TREE_DATA,
 					    ENGINE_CLASS_TREE_RUN};

@@ -12,13 +12,11 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum {
-	BLOCK = 64 << 10,
-	FRAME = 10000, /* with its header */
-	FRAMES = 30,
-	LENGTH = FRAMES * FRAME,
-	PARTS = 4,
-};
+constexpr int BLOCK = 64 << 10;
+constexpr int FRAME = 10000; /* with its header */
+constexpr int FRAMES = 30;
+constexpr int LENGTH = FRAMES * FRAME;
+constexpr int PARTS = 4;
 
 /* The parts end inside a payload, inside a header, and between two frames. */
 static const uint64_t starts[PARTS + 1] = {0, 7 * FRAME + 500, 14 * FRAME + 4, 22 * FRAME, LENGTH};

@@ -36,8 +36,9 @@ struct step {
 	enum after after;
 };
 
-enum { CONNECTIONS_MAX = 32, REQUEST_MAX = 4096 };
-enum { PATIENCE_MS = 120000 }; /* It ends only a hang. */
+constexpr int CONNECTIONS_MAX = 32;
+constexpr int REQUEST_MAX = 4096;
+constexpr int PATIENCE_MS = 120000; /* It ends only a hang. */
 
 static const struct step *steps; /* one per request; the last one repeats */
 static size_t step_count;

@@ -11,7 +11,7 @@
 #include "codec/render.h"
 #include "engine/engine.h"
 
-enum { TEXT_MAX = 4096 };
+constexpr int TEXT_MAX = 4096;
 
 /*
  * Three members as the leader, node 1, sees them: node 2 is a MiB behind, node 3 has been

@@ -8,7 +8,8 @@
 #include "engine/engine.h"
 #include "status/status.h"
 
-enum { HOUR_MS = 3600 * 1000, DAY_MS = 24 * HOUR_MS };
+constexpr int HOUR_MS = 3600 * 1000;
+constexpr int DAY_MS = 24 * HOUR_MS;
 
 static struct engine_stats sample(void)
 {

@@ -27,8 +27,14 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/update/locks.h"
 
-enum { MOUNTS = 3, LEADER = MOUNTS + 1, SLOTS = 3, LOCK_SLOT = 0 };
-enum { CALLS_MAX = 300, MESSAGES_MAX = 8, FRAME_MAX = 512, SEEDS = THOROUGH ? 20 : 8 };
+constexpr int MOUNTS = 3;
+constexpr int LEADER = MOUNTS + 1;
+constexpr int SLOTS = 3;
+constexpr int LOCK_SLOT = 0;
+constexpr int CALLS_MAX = 300;
+constexpr int MESSAGES_MAX = 8;
+constexpr int FRAME_MAX = 512;
+constexpr int SEEDS = THOROUGH ? 20 : 8;
 
 struct call {
 	struct update update;

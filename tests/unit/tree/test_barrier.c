@@ -67,7 +67,7 @@ static void check_all_are_kept(enum engine_class class)
 }
 
 /* A checkpoint waits for its run, for the log, and for its log header. */
-enum { WAITS = 3 };
+constexpr int WAITS = 3;
 
 static struct disk *disk;
 

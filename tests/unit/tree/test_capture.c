@@ -13,7 +13,8 @@
 #include "tree/capture.h"
 #include "tree/hidden.h"
 
-enum { ROUNDS = 12, FILE_SIZE = 300 << 10 };
+constexpr int ROUNDS = 12;
+constexpr int FILE_SIZE = 300 << 10;
 
 static struct disk *disk;
 static struct engine *engine;

@@ -19,7 +19,10 @@
 				(double)(wanted) * (percent) / 100)
 
 /* The empty files make runs of 700 KiB, which count as large here. */
-enum { MIB = 1 << 20, SIZE = 16 * MIB, FILES = 2500, LARGE_SIZE = 256 << 10 };
+constexpr int MIB = 1 << 20;
+constexpr int SIZE = 16 * MIB;
+constexpr int FILES = 2500;
+constexpr int LARGE_SIZE = 256 << 10;
 
 static struct disk *disk;
 static struct engine *engine;
@@ -383,7 +386,7 @@ START_TEST(young_tombstones_go_without_a_rewrite)
 }
 END_TEST
 
-enum { PAGES = 1 << 18 }; /* of a full segment */
+constexpr int PAGES = 1 << 18; /* of a full segment */
 
 /* Visits each page of segment 1 once, out of order. */
 static struct extent scattered(uint64_t i)

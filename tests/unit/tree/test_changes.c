@@ -16,7 +16,9 @@
 #include "tree/check/check.h"
 #include "tree/core.h"
 
-enum { HOUR_MS = 3600 * 1000, NAMES = 4, PATH_SIZE = 256 };
+constexpr int HOUR_MS = 3600 * 1000;
+constexpr int NAMES = 4;
+constexpr int PATH_SIZE = 256;
 
 static const char *const names[NAMES] = {"a", "b", "c", "d"};
 static struct disk *disk;
@@ -209,7 +211,8 @@ END_TEST
 
 START_TEST(two_changes_in_a_large_run_take_few_reads)
 {
-	enum { FILES = 12500, READS_MAX = 36 };
+	constexpr int FILES = 12500;
+	constexpr int READS_MAX = 36;
 	CLEANUP(buf_done) struct buf changes = {.max = TREE_REPORT_MAX};
 	const uint64_t directory = make(TREE_TOP, "d", S_IFDIR);
 	char name[TREE_NAME_MAX + 1];
@@ -252,7 +255,8 @@ static int count_version(void *arg, const struct version *)
 /* The history of a directory makes one such scan for each snapshot. */
 START_TEST(a_selection_copies_only_its_part_of_the_memtable)
 {
-	enum { FILES = 5000, STRIDE = 500 };
+	constexpr int FILES = 5000;
+	constexpr int STRIDE = 500;
 	uint64_t inodes[FILES / STRIDE];
 	char name[TREE_NAME_MAX + 1];
 	unsigned found = 0;
@@ -293,7 +297,11 @@ static unsigned select_from(const struct memtable *table, const struct selection
 
 START_TEST(a_selection_skips_only_the_leaves_that_lack_its_versions)
 {
-	enum { PUTS = 20000, DIRECTORIES = 50, ENTRIES = 200, SNAPSHOT_EVERY = 1000, QUERIES = 40 };
+	constexpr int PUTS = 20000;
+	constexpr int DIRECTORIES = 50;
+	constexpr int ENTRIES = 200;
+	constexpr int SNAPSHOT_EVERY = 1000;
+	constexpr int QUERIES = 40;
 	unsigned seed = 1, visits[2] = {};
 	struct memtable *table;
 
@@ -344,8 +352,10 @@ END_TEST
 
 /* ---- Large files ----------------------------------------------------------------------------- */
 
-enum { CHUNKS = 36 << 10, KEPT = 3 }; /* more than one step deletes */
-#define FAR ((uint64_t)1 << 60)
+/* More than one step deletes. */
+constexpr int CHUNKS = 36 << 10;
+constexpr int KEPT = 3;
+constexpr uint64_t FAR = (uint64_t)1 << 60;
 
 /* A page at the start of each of CHUNKS chunks, and one at FAR. */
 static uint64_t make_large(void)

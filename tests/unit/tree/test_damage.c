@@ -13,7 +13,8 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
-enum { FILES = 1500, PIECES_MAX = 24 };
+constexpr int FILES = 1500;
+constexpr int PIECES_MAX = 24;
 
 /* A segment, and the file of its first part. */
 struct piece {
@@ -261,7 +262,7 @@ END_TEST
 
 START_TEST(many_unmounts_leave_few_segments)
 {
-	enum { MOUNTS = THOROUGH ? 100 : 30 };
+	constexpr int MOUNTS = THOROUGH ? 100 : 30;
 
 	begin_anew();
 	only_copy = true;
@@ -407,7 +408,9 @@ END_TEST
 
 /* ---- Data in a part that is still open ---- */
 
-enum { LONG_SIZE = 3 * (1 << 20) + 1000, PIECE = 512 << 10, ROT = 1 << 20 };
+constexpr int LONG_SIZE = 3 * (1 << 20) + 1000;
+constexpr int PIECE = 512 << 10;
+constexpr int ROT = 1 << 20;
 
 static uint8_t long_bytes[LONG_SIZE];
 

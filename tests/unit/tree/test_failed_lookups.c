@@ -15,7 +15,7 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
-enum { DEPTH = 400 }; /* enough inodes for several blocks */
+constexpr int DEPTH = 400; /* enough inodes for several blocks */
 
 static const struct tree_options options = {.no_flusher = true};
 static struct disk *disk;

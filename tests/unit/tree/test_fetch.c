@@ -8,7 +8,7 @@
 #include "tests/lib/model/remote_model.h"
 #include "tree/lsm/fetch.h"
 
-enum { SIZE = 512 << 10 }; /* too long for the engine's page cache */
+constexpr int SIZE = 512 << 10; /* too long for the engine's page cache */
 
 static const struct uuid uuid = {{0xf0, 2}};
 static struct remote_model model;

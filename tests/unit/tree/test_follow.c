@@ -22,7 +22,10 @@
 #include "tree/core.h"
 #include "tree/tree.h"
 
-enum { NAMES = 6, SIZE_MAX_ = 200000, STATES = 1 << 12, STEPS = 150 };
+constexpr int NAMES = 6;
+constexpr int SIZE_MAX_ = 200000;
+constexpr int STATES = 1 << 12;
+constexpr int STEPS = 150;
 
 struct member {
 	struct disk *disk;

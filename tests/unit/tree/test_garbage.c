@@ -9,7 +9,9 @@
 #include "tree/placement.h"
 
 /* What the log itself adds to the count stays far below SLACK. */
-enum { PIECE = 1 << 20, SIZE = 8 * PIECE, SLACK = 64 << 10 };
+constexpr int PIECE = 1 << 20;
+constexpr int SIZE = 8 * PIECE;
+constexpr int SLACK = 64 << 10;
 
 static struct disk *disk;
 static struct engine *engine;

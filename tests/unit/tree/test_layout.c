@@ -9,12 +9,12 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-enum { MIB = 1 << 20, PAGE = 8192, MIB_PAGES = MIB / PAGE };
-enum {
-	SMALL = 4 * MIB_PAGES,
-	LARGE = 20 * MIB_PAGES /* more than the collector sorts in memory */
-};
-enum { BATCHES = 8 };
+constexpr int MIB = 1 << 20;
+constexpr int PAGE = 8192;
+constexpr int MIB_PAGES = MIB / PAGE;
+constexpr int SMALL = 4 * MIB_PAGES;
+constexpr int LARGE = 20 * MIB_PAGES; /* more than the collector sorts in memory */
+constexpr int BATCHES = 8;
 
 struct model {
 	uint64_t inode;
@@ -283,7 +283,7 @@ END_TEST
 /* In the second round, the file ends inside a page of which the snapshots have more. */
 START_TEST(snapshots_leave_no_gaps_in_a_file)
 {
-	enum { SNAPSHOTS = 3 };
+	constexpr int SNAPSHOTS = 3;
 	static struct model models[SNAPSHOTS];
 	struct tree_snapshot snapshots[SNAPSHOTS];
 

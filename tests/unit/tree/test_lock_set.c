@@ -8,7 +8,9 @@
 #include "tree/update/lock_set.h"
 
 /* The last byte of the model stands for all up to LOCK_END. */
-enum { OWNERS = 3, BYTES = 12, STEPS = 20000 };
+constexpr int OWNERS = 3;
+constexpr int BYTES = 12;
+constexpr int STEPS = 20000;
 
 static enum lock_mode model[OWNERS][LOCK_KINDS][BYTES];
 static unsigned seed;

@@ -10,7 +10,8 @@
 #include "tree/core.h"
 #include "tree/update/locks.h"
 
-enum { MOUNTS = 3, DISK_SIZE = 32 << 20 };
+constexpr int MOUNTS = 3;
+constexpr int DISK_SIZE = 32 << 20;
 
 static struct disk *disk;
 static struct engine *engine;

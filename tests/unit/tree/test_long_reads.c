@@ -10,7 +10,9 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
-enum { KIB = 1 << 10, FILE_SIZE = 3 << 20, READ_SIZE_MAX = 1200 * KIB };
+constexpr int KIB = 1 << 10;
+constexpr int FILE_SIZE = 3 << 20;
+constexpr int READ_SIZE_MAX = 1200 * KIB;
 
 static struct disk *disk;
 static struct engine *engine;

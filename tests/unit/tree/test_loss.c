@@ -15,7 +15,7 @@
 #include "tree/core.h"
 #include "tree/loss.h"
 
-enum { LARGE = 256 << 10 };
+constexpr int LARGE = 256 << 10;
 enum fault { FAULT_LOST, FAULT_ABSENT, FAULT_LOST_RESTORED, FAULT_SHORT_RESTORED, FAULTS };
 
 static struct disk *disk;

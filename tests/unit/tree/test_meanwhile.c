@@ -18,7 +18,10 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-enum { FILES = 8, WORDS_MAX = 30000, ROUNDS = THOROUGH ? 200 : 60, CUT_EVERY = 12 };
+constexpr int FILES = 8;
+constexpr int WORDS_MAX = 30000;
+constexpr int ROUNDS = THOROUGH ? 200 : 60;
+constexpr int CUT_EVERY = 12;
 
 static const struct tree_options options = {.no_flusher = true, .data_size = 200000};
 
@@ -139,7 +142,9 @@ END_TEST
 
 /* ---- Space ---------------------------------------------------------------------------------- */
 
-enum { PAGE = 4096, PAGES = 512, SWEEPS = 6 };
+constexpr int PAGE = 4096;
+constexpr int PAGES = 512;
+constexpr int SWEEPS = 6;
 
 struct overwriter {
 	struct tree *tree;

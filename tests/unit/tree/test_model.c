@@ -23,18 +23,16 @@
 #include "tree/core.h"
 #include "tree/snapshot/rescue.h"
 
-enum {
-	NODES = 24,
-	DIRECTORIES = 4, /* the first nodes; 0 is the top */
-	NAMES = 5,
-	PAGE = 4096,
-	SIZE_MAX_ = 400 << 10,
-	STEPS = 120,
-	STATES = 1 << 12,
-	SNAPSHOTS_MAX = 2 * STEPS,
-	RESCUE_SEED = 1000,
-	OPERATIONS = 150, /* disk operations in a collection and a checkpoint */
-};
+constexpr int NODES = 24;
+constexpr int DIRECTORIES = 4; /* the first nodes; 0 is the top */
+constexpr int NAMES = 5;
+constexpr int PAGE = 4096;
+constexpr int SIZE_MAX_ = 400 << 10;
+constexpr int STEPS = 120;
+constexpr int STATES = 1 << 12;
+constexpr int SNAPSHOTS_MAX = 2 * STEPS;
+constexpr int RESCUE_SEED = 1000;
+constexpr int OPERATIONS = 150; /* disk operations in a collection and a checkpoint */
 
 struct content {
 	uint8_t *bytes; /* SIZE_MAX_ of them */
@@ -927,7 +925,7 @@ static void model_free(struct model *model)
 	free(model);
 }
 
-enum { CUT_EVERY = THOROUGH ? 7 : 23 };
+constexpr int CUT_EVERY = THOROUGH ? 7 : 23;
 
 static bool run(uint64_t seed, bool told)
 {

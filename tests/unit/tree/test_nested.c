@@ -12,7 +12,7 @@
 #include "tree/records/nested.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-enum { LINKS = 2000 }; /* more than a scan reads at once */
+constexpr int LINKS = 2000; /* more than a scan reads at once */
 
 static struct disk *disk;
 static struct engine *engine;

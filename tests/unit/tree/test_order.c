@@ -10,7 +10,7 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
-enum { SIZE = 300000 };
+constexpr int SIZE = 300000;
 
 /* Makes the segments of CLASS durable, and no others. */
 static void commit_class(struct engine *engine, enum engine_class class)

@@ -13,7 +13,8 @@
 #include "tree/hidden.h"
 #include "tree/owners.h"
 
-enum { FILE_SIZE = 512 << 10, MANY = 10000 };
+constexpr int FILE_SIZE = 512 << 10;
+constexpr int MANY = 10000;
 
 static struct disk *disk;
 static struct engine *engine;

@@ -9,7 +9,8 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
-enum { PAGE = 4096, MIB = 1 << 20 };
+constexpr int PAGE = 4096;
+constexpr int MIB = 1 << 20;
 
 static uint64_t paced;
 

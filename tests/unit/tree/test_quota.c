@@ -11,11 +11,12 @@
 #include "tree/core.h"
 
 #define REFUSED(call) ck_assert_int_eq(call, -EDQUOT)
-#define MIB ((uint64_t)1 << 20)
-#define PAGE ((uint64_t)PAGE_SIZE_)
-#define LIMIT (4 * MIB)
+constexpr uint64_t MIB = 1 << 20;
+constexpr uint64_t PAGE = (uint64_t)PAGE_SIZE_;
+constexpr uint64_t LIMIT = 4 * MIB;
 
-enum { THREADS = 4, FILES = 3000 };
+constexpr int THREADS = 4;
+constexpr int FILES = 3000;
 
 static struct disk *disk;
 static struct engine *engine;

@@ -11,7 +11,10 @@
 #include "tests/lib/wait.h"
 #include "tree/core.h"
 
-enum { MIB = 1 << 20, FILE_MIB = 32, SIZE = FILE_MIB * MIB, STEP = 128 << 10 };
+constexpr int MIB = 1 << 20;
+constexpr int FILE_MIB = 32;
+constexpr int SIZE = FILE_MIB * MIB;
+constexpr int STEP = 128 << 10;
 
 static struct disk *disk;
 static const struct disk_ops *plain_ops;

@@ -14,7 +14,8 @@
 #include "tree/snapshot/allowance.h"
 #include "tree/snapshot/undo.h"
 
-enum { MIB = 1 << 20, DISK_SIZE = 128 * MIB };
+constexpr int MIB = 1 << 20;
+constexpr int DISK_SIZE = 128 * MIB;
 
 static struct disk *disk;
 static struct engine *engine;

@@ -12,7 +12,11 @@
 #include "tree/check/check.h"
 #include "tree/core.h"
 
-enum { FILES = 4, PAGES = 4, STRIDE = CHUNK_SIZE / 2, SNAPSHOTS = 5, HOUR_MS = 3600 * 1000 };
+constexpr int FILES = 4;
+constexpr int PAGES = 4;
+constexpr int STRIDE = CHUNK_SIZE / 2;
+constexpr int SNAPSHOTS = 5;
+constexpr int HOUR_MS = 3600 * 1000;
 
 /* The number of the write that made each page; 0 is a hole. */
 struct state {

@@ -11,7 +11,11 @@
 #include "tree/tree.h"
 
 /* The file is three times as large as the cache. STRIDE and PAGES are coprime. */
-enum { PAGE = 4096, PAGES = 6144, STRIDE = 2377, CACHE_SIZE = 8 << 20, FEW_PAGES = 512 };
+constexpr int PAGE = 4096;
+constexpr int PAGES = 6144;
+constexpr int STRIDE = 2377;
+constexpr int CACHE_SIZE = 8 << 20;
+constexpr int FEW_PAGES = 512;
 
 static struct disk *disk;
 static const struct disk_ops *plain_ops;

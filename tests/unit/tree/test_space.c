@@ -13,8 +13,8 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-#define MIB ((uint64_t)1 << 20)
-#define PIECE (MIB / 4)
+constexpr uint64_t MIB = 1 << 20;
+constexpr uint64_t PIECE = MIB / 4;
 
 static struct disk *disk;
 static struct engine *engine;

@@ -16,7 +16,9 @@
 #include "tests/lib/wait.h"
 #include "tree/core.h"
 
-enum { PAGE = 4096, LONG_SIZE = 128 << 10, HOUR_MS = 3600 * 1000 };
+constexpr int PAGE = 4096;
+constexpr int LONG_SIZE = 128 << 10;
+constexpr int HOUR_MS = 3600 * 1000;
 
 static const struct tree_options options = {.no_flusher = true};
 static struct disk *disk;
@@ -273,7 +275,7 @@ START_TEST(a_write_during_writeback)
 }
 END_TEST
 
-enum { SCATTERED_CHUNKS = 300 };
+constexpr int SCATTERED_CHUNKS = 300;
 
 /* Fills a page in every STRIDE-th of the first chunks with BYTE, as a database's evictions do. */
 static void scatter(uint8_t byte, uint64_t stride)

@@ -10,13 +10,11 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-enum {
-	MIB = 1 << 20,
-	SIZE = 4 * MIB,
-	PIECE = 16 << 10,
-	PIECES = SIZE / PIECE,
-	GARBAGE_MIN = MIB / 4
-};
+constexpr int MIB = 1 << 20;
+constexpr int SIZE = 4 * MIB;
+constexpr int PIECE = 16 << 10;
+constexpr int PIECES = SIZE / PIECE;
+constexpr int GARBAGE_MIN = MIB / 4;
 
 static struct disk *disk;
 static struct engine *engine;
@@ -74,7 +72,7 @@ static uint64_t collect(void)
 /* Writes TIMES the file's size at random offsets. Returns the bytes that the collector copied. */
 static uint64_t overwrite(unsigned times)
 {
-	enum { BATCH = 16 };
+	constexpr int BATCH = 16;
 	uint64_t copied = 0;
 
 	for (unsigned i = 0; i < times * PIECES; i += BATCH) {
@@ -168,7 +166,7 @@ END_TEST
 
 START_TEST(nothing_is_sized_by_the_segment_numbers_ever_used)
 {
-	enum { ROUNDS = 120 };
+	constexpr int ROUNDS = 120;
 	const struct uuid gone = {{1}};
 
 	start(false);

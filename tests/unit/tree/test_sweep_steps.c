@@ -13,8 +13,12 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-enum { PAGE = 4096, PAGES = 48, HOUR_MS = 3600 * 1000, OPERATIONS_MAX = 2000 };
-enum { SEEDS = THOROUGH ? 3 : 1, STEP = THOROUGH ? 1 : 11 };
+constexpr int PAGE = 4096;
+constexpr int PAGES = 48;
+constexpr int HOUR_MS = 3600 * 1000;
+constexpr int OPERATIONS_MAX = 2000;
+constexpr int SEEDS = THOROUGH ? 3 : 1;
+constexpr int STEP = THOROUGH ? 1 : 11;
 
 static const struct tree_options options = {.no_flusher = true};
 

@@ -14,7 +14,8 @@
 #include "tree/core.h"
 #include "tree/update/update.h"
 
-enum { NODE = 3, OTHER_NODE = 4 };
+constexpr int NODE = 3;
+constexpr int OTHER_NODE = 4;
 
 static struct disk *disk;
 static struct engine *engine;
@@ -335,14 +336,12 @@ END_TEST
 
 #define CHUNKS(count) ((uint64_t)CHUNK_SIZE * (count))
 
-enum {
-	PUNCH = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-	ZERO = FALLOC_FL_ZERO_RANGE,
-	FEW = 5,
-	MANY = 1100, /* more chunks than one transaction changes */
-	PROBE = 100, /* the only byte of a chunk that is written */
-	PREFIXES_MAX = 8,
-};
+constexpr int PUNCH = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
+constexpr int ZERO = FALLOC_FL_ZERO_RANGE;
+constexpr int FEW = 5;
+constexpr int MANY = 1100; /* more chunks than one transaction changes */
+constexpr int PROBE = 100; /* the only byte of a chunk that is written */
+constexpr int PREFIXES_MAX = 8;
 
 /* Each spares the first chunk, and changes the probe of every other one to RESULT. */
 static const struct {
@@ -534,7 +533,8 @@ END_TEST
 
 /* ---- What several kernels cannot ensure ------------------------------------------------------ */
 
-enum { APPENDS = 200, LINE_SIZE = 100 };
+constexpr int APPENDS = 200;
+constexpr int LINE_SIZE = 100;
 
 /* Two threads send each update, as after a broken connection. */
 static void *append_lines(void *arg)

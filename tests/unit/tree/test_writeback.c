@@ -158,7 +158,8 @@ END_TEST
 
 START_TEST(short_appends_are_staged_a_chunk_at_a_time)
 {
-	enum { CHUNK = 256 << 10, COUNT = 400 };
+	constexpr int CHUNK = 256 << 10;
+	constexpr int COUNT = 400;
 	static char bytes[3001];
 
 	for (unsigned i = 0; i < COUNT; i++) {
@@ -287,7 +288,8 @@ END_TEST
 
 START_TEST(a_table_that_grows_by_zeros_is_stored_once)
 {
-	enum { BLOCK = 2 * PAGE_SIZE_, END = 8 * CHUNK_SIZE };
+	constexpr int BLOCK = 2 * PAGE_SIZE_;
+	constexpr int END = 8 * CHUNK_SIZE;
 
 	for (uint64_t at = 0; at < END; at += BLOCK)
 		put(0, BLOCK, at);

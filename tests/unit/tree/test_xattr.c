@@ -16,8 +16,8 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/tree.h"
 
-#define ACCESS "system.posix_acl_access"
-#define DEFAULT "system.posix_acl_default"
+constexpr char ACCESS[] = "system.posix_acl_access";
+constexpr char DEFAULT[] = "system.posix_acl_default";
 
 struct store {
 	struct disk *disk;

@@ -399,7 +399,7 @@ START_TEST(listings_are_sorted_and_bounded)
 		"wal/" U1 "/" P5,
 		"wal/" U2 "/" P0,
 	};
-	enum { COUNT = ARRAY_SIZE(keys) };
+	constexpr int COUNT = ARRAY_SIZE(keys);
 	setup_kind(_i);
 	for (size_t i = 0; i < COUNT; i++)
 		put(keys[i * 5 % COUNT], keys[i * 5 % COUNT]);

@@ -14,11 +14,11 @@
 #include "tests/lib/faulty_store.h"
 #include "tests/lib/wait.h"
 
-#define KEY "wal/01234567-89ab-cdef-0123-456789abcdef/00000000000000000000"
+constexpr char KEY[] = "wal/01234567-89ab-cdef-0123-456789abcdef/00000000000000000000";
 
 /* ---- A remote that answers as a script says ---- */
 
-enum { SCRIPT_MAX = 64 };
+constexpr int SCRIPT_MAX = 64;
 
 static struct fake_clock clock_;
 

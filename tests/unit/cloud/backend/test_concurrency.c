@@ -15,7 +15,12 @@
 
 /* ---- A simulated link ---- */
 
-enum { MB = 1000000, SIZE = 5 * MB, MIN = 8, MAX = 64, TICK_MS = 10, ROUND_TRIP_MS = 25 };
+constexpr int MB = 1000000;
+constexpr int SIZE = 5 * MB;
+constexpr int MIN = 8;
+constexpr int MAX = 64;
+constexpr int TICK_MS = 10;
+constexpr int ROUND_TRIP_MS = 25;
 
 static const struct link {
 	unsigned shared_mb, each_mb; /* a second: of all connections, and of one */
@@ -153,7 +158,8 @@ END_TEST
 
 /* ---- The uploader and the cache ---- */
 
-enum { BLOCK = 64 << 10, BLOCKS = 40 };
+constexpr int BLOCK = 64 << 10;
+constexpr int BLOCKS = 40;
 
 static struct block_store *memory, *store;
 static struct fake_clock fake;

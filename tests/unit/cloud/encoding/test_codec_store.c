@@ -17,10 +17,12 @@
 #define NEXT SEGMENT "00000000000005242880"
 #define LAST SEGMENT "00000000000010485760"
 #define DELTA LAST "+0000000100-0000004100"
-#define MANIFEST "roots/00000000000000000001"
-#define PLAIN_MANIFEST "{\"version\":1,\"n\":1}"
+constexpr char MANIFEST[] = "roots/00000000000000000001";
+constexpr char PLAIN_MANIFEST[] = "{\"version\":1,\"n\":1}";
 
-enum { SIZE = 5 << 20, SMALL_BLOCK = 1 << 20, CHUNK = OBJECT_CHUNK_SIZE };
+constexpr int SIZE = 5 << 20;
+constexpr int SMALL_BLOCK = 1 << 20;
+constexpr int CHUNK = OBJECT_CHUNK_SIZE;
 enum mode { COMPRESSED, ENCRYPTED, BOTH, MODES, OTHER_KEY = MODES };
 
 static const struct codec_options modes[] = {
@@ -197,10 +199,8 @@ END_TEST
 
 START_TEST(test_chunks_cannot_be_mixed)
 {
-	enum {
-		SEALED = CHUNK + CIPHER_TAG_SIZE,
-		FIRST = OBJECT_PREFIX_SIZE + 44 + CIPHER_TAG_SIZE
-	};
+	constexpr int SEALED = CHUNK + CIPHER_TAG_SIZE;
+	constexpr int FIRST = OBJECT_PREFIX_SIZE + 44 + CIPHER_TAG_SIZE;
 	size_t count;
 	connect_as(_i);
 	ck_assert_int_eq(block_store_put(store, BLOCK, plain + CHUNK, 2 * CHUNK, 0, &err), 0);

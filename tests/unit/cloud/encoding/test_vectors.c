@@ -6,7 +6,10 @@
 
 #include "cloud/encoding/object.h"
 
-enum { VECTORS = 3, PAGE_MAX = 65536, STORED_MAX = 1024, PLAIN_MAX = 2 * OBJECT_CHUNK_SIZE };
+constexpr int VECTORS = 3;
+constexpr int PAGE_MAX = 65536;
+constexpr int STORED_MAX = 1024;
+constexpr int PLAIN_MAX = 2 * OBJECT_CHUNK_SIZE;
 
 static char page[PAGE_MAX];
 static struct codec_options options;

@@ -3,7 +3,10 @@
 #include "cloud/manifest/history.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-enum { LARGE = COVERAGE_SMALL_MAX + 8, SMALL = 200, DATA = 6, RUN = 7 };
+constexpr int LARGE = COVERAGE_SMALL_MAX + 8;
+constexpr int SMALL = 200;
+constexpr int DATA = 6;
+constexpr int RUN = 7;
 
 static struct block_store *remote;
 static struct manifest_segment entries[LARGE];

@@ -380,7 +380,8 @@ static int see_fenced(void *arg, struct slice why, const struct hash *place)
 /* It did not end with the time of creation. */
 START_TEST(test_older_record_of_a_segment)
 {
-	enum { SIZE_AT = 8, CREATED_SIZE = 8 };
+	constexpr int SIZE_AT = 8;
+	constexpr int CREATED_SIZE = 8;
 	struct seen seen = {.items = 0};
 	const struct upload_record_visitor visitor = {see_chain,  see_segment, see_manifest,
 						      see_fenced, nullptr,     &seen};

@@ -24,7 +24,8 @@
 
 #define U "01234567-89ab-cdef-0123-456789abcdef"
 
-enum { BLOCK = 64 << 10, DISK = BLOCK + 4096 };
+constexpr int BLOCK = 64 << 10;
+constexpr int DISK = BLOCK + 4096;
 
 static char dir[TEMP_DIR_SIZE];
 static struct block_store *memory, *store; /* the remote, and what the cache sees of it */
@@ -664,7 +665,8 @@ END_TEST
 
 /* ---- Many at once ---- */
 
-enum { THREADS = 8, ROUNDS = 300 };
+constexpr int THREADS = 8;
+constexpr int ROUNDS = 300;
 
 static void *read_randomly(void *arg)
 {
@@ -847,7 +849,7 @@ END_TEST
 
 /* ---- Large blocks, which stay in memory for a moment ---- */
 
-enum { LARGE = 1 << 20 };
+constexpr int LARGE = 1 << 20;
 
 static void open_large(unsigned blocks)
 {
@@ -1016,7 +1018,7 @@ START_TEST(a_scan_larger_than_the_cache)
 }
 END_TEST
 
-enum { READERS = 24 }; /* more than there are buffers */
+constexpr int READERS = 24; /* more than there are buffers */
 
 static void *read_large_randomly(void *arg)
 {
@@ -1059,7 +1061,7 @@ START_TEST(large_blocks_under_races)
 }
 END_TEST
 
-enum { HANGING = 40 };
+constexpr int HANGING = 40;
 
 static char *hanging_file(unsigned number, char path[static 512])
 {

@@ -221,7 +221,8 @@ END_TEST
 /* A read fails only if it covers the corrupt page. */
 START_TEST(pages_are_compared)
 {
-	enum { SIZE = 3 * 65536 + 4444, AT = 2 * 65536 + 100 };
+	constexpr int SIZE = 3 * 65536 + 4444;
+	constexpr int AT = 2 * 65536 + 100;
 	static uint8_t data[SIZE], back[SIZE];
 	char name[CACHE_FILE_NAME_SIZE];
 	size_t size;
@@ -258,7 +259,7 @@ END_TEST
 /* Every single byte of the file, flipped, and every length of it. */
 START_TEST(a_damaged_file_is_found)
 {
-	enum { SIZE = 1000 };
+	constexpr int SIZE = 1000;
 	uint8_t data[SIZE], byte;
 	char name[CACHE_FILE_NAME_SIZE];
 	memset(data, 7, sizeof(data));

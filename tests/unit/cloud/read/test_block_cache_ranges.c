@@ -15,9 +15,9 @@
 #include "tests/lib/temp_dir.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)
-#define CHUNK ((size_t)256 << 10)
-#define BLOCK (4 * CHUNK)
-#define DISK (BLOCK + CACHE_FILE_HEADER_SIZE)
+constexpr size_t CHUNK = 256 << 10;
+constexpr size_t BLOCK = 4 * CHUNK;
+constexpr size_t DISK = BLOCK + CACHE_FILE_HEADER_SIZE;
 
 static const struct uuid segment = {{1}};
 static char dir[TEMP_DIR_SIZE];

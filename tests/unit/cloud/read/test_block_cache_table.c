@@ -7,7 +7,9 @@
 #include "cloud/read/block_cache_table.h"
 #include "tests/lib/fault_alloc.h"
 
-enum { BLOCK = 4096, DISK = 2 * BLOCK, ROOM = 40 };
+constexpr int BLOCK = 4096;
+constexpr int DISK = 2 * BLOCK;
+constexpr int ROOM = 40;
 
 static struct cache_table table;
 static uint64_t now_ms;
@@ -147,7 +149,7 @@ END_TEST
 /* Reads 4 MiB blocks at RATE MiB/s, and adds them if the table agrees or if FORCED. Returns how many. */
 static unsigned scan_large(unsigned first, unsigned count, unsigned rate, bool forced)
 {
-	enum { LARGE = 4 << 20 };
+	constexpr int LARGE = 4 << 20;
 	unsigned added = 0;
 
 	for (unsigned number = first; number < first + count; number++) {
@@ -199,7 +201,7 @@ END_TEST
 
 START_TEST(a_repeated_scan_is_promoted_only_within_reach)
 {
-	enum { BLOCKS = 10000 };
+	constexpr int BLOCKS = 10000;
 
 	table.reach = (_i ? 2 * BLOCKS : BLOCKS / 2) * (uint64_t)DISK;
 	for (unsigned i = 0; i < BLOCKS + 10; i++)

@@ -15,8 +15,13 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/lib/wait.h"
 
-enum { CHUNK = 256 << 10, CHUNKS = 8, BLOCK = CHUNKS * CHUNK, BLOCKS = 6 };
-enum { SMALL = REMOTE_EXTENT_SMALL, FOLLOWS = REMOTE_EXTENT_FOLLOWS, AHEAD = REMOTE_EXTENT_AHEAD };
+constexpr int CHUNK = 256 << 10;
+constexpr int CHUNKS = 8;
+constexpr int BLOCK = CHUNKS * CHUNK;
+constexpr int BLOCKS = 6;
+constexpr int SMALL = REMOTE_EXTENT_SMALL;
+constexpr int FOLLOWS = REMOTE_EXTENT_FOLLOWS;
+constexpr int AHEAD = REMOTE_EXTENT_AHEAD;
 
 static char dir[TEMP_DIR_SIZE];
 static struct block_store *store;

@@ -15,7 +15,8 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/lib/wait.h"
 
-enum { BLOCK = 64 << 10, SEGMENT_MAX = 40 * BLOCK };
+constexpr int BLOCK = 64 << 10;
+constexpr int SEGMENT_MAX = 40 * BLOCK;
 
 static char dir[TEMP_DIR_SIZE];
 static struct block_store *memory, *faulty, *store;
@@ -292,7 +293,7 @@ END_TEST
 /* If nothing is ever deleted, deltas that a later delta supersedes cost no request. */
 START_TEST(many_deltas_that_another_one_contains)
 {
-	enum { COUNT = 4100 };
+	constexpr int COUNT = 4100;
 	for (uint64_t i = 0; i < COUNT; i++)
 		put_delta(0, i, i + 1, BLOCK_NO_FRAME);
 	put_delta(0, 0, COUNT, BLOCK_NO_FRAME);
@@ -479,7 +480,7 @@ END_TEST
 /* The cache names them in no order. */
 START_TEST(a_long_tail_in_the_cache_costs_no_request)
 {
-	enum { COUNT = 4200 };
+	constexpr int COUNT = 4200;
 	for (uint64_t i = 0; i < COUNT; i++)
 		put_delta(0, i, i + 1, BLOCK_NO_FRAME);
 	known_length = COUNT;
@@ -670,7 +671,7 @@ START_TEST(random_reads_trigger_no_readahead)
 }
 END_TEST
 
-enum { THREADS = 4 };
+constexpr int THREADS = 4;
 
 /*
  * The remote may fail twice in a row, once more than the layer below retries. The read then fails

@@ -11,7 +11,8 @@
 #include "net/http_transport.h"
 #include "tests/lib/fault_alloc.h"
 
-enum { SCRIPT_MAX = 64, SCRIPT_HEADERS_MAX = 8192 };
+constexpr int SCRIPT_MAX = 64;
+constexpr int SCRIPT_HEADERS_MAX = 8192;
 
 struct script_reply {
 	const char *head; /* lines with \n; nullptr: none came */

@@ -13,7 +13,7 @@
 #include "tests/lib/fault_alloc.h"
 
 #define EMPTY_SHA256 "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
-#define SUITE_DATE "20150830T123600Z"
+constexpr char SUITE_DATE[] = "20150830T123600Z";
 #define SUITE_SCOPE "20150830/us-east-1/service/aws4_request"
 #define UNRESERVED "-._~0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 

@@ -131,8 +131,8 @@ static int put_large(void)
 	return block_store_put(store, KEY, block, sizeof(block), BLOCK_NO_FRAME, &err);
 }
 
-#define WITHOUT_SHA256 "x-amz-content-sha256: UNSIGNED-PAYLOAD\n"
-#define WITH_SHA256 "x-amz-content-sha256: 30e14955ebf13522"
+constexpr char WITHOUT_SHA256[] = "x-amz-content-sha256: UNSIGNED-PAYLOAD\n";
+constexpr char WITH_SHA256[] = "x-amz-content-sha256: 30e14955ebf13522";
 
 START_TEST(a_large_put_has_no_sha256_until_the_server_demands_it)
 {
@@ -225,8 +225,8 @@ START_TEST(a_server_without_conditional_puts)
 }
 END_TEST
 
-#define ROOT1 "roots/00000000000000000001"
-#define ROOT2 "roots/00000000000000000002"
+constexpr char ROOT1[] = "roots/00000000000000000001";
+constexpr char ROOT2[] = "roots/00000000000000000002";
 
 START_TEST(a_server_that_ignores_the_condition)
 {
@@ -917,7 +917,7 @@ END_TEST
 
 /* ---- list ---- */
 
-#define LIST_HEAD "HTTP/1.1 200 OK\nTransfer-Encoding: chunked\n"
+constexpr char LIST_HEAD[] = "HTTP/1.1 200 OK\nTransfer-Encoding: chunked\n";
 #define PAGE(more, contents)                                                                       \
 	"<?xml version=\"1.0\" encoding=\"UTF-8\"?>"                                               \
 	"<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">" more contents       \

@@ -9,9 +9,10 @@
 #include "cloud/backend/block_wrapper.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-#define DAY_MS UINT64_C(86400000)
+constexpr uint64_t DAY_MS = 86400000;
 
-enum { WORLD_MANIFESTS_MAX = 1 << 16, CHANGES_MAX = 4096 };
+constexpr int WORLD_MANIFESTS_MAX = 1 << 16;
+constexpr int CHANGES_MAX = 4096;
 
 struct world_segment {
 	enum { NO_OBJECT, AS_BLOCK, AS_DELTA } stored;

@@ -5,7 +5,7 @@
 
 #include "cloud/upload/plan/eviction.h"
 
-enum { LIMIT = 800 };
+constexpr int LIMIT = 800;
 
 static struct upload_eviction eviction;
 static uint64_t used, now_ms;
@@ -134,7 +134,7 @@ static const struct {
 
 START_TEST(hot_parts_stay_while_colder_ones_are_uploaded)
 {
-	enum { PART = LIMIT / 8 };
+	constexpr int PART = LIMIT / 8;
 	struct upload_segment *segment;
 	struct upload_table table;
 

@@ -174,7 +174,7 @@ static long sleeps_of_others(void)
 
 START_TEST(test_commits_leave_idle_threads_asleep)
 {
-	enum { SCANS = 40 };
+	constexpr int SCANS = 40;
 	start_with((struct uploader_options){.transfers = CLOUD_TRANSFERS_MAX,
 					     .policy.interval_ms = 3600000});
 	flush();

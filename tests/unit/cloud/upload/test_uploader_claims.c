@@ -162,7 +162,7 @@ static int includes(const struct cloud_position *position)
 
 START_TEST(claims_outlive_pruning_and_prove_a_position)
 {
-	enum { SESSIONS = 4 };
+	constexpr int SESSIONS = 4;
 	struct cloud_position positions[SESSIONS];
 	char key[BLOCK_KEY_MAX + 1];
 	unsigned left = 0;

@@ -71,7 +71,8 @@ static void chapter(struct story *s)
 	}
 }
 
-enum { CHAPTERS = 5, SEGMENTS_AT_ONCE = 2 };
+constexpr int CHAPTERS = 5;
+constexpr int SEGMENTS_AT_ONCE = 2;
 
 /* Runs the story until the writer dies or the story ends. Returns true if it died. */
 static bool live(struct story *s, struct writer *w)

@@ -11,7 +11,7 @@
 #include "tests/lib/wait.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-enum { LENGTH = 6 * BLOCK + 150 }; /* six blocks and two deltas */
+constexpr int LENGTH = 6 * BLOCK + 150; /* six blocks and two deltas */
 
 static struct source_model source;
 static struct source_model_segment *const segment = &source.segments[0];
@@ -328,7 +328,7 @@ END_TEST
 
 START_TEST(a_follower_lists_few_of_the_parts_that_await_their_upload)
 {
-	enum { PARTS = 24 };
+	constexpr int PARTS = 24;
 	static const atomic_bool stopping;
 	struct source_part parts[PARTS];
 

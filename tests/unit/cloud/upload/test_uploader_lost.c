@@ -322,7 +322,7 @@ static uint32_t copy_in(uint64_t salt, uint64_t size)
 
 START_TEST(a_restored_segment_is_compared)
 {
-	enum { SIZE = 3 * BLOCK + 100 };
+	constexpr int SIZE = 3 * BLOCK + 100;
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr err = {};
 	source_model_append(&source, log_number, SIZE);
@@ -365,7 +365,7 @@ END_TEST
 /* Killed before the journal could know that it came back: the same, and other bytes. */
 START_TEST(a_silently_restored_segment_is_compared)
 {
-	enum { SIZE = 4 * BLOCK };
+	constexpr int SIZE = 4 * BLOCK;
 	struct reterr err = {};
 	source_model_append(&source, log_number, SIZE);
 	source_model_finish(&source, log_number);

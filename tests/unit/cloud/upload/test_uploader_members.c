@@ -9,7 +9,8 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-enum { MEMBERS = 3, SEGMENTS_MAX = 64 };
+constexpr int MEMBERS = 3;
+constexpr int SEGMENTS_MAX = 64;
 
 /* How much a majority has. Every member's model has the same segments in the same order, with its own lengths. */
 struct safe {

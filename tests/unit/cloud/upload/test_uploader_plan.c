@@ -4,7 +4,8 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-enum { MIB = 1 << 20, BLOCK_5M = 5 * MIB };
+constexpr int MIB = 1 << 20;
+constexpr int BLOCK_5M = 5 * MIB;
 
 struct rig {
 	struct source_model source;
@@ -466,7 +467,7 @@ static int count_object(void *arg, const char *, uint64_t)
  */
 START_TEST(test_many_small_rounds)
 {
-	enum { ROUNDS = UPLOAD_DELTAS_MAX + 100 };
+	constexpr int ROUNDS = UPLOAD_DELTAS_MAX + 100;
 	struct rig rig;
 	unsigned objects = 0;
 	rig_up(&rig, BLOCK);
@@ -909,7 +910,7 @@ END_TEST
 /* If a scan runs out of memory, the data that it found must not be reported as uploaded. */
 START_TEST(test_scan_without_memory)
 {
-	enum { ROOM = 16 }; /* of a table before it grows */
+	constexpr int ROOM = 16; /* of a table before it grows */
 	struct rig rig;
 	struct upload_step step;
 	struct upload_result result;

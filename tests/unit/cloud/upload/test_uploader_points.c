@@ -1,7 +1,10 @@
 /* The uploader moves from one whole recovery point to the next, however fast files are replaced. */
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-enum { CLASS_DATA = SOURCE_CLASS_TREE_LOG + 1, DATA_SIZE = 6 * BLOCK, LOG_SIZE = 100, STATES = 60 };
+constexpr int CLASS_DATA = SOURCE_CLASS_TREE_LOG + 1;
+constexpr int DATA_SIZE = 6 * BLOCK;
+constexpr int LOG_SIZE = 100;
+constexpr int STATES = 60;
 
 static struct source_model source;
 static struct watch_store *remote;

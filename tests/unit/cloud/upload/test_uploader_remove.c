@@ -7,7 +7,9 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-enum { HEADS_MAX = 128, NEEDS_MAX = 64, SEGMENTS_MAX = SOURCE_MODEL_SEGMENTS_MAX - 20 };
+constexpr int HEADS_MAX = 128;
+constexpr int NEEDS_MAX = 64;
+constexpr int SEGMENTS_MAX = SOURCE_MODEL_SEGMENTS_MAX - 20;
 
 enum kind { STEADY, KILLED, FAULTY, RETURNING, KINDS };
 
@@ -258,7 +260,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	source_model_done(&world.source);
 }
 
-enum { SEEDS = THOROUGH ? 4 : 1 };
+constexpr int SEEDS = THOROUGH ? 4 : 1;
 
 /* With this seed, a reimported segment is removed just before it is compared. */
 START_TEST(test_removed_before_its_comparison)

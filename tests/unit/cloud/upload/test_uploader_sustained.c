@@ -22,7 +22,8 @@ static void run_rounds(unsigned rounds, uint32_t segments)
 /* The newest full list never gets as old as the retention, nor, in the second case, does a session. */
 START_TEST(old_manifests_are_pruned_under_load)
 {
-	enum { KEEP = 400, STRIDE = 100 };
+	constexpr int KEEP = 400;
+	constexpr int STRIDE = 100;
 
 	start(KEEP);
 	for (unsigned rounds = STRIDE; rounds <= 3 * KEEP; rounds += STRIDE) {
@@ -57,7 +58,7 @@ END_TEST
 /* Without a full list, neither deleted segments nor old manifests are ever dropped. */
 START_TEST(a_history_beyond_one_manifest_still_gets_full_lists)
 {
-	enum { HISTORY = MANIFEST_SEGMENTS_MAX + 100 };
+	constexpr int HISTORY = MANIFEST_SEGMENTS_MAX + 100;
 	struct manifest_chain chain;
 
 	start(100000);

@@ -371,7 +371,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	block_store_free(&world.remote->base);
 }
 
-enum { SEEDS = THOROUGH ? 50 : 4 };
+constexpr int SEEDS = THOROUGH ? 50 : 4;
 
 START_TEST(test_two)
 {

@@ -8,9 +8,11 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/aging_world.h"
 
-enum { ROUNDS_A_DAY = 8, YEAR = 365, MANY = MANIFEST_SEGMENTS_MAX + 1000 };
+constexpr int ROUNDS_A_DAY = 8;
+constexpr int YEAR = 365;
+constexpr int MANY = MANIFEST_SEGMENTS_MAX + 1000;
 
-#define ROUND_MS (DAY_MS / ROUNDS_A_DAY)
+constexpr uint64_t ROUND_MS = DAY_MS / ROUNDS_A_DAY;
 
 /* ---- Owners ---- */
 
@@ -70,7 +72,7 @@ static void run_rounds(unsigned rounds, uint32_t added, uint32_t retired)
 
 static void fill(uint32_t live)
 {
-	enum { AT_ONCE = 50 };
+	constexpr int AT_ONCE = 50;
 	run_rounds(live / AT_ONCE, AT_ONCE, 0);
 }
 

@@ -5,7 +5,9 @@
 #include "base/attr.h"
 #include "cloud/upload/window.h"
 
-enum { MB = 1000000, BLOCK = 5 * MB, TRANSFERS = 8 };
+constexpr int MB = 1000000;
+constexpr int BLOCK = 5 * MB;
+constexpr int TRANSFERS = 8;
 
 static const struct link {
 	uint64_t shared_mb, each_mb; /* a second: of all connections, and of one */

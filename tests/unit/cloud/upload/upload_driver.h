@@ -22,7 +22,10 @@
 #include "tests/lib/faulty_store.h"
 #include "tests/lib/model/source_model.h"
 
-enum { BLOCK = 65536, INTERVAL_MS = 5000, KEEP_MS = 120000, WATCHED_MAX = 16384 };
+constexpr int BLOCK = 65536;
+constexpr int INTERVAL_MS = 5000;
+constexpr int KEEP_MS = 120000;
+constexpr int WATCHED_MAX = 16384;
 
 [[maybe_unused]] static uint64_t now_ms;
 /* Writers have durability=cloud, so their manifests carry small deltas. */

@@ -7,7 +7,10 @@
 #include "cloud/usage/ledger.h"
 #include "cloud/usage/traffic.h"
 
-enum { SEGMENTS = 4, BLOCKS = 6, OBJECTS = SEGMENTS * BLOCKS, PAGE = 5 };
+constexpr int SEGMENTS = 4;
+constexpr int BLOCKS = 6;
+constexpr int OBJECTS = SEGMENTS * BLOCKS;
+constexpr int PAGE = 5;
 
 struct model {
 	struct ledger ledger;
@@ -155,7 +158,7 @@ END_TEST
 
 START_TEST(traffic_counts_for_a_day)
 {
-	enum { DAY_S = 86400 };
+	constexpr int DAY_S = 86400;
 	const struct traffic_sum one = {{[TRAFFIC_PUTS] = 1}};
 	struct traffic traffic = {};
 	uint64_t now_s = 1800000000;

@@ -4,7 +4,7 @@
 
 #include "cloud/verify/verify.h"
 
-enum { BLOCK = 100 };
+constexpr int BLOCK = 100;
 
 static struct segment_ranges lost;
 static struct verify_walk walk;

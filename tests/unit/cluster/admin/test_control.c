@@ -15,7 +15,7 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/members.h"
 
-enum { PATIENCE_MS = 120000 }; /* reached only by a hang */
+constexpr int PATIENCE_MS = 120000; /* reached only by a hang */
 
 /* ---- A cluster without elections --------------------------------------------------------------- */
 

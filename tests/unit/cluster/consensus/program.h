@@ -7,7 +7,10 @@
 #include "cluster/consensus/read_lease.h"
 #include "tests/unit/cluster/consensus/sim.h"
 
-enum { ROUNDS_TO_SETTLE = 6000, PROMISES_MAX = 256, WRITE_MAX = 40, LARGE_MAX = 12 << 20 };
+constexpr int ROUNDS_TO_SETTLE = 6000;
+constexpr int PROMISES_MAX = 256;
+constexpr int WRITE_MAX = 40;
+constexpr int LARGE_MAX = 12 << 20;
 
 /* A write that is pending or acknowledged. */
 struct promise {

@@ -22,7 +22,9 @@
 #include "cluster/link.h"
 #include "tests/lib/model/sink_model.h"
 
-enum { SIM_MEMBERS_MAX = 5, SIM_CONNECTIONS_MAX = 64, SIM_TERMS_MAX = 1024 };
+constexpr int SIM_MEMBERS_MAX = 5;
+constexpr int SIM_CONNECTIONS_MAX = 64;
+constexpr int SIM_TERMS_MAX = 1024;
 
 struct sim_frame {
 	uint8_t type;

@@ -7,7 +7,8 @@
 
 #include "cluster/consensus/config.h"
 
-enum { LIST_SIZE_MAX = 4096, HEAD_SIZE = 24 };
+constexpr int LIST_SIZE_MAX = 4096;
+constexpr int HEAD_SIZE = 24;
 
 static struct cluster_config three(void)
 {

@@ -10,10 +10,8 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/consensus/program.h"
 
-enum {
-	SEEDS = THOROUGH ? 2000 : 60,
-	ROUNDS = 800,
-};
+constexpr int SEEDS = THOROUGH ? 2000 : 60;
+constexpr int ROUNDS = 800;
 
 static void run_seed(struct program *p, uint64_t seed, unsigned members)
 {

@@ -10,13 +10,12 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/consensus/program.h"
 
-enum {
-	SEEDS = THOROUGH ? 60 : 20,
-	ROUNDS = 300,
-	FAILOVER_MS = 10000, /* after a fault in a healthy cluster */
-	RECOVERY_MS = 30000, /* after many faults, which leave timers and delayed frames behind */
-	QUIET_MS = 40000,    /* longer than every timer */
-};
+constexpr int SEEDS = THOROUGH ? 60 : 20;
+constexpr int ROUNDS = 300;
+constexpr int FAILOVER_MS = 10000; /* after a fault in a healthy cluster */
+constexpr int RECOVERY_MS =
+	30000; /* after many faults, which leave timers and delayed frames behind */
+constexpr int QUIET_MS = 40000; /* longer than every timer */
 
 static struct program program;
 static struct program *const p = &program;
@@ -326,7 +325,9 @@ END_TEST
 
 /* ---- Slow links ------------------------------------------------------------------------------ */
 
-enum { SLOW_BYTES_PER_MS = 100, SLOW_SIZE = 3 << 20, SLOW_MS = 2 * SLOW_SIZE / SLOW_BYTES_PER_MS };
+constexpr int SLOW_BYTES_PER_MS = 100;
+constexpr int SLOW_SIZE = 3 << 20;
+constexpr int SLOW_MS = 2 * SLOW_SIZE / SLOW_BYTES_PER_MS;
 
 /* One frame takes ten seconds. */
 START_TEST(a_slow_link_causes_no_election)

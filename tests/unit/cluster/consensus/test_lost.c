@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CHUNK = 100 };
+constexpr int CHUNK = 100;
 
 static const struct segment_range hole = {{{7}}, 250, 350};
 static struct segment_ranges recorded;

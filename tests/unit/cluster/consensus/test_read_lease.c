@@ -8,7 +8,10 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/consensus/program.h"
 
-enum { SEEDS = THOROUGH ? 800 : 40, ROUNDS = 1200, SPELL_ROUNDS = 50, SLACK_MS = 100 };
+constexpr int SEEDS = THOROUGH ? 800 : 40;
+constexpr int ROUNDS = 1200;
+constexpr int SPELL_ROUNDS = 50;
+constexpr int SLACK_MS = 100;
 
 static struct program p;
 

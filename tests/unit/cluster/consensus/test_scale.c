@@ -3,7 +3,9 @@
 
 #include "tests/unit/cluster/consensus/program.h"
 
-enum { FEW = 10, MANY = 10 * SINK_INHERIT_MAX, INHERITED_LENGTH = 8 };
+constexpr int FEW = 10;
+constexpr int MANY = 10 * SINK_INHERIT_MAX;
+constexpr int INHERITED_LENGTH = 8;
 
 static struct program program;
 static struct program *const p = &program;
@@ -187,7 +189,7 @@ END_TEST
 
 START_TEST(an_elected_member_fetches_the_roots_behind_a_pruned_gap)
 {
-	enum { LAST = 3 * CORE_ROOTS_CHUNK };
+	constexpr int LAST = 3 * CORE_ROOTS_CHUNK;
 	struct sim_member *old = begin(1, 2, MESSAGE_VERSION, false);
 	struct source_root root;
 

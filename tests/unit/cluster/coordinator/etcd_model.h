@@ -7,7 +7,7 @@
 #include "base/invariant.h"
 #include "cluster/coordinator/etcd.h"
 
-enum { MODEL_LEASES_MAX = 64 };
+constexpr int MODEL_LEASES_MAX = 64;
 
 struct model_lease {
 	uint64_t id, ttl_s, expires_ms;

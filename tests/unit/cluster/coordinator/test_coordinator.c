@@ -10,13 +10,11 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cluster/coordinator/world.h"
 
-enum {
-	SEEDS = THOROUGH ? 24 : 6,
-	EPISODES = 16,
-	PAIR_LEASE_MS = 5000,
-	FAILOVER_MS = 10000,
-	FOREVER_MS = 1000000,
-};
+constexpr int SEEDS = THOROUGH ? 24 : 6;
+constexpr int EPISODES = 16;
+constexpr int PAIR_LEASE_MS = 5000;
+constexpr int FAILOVER_MS = 10000;
+constexpr int FOREVER_MS = 1000000;
 
 static struct world world;
 static struct sim *const sim = &world.program.sim;

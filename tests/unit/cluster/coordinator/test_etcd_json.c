@@ -8,7 +8,7 @@
 
 #include "base/attr.h"
 
-#define PREFIX "/p/"
+constexpr char PREFIX[] = "/p/";
 #define READ_ALL "{\"request_range\":{\"key\":\"L3Av\",\"range_end\":\"L3Aw\"}}"
 #define KEYS(kvs) "{\"header\":{},\"responses\":[{\"response_range\":{\"kvs\":[" kvs "]}}]}"
 

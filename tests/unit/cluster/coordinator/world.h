@@ -8,7 +8,7 @@
 #include "tests/unit/cluster/consensus/program.h"
 #include "tests/unit/cluster/coordinator/etcd_model.h"
 
-enum { CALL_TIMEOUT_MS = 1000 };
+constexpr int CALL_TIMEOUT_MS = 1000;
 
 /* A member's coordinator, and its request in flight. */
 struct agent {

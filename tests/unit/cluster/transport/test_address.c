@@ -84,7 +84,7 @@ END_TEST
 
 START_TEST(a_name_is_connected)
 {
-	enum { PATIENCE_MS = 120000 };
+	constexpr int PATIENCE_MS = 120000;
 	int sockets[ADDRESS_SOCKETS_MAX], fd;
 	struct reterr err = {};
 	char text[32];

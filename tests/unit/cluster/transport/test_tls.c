@@ -15,7 +15,7 @@
 #include "tests/lib/wait.h"
 #include "tests/unit/cluster/members.h"
 
-enum { PATIENCE_MS = 120000 }; /* reached only by a hang */
+constexpr int PATIENCE_MS = 120000; /* reached only by a hang */
 
 static char top[TEMP_DIR_SIZE];
 static struct members members;
@@ -226,7 +226,7 @@ END_TEST
 
 START_TEST(silence_and_garbage_block_no_other_peer)
 {
-	enum { SILENT = 40 }; /* more than the pending handshakes */
+	constexpr int SILENT = 40; /* more than the pending handshakes */
 	struct reterr err = {};
 	struct link *a, *b;
 	int silent[SILENT], loud;
@@ -300,7 +300,9 @@ END_TEST
 
 /* ---- Traffic ---------------------------------------------------------------------------------- */
 
-enum { LARGE = 1 << 20, ROUNDS = 100 }; /* enough for a new key on the way */
+/* Enough for a new key on the way. */
+constexpr int LARGE = 1 << 20;
+constexpr int ROUNDS = 100;
 
 static void fill(uint8_t *data, unsigned round)
 {

@@ -5,7 +5,9 @@
 #include "cloud/cloud.h"
 #include "daemon/stop/stall.h"
 
-enum { START_MS = 1000, STEP_MS = 500, LONG_MS = 10 * STALL_MS };
+constexpr int START_MS = 1000;
+constexpr int STEP_MS = 500;
+constexpr int LONG_MS = 10 * STALL_MS;
 enum weather { THROTTLED, SLOW_AFTER_A_FAILURE, FLAKY, HUNG, FAILING, WEATHERS };
 
 /* The time until the stall, or LONG_MS. */

@@ -11,10 +11,10 @@
 #include "engine/disk.h"
 #include "tests/lib/sim/sim_disk.h"
 
-#define KIB ((uint64_t)1 << 10)
-#define MIB ((uint64_t)1 << 20)
+constexpr uint64_t KIB = 1 << 10;
+constexpr uint64_t MIB = 1 << 20;
 
-enum { BLOCK = DISK_BLOCK_SIZE };
+constexpr int BLOCK = DISK_BLOCK_SIZE;
 
 struct variant {
 	const char *name; /* what ops->name must begin with */
@@ -227,7 +227,7 @@ END_TEST
 
 START_TEST(test_many_iovecs)
 {
-	enum { COUNT = IOV_MAX + 500 };
+	constexpr int COUNT = IOV_MAX + 500;
 	static struct iovec iov[COUNT];
 	static char byte[2] = {'a', 'b'};
 
@@ -341,7 +341,8 @@ END_TEST
  */
 START_TEST(test_read_once)
 {
-	enum { SIZE = 256 << 10, TAIL = 100 };
+	constexpr int SIZE = 256 << 10;
+	constexpr int TAIL = 100;
 	uint8_t *data = aligned(SIZE, 7), *got = aligned(2 * SIZE, 0);
 	size_t count;
 
@@ -401,7 +402,7 @@ END_TEST
 
 START_TEST(test_many_jobs)
 {
-	enum { FILES = 40 };
+	constexpr int FILES = 40;
 	struct disk_file *files[FILES];
 	struct disk_job jobs[FILES];
 	struct iovec iov[FILES][DISK_WRITES_MAX];
@@ -483,7 +484,8 @@ START_TEST(test_one_job_fails)
 }
 END_TEST
 
-enum { WORKERS = 8, ROUNDS = 25 };
+constexpr int WORKERS = 8;
+constexpr int ROUNDS = 25;
 
 struct worker {
 	pthread_t thread;
@@ -615,7 +617,7 @@ END_TEST
 
 START_TEST(test_list_while_removing)
 {
-	enum { COUNT = 300 };
+	constexpr int COUNT = 300;
 	char path[16];
 	int seen = 0;
 

@@ -8,10 +8,10 @@
 #include "engine/disk.h"
 #include "tests/lib/fault_alloc.h"
 
-#define KIB ((uint64_t)1 << 10)
-#define MIB ((uint64_t)1 << 20)
+constexpr uint64_t KIB = 1 << 10;
+constexpr uint64_t MIB = 1 << 20;
 
-enum { BLOCK = DISK_BLOCK_SIZE };
+constexpr int BLOCK = DISK_BLOCK_SIZE;
 
 static struct disk *disk;
 
@@ -90,7 +90,7 @@ END_TEST
 
 START_TEST(test_zeros_are_cheap)
 {
-	enum { SIZE = 128 };
+	constexpr int SIZE = 128;
 	struct disk_space space;
 	char *zeros = aligned(1 * MIB, 0);
 

@@ -5,7 +5,11 @@
 #include "base/attr.h"
 #include "engine/disk/pacer.h"
 
-enum { MS = 1000, SECOND = 1000 * MS, PIECE = 256 << 10, COMMIT = 32 << 10, WORKERS_MAX = 8 };
+constexpr int MS = 1000;
+constexpr int SECOND = 1000 * MS;
+constexpr int PIECE = 256 << 10;
+constexpr int COMMIT = 32 << 10;
+constexpr int WORKERS_MAX = 8;
 
 /* Times are in microseconds, and speeds in MB/s. */
 struct setting {
@@ -72,7 +76,9 @@ static void step_worker(struct actor *actor, struct counts *counts)
 	}
 }
 
-enum { COMMITS = 1, BULK = 2, BOTH = COMMITS | BULK };
+constexpr int COMMITS = 1;
+constexpr int BULK = 2;
+constexpr int BOTH = COMMITS | BULK;
 
 static struct counts run(unsigned active, uint64_t seconds)
 {
@@ -108,7 +114,7 @@ static const struct {
 
 START_TEST(bulk_work_and_commits_share_the_disk)
 {
-	enum { SECONDS = 20 };
+	constexpr int SECONDS = 20;
 
 	begin(&shares[_i].setting);
 	const uint64_t pieces = run(BULK, SECONDS).pieces, commits = run(COMMITS, SECONDS).commits;
@@ -161,7 +167,8 @@ END_TEST
 /* A write of 64 MiB is in flight throughout, and each of its slices delays a commit. */
 START_TEST(a_long_write_is_measured_before_it_ends)
 {
-	enum { SLICE_US = 2500, SPEED = PIECE * (SECOND / SLICE_US) };
+	constexpr int SLICE_US = 2500;
+	constexpr int SPEED = PIECE * (SECOND / SLICE_US);
 	struct pacer pacer = {};
 	uint64_t now = SECOND;
 

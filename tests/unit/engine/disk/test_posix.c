@@ -26,7 +26,7 @@
 #include "engine/disk/posix.h"
 #include "tests/lib/fake_clock.h"
 
-enum { BLOCK = DISK_BLOCK_SIZE };
+constexpr int BLOCK = DISK_BLOCK_SIZE;
 
 /* ---- The kernel, as it may be ---- */
 
@@ -223,7 +223,7 @@ END_TEST
 START_TEST(test_owner)
 {
 	static const char *const names[] = {"new", "replaced", "d", "d/below", "lock"};
-	enum { USER = 65534 };
+	constexpr int USER = 65534;
 	struct reterr err = {};
 	struct stat st;
 	char path[128];
@@ -365,7 +365,7 @@ static const struct short_case short_cases[] = {
 START_TEST(test_short_writes)
 {
 	const struct short_case *c = &short_cases[_i];
-	enum { SIZE = 16 * BLOCK };
+	constexpr int SIZE = 16 * BLOCK;
 	char *data = pattern(SIZE);
 	struct disk_file *file = create("f", c->flags);
 	int count = c->error == EOPNOTSUPP ? 1 : 20;
@@ -605,7 +605,7 @@ END_TEST
 
 /* ---- Long writes beside short commits ---- */
 
-enum { LONG_SIZE = 4 * POSIX_SHARE_SLICE };
+constexpr int LONG_SIZE = 4 * POSIX_SHARE_SLICE;
 
 static struct fake_clock fake;
 

@@ -8,9 +8,10 @@
 #include "engine/disk.h"
 #include "tests/lib/sim/sim_disk.h"
 
-#define KIB ((uint64_t)1 << 10)
+constexpr uint64_t KIB = 1 << 10;
 
-enum { SEEDS = 300, BLOCK = DISK_BLOCK_SIZE };
+constexpr int SEEDS = 300;
+constexpr int BLOCK = DISK_BLOCK_SIZE;
 
 static struct disk *disk;
 

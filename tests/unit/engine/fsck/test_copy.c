@@ -20,12 +20,10 @@
 #include "tests/lib/store_image.h"
 #include "tests/lib/thorough.h"
 
-enum {
-	BLOCK = 64 << 10,
-	PIECE = 200 << 10,
-	PIECES = 25, /* two parts of 64 blocks, the second of them not full */
-	LENGTH = PIECES * PIECE,
-};
+constexpr int BLOCK = 64 << 10;
+constexpr int PIECE = 200 << 10;
+constexpr int PIECES = 25; /* two parts of 64 blocks, the second of them not full */
+constexpr int LENGTH = PIECES * PIECE;
 
 static struct disk *disk;
 static struct remote_model model;
@@ -192,7 +190,8 @@ static void overwrite(enum part_file which, uint64_t offset, size_t size)
 }
 
 /* The first sector of the table has the checksum of this page. */
-enum { EARLY_PAGE = 5 * PART_PAGE_SIZE, LATE_PAGE = 40 * PART_PAGE_SIZE };
+constexpr int EARLY_PAGE = 5 * PART_PAGE_SIZE;
+constexpr int LATE_PAGE = 40 * PART_PAGE_SIZE;
 
 static void table_and_data_are_wrong(void)
 {

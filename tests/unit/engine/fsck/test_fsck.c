@@ -14,7 +14,8 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fsck_told.h"
 
-enum { BLOCK = 64 << 10, LENGTH = 5000 };
+constexpr int BLOCK = 64 << 10;
+constexpr int LENGTH = 5000;
 
 static struct disk *disk;
 static struct engine *e;
@@ -215,7 +216,8 @@ END_TEST
 
 /* ---- Many segments -------------------------------------------------------------------------- */
 
-enum { MANY_RECORDS = 200000, MANY_DIRECTORIES = 20000 };
+constexpr int MANY_RECORDS = 200000;
+constexpr int MANY_DIRECTORIES = 20000;
 
 static const struct disk_ops *memory_ops;
 static uint32_t directories;

@@ -20,7 +20,8 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fsck_told.h"
 
-enum { BLOCK = 64 << 10, PIECE = 5000 };
+constexpr int BLOCK = 64 << 10;
+constexpr int PIECE = 5000;
 
 static struct disk *disk;
 static struct engine *e;

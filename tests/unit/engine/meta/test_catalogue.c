@@ -12,7 +12,7 @@
 #include "base/le.h"
 #include "engine/meta/catalogue_format.h"
 
-enum { SEEN_MAX = 20000 };
+constexpr int SEEN_MAX = 20000;
 
 static struct disk *disk;
 static const struct uuid store = {{1, 2, 3, 4}};
@@ -572,7 +572,8 @@ END_TEST
 
 /* ---- Threads ---- */
 
-enum { THREADS = 8, PUTS = 300 };
+constexpr int THREADS = 8;
+constexpr int PUTS = 300;
 
 static void *put_many(void *arg)
 {
@@ -609,7 +610,7 @@ END_TEST
 
 START_TEST(ten_thousand_segments_open_fast)
 {
-	enum { COUNT = 10000 };
+	constexpr int COUNT = 10000;
 	struct catalogue_record *records = calloc(COUNT, sizeof(*records));
 	ck_assert_ptr_nonnull(records);
 	for (uint32_t i = 0; i < COUNT; i++)

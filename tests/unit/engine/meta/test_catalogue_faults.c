@@ -15,7 +15,8 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { NUMBERS = 8, SEEDS = THOROUGH ? 6 : 1 };
+constexpr int NUMBERS = 8;
+constexpr int SEEDS = THOROUGH ? 6 : 1;
 
 static const struct uuid store = {{1, 2, 3, 4}};
 

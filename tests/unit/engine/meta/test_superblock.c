@@ -10,7 +10,7 @@
 #include "base/le.h"
 #include "engine/engine.h"
 
-enum { SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE };
+constexpr int SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE;
 
 static struct disk *disk;
 static struct superblock made;

@@ -12,14 +12,12 @@
 #include "tests/lib/thorough.h"
 #include "tests/lib/wait.h"
 
-enum {
-	BLOCK = 64 << 10,
-	SMALL = 700,
-	TWO_BLOCKS = 5000,
-	LARGE = 20000, /* more than a cell */
-	SLOTS_MAX = 2048,
-	FIRST_RECORD = OPEN_PART_INTENT_COMMITS_MIN + 1,
-};
+constexpr int BLOCK = 64 << 10;
+constexpr int SMALL = 700;
+constexpr int TWO_BLOCKS = 5000;
+constexpr int LARGE = 20000; /* more than a cell */
+constexpr int SLOTS_MAX = 2048;
+constexpr int FIRST_RECORD = OPEN_PART_INTENT_COMMITS_MIN + 1;
 
 static const struct uuid uuid = {{1}};
 static struct part_geometry geometry;
@@ -329,7 +327,9 @@ static void work(void)
 	(void)engine_seal(e, segment, nullptr);
 }
 
-enum { WORK_OPERATIONS = 30, WORK_WRITES = 13, WORK_FLUSHES = 7 };
+constexpr int WORK_OPERATIONS = 30;
+constexpr int WORK_WRITES = 13;
+constexpr int WORK_FLUSHES = 7;
 
 START_TEST(a_power_cut_at_each_step)
 {
@@ -585,7 +585,8 @@ END_TEST
 /* Without an intent log, a user's data may lie where the cells would be. */
 START_TEST(data_never_passes_for_a_record)
 {
-	enum { SIZE = 900 << 10, COMMITS = 4 };
+	constexpr int SIZE = 900 << 10;
+	constexpr int COMMITS = 4;
 
 	teardown();
 	create();

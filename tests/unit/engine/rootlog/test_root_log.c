@@ -244,7 +244,7 @@ END_TEST
 
 /* ---- Damage and torn ends ---- */
 
-enum { FLIP_STEP = THOROUGH ? 1 : 5 };
+constexpr int FLIP_STEP = THOROUGH ? 1 : 5;
 
 START_TEST(every_flipped_byte_is_seen)
 {
@@ -301,7 +301,7 @@ END_TEST
  */
 START_TEST(a_damaged_block_at_the_end_is_no_torn_record)
 {
-	enum { GARBAGE = 2 * ROOT_LOG_RECORD_SIZE };
+	constexpr int GARBAGE = 2 * ROOT_LOG_RECORD_SIZE;
 	static uint8_t garbage[GARBAGE];
 	struct reterr err = {};
 
@@ -732,7 +732,7 @@ END_TEST
 
 START_TEST(files_roll_and_are_pruned)
 {
-	enum { LAST = 3 * ROOT_LOG_FILE_RECORDS + 10 };
+	constexpr int LAST = 3 * ROOT_LOG_FILE_RECORDS + 10;
 	struct root_record record;
 	for (uint64_t seq = 1; seq <= LAST; seq++) {
 		ck_assert_int_eq(publish(seq), 0);
@@ -805,7 +805,7 @@ END_TEST
 
 START_TEST(a_pruned_file_may_come_back)
 {
-	enum { LAST = 2 * ROOT_LOG_FILE_RECORDS + 5 };
+	constexpr int LAST = 2 * ROOT_LOG_FILE_RECORDS + 5;
 	char path[ROOT_LOG_PATH_SIZE];
 
 	publish_to(LAST);
@@ -1206,7 +1206,7 @@ END_TEST
 
 START_TEST(a_million_roots_open_fast)
 {
-	enum { LAST = THOROUGH ? 1000000 : 100000 };
+	constexpr int LAST = THOROUGH ? 1000000 : 100000;
 	struct timespec a, b;
 	uint64_t best_us = UINT64_MAX;
 	teardown();

@@ -11,8 +11,10 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { SEEDS = THOROUGH ? 8 : 2, LAST = 12, MORE = 5 };
-#define LATE ((uint64_t)1 << 33)
+constexpr int SEEDS = THOROUGH ? 8 : 2;
+constexpr int LAST = 12;
+constexpr int MORE = 5;
+constexpr uint64_t LATE = (uint64_t)1 << 33;
 
 static struct disk *disk;
 static struct root_log *root_log;

@@ -18,7 +18,7 @@
 #include "tests/lib/wait.h"
 #include "tree/hidden.h"
 
-enum { PAYLOAD_MAX = 2000 };
+constexpr int PAYLOAD_MAX = 2000;
 
 static struct disk *disk;
 static struct engine *e;
@@ -417,7 +417,7 @@ START_TEST(only_a_reference_needs_its_atom)
 
 START_TEST(a_pointer_is_found_below_the_depth_that_renders)
 {
-	enum { DEPTH = 5 * JSON_DEPTH_MAX };
+	constexpr int DEPTH = 5 * JSON_DEPTH_MAX;
 	const bool is_json = _i == ENGINE_FORMAT_JSON;
 	char arrays[DEPTH + 1] = "", ends[DEPTH + 1] = "", payload[PAYLOAD_MAX];
 	char uuid[UUID_TEXT_LENGTH + 1];

@@ -17,7 +17,9 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/hidden.h"
 
-enum { ATOMS = 600, PAYLOAD_MAX = 1500, FRAME_MAX = ENGINE_FRAME_HEADER_SIZE + PAYLOAD_MAX };
+constexpr int ATOMS = 600;
+constexpr int PAYLOAD_MAX = 1500;
+constexpr int FRAME_MAX = ENGINE_FRAME_HEADER_SIZE + PAYLOAD_MAX;
 
 static const struct uuid origin = {{1, 2, 3, [6] = 0x40}};
 static struct disk *disk;

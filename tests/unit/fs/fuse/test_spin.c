@@ -4,7 +4,7 @@
 
 #include "fs/fuse/spin.h"
 
-enum { MS = 1000000 };
+constexpr int MS = 1000000;
 
 /* Spinning fails AFTER_MS after it has resumed. Returns the pause in ms. */
 static int64_t fail_after(struct spin *spin, int64_t after_ms)

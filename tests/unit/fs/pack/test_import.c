@@ -9,7 +9,8 @@
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
 
-enum { DISK_SIZE = 64 << 20, RECORD_SIZE = 40 };
+constexpr int DISK_SIZE = 64 << 20;
+constexpr int RECORD_SIZE = 40;
 
 /* Leaves only working space, and admits one more record. */
 static void fill_disk(struct disk *disk, const struct import_target *target)

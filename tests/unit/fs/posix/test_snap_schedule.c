@@ -17,10 +17,11 @@
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 
-#define HOUR_MS INT64_C(3600000)
-#define DAY_MS (24 * HOUR_MS)
+constexpr int64_t HOUR_MS = 3600000;
+constexpr int64_t DAY_MS = 24 * HOUR_MS;
 
-enum { KEPT_MAX = 24 + 24 + 30 + 6, MS_NS = 1000000 };
+constexpr int KEPT_MAX = 24 + 24 + 30 + 6;
+constexpr int MS_NS = 1000000;
 
 START_TEST(thinning_leaves_hours_then_days_then_weeks)
 {
@@ -78,7 +79,9 @@ END_TEST
 
 START_TEST(the_end_of_a_working_day_stays_in_any_zone)
 {
-	enum { HOURS = 10, DAYS = 4, COUNT = HOURS * DAYS };
+	constexpr int HOURS = 10;
+	constexpr int DAYS = 4;
+	constexpr int COUNT = HOURS * DAYS;
 	static struct tree_snapshot all[COUNT];
 
 	for (int64_t i = 0; i < COUNT; i++)
@@ -284,7 +287,8 @@ END_TEST
 
 START_TEST(no_series_displaces_another)
 {
-	enum { PERIODIC = 24, REVERTS = 30 };
+	constexpr int PERIODIC = 24;
+	constexpr int REVERTS = 30;
 
 	for (int i = 0; i < PERIODIC; i++)
 		take(UNDO_PREFIX);

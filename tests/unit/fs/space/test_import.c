@@ -16,7 +16,7 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 
-enum { MIB = 1 << 20 };
+constexpr int MIB = 1 << 20;
 
 static struct disk *disk;
 static struct engine *engine;
@@ -634,7 +634,7 @@ END_TEST
 /* The log takes a few changes and no more, as when the disk is full. Those that it has taken are durable. */
 START_TEST(half_a_log_is_finished_by_the_next_mount)
 {
-	enum { FILES = 3000 }; /* more than a new segment preallocates */
+	constexpr int FILES = 3000; /* more than a new segment preallocates */
 	char name[32];
 
 	for (uint64_t seq = 1; seq <= FILES; seq++) {

@@ -10,7 +10,7 @@
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 
-enum { SIZE_MAX_TEST = 300 << 10 };
+constexpr int SIZE_MAX_TEST = 300 << 10;
 
 static struct disk *disk;
 static struct engine *engine;
@@ -122,7 +122,7 @@ END_TEST
 
 START_TEST(test_total_memory_is_bounded)
 {
-	enum { COUNT = BLOB_MEMORY_TOTAL_MAX / BLOB_MEMORY_MAX + 10 };
+	constexpr int COUNT = BLOB_MEMORY_TOTAL_MAX / BLOB_MEMORY_MAX + 10;
 	static struct blob blobs[COUNT];
 	unsigned in_memory = 0;
 	for (unsigned i = 0; i < COUNT; i++) {

@@ -174,7 +174,7 @@ END_TEST
 
 START_TEST(a_lease_covers_its_time_only)
 {
-	enum { HOUR_MS = 3600000 };
+	constexpr int HOUR_MS = 3600000;
 	struct run_lease lease;
 	char path[32];
 
@@ -198,7 +198,7 @@ END_TEST
 
 START_TEST(a_relayed_lease_cannot_end_early)
 {
-	enum { HOUR_MS = 3600000 };
+	constexpr int HOUR_MS = 3600000;
 	const uint64_t promised_ms = clock_now_ms() + HOUR_MS;
 	struct run_lease lease;
 

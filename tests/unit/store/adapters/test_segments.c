@@ -12,7 +12,7 @@
 #include "tests/lib/model/sink_model.h"
 #include "tests/lib/thorough.h"
 
-enum { SIZE_MAX_BYTES = 64 << 20 };
+constexpr int SIZE_MAX_BYTES = 64 << 20;
 
 static struct disk *disk;
 static struct engine *engine;
@@ -110,7 +110,7 @@ static int read_and_look(void *arg, void *data, size_t size, uint64_t offset)
 
 START_TEST(a_segment_is_listed_once_fully_imported)
 {
-	enum { SIZE = 9 << 20 };
+	constexpr int SIZE = 9 << 20;
 	struct source_segment seen;
 	unsigned looks = 0;
 	ck_assert_int_eq(engine_import_from(engine, &copied, SIZE, read_and_look, &looks, nullptr),
@@ -145,7 +145,9 @@ END_TEST
 
 /* ---- A follower, beside the model that the cluster's tests use ------------------------------- */
 
-enum { STEPS = THOROUGH ? 1000 : 300, SEGMENTS = 6, DATA_SIZE = 3000 };
+constexpr int STEPS = THOROUGH ? 1000 : 300;
+constexpr int SEGMENTS = 6;
+constexpr int DATA_SIZE = 3000;
 
 static struct sink_model model;
 static uint64_t random_state;

@@ -8,8 +8,8 @@
 #include "base/attr.h"
 #include "store/config/value.h"
 
-#define K UINT64_C(1024)
-#define HOUR UINT64_C(3600000)
+constexpr uint64_t K = 1024;
+constexpr uint64_t HOUR = 3600000;
 
 static const struct {
 	enum value_unit unit;

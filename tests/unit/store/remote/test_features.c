@@ -26,7 +26,7 @@ const struct format_feature *real_feature_at(size_t index);
 #include "tests/lib/tree_fixture.h"
 #undef format_feature_at
 
-#define FEATURE_LATER ((uint64_t)1 << 50)
+constexpr uint64_t FEATURE_LATER = (uint64_t)1 << 50;
 
 static const struct format_feature later = {
 	.name = "later",

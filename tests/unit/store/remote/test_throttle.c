@@ -5,7 +5,7 @@
 #include "base/attr.h"
 #include "store/remote/throttle.h"
 
-#define MIB (UINT64_C(1) << 20)
+constexpr uint64_t MIB = UINT64_C(1) << 20;
 
 static const struct {
 	uint64_t backlog_max, uplink; /* bytes, and bytes a second */
@@ -19,7 +19,10 @@ static const struct {
 
 START_TEST(a_writer_follows_the_upload)
 {
-	enum { WRITE = 128 << 10, TICK_MS = 10, WINDOW_MS = 10000, SETTLED_MS = 200000 };
+	constexpr int WRITE = 128 << 10;
+	constexpr int TICK_MS = 10;
+	constexpr int WINDOW_MS = 10000;
+	constexpr int SETTLED_MS = 200000;
 	const uint64_t max = cases[_i].backlog_max,
 		       per_window = cases[_i].uplink * WINDOW_MS / 1000;
 	struct throttle throttle = {};

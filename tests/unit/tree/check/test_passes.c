@@ -12,7 +12,7 @@
 #include "tree/core.h"
 #include "tree/update/lock_set.h"
 
-enum { NO_INODE = 999 };
+constexpr int NO_INODE = 999;
 
 /* The fixture holds /outer/inner/, /outer/file (also /link), /symlink and an unlinked open file. */
 static struct disk *disk;

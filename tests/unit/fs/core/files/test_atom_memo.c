@@ -34,7 +34,7 @@ END_TEST
 /* Far more ids than slots, as a scan over a large segment brings them. */
 START_TEST(test_never_mistaken)
 {
-	enum { IDS = 100000 };
+	constexpr int IDS = 100000;
 	uint64_t found = 0;
 
 	for (uint64_t id = 1; id <= IDS; id++)

@@ -6,7 +6,8 @@
 
 #include "fs/core/reply/readdir_cache.h"
 
-enum { ID = 7, RIVAL = ID + READDIR_CACHE_SLOTS };
+constexpr int ID = 7;
+constexpr int RIVAL = ID + READDIR_CACHE_SLOTS;
 
 static struct readdir_cache *cache;
 static unsigned drops;
