@@ -1,11 +1,13 @@
 /* The FUSE session: mount options, limits, mounting and unmounting. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
@@ -21,6 +23,7 @@
 #include "process/killed.h"
 
 constexpr int MOUNT_OPTIONS_MAX = 16 << 10;
+constexpr size_t FSCONFIG_STRING_MAX = 255;
 
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
@@ -50,13 +53,19 @@ static int option_append(struct buf *out, const char *key, const char *value)
 	return r;
 }
 
+/* The mount's source, by which commands find its store in the mount table. */
+static const char *source_of(const struct fs_options *options)
+{
+	const char *source = options->source ? options->source : options->store;
+	return source ? source : "protofs";
+}
+
 static int mount_options(const struct fs *fs, struct buf *out)
 {
 	const struct fs_options *options = &fs->options;
-	const char *source = options->source ? options->source : options->store;
 	int r = buf_append_text(out, "default_permissions,nosuid,nodev,subtype=protofs");
 	if (r == 0)
-		r = option_append(out, "fsname=", source ? source : "protofs");
+		r = option_append(out, "fsname=", source_of(options));
 	/*
 	 * A follower is not mounted "ro": the kernel would reject writes without a recorded cause.
 	 */
@@ -217,6 +226,38 @@ void session_abort(void *arg)
 	fs_report(fs, &why);
 }
 
+static int session_mount(const struct fs *fs)
+{
+	errno = 0;
+	if (fuse_session_mount(fs->session, fs->options.mountpoint) == 0)
+		return 0;
+	return errno != 0 ? -errno : -EPERM;
+}
+
+/*
+ * libfuse 3.19 passes the source to fsconfig(2), which refuses a long one. It then falls back to
+ * mount(2), but repeats the option fd, which Linux 7.3 refuses. Its fallback through fusermount3
+ * works, and libfuse takes that one while this thread lacks CAP_SYS_ADMIN.
+ */
+static int session_mount_any_source(const struct fs *fs)
+{
+	struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
+	struct __user_cap_data_struct held[_LINUX_CAPABILITY_U32S_3] = {};
+	struct __user_cap_data_struct fewer[_LINUX_CAPABILITY_U32S_3];
+
+	if (fuse_version() < FUSE_MAKE_VERSION(3, 19) ||
+	    strlen(source_of(&fs->options)) <= FSCONFIG_STRING_MAX ||
+	    syscall(SYS_capget, &header, held) < 0)
+		return session_mount(fs);
+	memcpy(fewer, held, sizeof(fewer));
+	fewer[CAP_TO_INDEX(CAP_SYS_ADMIN)].effective &= ~(uint32_t)CAP_TO_MASK(CAP_SYS_ADMIN);
+	const bool dropped = syscall(SYS_capset, &header, fewer) == 0;
+	const int r = session_mount(fs);
+	if (dropped)
+		(void)syscall(SYS_capset, &header, held); /* it is still permitted */
+	return r;
+}
+
 int fs_mount(struct fs *fs, struct reterr *err)
 {
 	invariant(!fs->session);
@@ -230,9 +271,8 @@ int fs_mount(struct fs *fs, struct reterr *err)
 	if (r < 0)
 		return r;
 
-	errno = 0;
-	if (fuse_session_mount(fs->session, fs->options.mountpoint) < 0) {
-		r = errno != 0 ? -errno : -EPERM;
+	r = session_mount_any_source(fs);
+	if (r < 0) {
 		fuse_session_destroy(fs->session);
 		fs->session = nullptr;
 		if (fusermount_diagnose(err) < 0)

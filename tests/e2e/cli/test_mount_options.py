@@ -510,6 +510,22 @@ def test_capabilities_do_not_depend_on_libfuse(kernel):
         check_eq(hex(taken), hex(offered & sum(1 << bit for bit in bits.values())), "the flags of the reply to INIT")
 
 
+@pytest.mark.root("to mount without fusermount3")
+@pytest.mark.parametrize("length", [255, 256])
+def test_a_long_store_path_mounts_with_libfuse_3_19(length):
+    with temporary_dir() as base:
+        store, mnt = f"{base}/".ljust(length, "s"), f"{base}/mnt"
+        protofs("create", store, mnt, env=preloading("other_fuse") | {"INIT_FLAGS": f"{base}/flags", "SHORT_SOURCE": "1"})
+        try:
+            write(f"{mnt}/file", b"data", sync=True)
+            check_eq(run(["findmnt", "-no", "SOURCE", mnt]).out.strip(), store, "the source, by which commands find the store")
+            threads = f"/proc/{daemon_pid(mnt)}/task"
+            check_eq(len({re.search(r"CapEff:.*", read_text(f"{threads}/{thread}/status"))[0] for thread in os.listdir(threads)}), 1,
+                     "the number of different capability sets")
+        finally:
+            protofs("umount", store)
+
+
 def test_a_libfuse_that_answers_init_itself_is_refused(tmp_path):
     with Store() as store:
         env = preloading("other_fuse") | {"INIT_FLAGS": f"{store.base}/flags", "INIT_SYNC": "1"}

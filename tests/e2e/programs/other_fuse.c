@@ -2,12 +2,14 @@
  * A library to preload: it imitates other versions of libfuse and Linux, and records the capabilities
  * that a mount negotiates.
  *
- *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] [INIT_SYNC=1] [SYNCFS=1] protofs mount...
+ *     LD_PRELOAD=other_fuse.so INIT_FLAGS=FILE [INIT_SHORT=1] [INIT_SYNC=1] [SYNCFS=1]
+ *         [SHORT_SOURCE=1] protofs mount...
  *
  * Custom I/O is disabled, as since libfuse 3.18.3. With INIT_SHORT, INIT has 16 bytes, as before
  * Linux 5.17. FILE receives the flags that the kernel offered, and those of the reply. With
  * INIT_SYNC, libfuse answers INIT while it mounts, as 3.19 can. With SYNCFS, each sync of a
- * directory arrives as the request that Linux 7.4 sends for syncfs(2).
+ * directory arrives as the request that Linux 7.4 sends for syncfs(2). With SHORT_SOURCE, libfuse
+ * is 3.19, which mounts a source of more than 255 bytes only through fusermount3.
  */
 #undef _FORTIFY_SOURCE /* which would define read() inline */
 
@@ -18,6 +20,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -35,6 +39,7 @@ union next {
 	void *symbol;
 	ssize_t (*read)(int fd, void *data, size_t size);
 	ssize_t (*writev)(int fd, const struct iovec *parts, int count);
+	int (*version)(void);
 	int (*mount)(struct fuse_session *session, const char *path);
 	int (*receive)(struct fuse_session *session, void *request);
 	void (*process)(struct fuse_session *session, const void *request);
@@ -43,9 +48,27 @@ union next {
 /* The INIT that this thread has yet to answer. */
 static thread_local struct short_init pending;
 
+int fuse_version(void);
 int fuse_session_custom_io(void);
 int fuse_session_custom_io_317(void);
 int fuse_session_mount(struct fuse_session *session, const char *path);
+
+int fuse_version(void)
+{
+	const union next next = {.symbol = dlsym(RTLD_NEXT, "fuse_version")};
+
+	return getenv("SHORT_SOURCE") ? 319 : next.version();
+}
+
+/* An unknown option gives EINVAL as in 3.19, but EPERM without the right to mount. */
+int mount(const char *source, const char *target, const char *type, unsigned long flags,
+	  const void *options)
+{
+	if (getenv("SHORT_SOURCE") && source && strlen(source) > 255 &&
+	    strcmp(program_invocation_short_name, "fusermount3") != 0)
+		options = "unknown";
+	return (int)syscall(SYS_mount, source, target, type, flags, options);
+}
 
 int fuse_session_custom_io(void)
 {
@@ -61,11 +84,11 @@ int fuse_session_mount(struct fuse_session *session, const char *path)
 {
 	static uint64_t
 		request[16]; /* a struct fuse_buf; its header conflicts with the stubs above */
-	const union next mount = {.symbol = dlsym(RTLD_NEXT, "fuse_session_mount")};
+	const union next next = {.symbol = dlsym(RTLD_NEXT, "fuse_session_mount")};
 	const union next receive = {.symbol = dlsym(RTLD_NEXT, "fuse_session_receive_buf")};
 	const union next process = {.symbol = dlsym(RTLD_NEXT, "fuse_session_process_buf")};
 
-	const int r = mount.mount(session, path);
+	const int r = next.mount(session, path);
 	if (r == 0 && getenv("INIT_SYNC") && receive.receive(session, request) > 0)
 		process.process(session, request);
 	return r;
