@@ -15,7 +15,6 @@
 #include "base/io.h"
 #include "base/thread/periodic.h"
 #include "csi/node/bind.h"
-#include "csi/node/order.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 
@@ -128,8 +127,6 @@ int attachment_open(const struct csi_config *config, const struct kube *kube, ya
 		attachment_close(a);
 		return r;
 	}
-	if (!*a->record.volume_name) /* a record of version 0.5 */
-		order_find_volume_name(a->record.first.target, a->record.volume_name);
 	if (!*a->record.url)
 		(void)snprintf(a->record.url, VOLUME_URL_SIZE, "%s", volume->key);
 	if (a->record.state == RECORD_RELEASED)

@@ -67,7 +67,8 @@ static int parse_pod(struct grpc_call *call, const Csi__NodePublishVolumeRequest
 	return 0;
 }
 
-void order_find_volume_name(const char *target, char name[static KUBE_NAME_SIZE])
+/* CSI does not pass the PersistentVolume's name, but the kubelet's path has it. NAME starts as "". */
+static void find_volume_name(const char *target, char name[static KUBE_NAME_SIZE])
 {
 	static const char parent[] = "/volumes/kubernetes.io~csi/";
 	const char *found = strstr(target, parent);
@@ -109,7 +110,7 @@ int order_parse(struct grpc_call *call, const Csi__NodePublishVolumeRequest *req
 	if (r != 0)
 		return r;
 	order.lossless = strcmp(order.attributes.durability, "cloud") == 0;
-	order_find_volume_name(request->target_path, order.volume_name);
+	find_volume_name(request->target_path, order.volume_name);
 	*ret = order;
 	return 0;
 }

@@ -24,7 +24,5 @@ struct order {
 				     const Csi__NodePublishVolumeRequest *request,
 				     struct order *ret);
 [[nodiscard]] int order_check_target(struct grpc_call *call, const char *target);
-/* CSI does not pass the PersistentVolume's name, but the kubelet's path has it. NAME starts as "". */
-void order_find_volume_name(const char *target, char name[static KUBE_NAME_SIZE]);
 
 #endif

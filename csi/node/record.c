@@ -37,23 +37,22 @@ static const struct {
 struct text_field {
 	const char *name;
 	size_t offset, size;
-	bool optional; /* version 0.5 lacks it */
 };
 
 static const struct text_field record_texts[] = {
-	{"url", offsetof(struct record, url), VOLUME_URL_SIZE, false},
-	{"holder", offsetof(struct record, holder), HOLDER_TEXT_SIZE, false},
-	{"volume", offsetof(struct record, volume_name), KUBE_NAME_SIZE, true},
-	{"service_account", offsetof(struct record, service_account), KUBE_NAME_SIZE, true},
+	{"url", offsetof(struct record, url), VOLUME_URL_SIZE},
+	{"holder", offsetof(struct record, holder), HOLDER_TEXT_SIZE},
+	{"volume", offsetof(struct record, volume_name), KUBE_NAME_SIZE},
+	{"service_account", offsetof(struct record, service_account), KUBE_NAME_SIZE},
 	{},
 };
 
-/* The first use is at the top level, where version 0.5 reads it. The array "others" has the rest. */
+/* The first use is at the top level. The array "others" has the rest. */
 static const struct text_field use_texts[] = {
-	{"target", offsetof(struct record_use, target), PATH_MAX, false},
-	{"namespace", offsetof(struct record_use, pod.space), KUBE_NAME_SIZE, false},
-	{"pod", offsetof(struct record_use, pod.name), KUBE_NAME_SIZE, false},
-	{"uid", offsetof(struct record_use, pod.uid), KUBE_NAME_SIZE, false},
+	{"target", offsetof(struct record_use, target), PATH_MAX},
+	{"namespace", offsetof(struct record_use, pod.space), KUBE_NAME_SIZE},
+	{"pod", offsetof(struct record_use, pod.name), KUBE_NAME_SIZE},
+	{"uid", offsetof(struct record_use, pod.uid), KUBE_NAME_SIZE},
 	{},
 };
 
@@ -81,8 +80,7 @@ static int decode_texts(yajl_val object, const struct text_field *field, void *t
 {
 	for (; field->name; field++) {
 		const char *text = json_get_text(object, field->name);
-		if ((!field->optional && !json_get(object, field->name)) ||
-		    strlen(text) >= field->size)
+		if (!json_get(object, field->name) || strlen(text) >= field->size)
 			return -EBADMSG;
 		memcpy((char *)to + field->offset, text, strlen(text) + 1);
 	}

@@ -1,5 +1,6 @@
 /*
  * What a node remembers of a volume across restarts: one JSON object, replaced atomically.
+ * After an upgrade, supervisors of the previous version still read it.
  *
  *             publish            mounted             mount dies         pods deleted
  *   RELEASED <-------> CLAIMING --------> PUBLISHED -----------> BROKEN -----------> EVICTED

@@ -230,20 +230,27 @@ def test_an_empty_disk_or_another_cluster_needs_the_annotation(cluster):
     stranger.publish()
 
 
-def upgrade_from_0_5(node):
-    """Its daemons ended with it, and its records had fewer members."""
+def test_the_record_is_that_of_0_8_0(cluster):
+    """A new driver reads the old one's record, and the old supervisor reads the new one's."""
+    node, volume = cluster.node("a"), Volume(cluster)
+    pod = Pod(node, volume).publish()
+    record, = node.files("volumes/*/record")
+    written = json.loads(record.read_text())
+    assert written.pop("holder").startswith("a/")
+    assert written == {"state": "published", "url": volume.url, "volume": volume.name, "service_account": "", "target": str(pod.dir),
+                       "namespace": "apps", "pod": pod.name, "uid": pod.metadata["uid"], "read_only": False, "others": []}
+
+
+def end_while_no_driver_runs(node):
     node.stop()
     end_all(node.supervisors(), signal.SIGTERM)
-    record, = node.files("volumes/*/record")
-    record.write_text(json.dumps({key: value for key, value in json.loads(record.read_text()).items()
-                                  if key in "state url target holder namespace pod uid read_only".split()}))
     node.start()
 
 
 @pytest.mark.parametrize("fault, cause", [
     pytest.param(lambda node: os.kill(*node.daemons(), signal.SIGKILL), "signal 9", id="daemon_killed"),
     pytest.param(lambda node: node.kill_volumes(), "supervisor has ended", id="supervisor_killed"),
-    pytest.param(upgrade_from_0_5, "driver has restarted", id="upgrade")])
+    pytest.param(end_while_no_driver_runs, "driver has restarted", id="unnoticed_end")])
 def test_a_pod_does_not_stay_on_a_dead_mount(cluster, fault, cause):
     node, volume = cluster.node("a"), Volume(cluster)
     pod = Pod(node, volume).publish()
