@@ -14,13 +14,11 @@ int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size)
 	size_t larger = *capacity ? 2 * *capacity : CAPACITY_MIN;
 	if (larger < count)
 		larger = count;
-	if (larger > SIZE_MAX / item_size)
-		return -ENOMEM;
 
 	/* The pointer has its own type, so it is copied and not cast. */
 	void *items;
 	memcpy(&items, array, sizeof(items));
-	void *moved = realloc(items, larger * item_size);
+	void *moved = reallocarray(items, larger, item_size);
 	if (!moved)
 		return -ENOMEM;
 	memcpy(array, &moved, sizeof(moved));

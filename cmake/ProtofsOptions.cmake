@@ -52,7 +52,7 @@ elseif(PROTOFS_HARDEN)
 		-fstack-protector-strong
 		-fstack-clash-protection
 		$<$<NOT:$<CONFIG:Debug>>:-U_FORTIFY_SOURCE>
-		$<$<NOT:$<CONFIG:Debug>>:-D_FORTIFY_SOURCE=2>)
+		$<$<NOT:$<CONFIG:Debug>>:-D_FORTIFY_SOURCE=3>)
 	target_link_options(protofs_options INTERFACE -Wl,-z,relro,-z,now)
 endif()
 

@@ -206,7 +206,7 @@ static int apply_record(struct engine_segment *segment, const struct catalogue_r
 	const enum segment_origin origin = origin_of_flags(record->flags);
 	if (origin != ORIGIN_OWN && record->state <= CATALOGUE_SEALED)
 		return segment_set_absent(segment, origin, record->length);
-	switch ((enum catalogue_state)record->state) {
+	switch (record->state) {
 	case CATALOGUE_OPEN:
 		segment->length = record->length;
 		segment->needed = record->durable;

@@ -24,9 +24,9 @@ tidy=(clang-tidy-22 --quiet --extra-arg=-fno-caret-diagnostics
 tidy_model=--extra-arg=-include$root/tests/lint/model.h
 
 # cppcheck ignores the cleanup attribute, assumes that a successful call leaves its result unset, and takes a list node
-# on the stack for an escape.
-cppcheck=(cppcheck --quiet '--enable=warning,performance,portability' --inline-suppr --error-exitcode=1
-	'--suppress=*:/usr/include/*' --suppress={internalAstError,memleak,uninitvar,autoVariables})
+# on the stack for an escape. Unchecked allocations are gcc's job. Debian's version cannot parse C23.
+cppcheck=(build/servers/cppcheck/bin/cppcheck --quiet '--enable=warning,performance,portability' --inline-suppr --error-exitcode=1
+	'--suppress=*:/usr/include/*' --suppress={internalAstError,memleak,uninitvar,autoVariables,'nullPointer*OutOf*',normalCheckLevelMaxBranches})
 
 # gcc loses track of loop counters and of pointers that are stored in arrays, and takes dup3() for a leak.
 gcc_analyzer=(-fanalyzer -fanalyzer-verbosity=1 -O1 -g0 -S -o /dev/null
@@ -113,11 +113,10 @@ lint_python() {
 		(cd clients/python && "${mypy[@]}" --strict --python-version 3.11 protofs)
 }
 
-# A subshell, so that the other checks run even without micromamba.
-lint_chart() (
+lint_chart() {
 	need_conda helm kubernetes-helm=4
 	/usr/bin/python3 tests/lint/chart.py build/servers/helm/bin/helm
-)
+}
 
 lint_includes() {
 	tests/build/includes.sh "$root" &&
@@ -151,6 +150,7 @@ main() {
 	local check failed=()
 	[[ $# == 0 || ($1 == --sample && $# -le 2) ]] || die "usage: ./dev lint [--sample [BASE]]"
 	need build lint
+	need_conda cppcheck cppcheck=2.20
 	export GLIBC_TUNABLES=$huge_pages
 	say "Configuring build/lint"
 	cmake --preset dev -B build/lint --log-level=WARNING >/dev/null

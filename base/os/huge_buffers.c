@@ -7,6 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/attr.h"
+
 constexpr int HUGE_PAGE_SIZE = 2 << 20;
 constexpr int BUFFER_ALIGNMENT = 4096;
 
@@ -14,7 +16,7 @@ struct huge_buffers {
 	uint8_t *mapping, *first;
 	size_t mapping_size, size;
 	unsigned count;
-	atomic_bool taken[];
+	atomic_bool taken[] COUNTED_BY(count);
 };
 
 static size_t huge_ceil(size_t size)

@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 int decimal_take_digits(const char **text, uint64_t *ret)
@@ -13,10 +14,8 @@ int decimal_take_digits(const char **text, uint64_t *ret)
 	if (*at < '0' || *at > '9')
 		return -EINVAL;
 	for (; *at >= '0' && *at <= '9'; at++) {
-		uint64_t digit = (uint64_t)(*at - '0');
-		if (value > (UINT64_MAX - digit) / 10)
+		if (ckd_mul(&value, value, 10) || ckd_add(&value, value, *at - '0'))
 			return -ERANGE;
-		value = value * 10 + digit;
 	}
 	*text = at;
 	*ret = value;

@@ -17,6 +17,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdckdint.h>
 #include <sys/random.h>
 
 #include "base/cond.h"
@@ -86,7 +87,8 @@ static uint64_t delay_ms(struct retrying *retrying, unsigned attempts, uint64_t 
 	}
 	uint64_t jitter = least + next_random(retrying) % (range + 1);
 	mutex_unlock(&retrying->lock);
-	return retry_after_ms > UINT64_MAX - jitter ? UINT64_MAX : retry_after_ms + jitter;
+	uint64_t wait_ms;
+	return ckd_add(&wait_ms, retry_after_ms, jitter) ? UINT64_MAX : wait_ms;
 }
 
 static void give_back(struct retrying *retrying, unsigned taken)

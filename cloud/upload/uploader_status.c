@@ -1,5 +1,6 @@
 /* The uploader as its callers see it: flush, the durability barrier, and status. */
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "base/model/errors.h"
@@ -137,8 +138,9 @@ static bool never_safe(struct uploader *, const void *)
 int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_caller *caller,
 		   struct reterr *err)
 {
-	uint64_t now_ms = uploader_now_ms(u);
-	uint64_t until_ms = timeout_ms > UINT64_MAX - now_ms ? UINT64_MAX : now_ms + timeout_ms;
+	uint64_t until_ms;
+	if (ckd_add(&until_ms, uploader_now_ms(u), timeout_ms))
+		until_ms = UINT64_MAX;
 	mutex_lock(&u->lock);
 	upload_plan_reverify(&u->plan);
 	mutex_unlock(&u->lock);

@@ -17,7 +17,7 @@
 /* Enough for three certificates or keys, and a configuration. */
 constexpr int CONTROL_SIZE_MAX = 64 << 10;
 
-enum control_type {
+enum control_type : uint8_t {
 	CONTROL_STATUS = CONTROL_TYPE_FIRST, /* returns cluster_status */
 	CONTROL_INVITE,                      /* returns a join token, as text */
 	CONTROL_JOIN,                        /* anonymous; returns control_joined */

@@ -32,7 +32,7 @@ constexpr int MESSAGE_VERSION_TIMED = 5;  /* the first that has message.time_ms 
 constexpr int MESSAGE_VERSION_LEASES = 7; /* the first that has ASK_LEASE and LEASE */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
-enum message_type {
+enum message_type : uint8_t {
 	MESSAGE_HELLO = 1,
 	MESSAGE_VOTE,
 	MESSAGE_VOTED,
@@ -66,7 +66,7 @@ enum message_type {
 	MESSAGE_TYPES
 };
 
-enum message_flags {
+enum message_flags : uint32_t {
 	MESSAGE_PRE_VOTE = 1,     /* VOTE, VOTED: a pre-vote, which changes no state */
 	MESSAGE_GRANTED = 2,      /* VOTED */
 	MESSAGE_MORE = 4,         /* INVENTORY: continued in the next message */

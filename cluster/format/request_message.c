@@ -56,7 +56,7 @@ int request_read(uint8_t type, struct slice payload, struct request *ret)
 	    payload.size > (load_le64(fixed.data) == REQUEST_UPDATE ? REQUEST_UPDATE_MAX
 								    : REQUEST_DATA_MAX))
 		return -EBADMSG;
-	ret->kind = (enum request_kind)load_le64(fixed.data);
+	ret->kind = load_le64(fixed.data);
 	load_position(fixed.data + 8, &ret->at);
 	ret->base_seq = load_le64(fixed.data + REQUEST_BASE);
 	load_position(fixed.data + REQUEST_BASE + 8, &ret->base);

@@ -36,7 +36,7 @@ int kube_open(const char *account, struct kube **ret, struct reterr *err)
 	*ret = nullptr;
 	if (!host || !*host)
 		return 0;
-	struct kube *kube = malloc(sizeof(*kube));
+	struct kube *kube = calloc(1, sizeof(*kube));
 	if (!kube || curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
 		free(kube);
 		return reterr_set(err, -ENOMEM, "cannot initialize libcurl");

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -287,7 +288,8 @@ static int posix_reserve(struct disk_file *base, uint64_t offset, uint64_t size)
 	struct posix_file *file = posix_file_of(base);
 	if (size == 0)
 		return 0;
-	if (offset > INT64_MAX || size > INT64_MAX - offset)
+	off_t end;
+	if (ckd_add(&end, offset, size))
 		return -EFBIG;
 	int r = reserve(file->fd, offset, size);
 	atomic_store(&file->unflushed, true);

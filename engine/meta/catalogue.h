@@ -20,7 +20,7 @@ constexpr char CATALOGUE_MIRROR_PATH[] = "catalogue.mirror";
 /* Segment numbers are 1..2^25-1: they are a field of the mount's node ids. */
 constexpr uint32_t CATALOGUE_NUMBER_MAX = ((uint32_t)1 << 25) - 1;
 
-enum catalogue_state {
+enum catalogue_state : uint8_t {
 	CATALOGUE_OPEN = 1,    /* an open part begins at part_start: scan it after a crash */
 	CATALOGUE_SEALED = 2,  /* all its parts are sealed */
 	CATALOGUE_REMOVED = 3, /* its files may still exist */
@@ -28,7 +28,7 @@ enum catalogue_state {
 	CATALOGUE_FORGOTTEN = 4,
 };
 
-enum catalogue_flags {
+enum catalogue_flags : uint8_t {
 	CATALOGUE_INHERITED = 1, /* see segment/origin.h, also for the next flag */
 	CATALOGUE_REMOTE = 2,    /* parts may be evicted (evict.c) */
 	CATALOGUE_BEGUN = 4,     /* OPEN: the open part has held durable bytes (background.c) */
@@ -40,8 +40,8 @@ struct catalogue_record {
 	uint32_t number; /* 1..CATALOGUE_NUMBER_MAX, changed only by engine_renumber() */
 	uint32_t node;
 	uint32_t epoch;
-	uint8_t class;       /* enum engine_class */
-	uint8_t state;       /* enum catalogue_state */
+	uint8_t class; /* enum engine_class */
+	enum catalogue_state state;
 	uint8_t flags;       /* enum catalogue_flags */
 	uint64_t length;     /* sealed: of the stream; open: part_start */
 	uint64_t durable;    /* open: a length that was durable, or 0 */

@@ -97,16 +97,15 @@ int journal_decode_record(struct slice in, uint64_t seed, struct journal_record 
 	if (r < 0)
 		return r;
 	uint32_t size = load_le32(header.data);
-	uint32_t kind = load_le32(header.data + 4);
+	enum journal_kind kind = load_le32(header.data + 4);
 	/* Cheap checks first: the search for later headers tries every offset. */
 	if (size > ENGINE_JOURNAL_RECORD_MAX || (kind != JOURNAL_RECORD && kind != JOURNAL_MARK) ||
 	    (kind == JOURNAL_MARK && size != 0))
 		return -EBADMSG;
 	if (load_le64(header.data + RECORD_SUM_OFFSET) != record_checksum(header.data, seed))
 		return -EBADMSG;
-	*ret = (struct journal_record){.kind = (enum journal_kind)kind,
-				       .size = size,
-				       .sequence = load_le64(header.data + 8)};
+	*ret = (struct journal_record){
+		.kind = kind, .size = size, .sequence = load_le64(header.data + 8)};
 	memcpy(ret->hash.bytes, header.data + 16, HASH_SIZE);
 	return 0;
 }

@@ -24,7 +24,7 @@ constexpr int JOURNAL_ALIGN = 8;
 /* The size limit; the uploader must compact the journal before it. */
 constexpr uint64_t JOURNAL_SIZE_MAX = 1 << 30;
 
-enum journal_kind {
+enum journal_kind : uint32_t {
 	JOURNAL_RECORD = 1,
 	JOURNAL_MARK = 2, /* clean shutdown: no payload, not passed to callers */
 };

@@ -1,5 +1,6 @@
 /* Scratch files for incoming data, and the import of whole segments. */
 #include <errno.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -54,11 +55,12 @@ int engine_stage_write(struct engine_stage *stage, const void *data, size_t size
 
 	if (size == 0)
 		return 0;
-	if (offset > UINT64_MAX - size)
+	uint64_t end;
+	if (ckd_add(&end, offset, size))
 		return -EFBIG;
 	int r = disk_commit(stage->engine->disk, &job, 1);
-	if (r == 0 && offset + size > stage->size)
-		stage->size = offset + size;
+	if (r == 0 && end > stage->size)
+		stage->size = end;
 	return r;
 }
 

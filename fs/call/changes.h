@@ -19,7 +19,7 @@ struct call_changes {
 	uint64_t epoch;            /* see tree_feed_epoch() */
 };
 
-enum change_kind {
+enum change_kind : uint8_t {
 	CHANGE_RECORD,    /* a new version */
 	CHANGE_FREED,     /* likewise, but it was replaced, and a collection has freed it */
 	CHANGE_LOST,      /* likewise, but its atom is missing or corrupt */
@@ -36,7 +36,8 @@ struct call_change {
 	struct engine_pointer pointer;
 	uint32_t payload_size;
 	uint16_t path_size;
-	uint8_t kind, format;
+	enum change_kind kind;
+	uint8_t format;
 };
 
 [[nodiscard]] int call_changes(const struct call_site *site, struct call *call);

@@ -20,10 +20,10 @@
 constexpr int CALL_INPUT_MAX = 1 << 20;
 constexpr int CALL_PARAMS_MAX = 1024;
 
-enum call_verb { CALL_FEED, CALL_RUN, CALL_POLL };
+enum call_verb : uint32_t { CALL_FEED, CALL_RUN, CALL_POLL };
 
 struct call_frame {
-	uint32_t verb;
+	enum call_verb verb;
 	uint32_t ran;                  /* POLL: the function has returned */
 	int64_t result;                /* POLL: 0 or -errno, once the call has ended */
 	char name[32];                 /* RUN: of the row */

@@ -11,11 +11,11 @@
 
 struct engine;
 
-enum scrub_phase { SCRUB_IDLE, SCRUB_DISK, SCRUB_BUCKET };
+enum scrub_phase : uint64_t { SCRUB_IDLE, SCRUB_DISK, SCRUB_BUCKET };
 
 /* All zero while idle. */
 struct scrub_pass {
-	uint64_t phase;           /* enum scrub_phase */
+	enum scrub_phase phase;
 	uint64_t segment, offset; /* the next byte, by the engine's segment number */
 	uint64_t segment_last;    /* newer segments wait for the next pass, so that this one ends */
 	struct scrub_result result;

@@ -15,7 +15,7 @@
 constexpr int REQUEST_DATA_MAX = 1 << 20;
 constexpr int REQUEST_UPDATE_MAX = REQUEST_DATA_MAX + 1024;
 
-enum request_kind {
+enum request_kind : uint64_t {
 	/* Appends DATA at AT, creating the segment if needed. Empty DATA only tests writability. */
 	REQUEST_APPEND,
 	REQUEST_SYNC,    /* commits up to AT; with a zero UUID, all segments */

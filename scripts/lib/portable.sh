@@ -23,7 +23,7 @@ build_microhttpd() (
 	cd -- "$work/microhttpd"
 	{
 		./configure --host "$triplet" --build "$(gcc -dumpmachine)" "${options[@]}" CC="$triplet-gcc ${flags[*]}" \
-			CFLAGS='-O2 -fstack-protector-strong -D_FORTIFY_SOURCE=2' LDFLAGS=-Wl,-z,relro,-z,now &&
+			CFLAGS='-O2 -fstack-protector-strong -D_FORTIFY_SOURCE=3' LDFLAGS=-Wl,-z,relro,-z,now &&
 			make -j "$(nproc)" -C src/microhttpd {ACLOCAL,AUTOCONF,AUTOHEADER,AUTOMAKE}=: libmicrohttpd.la
 	} &>build.log || die "cannot build libmicrohttpd; see $PWD/build.log"
 	"$triplet-strip" -o "$bundle/lib/libmicrohttpd.so.12" src/microhttpd/.libs/libmicrohttpd.so.12

@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -150,9 +151,11 @@ static int parse(enum value_unit unit, const char *text, uint64_t *ret)
 	const uint64_t factor = factor_of(unit, text);
 	if (factor == 0 || (hundredths && factor == 1))
 		return -EINVAL;
-	if (whole > UINT64_MAX / factor - (hundredths > 0))
+	const uint64_t fraction = factor / 100 * hundredths + factor % 100 * hundredths / 100;
+	uint64_t value;
+	if (ckd_mul(&value, whole, factor) || ckd_add(&value, value, fraction))
 		return -ERANGE;
-	*ret = whole * factor + (factor / 100 * hundredths + factor % 100 * hundredths / 100);
+	*ret = value;
 	return unit == VALUE_TIME && !*text;
 }
 

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
 
@@ -80,10 +81,11 @@ size_t null_argument(const char *name)
 	return strlen(name); /* tidy: core.NonNullParamChecker */
 }
 
-int out_of_bounds(void)
+[[nodiscard]] int out_of_bounds(void *)
 {
-	int values[4];
-	for (int i = 0; i <= 4; i++)
+	constexpr int COUNT = 4;
+	int values[COUNT] = {};
+	for (int i = 0; i <= COUNT; i++)
 		values[i] = step(i); /* cppcheck: arrayIndexOutOfBounds */
 	return values[0];
 }

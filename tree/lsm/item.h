@@ -32,7 +32,7 @@
 #include "base/buf.h"
 #include "base/slice.h"
 
-enum item_type {
+enum item_type : uint8_t {
 	ITEM_INODE = 0,
 	ITEM_MAP = 1,
 	ITEM_XATTR = 2,

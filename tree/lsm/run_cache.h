@@ -6,12 +6,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/attr.h"
+
 struct block {
 	atomic_uint users;
 	uint32_t run; /* the engine's number of its segment */
 	uint32_t number;
 	size_t size;
-	uint8_t bytes[];
+	uint8_t bytes[] COUNTED_BY(size);
 };
 
 struct run_cache;

@@ -83,7 +83,7 @@ int update_decode(struct slice bytes, struct update *ret)
 	if (numbers[KIND] >= UPDATE_KINDS || numbers[SLOT] >= UPDATE_SLOTS)
 		return -EBADMSG;
 	struct update update = {
-		.kind = (enum update_kind)numbers[KIND],
+		.kind = numbers[KIND],
 		.slot = (uint32_t)numbers[SLOT],
 		.registration = numbers[REGISTRATION],
 		.sequence = numbers[SEQUENCE],

@@ -208,8 +208,8 @@ int lock_set_decode(struct slice in, struct lock_set *ret)
 							     .first = first,
 							     .last = last,
 							     .pid = load_le32(bytes.data + PID_AT),
-							     .kind = (enum lock_kind)kind,
-							     .mode = (enum lock_mode)mode});
+							     .kind = kind,
+							     .mode = mode});
 	}
 	return r;
 }

@@ -9,7 +9,7 @@
 #include "base/slice.h"
 
 /* Locks of different kinds never conflict. The values are stored. */
-enum lock_kind {
+enum lock_kind : uint8_t {
 	LOCK_KIND_RANGE,   /* fcntl(2): POSIX and OFD locks */
 	LOCK_KIND_FLOCK,   /* flock(2) */
 	LOCK_KIND_MAPPING, /* the right to map the file for writing */
@@ -24,9 +24,9 @@ static inline bool lock_is_token(enum lock_kind kind)
 }
 
 /* Ordered by strength. The values are stored. */
-enum lock_mode { LOCK_MODE_NONE, LOCK_MODE_SHARED, LOCK_MODE_EXCLUSIVE };
+enum lock_mode : uint8_t { LOCK_MODE_NONE, LOCK_MODE_SHARED, LOCK_MODE_EXCLUSIVE };
 
-#define LOCK_END ((uint64_t)INT64_MAX) /* the last byte of a lock that reaches to infinity */
+constexpr uint64_t LOCK_END = INT64_MAX; /* the last byte of a lock that reaches to infinity */
 
 constexpr int LOCK_ENCODED_SIZE = 30;
 constexpr int LOCK_SET_GROWTH_MAX = 2; /* by one lock_set_apply(), which may split a lock */

@@ -26,7 +26,7 @@ constexpr int UPDATE_PROGRAM_SIZE = 32;
 constexpr int UPDATE_SIZE_MAX = UPDATE_DATA_MAX + 1024; /* of an encoded one */
 
 /* The numbers pass between members. Each comment names the fields that the kind uses. */
-enum update_kind {
+enum update_kind : uint64_t {
 	UPDATE_REGISTER, /* ends the sender's registration, and returns its next one. Has no slot */
 	UPDATE_NOTHING,  /* once it is answered, no earlier update of its slot can take effect */
 	UPDATE_MAKE,     /* NAME (empty: none) in INODE; ATTR, UMASK; DATA: a target, with NUL */

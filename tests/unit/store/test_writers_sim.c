@@ -377,7 +377,7 @@ static void end_call(struct sim_member *m, struct call *call, const struct updat
 	ck_assert_msg(r == 0 || r == -ERR_UNREGISTERED || (r == -EEXIST && kind == UPDATE_MAKE) ||
 			      (r == -ENOENT && kind == UPDATE_RMDIR) ||
 			      (r == -EAGAIN && kind == UPDATE_LOCKS),
-		      "an update of kind %d has the reply %d", kind, r);
+		      "an update of kind %d has the reply %d", (int)kind, r);
 	call->state = r == 0 ? SUCCEEDED : FAILED;
 	world.answered = max_u64(world.answered, reply->position);
 	catch_up(m);
