@@ -26,9 +26,14 @@ static void update_report(struct attachment *a)
 
 	mutex_lock(&a->lock);
 	a->report = (struct attachment_report){.usage = a->probe.usage,
-					       .trouble = serves ? a->probe.trouble : a->trouble,
 					       .time_ms = clock_now_ms(),
 					       .released = a->record.state == RECORD_RELEASED};
+	if (serves)
+		a->report.conditions = a->probe.conditions;
+	else if (a->trouble.code)
+		conditions_add(&a->report.conditions,
+			       record_has_pod(&a->record) ? "mount_lost" : "release_failed",
+			       a->trouble.text);
 	if (record_has_pod(&a->record))
 		for (const struct record_use *use = &a->record.first; use; use = use->next)
 			a->report.targets[a->report.target_count++] =
@@ -284,8 +289,10 @@ int attachment_probe(struct attachment *a, struct reterr *err)
 		r = probe_read(a->paths.mount, &a->probe, err);
 		(void)remote_limit(&a->remote, 0, nullptr);
 	}
-	if (r < 0)
-		a->probe.trouble = *err;
+	if (r < 0) {
+		a->probe.conditions.count = 0;
+		conditions_add(&a->probe.conditions, "no_response", err->text);
+	}
 	tell_repair(a);
 	update_report(a);
 	return r;

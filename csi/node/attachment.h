@@ -27,7 +27,7 @@ struct attachment_report {
 	uint64_t targets[RECORD_USES_MAX]; /* the hashes of the paths at which pods have the volume */
 	size_t target_count;
 	struct statvfs usage;
-	struct reterr trouble;
+	struct conditions conditions;
 	uint64_t time_ms;
 	bool released;
 };

@@ -101,12 +101,10 @@ static int enter(struct node *node, struct grpc_call *call, struct volume *volum
 	return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
 }
 
-/* Finds the volume ID that is published at PATH, without waiting for it. */
-static int find_published(struct node *node, struct grpc_call *call, const char *id,
-			  const char *path, struct volume *volume, struct attachment_report *report)
+/* Gets the last report about the volume ID, without waiting for it. Returns 1 if there is one. */
+static int find_report(struct node *node, struct grpc_call *call, const char *id,
+		       struct volume *volume, struct attachment_report *report)
 {
-	if (!*path)
-		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "volume_path is required");
 	const int r = volume_from_id(call, node->config, id, volume);
 	if (r < 0)
 		return r;
@@ -115,7 +113,19 @@ static int find_published(struct node *node, struct grpc_call *call, const char 
 	if (a)
 		attachment_report(a, report);
 	mutex_unlock(&node->lock);
-	if (!a || !attachment_report_has(report, path))
+	return a != nullptr;
+}
+
+/* The same for a volume that must be published at PATH. Returns 0. */
+static int find_published(struct node *node, struct grpc_call *call, const char *id,
+			  const char *path, struct volume *volume, struct attachment_report *report)
+{
+	if (!*path)
+		return grpc_fail(call, GRPC_INVALID_ARGUMENT, "volume_path is required");
+	const int r = find_report(node, call, id, volume, report);
+	if (r < 0)
+		return r;
+	if (r == 0 || !attachment_report_has(report, path))
 		return grpc_fail(call, GRPC_NOT_FOUND, "the volume is not published at '%s'", path);
 	return 0;
 }
@@ -180,20 +190,34 @@ static int unpublish_volume(void *arg, struct grpc_call *call, const void *messa
 static int get_volume_stats(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__NodeGetVolumeStatsRequest *request = message;
+	struct attachment_report report = {};
+	struct volume volume;
+
+	const int r = find_published(arg, call, request->volume_id, request->volume_path, &volume,
+				     &report);
+	return r < 0 ? r : fields_reply_stats(call, &report.usage);
+}
+
+/* Likewise. All pods share the daemon, so the path does not matter, and a waiting pod gets an answer too. */
+static int get_volume_health(void *arg, struct grpc_call *call, const void *message)
+{
+	const Csi__NodeGetVolumeHealthRequest *request = message;
 	struct node *node = arg;
 	const uint64_t late_ms =
 		node->config->check_interval_ms + node->config->hang_timeout_ms / 4;
 	struct attachment_report report = {};
-	struct reterr *trouble = &report.trouble;
 	struct volume volume;
 
-	const int r = find_published(node, call, request->volume_id, request->volume_path, &volume,
-				     &report);
+	const int r = find_report(node, call, request->volume_id, &volume, &report);
 	if (r < 0)
 		return r;
-	if (!trouble->code && clock_now_ms() - report.time_ms > late_ms)
-		(void)reterr_set(trouble, -ETIMEDOUT, "the daemon does not respond");
-	return fields_reply_stats(call, &report.usage, trouble->code ? trouble->text : nullptr);
+	if (r == 0 || report.released)
+		return grpc_fail(call, GRPC_NOT_FOUND, "the volume is not on node %s",
+				 node->config->host);
+	if (report.target_count > 0 && clock_now_ms() - report.time_ms > late_ms &&
+	    !conditions_inaccessible(&report.conditions))
+		conditions_add(&report.conditions, "no_response", "the daemon does not respond");
+	return conditions_reply(call, request->volume_id, &report.conditions);
 }
 
 /* Sets an equal quota again, since an earlier call may have ended before its upload. */
@@ -240,9 +264,9 @@ static int expand_volume(void *arg, struct grpc_call *call, const void *message)
 static int get_capabilities(void *, struct grpc_call *call, const void *)
 {
 	static const int rpcs[] = {
-		CSI__NODE__RPC__GET_VOLUME_STATS,   CSI__NODE__RPC__EXPAND_VOLUME,
-		CSI__NODE__RPC__VOLUME_CONDITION,   CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER,
-		CSI__NODE__RPC__VOLUME_MOUNT_GROUP, 0};
+		CSI__NODE__RPC__GET_VOLUME_STATS,         CSI__NODE__RPC__EXPAND_VOLUME,
+		CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER, CSI__NODE__RPC__VOLUME_MOUNT_GROUP,
+		CSI__NODE__RPC__GET_VOLUME_HEALTH,        0};
 
 	return fields_reply_rpcs(call, rpcs);
 }
@@ -265,6 +289,8 @@ const struct grpc_method node_methods[] = {
 	 unpublish_volume},
 	{SERVICE "GetVolumeStats", &csi__node_get_volume_stats_request__descriptor,
 	 get_volume_stats},
+	{SERVICE "GetVolumeHealth", &csi__node_get_volume_health_request__descriptor,
+	 get_volume_health},
 	{SERVICE "ExpandVolume", &csi__node_expand_volume_request__descriptor, expand_volume},
 	{SERVICE "GetCapabilities", &csi__empty__descriptor, get_capabilities},
 	{SERVICE "GetInfo", &csi__empty__descriptor, get_info},

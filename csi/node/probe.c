@@ -8,12 +8,21 @@
 #include "process/json_reader.h"
 #include "process/views.h"
 
+static void add_reason(struct conditions *conditions, yajl_val reason)
+{
+	const char *cause = json_get_text(reason, "cause");
+	char message[RETERR_TEXT_SIZE];
+
+	(void)snprintf(message, sizeof(message), "%s%s%s", json_get_text(reason, "text"),
+		       *cause ? ": " : "", cause);
+	conditions_add(conditions, json_get_text(reason, "reason"), message);
+}
+
 static int decode(yajl_val stats, struct probe *probe)
 {
 	yajl_val cloud = json_get(stats, "cloud"), cluster = json_get(stats, "cluster");
 	yajl_val reasons = json_get(json_get(stats, "health"), "reasons");
 	yajl_val worst = json_at(reasons, 0);
-	const char *cause = json_get_text(worst, "cause");
 
 	if (!reasons || (!YAJL_IS_OBJECT(cloud) && !YAJL_IS_OBJECT(cluster)))
 		return -EBADMSG;
@@ -23,9 +32,8 @@ static int decode(yajl_val stats, struct probe *probe)
 	if (!json_has_text(worst, "reason", "metadata_remote")) /* that follows every move */
 		(void)snprintf(probe->reason, PROBE_REASON_SIZE, "%s",
 			       json_get_text(worst, "reason"));
-	if (worst)
-		(void)reterr_set(&probe->trouble, -EIO, "%s%s%s", json_get_text(worst, "text"),
-				 *cause ? ": " : "", cause);
+	for (size_t i = 0; json_at(reasons, i); i++)
+		add_reason(&probe->conditions, json_at(reasons, i));
 	return 0;
 }
 

@@ -4,7 +4,7 @@
 
 #include <sys/statvfs.h>
 
-#include "base/reterr.h"
+#include "csi/volume/conditions.h"
 
 constexpr int PROBE_REASON_SIZE = 64;
 
@@ -13,8 +13,8 @@ struct probe {
 	uint64_t quota;                 /* 0: none */
 	bool lossless;                  /* durability=cloud is in force */
 	bool fenced;                    /* another store has taken over */
-	struct reterr trouble;          /* the worst reason of its health, if it has one */
-	char reason[PROBE_REASON_SIZE]; /* its name if it deserves an event, or "" */
+	struct conditions conditions;   /* the worst first */
+	char reason[PROBE_REASON_SIZE]; /* the worst one's name if it deserves an event, or "" */
 };
 
 /* Blocks while the daemon hangs. */

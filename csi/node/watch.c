@@ -32,7 +32,8 @@ static void report_health(struct attachment *a)
 	if (!due)
 		return;
 	(void)snprintf(message, sizeof(message), "%s: %s", a->record.url,
-		       healthy ? "the volume is healthy again" : a->probe.trouble.text);
+		       healthy ? "the volume is healthy again"
+			       : a->probe.conditions.items[0].message);
 	log_warning("%s", message);
 	a->told_ms = clock_now_ms();
 	int r = 0;

@@ -31,17 +31,6 @@ int directory_check_id(struct grpc_call *call, const char *id)
 		"a shared volume's name has only lower-case letters, digits, dashes and dots");
 }
 
-/* With these reasons of its health, the member would make the call wait. */
-static bool would_wait(const struct probe *probe)
-{
-	static const char *const reasons[] = {"no_leader", "no_quorum", "learner", "behind"};
-
-	for (size_t i = 0; i < ARRAY_SIZE(reasons); i++)
-		if (strcmp(probe->reason, reasons[i]) == 0)
-			return true;
-	return false;
-}
-
 /* Returns a descriptor. The empty directory beneath the mount must never pass for the filesystem. */
 static int open_member(struct grpc_call *call, const char *mountpoint)
 {
@@ -58,9 +47,10 @@ static int open_member(struct grpc_call *call, const char *mountpoint)
 			mountpoint);
 	if (mounted < 0 || probe_read(mountpoint, &probe, &err) < 0)
 		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
-	if (would_wait(&probe))
+	const struct condition *obstacle = conditions_inaccessible(&probe.conditions);
+	if (obstacle) /* the call would wait */
 		return grpc_fail(call, GRPC_UNAVAILABLE, "this node's member is not ready: %s",
-				 probe.trouble.text);
+				 obstacle->message);
 	CLEANUP(fd_close) int top = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	if (top < 0 || fstat(top, &st) < 0)
 		return fail(call, -errno, "open", mountpoint);

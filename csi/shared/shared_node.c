@@ -111,14 +111,23 @@ static int unpublish_volume(void *arg, struct grpc_call *call, const void *messa
 	return r < 0 ? grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text) : 0;
 }
 
-/* The usage and health are the member's. */
+/* With this lock, a hung member holds one thread for each pod, and no lock that the pod's end needs. */
+static int lock_question(struct grpc_call *call, const char *what, const char *subject,
+			 struct volume *ret)
+{
+	char job[PATH_MAX + sizeof("the statistics of ")];
+
+	(void)snprintf(job, sizeof(job), "the %s of %s", what, subject);
+	return volume_lock_name(call, job, ret);
+}
+
+/* The usage is the member's. */
 static int get_volume_stats(void *arg, struct grpc_call *call, const void *message)
 {
 	const Csi__NodeGetVolumeStatsRequest *request = message;
 	const struct csi_config *config = arg;
 	CLEANUP(mountinfo_done) struct mountinfo mount = {};
 	CLEANUP(volume_unlock) struct volume lock = {};
-	char job[PATH_MAX + sizeof("the statistics of ")];
 	struct probe probe = {};
 	struct reterr err = {};
 
@@ -132,24 +141,54 @@ static int get_volume_stats(void *arg, struct grpc_call *call, const void *messa
 		return grpc_fail(call, GRPC_NOT_FOUND, "the volume is not published at '%s'",
 				 request->volume_path);
 	if (state == USE_LOST)
-		return fields_reply_stats(call, &probe.usage, LOST);
-
-	/* A hung member then holds one thread for each pod, and no lock that the pod's end needs. */
-	(void)snprintf(job, sizeof(job), "the statistics of %s", request->volume_path);
-	const int r = volume_lock_name(call, job, &lock);
+		return grpc_fail(call, GRPC_UNAVAILABLE, LOST);
+	const int r = lock_question(call, "statistics", request->volume_path, &lock);
 	if (r < 0)
 		return r;
 	if (probe_read(config->shared, &probe, &err) < 0)
-		probe.trouble = err;
-	return fields_reply_stats(call, &probe.usage,
-				  probe.trouble.code ? probe.trouble.text : nullptr);
+		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
+	return fields_reply_stats(call, &probe.usage);
+}
+
+/* The health is the member's, also for a pod that still waits for its mount. */
+static int get_volume_health(void *arg, struct grpc_call *call, const void *message)
+{
+	const Csi__NodeGetVolumeHealthRequest *request = message;
+	const char *id = request->volume_id, *path = request->volume_publish_path;
+	const struct csi_config *config = arg;
+	CLEANUP(mountinfo_done) struct mountinfo mount = {};
+	CLEANUP(volume_unlock) struct volume lock = {};
+	struct probe probe = {};
+	struct reterr err = {};
+
+	int r = directory_check_id(call, id);
+	if (r == 0)
+		r = lock_question(call, "health", *path ? path : id, &lock);
+	if (r < 0)
+		return r;
+	const int state = *path ? uses_state(config, path, &mount, &err) : USE_UNMOUNTED;
+	if (state < 0)
+		return grpc_fail(call, GRPC_UNAVAILABLE, "%s", err.text);
+	const bool published = state != USE_UNMOUNTED && shows(&mount, id);
+	if (published && state == USE_LOST)
+		conditions_add(&probe.conditions, "mount_lost", LOST);
+	else if (probe_read(config->shared, &probe, &err) < 0)
+		conditions_add(&probe.conditions, "no_response", err.text);
+
+	/* Only a member that serves can tell whether the volume exists. */
+	if (!published && !conditions_inaccessible(&probe.conditions)) {
+		CLEANUP(fd_close) int dir = directory_open(call, config, id, false);
+		if (dir < 0)
+			return dir;
+	}
+	return conditions_reply(call, id, &probe.conditions);
 }
 
 static int get_capabilities(void *, struct grpc_call *call, const void *)
 {
 	static const int rpcs[] = {
-		CSI__NODE__RPC__GET_VOLUME_STATS, CSI__NODE__RPC__VOLUME_CONDITION,
-		CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER, CSI__NODE__RPC__VOLUME_MOUNT_GROUP, 0};
+		CSI__NODE__RPC__GET_VOLUME_STATS, CSI__NODE__RPC__SINGLE_NODE_MULTI_WRITER,
+		CSI__NODE__RPC__VOLUME_MOUNT_GROUP, CSI__NODE__RPC__GET_VOLUME_HEALTH, 0};
 
 	return fields_reply_rpcs(call, rpcs);
 }
@@ -174,6 +213,8 @@ const struct grpc_method shared_node_methods[] = {
 	 unpublish_volume},
 	{SERVICE "GetVolumeStats", &csi__node_get_volume_stats_request__descriptor,
 	 get_volume_stats},
+	{SERVICE "GetVolumeHealth", &csi__node_get_volume_health_request__descriptor,
+	 get_volume_health},
 	{SERVICE "GetCapabilities", &csi__empty__descriptor, get_capabilities},
 	{SERVICE "GetInfo", &csi__empty__descriptor, get_info},
 	{},

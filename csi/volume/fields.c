@@ -7,7 +7,6 @@
 
 #include "base/invariant.h"
 #include "base/model/backend.h"
-#include "base/text/utf8.h"
 #include "csi/kube/objects.h"
 #include "csi/volume/volume.h"
 
@@ -369,7 +368,7 @@ static Csi__VolumeUsage usage_of(Csi__VolumeUsage__Unit unit, uint64_t factor, u
 	return usage;
 }
 
-int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs, const char *trouble)
+int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs)
 {
 	Csi__NodeGetVolumeStatsResponse response = CSI__NODE_GET_VOLUME_STATS_RESPONSE__INIT;
 	Csi__VolumeUsage bytes = usage_of(CSI__VOLUME_USAGE__UNIT__BYTES, fs->f_frsize,
@@ -377,17 +376,7 @@ int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs, const c
 	Csi__VolumeUsage inodes = usage_of(CSI__VOLUME_USAGE__UNIT__INODES, 1, fs->f_files,
 					   fs->f_ffree, fs->f_favail);
 	Csi__VolumeUsage *usage[] = {&bytes, &inodes};
-	Csi__VolumeCondition condition;
-	char text[RETERR_TEXT_SIZE];
-	size_t valid;
 
-	(void)snprintf(text, sizeof(text), "%s", trouble ? trouble : "ok");
-	if (!utf8_valid(slice_of_text(text), &valid))
-		text[valid] = '\0';
-	csi__volume_condition__init(&condition);
-	condition.abnormal = trouble != nullptr;
-	condition.message = text;
-	response.volume_condition = &condition;
 	response.usage = usage;
 	response.n_usage = fs->f_frsize ? ARRAY_SIZE(usage) : 0;
 	return grpc_reply(call, &response.base);

@@ -67,8 +67,7 @@ struct access {
 [[nodiscard]] int fields_reply_validation(struct grpc_call *call,
 					  const Csi__ValidateVolumeCapabilitiesRequest *request,
 					  int result);
-/* Answers NodeGetVolumeStats. FS may be zeroed. TROUBLE, or nullptr, loses a torn last character. */
-[[nodiscard]] int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs,
-				     const char *trouble);
+/* Answers NodeGetVolumeStats. FS may be zeroed. */
+[[nodiscard]] int fields_reply_stats(struct grpc_call *call, const struct statvfs *fs);
 
 #endif

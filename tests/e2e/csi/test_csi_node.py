@@ -43,14 +43,14 @@ def group_and_mode(path):
 def test_a_volume_moves_and_returns_with_its_size(cluster):
     a, b, volume = cluster.node("a"), cluster.node("b", "--keep-released=0", api=False), Volume(cluster)
     assert a.call("NodeGetInfo") == {"node_id": "a"}
-    assert [each["rpc"]["type"] for each in a.call("NodeGetCapabilities")["capabilities"]] == [2, 3, 4, 5, 6]
+    assert [each["rpc"]["type"] for each in a.call("NodeGetCapabilities")["capabilities"]] == [2, 3, 5, 6, 7]
     first = Pod(a, volume).publish()
     assert os.listdir(first.dir) == [] and not (first.dir / ".ctl").exists() and not (first.dir / ".protofs").exists()
     write(first.dir / "file", b"x" * MIB, sync=True)
     with open(first.dir / "large", "wb") as large:
         check_errno(errno.EDQUOT, "growth past the size", os.posix_fallocate, large.fileno(), 0, 9 * MIB)
     wait_for(lambda: first.stats()["usage"][0] == {"unit": 1, "total": 8 * MIB, "used": MIB, "available": 7 * MIB}, "the usage")
-    assert first.stats()["usage"][1]["used"] > 0 and not first.stats()["volume_condition"]["abnormal"]
+    assert first.stats()["usage"][1]["used"] > 0 and list(first.stats()) == ["usage"] and first.health() == {}
     for size in 16 * MIB, 2 * MIB:
         assert a.call("NodeExpandVolume", capacity_range={"required_bytes": size}, **first.published) == {"capacity_bytes": 16 * MIB}
     assert json.loads(protofs("status", volume.url, "--json").out)["quota_bytes"] == 16 * MIB
@@ -230,6 +230,22 @@ def test_an_empty_disk_or_another_cluster_needs_the_annotation(cluster):
     stranger.publish()
 
 
+def test_health_has_every_condition_until_the_release(cluster, server):
+    node, volume = cluster.node("a"), Volume(cluster, url="s3://bucket/volume", secret=server.environment())
+    node.refuses("NodeGetVolumeHealth", "INVALID_ARGUMENT")
+    node.refuses("NodeGetVolumeHealth", "NOT_FOUND", volume_id=volume.url)
+    pod = Pod(node, volume, "upload_interval=1s").publish()
+    assert node.call("NodeGetVolumeHealth", volume_id=volume.url) == {"volume_health": {"volume_id": volume.url, "health_statuses": []}}
+
+    server.fault("status", method="PUT", status=403, code="AccessDenied", times=None)
+    write(pod.dir / "file", b"unsent", sync=True)
+    assert "AccessDenied" in wait_for(pod.health, "the failed upload")["Degraded CloudError"]
+    node.refuses("NodeUnpublishVolume", "UNAVAILABLE", **pod.target)
+    assert list(Pod(node, volume).health()) == ["Inaccessible ReleaseFailed"]
+    server.clear()
+    wait_for(lambda: node.begin("NodeGetVolumeHealth", volume_id=volume.url).code().name == "NOT_FOUND", "the release")
+
+
 def test_the_record_is_that_of_0_8_0(cluster):
     """A new driver reads the old one's record, and the old supervisor reads the new one's."""
     node, volume = cluster.node("a"), Volume(cluster)
@@ -260,7 +276,7 @@ def test_a_pod_does_not_stay_on_a_dead_mount(cluster, fault, cause):
     fault(node)
     wait_for(lambda: ("DELETE", pod.path) in cluster.api.requests, "an attempt to delete the pod")
     assert read(pod.publish().dir / "file") == b"synced"  # only for containers that restart
-    assert pod.stats()["volume_condition"]["abnormal"]
+    assert cause in pod.health()["Inaccessible MountLost"]
     cluster.api.faults.clear()
     assert cause in cluster.event("VolumeMountLost") and pod.is_terminating()
     pod.unpublish()
@@ -271,7 +287,7 @@ def test_a_hung_daemon_is_killed_and_delays_no_other(cluster):
     node = cluster.node("a", "--hang-timeout=4")
     pod = Pod(node, Volume(cluster)).publish()
     pause(*node.daemons())
-    wait_for(lambda: "not respond" in pod.stats()["volume_condition"]["message"], "the condition")
+    wait_for(lambda: "Inaccessible NoResponse" in pod.health(), "the condition")
     Pod(node, Volume(cluster)).publish().unpublish()
     assert "did not respond" in cluster.event("VolumeMountLost")
     pod.unpublish()

@@ -73,8 +73,11 @@ def test_pods_of_all_nodes_share_files_and_locks(rig):
             fcntl.flock(wanted, fcntl.LOCK_EX | fcntl.LOCK_NB)
     pod_on(rig.nodes[1], volume, group="3000").waits("has the group 2000")
     assert os.listdir(pod_on(rig.nodes[1], rig.volume()).publish().dir) == []
-    stats = pods[1].stats()
-    assert not stats["volume_condition"]["abnormal"] and stats["usage"][0]["total"] > 0
+    assert pods[1].health() == {} and pods[1].stats()["usage"][0]["total"] > 0
+    assert [each["rpc"]["type"] for each in rig.nodes[1].call("NodeGetCapabilities")["capabilities"]] == [2, 5, 6, 7]
+    assert rig.nodes[1].call("NodeGetVolumeHealth", volume_id=volume.url)["volume_health"]["health_statuses"] == []
+    rig.nodes[1].refuses("NodeGetVolumeHealth", "NOT_FOUND", volume_id="missing", volume_publish_path=str(pods[1].dir))
+    rig.nodes[1].refuses("NodeGetVolumeHealth", "INVALID_ARGUMENT")
     for pod in pods:
         pod.unpublish()
         pod.unpublish()
@@ -164,7 +167,8 @@ def test_only_the_pods_of_a_dead_member_are_replaced(rig):
     node.start()
     victim.waits("the mount is lost", code="UNAVAILABLE")
     wait_for(victim.is_terminating, "the deletion of the pod")
-    assert victim.name in rig.event("VolumeMountLost") and victim.stats()["volume_condition"]["abnormal"]
+    assert victim.name in rig.event("VolumeMountLost") and list(victim.health()) == ["Inaccessible MountLost"]
+    node.refuses("NodeGetVolumeStats", "UNAVAILABLE", "the mount is lost", **victim.published)
     with pytest.raises(OSError) as error:
         write(victim.dir / "astray", b"")
     assert error.value.errno == errno.ENOTCONN
@@ -173,6 +177,7 @@ def test_only_the_pods_of_a_dead_member_are_replaced(rig):
 
     successor = pod_on(node, volume)
     successor.waits("not mounted", code="UNAVAILABLE")
+    assert list(successor.health()) == ["Inaccessible NoResponse"]
     rig.controller.refuses("DeleteVolume", "UNAVAILABLE", "not mounted", volume_id=volume.url)
     node.member.start()
     rig.members.wait_in_sync()
@@ -187,7 +192,8 @@ def test_without_a_majority_pods_end_and_none_starts():
         pod = pod_on(node, volume).publish()
         for other in rig.nodes[:-1]:
             other.member.kill9()
-        wait_for(lambda: "leader" in pod.stats()["volume_condition"]["message"], "the member to miss its leader")
+        wait_for(lambda: "Inaccessible NoLeader" in pod.health(), "the member to miss its leader")
+        assert "Inaccessible NoLeader" in pod_on(node, volume).health()
         pod_on(node, volume).waits("not ready", "leader", code="UNAVAILABLE")
         assert not pod.is_terminating()
         pod.unpublish()

@@ -26,7 +26,8 @@ SERVICES = {
     "pluginregistration.Registration": "GetInfo NotifyRegistrationStatus",
     "csi.v1.Identity": "GetPluginInfo GetPluginCapabilities Probe",
     "csi.v1.Controller": "CreateVolume DeleteVolume ValidateVolumeCapabilities ControllerGetCapabilities ControllerExpandVolume",
-    "csi.v1.Node": "NodePublishVolume NodeUnpublishVolume NodeGetVolumeStats NodeExpandVolume NodeGetCapabilities NodeGetInfo",
+    "csi.v1.Node": "NodePublishVolume NodeUnpublishVolume NodeGetVolumeStats NodeGetVolumeHealth NodeExpandVolume NodeGetCapabilities "
+                   "NodeGetInfo",
 }
 PATHS = {method: f"/{service}/{method}" for service, methods in SERVICES.items() for method in methods.split()}
 
@@ -48,7 +49,8 @@ MESSAGES = {
     "SourceVolume": "volume_id",
     "Confirmed": "volume_context:*Entry volume_capabilities:*Capability",
     "Usage": "available:int64 total:int64 used:int64 unit:int32",
-    "Condition": "abnormal:bool message",
+    "HealthEntry": "status:int32 reason message",
+    "Health": "volume_id health_statuses:*HealthEntry",
     "GetInfoResponse": "type name endpoint supported_versions:*string",
     "NotifyRegistrationStatusRequest": "plugin_registered:bool error",
     "GetPluginInfoResponse": "name vendor_version",
@@ -66,7 +68,9 @@ MESSAGES = {
                                 "volume_context:*Entry",
     "NodeUnpublishVolumeRequest": "volume_id target_path",
     "NodeGetVolumeStatsRequest": "volume_id volume_path",
-    "NodeGetVolumeStatsResponse": "usage:*Usage volume_condition:Condition",
+    "NodeGetVolumeStatsResponse": "usage:*Usage reserved:Empty",
+    "NodeGetVolumeHealthRequest": "volume_id volume_publish_path staging_target_path",
+    "NodeGetVolumeHealthResponse": "volume_health:Health",
     "NodeExpandVolumeRequest": "volume_id volume_path capacity_range:Range",
     "NodeExpandVolumeResponse": "capacity_bytes:int64",
     "NodeGetCapabilitiesResponse": "capabilities:*Rpc",

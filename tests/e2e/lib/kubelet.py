@@ -153,6 +153,13 @@ class Pod:
     def stats(self):
         return self.node.call("NodeGetVolumeStats", **self.published)
 
+    def health(self):
+        """The message of each condition, by its status and reason."""
+        health = self.node.call("NodeGetVolumeHealth", volume_id=self.volume.url, volume_publish_path=str(self.dir))["volume_health"]
+        assert health["volume_id"] == self.volume.url
+        statuses = {1: "Degraded", 2: "Inaccessible", 3: "DataLoss"}
+        return {f"{statuses[entry['status']]} {entry['reason']}": entry["message"] for entry in health["health_statuses"]}
+
     def delete(self):
         del self.volume.api.objects[self.path]
 
