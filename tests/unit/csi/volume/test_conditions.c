@@ -27,7 +27,7 @@ START_TEST(test_bounds)
 
 	memset(text, 'x', sizeof(text) - 1);
 	text[1] = '\xff';
-	memcpy(text + RETERR_TEXT_SIZE - 2, "é", 2);
+	memcpy(text + RETERR_TEXT_SIZE - 2, "é", sizeof("é"));
 	for (int i = 0; i <= CONDITIONS_MAX; i++)
 		conditions_add(&all, text, text);
 	ck_assert_uint_eq(all.count, 16);
