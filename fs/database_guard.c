@@ -6,12 +6,12 @@
 #include <limits.h>
 #include <string.h>
 
-#include "fs/core/cluster/lock_table.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/shared/lock_table.h"
+#include "fs/shared/locks.h"
 #include "tree/tree.h"
 
 /* ---- Shared memory --------------------------------------------------------------------------- */

@@ -1,6 +1,6 @@
 /*
  * Refuses what would corrupt a database in a cluster, and reports why. With writers=any, SQLite's WAL
- * mode and LMDB need the mapping token (core/cluster/locks.h). PostgreSQL takes no lock, trusts a pid
+ * mode and LMDB need the mapping token (shared/locks.h). PostgreSQL takes no lock, trusts a pid
  * file, and reopens its files by their paths, so stale descriptors do not stop it.
  */
 #ifndef PROTOFS_FS_DATABASE_GUARD_H

@@ -7,7 +7,6 @@
 #include "engine/engine.h"
 #include "fs/atoms/views.h"
 #include "fs/core/caller.h"
-#include "fs/core/cluster/bucket_sync.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/node/name_key.h"
@@ -15,6 +14,7 @@
 #include "fs/core/reply/reply.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/bucket_sync.h"
 #include "tree/tree.h"
 
 const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req, fuse_ino_t id)

@@ -5,8 +5,6 @@
 
 #include "base/hash.h"
 #include "engine/barrier.h"
-#include "fs/core/cluster/bucket_sync.h"
-#include "fs/core/cluster/moves.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/name_key.h"
 #include "fs/core/reply/database_file.h"
@@ -21,6 +19,8 @@
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/bucket_sync.h"
+#include "fs/shared/moves.h"
 #include "tree/hidden.h"
 
 /* What the view of PARENT gets for NAME. */

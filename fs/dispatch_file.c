@@ -4,18 +4,18 @@
 #include <string.h>
 
 #include "fs/atoms/in_internal.h"
-#include "fs/core/cluster/bucket_sync.h"
-#include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/followed.h"
-#include "fs/core/cluster/locks.h"
-#include "fs/core/cluster/moves.h"
 #include "fs/core/notifier.h"
 #include "fs/core/reply/open_table.h"
 #include "fs/core/reply/reply.h"
 #include "fs/database_guard.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/shared/bucket_sync.h"
+#include "fs/shared/buffers.h"
+#include "fs/shared/locks.h"
+#include "fs/shared/moves.h"
 
 void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {

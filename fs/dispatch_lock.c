@@ -4,12 +4,12 @@
 #include <sys/file.h>
 
 #include "fs/core/cluster/flock.h"
-#include "fs/core/cluster/lock_table.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/reply/reply.h"
 #include "fs/database_guard.h"
 #include "fs/dispatch.h"
 #include "fs/local_locks.h"
+#include "fs/shared/lock_table.h"
+#include "fs/shared/locks.h"
 
 /* Refuses a lock that the leader's or owner's programs would not see, unless a pin gives it a meaning. */
 static int check_meaning(struct fs_request *request, const struct file_lock *wanted)

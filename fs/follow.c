@@ -6,10 +6,10 @@
 #include "base/clock.h"
 #include "base/thread/periodic.h"
 #include "engine/engine.h"
-#include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
 #include "fs/local_locks.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/refresh.h"
 #include "tree/tree.h"
 
 constexpr int RETRY_MS = 1000;

@@ -23,12 +23,12 @@
 #include "fs/ctl/call.h"
 #include "fs/dispatch.h"
 #include "fs/follow.h"
-#include "fs/fresh.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
-#include "fs/orphans.h"
 #include "fs/posix/view_snap.h"
-#include "fs/writers.h"
+#include "fs/shared/role/orphans.h"
+#include "fs/shared/role/read_lease.h"
+#include "fs/shared/role/writers.h"
 #include "tree/tree.h"
 
 /* Unless the user has set the number of receivers. Under pgbench, four gain no more than two. */
@@ -282,7 +282,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	mappings_init(&fs->mappings);
 	run_host_init(fs, options->mountpoint);
 	fs->modules = fs_modules;
-	fs->wrap_ops = options->cluster ? fresh_operations : nullptr;
+	fs->wrap_ops = options->cluster ? read_lease_operations : nullptr;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
 

@@ -6,9 +6,9 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "fs/core/cluster/followed.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
+#include "fs/shared/locks.h"
 
 constexpr int HOLD_MAX_MS = 10000;   /* how long the replay waits for readers */
 constexpr int JOIN_MS = 100;         /* after that much of it, new readers wait for the replay */

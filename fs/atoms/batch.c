@@ -11,16 +11,16 @@
 #include "engine/compact.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
-#include "fs/atoms/name_update.h"
 #include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/caller.h"
-#include "fs/core/cluster/client.h"
-#include "fs/core/cluster/refresh.h"
 #include "fs/core/features.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/posix/tree_node.h"
+#include "fs/shared/client.h"
+#include "fs/shared/refresh.h"
+#include "fs/update/name_update.h"
 
 const char *batch_name_problem(const char *name)
 {

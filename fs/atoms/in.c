@@ -16,12 +16,12 @@
 
 #include "base/clock.h"
 #include "fs/atoms/in_internal.h"
-#include "fs/atoms/name_update.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/cluster/client.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
+#include "fs/shared/client.h"
+#include "fs/shared/locks.h"
+#include "fs/update/name_update.h"
 #include "tree/snapshot/undo.h"
 
 /*

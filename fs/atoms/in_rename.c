@@ -7,8 +7,8 @@
 #include <stdio.h>
 
 #include "fs/atoms/in_internal.h"
-#include "fs/atoms/name_update.h"
-#include "fs/core/cluster/client.h"
+#include "fs/shared/client.h"
+#include "fs/update/name_update.h"
 
 struct rename {
 	const char *from, *to;

@@ -15,10 +15,10 @@
 
 #include "codec/atom_pointers.h"
 #include "fs/atoms/in_internal.h"
-#include "fs/atoms/name_update.h"
-#include "fs/core/cluster/client.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
+#include "fs/shared/client.h"
+#include "fs/shared/locks.h"
+#include "fs/update/name_update.h"
 
 constexpr int CHUNK_SIZE = 32 << 10;
 

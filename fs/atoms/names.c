@@ -7,13 +7,13 @@
 #include "base/clock.h"
 #include "base/model/format_feature.h"
 #include "fs/atoms/in_internal.h"
-#include "fs/atoms/name_update.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/features.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
+#include "fs/update/name_update.h"
 #include "tree/dependency.h"
 
 /* The id by which view_tree knows DIRECTORY. */

@@ -10,8 +10,8 @@
 #ifndef PROTOFS_FS_ATOMS_NAMES_H
 #define PROTOFS_FS_ATOMS_NAMES_H
 
-#include "fs/atoms/links.h"
 #include "fs/posix/view_tree.h"
+#include "fs/update/links.h"
 
 /* -ENOENT. */
 [[nodiscard]] int names_lookup(struct fs_request *request, const char *name, struct entry *ret);

@@ -130,7 +130,7 @@ bool fs_only_reads(const struct fs *fs);
 bool fs_is_shared(const struct fs *fs);
 
 /*
- * Whether the changes of node ID are updates (cluster/client.h). It is then an ordinary file or
+ * Whether the changes of node ID are updates (shared/client.h). It is then an ordinary file or
  * directory, or a stored name or a directory of those.
  */
 bool fs_sends_updates(const struct fs *fs, uint64_t id);

@@ -37,7 +37,7 @@ struct tree_extents;
 
 /* ---- Requests ------------------------------------------------------------------------------- */
 
-/* What the updates of a request have come to; see cluster/client.h. */
+/* What the updates of a request have come to; see shared/client.h. */
 struct request_progress {
 	bool is_resumable; /* it may be served again in the next role */
 	bool has_finished; /* an update of KIND, with RESULT */

@@ -4,10 +4,6 @@
 #include <errno.h>
 
 #include "base/model/errors.h"
-#include "fs/core/cluster/bucket_sync.h"
-#include "fs/core/cluster/buffers.h"
-#include "fs/core/cluster/client.h"
-#include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
 #include "fs/core/run_host.h"
 #include "fs/ctl/files.h"
@@ -15,6 +11,10 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
 #include "fs/roots/view_roots.h"
+#include "fs/shared/bucket_sync.h"
+#include "fs/shared/buffers.h"
+#include "fs/shared/client.h"
+#include "fs/shared/refresh.h"
 
 static struct fs *fs_of(const struct call_site *site)
 {

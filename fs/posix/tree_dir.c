@@ -11,11 +11,11 @@
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/worker_pool.h"
-#include "fs/posix/acl_guard.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "fs/update/acl_guard.h"
 #include "tree/hidden.h"
 
 /* Whether NAME is reserved for a view, and so cannot be created, removed or replaced. */

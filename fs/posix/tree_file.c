@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "fs/core/caller.h"
-#include "fs/core/cluster/buffers.h"
-#include "fs/core/cluster/cached_pages.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/buffers.h"
+#include "fs/shared/cached_pages.h"
 #include "tree/update/update.h"
 
 /* Whether the kernel's page cache is still valid. */

@@ -6,8 +6,8 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "fs/core/cluster/buffers.h"
 #include "fs/posix/tree_node.h"
+#include "fs/shared/buffers.h"
 
 /* Bounds on the work of an open. */
 constexpr int OPEN_HOLES_MAX = 1024;

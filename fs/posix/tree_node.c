@@ -9,7 +9,6 @@
 #include "base/hash.h"
 #include "base/thread/waiting.h"
 #include "fs/core/caller.h"
-#include "fs/core/cluster/buffers.h"
 #include "fs/core/cluster/followed.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/fuse/load.h"
@@ -17,6 +16,7 @@
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/buffers.h"
 #include "tree/placement.h"
 
 constexpr int STAT_UNIT = 512;

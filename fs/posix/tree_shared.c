@@ -6,12 +6,12 @@
 #include <string.h>
 
 #include "fs/core/caller.h"
-#include "fs/core/cluster/bucket_sync.h"
-#include "fs/core/cluster/buffers.h"
-#include "fs/core/cluster/client.h"
-#include "fs/core/cluster/incomplete.h"
 #include "fs/fuse/load.h"
 #include "fs/posix/tree_node.h"
+#include "fs/shared/bucket_sync.h"
+#include "fs/shared/buffers.h"
+#include "fs/shared/client.h"
+#include "fs/shared/incomplete.h"
 
 static_assert((int)FS_SCRATCH_SIZE <= (int)UPDATE_DATA_MAX, "a write is one update");
 static_assert((int)LOAD_NAME_SIZE <= (int)UPDATE_PROGRAM_SIZE, "the name of a program");

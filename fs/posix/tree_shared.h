@@ -1,5 +1,5 @@
 /*
- * With writers=any, the changes of view_tree become updates (fs/core/cluster/client.h). Each function
+ * With writers=any, the changes of view_tree become updates (fs/shared/client.h). Each function
  * behaves like the one of tree.h that it replaces, and may also fail as client_update() does.
  */
 #ifndef PROTOFS_FS_POSIX_TREE_SHARED_H

@@ -18,12 +18,12 @@
 #include "base/clock.h"
 #include "base/thread/waiting.h"
 #include "engine/engine.h"
-#include "fs/core/cluster/buffers.h"
-#include "fs/core/cluster/client.h"
-#include "fs/core/cluster/incomplete.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/buffers.h"
+#include "fs/shared/client.h"
+#include "fs/shared/incomplete.h"
 
 constexpr int SYNCFS_WAIT_MAX_S = 10;
 

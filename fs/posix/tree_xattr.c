@@ -4,12 +4,12 @@
 #include <string.h>
 
 #include "fs/core/caller.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/files/xattr.h"
-#include "fs/posix/acl_guard.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/locks.h"
+#include "fs/update/acl_guard.h"
 #include "tree/equality.h"
 
 int view_tree_getxattr(struct fs_request *request, struct tree *tree, uint64_t inode,

@@ -12,8 +12,8 @@
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/core/cluster/buffers.h"
 #include "fs/posix/tree_node.h"
+#include "fs/shared/buffers.h"
 #include "status/members.h"
 
 const struct view view_tree = {

@@ -32,8 +32,8 @@ LAYERS = """
     tree/(tree|hidden|records/feed|update/update).h tree/lsm tree/index tree/log
     tree/files tree/gc tree(/records|/snapshot|/update)? tree/check
     codec status process process/run
-    fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/core/cluster fs/core/files fs/core/reply
-    fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs
+    fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/shared fs/core/cluster fs/core/files fs/core/reply
+    fs/update fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs(/shared/role)?
     store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target(/legacy)? admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check

@@ -42,7 +42,7 @@ enum update_kind : uint64_t {
 	UPDATE_SETXATTR, /* NAME of INODE to DATA; FLAGS as for tree_setxattr() */
 	UPDATE_REMOVEXATTR,
 	UPDATE_LOCKS,           /* DATA is a lock_set for INODE; FLAGS as in locks.h */
-	UPDATE_NAME_ATOMS,      /* as in fs/atoms/name_update.h. Only the sender's APPLY runs it */
+	UPDATE_NAME_ATOMS,      /* as in fs/update/name_update.h. Only the sender's APPLY runs it */
 	UPDATE_SNAPSHOT,        /* takes NAME; FLAGS is 1 for an undo snapshot */
 	UPDATE_DELETE_SNAPSHOT, /* NAME */
 	UPDATE_SYNC, /* changes nothing. The leader replies once the bucket has all earlier updates */

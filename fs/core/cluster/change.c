@@ -9,10 +9,10 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "engine/part/class.h"
-#include "fs/core/cluster/client.h"
 #include "fs/core/cluster/flock.h"
-#include "fs/core/cluster/refresh.h"
 #include "fs/core/core.h"
+#include "fs/shared/client.h"
+#include "fs/shared/refresh.h"
 
 /* At this size, a follower starts a new segment for its atoms. */
 constexpr uint64_t ATOMS_SEGMENT_SIZE = 1 << 30;

@@ -8,11 +8,11 @@
 
 #include "base/compare.h"
 #include "base/cond.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/notifier.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/shared/locks.h"
 
 constexpr int POLL_MS = 50; /* how often a waiter checks for an interrupt */
 

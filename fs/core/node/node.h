@@ -129,7 +129,7 @@ constexpr uint64_t NODE_INCOMING = NODE_AUXILIARY >> 1;
 /* The incarnation distinguishes the ids of one file (revoked.h). */
 constexpr uint64_t NODE_INCARNATION_ONE = (uint64_t)1 << 45;
 constexpr uint64_t NODE_INCARNATION_MASK = NODE_INCOMING - NODE_INCARNATION_ONE;
-/* Its highest bit does not change the inode number (fs/core/cluster/moves.h). */
+/* Its highest bit does not change the inode number (fs/shared/moves.h). */
 constexpr uint64_t NODE_ALIAS = NODE_INCOMING >> 1;
 
 /* Begins 2^32 inode numbers that lie below the hidden directories, and far above all files. */

@@ -7,10 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/core/cluster/cached_pages.h"
-#include "fs/core/cluster/locks.h"
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
+#include "fs/shared/cached_pages.h"
+#include "fs/shared/locks.h"
 
 /* Changes only between roles. */
 enum open_state {

@@ -1,0 +1,54 @@
+/*
+ * File locks with writers=any (docs/internals/writers.md). A mount decides between its own processes
+ * in its lock table, and *publishes* a summary of their locks on each file in the tree (tree/update/locks.h).
+ *
+ *  1. The tree covers each lock in the table, unless its registration has ended. So a lock is
+ *     published before it is granted, and released before that is published.
+ *  2. A file's pages are dropped after a new lock is published, and before it is granted.
+ *  3. A lock is granted only to a caller that will get the reply.
+ *  4. A release never fails. If it cannot be published, the file is stale until a retry succeeds.
+ *  5. Buffered writes are sent before a release is published, and under the lock's registration.
+ *
+ * The functions require fs->locks, and are thread-safe.
+ */
+#ifndef PROTOFS_FS_SHARED_LOCKS_H
+#define PROTOFS_FS_SHARED_LOCKS_H
+
+#include "fs/core/view.h"
+#include "tree/update/lock_set.h"
+
+constexpr int LOCKS_PER_FILE_MAX = 4096; /* on one mount */
+constexpr int LOCK_WAITERS_MAX = 1000;   /* each occupies a worker */
+
+/*
+ * Sets or releases WANTED on the request's node. -EAGAIN: a conflict, unless it WAITS; -EINTR;
+ * -ECANCELED: the role is ending; -ENOLCK: beyond a limit; -EIO: the mount has lost its locks.
+ */
+[[nodiscard]] int locks_set(struct fs_request *request, const struct file_lock *wanted, bool waits);
+/* Sets RET to a lock that excludes WANTED, or its mode to none. A lock of another member has no pid. */
+[[nodiscard]] int locks_test(struct fs_request *request, const struct file_lock *wanted,
+			     struct file_lock *ret);
+/* A process closes the request's node: releases the POSIX locks of OWNER. Fails only to be postponed. */
+[[nodiscard]] int locks_close(struct fs_request *request, uint64_t owner);
+
+/* Takes the mapping token for the open file HANDLE of node ID. -EAGAIN: another member has it. */
+[[nodiscard]] int locks_take_token(struct fs_request *request, uint64_t id, uint64_t handle);
+/* The other member that has the token of the request's node, as far as this one knows, or 0. */
+uint32_t locks_token_holder(struct fs_request *request);
+/* Likewise, but confirmed by the leader, and also for an exclusive lock. Fails as client_update(). */
+[[nodiscard]] int locks_find_user(struct fs_request *request, uint32_t *ret);
+/* Takes the token for a new record in the directory ID. HANDLE is any unique number. -EAGAIN as above. */
+[[nodiscard]] int locks_claim_name(struct fs_request *request, uint64_t id, uint64_t name_hash,
+				   uint64_t handle);
+
+/* Releases the locks and the token of an open file that has ended. Does not block. */
+void locks_forget_handle(struct fs *fs, uint64_t id, uint64_t handle);
+/* Outside of a request: publishes node ID if it is stale. A worker may call it after its reply. */
+void locks_settle(struct fs *fs, uint64_t id);
+/* Likewise for all files. Returns the first error. */
+[[nodiscard]] int locks_settle_all(struct fs *fs, struct reterr *err);
+
+/* -EIO: processes hold locks that are void, and ERR names them. Does not wait for the leader. */
+[[nodiscard]] int locks_check_lost(struct fs *fs, struct reterr *err);
+
+#endif

@@ -1,0 +1,137 @@
+/* Notices that a file has moved between two lookups of one thread; see moves.h. */
+#include "fs/shared/moves.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/core/core.h"
+#include "tree/tree.h"
+
+constexpr int LOOKUPS_MAX =
+	1024; /* two threads rarely share a slot, and need it for microseconds */
+
+struct lookup {
+	uint64_t directory; /* its inode */
+	uint64_t id;        /* of the reply; 0 in a free slot */
+	enum { ID_USUAL, ID_ALIAS, ID_ALIAS_REPEATED } kind;
+	char name[NAME_MAX + 1];
+};
+
+struct moves {
+	struct mutex lock; /* protects LAST */
+	struct lookup last[LOOKUPS_MAX];
+};
+
+int moves_new(struct moves **ret)
+{
+	struct moves *moves = calloc(1, sizeof(*moves));
+
+	if (!moves)
+		return -ENOMEM;
+	mutex_init(&moves->lock, "fs.moves");
+	*ret = moves;
+	return 0;
+}
+
+void moves_free(struct moves *moves)
+{
+	if (!moves)
+		return;
+	mutex_done(&moves->lock);
+	free(moves);
+}
+
+static struct lookup *slot_of(const struct fs_request *request, uint64_t id)
+{
+	const uint64_t key = request->pid ? (uint64_t)request->pid : node_tree_inode(id);
+
+	return &request->fs->moves->last[key % LOOKUPS_MAX];
+}
+
+static uint64_t directory_of(const struct fs_request *request)
+{
+	return request->id == NODE_TOP ? (uint64_t)TREE_TOP : node_tree_inode(request->id);
+}
+
+static bool is_of(const struct lookup *lookup, uint64_t directory, const char *name)
+{
+	return lookup->directory == directory && strcmp(lookup->name, name) == 0;
+}
+
+/* Otherwise the file has two names. */
+static bool has_lost_name(struct fs *fs, const struct lookup *lookup)
+{
+	struct tree_attr attr;
+
+	return tree_lookup(fs_state(fs, FS_MODULE_TREE), lookup->directory, lookup->name, &attr) <
+		       0 ||
+	       attr.inode != node_tree_inode(lookup->id);
+}
+
+int moves_look_up(const struct fs_request *request, const char *name, struct entry *entry)
+{
+	struct fs *fs = request->fs;
+	const size_t length = strlen(name);
+
+	if (!fs_sends_updates(fs, request->id) || !fs_sends_updates(fs, entry->id) ||
+	    length > NAME_MAX)
+		return 0;
+	struct lookup *slot = slot_of(request, entry->id);
+	struct lookup now = {.directory = directory_of(request), .id = entry->id};
+	memcpy(now.name, name, length);
+
+	mutex_lock(&fs->moves->lock);
+	const struct lookup before = *slot;
+	const bool is_same_file = node_tree_inode(before.id) == node_tree_inode(now.id);
+	/* The kernel repeats a lookup whose reply contradicts its cache. */
+	const bool is_repeated = is_same_file && is_of(&before, now.directory, name);
+	if (is_repeated && before.kind == ID_ALIAS) {
+		entry->id = now.id = before.id;
+		now.kind = ID_ALIAS_REPEATED;
+	}
+	*slot = now;
+	mutex_unlock(&fs->moves->lock);
+
+	if (!is_same_file || is_repeated || !has_lost_name(fs, &before))
+		return 0;
+	const bool can_alias = S_ISREG(entry->attr.st_mode);
+	if (can_alias && entry->id == before.id) {
+		entry->id = now.id ^= NODE_ALIAS;
+		now.kind = ID_ALIAS;
+	}
+	mutex_lock(&fs->moves->lock);
+	*slot = can_alias ? now : (struct lookup){};
+	mutex_unlock(&fs->moves->lock);
+	return can_alias ? 0 : -ESTALE;
+}
+
+int moves_open(const struct fs_request *request)
+{
+	if (!fs_sends_updates(request->fs, request->id))
+		return 0;
+	struct lookup *slot = slot_of(request, request->id);
+
+	mutex_lock(&request->fs->moves->lock);
+	const bool is_alias = slot->kind != ID_USUAL && slot->id == request->id;
+	if (is_alias)
+		slot->id = 0;
+	mutex_unlock(&request->fs->moves->lock);
+	return is_alias ? -ESTALE : 0;
+}
+
+void moves_forget(const struct fs_request *request, const char *name)
+{
+	struct moves *moves = request->fs->moves;
+
+	if (!fs_sends_updates(request->fs, request->id))
+		return;
+	const uint64_t directory = directory_of(request);
+
+	mutex_lock(&moves->lock);
+	for (size_t i = 0; i < LOOKUPS_MAX; i++)
+		if (is_of(&moves->last[i], directory, name))
+			moves->last[i].id = 0;
+	mutex_unlock(&moves->lock);
+}
