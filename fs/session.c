@@ -261,9 +261,7 @@ static int session_mount_any_source(const struct fs *fs)
 int fs_mount(struct fs *fs, struct reterr *err)
 {
 	invariant(!fs->session);
-	int r = version_check(err);
-	if (r == 0 && fs->options.idmap)
-		r = version_check_idmap(err);
+	int r = fs->options.idmap ? version_check_idmap(err) : 0;
 	if (r == 0)
 		r = mountpoint_check(fs->options.mountpoint, err);
 	if (r == 0)

@@ -226,10 +226,8 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	set_long(setup, CURLOPT_LOW_SPEED_TIME, curl->stall_timeout_s);
 	set_long(setup, CURLOPT_BUFFERSIZE, RECEIVE_BUFFER_SIZE);
 	set_long(setup, CURLOPT_PROTOCOLS, CURLPROTO_HTTP | CURLPROTO_HTTPS);
-#if LIBCURL_VERSION_NUM >= 0x075700
 	/* Do not wait for pending name resolution on cleanup. An older libcurl refuses, and waits. */
 	(void)curl_easy_setopt(setup->easy, CURLOPT_QUICK_EXIT, 1L);
-#endif
 	set_proxy(setup, &curl->proxy);
 
 	set_long(setup, CURLOPT_SSLVERSION, CURL_SSLVERSION_TLSv1_2);

@@ -33,10 +33,8 @@ int spawn_detached(char *const argv[], char *const env[], const char *directory,
 	if (r == 0)
 		r = posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY,
 						     0);
-#if defined(__GLIBC__) && __GLIBC_MINOR__ >= 34
 	if (r == 0) /* libraries open descriptors without O_CLOEXEC */
 		r = posix_spawn_file_actions_addclosefrom_np(&files, STDERR_FILENO + 1);
-#endif
 	if (r == 0 && directory && access(directory, X_OK) == 0)
 		r = posix_spawn_file_actions_addchdir_np(&files, directory);
 	if (r == 0)

@@ -16,10 +16,6 @@
 
 constexpr int RINGS_MAX = 4;
 
-#ifndef IORING_SETUP_COOP_TASKRUN /* before liburing 2.2 */
-#define IORING_SETUP_COOP_TASKRUN (1U << 8)
-#endif
-
 struct disk_ring {
 	struct io_uring uring;
 	atomic_bool taken;

@@ -6,7 +6,6 @@
 #include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -14,15 +13,7 @@
 
 constexpr int PROTOCOL_MINOR = 31;     /* as in libfuse 3.10; later features do not depend on it */
 constexpr int HEADERS_SIZE_MAX = 4096; /* what precedes the data of a write */
-/* The kernel asks for security.capability once, not before each write. Since Linux 5.11. */
-constexpr int INIT_HANDLE_KILLPRIV_V2 = 1 << 28;
-constexpr int INIT_SETXATTR_EXT = 1 << 29; /* SETXATTR says whether an ACL clears the set-gid bit */
-constexpr int INIT_EXT = 1 << 30;
 constexpr int INIT2_ALLOW_IDMAP = 1 << (40 - 32);
-
-/* The offsets of the field FLAGS2, which the headers of Linux before 5.17 lack. */
-constexpr int OFFER_FLAGS2_AT = 16;
-constexpr int TERMS_FLAGS2_AT = 32;
 
 /* The id of no request. It is even, because odd ids belong to interrupts. */
 constexpr uint64_t UNIQUE_UNUSED = UINT64_MAX - 1;
@@ -70,6 +61,9 @@ CANCELLED_FRAME int connection_receive(const struct connection *connection,
 }
 
 /*
+ * With HANDLE_KILLPRIV_V2, the kernel asks for security.capability once, not before each write. With
+ * SETXATTR_EXT, it says whether an ACL clears the set-gid bit.
+ *
  * Some capabilities are left out on purpose. Files that change by another path use direct_io instead
  * of invalidation: with EXPLICIT_INVAL_DATA their new tail would read as zeros. ASYNC_DIO would
  * reorder appends to a segment, and makes reads uninterruptible.
@@ -78,10 +72,10 @@ static uint32_t capabilities_wanted(const struct connection *connection)
 {
 	return FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES |
 	       FUSE_DONT_MASK | FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_PARALLEL_DIROPS |
-	       FUSE_POSIX_ACL | FUSE_MAX_PAGES | INIT_HANDLE_KILLPRIV_V2 |
+	       FUSE_POSIX_ACL | FUSE_MAX_PAGES | FUSE_HANDLE_KILLPRIV_V2 |
 	       (connection->changes_role ? FUSE_AUTO_INVAL_DATA : 0U) |
 	       (connection->caches_symlinks ? FUSE_CACHE_SYMLINKS : 0U) |
-	       (connection->maps_ids ? INIT_SETXATTR_EXT : 0U) |
+	       (connection->maps_ids ? FUSE_SETXATTR_EXT : 0U) |
 	       (connection->serves_flocks ? FUSE_FLOCK_LOCKS : 0U) |
 	       (connection->serves_ranges ? FUSE_POSIX_LOCKS : 0U);
 }
@@ -109,12 +103,9 @@ static struct fuse_init_out terms_for(const struct connection *connection,
 #ifdef FUSE_HAS_SYNCFS
 	wanted2 |= (uint32_t)(FUSE_HAS_SYNCFS >> 32);
 #endif
-	if (wanted2 && offer->flags & INIT_EXT) {
-		uint32_t flags2;
-		memcpy(&flags2, (const char *)offer + OFFER_FLAGS2_AT, sizeof(flags2));
-		flags2 &= wanted2;
-		terms.flags |= INIT_EXT;
-		memcpy((char *)&terms + TERMS_FLAGS2_AT, &flags2, sizeof(flags2));
+	if (wanted2 && offer->flags & FUSE_INIT_EXT) {
+		terms.flags |= FUSE_INIT_EXT;
+		terms.flags2 = offer->flags2 & wanted2;
 	}
 	return terms;
 }

@@ -20,7 +20,8 @@ constexpr int WATCH_MS = 60000;
 constexpr int WATCHERS = 4;
 constexpr int THREADS = 256;
 constexpr int PROGRAMS = 128;
-enum { OPCODE_TMPFILE = 51, OPCODE_STATX, OPCODES = 64 }; /* older headers lack these */
+constexpr int OPCODE_STATX = 52; /* the headers of Linux 6.1 lack it */
+constexpr int OPCODES = 64;
 
 /* The rest, such as RELEASE and FORGET, follow from these. */
 static const struct {
@@ -34,7 +35,7 @@ static const struct {
 	{"read", {FUSE_READ}},
 	{"write", {FUSE_WRITE, FUSE_FALLOCATE, FUSE_COPY_FILE_RANGE}},
 	{"fsync", {FUSE_FSYNC, FUSE_FSYNCDIR}},
-	{"create", {FUSE_CREATE, OPCODE_TMPFILE, FUSE_MKNOD, FUSE_MKDIR, FUSE_SYMLINK, FUSE_LINK}},
+	{"create", {FUSE_CREATE, FUSE_TMPFILE, FUSE_MKNOD, FUSE_MKDIR, FUSE_SYMLINK, FUSE_LINK}},
 	{"delete", {FUSE_UNLINK, FUSE_RMDIR}},
 	{"rename", {FUSE_RENAME, FUSE_RENAME2}},
 	{"setattr", {FUSE_SETATTR}},

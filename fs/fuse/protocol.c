@@ -10,31 +10,15 @@
 
 #include "base/invariant.h"
 
-/* Older kernel headers lack these. */
-constexpr int OPCODE_SYNCFS = 50;
-constexpr int OPCODE_TMPFILE = 51;
-constexpr int OPCODE_STATX = 52;
-constexpr int OPEN_NOFLUSH = 1 << 5;
-constexpr int WRITE_KILL_SUIDGID = 1 << 2;
-constexpr int SETATTR_KILL_SUIDGID = 1 << 11;
-constexpr int OPEN_KILL_SUIDGID = 1 << 0;
-constexpr int SETXATTR_KILL_SGID = 1 << 0;
-
-struct long_open_in {
-	uint32_t flags, open_flags;
-};
-
-struct long_setxattr_in {
-	uint32_t size, flags, setxattr_flags, padding;
-};
+constexpr int OPCODE_STATX = 52; /* the headers of Linux 6.1 lack it */
 
 /* Moves the two new fields behind the value, where libfuse does not look. */
 static void shorten_setxattr(struct fuse_in_header *header)
 {
-	const size_t plain = offsetof(struct long_setxattr_in, setxattr_flags);
+	const size_t plain = offsetof(struct fuse_setxattr_in, setxattr_flags);
 	char added[2 * sizeof(uint32_t)];
 	char *at = (char *)(header + 1) + plain;
-	const size_t rest = header->len - sizeof(*header) - sizeof(struct long_setxattr_in);
+	const size_t rest = header->len - sizeof(*header) - sizeof(struct fuse_setxattr_in);
 
 	memcpy(added, at, sizeof(added));
 	memmove(at, at + sizeof(added), rest);
@@ -51,15 +35,15 @@ bool protocol_keeps_setid(const void *request)
 	const void *in = header + 1;
 	switch (header->opcode) {
 	case FUSE_WRITE:
-		return !(((const struct fuse_write_in *)in)->write_flags & WRITE_KILL_SUIDGID);
+		return !(((const struct fuse_write_in *)in)->write_flags & FUSE_WRITE_KILL_SUIDGID);
 	case FUSE_SETATTR:
-		return !(((const struct fuse_setattr_in *)in)->valid & SETATTR_KILL_SUIDGID);
+		return !(((const struct fuse_setattr_in *)in)->valid & FATTR_KILL_SUIDGID);
 	case FUSE_OPEN:
-		return !(((const struct long_open_in *)in)->open_flags & OPEN_KILL_SUIDGID);
+		return !(((const struct fuse_open_in *)in)->open_flags & FUSE_OPEN_KILL_SUIDGID);
 	case FUSE_SETXATTR:
 		memcpy(&flags, (const char *)request + header->len - 2 * sizeof(flags),
 		       sizeof(flags));
-		return !(flags & SETXATTR_KILL_SGID);
+		return !(flags & FUSE_SETXATTR_ACL_KILL_SGID);
 	default:
 		return false;
 	}
@@ -71,9 +55,9 @@ size_t protocol_translate(void *request, bool long_setxattr)
 
 	if (header->opcode == FUSE_SETXATTR && long_setxattr) {
 		shorten_setxattr(header);
-	} else if (header->opcode == OPCODE_TMPFILE) {
+	} else if (header->opcode == FUSE_TMPFILE) {
 		header->opcode = FUSE_CREATE;
-	} else if (header->opcode == OPCODE_SYNCFS) {
+	} else if (header->opcode == FUSE_SYNCFS) {
 		struct fuse_fsync_in *fsync = (void *)(header + 1);
 		header->opcode = FUSE_FSYNCDIR;
 		header->len = sizeof(*header) + sizeof(*fsync);
@@ -94,7 +78,7 @@ static struct fuse_open_out open_out_of(const struct protocol_open *file)
 		.open_flags = (file->direct_io ? FOPEN_DIRECT_IO : 0U) |
 			      (file->keep_cache ? FOPEN_KEEP_CACHE : 0U) |
 			      (file->cache_readdir ? FOPEN_CACHE_DIR : 0U) |
-			      (file->flushless ? OPEN_NOFLUSH : 0U),
+			      (file->flushless ? FOPEN_NOFLUSH : 0U),
 	};
 }
 

@@ -1,5 +1,5 @@
 /*
- * Adds kernel features that libfuse 3.10 lacks, by rewriting requests and encoding replies:
+ * Adds kernel features that libfuse 3.14 lacks, by rewriting requests and encoding replies:
  *
  *  - O_TMPFILE comes as a CREATE whose name is PROTOCOL_NO_NAME.
  *  - STATX, which carries birth times, arrives as a GETATTR for which protocol_is_statx() is true.

@@ -1,24 +1,9 @@
-/* Checks the version of libfuse, at build time and at run time, and that of the kernel. */
+/* Checks the kernel's version, and reports that of libfuse. */
 #include "fs/fuse/version.h"
 
 #include <errno.h>
 #include <string.h>
 #include <sys/utsname.h>
-
-#if FUSE_MAJOR_VERSION != 3 || FUSE_VERSION < FUSE_MAKE_VERSION(3, 10)
-#error "protofs needs libfuse 3.10 or later of the 3 series"
-#endif
-
-int version_check(struct reterr *err)
-{
-	/* Symbol versioning rejects most older libraries, but not all. */
-	if (fuse_version() < FUSE_MAKE_VERSION(3, 10) || fuse_version() >= FUSE_MAKE_VERSION(4, 0))
-		return reterr_set(
-			err, -ENOTSUP,
-			"protofs needs libfuse 3.10 or later of the 3 series, but found %s",
-			fuse_pkgversion());
-	return 0;
-}
 
 static bool kernel_is_at_least(const char *release, struct utsname *ret)
 {

@@ -8,8 +8,6 @@
 
 #include "base/reterr.h"
 
-/* -ENOTSUP unless the loaded libfuse is 3.10 or a later 3.x. */
-[[nodiscard]] int version_check(struct reterr *err);
 /* -ENOTSUP, with a warning in ERR, if the kernel is older than any that is tested. */
 [[nodiscard]] int version_check_kernel(struct reterr *err);
 /* -ENOTSUP: the kernel has no id-mapped FUSE mounts. */

@@ -52,7 +52,7 @@ def test_cmake_names_all_that_is_old_or_missing():
         Path(top, "fuse3.pc").write_text("Name: fuse3\nDescription: too old\nVersion: 3.9.4\n")
         env = os.environ | {"PKG_CONFIG_LIBDIR": top, "PKG_CONFIG_PATH": ""}
         said = " ".join(run(["cmake", "-G", "Ninja", "-S", TOP, "-B", f"{top}/build"], env=env, ok=1).err.split())
-    check_in("needs libfuse 3.10 or later, but found 3.9.4", said, "an old library")
+    check_in("needs libfuse 3.14 or later, but found 3.9.4", said, "an old library")
     check_in("which was not found. Install libyajl-dev", said, "a missing library")
 
 
