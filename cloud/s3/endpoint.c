@@ -7,8 +7,9 @@
 #include <string.h>
 #include <strings.h>
 
+#include <curl/curl.h>
+
 #include "base/compare.h"
-#include "base/text/host_port.h"
 
 #define LOWER "abcdefghijklmnopqrstuvwxyz0123456789"
 #define UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -27,50 +28,10 @@ static bool bucket_is_label(const char *bucket)
 	return bucket[length] == '\0' && bucket[length - 1] != '-';
 }
 
-/* Splits "host:port", "[v6]:port". False if it is neither. */
-static bool split_host(const char *text, char host[static S3_HOST_SIZE], unsigned *ret_port)
-{
-	struct host_port split;
-	if (host_port_split(text, &split) < 0 || (split.port_text && split.port == 0))
-		return false;
-	const size_t length = split.host_length + (split.bracketed ? 2 : 0);
-	if (length == 0 || length >= S3_HOST_SIZE - 8)
-		return false;
-	memcpy(host, text, length);
-	host[length] = '\0';
-	*ret_port = split.port;
-	return true;
-}
-
-static bool is_v6(const char *host)
-{
-	char address[INET6_ADDRSTRLEN];
-	struct in6_addr parsed;
-	size_t length = strlen(host);
-	if (host[0] != '[' || length < 4 || length - 2 >= sizeof(address))
-		return false;
-	memcpy(address, host + 1, length - 2);
-	address[length - 2] = '\0';
-	return host[length - 1] == ']' && inet_pton(AF_INET6, address, &parsed) == 1;
-}
-
 static bool is_v4(const char *host)
 {
 	struct in_addr parsed;
 	return inet_pton(AF_INET, host, &parsed) == 1;
-}
-
-static bool is_name(const char *host)
-{
-	size_t length = strspn(host, LOWER UPPER ".-_");
-	return host[length] == '\0' && host[0] != '.' && host[0] != '-';
-}
-
-bool s3_host_valid(const char *text)
-{
-	char host[S3_HOST_SIZE];
-	unsigned port;
-	return split_host(text, host, &port) && (is_v6(host) || is_v4(host) || is_name(host));
 }
 
 static bool is_loopback(const char *host)
@@ -91,36 +52,75 @@ static int bad(struct reterr *err, const char *url, const char *why)
 			  length < 200 ? (int)length : 200, shown, why);
 }
 
-static int parse_url(const char *url, struct s3_endpoint *ret, struct reterr *err)
-{
-	char text[S3_HOST_SIZE], host[S3_HOST_SIZE];
-	const char *at = url;
-	unsigned port;
+/* Indexed by CURLUPart. A part that the URL lacks is nullptr, and so is the default port. */
+struct url {
+	char *part[CURLUPART_PATH + 1];
+};
 
-	if (strncasecmp(at, "https://", 8) == 0) {
-		ret->tls = true;
-		at += 8;
-	} else if (strncasecmp(at, "http://", 7) == 0) {
-		at += 7;
-	} else {
+static void url_done(struct url *url)
+{
+	for (size_t i = 0; i < ARRAY_SIZE(url->part); i++)
+		curl_free(url->part[i]);
+}
+
+static CURLUcode url_split(const char *text, struct url *ret)
+{
+	CURLU *url = curl_url();
+	CURLUcode code = url ? curl_url_set(url, CURLUPART_URL, text, CURLU_PATH_AS_IS)
+			     : CURLUE_OUT_OF_MEMORY;
+
+	for (CURLUPart i = CURLUPART_SCHEME; code == CURLUE_OK && i <= CURLUPART_PATH; i++)
+		if (curl_url_get(url, i, &ret->part[i], CURLU_NO_DEFAULT_PORT) ==
+		    CURLUE_OUT_OF_MEMORY)
+			code = CURLUE_OUT_OF_MEMORY;
+	curl_url_cleanup(url);
+	return code;
+}
+
+/* Whether the parsed host and port of TEXT are usable. libcurl overlooks an empty host or port. */
+static bool is_server(const char *text, const char *host, const char *port)
+{
+	const char *colon = strrchr(text, ':');
+	const bool empty_port = colon != strchr(text, ':') && strchr("/", colon[1]);
+
+	if (strstr(text, ":///") || empty_port || (port && strcmp(port, "0") == 0))
+		return false;
+	return host[0] == '[' || (!host[strspn(host, LOWER UPPER ".-_")] && !strchr(".-", host[0]));
+}
+
+int s3_endpoint_parse_path(const char *url, bool allow_http, struct reterr *err,
+			   struct s3_endpoint *ret)
+{
+	CLEANUP(url_done) struct url parsed = {};
+	struct s3_endpoint endpoint = {.tls = strncasecmp(url, "https://", 8) == 0};
+
+	if (!endpoint.tls && strncasecmp(url, "http://", 7) != 0)
 		return bad(err, url, "it must be https://HOST[:PORT]");
-	}
-	size_t length = strlen(at);
-	while (length > 0 && at[length - 1] == '/')
-		length--;
-	if (length >= sizeof(text))
-		return bad(err, url, "too long");
-	memcpy(text, at, length);
-	text[length] = '\0';
-	if (strpbrk(text, "/?#@"))
-		return bad(err, url, "expected HOST[:PORT], without a path or user name");
-	if (!split_host(text, host, &port) || !s3_host_valid(text))
+	if (strpbrk(url, "@?#%"))
+		return bad(err, url, "it must not have a user name, query, fragment or '%'");
+	const CURLUcode code = url_split(url, &parsed);
+	const char *host = parsed.part[CURLUPART_HOST], *port = parsed.part[CURLUPART_PORT];
+	if (code == CURLUE_OUT_OF_MEMORY)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	if (code != CURLUE_OK || !is_server(url, host, port) || strlen(host) >= S3_HOST_SIZE - 8)
 		return bad(err, url, "invalid host or port");
 
-	/* The Host header omits the default port. */
-	bool plain = port == 0 || port == (ret->tls ? 443 : 80);
-	(void)snprintf(ret->host, sizeof(ret->host), plain ? "%.270s" : "%.270s:%u", host, port);
-	ret->loopback = is_loopback(host);
+	/* Such a path is the same in the URL and in the signature. */
+	const char *path = parsed.part[CURLUPART_PATH];
+	if (path[strspn(path, LOWER UPPER "/-._~")] || strlen(path) >= sizeof(endpoint.path))
+		return bad(
+			err, url,
+			"its path is limited to 255 letters, digits and the characters \"/-._~\"");
+	endpoint.loopback = is_loopback(host);
+	if (!endpoint.tls && !endpoint.loopback && !allow_http)
+		return bad(err, url,
+			   "without TLS anyone on the network can read and change what is "
+			   "stored: use https, or set PROTOFS_S3_ALLOW_HTTP=1 if that is "
+			   "acceptable");
+	endpoint.numeric = host[0] == '[' || is_v4(host);
+	(void)snprintf(endpoint.host, sizeof(endpoint.host), port ? "%s:%s" : "%s", host, port);
+	(void)snprintf(endpoint.path, sizeof(endpoint.path), "/%s", path + strspn(path, "/"));
+	*ret = endpoint;
 	return 0;
 }
 
@@ -128,30 +128,25 @@ int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host, bo
 		      struct reterr *err, struct s3_endpoint *ret)
 {
 	struct s3_endpoint endpoint = {};
-	char host[S3_HOST_SIZE];
-	unsigned port;
 
 	if (!url) {
 		*ret = (struct s3_endpoint){
 			.aws = true, .tls = true, .virtual_host = bucket_is_label(bucket)};
 		return 0;
 	}
-	int r = parse_url(url, &endpoint, err);
+	int r = s3_endpoint_parse_path(url, allow_http, err, &endpoint);
 	if (r < 0)
 		return r;
-	if (!endpoint.tls && !endpoint.loopback && !allow_http)
-		return bad(err, url,
-			   "without TLS anyone on the network can read and change what is "
-			   "stored: use https, or set PROTOFS_S3_ALLOW_HTTP=1 if that is "
-			   "acceptable");
-	(void)split_host(endpoint.host, host, &port);
-	if (virtual_host && (!is_name(host) || is_v4(host)))
+	if (strcmp(endpoint.path, "/") != 0)
+		return bad(err, url, "expected HOST[:PORT], without a path");
+	if (virtual_host && endpoint.numeric)
 		return bad(err, url, "virtual-hosted style needs a host name, not an IP address");
 	if (virtual_host && !bucket_is_label(bucket))
 		return reterr_set(err, -EINVAL,
 				  "bucket \"%s\" cannot be part of a host name: use path style",
 				  bucket);
 	endpoint.virtual_host = virtual_host;
+	endpoint.path[0] = '\0';
 	*ret = endpoint;
 	return 0;
 }
@@ -200,25 +195,6 @@ void s3_endpoint_sts(const char *region, bool fips, bool dual_stack, struct s3_e
 	*ret = (struct s3_endpoint){.aws = true, .tls = true, .path = "/"};
 	(void)snprintf(ret->host, sizeof(ret->host), "sts%s.%s.%s", suffix ? "-fips" : "", region,
 		       dual_stack ? partition->dual_stack_domain : partition->domain);
-}
-
-int s3_endpoint_parse_path(const char *url, bool allow_http, struct reterr *err,
-			   struct s3_endpoint *ret)
-{
-	char server[S3_STS_URL_SIZE];
-	const char *scheme_end = strstr(url, "://");
-	const char *path = strchrnul(scheme_end ? scheme_end + strlen("://") : url, '/');
-
-	/* Such a path is the same in the URL and in the signature. */
-	if (path[strspn(path, LOWER UPPER "/-._~")] || strlen(path) >= sizeof(ret->path))
-		return bad(
-			err, url,
-			"its path is limited to 255 letters, digits and the characters \"/-._~\"");
-	(void)snprintf(server, sizeof(server), "%.*s", (int)(path - url), url);
-	int r = s3_endpoint_parse(server, "", false, allow_http, err, ret);
-	if (r == 0)
-		(void)snprintf(ret->path, sizeof(ret->path), "/%s", path + strspn(path, "/"));
-	return r;
 }
 
 void s3_endpoint_sts_url(const struct s3_endpoint *sts, char ret[static S3_STS_URL_SIZE])

@@ -13,6 +13,7 @@ struct s3_endpoint {
 	bool aws; /* AWS's own: the host follows from the region */
 	bool tls;
 	bool loopback;
+	bool numeric;            /* the host is an IP address */
 	bool fips, dual_stack;   /* AWS endpoint variants */
 	bool virtual_host;       /* bucket.host/key, not host/bucket/key */
 	char host[S3_HOST_SIZE]; /* host[:port], as the header Host has it; of AWS's S3 "" */
@@ -21,12 +22,10 @@ struct s3_endpoint {
 
 /* 3 to 63 letters, digits, dots, dashes and underscores; the first one a letter or a digit. */
 bool s3_bucket_valid(const char *bucket);
-/* Whether TEXT is HOST[:PORT]. */
-bool s3_host_valid(const char *text);
 
 /*
  * URL is http[s]://host[:port], or nullptr for AWS. ALLOW_HTTP permits plain HTTP beyond loopback.
- * VIRTUAL_HOST applies if the bucket name and host allow it. -EINVAL.
+ * VIRTUAL_HOST applies if the bucket name and host allow it. -EINVAL, -ENOMEM.
  */
 [[nodiscard]] int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host,
 				    bool allow_http, struct reterr *err, struct s3_endpoint *ret);

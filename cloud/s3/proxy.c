@@ -36,6 +36,8 @@ int s3_proxy_check(const char *url, struct reterr *err)
 {
 	static const char *const schemes[] = {"http://", "https://", "socks5://", "socks5h://"};
 	struct http_proxy proxy = {};
+	struct s3_endpoint server;
+	char as_https[sizeof("https://") + sizeof(proxy.url)];
 
 	if (strchr(url, '@'))
 		return reterr_set(err, -EINVAL,
@@ -43,9 +45,14 @@ int s3_proxy_check(const char *url, struct reterr *err)
 	int r = split(url, err, &proxy);
 	if (r < 0)
 		return r;
-	for (size_t i = 0; i < ARRAY_SIZE(schemes); i++)
-		if (strncasecmp(proxy.url, schemes[i], strlen(schemes[i])) == 0 &&
-		    s3_host_valid(proxy.url + strlen(schemes[i])))
+	/* The host and port follow the rules of an endpoint. */
+	(void)snprintf(as_https, sizeof(as_https), "https://%s",
+		       proxy.url + scheme_length(proxy.url));
+	r = s3_endpoint_parse(as_https, "", false, false, nullptr, &server);
+	if (r == -ENOMEM)
+		return reterr_set(err, r, "out of memory");
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(schemes); i++)
+		if (strncasecmp(proxy.url, schemes[i], strlen(schemes[i])) == 0)
 			return 0;
 	return reterr_set(
 		err, -EINVAL,

@@ -544,6 +544,13 @@ static const struct {
 	{"https://[::1", nullptr, false},
 	{"https://[]", nullptr, false},
 	{"https://::1", nullptr, false},
+	{"https:///a.example", nullptr, false},
+	{"https://a.example:/", nullptr, false},
+	{"https://a.example:00", nullptr, false},
+	{"https://-a.example", nullptr, false},
+	{"https://[fe80::1%25eth0]", nullptr, false},
+	{"https://My_Host.example:0443//", "My_Host.example", false},
+	{"https://[fd00::]", "[fd00::]", false},
 };
 
 START_TEST(endpoint_urls)
