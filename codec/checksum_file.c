@@ -289,13 +289,13 @@ int checksum_file_parse(struct slice text, struct checksum_file *ret, struct ret
 	if (lines_max > CHECKSUM_FILE_LINES_MAX)
 		lines_max = CHECKSUM_FILE_LINES_MAX;
 
-	if (text.size > 0 && memchr(text.data, '\0', text.size))
-		return reterr_set(err, -EBADMSG, "it is binary or UTF-16: save it as UTF-8");
-	utf8_skip_mark(&text);
+	int r = utf8_read(&text, "it", -EBADMSG, err);
+	if (r < 0)
+		return r;
 	struct checksum_file file = {.sums = calloc(lines_max + 1, sizeof(*file.sums))};
 	if (!file.sums)
 		return reterr_set(err, -ENOMEM, "out of memory for %zu lines", lines_max);
-	int r = parse_lines(text, lines_max, &file, err);
+	r = parse_lines(text, lines_max, &file, err);
 	if (r < 0) {
 		checksum_file_done(&file);
 		return r;

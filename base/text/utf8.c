@@ -1,5 +1,7 @@
-/* Incremental UTF-8 validation. */
+/* Validates and escapes UTF-8, and reads users' text files. */
 #include "base/text/utf8.h"
+
+#include <string.h>
 
 #include "base/buf.h"
 
@@ -75,4 +77,27 @@ int utf8_append_markup(struct buf *out, struct slice text)
 		    : text.data[i] == '>' ? buf_append_text(out, "&gt;")
 					  : buf_append(out, &text.data[i], 1);
 	return r;
+}
+
+void utf8_skip_mark(struct slice *text)
+{
+	if (text->size >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0)
+		*text = (struct slice){text->data + 3, text->size - 3};
+}
+
+struct slice utf8_trim(struct slice text)
+{
+	utf8_skip_mark(&text);
+	while (text.size > 0 &&
+	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
+		text.size--;
+	return text;
+}
+
+int utf8_read(struct slice *text, const char *name, int code, struct reterr *err)
+{
+	if (text->size > 0 && memchr(text->data, '\0', text->size))
+		return reterr_set(err, code, "%s is binary or UTF-16: save it as UTF-8", name);
+	utf8_skip_mark(text);
+	return 0;
 }

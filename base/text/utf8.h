@@ -4,8 +4,8 @@
 
 #include <stddef.h>
 #include <stdint.h>
-#include <string.h>
 
+#include "base/reterr.h"
 #include "base/slice.h"
 
 /* RET_AT (may be nullptr) receives the offset of the first invalid sequence, or TEXT's size. */
@@ -25,13 +25,16 @@ struct utf8 {
 bool utf8_step(struct utf8 *state, uint8_t byte);
 
 /* Skips a leading byte-order mark, if any. */
-static inline void utf8_skip_mark(struct slice *text)
-{
-	if (text->size >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0) {
-		text->data += 3;
-		text->size -= 3;
-	}
-}
+void utf8_skip_mark(struct slice *text);
+
+/* Drops what editors and shells add to a secret, which may be binary: a mark, and final line ends. */
+struct slice utf8_trim(struct slice text);
+
+/*
+ * Turns the bytes of a user's file into TEXT, without a byte-order mark. If they contain a NUL, as
+ * UTF-16 does, returns CODE, with a message that calls the file NAME.
+ */
+[[nodiscard]] int utf8_read(struct slice *text, const char *name, int code, struct reterr *err);
 
 /* Appends TEXT as character data of XML or HTML. */
 [[nodiscard]] int utf8_append_markup(struct buf *out, struct slice text);

@@ -35,7 +35,6 @@
 #include "base/compare.h"
 #include "base/hex.h"
 #include "base/invariant.h"
-#include "base/text/utf8.h"
 #include "cloud/cloud.h"
 #include "net/crypto_error.h"
 
@@ -112,15 +111,6 @@ int recovery_key_parse(struct slice text, struct master_key *ret)
 			      sizeof(ret->bytes));
 	OPENSSL_cleanse(bytes, sizeof(bytes));
 	return r;
-}
-
-struct slice key_secret_trim(struct slice text)
-{
-	utf8_skip_mark(&text);
-	while (text.size > 0 &&
-	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
-		text.size--;
-	return text;
 }
 
 /* ---- Key objects ------------------------------------------------------------------------------ */

@@ -53,9 +53,6 @@ bool recovery_key_has_prefix(struct slice text);
 /* Ignores case, white space, quotes and non-ASCII bytes. -ENOMSG no prefix; -EINVAL malformed. */
 [[nodiscard]] int recovery_key_parse(struct slice text, struct master_key *ret);
 
-/* Drops what editors and shells add to a secret: a UTF-8 byte order mark, and final line ends. */
-struct slice key_secret_trim(struct slice text);
-
 bool key_object_equal(const struct key_object *a, const struct key_object *b);
 /* Each wrapping has a new salt, so of two different objects with one salt, one was edited. */
 bool key_object_same_salt(const struct key_object *a, const struct key_object *b);

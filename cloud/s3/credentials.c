@@ -10,6 +10,7 @@
 
 #include "base/fd.h"
 #include "base/os/secret_file.h"
+#include "base/text/utf8.h"
 #include "cloud/s3/ini.h"
 #include "cloud/s3/lifetime.h"
 #include "net/secret.h"
@@ -392,11 +393,11 @@ int s3_file_parse(const char *path, bool private, s3_parse_fn *parse, void *arg,
 	if (!text)
 		return reterr_set(err, -ENOMEM, "%s: %s", path, strerror(ENOMEM));
 	r = read_all(fd, path, text, room - 1, &size, err);
-	/* Probably UTF-16, which Windows calls "Unicode". */
-	if (r == 0 && size > 0 && memchr(text, '\0', size))
-		r = reterr_set(err, -EINVAL, "%s is not plain text: save it as UTF-8", path);
+	struct slice content = {.data = text, .size = size};
+	if (r == 0)
+		r = utf8_read(&content, path, -EINVAL, err);
 	if (r == 0) {
-		r = parse(arg, (struct slice){.data = text, .size = size}, &line);
+		r = parse(arg, content, &line);
 		if (r == -EINVAL)
 			(void)reterr_set(
 				err, r,

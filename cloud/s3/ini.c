@@ -5,8 +5,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/text/utf8.h"
-
 static bool is_blank(uint8_t c)
 {
 	return c == ' ' || c == '\t' || c == '\r' || c == '\f' || c == '\v';
@@ -99,8 +97,7 @@ bool s3_ini_in(const struct s3_ini *ini, const char *kind, const char *name)
 
 static struct slice next_line(struct s3_ini *ini)
 {
-	if (ini->line++ == 0)
-		utf8_skip_mark(&ini->rest);
+	ini->line++;
 	size_t end = find(ini->rest, "\r\n");
 	const struct slice line = part(ini->rest, 0, end);
 	if (end + 1 < ini->rest.size && memcmp(ini->rest.data + end, "\r\n", 2) == 0)

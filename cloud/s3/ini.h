@@ -8,8 +8,8 @@
  *	  addressing_style = path   ... is part of it
  *	[services private]
  *
- * Names are taken in either case, and so are byte-order marks and the line ends of Windows. Pure: nothing is copied,
- * so that a secret is nowhere but in the text.
+ * Names may have either case, and lines may end as on Windows. Pure: nothing is copied, so
+ * that a secret is nowhere but in the text.
  */
 #ifndef PROTOFS_CLOUD_S3_INI_H
 #define PROTOFS_CLOUD_S3_INI_H

@@ -117,10 +117,10 @@ static int read_password(const char *path, struct buf *file, struct slice *ret, 
 		return reterr_set(err, -EACCES, "cannot read --etcd-password-file: %s",
 				  strerror(-r));
 	struct slice text = buf_slice(file);
-	utf8_skip_mark(&text);
-	while (text.size > 0 &&
-	       (text.data[text.size - 1] == '\n' || text.data[text.size - 1] == '\r'))
-		text.size--;
+	r = utf8_read(&text, "--etcd-password-file", -EACCES, err);
+	if (r < 0)
+		return r;
+	text = utf8_trim(text);
 	if (text.size == 0 || memchr(text.data, '\n', text.size) || !utf8_valid(text, nullptr))
 		return reterr_set(err, -EACCES, "--etcd-password-file must hold one line of UTF-8");
 	*ret = text;

@@ -12,6 +12,7 @@
 
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/text/utf8.h"
 
 constexpr char INCOMPLETE[] = "incomplete";
 constexpr int CHECKSUM_DIGITS = 16;
@@ -55,22 +56,24 @@ int cursor_range_parse(const char *text, struct cursor_range *ret)
 int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = RANGE_TEXT_SIZE};
+	char line[RANGE_TEXT_SIZE + 1] = "";
 
 	*ret = (struct cursor_file){.path = path};
 	int r = io_read_file(AT_FDCWD, path, &text);
 	if (r == -ENOENT)
 		return 0;
-	if (r == 0)
-		r = buf_append(&text, "", 1);
 	if (r < 0 && r != -EFBIG)
 		return reterr_set(err, r, "cannot read '%s': %s", path, strerror(-r));
-	char *line = r == 0 ? (char *)text.data : nullptr;
-	if (line)
-		line[strcspn(line, "\r\n")] = '\0';
-	if (line && (!*line || strcmp(line, "start") == 0 || strcmp(line, "now") == 0))
+	struct slice content = buf_slice(&text);
+	if (utf8_read(&content, path, -EINVAL, err) < 0)
+		return -EINVAL;
+	if (content.size > 0)
+		memcpy(line, content.data, content.size);
+	line[strcspn(line, "\r\n")] = '\0';
+	if (r == 0 && (!*line || strcmp(line, "start") == 0 || strcmp(line, "now") == 0))
 		return 0;
 	ret->is_written = true;
-	return line && cursor_range_parse(line, &ret->range) == 0
+	return r == 0 && cursor_range_parse(line, &ret->range) == 0
 		       ? 0
 		       : reterr_set(err, -EINVAL, "'%s' holds no cursor: name another file", path);
 }

@@ -10,6 +10,7 @@
 
 #include "base/fd.h"
 #include "base/os/core_dump.h"
+#include "base/text/utf8.h"
 #include "cloud/keys/key_object.h"
 #include "cmd/common/args.h"
 
@@ -33,7 +34,7 @@ static int take(int fd, bool line, struct passphrase *ret)
 		if (size == sizeof(ret->bytes))
 			return -EFBIG;
 	} while (n < 0 || (n > 0 && !line));
-	ret->text = key_secret_trim((struct slice){.data = ret->bytes, .size = size});
+	ret->text = utf8_trim((struct slice){.data = ret->bytes, .size = size});
 	return 0;
 }
 
@@ -82,6 +83,7 @@ static int read_file(const char *file, struct passphrase *ret, struct reterr *er
 				  strerror(-r));
 	if (strcmp(file, "-") != 0)
 		secret_args_warn(file);
+	/* A key may contain NULs, so only its byte-order mark shows UTF-16. */
 	if (ret->text.size >= 2 && (memcmp(ret->text.data, "\xff\xfe", 2) == 0 ||
 				    memcmp(ret->text.data, "\xfe\xff", 2) == 0))
 		return reterr_set(err, -EINVAL, "the key file '%.300s' is UTF-16: save it as UTF-8",

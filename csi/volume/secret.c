@@ -54,17 +54,6 @@ static const struct {
 
 constexpr int KEYS = ARRAY_SIZE(keys);
 
-/* Drops what an editor or `echo` adds: a byte-order mark, and final line ends. */
-static struct slice trim(const char *text)
-{
-	struct slice value = slice_of_text(text);
-
-	utf8_skip_mark(&value);
-	while (value.size > 0 && strchr("\r\n", value.data[value.size - 1]))
-		value.size--;
-	return value;
-}
-
 /* Whether the profile's parser takes VALUE literally. A second line could name a program to run. */
 static bool is_word(struct slice value)
 {
@@ -76,7 +65,7 @@ static bool is_word(struct slice value)
 
 static int take_entry(struct grpc_call *call, const Csi__Entry *entry, struct slice values[KEYS])
 {
-	const struct slice value = trim(entry->value);
+	const struct slice value = utf8_trim(slice_of_text(entry->value));
 	size_t key = 0;
 
 	while (key < KEYS && strcmp(keys[key].name, entry->key) != 0)
@@ -187,7 +176,7 @@ bool secret_changes_passphrase(Csi__Entry *const *entries, size_t count, const c
 {
 	CLEANUP(fd_close) int dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	const char *given = fields_find(entries, count, SECRET_PASSPHRASE);
-	const struct slice value = trim(given ? given : "");
+	const struct slice value = utf8_trim(slice_of_text(given ? given : ""));
 
 	if (value.size == 0)
 		return secret_has(dir, SECRET_PASSPHRASE);

@@ -12,6 +12,7 @@
 #include "base/hex.h"
 #include "base/io.h"
 #include "base/os/core_dump.h"
+#include "base/text/utf8.h"
 #include "net/crypto_error.h"
 #include "store/config/key_files.h"
 #include "store/config/superblock_file.h"
@@ -44,8 +45,7 @@ static int read_key(int directory, const char *name, const struct key_id *id,
 
 	core_dump_disable();
 	int r = io_read_file(directory, name, &text);
-	if (r == -EFBIG ||
-	    (r == 0 && recovery_key_parse(key_secret_trim(buf_slice(&text)), ret) < 0))
+	if (r == -EFBIG || (r == 0 && recovery_key_parse(utf8_trim(buf_slice(&text)), ret) < 0))
 		r = -EKEYREJECTED;
 	if (text.data)
 		explicit_bzero(text.data, text.size);

@@ -15,6 +15,7 @@
 #include "base/io.h"
 #include "base/model/backend.h"
 #include "base/slice.h"
+#include "base/text/utf8.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
 #include "store/config/settings_copy.h"
@@ -25,7 +26,6 @@ constexpr int LINE_MAX_SIZE = 199; /* inih silently truncates longer lines */
 constexpr char SINCE_MARK[] = "#since-0.5 ";
 /* Ends a line whose value yields to the environment. */
 constexpr char YIELD_MARK[] = " # unless in environment";
-constexpr char BYTE_ORDER_MARK[] = "\xef\xbb\xbf";
 
 static int open_store(const char *store, struct reterr *err)
 {
@@ -74,9 +74,10 @@ static char *next_line(char *line, int size, void *arg)
 {
 	struct reading *reading = arg;
 	struct slice *rest = &reading->rest;
+	utf8_skip_mark(rest); /* files may have been concatenated */
 	const uint8_t *end = find_line_end(*rest);
 	size_t length = end ? (size_t)(end - rest->data) + 1 : rest->size;
-	size_t skip = match(*rest, 0, BYTE_ORDER_MARK);
+	size_t skip = 0;
 
 	if (length == 0)
 		return nullptr;
@@ -184,11 +185,9 @@ int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
 	struct settings settings = {};
 	struct reading reading = {.settings = &settings, .rest = text};
 
-	if (text.size && memchr(text.data, '\0', text.size))
-		return reterr_set(
-			err, -EINVAL,
-			"%s is binary or UTF-16: save it as UTF-8, or run `protofs fsck --repair`",
-			SETTINGS_FILE);
+	if (utf8_read(&reading.rest, SETTINGS_FILE, -EINVAL, &reading.err) < 0)
+		return reterr_set(err, -EINVAL, "%s, or run `protofs fsck --repair`",
+				  reading.err.text);
 	int line = ini_parse_stream(next_line, &reading, on_value, &reading);
 	if (line == 0 && !reading.too_long) {
 		mark_as_lines(&settings);

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/invariant.h"
 #include "base/le.h"
+#include "base/text/utf8.h"
 #include "cloud/keys/key_object.h"
 #include "store/config/bucket_format.h"
 
@@ -70,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size >= KEY_OBJECT_SIZE)
 		parse_with_checksum(data);
 	parse_record(in);
-	parse_recovery_key(key_secret_trim(in));
+	parse_recovery_key(utf8_trim(in));
 	if (bucket_format_take(&in, &format, nullptr) == 0)
 		invariant(in.size == 0 || !memchr(in.data, '\0', in.size));
 	return 0;

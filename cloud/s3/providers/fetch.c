@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/text/utf8.h"
 #include "cloud/s3/providers/login.h"
 #include "net/secret.h"
 
@@ -93,14 +94,16 @@ int s3_fetch_token_file(const char *path, struct reterr *err, struct buf *ret)
 	ret->size = size;
 	if (size == S3_DOCUMENT_SIZE_MAX)
 		return reterr_set(err, -EACCES, "the token file %.200s is too large", path);
-	if (size >= 3 && memcmp(ret->data, "\xef\xbb\xbf", 3) == 0) {
-		size -= 3;
-		memmove(ret->data, ret->data + 3, size);
-	}
 	while (size > 0 && ret->data[size - 1] <= ' ')
 		size--;
-	ret->data[size] = '\0';
-	return size > 0 ? 0 : reterr_set(err, -EAGAIN, "the token file %.200s is empty", path);
+	struct slice token = {.data = ret->data, .size = size};
+	r = utf8_read(&token, path, -EACCES, err);
+	if (r < 0)
+		return r;
+	memmove(ret->data, token.data, token.size);
+	ret->data[token.size] = '\0';
+	return token.size > 0 ? 0
+			      : reterr_set(err, -EAGAIN, "the token file %.200s is empty", path);
 }
 
 /* RET is nullptr for a web identity, which has no keys. */

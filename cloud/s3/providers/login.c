@@ -11,7 +11,6 @@
 #include "base/os/home.h"
 #include "base/os/secret_file.h"
 #include "base/text/decimal.h"
-#include "base/text/utf8.h"
 #include "cloud/s3/ini.h"
 #include "net/secret.h"
 
@@ -101,7 +100,6 @@ static int parse_file(void *arg, struct slice text, unsigned *ret_line)
 	struct s3_ini_property line;
 	size_t first = 0;
 
-	utf8_skip_mark(&text);
 	while (first < text.size && text.data[first] <= ' ')
 		first++;
 	variables->is_json = first < text.size && text.data[first] == '{';

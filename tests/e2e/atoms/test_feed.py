@@ -350,10 +350,13 @@ def test_a_skipped_record_is_reported(mnt, capsys, tmp_path):
     save(mnt, "next.json", 1)
     lines = refused("cat", mnt, "--all", "--after", cursor, says=["'huge'"]).out
     with Store() as mirror:
-        (tmp_path / "cursor").write_text(cursor)
         put = "put", mirror, "--lines", "--names", "--save-cursor", tmp_path / "cursor"
-        refused(*put, input=lines, says=["could not read 'huge'"])
-        assert read_text(tmp_path / "cursor") == cursor
+        write(tmp_path / "cursor", cursor.encode("utf-16-be"))
+        refused(*put, input=lines, says=["UTF-16"])
+        for text in f"\ufeff{cursor}\r\n", cursor:
+            write(tmp_path / "cursor", text.encode())
+            refused(*put, input=lines, says=["could not read 'huge'"])
+            assert (tmp_path / "cursor").read_bytes() == text.encode()
         protofs(*put, input=run(["grep", "-v", '^{"error"'], input=lines).out)
         assert protofs("cat", mirror, "--all").out == "1\n"
     with contextlib.closing(changes(mnt, cursor, program=PROTOFS)) as feed:

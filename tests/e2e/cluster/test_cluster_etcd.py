@@ -145,6 +145,8 @@ def test_members_log_in_and_renew_their_tokens():
         refused(*switch, says=["user name is empty", "--etcd-user"])
         write(file, b"not sesame")
         said = refused(*switch, *login, says=["invalid user ID or password"]).err
+        write(file, password.encode("utf-16-le"))
+        refused(*switch, *login, says=["UTF-16"])
         write(file, f"\ufeff{password}\r\n".encode())
         make_certificate(f"{etcd.base}/named", f"{etcd.base}/ca", field="CN")
         refused(*switch, *login, "--etcd-cert", f"{etcd.base}/named.pem", "--etcd-key", f"{etcd.base}/named.key",

@@ -92,6 +92,11 @@ def test_a_web_identity_comes_from_variables_or_a_profile():
         check_eq((session["caller"], session["RoleArn"], session["RoleSessionName"]), ("web", ARN + "pod", "s1"), "the call")
         w.file("config", f"[default]\n{ROLE}web_identity_token_file = {token}\n")
         check_eq(column(w.lists(), "RoleArn"), [ARN + "r"], "the profile's role")
+        w.file("token", "\ufeff" + w.mock.token)
+        w.lists()
+        for encoding in "utf-16", "utf-16-le", "utf-16-be":
+            write(token, w.mock.token.encode(encoding))
+            w.lists(code=ACCESS, says="UTF-16")
         w.file("token", "HUSH-which-the-server-quotes")
         w.lists(code=ACCESS, says="AccessDenied")
         os.unlink(token)

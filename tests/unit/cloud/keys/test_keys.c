@@ -7,6 +7,7 @@
 #include <openssl/evp.h>
 
 #include "base/hex.h"
+#include "base/text/utf8.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
@@ -73,7 +74,7 @@ START_TEST(the_test_vector_opens_with_its_passphrase_only)
 	struct key_object forged;
 	struct master_key key;
 
-	const struct slice typed = key_secret_trim(text_of("\xef\xbb\xbfpassphrase\r\n"));
+	const struct slice typed = utf8_trim(text_of("\xef\xbb\xbfpassphrase\r\n"));
 	ck_assert_int_eq(key_object_unwrap(&object, typed, &key), 0);
 	for (size_t i = 0; i < sizeof(key.bytes); i++)
 		ck_assert_uint_eq(key.bytes[i], i);
