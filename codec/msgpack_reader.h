@@ -3,7 +3,7 @@
  *
  * Why not msgpack-c: its unpacker allocates what an array's header claims (16 bytes for each of up
  * to 2^32 elements) before it has seen one of them, and gives up beyond 32 levels. Nothing is
- * allocated here.
+ * allocated here. docs/internals/dependencies.md has the measurements of libmpack.
  */
 #ifndef PROTOFS_CODEC_MSGPACK_READER_H
 #define PROTOFS_CODEC_MSGPACK_READER_H
