@@ -15,7 +15,7 @@ wrong() {
 functions=0
 while IFS='|' read -r function file; do
 	functions=$((functions + 1))
-	grep -qsE "^([a-zA-Z].*[ *]| +def )$function\([^;]*\$" "$file" ||
+	grep -qsE "^([[a-zA-Z].*[ *]| +def )$function\([^;]*\$" "$file" ||
 		wrong "docs/internals/architecture.md: $file has no function $function()"
 done < <(sed -nE 's/^\| .([a-z_0-9]+). \| ([a-z_/]+\.(c|py)) \|.*/\1|\2/p' docs/internals/architecture.md)
 ((functions >= 30)) || wrong "docs/internals/architecture.md: only $functions functions were found in its tables"
