@@ -44,7 +44,8 @@ include(ProtofsInstall)
 
 # Only these files are recompiled when the version changes.
 set_property(SOURCE net/http_curl.c cluster/services/members.c cmd/maintenance/probe.c cmd/maintenance/version.c daemon/serve.c
-	fs/ctl/report.c DIRECTORY net cluster cmd daemon fs APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
+	fs/ctl/report.c fs/core/files/xattr.c process/views.c
+	DIRECTORY net cluster cmd daemon fs process APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
 
 if(BUILD_TESTING)
 	enable_testing()

@@ -616,8 +616,6 @@ struct cloud_check_options {
 		*backup; /* optional: REPAIR takes from it the segments that SOURCE lacks */
 	struct uploader *uploader; /* optional: a running one, which repairs the findings */
 	check_found_fn *found;
-	/* Optional. Called once for each segment with unrepaired objects, and with nullptr for a broken chain. */
-	void (*gaps)(void *arg, const struct uuid *segment);
 	check_progress_fn *progress; /* may be nullptr */
 	/* Optional. Called for each range that no intact object and no local copy has, unless it is lost. */
 	void (*gone)(void *arg, const struct segment_range *range);

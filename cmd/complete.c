@@ -220,7 +220,7 @@ static void offer_arguments(struct completion *c, const struct command *command,
 			offer(c, form.action,
 			      command->actions ? command->actions[i]->summary : nullptr);
 	}
-	if (has_actions && count == 0 && (command->store_first || !c->matched))
+	if (has_actions && count == 0 && !c->matched)
 		offer_files(c);
 }
 

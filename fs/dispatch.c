@@ -264,7 +264,9 @@ static void dispatch_getxattr(fuse_req_t req, fuse_ino_t id, const char *name, s
 		return;
 
 	CLEANUP(buf_done) struct buf value = {.max = XATTR_VALUE_MAX};
-	int r = view->getxattr ? view->getxattr(&request, name, &value) : -ENODATA;
+	int r = xattr_of_daemon(name, &value);
+	if (r == -ENODATA && view->getxattr)
+		r = view->getxattr(&request, name, &value);
 	if (r < 0)
 		reply_error(&request, r);
 	else

@@ -1,4 +1,4 @@
-/* The ioctls of fs/call/wire.h, fs/warm.h, fs/atoms/batch.h, fs/cache/ioctl.h, fs/scrub/ioctl.h and fs/core/bulk.h. */
+/* The ioctls of fs/call/wire.h, fs/warm.h, fs/atoms/batch.h, fs/cache/ioctl.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -6,10 +6,8 @@
 #include "engine/engine.h"
 #include "fs/atoms/batch.h"
 #include "fs/cache/retainer.h"
-#include "fs/core/caller.h"
 #include "fs/core/reply/reply.h"
 #include "fs/ctl/call.h"
-#include "fs/ctl/scrub.h"
 #include "fs/dispatch.h"
 #include "fs/posix/view_top.h"
 #include "fs/warm.h"
@@ -76,14 +74,13 @@ static int list_blocks(struct fs_request *request, const struct view *view, stru
 	return 0;
 }
 
-static void serve_list(struct fs_request *request, const struct view *view, const void *in,
-		       size_t size)
+static void serve_list(struct fs_request *request, const struct view *view, const void *in)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct cloud_status status = {};
-	struct warm_list list = {};
+	struct warm_list list;
 
-	memcpy(&list, in, size);
+	memcpy(&list, in, sizeof(list));
 	request_block(request);
 	if (cloud)
 		cloud->status(cloud->arg, &status);
@@ -95,7 +92,7 @@ static void serve_list(struct fs_request *request, const struct view *view, cons
 	if (r < 0)
 		reply_error(request, r);
 	else
-		reply_ioctl(request, &list, size);
+		reply_ioctl(request, &list, sizeof(list));
 }
 
 static int warm_slices(const struct fs_cloud *cloud, const struct warm_block *block,
@@ -115,14 +112,13 @@ static int warm_slices(const struct fs_cloud *cloud, const struct warm_block *bl
 	return r;
 }
 
-static void serve_fetch(struct fs_request *request, const struct view *view, const void *in,
-			size_t size)
+static void serve_fetch(struct fs_request *request, const struct view *view, const void *in)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct reterr err = {};
-	struct warm_fetch fetch = {.slices = UINT64_MAX};
+	struct warm_fetch fetch;
 
-	memcpy(&fetch, in, size);
+	memcpy(&fetch, in, sizeof(fetch));
 	request_block(request);
 	struct warm_list list = {.offset = fetch.block.offset, .end = fetch.block.offset + 1};
 	int r = !cloud || !cloud->warm || list.offset > INT64_MAX
@@ -135,9 +131,8 @@ static void serve_fetch(struct fs_request *request, const struct view *view, con
 			r = warm_slices(cloud, block, fetch.slices, list.slice_size, &err);
 	}
 	fetch.result = r;
-	(void)snprintf(fetch.why, sizeof(fetch.why), "%.399s", r < 0 ? err.text : "");
 	(void)snprintf(fetch.cause, sizeof(fetch.cause), "%s", r < 0 ? err.text : "");
-	reply_ioctl(request, &fetch, size);
+	reply_ioctl(request, &fetch, sizeof(fetch));
 }
 
 static void serve_bulk(fuse_req_t req, fuse_ino_t id, const struct fuse_file_info *info)
@@ -176,21 +171,6 @@ static void serve_cache(struct fs_request *request, const void *in)
 	memcpy(&call, in, sizeof(call));
 	retainer_serve(request, &call);
 	reply_ioctl(request, &call, sizeof(call));
-}
-
-static void serve_scrub(struct fs_request *request, unsigned command, const void *in)
-{
-	union {
-		struct scrub_step step;
-		struct scrub_bucket bucket;
-	} call;
-
-	memcpy(&call, in, _IOC_SIZE(command));
-	const int r = caller_is_owner(request) ? ctl_scrub_ioctl(request, command, &call) : -ENOTTY;
-	if (r < 0)
-		reply_error(request, r);
-	else
-		reply_ioctl(request, &call, _IOC_SIZE(command));
 }
 
 static void serve_batch(fuse_req_t req, fuse_ino_t id, unsigned command,
@@ -242,20 +222,9 @@ static void serve_call(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *inf
 		reply_ioctl(&request, &frame, sizeof(frame));
 }
 
-static bool is_scrub(unsigned command)
-{
-	return command == SCRUB_STEP || command == SCRUB_BUCKET_RUN || command == SCRUB_BUCKET_POLL;
-}
-
 static bool is_batch(unsigned command)
 {
 	return command == BATCH_PUT || command == BATCH_GET;
-}
-
-static bool is_warm(unsigned command)
-{
-	return command == WARM_LIST || command == WARM_LIST_WHOLE || command == WARM_FETCH ||
-	       command == WARM_FETCH_BRIEF || command == WARM_FETCH_WHOLE;
 }
 
 static void serve_warm(fuse_req_t req, fuse_ino_t id, unsigned command, struct fuse_file_info *info,
@@ -268,10 +237,10 @@ static void serve_warm(fuse_req_t req, fuse_ino_t id, unsigned command, struct f
 		return;
 	if (!view->extents)
 		reply_error(&request, -ENOTTY);
-	else if (command == WARM_LIST || command == WARM_LIST_WHOLE)
-		serve_list(&request, view, in, _IOC_SIZE(command));
+	else if (command == WARM_LIST)
+		serve_list(&request, view, in);
 	else
-		serve_fetch(&request, view, in, _IOC_SIZE(command));
+		serve_fetch(&request, view, in);
 }
 
 void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *,
@@ -304,12 +273,8 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *,
 			serve_cache(&request, in);
 		return;
 	}
-	if (is_scrub(command) && is_whole) {
-		if (dispatch_begin(&request, req, id, &view))
-			serve_scrub(&request, command, in);
-		return;
-	}
-	if (is_warm(command) && !(flags & FUSE_IOCTL_DIR) && is_whole)
+	if ((command == WARM_LIST || command == WARM_FETCH) && !(flags & FUSE_IOCTL_DIR) &&
+	    is_whole)
 		serve_warm(req, id, command, info, in);
 	else
 		(void)fuse_reply_err(req, ENOTTY);

@@ -6,7 +6,6 @@
 #ifndef PROTOFS_FS_WARM_H
 #define PROTOFS_FS_WARM_H
 
-#include <stddef.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
 
@@ -14,7 +13,6 @@
 #include "base/uuid.h"
 
 constexpr int WARM_BLOCKS_MAX = 192;
-constexpr int WARM_WHY_SIZE = 400;
 
 /* A block of the remote that holds data which is not on the store's disk, other than in its cache. */
 struct warm_block {
@@ -34,22 +32,13 @@ struct warm_list {
 
 struct warm_fetch {
 	struct warm_block block;
-	int64_t result;          /* 0 or -errno: a failed ioctl could not return WHY */
-	char why[WARM_WHY_SIZE]; /* the start of CAUSE, for older commands */
 	uint64_t slices;
+	int64_t result; /* 0 or -errno: a failed ioctl could not return CAUSE */
 	char cause[RETERR_TEXT_SIZE];
 };
 
 #define WARM_LIST _IOWR(0xb7, 0x70, struct warm_list)
 /* Returns when the slices are on the cache's disk, or the file no longer uses the block. */
 #define WARM_FETCH _IOWR(0xb7, 0x71, struct warm_fetch)
-/* In version 0.6.0, the struct ended before the cause. */
-#define WARM_FETCH_BRIEF                                                                           \
-	_IOC(_IOC_READ | _IOC_WRITE, 0xb7, 0x71, offsetof(struct warm_fetch, cause))
-/* Up to version 0.5.0, both structs ended before the slices, and meant whole blocks. */
-#define WARM_LIST_WHOLE                                                                            \
-	_IOC(_IOC_READ | _IOC_WRITE, 0xb7, 0x70, offsetof(struct warm_list, slice_size))
-#define WARM_FETCH_WHOLE                                                                           \
-	_IOC(_IOC_READ | _IOC_WRITE, 0xb7, 0x71, offsetof(struct warm_fetch, slices))
 
 #endif

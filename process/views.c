@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/xattr.h>
 
 #include "base/buf.h"
@@ -20,25 +21,44 @@ static int open_path(const char *mountpoint, const char *suffix, char path[stati
 
 int views_open(const char *mountpoint, char ret_path[PATH_MAX])
 {
-	char text[UUID_TEXT_LENGTH + 1] = "", own_path[PATH_MAX];
-	char *path = ret_path ? ret_path : own_path;
-	char name[16] = "";
+	char name[16] = "", own_path[PATH_MAX];
 	enum layout layout;
-	struct uuid store;
 
-	if (getxattr(mountpoint, "user.protofs.layout", name, sizeof(name) - 1) > 0 &&
-	    layout_parse(name, &layout) == 0)
-		return open_path(mountpoint, layout == LAYOUT_STANDARD ? "" : "/" LAYOUT_DIRECTORY,
-				 path);
 	/* A caller that may only search the top directory tries .protofs/, which all layouts have. */
-	if (getxattr(mountpoint, "user.protofs.store", text, UUID_TEXT_LENGTH) < 0 &&
+	if (getxattr(mountpoint, "user.protofs.layout", name, sizeof(name) - 1) < 0 &&
 	    errno != EACCES)
 		return -errno;
-	if (uuid_parse(text, &store) == 0 && layout_of(&store) == LAYOUT_STANDARD)
-		return open_path(mountpoint, "", path);
-	int fd = open_path(mountpoint, "/" LAYOUT_DIRECTORY, path);
-	/* Daemons before version 0.3.0 show every store in the standard layout. */
-	return fd == -ENOENT ? open_path(mountpoint, "", path) : fd;
+	const bool at_top = layout_parse(name, &layout) == 0 && layout == LAYOUT_STANDARD;
+	return open_path(mountpoint, at_top ? "" : "/" LAYOUT_DIRECTORY,
+			 ret_path ? ret_path : own_path);
+}
+
+/* Cuts off the patch level, which changes no interface. */
+static const char *release_of(char *version)
+{
+	char *dot = strrchr(version, '.');
+
+	if (dot)
+		*dot = '\0';
+	return version;
+}
+
+int views_check_daemon(const char *path, struct reterr *err)
+{
+	char theirs[32] = "", ours[] = PROTOFS_VERSION;
+
+	/* Version 0.8.0 lacks the attribute. After any other error, the command's own request fails. */
+	if (getxattr(path, "user.protofs.version", theirs, sizeof(theirs) - 1) < 0 &&
+	    errno != ENODATA)
+		return 0;
+	return strverscmp(release_of(theirs), release_of(ours)) < 0 ? views_fail_older(err) : 0;
+}
+
+int views_fail_older(struct reterr *err)
+{
+	return reterr_set(
+		err, -ENOSYS,
+		"its daemon is an older version than this command: run `protofs umount`, and mount the store again");
 }
 
 int views_read_stats(int views, yajl_val *ret)

@@ -212,7 +212,7 @@ if(TARGET protofs)
 	protofs_program(s3_probe e2e/programs/s3_probe.c)	# a block store in the hands of a script
 	target_link_libraries(s3_probe PRIVATE protofs_cloud)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
-	foreach(library IN ITEMS late_reply no_call_file other_fuse pause_commit pause_killed slow_read unreadable whole_xstate)	# preloaded
+	foreach(library IN ITEMS late_reply older_daemon other_fuse pause_commit pause_killed slow_read unreadable whole_xstate)	# preloaded
 		add_library(${library} MODULE e2e/programs/${library}.c)
 		target_link_libraries(${library} PRIVATE protofs_warnings)
 		target_compile_definitions(${library} PRIVATE _GNU_SOURCE)
@@ -274,7 +274,7 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 
 if(TARGET protofs)
 	add_custom_target(e2e_programs)
-	add_dependencies(e2e_programs protofs failfs s3_probe late_reply no_call_file other_fuse pause_commit pause_killed slow_read unreadable whole_xstate failcalls model_disk)
+	add_dependencies(e2e_programs protofs failfs s3_probe late_reply older_daemon other_fuse pause_commit pause_killed slow_read unreadable whole_xstate failcalls model_disk)
 	if(TARGET protofs-csi)
 		add_dependencies(e2e_programs protofs-csi)
 	endif()

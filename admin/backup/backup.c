@@ -437,9 +437,8 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	const int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
 	struct slice text = buf_slice(&lost);
 	backup->loss = (struct reterr){};
-	/* Other users may not ask, and version 0.1.0 has no files. */
-	if (!slice_line(&text, &line))
-		return r < 0 && r != -EACCES && r != -ENOENT ? POINT_DOUBTFUL : POINT_WHOLE;
+	if (!slice_line(&text, &line)) /* other users may not ask */
+		return r < 0 && r != -EACCES ? POINT_DOUBTFUL : POINT_WHOLE;
 	/* These lines come last. Lost ranges are copied as such, and corrupt ones fail the copy. */
 	backup->corrupt = slice_starts_with(line, TREE_DAMAGE_CORRUPT);
 	if (backup->corrupt || slice_starts_with(line, TREE_DAMAGE_LOST))
@@ -595,12 +594,6 @@ static int note_encryption(struct backup *backup, struct reterr *err)
 	if (backup->dir.encrypted || !target->ops->encrypts)
 		return 0;
 	const int r = target->ops->encrypts(target, &backup->dir.encrypted, err);
-	if (r == -ENODATA && target->ops->mounted) {
-		log_warning(
-			"the daemon of '%s' is too old to say whether it encrypts its bucket; if it does, restore this backup with --encrypt",
-			target->path);
-		return 0;
-	}
 	if (r == 0 && backup->dir.encrypted)
 		log_warning("the bucket of '%s' is encrypted, but the backup in '%s' is not",
 			    target->path, backup->dir.path);

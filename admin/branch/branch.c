@@ -84,7 +84,8 @@ static int failed(const struct branch *branch, int r, const char *what)
 		return reterr_set(branch->err, r, "the source: %s", strerror(-r));
 	r = branch->options->snapshot ? refuse_links(branch) : 0;
 	return r < 0 ? r
-		     : target_mount_open(branch->mount.mountpoint, branch->err, &branch->target);
+		     : target_mount_open(branch->mount.mountpoint, TARGET_WRITE, branch->err,
+					 &branch->target);
 }
 
 [[nodiscard]] static int find_dest(struct branch *branch)

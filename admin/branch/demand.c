@@ -23,9 +23,7 @@ int demand_check(struct demand *demand)
 
 	demand->checked_names = demand->names;
 	demand->checked_bytes = demand->bytes;
-	if (ioctl(demand->directory, BULK_CHECK, &need) == 0)
-		return 0;
-	return errno == ENOTTY || errno == ENOSYS ? 0 /* a daemon before 0.5.0 */ : -errno;
+	return ioctl(demand->directory, BULK_CHECK, &need) < 0 ? -errno : 0;
 }
 
 int demand_reduce(struct demand *demand, uint64_t names, uint64_t bytes)

@@ -32,24 +32,6 @@ static void on_finding(void *arg, const struct reterr *finding, bool fixed)
 			  fixed ? " (repaired)" : "");
 }
 
-static void on_gaps(void *arg, const struct uuid *segment)
-{
-	struct cloud_fsck *fsck = arg;
-	struct reterr why = {};
-	char uuid[UUID_TEXT_LENGTH + 1];
-
-	if (!fsck->target || !fsck->target->ops->note_gaps)
-		return;
-	int r = fsck->target->ops->note_gaps(fsck->target, segment, &why);
-	if (r == 0)
-		fsck->requeued = true;
-	else if (!segment)
-		log_warning("the mount cannot upload a new manifest: %s", store_why(&why, r));
-	else
-		log_warning("the mount cannot upload segment %s again: %s",
-			    uuid_format(segment, uuid), store_why(&why, r));
-}
-
 static void on_gone(void *arg, const struct segment_range *range)
 {
 	const struct cloud_fsck *fsck = arg;
@@ -157,7 +139,6 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 		.clone = stats ? stats->clone : fsck->clone,
 		.backup = fsck->backup,
 		.found = on_finding,
-		.gaps = on_gaps,
 		.progress = on_progress,
 		.gone = on_gone,
 		.arg = fsck,
@@ -363,7 +344,6 @@ static int check_target(struct cloud_fsck *fsck, struct target *target, struct r
 							       : STORE_CLOUD_EXISTING;
 	fsck->in_cloud = store.opened.in_cloud;
 	fsck->clone = store_role_follows(store.opened.role);
-	fsck->target = target;
 	fsck->format = &store.settings->format;
 	r = store_cloud_open_remote(store.settings, how, err, &remote);
 	if (r == 0)

@@ -28,7 +28,6 @@ struct cloud_fsck {
 	bool gives_up; /* the caller will record those ranges as lost */
 	/* The check sets the remaining fields. */
 	const struct bucket_format *format;
-	struct target *target; /* the mount to notify of gaps, or nullptr */
 	struct cloud_check_result result;
 	bool requeued;    /* the mount repairs some of the problems */
 	uint64_t renewed; /* manifest chains that were repaired */

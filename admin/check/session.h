@@ -28,7 +28,7 @@ enum fsck_mode {
 	FSCK_REPAIR,
 };
 
-/* What may be given up. Each older spelling of --allow-data-loss keeps its narrower scope. */
+/* What may be given up. --accept and --give-up each allow a part of --allow-data-loss. */
 enum fsck_loss {
 	FSCK_LOSS_LOCAL = 1,
 	FSCK_LOSS_CLOUD = 2,

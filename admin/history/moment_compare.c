@@ -1,7 +1,7 @@
 /*
  * Compares two states by the rule of tree/equality.h. A fingerprint can be unknown: the file is in the
- * bucket, this user may not read it, or the daemon is older than 0.8.0. The inode and its change time
- * then decide, which errs towards a difference.
+ * bucket, or this user may not read it. The inode and its change time then decide, which
+ * errs towards a difference.
  */
 #include <errno.h>
 #include <fcntl.h>

@@ -197,7 +197,7 @@ int subject_open(struct subject *subject, const char *path, struct reterr *err)
 	subject->reads_all = geteuid() == 0 || !subject->mount.allow_other;
 	if (block_memo_new(&subject->settings->memo) < 0)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	return target_mount_open(subject->mount.mountpoint, err, &subject->target);
+	return target_mount_open(subject->mount.mountpoint, TARGET_READ, err, &subject->target);
 }
 
 int subject_add(struct subject *subject, const char *path, struct reterr *err)

@@ -13,7 +13,7 @@
 
 constexpr int REFUSAL_RECENT_S = 600;
 
-/* Writes RET only if the status has a reason. An older daemon's has none. */
+/* Writes RET only if the status has a reason. */
 static void advise_by_status(const struct subject *subject, char ret[static TIMELINE_ADVICE_SIZE])
 {
 	CLEANUP(json_free) yajl_val status = nullptr;

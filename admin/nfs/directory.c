@@ -120,26 +120,15 @@ static int check_handles(const char *path, struct reterr *err)
 		       : 0;
 }
 
-/* Up to version 0.6.0, only the prose of the status tells. */
-static int older_daemon_fences(int views)
-{
-	char status[8192] = "";
-
-	const int r = io_read_start(views, ".ctl/status", status, sizeof(status));
-	return r < 0 ? r : strstr(status, "\nfence      fence_programs is on\n") != nullptr;
-}
-
 static int check_no_fence(int views, struct reterr *err)
 {
 	CLEANUP(json_free) yajl_val stats = nullptr;
 
-	int r = views_read_stats(views, &stats);
-	yajl_val cluster = json_get(stats, "cluster"), fences = json_get(cluster, "fence_programs");
-	if (YAJL_IS_OBJECT(cluster))
-		r = fences ? YAJL_IS_TRUE(fences) : older_daemon_fences(views);
+	const int r = views_read_stats(views, &stats);
 	if (r < 0)
 		return reterr_set(err, r, "cannot read the status of its mount: %s", strerror(-r));
-	if (r == 0)
+	yajl_val fences = json_get(json_get(stats, "cluster"), "fence_programs");
+	if (!YAJL_IS_TRUE(fences))
 		return 0;
 	return reterr_set(
 		err, -EINVAL,
@@ -153,6 +142,9 @@ static int check_mount(const char *mountpoint, struct reterr *err)
 
 	if (mountinfo_at(mountpoint, &mount) < 0)
 		return reterr_set(err, -ENOENT, "it is no longer mounted");
+	const int r = views_check_daemon(mountpoint, err);
+	if (r < 0)
+		return r;
 	if (views < 0 || faccessat(views, ".ctl/run", F_OK, 0) < 0)
 		return reterr_set(
 			err, -EINVAL,

@@ -55,10 +55,7 @@ static int exclude_acls(const struct server *self, struct reterr *err)
 		r = tell_daemon(self, ignores ? EXPORT_IGNORES_ACLS : EXPORT_ENFORCES_ACLS);
 	if (!ignores)
 		return 0;
-	if (r == -EINVAL)
-		log_warning(
-			"the mount's daemon is too old to refuse new ACLs, which this version of Ganesha ignores: mount it again");
-	else if (r < 0)
+	if (r < 0)
 		return reterr_set(err, r, "cannot make its mount refuse new ACLs: %s",
 				  strerror(-r));
 	return nfs_directory_check_no_acl(&self->export->directory, err);

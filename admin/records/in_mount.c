@@ -13,8 +13,6 @@
 #include "codec/render.h"
 #include "codec/text.h"
 
-constexpr char OLD_DAEMON[] = "an older version serves it: mount it again";
-
 static int failed(struct records *records, int r)
 {
 	return target_mount_failed(target_mount_of(records->target), r, "atoms/by-name",
@@ -42,9 +40,7 @@ static int enter(struct records *records, const struct records_dir *dir, const c
 	if (r == -ENOENT && !dir && *mounted->snapshot)
 		return reterr_set(
 			records->err, r,
-			"the snapshot holds no records: it is older than version 0.7.0, or was deleted");
-	if (r == -ENOENT && !dir)
-		return reterr_set(records->err, r, OLD_DAEMON);
+			"the snapshot holds no records: it was taken without them, or was deleted");
 	return r < 0 ? name_failed(records, r) : 0;
 }
 
@@ -117,7 +113,7 @@ static int get(struct records *records, const struct records_dir *dir, const cha
 	}
 	int r = ioctl(dir->iter.fd, BATCH_GET, call) < 0 ? -errno : 0;
 	if (r < 0)
-		return r == -ENOTTY ? reterr_set(records->err, r, OLD_DAEMON) : failed(records, r);
+		return failed(records, r);
 	for (size_t i = 0; r == 0 && i < call->count; i++) {
 		const struct batch_item *got = &call->items[i];
 		struct records_item item = {.name = names + entries[i].name_at,
@@ -207,8 +203,7 @@ static int put(struct records *records, struct records_item *items, size_t count
 	}
 	/* Even an empty call checks that this user may store records here. */
 	if (ioctl(top, BATCH_PUT, call) < 0)
-		return errno == EINVAL ? reterr_set(records->err, -EINVAL, OLD_DAEMON)
-				       : name_failed(records, -errno);
+		return name_failed(records, -errno);
 	for (size_t i = 0; i < call->count; i++)
 		items[i].pointer = call->items[i].pointer;
 	return needs_file ? put_file(records, top, name, items) : (int)call->count;

@@ -100,7 +100,8 @@ static int session_open(struct session *session, const char *path, size_t resolv
 	if (!*relative)
 		*relative = '.';
 	session->top = open(session->mount.mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return session->top < 0 ? -errno : 0;
+	return session->top < 0 ? -errno
+				: views_check_daemon(session->mount.mountpoint, &session->err);
 }
 
 /* As ioctl(2). With the option idmap, the daemon recognizes its owner only by a descriptor of .ctl/. */
@@ -124,11 +125,7 @@ static int send_call(struct session *session)
 	struct cache_call *call = &session->call;
 
 	if (call_daemon(session) < 0)
-		return errno != ENOTTY
-			       ? -errno
-			       : reterr_set(
-					 &session->err, -ENOTTY,
-					 "its daemon is an older version: mount the store again");
+		return -errno;
 	call->path[sizeof(call->path) - 1] = '\0';
 	if (call->result < 0 && call->why[0])
 		return reterr_set(&session->err, call->result, "%s", call->why);

@@ -25,12 +25,7 @@
 /* As call_host.collect. It also takes a damaged tree, and closes it. */
 [[nodiscard]] int target_direct_collect(struct target *target, struct collection *run,
 					struct call *call);
-/* Makes a call about a bookmark through its attribute, which needs no access to .ctl/. */
-[[nodiscard]] int target_mount_bookmark(struct target *target, struct call *call);
-/* Passes the lines of TEXT, which has SIZE bytes, to CALL as findings. */
-void target_call_deliver(const struct call *call, char *text, size_t size);
-/* Explain that the daemon is too old (-ENOSYS), and a failure R of the mount itself. */
-int target_call_unknown(struct reterr *err);
+/* Explains a failure R of the mount itself. */
 int target_call_refused(struct target *target, int r, struct call *call);
 
 #endif

@@ -36,13 +36,10 @@ static void *run_flush(void *arg)
 {
 	struct flush *flush = arg;
 	ssize_t n = write(flush->fd, "1", 1);
-	if (n > 0 && flush->mode == FLUSH_FOR_UNMOUNT) /* an older daemon refuses this */
+	if (n > 0 && flush->mode == FLUSH_FOR_UNMOUNT)
 		(void)!write(flush->fd, "checkpoint", strlen("checkpoint"));
-	if (n > 0) {
+	if (n > 0)
 		n = write(flush->fd, "last", strlen("last"));
-		if (n < 0 && errno == EINVAL) /* the daemon is an older one */
-			n = write(flush->fd, "1", 1);
-	}
 	flush->result = n > 0 ? 0 : -errno;
 	atomic_store(&flush->done, true);
 	return nullptr;

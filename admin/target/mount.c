@@ -20,8 +20,6 @@
 #include "base/text/decimal.h"
 #include "codec/point_file.h"
 #include "process/views.h"
-#include "store/config/bucket_format.h"
-#include "store/locate/locate.h"
 #include "store/store.h"
 
 static void free_mounted(struct mounted *mounted)
@@ -223,18 +221,7 @@ static int mounted_settle(struct target *target, struct reterr *err)
 		return errno == EACCES || errno == EPERM || errno == EROFS
 			       ? 0
 			       : target_mount_failed(mounted, -errno, path, err);
-	int r = fd_write(fd, "disk", strlen("disk"));
-	/* -EINVAL: an older daemon does not know "disk". */
-	return r == 0 || r == -EINVAL ? 0 : target_mount_failed(mounted, r, path, err);
-}
-
-static int mounted_note_gaps(struct target *target, const struct uuid *segment, struct reterr *err)
-{
-	static const char path[] = ".ctl/flush";
-	struct mounted *mounted = target_mount_of(target);
-	char text[UUID_TEXT_LENGTH + 1];
-	const int r =
-		target_mount_command(target, path, segment ? uuid_format(segment, text) : "audit");
+	const int r = fd_write(fd, "disk", strlen("disk"));
 	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }
 
@@ -292,23 +279,6 @@ static int mounted_confirm(struct target *target, uint64_t *ret_term)
 	return r == -ENODATA ? read_number(ctl, name, ret_term) : r;
 }
 
-/* For a daemon that is too old to say: reads its store, if that is visible. */
-static int store_encrypts(const struct mounted *mounted, bool *ret)
-{
-	CLEANUP(bucket_format_done) struct bucket_format format = {};
-	struct store_description description;
-	char *store = nullptr;
-
-	int r = locate_store(mounted->mountpoint, &store, nullptr);
-	if (r == 0)
-		r = store_describe_at(store, &description, nullptr);
-	if (r == 0)
-		bucket_format_load(store, nullptr, &format);
-	free(store);
-	*ret = format.encrypted;
-	return format.encrypted || (r == 0 && format.unusable.code == 0) ? 0 : -ENODATA;
-}
-
 static int mounted_encrypts(struct target *target, bool *ret, struct reterr *err)
 {
 	static const char name[] = "user.protofs.encrypted";
@@ -319,7 +289,7 @@ static int mounted_encrypts(struct target *target, bool *ret, struct reterr *err
 	if (r < 0)
 		return target_mount_failed(mounted, r, name, err);
 	*ret = text[0] == '1';
-	return text[0] ? 0 : store_encrypts(mounted, ret);
+	return 0;
 }
 
 static const struct target_ops mounted_ops = {
@@ -342,7 +312,6 @@ static const struct target_ops mounted_ops = {
 	.root_whole = target_mount_root_whole,
 	.publish = target_mount_publish,
 	.call = target_mount_call,
-	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,
 	.lineage = mounted_lineage,
@@ -350,11 +319,14 @@ static const struct target_ops mounted_ops = {
 	.encrypts = mounted_encrypts,
 };
 
-int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret)
+int target_mount_open(const char *mountpoint, enum target_access access, struct reterr *err,
+		      struct target **ret)
 {
+	int r = access == TARGET_UPLOAD ? 0 : views_check_daemon(mountpoint, err);
+	if (r < 0)
+		return r;
 	struct mounted *mounted = calloc(1, sizeof(*mounted));
-	int r = mounted ? 0 : -ENOMEM;
-
+	r = mounted ? 0 : -ENOMEM;
 	if (r == 0) {
 		mounted->target.ops = &mounted_ops;
 		mounted->segment_fd = mounted->roots.fd = mounted->put.fd = -1;

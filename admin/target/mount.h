@@ -61,9 +61,6 @@ const char *target_mount_atoms_path(const struct mounted *mounted, const char *d
 
 /* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
-/* Writes COMMAND to the control file PATH. */
-[[nodiscard]] int target_mount_command(struct target *target, const char *path,
-				       const char *command);
 
 /* The cause of the failure R, a -errno: that of this thread's last request. May be empty. */
 void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size);

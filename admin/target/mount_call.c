@@ -6,13 +6,13 @@
 #include <string.h>
 
 #include "admin/target/call.h"
-#include "admin/target/legacy/legacy.h"
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/text/decimal.h"
 #include "base/thread/periodic.h"
 #include "fs/call/wire.h"
+#include "process/views.h"
 
 constexpr int POLL_MS = 50;
 constexpr int TRIES_MAX = 5;
@@ -24,11 +24,6 @@ struct exchange {
 	bool has_findings; /* a repeated call would report them twice */
 };
 
-int target_call_unknown(struct reterr *err)
-{
-	return reterr_set(err, -ENOSYS, "its daemon is an older version: mount the store again");
-}
-
 int target_call_refused(struct target *target, int r, struct call *call)
 {
 	if (r == -EROFS)
@@ -39,6 +34,10 @@ int target_call_refused(struct target *target, int r, struct call *call)
 		return reterr_set(call->err, r,
 				  "%s: run the command as the mount's owner or as root",
 				  strerror(-r));
+	if (r == -ENOTTY)
+		return reterr_set(
+			call->err, -EPERM,
+			"a sandbox passes no ioctls on to its daemon: run the command outside it");
 	if (r == -ENOTCONN || r == -ECONNABORTED)
 		return reterr_set(
 			call->err, r,
@@ -46,7 +45,8 @@ int target_call_refused(struct target *target, int r, struct call *call)
 	return target_mount_failed(target_mount_of(target), r, call_row(call->id)->name, call->err);
 }
 
-void target_call_deliver(const struct call *call, char *text, size_t size)
+/* Passes the lines of TEXT, which has SIZE bytes, to CALL as findings. */
+static void deliver(const struct call *call, char *text, size_t size)
 {
 	struct reterr finding;
 
@@ -85,7 +85,7 @@ void target_call_deliver(const struct call *call, char *text, size_t size)
 	if (r < 0)
 		return r;
 	exchange->has_findings |= ret->text[0] != '\0';
-	target_call_deliver(call, ret->text, sizeof(ret->text));
+	deliver(call, ret->text, sizeof(ret->text));
 	if (call->progress)
 		call->progress(call->arg, &ret->progress);
 	return 0;
@@ -150,7 +150,7 @@ static int mount_error(int r)
 	if (last.result == -ECANCELED)
 		return -ECANCELED;
 	if (last.result == -ENOSYS)
-		return target_call_unknown(call->err);
+		return views_fail_older(call->err);
 	const int r = last.result == 0 && call->output
 			      ? read_output(exchange->fd, call->output, mounted->chunk)
 			      : 0;
@@ -164,7 +164,8 @@ static int mount_error(int r)
 			     : (int)last.result;
 }
 
-int target_mount_bookmark(struct target *target, struct call *call)
+/* Makes a call about a bookmark through its attribute, which needs no access to .ctl/. */
+static int target_mount_bookmark(struct target *target, struct call *call)
 {
 	struct call_bookmark *params = call->params;
 	char name[64], text[DECIMAL_SIZE];
@@ -191,9 +192,8 @@ int target_mount_bookmark(struct target *target, struct call *call)
 	exchange->fd = fd;
 	if (r == 0)
 		r = converse(target_mount_of(target), exchange);
-	/* The daemon is older, or a sandbox passes no ioctls on. */
-	if (!call->ran && (r == -ENOENT || r == -ENOTTY))
-		return legacy_call(target, call);
+	if (fd < 0 && r == -ENOENT)
+		return views_fail_older(call->err);
 	return r < 0 && !call->ran && !call->err->code ? target_call_refused(target, r, call) : r;
 }
 

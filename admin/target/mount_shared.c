@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "admin/target/mount.h"
-#include "base/fd.h"
 #include "base/io.h"
 #include "base/model/layout.h"
 #include "base/text/decimal.h"
@@ -34,57 +33,13 @@ int target_mount_attribute(const char *path, const char *name, char *text, size_
 
 /* ---- Errors --------------------------------------------------------------------------------- */
 
-static void read_last_event(struct mounted *mounted, char *text, size_t size)
-{
-	CLEANUP(buf_done) struct buf errors = {.max = ERRORS_SIZE_MAX};
-
-	text[0] = '\0';
-	if (io_read_file(mounted->top, ".ctl/errors", &errors) < 0)
-		return;
-	while (errors.size > 0 && errors.data[errors.size - 1] == '\n')
-		errors.size--;
-	size_t start = errors.size;
-	while (start > 0 && !(start > 1 && errors.data[start - 1] == '\n' &&
-			      errors.data[start] != ' ' && errors.data[start] != '\t'))
-		start--;
-	size_t length = errors.size - start < size - 1 ? errors.size - start : size - 1;
-	memcpy(text, errors.data + start, length);
-	text[length] = '\0';
-	for (char *c = text; *c; c++)
-		if (*c == '\n' || *c == '\t')
-			*c = ' ';
-}
-
-/* Up to version 0.6.0, a daemon has only the prose of .ctl/errors. */
-static void guess_cause(struct mounted *mounted, int r, char *text, size_t size)
-{
-	char name[32];
-	int start = 0, end = 0;
-
-	read_last_event(mounted, text, size);
-	if (sscanf(text, "%*s %31[A-Z]: %n", name, &start) != 1 ||
-	    strcmp(name, strerrorname_np(-r)) != 0) {
-		/* Another error may be unrelated. If it can explain R, it keeps its time and name. */
-		if (r != -EIO && r != -ENOSPC && r != -EROFS)
-			text[0] = '\0';
-		return;
-	}
-	memmove(text, text + start, strlen(text + start) + 1);
-	char *count = strrchr(text, '(');
-	if (count && count > text && sscanf(count, "(%*[0-9] times)%n", &end) == 0 && !count[end])
-		count[-1] = '\0';
-}
-
 void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size)
 {
 	CLEANUP(buf_done) struct buf last = {.max = ERRORS_SIZE_MAX};
 	uint64_t code;
 
 	text[0] = '\0';
-	const int got = io_read_file(mounted->top, ".ctl/last-error", &last);
-	if (got == -ENOENT)
-		guess_cause(mounted, r, text, size);
-	if (got < 0 || last.size == 0)
+	if (io_read_file(mounted->top, ".ctl/last-error", &last) < 0 || last.size == 0)
 		return;
 	last.data[last.size - 1] = '\0';
 	const char *rest = (const char *)last.data;
@@ -129,13 +84,6 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 		return errno == ENOENT ? target_mount_no_segment(&pointer->segment, err)
 				       : target_mount_failed(mounted, -errno, path, err);
 	return target_no_atom(pointer->offset, (uint64_t)st.st_size, err);
-}
-
-int target_mount_command(struct target *target, const char *path, const char *command)
-{
-	CLEANUP(fd_close) int fd = openat(target_mount_of(target)->top, path, O_WRONLY | O_CLOEXEC);
-
-	return fd < 0 ? -errno : fd_write(fd, command, strlen(command));
 }
 
 const char *target_mount_atoms_path(const struct mounted *mounted, const char *directory,

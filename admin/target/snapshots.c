@@ -29,7 +29,8 @@ int target_snapshot_open_for(const char *path, struct target **ret)
 
 	if (locate_any_state(path, &at, nullptr) < 0 || !*at.snapshot)
 		return target_open_for(path, TARGET_READ, ret);
-	if (at.mount.partial || target_mount_open(at.mount.mountpoint, &err, ret) < 0) {
+	if (at.mount.partial ||
+	    target_mount_open(at.mount.mountpoint, TARGET_READ, &err, ret) < 0) {
 		log_error(
 			"cannot open '%s': %s", path,
 			at.mount.partial

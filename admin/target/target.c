@@ -62,8 +62,8 @@ static int target_open(const char *path, enum target_access access, struct reter
 	if (at.mount.mountpoint && !locate_is_dead(&at.mount)) {
 		if (at.kind != LOCATION_MOUNTPOINT)
 			log_info("'%s' is mounted: using '%s'", at.store, at.mount.mountpoint);
-		r = target_mount_open(at.mount.mountpoint, err, ret);
-		if (r < 0 && at.mount.partial)
+		r = target_mount_open(at.mount.mountpoint, access, err, ret);
+		if (r < 0 && r != -ENOSYS && at.mount.partial)
 			(void)reterr_set(
 				err, r,
 				"it is a bind mount of a subdirectory: run the command where the whole filesystem is mounted");

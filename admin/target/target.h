@@ -125,20 +125,14 @@ struct target_ops {
 	/* For target_call(), which supplies the error. May be nullptr. */
 	int (*call)(struct target *target, struct call *call);
 
-	/*
-	 * Asks the daemon to repair the objects of SEGMENT or, without one, to audit its bucket.
-	 * nullptr, -ENOENT, -EROFS or -EACCES if this target cannot upload.
-	 */
-	int (*note_gaps)(struct target *target, const struct uuid *segment, struct reterr *err);
-
 	int (*status)(struct target *target, bool json, struct buf *ret, struct reterr *err);
 	/* The store's UUID. Any user who can read the mount can get it. */
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
-	/* As store_lineage(). An older daemon leaves RET unchanged. May be nullptr. */
+	/* As store_lineage(). May be nullptr. */
 	int (*lineage)(struct target *target, struct lineage *ret, struct reterr *err);
 	/* As cluster_confirm(). May be nullptr. */
 	int (*confirm)(struct target *target, uint64_t *ret_term);
-	/* Whether the store encrypts its bucket. -ENODATA an older daemon does not say. May be nullptr. */
+	/* Whether the store encrypts its bucket. May be nullptr. */
 	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
 };
 
@@ -216,8 +210,9 @@ const struct store *target_direct_store(struct target *target);
 [[nodiscard]] int target_direct_upload(struct target *target, struct reterr *err);
 /* Borrows the open engine E, which may be in use, for backup_run(). */
 [[nodiscard]] int target_of_engine(struct engine *e, struct target **ret);
-[[nodiscard]] int target_mount_open(const char *mountpoint, struct reterr *err,
-				    struct target **ret);
+/* -ENOSYS as views_check_daemon(), which TARGET_UPLOAD skips: only `flush` and `config set` use it. */
+[[nodiscard]] int target_mount_open(const char *mountpoint, enum target_access access,
+				    struct reterr *err, struct target **ret);
 
 /* cloud_unreachable.c: tells an unreachable remote from corruption after a failed read. */
 

@@ -43,8 +43,8 @@ struct warming {
 	size_t count, capacity;
 	void *by_block; /* a tree of search.h */
 	uint64_t files, bytes, cache_size;
-	uint64_t slice_size; /* 0: an older daemon, which fetches whole blocks */
-	struct stat views;   /* their directory */
+	uint64_t slice_size;
+	struct stat views; /* their directory */
 	bool failed;
 	bool pinned; /* the daemon has found that the files fit */
 
@@ -141,8 +141,7 @@ static int list_file(struct warming *w, const char *path, uint64_t size)
 		if (data < 0)
 			return errno == ENXIO ? 0 : -errno;
 		list.offset = (uint64_t)data;
-		if (ioctl(fd, WARM_LIST, &list) < 0 &&
-		    (errno != ENOTTY || ioctl(fd, WARM_LIST_WHOLE, &list) < 0))
+		if (ioctl(fd, WARM_LIST, &list) < 0)
 			return -errno;
 		w->cache_size = list.cache_size;
 		w->slice_size = list.slice_size;
@@ -168,8 +167,7 @@ static bool is_view(const struct dir_walk_entry *entry, const struct stat *top)
 static void complain(struct warming *w, const char *path, int r)
 {
 	log_error("cannot %s '%s': %s", verb_of(w), path,
-		  r == -ENOTTY ? "it is an atom or a file of another view, or the mount's daemon "
-				 "is too old; read it instead"
+		  r == -ENOTTY ? "it is an atom or a file of another view; read it instead"
 			       : strerror(-r));
 	w->failed = true;
 }
@@ -234,10 +232,7 @@ static void *fetch_jobs(void *arg)
 	while (!atomic_load(&w->given_up) && (i = atomic_fetch_add(&w->next, 1)) < w->count) {
 		struct warm_fetch *fetch = &w->jobs[i]->fetch;
 		CLEANUP(fd_close) int fd = open_file(w->jobs[i]->path);
-		if (fd < 0 ||
-		    (ioctl(fd, WARM_FETCH, fetch) < 0 &&
-		     (errno != ENOTTY ||
-		      ioctl(fd, w->slice_size ? WARM_FETCH_BRIEF : WARM_FETCH_WHOLE, fetch) < 0)))
+		if (fd < 0 || ioctl(fd, WARM_FETCH, fetch) < 0)
 			fetch->result = fd < 0 ? fd : -errno;
 		if (fetch->result == 0)
 			atomic_fetch_add(&w->done, size_of(w, fetch));
@@ -283,7 +278,7 @@ static void report_failures(const struct warming *w)
 			(void)snprintf(others, sizeof(others), " and %" PRIu64 " more in its block",
 				       job->files - 1);
 		last = job->path;
-		const char *why = job->fetch.cause[0] ? job->fetch.cause : job->fetch.why;
+		const char *why = job->fetch.cause;
 		log_error("cannot %s '%s'%s: %.*s", verb_of(w), job->path, others, RETERR_TEXT_SIZE,
 			  *why ? why : strerror((int)-job->fetch.result));
 	}
@@ -304,9 +299,14 @@ int warm_paths(char *const *paths)
 	CLEANUP(location_done) struct location at = {};
 	CLEANUP(warming_done) struct warming w = {};
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
+	struct reterr err;
 
 	if (!find_mount(paths, &at))
 		return EXIT_CODE_FAILED;
+	if (views_check_daemon(paths[0], &err) < 0) {
+		log_error("cannot warm '%s': %s", paths[0], err.text);
+		return EXIT_CODE_FAILED;
+	}
 	for (size_t i = 0; paths[i] && fits(&w); i++)
 		list_path(&w, paths[i], &at.mount);
 	if (!fits(&w)) {

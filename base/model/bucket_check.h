@@ -11,7 +11,7 @@ typedef void check_found_fn(void *arg, const struct reterr *finding, bool fixed)
 /* In bytes. False cancels the check. */
 typedef bool check_progress_fn(void *arg, uint64_t done, uint64_t total);
 
-/* Part of fs/scrub/ioctl.h. */
+/* Part of a call (fs/call/call.h). */
 struct cloud_check_result {
 	uint64_t objects, bytes, problems, fixed;
 	uint64_t orphans; /* objects that no segment needs */

@@ -459,8 +459,6 @@ static void leave(struct check *c)
 	if (c->options->uploader)
 		c->result.requeued |=
 			uploader_note_corrupt(c->options->uploader, &c->bad, nullptr) == 0;
-	if (c->options->gaps)
-		c->options->gaps(c->options->arg, &c->v.walk.segment);
 }
 
 /* Returns the offset from which all of the segment is on this disk. */
@@ -610,8 +608,6 @@ static int read_chain(struct check *c)
 		c->result.requeued = c->options->uploader != nullptr;
 		if (c->options->uploader)
 			uploader_audit(c->options->uploader);
-		if (c->options->gaps)
-			c->options->gaps(c->options->arg, nullptr);
 		return 0;
 	}
 	if (r < 0)

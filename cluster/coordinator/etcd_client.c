@@ -106,7 +106,7 @@ static int check_files(const struct etcd_settings *settings, struct reterr *err)
 
 /*
  * RET is the one line of FILE, without a byte-order mark. No message has the path, which may be a
- * password: argp takes --etcd-password as an abbreviation.
+ * password that was given in its place.
  */
 static int read_password(const char *path, struct buf *file, struct slice *ret, struct reterr *err)
 {

@@ -117,7 +117,6 @@ const struct command command_ls = {
 	.examples = {"ls /srv/data", "ls atoms /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e",
 		     "ls roots /srv/data --json"},
 	.options = ls_options,
-	.store_first = true,
 	.parser = parse_ls,
 	.run = ls_main,
 };

@@ -128,7 +128,6 @@ const struct command command_root = {
 	.examples = {"root show /srv/data", "root log /srv/data --count 10",
 		     "root set /srv/data ada.json", "root rollback /srv/data 41 --expect 42"},
 	.options = root_options,
-	.store_first = true,
 	.arguments = FIELD(root_args, words),
 	.check = take_arguments,
 	.run = root_main,

@@ -215,14 +215,12 @@ void args_parse(const struct command *command, int argc, char **argv, void *inpu
 		.children = children,
 	};
 	argp_err_exit_status = EXIT_CODE_USAGE;
-	const int r = abbreviations_expand(&flags, argc, argv, &err);
-	if (r == -EINVAL) {
+	if (flags_spell(&flags, argc, argv, &err) < 0) {
 		(void)fprintf(stderr, "%s: %s\n", argv[0], err.text);
 		argp_help(&argp, stderr, ARGP_HELP_SEE, argv[0]);
 		exit(EXIT_CODE_USAGE);
 	}
-	if (r < 0 ||
-	    argp_parse(&argp, argc, argv, 0, nullptr, &(struct parse){command, &flags, input}) != 0)
+	if (argp_parse(&argp, argc, argv, 0, nullptr, &(struct parse){command, &flags, input}) != 0)
 		exit_without_memory();
 }
 

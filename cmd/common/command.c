@@ -59,7 +59,7 @@ int command_take_action(const struct command *command, char **words, size_t coun
 	const int first = count > 0 ? find_action(command, words[0]) : -1;
 	const int second = count > 1 ? find_action(command, words[1]) : -1;
 
-	if (second < 0 || (first >= 0 && !command->store_first))
+	if (first >= 0 || second < 0)
 		return first;
 	char *store = words[0];
 	words[0] = words[1];

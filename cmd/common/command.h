@@ -82,8 +82,6 @@ struct command {
 	const char *common; /* the help lists these first; see also flags_abridge() */
 	const char *hidden; /* accepted, but of no use here */
 
-	/* If both of the first two arguments are actions, the first is the store, as it was in 0.3. */
-	bool store_first;
 	/* Instead of USAGE: actions that have options of their own. Ends with nullptr. */
 	const struct command *const *actions;
 

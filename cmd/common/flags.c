@@ -1,7 +1,9 @@
 /* Joins a command's own options with its rows of option_table, and sorts them into sections. */
 #include "cmd/common/flags.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/attr.h"
@@ -215,4 +217,78 @@ const struct option_row *flags_row(int key)
 		if (KEY_FIRST_ROW + (row - option_table) == key)
 			return row;
 	return nullptr;
+}
+
+/* ---- Spelling -------------------------------------------------------------------------------- */
+
+/* The long options of flags_general, and those of argp itself. */
+static const char *const everywhere[] = {"help", "help-all", "usage", "verbose", "quiet"};
+
+static bool needs_value(const struct argp_option *option)
+{
+	return option && option->arg && !(option->flags & OPTION_ARG_OPTIONAL);
+}
+
+/* Returns 1 if the next word is the option's value. A word that begins no option is left for argp to report. */
+static int spell(const struct flags *flags, char *typed, struct reterr *err)
+{
+	const size_t length = strcspn(typed, "=");
+	const struct argp_option *option = flags_find(flags, typed);
+	const char *first = nullptr, *second = nullptr;
+
+	if (option) {
+		memcpy(typed, option->name, length);
+		return !typed[length] && needs_value(option);
+	}
+	if (length == strlen("bucket") && flags_begins("bucket", typed) &&
+	    flags_find(flags, "cloud"))
+		return reterr_set(
+			err, -EINVAL,
+			"unrecognized option '--bucket'; to name the bucket, use --cloud URL");
+	for (size_t i = 0; i < flags->count + ARRAY_SIZE(everywhere); i++) {
+		const char *name = i < flags->count ? flags->options[i].name
+						    : everywhere[i - flags->count];
+		if (!name || !flags_begins(name, typed))
+			continue;
+		if (!name[length])
+			return 0;
+		*(first ? &second : &first) = name;
+	}
+	if (second)
+		return reterr_set(
+			err, -EINVAL,
+			"option '--%.*s' is ambiguous: write it in full, such as '--%s' or '--%s'",
+			(int)length, typed, first, second);
+	return first ? reterr_set(err, -EINVAL,
+				  "unrecognized option '--%.*s'; did you mean '--%s'?", (int)length,
+				  typed, first)
+		     : 0;
+}
+
+/* Likewise for a group of short options. */
+static int skip_letters(const struct flags *flags, const char *letters)
+{
+	for (; *letters; letters++) {
+		const struct argp_option *option = flags_find_short(flags, *letters);
+		if (option && option->arg)
+			return !letters[1] && needs_value(option);
+	}
+	return 0;
+}
+
+int flags_spell(const struct flags *flags, int argc, char **argv, struct reterr *err)
+{
+	for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++) {
+		int r = 0;
+
+		if (argv[i][0] == '-')
+			r = argv[i][1] == '-' ? spell(flags, argv[i] + 2, err)
+					      : skip_letters(flags, argv[i] + 1);
+		else if (getenv("POSIXLY_CORRECT")) /* the first argument ends the options */
+			break;
+		if (r < 0)
+			return r;
+		i += r;
+	}
+	return 0;
 }

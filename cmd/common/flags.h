@@ -37,15 +37,9 @@ const struct argp_option *flags_find(const struct flags *flags, const char *type
 const struct argp_option *flags_find_short(const struct flags *flags, char letter);
 
 /*
- * abbreviations.c: up to 0.4.0, any unique prefix stood for a long option. Those prefixes keep their meaning, and
- * there are no others, so a new option can neither break one nor add one.
+ * Respells each long option in ARGV with '-' for '_'. -EINVAL one is abbreviated: argp would accept that,
+ * and a new option could then break a script.
  */
-
-/*
- * Spells each long option in ARGV as FLAGS do. ARGV[0] is "protofs COMMAND". The new words are never
- * freed. -EINVAL a prefix is no released abbreviation; -ENOMEM.
- */
-[[nodiscard]] int abbreviations_expand(const struct flags *flags, int argc, char **argv,
-				       struct reterr *err);
+[[nodiscard]] int flags_spell(const struct flags *flags, int argc, char **argv, struct reterr *err);
 
 #endif

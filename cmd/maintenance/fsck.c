@@ -32,7 +32,7 @@ struct fsck {
 	bool cloud;
 	bool repair;
 	bool json, claim;
-	bool allow_loss, accept, give_up; /* the last two are its older halves */
+	bool allow_loss, accept, give_up; /* the last two are its halves */
 	bool claimed; /* the store was released, and owns its bucket for this repair */
 };
 

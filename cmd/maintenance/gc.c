@@ -151,7 +151,7 @@ const struct command command_gc = {
 	       "--atoms follows UUID/OFFSET, @ref and {transaction_id, offset} in JSON, MessagePack and "
 	       "text, from every root that `protofs prune` has kept, and "
 	       "from every name in .protofs/atoms/in. Do not use it if pointers are also stored in other "
-	       "formats, in files or in other systems: their atoms would be lost. After --compact, every live pointer is still valid, but versions up to 0.6.0 refuse the filesystem.",
+	       "formats, in files or in other systems: their atoms would be lost. After --compact, every live pointer is still valid.",
 	.examples = {"gc /srv/data", "gc /srv/data --atoms --compact --dry-run"},
 	.options = gc_options,
 	.arguments = FIELD(gc_args, target),

@@ -140,7 +140,7 @@ static uint64_t name_files(const struct scrub *scrub, struct target *target)
 			  (const char *)line.data);
 		problems++;
 	}
-	if (r == 0 || r == -ENOENT) /* an older daemon has no such file */
+	if (r == 0)
 		return problems;
 	log_error("'%s': cannot check whether files have lost bytes: %s", scrub->path,
 		  strerror(-r));

@@ -131,9 +131,7 @@ static unsigned print_requests(const struct sample *sample, double seconds)
 {
 	const bool is_terminal = isatty(STDOUT_FILENO);
 
-	if (!is_terminal && sample->kinds.count == 0) { /* an older daemon */
-		(void)printf(" %10s - -", "-");
-	} else if (!is_terminal || sample->kinds.added > 0) {
+	if (!is_terminal || sample->kinds.added > 0) {
 		(void)printf(is_terminal ? "\n%18.0f requests/s:" : " %10.0f",
 			     (double)sample->kinds.added / seconds);
 		print_tallies(&sample->kinds);
@@ -343,8 +341,6 @@ static int watch(const struct stats *stats, const struct mountinfo *mount)
 	const char *why = strerror(-r);
 	if (r == -ENOTCONN || r == -ECONNABORTED)
 		why = "its daemon has died; mount it again";
-	else if (r == -ENOENT)
-		why = "its daemon is an older version; mount it again";
 	else if (r == -EACCES)
 		why = "only the owner of the mount can read its counters";
 	log_error("cannot watch '%s': %s", stats->path, why);
@@ -361,6 +357,8 @@ static int stats_main(int argc, char **argv)
 	args_parse(&command_stats, argc, argv, &stats);
 	stats.path = locate_top(stats.path, top);
 	int r = locate_mounted(stats.path, &at, &err);
+	if (r == 0)
+		r = views_check_daemon(at.mount.mountpoint, &err);
 	if (r < 0)
 		return command_finish("watch", stats.path, r, &err);
 	return watch(&stats, &at.mount);

@@ -1,4 +1,4 @@
-/* A line for each everyday question. An older daemon lacks some members of the report. */
+/* A line for each everyday question. */
 #include "cmd/maintenance/status_summary.h"
 
 #include <errno.h>
@@ -230,10 +230,6 @@ void status_summary_print(yajl_val status, const char *store, const char *mountp
 			     SIZE(json_get_uint(cloud, "daily_download_bytes")),
 			     json_get_uint(cloud, "daily_requests"),
 			     json_get_uint(cloud, "daily_puts"));
-	if (!json_get(status, "version")) {
-		(void)puts("daemon     0.6.0 or earlier");
-		return;
-	}
 	print_reach(status);
 	print_undo(status);
 	(void)printf("daemon     %s\n", knows(status, "version") ? json_get_text(status, "version")

@@ -80,10 +80,6 @@ static int refuse(const char *name, struct reterr *err)
 
 	if (option && option->traits & TRAIT_RETIRED)
 		return reterr_set(err, -EINVAL, "%s is no setting: it always holds", option->name);
-	if (option && option_is_stored(option))
-		return reterr_set(
-			err, -EINVAL,
-			"its daemon is an older version, without %s: mount the store again", name);
 	return option_refuse(name, err);
 }
 
@@ -169,7 +165,7 @@ static int run_get(const struct config *config, struct reterr *err)
 
 /* ---- set ------------------------------------------------------------------------------------- */
 
-/* An unset value is empty, as older daemons expect, unless the daemon has to judge the word. */
+/* An unset value is empty, unless the daemon has to judge the word. */
 static int print_change(const struct settings *changes, const struct option_row *row,
 			struct buf *out)
 {

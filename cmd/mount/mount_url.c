@@ -168,7 +168,7 @@ static int lock_destination(const struct mount *mount, struct destination *to, s
 
 	if (r != -EEXIST || mount->options.store)
 		return r;
-	/* Only protofs writes to the state directory, but earlier versions left no marker. */
+	/* Only protofs writes to the state directory, so a remnant there needs no marker. */
 	io_remove_tree(to->site);
 	return destination_lock(mount->store, to, err);
 }

@@ -480,7 +480,7 @@ Only *config set* shortens a stored *bucket_keep*, *changes_keep*, *snapshot_kee
 
 *none* and *off* restore the default of any setting, unless they are among its values or could be a name, as for *profile* and *log*.
 
-Write long options in full. Only the abbreviations that worked up to 0.4.0 are accepted.
+Long options cannot be abbreviated.
 
 ## config get|set [-w|--wait TIME] [--claim]
 
@@ -601,7 +601,7 @@ minutes old, or comes from a client or a restore. With a root, segments of later
 
 *--compact* also frees single atoms, by rewriting each closed segment that takes more than 1.25 times its live atoms; with *--all*,
 each one that has a dead atom. Live pointers stay valid, and reading a freed atom fails. With *--force*, it includes every closed
-segment that is ten minutes old. Versions up to 0.6.0 refuse a compacted filesystem.
+segment that is ten minutes old.
 
 # CHECKS AND BACKUPS
 
@@ -1187,7 +1187,7 @@ with the standard layout also at the top. None is listed. Once the store has an 
 |  _.ctl/_
 :  _status_, _stats.json_, _metrics_, _counters_ (for *protofs stats*), _upload_, _roots_, _errors_ (why a request failed), _lost_ (all damaged files),
    _last-error_ (the errno and the cause of the reading thread's last failure; reading clears it),
-   _scrub_ (for *protofs scrub*), _run_
+   _run_
    and _supervisors_ (for *protofs run*)
 
 These files in _.ctl/_ take commands:
@@ -1208,6 +1208,8 @@ These files in _.ctl/_ take commands:
 :  "files [dry-run] [all]" or "atoms [dry-run] [force] [all] [compact]": as *protofs gc*; reading gives the progress or last result
 |  _prune_
 :  "keep _N_", or the oldest root to keep
+|  _scrub_
+:  "repair _UUID_ _FROM_ _TO_" repairs up to 1 MiB of a segment from a copy; "done _VERIFIED_ _REPAIRED_" records a scrub of that many bytes
 |  _allow-data-loss_ (also _accept_)
 :  reading lists pending decisions;  "space" discards unreadable changes to auxiliary files of
    0.1.0; "cloud" confirms that an empty bucket is the right one; "copy" completes a partly restored _.protofs/data_, whose missing atoms then
@@ -1235,6 +1237,8 @@ Segments, atoms and roots have extended attributes, which are read-only unless t
 :  on _space/_, unlisted: the store's UUID and, if there is a root, its pointer and the number of the oldest root. In a cluster, it is never older than a root that any member has published
 |  _user.protofs.swap_root_
 :  on _space/space_root.lock_, write-only: the value "_NEW_ _OLD_" publishes the pointer _NEW_ if the root is _OLD_, and "_NEW_" does if there is no root. Otherwise it fails with ENOLCK
+|  _user.protofs.version_
+:  on every file and directory, unlisted: the daemon's version
 |  _user.protofs.encrypted_
 :  on the top directory, unlisted: 1 if the store encrypts its bucket, otherwise 0
 |  _user.protofs.force_owner_

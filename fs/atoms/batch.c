@@ -121,11 +121,8 @@ static int find_atom(struct fs_request *request, const char *name, struct batch_
 		*ret_size = frame.size;
 		return r < 0 ? r : 1;
 	}
-	if (item->state != BATCH_WHOLE) {
-		if (in_name_format(name) != ENGINE_FORMAT_JSON)
-			return -EINVAL;
-		item->format = ENGINE_FORMAT_JSON;
-	}
+	if (item->state != BATCH_WHOLE)
+		return -EINVAL;
 	*ret_size = item->size;
 	return append_payload(request, name,
 			      (struct slice){call->data + item->payload_at, item->size}, pending,

@@ -37,8 +37,7 @@ struct batch_call {
 
 /*
  * Stores records, and sets the pointers. For root and the mount's owner. The state of an item says
- * what it holds: BATCH_WHOLE a payload and its format, BATCH_POINTER an existing atom, and 0 a JSON
- * payload for a name in .json, as up to version 0.7.0.
+ * what it holds: BATCH_WHOLE a payload and its format, or BATCH_POINTER an existing atom.
  */
 #define BATCH_PUT _IOWR(0xb7, 0x74, struct batch_call)
 /* Fills in the items, given their names. */

@@ -17,7 +17,7 @@ enum cache_action {
 	CACHE_UNPIN,
 	CACHE_EVICT,  /* with a BATCH other than 0: not PATH, but all that is selected for it */
 	CACHE_LIST,   /* replaces PATH by the pin that sorts after it; "" is both start and end */
-	CACHE_SELECT, /* adds PATH to BATCH, and reports nothing. Before 0.7.0: -EINVAL */
+	CACHE_SELECT, /* adds PATH to BATCH, and reports nothing */
 };
 
 enum cache_uploaded {

@@ -2,8 +2,8 @@
 #include "fs/collect/report.h"
 
 #include <errno.h>
-
-#include "process/json_reader.h"
+#include <stdio.h>
+#include <string.h>
 
 const char *collect_command(const struct collect_options *options, char text[COLLECT_COMMAND_SIZE])
 {
@@ -78,24 +78,4 @@ int collect_report_print(const struct collect_report *report, struct buf *out)
 	json_name_string(&w, "error", report->error);
 	int r = json_close(&w, JSON_MAP);
 	return r < 0 ? r : buf_append_text(out, "\n");
-}
-
-int collect_report_parse(const char *text, struct collect_report *ret)
-{
-	yajl_val map = yajl_tree_parse(text, nullptr, 0);
-	yajl_val error = yajl_tree_get(map, (const char *[]){"error", nullptr}, yajl_t_string);
-	const bool valid = error && json_get_uint(map, "phase") < COLLECT_PHASES;
-
-	if (valid) {
-		ret->progress = (struct collect_progress){json_get_uint(map, "phase"),
-							  json_get_uint(map, "done"),
-							  json_get_uint(map, "total")};
-		for (size_t i = 0; i < ARRAY_SIZE(counters); i++) {
-			const uint64_t value = json_get_uint(map, counters[i].name);
-			memcpy((char *)&ret->result + counters[i].offset, &value, sizeof(value));
-		}
-		(void)snprintf(ret->error, sizeof(ret->error), "%s", error->u.string);
-	}
-	yajl_tree_free(map);
-	return valid ? 0 : -EBADMSG;
 }

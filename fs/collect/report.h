@@ -23,7 +23,5 @@ struct collect_report {
 /* Writes the members of an open map. */
 void collect_result_as_json(const struct collect_result *result, struct json_writer *w);
 [[nodiscard]] int collect_report_print(const struct collect_report *report, struct buf *out);
-/* -EBADMSG TEXT is not a report. */
-[[nodiscard]] int collect_report_parse(const char *text, struct collect_report *ret);
 
 #endif

@@ -67,27 +67,22 @@ static void on_progress(void *arg, const struct call_progress *progress)
 	mutex_unlock(&exchange->lock);
 }
 
-void ctl_call_queue(const struct fs_request *request, const struct reterr *finding,
-		    struct mutex *lock, char *text, size_t size)
-{
-	for (; !ctl_call_is_cancelled(request); clock_sleep_ms(FULL_PAUSE_MS)) {
-		mutex_lock(lock);
-		const size_t used = strlen(text);
-		const bool fits = size - used > sizeof(finding->text);
-		if (fits)
-			(void)snprintf(text + used, size - used, "%s\n", finding->text);
-		mutex_unlock(lock);
-		if (fits)
-			return;
-	}
-}
-
+/* While the reply is full, waits for the command to fetch it, unless the call is cancelled. */
 static void on_found(void *arg, const struct reterr *finding, bool)
 {
 	struct exchange *exchange = arg;
+	char *text = exchange->reply.text;
 
-	ctl_call_queue(exchange->request, finding, &exchange->lock, exchange->reply.text,
-		       sizeof(exchange->reply.text));
+	for (; !ctl_call_is_cancelled(exchange->request); clock_sleep_ms(FULL_PAUSE_MS)) {
+		mutex_lock(&exchange->lock);
+		const size_t used = strlen(text), room = sizeof(exchange->reply.text) - used;
+		const bool fits = room > sizeof(finding->text);
+		if (fits)
+			(void)snprintf(text + used, room, "%s\n", finding->text);
+		mutex_unlock(&exchange->lock);
+		if (fits)
+			return;
+	}
 }
 
 static void spill(void *arg)

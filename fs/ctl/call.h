@@ -10,12 +10,6 @@
 extern const struct call_host ctl_call_host;
 /* Whether the caller was interrupted, or an unmount or a role change waits for its worker. */
 bool ctl_call_is_cancelled(const struct fs_request *request);
-/*
- * Appends FINDING as a line to TEXT, which has SIZE bytes and is guarded by LOCK. While TEXT is full, waits
- * for the command to fetch it, unless the call is cancelled.
- */
-void ctl_call_queue(const struct fs_request *request, const struct reterr *finding,
-		    struct mutex *lock, char *text, size_t size);
 
 /* The open calls of this role, and their destructor. */
 typedef int ctl_call_check_fn(struct fs_request *request, enum call_permission permission);

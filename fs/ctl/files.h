@@ -57,19 +57,6 @@ int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void 
 		   uint64_t offset, struct slice *ret);
 
 /*
- * snapshots.c: the unlisted files through which commands up to version 0.7.0 ask about snapshots.
- *
- *    snapshot-list           the output of tree_snapshot_list()
- *    snapshot-names          the output of tree_snapshot_names()
- *    snapshot-freed-SET      the output of tree_snapshot_freed()
- *    snapshot-diff-FROM-TO   the output of tree_snapshot_diff()
- */
-
-/* -ENOENT for any other name. */
-[[nodiscard]] int ctl_snapshots_lookup(struct fs_request *request, const char *name,
-				       struct entry *ret);
-
-/*
  * bucket.c: the unlisted files through which root and the mount's owner read the bucket. Their names
  * and contents are those of cloud/backend/relay.h.
  */

@@ -1,4 +1,4 @@
-/* Connects the scrubber to a mount, and passes the requests of older commands to their calls. */
+/* Connects the scrubber to a mount, and serves .ctl/scrub. */
 #include "fs/ctl/scrub.h"
 
 #include <errno.h>
@@ -8,7 +8,6 @@
 #include "engine/damage.h"
 #include "fs/core/request_call.h"
 #include "fs/core/run_host.h"
-#include "fs/ctl/call.h"
 
 static void report(void *arg, const struct reterr *event)
 {
@@ -74,85 +73,4 @@ int ctl_scrub_command(struct fs_request *request, const char *text)
 	    !parse_pair(text + strlen("done"), &params.verified, &params.repaired))
 		return -EINVAL;
 	return request_call(request, &(struct call){CALL_SCRUB_RECORD, .params = &params});
-}
-
-/* ---- The ioctls ---- */
-
-struct ctl_check {
-	struct ctl_check *next;
-	struct fs_request *request;
-	struct mutex *lock;
-	struct scrub_bucket *call;
-};
-
-static void on_progress(void *arg, const struct call_progress *progress)
-{
-	struct ctl_check *check = arg;
-
-	mutex_lock(check->lock);
-	check->call->done = progress->done;
-	check->call->total = progress->total;
-	mutex_unlock(check->lock);
-}
-
-static void on_found(void *arg, const struct reterr *finding, bool)
-{
-	struct ctl_check *check = arg;
-
-	ctl_call_queue(check->request, finding, check->lock, check->call->findings,
-		       sizeof(check->call->findings));
-}
-
-static void run_check(struct fs_request *request, struct scrub_bucket *call)
-{
-	struct call_bucket params = {.deep = call->deep};
-	struct ctl_checks *checks = ctl_checks_of(request->fs);
-
-	mutex_lock(&checks->lock);
-	struct ctl_check check = {checks->first, request, &checks->lock, call},
-			 **at = &checks->first;
-	checks->first = &check;
-	mutex_unlock(&checks->lock);
-	call->result = request_call(request, &(struct call){CALL_SCRUB_BUCKET, .params = &params,
-							    .progress = on_progress,
-							    .found = on_found, .arg = &check});
-	call->counts = params.counts;
-	if (request->err.code)
-		(void)reterr_set(&call->why, request->err.code, "%s", request->err.text);
-	mutex_lock(&checks->lock);
-	while (*at != &check)
-		at = &(*at)->next;
-	*at = check.next;
-	mutex_unlock(&checks->lock);
-}
-
-static int poll_check(struct ctl_checks *checks, struct scrub_bucket *call)
-{
-	mutex_lock(&checks->lock);
-	const struct ctl_check *check = checks->first;
-	while (check && !uuid_equal(&check->call->id, &call->id))
-		check = check->next;
-	if (check) {
-		call->done = check->call->done;
-		call->total = check->call->total;
-		memcpy(call->findings, check->call->findings, sizeof(call->findings));
-		check->call->findings[0] = '\0';
-	}
-	mutex_unlock(&checks->lock);
-	return 0;
-}
-
-int ctl_scrub_ioctl(struct fs_request *request, unsigned command, void *call)
-{
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct scrub_bucket *bucket = call;
-
-	if (command == SCRUB_BUCKET_POLL)
-		return poll_check(ctl_checks_of(request->fs), bucket);
-	if (command == SCRUB_STEP)
-		return request_call(request, &(struct call){CALL_SCRUB_STEP, .params = call});
-	*bucket = (struct scrub_bucket){.id = bucket->id, .deep = bucket->deep};
-	if (cloud)
-		run_check(request, bucket);
-	return cloud ? 0 : -ENOTTY;
 }

@@ -15,7 +15,7 @@
  *    attach-bucket   "1": upload to a new bucket, although it is empty
  *    call    see call.h
  *    run, supervisors   see run.h
- *    allow-data-loss   see files.h; accept is its older name
+ *    allow-data-loss   see files.h; also named accept
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
  * Most control files read as empty, so that a recursive copy of the mount succeeds.
@@ -54,7 +54,6 @@ struct ctl {
 	struct mutex lock;             /* a leaf lock */
 	struct status_history history; /* guarded by lock */
 	struct ctl_gc gc;
-	struct ctl_checks checks;
 	struct ctl_bucket bucket;
 	struct scrubber *scrubber;
 };
@@ -62,11 +61,6 @@ struct ctl {
 static struct ctl *ctl_of(const struct fs *fs)
 {
 	return fs_state(fs, FS_MODULE_CTL);
-}
-
-struct ctl_checks *ctl_checks_of(const struct fs *fs)
-{
-	return &ctl_of(fs)->checks;
 }
 
 struct ctl_gc *ctl_gc_of(const struct fs *fs)
@@ -514,8 +508,7 @@ static int ctl_lookup(struct fs_request *request, const char *name, struct entry
 	}
 	if (strcmp(name, "call") == 0)
 		return fs_entry_of(request, call_node(), ret);
-	const int r = ctl_bucket_lookup(&ctl_of(request->fs)->bucket, request, name, ret);
-	return r == -ENOENT ? ctl_snapshots_lookup(request, name, ret) : r;
+	return ctl_bucket_lookup(&ctl_of(request->fs)->bucket, request, name, ret);
 }
 
 static int ctl_readdir(struct fs_request *request, uint64_t, uint64_t offset,
@@ -570,7 +563,6 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	}
 	mutex_init(&ctl->lock, "fs.ctl");
 	mutex_init(&ctl->gc.lock, "fs.ctl.gc");
-	mutex_init(&ctl->checks.lock, "fs.ctl.checks");
 	engine_stats(fs_engine(fs), &stats);
 	status_sample(&ctl->history, clock_now_ms(), stats.bytes_stored);
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
@@ -593,7 +585,6 @@ static void module_ctl_stop(struct fs *, void *state)
 {
 	struct ctl *ctl = state;
 	scrubber_free(ctl->scrubber);
-	mutex_done(&ctl->checks.lock);
 	mutex_done(&ctl->gc.lock);
 	mutex_done(&ctl->lock);
 	free(ctl);

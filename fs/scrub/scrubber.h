@@ -2,9 +2,18 @@
 #ifndef PROTOFS_FS_SCRUB_SCRUBBER_H
 #define PROTOFS_FS_SCRUB_SCRUBBER_H
 
+#include "engine/damage.h"
 #include "fs/fs.h"
-#include "fs/scrub/ioctl.h"
 #include "status/scrub.h"
+
+/* Also the parameters of CALL_SCRUB_STEP. */
+struct scrub_step {
+	struct segment_range range;
+	uint32_t remote; /* also verify the bytes that only the bucket has */
+	int32_t result;
+	struct engine_scrubbed found;
+	struct reterr why; /* of the failure, or of the first corrupt chunk */
+};
 
 /*
  * Verifies and repairs the first MiB of STEP's range, or skips evicted bytes, and ends the range there.

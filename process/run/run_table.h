@@ -17,7 +17,7 @@
  *    that works is left without a place, and unchanged offers cause no cycle.
  * 3. A command is *failing* after RUN_FAILURES_MAX short runs in a row. It remains so on a former leader
  *    for RUN_REST_MS, which doubles with each such turn.
- * 4. A leader stays while it has a program that no supervisor has reported, as older versions do not.
+ * 4. A leader stays while it has a program that no supervisor has reported.
  */
 #ifndef PROTOFS_PROCESS_RUN_RUN_TABLE_H
 #define PROTOFS_PROCESS_RUN_RUN_TABLE_H

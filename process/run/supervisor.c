@@ -109,7 +109,7 @@ static int read_order(int fd)
 	return -EPROTO;
 }
 
-/* The command does not depend on reports: an older daemon takes none, and a newer one logs a refusal. */
+/* The command does not depend on reports, and the daemon logs a refusal. */
 static void send_report(const char *mountpoint, const char *line)
 {
 	if (mountinfo_at(mountpoint, nullptr) < 0)
@@ -189,7 +189,7 @@ static int read_lease_end(int orders, uint64_t *ret)
 	return 0;
 }
 
-/* A mount outside a cluster has no lease, and a daemon before 0.6.0 does not tell its end. */
+/* A mount outside a cluster has no lease. */
 static int begin_relay(struct registration *registration)
 {
 	uint64_t until_ms = 0;
@@ -339,7 +339,7 @@ static const char *why_no_orders(const struct supervisor_options *options)
 	const bool inside = strcmp(mount.mountpoint, path) != 0;
 	mountinfo_done(&mount);
 	return inside ? "it is inside a mount: name the mountpoint itself"
-		      : "its daemon is just starting, or older than 0.3.0";
+		      : "its daemon is just starting";
 }
 
 /* RESULT is that of enroll(). nullptr: waiting may help. */

@@ -21,7 +21,7 @@
 
 /*
  * Asks through ORDERS, an open .ctl/run, and returns the trigger. The process must have one thread.
- * -EHOSTUNREACH: the daemon cannot reach either socket; -EPROTO: it is too old; or the write's error.
+ * -EHOSTUNREACH: the daemon cannot reach either socket; -EPROTO: it has sent no trigger; or the write's error.
  */
 [[nodiscard]] int tripwire_request(int orders, const char *mountpoint);
 /* Aims TRIGGER at the process group that the caller leads. -EPIPE: its peer is closed already. */

@@ -54,16 +54,6 @@ static int check_claim(const struct option_row *option, const char *id, struct r
 		option->name, id);
 }
 
-/* The flag --bucket abbreviates --bucket-keep. */
-static int check_not_url(const struct option_row *option, const char *value, struct reterr *err)
-{
-	if (!strchr(value, '/'))
-		return 0;
-	return reterr_set(err, -EINVAL,
-			  "option %s takes an age; to name the bucket, use --cloud URL",
-			  option->name);
-}
-
 static int check_kms_key(const struct option_row *, const char *value, struct reterr *err)
 {
 	return s3_options_check_storage(&(struct s3_options){.sse_kms_key = value}, err);
@@ -140,7 +130,7 @@ const struct option_row option_table[] = {
 	{"upload_interval", FILESYSTEM(PROPERTY_UPLOAD_INTERVAL), TIME(1, DAY_MS), .fallback = "5s",
 	 .traits = TRAIT_MIRRORED | NEEDS_BUCKET,
 	 HELP(UPLOAD, "Longest delay before new data is uploaded")},
-	{"bucket_keep", FILESYSTEM(PROPERTY_BUCKET_KEEP), AGE, .check = check_not_url, .fallback = "1d",
+	{"bucket_keep", FILESYSTEM(PROPERTY_BUCKET_KEEP), AGE, .fallback = "1d",
 	 .traits = TRAIT_RETENTION | TRAIT_MIRRORED | TRAIT_MONTHS | NEEDS_BUCKET,
 	 HELP(BUCKET, "How long the bucket keeps earlier states, for --at and clones")},
 	{"snapshot_interval", FILESYSTEM(PROPERTY_SNAPSHOT_INTERVAL), AGE, .fallback = "none",

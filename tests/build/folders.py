@@ -36,7 +36,7 @@ LAYERS = """
     fs/update fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs(/shared/role)?
     store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
-    admin/target(/legacy)? admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check
+    admin/target admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
     csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi/shared csi
 """.split()

@@ -26,8 +26,7 @@ def recorded(kind):
 
 
 def full_help(*command):
-    """Releases up to 0.5.0 have no --help-all."""
-    return protofs(*command, "--help-all", ok=None).out or protofs(*command, "--help").out
+    return protofs(*command, "--help-all").out
 
 
 def commands():

@@ -6,20 +6,14 @@ import contextlib
 import errno
 import json
 import os
-import re
-import time
 from collections.abc import Iterator
 
 from .errors import ProtofsError
-
-# 2026-11-20T14:09:05.902Z ENOSPC: what the daemon says about it (3 times)
-_ERROR_LINE = re.compile(r"(?P<time>\S+)Z (?P<name>[A-Z0-9]+): (?P<text>.*)")
 
 _STORE = "user.protofs.store"  # an extended attribute of a mount's top directory
 _LAYOUT = "user.protofs.layout"  # another one
 _ROOT = "user.protofs.root"  # one of space/
 _VIEWS = ".protofs"
-_FILES_LAYOUT = re.compile(r"\w{8}-\w{4}-81")  # the UUID of a store that was created with --layout files
 DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
 _ENDED = "its daemon has exited; restart it with `protofs mount STORE {path}`"
 
@@ -41,18 +35,13 @@ class Mount:
         self.space = os.path.join(path, "space")
         self.store = self._read_store(path)
         if not self._has_standard_layout():
-            # Daemons before version 0.3.0 show every store in the standard layout.
-            with self.explaining(f"cannot use {path}"), contextlib.suppress(FileNotFoundError):
-                os.stat(os.path.join(path, _VIEWS))
-                self.views = os.path.join(path, _VIEWS)
-                self.space = os.path.join(self.views, "space")
+            self.views = os.path.join(path, _VIEWS)
+            self.space = os.path.join(self.views, "space")
         self._space_from_top = os.path.relpath(self.space, path)
 
     def _has_standard_layout(self) -> bool:
-        try:
+        with self.explaining(f"cannot use {self.path}"):
             return os.getxattr(self.path, _LAYOUT) == b"standard"
-        except OSError:  # up to version 0.6.0, the UUID alone decides
-            return not _FILES_LAYOUT.match(self.store)
 
     def _read_store(self, where: str | int) -> str:
         """The UUID of the store that is mounted at WHERE, a path or an open directory."""
@@ -157,7 +146,6 @@ class Mount:
     @contextlib.contextmanager
     def explaining(self, what: str) -> Iterator[None]:
         """An OSError inside becomes a ProtofsError that says what failed and why."""
-        began = time.time()
         try:
             yield
         except ProtofsError:
@@ -165,12 +153,12 @@ class Mount:
         except OSError as error:
             if error.errno is None:  # from a signal handler
                 raise
-            raise ProtofsError(error.errno, what, self.path, self._reason(error.errno, began)) from error
+            raise ProtofsError(error.errno, what, self.path, self._reason(error.errno)) from error
 
-    def _reason(self, code: int, began: float) -> str:
+    def _reason(self, code: int) -> str:
         if code in DAEMON_ENDED:
             return _ENDED.format(path=self.path)
-        reason = self._logged_reason(code, began)
+        reason = self._logged_reason(code)
         if not reason and code == errno.EROFS:
             reason = self._read_only_reason()
         if not reason and code == errno.EACCES and not os.access(self.space, os.R_OK):
@@ -180,21 +168,10 @@ class Mount:
             reason = f"only user {owner} may write there; `protofs mount -o uid=USER` changes the owner"
         return reason
 
-    def _logged_reason(self, code: int, began: float) -> str:
+    def _logged_reason(self, code: int) -> str:
         """The daemon's cause for the last failed request of this thread."""
-        if not os.path.exists(os.path.join(self.views, ".ctl", "last-error")):
-            return self._guessed_reason(code, began)
         number, _, text = self._read_ctl("last-error").rstrip("\n").partition(" ")
         return text if number == str(code) else ""
-
-    def _guessed_reason(self, code: int, began: float) -> str:
-        """For daemons up to 0.6.0: the newest line of .ctl/errors with this errno, if it is not older than the failure."""
-        since = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(began)) + f".{int(began * 1000) % 1000:03}"
-        for line in reversed(self._read_ctl("errors").splitlines()):
-            found = _ERROR_LINE.fullmatch(line)
-            if found and found["time"] >= since and found["name"] == errno.errorcode.get(code):
-                return found["text"]
-        return ""
 
     def _read_only_reason(self) -> str:
         try:

@@ -33,6 +33,9 @@ class PlainDirectory(Mount):
         with open(os.path.join(roots, str(number)), "w", encoding="utf-8"):
             pass
 
+    def _has_standard_layout(self):
+        return True
+
     def _read_store(self, where):
         return "the store" if self.mounted else super()._read_store(where)
 

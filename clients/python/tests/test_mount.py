@@ -26,11 +26,10 @@ class ReasonTest(unittest.TestCase):
         self.assertEqual(caught.exception.errno, code)
         return caught.exception
 
-    def test_the_reason_is_the_newest_of_this_errno_since_the_call(self):
-        self.mount.write_ctl("errors", "2001-01-01T00:00:00.000Z ENOSPC: an old story\n")
+    def test_the_reason_is_that_of_the_last_failure_with_this_errno(self):
+        self.mount.write_ctl("last-error", f"{errno.EIO} something else\n")
         self.assertEqual(self.failure(errno.ENOSPC).reason, "")
-        self.mount.write_ctl("errors", "2999-01-01T00:00:00.000Z ENOSPC: disk_max is reached\n"
-                                       "2999-01-01T00:00:00.001Z EIO: something else (3 times)\n")
+        self.mount.write_ctl("last-error", f"{errno.ENOSPC} disk_max is reached\n")
         error = self.failure(errno.ENOSPC)
         self.assertEqual(error.reason, "disk_max is reached")
         self.assertEqual(str(error), "cannot do it: No space left on device: disk_max is reached")

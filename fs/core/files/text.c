@@ -48,27 +48,18 @@ static struct text *text_from(uint64_t handle)
 	return (struct text *)(uintptr_t)handle;
 }
 
-int long_text_open(struct fs_request *request, struct long_text *text, struct opened *ret)
+int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
 {
 	struct text *open = malloc(sizeof(*open));
 	if (!open)
 		return -ENOMEM;
-	open->bytes = *text;
-	*text = (struct long_text){.fd = -1, .tail.max = text->tail.max};
+	open->bytes = (struct long_text){.fd = -1, .tail = *text};
+	*text = (struct buf){.max = text->max};
 	handle_list_add(fs_texts(request->fs), &open->link);
 	ret->handle = (uintptr_t)open;
 	ret->direct_io = true;
 	ret->flushless = true;
 	return 0;
-}
-
-int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
-{
-	struct long_text whole = {.fd = -1, .tail = *text};
-
-	const int r = long_text_open(request, &whole, ret);
-	*text = whole.tail;
-	return r;
 }
 
 int long_text_read(struct fs_request *request, const struct long_text *text, void *data,

@@ -28,9 +28,6 @@ struct long_text {
 
 /* Moves a large tail of the struct long_text ARG to its file. On a full disk it stays in memory. */
 void long_text_spill(void *arg);
-/* As text_open(). */
-[[nodiscard]] int long_text_open(struct fs_request *request, struct long_text *text,
-				 struct opened *ret);
 /* As view.read. */
 [[nodiscard]] int long_text_read(struct fs_request *request, const struct long_text *text,
 				 void *data, size_t size, uint64_t offset, struct slice *ret);

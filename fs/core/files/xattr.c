@@ -130,6 +130,12 @@ static uint64_t in_cloud(const struct fs_request *request, const struct uuid *se
 	return cloud ? safe_length(request->engine, cloud->safe_length, cloud->arg, segment) : 0;
 }
 
+int xattr_of_daemon(const char *name, struct buf *ret)
+{
+	return strcmp(name, PREFIX "version") == 0 ? buf_append_text(ret, PROTOFS_VERSION)
+						   : -ENODATA;
+}
+
 /* ---- The top directory ---------------------------------------------------------------------- */
 
 static int get_lineage(struct fs_request *request, struct buf *ret)

@@ -20,6 +20,7 @@
  *   user.protofs.used_by        ordinary files, with writers=any: see locks_find_user() (not listed)
  *   user.protofs.shared_locks   the top directory: 1 if locks on regular files exclude all members
  *   user.protofs.contents       ordinary files, also in snapshots: see tree/equality.h (not listed)
+ *   user.protofs.version        every node, since a bind mount may show any: the daemon's version (not listed)
  *   user.protofs.encrypted      the top directory: 1 if the store encrypts its bucket, else 0 (not listed)
  *   user.protofs.force_owner    the top directory: 1 if the mount has that option, else 0 (not listed)
  *   user.protofs.layout         the top directory: see base/model/layout.h (not listed)
@@ -65,5 +66,8 @@ bool xattr_is_supported(const char *name);
 
 [[nodiscard]] int xattr_top(struct fs_request *request, const char *name, struct buf *ret);
 [[nodiscard]] int xattr_top_list(struct buf *ret);
+
+/* The attribute that every node has. -ENODATA for any other NAME. */
+[[nodiscard]] int xattr_of_daemon(const char *name, struct buf *ret);
 
 #endif

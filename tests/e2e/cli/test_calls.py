@@ -12,20 +12,18 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster_lib import Cluster
-from lib import (CHECKOUT, MIB, OWN_PID_NAMESPACE, PROTOFS, Store, check_errno, preloading, protofs, publish, put, read_text,
+from lib import (CHECKOUT, MIB, OWN_PID_NAMESPACE, PROTOFS, Store, check_errno, open_files, protofs, publish, put, read_text,
                  refused, run, wait_for, write)
-
-WAYS = ("unmounted", "mounted", "older daemon")
 
 
 class Scene:
     """Runs commands on WHERE."""
 
-    def __init__(self, store, where, env):
-        self.store, self.where, self.env = store, where, env
+    def __init__(self, store, where):
+        self.store, self.where = store, where
 
     def run(self, *args, **kwargs):
-        return protofs(*(self.where if arg is ... else arg for arg in args), env=self.env, **kwargs)
+        return protofs(*(self.where if arg is ... else arg for arg in args), **kwargs)
 
     def json(self, *args):
         return json.loads(self.run(*args, "--json").out)
@@ -61,16 +59,9 @@ ROWS = {
     "scrub-record": lambda s: s.json("status", ...)["scrub_verified_bytes"] > 0,
     "bookmark-add": Scene.backup,
     "bookmark-find": Scene.backup,
-}
-# Likewise for the rows that have no translation in admin/target/legacy/, which an older daemon cannot answer.
-NEWER_ROWS = {
     "changes": lambda s: (s.error("cat", ..., "--all", "--after=now"), s.run("config", "set", ..., "changes_keep=1d").code,
                           list(json.loads(s.run("cat", ..., "--all", "--after=now").out))),
 }
-
-
-def environment(way):
-    return os.environ | (preloading("no_call_file") if way == "older daemon" else {})
 
 
 def results(way):
@@ -85,16 +76,14 @@ def results(way):
             for data in b"first", b"second", b"third":
                 publish(mnt, put(mnt, data))
         with contextlib.nullcontext(store) if way == "unmounted" else store.mount() as where:
-            scene = Scene(store, where, environment(way))
-            rows = ROWS if way == "older daemon" else ROWS | NEWER_ROWS
-            return {name: step(scene) for name, step in rows.items()}
+            scene = Scene(store, where)
+            return {name: step(scene) for name, step in ROWS.items()}
 
 
 def test_every_row_answers_alike_mounted_and_unmounted():
-    assert sorted(ROWS | NEWER_ROWS) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
-    unmounted, mounted, older = map(results, WAYS)
+    assert sorted(ROWS) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
+    unmounted, mounted = map(results, ("unmounted", "mounted"))
     assert mounted == unmounted
-    assert older == {name: unmounted[name] for name in ROWS}
     assert mounted["snapshot-list"] == [("one", MIB), ("two", 0), ("three", 0)]
     assert [pruned["dropped"] for pruned in mounted["prune"]] == [2, 2, 0]
     assert mounted["scrub-record"] and mounted["bookmark-find"][0]
@@ -108,7 +97,6 @@ def test_a_dry_run_measures_any_set_of_snapshots():
                 os.mkdir(mnt / f"snap/s{number}")
             chosen = ["--dry-run", "--json", *(f"s{number}" for number in range(0, 140, 2))]
             on_mount = protofs("snapshot", "delete", mnt, *chosen).out
-            refused("snapshot", "delete", mnt, *chosen, env=environment("older daemon"), says=["mount the store again"])
         assert protofs("snapshot", "delete", store, *chosen).out == on_mount
 
 
@@ -212,3 +200,18 @@ def test_the_daemon_refuses_bad_calls():
                 assert send(file, POLL)[2] == -error
                 check_errno(errno.EINVAL, "a second call", send, file, RUN, b"features")
         assert os.listdir(mnt / "snap") == []
+
+
+@pytest.mark.short
+def test_a_long_difference_waits_on_the_disk_and_not_in_memory():
+    with Store() as store, store.mount() as mnt:
+        os.makedirs(mnt / (deep := "/".join(["d" * 250] * 14)))
+        protofs("snapshot", "create", mnt, "before")
+        names = [f"{deep}/{number:03}" for number in range(700)]
+        for name in names:
+            write(mnt / name, b"")
+        assert protofs("snapshot", "diff", mnt, "before").out.splitlines() == [f"+ {name}" for name in names]
+        with open(mnt / ".ctl/call", "rb", 0) as listing, open(mnt / ".ctl/call", "rb", 0) as difference:
+            send(listing, RUN, b"snapshot-list")
+            send(difference, RUN, b"snapshot-diff", struct.pack("=Q", int(listing.read().split()[0])))
+            assert any(name.startswith(store / "#") for name in open_files(mnt.pid)), "the daemon has no unnamed file"

@@ -1,5 +1,4 @@
 """What derives from the commands' tables: the help, the argument order, completion; and the man page against them."""
-import collections
 import errno
 import functools
 import itertools
@@ -80,14 +79,14 @@ def test_the_action_may_precede_or_follow_the_store():
             refused(command, store, "frobnicate", code=2, says=["frobnicate", action])
 
 
-def test_a_store_named_like_an_action_keeps_its_released_place():
+def test_a_store_may_be_named_like_an_action():
     with Store() as store:
         pointer = put(store, b"x")
         protofs("root", "set", store, pointer)
         for name in "show", "roots", "delete", "-dash":
             os.symlink(store.dir, f"{store.base}/{name}")
-        for typed, meant in (("root show log", "root log"), ("root show show", "root show"), ("ls roots", "ls segments"),
-                             ("ls roots segments", "ls segments"), ("snapshot list delete", "snapshot list"),
+        for typed, meant in (("root log show", "root log"), ("root show show", "root show"), ("ls roots", "ls segments"),
+                             ("ls segments roots", "ls segments"), ("snapshot list delete", "snapshot list"),
                              ("root log -- -dash", "root log"), ("root -- -dash log", "root log")):
             assert protofs(*typed.split(), cwd=store.base).out == protofs(*meant.split(), store).out
 
@@ -120,8 +119,6 @@ def test_the_option_bucket_points_to_cloud():
         refused("init", store, "--bucket", url, code=2, says=["use --cloud URL"])
         refused("mount", store, top, f"--bucket={url}", code=2, says=["use --cloud URL"])
         refused("mount", store, top, "-o", f"bucket={url}", code=2, says=["use cloud=URL"])
-        protofs("init", store, "--cloud", url, "--bucket", "3d")  # as in 0.3.0
-        assert "3d" in protofs("config", "get", store, "bucket_keep").out
 
 
 def test_prune_dry_run_drops_nothing():
@@ -135,7 +132,7 @@ def test_prune_dry_run_drops_nothing():
 def test_read_only_is_another_name_of_ro():
     with Store() as store:
         os.mkdir(mnt := f"{store.base}/m")
-        for flags in ["--read-only"], ["-o", "read-only"], ["--ro", "--read", "1M"]:  # --read abbreviates --read-ahead
+        for flags in ["--read-only"], ["-o", "read-only"], ["--ro", "--read_ahead", "1M"]:
             protofs("mount", store, mnt, *flags)
             try:
                 check_errno(errno.EROFS, f"a write with {flags}", write, f"{mnt}/file", b"x")
@@ -143,21 +140,12 @@ def test_read_only_is_another_name_of_ro():
                 protofs("umount", mnt)
 
 
-def test_released_options_and_their_abbreviations_are_accepted():
-    def spellings(names):
-        prefixes = collections.Counter(prefix for name in set(names) for prefix in itertools.accumulate(name))
-        return {*names, *(prefix for prefix, count in prefixes.items() if count == 1)}
-
-    for command, released in re.findall(r"^([a-z ]+):(.*)", read_text(f"{CHECKOUT}/tests/e2e/cli/released-options.txt"), re.M):
-        # All abbreviations are checked before --usage ends the command.
-        protofs(*command.split(), "--usage", *(f"--{prefix}=x" for prefix in spellings(released.split())))
-    for typed, meant in (("restore --k", "key-file"), ("mount --sto", "storage-class"), ("mount --read_", "read-ahead"),
-                         ("mount --l", "log"), ("init --p", "profile"), ("cluster start --rec", "receivers")):
-        refused(*typed.split(), code=2, says=[f"'--{meant}' requires an argument"])
-    refused("mount", "--usage", "--scrub-i=1d", code=2, says=["did you mean '--scrub-interval'"])
-    for option in "--flush-interval", "--fl", "-fo":
-        refused("mount", option, "--fol", code=2, says=["'--fol'"])  # a value is not expanded
-    assert protofs("restore", "--u").out == protofs("restore", "--usage").out
+def test_long_options_are_written_in_full():
+    for typed, meant in (("mount --scrub-i=1d", "scrub-interval"), ("mount --read_a", "read-ahead"), ("ls --verb", "verbose"),
+                         ("ls --us", "usage")):
+        refused(*typed.split(), code=2, says=[f"did you mean '--{meant}'"])
+    for option in "--flush-interval", "-fo":
+        refused("mount", option, "--fol", code=2, says=["'--fol'"])  # a value is left alone
     assert "is ambiguous" in protofs("mount", "--u", ok=2).err
 
 

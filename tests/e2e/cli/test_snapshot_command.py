@@ -5,8 +5,7 @@ import os
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, Store, check, check_eq, check_in, open_files, protofs, random_bytes, read, read_text, refused, wait_for,
-                 wait_released, write)
+from lib import MIB, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, wait_for, wait_released, write
 
 
 def snapshot(*args):
@@ -15,19 +14,6 @@ def snapshot(*args):
 
 def listed(where):
     return {entry["name"]: entry for entry in snapshot("list", where)}
-
-
-@pytest.mark.short
-def test_a_long_difference_waits_on_the_disk_and_not_in_memory():
-    with Store() as store, store.mount() as mnt:
-        os.makedirs(mnt / (deep := "/".join(["d" * 250] * 14)))
-        snapshot("create", mnt, "before")
-        names = [f"{deep}/{number:03}" for number in range(700)]
-        for name in names:
-            write(mnt / name, b"")
-        check_eq(protofs("snapshot", "diff", mnt, "before").out.splitlines(), [f"+ {name}" for name in names], "the differences")
-        with open(mnt / f".ctl/snapshot-diff-{read_text(mnt / '.ctl/snapshot-names').split()[0]}-0"):
-            check(any(name.startswith(store / "#") for name in open_files(mnt.pid)), "the daemon has no unnamed file")
 
 
 def test_mounted_and_unmounted_stores_answer_alike():

@@ -61,7 +61,7 @@ def test_after_roots_and_manifests_are_pruned():
     with faulty(*ZSTD, "--durability", "cloud") as (_, store), store.mount() as mnt:
         for number in range(70):
             set_root(mnt, put(mnt, b"%d" % number))
-        protofs("prune", mnt, "--keep", "1")
+        protofs("prune", mnt, "--keep-roots", "1")
         wait_for(lambda: usage(mnt)[1], "old manifests count as history")
         protofs("config", "set", mnt, "bucket_keep=1s")
         check_usage(store, mnt, history=False)

@@ -242,7 +242,7 @@ def test_wrong_settings_are_refused_before_anything_is_made():
             (2, "need its URLs", ca),
             (2, "takes no password", [*etcd.options, "--etcd-user", "root:secret"]),
             (2, "must be used together", [*etcd.options, "--etcd-user", "root"]),
-            (1, "No such file", [*etcd.options, "--etcd-user", "root", "--etcd-password", "secret"]),
+            (1, "No such file", [*etcd.options, "--etcd-user", "root", "--etcd-password-file", "secret"]),
             (1, "one line", [*etcd.options, "--etcd-user", "root", "--etcd-password-file", f"{top}/ca.key"]),
             (1, "etcd at http://127.0.0.1:", ["--etcd", f"http://127.0.0.1:{free_port()}"]),
             (1, "No such file", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/none"]),

@@ -9,11 +9,11 @@ import time
 
 import pytest
 
-from cloud_lib import flush, settle
+from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import clouded
-from lib import (MIB, PROTOFS, STRACE, Store, check, check_eq, check_errno, check_in, flip, need, new_uuid, protofs, put, random_bytes,
-                 read, read_text, refused, run, stats, wait_for, write)
+from lib import (MIB, Store, check, check_eq, check_errno, check_in, flip, new_uuid, protofs, put, random_bytes, read, read_text,
+                 refused, stats, wait_for, write)
 
 CHUNK = 64 << 10
 DAY = 86400
@@ -150,25 +150,6 @@ def test_a_scrub_continues_after_an_unmount():
         with store.mount("scrub_interval=30d") as again:  # a second pass would find the flip
             done = await_status(again, "the end", lambda now: not now["scrub_in_progress"])
             check_eq((done["scrub_verified_bytes"] // MIB, done["scrub_corrupt_bytes"]), (24, 0), "each byte was read once")
-
-
-def scrub_as_of_older_daemon(mnt, *options, ok=0):
-    """Such a daemon knows none of the ioctls."""
-    need("strace")
-    return run([*STRACE, "-f", "-o", "/dev/null", "-e", "inject=ioctl:error=ENOTTY", PROTOFS, "scrub", mnt, *options], ok=ok)
-
-
-def test_an_older_daemon_is_scrubbed_through_its_files():
-    with clouded() as store, store.mount() as mnt:
-        put(mnt, content := random_bytes(MIB))
-        settle(mnt)
-        mnt.remount()
-        corrupt(store / "segments", content)
-        corrupt(store.cloud.dir, content[:MIB // 2])
-        check_in(f"{CHUNK} bytes are readable again", scrub_as_of_older_daemon(mnt).err, "the disk")
-        check_in("replaces the corrupt ones", scrub_as_of_older_daemon(mnt, "--cloud", ok=1).err, "the bucket")
-        flush(mnt)
-        scrub_as_of_older_daemon(mnt, "--cloud")
 
 
 @pytest.mark.parametrize("options", [[], ["--cloud"]])
