@@ -167,13 +167,13 @@ static int send_pending(struct fs_request *request, const struct pending *pendin
 			struct batch_call *call)
 {
 	char key[NAME_KEY_SIZE];
-	uint64_t mark = 0;
+	struct update_result last = {};
 
 	in_lock(request->fs);
-	const int r = name_update_send(request, pending->entries, pending->count, &mark);
+	const int r = names_submit(request, pending->entries, pending->count, 0, &last);
 	for (size_t i = 0; i < pending->count; i++) {
 		const struct name_entry *entry = &pending->entries[i];
-		if (entry->mark > mark) {
+		if (entry->mark > last.count) {
 			call->count = r < 0 ? 0 : (uint32_t)entry->mark - 1;
 			break;
 		}
@@ -191,10 +191,10 @@ static int resume_put(struct fs_request *request, struct batch_call *call)
 {
 	struct name_entry entry = {};
 	char key[NAME_KEY_SIZE];
-	uint64_t mark = 0;
+	struct update_result last = {};
 
-	const int r = name_update_send(request, nullptr, 0, &mark);
-	for (call->count = 0; call->count < mark; call->count++) {
+	const int r = names_submit(request, nullptr, 0, 0, &last);
+	for (call->count = 0; call->count < last.count; call->count++) {
 		struct batch_item *item = &call->items[call->count];
 		if (locate_item(request, call, item, &entry) == 0)
 			(void)names_resolve(request, name_key(entry.directory, entry.name, key),
@@ -337,7 +337,7 @@ int batch_serve(struct fs_request *request, unsigned command, struct batch_call 
 	int r = command == BATCH_PUT ? check_put(request) : 0;
 	if (r == 0 && fs_is_shared(request->fs) && !snapshot_shows_records(request->id))
 		r = refresh_tree(request);
-	if (r == -ECANCELED && request->fs->client)
+	if (r == -ECANCELED)
 		return client_postpone(request);
 	const uint32_t named = count_named(call);
 	call->count = 0;

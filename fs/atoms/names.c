@@ -8,13 +8,10 @@
 #include "base/model/format_feature.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/name_scan.h"
-#include "fs/collect/naming.h"
 #include "fs/core/features.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
-#include "fs/posix/tree_shared.h"
 #include "fs/update/name_update.h"
-#include "tree/dependency.h"
 
 /* The id by which view_tree knows DIRECTORY. */
 static uint64_t id_in_tree(uint64_t directory)
@@ -113,7 +110,6 @@ uint64_t names_modified_ns(struct fs_request *request)
 
 /* ---- Changing ------------------------------------------------------------------------------- */
 
-/* What is stored outside of a request, as a role ends, can no longer be sent. */
 bool names_are_sent(const struct fs_request *request)
 {
 	return request->fs->client && request->req;
@@ -189,35 +185,37 @@ int names_shadow(struct fs_request *request, const char *name)
 	return r;
 }
 
-static int change_link(struct fs_request *request, const char *name, const struct named_atom *atom)
+int names_submit(struct fs_request *request, const struct name_entry *entries, size_t count,
+		 unsigned flags, struct update_result *ret)
 {
-	struct change change;
+	CLEANUP(buf_done) struct buf data = {.max = UPDATE_DATA_MAX};
+	int r = 0;
 
-	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
-	(void)tree_node_rescue_name(request, name_key_directory(name), name_key_leaf(name),
-				    TREE_REMOVE);
-	int r = change_begin(request, name, UNANNOUNCED, &change);
-	if (r == 0)
-		r = links_make(request->engine, tree_of(request), name_key_directory(name),
-			       name_key_leaf(name), atom, nullptr);
-	change_end(request, &change, r > 0);
-	return r < 0 ? r : 0;
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = name_update_encode(&entries[i], &data);
+	if (r < 0)
+		return r;
+	const struct update update = {
+		.kind = UPDATE_NAME_ATOMS, .flags = flags, .data = buf_slice(&data)};
+	return (flags & NAME_UPDATE_EARLY ? update_submit_here : update_submit)(
+		request, id_in_tree(TREE_NAMES), &update, ret);
 }
 
-static int send_link(struct fs_request *request, const char *name, const struct named_atom *atom,
-		     uint64_t expected)
+static int link_atom(struct fs_request *request, const char *name, const struct named_atom *atom,
+		     uint64_t expected, unsigned flags)
 {
 	const struct name_entry entry = {.directory = name_key_directory(name),
 					 .name = name_key_leaf(name),
 					 .atom = *atom,
 					 .expected = expected,
 					 .mark = 1};
+	struct update_result result = {};
 	struct change change;
 
 	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
-		r = name_update_send(request, &entry, 1, nullptr);
-	change_end(request, &change, r == 0);
+		r = names_submit(request, &entry, 1, flags, &result);
+	change_end(request, &change, result.has_replaced);
 	return r;
 }
 
@@ -229,21 +227,9 @@ int names_put(struct fs_request *request, const char *name, const struct named_a
 int names_put_if(struct fs_request *request, const char *name, const struct named_atom *atom,
 		 uint64_t expected)
 {
-	const struct remote_caller caller = request_caller(request);
-	struct tree *tree = tree_of(request);
+	const int r = names_check_writer(request);
 
-	int r = names_check_writer(request);
-	if (r < 0 || names_are_sent(request))
-		return r < 0 ? r : send_link(request, name, atom, expected);
-	naming_begin(fs_naming(request->fs));
-	const struct engine_position end = {
-		.segment = engine_segment_find(request->engine, &atom->pointer.segment),
-		.length = atom->pointer.offset + ENGINE_FRAME_HEADER_SIZE + atom->size};
-	r = end.segment ? tree_depend_on(tree, &end, &caller, &request->err) : -ENOENT;
-	if (r == 0)
-		r = change_link(request, name, atom);
-	naming_end(fs_naming(request->fs), r == 0 ? &atom->pointer : nullptr);
-	return r;
+	return r < 0 ? r : link_atom(request, name, atom, expected, 0);
 }
 
 int names_replace(struct fs_request *request, const char *name, const struct named_atom *atom,
@@ -271,13 +257,11 @@ int names_symlink(struct fs_request *request, const char *name,
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
-	naming_begin(fs_naming(request->fs));
 	in_lock(request->fs);
-	r = change_link(request, name, &atom);
+	r = link_atom(request, name, &atom, NAME_UPDATE_ANY, NAME_UPDATE_EARLY);
 	if (r == 0)
 		in_draft_detach(request->fs, "", name);
 	in_unlock(request->fs);
-	naming_end(fs_naming(request->fs), r == 0 ? pointer : nullptr);
 	r = in_await_other_tops(request, r);
 	return r < 0 ? r : names_lookup(request, name, ret);
 }
@@ -302,43 +286,25 @@ int names_unlink(struct fs_request *request, const char *name)
 int names_unlink_moved(struct fs_request *request, const char *name,
 		       const struct engine_pointer *moved)
 {
+	struct update update = {.kind = UPDATE_UNLINK,
+				.inode = name_key_directory(name),
+				.name = name_key_leaf(name)};
+	struct change change;
+
 	int r = names_check_writer(request);
 	if (r < 0)
 		return r;
-	const struct former former =
-		links_find_former(tree_of(request), name_key_directory(name), name_key_leaf(name));
-	struct change change;
+	if (moved) {
+		update.data = (struct slice){moved->segment.bytes, sizeof(moved->segment.bytes)};
+		update.offset = moved->offset;
+	}
 	r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0) {
-		const uint64_t id = enter(request, name_key_directory(name));
-		r = leave(request, id, view_tree.unlink(request, name_key_leaf(name)));
+		const uint64_t id = enter(request, update.inode);
+		r = leave(request, id, tree_node_remove(request, &update));
 	}
-	if (r == 0 && !names_are_sent(request))
-		links_count_former(request->engine, &former, moved);
 	change_end(request, &change, r == 0);
 	return r;
-}
-
-/* A collection's scan may miss a name that moves, so the collection is told of its atom. */
-struct moving {
-	struct engine_pointer pointer;
-	bool is_atom;
-};
-
-/* Call moving_end() also after an error. */
-[[nodiscard]] static int moving_begin(struct fs_request *request, const char *name,
-				      struct moving *ret)
-{
-	naming_begin(fs_naming(request->fs));
-	int r = names_resolve(request, name, &ret->pointer);
-	ret->is_atom = r == 0;
-	/* The leader looks for itself. A rename that is served again may find its name gone. */
-	return r == -EINVAL || names_are_sent(request) ? 0 : r;
-}
-
-static void moving_end(struct fs_request *request, const struct moving *moving)
-{
-	naming_end(fs_naming(request->fs), moving->is_atom ? &moving->pointer : nullptr);
 }
 
 /* A link that has moved to another depth has a new target, and the kernel caches the old one. */
@@ -353,15 +319,9 @@ static void refresh_target(struct fs_request *request, const char *name)
 int names_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	const bool exchange = flags & RENAME_EXCHANGE;
-	struct moving source, target = {};
 	struct change old = {}, new = {};
-	const struct former former =
-		links_find_former(tree_of(request), name_key_directory(to), name_key_leaf(to));
 
-	int r = moving_begin(request, from, &source);
-	const int second = exchange ? moving_begin(request, to, &target) : 0;
-	if (r == 0)
-		r = second < 0 ? second : names_check_writer(request);
+	int r = names_check_writer(request);
 	if (r == 0)
 		r = change_begin(request, from, ANNOUNCED, &old);
 	if (r == 0)
@@ -373,9 +333,6 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 					 id_in_tree(name_key_directory(to)), name_key_leaf(to),
 					 flags));
 	}
-	if (r == 0 && !exchange && !names_are_sent(request))
-		links_count_former(request->engine, &former,
-				   source.is_atom ? &source.pointer : nullptr);
 	if (r == 0 && name_key_directory(from) != name_key_directory(to)) {
 		refresh_target(request, to);
 		if (exchange)
@@ -385,9 +342,6 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 		record_recall(request, to);
 	if (r == 0 && exchange)
 		record_recall(request, from);
-	if (exchange)
-		moving_end(request, &target);
-	moving_end(request, &source);
 	change_end(request, &old, r == 0);
 	change_end(request, &new, r == 0);
 	return r;
@@ -405,23 +359,17 @@ int names_move(struct fs_request *request, const char *from, const char *to, uns
 
 /* ---- Directories ---------------------------------------------------------------------------- */
 
-/* With in_lock. */
-static int make_directory(struct fs_request *request, const char *name, mode_t mode,
-			  struct tree_attr *ret)
+/* Submits UPDATE, with NAME as its inode and name. With in_lock. RET may be nullptr. */
+static int change_directory(struct fs_request *request, const char *name, struct update update,
+			    struct update_result *ret)
 {
-	const struct tree_new wanted = {.parent = name_key_directory(name),
-					.name = name_key_leaf(name),
-					.mode = S_IFDIR | (mode & 07777),
-					.uid = request->uid,
-					.gid = request->gid};
 	struct change change;
 
-	if (staging_presence(in_of(request->fs)->staging, name) == STAGING_SHOWN)
-		return -EEXIST;
+	update.inode = name_key_directory(name);
+	update.name = name_key_leaf(name);
 	int r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0)
-		r = names_are_sent(request) ? tree_shared_make(request, &wanted, O_EXCL, ret)
-					    : tree_make(tree_of(request), &wanted, ret);
+		r = update_submit(request, id_in_tree(update.inode), &update, ret);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -429,7 +377,11 @@ static int make_directory(struct fs_request *request, const char *name, mode_t m
 int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool replaces,
 		struct entry *ret)
 {
-	struct tree_attr made = {};
+	const struct update update = {.kind = UPDATE_MAKE,
+				      .attr = {.mode = S_IFDIR | (mode & 07777),
+					       .uid = request->uid,
+					       .gid = request->gid}};
+	struct update_result made = {};
 
 	request_block_unrepeatable(request);
 	int r = names_are_sent(request) ? names_check_writer(request)
@@ -440,46 +392,23 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 	r = replaces ? names_unlink(request, name) : 0;
 	if (r == 0 && replaces)
 		in_draft_detach(request->fs, "", name);
+	if (r == 0 && staging_presence(in_of(request->fs)->staging, name) == STAGING_SHOWN)
+		r = -EEXIST;
 	if (r == 0)
-		r = make_directory(request, name, mode, &made);
+		r = change_directory(request, name, update, &made);
 	in_unlock(request->fs);
 	r = in_await_other_tops(request, r);
-	return r < 0 ? r : directory_entry(request, made.inode, ret);
+	return r < 0 ? r : directory_entry(request, made.attr.inode, ret);
 }
 
-/* With in_lock. A file that another member has staged in it will fail to close. */
-static int send_rmdir(struct fs_request *request, const char *name)
+/* A file that another member has staged in it is not seen, and will fail to close. */
+static bool has_staged_files(struct fs_request *request, const char *name)
 {
-	const uint64_t parent = name_key_directory(name);
 	struct tree_attr attr;
 
-	if (tree_lookup(tree_of(request), parent, name_key_leaf(name), &attr) == 0 &&
-	    staging_has_names_in(in_of(request->fs)->staging, attr.inode))
-		return -ENOTEMPTY;
-	const uint64_t id = enter(request, parent);
-	return leave(request, id, view_tree.rmdir(request, name_key_leaf(name)));
-}
-
-/* With in_lock. */
-static int remove_directory(struct fs_request *request, const char *name)
-{
-	const uint64_t parent = name_key_directory(name);
-	struct tree *tree = tree_of(request);
-	struct tree_attr attr;
-	struct change change;
-
-	int r = tree_lookup(tree, parent, name_key_leaf(name), &attr);
-	if (r == 0 && staging_has_names_in(in_of(request->fs)->staging, attr.inode))
-		r = -ENOTEMPTY;
-	if (r == 0)
-		r = tree_node_rescue(request, parent, &attr, TREE_REMOVE);
-	if (r != 0)
-		return r;
-	r = change_begin(request, name, ANNOUNCED, &change);
-	if (r == 0)
-		r = tree_rmdir(tree, parent, name_key_leaf(name));
-	change_end(request, &change, r == 0);
-	return r;
+	return tree_lookup(tree_of(request), name_key_directory(name), name_key_leaf(name),
+			   &attr) == 0 &&
+	       staging_has_names_in(in_of(request->fs)->staging, attr.inode);
 }
 
 int names_rmdir(struct fs_request *request, const char *name)
@@ -489,7 +418,10 @@ int names_rmdir(struct fs_request *request, const char *name)
 		return r;
 	request_block_unrepeatable(request);
 	in_lock(request->fs);
-	r = (names_are_sent(request) ? send_rmdir : remove_directory)(request, name);
+	r = has_staged_files(request, name)
+		    ? -ENOTEMPTY
+		    : change_directory(request, name, (struct update){.kind = UPDATE_RMDIR},
+				       nullptr);
 	in_unlock(request->fs);
 	return in_await_other_tops(request, r);
 }

@@ -4,14 +4,14 @@
  *
  * They can lie in directories (tree/records/nested.h). Each NAME here is a key (fs/core/node/name_key.h).
  *
- *  The functions that change names may block. With
- * writers=any they send updates, and can fail as client_update(). Otherwise they return -EROFS on a follower.
+ * The functions that change names submit updates. They may block, and fail as update_submit(). Without
+ * writers=any they return -EROFS on a follower.
  */
 #ifndef PROTOFS_FS_ATOMS_NAMES_H
 #define PROTOFS_FS_ATOMS_NAMES_H
 
 #include "fs/posix/view_tree.h"
-#include "fs/update/links.h"
+#include "fs/update/name_update.h"
 
 /* -ENOENT. */
 [[nodiscard]] int names_lookup(struct fs_request *request, const char *name, struct entry *ret);
@@ -27,7 +27,7 @@
 /* When a name last changed, or 0 if that is unknown. */
 uint64_t names_modified_ns(struct fs_request *request);
 
-/* Whether the changes of REQUEST are updates. Each is then durable, with its atom, when it returns. */
+/* Whether the updates of REQUEST are sent. Each is then durable, with its atom, when it returns. */
 bool names_are_sent(const struct fs_request *request);
 /* -EROFS: this member cannot change names. */
 [[nodiscard]] int names_check_writer(struct fs_request *request);
@@ -37,10 +37,13 @@ struct aliases *names_copy_aliases(const struct fs *fs);
 void names_changed(const struct fs *fs, const char *name);
 /* Call when a staged file has come to hide NAME, which the other tops may have cached. -ENOMEM. */
 [[nodiscard]] int names_shadow(struct fs_request *request, const char *name);
+/* Submits an UPDATE_NAME_ATOMS with FLAGS. The caller sees to the kernel's caches. */
+[[nodiscard]] int names_submit(struct fs_request *request, const struct name_entry *entries,
+			       size_t count, unsigned flags, struct update_result *ret);
 /* Creates NAME, or replaces it atomically. -ENOENT: the atom has been collected. */
 [[nodiscard]] int names_put(struct fs_request *request, const char *name,
 			    const struct named_atom *atom);
-/* The same, but -EEXIST if another member has left NAME other than EXPECTED (name_update.h). */
+/* The same, but -EEXIST if NAME holds other than EXPECTED (name_update.h). */
 [[nodiscard]] int names_put_if(struct fs_request *request, const char *name,
 			       const struct named_atom *atom, uint64_t expected);
 /* As names_put_if(), but a path walk that has found the old link can still read it (unlinked.h). */

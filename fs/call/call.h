@@ -118,6 +118,7 @@ struct call {
 /* ---- Where it runs --------------------------------------------------------------------------- */
 
 struct call_site;
+struct update;
 
 /* What a daemon and a command do differently: a daemon has kernel caches, other clients and peers. */
 struct call_host {
@@ -138,12 +139,8 @@ struct call_host {
 
 	/* The rest is nullptr in a command. */
 	bool (*is_cancelled)(const struct call_site *site);
-	int (*write_back)(
-		const struct call_site *site); /* what programs have changed through mmap */
-	void (*snapshot_changed)(const struct call_site *site, const char *name);
-	/* With writers=any: has the leader create or delete a snapshot. Otherwise returns 1. */
-	int (*send_snapshot)(const struct call_site *site, enum call_id id, const char *name,
-			     bool undo);
+	/* Applies UPDATE or has the leader apply it, commits it, and updates the kernel's caches. */
+	int (*submit)(const struct call_site *site, const struct update *update);
 };
 
 struct call_site {

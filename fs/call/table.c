@@ -13,8 +13,8 @@
 #include "fs/call/changes.h"
 #include "fs/call/wire.h"
 #include "fs/scrub/scrubber.h"
-#include "tree/snapshot/undo.h"
 #include "tree/tree.h"
+#include "tree/update/apply.h"
 
 constexpr int PROGRESS_MS = 50;
 
@@ -36,9 +36,24 @@ static bool has_undo(const struct call_site *site)
 	return site->properties && site->properties->schedule(site->properties->arg).undo;
 }
 
-/* Returns 1 with the tree, or else the result of the leader. */
-[[nodiscard]] static int begin_snapshot_change(const struct call_site *site, struct call *call,
-					       bool undo, struct tree **ret)
+/* Makes a change of the tree, and commits it. It also works on a follower with writers=any. */
+[[nodiscard]] static int submit(const struct call_site *site, struct call *call,
+				const struct update *update)
+{
+	struct update_run run = {.update = update};
+
+	if (site->host->submit)
+		return site->host->submit(site, update);
+	int r = tree_of(site, call, &run.tree);
+	if (r == 0)
+		r = engine_check_writable(site->engine, call->err);
+	if (r == 0)
+		r = tree_apply(&run);
+	return r < 0 ? r : tree_sync(run.tree, TREE_TOP, site->caller, call->err);
+}
+
+[[nodiscard]] static int change_snapshot(const struct call_site *site, struct call *call,
+					 enum update_kind kind, bool undo)
 {
 	const char *name = call->input;
 
@@ -46,50 +61,19 @@ static bool has_undo(const struct call_site *site)
 		return -EINVAL;
 	if (strlen(name) > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
-	int r = site->host->send_snapshot ? site->host->send_snapshot(site, call->id, name, undo)
-					  : 1;
-	if (r <= 0)
-		return r;
-	r = tree_of(site, call, ret);
-	if (r == 0)
-		r = engine_check_writable(site->engine, call->err);
-	return r < 0 ? r : 1;
-}
-
-[[nodiscard]] static int end_snapshot_change(const struct call_site *site, struct call *call,
-					     struct tree *tree)
-{
-	if (site->host->snapshot_changed)
-		site->host->snapshot_changed(site, call->input);
-	return tree_sync(tree, TREE_TOP, site->caller, call->err);
+	return submit(site, call, &(struct update){.kind = kind, .name = name, .flags = undo});
 }
 
 static int snapshot_create(const struct call_site *site, struct call *call)
 {
 	const struct call_snapshot *params = call->params;
-	struct tree_snapshot snapshot;
-	struct tree *tree = nullptr;
 
-	int r = begin_snapshot_change(site, call, params->undo && has_undo(site), &tree);
-	if (r <= 0)
-		return r;
-	r = site->host->write_back ? site->host->write_back(site) : 0;
-	if (r == 0)
-		r = params->undo && has_undo(site)
-			    ? tree_undo_make(tree, call->input, &snapshot)
-			    : tree_snapshot_make(tree, call->input, &snapshot);
-	return r < 0 ? r : end_snapshot_change(site, call, tree);
+	return change_snapshot(site, call, UPDATE_SNAPSHOT, params->undo && has_undo(site));
 }
 
 static int snapshot_delete(const struct call_site *site, struct call *call)
 {
-	struct tree *tree = nullptr;
-
-	int r = begin_snapshot_change(site, call, false, &tree);
-	if (r <= 0)
-		return r;
-	r = tree_snapshot_remove(tree, call->input);
-	return r < 0 ? r : end_snapshot_change(site, call, tree);
+	return change_snapshot(site, call, UPDATE_DELETE_SNAPSHOT, false);
 }
 
 /* Sizes must be known on a full disk, where they show what to delete. So a failed flush is no error. */

@@ -15,6 +15,7 @@
 #include "fs/shared/buffers.h"
 #include "fs/shared/client.h"
 #include "fs/shared/refresh.h"
+#include "fs/update/submit.h"
 
 static struct fs *fs_of(const struct call_site *site)
 {
@@ -77,41 +78,39 @@ static bool is_cancelled(const struct call_site *site)
 	return ctl_call_is_cancelled(site->arg);
 }
 
-static int write_back(const struct call_site *site)
+/* Adds to the tree what programs have written to buffers and mappings. */
+static int write_back(struct fs_request *request)
 {
-	const int r = buffers_send(fs_of(site), 0);
+	int r = buffers_send(request->fs, 0);
 
-	return r < 0 ? r : mappings_write_back(fs_of(site));
+	if (r == 0)
+		r = mappings_write_back(request->fs);
+	return r == -ECANCELED ? client_postpone(request) : r;
 }
 
-static void snapshot_changed(const struct call_site *site, const char *name)
-{
-	const struct fs_request *request = site->arg;
-
-	if (request->id ==
-	    NODE_SNAPS) /* the kernel knows of a mkdir or rmdir, and holds the lock */
-		return;
-	fs_invalidate_entry(request->fs, NODE_SNAPS, name);
-	fs_invalidate_attr(request->fs, NODE_SNAPS);
-}
-
-static int send_snapshot(const struct call_site *site, enum call_id id, const char *name, bool undo)
+static int submit(const struct call_site *site, const struct update *update)
 {
 	struct fs_request *request = site->arg;
-	const bool creates = id == CALL_SNAPSHOT_CREATE;
-	struct update update = {.kind = creates ? UPDATE_SNAPSHOT : UPDATE_DELETE_SNAPSHOT,
-				.name = name,
-				.flags = undo};
+	struct fs *fs = request->fs;
+	const bool is_sent = fs_sends_updates(fs, NODE_TOP);
+	const bool takes_snapshot = update->kind == UPDATE_SNAPSHOT;
 
-	if (!request->fs->client)
-		return 1;
-	int r = creates ? write_back(site) : 0;
-	if (r < 0)
-		return r == -ECANCELED ? client_postpone(request) : r;
-	r = client_update(request, &update, nullptr);
+	int r = is_sent ? 0 : engine_check_writable(site->engine, &request->err);
+	if (r == 0 && takes_snapshot)
+		r = write_back(request);
 	if (r == 0)
-		snapshot_changed(site, name);
-	return r < 0 ? r : bucket_sync_wait(request);
+		r = update_submit(request, NODE_TOP, update, nullptr);
+	if (r < 0)
+		return r;
+	/* The kernel knows of a mkdir or rmdir in snap/, and holds the lock. */
+	if ((takes_snapshot || update->kind == UPDATE_DELETE_SNAPSHOT) &&
+	    request->id != NODE_SNAPS) {
+		fs_invalidate_entry(fs, NODE_SNAPS, update->name);
+		fs_invalidate_attr(fs, NODE_SNAPS);
+	}
+	return is_sent ? bucket_sync_wait(request)
+		       : tree_sync(fs_state(fs, FS_MODULE_TREE), TREE_TOP, site->caller,
+				   &request->err);
 }
 
 const struct call_host ctl_call_host = {
@@ -121,7 +120,5 @@ const struct call_host ctl_call_host = {
 	.configured = configured,
 	.record_scrub = record_scrub,
 	.is_cancelled = is_cancelled,
-	.write_back = write_back,
-	.snapshot_changed = snapshot_changed,
-	.send_snapshot = send_snapshot,
+	.submit = submit,
 };

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fs/core/caller.h"
 #include "fs/core/cluster/followed.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/node/name_key.h"
@@ -12,10 +13,8 @@
 #include "fs/fuse/protocol.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/tree_node.h"
-#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
-#include "fs/update/acl_guard.h"
 #include "tree/hidden.h"
 
 /* Whether NAME is reserved for a view, and so cannot be created, removed or replaced. */
@@ -200,33 +199,70 @@ static void listing_changed(const struct fs_request *request, uint64_t directory
 	readdir_cache_changed(request->fs->readdir_cache, directory);
 }
 
+/* The kernel checks no permission after CREATE. An owner's access depends on the mode alone. */
+static bool may_open(const struct fs_request *request, const struct tree_attr *attr, int flags)
+{
+	const uint32_t needed = ((flags & O_ACCMODE) != O_WRONLY ? S_IRUSR : 0) |
+				(open_changes(flags) ? S_IWUSR : 0);
+
+	return S_ISREG(attr->mode) && attr->uid == request->uid && (attr->mode & needed) == needed;
+}
+
+/*
+ * Opens the file that another member has made before UPDATE. After ESTALE the kernel walks the path
+ * again, but only once. So that is the last resort.
+ */
+[[nodiscard]] static int open_winner(struct fs_request *request, const struct update *update,
+				     int flags, struct update_result *ret)
+{
+	constexpr int TRIES_MAX = 64;
+	struct tree_attr *attr = &ret->attr;
+	int r;
+
+	for (unsigned tries = 1;; tries++) {
+		r = tree_lookup(tree_of(request), update->inode, update->name, attr);
+		if ((r != -ENOENT && r != -ESTALE) || tries == TRIES_MAX)
+			break;
+		r = update_submit(request, request->id, update, ret);
+		if (r != -EEXIST)
+			return r;
+	}
+	if (r < 0 || !may_open(request, attr, flags))
+		return r < 0 && r != -ENOENT ? r : -ESTALE;
+	if (!(flags & O_TRUNC) || attr->size == 0)
+		return 0;
+	const unsigned set = TREE_SET_SIZE | (caller_keeps_setid(request) ? 0 : TREE_DROP_SETID);
+	attr->size = 0;
+	return tree_node_set(request, tree_node_id(request, attr->inode), set, attr);
+}
+
 /* FLAGS are those of open(2), or O_EXCL for another call. */
 [[nodiscard]] static int make(struct fs_request *request, const char *name, mode_t mode,
 			      dev_t device, const char *target, int flags, struct entry *ret)
 {
-	struct tree_attr attr;
-	struct tree_new wanted = {
-		.parent = inode_of(request->id),
+	const struct update update = {
+		.kind = UPDATE_MAKE,
+		.inode = inode_of(request->id),
 		.name = name,
-		.mode = mode,
-		.uid = request->uid,
-		.gid = request->gid,
-		.device = (uint32_t)device,
 		.umask = request->umask,
-		.target = target,
+		.attr = {.mode = mode,
+			 .uid = request->uid,
+			 .gid = request->gid,
+			 .device = (uint32_t)device},
+		.data = {(const uint8_t *)target, target ? strlen(target) + 1 : 0},
 	};
+	struct update_result made;
 
 	if (is_reserved(request, request->id, name))
 		return -EEXIST;
 	if (tree_make_waits(tree_of(request)))
 		workers_block();
-	int r = tree_node_changed(request,
-				  tree_node_is_shared(request)
-					  ? tree_shared_make(request, &wanted, flags, &attr)
-					  : tree_make(tree_of(request), &wanted, &attr));
+	int r = update_submit(request, request->id, &update, &made);
+	if (r == -EEXIST && !(flags & O_EXCL) && tree_node_is_shared(request))
+		r = open_winner(request, &update, flags, &made);
 	listing_changed(request, request->id);
 	if (r == 0)
-		tree_node_entry(request, &attr, ret);
+		tree_node_entry(request, &made.attr, ret);
 	return r;
 }
 
@@ -261,38 +297,38 @@ int tree_node_symlink(struct fs_request *request, const char *name, const char *
 
 int tree_node_link(struct fs_request *request, uint64_t id, const char *name, struct entry *ret)
 {
-	struct tree_attr attr;
+	struct update_result linked;
 
 	if (is_reserved(request, request->id, name))
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_auxiliary(id))
 		return -EXDEV;
-	const struct update update = {
-		.kind = UPDATE_LINK, .inode = inode_of(request->id), .other = inode_of(id)};
-	int r = tree_node_is_shared(request) ? 0
-					     : acl_guard_admit(request->fs, &update, &request->err);
-	if (r < 0)
-		return r;
-	r = tree_node_is_shared(request)
-		    ? tree_shared_link(request, inode_of(id), name, &attr)
-		    : tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
+	const struct update update = {.kind = UPDATE_LINK,
+				      .inode = inode_of(request->id),
+				      .name = name,
+				      .other = inode_of(id)};
+	const int r = update_submit(request, request->id, &update, &linked);
 	listing_changed(request, request->id);
 	if (r == 0)
-		tree_node_entry(request, &attr, ret);
+		tree_node_entry(request, &linked.attr, ret);
 	return r;
 }
 
 /*
- * Pins an inode before its name is removed or REPLACED (unlinked.h). Returns its node id for
- * removed(), or 0. The removal does not depend on the pin.
+ * Pins the inode of NAME in DIRECTORY before that name is removed or REPLACED (unlinked.h). Returns its
+ * node id, or 0. The removal does not depend on the pin, and itself reports a name that cannot be found.
  */
-static uint64_t keep(const struct fs_request *request, const struct tree_attr *attr, bool replaced)
+static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name,
+		     bool replaced)
 {
-	if (!S_ISDIR(attr->mode) && attr->links > 1)
+	struct tree_attr attr;
+
+	if (tree_lookup(tree_of(request), directory, name, &attr) < 0 ||
+	    (!S_ISDIR(attr.mode) && attr.links > 1))
 		return 0;
-	const uint64_t id = tree_node_id(request, attr->inode);
+	const uint64_t id = tree_node_id(request, attr.inode);
 	/* The daemon also removes names of atoms unknown to the kernel, so no FORGET need follow. */
-	if (node_is_auxiliary(id) && S_ISLNK(attr->mode) && !replaced)
+	if (node_is_auxiliary(id) && S_ISLNK(attr.mode) && !replaced)
 		return 0;
 	/* A cached name that another leader has removed would delay the FORGET indefinitely. */
 	if (request->fs->had_role[FS_ROLE_FOLLOWER])
@@ -300,28 +336,21 @@ static uint64_t keep(const struct fs_request *request, const struct tree_attr *a
 	return unlinked_keep(&request->fs->unlinked, tree_of(request), id) == 0 ? id : 0;
 }
 
-/* Rescues and pins the inode of NAME. If that cannot be found, the removal reports the error. */
-[[nodiscard]] static int prepare_removal(struct fs_request *request, uint64_t directory,
-					 const char *name, bool replaced, uint64_t *ret_kept)
+/* Submits a removal from the directory of REQUEST, and unpins KEPT if it fails. */
+[[nodiscard]] static int remove_name(struct fs_request *request, const struct update *update,
+				     uint64_t kept)
 {
-	struct tree_attr attr;
+	const int r = update_submit(request, request->id, update, nullptr);
 
-	*ret_kept = 0;
-	if (tree_lookup(tree_of(request), inode_of(directory), name, &attr) < 0)
-		return 0;
-	const int r = tree_node_rescue(request, inode_of(directory), &attr, TREE_REMOVE);
-	if (r == 0)
-		*ret_kept = keep(request, &attr, replaced);
-	return r;
-}
-
-/* Ends a removal from the directory of REQUEST, and unpins KEPT if it has failed. Returns R. */
-static int removed(const struct fs_request *request, uint64_t kept, int r)
-{
 	if (r < 0 && kept)
 		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
 	listing_changed(request, request->id);
-	return tree_node_changed(request, r);
+	return r;
+}
+
+int tree_node_remove(struct fs_request *request, const struct update *update)
+{
+	return remove_name(request, update, keep(request, update->inode, update->name, false));
 }
 
 void view_tree_forget(struct fs *fs, uint64_t id)
@@ -336,42 +365,31 @@ void view_tree_settle(struct fs *fs)
 
 int tree_node_unlink(struct fs_request *request, const char *name)
 {
-	if (is_reserved(request, request->id, name))
-		return -EISDIR;
-	uint64_t kept;
-	const int r = prepare_removal(request, request->id, name, false, &kept);
-	if (r < 0)
-		return r;
-	return removed(request, kept,
-		       tree_node_is_shared(request)
-			       ? tree_shared_remove(request, UPDATE_UNLINK, name)
-			       : tree_unlink(tree_of(request), inode_of(request->id), name));
+	const struct update update = {
+		.kind = UPDATE_UNLINK, .inode = inode_of(request->id), .name = name};
+
+	return is_reserved(request, request->id, name) ? -EISDIR
+						       : tree_node_remove(request, &update);
 }
 
 int tree_node_rmdir(struct fs_request *request, const char *name)
 {
-	if (is_reserved(request, request->id, name))
-		return -EBUSY;
-	uint64_t kept;
-	const int r = prepare_removal(request, request->id, name, false, &kept);
-	if (r < 0)
-		return r;
-	return removed(request, kept,
-		       tree_node_is_shared(request)
-			       ? tree_shared_remove(request, UPDATE_RMDIR, name)
-			       : tree_rmdir(tree_of(request), inode_of(request->id), name));
+	const struct update update = {
+		.kind = UPDATE_RMDIR, .inode = inode_of(request->id), .name = name};
+
+	return is_reserved(request, request->id, name) ? -EBUSY
+						       : tree_node_remove(request, &update);
 }
 
-/* Sets RET to the node id of NAME in DIRECTORY if that is a directory, and otherwise to 0. */
-[[nodiscard]] static int find_subdirectory(const struct fs_request *request, uint64_t directory,
-					   const char *name, uint64_t *ret)
+/* The node id of NAME in DIRECTORY if that is a directory, and otherwise 0. */
+static uint64_t find_subdirectory(const struct fs_request *request, uint64_t directory,
+				  const char *name)
 {
 	struct tree_attr attr;
 
-	int r = tree_lookup(tree_of(request), inode_of(directory), name, &attr);
-	if (r == 0)
-		*ret = S_ISDIR(attr.mode) ? tree_node_id(request, attr.inode) : 0;
-	return r;
+	return tree_lookup(tree_of(request), directory, name, &attr) == 0 && S_ISDIR(attr.mode)
+		       ? tree_node_id(request, attr.inode)
+		       : 0;
 }
 
 int tree_node_move(struct fs_request *request, const char *from, uint64_t directory, const char *to,
@@ -383,40 +401,25 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 		return -EXDEV;
 	request_block_unrepeatable(request);
 
+	const struct update update = {.kind = UPDATE_RENAME,
+				      .inode = inode_of(request->id),
+				      .name = from,
+				      .other = inode_of(directory),
+				      .other_name = to,
+				      .flags = flags};
+	const bool exchanges = flags & RENAME_EXCHANGE;
 	uint64_t moved[2] = {}; /* directories whose ".." changes */
-	int r = 0;
-	/* A cluster caches no listing. A rename that is served again may find its name gone. */
-	if (directory != request->id && !tree_node_is_shared(request)) {
-		const struct update update = {.kind = UPDATE_RENAME,
-					      .inode = inode_of(request->id),
-					      .name = from,
-					      .other = inode_of(directory),
-					      .other_name = to,
-					      .flags = flags};
-		r = acl_guard_admit(request->fs, &update, &request->err);
-		if (r == 0)
-			r = find_subdirectory(request, request->id, from, &moved[0]);
-		if (r == 0 && flags & RENAME_EXCHANGE)
-			r = find_subdirectory(request, directory, to, &moved[1]);
+	if (directory != request->id) {
+		moved[0] = find_subdirectory(request, update.inode, from);
+		moved[1] = exchanges ? find_subdirectory(request, update.other, to) : 0;
 	}
-	if (r == 0)
-		r = tree_node_rescue_name(request, inode_of(request->id), from, TREE_MOVE);
-	uint64_t kept = 0;
-	if (r == 0)
-		r = flags & RENAME_EXCHANGE
-			    ? tree_node_rescue_name(request, inode_of(directory), to, TREE_MOVE)
-			    : prepare_removal(request, directory, to, true, &kept);
-	if (r < 0)
-		return r;
-	r = tree_node_is_shared(request)
-		    ? tree_shared_rename(request, from, inode_of(directory), to, flags)
-		    : tree_rename(tree_of(request), inode_of(request->id), from,
-				  inode_of(directory), to, flags);
+	const int r = remove_name(request, &update,
+				  exchanges ? 0 : keep(request, update.other, to, true));
 	listing_changed(request, directory);
 	for (size_t i = 0; i < ARRAY_SIZE(moved); i++)
 		if (moved[i])
 			listing_changed(request, moved[i]);
-	return removed(request, kept, r);
+	return r;
 }
 
 int tree_node_readlink(struct fs_request *request, struct buf *ret)

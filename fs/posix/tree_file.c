@@ -6,11 +6,9 @@
 
 #include "fs/core/caller.h"
 #include "fs/posix/tree_node.h"
-#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
 #include "fs/shared/buffers.h"
 #include "fs/shared/cached_pages.h"
-#include "tree/update/update.h"
 
 /* Whether the kernel's page cache is still valid. */
 static bool keeps_cache(const struct fs_request *request)
@@ -34,10 +32,7 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 	r = tree_node_hold(request, request->id, flags);
 	if (r == 0 && flags & O_TRUNC) {
 		request_block_unrepeatable(request);
-		r = tree_node_rescue_size(request, 0);
-		if (r == 0)
-			r = tree_node_changed(request,
-					      tree_node_set(request, request->id, set, &attr));
+		r = tree_node_set(request, request->id, set, &attr);
 		if (r < 0) {
 			mappings_untrack(&request->fs->mappings, request->id, flags);
 			tree_release(tree_of(request), inode);
@@ -48,17 +43,25 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 		tree_node_settle_holes(request);
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
-	if (r == 0 && !open_changes(flags) && ret->keep_cache && tree_node_is_shared(request))
-		ret->ticket = cached_pages_ticket(request->fs->cached_pages, request->id,
-						  tree_version(tree_of(request), inode));
 	return r < 0 ? r : tree_node_open_shared(request, request->id, flags, ret);
 }
 
+/* The page cache would split an append into pages, and keep those at the wrong offset. */
 int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags, struct opened *opened)
 {
-	const int r = tree_node_is_shared(request) ? tree_shared_open(request, id, flags, opened)
-						   : 0;
+	const bool writes = open_changes(flags);
 
+	if (!tree_node_is_shared(request))
+		return 0;
+	if (!writes && opened->keep_cache && id == request->id)
+		opened->ticket = cached_pages_ticket(request->fs->cached_pages, id,
+						     tree_version(tree_of(request), inode_of(id)));
+	opened->keep_cache = false;
+	opened->direct_io = writes && (flags & O_APPEND || (flags & O_ACCMODE) == O_WRONLY);
+	opened->flushless = !writes;
+	const int r =
+		writes ? buffers_add_writer(request->fs->buffers, inode_of(id), &opened->handle)
+		       : 0;
 	if (r < 0) {
 		mappings_untrack(&request->fs->mappings, id, flags);
 		tree_release(tree_of(request), inode_of(id));
@@ -160,63 +163,63 @@ static unsigned write_flags_of(const struct fs_request *request)
 	       (request->writeback ? TREE_WRITEBACK : 0U);
 }
 
-/* Such a file may have direct_io, with which the kernel leaves the set-id bits alone. */
-static int write_shared(struct fs_request *request, uint64_t handle, int flags, struct slice data,
-			uint64_t offset)
-{
-	const int r = request->writeback ? 0 : drop_setid(request, request->id);
-
-	return r < 0 ? r
-		     : tree_shared_write(request, handle, flags, data, offset,
-					 write_flags_of(request));
-}
-
 int tree_node_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 		    size_t size, uint64_t offset)
 {
-	struct tree *tree = tree_of(request);
-	if (tree_node_is_shared(request))
-		return write_shared(request, handle, flags, (struct slice){data, size}, offset);
-	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
-	if (r == 0 && (flags & O_APPEND) && request->fs->had_role[FS_ROLE_FOLLOWER])
-		r = end_of(request, &offset);
-	if (r == 0 && offset == 0 && !request->writeback)
-		r = tree_node_rescue_start(request);
-	if (r < 0)
-		return r;
-	if (tree_write_waits(tree, size, offset))
-		request_block_unrepeatable(request);
-	return tree_node_changed(request, tree_write(tree, inode_of(request->id), data, size,
-						     offset, write_flags_of(request)));
+	struct update update = {.kind = UPDATE_WRITE,
+				.inode = inode_of(request->id),
+				.offset = offset,
+				.data = {data, size},
+				.write_flags = write_flags_of(request)};
+	/* With direct_io, which a shared file may have, the kernel leaves the set-id bits alone. */
+	const bool is_direct = flags & O_DIRECT || tree_node_is_shared(request);
+
+	int r = is_direct && !request->writeback ? drop_setid(request, request->id) : 0;
+	if (r == 0 && flags & O_APPEND && !request->writeback &&
+	    request->fs->had_role[FS_ROLE_FOLLOWER])
+		r = end_of(request, &update.offset);
+	return r < 0 ? r : update_submit_write(request, handle, flags, &update);
 }
 
 int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size)
 {
-	int r = drop_setid(request, request->id);
+	const struct update update = {.kind = UPDATE_ALLOCATE,
+				      .inode = inode_of(request->id),
+				      .offset = offset,
+				      .size = size,
+				      .flags = (uint32_t)mode};
+
+	const int r = drop_setid(request, request->id);
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	if (tree_node_is_shared(request))
-		return tree_shared_allocate(request, mode, offset, size);
-	return tree_node_changed(request, tree_allocate(tree_of(request), inode_of(request->id),
-							mode, offset, size));
+	return update_submit(request, request->id, &update, nullptr);
 }
 
 int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t from, uint64_t offset,
 		   uint64_t to, uint64_t to_offset, uint64_t size, uint64_t *ret)
 {
+	const struct update update = {.kind = UPDATE_COPY,
+				      .inode = inode_of(to),
+				      .offset = to_offset,
+				      .other = from,
+				      .other_offset = offset,
+				      .snapshot = tree_snapshot_shown(source),
+				      .source = source,
+				      .size = size,
+				      .write_flags = write_flags_of(request)};
+	struct update_result copied;
+
 	int r = drop_setid(request, to);
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	const unsigned how = caller_keeps_setid(request) ? TREE_KEEP_SETID : 0;
-	if (fs_sends_updates(request->fs, to))
-		return tree_shared_copy(request, source, from, offset, to, to_offset, size, how,
-					ret);
 	r = buffers_drain(request, from);
-	return r < 0 ? r
-		     : tree_copy_from(tree_of(request), source, from, offset, inode_of(to),
-				      to_offset, size, how, ret);
+	if (r == 0)
+		r = update_submit(request, to, &update, &copied);
+	if (r == 0)
+		*ret = copied.count;
+	return r;
 }
 
 int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,

@@ -7,13 +7,10 @@
 #include <sys/mount.h>
 
 #include "base/hash.h"
-#include "base/thread/waiting.h"
 #include "fs/core/caller.h"
 #include "fs/core/cluster/followed.h"
 #include "fs/core/node/inode_number.h"
-#include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
-#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "fs/shared/buffers.h"
@@ -101,75 +98,16 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	ret->attr.st_gid = request->fs->gid;
 }
 
-[[nodiscard]] static int rescue(struct fs_request *request, const struct tree_attr *victim,
-				enum tree_threat threat)
-{
-	struct tree *tree = tree_of(request);
-	char program[LOAD_NAME_SIZE];
-
-	/* The leader rescues the victim of an update. A branch removes only its own copies. */
-	if (!tree_rescue_is_enabled(tree) || tree_node_is_shared(request) ||
-	    bulk_has(&request->fs->bulk, request->pid, caller_user(request)))
-		return 0;
-	(void)load_program_name(request->fs->meter.load, request->pid, program);
-	return tree_rescue(tree, victim, threat, program) && waiting_is_abandoned() ? -EINTR : 0;
-}
-
-int tree_node_rescue(struct fs_request *request, uint64_t directory, const struct tree_attr *victim,
-		     enum tree_threat threat)
-{
-	return directory == TREE_SPACE ? 0 : rescue(request, victim, threat);
-}
-
-/* The change itself reports a victim that cannot be read. */
-int tree_node_rescue_name(struct fs_request *request, uint64_t directory, const char *name,
-			  enum tree_threat threat)
-{
-	struct tree *tree = tree_of(request);
-	struct tree_attr victim;
-
-	if (!tree_rescue_is_enabled(tree) || tree_lookup(tree, directory, name, &victim) < 0)
-		return 0;
-	return tree_node_rescue(request, directory, &victim, threat);
-}
-
-int tree_node_rescue_size(struct fs_request *request, uint64_t size)
-{
-	struct tree *tree = tree_of(request);
-	struct tree_attr victim;
-
-	if (node_is_auxiliary(request->id) || !tree_rescue_is_enabled(tree) ||
-	    tree_attr(tree, inode_of(request->id), &victim) < 0 || size >= victim.size)
-		return 0;
-	return rescue(request, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
-}
-
-int tree_node_rescue_start(struct fs_request *request)
-{
-	struct tree *tree = tree_of(request);
-	struct tree_attr victim;
-
-	if (node_is_auxiliary(request->id) || !tree_rescue_is_enabled(tree) ||
-	    tree_attr(tree, inode_of(request->id), &victim) < 0 ||
-	    !tree_rescue_is_rewrite(tree, &victim))
-		return 0;
-	request_block_unrepeatable(request);
-	return rescue(request, &victim, TREE_REWRITE);
-}
-
-int tree_node_changed(const struct fs_request *request, int r)
-{
-	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)
-		if (request->fs->modules[i]->changed)
-			request->fs->modules[i]->changed(request);
-	return r;
-}
-
 int tree_node_set(struct fs_request *request, uint64_t id, unsigned set, struct tree_attr *attr)
 {
-	return fs_sends_updates(request->fs, id)
-		       ? tree_shared_set(request, id, set, attr, attr)
-		       : tree_set(tree_of(request), inode_of(id), set, attr, attr);
+	const struct update update = {
+		.kind = UPDATE_SET, .inode = inode_of(id), .flags = set, .attr = *attr};
+	struct update_result result;
+
+	const int r = update_submit(request, id, &update, &result);
+	if (r == 0)
+		*attr = result.attr;
+	return r;
 }
 
 /* The buffer may have been answered just after ATTR was read, so it is always read again. */
@@ -205,8 +143,10 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct
 	static const struct {
 		unsigned ours, trees;
 	} pairs[] = {
-		{SET_MODE, TREE_SET_MODE}, {SET_UID, TREE_SET_UID},     {SET_GID, TREE_SET_GID},
-		{SET_SIZE, TREE_SET_SIZE}, {SET_ATIME, TREE_SET_ATIME}, {SET_MTIME, TREE_SET_MTIME},
+		{SET_MODE, TREE_SET_MODE},         {SET_UID, TREE_SET_UID},
+		{SET_GID, TREE_SET_GID},           {SET_SIZE, TREE_SET_SIZE},
+		{SET_ATIME, TREE_SET_ATIME},       {SET_MTIME, TREE_SET_MTIME},
+		{SET_ATIME_NOW, UPDATE_ATIME_NOW}, {SET_MTIME_NOW, UPDATE_MTIME_NOW},
 	};
 	struct tree_attr attr = {
 		.mode = setting->attr.st_mode,
@@ -220,9 +160,6 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct
 
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
-	if (tree_node_is_shared(request))
-		set |= (setting->valid & SET_ATIME_NOW ? UPDATE_ATIME_NOW : 0U) |
-		       (setting->valid & SET_MTIME_NOW ? UPDATE_MTIME_NOW : 0U);
 	/* Linux clears the set-id bits on chown, and on truncation by an unprivileged caller. */
 	if (setting->valid & (SET_UID | SET_GID) ||
 	    (setting->valid & SET_SIZE && !caller_keeps_setid(request)))
@@ -235,10 +172,7 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct
 		request_block_unrepeatable(request);
 		fs_invalidate_data(request->fs, request->id);
 	}
-	int r = setting->valid & SET_SIZE ? tree_node_rescue_size(request, attr.size) : 0;
-	if (r < 0)
-		return r;
-	r = tree_node_changed(request, tree_node_set(request, request->id, set, &attr));
+	const int r = tree_node_set(request, request->id, set, &attr);
 	if (r == 0)
 		tree_node_entry(request, &attr, ret);
 	return r;

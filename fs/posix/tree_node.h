@@ -3,7 +3,7 @@
 #define PROTOFS_FS_POSIX_TREE_NODE_H
 
 #include "fs/core/core.h"
-#include "tree/snapshot/rescue.h"
+#include "fs/update/submit.h"
 
 static inline struct tree *tree_of(const struct fs_request *request)
 {
@@ -24,7 +24,7 @@ static inline uint64_t inode_of(uint64_t id)
 	return id == NODE_TOP ? (uint64_t)TREE_TOP : node_tree_inode(id);
 }
 
-/* Whether the changes of the request's node go through tree_shared.h. */
+/* Whether the updates of the request's node are sent to the leader. */
 static inline bool tree_node_is_shared(const struct fs_request *request)
 {
 	return fs_sends_updates(request->fs, request->id);
@@ -34,25 +34,13 @@ static inline bool tree_node_is_shared(const struct fs_request *request)
 uint64_t tree_node_id(const struct fs_request *request, uint64_t inode);
 void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
 		     struct entry *ret);
-/*
- * Call it before VICTIM loses a name in the inode DIRECTORY. It may take a rescue snapshot. -EINTR: the
- * caller was killed meanwhile, so the kernel has released its locks, and the change must not follow.
- */
-[[nodiscard]] int tree_node_rescue(struct fs_request *request, uint64_t directory,
-				   const struct tree_attr *victim, enum tree_threat threat);
-/* Likewise for the file that has NAME, if any; and for that of REQUEST before it gets SIZE. */
-[[nodiscard]] int tree_node_rescue_name(struct fs_request *request, uint64_t directory,
-					const char *name, enum tree_threat threat);
-[[nodiscard]] int tree_node_rescue_size(struct fs_request *request, uint64_t size);
-/* Likewise before a write at offset 0. */
-[[nodiscard]] int tree_node_rescue_start(struct fs_request *request);
-/* tree_set() for node ID, or its update. */
+/* Submits an UPDATE_SET of node ID. ATTR has the values that SET selects, and then the result. */
 [[nodiscard]] int tree_node_set(struct fs_request *request, uint64_t id, unsigned set,
 				struct tree_attr *attr);
+/* Submits an UPDATE_UNLINK or UPDATE_RMDIR in the request's directory, and pins the inode (unlinked.h). */
+[[nodiscard]] int tree_node_remove(struct fs_request *request, const struct update *update);
 /* Reads ATTR again if this mount has buffered writes to its file, after sending those. */
 [[nodiscard]] int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr);
-/* If R is 0, calls the `changed` hook of each module. Returns R. */
-int tree_node_changed(const struct fs_request *request, int r);
 /*
  * Updates the access time. CACHED means that reads may have hit the page cache: the open or close
  * then counts as the access, and the kernel's attributes are invalidated. For a listing, FLAGS is

@@ -6,10 +6,8 @@
 #include "fs/core/caller.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
-#include "fs/posix/tree_shared.h"
 #include "fs/posix/view_tree.h"
 #include "fs/shared/locks.h"
-#include "fs/update/acl_guard.h"
 #include "tree/equality.h"
 
 int view_tree_getxattr(struct fs_request *request, struct tree *tree, uint64_t inode,
@@ -68,15 +66,12 @@ int tree_node_setxattr(struct fs_request *request, const char *name, const void 
 		return -ENOTSUP;
 	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(request))
 		flags |= TREE_XATTR_DROP_SETGID;
-	if (tree_node_is_shared(request))
-		return tree_shared_xattr(request, UPDATE_SETXATTR, name,
-					 (struct slice){value, size}, flags);
-	const struct update update = {.kind = UPDATE_SETXATTR, .name = name, .data = {value, size}};
-	const int r = acl_guard_admit(request->fs, &update, &request->err);
-	if (r < 0)
-		return r;
-	return tree_node_changed(request, tree_setxattr(tree_of(request), inode_of(request->id),
-							name, value, size, flags));
+	const struct update update = {.kind = UPDATE_SETXATTR,
+				      .inode = inode_of(request->id),
+				      .name = name,
+				      .data = {value, size},
+				      .flags = (uint32_t)flags};
+	return update_submit(request, request->id, &update, nullptr);
 }
 
 int tree_node_removexattr(struct fs_request *request, const char *name)
@@ -85,11 +80,9 @@ int tree_node_removexattr(struct fs_request *request, const char *name)
 		return 0; /* rsync -X removes every listed attribute that its source lacks */
 	if (!xattr_is_supported(name))
 		return -ENOTSUP;
-	int r = tree_node_changed(
-		request,
-		tree_node_is_shared(request)
-			? tree_shared_xattr(request, UPDATE_REMOVEXATTR, name, (struct slice){}, 0)
-			: tree_removexattr(tree_of(request), inode_of(request->id), name));
+	const struct update update = {
+		.kind = UPDATE_REMOVEXATTR, .inode = inode_of(request->id), .name = name};
+	const int r = update_submit(request, request->id, &update, nullptr);
 	/* A missing ACL is equivalent to the mode. */
 	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
 }

@@ -457,6 +457,8 @@ int client_postpone(struct fs_request *request)
 {
 	struct client *client = request->fs->client;
 
+	if (!client)
+		return -ECANCELED;
 	mutex_lock(&client->lock);
 	park(client, request, nullptr);
 	mutex_unlock(&client->lock);

@@ -36,7 +36,7 @@ void client_free(struct client *client); /* accepts nullptr */
  */
 [[nodiscard]] int client_send(struct fs *fs, struct update *update, struct reterr *err);
 void client_abandon(struct client *client, struct update *update);
-/* For an operation whose other wait has been cancelled. Returns -ECANCELED, as client_update() does. */
+/* For an operation whose other wait was cancelled, on any mount. Returns -ECANCELED as client_update(). */
 [[nodiscard]] int client_postpone(struct fs_request *request);
 /* For one that has failed with R. Returns R, unless the cause is the end of this member's leadership. */
 [[nodiscard]] int client_postpone_if_deposed(struct fs_request *request, int r);

@@ -12,7 +12,7 @@ struct fs;
 struct update;
 
 /*
- * Call on the leader, before a change of the tree. -ENOTSUP: UPDATE would set an ACL, or move or link
+ * Call where UPDATE is applied. -ENOTSUP: UPDATE would set an ACL, or move or link
  * one into the export. -EXDEV: it would move in a directory that is too large to search.
  */
 [[nodiscard]] int acl_guard_admit(struct fs *fs, const struct update *update, struct reterr *err);

@@ -1,4 +1,4 @@
-/* Sends and runs the updates of stored names; see name_update.h. */
+/* Encodes and runs the updates of stored names; see name_update.h. */
 #include "fs/update/name_update.h"
 
 #include <errno.h>
@@ -6,23 +6,17 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "base/model/format_feature.h"
 #include "base/thread/waiting.h"
 #include "codec/atom_pointers.h"
 #include "engine/compact.h"
 #include "fs/core/core.h"
-#include "fs/fuse/load.h"
-#include "fs/shared/client.h"
 #include "tree/dependency.h"
 #include "tree/hidden.h"
 #include "tree/log/receipt.h"
-#include "tree/snapshot/rescue.h"
 
 enum number { DIRECTORY, OFFSET, SIZE, UID, GID, MTIME, EXPECTED, MARK, NUMBERS };
 
-/* ---- The sender ------------------------------------------------------------------------------ */
-
-[[nodiscard]] static int encode(const struct name_entry *entry, struct buf *out)
+int name_update_encode(const struct name_entry *entry, struct buf *out)
 {
 	const struct named_atom *atom = &entry->atom;
 	const uint64_t numbers[NUMBERS] = {[DIRECTORY] = entry->directory,
@@ -44,30 +38,10 @@ enum number { DIRECTORY, OFFSET, SIZE, UID, GID, MTIME, EXPECTED, MARK, NUMBERS 
 	return r < 0 ? r : buf_append(out, entry->name, strlen(entry->name) + 1);
 }
 
-int name_update_send(struct fs_request *request, const struct name_entry *entries, size_t count,
-		     uint64_t *ret)
-{
-	CLEANUP(buf_done) struct buf data = {.max = UPDATE_DATA_MAX};
-	char program[LOAD_NAME_SIZE];
-	int r = 0;
-
-	for (size_t i = 0; r == 0 && i < count; i++)
-		r = encode(&entries[i], &data);
-	struct update update = {
-		.kind = UPDATE_NAME_ATOMS,
-		.data = buf_slice(&data),
-		.program = load_program_name(request->fs->meter.load, request->pid, program)};
-	return r < 0 ? r : client_update(request, &update, ret);
-}
-
-/* ---- The leader ------------------------------------------------------------------------------ */
-
 struct applying {
 	struct fs *fs;
-	struct tree *tree;
-	const struct update *update;
+	struct update_run *run;
 	const struct remote_caller *caller;
-	struct receipt *receipt;
 	struct reterr *err;
 };
 
@@ -112,29 +86,38 @@ struct applying {
 	int r = info.length < end.length ? -ENOENT : 0;
 	if (r == 0 && engine_is_compacted(end.segment))
 		r = engine_frame_at(engine, end.segment, atom->pointer.offset, &frame);
-	return r < 0 ? r : tree_depend_on(self->tree, &end, self->caller, self->err);
+	return r < 0 ? r : tree_depend_on(self->run->tree, &end, self->caller, self->err);
+}
+
+[[nodiscard]] static int check_expected(struct tree *tree, const struct name_entry *entry)
+{
+	struct tree_attr old;
+
+	if (entry->expected == NAME_UPDATE_ANY)
+		return 0;
+	const int r = tree_lookup(tree, entry->directory, entry->name, &old);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	return entry->expected == (r == 0 ? old.inode : NAME_UPDATE_ABSENT) ? 0 : -EEXIST;
 }
 
 [[nodiscard]] static int link_entry(const struct applying *self, const struct name_entry *entry)
 {
-	struct receipt *receipt = self->receipt;
-	struct tree_attr old;
+	struct update_run *run = self->run;
+	struct receipt own = run->receipt ? *run->receipt : (struct receipt){};
 
-	int r = tree_lookup(self->tree, entry->directory, entry->name, &old);
-	if (r < 0 && r != -ENOENT)
+	int r = check_expected(run->tree, entry);
+	if (r < 0)
 		return r;
-	if (entry->expected != NAME_UPDATE_ANY &&
-	    entry->expected != (r == 0 ? old.inode : NAME_UPDATE_ABSENT))
-		return -EEXIST;
-	if (r == 0 && tree_rescue_is_enabled(self->tree))
-		(void)tree_rescue(self->tree, &old, TREE_REMOVE, self->update->program);
-	struct receipt own = *receipt;
+	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
+	(void)tree_apply_rescue(run, entry->directory, entry->name, TREE_REMOVE);
 	own.result = entry->mark;
 	own.is_logged = false;
-	r = links_make(self->fs->engine, self->tree, entry->directory, entry->name, &entry->atom,
-		       &own);
-	if (own.is_logged)
-		*receipt = own;
+	r = links_make(self->fs->engine, run->tree, entry->directory, entry->name, &entry->atom,
+		       run->receipt ? &own : nullptr);
+	if (run->receipt && own.is_logged)
+		*run->receipt = own;
+	run->result.has_replaced |= r > 0;
 	return r < 0 ? r : 0;
 }
 
@@ -144,7 +127,7 @@ struct applying {
 
 	naming_begin(&fs->naming);
 	waiting_lock(&fs->names_lock);
-	int r = depend_on(self, &entry->atom);
+	int r = self->run->update->flags & NAME_UPDATE_EARLY ? 0 : depend_on(self, &entry->atom);
 	if (r == 0)
 		r = link_entry(self, entry);
 	mutex_unlock(&fs->names_lock);
@@ -154,7 +137,7 @@ struct applying {
 
 [[nodiscard]] static int name_atoms(const struct applying *self)
 {
-	struct slice rest = self->update->data;
+	struct slice rest = self->run->update->data;
 	struct name_entry entry;
 	int r = 0;
 
@@ -166,59 +149,60 @@ struct applying {
 	return r;
 }
 
-/* A collection's scan may miss a name that moves, so the collection is told of its atom. */
-[[nodiscard]] static int remove_or_move(const struct applying *self)
+/* An unreadable link can be removed, and replaced. */
+[[nodiscard]] static int unlink_name(struct fs *fs, struct update_run *run)
 {
-	const struct update *update = self->update;
-	const bool moves = update->kind == UPDATE_RENAME;
-	const bool exchanges = moves && update->flags & RENAME_EXCHANGE;
-	struct former from = {}, to = {};
-	struct fs *fs = self->fs;
+	const struct update *update = run->update;
+	struct engine_pointer moved = {.offset = update->offset};
+	const bool has_moved = update->data.size == sizeof(moved.segment.bytes);
 
-	naming_begin(&fs->naming);
-	naming_begin(&fs->naming); /* each end records one atom */
+	if (has_moved)
+		memcpy(moved.segment.bytes, update->data.data, update->data.size);
 	waiting_lock(&fs->names_lock);
-	int r = links_read_former(self->tree, update->inode, update->name, &from);
-	if (!moves)
-		r = 0; /* an unreadable link can be removed */
-	else if (r == 0)
-		r = links_read_former(self->tree, update->other, update->other_name, &to);
+	const struct former former = links_find_former(run->tree, update->inode, update->name);
+	const int r = tree_apply(run);
 	if (r == 0)
-		r = tree_update_apply(self->tree, update, self->receipt);
-	receipt_end();
-	if (r == 0 && !exchanges)
-		links_count_former(fs->engine, moves ? &to : &from,
-				   moves && from.is_atom ? &from.pointer : nullptr);
+		links_count_former(fs->engine, &former, has_moved ? &moved : nullptr);
 	mutex_unlock(&fs->names_lock);
-	naming_end(&fs->naming, exchanges && to.is_atom ? &to.pointer : nullptr);
-	naming_end(&fs->naming, moves && from.is_atom ? &from.pointer : nullptr);
 	return r;
 }
 
-[[nodiscard]] static int make(const struct applying *self)
+/* A collection's scan may miss a name that moves, so the collection is told of its atom. */
+[[nodiscard]] static int move_name(struct fs *fs, struct update_run *run)
 {
-	const struct fs_properties *properties = self->fs->options.properties;
+	const struct update *update = run->update;
+	const bool exchanges = update->flags & RENAME_EXCHANGE;
+	struct former from = {}, to = {};
 
-	int r = S_ISDIR(self->update->attr.mode)
-			? properties->require(properties->arg, self->tree, FEATURE_STRUCTURED,
-					      self->err)
-			: 0;
-	return r < 0 ? r : tree_update_apply(self->tree, self->update, self->receipt);
+	naming_begin(&fs->naming);
+	if (exchanges) /* each end records one atom */
+		naming_begin(&fs->naming);
+	waiting_lock(&fs->names_lock);
+	int r = links_read_former(run->tree, update->inode, update->name, &from);
+	const int second = links_read_former(run->tree, update->other, update->other_name, &to);
+	if (r == 0)
+		r = exchanges && second < 0 ? second : tree_apply(run);
+	if (r == 0 && !exchanges)
+		links_count_former(fs->engine, &to, from.is_atom ? &from.pointer : nullptr);
+	mutex_unlock(&fs->names_lock);
+	if (exchanges)
+		naming_end(&fs->naming, to.is_atom ? &to.pointer : nullptr);
+	naming_end(&fs->naming, from.is_atom ? &from.pointer : nullptr);
+	return r;
 }
 
-int name_update_apply(struct fs *fs, const struct update *update,
-		      const struct remote_caller *caller, struct receipt *receipt,
-		      struct reterr *err)
+bool name_update_concerns(const struct update *update)
 {
-	const struct applying self = {fs, fs_state(fs, FS_MODULE_TREE), update, caller, receipt,
-				      err};
 	const enum update_kind kind = update->kind;
 
-	if (kind == UPDATE_NAME_ATOMS)
-		return name_atoms(&self);
-	if ((kind == UPDATE_UNLINK || kind == UPDATE_RENAME) && tree_holds_names(update->inode))
-		return remove_or_move(&self);
-	if (kind == UPDATE_MAKE && tree_holds_names(update->inode))
-		return make(&self);
-	return tree_update_apply(self.tree, update, receipt);
+	return kind == UPDATE_NAME_ATOMS || ((kind == UPDATE_UNLINK || kind == UPDATE_RENAME) &&
+					     tree_holds_names(update->inode));
+}
+
+int name_update_apply(struct fs *fs, struct update_run *run, const struct remote_caller *caller,
+		      struct reterr *err)
+{
+	if (run->update->kind == UPDATE_NAME_ATOMS)
+		return name_atoms(&(struct applying){fs, run, caller, err});
+	return (run->update->kind == UPDATE_RENAME ? move_name : unlink_name)(fs, run);
 }

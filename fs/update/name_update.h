@@ -1,22 +1,30 @@
 /*
- * With writers=any, the changes of stored names are updates (docs/internals/writers.md). Removals,
- * renames and directories use the kinds of ordinary files. UPDATE_NAME_ATOMS links names to atoms that
- * the sender has appended before.
+ * The updates of stored names (docs/internals/writers.md). Removals, renames and directories use the kinds
+ * of ordinary files. UPDATE_NAME_ATOMS links names to atoms that have been appended before.
  *
  * Its DATA is a list of entries: the u64 numbers of name_update.c, the segment's UUID, and the name with
  * a NUL. Each entry is one transaction, whose receipt has the entry's MARK as its result. So an update
  * that is sent again never repeats an entry, but may end before the last one.
+ *
+ * An error is that of the first entry: -ENOENT its atom was collected or lost; -EEXIST the name holds
+ * something unexpected.
+ *
+ * If an UPDATE_UNLINK has DATA, that is a segment's UUID. The atom at OFFSET in it has got another name,
+ * and so does not count as replaced.
  */
 #ifndef PROTOFS_FS_UPDATE_NAME_UPDATE_H
 #define PROTOFS_FS_UPDATE_NAME_UPDATE_H
 
 #include "fs/core/view.h"
 #include "fs/update/links.h"
-#include "tree/update/update.h"
+#include "tree/update/apply.h"
 
 /* What a name must hold for its entry to take effect. Any other value is the inode of a link. */
 constexpr int NAME_UPDATE_ANY = 0;
 constexpr uint64_t NAME_UPDATE_ABSENT = UINT64_MAX;
+
+/* In FLAGS of UPDATE_NAME_ATOMS, for a restore: the atoms may arrive later. It is never sent. */
+constexpr int NAME_UPDATE_EARLY = 1;
 
 struct name_entry {
 	uint64_t directory;
@@ -26,17 +34,13 @@ struct name_entry {
 	uint64_t mark; /* not 0 */
 };
 
-/*
- * Sets RET to the mark of the last entry that has taken effect, or to 0. An error is that of the first
- * entry: -ENOENT its atom was collected or lost; -EEXIST the name holds something unexpected; or as
- * client_update().
- */
-[[nodiscard]] int name_update_send(struct fs_request *request, const struct name_entry *entries,
-				   size_t count, uint64_t *ret);
+/* Appends ENTRY to the DATA of an UPDATE_NAME_ATOMS. -EFBIG, -ENOMEM. */
+[[nodiscard]] int name_update_encode(const struct name_entry *entry, struct buf *out);
 
-/* On the leader: as tree_update_apply(), but with all that a change of stored names requires. */
-[[nodiscard]] int name_update_apply(struct fs *fs, const struct update *update,
-				    const struct remote_caller *caller, struct receipt *receipt,
-				    struct reterr *err);
+/* Whether UPDATE creates, moves or removes the name of an atom. */
+bool name_update_concerns(const struct update *update);
+/* As tree_apply() for such an update, with all that the collector of atoms requires. */
+[[nodiscard]] int name_update_apply(struct fs *fs, struct update_run *run,
+				    const struct remote_caller *caller, struct reterr *err);
 
 #endif

@@ -1,15 +1,12 @@
-/* Runs an update on the leader; see update.h. */
+/* Runs an update exactly once on the leader; see update.h. */
 #include "tree/update/update.h"
 
 #include <errno.h>
-#include <stdio.h>
-#include <sys/stat.h>
 
 #include "base/model/errors.h"
 #include "base/thread/waiting.h"
 #include "tree/log/receipt.h"
-#include "tree/snapshot/rescue.h"
-#include "tree/snapshot/undo.h"
+#include "tree/update/apply.h"
 #include "tree/update/locks.h"
 #include "tree/update/registration.h"
 
@@ -46,225 +43,6 @@ uint64_t tree_snapshot_shown(const struct tree *tree)
 	return tree->options.is_snapshot ? tree->index->at : 0;
 }
 
-static const char *text_of(const char *text)
-{
-	return text ? text : "";
-}
-
-/* ---- Rescues. The update itself reports a victim that cannot be read. ------------------------ */
-
-static void rescue_name(struct tree *tree, uint64_t directory, const char *name,
-			enum tree_threat threat, const char *program)
-{
-	struct tree_attr victim;
-
-	if (tree_lookup(tree, directory, text_of(name), &victim) == 0)
-		(void)tree_rescue(tree, &victim, threat, program);
-}
-
-static void rescue(struct tree *tree, const struct update *update)
-{
-	const enum update_kind kind = update->kind;
-	const char *program = text_of(update->program);
-	const uint64_t size = update->attr.size;
-	struct tree_attr victim;
-
-	if (kind == UPDATE_UNLINK || kind == UPDATE_RMDIR)
-		rescue_name(tree, update->inode, update->name, TREE_REMOVE, program);
-	if (kind == UPDATE_RENAME) {
-		rescue_name(tree, update->inode, update->name, TREE_MOVE, program);
-		rescue_name(tree, update->other, update->other_name,
-			    update->flags & RENAME_EXCHANGE ? TREE_MOVE : TREE_REMOVE, program);
-	}
-	if (kind == UPDATE_SET && update->flags & TREE_SET_SIZE &&
-	    tree_attr(tree, update->inode, &victim) == 0 && size < victim.size)
-		(void)tree_rescue(tree, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN, program);
-	if (kind == UPDATE_WRITE && update->offset == 0 &&
-	    !(update->write_flags & TREE_WRITEBACK) &&
-	    tree_attr(tree, update->inode, &victim) == 0 && tree_rescue_is_rewrite(tree, &victim))
-		(void)tree_rescue(tree, &victim, TREE_REWRITE, program);
-}
-
-/* ---- The operations -------------------------------------------------------------------------- */
-
-[[nodiscard]] static int make(struct tree *tree, const struct update *update)
-{
-	const struct tree_new wanted = {
-		.parent = update->inode,
-		.name = *text_of(update->name) ? update->name : nullptr,
-		.mode = update->attr.mode,
-		.uid = update->attr.uid,
-		.gid = update->attr.gid,
-		.device = update->attr.device,
-		.umask = update->umask,
-		.target = update->data.size ? (const char *)update->data.data : nullptr,
-	};
-	struct tree_attr attr;
-
-	return tree_make(tree, &wanted, &attr);
-}
-
-[[nodiscard]] static int copy(struct tree *tree, const struct update *update,
-			      struct receipt *receipt)
-{
-	struct tree_snapshot snapshot;
-	struct tree *past = nullptr;
-	uint64_t copied;
-
-	if (update->snapshot && !snapshot_by_number(tree->index, update->snapshot, &snapshot))
-		return -ESTALE;
-	int r = update->snapshot ? tree_snapshot_open(tree, &snapshot, &past) : 0;
-	if (r == 0)
-		r = tree_copy_from(tree, past ? past : tree, update->other, update->other_offset,
-				   update->inode, update->offset, update->size,
-				   (update->write_flags & TREE_KEEP_SETID) | WRITE_LOGGED, &copied);
-	(void)tree_close(past, nullptr); /* read-only */
-	if (receipt->progress > 0) {     /* a copy may be short, so each interim receipt is final */
-		receipt->result = receipt->progress;
-		receipt->is_logged = true;
-	}
-	return r;
-}
-
-/* Set-id bits go first, or a failover could keep both them and the new contents. */
-[[nodiscard]] static int change_contents(struct tree *tree, const struct update *update,
-					 struct receipt *receipt)
-{
-	const unsigned flags = update->write_flags & (TREE_KEEP_SETID | TREE_WRITEBACK);
-	const bool allocates = update->kind == UPDATE_ALLOCATE;
-	const bool appends = update->kind == UPDATE_APPEND;
-	struct tree_attr attr;
-	struct file *file;
-
-	int r = tree_attr(tree, update->inode, &attr);
-	if (r == 0)
-		r = file_get(tree->files, update->inode, &file);
-	if (r < 0)
-		return r;
-	r = drop_privileges(tree, file, allocates || flags & TREE_KEEP_SETID ? 0 : attr.mode);
-	receipt_begin(receipt);
-	if (r == 0 && allocates)
-		r = allocate_from(tree, update->inode, (int)update->flags, update->offset,
-				  update->size, receipt->progress);
-	else if (r == 0 && update->kind == UPDATE_COPY)
-		r = copy(tree, update, receipt);
-	else if (r == 0)
-		r = tree_write(tree, update->inode, update->data.data, update->data.size,
-			       appends ? attr.size : update->offset,
-			       flags | WRITE_LOGGED | (appends ? WRITE_AT_END : 0));
-	file_put(tree->files, file);
-	return r;
-}
-
-[[nodiscard]] static int set(struct tree *tree, const struct update *update,
-			     const struct receipt *receipt)
-{
-	const unsigned done = receipt->progress > 0 ? TREE_SET_SIZE : 0;
-	const unsigned flags = update->flags & ~(done | UPDATE_ATIME_NOW | UPDATE_MTIME_NOW);
-	const int64_t now_ns = tree_now_ns(tree);
-	struct tree_attr attr = update->attr;
-
-	if (update->flags & UPDATE_ATIME_NOW)
-		attr.atime_ns = now_ns;
-	if (update->flags & UPDATE_MTIME_NOW)
-		attr.mtime_ns = now_ns;
-	return tree_set(tree, update->inode, flags | SET_COMPLETES, &attr, &attr);
-}
-
-/* The caller ends RECEIPT. */
-[[nodiscard]] static int apply(struct tree *tree, const struct update *update,
-			       struct receipt *receipt)
-{
-	const char *name = text_of(update->name);
-	const uint64_t inode = update->inode;
-	struct tree_snapshot snapshot;
-	struct tree_attr attr;
-
-	receipt_begin(update_is_idempotent(update->kind) ? nullptr : receipt);
-	switch (update->kind) {
-	case UPDATE_NOTHING:
-	case UPDATE_SYNC:
-		return 0;
-	case UPDATE_MAKE:
-		return make(tree, update);
-	case UPDATE_LINK:
-		return tree_link(tree, update->other, inode, name, &attr);
-	case UPDATE_UNLINK:
-		return tree_unlink(tree, inode, name);
-	case UPDATE_RMDIR:
-		return tree_rmdir(tree, inode, name);
-	case UPDATE_RENAME:
-		return tree_rename(tree, inode, name, update->other, text_of(update->other_name),
-				   update->flags);
-	case UPDATE_SET:
-		return set(tree, update, receipt);
-	case UPDATE_WRITE:
-	case UPDATE_APPEND:
-	case UPDATE_ALLOCATE:
-	case UPDATE_COPY:
-		receipt_end();
-		return change_contents(tree, update, receipt);
-	case UPDATE_SETXATTR:
-		return tree_setxattr(tree, inode, name, update->data.data, update->data.size,
-				     (int)update->flags);
-	case UPDATE_REMOVEXATTR:
-		return tree_removexattr(tree, inode, name);
-	case UPDATE_SNAPSHOT:
-		return (update->flags ? tree_undo_make : tree_snapshot_make)(tree, name, &snapshot);
-	case UPDATE_DELETE_SNAPSHOT:
-		return tree_snapshot_remove(tree, name);
-	case UPDATE_NAME_ATOMS:
-	case UPDATE_LOCKS:
-	case UPDATE_REGISTER:
-	case UPDATE_KINDS:
-		break;
-	}
-	return -EINVAL;
-}
-
-/* ---- The sticky bit. A name may have changed hands since the sender's kernel checked it. ----- */
-
-static bool is_sticky(struct tree *tree, uint64_t directory)
-{
-	struct tree_attr attr;
-
-	return tree_attr(tree, directory, &attr) == 0 && S_ISDIR(attr.mode) && attr.mode & S_ISVTX;
-}
-
-[[nodiscard]] static int check_sticky(struct tree *tree, uint64_t directory, const char *name,
-				      uint32_t uid)
-{
-	struct tree_attr parent, victim;
-
-	int r = tree_attr(tree, directory, &parent);
-	if (r < 0 || !(parent.mode & S_ISVTX) || uid == 0 || uid == parent.uid)
-		return r;
-	r = tree_lookup(tree, directory, text_of(name), &victim);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	return victim.uid == uid ? 0 : -EPERM;
-}
-
-int tree_update_apply(struct tree *tree, const struct update *update, struct receipt *receipt)
-{
-	const enum update_kind kind = update->kind;
-	const bool renames = kind == UPDATE_RENAME;
-	const bool removes = renames || kind == UPDATE_UNLINK || kind == UPDATE_RMDIR;
-	const bool changes_names = removes || kind == UPDATE_MAKE || kind == UPDATE_LINK;
-
-	if (!changes_names ||
-	    !(is_sticky(tree, update->inode) || (renames && is_sticky(tree, update->other))))
-		return apply(tree, update, receipt);
-	waiting_lock(&tree->senders.sticky_lock);
-	int r = removes ? check_sticky(tree, update->inode, update->name, update->uid) : 0;
-	if (r == 0 && renames)
-		r = check_sticky(tree, update->other, update->other_name, update->uid);
-	if (r == 0)
-		r = apply(tree, update, receipt);
-	mutex_unlock(&tree->senders.sticky_lock);
-	return r;
-}
-
 /* ---- Exactly once ---------------------------------------------------------------------------- */
 
 /* For an update that no transaction has completed. It follows a change that may have freed space. */
@@ -291,12 +69,9 @@ int tree_update_apply(struct tree *tree, const struct update *update, struct rec
 				  .sequence = update->sequence,
 				  .slot = update->slot,
 				  .progress = progress};
+	struct update_run applied = {.tree = tree, .update = update, .receipt = &receipt};
 
-	if (progress == 0 && tree_rescue_is_enabled(tree))
-		rescue(tree, update);
-	int r = sender->apply ? sender->apply(sender->arg, update, &receipt, err)
-			      : tree_update_apply(tree, update, &receipt);
-	receipt_end();
+	int r = sender->apply ? sender->apply(sender->arg, &applied, err) : tree_apply(&applied);
 	if (r == 0 && !receipt.is_logged && !update_is_idempotent(update->kind))
 		r = log_receipt(tree, &receipt);
 	*ret = receipt.result;

@@ -1,6 +1,7 @@
 /*
- * An update is a change of the tree as a request, which any cluster member may send to the leader
- * (docs/internals/writers.md). It takes effect at most once, however often it is sent.
+ * An update describes a change of the tree, and apply.h makes that change. With writers=any, a cluster
+ * member sends its updates to the leader (docs/internals/writers.md). Each then takes effect at most once,
+ * however often it is sent.
  *
  * A mount first gets a *registration*, and then has UPDATE_SLOTS slots. It sends one update at a
  * time in each, with a rising sequence number. The slot's *receipt* is an item with the last number
@@ -12,8 +13,7 @@
  *     caller must refuse an update that was addressed to another leadership.
  *  3. No update of a registration is logged after the end of that registration.
  *
- * To add a kind, append it to enum update_kind, and give it a case in apply() of update.c. The
- * transaction that completes it sets `completes`, and so gets the receipt.
+ * docs/internals/recipes.md shows how to add a kind.
  */
 #ifndef PROTOFS_TREE_UPDATE_UPDATE_H
 #define PROTOFS_TREE_UPDATE_UPDATE_H
@@ -31,8 +31,8 @@ enum update_kind : uint64_t {
 	UPDATE_NOTHING,  /* once it is answered, no earlier update of its slot can take effect */
 	UPDATE_MAKE,     /* NAME (empty: none) in INODE; ATTR, UMASK; DATA: a target, with NUL */
 	UPDATE_LINK,     /* NAME in INODE for the inode OTHER */
-	UPDATE_UNLINK,   /* NAME in INODE */
-	UPDATE_RMDIR,    /* likewise */
+	UPDATE_UNLINK,   /* NAME in INODE; for a record, see fs/update/name_update.h */
+	UPDATE_RMDIR,    /* NAME in INODE */
 	UPDATE_RENAME,   /* NAME in INODE to OTHER_NAME in OTHER; FLAGS of renameat2(2) */
 	UPDATE_SET,      /* ATTR of INODE; FLAGS are enum tree_set. For DATA, see below */
 	UPDATE_WRITE,    /* DATA at OFFSET of INODE; WRITE_FLAGS */
@@ -42,14 +42,14 @@ enum update_kind : uint64_t {
 	UPDATE_SETXATTR, /* NAME of INODE to DATA; FLAGS as for tree_setxattr() */
 	UPDATE_REMOVEXATTR,
 	UPDATE_LOCKS,           /* DATA is a lock_set for INODE; FLAGS as in locks.h */
-	UPDATE_NAME_ATOMS,      /* as in fs/update/name_update.h. Only the sender's APPLY runs it */
+	UPDATE_NAME_ATOMS,      /* as in fs/update/name_update.h, which also runs it */
 	UPDATE_SNAPSHOT,        /* takes NAME; FLAGS is 1 for an undo snapshot */
 	UPDATE_DELETE_SNAPSHOT, /* NAME */
 	UPDATE_SYNC, /* changes nothing. The leader replies once the bucket has all earlier updates */
 	UPDATE_KINDS,
 };
 
-/* Further FLAGS of UPDATE_SET: that time comes from the leader's clock, as those of writes do. */
+/* Further FLAGS of UPDATE_SET: if the update is sent, that time comes from the leader's clock. */
 constexpr int UPDATE_ATIME_NOW = 1 << 8;
 constexpr int UPDATE_MTIME_NOW = 1 << 9;
 
@@ -65,14 +65,16 @@ struct update {
 	uint64_t inode, other;
 	const char *name, *other_name; /* nullptr is the same as empty */
 	uint64_t offset, other_offset, size;
-	uint64_t snapshot; /* its number; 0 is the present */
+	uint64_t snapshot;   /* its number; 0 is the present */
+	struct tree *source; /* that state, if the caller has it open; not encoded */
 	uint32_t flags, umask;
 	uint32_t write_flags;  /* enum tree_write */
 	struct tree_attr attr; /* only its mode, owners, device, size, atime and mtime */
 	struct slice data;
 
+	/* Only in an update that is sent. */
 	uint32_t uid;        /* of the caller, for the sticky bit; 0 passes that check */
-	const char *program; /* of the caller, for tree_rescue(); may be nullptr */
+	const char *program; /* of the caller, for rescues; may be nullptr */
 };
 
 /*
@@ -86,8 +88,8 @@ bool update_is_idempotent(enum update_kind kind);
 /* RET points into BYTES. -EBADMSG. */
 [[nodiscard]] int update_decode(struct slice bytes, struct update *ret);
 
-struct receipt;
 struct remote_keeper;
+struct update_run;
 
 /* Where an update comes from. */
 struct update_sender {
@@ -96,15 +98,10 @@ struct update_sender {
 	int (*admit)(void *arg, const struct update *update, struct reterr *err);
 	/* Optional: whether the locks of that member may be taken away. Called without locks. */
 	bool (*is_silent)(void *arg, uint32_t node);
-	/* Optional: takes the place of tree_update_apply(), which it may call. */
-	int (*apply)(void *arg, const struct update *update, struct receipt *receipt,
-		     struct reterr *err);
+	/* Optional: takes the place of tree_apply(), which it may call. */
+	int (*apply)(void *arg, struct update_run *run, struct reterr *err);
 	void *arg;
 };
-
-/* The operation of UPDATE, which logs RECEIPT (tree/log/receipt.h) with its last transaction. */
-[[nodiscard]] int tree_update_apply(struct tree *tree, const struct update *update,
-				    struct receipt *receipt);
 
 /*
  * On the leader: runs UPDATE, or finds its earlier outcome. RET is the new registration or inode,

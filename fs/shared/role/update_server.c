@@ -10,8 +10,8 @@
 #include "engine/portable.h"
 #include "fs/core/core.h"
 #include "fs/sharing.h"
-#include "fs/update/acl_guard.h"
-#include "fs/update/name_update.h"
+#include "fs/update/submit.h"
+#include "tree/hidden.h"
 #include "tree/update/locks.h"
 
 constexpr int LEASE_WAIT_MS = 1000;
@@ -43,7 +43,7 @@ static int admit(void *arg, const struct update *update, struct reterr *err)
 		return reterr_set(err, -EROFS,
 				  "the leader was mounted before writers=any was set: mount it "
 				  "again, so that the other members can change files");
-	return acl_guard_admit(admission->fs, update, err);
+	return 0;
 }
 
 /* With writers=leader again, a follower can no longer release its locks. */
@@ -56,12 +56,20 @@ static bool is_silent(void *arg, uint32_t node)
 	       fs_sharing_of(cluster)->is_silent(cluster->arg, node);
 }
 
-static int apply(void *arg, const struct update *update, struct receipt *receipt,
-		 struct reterr *err)
+static int apply(void *arg, struct update_run *run, struct reterr *err)
 {
 	const struct admission *admission = arg;
+	const struct fs_properties *properties = admission->fs->options.properties;
+	const struct update *update = run->update;
 
-	return name_update_apply(admission->fs, update, admission->caller, receipt, err);
+	if (update->kind == UPDATE_MAKE && tree_holds_names(update->inode) &&
+	    S_ISDIR(update->attr.mode)) {
+		const int r =
+			properties->require(properties->arg, run->tree, FEATURE_STRUCTURED, err);
+		if (r < 0)
+			return r;
+	}
+	return update_apply(admission->fs, run, admission->caller, err);
 }
 
 /*

@@ -12,6 +12,8 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/tree_fixture.h"
 #include "tree/core.h"
+#include "tree/log/receipt.h"
+#include "tree/update/apply.h"
 #include "tree/update/update.h"
 
 constexpr int NODE = 3;
@@ -193,6 +195,26 @@ START_TEST(each_kind_runs_once_under_two_leaders)
 		ck_assert_uint_eq(attr_of_file().size, kinds[_i].size);
 		fail_over();
 	}
+}
+END_TEST
+
+START_TEST(each_kind_applies_directly_without_a_receipt)
+{
+	struct update update = numbered(NODE, kinds[_i].update);
+	struct receipt before = {}, after = {};
+
+	update.inode = resolve(update.inode);
+	update.other = resolve(update.other);
+	if (update.kind == UPDATE_APPEND) {
+		update.kind = UPDATE_WRITE;
+		update.offset = attr_of_file().size;
+	}
+	(void)receipt_get(tree->index, NODE, update.slot, &before);
+	OK(tree_apply(&(struct update_run){.tree = tree, .update = &update}));
+	ck_assert_uint_eq(attr_of_file().size, kinds[_i].size);
+	OK(tree_sync(tree, file, nullptr, nullptr));
+	(void)receipt_get(tree->index, NODE, update.slot, &after);
+	ck_assert_uint_eq(after.sequence, before.sequence);
 }
 END_TEST
 
@@ -633,6 +655,8 @@ int main(void)
 	TCase *tcase = tcase_create("update");
 	tcase_add_checked_fixture(tcase, set_up, tear_down);
 	tcase_add_loop_test(tcase, each_kind_runs_once_under_two_leaders, 0, ARRAY_SIZE(kinds));
+	tcase_add_loop_test(tcase, each_kind_applies_directly_without_a_receipt, 0,
+			    ARRAY_SIZE(kinds));
 	tcase_add_test(tcase, a_failed_update_never_takes_effect);
 	tcase_add_test(tcase, a_late_update_does_not_pass_a_later_one);
 	tcase_add_loop_test(tcase, a_write_travels_with_a_change_of_attributes, 0, 2);
