@@ -5,23 +5,31 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 
+#include "base/hash_table.h"
 #include "fs/core/core.h"
 #include "tree/tree.h"
 
-constexpr int LOOKUPS_MAX =
-	1024; /* two threads rarely share a slot, and need it for microseconds */
-
 struct lookup {
 	uint64_t directory; /* its inode */
-	uint64_t id;        /* of the reply; 0 in a free slot */
+	uint64_t id;        /* of the reply; 0 if there is none */
 	enum { ID_USUAL, ID_ALIAS, ID_ALIAS_REPEATED } kind;
 	char name[NAME_MAX + 1];
 };
 
+struct caller {
+	struct hash_link link;
+	TAILQ_ENTRY(caller) age;
+	uint64_t key; /* 0 until the entry is used */
+	struct lookup last;
+};
+
 struct moves {
-	struct mutex lock; /* protects LAST */
-	struct lookup last[LOOKUPS_MAX];
+	struct mutex lock; /* protects the rest */
+	struct hash_table by_key;
+	TAILQ_HEAD(, caller) by_age; /* all CALLERS, the least recently active first */
+	struct caller callers[MOVES_CALLERS_MAX];
 };
 
 int moves_new(struct moves **ret)
@@ -31,6 +39,9 @@ int moves_new(struct moves **ret)
 	if (!moves)
 		return -ENOMEM;
 	mutex_init(&moves->lock, "fs.moves");
+	TAILQ_INIT(&moves->by_age);
+	for (size_t i = 0; i < MOVES_CALLERS_MAX; i++)
+		TAILQ_INSERT_TAIL(&moves->by_age, &moves->callers[i], age);
 	*ret = moves;
 	return 0;
 }
@@ -39,15 +50,32 @@ void moves_free(struct moves *moves)
 {
 	if (!moves)
 		return;
+	hash_table_done(&moves->by_key);
 	mutex_done(&moves->lock);
 	free(moves);
 }
 
-static struct lookup *slot_of(const struct fs_request *request, uint64_t id)
+/* The last lookup of the request's thread, or without a pid, that of the file ID. Requires the lock. */
+static struct lookup *last_of(const struct fs_request *request, uint64_t id)
 {
-	const uint64_t key = request->pid ? (uint64_t)request->pid : node_tree_inode(id);
+	struct moves *moves = request->fs->moves;
+	const uint64_t key = request->pid ? (uint64_t)request->pid
+					  : TREE_INODE_MAX + node_tree_inode(id);
+	struct caller *caller =
+		HASH_ENTRY(hash_table_find(&moves->by_key, &key, sizeof(key)), struct caller, link);
 
-	return &request->fs->moves->last[key % LOOKUPS_MAX];
+	mutex_assert_held(&moves->lock);
+	if (!caller) {
+		caller = TAILQ_FIRST(&moves->by_age);
+		if (caller->key != 0)
+			hash_table_remove(&moves->by_key, &caller->link);
+		caller->key = key;
+		caller->last = (struct lookup){};
+		hash_table_insert(&moves->by_key, &caller->link, &caller->key, sizeof(caller->key));
+	}
+	TAILQ_REMOVE(&moves->by_age, caller, age);
+	TAILQ_INSERT_TAIL(&moves->by_age, caller, age);
+	return &caller->last;
 }
 
 static uint64_t directory_of(const struct fs_request *request)
@@ -78,12 +106,12 @@ int moves_look_up(const struct fs_request *request, const char *name, struct ent
 	if (!fs_sends_updates(fs, request->id) || !fs_sends_updates(fs, entry->id) ||
 	    length > NAME_MAX)
 		return 0;
-	struct lookup *slot = slot_of(request, entry->id);
 	struct lookup now = {.directory = directory_of(request), .id = entry->id};
 	memcpy(now.name, name, length);
 
 	mutex_lock(&fs->moves->lock);
-	const struct lookup before = *slot;
+	struct lookup *last = last_of(request, entry->id);
+	const struct lookup before = *last;
 	const bool is_same_file = node_tree_inode(before.id) == node_tree_inode(now.id);
 	/* The kernel repeats a lookup whose reply contradicts its cache. */
 	const bool is_repeated = is_same_file && is_of(&before, now.directory, name);
@@ -91,7 +119,7 @@ int moves_look_up(const struct fs_request *request, const char *name, struct ent
 		entry->id = now.id = before.id;
 		now.kind = ID_ALIAS_REPEATED;
 	}
-	*slot = now;
+	*last = now;
 	mutex_unlock(&fs->moves->lock);
 
 	if (!is_same_file || is_repeated || !has_lost_name(fs, &before))
@@ -102,7 +130,7 @@ int moves_look_up(const struct fs_request *request, const char *name, struct ent
 		now.kind = ID_ALIAS;
 	}
 	mutex_lock(&fs->moves->lock);
-	*slot = can_alias ? now : (struct lookup){};
+	*last_of(request, entry->id) = can_alias ? now : (struct lookup){};
 	mutex_unlock(&fs->moves->lock);
 	return can_alias ? 0 : -ESTALE;
 }
@@ -111,12 +139,11 @@ int moves_open(const struct fs_request *request)
 {
 	if (!fs_sends_updates(request->fs, request->id))
 		return 0;
-	struct lookup *slot = slot_of(request, request->id);
-
 	mutex_lock(&request->fs->moves->lock);
-	const bool is_alias = slot->kind != ID_USUAL && slot->id == request->id;
+	struct lookup *last = last_of(request, request->id);
+	const bool is_alias = last->kind != ID_USUAL && last->id == request->id;
 	if (is_alias)
-		slot->id = 0;
+		last->id = 0;
 	mutex_unlock(&request->fs->moves->lock);
 	return is_alias ? -ESTALE : 0;
 }
@@ -130,8 +157,8 @@ void moves_forget(const struct fs_request *request, const char *name)
 	const uint64_t directory = directory_of(request);
 
 	mutex_lock(&moves->lock);
-	for (size_t i = 0; i < LOOKUPS_MAX; i++)
-		if (is_of(&moves->last[i], directory, name))
-			moves->last[i].id = 0;
+	for (size_t i = 0; i < MOVES_CALLERS_MAX; i++)
+		if (is_of(&moves->callers[i].last, directory, name))
+			moves->callers[i].last.id = 0;
 	mutex_unlock(&moves->lock);
 }

@@ -19,6 +19,9 @@
 
 #include "fs/core/view.h"
 
+/* A thread's lookup is forgotten once this many other threads have come after it. */
+constexpr int MOVES_CALLERS_MAX = 1024;
+
 struct moves;
 
 /* -ENOMEM. moves_free() accepts nullptr. */
