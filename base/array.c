@@ -1,6 +1,7 @@
 /* Capacity management for growable arrays. */
 #include "base/array.h"
 
+#include <stdckdint.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,8 +18,9 @@ int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size)
 
 	/* The pointer has its own type, so it is copied and not cast. */
 	void *items;
+	size_t size;
 	memcpy(&items, array, sizeof(items));
-	void *moved = reallocarray(items, larger, item_size);
+	void *moved = ckd_mul(&size, larger, item_size) ? nullptr : realloc(items, size);
 	if (!moved)
 		return -ENOMEM;
 	memcpy(array, &moved, sizeof(moved));

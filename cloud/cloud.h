@@ -299,9 +299,8 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
  */
 struct cloud_policy {
 	bool synchronous;     /* fsync waits for the upload: durability=cloud */
-	bool portable;        /* that property: older versions must not take over */
 	bool claims;          /* claim=always: a machine must know before it has the tree */
-	uint64_t features;    /* those of format_features_marked() that the filesystem has */
+	bool is_mixed;        /* the cluster still has FORMAT_PREVIOUS. Not inherited */
 	uint64_t interval_ms; /* upload_interval */
 	uint64_t keep_ms;     /* bucket_keep */
 	struct cloud_storage storage;
@@ -433,8 +432,6 @@ struct uploader_member {
 	struct remote_keeper *majority;
 	/* Optional: for how long a successor may have led without this store's knowledge. */
 	uint64_t (*isolated_ms)(struct remote_keeper *majority);
-	/* Optional: whether a successor may be too old to upload carried deltas. */
-	bool (*has_old_member)(struct remote_keeper *majority);
 	/*
 	 * Optional; replaces the source's FENCE. SUPERSEDED: the remote's owner is a later leader of
 	 * this cluster. No lock is held.

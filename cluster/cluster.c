@@ -123,6 +123,7 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 		return r;
 	}
 	cluster->options = *options;
+	atomic_init(&cluster->format, options->format);
 	cluster->identity = *identity;
 	cluster->net = *net;
 	cluster->locker.node = identity->node;

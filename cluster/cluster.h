@@ -34,6 +34,7 @@ enum cluster_role {
 struct cluster_options {
 	const char *cloud;    /* its URL, which the members compare; borrowed. nullptr: none */
 	const char *store;    /* its directory; borrowed */
+	uint32_t format;      /* of that store; see cluster_format() */
 	uint64_t election_ms; /* election timeout; 0: 1.5 s */
 	bool evicts;          /* it has a disk_max, so it does not copy what the cloud has */
 	struct slice key_id;  /* of an encrypted bucket, or empty; a peer with another is refused */
@@ -55,8 +56,6 @@ struct cluster_options {
 	 * The store is attached and no lock is held. May block; may be nullptr.
 	 */
 	int (*approve_force)(void *arg, uint64_t *term, bool elected, struct reterr *err);
-	/* The store's format features, which each peer must know. No lock is held; may be nullptr. */
-	uint64_t (*features)(void *arg);
 	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be nullptr. */
 	void (*departure)(void *arg, struct departure_answer *ret);
 	void *arg;
@@ -91,11 +90,6 @@ void cluster_detach(struct cluster *cluster);
 struct remote_keeper *cluster_barrier(struct cluster *cluster);
 /* For how long no majority has followed, if there may be a successor by now; else 0. */
 uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier);
-/* Whether a member ran a version before 0.3.0 when this one last reached it. */
-bool cluster_barrier_has_old_member(struct remote_keeper *barrier);
-/* -EPERM a member ran a version without one of the format FEATURES when this one last reached it. */
-[[nodiscard]] int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
-						 struct reterr *err);
 /*
  * Call before the leader accepts a change. Waits while its majority is silent and could elect another.
  * -EROFS: it is deposed, or the wait has timed out; -EINTR; -ECANCELED.
@@ -156,7 +150,7 @@ struct cluster_member_status {
 
 constexpr int CLUSTER_PROGRAM_SIZE = 32;
 
-/* A member's software. All zero if it is too old to report it. */
+/* A member's software. */
 struct cluster_version {
 	char program[CLUSTER_PROGRAM_SIZE];
 	uint32_t protocol; /* highest supported version */
@@ -172,6 +166,7 @@ enum cluster_writers {
 struct cluster_status {
 	struct cluster_version version; /* of the reporting member */
 	enum cluster_writers writers;   /* likewise */
+	uint32_t format;                /* likewise: cluster_format() */
 	enum cluster_role role;
 	uint64_t term;
 	uint32_t leader;  /* member id, or 0 */
@@ -192,6 +187,11 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret);
 void cluster_set_fenced(struct cluster *cluster, const char *reason);
 /* Takes note of the STATUS that another member has reported. */
 void cluster_heard_status(struct cluster *cluster, const struct cluster_status *status);
+/*
+ * The format that the cluster may write. It rises on the leader once all members run this version, and
+ * on the others when they hear of that. From then on, members of the previous version are refused.
+ */
+uint32_t cluster_format(struct cluster *cluster);
 /* The status that the current leader has reported to this follower. False: none is recent. */
 bool cluster_leader_view(struct cluster *cluster, struct cluster_status *ret);
 /* Member NODE, if it is one, is now at ADDRESS. A leader waits until that is committed. */

@@ -1,6 +1,6 @@
 /*
  * What the daemon needs to place the commands of `protofs run`. A follower's *offer* is a text that
- * its monitor sends with each status request. Older members send none, and ignore it. Thread-safe.
+ * its monitor sends with each status request. Thread-safe.
  */
 #ifndef PROTOFS_CLUSTER_OFFERS_H
 #define PROTOFS_CLUSTER_OFFERS_H

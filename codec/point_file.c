@@ -10,11 +10,11 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "base/hex.h"
+#include "base/model/format.h"
 #include "base/model/remnant.h"
 #include "base/text/decimal.h"
 #include "codec/root_json.h"
 #include "engine/damage.h"
-#include "engine/portable.h"
 
 constexpr int NAME_DIGITS = 2 * sizeof(uint32_t);
 
@@ -39,11 +39,6 @@ int point_file_add(struct point_file *file, const struct point_segment *segment)
 	return ARRAY_APPEND(file, segments, *segment);
 }
 
-static uint64_t permanent(uint64_t features)
-{
-	return features & (FEATURE_PORTABLE | format_features_marked());
-}
-
 int point_file_of(struct engine *e, const struct engine_point *point, point_filter_fn *includes,
 		  void *arg, struct point_file *file)
 {
@@ -53,7 +48,6 @@ int point_file_of(struct engine *e, const struct engine_point *point, point_filt
 
 	file->time_ns = point->time_ns;
 	file->root = point->root;
-	file->features = permanent(engine_features(e));
 	for (uint32_t after = 0; r == 0 && engine_point_next(point, after, &at);) {
 		const struct point_segment segment = {
 			.uuid = *engine_segment_uuid(at.segment),
@@ -180,10 +174,7 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
-	uint64_t features = file->features |
-			    (point_file_has_remnant(file, nullptr) ? FEATURE_REMNANTS : 0);
-	for (const char *word; (word = format_features_take_word(&features)) != nullptr;)
-		json_string(w, slice_of_text(word), false);
+	root_json_format(w);
 	json_close(w, JSON_ARRAY);
 	json_key(w, "lengths");
 	json_open(w, JSON_ARRAY);
@@ -251,8 +242,10 @@ static int parse_names(struct slice text, struct point_names *names)
 int point_file_parse(struct slice text, struct point_file *file)
 {
 	file->of_follower = root_is_of_follower(text);
-	file->features = permanent(root_features(text));
-	int r = root_parse(text, &file->root);
+	int r = root_parse_format(text, &file->format);
+	if (r < 0)
+		return r;
+	r = root_parse(text, &file->root);
 	if (r == 0)
 		r = root_parse_payload(text, &file->root);
 	if (r == 0 || r == -ENOENT)
@@ -290,4 +283,12 @@ int point_file_parse_checked(struct slice text, struct point_file *file)
 	const struct hash hash = hash_of(line.data, line.size + 1);
 	return slice_is_text(stated, hash_format(&hash, hex)) ? point_file_parse(line, file)
 							      : -EINVAL;
+}
+
+int point_file_refuse(struct reterr *err)
+{
+	return reterr_set(
+		err, -ENOTSUP,
+		"it has a format above %u, the newest that this version reads: use a newer protofs",
+		FORMAT_CURRENT);
 }

@@ -9,7 +9,6 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
-#include "base/model/format_feature.h"
 #include "base/model/layout.h"
 #include "base/segment_ranges.h"
 #include "base/slice.h"
@@ -32,7 +31,7 @@ struct point_segment {
 /* The names that a copy of .protofs/data must have. */
 struct point_names {
 	uint64_t count;      /* "names" */
-	uint32_t *checksums; /* "name_checksums", ascending; nullptr in a point of version 0.5.0 */
+	uint32_t *checksums; /* "name_checksums", ascending; nullptr if the point has none */
 	char *list; /* "name_list": in that order, escaped, each followed by '/'; or nullptr */
 };
 
@@ -44,7 +43,7 @@ struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
 	struct engine_root root; /* seq 0: none */
 	bool of_follower;        /* it may hold the beginning of a later state, too */
-	uint64_t features;       /* the permanent ones; the segments show the others */
+	uint32_t format;         /* as root_parse_format(); not printed */
 	enum layout layout;      /* LAYOUT_STANDARD if not recorded */
 	char properties[POINT_PROPERTIES_SIZE]; /* lines "NAME=VALUE"; only in .protofs/data */
 	struct point_names names;
@@ -64,7 +63,9 @@ typedef bool point_filter_fn(void *arg, const struct engine_segment_info *info);
 [[nodiscard]] int point_file_add(struct point_file *file, const struct point_segment *segment);
 [[nodiscard]] int point_file_of(struct engine *e, const struct engine_point *point,
 				point_filter_fn *includes, void *arg, struct point_file *file);
-[[nodiscard]] int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
+[[nodiscard]] int point_file_parse(struct slice text,
+				   struct point_file *file); /* -EINVAL; -ENOTSUP */
+int point_file_refuse(struct reterr *err); /* explains that -ENOTSUP, and returns it */
 void point_file_done(struct point_file *file);
 
 /* Sorts the segments by UUID, as point_file_find() needs. That returns nullptr if there is none. */

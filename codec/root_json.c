@@ -6,8 +6,9 @@
 #include <string.h>
 #include <yajl/yajl_parse.h>
 
+#include "base/compare.h"
 #include "base/hex.h"
-#include "base/model/format_feature.h"
+#include "base/model/format.h"
 #include "base/model/lineage.h"
 #include "base/text/decimal.h"
 #include "base/text/utc.h"
@@ -59,12 +60,14 @@ static const char *const key_names[UNKNOWN] = {
 	"earlier_roots",  "times",      "details_checksum",
 };
 
+#define FORMAT_WORD "format "
+
 struct document {
 	enum type type[UNKNOWN];
 	struct buf text[UNKNOWN]; /* of the value, or of each element; each ends in a NUL */
 	enum key key;             /* the member being parsed */
 	unsigned depth;
-	uint64_t features;
+	uint32_t format;
 	const char *problem;
 	int error;
 };
@@ -83,6 +86,27 @@ static int reject(struct document *doc, const char *problem)
 	return 0;
 }
 
+/* Formats 5 to 8 have words in place of a number. */
+static bool take_format(struct document *doc, const char *text, size_t size)
+{
+	static const char *const words[] = {"portable", "compacted", "structured"};
+	char word[UUID_TEXT_LENGTH] = "";
+	uint64_t number;
+
+	if (size >= sizeof(word))
+		return false;
+	memcpy(word, text, size);
+	const char *rest = word;
+	if (text_skip(&rest, FORMAT_WORD) && decimal_parse_digits(rest, &number) == 0 &&
+	    number <= UINT32_MAX)
+		doc->format = (uint32_t)number;
+	else if (!text_is_one_of(word, words, ARRAY_SIZE(words)))
+		return false;
+	if (strcmp(word, "portable") == 0)
+		doc->format = FORMAT_PREVIOUS;
+	return true;
+}
+
 static int on_value(struct document *doc, enum type type, const void *text, size_t size)
 {
 	const unsigned depth = doc->depth;
@@ -97,13 +121,8 @@ static int on_value(struct document *doc, enum type type, const void *text, size
 		doc->type[doc->key] = type;
 	if (depth == 1 && type == LIST)
 		return 1;
-	if (depth == 2 && doc->key == SEGMENTS) {
-		const uint64_t feature =
-			format_feature_of_word((struct slice){.data = text, .size = size});
-		doc->features |= feature;
-		if (feature)
-			return 1;
-	}
+	if (depth == 2 && doc->key == SEGMENTS && take_format(doc, text, size))
+		return 1;
 	/* An embedded NUL would truncate the string to one that may look valid. */
 	struct buf *out = &doc->text[doc->key];
 	doc->error = buf_append(out, text, memchr(text, '\0', size) ? 0 : size);
@@ -344,11 +363,21 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 	return hex ? buf_append_text(ret_checksums, hex) : 0;
 }
 
-uint64_t root_features(struct slice text)
+void root_json_format(struct json_writer *w)
+{
+	char word[sizeof(FORMAT_WORD) + DECIMAL_SIZE];
+
+	(void)snprintf(word, sizeof(word), FORMAT_WORD "%u", FORMAT_CURRENT);
+	json_string(w, slice_of_text(word), false);
+}
+
+int root_parse_format(struct slice text, uint32_t *ret)
 {
 	CLEANUP(document_done) struct document doc = {};
 
-	return document_parse(&doc, text) == 0 ? doc.features : 0;
+	const int r = document_parse(&doc, text);
+	*ret = doc.format;
+	return doc.format > FORMAT_CURRENT ? -ENOTSUP : r;
 }
 
 /* Returns the element of list KEY at offset AT, and advances AT. nullptr at the end. */

@@ -61,11 +61,10 @@ void root_json_members_with_payload(struct json_writer *w, const struct engine_r
 
 /* Whether the text of a point file, or of a backup's root, has the member "follower". */
 bool root_is_of_follower(struct slice text);
-/*
- * The format features whose words follow the UUIDs in "segments". The other functions skip those
- * words. Older versions would ignore a new member, but they refuse such a list.
- */
-uint64_t root_features(struct slice text);
+/* The format number is the last element of "segments", because every release refuses an unknown one there. */
+void root_json_format(struct json_writer *w);
+/* RET is 0 if the filesystem did not store the names of its records. -ENOTSUP, with RET set: a newer format. */
+[[nodiscard]] int root_parse_format(struct slice text, uint32_t *ret);
 /* The member "layout", or LAYOUT_STANDARD. */
 [[nodiscard]] int root_parse_layout(struct slice text, enum layout *ret);
 /* The member "properties", or "". -EINVAL if it needs more than SIZE bytes. */

@@ -3,7 +3,6 @@
  * daemon; the engine is reopened for each role (lifecycle.h). A leader also reopens its engine
  * after a disk error. If errors persist, it exits so that another member can be elected.
  */
-#include "base/model/format_feature.h"
 #include "daemon/serve.h"
 
 #include <errno.h>
@@ -13,6 +12,7 @@
 
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/thread/periodic.h"
 #include "cloud/cloud.h"
 #include "cluster/admin/membership.h"
 #include "cluster/admin/peer_registry.h"
@@ -24,6 +24,7 @@
 #include "daemon/state/notify.h"
 #include "daemon/state/space_watch.h"
 #include "daemon/stop/member_stop.h"
+#include "engine/format.h"
 #include "engine/identity.h"
 #include "fs/sharing.h"
 #include "process/exit_code.h"
@@ -41,6 +42,7 @@
 
 constexpr int ROLE_WAIT_MS = 5000; /* for a leader, before mounting without one */
 constexpr int POLL_MS = 10;
+constexpr int FORMAT_POLL_MS = 200;
 constexpr int TICK_MS = 20; /* by which the kernel's timeouts can be late */
 constexpr int SETTINGS_SIZE_MAX = 16 << 10;
 constexpr int DISK_FAILURES_MAX = 3; /* then a leader exits */
@@ -189,23 +191,6 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 	if (properties_durability(self->store.properties) == DURABILITY_LOCAL)
 		return 0;
 	return cluster_commit_point(self->cluster, caller, err);
-}
-
-static int check_compaction(void *arg, struct reterr *err)
-{
-	return cluster_barrier_check_features(cluster_barrier(((struct self *)arg)->cluster),
-					      FEATURE_REMNANTS, err);
-}
-
-/* Peers also connect while the store is closed. */
-static uint64_t store_features(void *arg)
-{
-	const struct self *self = arg;
-	struct store_description description;
-
-	return store_describe_at(self->serve->store, &description, nullptr) == 0
-		       ? description.features
-		       : 0;
 }
 
 static uint64_t confirm(void *arg)
@@ -455,7 +440,6 @@ static struct fs_sharing sharing_of(struct self *self)
 			    .lock = lock,
 			    .unlock = unlock,
 			    .commit_point = commit_point,
-			    .check_compaction = check_compaction,
 			    .confirm = confirm,
 			    .yield = yield,
 			    .visible_root = visible_root,
@@ -481,12 +465,24 @@ static struct fs_sharing sharing_of(struct self *self)
 	};
 }
 
+/* Runs while the store has the previous format. A failure is retried at the next change of role. */
+static uint64_t follow_format(void *arg)
+{
+	struct self *self = arg;
+
+	if (cluster_format(self->cluster) < FORMAT_CURRENT)
+		return FORMAT_POLL_MS;
+	store_upgrade_member(&self->store, cluster_role(self->cluster) == CLUSTER_LEADER);
+	return PERIODIC_IDLE;
+}
+
 static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct serve *serve = self->serve;
 	const struct fs_sharing shown = sharing_of(self);
 	struct store_tier tier;
 	struct store_requests requests;
+	struct periodic *upgrader = nullptr;
 
 	store_requests_init(&requests, self->store.engine,
 			    self->store.cloud ? store_cloud_fs(self->store.cloud) : nullptr);
@@ -510,11 +506,14 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		cluster_serve(self->cluster, &requests.server);
 	atomic_store(&self->root_floor, 0);
 	atomic_store(&self->has_admitted, false);
+	if (code == 0 && engine_format_number(self->store.engine) < FORMAT_CURRENT)
+		(void)periodic_start("upgrade", follow_format, self, 0, &upgrader); /* as above */
 	serve->cluster = &shown.cluster;
 	serve->placement = &self->placement;
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
 	if (serves && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
 		code = serve_engine(serve, &self->store, err);
+	periodic_stop(&upgrader);
 	serve->cluster = nullptr;
 	serve->placement = nullptr;
 	cluster_serve(self->cluster, nullptr);
@@ -778,7 +777,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct buf *sha
 		.replicated = notify_replicated,
 		.report = notify_report,
 		.log = log_event,
-		.features = store_features,
+		.format = description.format,
 		.approve_force = approve_force,
 		.departure = answer_departure,
 		.arg = self,

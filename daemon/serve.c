@@ -36,6 +36,7 @@
 #include "store/remote/properties.h"
 #include "store/set_aside.h"
 #include "store/store.h"
+#include "store/upgrade/upgrade.h"
 
 constexpr int BUSY_WAIT_MS = 5000; /* for a daemon that has just been unmounted and still commits */
 constexpr int BUSY_POLL_MS = 20;
@@ -347,6 +348,7 @@ static struct fs_options fs_options_of(struct serve *serve, const struct store *
 	const struct options *options = serve->options;
 
 	return (struct fs_options){
+		.upgrade = upgrade_space,
 		.mountpoint = serve->mountpoint,
 		.store = serve->store,
 		.source = serve->url,

@@ -117,8 +117,7 @@ struct engine_segment {
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
-	atomic_bool table_failed;     /* see engine_table_has_failed() */
-	atomic_bool has_old_download; /* see old_download.c */
+	atomic_bool table_failed; /* see engine_table_has_failed() */
 	_Atomic enum residence residence;
 	struct segment_usage usage;
 
@@ -370,15 +369,6 @@ uint64_t segment_absent_bytes(const struct engine_segment *segment);
 [[nodiscard]] int segment_load_parts(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: the part that holds OFFSET < length, referenced; nullptr if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
-
-/* ---- old_download.c: no lock held ------------------------------------------------------------ */
-
-/* Both run during the open. */
-void old_download_find(struct engine_segment *segment);
-void old_download_convert_all(struct engine *e);
-/* False unless the segment has such a file with these bytes, intact. */
-bool old_download_read(struct engine_segment *segment, uint8_t *data, size_t size, uint64_t offset);
-uint64_t old_download_size(struct engine_segment *segment); /* on the disk */
 
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 

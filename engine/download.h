@@ -18,7 +18,7 @@ struct engine_download {
 	/* Optional: supplies and verifies absent bytes, in place of the engine's reader. */
 	struct remote_reader *from;
 	const atomic_bool *stop; /* optional */
-	bool offline;            /* fail with -EREMOTE instead of using the engine's reader */
+	bool offline;            /* FROM supplies evicted bytes too */
 };
 
 /* The bytes of SEGMENT that a download with this scope has yet to fetch. */

@@ -253,9 +253,6 @@ static int load_superblock(struct engine *e, struct reterr *err)
 	if (r < 0)
 		return r;
 	e->geometry = part_geometry_of(e->superblock.block_size);
-	if (e->superblock.read_only)
-		(void)reterr_set(&reason, -EROFS,
-				 "it has a feature that this version can only read");
 	if (e->options.read_only)
 		(void)reterr_set(&reason, -EROFS, "it was opened read-only");
 	if (reason.code)
@@ -341,7 +338,7 @@ static void load_remote(struct engine *e)
 		if (engine_is_own(segment) && !(segment->flags & CATALOGUE_REMOTE))
 			continue;
 		(void)segment_load_parts(segment, nullptr);
-		old_download_find(segment);
+		disk_usage_touch(segment);
 	}
 }
 
@@ -464,8 +461,6 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 		garbage_load(e);
 		recover_roots_restore(e);
 	}
-	if (r == 0 && !engine_is_read_only(e))
-		old_download_convert_all(e);
 	if (r < 0) {
 		destroy(e);
 		if (!(err && err->code))
@@ -482,17 +477,6 @@ void engine_abandon(struct engine *e)
 		return;
 	background_stop(e);
 	destroy(e);
-}
-
-/* Lets older versions open a store whose parts are all sealed. Best effort. */
-static void clear_intent_feature(struct engine *e)
-{
-	struct superblock next;
-
-	superblock_change_begin(e, &next);
-	if (segment_open_count(e) == 0)
-		next.incompat &= ~FEATURE_INTENT;
-	(void)superblock_change_end(e, &next, nullptr);
 }
 
 static int write_marks(struct engine *e, struct reterr *err)
@@ -544,14 +528,12 @@ int engine_close(struct engine *e, struct reterr *err)
 		(void)catalogue_heal(e->catalogue,
 				     nullptr); /* a full disk may have broken the mirror */
 		/* An inherited segment may have no file that would reveal the loss of its record. */
-		if (superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_INHERITS)
+		if (superblock_flags(&e->superblock_writer) & SUPERBLOCK_INHERITS)
 			catalogue_checkpoint(e->catalogue);
 		if (r == 0)
 			r = mark_clean(e, err);
 		root_log_copy_newest(e->root_log);
 		engine_unnamed_save(e);
-		if (r == 0)
-			clear_intent_feature(e);
 	}
 	destroy(e);
 	return r;
@@ -573,7 +555,7 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 		.clone = e->opened.clone,
 		.copied = e->opened.copied,
 		.catalogue_damaged = e->opened.catalogue_damaged,
-		.files_first = superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_FILES,
+		.files_first = superblock_flags(&e->superblock_writer) & SUPERBLOCK_FILES,
 		.appends = atomic_load(&e->counters.appends),
 		.bytes_appended = atomic_load(&e->counters.bytes_appended),
 		.commits = atomic_load(&e->counters.commits),

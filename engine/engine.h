@@ -159,7 +159,7 @@ struct engine_options {
  * Opens and recovers the store on DISK, which is borrowed until engine_close. OPTIONS may be nullptr.
  * -EBUSY   another process holds the store (ERR names the pid)
  * -ENOENT  DISK holds no store
- * -ENOTSUP a newer format version, or an unknown incompat feature
+ * -ENOTSUP a newer format
  * -EBADMSG the superblock is corrupt. Other corruption opens the engine read-only, and
  *          engine_stats reports the segment, offset and cause
  */
@@ -400,10 +400,6 @@ void engine_reserve_set(struct engine *e, uint64_t size);
 uint64_t engine_reserve_size(const struct engine *e);
 /* The free and total bytes of the disk, as in engine_stats but in constant time. */
 uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total);
-/* Durably sets the incompat feature for file trees. Call it before the first tree segment. */
-[[nodiscard]] PROTOFS_API int engine_require_tree(struct engine *e, struct reterr *err);
-/* The same for sorted runs, before the first run. */
-[[nodiscard]] PROTOFS_API int engine_require_runs(struct engine *e, struct reterr *err);
 
 /*
  * Like engine_append, with a streamed payload. READ, called without locks, fills DATA with exactly

@@ -16,7 +16,7 @@
  * A store that never had a journal may be copied freely; its identity is recorded again just before
  * its first journal record.
  *
- * A clone is read-only until it is taken over. That is an ro_compat bit, so older versions obey it.
+ * A clone is read-only until it is taken over.
  * Opened as a follower, it accepts later states of its remote (follow.h).
  */
 #include "engine/identity.h"
@@ -93,22 +93,22 @@ static int settle(struct engine *e, const struct disk_identity *here, struct ret
 	superblock_change_begin(e, &next);
 	next.identity = *here;
 	/* A clone has no journal to lose yet. */
-	if (next.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE && journal_exists(e->disk) <= 0)
-		next.compat &= ~SUPERBLOCK_COMPAT_UPLOADS;
-	next.ro_compat &= ~SUPERBLOCK_RO_COMPAT_CLONE;
+	if (next.flags & SUPERBLOCK_CLONE && journal_exists(e->disk) <= 0)
+		next.flags &= ~SUPERBLOCK_UPLOADS;
+	next.flags &= ~SUPERBLOCK_CLONE;
 	return superblock_change_end(e, &next, err);
 }
 
 /* ---- At open and before the first journal --------------------------------------------------- */
 
-/* For a store with a journal: fills in what an older version did not record. Best effort. */
+/* For a store with a journal: fills in what was not recorded. Best effort. */
 static void complete(struct engine *e, const struct disk_identity *here)
 {
 	struct superblock next;
 
 	superblock_change_begin(e, &next);
 	next.identity = with_missing(next.identity, here);
-	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
+	next.flags |= SUPERBLOCK_UPLOADS;
 	(void)superblock_change_end(e, &next, nullptr);
 }
 
@@ -135,13 +135,13 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 {
 	const struct superblock *sb = &e->superblock;
 	const struct disk_ops *ops = e->disk->ops;
-	const bool writes = !e->options.read_only && !sb->read_only;
+	const bool writes = !e->options.read_only;
 	struct disk_identity here = {};
 
 	int r = locate(e->disk, &here, err);
 	if (r < 0)
 		return r;
-	bool clone = sb->ro_compat & SUPERBLOCK_RO_COMPAT_CLONE;
+	bool clone = sb->flags & SUPERBLOCK_CLONE;
 	long original_user = ops->original_user ? ops->original_user(e->disk) : 0;
 	bool remote = differs(&sb->identity, &here) || original_user;
 	if (e->options.take_over && writes)
@@ -153,8 +153,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 				  strerror(-journal));
 	e->opened.moved = remote;
 	e->opened.clone = clone;
-	e->opened.copied = remote && !clone &&
-			   (journal > 0 || sb->compat & SUPERBLOCK_COMPAT_UPLOADS);
+	e->opened.copied = remote && !clone && (journal > 0 || sb->flags & SUPERBLOCK_UPLOADS);
 	if (e->opened.copied)
 		explain_copy(&sb->identity, &here, original_user, reason);
 	if (e->opened.clone && e->options.member != ENGINE_FOLLOWER)
@@ -188,8 +187,8 @@ bool identity_is_rehosted(struct disk *disk)
 	struct superblock sb;
 	const struct disk_identity *home = &sb.identity;
 
-	if (superblock_read(disk, &sb, nullptr) < 0 || sb.read_only ||
-	    disk->ops->identity(disk, &here) < 0 || !differs(home, &here))
+	if (superblock_read(disk, &sb, nullptr) < 0 || disk->ops->identity(disk, &here) < 0 ||
+	    !differs(home, &here))
 		return false;
 	if (inode_differs(home, &here) || !is_known(here.machine) ||
 	    memcmp(home->machine, here.machine, ID_SIZE) != 0)

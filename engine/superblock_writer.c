@@ -2,9 +2,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/invariant.h"
 #include "engine/core.h"
-#include "engine/portable.h"
+#include "engine/format.h"
 
 void superblock_writer_init(struct superblock_writer *writer)
 {
@@ -30,16 +29,22 @@ int superblock_heal(struct engine *e)
 {
 	const struct superblock *current = &e->superblock_writer.current;
 
+	/* The engine writes format 8 even where no upgrade follows, as on a member. */
+	const int r = current->format == FORMAT_PREVIOUS
+			      ? superblock_require(e, SUPERBLOCK_FORMAT_8, nullptr)
+			      : 0;
+	if (r < 0)
+		return r;
 	return e->superblock.bad_copies ? superblock_write(e->disk, current, nullptr)
 					: superblock_update_conf(e->disk, current);
 }
 
-uint64_t superblock_compat(struct superblock_writer *writer)
+uint64_t superblock_flags(struct superblock_writer *writer)
 {
 	mutex_lock(&writer->lock);
-	const uint64_t compat = writer->current.compat;
+	const uint64_t flags = writer->current.flags;
 	mutex_unlock(&writer->lock);
-	return compat;
+	return flags;
 }
 
 void superblock_change_begin(struct engine *e, struct superblock *ret)
@@ -58,8 +63,7 @@ int superblock_change_end(struct engine *e, const struct superblock *next, struc
 {
 	struct superblock_writer *writer = &e->superblock_writer;
 	const struct superblock *old = &writer->current;
-	bool same = next->compat == old->compat && next->incompat == old->incompat &&
-		    next->ro_compat == old->ro_compat &&
+	bool same = next->format == old->format && next->flags == old->flags &&
 		    memcmp(&next->identity, &old->identity, sizeof(next->identity)) == 0;
 	int r = same ? 0 : superblock_write(e->disk, next, err);
 
@@ -72,67 +76,55 @@ int superblock_change_end(struct engine *e, const struct superblock *next, struc
 	return r;
 }
 
-static int require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
-		   struct reterr *err)
+static int raise_once(struct engine *e, uint32_t format, uint64_t flags, struct reterr *err)
 {
 	struct superblock next;
 
 	superblock_change_begin(e, &next);
-	next.compat |= compat;
-	next.incompat |= incompat;
-	next.ro_compat |= ro_compat;
+	next.format = format > next.format ? format : next.format;
+	next.flags |= flags;
 	return superblock_change_end(e, &next, err);
 }
 
-int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uint64_t ro_compat,
-		       struct reterr *err)
+/* Eviction needs a flag first, so this must work on a full disk. */
+static int raise_to(struct engine *e, uint32_t format, uint64_t flags, struct reterr *err)
 {
-	/* A bit without a row would lock this version out as well. */
-	invariant((incompat & ~format_features_known()) == 0);
-	int r = require(e, compat, incompat, ro_compat, err);
+	int r = raise_once(e, format, flags, err);
 
-	/* Eviction needs a feature bit first, so this must work on a full disk. */
 	if (r == -ENOSPC && reserve_release(e)) {
-		r = require(e, compat, incompat, ro_compat, err);
+		r = raise_once(e, format, flags, err);
 		reserve_restore(e);
 	}
 	return r;
 }
 
-int engine_require_tree(struct engine *e, struct reterr *err)
+int superblock_require(struct engine *e, uint64_t flags, struct reterr *err)
 {
-	return superblock_require(e, 0, FEATURE_TREE | FEATURE_XATTRS, 0, err);
-}
-
-int engine_require_runs(struct engine *e, struct reterr *err)
-{
-	return superblock_require(e, 0, FEATURE_RUNS, 0, err);
+	return raise_to(e, 0, flags, err);
 }
 
 void engine_fixed_settings(const struct engine *e, uint64_t *ret_block_size, bool *ret_compressed)
 {
 	*ret_block_size = e->superblock.block_size;
-	*ret_compressed = e->superblock.incompat & FEATURE_COMPRESSED;
+	*ret_compressed = e->superblock.flags & SUPERBLOCK_COMPRESSED;
 }
 
-uint64_t engine_features(struct engine *e)
+uint32_t engine_format_number(struct engine *e)
 {
 	struct superblock_writer *writer = &e->superblock_writer;
 
 	mutex_lock(&writer->lock);
-	const uint64_t features = writer->current.incompat;
+	const uint32_t format = writer->current.format;
 	mutex_unlock(&writer->lock);
-	return features;
+	return format;
 }
 
-bool engine_is_portable(struct engine *e)
+bool engine_may_upgrade(const struct engine *e)
 {
-	return engine_features(e) & FEATURE_PORTABLE;
+	return e->opened.writable;
 }
 
-int engine_require_features(struct engine *e, uint64_t features, struct reterr *err)
+int engine_raise_format(struct engine *e, struct reterr *err)
 {
-	if (features == 0 || e->options.read_only || e->superblock.read_only)
-		return 0;
-	return superblock_require(e, 0, features, 0, err);
+	return raise_to(e, FORMAT_CURRENT, 0, err);
 }

@@ -20,17 +20,16 @@ void superblock_writer_done(struct superblock_writer *writer);
 
 /* During the open: reads the superblock into E. */
 [[nodiscard]] int superblock_load(struct engine *e, struct reterr *err);
-uint64_t superblock_compat(struct superblock_writer *writer);
+uint64_t superblock_flags(struct superblock_writer *writer);
 /* Latches the superblock, and copies it. */
 void superblock_change_begin(struct engine *e, struct superblock *ret);
 /* Writes NEXT if it differs, and releases the latch. */
 [[nodiscard]] int superblock_change_end(struct engine *e, const struct superblock *next,
 					struct reterr *err);
 /*
- * Sets bits of the superblock, durably; nothing if they are set. No lock held.
+ * Sets flags of the superblock, durably; nothing if they are set. No lock held.
  */
-[[nodiscard]] int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat,
-				     uint64_t ro_compat, struct reterr *err);
+[[nodiscard]] int superblock_require(struct engine *e, uint64_t flags, struct reterr *err);
 /* During the open: rewrites the copies that are corrupt, missing or out of date. */
 [[nodiscard]] int superblock_heal(struct engine *e);
 

@@ -90,8 +90,6 @@ struct fs_cluster {
 		   uint64_t *ret_seq, struct reterr *err);
 	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
 	void (*unlock)(void *arg);
-	/* -EPERM a member cannot read compacted segments. */
-	int (*check_compaction)(void *arg, struct reterr *err);
 	/* As cluster_commit_point; returns at once with durability=local. */
 	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
 	uint64_t (*confirm)(void *arg); /* as cluster_confirm */
@@ -128,11 +126,6 @@ struct fs_properties {
 	int (*describe)(void *arg, struct tree *tree, struct buf *out, struct reterr *err);
 	/* Stores and applies the lines "NAME=VALUE". 0: the caller syncs TREE; 1: no need. -EINVAL. */
 	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
-	/*
-	 * Closes all gates of the format FEATURES (base/model/format_feature.h). The leader calls it before
-	 * each change of TREE that may be their first use. -EPERM a member's version is too old.
-	 */
-	int (*require)(void *arg, struct tree *tree, uint64_t features, struct reterr *err);
 	/* Appends a line "NAME=VALUE" for each of those that a file copy carries. */
 	int (*print_copied)(void *arg, struct buf *out);
 	struct fs_schedule (*schedule)(void *arg);
@@ -154,6 +147,16 @@ enum fs_role {
 struct lineage;
 struct status_report;
 
+struct fs_upgrade {
+	struct engine *engine;
+	struct tree *tree;
+	uint32_t uid, gid; /* of the files */
+	bool has_bucket;
+	bool accepts_loss;                                     /* unreadable records are left out */
+	void (*report)(void *arg, const struct reterr *event); /* each of those */
+	void *arg;
+};
+
 struct fs_options {
 	/* All strings are borrowed until fs_free. */
 	const char *mountpoint; /* an existing directory */
@@ -162,6 +165,11 @@ struct fs_options {
 	/* Further FUSE options, such as "noexec,sync", that pass fs_takes_option(); or nullptr. */
 	const char *fuse_options;
 	unsigned long atime_flags; /* MS_NOATIME, MS_STRICTATIME, MS_NODIRATIME */
+	/*
+	 * Optional: brings auxiliary files of an earlier format into a tree that has none, in memory at first.
+	 * -EBADMSG they are corrupt; -EREMOTE the bucket has not delivered them.
+	 */
+	int (*upgrade)(const struct fs_upgrade *upgrade);
 	/* Optional: the lineage of STORE, for backups. May block on the disk. */
 	int (*lineage)(const char *store, struct engine *engine, struct lineage *ret,
 		       struct reterr *err);

@@ -363,7 +363,8 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_identity(&w, &stats, report->now_ns);
 	json_name_string(&w, "version", report->version);
 	json_name_uint(&w, "oldest_snapshot_seconds", report->oldest_snapshot_ns / SECOND_NS);
-	json_name_bool(&w, "portable", report->portable);
+	json_name_uint(&w, "format", report->format);
+	json_name_bool(&w, "portable", true);
 	json_name_string(&w, "records_directory", report->records_directory);
 	metrics_as_json(numbers, NUMBERS, &w);
 	json_usage(&w, report);

@@ -47,7 +47,7 @@ struct status_report {
 	enum status_role role;
 	struct engine_stats stats;
 	struct status_growth growth;
-	bool portable;           /* it has been opened for writing since 0.9.0, or was made so */
+	uint32_t format;         /* base/model/format.h */
 	bool disk_full;          /* writes or commits fail with ENOSPC */
 	bool disk_max_auto;      /* eviction keeps the disk from filling up */
 	bool fenced;             /* a program of an earlier role or daemon still exists */

@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "cloud/cloud.h"
-#include "engine/portable.h"
+#include "engine/format.h"
 #include "store/adapters/segments.h"
 #include "store/config/effective.h"
 #include "store/store.h"
@@ -41,7 +41,7 @@ void store_report(struct engine *engine, const struct settings *settings, bool i
 {
 	*ret = (struct status_report){.now_ns = clock_wall_ns(),
 				      .role = STATUS_READER,
-				      .portable = engine_is_portable(engine),
+				      .format = engine_format_number(engine),
 				      .has_cloud = settings->cloud != nullptr};
 	engine_stats(engine, &ret->stats);
 	/* That the caller opened it read-only says nothing about the store. */

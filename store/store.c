@@ -14,6 +14,7 @@
 #include "engine/disk.h"
 #include "engine/disk/path.h"
 #include "engine/engine.h"
+#include "engine/format.h"
 #include "engine/identity.h"
 #include "engine/meta/journal.h"
 #include "engine/meta/log_file.h"
@@ -31,6 +32,7 @@
 #include "store/remote/cloud.h"
 #include "store/remote/local_loss.h"
 #include "store/remote/properties.h"
+#include "store/upgrade/upgrade.h"
 
 bool store_is_memory(const char *path)
 {
@@ -94,7 +96,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	case EBUSY:
 		return reterr_set(err, r, "%s; unmount it first", why);
 	case ENOTSUP:
-		return reterr_set(err, r, "%s; use a newer protofs", why);
+		return reterr_set(err, r, "%s", why);
 	case EBADMSG:
 	case EACCES: /* root's files in the store of another user: fsck names them */
 		return reterr_set(err, r, "%s; see `protofs fsck`", why);
@@ -134,21 +136,20 @@ static int describe(struct disk *disk, struct store_description *ret, struct ret
 		.uuid = superblock.store,
 		.block_size = superblock.block_size,
 		.node = superblock.node,
-		.in_cloud = journal || superblock.compat & SUPERBLOCK_COMPAT_UPLOADS ||
-			    superblock.incompat & FEATURE_REMOTE,
+		.in_cloud = journal || superblock.flags & (SUPERBLOCK_UPLOADS | SUPERBLOCK_REMOTE),
 		.moved = moved,
-		.features = superblock.incompat,
-		.fixed = superblock.compat & SUPERBLOCK_COMPAT_FIXED,
+		.format = superblock.format,
+		.fixed = superblock.flags & SUPERBLOCK_FIXED,
 	};
 	if (member)
 		ret->role = STORE_MEMBER;
-	else if (superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE)
+	else if (superblock.flags & SUPERBLOCK_CLONE)
 		ret->role = journal ? STORE_RELEASED : STORE_CLONE;
 	else
 		ret->role = ret->in_cloud ? STORE_OWNER : STORE_LOCAL;
 	ret->lost_journal = ret->role == STORE_OWNER && !journal &&
-			    superblock.compat & SUPERBLOCK_COMPAT_UPLOADS;
-	ret->in_repair = ret->role == STORE_OWNER && superblock.compat & SUPERBLOCK_COMPAT_REPAIR;
+			    superblock.flags & SUPERBLOCK_UPLOADS;
+	ret->in_repair = ret->role == STORE_OWNER && superblock.flags & SUPERBLOCK_REPAIR;
 	return 0;
 }
 
@@ -267,6 +268,26 @@ static int lock_for_engine(struct store *store, const struct engine_options *opt
 	return r;
 }
 
+static void upgrade(struct store *store, const char *what)
+{
+	struct reterr why = {};
+
+	const int r = upgrade_files(store->engine, store->disk, &why);
+	if (r < 0)
+		log_warning("'%s' keeps format %u until its next mount: %s", store->path,
+			    FORMAT_PREVIOUS, store_why(&why, r));
+	else if (r > 0 && what)
+		log_warning(
+			"%s '%s' is upgraded to format %u, which earlier versions of protofs refuse",
+			what, store->path, FORMAT_CURRENT);
+}
+
+void store_upgrade_member(struct store *store, bool leads)
+{
+	upgrade(store, leads ? "all members run this version, so the cluster of" : nullptr);
+	properties_format_changed(store->properties);
+}
+
 static int open_engine(struct store *store, const struct engine_options *options,
 		       struct reterr *err)
 {
@@ -276,6 +297,8 @@ static int open_engine(struct store *store, const struct engine_options *options
 	if (r == 0) {
 		engine_free_removed(store->engine);
 		warn_of_limit(store->engine);
+		if (store->opened.role != STORE_MEMBER)
+			upgrade(store, "the store");
 		return 0;
 	}
 	store->engine = nullptr;

@@ -38,7 +38,7 @@ struct store_description {
 	enum store_role role;
 	bool in_cloud;     /* it has data in a bucket, or may have */
 	bool moved;        /* it was copied or moved to this directory, disk or machine */
-	uint64_t features; /* as in base/model/format_feature.h */
+	uint32_t format;   /* base/model/format.h */
 	bool fixed;        /* a clone of a chosen state, which it must keep */
 	bool lost_journal; /* an OWNER that had an upload journal, and has none now */
 	bool in_repair; /* an OWNER only for a repair, which may not have claimed the bucket yet */
@@ -130,6 +130,9 @@ enum store_purpose {
 /* The same with the cloud that its settings name, if any. */
 [[nodiscard]] int store_open_with_cloud(struct store *store, enum store_cloud_use use,
 					const struct engine_options *options, struct reterr *err);
+
+/* Other stores are upgraded when they are opened. A member's waits until cluster_format() has risen. */
+void store_upgrade_member(struct store *store, bool leads);
 
 /* Describes a store without a configured cloud whose SEGMENTS have BYTES only there. */
 void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret);

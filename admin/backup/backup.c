@@ -409,7 +409,6 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	backup->listed.details = point.details;
 	point.details = (struct point_details){};
 	backup->listed.of_follower = point.of_follower;
-	backup->listed.features = point.features;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
 	if (backup_gains_loss(&backup->dir, &point.lost))

@@ -37,6 +37,8 @@ static bool is_absent(int r)
 
 static int failed(const char *path, int r, struct reterr *err)
 {
+	if (r == -ENOTSUP)
+		return point_file_refuse(err);
 	return reterr_set(err, r, "%s: %s", path,
 			  r == -EBADMSG ? "not a valid backup root" : strerror(-r));
 }
@@ -77,6 +79,8 @@ static int parse_record(struct backup_dir *dir, struct slice text)
 
 	dir->list.max = LIST_MAX * sizeof(struct uuid);
 	buf_clear(&dir->list);
+	if (root_parse_format(text, &(uint32_t){}) == -ENOTSUP)
+		return -ENOTSUP;
 	int r = root_parse_segments(text, &dir->list);
 	dir->has_list = r == 0;
 	if (r < 0)

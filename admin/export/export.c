@@ -73,10 +73,6 @@ static int explain_read(struct walk *walk, int r)
 		(void)reterr_set(&walk->stop, r,
 				 "the bucket does not answer, so the output is incomplete%s",
 				 walk->options->directory ? "; resume with --skip-existing" : "");
-	if (r == -ENOTSUP)
-		return reterr_set(
-			&walk->why, r,
-			"its auxiliary files date from version 0.1.0; copy them from a mount");
 	const bool is_lost = r == -EBADMSG || r == -ENODATA || r == -ENOENT;
 	walk->result.unreadable |= is_lost || r == -EIO;
 	return reterr_set(&walk->why, r, "cannot read it: %s",

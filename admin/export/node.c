@@ -103,7 +103,7 @@ static void list_space(struct export_source *source, struct export_listing *list
 			add(listing, uuid_format(&info.uuid, name), EXPORT_NODE_SEGMENT,
 			    info.number);
 		else if (!tree_has_space(source->tree))
-			note_error(listing, -ENOTSUP);
+			note_error(listing, -EBADMSG);
 	}
 	if (has_root)
 		add(listing, "space_root", EXPORT_NODE_ROOT, 0);

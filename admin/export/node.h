@@ -38,10 +38,7 @@ struct export_listing {
 	int error; /* the first one; the children that could be listed are there */
 };
 
-/*
- * Lists in the order of creation, in which the data probably lies. The error -ENOTSUP means
- * auxiliary files in the format of version 0.1.0.
- */
+/* Lists in the order of creation, in which the data probably lies. */
 void export_node_list(struct export_source *source, struct export_node directory,
 		      struct export_listing *listing);
 void export_listing_done(struct export_listing *listing);

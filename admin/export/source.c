@@ -5,7 +5,9 @@
 #include <unistd.h>
 
 #include "admin/restore/restore_loss.h"
+#include "fs/fs.h"
 #include "process/log.h"
+#include "store/upgrade/upgrade.h"
 #include "tree/loss.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
@@ -88,6 +90,14 @@ static int replay(struct export_source *source, bool assume_data, struct reterr 
 	int r = tree_open(source->engine, &options, err, &source->present);
 	if (r == 0 && tree_log_is_unreachable(source->present))
 		return reterr_set(err, -EIO, "%s", store_why(&source->event, -EIO));
+	if (r == 0 &&
+	    !tree_has_space(source->present)) /* after a failure, the listing of space/ fails */
+		(void)upgrade_space(&(struct fs_upgrade){.engine = source->engine,
+							 .tree = source->present,
+							 .uid = geteuid(),
+							 .gid = getegid(),
+							 .report = note_event,
+							 .arg = source});
 	return r;
 }
 

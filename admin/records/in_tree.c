@@ -4,12 +4,10 @@
 
 #include "admin/records/internal.h"
 #include "base/clock.h"
-#include "base/model/format_feature.h"
 #include "codec/render.h"
 #include "fs/atoms/names.h"
 #include "fs/collect/name_scan.h"
 #include "fs/fs.h"
-#include "store/remote/properties.h"
 #include "tree/dependency.h"
 #include "tree/hidden.h"
 
@@ -134,8 +132,6 @@ static int put(struct records *records, struct records_item *items, size_t)
 
 static int make_directory(struct records *records, const struct records_dir *dir, const char *name)
 {
-	const struct fs_properties *properties =
-		properties_fs(target_direct_store(records->target)->properties);
 	const mode_t mask = umask(0);
 	const struct tree_new wanted = {.parent = dir->inode,
 					.name = name,
@@ -145,9 +141,7 @@ static int make_directory(struct records *records, const struct records_dir *dir
 	struct tree_attr made;
 
 	(void)umask(mask);
-	const int r = properties->require(properties->arg, records->tree, FEATURE_STRUCTURED,
-					  records->err);
-	return r < 0 ? r : tree_make(records->tree, &wanted, &made);
+	return tree_make(records->tree, &wanted, &made);
 }
 
 static int remove_name(struct records *records, const struct records_dir *dir, const char *name,

@@ -11,11 +11,8 @@
 
 #include "base/lock.h"
 #include "engine/damage.h"
-#include "engine/portable.h"
-#include "fs/pack/record.h"
 #include "process/log.h"
 #include "store/store.h"
-#include "tree/records/nested.h"
 #include "tree/tree.h"
 
 /* ---- Damage ---------------------------------------------------------------------------------- */
@@ -102,39 +99,18 @@ int restore_from_read_intact(struct restore_from *from, const struct segment_ran
 	return 0;
 }
 
-/* A copy can have directories of records that are newer than its point, or have no point. */
-static int close_gates_of_directories(struct engine *e, struct tree *tree, struct reterr *err)
-{
-	uint64_t first = 0;
-
-	int r = nested_next(tree, TREE_NAMES, &first);
-	if (r == 0 && first)
-		r = engine_require_features(e, FEATURE_STRUCTURED, nullptr);
-	if (r == 0 && first)
-		r = feature_mark_add(tree, FEATURE_STRUCTURED);
-	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
-		     : 0;
-}
-
 int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 			  struct reterr *err)
 {
 	const struct tree_options options = {.uid = geteuid(), .gid = getegid()};
 	struct tree *tree = nullptr;
 
-	const uint64_t marked = from->features & format_features_marked();
 	if (!from->ops->populate)
-		return engine_require_features(e, marked, err);
-	int r = engine_require_features(e, marked | FEATURE_PORTABLE, err);
-	if (r == 0)
-		r = tree_open(e, &options, err, &tree);
+		return 0;
+	int r = tree_open(e, &options, err, &tree);
 	if (r < 0)
 		return r;
-	r = feature_mark_add(tree, marked);
-	r = r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
-		  : from->ops->populate(from, tree, with_data, err);
-	if (r == 0)
-		r = close_gates_of_directories(e, tree, err);
+	r = from->ops->populate(from, tree, with_data, err);
 	const int closed = tree_close(tree, r < 0 ? nullptr : err);
 	return r < 0 ? r : closed;
 }

@@ -87,7 +87,6 @@ struct restore_from {
 	/* Empty if not recorded. */
 	struct lineage lineage;
 	uint64_t time_ns;       /* of the chosen point; 0 if not recorded */
-	uint64_t features;      /* the format features that the source records */
 	bool may_lag;           /* a bucket whose owner may have later changes */
 	bool of_follower;       /* as in struct point_file */
 	enum layout layout;     /* of the original store; LAYOUT_STANDARD if not recorded */
@@ -123,10 +122,7 @@ struct restore_from {
 [[nodiscard]] int restore_from_note_unverified(struct restore_from *from,
 					       const struct segment_range *range, uint64_t *bytes,
 					       struct reterr *err);
-/*
- * Adds to E, which has all segments, what FROM keeps outside of them. E then becomes portable.
- * In any case, E gets the features of FROM that mark its tree.
- */
+/* Adds to E, which has all segments, what FROM keeps outside of them. */
 [[nodiscard]] int restore_from_populate(struct restore_from *from, struct engine *e, bool with_data,
 					struct reterr *err);
 /*

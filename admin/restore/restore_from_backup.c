@@ -228,12 +228,12 @@ static int check_files(struct backup *backup, struct reterr *err)
 	return r;
 }
 
-/* A mount that is not portable keeps its names only in memory, so its log lacks them. */
+/* Up to format 8, a mount could keep its names only in memory. Its log then lacks them. */
 static void warn_of_names(const struct backup_dir *dir)
 {
 	CLEANUP(dir_iter_close) struct dir_iter it = {};
 
-	if (!dir->of_mount || (dir->point.features & FEATURE_PORTABLE))
+	if (!dir->of_mount || dir->point.format != 0)
 		return;
 	int r = dir_iter_open(dir->top, "atoms/in", &it);
 	if (dir_iter_next(&it, &r))
@@ -330,7 +330,6 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 	}
 	backup->from.layout = backup->dir.point.layout != LAYOUT_STANDARD ? backup->dir.point.layout
 									  : backup->dir.layout;
-	backup->from.features = backup->dir.point.features;
 	backup->from.lineage = backup->dir.lineage;
 	backup->from.of_follower = backup->dir.of_follower;
 	backup->from.has_file_copies = backup->dir.of_mount;

@@ -293,7 +293,6 @@ static int connect_bucket(struct bucket *bucket, const struct settings *settings
 	};
 
 	bucket->from.layout = layout_of(&point->owner);
-	bucket->from.features = point->policy.features;
 	bucket->from.lineage = point->lineage;
 	bucket->from.time_ns = point->time_ns;
 	bucket->from.may_lag = !point->released;

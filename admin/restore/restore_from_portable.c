@@ -37,6 +37,8 @@ static struct portable *portable_of(struct restore_from *from)
 
 static int explain(int r, struct reterr *err)
 {
+	if (r == -ENOTSUP)
+		return point_file_refuse(err);
 	return r < 0 ? reterr_set(err, r, "cannot read " PORTABLE_DATA ": %s", strerror(-r)) : r;
 }
 
@@ -121,7 +123,6 @@ static int choose_point(struct portable *p, struct reterr *err)
 	/* Only a point or the views show that the original had the standard layout. */
 	if (p->from.layout == LAYOUT_STANDARD && !p->point.time_ns && !p->copy.has_old_views)
 		p->from.layout = LAYOUT_RECORDS;
-	p->from.features = p->point.features;
 	p->from.properties = *p->point.properties ? p->point.properties : nullptr;
 	point_file_sort(&p->point);
 	r = segment_ranges_add_all(&p->from.accepted, &p->point.lost);

@@ -583,7 +583,7 @@ static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
 	struct superblock superblock;
 
 	const int r = superblock_read(direct_of(target)->store.disk, &superblock, err);
-	*ret = r == 0 && (superblock.incompat & FEATURE_ENCRYPTED);
+	*ret = r == 0 && (superblock.flags & SUPERBLOCK_ENCRYPTED);
 	return r;
 }
 

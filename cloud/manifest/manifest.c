@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/hex.h"
-#include "base/model/format_feature.h"
+#include "base/model/format.h"
 #include "base/model/remnant.h"
 #include "base/text/json_writer.h"
 
@@ -72,12 +72,8 @@ static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
 {
 	if (policy->synchronous)
 		json_name_bool(w, "synchronous", true);
-	if (policy->portable)
-		json_name_bool(w, "portable", true);
 	if (policy->claims)
 		json_name_bool(w, "claim_always", true);
-	if (policy->features != 0)
-		json_name_uint(w, "features", policy->features);
 	if (policy->interval_ms > 0)
 		json_name_uint(w, "interval_ms", policy->interval_ms);
 	if (policy->keep_ms > 0)
@@ -215,27 +211,11 @@ static void put_lost(struct json_writer *w, const struct segment_ranges *lost)
 	json_close(w, JSON_ARRAY);
 }
 
-static uint64_t features_of(const struct manifest *m)
-{
-	const uint64_t features = m->policy.features | (m->policy.portable ? FEATURE_PORTABLE : 0) |
-				  (m->lost.count > 0 ? FEATURE_LOST : 0);
-
-	for (size_t i = 0; i < m->segment_count; i++)
-		if (uuid_is_remnant(&m->segments[i].uuid))
-			return features | FEATURE_REMNANTS;
-	return features;
-}
-
-/* The oldest version whose readers understand M. */
 static uint64_t version_of(const struct manifest *m)
 {
 	if (m->mark == MARK_DESTROYING)
 		return MANIFEST_VERSION_TOMBSTONE;
-	const uint64_t gate = format_features_manifest_version(features_of(m));
-	const uint64_t own = m->since > 0 && (m->slice > 0 || m->base > 0) ? MANIFEST_VERSION_SLICES
-			     : has_gone(m)                                 ? MANIFEST_VERSION_GONE
-									   : MANIFEST_VERSION_FIRST;
-	return gate > own ? gate : own;
+	return m->policy.is_mixed ? MANIFEST_VERSION_PREVIOUS : FORMAT_CURRENT;
 }
 
 static int put_manifest(struct json_writer *w, const struct manifest *m, enum detail detail)

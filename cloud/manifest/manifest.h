@@ -41,13 +41,9 @@ constexpr int MANIFEST_DEPTH_MAX = 16;
 constexpr int MANIFEST_CARRIED_MAX = 8;              /* deltas in one manifest */
 constexpr int MANIFEST_CARRIED_SIZE_MAX = 128 << 10; /* of all of them */
 
-/* Version 3 marks an encoded object (encoding/object.h). base/model/format_feature.h has further ones. */
-enum manifest_version {
-	MANIFEST_VERSION_FIRST = 1,
-	MANIFEST_VERSION_GONE = 2,
-	MANIFEST_VERSION_SLICES = 4,
-	MANIFEST_VERSION_TOMBSTONE = 1000, /* MARK_DESTROYING, which older readers must refuse */
-};
+/* The member "version" is the format number, or one of these. 3 marks an encoded object (encoding/object.h). */
+constexpr int MANIFEST_VERSION_PREVIOUS = 6; /* FORMAT_PREVIOUS. Earlier formats have lower ones */
+constexpr int MANIFEST_VERSION_TOMBSTONE = 1000; /* MARK_DESTROYING */
 
 /* No manifest is larger: 32,768 segments of 150 bytes and 16,384 ranges of 100 are 6.3 MiB. */
 constexpr size_t MANIFEST_SIZE_MAX = 7 << 20;

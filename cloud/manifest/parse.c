@@ -9,7 +9,7 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "base/hex.h"
-#include "base/model/format_feature.h"
+#include "base/model/format.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/manifest/manifest.h"
 #include "net/base64.h"
@@ -50,9 +50,7 @@ enum member {
 	MEMBER_PRUNED,
 	MEMBER_BLOCK_SIZE,
 	MEMBER_SYNCHRONOUS,
-	MEMBER_PORTABLE,
 	MEMBER_CLAIM_ALWAYS,
-	MEMBER_FEATURES,
 	MEMBER_INTERVAL,
 	MEMBER_KEEP,
 	MEMBER_SSE,
@@ -128,9 +126,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_PRUNED] = {"pruned", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
-	[MEMBER_PORTABLE] = {"portable", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_CLAIM_ALWAYS] = {"claim_always", AT_TOP, KIND_TRUE, 0, false},
-	[MEMBER_FEATURES] = {"features", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_SSE] = {"sse", AT_TOP, KIND_STRING, 0, false},
@@ -266,8 +262,6 @@ static int on_boolean(void *arg, int value)
 		p->m->is_claim = true;
 	else if (p->member == MEMBER_SYNCHRONOUS)
 		p->m->policy.synchronous = true;
-	else if (p->member == MEMBER_PORTABLE)
-		p->m->policy.portable = true;
 	else if (p->member == MEMBER_CLAIM_ALWAYS)
 		p->m->policy.claims = true;
 	return 1;
@@ -289,8 +283,6 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->pruned;
 	case MEMBER_BLOCK_SIZE:
 		return &m->block_size;
-	case MEMBER_FEATURES:
-		return &m->policy.features;
 	case MEMBER_INTERVAL:
 		return &m->policy.interval_ms;
 	case MEMBER_KEEP:
@@ -348,6 +340,12 @@ static int on_gone_at(struct parse *p, uint64_t n)
 	return 1;
 }
 
+static bool is_supported(uint64_t version)
+{
+	return version == FORMAT_CURRENT || version == MANIFEST_VERSION_TOMBSTONE ||
+	       (version > 0 && version <= MANIFEST_VERSION_PREVIOUS && version != 3);
+}
+
 static int on_number(void *arg, const char *text, size_t size)
 {
 	struct parse *p = arg;
@@ -369,19 +367,10 @@ static int on_number(void *arg, const char *text, size_t size)
 		return on_gone_at(p, value);
 	uint64_t other;
 	*number_of(p, &other) = value;
-	if (p->member == MEMBER_VERSION && value != MANIFEST_VERSION_FIRST &&
-	    value != MANIFEST_VERSION_GONE && value != MANIFEST_VERSION_SLICES &&
-	    value != MANIFEST_VERSION_TOMBSTONE && !format_features_have_manifest_version(value)) {
-		p->error = reterr_set(
-			p->err, -EPROTONOSUPPORT,
-			"unsupported manifest version %" PRIu64 ": use a newer protofs", value);
-		return 0;
-	}
-	if (p->member == MEMBER_FEATURES && (value & ~format_features_marked())) {
+	if (p->member == MEMBER_VERSION && !is_supported(value)) {
 		p->error = reterr_set(p->err, -EPROTONOSUPPORT,
-				      "the bucket uses unsupported features (0x%" PRIx64
-				      "): use a newer protofs",
-				      value & ~format_features_marked());
+				      "the bucket has " FORMAT_UNSUPPORTED, (unsigned)value,
+				      FORMAT_CURRENT);
 		return 0;
 	}
 	if (p->member == MEMBER_ROOT_NODE)

@@ -26,6 +26,7 @@ constexpr int FLAG_DATED = 32;   /* ... and the place of SUM holds GONE_N */
 constexpr int FLAG_STAYS = 64;
 constexpr int NUMBER_SIZE = 6;
 
+/* Up to format 8, a fence with this text precedes removed segments. It is ignored. */
 static const char newer_text[] = "a newer protofs has uploaded this store: use a newer protofs";
 
 /* ---- Writing -------------------------------------------------------------------------------- */
@@ -83,7 +84,7 @@ static void put_root(struct buf *buf, const struct source_root *root)
 	put_bytes(buf, root->payload, root->payload_size);
 }
 
-/* Newer fields precede their chain as "manifest 0", which older versions drop as superseded. */
+/* Further fields precede their chain as "manifest 0". */
 static int record_extension(struct buf *record, const struct upload_chain *chain)
 {
 	const struct manifest_archive *archive = &chain->archive;
@@ -194,11 +195,6 @@ int upload_record_fenced(struct buf *record, const char *why, const struct hash 
 	if (r == 0)
 		put_bytes(record, why, size);
 	return r < 0 ? r : buf_append(record, remote->bytes, HASH_SIZE);
-}
-
-int upload_record_newer(struct buf *record)
-{
-	return upload_record_fenced(record, newer_text, &(struct hash){{}});
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
@@ -312,11 +308,11 @@ static int take_lists(struct slice in, struct upload_chain *chain)
 	int r = take_le64s(&in, values, ARRAY_SIZE(values));
 	if (r == 0)
 		r = take_bytes(&in, archive->last.bytes, sizeof(archive->last.bytes));
-	/* Version 0.5.0 ends here. */
+	/* A record may end here. */
 	return r < 0 || in.size == 0 ? r : slice_take_le64(&in, &chain->first_root);
 }
 
-/* Version 0.3.0 wrote only the point's time, and 0.4.0 nothing after the clock step. */
+/* A record may end after the point's time, or after the clock step. */
 static int take_extension(struct slice in, struct upload_chain *chain)
 {
 	int r = slice_take_le64(&in, &chain->point_ns);

@@ -51,11 +51,6 @@ struct upload_chain {
 /* The hash identifies the remote; all zero: unknown. */
 [[nodiscard]] int upload_record_fenced(struct buf *record, const char *why,
 				       const struct hash *remote);
-/*
- * A marker that precedes the first removed segment. Older versions, which would resurrect that
- * segment, read it as a fence whose message asks for a newer protofs. This version ignores it.
- */
-[[nodiscard]] int upload_record_newer(struct buf *record);
 [[nodiscard]] int upload_record_end(struct buf *record);
 
 /* Called for each item in order. A negative return ends the walk. */

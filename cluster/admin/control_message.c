@@ -9,8 +9,8 @@
  *            bytes certificate, the configuration (consensus/config.c), optional bytes settings
  *   status   u8 role, u8 majority, u32 leader, u64 term, the configuration with term 0;
  *            per member u8 connected, u8 in_sync, u64 behind, u64 heard_ms;
- *            then u32 protocol and text program, which older versions omit; then text fenced, if any;
- *            then per member u32 delay_ms, if one is not 0
+ *            u32 protocol, text program, text fenced; per member u32 delay_ms; u8 writers, u8 format.
+ *            The previous release ends the status early
  */
 #include "cluster/admin/control_message.h"
 
@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/model/format.h"
 
 constexpr int REQUEST_FIXED = 40;
 constexpr int JOINED_FIXED = 28;
@@ -208,7 +209,6 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 {
 	struct cluster_config config = {.number = status->config_number, .count = status->count};
 	uint8_t fixed[STATUS_FIXED], extra[STATUS_MEMBER];
-	bool is_extended = status->writers != CLUSTER_WRITERS_LEADER;
 
 	fixed[0] = status->role == CLUSTER_LEADER;
 	fixed[1] = status->majority;
@@ -217,7 +217,6 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	for (unsigned i = 0; i < status->count; i++) {
 		config.members[i] = status->members[i].member;
 		config.node_last = config.members[i].node;
-		is_extended |= status->members[i].delay_ms != 0;
 	}
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
@@ -232,14 +231,15 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	}
 	if (r == 0)
 		r = add_version(out, &status->version);
-	if (r == 0 && (status->fenced[0] || is_extended))
+	if (r == 0)
 		r = add_text(out, status->fenced);
-	for (unsigned i = 0; r == 0 && is_extended && i < status->count; i++) {
+	for (unsigned i = 0; r == 0 && i < status->count; i++) {
 		store_le32(extra, status->members[i].delay_ms);
 		r = buf_append(out, extra, sizeof(uint32_t));
 	}
 	extra[0] = (uint8_t)status->writers;
-	return r == 0 && is_extended ? buf_append(out, extra, 1) : r;
+	extra[1] = (uint8_t)status->format;
+	return r < 0 ? r : buf_append(out, extra, 2);
 }
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
@@ -268,7 +268,7 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 			.heard_ms = load_le64(extra.data + 10),
 		};
 	}
-	if (payload.size > 0 && take_version(&payload, &status.version) < 0)
+	if (take_version(&payload, &status.version) < 0)
 		return -EBADMSG;
 	int r = take_text(&payload, status.fenced,
 			  sizeof(status.fenced)); /* the rest is optional */
@@ -276,6 +276,7 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 		r = slice_take_le32(&payload, &status.members[i].delay_ms);
 	if (r == 0 && payload.size > 0 && payload.data[0] <= CLUSTER_WRITERS_PENDING)
 		status.writers = (enum cluster_writers)payload.data[0];
+	status.format = r == 0 && payload.size > 1 ? payload.data[1] : FORMAT_PREVIOUS;
 	*ret = status;
 	return 0;
 }

@@ -26,8 +26,8 @@ void departure_serve(struct cluster *cluster, struct link *link, struct slice pa
 	control_reply(cluster, link, r, &err, &reply);
 }
 
-/* False if MEMBER is gone. An older version closes the connection, but answers CONTROL_STATUS. */
-static bool ask(const struct identity *identity, const struct member *member, bool leads,
+/* False if MEMBER is gone. */
+static bool ask(const struct identity *identity, const struct member *member,
 		struct departure_answer *ret)
 {
 	CLEANUP(buf_done) struct buf reply = {};
@@ -41,11 +41,7 @@ static bool ask(const struct identity *identity, const struct member *member, bo
 						 .backlog = load_le64(reply.data + 2)};
 		return true;
 	}
-	*ret = (struct departure_answer){.upload = leads ? DEPARTURE_FINISHED
-							 : DEPARTURE_NO_UPLOADER};
-	return r != -EHOSTUNREACH &&
-	       control_ask(identity, member, &(struct control_request){.type = CONTROL_STATUS},
-			   ANSWER_MS, &reply, nullptr) == 0;
+	return false;
 }
 
 void departure_survey(struct cluster *cluster, const struct identity *identity,
@@ -65,8 +61,7 @@ void departure_survey(struct cluster *cluster, const struct identity *identity,
 
 		voters += member->votes;
 		votes |= is_self && member->votes;
-		if (is_self || is_lost || !member->votes ||
-		    !ask(identity, member, member->node == status.leader, &answer))
+		if (is_self || is_lost || !member->votes || !ask(identity, member, &answer))
 			continue;
 		staying += !answer.stopping;
 		ret->stopping += answer.stopping;

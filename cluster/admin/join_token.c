@@ -22,7 +22,7 @@
 #include "net/crypto_error.h"
 
 constexpr char TOKENS_FILE[] = "words";
-constexpr char RECEIPT_PREFIX[] = "used "; /* versions before 0.5.0 skip such a line */
+constexpr char RECEIPT_PREFIX[] = "used ";
 
 struct issued {
 	uint8_t secret[JOIN_SECRET_SIZE];

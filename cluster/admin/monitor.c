@@ -1,8 +1,7 @@
 /*
  * A follower asks its leader for the status or, while it has none, all members. The request
  * carries the follower's address, so a member that has moved is found again as soon as it reaches
- * any other. It also carries the follower's offer (offers.h). Older versions answer such a request
- * too, and ignore both.
+ * any other. It also carries the follower's offer (offers.h).
  */
 #include "cluster/admin/monitor.h"
 

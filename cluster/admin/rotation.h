@@ -18,9 +18,6 @@
 #include "cluster/cluster.h"
 #include "cluster/transport/ca.h"
 
-/* The first protocol version that has these steps. */
-constexpr int ROTATION_VERSION = 3;
-
 /* The tail of each request: three times u32 size and PEM text. */
 struct rotation_step {
 	struct slice ca;

@@ -65,9 +65,6 @@ static int check_members(struct rotation *rotation, struct reterr *err)
 	for (unsigned i = 0; r == 0 && i < rotation->status.count; i++) {
 		const struct member *member = &rotation->status.members[i].member;
 		r = ask_status(rotation, member, &status, err);
-		if (r == 0 && status.version.protocol < ROTATION_VERSION)
-			r = reterr_set(err, -EPROTO, "member %" PRIu32 " needs a newer protofs",
-				       member->node);
 	}
 	return r;
 }

@@ -133,8 +133,7 @@ static uint64_t root_for(const struct core *core, const struct peer *peer)
 static bool takes_commit(const struct core *core, const struct peer *peer)
 {
 	return core->phase == CORE_LEADER && core->commit.tracked &&
-	       peer->version >= MESSAGE_VERSION_COMMIT && peer->phase == PEER_REPLICATING &&
-	       !peer->roots_unknown;
+	       peer->phase == PEER_REPLICATING && !peer->roots_unknown;
 }
 
 bool core_commit_is_due(const struct core *core, const struct peer *peer)

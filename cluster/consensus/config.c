@@ -4,7 +4,7 @@
  *   u64 term, u64 number, u32 node_last, u32 count, then for each member, by id:
  *   u32 node, 16 bytes store, u8 votes (0 or 1), u8 size of the address, the address
  *
- * With etcd, the count has bit 31 set, so that older versions refuse it. The members are followed
+ * With etcd, the count has bit 31 set. The members are followed
  * by the URLs and the three paths, each with a u16 size, and by a u64 lease for each member. If the
  * size of the URLs has bit 15 set, the user and the path of its password follow the three paths.
  *

@@ -44,8 +44,7 @@ struct cluster_config {
 
 /*
  * The low half of a configuration's number counts elections and membership changes, and the high
- * half the recovery points of its term. Version 0.2 stores and compares the number as a whole, so
- * it votes correctly among newer members; as a leader, it stays at one point.
+ * half the recovery points of its term.
  */
 constexpr uint64_t CONFIG_POINT_UNIT = (uint64_t)1 << 32;
 

@@ -16,9 +16,6 @@
 #include "cluster/consensus/core.h"
 
 constexpr int CORE_PROPOSAL_MS = 10000; /* then a proposal that is not approved is withdrawn */
-constexpr int CORE_VERSION_ETCD =
-	3; /* the first protocol version whose configurations can name etcd */
-constexpr int CORE_VERSION_ETCD_USER = 4; /* and a user of etcd */
 
 /* ---- Leader and term ------------------------------------------------------------------------- */
 

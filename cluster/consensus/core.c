@@ -89,14 +89,15 @@ struct peer *core_peer(struct core *core, uint32_t node)
 	return nullptr;
 }
 
-uint64_t core_oldest_version(const struct core *core)
+bool core_all_are_upgraded(const struct core *core)
 {
-	uint64_t oldest = MESSAGE_VERSION;
-
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (core->peers[i].version != 0 && core->peers[i].version < oldest)
-			oldest = core->peers[i].version;
-	return oldest;
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		const struct peer *peer = &core->peers[i];
+		if (peer->node != 0 &&
+		    (!core_peer_is_live(core, peer) || peer->version < MESSAGE_VERSION))
+			return false;
+	}
+	return core->phase == CORE_LEADER;
 }
 
 /* A removed member may not know of that yet, and reads until its lease ends. */

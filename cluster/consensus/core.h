@@ -442,11 +442,8 @@ static inline bool core_grant_is_due(const struct peer *peer)
 {
 	return peer->lease.grant_to_ms != 0 && peer->acked >= peer->lease.first_barrier;
 }
-/*
- * The lowest protocol version among the members, also those that are down. A member that a leader
- * has never reached does not count: once anything is committed, it cannot win the next election.
- */
-uint64_t core_oldest_version(const struct core *core);
+/* Whether this member leads, and is connected to every other by MESSAGE_VERSION. */
+bool core_all_are_upgraded(const struct core *core);
 bool core_is_voter(const struct core *core, uint32_t node);
 [[nodiscard]] int core_save(struct core *core, const struct member_state *next);
 /* -EINPROGRESS; -EAGAIN: another proposal is pending. */
@@ -490,8 +487,7 @@ void core_scan(struct core *core);
 /* Scans if the table has grown much. Without a follower nothing else would drop removed segments. */
 void core_bound_table(struct core *core);
 /* Whether a member that evicts, and speaks VERSION, can be sent SEGMENT as INHERITED. */
-bool core_can_inherit(struct segment_source *source, uint64_t version,
-		      const struct source_segment *segment);
+bool core_can_inherit(struct segment_source *source, const struct source_segment *segment);
 
 /* Brings the local lengths in the table up to date, and marks the removed segments. -ENOMEM. */
 [[nodiscard]] int core_load_segments(struct core *core);

@@ -338,7 +338,7 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 		ping(core, peer, ret);
 	if (ret->action != CORE_WAIT)
 		peer->sent_ms = now_ms;
-	promise_stamp(core, peer, &ret->message);
+	promise_stamp(core, &ret->message);
 }
 
 /* ---- Replies --------------------------------------------------------------------------------- */

@@ -180,7 +180,6 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 		       struct reterr *err)
 {
 	struct message have = {.type = MESSAGE_INVENTORY, .term = message->term};
-	const bool tracks = handler->version >= MESSAGE_VERSION_COMMIT;
 
 	lock(handler);
 	int r = core_accept_leader(handler->core, handler->peer, message->term, handler->connection,
@@ -192,12 +191,10 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 	have.config_term = handler->core->state.config.term;
 	have.config_number = handler->core->state.config.number;
 	have.flags = handler->core->full ? MESSAGE_FULL : 0;
-	if (r == 0 && !tracks)
-		handler->core->commit.tracked = false;
 	unlock(handler);
 	if (r < 0)
 		return refuse(handler, err);
-	r = sink && tracks ? send_commit(handler, nullptr, err) : 0;
+	r = sink ? send_commit(handler, nullptr, err) : 0;
 	if (r < 0)
 		return r;
 	have.flags |= handler->adopts ? MESSAGE_ADOPTS : 0;
@@ -274,8 +271,7 @@ static int handle_commit(struct handler *handler, const struct message *message,
 	const struct message space = {.type = MESSAGE_SPACE,
 				      .number = handler->core->space,
 				      .time_ms = promise_give(handler->core, handler->connection)};
-	const bool asks = handler->version >= MESSAGE_VERSION_LEASES &&
-			  read_lease_request(handler->core, &request);
+	const bool asks = read_lease_request(handler->core, &request);
 	unlock(handler);
 	if (!(message->flags & MESSAGE_HEARTBEAT))
 		return 0;
@@ -319,7 +315,7 @@ int handler_request(struct handler *handler, struct segment_source *source,
 	if (message->type == MESSAGE_VOTE) {
 		lock(handler);
 		core_vote(handler->core, handler->peer, message, now_ms, &answer);
-		answer.time_ms = promise_disclose(handler->core, handler->version);
+		answer.time_ms = promise_disclose(handler->core);
 		unlock(handler);
 		return send_head(handler, &answer, err);
 	}
@@ -347,7 +343,7 @@ int handler_request(struct handler *handler, struct segment_source *source,
 	if (message->type == MESSAGE_LEASE)
 		return handle_lease(handler, message);
 	if (diverged && message->type != MESSAGE_GET && message->type != MESSAGE_GET_ROOTS)
-		return refuse(handler, err); /* an older leader does not know of it */
+		return refuse(handler, err); /* the leader has not heard of it yet */
 	if (!sink)
 		return reterr_set(err, -ESTALE, "the store was closed");
 	int r = take(handler, source, sink, message, err);

@@ -20,7 +20,6 @@ struct handler {
 	struct core *core;
 	struct mutex *lock; /* of the core */
 	uint32_t peer;
-	uint64_t version;    /* of the protocol */
 	uint64_t connection; /* server side: unique id of the connection */
 	replica_send_fn *send;
 	void *send_arg;

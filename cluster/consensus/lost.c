@@ -33,12 +33,6 @@ int lost_announce(struct handler *handler, struct segment_source *source,
 	int r = list_ahead(source, segment, &ahead);
 	if (r < 0 || ahead.count == 0 || (segment->length > 0 && ahead.items[0].from >= end))
 		return r;
-	if (handler->version < MESSAGE_VERSION_LOST)
-		return reterr_set(
-			err, -EPROTO,
-			"member %" PRIu32
-			" cannot copy a filesystem that has lost data: upgrade its protofs",
-			handler->peer);
 	r = segment_ranges_encode(&ahead, &tail);
 	return r < 0 ? r : handler->send(handler->send_arg, &message, buf_slice(&tail), err);
 }

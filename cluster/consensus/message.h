@@ -11,25 +11,13 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/model/format.h"
 #include "base/slice.h"
 #include "base/uuid.h"
 
-/* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-constexpr int MESSAGE_VERSION_OLDEST = 1;
-constexpr int MESSAGE_VERSION = 7;
-constexpr int MESSAGE_VERSION_TIMEOUT_NOW = 2;
-/* The first that has COMMIT, SPACE and DIVERGED. */
-constexpr int MESSAGE_VERSION_COMMIT = 3;
-constexpr int MESSAGE_VERSION_TIER = 3; /* the first that has PART, GET_PART and READ */
-constexpr int MESSAGE_VERSION_CARRIED =
-	3; /* the first whose leaders upload a manifest's carried deltas */
-constexpr int MESSAGE_VERSION_MACHINES = 4;
-constexpr int MESSAGE_VERSION_LOST = 5;
-constexpr int MESSAGE_VERSION_INHERITED = 5;
-constexpr int MESSAGE_VERSION_PRUNE = 5;
-/* Versions 6 and 7 have the messages of 5. They are gates of format features (base/model/format_feature.h). */
-constexpr int MESSAGE_VERSION_TIMED = 5;  /* the first that has message.time_ms */
-constexpr int MESSAGE_VERSION_LEASES = 7; /* the first that has ASK_LEASE and LEASE */
+/* The protocol has the format's number. Both versions have the same messages. */
+constexpr int MESSAGE_VERSION = FORMAT_CURRENT;
+constexpr int MESSAGE_VERSION_PREVIOUS = 7; /* that of FORMAT_PREVIOUS */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type : uint8_t {

@@ -143,7 +143,7 @@ int parts_answer(struct handler *handler, struct segment_source *source, struct 
 	get->type = MESSAGE_GET;
 	if (!source->ops->find(source, &get->uuid, &head.segment))
 		return 0;
-	if (get->from == 0 && core_can_inherit(source, handler->version, &head.segment)) {
+	if (get->from == 0 && core_can_inherit(source, &head.segment)) {
 		const int r = send_inherited(handler, source, &head.segment, 1, 0, err);
 		return r < 0 ? r : 1;
 	}

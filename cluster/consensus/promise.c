@@ -4,9 +4,7 @@
 #include "base/compare.h"
 #include "cluster/consensus/coordination.h"
 
-constexpr int DRIFT_DIVISOR = 1000;    /* two clocks differ in rate by at most 0.1% */
-constexpr int OLD_LEADER_TIMEOUTS = 3; /* it runs its commands until check-quorum deposes it */
-constexpr int KEEPALIVE_AGE_MS = 2 * CORE_PING_MS; /* of what handler_keep_alive() has heard */
+constexpr int DRIFT_DIVISOR = 1000; /* two clocks differ in rate by at most 0.1% */
 constexpr int RENEWAL_GAP_MS = 500;
 constexpr int WAIT_MAX_MS = 200000; /* more than any election timeout can justify */
 
@@ -69,25 +67,19 @@ uint64_t promise_give(struct core *core, uint64_t connection)
 
 	if (!core_is_led_by(core, connection))
 		return 0;
-	if (promises->stamp_ms == 0) {
-		extend(&promises->given_ms, core->now_ms + OLD_LEADER_TIMEOUTS * core->election_ms);
-		return 0;
-	}
 	extend(&promises->given_ms, until_ms);
 	return leader_clock(promises, until_ms);
 }
 
-uint64_t promise_disclose(const struct core *core, uint64_t version)
+uint64_t promise_disclose(const struct core *core)
 {
-	return version >= MESSAGE_VERSION_TIMED ? time_left(core, core->promises.given_ms) : 0;
+	return time_left(core, core->promises.given_ms);
 }
 
 /* ---- The candidate and the leader ------------------------------------------------------------ */
 
-void promise_stamp(const struct core *core, const struct peer *peer, struct message *request)
+void promise_stamp(const struct core *core, struct message *request)
 {
-	if (peer->version < MESSAGE_VERSION_TIMED)
-		return;
 	if (request->type == MESSAGE_TIMEOUT_NOW)
 		request->time_ms = time_left(core, core->promises.start_ms);
 	else if (request->type == MESSAGE_LEAD || request->type == MESSAGE_PING ||
@@ -95,28 +87,12 @@ void promise_stamp(const struct core *core, const struct peer *peer, struct mess
 		request->time_ms = core->now_ms;
 }
 
-/* An older member names no times, but votes only an election timeout after it has heard its leader. */
-static void take_old_reply(struct core *core, struct peer *peer, const struct message *reply)
-{
-	const uint64_t until_ms = core->now_ms + core->election_ms;
-
-	if (reply->type == MESSAGE_VOTED && core->promises.stamp_ms == 0)
-		extend(&core->promises.given_ms,
-		       core->now_ms + (OLD_LEADER_TIMEOUTS - 1) * core->election_ms);
-	else if (reply->type == MESSAGE_SPACE || reply->type == MESSAGE_INVENTORY)
-		extend(&peer->promised_ms, until_ms);
-	else if (reply->type == MESSAGE_ACK)
-		extend(&peer->promised_ms, until_ms - KEEPALIVE_AGE_MS);
-}
-
 void promise_take_reply(struct core *core, struct peer *peer, const struct message *reply)
 {
 	if (reply->type == MESSAGE_VOTED &&
 	    (core->phase != CORE_CANDIDATE || !(reply->flags & MESSAGE_GRANTED)))
 		return;
-	if (peer->version < MESSAGE_VERSION_TIMED)
-		take_old_reply(core, peer, reply);
-	else if (reply->type == MESSAGE_VOTED)
+	if (reply->type == MESSAGE_VOTED)
 		extend(&core->promises.given_ms, end_of_wait(core, reply));
 	else
 		extend(&peer->promised_ms,

@@ -23,10 +23,10 @@ void promise_take_request(struct core *core, const struct message *request);
 /* Makes a promise to the leader on CONNECTION, if it still is one. Returns the time of the reply. */
 uint64_t promise_give(struct core *core, uint64_t connection);
 /* The time of a VOTED to a candidate of protocol VERSION. */
-uint64_t promise_disclose(const struct core *core, uint64_t version);
+uint64_t promise_disclose(const struct core *core);
 
 /* Sets the time of a REQUEST to PEER. */
-void promise_stamp(const struct core *core, const struct peer *peer, struct message *request);
+void promise_stamp(const struct core *core, struct message *request);
 void promise_take_reply(struct core *core, struct peer *peer, const struct message *reply);
 /* This member has just won its election. Sets promises.start_ms. */
 void promise_begin_term(struct core *core);

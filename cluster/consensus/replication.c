@@ -326,11 +326,9 @@ static uint64_t length_to_send(const struct segment *segment, const struct segme
 	return segment->local > 0 ? segment->local : at->pinned;
 }
 
-bool core_can_inherit(struct segment_source *source, uint64_t version,
-		      const struct source_segment *segment)
+bool core_can_inherit(struct segment_source *source, const struct source_segment *segment)
 {
-	return version >= MESSAGE_VERSION_INHERITED && source->ops->inheritable &&
-	       source->ops->inheritable(source, segment);
+	return source->ops->inheritable && source->ops->inheritable(source, segment);
 }
 
 /* If the first work of PEER is a segment that it can inherit, regards that segment as sent. */
@@ -345,7 +343,7 @@ static bool take_inherited(struct core *core, struct peer *peer, struct source_s
 	struct segment_progress *at = &segment->at[peer - core->peers];
 	*ret = segment->info;
 	ret->length = length_to_send(segment, at);
-	if (at->sent > 0 || !core_can_inherit(core->source, peer->version, ret))
+	if (at->sent > 0 || !core_can_inherit(core->source, ret))
 		return false;
 	at->sent = ret->length;
 	at->obsolete = at->queued = false;
@@ -442,7 +440,7 @@ static void next_prune(const struct core *core, struct peer *peer, struct core_s
 	const uint64_t first = core->root_oldest < peer->commit_root ? core->root_oldest
 								     : peer->commit_root;
 
-	if (peer->version < MESSAGE_VERSION_PRUNE || first <= peer->root_pruned + 1)
+	if (first <= peer->root_pruned + 1)
 		return;
 	peer->root_pruned = first - 1;
 	ret->action = CORE_SEND;

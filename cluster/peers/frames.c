@@ -1,5 +1,4 @@
 /* Sends and receives consensus messages on a link, and exchanges HELLO. */
-#include "base/model/format_feature.h"
 #include "cluster/peers/peers.h"
 
 #include <errno.h>
@@ -57,7 +56,7 @@ static void compare_clouds(struct cluster *cluster, struct link *link, struct sl
 
 	if (ours.size == theirs.size &&
 	    (ours.size == 0 || memcmp(ours.data, theirs.data, ours.size) == 0)) {
-		link->adopts = cluster->options.evicts && link->version >= MESSAGE_VERSION_TIER;
+		link->adopts = cluster->options.evicts;
 		return;
 	}
 	(void)reterr_set(&why, -EINVAL,
@@ -67,10 +66,16 @@ static void compare_clouds(struct cluster *cluster, struct link *link, struct sl
 	cluster_report(cluster, &why);
 }
 
+static uint64_t oldest_version(const struct cluster *cluster)
+{
+	return atomic_load(&cluster->format) == FORMAT_CURRENT ? MESSAGE_VERSION
+							       : MESSAGE_VERSION_PREVIOUS;
+}
+
 static int send_hello(const struct cluster *cluster, struct link *link, struct reterr *err)
 {
 	const struct message hello = {.type = MESSAGE_HELLO,
-				      .from = MESSAGE_VERSION_OLDEST,
+				      .from = oldest_version(cluster),
 				      .to = MESSAGE_VERSION + 1,
 				      .uuid = cluster->identity.cluster};
 	const struct slice key_id = cluster->options.key_id;
@@ -111,23 +116,20 @@ static int check_key(struct cluster *cluster, const struct link *link, struct sl
 	return reterr_set(err, why.code, "%s", why.text);
 }
 
-/* As the leader, an older version would collect named atoms. */
-static int check_features(struct cluster *cluster, const struct link *link, struct reterr *err)
+static int refuse_version(struct cluster *cluster, const struct link *link,
+			  const struct message *hello, struct reterr *err)
 {
-	const struct cluster_options *options = &cluster->options;
 	struct reterr why;
 
-	/* Reading the store's features takes I/O, which a current member does not need. */
-	if (!options->features || !format_feature_beyond(UINT64_MAX, link->version))
-		return 0;
-	const struct format_feature *unknown =
-		format_feature_beyond(options->features(options->arg), link->version);
-	if (!unknown)
-		return 0;
-	(void)reterr_set(&why, -EPROTO,
-			 "member %u is refused, because a %s filesystem needs version %s: "
-			 "upgrade or remove that member",
-			 link->peer, unknown->name, unknown->release);
+	if (hello->from > MESSAGE_VERSION)
+		(void)reterr_set(&why, -EPROTO,
+				 "member %u has a newer format: upgrade protofs on this member",
+				 link->peer);
+	else
+		(void)reterr_set(
+			&why, -EPROTO,
+			"member %u is refused, because its protofs is too old for this cluster: install this member's version there",
+			link->peer);
 	cluster_report(cluster, &why);
 	return reterr_set(err, why.code, "%s", why.text);
 }
@@ -137,16 +139,13 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 {
 	if (hello->type != MESSAGE_HELLO || !uuid_equal(&hello->uuid, &cluster->identity.cluster))
 		return reterr_set(err, -EPROTO, "member %u belongs to another cluster", link->peer);
-	if (hello->from > MESSAGE_VERSION || hello->to <= MESSAGE_VERSION_OLDEST)
-		return reterr_set(err, -EPROTO,
-				  "member %u runs an incompatible version of protofs. Install the "
-				  "same version on all members",
-				  link->peer);
+	if (hello->from > MESSAGE_VERSION || hello->to <= oldest_version(cluster))
+		return refuse_version(cluster, link, hello, err);
+	if (hello->from == MESSAGE_VERSION)
+		atomic_store(&cluster->format, FORMAT_CURRENT);
 	link->version = hello->to > MESSAGE_VERSION ? MESSAGE_VERSION : hello->to - 1;
 	struct slice tail = hello->tail;
-	int r = check_features(cluster, link, err);
-	if (r == 0)
-		r = check_key(cluster, link, &tail, err);
+	const int r = check_key(cluster, link, &tail, err);
 	if (r == 0)
 		compare_clouds(cluster, link, tail);
 	return r;

@@ -33,7 +33,7 @@ static int learn(struct cluster *cluster, const struct link *link, struct slice 
 	if (machine_table_refutes(&cluster->machines, &theirs, link->peer))
 		return reterr_set(err, -EPROTO,
 				  "member %u has moved to new hardware, so another copy of it is "
-				  "refused, as is an older version of protofs. Stop that copy",
+				  "refused. Stop that copy",
 				  link->peer);
 	const int r = machine_table_merge(&cluster->machines, &theirs);
 	if (r == 0)
@@ -77,11 +77,10 @@ static int exchange_tables(struct cluster *cluster, struct link *link, struct re
 	int r = machine_table_write(&cluster->machines, &bytes);
 	link->has_machines = true;
 	mutex_unlock(&cluster->lock);
-	if (r == 0 && link->version >= MESSAGE_VERSION_MACHINES) {
+	if (r == 0)
 		r = frame_send(link, &message, buf_slice(&bytes), err);
-		if (r == 0)
-			r = frame_receive(link, LINK_SILENCE_MS, &bytes, &message, err);
-	}
+	if (r == 0)
+		r = frame_receive(link, LINK_SILENCE_MS, &bytes, &message, err);
 	if (r < 0)
 		return r;
 	if (message.type != MESSAGE_MACHINES)

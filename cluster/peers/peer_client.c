@@ -29,7 +29,6 @@ static struct handler handler_of(struct cluster *cluster, struct link *link, uin
 	return (struct handler){.core = &cluster->core,
 				.lock = &cluster->lock,
 				.peer = node,
-				.version = link->version,
 				.send = send_message,
 				.send_arg = link,
 				.adopts = link->adopts};

@@ -44,8 +44,6 @@ static int exchange(struct cluster *cluster, const struct member *member,
 		pooled->link = link;
 		r = repairs ? 0 : machines_handshake(cluster, link, nullptr, nullptr);
 	}
-	if (r == 0 && !repairs && link->version < MESSAGE_VERSION_TIER)
-		return 0; /* the open connection remembers that */
 	if (r == 0)
 		r = repairs ? fetch_send(link, read, nullptr)
 			    : frame_send(link, read, (struct slice){}, nullptr);

@@ -45,7 +45,6 @@ static struct handler handler_of(struct peer_server *a)
 	return (struct handler){.core = &a->cluster->core,
 				.lock = &a->cluster->lock,
 				.peer = a->link->peer,
-				.version = a->link->version,
 				.connection = a->number,
 				.send = send_message,
 				.send_arg = a,

@@ -12,6 +12,8 @@ void cluster_heard_status(struct cluster *cluster, const struct cluster_status *
 {
 	struct roster *roster = &cluster->roster;
 
+	if (status->format == FORMAT_CURRENT)
+		atomic_store(&cluster->format, FORMAT_CURRENT);
 	mutex_lock(&cluster->lock);
 	if (status->role == CLUSTER_LEADER) {
 		roster->view = *status;
@@ -85,4 +87,13 @@ void cluster_disconnect_peers(struct cluster *cluster, const struct link *except
 		if (server->link != except)
 			server->link->ops->shut(server->link);
 	mutex_unlock(&cluster->lock);
+}
+
+uint32_t cluster_format(struct cluster *cluster)
+{
+	mutex_lock(&cluster->lock);
+	if (core_all_are_upgraded(&cluster->core))
+		atomic_store(&cluster->format, FORMAT_CURRENT);
+	mutex_unlock(&cluster->lock);
+	return atomic_load(&cluster->format);
 }

@@ -170,6 +170,7 @@ struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader repair_reader, cache_reader;
 	struct cluster_options options;
+	_Atomic uint32_t format; /* see cluster_format() */
 	struct identity identity;
 	struct net net;
 

@@ -1,5 +1,4 @@
 /* The durability barrier: makes an fsync on the leader wait until a quorum has its data. */
-#include "base/model/format_feature.h"
 #include "cluster/services/services.h"
 
 #include <errno.h>
@@ -339,33 +338,6 @@ uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier)
 			      silent_ms >= cluster->core.election_ms;
 	mutex_unlock(&cluster->lock);
 	return isolated ? silent_ms : 0;
-}
-
-bool cluster_barrier_has_old_member(struct remote_keeper *barrier)
-{
-	struct cluster *cluster = cluster_of(barrier);
-
-	mutex_lock(&cluster->lock);
-	const bool found = core_oldest_version(&cluster->core) < MESSAGE_VERSION_CARRIED;
-	mutex_unlock(&cluster->lock);
-	return found;
-}
-
-int cluster_barrier_check_features(struct remote_keeper *barrier, uint64_t features,
-				   struct reterr *err)
-{
-	struct cluster *cluster = cluster_of(barrier);
-
-	mutex_lock(&cluster->lock);
-	const uint64_t oldest = core_oldest_version(&cluster->core);
-	mutex_unlock(&cluster->lock);
-	const struct format_feature *unknown = format_feature_beyond(features, oldest);
-	if (!unknown)
-		return 0;
-	return reterr_set(err, -EPERM,
-			  "%s needs version %s on every member: upgrade those that "
-			  "`protofs cluster status` shows as older",
-			  unknown->option, unknown->release);
 }
 
 void barrier_init(struct cluster *cluster)

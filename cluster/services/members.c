@@ -65,6 +65,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 		.version = {.program = PROTOFS_VERSION, .protocol = MESSAGE_VERSION}};
 	mutex_lock(&cluster->lock);
 	ret->role = core->phase == CORE_LEADER ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
+	ret->format = atomic_load(&cluster->format);
 	ret->catching_up = core->phase == CORE_CATCH_UP;
 	ret->joining = config->term == 0;
 	ret->removed = cluster->removed;
@@ -376,17 +377,8 @@ void cluster_set_address(struct cluster *cluster, uint32_t node, const char *add
 
 /* ---- The coordinator ------------------------------------------------------------------------- */
 
-/* The first protocol version that can read a configuration with ETCD. */
-static uint64_t version_for(const struct etcd_settings *etcd)
-{
-	if (etcd->user[0])
-		return CORE_VERSION_ETCD_USER;
-	return etcd->urls[0] ? CORE_VERSION_ETCD : MESSAGE_VERSION_OLDEST;
-}
-
 /* Under LOCK. */
-static int check_members_know(struct core *core, const struct etcd_settings *etcd,
-			      struct reterr *err)
+static int check_members_live(struct core *core, struct reterr *err)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
@@ -394,11 +386,6 @@ static int check_members_know(struct core *core, const struct etcd_settings *etc
 			return reterr_set(err, -EAGAIN,
 					  "the leader cannot reach member %u. Mount or remove it",
 					  peer->node);
-		if (peer->node != 0 && peer->version < version_for(etcd))
-			return reterr_set(err, -EAGAIN,
-					  "member %u runs a version of protofs that does not "
-					  "support etcd%s. Upgrade it",
-					  peer->node, etcd->user[0] ? " authentication" : "");
 	}
 	return 0;
 }
@@ -416,8 +403,8 @@ static int set_coordinator(struct cluster *cluster, const struct etcd_settings *
 	core_set_time(core, clock_now_ms());
 	if (!core_has_majority(core))
 		return reterr_set(err, -EAGAIN, "a majority of the members is unreachable");
-	if (version_for(etcd) > version_for(&core->state.config.etcd))
-		r = check_members_know(core, etcd, err);
+	if (etcd->urls[0] && !core->state.config.etcd.urls[0]) /* each member needs a lease */
+		r = check_members_live(core, err);
 	return r < 0 ? r : finish_change(cluster, core_set_coordinator(core, etcd), err);
 }
 

@@ -30,8 +30,6 @@ static const char *obstacle(const struct core *core, const struct peer *peer, ui
 {
 	if (!core_peer_is_live(core, peer) || peer->heard_ms < since_ms)
 		return "the leader cannot reach it. Mount its store";
-	if (peer->version < MESSAGE_VERSION_TIMEOUT_NOW)
-		return "its version of protofs is too old for that. Upgrade it";
 	if (peer->phase == PEER_DIVERGED)
 		return "it has diverged from the cluster. See its .protofs/.ctl/errors";
 	if ((peer->full || peer->space < CORE_SPACE_FULL) && !core_is_full(core))

@@ -79,7 +79,7 @@ static bool set_cluster_name(X509_NAME *name, const char *field, const struct uu
 	return set_name(name, field, text);
 }
 
-/* Successive CAs need different names: certificates of version 0.2 identify theirs by name only. */
+/* Successive CAs need different names: a certificate may identify its issuer by name only. */
 static bool set_generation(X509_NAME *name)
 {
 	char text[UUID_TEXT_LENGTH + 1];

@@ -71,7 +71,7 @@ int link_dial_self(const struct identity *identity, unsigned timeout_ms, struct 
 {
 	int fd;
 
-	/* Older versions have no local socket, and it is not visible in other network namespaces. */
+	/* The local socket is not visible in other network namespaces. */
 	if (address_connect_local(&identity->cluster, identity->node, &fd) == 0) {
 		int r = authenticate(identity, fd, identity->listen, identity->node, timeout_ms,
 				     ret, err);

@@ -199,7 +199,6 @@ static int create(struct clone *clone, struct reterr *err)
 					    .block_size = clone->point.block_size,
 					    .node = clone->node,
 					    .layout = layout_of(&clone->point.owner),
-					    .features = clone->point.policy.features,
 					    .lineage = &clone->point.lineage,
 					    .fill = fill,
 					    .arg = clone};

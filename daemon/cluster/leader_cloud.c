@@ -81,7 +81,6 @@ int leader_cloud_start(struct leader_cloud *leader, struct reterr *err)
 					       .term = status.term,
 					       .alone = leader->alone,
 					       .isolated_ms = cluster_barrier_isolated_ms,
-					       .has_old_member = cluster_barrier_has_old_member,
 					       .majority = cluster_barrier(leader->cluster),
 					       .fence = fence,
 					       .fence_arg = leader};

@@ -42,7 +42,7 @@ int damage_load(struct engine *e, struct reterr *err)
 	changed_locked(table);
 	/* A crash may have come between the two copies, or before the feature bit. */
 	table->unsaved = r > 0 ||
-			 (table->file.lost.count > 0 && !(e->superblock.incompat & FEATURE_LOST));
+			 (table->file.lost.count > 0 && !(e->superblock.flags & SUPERBLOCK_LOST));
 	if (table->unsaved)
 		background_flush(e);
 	return 0;
@@ -58,7 +58,7 @@ static int write_files(struct engine *e, const struct damage_file *file, struct 
 		reserve_restore(e);
 	}
 	if (r == 0 && file->lost.count > 0)
-		r = superblock_require(e, 0, FEATURE_LOST, 0, err);
+		r = superblock_require(e, SUPERBLOCK_LOST, err);
 	return r;
 }
 

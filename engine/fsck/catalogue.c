@@ -274,9 +274,8 @@ static bool inherits(const struct fsck *f)
 	for (size_t i = 0; i < f->segment_count; i++)
 		if (f->segments[i].record.flags & CATALOGUE_INHERITED)
 			return true;
-	return f->superblock.compat & SUPERBLOCK_COMPAT_INHERITS ||
-	       f->superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE ||
-	       (f->superblock.incompat & FEATURE_REMOTE &&
+	return f->superblock.flags & (SUPERBLOCK_INHERITS | SUPERBLOCK_CLONE) ||
+	       (f->superblock.flags & SUPERBLOCK_REMOTE &&
 		part_list_segments(f->disk, find_evicted, f->disk) != -EEXIST);
 }
 

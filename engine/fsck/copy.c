@@ -11,7 +11,6 @@
 
 #include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
-#include "engine/part/download_file.h"
 
 constexpr int COMPARE_SIZE = 64 << 10;
 
@@ -54,26 +53,12 @@ static struct fetch bucket_of(const struct fsck *f, const struct uuid *segment)
 	return copies;
 }
 
-static bool read_download(const struct fsck *f, const struct segment_range *range, uint8_t *data,
-			  const struct hash *checksum)
-{
-	const size_t size = (size_t)(range->to - range->from);
-
-	if (!f->options.repair ||
-	    download_file_load(f->disk, &range->segment, data, size, range->from) < 0)
-		return false;
-	const struct hash found = hash_of(data, size);
-	return !checksum || hash_equal(&found, checksum);
-}
-
 int fsck_read_copies(struct fsck *f, const struct segment_range *range, uint8_t *data,
 		     const struct hash *checksum)
 {
 	const struct fetch copies = copies_of(f, &range->segment, checksum);
 	struct reterr why = {};
 
-	if (read_download(f, range, data, checksum))
-		return 1;
 	return fetched(
 		f, fetch_bytes(&copies, data, (size_t)(range->to - range->from), range->from, &why),
 		&why);
@@ -129,26 +114,6 @@ static int pass_piece(void *arg, struct slice bytes)
 	return stream->error = stream->fn(stream->arg, bytes.data, bytes.size);
 }
 
-/* Passes on as much of RANGE as a download has, from *AT, which it advances. */
-static int stream_download(const struct fsck *f, const struct segment_range *range, uint64_t *at,
-			   struct stream *stream)
-{
-	uint8_t *page = malloc(PART_PAGE_SIZE);
-	int r = page ? 0 : -ENOMEM;
-
-	while (r == 0 && *at < range->to) {
-		const size_t size = range->to - *at < PART_PAGE_SIZE ? (size_t)(range->to - *at)
-								     : PART_PAGE_SIZE;
-		if (!read_download(f, &(struct segment_range){range->segment, *at, *at + size},
-				   page, nullptr))
-			break;
-		r = pass_piece(stream, (struct slice){page, size});
-		*at += size;
-	}
-	free(page);
-	return r;
-}
-
 int fsck_stream_copies(struct fsck *f, const struct segment_range *range, fsck_bytes_fn *fn,
 		       void *arg)
 {
@@ -157,9 +122,8 @@ int fsck_stream_copies(struct fsck *f, const struct segment_range *range, fsck_b
 	struct reterr why = {};
 	uint64_t at = range->from;
 
-	int r = stream_download(f, range, &at, &stream);
-	if (r == 0 && at < range->to)
-		r = fetch_range(&copies, &at, range->to, pass_piece, &stream, &why);
+	int r = at < range->to ? fetch_range(&copies, &at, range->to, pass_piece, &stream, &why)
+			       : 0;
 	r = stream.error ? stream.error : fetched(f, r, &why);
 	return r < 0 ? r : 0;
 }

@@ -145,9 +145,6 @@ void fsck_reopen(struct catalogue_record *record);
 
 /* ---- remote.c -------------------------------------------------------------------------------- */
 
-/* Verifies what an unconverted download (download_file.h) has of RANGE. Returns its intact bytes. */
-uint64_t fsck_check_download(struct fsck *f, const struct fsck_segment *segment,
-			     const struct segment_range *range);
 [[nodiscard]] int fsck_check_evicted(struct fsck *f, const struct sealed *sealed);
 [[nodiscard]] int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment);
 

@@ -24,10 +24,10 @@ int fsck_save_damage(struct fsck *f, struct reterr *err)
 		r = damage_file_write(f->disk, &f->damage, err);
 	}
 	f->damage_changed = r < 0;
-	if (r < 0 || f->damage.lost.count == 0 || f->superblock.incompat & FEATURE_LOST)
+	if (r < 0 || f->damage.lost.count == 0 || f->superblock.flags & SUPERBLOCK_LOST)
 		return r;
 	struct superblock next = f->superblock;
-	next.incompat |= FEATURE_LOST;
+	next.flags |= SUPERBLOCK_LOST;
 	r = superblock_write(f->disk, &next, err);
 	if (r == 0)
 		f->superblock = next;

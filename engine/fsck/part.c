@@ -250,8 +250,7 @@ static int check_chunks(struct fsck *f, struct fsck_segment *segment, const stru
 				    !segment_ranges_find(&f->damage.corrupt, &check.chunk, nullptr))
 			continue;
 		if (!check.local && !f->options.reader) {
-			f->result.bytes_unverified +=
-				size - fsck_check_download(f, segment, &check.chunk);
+			f->result.bytes_unverified += size;
 			continue;
 		}
 		r = sealed_page_checksum(sealed, i, &check.wanted);

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "engine/fsck/fsck.h"
-#include "engine/part/download_file.h"
 #include "engine/part/inherited_list.h"
 
 /* The first bytes of RANGE that the bucket lacks. */
@@ -105,41 +104,6 @@ int fsck_check_evicted(struct fsck *f, const struct sealed *sealed)
 	return r < 0 ? r : 0;
 }
 
-/* Corruption is reported, but needs no repair: those bytes count as remote, and reads fetch them. */
-uint64_t fsck_check_download(struct fsck *f, const struct fsck_segment *segment,
-			     const struct segment_range *range)
-{
-	const uint8_t class = segment->record.class;
-	char path[DISK_PATH_MAX];
-	uint64_t intact = 0;
-	struct reterr finding;
-
-	if (!f->options.deep || f->pass != FSCK_PASS_CHECK ||
-	    (class != ENGINE_CLASS_TREE_RUN && class != ENGINE_CLASS_RESTORED))
-		return 0;
-	for (uint64_t at = range->from, end; at < range->to; at = end) {
-		uint8_t last; /* reading it verifies its whole page */
-
-		end = at - at % PART_PAGE_SIZE + PART_PAGE_SIZE;
-		end = end < range->to ? end : range->to;
-		const int r = download_file_load(f->disk, &range->segment, &last, 1, end - 1);
-		if (r == -ENOENT)
-			return 0;
-		intact += r == 0 ? end - at : 0;
-	}
-	f->result.bytes_verified += intact;
-	if (intact < range->to - range->from && f->options.found) {
-		download_file_path(&range->segment, true, path);
-		(void)reterr_set(
-			&finding, -EBADMSG,
-			"%s: %" PRIu64
-			" bytes of this copy are corrupt or unreadable, so a mount reads them from the bucket",
-			path, range->to - range->from - intact);
-		f->options.found(f->options.arg, &finding, false);
-	}
-	return intact;
-}
-
 struct inherited_check {
 	struct fsck *f;
 	struct fsck_segment *segment;
@@ -232,7 +196,7 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 {
 	struct catalogue_record *record = &segment->record;
 	struct inherited_check check = {.f = f, .segment = segment};
-	uint64_t remote = 0, verified = 0;
+	uint64_t remote = 0;
 
 	segment->length = record->length;
 	int r = inherited_list_walk(f->disk, &record->uuid, record->length, check_range, &check,
@@ -240,10 +204,8 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 	f->result.segments_undecided += segment->undecided;
 	if (r == 0 && check.wanted && !segment->undecided)
 		r = fill_ranges(&check);
-	for (size_t i = 0; i < check.remote.count; i++) {
+	for (size_t i = 0; i < check.remote.count; i++)
 		remote += check.remote.items[i].to - check.remote.items[i].from;
-		verified += r == 0 ? fsck_check_download(f, segment, &check.remote.items[i]) : 0;
-	}
 	segment_ranges_done(&check.remote);
 	segment->length = record->length;
 	segment->filled = r > 0;
@@ -257,6 +219,6 @@ int fsck_check_inherited(struct fsck *f, struct fsck_segment *segment)
 	f->result.segments_remote += remote > 0;
 	f->result.bytes_remote += remote;
 	/* The others have no local checksums: the bucket's reader verifies them. */
-	f->result.bytes_unverified += f->options.deep ? remote - verified : 0;
+	f->result.bytes_unverified += f->options.deep ? remote : 0;
 	return r;
 }

@@ -62,7 +62,7 @@ int damage_file_read(struct disk *disk, const struct superblock *superblock,
 		valid += r == 0;
 		missing += r == -ENOENT;
 	}
-	if (valid == 0 && superblock->incompat & FEATURE_LOST)
+	if (valid == 0 && superblock->flags & SUPERBLOCK_LOST)
 		return reterr_set(err, -EBADMSG,
 				  "both %s and %s are missing or corrupt, so lost bytes cannot be "
 				  "told from data; restore the store from its bucket or a backup",

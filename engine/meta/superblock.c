@@ -3,11 +3,11 @@
  *
  *   offset size
  *        0    8  magic "protofs\0"
- *        8    4  format version, 1
+ *        8    4  the format number; 1 stands for all formats up to 8
  *       12    4  node
- *       16    8  compat      feature bits: unknown ones are ignored
- *       24    8  ro_compat   unknown ones: the store is read, never written
- *       32    8  incompat    unknown ones: the store is refused
+ *       16    8  bits 0 to 15 of the flags
+ *       24    8  bits 16 to 31
+ *       32    8  bits 32 to 63
  *       40   16  store UUID
  *       56    8  block size, bytes
  *       64   16  secret hash seed
@@ -20,11 +20,10 @@
  *      160 3920  reserved: written as zeros, ignored by readers
  *     4080   16  XXH3-128 of bytes 0 to 4079
  *
- * A copy is valid if and only if its magic and checksum match. Magic, version and checksum keep
- * their offsets in every version. A copy is usable if its version, incompat bits and block size are
- * also supported.
+ * A copy is valid if and only if its magic and checksum match. Magic, number and checksum keep
+ * their offsets in every format. A copy is usable if its format and block size are also supported.
  *
- * Reader: use the first valid copy; without one, the store is corrupt. Check the version only
+ * Reader: use the first valid copy; without one, the store is corrupt. Check the number only
  * afterwards, so that bit rot cannot pass for a newer format.
  *
  * Invariants:
@@ -34,7 +33,7 @@
  *
  * protofs.conf is a text rendering without the seed, written afterwards. Only its line `copy` is
  * read, if the file has no valid copy: bytes 0 to 159 and the checksum in hexadecimal, with a seed
- * of zeros. An earlier version that changes the superblock drops that line, so it is never stale.
+ * of zeros.
  */
 #include "engine/meta/superblock.h"
 
@@ -56,6 +55,7 @@
 constexpr int MAGIC_SIZE = 8;
 constexpr int SUM_OFFSET = SUPERBLOCK_COPY_SIZE - HASH_SIZE;
 constexpr int FILE_SIZE = SUPERBLOCK_COPY_SIZE * SUPERBLOCK_COPY_COUNT;
+constexpr uint32_t UNNUMBERED = 1;
 constexpr int FIELDS_SIZE = 160;
 constexpr int SPARE_SIZE = FIELDS_SIZE + HASH_SIZE;
 
@@ -66,11 +66,11 @@ void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBL
 {
 	memset(bytes, 0, SUPERBLOCK_COPY_SIZE);
 	memcpy(bytes, magic, MAGIC_SIZE);
-	store_le32(bytes + 8, sb->version);
+	store_le32(bytes + 8, sb->format == FORMAT_PREVIOUS ? UNNUMBERED : sb->format);
 	store_le32(bytes + 12, sb->node);
-	store_le64(bytes + 16, sb->compat);
-	store_le64(bytes + 24, sb->ro_compat);
-	store_le64(bytes + 32, sb->incompat);
+	store_le64(bytes + 16, (uint16_t)sb->flags);
+	store_le64(bytes + 24, (uint16_t)(sb->flags >> 16));
+	store_le64(bytes + 32, sb->flags >> 32);
 	memcpy(bytes + 40, sb->store.bytes, sizeof(sb->store.bytes));
 	store_le64(bytes + 56, sb->block_size);
 	memcpy(bytes + 64, sb->seed, sizeof(sb->seed));
@@ -85,7 +85,7 @@ void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBL
 	memcpy(bytes + SUM_OFFSET, sum.bytes, HASH_SIZE);
 }
 
-/* Checks the fields that all versions share: magic and checksum. */
+/* Checks the fields that all formats share: magic and checksum. */
 static int check_copy(struct slice in, struct slice *ret, struct reterr *err)
 {
 	struct slice copy;
@@ -104,21 +104,11 @@ static int check_copy(struct slice in, struct slice *ret, struct reterr *err)
 	return 0;
 }
 
-static int check_features(const struct superblock *sb, struct reterr *err)
+static int check_fields(const struct superblock *sb, struct reterr *err)
 {
-	if (sb->version == 0 || sb->version > SUPERBLOCK_VERSION)
-		return reterr_set(err, -ENOTSUP,
-				  "the store has format version %" PRIu32
-				  ", but only version %d is supported: use a newer protofs",
-				  sb->version, SUPERBLOCK_VERSION);
-
-	uint64_t unknown = sb->incompat & ~format_features_known();
-	if (unknown)
-		return reterr_set(err, -ENOTSUP,
-				  "the store uses unsupported features (incompat bits 0x%" PRIx64
-				  "): use a newer protofs",
-				  unknown);
-
+	if (sb->format < FORMAT_PREVIOUS || sb->format > FORMAT_CURRENT)
+		return reterr_set(err, -ENOTSUP, "the store has " FORMAT_UNSUPPORTED, sb->format,
+				  FORMAT_CURRENT);
 	if (sb->block_size < ENGINE_BLOCK_SIZE_MIN || sb->block_size > ENGINE_BLOCK_SIZE_MAX ||
 	    sb->block_size % ENGINE_BLOCK_SIZE_MIN != 0)
 		return reterr_set(err, -EBADMSG, "the block size %" PRIu64 " is invalid",
@@ -134,12 +124,12 @@ int superblock_decode(struct slice in, struct superblock *ret, struct reterr *er
 		return r;
 
 	const uint8_t *bytes = copy.data;
+	const uint32_t format = load_le32(bytes + 8);
 	struct superblock sb = {
-		.version = load_le32(bytes + 8),
+		.format = format == UNNUMBERED ? FORMAT_PREVIOUS : format,
 		.node = load_le32(bytes + 12),
-		.compat = load_le64(bytes + 16),
-		.ro_compat = load_le64(bytes + 24),
-		.incompat = load_le64(bytes + 32),
+		.flags = load_le16(bytes + 16) | (uint64_t)load_le16(bytes + 24) << 16 |
+			 load_le64(bytes + 32) << 32,
 		.block_size = load_le64(bytes + 56),
 		.created_ns = load_le64(bytes + 80),
 		.identity.inode = load_le64(bytes + 88),
@@ -150,9 +140,8 @@ int superblock_decode(struct slice in, struct superblock *ret, struct reterr *er
 	memcpy(sb.identity.volume, bytes + 112, sizeof(sb.identity.volume));
 	memcpy(sb.identity.hardware, bytes + 128, sizeof(sb.identity.hardware));
 	memcpy(sb.key_id, bytes + 144, sizeof(sb.key_id));
-	sb.read_only = (sb.ro_compat & ~SUPERBLOCK_RO_COMPAT_KNOWN) != 0;
 
-	r = check_features(&sb, err);
+	r = check_fields(&sb, err);
 	if (r == 0 || r == -ENOTSUP)
 		*ret = sb;
 	return r;
@@ -188,8 +177,8 @@ int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node, uint6
 		    struct superblock *ret)
 {
 	struct superblock sb = {
-		.version = SUPERBLOCK_VERSION,
-		.compat = SUPERBLOCK_COMPAT_FILES,
+		.format = FORMAT_CURRENT,
+		.flags = SUPERBLOCK_FILES,
 		.block_size = block_size,
 		.node = node,
 		.created_ns = created_ns,
@@ -247,11 +236,11 @@ static int format_conf(const struct superblock *sb, struct buf *conf)
 		"# What the binary file `superblock` beside this one says. Do not edit:\n"
 		"# protofs writes this file and reads only its last line; the binary counts.\n"
 		"# docs/internals/formats.md describes every file of a store.\n"
-		"version = %" PRIu32 "\n"
+		"format = %" PRIu32 "\n"
 		"store = %s\n"
 		"block_size = %" PRIu64 "\n"
 		"node = %" PRIu32 "\n",
-		sb->version, uuid_format(&sb->store, store), sb->block_size, sb->node);
+		sb->format, uuid_format(&sb->store, store), sb->block_size, sb->node);
 	if (r < 0)
 		return r;
 	r = format_time(sb->created_ns, conf);
@@ -259,17 +248,14 @@ static int format_conf(const struct superblock *sb, struct buf *conf)
 		return r;
 	r = buf_printf(
 		conf,
-		"compat = 0x%" PRIx64 "\n"
-		"ro_compat = 0x%" PRIx64 "\n"
-		"incompat = 0x%" PRIx64 "\n"
+		"flags = 0x%" PRIx64 "\n"
 		"# Where it was made or last taken over; a copy elsewhere is read-only until\n"
 		"# it is taken over.\n"
 		"inode = %" PRIu64 "\n"
 		"machine = %s\n"
 		"volume = %s\n"
 		"hardware = %s\n",
-		sb->compat, sb->ro_compat, sb->incompat, sb->identity.inode, machine, volume,
-		hardware);
+		sb->flags, sb->identity.inode, machine, volume, hardware);
 	return r < 0 ? r : format_spare(*sb, conf);
 }
 

@@ -1,5 +1,5 @@
 /*
- * The superblock: a store's identity, format version and feature bits. superblock.c has the format.
+ * The superblock: a store's identity, format number and flags. superblock.c has the format.
  * `protofs.conf` is a text rendering that ends with a spare copy.
  */
 #ifndef PROTOFS_ENGINE_META_SUPERBLOCK_H
@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/model/format_feature.h"
+#include "base/model/format.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
@@ -20,46 +20,44 @@ constexpr int SUPERBLOCK_COPY_COUNT = 2;
 constexpr int SUPERBLOCK_CONF_SIZE_MAX = 4096;
 constexpr int SUPERBLOCK_SEED_SIZE = 16;
 constexpr int SUPERBLOCK_KEY_ID_SIZE = 16;
-constexpr int SUPERBLOCK_VERSION =
-	1; /* the one that this program writes, and the newest that it reads */
 
-/* The feature bits that this program knows. */
-constexpr uint64_t SUPERBLOCK_COMPAT_INHERITS = 1; /* started as a clone; permanent */
-/* Mounts list the views in the top directory only once these hold data. */
-constexpr uint64_t SUPERBLOCK_COMPAT_FILES = 2;
-/* A clone of a chosen state, which neither follows its remote nor takes it over. */
-constexpr uint64_t SUPERBLOCK_COMPAT_FIXED = 4;
-/* A released store that is the owner only for a repair. */
-constexpr uint64_t SUPERBLOCK_COMPAT_REPAIR = 8;
-/* A clone that was once the owner, although its lineage does not name it. Permanent. */
-constexpr uint64_t SUPERBLOCK_COMPAT_FORMER_OWNER = 16;
-/* It has written an upload journal. Unless it is a clone, a missing one was lost. */
-constexpr uint64_t SUPERBLOCK_COMPAT_UPLOADS = 32;
-constexpr uint64_t SUPERBLOCK_RO_COMPAT_CLONE = 1; /* a clone, not taken over */
-constexpr uint64_t SUPERBLOCK_RO_COMPAT_KNOWN = SUPERBLOCK_RO_COMPAT_CLONE;
-/* The incompat bits are in base/model/format_feature.h. */
+/* What the store is, or has been. The file has three words for them; see superblock.c. */
+enum superblock_flag : uint64_t {
+	SUPERBLOCK_INHERITS = 1, /* it started as a clone */
+	SUPERBLOCK_FILES =
+		2, /* mounts list the views in the top directory only once these hold data */
+	SUPERBLOCK_FIXED = 4,  /* a clone of a chosen state, which neither follows nor takes over */
+	SUPERBLOCK_REPAIR = 8, /* a released store that is the owner only for a repair */
+	SUPERBLOCK_FORMER_OWNER =
+		16, /* a clone that was once the owner, although its lineage does not name it */
+	SUPERBLOCK_UPLOADS =
+		32, /* it has had an upload journal. Unless it is a clone, a missing one was lost */
+	SUPERBLOCK_CLONE = 1 << 16,                 /* not taken over, and so read-only */
+	SUPERBLOCK_REMOTE = UINT64_C(1) << 32,      /* parts may be evicted */
+	SUPERBLOCK_COMPRESSED = UINT64_C(16) << 32, /* of the bucket, like the next */
+	SUPERBLOCK_ENCRYPTED = UINT64_C(32) << 32,
+	SUPERBLOCK_LOST = UINT64_C(64) << 32,       /* segments have had lost ranges */
+	SUPERBLOCK_FORMAT_8 = UINT64_C(8192) << 32, /* stands in for that number */
+};
 
 struct superblock {
-	uint32_t version;
-	uint64_t compat;    /* unknown bits: ignored */
-	uint64_t ro_compat; /* unknown bits: the store may be read, not written */
-	uint64_t incompat;  /* unknown bits: the store is refused */
+	uint32_t format;
+	uint64_t flags;
 	struct uuid store;
 	uint64_t block_size;
 	uint32_t node;
-	uint8_t seed[SUPERBLOCK_SEED_SIZE]; /* random; older versions seed hash tables with it */
+	uint8_t seed[SUPERBLOCK_SEED_SIZE]; /* random, and unused */
 	uint64_t created_ns;
-	uint8_t key_id[SUPERBLOCK_KEY_ID_SIZE]; /* with FEATURE_ENCRYPTED */
+	uint8_t key_id[SUPERBLOCK_KEY_ID_SIZE]; /* with SUPERBLOCK_ENCRYPTED */
 	struct disk_identity
 		identity; /* of the directory in which the store was made or taken over */
 
 	/* Not stored; set by superblock_read, ignored by superblock_write. */
-	bool read_only;      /* an unknown ro_compat bit is set */
 	unsigned bad_copies; /* 2: protofs.conf stood in. superblock_write repairs them */
 };
 
 /*
- * Fills RET for a new store on DISK: the current version, a random UUID and seed, DISK's identity.
+ * Fills RET for a new store on DISK: the current format, a random UUID and seed, DISK's identity.
  * The errors of getrandom(2) and of the disk.
  */
 [[nodiscard]] int superblock_init(struct disk *disk, uint64_t block_size, uint32_t node,
@@ -79,7 +77,7 @@ struct superblock {
  * Reads the first copy that verifies, or else that in protofs.conf.
  * -ENOENT  not a store
  * -EBADMSG neither copy verifies; -EIO if one of them is unreadable
- * -ENOTSUP a newer version or unknown incompat bits; RET is set
+ * -ENOTSUP a newer format; RET is set
  */
 [[nodiscard]] int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err);
 

@@ -268,12 +268,6 @@ static int read_pages(const struct source *source, uint64_t first, uint64_t coun
 	struct reterr why = {};
 	int r = 0;
 
-	/* An old download changes no record of the remote's damage, and a scrub verifies the remote. */
-	if (source->remote &&
-	    old_download_read(source->segment, data, run_size(source, first, count),
-			      source->part->start + first * PART_PAGE_SIZE) &&
-	    !(source->flags & ENGINE_READ_DISK))
-		return 0;
 	const int read = read_run(source, first, count, data, &why);
 	/* Go page by page to find the bad ones, which a copy may supply. */
 	const bool singly = read < 0 && count > 1 && (is_damage(source, read) || has_copy(source));

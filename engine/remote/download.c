@@ -96,20 +96,19 @@ static int choose(struct part_download *download)
 	return download->end - download->at > room ? -ENOSPC : 0;
 }
 
-/* Only the engine's own read uses the table and marker of an evicted part, and an old download. */
+/* Only the engine's own read uses the table and marker of an evicted part. */
 static int fetch(const struct part_download *download, uint8_t *data, size_t size, uint64_t offset)
 {
 	const struct engine_download *how = download->how;
 	struct engine_segment *segment = download->segment;
-	const unsigned flags = ENGINE_READ_FILL | (how->offline ? ENGINE_READ_LOCAL : 0U);
 	size_t got = 0;
 
 	if (how->stop && atomic_load(how->stop))
 		return -ECANCELED;
-	if (how->from && download->part->location == ENGINE_ABSENT && !segment->has_old_download)
+	if (how->from && (download->part->location == ENGINE_ABSENT || how->offline))
 		return remote_read(how->from, segment, data, size, offset, download->err);
-	const int r = engine_read(segment_engine(segment), segment, data, size, offset, flags, &got,
-				  download->err);
+	const int r = engine_read(segment_engine(segment), segment, data, size, offset,
+				  ENGINE_READ_FILL, &got, download->err);
 	return r == 0 && got != size ? -EIO : r;
 }
 

@@ -27,7 +27,7 @@ static void note_journal(struct engine *e)
 	struct superblock next;
 
 	superblock_change_begin(e, &next);
-	next.compat |= SUPERBLOCK_COMPAT_UPLOADS;
+	next.flags |= SUPERBLOCK_UPLOADS;
 	(void)superblock_change_end(e, &next, nullptr);
 }
 

@@ -241,7 +241,7 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 	if (r == 0)
 		r = segment_load_parts(segment, err);
 	if (r == 0)
-		r = superblock_require(e, 0, FEATURE_REMOTE, 0, err);
+		r = superblock_require(e, SUPERBLOCK_REMOTE, err);
 	if (r < 0)
 		return r;
 

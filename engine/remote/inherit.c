@@ -57,7 +57,7 @@ int inherit_group(struct engine *e, const struct engine_inherited *inherited, si
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = check(&inherited[i], err);
 	if (r == 0)
-		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, FEATURE_REMOTE, 0, err);
+		r = superblock_require(e, SUPERBLOCK_INHERITS | SUPERBLOCK_REMOTE, err);
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = add(e, &inherited[i], now_ns, &segments[i], err);
 	if (r == 0)
@@ -115,8 +115,8 @@ int engine_make_clone(struct engine *e, const struct engine_root *root, struct r
 		r = engine_history_check_root(e, root, err);
 	/* Set first, so that a clone interrupted by a crash is never writable. */
 	if (r == 0)
-		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, FEATURE_REMOTE,
-				       SUPERBLOCK_RO_COMPAT_CLONE, err);
+		r = superblock_require(
+			e, SUPERBLOCK_INHERITS | SUPERBLOCK_REMOTE | SUPERBLOCK_CLONE, err);
 	if (r == 0 && root)
 		r = roots_begin(e, root, 1, err);
 	if (r == 0)
@@ -127,7 +127,7 @@ int engine_make_clone(struct engine *e, const struct engine_root *root, struct r
 int engine_fix_clone(struct engine *e, struct reterr *err)
 {
 	int r = engine_check_writable(e, err);
-	return r < 0 ? r : superblock_require(e, SUPERBLOCK_COMPAT_FIXED, 0, 0, err);
+	return r < 0 ? r : superblock_require(e, SUPERBLOCK_FIXED, err);
 }
 
 /* ---- Following the remote ------------------------------------------------------------------- */
@@ -142,12 +142,12 @@ static int check_follows(struct engine *e, struct reterr *err)
 int engine_mark_former_owner(struct engine *e, struct reterr *err)
 {
 	const int r = check_follows(e, err);
-	return r < 0 ? r : superblock_require(e, SUPERBLOCK_COMPAT_FORMER_OWNER, 0, 0, err);
+	return r < 0 ? r : superblock_require(e, SUPERBLOCK_FORMER_OWNER, err);
 }
 
 bool engine_is_former_owner(struct engine *e)
 {
-	return superblock_compat(&e->superblock_writer) & SUPERBLOCK_COMPAT_FORMER_OWNER;
+	return superblock_flags(&e->superblock_writer) & SUPERBLOCK_FORMER_OWNER;
 }
 
 /* Owns SEALING. */

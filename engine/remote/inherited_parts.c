@@ -157,8 +157,6 @@ int inherited_parts_drop(struct engine_segment *segment)
 	if (r == 0)
 		r = segment_remove_dir(segment, PART_DATA);
 	if (r == 0)
-		segment->has_old_download = false;
-	if (r == 0)
 		r = part_new_absent(segment->length, &list[0]);
 	if (r < 0) {
 		free((void *)list);

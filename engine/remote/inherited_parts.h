@@ -1,6 +1,5 @@
 /*
  * The parts of an inherited segment. They cover it without gaps, and locate.h has their states.
- * Versions before 0.5.0 ignore their files.
  *
  * The list changes under the segment's lock, while no other thread owns SEALING.
  */

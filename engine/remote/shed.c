@@ -103,8 +103,7 @@ static int delete_files(struct engine_segment *segment)
 /* Owns SHED_LATCHES. */
 static int shed_latched(struct engine_segment *segment)
 {
-	int r = superblock_require(segment_engine(segment), SUPERBLOCK_COMPAT_INHERITS, 0, 0,
-				   nullptr);
+	int r = superblock_require(segment_engine(segment), SUPERBLOCK_INHERITS, nullptr);
 
 	for (size_t i = 0; r == 0 && i < segment->part_count; i++)
 		r = close_part(segment, segment->parts[i]);

@@ -267,7 +267,7 @@ int segment_adopt_part(struct engine_segment *segment, struct slice summary, str
 	    header.length > e->geometry.data_size)
 		return reterr_set(err, -EBADMSG,
 				  "the summary of its part at byte %" PRIu64 " is invalid", start);
-	int r = superblock_require(e, 0, FEATURE_REMOTE, 0, err);
+	int r = superblock_require(e, SUPERBLOCK_REMOTE, err);
 	if (r == 0)
 		r = segment_load_parts(segment, err);
 	if (r == 0)

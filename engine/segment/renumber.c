@@ -25,7 +25,7 @@ int engine_renumber(struct disk *disk, struct reterr *err)
 		r = disk->ops->lock(disk, true, err);
 	if (r == 0)
 		r = superblock_read(disk, &sb, err);
-	if (r != 0 || sb.read_only)
+	if (r != 0)
 		return r;
 	r = catalogue_open(disk, &sb.store, true, add_record, &table, err, &catalogue);
 	/* A rewrite would hide a torn tail, for which recovery must look at more segments. */

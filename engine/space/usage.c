@@ -129,7 +129,6 @@ static struct usage_bytes count_segment(struct engine_segment *segment)
 	(void)segment_load_parts(segment, nullptr); /* a read will return the error */
 	for (size_t at = 0; count_part(segment, at, kind, &bytes); at++)
 		;
-	bytes.of[USAGE_METADATA] += old_download_size(segment);
 	return bytes;
 }
 
@@ -158,7 +157,7 @@ void disk_usage_touch(struct engine_segment *segment)
 {
 	struct disk_usage *usage = &segment_engine(segment)->usage;
 
-	if (segment_parts_are_copies(segment) && !segment->has_parts && !segment->has_old_download)
+	if (segment_parts_are_copies(segment) && !segment->has_parts)
 		return;
 	mutex_lock(&usage->lock);
 	if (segment->usage.state == USAGE_COUNTED) {

@@ -167,10 +167,7 @@ static bool zero_slice(struct engine_segment *segment)
 	if (!latched)
 		return false;
 
-	if (slice.area == OPEN_PART_ZERO_INTENT)
-		r = superblock_require(segment_engine(segment), 0, FEATURE_INTENT, 0, nullptr);
-	if (r == 0)
-		r = open_part_zero_write(open_part, &slice);
+	r = open_part_zero_write(open_part, &slice);
 	segment_lock(segment);
 	open_part_zero_done(open_part, &slice, r);
 	disk_usage_touch(segment);

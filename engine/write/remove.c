@@ -69,12 +69,8 @@ int segment_clear_predecessors(struct engine_segment *segment, struct reterr *er
 {
 	struct engine_segment *old;
 	char text[UUID_TEXT_LENGTH + 1];
+	int r = 0;
 
-	int r = uuid_is_remnant(&segment->uuid)
-			? superblock_require(segment_engine(segment), 0, FEATURE_REMNANTS, 0, err)
-			: 0;
-	if (r < 0)
-		return r;
 	if (segment_uuid_is_reused(segment))
 		points_free_uuid(segment_engine(segment), &segment->uuid);
 	while (r == 0 && (old = segment_find_and_lock(segment_engine(segment), &segment->uuid,

@@ -52,10 +52,11 @@ static int check_end(struct engine_segment *segment, const struct engine_copied 
 
 /* *RET is nullptr, or an empty segment that a local client created. */
 static int begin_copy(struct engine *e, const struct engine_copied *copied,
-		      struct engine_segment **ret, struct reterr *err)
+		      struct engine_segment **ret)
 {
-	int r = engine_class_is_tree(copied->class) ? engine_require_tree(e, err) : 0;
-	if (r == 0 && *ret && (*ret)->class != copied->class) {
+	int r = 0;
+
+	if (*ret && (*ret)->class != copied->class) {
 		r = segment_remove(*ret);
 		*ret = nullptr;
 	}
@@ -109,7 +110,7 @@ static int copy_to_end(struct engine *e, const struct engine_copied *copied, str
 	if (r < 0 || data.size == 0)
 		return r;
 	if (offset == 0)
-		r = begin_copy(e, copied, &segment, &cause);
+		r = begin_copy(e, copied, &segment);
 	if (r == 0)
 		r = adopts ? segment_adopt_part(segment, data, &cause)
 			   : append_all(segment, data.data, data.size);
@@ -140,10 +141,9 @@ static int prepare_inherited(struct engine *e, const struct engine_copied *copie
 {
 	struct engine_segment *segment = engine_segment_find_stored(e, &copied->uuid);
 
-	int r = engine_class_is_tree(copied->class) ? engine_require_tree(e, err) : 0;
-	if (r < 0 || !segment)
-		return r;
-	r = check_end(segment, copied, 0, err);
+	if (!segment)
+		return 0;
+	const int r = check_end(segment, copied, 0, err);
 	return r < 0 ? r : segment_remove(segment);
 }
 

@@ -14,7 +14,7 @@
 #include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/caller.h"
-#include "fs/core/features.h"
+#include "fs/core/core.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/posix/tree_node.h"
@@ -151,14 +151,14 @@ static int put_item(struct fs_request *request, struct batch_call *call, struct 
 	if (r < 0)
 		return r;
 	const char *name = name_key(entry.directory, entry.name, key);
-	naming_begin(fs_naming(request->fs));
+	naming_begin(&request->fs->naming);
 	r = find_atom(request, name, call, pending, item, &entry.atom.size);
 	entry.atom.pointer = item->pointer;
 	if (r > 0 && names_are_sent(request))
 		pending->entries[pending->count++] = entry;
 	else if (r > 0)
 		r = link_name(request, name, &entry.atom);
-	naming_end(fs_naming(request->fs), nullptr);
+	naming_end(&request->fs->naming, nullptr);
 	return r < 0 ? r : 0;
 }
 

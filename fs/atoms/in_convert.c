@@ -15,7 +15,7 @@
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/features.h"
+#include "fs/core/core.h"
 #include "fs/posix/tree_node.h"
 
 /* The payload of an atom. */
@@ -194,9 +194,9 @@ int in_convert(struct fs_request *request, const char *from, const char *to,
 
 	if (!reuse && !selects_format(from, to))
 		return 0;
-	naming_begin(fs_naming(request->fs));
+	naming_begin(&request->fs->naming);
 	const int r = convert(request, from, to, file, reuse);
-	naming_end(fs_naming(request->fs), nullptr);
+	naming_end(&request->fs->naming, nullptr);
 	if (r >= 0)
 		return r;
 	const struct reterr why = request->err;

@@ -33,7 +33,7 @@
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/features.h"
+#include "fs/core/core.h"
 #include "fs/space/space.h"
 
 static struct named_atom atom_of(struct staging_file *file)
@@ -157,14 +157,14 @@ bool in_may_append_again(struct fs_request *request, int r, unsigned tries)
 	int r = in_reconcile(request, file);
 	if (r < 0)
 		return r;
-	naming_begin(fs_naming(request->fs));
+	naming_begin(&request->fs->naming);
 	r = append_content(request, file, name, reuses);
 	if (r == 0) {
 		in_lock(request->fs);
 		r = link_name(request, file);
 		in_unlock(request->fs);
 	}
-	naming_end(fs_naming(request->fs), nullptr);
+	naming_end(&request->fs->naming, nullptr);
 	return r;
 }
 

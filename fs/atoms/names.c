@@ -5,10 +5,8 @@
 #include <stdio.h>
 
 #include "base/clock.h"
-#include "base/model/format_feature.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/name_scan.h"
-#include "fs/core/features.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "fs/update/name_update.h"
@@ -385,7 +383,9 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 
 	request_block_unrepeatable(request);
 	int r = names_are_sent(request) ? names_check_writer(request)
-					: fs_require_features(request, FEATURE_STRUCTURED);
+					: request_check_leader(request);
+	if (r == 0 && !names_are_sent(request))
+		r = engine_check_writable(request->engine, &request->err);
 	if (r < 0)
 		return r;
 	in_lock(request->fs);

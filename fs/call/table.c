@@ -9,7 +9,6 @@
 #include "base/thread/periodic.h"
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
-#include "engine/portable.h"
 #include "fs/call/changes.h"
 #include "fs/call/wire.h"
 #include "fs/scrub/scrubber.h"
@@ -226,7 +225,7 @@ static int features(const struct call_site *site, struct call *call)
 		r = properties->reconcile(properties->arg, tree, false, call->err);
 	if (r < 0)
 		return r;
-	params->portable = engine_is_portable(site->engine);
+	params->portable = true;
 	params->undo = has_undo(site);
 	return 0;
 }

@@ -62,10 +62,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, struct collection 
 	/* Pages that find no space stay dirty, and need the collection all the more. */
 	if (!run->options.automatic)
 		(void)view_tree_flush(request->fs);
-	if (cluster && run->options.compact && !run->options.dry_run)
-		r = cluster->check_compaction(cluster->arg, &err);
-	if (r == 0)
-		r = call_collect(run, call, &err);
+	r = call_collect(run, call, &err);
 
 	mutex_lock(&gc->lock);
 	gc->running = nullptr;

@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 #include "engine/damage.h"
-#include "engine/portable.h"
+#include "engine/format.h"
 #include "engine/resident.h"
 #include "fs/cache/retainer.h"
 #include "fs/copy/copy.h"
@@ -73,7 +73,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.now_ns = clock_wall_ns(),
 		.version = PROTOFS_VERSION,
 		.role = role_of(options),
-		.portable = engine_is_portable(engine),
+		.format = engine_format_number(engine),
 		.records_directory = records_directory(fs),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.disk_max_auto = engine_limit_is_auto(engine),

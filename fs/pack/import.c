@@ -252,6 +252,8 @@ static int examine(struct import *import, const struct import_target *target, st
 
 	int r = read_point(target->tree, point->time_ns, &file);
 	point->state = r == -EINVAL ? POINT_CORRUPT : POINT_UNREAD;
+	if (r == -ENOTSUP)
+		return point_file_refuse(err);
 	if (r < 0)
 		return r == -EINVAL ? 0 : r;
 	while ((missing = find_missing(target->engine, &file))) {

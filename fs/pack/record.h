@@ -23,18 +23,10 @@ struct import_record {
 
 /*
  * Whether `protofs restore` has lost data, and the operator has not acknowledged that: 1, 0 or
- * -errno. A filesystem need not be portable to have this mark.
+ * -errno.
  */
 [[nodiscard]] int restore_mark_load(struct tree *tree);
 /* Durable after the next tree_sync(). */
 [[nodiscard]] int restore_mark_save(struct tree *tree, bool incomplete);
-
-/*
- * The features of format_features_marked() that TREE records. -ENOTSUP it has one of a newer version;
- * restore_mark_load() then fails likewise.
- */
-[[nodiscard]] int feature_mark_load(struct tree *tree, uint64_t *ret);
-/* Adds those of FEATURES that mark a tree. Durable no later than the tree's next change. */
-[[nodiscard]] int feature_mark_add(struct tree *tree, uint64_t features);
 
 #endif

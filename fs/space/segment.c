@@ -17,7 +17,7 @@
 #include "engine/resident.h"
 #include "fs/collect/atoms.h"
 #include "fs/core/cluster/change.h"
-#include "fs/core/features.h"
+#include "fs/core/core.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/view_access.h"
@@ -463,7 +463,7 @@ static int remove_unneeded(struct fs_request *request, struct engine_segment *se
 	const struct remote_caller caller = request_caller(request);
 	struct collection run = {.engine = request->engine,
 				 .tree = fs_state(request->fs, FS_MODULE_TREE),
-				 .naming = fs_naming(request->fs),
+				 .naming = &request->fs->naming,
 				 .cancelled = caller.gone,
 				 .arg = caller.arg};
 	const bool unprotected = fs_options(request->fs)->noprotect;

@@ -248,7 +248,7 @@ bool space_is_committed(const struct fs_request *request);
  */
 [[nodiscard]] int space_commit_files(struct fs_request *request);
 
-/* ---- import.c -------------------------------------------------------------------------------- */
+/* ---- state.c --------------------------------------------------------------------------------- */
 /*
  * Runs at mount time, and under space.importing while the remote is unreachable. Reports read
  * errors.

@@ -77,18 +77,19 @@ static int choose_identity(const struct store_recipe *recipe, struct engine_form
 	return 0;
 }
 
-static int mark_features(const struct store_recipe *recipe, struct disk *disk, struct reterr *err)
+static int complete_superblock(const struct store_recipe *recipe, struct disk *disk,
+			       struct reterr *err)
 {
 	const struct bucket_format *bucket = &recipe->settings->format;
-	const uint64_t features = (bucket->compressed ? FEATURE_COMPRESSED : 0) |
-				  (bucket->encrypted ? FEATURE_ENCRYPTED : 0) | FEATURE_PORTABLE |
-				  recipe->features;
 	struct superblock superblock;
 
 	const int r = superblock_read(disk, &superblock, err);
 	if (r < 0)
 		return r;
-	superblock.incompat |= features;
+	superblock.flags |= (bucket->compressed ? SUPERBLOCK_COMPRESSED : 0) |
+			    (bucket->encrypted ? SUPERBLOCK_ENCRYPTED : 0);
+	if (recipe->joins)
+		superblock.format = FORMAT_PREVIOUS;
 	memcpy(superblock.key_id, bucket->id.bytes, sizeof(superblock.key_id));
 	return superblock_write(disk, &superblock, err);
 }
@@ -111,7 +112,7 @@ static int format(const struct store_recipe *recipe, const struct destination *t
 	if (r == 0)
 		r = engine_format(store.disk, &options, &cause);
 	if (r == 0)
-		r = mark_features(recipe, store.disk, &cause);
+		r = complete_superblock(recipe, store.disk, &cause);
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 

@@ -26,7 +26,7 @@ struct store_recipe {
 	uint32_t node;
 	enum layout layout;
 	bool overrides_layout;               /* LAYOUT also replaces one that the contents store */
-	uint64_t features;                   /* further format features, which a clone inherits */
+	bool joins;                          /* a cluster, which tells its format later */
 	bool claims;                         /* it gets the property claim=always */
 	bool undo;                           /* unless SETTINGS decide that */
 	const struct membership *membership; /* decides block size, node and UUID instead */

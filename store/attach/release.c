@@ -69,10 +69,8 @@ static int demote(const struct store *store, const struct attach_bucket *bucket,
 		r = superblock_read(store->disk, &superblock, err);
 	if (r < 0)
 		return r;
-	superblock.compat |= SUPERBLOCK_COMPAT_INHERITS;
-	superblock.compat &= ~SUPERBLOCK_COMPAT_REPAIR;
-	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
-	superblock.incompat |= FEATURE_REMOTE;
+	superblock.flags |= SUPERBLOCK_INHERITS | SUPERBLOCK_CLONE | SUPERBLOCK_REMOTE;
+	superblock.flags &= ~SUPERBLOCK_REPAIR;
 	return superblock_write(store->disk, &superblock, err);
 }
 

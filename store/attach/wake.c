@@ -53,11 +53,11 @@ static int make_owner(struct disk *disk, bool for_repair, struct reterr *err)
 	const int r = superblock_read(disk, &superblock, err);
 	if (r < 0)
 		return r;
-	superblock.ro_compat &= ~SUPERBLOCK_RO_COMPAT_CLONE;
+	superblock.flags &= ~SUPERBLOCK_CLONE;
 	if (for_repair)
-		superblock.compat |= SUPERBLOCK_COMPAT_REPAIR;
+		superblock.flags |= SUPERBLOCK_REPAIR;
 	else
-		superblock.compat &= ~SUPERBLOCK_COMPAT_REPAIR;
+		superblock.flags &= ~SUPERBLOCK_REPAIR;
 	return superblock_write(disk, &superblock, err);
 }
 

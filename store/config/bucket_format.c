@@ -83,8 +83,8 @@ void bucket_format_load(const char *store, const char *key_path, struct bucket_f
 					 strerror(-r));
 		return;
 	}
-	ret->compressed = sb.incompat & FEATURE_COMPRESSED;
-	ret->encrypted = sb.incompat & FEATURE_ENCRYPTED;
+	ret->compressed = sb.flags & SUPERBLOCK_COMPRESSED;
+	ret->encrypted = sb.flags & SUPERBLOCK_ENCRYPTED;
 	memcpy(ret->id.bytes, sb.key_id, sizeof(ret->id.bytes));
 	if (ret->encrypted)
 		load_key(store, directory, key_path ? key_path : KEY_FILE, ret);

@@ -62,7 +62,6 @@ struct cloud_policy effective_policy(const struct settings *settings,
 	const char *keep = effective_value(settings, values, PROPERTY_BUCKET_KEEP);
 	struct cloud_policy policy = {
 		.synchronous = effective_durability(settings, values, false) == DURABILITY_CLOUD,
-		.portable = property_set_is_portable(values),
 		.claims = property_set_claims(values),
 		.interval_ms = *interval ? property_ms(PROPERTY_UPLOAD_INTERVAL, interval) : 0,
 		.keep_ms = *keep ? property_ms(PROPERTY_BUCKET_KEEP, keep) : 0,

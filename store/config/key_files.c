@@ -1,6 +1,6 @@
 /*
- * Earlier versions know only the object's file. It is written first and read last, so an object that
- * the record does not know is newer than the record.
+ * The key object and its record have a file each. The object is written first and read last, so an
+ * object that the record does not know is newer than the record.
  */
 #include "store/config/key_files.h"
 

@@ -53,11 +53,12 @@ enum option_trait {
 	TRAIT_STICKY = 1 << 2,    /* stored if the filesystem has no value yet */
 	TRAIT_PERMANENT =
 		1 << 3, /* overrides nothing: its field in struct options requests a change */
-	TRAIT_MIRRORED = 1 << 4,  /* a property that versions before 0.4.0 read from cloud.conf */
-	TRAIT_UNSHARED = 1 << 5,  /* a joining member does not inherit it */
-	TRAIT_SINCE_0_5 = 1 << 6, /* earlier versions would refuse its line in cloud.conf */
-	TRAIT_REMOUNTS = 1 << 7,  /* a remount can change it */
-	TRAIT_LIVE = 1 << 8,      /* of this machine, and `config set` changes it while mounted */
+	TRAIT_MIRRORED =
+		1
+		<< 4, /* a property with a line in cloud.conf, which new members and clones inherit */
+	TRAIT_UNSHARED = 1 << 5, /* a joining member does not inherit it */
+	TRAIT_REMOUNTS = 1 << 7, /* a remount can change it */
+	TRAIT_LIVE = 1 << 8,     /* of this machine, and `config set` changes it while mounted */
 
 	TRAIT_LITERAL = 1 << 9, /* `none` and `off` are values like any other */
 	TRAIT_MONTHS = 1 << 10, /* so long that "6m" may be meant as months */
@@ -68,7 +69,6 @@ enum option_trait {
 	NEEDS_CLUSTER = 1 << 13,
 	NEEDS_WRITER = 1 << 14,
 
-	TRAIT_SPARSE = 1 << 20,  /* its default gets no line, which earlier versions would refuse */
 	TRAIT_ALWAYS = 1 << 21,  /* an answer that may also be `always`, even after its flag */
 	TRAIT_RETIRED = 1 << 22, /* asks for what always holds: accepted, and shown nowhere */
 };

@@ -125,7 +125,6 @@ int property_set_of_policy(const struct cloud_policy *policy, struct property_se
 {
 	const char *const texts[PROPERTY_COUNT] = {
 		[PROPERTY_DURABILITY] = policy->synchronous ? "cloud" : "",
-		[PROPERTY_PORTABLE] = policy->portable ? "yes" : "",
 		[PROPERTY_CLAIM] = policy->claims ? "always" : "",
 		[PROPERTY_SSE] = policy->storage.sse,
 		[PROPERTY_SSE_KMS_KEY] = policy->storage.kms_key,

@@ -189,12 +189,8 @@ static const char *property_line(const struct settings *settings, enum property_
 const char *settings_line(const struct settings *settings, const struct option_row *option,
 			  char ret[static OPTION_LINE_MAX + 1])
 {
-	if (option->scope == SCOPE_MACHINE) {
-		if (strcmp(option_show(option, settings, ret), option->fallback) == 0 &&
-		    option->traits & TRAIT_SPARSE)
-			*ret = '\0';
-		return ret;
-	}
+	if (option->scope == SCOPE_MACHINE)
+		return option_show(option, settings, ret);
 	(void)snprintf(ret, OPTION_LINE_MAX + 1, "%s",
 		       option_has_line(option) ? property_line(settings, option->property) : "");
 	return ret;
@@ -311,7 +307,7 @@ static void take_proxy(struct settings *settings)
 			why.text);
 }
 
-/* Saved only if a role is assumed, since earlier versions refuse a cloud.conf with this line. */
+/* Saved only if a role is assumed. */
 static int take_sts(struct settings *settings, struct reterr *err)
 {
 	const struct s3_options s3 = settings_route(settings);

@@ -22,7 +22,7 @@
 
 constexpr int LINE_MAX_SIZE = 199; /* inih silently truncates longer lines */
 
-/* Precedes a line that versions before 0.5.0 would refuse. They take it for a comment. */
+/* Up to format 8, this precedes some settings, and is no comment. */
 constexpr char SINCE_MARK[] = "#since-0.5 ";
 /* Ends a line whose value yields to the environment. */
 constexpr char YIELD_MARK[] = " # unless in environment";
@@ -99,7 +99,7 @@ static char *next_line(char *line, int size, void *arg)
 	return line;
 }
 
-/* An existing path keeps its '#', which earlier releases did not treat as a comment. */
+/* An existing path keeps its '#'. */
 static bool exists(const char *value)
 {
 	if (backend_url_directory(value))
@@ -292,9 +292,7 @@ static int print_line(const struct settings *settings, const struct option_row *
 	if (!*settings_line(settings, option, value))
 		return 0;
 	const size_t start = out->size;
-	const bool is_new = option->traits & TRAIT_SINCE_0_5 ||
-			    (option->kind == OPTION_LIMIT && !isdigit((unsigned char)*value));
-	int r = buf_printf(out, "%s%s = ", is_new ? SINCE_MARK : "", option->name);
+	int r = buf_printf(out, "%s = ", option->name);
 	if (r == 0)
 		r = print_value(option, value, out);
 	if (r == 0 && settings->yields[option - option_table] &&
@@ -305,10 +303,9 @@ static int print_line(const struct settings *settings, const struct option_row *
 
 static int print_lines(const struct settings *settings, bool shared, struct buf *text)
 {
-	int r = buf_append_text(
-		text, "# Cloud settings of this store. Options of `protofs mount` take "
-		      "precedence\n# over these. No secrets belong here. A line that begins "
-		      "with #since is in effect.\n");
+	int r = buf_append_text(text,
+				"# Cloud settings of this store. Options of `protofs mount` take "
+				"precedence\n# over these. No secrets belong here.\n");
 	for (const struct option_row *row = option_table; r == 0 && row->name; row++)
 		if (row->scope == SCOPE_MACHINE && !(shared && row->traits & TRAIT_UNSHARED))
 			r = print_line(settings, row, text);

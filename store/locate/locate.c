@@ -63,7 +63,7 @@ static bool is_wanted(const void *arg, const char *store, uid_t user)
 	CLEANUP(fd_close) int directory = open(store, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	return settings_name_url(store, wanted->url) &&
 	       superblock_file_read(directory, &superblock) == 0 &&
-	       !(superblock.compat & SUPERBLOCK_COMPAT_FIXED);
+	       !(superblock.flags & SUPERBLOCK_FIXED);
 }
 
 /* SEARCHED is the directory of default stores. The store's own name may contain a secret of URL. */

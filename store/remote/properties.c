@@ -15,13 +15,13 @@
 #include "cluster/sharing.h"
 #include "engine/changes.h"
 #include "engine/engine.h"
-#include "engine/portable.h"
+#include "engine/format.h"
 #include "fs/fs.h"
-#include "fs/pack/record.h"
 #include "process/log.h"
 #include "store/adapters/barrier_chain.h"
 #include "store/config/effective.h"
 #include "store/remote/defaults.h"
+#include "store/upgrade/upgrade.h"
 #include "tree/layout.h"
 #include "tree/records/feed.h"
 #include "tree/snapshot/undo.h"
@@ -33,11 +33,10 @@ struct properties {
 	struct fs_properties fs;
 	const struct settings *settings;
 	char *store; /* nullptr: the file is not written */
-	bool is_member, follows, is_writable;
+	bool is_member, follows;
 	atomic_bool known; /* no copy has newer values */
 	_Atomic(enum option_durability) durability;
-	_Atomic uint64_t features; /* those that mark the tree */
-	atomic_bool shared;        /* writers=any is in force */
+	atomic_bool shared; /* writers=any is in force */
 	_Atomic(enum layout) layout;
 	enum layout initial_layout; /* that of the UUID */
 	struct engine *opened;      /* for its superblock */
@@ -82,12 +81,17 @@ bool properties_run_handover(struct properties *p)
 	return strcmp(effective_value(p->settings, &values, PROPERTY_RUN_HANDOVER), "no") != 0;
 }
 
+static bool is_mixed(const struct properties *p)
+{
+	return p->is_member && p->opened && engine_format_number(p->opened) < FORMAT_CURRENT;
+}
+
 struct cloud_policy properties_policy(struct properties *p)
 {
 	const struct property_set values = values_now(p);
 
 	struct cloud_policy policy = effective_policy(p->settings, &values);
-	policy.features = atomic_load(&p->features);
+	policy.is_mixed = is_mixed(p);
 	return policy;
 }
 
@@ -114,7 +118,7 @@ static void apply(struct properties *p)
 		effective_durability(p->settings, &p->values, p->is_member);
 	struct cloud_policy policy = effective_policy(p->settings, &p->values);
 
-	policy.features = atomic_load(&p->features);
+	policy.is_mixed = is_mixed(p);
 	if (p->uploader && atomic_load(&p->known))
 		uploader_set_policy(p->uploader, &policy);
 	if (p->engine)
@@ -189,41 +193,20 @@ void properties_attach_limits(struct properties *p, properties_limits_fn *change
 void properties_attach_superblock(struct properties *p, struct engine *engine)
 {
 	struct engine_stats stats;
-	struct reterr why = {};
 
 	engine_stats(engine, &stats);
 	defaults_set_node(&p->defaults, stats.node);
 	p->opened = engine;
-	atomic_store(&p->features, engine_features(engine) & format_features_marked());
 	p->initial_layout = layout_of(&stats.store);
-	if (p->is_writable && engine_require_features(engine, FEATURE_PORTABLE, &why) < 0)
-		log_warning("%s", why.text); /* reconcile() tries again */
-	if (p->is_writable || engine_is_portable(engine))
-		p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
+	p->values.of[PROPERTY_PORTABLE] = (struct property){PROPERTY_UNDATED, "yes"};
 	apply(p);
 }
 
-/* Closes the gate of the store and, with the next apply(), that of the bucket. */
-static int take_features(struct properties *p, uint64_t features, struct reterr *err)
+void properties_format_changed(struct properties *p)
 {
-	const int r = engine_require_features(p->opened, features, err);
-
-	if (r == 0)
-		atomic_fetch_or(&p->features, features & format_features_marked());
-	return r;
-}
-
-static int save_superblock(struct properties *p, const struct property_set *values,
-			   struct reterr *err)
-{
-	const bool moved = (property_set_layout(values, p->initial_layout) == LAYOUT_STANDARD) !=
-			   (p->initial_layout == LAYOUT_STANDARD);
-
-	return take_features(p,
-			     (moved ? FEATURE_LAYOUT : 0) |
-				     (property_set_is_shared(values) ? FEATURE_WRITERS : 0) |
-				     (property_set_is_portable(values) ? FEATURE_PORTABLE : 0),
-			     err);
+	mutex_lock(&p->changing);
+	apply(p);
+	mutex_unlock(&p->changing);
 }
 
 static int save_file(struct properties *p, struct reterr *err)
@@ -327,16 +310,12 @@ static void keep_retentions(struct property_set *values, const struct property_s
 	}
 }
 
-/* Whether VALUES may replace STORED, as far as writers=any is concerned. */
 static int check_writers(struct properties *p, const struct property_set *values,
-			 const struct property_set *stored, struct reterr *err)
+			 struct reterr *err)
 {
-	if (!property_set_is_shared(values))
-		return 0;
-	const int r = effective_check_writers(p->settings, values, p->fence_programs, err);
-	if (r < 0 || !p->majority || property_set_is_shared(stored))
-		return r;
-	return cluster_barrier_check_features(p->majority, FEATURE_WRITERS, err);
+	return property_set_is_shared(values)
+		       ? effective_check_writers(p->settings, values, p->fence_programs, err)
+		       : 0;
 }
 
 /* Undoes the option writers=any if it is refused. The cluster needs this leader all the same. */
@@ -345,8 +324,7 @@ static void keep_writers(struct properties *p, struct property_set *values,
 {
 	struct reterr why;
 
-	if (!p->majority || property_set_is_shared(stored) ||
-	    check_writers(p, values, stored, &why) == 0)
+	if (!p->majority || property_set_is_shared(stored) || check_writers(p, values, &why) == 0)
 		return;
 	log_warning("%s", why.text);
 	values->of[PROPERTY_WRITERS] = stored->of[PROPERTY_WRITERS];
@@ -368,56 +346,6 @@ static bool must_store(const struct properties *p, const struct property_set *va
 	return false;
 }
 
-/* Before version 0.3.0, a user's file could take the name under which a copy finds the atoms. */
-static void free_reserved_name(struct tree *tree)
-{
-	static const char renamed[] = LAYOUT_DIRECTORY ".renamed";
-	struct tree_attr attr;
-
-	if (tree_lookup(tree, TREE_TOP, LAYOUT_DIRECTORY, &attr) < 0)
-		return;
-	const int r =
-		tree_rename(tree, TREE_TOP, LAYOUT_DIRECTORY, TREE_TOP, renamed, RENAME_NOREPLACE);
-	if (r == 0)
-		log_warning("the name " LAYOUT_DIRECTORY " is reserved, so your file is now %s",
-			    renamed);
-	else
-		log_warning("rename your file " LAYOUT_DIRECTORY
-			    ", or copies of the mount lack the atoms. It cannot become %s: %s",
-			    renamed, strerror(-r));
-}
-
-/* A follower, a replica or a file copy receives the tree, but not the superblock of its origin. */
-static void adopt_features(struct properties *p, struct tree *tree)
-{
-	struct reterr why = {};
-	uint64_t marked = 0;
-
-	const int r = feature_mark_load(tree, &marked);
-	if (r < 0)
-		log_warning("the filesystem's format features cannot be read: %s", strerror(-r));
-	else if (take_features(p, marked, &why) < 0)
-		log_warning("%s", why.text);
-}
-
-/* The mark comes last, so a tree that has it has passed the other gates. */
-static int require_locked(struct properties *p, struct tree *tree, uint64_t features,
-			  struct reterr *err)
-{
-	const bool is_new = features & ~engine_features(p->opened);
-
-	int r = is_new && p->majority ? cluster_barrier_check_features(p->majority, features, err)
-				      : 0;
-	if (r == 0)
-		r = take_features(p, features, err);
-	if (r < 0)
-		return r;
-	apply(p);
-	r = feature_mark_add(tree, features);
-	return r < 0 ? reterr_set(err, r, "the format features cannot be stored: %s", strerror(-r))
-		     : 0;
-}
-
 /* Starts or ends the change feed, as VALUES demand. */
 static int apply_feed(struct properties *p, struct tree *tree, const struct property_set *values,
 		      struct reterr *err)
@@ -425,11 +353,7 @@ static int apply_feed(struct properties *p, struct tree *tree, const struct prop
 	const uint64_t keep_ms = property_ms(
 		PROPERTY_CHANGES_KEEP, effective_value(p->settings, values, PROPERTY_CHANGES_KEEP));
 
-	/* An older version would change records without adding to the feed. */
-	int r = keep_ms ? require_locked(p, tree, FEATURE_STRUCTURED, err) : 0;
-	if (r < 0)
-		return r;
-	r = tree_feed_keep(tree, keep_ms);
+	const int r = tree_feed_keep(tree, keep_ms);
 	return r < 0 ? reterr_set(err, r, "changes_keep cannot be applied: %s", strerror(-r)) : 0;
 }
 
@@ -454,9 +378,6 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 		keep_writers(p, &values, &stored);
 	}
 	const bool is_news = !atomic_load(&p->known) || !property_set_equal(&values, &p->values);
-	if ((is_news || writes) && save_superblock(p, &values, &why) < 0)
-		log_warning("%s", why.text);
-	adopt_features(p, tree);
 	take_values(p, &values);
 	tree_keep_orphans(tree, atomic_load(&p->shared));
 	tree_set_layout(tree, atomic_load(&p->layout));
@@ -465,7 +386,7 @@ static int reconcile(void *arg, struct tree *tree, bool writes, struct reterr *e
 	if ((is_news || writes) && save_file(p, &why) < 0)
 		log_info("%s", why.text);
 	if (writes && !property_set_is_portable(&stored))
-		free_reserved_name(tree);
+		upgrade_reserved_name(tree);
 	if (writes && must_store(p, &values, &stored))
 		r = write_tree(tree, &values);
 	if (writes && !tree_is_damaged(tree) && apply_feed(p, tree, &values, &why) < 0 &&
@@ -629,9 +550,7 @@ static int change_locked(struct properties *p, struct tree *tree,
 	int r = effective_check(p->settings, &values, changes, p->is_member, err);
 	if (r == 0 &&
 	    (changes->of[PROPERTY_WRITERS].stamp || changes->of[PROPERTY_DURABILITY].stamp))
-		r = check_writers(p, &values, &p->values, err);
-	if (r == 0)
-		r = save_superblock(p, &values, err);
+		r = check_writers(p, &values, err);
 	if (r == 0 && changes->of[PROPERTY_CHANGES_KEEP].stamp)
 		r = apply_feed(p, tree, &values, err);
 	if (r < 0)
@@ -674,16 +593,6 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 		if (changes.of[id].stamp)
 			log_info("%s is set to %s", property_name(id),
 				 *changes.of[id].value ? changes.of[id].value : "its default");
-	return r;
-}
-
-static int require(void *arg, struct tree *tree, uint64_t features, struct reterr *err)
-{
-	struct properties *p = arg;
-
-	mutex_lock(&p->changing);
-	const int r = require_locked(p, tree, features, err);
-	mutex_unlock(&p->changing);
 	return r;
 }
 
@@ -776,7 +685,6 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 	p->fs = (struct fs_properties){.reconcile = reconcile,
 				       .describe = describe,
 				       .change = change,
-				       .require = require,
 				       .print_copied = print_copied,
 				       .schedule = schedule,
 				       .layout = current_layout,
@@ -786,7 +694,6 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 	p->store = path;
 	p->is_member = is_member;
 	p->follows = options->member == ENGINE_FOLLOWER;
-	p->is_writable = !options->read_only && !p->follows;
 	if (store) /* an earlier role may have written it since SETTINGS were loaded */
 		property_file_load(store, &p->file);
 	p->values = settings->saved.values;

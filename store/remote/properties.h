@@ -5,9 +5,8 @@
  *    STORE/properties           is read before the tree opens (config/property_file.h)
  *    each manifest              has those of the upload, for a filesystem that has no tree yet
  *
- * Users do not see the property `portable`. It marks a filesystem that stores the names of its records,
- * which versions before 0.9.0 do only if they find it. The first writable open sets it, beginning with
- * its feature bit in the superblock.
+ * Users do not see the property `portable`. The first writer sets it, since a leader of the previous release
+ * stores the names of records only if it finds it.
  *
  * This object merges the copies, and applies the result to the uploader and to fsync. Only a
  * standalone owner can trust its file. Every other store reads the tree before it uploads.
@@ -35,6 +34,7 @@ void properties_free(struct properties *properties); /* accepts nullptr */
 
 /* Call once ENGINE is open, and before all that follows. */
 void properties_attach_superblock(struct properties *properties, struct engine *engine);
+void properties_format_changed(struct properties *properties);
 
 /* Unless the values are known, reads them from the tree in ENGINE. -EIO it is unreachable. */
 [[nodiscard]] int properties_learn(struct properties *properties, struct engine *engine,

@@ -34,7 +34,7 @@ LAYERS = """
     codec status process process/run
     fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/shared fs/core/cluster fs/core/files fs/core/reply
     fs/update fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs(/shared/role)?
-    store/config store/store.h store/adapters store/follow store/remote store store/locate store/attach
+    store/config store/upgrade store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check
     cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd

@@ -16,7 +16,7 @@
 #include "engine/rootlog/format.h"
 #include "fs/core/node/node.h"
 #include "fs/roots/pending.h"
-#include "fs/space/small_file.h"
+#include "store/upgrade/small_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "fs/space/small_file.h"
+#include "store/upgrade/small_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -26,9 +26,9 @@ static void judge(struct slice in)
 	superblock_encode(&sb, bytes);
 	struct slice copy = {.data = bytes, .size = sizeof(bytes)};
 	invariant(superblock_decode(copy, &again, nullptr) == 0);
-	invariant(again.version == sb.version && again.node == sb.node);
-	invariant(again.block_size == sb.block_size && again.ro_compat == sb.ro_compat);
-	invariant(uuid_equal(&again.store, &sb.store) && again.read_only == sb.read_only);
+	invariant(again.format == sb.format && again.node == sb.node);
+	invariant(again.block_size == sb.block_size && again.flags == sb.flags);
+	invariant(uuid_equal(&again.store, &sb.store));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

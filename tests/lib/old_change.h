@@ -1,4 +1,4 @@
-/* Auxiliary-file records of version 0.1.0. fs/space/small_file.h has the format. */
+/* Auxiliary-file records of version 0.1.0. store/upgrade/small_file.h has the format. */
 #ifndef PROTOFS_TESTS_LIB_OLD_CHANGE_H
 #define PROTOFS_TESTS_LIB_OLD_CHANGE_H
 

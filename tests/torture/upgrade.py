@@ -2,7 +2,7 @@
 """
 Two versions in one cluster: PROTOFS, and the one in PROTOFS_OTHER. `./dev upgrade REVISION` builds that one, and runs this.
 
-The other version makes three members. While the clients of part_cluster.py write, one member after the other gets this version, as
+The other version makes three members. While the clients of part_cluster.py write, two members get this version in turn, as
 the manual says, and then the other one again. While the versions differ, the leader is also killed, so that they
 elect each other and copy from each other. Then all that happens once more, and the leader is the first to change.
 That time, each member is killed before its upgrade, so that this version recovers what the other one was writing.
@@ -119,7 +119,7 @@ def kill_leader(report, cluster):
 def steps(report, cluster):
     for leader_first in False, True:
         for program in OURS, OTHER:
-            for _ in cluster.members:
+            for _ in cluster.members[1:]:  # with the last one, there is no way back
                 yield functools.partial(install, report, cluster, program, leader_first)
                 if len({member.program for member in cluster.members}) > 1:
                     yield functools.partial(kill_leader, report, cluster)

@@ -500,8 +500,6 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 	/* No crash may leave a run without any log: a mount takes that for damage. */
 	r = gc->index->run_set->count == 0 ? log_flush(gc->log) : 0;
 	if (r == 0)
-		r = engine_require_runs(gc->engine, nullptr);
-	if (r == 0)
 		r = compact(gc, &job, &run);
 	struct run_set *old = run_set_get(gc->index->run_set);
 	if (r == 0)

@@ -122,10 +122,7 @@ static struct totals totals_to_log(const struct tree_log *log, const struct tran
 /* Under log.lock. Every segment passes through log.next, so their UUIDs ascend along the chain. */
 [[nodiscard]] static int name_next(struct tree_log *log)
 {
-	if (log->next)
-		return 0;
-	int r = engine_require_tree(log->engine, nullptr);
-	return r < 0 ? r : segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &log->next);
+	return log->next ? 0 : segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &log->next);
 }
 
 /* Starts a segment. Requires log.lock, which also keeps the run set stable. */

@@ -30,7 +30,7 @@ struct tree_change {
 
 /*
  * Starts the feed if it is off, and has it keep changes for KEEP_MS. 0 ends it, and deletes the
- * changes. The caller has required FEATURE_STRUCTURED. One caller at a time.
+ * changes. One caller at a time.
  */
 [[nodiscard]] int tree_feed_keep(struct tree *tree, uint64_t keep_ms);
 /* Deletes some of the expired changes. One thread calls it often; it mostly returns at once. */

@@ -7,7 +7,6 @@
  *    adjusts that in the same transaction.
  * 4. Each change of their entries also changes the times of TREE_NAMES.
  *
- * Older versions would collect their records, so FEATURE_STRUCTURED must precede the first one.
  * A PATH is relative to TREE_NAMES. A DIRECTORY is TREE_NAMES, or one below it.
  */
 #ifndef PROTOFS_TREE_RECORDS_NESTED_H

@@ -327,14 +327,6 @@ int upload_delete_index(struct upload_io *io, const struct uuid *segment, uint64
 	return r == -EACCES ? 0 : r;
 }
 
-static bool is_needed_run(const struct upload_step *step, uint64_t n)
-{
-	for (unsigned i = 0; step->removal == REMOVAL_THIN && i < step->expired->needed.count; i++)
-		if (step->expired->needed.n[i] == n)
-			return true;
-	return false;
-}
-
 /* Deletes the next manifests of STEP. */
 static int prune(struct upload_io *io, const struct upload_step *step, struct victims *victims,
 		 struct upload_result *ret)
@@ -356,8 +348,6 @@ static int prune(struct upload_io *io, const struct upload_step *step, struct vi
 	if (r < 0)
 		return r;
 	for (size_t i = 0; i < listed; i++) {
-		if (is_needed_run(step, victims->positions[i]))
-			continue;
 		sizes[victims->count] = victims->sizes[i];
 		if (!keep[i])
 			victims->names[victims->count++] = victims->keys[i];

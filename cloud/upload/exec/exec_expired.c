@@ -13,9 +13,7 @@ void upload_trace(struct upload_io *io, const struct upload_step *step, struct u
 
 	const int r = manifest_chain_read_at(io->store, step->to, &ret->err, &chain);
 	ret->r = r == -ENOENT || r == -EBADMSG ? 0 : r;
-	step->expired->traced.count = chain.run_count;
-	for (unsigned i = 0; i < chain.run_count; i++)
-		step->expired->traced.n[i] = chain.runs[i].n;
+	step->expired->traced_full = chain.run_count > 0 ? chain.runs[0].n : 0;
 }
 
 /* ---- Archived segments ---- */

@@ -158,9 +158,6 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		if (plan->member.isolated_ms)
 			plan->source.scan.isolated_ms =
 				plan->member.isolated_ms(plan->member.majority);
-		if (plan->member.has_old_member)
-			plan->source.scan.has_old_member =
-				plan->member.has_old_member(plan->member.majority);
 		ret->local = ret->r < 0;
 		break;
 	case UPLOAD_UNPIN:

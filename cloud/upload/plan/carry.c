@@ -11,7 +11,7 @@
 static bool may_carry(const struct upload_plan *plan, uint64_t now_ms)
 {
 	return plan->carry.enabled && plan->conditional && plan->phase == PHASE_RUN &&
-	       !plan->source.scan.has_old_member && now_ms >= plan->carry.after_ms;
+	       now_ms >= plan->carry.after_ms;
 }
 
 static struct upload_segment *active_at(const struct upload_plan *plan, size_t i)

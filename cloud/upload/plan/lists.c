@@ -138,9 +138,8 @@ static bool begin_full(struct upload_plan *plan, size_t changes)
 	const bool fits = full_fits(&listed, changes);
 	struct upload_draft *draft = &plan->draft;
 
-	plan->frozen = !fits && !plan->policy.portable && chain->base == 0;
 	if (!draft->restarts) {
-		const bool due = (!plan->frozen && full_pays(chain, &listed, changes)) ||
+		const bool due = full_pays(chain, &listed, changes) ||
 				 (!fits && full_is_urgent(chain, &listed));
 		if (!due || plan->audit.chain == CHAIN_PARTLY_READ ||
 		    (!fits && chain->run_count == MANIFEST_RUNS_MAX))

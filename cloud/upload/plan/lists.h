@@ -5,9 +5,6 @@
  *    a run        every UPLOAD_RUN_EVERY manifests: all that changed after an earlier run
  *    a full list  now and then. Earlier manifests can then be pruned, and tombstones dropped
  *    a slice      one part of a full list that is too long for one manifest (manifest.h)
- *
- * Slices end the use of the remote by versions before 0.5.0, so they are avoided while runs do as
- * well. The oldest runs are then *frozen*, and the manifests around them are pruned.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_LISTS_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_LISTS_H

@@ -83,7 +83,6 @@ struct upload_plan {
 	struct upload_chain chain;
 	struct upload_lost_ranges lost;
 	uint64_t since_run; /* segments listed since the newest run */
-	bool frozen;        /* the oldest runs are: see lists.h */
 
 	/* What is in progress. */
 	struct upload_source source;

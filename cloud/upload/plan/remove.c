@@ -89,7 +89,7 @@ void upload_removals_set_keep(struct upload_plan *plan, uint64_t keep_ms)
 		return;
 	plan->removals.keep_ms = keep_ms;
 	plan->removals.old_n = plan->removals.look_ms = 0;
-	plan->removals.traced_n = plan->removals.old_full = plan->removals.thin_to = 0;
+	plan->removals.traced_n = plan->removals.old_full = 0;
 	for (size_t i = 0; i < plan->table.count; i++)
 		if (plan->table.segments[i].gone == GONE_DUE)
 			upload_set_gone(plan, &plan->table.segments[i], GONE_LISTED);
@@ -131,19 +131,12 @@ static bool prune_due(const struct upload_plan *plan)
 /* The newest manifest whose expiry lets others be pruned; 0: none. */
 static uint64_t last_to_expire(const struct upload_plan *plan)
 {
-	if (plan->frozen)
-		return upload_newest_run(&plan->chain);
 	return has_old_manifests(plan) ? upload_first_needed(plan) : 0;
-}
-
-static bool thin_due(const struct upload_plan *plan)
-{
-	return may_prune(plan) && plan->removals.thin_at < plan->removals.thin_to;
 }
 
 static bool trace_due(const struct upload_plan *plan)
 {
-	return (has_young_manifests(plan) || plan->frozen) &&
+	return has_young_manifests(plan) &&
 	       plan->removals.old_n >= plan->removals.traced_n + UPLOAD_RUN_EVERY;
 }
 
@@ -171,7 +164,7 @@ static bool is_young(const struct upload_plan *plan)
 static bool has_due(const struct upload_plan *plan)
 {
 	return !plan->removals.out && (plan->removals.due > 0 || upload_recall_due(plan) ||
-				       prune_due(plan) || thin_due(plan) || trace_due(plan));
+				       prune_due(plan) || trace_due(plan));
 }
 
 bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms)
@@ -252,10 +245,6 @@ static void choose_manifests(const struct upload_plan *plan, struct upload_step 
 		step->removal = REMOVAL_PRUNE;
 		step->from = plan->chain.pruned;
 		step->to = prune_limit(plan);
-	} else if (thin_due(plan)) {
-		step->removal = REMOVAL_THIN;
-		step->from = plan->removals.thin_at;
-		step->to = plan->removals.thin_to;
 	} else {
 		step->removal = REMOVAL_TRACE;
 		step->to = plan->removals.old_n;
@@ -318,24 +307,10 @@ static void note_versions(struct upload_plan *plan, const struct upload_result *
 		"delete markers, or listings grow slow");
 }
 
-/* Later states need no manifest before the traced one's newest run, except for its other runs. */
 static void trace_done(struct upload_plan *plan, uint64_t n)
 {
-	struct upload_removals *removals = &plan->removals;
-	const struct upload_runs *traced = &plan->expired.traced;
-	struct upload_runs *needed = &plan->expired.needed;
-	unsigned same = 0;
-
-	removals->traced_n = n;
-	removals->old_full = traced->count > 0 ? traced->n[0] : 0;
-	if (!plan->frozen || traced->count == 0)
-		return;
-	while (removals->thin_to > 0 && same < traced->count && same < needed->count &&
-	       traced->n[same] == needed->n[same])
-		same++;
-	removals->thin_at = same == 0 ? traced->n[0] : needed->n[same - (same == needed->count)];
-	removals->thin_to = traced->n[traced->count - 1];
-	*needed = *traced;
+	plan->removals.traced_n = n;
+	plan->removals.old_full = plan->expired.traced_full;
 }
 
 static void segment_deleted(struct upload_plan *plan, struct upload_segment *s)
@@ -354,8 +329,6 @@ static void manifests_done(struct upload_plan *plan, uint64_t now_ms,
 {
 	if (step->removal == REMOVAL_PRUNE)
 		plan->chain.pruned = result->pruned;
-	else if (step->removal == REMOVAL_THIN)
-		plan->removals.thin_at = result->pruned;
 	else if (step->to > plan->removals.old_n)
 		return; /* the retention has changed */
 	else if (step->removal == REMOVAL_TRACE)

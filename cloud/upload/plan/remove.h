@@ -28,14 +28,13 @@ constexpr int UPLOAD_REMOVE_LOOKS = 16;       /* age checks per KEEP_MS */
 
 struct upload_removals {
 	uint64_t keep_ms;
-	size_t waiting;            /* segments that are LISTED or DUE ... */
-	size_t due;                /* ... of them DUE */
-	size_t spent;              /* entries that are ARCHIVED or DELETED */
-	uint64_t bytes;            /* of those that wait, as far as the journal knows */
-	uint64_t old_n;            /* manifests up to this one are older than KEEP_MS */
-	uint64_t traced_n;         /* the last OLD_N whose full list was looked for ... */
-	uint64_t old_full;         /* ... and that list; 0: none was found */
-	uint64_t thin_at, thin_to; /* manifests around frozen runs that are left to delete */
+	size_t waiting;       /* segments that are LISTED or DUE ... */
+	size_t due;           /* ... of them DUE */
+	size_t spent;         /* entries that are ARCHIVED or DELETED */
+	uint64_t bytes;       /* of those that wait, as far as the journal knows */
+	uint64_t old_n;       /* manifests up to this one are older than KEEP_MS */
+	uint64_t traced_n;    /* the last OLD_N whose full list was looked for ... */
+	uint64_t old_full;    /* ... and that list; 0: none was found */
 	uint64_t recalled_to; /* the archive is recalled up to this manifest; 0: not at all ... */
 	uint64_t recalled;    /* ... with so many segments */
 	uint64_t look_ms;     /* time of the next age check */

@@ -56,7 +56,6 @@ struct upload_scan {
 	enum upload_pin pin;
 	uint64_t point_ns;    /* of the new point, if any */
 	uint64_t isolated_ms; /* as in struct uploader_member */
-	bool has_old_member;  /* likewise */
 	uint32_t point_last;
 	struct source_root root;
 	uint64_t first_root;

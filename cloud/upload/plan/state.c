@@ -199,8 +199,6 @@ static int record_confirmed(struct upload_plan *plan, struct buf *record)
 {
 	const struct upload_chain *chain = &plan->chain;
 	int r = upload_record_begin(record);
-	if (r == 0 && plan->removals.waiting > 0)
-		r = upload_record_newer(record);
 	if (r == 0)
 		r = record_chain(plan, record);
 	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
@@ -284,14 +282,6 @@ static int compact_segments(struct upload_plan *plan, size_t *next)
 	return r;
 }
 
-static bool has_gone(const struct upload_table *table)
-{
-	for (size_t i = 0; i < table->count; i++)
-		if (table->segments[i].gone != GONE_NOT)
-			return true;
-	return false;
-}
-
 void upload_records_done(struct upload_state *journal)
 {
 	for (size_t i = 0; i < journal->record_count; i++)
@@ -320,8 +310,6 @@ int upload_compact_prepare(struct upload_plan *plan)
 	plan->journal.record_count = count;
 	for (size_t i = 0; i < count && r == 0; i++) {
 		r = upload_record_begin(&plan->journal.record);
-		if (r == 0 && i == 0 && has_gone(&plan->table))
-			r = upload_record_newer(&plan->journal.record);
 		if (r == 0 && i == 0)
 			r = record_chain(plan, &plan->journal.record);
 		if (r == 0)

@@ -37,21 +37,14 @@ enum upload_kind {
 enum upload_removal {
 	REMOVAL_SEGMENT, /* delete objects of SEGMENT */
 	REMOVAL_RECALL,  /* read the removals of the manifests in (FROM, TO] */
-	REMOVAL_TRACE,   /* find the runs of manifest TO */
+	REMOVAL_TRACE,   /* find the full list of manifest TO */
 	REMOVAL_PRUNE,   /* delete the manifests in [FROM, TO), except for claims */
-	REMOVAL_THIN,    /* likewise, and keep the needed runs */
-};
-
-struct upload_runs {
-	unsigned count;
-	uint64_t n[MANIFEST_RUNS_MAX]; /* ascending */
 };
 
 /* What REMOVE steps have read from expired manifests. */
 struct upload_expired {
-	struct upload_runs traced;
-	struct upload_runs needed; /* by the states since the last trace that was accepted */
-	uint64_t to;               /* SEGMENTS has the removals up to this manifest */
+	uint64_t traced_full; /* the full list of the traced manifest, or 0 */
+	uint64_t to;          /* SEGMENTS has the removals up to this manifest */
 	struct uuid *segments;
 	size_t count, capacity;
 };

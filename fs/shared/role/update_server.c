@@ -5,9 +5,7 @@
 #include <string.h>
 
 #include "base/model/errors.h"
-#include "base/model/format_feature.h"
 #include "engine/engine.h"
-#include "engine/portable.h"
 #include "fs/core/core.h"
 #include "fs/sharing.h"
 #include "fs/update/submit.h"
@@ -59,16 +57,7 @@ static bool is_silent(void *arg, uint32_t node)
 static int apply(void *arg, struct update_run *run, struct reterr *err)
 {
 	const struct admission *admission = arg;
-	const struct fs_properties *properties = admission->fs->options.properties;
-	const struct update *update = run->update;
 
-	if (update->kind == UPDATE_MAKE && tree_holds_names(update->inode) &&
-	    S_ISDIR(update->attr.mode)) {
-		const int r =
-			properties->require(properties->arg, run->tree, FEATURE_STRUCTURED, err);
-		if (r < 0)
-			return r;
-	}
 	return update_apply(admission->fs, run, admission->caller, err);
 }
 
@@ -132,7 +121,7 @@ void update_server_start(struct fs *fs)
 	const struct fs_cluster *cluster = fs->options.cluster;
 
 	fs->serves_updates = fs->options.role == FS_ROLE_LEADER;
-	if (fs->serves_updates && !fs->client && engine_features(fs->engine) & FEATURE_WRITERS)
+	if (fs->serves_updates && !fs->client)
 		end_registrations(fs);
 	if (fs->serves_updates)
 		fs_sharing_of(cluster)->serve_updates(cluster->arg, serve, fs);

@@ -229,17 +229,6 @@ def test_the_collector_refuses_a_newer_format():
         refused("gc", mnt, "--atoms", "--force", says=["format 10", "up to 9", "upgrade protofs"])
 
 
-if PREVIOUS := os.environ.get("PROTOFS_PREVIOUS"):
-    def test_the_previous_release_collects_nothing():
-        with Store("--undo=no") as store:
-            with store.mount() as mnt:
-                model(mnt, 5)
-            protofs("prune", store, "--keep-roots", "1", "--yes")
-            assert "pointers are unknown" in run([PREVIOUS, "gc", store, "--atoms", "--compact", "--force"], ok=1).err
-            with store.mount() as mnt:
-                assert model(mnt) == 5
-
-
 def test_standard_tools_follow_references():
     with Store() as store, store.mount() as mnt:
         model(mnt, 1)

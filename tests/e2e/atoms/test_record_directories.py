@@ -15,7 +15,6 @@ from lib import PROTOFS, Store, check_errno, errors_text, new_uuid, protofs, rea
 
 RECORDS, LINKS, COPIED = ".protofs/atoms/by-name", ".protofs/atoms/in", ".protofs/data/atoms/in"
 PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
-STRUCTURED = 8192  # the incompat bit
 TREE = {"top.json": b"0", "a": None, "a/1.json": b"1", "a/b": None, "a/b/1.json": b"2", "a/b/x\\x2f": b"3", "empty": None}
 
 
@@ -47,10 +46,6 @@ def pointer(mnt, path):
 
 def mode_of(path):
     return os.stat(path).st_mode & 0o7777
-
-
-def is_structured(store):
-    return int.from_bytes(read(store / "superblock")[32:40], "little") & STRUCTURED
 
 
 def collect(where):
@@ -246,7 +241,6 @@ def test_no_command_stages_its_copy_among_the_records():
         protofs("snapshot", "create", mnt, "s")
         refused("branch", mnt / "files", mnt / "atoms/by-name/copy", says=["among the records"])
         refused("revert", mnt / "files/file", "--snapshot", "s", "--to", mnt / "atoms/by-name/copy", says=["among the records"])
-        assert not is_structured(store)
 
 
 def test_only_a_rollback_with_atoms_reverts_directories(mnt):
@@ -307,14 +301,14 @@ def test_a_restore_checks_the_paths_of_a_copy(mnt, tmp_path):
     assert done.code != 0 and "'atoms/in/a/b/1.json'" in done.err and "'atoms/in/a/b/x\\x5cx2f'" in done.err
 
 
-def test_a_restore_closes_the_gates_for_directories_that_the_point_predates(tmp_path):
+def test_a_restore_takes_directories_that_the_point_predates(tmp_path):
     with Store() as store, store.mount() as mnt:
         write(mnt / f"{RECORDS}/record", b"record")
         run(["cp", "-a", mnt, copy := tmp_path / "copy"])
     os.mkdir(copy / f"{COPIED}/later")
     os.symlink("../" + os.readlink(copy / f"{COPIED}/record"), copy / f"{COPIED}/later/record")
     protofs("restore", copy, tmp_path / "store")
-    assert is_structured(tmp_path / "store")
+    assert protofs("cat", tmp_path / "store", "later/record").out == "record"
 
 
 def test_a_copy_needs_no_point_until_a_directory_has_a_record(tmp_path):
@@ -324,7 +318,7 @@ def test_a_copy_needs_no_point_until_a_directory_has_a_record(tmp_path):
     with Store(init=False) as store:
         protofs("restore", copy, store)
         with store.mount() as back:
-            assert records(back) == empty and is_structured(store)
+            assert records(back) == empty
     os.symlink(f"../../../{new_uuid()}/0", copy / f"{COPIED}/a/b/record")
     refused("restore", copy, tmp_path / "store", says=[".point-* is missing"])
 
@@ -398,7 +392,6 @@ def test_a_replica_follows_directories_and_closes_its_gates(tmp_path):
             assert contents(replica / RECORDS) == {"top.json": b"0", "empty": None, "empty/1.json": b"2"}
         finally:
             protofs("umount", replica)
-        assert is_structured(cache)
 
 
 if PREVIOUS:

@@ -76,10 +76,8 @@ def test_a_store_of_a_newer_format():
         good = read(store / "superblock")
         check_eq(superblock_with(good, 0, b""), good, "the superblock as the test writes it")
         cases = {
-            "version 2": (8, struct.pack("<I", 2), True), "version 2^32-1": (8, b"\xff" * 4, True),
-            "version 0": (8, bytes(4), True), "an unknown incompat bit": (32, struct.pack("<Q", 1 << 40), True),
-            "an unknown ro_compat bit": (24, struct.pack("<Q", 2), False),
-            "an unknown compat bit": (16, struct.pack("<Q", 2), False),
+            "format 10": (8, struct.pack("<I", 10), True), "version 2^32-1": (8, b"\xff" * 4, True),
+            "version 0": (8, bytes(4), True),
             "a block size of 0": (56, bytes(8), True), "a block size of 2^63": (56, struct.pack("<Q", 1 << 63), True),
             "a block size of 65537": (56, struct.pack("<Q", 65537), True),
         }
@@ -90,8 +88,6 @@ def test_a_store_of_a_newer_format():
                 mount.start()
                 check(not refuse, f"a superblock with {what} was mounted")
                 check_eq(read(mount / f"atoms/{pointer}"), b"x", f"the atom of a store with {what}")
-                if "ro_compat" in what:
-                    check_errno(errno.EROFS, f"a write to a store with {what}", append, mount / f"space/{new_uuid()}", b"x")
                 mount.umount()
             except MountFailed as failed:
                 check(refuse, f"a superblock with {what} is refused: {failed.output}")

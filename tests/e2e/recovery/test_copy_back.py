@@ -330,7 +330,7 @@ def test_a_restored_cluster_survives_its_leader(scene, spoilt):
         check_whole(scene, cluster.leader(), [scene.names["last1"]])
 
 
-@pytest.mark.parametrize("release", [5, 6, 7])
+@pytest.mark.parametrize("release", [5, 6, 7, 8])
 def test_the_stored_copy_of_a_release_goes_back(mnt, release):
     with temporary_dir() as top:
         for target in mnt, top:

@@ -13,7 +13,7 @@ from stored.roles import FILES, FIRST, SECOND
 NEW = {"new": b"written by a later version\n"}
 
 
-@pytest.fixture(params=[5, 6, 7])
+@pytest.fixture(params=[5, 6, 7, 8])
 def base(request):
     with temporary_dir() as top:
         unpack(f"{CHECKOUT}/tests/e2e/stores/roles/{request.param}.tar.xz", top)

@@ -18,7 +18,7 @@ NEW = b"written by a later version\n"
 
 def releases(purpose):
     """The oldest and the newest, and by default only one of those between them."""
-    return pytest.mark.parametrize("release", [3, *sample([4, 5, 6], 3 if LONG else 1, purpose), 7])
+    return pytest.mark.parametrize("release", [3, *sample([4, 5, 6, 7], 4 if LONG else 1, purpose), 8])
 
 
 @contextlib.contextmanager
@@ -55,7 +55,7 @@ def write_and_upload(top, mnt):
 
 
 @pytest.mark.short
-@pytest.mark.parametrize("release", [3, 4, 5, 6, 7])
+@pytest.mark.parametrize("release", [3, 4, 5, 6, 7, 8])
 def test_the_owner_goes_on_and_its_clone_follows(release):
     with filesystems(release) as tops:
         for top in tops:

@@ -13,9 +13,11 @@ import struct
 
 import pytest
 
+from injection import fill_disk_at, kill_at, traced
 from lib import (CHECKOUT, LONG, VIEWS, Pointer, Store, append, check, check_eq, check_errno, check_in, fail, file_names, frame,
                  is_read_only, new_uuid, protofs, put, read, remove_tree, run, sample, small_names, stats, temporary_dir, wait_for, write,
                  xxh3)
+from stored.cluster import make_original
 from stored.store import LOGGED, is_only_in_intent_log
 
 ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
@@ -178,6 +180,32 @@ def test_a_read_only_mount_leaves_the_store_to_the_earlier_version():
                 check_eq((store.segments(), read(store / "superblock")), before, "the segments and the superblock")
 
 
+@pytest.mark.parametrize("fault", [kill_at, fill_disk_at])
+@pytest.mark.parametrize("archive", range(len(ARCHIVES)), ids=[os.path.basename(archive) for archive in ARCHIVES])
+def test_an_upgrade_survives_a_fault_at_each_step(archive, fault, monkeypatch):
+    """With PROTOFS_TEST_LONG, at every call that changes a file, and otherwise at two of them."""
+    @contextlib.contextmanager
+    def crashed():
+        with unpacked("killed", "killed.cloud", of=[ORIGINALS[archive]]) as ((top, expected),):
+            make_original(f"{top}/killed")
+            yield top, expected["killed"]
+
+    monkeypatch.setenv("PROTOFS_DISK_PATH", "buffered")  # so that strace sees the writes
+    command = "config", "set", "killed", "quota=1T"
+    with crashed() as (top, _):
+        calls = traced(top, "/^(mkdir|rename|unlink|pwrite|f(data)?sync|fallocate|ftruncate)", command)
+        check_eq(read(f"{top}/killed/superblock")[8], 9, "the format after the command")
+    for call in calls if LONG else sample(calls, 2, f"{archive} {fault.__name__}"):
+        print("the fault is at", call)
+        with crashed() as (top, want), Store(init=False, at=f"{top}/killed") as store:
+            fault(top, command, *call)
+            with store.mount() as mnt:
+                check_contents(mnt, want)
+                check_eq(stats(mnt)["format"], 9, "the format")
+                write(mnt / "space/settings", b"", sync=True)
+            store.fsck("--deep")
+
+
 def properties(where):
     rows = json.loads(protofs("config", "get", where, "--json").out)
     return {name: (row["value"], row["source"]) for name, row in rows.items()}
@@ -199,11 +227,6 @@ def test_the_first_writable_mount_stores_the_names_of_records_and_changes_no_pro
                     check(os.path.isdir(f"{mnt}/space") and not os.path.islink(f"{mnt}/wal"), "the views have left the top")
                     check_eq(VIEWS & set(os.listdir(mnt)), set(), "views that a copy would take")
                     protofs("flush", mnt)
-            check(newest_manifest(f"{top}/stopped.cloud")["portable"], "an earlier version would not store names after a take-over")
-
-
-def newest_manifest(bucket):
-    return json.loads(read(f"{bucket}/roots/{max(name for name in os.listdir(f'{bucket}/roots') if name.isdigit())}"))
 
 
 @pytest.mark.parametrize("tool", ["cp -aT {} {}", "rsync -a {}/ {}", "rsync -a --delete {}/ {}"])
@@ -212,7 +235,6 @@ def test_a_nightly_copy_that_is_updated_across_the_upgrade_is_restored(tool):
         with Store(init=False, at=f"{top}/stopped") as store, Store(init=False) as restored:
             copy = f"{top}/copy"
             with store.mount("ro") as mnt:  # the earlier version listed these views, and not .protofs
-                check(not stats(mnt)["portable"], "the archive needs no upgrade")
                 views = [f"{mnt}/{view}" for view in ("atoms", "roots", "space", "wal")]
                 run(["rsync", "-a", "--exclude=/.protofs", f"{mnt}/", *views, copy])
             with store.mount("take_over", "force_owner") as mnt:  # root has made the archive
@@ -258,7 +280,7 @@ def test_a_store_a_bucket_and_a_backup_are_exported():
     with unpacked(*sources, "killed.cloud", of=some("export")) as places:
         for (top, expected), (source, name) in itertools.product(places, sources.items()):
             want, out = expected[name], f"{top}/{source}.out"
-            done = protofs("export", f"{top}/{source}", "--to", out, ok=(0, 1))
+            protofs("export", f"{top}/{source}", "--to", out)
             for path, file in want.get("ordinary", {}).items():
                 if not path.startswith("snap/"):
                     check_sum(f"{out}/{path}", file)
@@ -267,8 +289,5 @@ def test_a_store_a_bucket_and_a_backup_are_exported():
                 payload = read(f"{out}/space/{segment}")[offset + len(frame(b"")):][:atom["size"]]
                 check_eq(xxh3(payload), atom["xxh3"], f"the atom {pointer}")
             check_eq(str(Pointer.of_json(read(f"{out}/space/space_root"))), list(want["roots"].values())[-1], "the root")
-            if done.code:
-                check_in("auxiliary files date from version 0.1.0", done.err, "the only possible failure")
-                continue
             for path, text in want["files"].items():
                 check_eq(read(f"{out}/space/{path}"), base64.b64decode(text), f"the auxiliary file {path}")

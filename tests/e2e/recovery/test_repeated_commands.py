@@ -2,16 +2,15 @@
 
 KILLS=all tries every such call. A number tries that many per command, which SEED chooses.
 """
-import collections
 import json
 import os
-import re
 import subprocess
 
 import pytest
 
 from cluster_lib import listening
-from lib import (LONG, PROTOFS, STRACE, Store, check, check_eq, check_in, children_of, has_ended, need, protofs, read, read_text,
+from injection import kill_at, traced
+from lib import (LONG, PROTOFS, Store, check, check_eq, check_in, children_of, has_ended, protofs, read,
                  refused, run, sample, temporary_dir, wait_for, write)
 from s3_fault_server import FaultServer
 from s3_lib import clean_environment
@@ -20,26 +19,13 @@ KILLS = os.environ.get("KILLS", "all" if LONG else "2")
 CHANGES = "/^(mkdir|rmdir|rename|link|symlink|unlink|flock|syncfs|fchmod)"
 
 
-def traced(base, args, *options):
-    need("strace")
-    run([*STRACE, "-f", "-o", f"{base}/trace", "-e", f"trace={CHANGES}", *options, PROTOFS, *args], ok=None, cwd=base)
-    counts = collections.Counter()
-    for thread, name in re.findall(r"^(\d+) +(\w+)\(", read_text(f"{base}/trace"), re.M):
-        counts[thread, name] += 1
-        yield name, counts[thread, name]
-
-
-def kill_at(base, args, name, number):
-    list(traced(base, args, "-e", f"inject={name}:signal=KILL:when={number}"))
-
-
 def repeated(*args, finished=None, prepare=lambda base: None):
     """Yields a new directory for each kill, after the repetition. That may say FINISHED, if only the exit was missing."""
     def command(base):
         prepare(base)
         return [str(arg() if callable(arg) else arg).replace("BASE", base) for arg in args]
     with temporary_dir() as base:
-        calls = list(dict.fromkeys(traced(base, command(base))))
+        calls = traced(base, CHANGES, command(base))
     check(calls, "no call was traced")
     for call in sample(calls, int(KILLS), "kills") if KILLS.isdigit() else calls:
         print("killed at", call)
@@ -130,7 +116,7 @@ def test_a_used_token_only_finishes_its_own_join(leader):
     with temporary_dir() as base:
         token, mnt = invite(leader), f"{base}/mnt"
         args = ["cluster", "join", f"{base}/store", token, "--mount", mnt, *listening()]
-        list(traced(base, args, "-P", f"{base}/store.partial/store", "-e", "inject=/^rename:signal=KILL"))
+        traced(base, CHANGES, args, "-P", f"{base}/store.partial/store", "-e", "inject=/^rename:signal=KILL")
         check_eq([member["votes"] for member in others(leader)], [False], "the new members' votes")
         run(["cp", "-a", f"{base}/store.partial", f"{base}/copy.partial"])
         refused("cluster", "join", f"{base}/other", token, says=["was used or has expired"])

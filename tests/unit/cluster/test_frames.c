@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/model/format_feature.h"
 #include "cluster/peers/peers.h"
 
 static struct cluster cluster = {.identity.cluster = {{1}}};
@@ -45,10 +44,9 @@ START_TEST(versions_with_nothing_in_common_are_named)
 	const struct uuid ours = cluster.identity.cluster;
 	struct reterr err = {};
 
-	ck_assert_int_eq(greet(ours, 0, MESSAGE_VERSION_OLDEST - 1, nullptr), -EPROTO);
+	ck_assert_int_eq(greet(ours, 0, MESSAGE_VERSION_PREVIOUS - 1, nullptr), -EPROTO);
 	ck_assert_int_eq(greet(ours, MESSAGE_VERSION + 1, MESSAGE_VERSION + 2, &err), -EPROTO);
-	ck_assert_msg(strstr(err.text, "member 2 runs an incompatible version") != nullptr, "%s",
-		      err.text);
+	ck_assert_msg(strstr(err.text, "member 2 has a newer format") != nullptr, "%s", err.text);
 }
 END_TEST
 
@@ -62,28 +60,27 @@ START_TEST(a_member_of_another_cluster_is_named)
 }
 END_TEST
 
-static uint64_t features(void *arg)
+START_TEST(the_previous_version_is_refused_once_a_peer_has_the_new_format)
 {
-	return *(uint64_t *)arg;
-}
-
-START_TEST(a_feature_of_the_store_refuses_older_members)
-{
-	uint64_t feature = _i == 0 ? FEATURE_PORTABLE : FEATURE_REMNANTS;
-	const uint64_t version = _i == 0 ? 5 : 6;
 	const struct uuid ours = cluster.identity.cluster;
 	struct reterr err = {};
 
-	mutex_init(&cluster.clock_lock, "cluster.clock");
-	pthread_cond_init(&cluster.clock_wake, nullptr);
-	ck_assert_int_eq(greet(ours, 1, version - 1, nullptr), 0);
-	cluster.options.features = features;
-	cluster.options.arg = &feature;
-	ck_assert_int_eq(greet(ours, 1, version, nullptr), 0);
-	ck_assert_int_eq(greet(ours, 1, version - 1, &err), -EPROTO);
+	ck_assert_int_eq(greet(ours, MESSAGE_VERSION_PREVIOUS, MESSAGE_VERSION, nullptr), 0);
+	ck_assert_int_eq(greet(ours, 1, MESSAGE_VERSION_PREVIOUS, nullptr), 0);
+	ck_assert_uint_eq(cluster.format, FORMAT_PREVIOUS);
+	ck_assert_int_eq(greet(ours, MESSAGE_VERSION, MESSAGE_VERSION, nullptr), 0);
+	ck_assert_uint_eq(cluster.format, FORMAT_CURRENT);
+	ck_assert_int_eq(greet(ours, 1, MESSAGE_VERSION_PREVIOUS, &err), -EPROTO);
 	ck_assert_msg(strstr(err.text, "member 2 is refused") != nullptr, "%s", err.text);
 }
 END_TEST
+
+static void begin(void)
+{
+	cluster.format = FORMAT_PREVIOUS;
+	mutex_init(&cluster.clock_lock, "cluster.clock");
+	pthread_cond_init(&cluster.clock_wake, nullptr);
+}
 
 int main(void)
 {
@@ -91,7 +88,8 @@ int main(void)
 	tcase_add_test(tcase, versions_one_apart_work_together);
 	tcase_add_test(tcase, versions_with_nothing_in_common_are_named);
 	tcase_add_test(tcase, a_member_of_another_cluster_is_named);
-	tcase_add_loop_test(tcase, a_feature_of_the_store_refuses_older_members, 0, 2);
+	tcase_add_test(tcase, the_previous_version_is_refused_once_a_peer_has_the_new_format);
+	tcase_add_checked_fixture(tcase, begin, nullptr);
 	Suite *suite = suite_create("cluster/frames");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

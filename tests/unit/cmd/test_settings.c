@@ -24,8 +24,6 @@ static const char *sample(enum place place, const struct option_row *row,
 {
 	if (row->traits & TRAIT_ALWAYS && place != LONG_OPTION)
 		return "always";
-	if (row->traits & TRAIT_SPARSE) /* its default leaves no line */
-		return "no";
 	if (!row->argument)
 		return "yes";
 	if (strcmp(row->name, "claim_from") == 0)

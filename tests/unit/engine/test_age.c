@@ -46,7 +46,6 @@ static void setup_on(struct disk *fresh)
 	remote_model_init(&model);
 	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	start_engine();
-	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 }
 
 static void setup(void)

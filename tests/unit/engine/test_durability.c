@@ -872,7 +872,7 @@ static void check_evicted(void)
 		ck_assert_uint_eq(superblock.bad_copies, 0);
 		if (!is_there(after, PART_DATA)) {
 			ck_assert(is_there(after, PART_MARKER));
-			ck_assert(superblock.incompat & FEATURE_REMOTE);
+			ck_assert(superblock.flags & SUPERBLOCK_REMOTE);
 		}
 		disk_free(after);
 	}

@@ -304,22 +304,20 @@ END_TEST
 START_TEST(older_versions_refuse_clones_and_evicted_parts)
 {
 	struct engine_inherited inherited = {.uuid = {{1}}, .length = 10};
+	const uint64_t inheriting = SUPERBLOCK_FILES | SUPERBLOCK_INHERITS | SUPERBLOCK_REMOTE;
 	struct superblock sb;
 	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
-	ck_assert_uint_eq(sb.compat, SUPERBLOCK_COMPAT_FILES);
-	ck_assert_uint_eq(sb.incompat, 0);
-	ck_assert_uint_eq(sb.ro_compat, 0);
+	ck_assert_uint_eq(sb.flags, SUPERBLOCK_FILES);
 	ck_assert_int_eq(engine_inherit(e, &inherited, nullptr), 0);
 	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
-	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);
+	ck_assert_uint_eq(sb.flags, inheriting);
 	ck_assert_int_eq(engine_make_clone(e, nullptr, nullptr), 0);
 	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
-	ck_assert_uint_eq(sb.ro_compat, SUPERBLOCK_RO_COMPAT_CLONE);
+	ck_assert_uint_eq(sb.flags, inheriting | SUPERBLOCK_CLONE);
 	close_engine();
 	start_engine(true, false);
 	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
-	ck_assert_uint_eq(sb.ro_compat, 0);
-	ck_assert_uint_eq(sb.incompat, FEATURE_REMOTE);
+	ck_assert_uint_eq(sb.flags, inheriting);
 }
 END_TEST
 

@@ -15,7 +15,6 @@
 #include "engine/meta/catalogue.h"
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/superblock.h"
-#include "engine/part/download_file.h"
 #include "engine/part/list.h"
 #include "engine/resident.h"
 #include "tests/lib/engine_fixture.h"
@@ -529,7 +528,7 @@ static void forget_compat(void)
 {
 	struct superblock sb;
 	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
-	sb.compat = 0;
+	sb.flags &= ~SUPERBLOCK_INHERITS;
 	ck_assert_int_eq(superblock_write(disk, &sb, nullptr), 0);
 }
 
@@ -815,23 +814,6 @@ static void check_offline(const struct uuid *uuid)
 	ck_assert_uint_eq(model.reads, reads);
 }
 
-/* Makes foreign_uuid a run that is ABSENT or EVICTED. */
-static void make_remote_run(enum engine_location location)
-{
-	engine_abandon(e);
-	disk_free(disk);
-	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, nullptr, nullptr), 0);
-	open_clone(false);
-	ck_assert_int_eq(inherit(&foreign_uuid, ENGINE_CLASS_TREE_RUN), 0);
-	if (location == ENGINE_EVICTED) {
-		ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, nullptr), 0);
-		engine_set_resident(find(&foreign_uuid), false);
-		ck_assert_int_eq(engine_evict(e, find(&foreign_uuid), 0, UINT64_MAX, nullptr), 0);
-	}
-	check_location(&foreign_uuid, location);
-}
-
 START_TEST(an_evicted_part_returns_through_a_power_cut)
 {
 	const atomic_bool stop = true;
@@ -861,94 +843,6 @@ START_TEST(an_evicted_part_returns_through_a_power_cut)
 		ck_assert_int_eq(engine_evict(e, find(&own), 0, UINT64_MAX, nullptr), 0);
 		check_bytes(&own);
 	}
-}
-END_TEST
-
-/* Writes the file as 0.5.0 did, for a run of one page. */
-static void write_old_download(bool intact)
-{
-	const struct remote_copy *copy = remote_model_find(&model, &foreign_uuid);
-	char dir[DISK_PATH_MAX], path[DISK_PATH_MAX];
-	uint8_t *record = malloc(8 + copy->length);
-
-	store_le64(record, hash64_of(copy->data, copy->length) + !intact);
-	memcpy(record + 8, copy->data, copy->length);
-	part_dir(PART_TABLE, &foreign_uuid, dir);
-	download_file_path(&foreign_uuid, true, path);
-	(void)disk_mkdir(disk, dir);
-	ck_assert_int_eq(disk_sync_dir(disk, "sealed"), 0);
-	ck_assert_int_eq(disk_replace_file(disk, dir, path, record, 8 + copy->length), 0);
-	free(record);
-}
-
-static bool has_old_download(void)
-{
-	uint8_t byte;
-
-	return download_file_load(disk, &foreign_uuid, &byte, 1, 0) != -ENOENT;
-}
-
-START_TEST(an_old_download_is_converted_without_the_bucket)
-{
-	bool converted = false;
-
-	for (uint64_t operations = 0; !converted; operations++) {
-		make_remote_run((enum engine_location)_i);
-		close_engine();
-		write_old_download(true);
-		sim_disk_cut_after(disk, operations);
-		converted = engine_open(disk, nullptr, nullptr, &e) == 0 &&
-			    engine_is_local(find(&foreign_uuid)) &&
-			    !find(&foreign_uuid)->has_old_download;
-		crash(operations);
-		open_on(disk, &(struct engine_options){.read_only = true});
-		check_bytes(&foreign_uuid);
-		close_engine();
-		open_on(disk, nullptr);
-		check_location(&foreign_uuid, ENGINE_LOCAL);
-		ck_assert(!has_old_download());
-		check_bytes(&foreign_uuid);
-	}
-}
-END_TEST
-
-static void count_finding(void *count, const struct reterr *finding, bool fixed)
-{
-	ck_assert(!fixed && strstr(finding->text, "/download"));
-	++*(int *)count;
-}
-
-START_TEST(fsck_verifies_an_old_download)
-{
-	make_remote_run((enum engine_location)_i);
-	close_engine();
-	for (int corrupt = 0; corrupt < 2; corrupt++) {
-		int findings = 0;
-		const struct engine_fsck_options options = {
-			.deep = true, .found = count_finding, .arg = &findings};
-		struct engine_fsck_result result;
-
-		write_old_download(!corrupt);
-		ck_assert_int_eq(engine_fsck(disk, &options, &result, nullptr), 0);
-		ck_assert_int_eq(findings, corrupt);
-		ck_assert_int_eq(result.bytes_unverified > 0, corrupt);
-	}
-}
-END_TEST
-
-START_TEST(a_corrupt_old_download_stays_until_the_bucket_has_replaced_it)
-{
-	make_remote_run((enum engine_location)_i);
-	close_engine();
-	write_old_download(false);
-	open_clone(false);
-	check_location(&foreign_uuid, (enum engine_location)_i);
-	ck_assert(has_old_download());
-	ck_assert_int_eq(engine_download(find(&foreign_uuid), &all, nullptr), 0);
-	close_engine();
-	open_clone(false);
-	ck_assert(!has_old_download());
-	check_offline(&foreign_uuid);
 }
 END_TEST
 
@@ -1047,8 +941,7 @@ START_TEST(a_former_owner_disowns_a_segment_through_a_power_cut)
 		own_on_sim_disk();
 		const struct uuid own = append(ENGINE_CLASS_LOG, 1000, 1).segment;
 		remote_model_copy(&model, e, find(&own));
-		ck_assert_int_eq(superblock_require(e, 0, 0, SUPERBLOCK_RO_COMPAT_CLONE, nullptr),
-				 0);
+		ck_assert_int_eq(superblock_require(e, SUPERBLOCK_CLONE, nullptr), 0);
 		close_engine();
 		open_on(disk, &follower);
 		sim_disk_cut_after(disk, operations);
@@ -1093,12 +986,6 @@ int main(void)
 	tcase_add_test(tcase, many_segments_are_inherited_at_once);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);
 	tcase_add_test(tcase, an_evicted_part_returns_through_a_power_cut);
-	tcase_add_loop_test(tcase, an_old_download_is_converted_without_the_bucket, ENGINE_EVICTED,
-			    ENGINE_ABSENT + 1);
-	tcase_add_loop_test(tcase, fsck_verifies_an_old_download, ENGINE_EVICTED,
-			    ENGINE_ABSENT + 1);
-	tcase_add_loop_test(tcase, a_corrupt_old_download_stays_until_the_bucket_has_replaced_it,
-			    ENGINE_EVICTED, ENGINE_ABSENT + 1);
 	tcase_add_test(tcase, a_followed_segment_keeps_its_parts_unless_it_shrinks);
 	tcase_add_test(tcase, an_owner_downloads_runs_too);
 	tcase_add_loop_test(tcase, downloaded_parts_survive_a_power_cut, 0, 2);

@@ -31,7 +31,6 @@ static void setup(void)
 	disk->ops = &counting_ops;
 	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	e = open_engine(disk, nullptr);
-	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 }
 
 static void teardown(void)

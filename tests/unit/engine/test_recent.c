@@ -140,7 +140,6 @@ START_TEST(atoms_and_their_headers_are_not_read_back)
 	struct engine_frame frame;
 	size_t count;
 
-	OK(engine_require_tree(e, nullptr));
 	if (engine_class_is_tree(classes[_i]))
 		OK(engine_segment_begin(e, classes[_i], &pointer.segment, &segment));
 	for (unsigned i = 0; i < 200; i++) {

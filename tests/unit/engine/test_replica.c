@@ -119,7 +119,6 @@ static void make_original_with(size_t large)
 
 	for (size_t i = 0; i < sizeof(bytes); i++)
 		bytes[i] = (uint8_t)(i * 7 + i / 256 * 13 + i / 65536);
-	ck_assert_int_eq(engine_require_tree(original, nullptr), 0);
 	for (unsigned i = 0; i < ROOTS; i++) {
 		pointer = atom(ENGINE_CLASS_LOG, ENGINE_FORMAT_JSON, 100 + 30000 * i);
 		(void)atom(ENGINE_CLASS_META, ENGINE_FORMAT_SMALL_FILE, 200);

@@ -33,7 +33,6 @@ static void setup(void)
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, &options, nullptr), 0);
 	e = start_engine(disk);
-	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 }
 
 static void teardown(void)

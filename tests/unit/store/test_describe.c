@@ -43,7 +43,7 @@ static void set_clone_bit(void)
 
 	ck_assert_int_eq(store_begin(path, nullptr, STORE_FOR_DISK, nullptr, &store), 0);
 	ck_assert_int_eq(superblock_read(store.disk, &superblock, nullptr), 0);
-	superblock.ro_compat |= SUPERBLOCK_RO_COMPAT_CLONE;
+	superblock.flags |= SUPERBLOCK_CLONE;
 	ck_assert_int_eq(superblock_write(store.disk, &superblock, nullptr), 0);
 	store_abandon(&store);
 }

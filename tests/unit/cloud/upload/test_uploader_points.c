@@ -203,13 +203,6 @@ static void run_leader(void)
 	}
 }
 
-static bool old_member;
-
-static bool has_old_member(struct remote_keeper *)
-{
-	return old_member;
-}
-
 static void elect(void)
 {
 	static const struct remote_keeper_ops ops = {.safe_length = safe_length,
@@ -217,8 +210,7 @@ static void elect(void)
 	static struct remote_keeper majority = {.ops = &ops};
 
 	writer_kill(&writer);
-	start((struct uploader_member){
-		.majority = &majority, .has_old_member = has_old_member, .alone = true});
+	start((struct uploader_member){.majority = &majority, .alone = true});
 }
 
 START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
@@ -269,13 +261,12 @@ static void elect_synchronous(void)
 	source_model_append(&source, 1, 200);
 }
 
-START_TEST(a_leader_carries_unless_a_member_is_old)
+START_TEST(a_leader_carries)
 {
 	elect_synchronous();
 	for (unsigned i = 0; i < 4; i++) {
-		old_member = i % 2 == 0;
 		commit_at(300 + i);
-		ck_assert_uint_eq(check_carried(remote, writer.plan->chain.n), !old_member);
+		ck_assert_uint_eq(check_carried(remote, writer.plan->chain.n), 1);
 		source_model_append(&source, 1, 1);
 	}
 }
@@ -437,7 +428,7 @@ int main(void)
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
 	tcase_add_test(tcase, a_take_over_deletes_unlisted_blocks_and_collected_segments);
 	tcase_add_test(tcase, a_new_leader_continues_with_a_partly_collected_segment);
-	tcase_add_test(tcase, a_leader_carries_unless_a_member_is_old);
+	tcase_add_test(tcase, a_leader_carries);
 	tcase_add_loop_test(tcase, a_leader_waits_briefly_to_carry_a_whole_point, 0, 2);
 	tcase_add_test(tcase, our_own_manifest_does_not_delay_a_deletion);
 	tcase_add_test(tcase, a_log_that_was_empty_at_the_point_waits_for_the_next_round);

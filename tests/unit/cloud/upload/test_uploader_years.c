@@ -320,10 +320,9 @@ START_TEST(more_segments_than_one_manifest_lists)
 	fill(MANY);
 	run_rounds(UPLOAD_RUN_EVERY, 1, 1);
 
-	/* Without slices, manifests are pruned around the runs. */
+	/* A full list would not free as many manifests as it has entries. */
 	check_drains();
 	ck_assert_uint_eq(world.writer.plan->chain.base, 0);
-	ck_assert_uint_lt(world.manifests, 2 * UPLOAD_RUN_EVERY + 10);
 	run_rounds(4, 1, 1);
 	check_point_in_time(world.writer.plan->chain.n - 2);
 
@@ -357,14 +356,11 @@ START_TEST(no_manifest_is_deleted_between_slices)
 	fill(100);
 	struct upload_plan *plan = world.writer.plan;
 	plan->removals.old_n = plan->chain.slice = plan->chain.n;
-	if (_i == 0) /* a trace has taken it for the newest run */
-		plan->removals.thin_to = plan->chain.n;
-	else /* a repair has made it the only run */
-		plan->chain.runs[0].n = plan->chain.n;
+	plan->chain.runs[0].n = plan->chain.n; /* a repair has made it the only run */
 	ck_assert(!upload_next_removal(plan, now_ms, &step));
 	plan->chain.slice = 0;
 	ck_assert(upload_next_removal(plan, now_ms, &step));
-	ck_assert_int_eq(step.removal, _i == 0 ? REMOVAL_THIN : REMOVAL_PRUNE);
+	ck_assert_int_eq(step.removal, REMOVAL_PRUNE);
 }
 END_TEST
 
@@ -383,7 +379,7 @@ int main(void)
 	tcase_add_test(archive, segments_that_come_back_are_not_deleted);
 	tcase_add_loop_test(many, a_round_looks_only_at_the_changes, 0, 4);
 	tcase_add_loop_test(many, more_segments_than_one_manifest_lists, 0, 1 + THOROUGH);
-	tcase_add_loop_test(archive, no_manifest_is_deleted_between_slices, 0, 2);
+	tcase_add_test(archive, no_manifest_is_deleted_between_slices);
 	for (size_t i = 0; i < ARRAY_SIZE(all); i++) {
 		tcase_set_timeout(all[i], 3600);
 		tcase_set_tags(all[i], "sequential");

@@ -8,6 +8,7 @@
 
 #include "base/fd.h"
 #include "base/model/errors.h"
+#include "base/model/format.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/discovery.h"
 #include "cluster/admin/membership.h"
@@ -216,22 +217,22 @@ END_TEST
 
 START_TEST(a_status_of_an_older_or_newer_version_is_understood)
 {
-	const struct cluster_status ours = {.term = 5,
-					    .version = {.program = "1.2", .protocol = 7}};
-	const size_t version_size = 4 + 4 + strlen(ours.version.program);
+	const struct cluster_status ours = {
+		.term = 5, .format = FORMAT_CURRENT, .version = {.program = "1.2", .protocol = 7}};
+	const size_t optional_size = 4 + 4 + 2; /* fenced, delay_ms, writers and format */
 	CLEANUP(buf_done) struct buf bytes = {.max = CONTROL_SIZE_MAX};
 	struct cluster_status status = ours;
 
 	status.count = 1;
 	status.members[0].member = config.members[0];
 	ck_assert_int_eq(control_write_status(&status, &bytes), 0);
-	const struct slice older = {.data = bytes.data, .size = bytes.size - version_size};
+	const struct slice older = {.data = bytes.data, .size = bytes.size - optional_size};
 	ck_assert_int_eq(control_read_status(older, &status), 0);
 	ck_assert_uint_eq(status.term, 5);
-	ck_assert_uint_eq(status.version.protocol, 0);
+	ck_assert_uint_eq(status.format, FORMAT_PREVIOUS);
 	ck_assert_int_eq(buf_append_text(&bytes, "what a newer version adds"), 0);
 	ck_assert_int_eq(control_read_status(members_slice(&bytes), &status), 0);
-	ck_assert_uint_eq(status.version.protocol, 7);
+	ck_assert_uint_eq(status.format, FORMAT_CURRENT);
 	ck_assert_str_eq(status.version.program, "1.2");
 }
 END_TEST

@@ -78,7 +78,6 @@ struct sim {
 	bool traces;
 	bool evicts;                    /* every member does */
 	bool shared;                    /* every member uses read leases */
-	uint64_t version;               /* of the protocol */
 	const struct sim_member *stuck; /* its flushes as a follower do not return */
 	uint64_t sent[MESSAGE_TYPES];
 	uint64_t bytes_per_ms; /* of every link; 0: no limit */
@@ -237,7 +236,7 @@ static void sim_dial(struct sim *sim, unsigned from, unsigned to)
 		*c = (struct sim_connection){
 			.number = ++sim->connections_made, .from = from, .to = to};
 		sim->members[from].calls[to] = c;
-		core_connected(&sim->members[from].core, sim->members[to].node, sim->version,
+		core_connected(&sim->members[from].core, sim->members[to].node, MESSAGE_VERSION,
 			       sim->now_ms);
 		return;
 	}
@@ -349,7 +348,6 @@ static struct handler sim_talk(struct sim_member *m, struct sim_end *end, unsign
 	return (struct handler){.core = &m->core,
 				.lock = &m->sim->lock,
 				.peer = m->sim->members[other].node,
-				.version = m->sim->version,
 				.adopts = m->sim->evicts,
 				.connection = end->connection->number,
 				.send = sim_send,
@@ -568,7 +566,7 @@ static void sim_check_lease(struct sim_member *m)
 
 	if (sim_runs(m) && m->core.phase == CORE_LEADER && sim->now_ms >= m->core.promises.start_ms)
 		m->lease_ms = promise_renew(&m->core, m->paired_ms);
-	if (!sim_may_start(m) || (sim->version < MESSAGE_VERSION_TIMED && !sim->calm))
+	if (!sim_may_start(m))
 		return;
 	for (const struct sim_member *other = sim->members; other < sim->members + sim->count;
 	     other++)
@@ -654,7 +652,6 @@ static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned vo
 	struct cluster_config config = {.number = 1, .node_last = voters, .count = voters};
 
 	*sim = (struct sim){.traces = getenv("SIM_TRACE"),
-			    .version = MESSAGE_VERSION,
 			    .seed = seed,
 			    .random = (seed + 1) * 0x9e3779b97f4a7c15,
 			    .count = count,

@@ -286,7 +286,7 @@ START_TEST(a_member_that_fills_yields_to_programs_that_sync)
 }
 END_TEST
 
-START_TEST(a_version_counts_from_a_connection_until_the_next_or_a_removal)
+START_TEST(the_format_rises_only_while_every_member_is_connected_by_this_version)
 {
 	static struct program p;
 
@@ -297,16 +297,17 @@ START_TEST(a_version_counts_from_a_connection_until_the_next_or_a_removal)
 	config.members[config.count++] =
 		(struct member){.node = ++config.node_last, .address = "x"};
 	ck_assert_int_eq(core_set_config(core, &config), 0);
-	ck_assert_uint_eq(core_oldest_version(core), MESSAGE_VERSION);
-	for (uint64_t version = MESSAGE_VERSION_OLDEST; version < MESSAGE_VERSION; version++) {
-		core_connected(core, 2, version, p.sim.now_ms);
-		core_disconnected(core, 2);
-		ck_assert_uint_eq(core_oldest_version(core), version);
-	}
+	ck_assert(!core_all_are_upgraded(core));
+	core_connected(core, 2, MESSAGE_VERSION_PREVIOUS, p.sim.now_ms);
+	ck_assert(!core_all_are_upgraded(core));
+	core_connected(core, 2, MESSAGE_VERSION, p.sim.now_ms);
+	ck_assert(core_all_are_upgraded(core));
+	core_disconnected(core, 2); /* it may come back with the previous version */
+	ck_assert(!core_all_are_upgraded(core));
 	config = core->state.config;
 	config.count--;
 	ck_assert_int_eq(core_set_config(core, &config), 0);
-	ck_assert_uint_eq(core_oldest_version(core), MESSAGE_VERSION);
+	ck_assert(core_all_are_upgraded(core));
 	sim_done(&p.sim);
 }
 END_TEST
@@ -321,7 +322,8 @@ int main(void)
 	tcase_add_test(tcase, followers_advance_under_constant_collection);
 	tcase_add_test(tcase, urgent_bytes_are_batched_until_a_reply_or_a_timeout);
 	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);
-	tcase_add_test(tcase, a_version_counts_from_a_connection_until_the_next_or_a_removal);
+	tcase_add_test(tcase,
+		       the_format_rises_only_while_every_member_is_connected_by_this_version);
 	Suite *suite = suite_create("cluster/core");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

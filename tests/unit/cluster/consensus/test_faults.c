@@ -560,11 +560,10 @@ END_TEST
 
 /* ---- The lease of commands. sim_check_lease() excludes an overlap in all tests --------------- */
 
-static struct sim_member *begin_leased(uint64_t seed, unsigned members, uint64_t version)
+static struct sim_member *begin_leased(uint64_t seed, unsigned members)
 {
 	begin(seed, members);
 	sim->calm = true;
-	sim->version = version;
 	struct sim_member *leader = run_until_settled(p);
 	run_for(FAILOVER_MS);
 	ck_assert(sim_may_start(leader));
@@ -579,8 +578,7 @@ static void keeps_lease_for(const struct sim_member *m, uint64_t time_ms)
 
 START_TEST(a_slow_link_and_a_lost_follower_cost_no_lease)
 {
-	struct sim_member *leader =
-		begin_leased(1, 2 + (unsigned)_i % 2, MESSAGE_VERSION_TIMED - (uint64_t)_i / 2);
+	struct sim_member *leader = begin_leased(1, 2 + (unsigned)_i % 2);
 
 	take_down(after(leader, 1));
 	sim->bytes_per_ms = SLOW_BYTES_PER_MS;
@@ -592,7 +590,7 @@ END_TEST
 
 START_TEST(a_failover_delays_commands_by_the_margin)
 {
-	struct sim_member *old = begin_leased((uint64_t)_i, 3, MESSAGE_VERSION);
+	struct sim_member *old = begin_leased((uint64_t)_i, 3);
 
 	separate(old, after(old, 1));
 	separate(old, after(old, 2));
@@ -603,24 +601,9 @@ START_TEST(a_failover_delays_commands_by_the_margin)
 }
 END_TEST
 
-START_TEST(commands_wait_until_an_older_leader_has_stepped_down)
-{
-	struct sim_member *old = begin_leased((uint64_t)_i, 3, MESSAGE_VERSION_TIMED - 1);
-
-	separate(old, after(old, 1));
-	separate(old, after(old, 2));
-	const struct sim_member *next = commit_within(FAILOVER_MS, 1);
-	for (; old->core.phase == CORE_LEADER; round_of(p))
-		ck_assert(!sim_may_start(next));
-	run_for(FAILOVER_MS);
-	ck_assert(sim_may_start(next));
-	heal_and_end();
-}
-END_TEST
-
 START_TEST(a_transfer_delays_no_command)
 {
-	struct sim_member *old = begin_leased(1, 3, MESSAGE_VERSION_TIMED - (uint64_t)_i);
+	struct sim_member *old = begin_leased(1, 3);
 	const struct sim_member *next = after(old, 1);
 
 	old->successor = next->node;
@@ -651,10 +634,9 @@ int main(void)
 	tcase_add_loop_test(tcase, a_member_keeps_what_a_rolled_back_majority_has_lost, 0,
 			    2 * LOSSES);
 	tcase_add_loop_test(tcase, a_leader_notices_and_refills_a_rolled_back_follower, 0, 2);
-	tcase_add_loop_test(tcase, a_slow_link_and_a_lost_follower_cost_no_lease, 0, 4);
+	tcase_add_loop_test(tcase, a_slow_link_and_a_lost_follower_cost_no_lease, 0, 2);
 	tcase_add_loop_test(tcase, a_failover_delays_commands_by_the_margin, 0, 3);
-	tcase_add_loop_test(tcase, commands_wait_until_an_older_leader_has_stepped_down, 0, 3);
-	tcase_add_loop_test(tcase, a_transfer_delays_no_command, 0, 2);
+	tcase_add_test(tcase, a_transfer_delays_no_command);
 	TCase *sweeps = tcase_create("sweeps");
 	tcase_add_test(sweeps, a_sound_majority_recovers_from_any_state);
 	tcase_add_test(sweeps, a_sound_majority_outlives_a_faulty_leader);

@@ -54,23 +54,18 @@ static int deliver(void *, const struct message *head, struct slice tail, struct
 }
 
 static const struct {
-	uint64_t version, offset, local_length, recorded;
-	int result;
+	uint64_t offset, local_length, recorded;
 	uint8_t segment;
 } sends[] = {
-	{MESSAGE_VERSION_LOST, 0, 0, 100, 0, 7},
-	{MESSAGE_VERSION_LOST, 200, 200, 100, 0, 7},
-	{MESSAGE_VERSION_LOST, 200, 290, 60, 0, 7}, /* the receiver keeps its intact bytes */
-	{MESSAGE_VERSION_LOST, 350, 350, 0, 0, 7},
-	{MESSAGE_VERSION_LOST - 1, 0, 0, 0, -EPROTO, 7},
-	{MESSAGE_VERSION_LOST - 1, 300, 300, 0, -EPROTO, 7},
-	{MESSAGE_VERSION_LOST - 1, 200, 200, 0, 0, 8},
+	{0, 0, 100, 7},    {200, 200, 100, 7},
+	{200, 290, 60, 7}, /* the receiver keeps its intact bytes */
+	{350, 350, 0, 7},  {200, 200, 0, 8},
 };
 
 START_TEST(ranges_precede_their_filler)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = CHUNK};
-	struct handler handler = {.version = sends[_i].version, .send = deliver};
+	struct handler handler = {.send = deliver};
 	struct core_step step = {
 		.action = CORE_BYTES, .message.type = MESSAGE_BYTES, .size = CHUNK};
 
@@ -78,8 +73,8 @@ START_TEST(ranges_precede_their_filler)
 	step.message.segment.length = sends[_i].offset;
 	local_length = sends[_i].local_length;
 	chunks = 0;
-	ck_assert_int_eq(handler_step(&handler, &source, &step, &tail, nullptr), sends[_i].result);
-	ck_assert_uint_eq(chunks, sends[_i].result == 0);
+	ck_assert_int_eq(handler_step(&handler, &source, &step, &tail, nullptr), 0);
+	ck_assert_uint_eq(chunks, 1);
 	ck_assert_uint_eq(segment_ranges_bytes(&recorded), sends[_i].recorded);
 	segment_ranges_done(&recorded);
 }

@@ -18,12 +18,11 @@ static void run_for(uint64_t time_ms)
 }
 
 /* Returns the leader. */
-static struct sim_member *begin(uint64_t seed, unsigned members, uint64_t version, bool evicts)
+static struct sim_member *begin(uint64_t seed, unsigned members, bool evicts)
 {
 	*p = (struct program){.keeps_members = true};
 	sim_init(sim, seed, members, members);
 	sim->calm = true;
-	sim->version = version;
 	sim->evicts = evicts;
 	return run_until_settled(p);
 }
@@ -48,7 +47,7 @@ static void write_synced(struct sim_member *m, struct source_segment *segment)
 
 START_TEST(inherited_segments_are_sent_in_batches)
 {
-	inherit(begin(1, 2, MESSAGE_VERSION, true), MANY);
+	inherit(begin(1, 2, true), MANY);
 	(void)run_until_settled(p);
 	ck_assert_uint_eq(sim->sent[MESSAGE_INHERITED], MANY / SINK_INHERIT_MAX);
 	ck_assert_uint_eq(sim->sent[MESSAGE_BYTES], 0);
@@ -56,11 +55,9 @@ START_TEST(inherited_segments_are_sent_in_batches)
 }
 END_TEST
 
-START_TEST(a_member_that_is_older_or_does_not_evict_gets_bytes)
+START_TEST(a_member_that_does_not_evict_gets_bytes)
 {
-	const bool older = _i == 1;
-
-	inherit(begin(1, 2, older ? MESSAGE_VERSION_INHERITED - 1 : MESSAGE_VERSION, older), FEW);
+	inherit(begin(1, 2, false), FEW);
 	(void)run_until_settled(p);
 	ck_assert_uint_eq(sim->sent[MESSAGE_INHERITED], 0);
 	ck_assert_uint_eq(sim->sent[MESSAGE_BYTES], FEW);
@@ -70,7 +67,7 @@ END_TEST
 
 START_TEST(an_elected_member_fetches_no_inherited_bytes)
 {
-	struct sim_member *old = begin(1, 2, MESSAGE_VERSION, true);
+	struct sim_member *old = begin(1, 2, true);
 
 	inherit(old, FEW);
 	core_transfer(&old->core, 3 - old->node);
@@ -84,7 +81,7 @@ END_TEST
 /* With faults, collections and changes of the membership. */
 START_TEST(inherited_segments_are_never_lost)
 {
-	struct sim_member *leader = begin((uint64_t)_i, 3, MESSAGE_VERSION, true);
+	struct sim_member *leader = begin((uint64_t)_i, 3, true);
 
 	inherit(leader, FEW);
 	for (unsigned i = 0; i < FEW; i++) {
@@ -106,7 +103,7 @@ END_TEST
 
 START_TEST(commits_removals_and_heartbeats_scan_only_what_has_changed)
 {
-	struct sim_member *leader = begin(1, 3, MESSAGE_VERSION, true);
+	struct sim_member *leader = begin(1, 3, true);
 	struct segment_sink *sink = &leader->store.sink;
 
 	inherit(leader, MANY);
@@ -131,7 +128,7 @@ END_TEST
 
 START_TEST(removed_segments_leave_the_table)
 {
-	struct sim_member *leader = begin(1, (unsigned)_i, MESSAGE_VERSION, false);
+	struct sim_member *leader = begin(1, (unsigned)_i, false);
 	struct segment_sink *sink = &leader->store.sink;
 
 	for (unsigned i = 0; i < CORE_REMOVED_MAX + FEW; i++) {
@@ -150,7 +147,7 @@ END_TEST
 
 START_TEST(pruned_roots_cost_no_messages)
 {
-	struct sim_member *leader = begin(1, 2, MESSAGE_VERSION, false);
+	struct sim_member *leader = begin(1, 2, false);
 	const struct source_root root = {.seq = 100000000};
 
 	ck_assert_int_eq(leader->store.sink.ops->root_put(&leader->store.sink, &root, nullptr), 0);
@@ -171,18 +168,16 @@ static void prune(struct sim_member *m, uint64_t keep_from)
 	ck_assert_int_eq(m->store.sink.ops->root_prune(&m->store.sink, keep_from, nullptr), 0);
 }
 
-START_TEST(a_follower_prunes_with_its_leader_unless_it_is_older)
+START_TEST(a_follower_prunes_with_its_leader)
 {
-	const bool older = _i == 1;
-	struct sim_member *leader =
-		begin(1, 2, older ? MESSAGE_VERSION_PRUNE - 1 : MESSAGE_VERSION, false);
+	struct sim_member *leader = begin(1, 2, false);
 
 	put_roots(leader, FEW);
 	(void)run_until_settled(p);
 	prune(leader, FEW - 1);
 	run_for(1000);
-	ck_assert_uint_eq(sim->members[2 - leader->node].store.root_count, older ? FEW : 2);
-	ck_assert_uint_eq(sim->sent[MESSAGE_PRUNE], !older);
+	ck_assert_uint_eq(sim->members[2 - leader->node].store.root_count, 2);
+	ck_assert_uint_eq(sim->sent[MESSAGE_PRUNE], 1);
 	sim_done(sim);
 }
 END_TEST
@@ -190,7 +185,7 @@ END_TEST
 START_TEST(an_elected_member_fetches_the_roots_behind_a_pruned_gap)
 {
 	constexpr int LAST = 3 * CORE_ROOTS_CHUNK;
-	struct sim_member *old = begin(1, 2, MESSAGE_VERSION, false);
+	struct sim_member *old = begin(1, 2, false);
 	struct source_root root;
 
 	put_roots(old, LAST);
@@ -211,13 +206,13 @@ int main(void)
 
 	tcase_set_timeout(tcase, 300);
 	tcase_add_test(tcase, inherited_segments_are_sent_in_batches);
-	tcase_add_loop_test(tcase, a_member_that_is_older_or_does_not_evict_gets_bytes, 0, 2);
+	tcase_add_test(tcase, a_member_that_does_not_evict_gets_bytes);
 	tcase_add_test(tcase, an_elected_member_fetches_no_inherited_bytes);
 	tcase_add_loop_test(tcase, inherited_segments_are_never_lost, 0, 10);
 	tcase_add_test(tcase, commits_removals_and_heartbeats_scan_only_what_has_changed);
 	tcase_add_loop_test(tcase, removed_segments_leave_the_table, 1, 3);
 	tcase_add_test(tcase, pruned_roots_cost_no_messages);
-	tcase_add_loop_test(tcase, a_follower_prunes_with_its_leader_unless_it_is_older, 0, 2);
+	tcase_add_test(tcase, a_follower_prunes_with_its_leader);
 	tcase_add_test(tcase, an_elected_member_fetches_the_roots_behind_a_pruned_gap);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -66,7 +66,6 @@ START_TEST(reads_what_was_written)
 	struct superblock sb;
 	ck_assert_int_eq(superblock_read(disk, &sb, nullptr), 0);
 	check_same(&sb);
-	ck_assert(!sb.read_only);
 	ck_assert_uint_eq(sb.bad_copies, 0);
 	ck_assert(!uuid_is_zero(&sb.store));
 }
@@ -167,7 +166,7 @@ END_TEST
 
 static void newer_version(uint8_t *bytes)
 {
-	store_le32(bytes + 8, SUPERBLOCK_VERSION + 1);
+	store_le32(bytes + 8, FORMAT_CURRENT + 1);
 }
 
 START_TEST(a_newer_version_is_refused_by_name)
@@ -175,9 +174,9 @@ START_TEST(a_newer_version_is_refused_by_name)
 	struct reterr err = {};
 	struct superblock sb;
 	ck_assert_int_eq(read_changed(newer_version, &sb, &err), -ENOTSUP);
-	ck_assert_ptr_nonnull(strstr(err.text, "version 2"));
-	ck_assert_ptr_nonnull(strstr(err.text, "version 1"));
-	ck_assert_uint_eq(sb.version, 2);
+	ck_assert_ptr_nonnull(strstr(err.text, "format 10"));
+	ck_assert_ptr_nonnull(strstr(err.text, "up to 9"));
+	ck_assert_uint_eq(sb.format, 10);
 }
 END_TEST
 
@@ -197,22 +196,6 @@ static void version_zero(uint8_t *bytes)
 	store_le32(bytes + 8, 0);
 }
 
-static void unknown_incompat(uint8_t *bytes)
-{
-	store_le64(bytes + 32, (uint64_t)1 << 63);
-}
-
-static void unknown_ro_compat(uint8_t *bytes)
-{
-	store_le64(bytes + 24, 4);
-}
-
-static void unknown_compat(uint8_t *bytes)
-{
-	store_le64(bytes + 16, UINT64_MAX);
-	bytes[2000] = 1; /* and what such a feature keeps in the reserved bytes */
-}
-
 static void bad_block_size(uint8_t *bytes)
 {
 	store_le64(bytes + 56, ENGINE_BLOCK_SIZE_MIN + 1);
@@ -223,16 +206,10 @@ static void huge_block_size(uint8_t *bytes)
 	store_le64(bytes + 56, ENGINE_BLOCK_SIZE_MAX * 2);
 }
 
-START_TEST(feature_words)
+START_TEST(invalid_fields)
 {
 	struct reterr err = {};
 	struct superblock sb;
-	ck_assert_int_eq(read_changed(unknown_incompat, &sb, &err), -ENOTSUP);
-	ck_assert_ptr_nonnull(strstr(err.text, "0x8000000000000000"));
-	ck_assert_int_eq(read_changed(unknown_ro_compat, &sb, &err), 0);
-	ck_assert(sb.read_only);
-	ck_assert_int_eq(read_changed(unknown_compat, &sb, &err), 0);
-	ck_assert(!sb.read_only);
 	ck_assert_int_eq(read_changed(version_zero, &sb, &err), -ENOTSUP);
 	ck_assert_int_eq(read_changed(bad_block_size, &sb, &err), -EBADMSG);
 	ck_assert_int_eq(read_changed(huge_block_size, &sb, &err), -EBADMSG);
@@ -318,7 +295,7 @@ int main(void)
 	tcase_add_test(tcase, every_shorter_file_is_damage_or_whole);
 	tcase_add_test(tcase, a_newer_version_is_refused_by_name);
 	tcase_add_test(tcase, a_corrupt_version_is_not_taken_for_a_newer_one);
-	tcase_add_test(tcase, feature_words);
+	tcase_add_test(tcase, invalid_fields);
 	tcase_add_test(tcase, every_prefix_is_short);
 	tcase_add_test(tcase, the_twin_is_readable_and_has_no_secret);
 	tcase_add_test(tcase, a_rewrite_repairs_a_bad_copy);

@@ -94,7 +94,6 @@ static void create(void)
 				       nullptr),
 			 0);
 	e = start_engine(disk, false);
-	ck_assert_int_eq(engine_require_tree(e, nullptr), 0);
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), 0);
 	geometry = e->geometry;
 	part_path(PART_DATA, &uuid, 0, path);
@@ -193,14 +192,6 @@ static void check_damaged_at(uint32_t slot)
 	kill_engine();
 }
 
-static bool older_versions_refuse(struct disk *on)
-{
-	struct superblock superblock;
-
-	ck_assert_int_eq(superblock_read(on, &superblock, nullptr), 0);
-	return superblock.incompat & FEATURE_INTENT;
-}
-
 /* ---- Ordinary use ---------------------------------------------------------------------------- */
 
 START_TEST(a_small_commit_is_one_write)
@@ -266,21 +257,12 @@ START_TEST(a_log_at_rest_needs_no_record)
 }
 END_TEST
 
-START_TEST(older_versions_refuse_the_store_until_a_clean_stop)
+START_TEST(a_failed_stop_keeps_the_records)
 {
 	commit(3, SMALL);
-	struct disk *crashed = sim_disk_crash(disk, 1);
-	ck_assert(older_versions_refuse(crashed));
-	ck_assert_int_eq(engine_close(start_engine(crashed, true), nullptr), 0);
-	ck_assert(older_versions_refuse(crashed));
-	ck_assert_int_eq(engine_close(start_engine(crashed, false), nullptr), 0);
-	ck_assert(!older_versions_refuse(crashed));
-	disk_free(crashed);
-
 	sim_disk_fail(disk, SIM_WRITE, 1, -ENOSPC, false);
 	ck_assert_int_lt(engine_close(e, nullptr), 0);
 	e = nullptr;
-	ck_assert(older_versions_refuse(disk));
 	check_power_cuts();
 }
 END_TEST
@@ -731,7 +713,7 @@ int main(void)
 	tcase_add_test(use, data_never_reaches_the_cells);
 	tcase_add_test(use, an_idle_part_keeps_its_records_without_the_pool);
 	tcase_add_test(use, a_log_at_rest_needs_no_record);
-	tcase_add_test(use, older_versions_refuse_the_store_until_a_clean_stop);
+	tcase_add_test(use, a_failed_stop_keeps_the_records);
 	tcase_add_test(use, only_records_pass_a_checkpoint);
 	tcase_add_loop_test(crashes, a_power_cut_at_each_step, 0, WORK_OPERATIONS);
 	tcase_add_loop_test(crashes, each_write_and_flush_fails_once, 0,

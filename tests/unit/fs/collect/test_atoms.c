@@ -11,7 +11,6 @@
 #include "codec/atom_pointers.h"
 #include "engine/core.h"
 #include "engine/disk.h"
-#include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
 #include "tests/lib/tree_fixture.h"
@@ -85,7 +84,6 @@ static void name(const char *text, const struct engine_segment *segment, unsigne
 
 	(void)snprintf(target, sizeof(target), "../%s/%u", uuid_format(&atom.segment, uuid),
 		       offset);
-	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, nullptr), 0);
 	naming_begin(&naming);
 	ck_assert_int_eq(tree_make(run.tree, &link, &(struct tree_attr){}), 0);
 	naming_end(&naming, &atom);

@@ -9,7 +9,6 @@
 #include "base/le.h"
 #include "codec/text.h"
 #include "engine/compact.h"
-#include "engine/portable.h"
 #include "fs/collect/atoms.h"
 #include "fs/collect/naming.h"
 #include "tests/lib/model/remote_model.h"
@@ -91,7 +90,6 @@ static int publish(unsigned i)
 static void open_store(void)
 {
 	e = open_engine(disk, &(struct engine_options){.strict_root = true});
-	ck_assert_int_eq(engine_require_features(e, FEATURE_PORTABLE, nullptr), 0);
 	run = (struct collection){
 		.engine = e,
 		.naming = &naming,

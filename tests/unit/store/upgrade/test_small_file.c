@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/attr.h"
-#include "fs/space/small_file.h"
+#include "store/upgrade/small_file.h"
 #include "tests/lib/old_change.h"
 
 static const uint8_t reset_seq[8] = {1};

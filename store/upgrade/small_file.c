@@ -1,5 +1,5 @@
 /* Decodes and validates the records in which version 0.1.0 logged auxiliary files. */
-#include "fs/space/small_file.h"
+#include "store/upgrade/small_file.h"
 
 #include <errno.h>
 #include <string.h>

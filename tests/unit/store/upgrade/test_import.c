@@ -7,8 +7,9 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
-#include "fs/space/small_file.h"
 #include "fs/space/space.h"
+#include "store/upgrade/small_file.h"
+#include "store/upgrade/upgrade.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/model/remote_model.h"
@@ -44,8 +45,10 @@ static void store_reopen(void)
 /* A filesystem that is never mounted: its start imports. */
 static enum space_import import_with(const struct fs_cloud *cloud)
 {
-	const struct fs_options options = {
-		.mountpoint = "/nonexistent", .store = "test", .cloud = cloud};
+	const struct fs_options options = {.mountpoint = "/nonexistent",
+					   .store = "test",
+					   .upgrade = upgrade_space,
+					   .cloud = cloud};
 	struct reterr err = {};
 	ck_assert_msg(fs_new(engine, &options, &err, &fs) == 0, "%s", err.text);
 	const struct space *space = fs_state(fs, FS_MODULE_SPACE);
@@ -567,7 +570,8 @@ START_TEST(a_crash_loses_nothing)
 		disk = sim_disk_crash(before, 0);
 		store_open_with(nullptr);
 		sim_disk_cut_after(disk, cut);
-		const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
+		const struct fs_options options = {
+			.mountpoint = "/nonexistent", .store = "test", .upgrade = upgrade_space};
 		if (fs_new(engine, &options, nullptr, &fs) == 0) {
 			(void)tree_collect(tree(), true);
 			fs_free(fs);
@@ -597,7 +601,8 @@ END_TEST
  */
 START_TEST(half_an_import_is_finished_by_the_next_mount)
 {
-	const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
+	const struct fs_options options = {
+		.mountpoint = "/nonexistent", .store = "test", .upgrade = upgrade_space};
 	uint64_t nth = 0;
 	bool failed;
 

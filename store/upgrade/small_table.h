@@ -2,10 +2,10 @@
  * The auxiliary files of a version 0.1.0 store, rebuilt by applying their log records
  * (small_file.h) in order. Not thread-safe.
  */
-#ifndef PROTOFS_FS_SPACE_SMALL_TABLE_H
-#define PROTOFS_FS_SPACE_SMALL_TABLE_H
+#ifndef PROTOFS_STORE_UPGRADE_SMALL_TABLE_H
+#define PROTOFS_STORE_UPGRADE_SMALL_TABLE_H
 
-#include "fs/space/small_file.h"
+#include "store/upgrade/small_file.h"
 
 struct engine_segment;
 

@@ -1,6 +1,6 @@
 /*
  * Imports the auxiliary files of version 0.1.0, which logged them in META segments (and in restored
- * copies of those). If the tree has no auxiliary files, the mount replays that log into the tree.
+ * copies of those). If the tree has no auxiliary files, that log is replayed into the tree.
  * The file data stays in the old segments until garbage collection relocates it.
  *
  * Sequence numbers ascend within a segment and segments do not overlap, so it suffices to sort the
@@ -13,9 +13,10 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "engine/locate.h"
-#include "fs/core/core.h"
-#include "fs/space/small_table.h"
-#include "fs/space/space.h"
+#include "fs/fs.h"
+#include "store/upgrade/small_table.h"
+#include "store/upgrade/upgrade.h"
+#include "tree/tree.h"
 
 constexpr int FRAME_BATCH = 128;
 
@@ -25,33 +26,31 @@ struct source {
 };
 
 struct import {
-	struct space *space;
-	struct tree *tree; /* receives the files */
+	const struct fs_upgrade *upgrade;
 	struct source *sources;
 	size_t count, capacity;
 	struct small_table table;
 	uint8_t *payload; /* SMALL_FILE_PAYLOAD_MAX bytes */
-	enum space_import result;
+	int result;       /* 0, -EBADMSG or -EREMOTE */
 };
 
 /* Reports an unreadable record. The replay continues after it. */
 static void report_unreadable(struct import *import, struct engine_segment *segment,
 			      uint64_t offset, int code, const char *why)
 {
-	struct space *space = import->space;
+	const struct fs_upgrade *upgrade = import->upgrade;
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
 	reterr_set(&event, code, "the record of an auxiliary file at %s/%llu cannot be read: %s",
 		   uuid_format(engine_segment_uuid(segment), uuid), (unsigned long long)offset,
 		   why);
-	fs_report(space->fs, &event);
+	upgrade->report(upgrade->arg, &event);
 	/* A failed fetch from the remote is not corruption. */
-	if (fs_options(space->fs)->cloud && code != -EBADMSG &&
-	    !engine_is_here(segment, offset, offset + 1))
-		import->result = SPACE_UNREACHABLE;
-	else if (import->result == SPACE_COMPLETE)
-		import->result = SPACE_DAMAGED;
+	if (upgrade->has_bucket && code != -EBADMSG && !engine_is_here(segment, offset, offset + 1))
+		import->result = -EREMOTE;
+	else if (import->result == 0)
+		import->result = -EBADMSG;
 }
 
 /*
@@ -62,7 +61,7 @@ static void report_unreadable(struct import *import, struct engine_segment *segm
 				     uint64_t offset, struct small_file_change *ret,
 				     uint64_t *ret_content, struct reterr *err)
 {
-	struct engine *e = import->space->engine;
+	struct engine *e = import->upgrade->engine;
 	struct engine_frame frame;
 	size_t count = 0;
 
@@ -99,7 +98,7 @@ static void report_unreadable(struct import *import, struct engine_segment *segm
 	int r;
 
 	do {
-		r = engine_frames(import->space->engine, segment, from, frames, FRAME_BATCH,
+		r = engine_frames(import->upgrade->engine, segment, from, frames, FRAME_BATCH,
 				  &count);
 		for (size_t i = 0; r == 0 && i < count; i++) {
 			struct reterr why = {};
@@ -133,7 +132,7 @@ static void report_unreadable(struct import *import, struct engine_segment *segm
 	struct small_file_change change;
 	uint64_t content;
 
-	engine_segment_info(import->space->engine, segment, &info);
+	engine_segment_info(import->upgrade->engine, segment, &info);
 	if (!info.small_files || (info.frames_end == 0 && info.state != ENGINE_SEGMENT_DAMAGED))
 		return 0;
 	int r = read_change(import, segment, 0, &change, &content, nullptr);
@@ -141,7 +140,7 @@ static void report_unreadable(struct import *import, struct engine_segment *segm
 	if (info.class == ENGINE_CLASS_RESTORED &&
 	    (r == 0 || (r == -ENOENT && !engine_is_own(segment)))) {
 		/* Spares later mounts this read. It fails harmlessly on a read-only store. */
-		(void)engine_segment_fileless(import->space->engine, segment, nullptr);
+		(void)engine_segment_fileless(import->upgrade->engine, segment, nullptr);
 		return 0;
 	}
 	struct source source = {.segment = segment, .first_seq = UINT64_MAX};
@@ -162,7 +161,7 @@ static int source_compare(const void *a, const void *b)
 
 [[nodiscard]] static int read_all(struct import *import)
 {
-	struct engine *e = import->space->engine;
+	struct engine *e = import->upgrade->engine;
 	struct engine_segment *segment = nullptr;
 	struct engine_segment_info info;
 	struct engine_stats stats;
@@ -183,8 +182,8 @@ static int source_compare(const void *a, const void *b)
 	}
 	/* The newest changes may be in a segment that the catalogue has lost. The engine has reported that. */
 	engine_stats(e, &stats);
-	if (stats.catalogue_damaged && import->result == SPACE_COMPLETE)
-		import->result = SPACE_DAMAGED;
+	if (stats.catalogue_damaged && import->result == 0)
+		import->result = -EBADMSG;
 	return r;
 }
 
@@ -193,7 +192,6 @@ static int source_compare(const void *a, const void *b)
 /* Creates the files of the table in the tree. */
 [[nodiscard]] static int adopt(const struct import *import)
 {
-	const struct fs *fs = import->space->fs;
 	const struct small_list *list = &import->table.files;
 	struct tree_adopted *files = calloc(list->count + 1, sizeof(*files));
 
@@ -204,110 +202,30 @@ static int source_compare(const void *a, const void *b)
 		files[i] = (struct tree_adopted){
 			.name = entry->name,
 			.mode = entry->mode,
-			.uid = fs->uid,
-			.gid = fs->gid,
+			.uid = import->upgrade->uid,
+			.gid = import->upgrade->gid,
 			.mtime_ns = entry->mtime_ns,
 			.segment = entry->segment,
 			.offset = entry->offset,
 			.size = entry->size,
 		};
 	}
-	int r = tree_adopt(import->tree, files, list->count);
+	int r = tree_adopt(import->upgrade->tree, files, list->count);
 	free(files);
 	return r;
 }
 
-/* ACCEPTS: unreadable records are discarded. */
-[[nodiscard]] static int run(struct import *import, bool accepts, struct reterr *err)
+int upgrade_space(const struct fs_upgrade *upgrade)
 {
-	import->payload = malloc(SMALL_FILE_PAYLOAD_MAX);
-	int r = import->payload ? read_all(import) : -ENOMEM;
-	if (accepts && import->result == SPACE_DAMAGED)
-		import->result = SPACE_COMPLETE;
-	if (r == 0 && import->result == SPACE_COMPLETE && import->count > 0)
-		r = adopt(import);
-	small_table_done(&import->table);
-	free(import->sources);
-	free(import->payload);
-	return r < 0 ? reterr_set(err, r,
-				  "the auxiliary files of .protofs/space/ cannot be read: %s",
-				  strerror(-r))
-		     : 0;
-}
+	struct import import = {.upgrade = upgrade, .payload = malloc(SMALL_FILE_PAYLOAD_MAX)};
 
-[[nodiscard]] static int run_for_mount(struct space *space, bool accepts, struct reterr *err)
-{
-	struct import import = {.space = space, .tree = space_tree(space)};
-
-	int r = run(&import, accepts, err);
-	if (r == 0)
-		atomic_store(&space->import, import.result);
+	int r = import.payload ? read_all(&import) : -ENOMEM;
+	if (r == 0 && !(upgrade->accepts_loss && import.result == -EBADMSG))
+		r = import.result;
+	if (r == 0 && import.count > 0)
+		r = adopt(&import);
+	small_table_done(&import.table);
+	free(import.sources);
+	free(import.payload);
 	return r;
-}
-
-int space_import(struct space *space, struct reterr *err)
-{
-	struct tree *tree = space_tree(space);
-
-	/* Stale contents must not be served as current. The tree has reported the cause. */
-	if (tree_log_is_unreachable(tree))
-		atomic_store(&space->import, SPACE_UNREACHABLE);
-	else if (tree_is_damaged(tree) && !fs_follows(space->fs))
-		atomic_store(&space->import, SPACE_DAMAGED);
-	else if (tree_has_space(tree)) /* always on a follower: the leader imports */
-		atomic_store(&space->import, SPACE_COMPLETE);
-	else
-		return run_for_mount(space, false, err);
-	return 0;
-}
-
-bool space_is_unreachable(const struct space *space)
-{
-	return atomic_load(&space->import) == SPACE_UNREACHABLE;
-}
-
-int space_import_check(struct fs_request *request)
-{
-	enum space_import import = atomic_load(&space_of(request)->import);
-
-	if (import == SPACE_COMPLETE)
-		return 0;
-	if (import == SPACE_UNREACHABLE)
-		return reterr_set(
-			&request->err, -EIO,
-			"the auxiliary files of .protofs/space/ have not been fetched from the "
-			"bucket yet; the mount retries automatically");
-	return reterr_set(
-		&request->err, -EIO,
-		"the log of the auxiliary files in .protofs/space/ is corrupt, and any of them"
-		" may be affected; repair the store, or keep what is readable: `echo "
-		"space > MNT/.protofs/.ctl/allow-data-loss`");
-}
-
-int space_accept_loss(struct fs_request *request)
-{
-	struct space *space = space_of(request);
-	int r = 0;
-
-	request_block_unrepeatable(request);
-	mutex_lock(&space->importing);
-	enum space_import import = atomic_load(&space->import);
-	if (import == SPACE_COMPLETE)
-		r = reterr_set(&request->err, -EINVAL,
-			       "no auxiliary file of .protofs/space/ has lost data");
-	else if (import == SPACE_UNREACHABLE)
-		r = reterr_set(&request->err, -ETIMEDOUT,
-			       "the auxiliary files of .protofs/space/ are not lost: the bucket is "
-			       "unreachable, and the mount retries automatically");
-	if (r == 0 && tree_has_space(space_tree(space)))
-		atomic_store(&space->import, SPACE_COMPLETE);
-	else if (r == 0)
-		r = run_for_mount(space, true, &request->err);
-	if (r == 0)
-		r = tree_log_adopted(space_tree(space));
-	mutex_unlock(&space->importing);
-	if (r < 0)
-		return r;
-	space_note_change(request);
-	return space_commit_files(request);
 }

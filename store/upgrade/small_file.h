@@ -15,8 +15,8 @@
  * SEQ increases by one with each record, across all segments of a store. A payload is valid if and
  * only if it is exactly one such map, with the six keys in this order, and within the limits below.
  */
-#ifndef PROTOFS_FS_SPACE_SMALL_FILE_H
-#define PROTOFS_FS_SPACE_SMALL_FILE_H
+#ifndef PROTOFS_STORE_UPGRADE_SMALL_FILE_H
+#define PROTOFS_STORE_UPGRADE_SMALL_FILE_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,5 +1,5 @@
 /* Replays version 0.1.0's log of auxiliary files into an in-memory table. */
-#include "fs/space/small_table.h"
+#include "store/upgrade/small_table.h"
 
 #include <stdlib.h>
 #include <string.h>
