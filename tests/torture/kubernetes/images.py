@@ -48,7 +48,9 @@ def _fill(root: Path, programs: list[Path]) -> str:
                 Path(CHECKOUT, "docker/postgres.sh"), Path(__file__).with_name("postgres-entrypoint.sh")]
     files = {f"usr/bin/{path.name}": path for path in programs} | {f"{prefix}/{name}": postgres / name for name in POSTGRES}
     _, libraries, _ = run(["ldd", *files.values()], ok=(0, 1))  # 1: some are scripts
-    files |= {name: Path("/", name) for name in re.findall(r"\s/(\S+) \(0x", libraries)}
+    for name in re.findall(r"\s/(\S+) \(0x", libraries):
+        # The image has no ld.so.cache, so a library from elsewhere, such as a newer GCC's, must move to the default path.
+        files[name if name.startswith(("lib", "usr/lib")) else f"usr/lib/{Path(name).name}"] = Path("/", name)
     for name, source in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(source, root / name)

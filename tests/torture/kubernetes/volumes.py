@@ -136,8 +136,11 @@ def idle(trial: Trial) -> None:
     trial.namespace.shell(pod.name, "for volume in /v[0-9]*; do head -c 1M /dev/urandom >$volume/file; sync $volume/file; done")
     let_time_pass(10, "the volumes upload, and then idle")
     node = trial.cluster.nodes[pod.node]
-    daemons = [resident_mib(pid) for pid in node.processes(*DAEMON)]
+    sizes = {pid: resident_mib(pid) for pid in node.processes(*DAEMON)}  # a daemon's watcher has the same command line
+    daemons = [size for pid, size in sizes.items() if Path(f"/proc/{pid}/comm").read_text() != "protofs-watcher\n"]
+    watchers = sum(sizes.values()) - sum(daemons)
     driver = sum(map(resident_mib, node.processes(*NODE_SERVICE) + node.processes(*SUPERVISOR)))
     check_eq(len(daemons), IDLE_VOLUMES, "the number of daemons")
-    print(f"  resident: {min(daemons):.1f} to {max(daemons):.1f} MiB for each daemon, and {driver:.1f} MiB for all of protofs-csi")
-    check(max(daemons) + driver / IDLE_VOLUMES < IDLE_MIB_MAX, f"a volume takes more than {IDLE_MIB_MAX} MiB")
+    print(f"  resident: {min(daemons):.1f} to {max(daemons):.1f} MiB for each daemon, {watchers:.1f} MiB for all watchers, "
+          f"and {driver:.1f} MiB for all of protofs-csi")
+    check(max(daemons) + (watchers + driver) / IDLE_VOLUMES < IDLE_MIB_MAX, f"a volume takes more than {IDLE_MIB_MAX} MiB")
