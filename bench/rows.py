@@ -57,13 +57,9 @@ class Bench:
     def pick(self, quick, default, long, tiny=None):
         return {"tiny": quick if tiny is None else tiny, "quick": quick, "default": default, "long": long}[self.scale]
 
-    def create_command(self) -> str:
-        """Versions up to 0.6.0 have only `init`."""
-        return "create" if "\n  create " in mounts.run(self.protofs, "--help") else "init"
-
     def create(self, store: Path, *options: str) -> None:
         """A store for files. `create` lists it in the user's state directory, so that is moved beside it."""
-        mounts.run(self.protofs, self.create_command(), store, *options,
+        mounts.run(self.protofs, "create", store, *options,
                    env=(self.mount_env or os.environ) | {"XDG_STATE_HOME": str(store.parent)})
 
     def init(self, store: Path, *options: str | Path, env: dict[str, str] | None = None) -> None:

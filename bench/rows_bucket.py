@@ -31,7 +31,6 @@ mounts.use_test_library()
 import s3_wire  # noqa: E402
 
 WRITE_ROUNDS_MAX = 10    # the server keeps all of them in memory
-GOALS_VERSION = "0.3.0"  # the goals of large transfers are relative to it
 UPLINK_MB_PER_S = 20     # that a copy saturates
 
 
@@ -115,7 +114,7 @@ def large_file_of_clone(b: Bench, prefix: str) -> Iterator[Path]:
 
 def upload_large_file(b: Bench, prefix: str, piece: bytes, count: int, plain: bool = False) -> None:
     for name, one in sides.programs(b, WITH_CLOUD).items():
-        settings = ["--compression=none"] if plain and one.create_command() == "create" else []
+        settings = ["--compression=none"] if plain else []
         with sides.new_store(one, bucket=rows_cloud.url(f"{prefix}-{name}"), settings=settings) as side:
             workloads.write_file(side.path / "large", piece, count)
             side.flush()
@@ -152,13 +151,13 @@ def distant_read(b: Bench, client: s3_wire.S3) -> list[report.Result]:
                 ("distant-open", "open and read on a new clone", "zstd", True, None))]
 
 
-def transfer(b: Bench, row: str, what: str, outcome: turns.Outcome, goal: float, goal_version: str = GOALS_VERSION) -> report.Result:
+def transfer(b: Bench, row: str, what: str, outcome: turns.Outcome) -> report.Result:
     """In MiB/s or, with --beside-protofs, relative to the first such program."""
     baseline = next(iter(b.beside_protofs), WITH_CLOUD)
     result = report.comparison(row, what, outcome.rates, outcome.errors, WITH_CLOUD, baseline, None)
     if b.beside_protofs:
         version = mounts.run(b.beside_protofs[baseline], "--version").split()[1]
-        result.limit, result.note = goal if version == goal_version else None, f"against version {version}"
+        result.note = f"against version {version}"
     elif not result.error:
         result = report.figure(row, what, "MiB/s", list(outcome.rates[WITH_CLOUD].values()), at_most=False)
     result.rates, result.operation = report.median_rates(outcome.rates), "MiB"
@@ -172,11 +171,11 @@ def distant_transfers(b: Bench, write_mib: int, read_mib: int) -> Iterator[repor
 
     with of_each_program(b, synchronous_store, "write") as found:
         outcome = sides.take_turns(turns.plan(b, 3, WRITE_ROUNDS_MAX), found, workloads.write("large", write_mib, MIB), WITH_CLOUD)
-    yield transfer(b, "distant-write", f"write {write_mib} MiB + fsync", outcome, 1.4)
+    yield transfer(b, "distant-write", f"write {write_mib} MiB + fsync", outcome)
     upload_large_file(b, "scan", random.Random(1).randbytes(MIB), read_mib)
     scans = {name: partial(scan, one, f"scan-{name}") for name, one in sides.programs(b, WITH_CLOUD).items()}
     plan = dataclasses.replace(turns.plan(b, 8), rounds_min=b.pick(2, 3, 5, tiny=1))
-    yield transfer(b, "distant-scan", f"read {read_mib:,} MiB on a new clone", turns.take(plan, scans, WITH_CLOUD), 1.2)
+    yield transfer(b, "distant-scan", f"read {read_mib:,} MiB on a new clone", turns.take(plan, scans, WITH_CLOUD))
 
 
 def fsyncs_beside_copy(side: Side, size_mib: int, pause_s: float) -> tuple[list[float], float]:

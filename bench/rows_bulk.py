@@ -24,7 +24,6 @@ from turns import Timing
 mounts.use_test_library()
 from s3_fault_server import Answer, Connection, FaultServer, Object, Request  # noqa: E402
 
-GOALS_VERSION = "0.5.0"
 CHECKED_SIZE_MAX = 64 << 10
 
 
@@ -75,8 +74,8 @@ def bulk(b: Bench) -> Iterator[report.Result]:
     plan = dataclasses.replace(turns.plan(b, 8), rounds_min=b.pick(2, 3, 5, tiny=1))
     writes = turns.take(plan, {name: partial(turn, name, one) for name, one in sides.programs(b, WITH_CLOUD).items()}, WITH_CLOUD)
     reads = turns.Outcome({name: scans.get(name, []) for name in writes.timings}, writes.errors)
-    yield rows_bucket.transfer(b, "bulk-upload", f"write {size_mib:,} MiB + fsync", writes, 2, GOALS_VERSION)
-    yield rows_bucket.transfer(b, "bulk-download", f"read {size_mib:,} MiB on a new clone", reads, 1.25, GOALS_VERSION)
+    yield rows_bucket.transfer(b, "bulk-upload", f"write {size_mib:,} MiB + fsync", writes)
+    yield rows_bucket.transfer(b, "bulk-download", f"read {size_mib:,} MiB on a new clone", reads)
 
 
 GROUPS = {"bulk": bulk}

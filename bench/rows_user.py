@@ -51,7 +51,7 @@ def users_store(b: Bench) -> Iterator[Side]:
         for path in home, program, point:
             shutil.chown(path, "nobody")
         protofs = [*as_owner(Side(home)), program]
-        mounts.run(*protofs, b.create_command(), store)
+        mounts.run(*protofs, "create", store)
         yield Side(point, store, pid=stack.enter_context(mounts.mounted([*WITH_FUSE, *protofs, "mount", store, point, "-f"], point)))
 
 

@@ -1,7 +1,6 @@
 /*
  * What a recovery point has beside its segments and its newest root: the fixed settings, the earlier
- * roots, and the times of the atoms. These are optional members of a point file, which versions up
- * to 0.5.0 neither write nor read.
+ * roots, and the times of the atoms. These are optional members of a point file.
  */
 #ifndef PROTOFS_CODEC_POINT_DETAILS_H
 #define PROTOFS_CODEC_POINT_DETAILS_H

@@ -206,7 +206,7 @@ struct engine {
 	struct disk *disk;
 	struct engine_options options;
 	const struct clock *clock;
-	struct superblock superblock; /* its writer has the current feature bits and identity */
+	struct superblock superblock; /* its writer has the current flags and identity */
 	struct part_geometry geometry;
 	uint64_t window; /* see struct open_part_origin */
 	struct open_facts opened;
@@ -346,7 +346,7 @@ void segment_record_durable(struct engine_segment *segment);
 [[nodiscard]] int segment_remove_files(struct engine_segment *segment);
 /*
  * Before SEGMENT's first part: clears the files and records of removed segments with the same UUID,
- * and waits for any publication that names them. A remnant also gets its feature bit. No lock held.
+ * and waits for any publication that names them. No lock held.
  */
 [[nodiscard]] int segment_clear_predecessors(struct engine_segment *segment, struct reterr *err);
 

@@ -1,4 +1,4 @@
-/* Changes the feature bits and the identity in an open store's superblock. */
+/* Changes the format, the flags and the identity in an open store's superblock. */
 #ifndef PROTOFS_ENGINE_SUPERBLOCK_WRITER_H
 #define PROTOFS_ENGINE_SUPERBLOCK_WRITER_H
 

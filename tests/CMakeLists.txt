@@ -309,6 +309,8 @@ add_custom_command(OUTPUT folders.checked DEPENDS protofs build/folders.py
 	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/folders.py" "${CMAKE_BINARY_DIR}"
 	COMMAND ${CMAKE_COMMAND} -E touch folders.checked)
 add_custom_target(folders ALL DEPENDS folders.checked)
+protofs_test(build.versions LABELS build
+	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/versions.sh" "${CMAKE_SOURCE_DIR}")
 protofs_test(build.includes LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/includes.sh" "${CMAKE_SOURCE_DIR}")
 protofs_test(build.sleeps LABELS build

@@ -1,5 +1,5 @@
 /*
- * Imports the auxiliary files of version 0.1.0. The new extent maps point into the old segments, so
+ * Creates auxiliary files for store/upgrade/space.c. The new extent maps point into the old segments, so
  * nothing is copied until garbage collection relocates the data.
  */
 #include <errno.h>

@@ -2,7 +2,6 @@
  * Two directories that, like TREE_SPACE, have no name and no parent, and always exist. No path from
  * TREE_TOP reaches them, so snapshots do not list them, and a plain rollback spares them.
  *
- * Versions before 0.5.0 do not know them: change them only in a portable filesystem.
  */
 #ifndef PROTOFS_TREE_HIDDEN_H
 #define PROTOFS_TREE_HIDDEN_H

@@ -121,7 +121,7 @@ enum tree_residence tree_residence(struct tree *tree);
 /* False until the store's first transaction. Until then the tree reflects restored segments. */
 bool tree_has_own_log(const struct tree *tree);
 
-/* ---- Importing the auxiliary files of version 0.1.0 ------------------------------------------ */
+/* ---- Adopting auxiliary files ---------------------------------------------------------------- */
 
 /* Whether the import is known to be complete. Always true on a follower: the leader imports. */
 bool tree_has_space(struct tree *tree);

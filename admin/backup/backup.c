@@ -386,8 +386,8 @@ static int restrict_to(const struct point_file *point, struct segments *segments
 }
 
 /*
- * Lists the segments to copy, and sets the result's root and time. An older daemon shows no point:
- * there, a root and a later listing form one, provided that no listed segment is removed.
+ * Lists the segments to copy, and sets the result's root and time. If a mount shows no point,
+ * a root and a later listing form one, provided that no listed segment is removed.
  */
 static int take_point(struct backup *backup, struct segments *segments, struct reterr *err)
 {

@@ -1,5 +1,5 @@
 /*
- * Lineages decide where they can. Versions up to 0.5.0 recorded none, and neither does a copy of wal/,
+ * Lineages decide where they can. An old backup may have none, and a copy of wal/ never has,
  * so the contents are a second proof of identity: the UUID of the file tree, or the bytes of a segment.
  */
 #include "admin/backup/backup_lineage.h"
@@ -298,7 +298,7 @@ static bool drops_root(const struct backup_dir *dir, const struct point_file *po
 	uint64_t from = point->details.history.first;
 	struct root_entry old, new = {};
 
-	if (from == 0) /* an older version records no history */
+	if (from == 0) /* it records no history */
 		return false;
 	for (size_t i = 0; i < point->count; i++)
 		root_batch_raise_end(&point->segments[i].uuid, point->segments[i].length,

@@ -52,7 +52,7 @@ int fsck_copies_open(struct store *store, bool repair, const char *backup, struc
 	r = store_describe(store, &ret->description, err);
 	if (r == 0 && ret->description.in_cloud)
 		r = fsck_journal_load(store->disk, &ret->description, &ret->journal, err);
-	/* A store of version 0.5.0 that has lost its journal does not know that it has uploaded. */
+	/* An old store that has lost its journal may not know that it has uploaded. */
 	if (r == 0 && repair)
 		r = add_cloud(store, ret, err);
 	ret->verified = ret->count;

@@ -223,6 +223,7 @@ int portable_names_load(const struct portable_copy *copy, const struct point_fil
 		   "keeping names that its point does not list (cp keeps deleted names)");
 	group_warn(&links.unusable, "skipping entries that link to no atom of the copy");
 	if (point->names.count > 0 && !point->names.checksums)
-		log_warning("version 0.5.0 made this copy, so its names are counted, not verified");
+		log_warning(
+			"this copy has no checksums of its names, so they are counted, not verified");
 	return 0;
 }

@@ -27,7 +27,7 @@ static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
 	[CASE_FOREIGN] = {VERDICT_REFUSE, VERDICT_FENCE, VERDICT_CLAIM, VERDICT_REFUSE},
 };
 
-/* Whether the bucket is older than what the store knows. Clones of 0.3.0 know only their root. */
+/* Whether the bucket is older than what the store knows. A clone may know only its root. */
 static bool went_back(const struct attach_store *store, const struct manifest *newest)
 {
 	return newest->n < store->position.n || newest->root.seq < store->root_seq;
@@ -35,7 +35,7 @@ static bool went_back(const struct attach_store *store, const struct manifest *n
 
 /*
  * A refill begins a new timeline, and the loss of a claim cuts the old one.
- * A store of version 0.5.0 has no lineage, but the bucket's may name it.
+ * An old store may have no lineage, but the bucket's may name it.
  */
 static bool is_refilled(const struct attach_store *store, const struct attach_bucket *bucket)
 {

@@ -118,7 +118,7 @@ int dating_get(const struct dating *dating, uint64_t n, struct dated *ret)
 	return r < 0 ? r : correct(dating, ret);
 }
 
-/* Version 0.3.0 gave a stamp from the future to all later points, so a wrong one identifies none. */
+/* In an old bucket, all later points can share a stamp from the future, so a wrong one identifies none. */
 int dating_rewind(const struct dating *dating, struct dated *dated)
 {
 	return dated->time_ns == dated->stamp_ns ? first_alike(dating, 0, dated) : 0;

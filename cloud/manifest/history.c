@@ -255,7 +255,7 @@ static int find_range(struct history *h, struct history_range *ret)
 				  "first upload has not finished");
 	if (newest->time_ns == 0)
 		return reterr_set(dating->err, -ERANGE,
-				  "its manifests predate version 0.3.0 and record no time: only "
+				  "its manifests are of an early format and record no time: only "
 				  "the newest state can be restored, without --at");
 	int r = find_boundary(h, &n);
 	if (r < 0)

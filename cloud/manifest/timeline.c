@@ -1,4 +1,4 @@
-/* Follows, extends and preserves the claims. Versions before 0.4.0 wrote none. */
+/* Follows, extends and preserves the claims. An old bucket may have none. */
 #include "cloud/manifest/timeline.h"
 
 #include <errno.h>

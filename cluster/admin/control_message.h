@@ -29,7 +29,7 @@ enum control_type : uint8_t {
 	/* Requests again. */
 	CONTROL_RENEW,   /* anonymous, from an existing member; returns control_joined */
 	CONTROL_PROMOTE, /* returns the warning of its last redirect */
-	/* The steps of rotation.h, from protocol version 3. */
+	/* The steps of rotation.h. */
 	CONTROL_TRUST = 73, /* returns a signing request */
 	CONTROL_ISSUE,
 	CONTROL_RETIRE,

@@ -140,11 +140,8 @@ static void describe(const struct status_args *subcommand, unsigned at,
 /* Prints the last column, after SPACES of padding. */
 static void print_version(const struct cluster_version *version, int spaces)
 {
-	if (version->protocol == 0)
-		(void)printf("%*san older version", spaces, "");
-	else
-		(void)printf("%*sversion %s, protocol %" PRIu32, spaces, "", version->program,
-			     version->protocol);
+	(void)printf("%*sversion %s, protocol %" PRIu32, spaces, "", version->program,
+		     version->protocol);
 }
 
 /* Whether a member is down although its peers have not noticed yet. */

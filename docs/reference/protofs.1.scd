@@ -1212,7 +1212,7 @@ These files in _.ctl/_ take commands:
 :  "repair _UUID_ _FROM_ _TO_" repairs up to 1 MiB of a segment from a copy; "done _VERIFIED_ _REPAIRED_" records a scrub of that many bytes
 |  _allow-data-loss_ (also _accept_)
 :  reading lists pending decisions;  "space" discards unreadable changes to auxiliary files of
-   0.1.0; "cloud" confirms that an empty bucket is the right one; "copy" completes a partly restored _.protofs/data_, whose missing atoms then
+   the first format; "cloud" confirms that an empty bucket is the right one; "copy" completes a partly restored _.protofs/data_, whose missing atoms then
    read as EIO; "discard-copy" keeps only what is restored so far; "restore" accepts what *protofs restore* has lost, so that health is no longer degraded
 
 The unlisted directories _<offset>.d_, _roots/<seq>.d_ and _roots/current.d_ show a JSON or MessagePack atom's values. Maps and

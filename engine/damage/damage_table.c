@@ -40,7 +40,7 @@ int damage_load(struct engine *e, struct reterr *err)
 	if (r < 0)
 		return r;
 	changed_locked(table);
-	/* A crash may have come between the two copies, or before the feature bit. */
+	/* A crash may have come between the two copies, or before the superblock's flag. */
 	table->unsaved = r > 0 ||
 			 (table->file.lost.count > 0 && !(e->superblock.flags & SUPERBLOCK_LOST));
 	if (table->unsaved)

@@ -40,7 +40,7 @@ static inline enum engine_class class_by_first_frame(
 
 /*
  * The random UUID of a segment of ENGINE_CLASS_LOG ends in a hash of its other bytes. Unlike the
- * class, this mark survives every copy. Versions before 0.5.0 did not set it.
+ * class, this mark survives every copy. Old segments may lack it.
  */
 void class_mark_log(struct uuid *uuid);
 bool class_is_marked_log(const struct uuid *uuid);

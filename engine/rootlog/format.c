@@ -87,7 +87,7 @@ constexpr int SUM_OFFSET = 112;
 constexpr int BARRIER_OFFSET = 128;
 constexpr int BARRIER_SIZE = 24;
 constexpr int PAYLOAD_OFFSET = 512;
-constexpr int KEPT_VERSION_CUT = 2; /* keeps older versions from reading truncated roots */
+constexpr int KEPT_VERSION_CUT = 2;
 
 static const char kept_magic[] = "rootkept";
 

@@ -30,7 +30,7 @@ constexpr int CLOCK_TICK_NS = 10 * 1000 * 1000;
 
 struct top {
 	enum layout layout; /* that of the UUID */
-	bool always_listed; /* version 0.1.0 created the store */
+	bool always_listed; /* the store lacks SUPERBLOCK_FILES */
 	atomic_bool listed; /* in the latest listing */
 	/* Since when the reserved names are listed. 0 if they are not, or if that was not noticed yet. */
 	atomic_uint_least64_t listed_ns;

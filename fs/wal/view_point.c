@@ -43,7 +43,7 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 	struct engine_sum sums[SUM_BATCH];
 	const struct segment_range all = {.segment = listed->uuid, .to = listed->length};
 
-	/* With a checksum, older versions would skip the .sum, and restore lost bytes as zeros. */
+	/* Without a checksum, a restore reads the .sum, which names the lost ranges. */
 	if (!segment || engine_damage_find(request->engine, ENGINE_DAMAGE_LOST, &all, nullptr))
 		return;
 	engine_segment_info(request->engine, segment, &info);

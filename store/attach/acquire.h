@@ -12,7 +12,7 @@
  *   3 -> 2   a claim that changes nothing                the store catches up
  *   2 -> 1   the superblock loses the clone bit          it catches up again, and advances its journal
  *
- * The clone bit keeps every program and every earlier version from writing. A RELEASED store becomes a
+ * The clone bit keeps every program from writing. A RELEASED store becomes a
  * CLONE only when it applies another store's manifest (follow/dormant.h).
  */
 #ifndef PROTOFS_STORE_ATTACH_ACQUIRE_H

@@ -2,8 +2,7 @@
  * The one way to create a store. A command opens a destination, obtains the key, and passes a recipe.
  *
  *   1. The settings are validated, and completed from the environment.
- *   2. Key, cloud.conf and membership are written before the superblock, since earlier versions would
- *      open an unfinished store.
+ *   2. Key, cloud.conf and membership are written before the superblock.
  *   3. INHERIT runs, and the options become properties on top of what it has left.
  *   4. FILL supplies the contents.
  *   5. The destination is taken, which is the commit point.

@@ -106,7 +106,7 @@ static int may_refill(const struct wake *wake, enum acquire_scope scope, struct 
 
 	if (scope == ACQUIRE_INTACT)
 		return 0;
-	/* Version 0.5.0 keeps the journal while a replica follows a later owner. */
+	/* An old store may have kept the journal while a replica follows a later owner. */
 	const int r = store_attach_position(wake->store, &shown, err);
 	if (r < 0 || shown.epoch != wake->owner.position.epoch)
 		return r;

@@ -191,7 +191,7 @@ static bool is_in_lineage(const struct attach_store *store)
 }
 
 /*
- * No lineage names an owner of version 0.5.0, so only its segments tell, and catching up erases that
+ * If no lineage names a former owner, only its segments tell, and catching up erases that
  * sign. A store without a lineage is of that version, in which a clone downloaded only metadata.
  */
 static int remember_ownership(struct engine *engine, const struct attach_store *store,

@@ -3,6 +3,9 @@
  * copies of those). If the tree has no auxiliary files, that log is replayed into the tree.
  * The file data stays in the old segments until garbage collection relocates it.
  *
+ * The files enter the tree in memory, and are logged with its next transaction. The directory's inode
+ * comes last, so that the next open resumes an interrupted import.
+ *
  * Sequence numbers ascend within a segment and segments do not overlap, so it suffices to sort the
  * segments. An unreadable record may concern any file, so it blocks all until the loss is accepted.
  */

@@ -415,7 +415,7 @@ bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine
 		else if (info->state == ENGINE_SEGMENT_SEALED) /* not while it is being imported */
 			info->class = class_by_format(gc->engine, segment);
 	}
-	/* After the import, the auxiliary segments of 0.1.0 belong to the tree. */
+	/* After tree_adopt(), the segments of class META belong to the tree. */
 	return engine_class_is_tree(info->class) ||
 	       (info->class == ENGINE_CLASS_META && index_has_space(gc->index));
 }

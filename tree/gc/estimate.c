@@ -1,6 +1,6 @@
 /*
  * Estimates the usage from what is in memory: the last census, corrected by the change of the totals.
- * The log of an earlier version has neither. The runs' block indexes and references then stand in.
+ * A log may have neither. The runs' block indexes and references then stand in.
  */
 #include "tree/gc/collector.h"
 

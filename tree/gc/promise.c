@@ -17,8 +17,7 @@ constexpr int PROMISE_HEADER_SIZE = 8;
 constexpr int RANGE_SIZE = 16;
 constexpr int RANGES_MAX = 64;
 
-constexpr uint64_t SEQ_THIN = (uint64_t)1
-			      << 63; /* older versions take it for a part of the number */
+constexpr uint64_t SEQ_THIN = (uint64_t)1 << 63;
 
 struct pages {
 	uint64_t first, end;

@@ -42,7 +42,7 @@ static int enter(struct tree_index *index, struct tree_segment *segment)
 	index->attached[at] = segment;
 	if (segment->number >= index->segment_count)
 		index->segment_count = segment->number + (size_t)1;
-	/* Segments of version 0.1.0 have random UUIDs. */
+	/* Adopted segments have random UUIDs. */
 	if (uuid_is_ordered(&segment->uuid) &&
 	    memcmp(&segment->uuid, &index->uuid_last, sizeof(segment->uuid)) > 0)
 		index->uuid_last = segment->uuid;

@@ -26,7 +26,7 @@ size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out)
 	out[TIME_SIZE + size + 1] = FLAG_SCHEDULED | (snapshot->undo ? FLAG_UNDO : 0) |
 				    (snapshot->rescue ? FLAG_RESCUE : 0);
 	const size_t stamp_at = TIME_SIZE + size + SNAPSHOT_FLAGS_SIZE;
-	if (stamp_at > TREE_NAME_MAX) /* earlier versions accept no longer value */
+	if (stamp_at > TREE_NAME_MAX)
 		return stamp_at;
 	store_le64(out + stamp_at, (uint64_t)snapshot->stamp_ns);
 	return stamp_at + TIME_SIZE;

@@ -2,7 +2,7 @@
  * Keeps the usage that the log stores. Each header and transaction has the totals of its state, so
  * replay knows them without reading an inode.
  *
- * The log of an earlier version has none. A scan then counts them while transactions go on: it
+ * A log may have none: that of an early format, or one with too many runs. A scan then counts them while transactions go on: it
  * advances log.allocated_end in short steps under log.lock, and they account for the inodes below it.
  */
 #include "base/thread/waiting.h"

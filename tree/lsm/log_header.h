@@ -21,7 +21,7 @@ constexpr int RUNS_MAX = 32;
 constexpr int LOG_HEADER_SIZE = 120; /* without its runs */
 constexpr int RUN_HANDLE_SIZE = 32;
 constexpr int LOG_HEADER_SIZE_MAX = LOG_HEADER_SIZE + RUNS_MAX * RUN_HANDLE_SIZE;
-/* Earlier versions refuse a longer header, so the usage takes the room of three runs. */
+/* The header has a fixed limit, so the usage takes the room of three runs. */
 constexpr int RUNS_MAX_WITH_USAGE = RUNS_MAX - 3;
 constexpr int LOG_USAGE_SIZE = 88;
 constexpr int TOTALS_SIZE = 16;

@@ -1,6 +1,6 @@
 /*
  * The layout of a run: blocks of versions, their summaries, the block index, and segment references,
- * all in frames. Earlier versions write no summaries, and never look between the blocks and the index.
+ * all in frames. The summaries are optional.
  *
  * Another segment holds the same bytes, because one block may hold the only path to many files.
  * Earlier versions put that copy into the same segment, after a gap.

@@ -14,7 +14,7 @@
 /*
  * The root of STATE, which tree_snapshot_open() has returned. For the present tree, that of the last
  * snapshot that was made with one, even if it has been deleted. -ENOENT: there was no root, or the
- * snapshot is from version 0.6.0 or earlier.
+ * snapshot has recorded none.
  */
 [[nodiscard]] int tree_snapshot_root(struct tree *state, struct engine_root *ret);
 /* Compares the roots' pointers. The present has the newest root. Returns '+', '-', 'M', 0 or -errno. */

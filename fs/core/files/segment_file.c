@@ -30,7 +30,7 @@ double segment_file_entry_timeout(const struct engine_segment_info *info)
 }
 
 /*
- * Whether a segment starts with auxiliary files in the format of 0.1.0, even obsolete ones. The
+ * Whether a segment starts with auxiliary files of the first format, even obsolete ones. The
  * answer is cached.
  */
 static bool begins_with_files(struct fs_request *request, uint32_t number)

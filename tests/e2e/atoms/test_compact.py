@@ -196,7 +196,6 @@ def test_a_database_is_restored_from(how):
             compact(mnt)
             if how == "backup":
                 protofs("backup", mnt, copy)
-                assert "compacted" in json.loads(read_text(f"{copy}/roots/current"))["segments"], "0.6.0 refuses this word"
             elif how != "export":
                 run(["rsync", "-aX", mnt / "space/" if how == "space" else f"{mnt}/", copy])
         if how == "export":
@@ -213,7 +212,6 @@ def test_a_database_is_restored_from(how):
             data.check(mnt)
             assert compact(mnt)["compacted_segments"] == is_plain
             data.check(mnt)
-        assert read(other / "superblock")[33] & 1, "0.6.0 refuses this feature bit"
 
 
 @pytest.mark.parametrize("durability", sample(["local", "cloud"], 2 if LONG else 1, "durability"))
@@ -227,7 +225,6 @@ def test_evicted_atoms_are_compacted_and_leave_the_bucket(durability):
             compact(mnt, "--all")
             data.check(mnt)
             wait_for(lambda: (flush(mnt), not data.traces(bucket))[1], "the bucket drops the dead atoms")
-            assert 5 in {json.loads(read(path))["version"] for path in glob.glob(f"{bucket}/roots/*")}, "0.6.0 refuses this version"
             assert b"cloud=0" not in os.getxattr(mnt / f"atoms/{data.root}", "user.protofs.durable")
             assert not data.traces(store / "segments")
         assert not data.traces(store.dir)

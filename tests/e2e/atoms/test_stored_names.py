@@ -25,10 +25,6 @@ def names(mnt, name=""):
     return mnt / f".protofs/atoms/in/{name}"
 
 
-def excludes_older_versions(store):
-    return bool(read(f"{store}/superblock")[32] & 128)
-
-
 def gc(where, *args):
     return json.loads(protofs("gc", where, "--atoms", "--json", *args).out)
 
@@ -115,11 +111,8 @@ def test_backup_restore_and_export_keep_names(layout):
             protofs("backup", mnt, f"{base}/backup")
             run(["cp", "-a", mnt / ".protofs/wal/.", f"{base}/wal"])
         protofs("backup", store, f"{base}/offline")
-        for copy in ("backup", "offline"):
-            assert json.loads(read(f"{base}/{copy}/roots/current"))["segments"][-1] == "portable"
-        for copy in ("backup", "wal"):
+        for copy in ("backup", "offline", "wal"):
             protofs("restore", f"{base}/{copy}", f"{base}/from-{copy}")
-            assert excludes_older_versions(f"{base}/from-{copy}")
             with mount_of(f"{base}/from-{copy}") as mnt:
                 gc(mnt, "--force")
                 assert {name: read(names(mnt, name)) for name in os.listdir(names(mnt))} == records
@@ -148,7 +141,6 @@ def test_restore_takes_a_file_copy(layout):
             assert "file copy of a mount" in protofs(*args, ok=(1, 2)).err
         refused("restore", f"{copy}/.protofs/data", f"{copy}/new", says=["inside the copy"])
         protofs("restore", copy, new)
-        assert excludes_older_versions(new)
         with mount_of(new) as mnt:
             assert sorted(os.listdir(mnt)) == [".protofs", file]
             assert read(f"{mnt}/{file}") == b"newest" and read(names(mnt, "ada.json")) == ADA

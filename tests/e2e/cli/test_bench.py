@@ -361,15 +361,14 @@ def test_cold_reads_are_measured_beside_rclone():
     check_rows(found, ["cold-scattered", "cold-scattered-2m"], ["cloud"], ["rclone-s3"])
 
 
-def test_large_transfers_have_goals_only_beside_the_version_that_they_refer_to():
+def test_large_transfers_are_relative_to_another_version():
     check_eq(evaluate("""
         import types, mounts, rows_bucket, turns
-        outcome, found = turns.Outcome({"cloud": [turns.Timing(3, 1)], "old": [turns.Timing(2, 1)]}), []
-        for version in "0.3.0", "0.4.0":
-            mounts.run = lambda *_: f"protofs {version}"
-            row = rows_bucket.transfer(types.SimpleNamespace(beside_protofs={"old": ""}), "", "", outcome, 1.4)
-            found.append((row.value, row.verdict))
-        """), [[1.5, "ok"], [1.5, "-"]], "the rows")
+        outcome = turns.Outcome({"cloud": [turns.Timing(3, 1)], "old": [turns.Timing(2, 1)]})
+        mounts.run = lambda *_: "protofs 0.8.0"
+        row = rows_bucket.transfer(types.SimpleNamespace(beside_protofs={"old": ""}), "", "", outcome)
+        found = [row.value, row.note]
+        """), [1.5, "against version 0.8.0"], "the row")
 
 
 def result(path, names, value, commit="abc1234", journal=True, groups=(), **changes):

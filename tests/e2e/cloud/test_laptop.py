@@ -276,7 +276,6 @@ def test_a_pause_sends_nothing(site):
 
     a.mount("--take-over")  # has no effect on an owner
     a.set("upload=yes")
-    check("upload =" not in read_text(f"{a.store}/cloud.conf"), "cloud.conf keeps a line that 0.7.0 refuses")
     a.umount()
     b.mount("--upload=yes")
     b.has("one")

@@ -138,8 +138,10 @@ class Member:
 
     def _make(self, token):
         if token is None:
-            self.store.init = not (self.store.at and os.path.exists(f"{self.store.at}/superblock"))
+            self.store.init = False
             self.store.__enter__()
+            if not os.path.exists(self.store / "superblock"):
+                run([self.program, "init", self.store])
             run([self.program, "cluster", "create", self.store, "--listen", self.address, "--address", self.shown,
                  *(self.cluster.etcd.options if self.cluster.etcd else [])], **self.cluster.daemon)
         else:

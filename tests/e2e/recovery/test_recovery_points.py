@@ -119,7 +119,7 @@ def test_a_listing_of_several_replies_has_each_name_once():
         point, *rest = sorted(os.listdir(mnt / "wal"))
         check_eq(rest, sorted(name + suffix for name in log + names for suffix in ("", ".sum")), "the listing")
         listed = json.loads(read(mnt / f"wal/{point}"))["segments"]
-        check_eq([name for name in listed if name != "portable"], log + names, "the point")
+        check_eq([name for name in listed if name != "format 9"], log + names, "the point")
 
 
 def test_a_backup_drops_what_its_point_does_not_name():
@@ -132,7 +132,7 @@ def test_a_backup_drops_what_its_point_does_not_name():
             summary = json.loads(protofs("backup", mnt, backup, "--json").out)
         current = json.loads(read(f"{backup}/roots/current"))
         check_eq(current["point_time"], summary["time"], "the recorded time")
-        check_eq({name[:36] for name in os.listdir(f"{backup}/wal")}, set(current["segments"]) - {"portable"}, "the files")
+        check_eq({name[:36] for name in os.listdir(f"{backup}/wal")}, set(current["segments"]) - {"format 9"}, "the files")
         check(summary["bytes"] < 1.3 * MIB, f"the backup has {summary['bytes']} bytes")
         with restored(backup) as new:
             check_eq(read(new / "file"), data, "the file")
