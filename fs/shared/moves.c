@@ -25,10 +25,12 @@ struct caller {
 	struct lookup last;
 };
 
+TAILQ_HEAD(caller_list, caller);
+
 struct moves {
 	struct mutex lock; /* protects the rest */
 	struct hash_table by_key;
-	TAILQ_HEAD(, caller) by_age; /* all CALLERS, the least recently active first */
+	struct caller_list by_age; /* all CALLERS, the least recently active first */
 	struct caller callers[MOVES_CALLERS_MAX];
 };
 

@@ -111,14 +111,15 @@ int tree_apply_rescue(const struct update_run *run, uint64_t directory, const ch
 {
 	const struct update *update = run->update;
 	struct tree *tree = run->tree, *past = nullptr;
-	struct tree *source = update->snapshot ? update->source : tree;
+	const bool opens = update->snapshot != 0 && !update->source;
 	struct tree_snapshot snapshot;
 
-	if (!source && !snapshot_by_number(tree->index, update->snapshot, &snapshot))
+	if (opens && !snapshot_by_number(tree->index, update->snapshot, &snapshot))
 		return -ESTALE;
-	int r = source ? 0 : tree_snapshot_open(tree, &snapshot, &past);
+	int r = opens ? tree_snapshot_open(tree, &snapshot, &past) : 0;
+	struct tree *source = update->source ? update->source : past;
 	if (r == 0)
-		r = tree_copy_from(tree, source ? source : past, update->other,
+		r = tree_copy_from(tree, source ? source : tree, update->other,
 				   update->other_offset, update->inode, update->offset,
 				   update->size, flags, &run->result.count);
 	(void)tree_close(past, nullptr); /* read-only */
