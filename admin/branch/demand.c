@@ -23,7 +23,9 @@ int demand_check(struct demand *demand)
 
 	demand->checked_names = demand->names;
 	demand->checked_bytes = demand->bytes;
-	return ioctl(demand->directory, BULK_CHECK, &need) < 0 ? -errno : 0;
+	if (ioctl(demand->directory, BULK_CHECK, &need) == 0)
+		return 0;
+	return errno == ENOTTY || errno == ENOSYS ? 0 /* another kind of filesystem */ : -errno;
 }
 
 int demand_reduce(struct demand *demand, uint64_t names, uint64_t bytes)
