@@ -222,6 +222,15 @@ static void serve_call(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *inf
 		reply_ioctl(&request, &frame, sizeof(frame));
 }
 
+static void serve_query(struct fs_request *request, const void *in)
+{
+	struct call_query query;
+
+	memcpy(&query, in, sizeof(query));
+	ctl_call_query(request, &query);
+	reply_ioctl(request, &query, offsetof(struct call_query, output) + query.size);
+}
+
 static bool is_batch(unsigned command)
 {
 	return command == BATCH_PUT || command == BATCH_GET;
@@ -253,6 +262,11 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *,
 
 	if (command == CALL_FRAME && !(flags & FUSE_IOCTL_DIR) && is_whole) {
 		serve_call(req, id, info, in);
+		return;
+	}
+	if (command == CALL_QUERY && is_whole) {
+		if (dispatch_begin(&request, req, id, &view))
+			serve_query(&request, in);
 		return;
 	}
 	if (command == BULK_BEGIN && flags & FUSE_IOCTL_DIR) {

@@ -184,8 +184,7 @@ static bool matches_known_checksum(struct backup *backup, const struct target_se
 		return false;
 	if (before && sums->lost.count == 0 && hash_equal(&got, &before->checksum))
 		return true;
-	return backup->target->ops->sum_known(backup->target, &found->uuid, sums->length,
-					      &wanted) &&
+	return target_segment_hash(backup->target, &found->uuid, &wanted) &&
 	       hash_equal(&got, &wanted);
 }
 
@@ -394,12 +393,13 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	CLEANUP(point_file_done) struct point_file point = {};
 	struct target *target = backup->target;
 
-	int r = target->ops->root_whole(target, &backup->result.root, err);
-	if (r == 0)
-		r = segments_list(target, segments, err);
+	int r = target_root_whole(target, &backup->result.root, err);
 	if (r < 0)
 		return r;
 	r = target->ops->point(target, &point, err);
+	const int listed = r == 0 || r == -ENOENT ? segments_list(target, segments, err) : 0;
+	if (listed < 0)
+		return listed;
 	for (size_t i = 0; r == -ENOENT && i < segments->count; i++)
 		if (!is_damaged(&segments->items[i]))
 			segments->items[i].length = segments->items[i].durable;
@@ -433,7 +433,7 @@ static enum point_state judge_point(struct backup *backup, const struct segments
 	struct target *target = backup->target;
 	struct slice line;
 
-	const int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
+	const int r = target_lost(target, &lost);
 	struct slice text = buf_slice(&lost);
 	backup->loss = (struct reterr){};
 	if (!slice_line(&text, &line)) /* other users may not ask */
@@ -475,7 +475,7 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 	backup->point = judge_point(backup, &segments);
 	if (may_reclaim(backup, &segments))
 		backup_reclaim(&backup->dir, &segments, backup->chunk);
-	*ret_broken = segments.removed;
+	*ret_broken = false;
 	backup->result.segments = backup->result.bytes = backup->damaged = 0;
 	backup->missed = backup->kept = 0;
 	progress_begin("copying", segments.bytes);
@@ -557,8 +557,7 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 static void settle(struct backup *backup)
 {
 	struct reterr cause = {};
-	int r = backup->target->ops->settle ? backup->target->ops->settle(backup->target, &cause)
-					    : 0;
+	int r = target_settle(backup->target, &cause);
 
 	if (r == 0)
 		return;
@@ -589,10 +588,12 @@ static int drop_obsolete(struct backup *backup, struct reterr *err)
 static int note_encryption(struct backup *backup, struct reterr *err)
 {
 	struct target *target = backup->target;
+	struct target_identity identity;
 
-	if (backup->dir.encrypted || !target->ops->encrypts)
+	if (backup->dir.encrypted)
 		return 0;
-	const int r = target->ops->encrypts(target, &backup->dir.encrypted, err);
+	const int r = target_identify(target, &identity, err);
+	backup->dir.encrypted = r == 0 && identity.encrypted;
 	if (r == 0 && backup->dir.encrypted)
 		log_warning("the bucket of '%s' is encrypted, but the backup in '%s' is not",
 			    target->path, backup->dir.path);

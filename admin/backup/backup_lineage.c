@@ -18,10 +18,10 @@ constexpr int COMPARE_SIZE = 32 << 10;
 
 int backup_origin_of(struct target *target, struct backup_origin *ret, struct reterr *err)
 {
-	*ret = (struct backup_origin){};
-	int r = target->ops->uuid(target, &ret->store, err);
-	if (r == 0 && target->ops->lineage)
-		r = target->ops->lineage(target, &ret->lineage, err);
+	struct target_identity identity = {};
+
+	const int r = target_identify(target, &identity, err);
+	*ret = (struct backup_origin){.store = identity.store, .lineage = identity.lineage};
 	if (ret->lineage.count == 0)
 		lineage_advance(&ret->lineage, &ret->store, LINEAGE_OPEN);
 	lineage_name(&ret->lineage);
@@ -167,9 +167,7 @@ void backup_confirm(struct target *target, const struct point_file *point, struc
 	struct lineage_writer *cluster = &lineage->writers[lineage->count - 1];
 	uint64_t term = 0;
 
-	if (lineage->term == 0 ||
-	    (target->ops->confirm && target->ops->confirm(target, &term) == 0 &&
-	     term == lineage->term))
+	if (lineage->term == 0 || (target_confirm(target, &term) == 0 && term == lineage->term))
 		return;
 	cluster->until_ns = 0;
 	cluster->digest = digest_of(point);
@@ -217,7 +215,6 @@ static bool is_replica(const struct lineage *lineage)
 int backup_check_current(const struct backup_dir *dir, struct target *target,
 			 const struct backup_origin *origin, struct reterr *err)
 {
-	CLEANUP(segments_done) struct segments segments = {};
 	CLEANUP(point_file_done) struct point_file point = {};
 	const uint64_t digest = handed_on(dir, origin);
 	const bool deposed = lineage_is_deposed(&origin->lineage, &dir->lineage);
@@ -228,10 +225,7 @@ int backup_check_current(const struct backup_dir *dir, struct target *target,
 
 	if ((digest == 0 && !deposed) || chosen || backup_is_succeeded(dir, origin))
 		return 0;
-	int r = segments_list(target, &segments, err); /* renews a mount's point */
-	if (r < 0)
-		return r;
-	r = target->ops->point(target, &point, err);
+	const int r = target->ops->point(target, &point, err);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	const bool unchanged = digest_of(&point) == digest;

@@ -11,9 +11,6 @@
  */
 [[nodiscard]] int target_call(struct target *target, struct call *call);
 
-/* As engine_root_prune(). Any user who can list the roots may ask for a dry run. */
-[[nodiscard]] int target_prune(struct target *target, uint64_t keep_from, bool dry_run,
-			       uint64_t *ret_dropped, struct reterr *err);
 /* As bookmark_add() and bookmark_find(). -ENODATA: the target keeps none, or not for this user. */
 [[nodiscard]] int target_bookmark_add(struct target *target, uint64_t previous, uint64_t *ret);
 [[nodiscard]] int target_bookmark_find(struct target *target, uint64_t bookmark);
@@ -22,6 +19,8 @@
 
 [[nodiscard]] int target_direct_call(struct target *target, struct call *call);
 [[nodiscard]] int target_mount_call(struct target *target, struct call *call);
+/* As call_host.any_tree. */
+[[nodiscard]] int target_direct_any_tree(struct target *target, struct tree **ret);
 /* As call_host.collect. It also takes a damaged tree, and closes it. */
 [[nodiscard]] int target_direct_collect(struct target *target, struct collection *run,
 					struct call *call);

@@ -12,15 +12,14 @@
 #include "base/buf.h"
 #include "base/fd.h"
 #include "base/io.h"
+#include "codec/atom_pointers.h"
 #include "codec/point_file.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "engine/damage.h"
 #include "engine/disk.h"
 #include "engine/history.h"
-#include "engine/locate.h"
-#include "engine/meta/superblock.h"
-#include "fs/collect/name_damage.h"
+#include "fs/call/inspect.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
 #include "fs/fs.h"
@@ -33,7 +32,6 @@
 #include "status/status.h"
 #include "store/config/settings.h"
 #include "store/config/settings_copy.h"
-#include "store/lineage.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "store/report.h"
@@ -42,13 +40,13 @@
 #include "tree/hidden.h"
 
 constexpr int CHUNK_SIZE = 1 << 20;
-constexpr int ATOMS_BATCH = 512;
 
 struct direct {
 	struct target target;
 	char directory[PATH_MAX];
 	bool is_member; /* of a cluster */
 	bool settings_missing;
+	bool borrows; /* the engine; STORE has nothing else */
 	struct scrub_record scrub;
 	struct store store;
 	struct engine *engine;
@@ -73,7 +71,7 @@ static int direct_close(struct target *target, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
 	(void)tree_close(direct->tree, nullptr); /* its changes have been synced */
-	int r = store_end(&direct->store, 0, err);
+	const int r = direct->borrows ? 0 : store_end(&direct->store, 0, err);
 	free_direct(direct);
 	return r;
 }
@@ -179,24 +177,13 @@ enum segment_use { FOR_ATOMS, FOR_COPY };
 static int find_segment(struct direct *direct, enum segment_use use, const struct uuid *uuid,
 			struct engine_segment **ret, struct reterr *err)
 {
-	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment =
 		use == FOR_COPY ? engine_segment_find_readable(direct->engine, uuid)
 				: engine_segment_find(direct->engine, uuid);
 	if (!segment)
-		return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
+		return call_no_segment(uuid, err);
 	*ret = segment;
 	return 0;
-}
-
-/* Names the segment and offset in ERR, unless the engine has set it. */
-static int read_failed(int r, const struct uuid *uuid, uint64_t offset, struct reterr *err)
-{
-	char text[UUID_TEXT_LENGTH + 1];
-	if (err && err->text[0])
-		return r;
-	return reterr_set(err, r, "segment %s, byte %" PRIu64 ": %s", uuid_format(uuid, text),
-			  offset, r == -EBADMSG ? "it does not match its checksum" : strerror(-r));
 }
 
 static int copy_range(struct direct *direct, struct engine_segment *segment, uint64_t offset,
@@ -210,7 +197,7 @@ static int copy_range(struct direct *direct, struct engine_segment *segment, uin
 		if (r == 0 && n == 0)
 			r = -ENODATA;
 		if (r < 0)
-			return read_failed(r, engine_segment_uuid(segment), offset, err);
+			return call_read_failed(r, engine_segment_uuid(segment), offset, err);
 		r = fd_write(fd, direct->chunk, n);
 		if (r < 0)
 			return reterr_set(err, r, "cannot write the output: %s", strerror(-r));
@@ -237,7 +224,7 @@ static int write_json(struct direct *direct, struct engine_segment *segment,
 	if (r == 0 && n < size)
 		r = -ENODATA;
 	if (r < 0) {
-		(void)read_failed(r, engine_segment_uuid(segment), offset, err);
+		(void)call_read_failed(r, engine_segment_uuid(segment), offset, err);
 	} else {
 		struct slice bytes = {.data = payload, .size = size};
 		r = render_atom(frame->format, bytes, &text, err);
@@ -265,7 +252,7 @@ static int direct_cat(struct target *target, const struct engine_pointer *pointe
 		return target_no_atom(pointer->offset, info.length, err);
 	}
 	if (r < 0)
-		return read_failed(r, &pointer->segment, pointer->offset, err);
+		return call_read_failed(r, &pointer->segment, pointer->offset, err);
 	if (form == TARGET_JSON)
 		return write_json(direct, segment, &frame, fd, err);
 	if (form == TARGET_FRAME)
@@ -277,29 +264,6 @@ static int direct_cat(struct target *target, const struct engine_pointer *pointe
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static int direct_segments(struct target *target, target_segment_fn *fn, void *arg, struct reterr *)
-{
-	struct engine *e = direct_of(target)->engine;
-	struct engine_segment *segment = engine_segment_next(e, 0);
-
-	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment))) {
-		struct engine_segment_info info;
-		engine_segment_info(e, segment, &info);
-		struct target_segment found = {
-			.uuid = info.uuid,
-			.length = info.length,
-			.durable = info.durable,
-			.modified_ns = info.modified_ns,
-		};
-		(void)snprintf(found.state, sizeof(found.state), "%s",
-			       render_state_name(info.state));
-		int r = fn(arg, &found);
-		if (r < 0)
-			return r;
-	}
-	return 0;
-}
-
 static int direct_point(struct target *target, struct point_file *ret, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
@@ -309,7 +273,7 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 	ret->of_follower = direct->is_member; /* its last role is unknown */
 	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
 	if (r == 0 && direct->point->root_unreadable)
-		return target_root_unreadable(err);
+		return call_root_unreadable(err);
 	if (r == 0)
 		r = point_file_of(direct->engine, direct->point, nullptr, nullptr, ret);
 	if (r == 0)
@@ -317,29 +281,6 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 	if (r == 0 && engine_point_is_broken(direct->point))
 		r = -EAGAIN;
 	return r < 0 ? reterr_set(err, r, "cannot take a recovery point: %s", strerror(-r)) : 0;
-}
-
-static int direct_atoms(struct target *target, const struct uuid *uuid, target_atom_fn *fn,
-			void *arg, struct reterr *err)
-{
-	struct direct *direct = direct_of(target);
-	struct engine_frame frames[ATOMS_BATCH];
-	struct engine_segment *segment = nullptr;
-	uint64_t from = 0;
-
-	int r = find_segment(direct, FOR_ATOMS, uuid, &segment, err);
-	while (r == 0) {
-		size_t count = 0;
-		r = engine_frames(direct->engine, segment, from, frames, ATOMS_BATCH, &count);
-		if (r < 0)
-			return read_failed(r, uuid, from, err);
-		if (count == 0)
-			return 0;
-		for (size_t i = 0; r == 0 && i < count; i++)
-			r = fn(arg, frames[i].offset, frames[i].size);
-		from = frames[count - 1].offset + 1;
-	}
-	return r;
 }
 
 static int direct_read(struct target *target, const struct uuid *uuid, void *data, size_t size,
@@ -353,20 +294,7 @@ static int direct_read(struct target *target, const struct uuid *uuid, void *dat
 		return r;
 	r = engine_read(direct->engine, segment, data, size, offset,
 			ENGINE_READ_FILL | (from_disk ? ENGINE_READ_DISK : 0U), ret, err);
-	return r < 0 ? read_failed(r, uuid, offset, err) : 0;
-}
-
-/* Only for segments with absent parts: the tables of the others are cheap to read. */
-static bool direct_sum_known(struct target *target, const struct uuid *uuid, uint64_t length,
-			     struct hash *ret)
-{
-	struct direct *direct = direct_of(target);
-	struct engine_segment *segment = engine_segment_find_stored(direct->engine, uuid);
-
-	if (!segment || !direct->store.cloud)
-		return false;
-	return engine_bytes_in(segment, ENGINE_ABSENT) > 0 &&
-	       store_cloud_checksum(direct->store.cloud, uuid, length, ret);
+	return r < 0 ? call_read_failed(r, uuid, offset, err) : 0;
 }
 
 static int direct_sums(struct target *target, const struct uuid *uuid, struct checksum_file *ret,
@@ -385,46 +313,13 @@ static int direct_sums(struct target *target, const struct uuid *uuid, struct ch
 	if (r < 0) {
 		uint64_t at = file.length;
 		checksum_file_done(&file);
-		return read_failed(r, uuid, at, err);
+		return call_read_failed(r, uuid, at, err);
 	}
 	*ret = file;
 	return 0;
 }
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
-
-static int direct_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
-			struct reterr *err)
-{
-	struct engine_root newest;
-
-	if (engine_root_current(direct_of(target)->engine, &newest) == -EIO)
-		return target_root_unreadable(err);
-	engine_root_range(direct_of(target)->engine, ret_first, ret_last);
-	return 0;
-}
-
-static int direct_root(struct target *target, uint64_t seq, struct engine_root *ret,
-		       struct reterr *err)
-{
-	int r = engine_root_get(direct_of(target)->engine, seq, ret);
-	if (r == -ENOENT)
-		return reterr_set(err, r,
-				  "root %" PRIu64 " is not kept; `protofs root log` "
-				  "lists those that are",
-				  seq);
-	return r < 0 ? reterr_set(err, r, "root %" PRIu64 ": %s", seq, strerror(-r)) : 0;
-}
-
-static int direct_root_whole(struct target *target, struct engine_root *ret, struct reterr *err)
-{
-	int r = engine_root_current(direct_of(target)->engine, ret);
-	if (r == -ENOENT) {
-		*ret = (struct engine_root){};
-		return 0;
-	}
-	return r < 0 ? target_root_unreadable(err) : 0;
-}
 
 static int direct_publish(struct target *target, uint64_t expected,
 			  const struct engine_root *wanted, struct engine_root *ret,
@@ -434,7 +329,12 @@ static int direct_publish(struct target *target, uint64_t expected,
 	struct reterr cause = {};
 	struct engine_segment *segment = nullptr;
 	struct engine_frame frame;
+	struct engine_root old;
 
+	if (wanted->seq && wanted->payload_size == 0 &&
+	    engine_root_get(direct_of(target)->engine, wanted->seq, &old) == 0 &&
+	    pointer_equal(&old.pointer, &wanted->pointer))
+		wanted = &old;
 	/* The engine asks only whether the bytes look like a frame. */
 	int r = find_segment(direct_of(target), FOR_ATOMS, &wanted->pointer.segment, &segment, err);
 	if (r < 0)
@@ -444,7 +344,7 @@ static int direct_publish(struct target *target, uint64_t expected,
 		return reterr_set(err, -ENODATA, "no complete atom begins at %s",
 				  text_pointer(&wanted->pointer, text));
 	if (r < 0)
-		return read_failed(r, &wanted->pointer.segment, wanted->pointer.offset, err);
+		return call_read_failed(r, &wanted->pointer.segment, wanted->pointer.offset, err);
 	r = engine_root_publish(direct_of(target)->engine, expected, &wanted->pointer,
 				wanted->payload, wanted->payload_size, ret, &cause);
 	engine_history_sync(direct_of(target)->engine);
@@ -494,12 +394,12 @@ int target_direct_upload(struct target *target, struct reterr *err)
 	return cloud ? store_cloud_flush_all(cloud, err) : 0;
 }
 
-static int direct_lost(struct target *target, struct buf *ret)
+int target_direct_any_tree(struct target *target, struct tree **ret)
 {
-	int r = open_tree(direct_of(target), nullptr);
-	return r < 0 ? r
-		     : name_damage_list(direct_of(target)->store.engine, direct_of(target)->tree,
-					ret);
+	const int r = open_tree(direct_of(target), nullptr);
+
+	*ret = direct_of(target)->tree;
+	return r;
 }
 
 int target_direct_collect(struct target *target, struct collection *run, struct call *call)
@@ -564,29 +464,6 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
 
-static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *)
-{
-	struct engine_stats stats;
-
-	engine_stats(direct_of(target)->engine, &stats);
-	*ret = stats.store;
-	return 0;
-}
-
-static int direct_lineage(struct target *target, struct lineage *ret, struct reterr *err)
-{
-	return store_lineage(direct_of(target)->directory, direct_of(target)->engine, ret, err);
-}
-
-static int direct_encrypts(struct target *target, bool *ret, struct reterr *err)
-{
-	struct superblock superblock;
-
-	const int r = superblock_read(direct_of(target)->store.disk, &superblock, err);
-	*ret = r == 0 && (superblock.flags & SUPERBLOCK_ENCRYPTED);
-	return r;
-}
-
 static int direct_resolve(struct target *target, const char *name, struct engine_pointer *ret,
 			  struct reterr *err)
 {
@@ -610,48 +487,23 @@ static const struct target_ops direct_ops = {
 	.sync = direct_sync,
 	.resolve = direct_resolve,
 	.cat = direct_cat,
-	.segments = direct_segments,
-	.atoms = direct_atoms,
 	.point = direct_point,
 	.read = direct_read,
-	.lost = direct_lost,
-	.sum_known = direct_sum_known,
 	.sums = direct_sums,
-	.roots = direct_roots,
-	.root = direct_root,
-	.root_whole = direct_root_whole,
 	.publish = direct_publish,
 	.call = target_direct_call,
 	.status = direct_status,
-	.uuid = direct_uuid,
-	.lineage = direct_lineage,
-	.encrypts = direct_encrypts,
 };
-
-static int borrowed_close(struct target *target, struct reterr *)
-{
-	free_direct(direct_of(target));
-	return 0;
-}
 
 int target_of_engine(struct engine *e, struct target **ret)
 {
-	static const struct target_ops ops = {
-		.close = borrowed_close,
-		.segments = direct_segments,
-		.point = direct_point,
-		.read = direct_read,
-		.sum_known = direct_sum_known,
-		.sums = direct_sums,
-		.root_whole = direct_root_whole,
-		.uuid = direct_uuid,
-	};
 	struct direct *direct = calloc(1, sizeof(*direct));
 
 	if (!direct)
 		return -ENOMEM;
-	direct->target = (struct target){.ops = &ops, .path = ""};
-	direct->engine = e;
+	direct->target = (struct target){.ops = &direct_ops, .path = ""};
+	direct->engine = direct->store.engine = e;
+	direct->borrows = true;
 	*ret = &direct->target;
 	return 0;
 }

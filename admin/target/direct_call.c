@@ -12,6 +12,8 @@
 #include "engine/damage.h"
 #include "engine/history.h"
 #include "fs/scrub/record.h"
+#include "store/config/settings.h"
+#include "store/lineage.h"
 #include "store/remote/cloud.h"
 #include "store/remote/properties.h"
 #include "tree/hidden.h"
@@ -20,6 +22,11 @@
 static int get_tree(const struct call_site *site, struct tree **ret, struct reterr *err)
 {
 	return target_direct_tree(site->arg, ret, err);
+}
+
+static int any_tree(const struct call_site *site, struct tree **ret)
+{
+	return target_direct_any_tree(site->arg, ret);
 }
 
 static int collect(const struct call_site *site, struct collection *run, struct call *call)
@@ -77,6 +84,7 @@ static int record_scrub(const struct call_site *site, const struct call_scrubbed
 int target_direct_call(struct target *target, struct call *call)
 {
 	static const struct call_host host = {.tree = get_tree,
+					      .any_tree = any_tree,
 					      .collect = collect,
 					      .prune = prune,
 					      .configured = configured,
@@ -87,8 +95,10 @@ int target_direct_call(struct target *target, struct call *call)
 		.arg = target,
 		.engine = store->engine,
 		.directory = store->path,
-		.properties = properties_fs(store->properties),
+		.properties = store->properties ? properties_fs(store->properties) : nullptr,
 		.cloud = store->cloud ? store_cloud_fs(store->cloud) : nullptr,
+		.encrypted = store->settings && store->settings->format.encrypted,
+		.lineage = store_lineage,
 	};
 
 	return call_run(&site, call);

@@ -19,7 +19,6 @@ struct mounted {
 	char snapshot[NAME_MAX + 1]; /* whose records are read; empty for the present */
 	uint8_t *chunk;              /* CHUNK_SIZE bytes, aligned */
 	uint64_t names;              /* counter for temporary names */
-	uint64_t point_ns;           /* of the point file in the last listing of wal/, or 0 */
 
 	/* The file of the last put, or -1. Its fsync commits its segment, and fails after a failover. */
 	struct {
@@ -32,15 +31,6 @@ struct mounted {
 	int segment_fd;
 	struct uuid segment;
 	bool segment_direct;
-
-	/* Buffered lines of .ctl/roots, for sequential access. */
-	struct {
-		int fd;
-		uint64_t asked; /* the root that was read last */
-		struct buf lines;
-		uint64_t first;      /* the number of the first of LINES */
-		uint64_t file_first; /* ... and of the first in the file */
-	} roots;
 };
 
 static inline struct mounted *target_mount_of(struct target *target)
@@ -69,8 +59,6 @@ void target_mount_cause(struct mounted *mounted, int r, char *text, size_t size)
  * -ESTALE.
  */
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err);
-/* Sets ERR and returns -ENOENT. */
-int target_mount_no_segment(const struct uuid *uuid, struct reterr *err);
 /* -ENOENT, saying why there is no atom at POINTER. */
 int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
 			 struct reterr *err);
@@ -84,14 +72,6 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 				       struct engine_pointer *ret, struct reterr *err);
 [[nodiscard]] int target_mount_cat(struct target *target, const struct engine_pointer *pointer,
 				   enum target_form form, int out, struct reterr *err);
-[[nodiscard]] int target_mount_atoms(struct target *target, const struct uuid *segment,
-				     target_atom_fn *fn, void *arg, struct reterr *err);
-[[nodiscard]] int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
-				     struct reterr *err);
-[[nodiscard]] int target_mount_root(struct target *target, uint64_t seq, struct engine_root *ret,
-				    struct reterr *err);
-[[nodiscard]] int target_mount_root_whole(struct target *target, struct engine_root *ret,
-					  struct reterr *err);
 [[nodiscard]] int target_mount_publish(struct target *target, uint64_t expected,
 				       const struct engine_root *wanted, struct engine_root *ret,
 				       struct reterr *err);

@@ -4,14 +4,11 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "admin/target/input.h"
 #include "admin/target/mount.h"
 #include "base/fd.h"
-#include "base/os/dir_iter.h"
-#include "base/text/decimal.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "fs/atoms/in.h"
@@ -192,29 +189,4 @@ int target_mount_cat(struct target *target, const struct engine_pointer *pointer
 			return reterr_set(err, r, "cannot write the output: %s", strerror(-r));
 	}
 	return 0;
-}
-
-int target_mount_atoms(struct target *target, const struct uuid *segment, target_atom_fn *fn,
-		       void *arg, struct reterr *err)
-{
-	struct mounted *mounted = target_mount_of(target);
-	char path[64], uuid[UUID_TEXT_LENGTH + 1];
-	CLEANUP(dir_iter_close) struct dir_iter it = {};
-
-	(void)snprintf(path, sizeof(path), "atoms/%s", uuid_format(segment, uuid));
-	int r = dir_iter_open(mounted->top, path, &it);
-	if (r == -ENOENT)
-		return target_mount_no_segment(segment, err);
-	while (dir_iter_next(&it, &r)) {
-		uint64_t offset;
-		struct stat st;
-		if (decimal_parse_digits(it.name, &offset) < 0)
-			continue;
-		if (fstatat(it.fd, it.name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-			return target_mount_failed(mounted, -errno, it.name, err);
-		const int visited = fn(arg, offset, (uint64_t)st.st_size);
-		if (visited < 0)
-			return visited;
-	}
-	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }

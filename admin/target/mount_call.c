@@ -1,16 +1,16 @@
 /* The command's end of fs/call/wire.h. */
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "admin/target/call.h"
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
-#include "base/text/decimal.h"
 #include "base/thread/periodic.h"
+#include "fs/call/inspect.h"
 #include "fs/call/wire.h"
 #include "process/views.h"
 
@@ -164,21 +164,6 @@ static int mount_error(int r)
 			     : (int)last.result;
 }
 
-/* Makes a call about a bookmark through its attribute, which needs no access to .ctl/. */
-static int target_mount_bookmark(struct target *target, struct call *call)
-{
-	struct call_bookmark *params = call->params;
-	char name[64], text[DECIMAL_SIZE];
-
-	(void)snprintf(name, sizeof(name), "user.protofs.bookmark.%s%" PRIu64,
-		       call->id == CALL_BOOKMARK_ADD ? "after." : "", params->bookmark);
-	const int r = target_mount_attribute(target_mount_of(target)->mountpoint, name, text,
-					     sizeof(text));
-	if (r < 0)
-		return r;
-	return text[0] ? decimal_parse_digits(text, &params->result) : -ENODATA;
-}
-
 [[nodiscard]] static int call_once(struct target *target, struct exchange *exchange)
 {
 	struct call *call = exchange->call;
@@ -187,8 +172,6 @@ static int target_mount_bookmark(struct target *target, struct call *call)
 	int fd = openat(target_mount_of(target)->top, ".ctl/call", mode | O_CLOEXEC);
 
 	int r = fd < 0 ? -errno : 0;
-	if (r == -EACCES && (call->id == CALL_BOOKMARK_ADD || call->id == CALL_BOOKMARK_FIND))
-		return target_mount_bookmark(target, call);
 	exchange->fd = fd;
 	if (r == 0)
 		r = converse(target_mount_of(target), exchange);
@@ -197,13 +180,79 @@ static int target_mount_bookmark(struct target *target, struct call *call)
 	return r < 0 && !call->ran && !call->err->code ? target_call_refused(target, r, call) : r;
 }
 
+/* ---- Queries --------------------------------------------------------------------------------- */
+
+static bool is_of_segment(const struct call *call)
+{
+	const enum call_permission permission = call_row(call->id)->permission;
+
+	return permission == CALL_IF_READS_SEGMENT || permission == CALL_IF_READS_ATOMS;
+}
+
+/* Opens what the row of CALL names. A directory is opened as ".", so the user must be able to search it too. */
+[[nodiscard]] static int open_view(struct mounted *mounted, const struct call *call)
+{
+	static const struct {
+		const char *view, *suffix;
+	} paths[] = {
+		[CALL_IF_READS_WAL] = {"wal", "."},
+		[CALL_IF_READS_SEGMENT] = {"wal", ""},
+		[CALL_IF_READS_ATOMS] = {"atoms", "/."},
+		[CALL_IF_READS_ROOTS] = {"roots", "."},
+	};
+	const enum call_permission permission = call_row(call->id)->permission;
+	const char *view = paths[permission].view;
+	char path[TARGET_MOUNT_NAME_SIZE], uuid[UUID_TEXT_LENGTH + 1];
+
+	if (view)
+		(void)snprintf(path, sizeof(path), "%s/%s%s", view,
+			       is_of_segment(call) ? uuid_format(call->params, uuid) : "",
+			       paths[permission].suffix);
+	const int fd =
+		openat(mounted->top, view ? path : mounted->mountpoint, O_RDONLY | O_CLOEXEC);
+	if (fd >= 0)
+		return fd;
+	if (errno == ENOENT && is_of_segment(call))
+		return call_no_segment(call->params, call->err);
+	return target_mount_failed(mounted, -errno, view ? view : "the top directory", call->err);
+}
+
+[[nodiscard]] static int query_once(struct target *target, struct call *call)
+{
+	const struct call_row *row = call_row(call->id);
+	CLEANUP(fd_close) int fd = open_view(target_mount_of(target), call);
+	struct call_query query = {};
+
+	if (fd < 0)
+		return fd;
+	(void)snprintf(query.name, sizeof(query.name), "%s", row->name);
+	memcpy(query.params, call->params, row->params_size);
+	if (ioctl(fd, CALL_QUERY, &query) < 0)
+		return target_call_refused(target, mount_error(-errno), call);
+	if (query.result == -ENOSYS)
+		return views_fail_older(call->err);
+	if (query.result == -EBADF && is_of_segment(call)) /* it was removed since the open */
+		return call_no_segment(call->params, call->err);
+	call->ran = true;
+	query.error[sizeof(query.error) - 1] = '\0';
+	if (query.result < 0)
+		return query.error[0] ? reterr_set(call->err, (int)query.result, "%s", query.error)
+				      : (int)query.result;
+	memcpy(call->params, query.params, row->params_size);
+	return query.size > 0 && call->output ? buf_append(call->output, query.output,
+							   MIN(query.size, sizeof(query.output)))
+					      : 0;
+}
+
 int target_mount_call(struct target *target, struct call *call)
 {
 	const size_t output_size = call->output ? call->output->size : 0;
 	struct exchange exchange = {.call = call};
 
 	for (int tries = 1;; tries++) {
-		const int r = call_once(target, &exchange);
+		const int r = call_row(call->id)->permission < CALL_BY_OWNER
+				      ? query_once(target, call)
+				      : call_once(target, &exchange);
 		if (r != -ECANCELED || call_row(call->id)->interrupt != CALL_REPEATABLE ||
 		    exchange.has_findings || tries == TRIES_MAX)
 			return r;

@@ -14,6 +14,7 @@
 #include "base/io.h"
 #include "base/model/layout.h"
 #include "base/text/decimal.h"
+#include "fs/call/inspect.h"
 
 constexpr int ERRORS_SIZE_MAX = 1 << 20;
 
@@ -67,12 +68,6 @@ int target_mount_failed(struct mounted *mounted, int r, const char *what, struct
 	return r;
 }
 
-int target_mount_no_segment(const struct uuid *uuid, struct reterr *err)
-{
-	char text[UUID_TEXT_LENGTH + 1];
-	return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
-}
-
 int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
 			 struct reterr *err)
 {
@@ -81,7 +76,7 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 
 	(void)snprintf(path, sizeof(path), "space/%s", uuid_format(&pointer->segment, uuid));
 	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return errno == ENOENT ? target_mount_no_segment(&pointer->segment, err)
+		return errno == ENOENT ? call_no_segment(&pointer->segment, err)
 				       : target_mount_failed(mounted, -errno, path, err);
 	return target_no_atom(pointer->offset, (uint64_t)st.st_size, err);
 }

@@ -2,7 +2,6 @@
 #include "admin/target/segments.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/buf.h"
 #include "base/compare.h"
@@ -10,35 +9,25 @@
 /* A store has at most 2^25 segments. */
 constexpr size_t SEGMENTS_SIZE_MAX = ((size_t)1 << 25) * sizeof(struct target_segment);
 
-struct listing {
-	struct buf items;
-	bool removed;
-};
-
 static int collect(void *arg, const struct target_segment *segment)
 {
-	struct listing *listing = arg;
-	if (strcmp(segment->state, TARGET_REMOVED) != 0)
-		return buf_append(&listing->items, segment, sizeof(*segment));
-	listing->removed = true;
-	return 0;
+	return buf_append(arg, segment, sizeof(*segment));
 }
 
 int segments_list(struct target *target, struct segments *ret, struct reterr *err)
 {
-	struct listing listing = {.items.max = SEGMENTS_SIZE_MAX};
+	struct buf items = {.max = SEGMENTS_SIZE_MAX};
 	struct reterr cause = {};
 
-	int r = target->ops->segments(target, collect, &listing, &cause);
+	int r = target_each_segment(target, collect, &items, &cause);
 	if (r < 0) {
-		buf_done(&listing.items);
+		buf_done(&items);
 		return cause.code ? reterr_set(err, r, "%s", cause.text)
 				  : reterr_set(err, r, "out of memory");
 	}
 	*ret = (struct segments){
-		.items = (struct target_segment *)(void *)listing.items.data,
-		.count = listing.items.size / sizeof(struct target_segment),
-		.removed = listing.removed,
+		.items = (struct target_segment *)(void *)items.data,
+		.count = items.size / sizeof(struct target_segment),
 	};
 	for (size_t i = 0; i < ret->count; i++)
 		ret->bytes += ret->items[i].durable;

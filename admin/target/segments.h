@@ -5,13 +5,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "admin/target/target.h"
+#include "admin/target/inspect.h"
 
 struct segments {
 	struct target_segment *items;
 	size_t count;
 	uint64_t bytes; /* total of durable bytes */
-	bool removed;   /* a segment was removed during the listing */
 };
 
 [[nodiscard]] int segments_list(struct target *target, struct segments *ret, struct reterr *err);

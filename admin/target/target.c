@@ -247,24 +247,3 @@ int target_no_atom(uint64_t offset, uint64_t length, struct reterr *err)
 			: "no atom begins there (the segment has %ju bytes; `protofs ls ... atoms` lists them)",
 		(uintmax_t)length);
 }
-
-int target_root_unreadable(struct reterr *err)
-{
-	return reterr_set(
-		err, -EIO,
-		"the newest root is corrupt or missing: run `protofs fsck --repair` on the unmounted store");
-}
-
-int target_root_newest(struct target *target, struct engine_root *ret, struct reterr *err)
-{
-	uint64_t first, last;
-	int r = target->ops->roots(target, &first, &last, err);
-
-	if (r < 0)
-		return r;
-	if (last == 0) {
-		memset(ret, 0, sizeof(*ret));
-		return 0;
-	}
-	return target->ops->root(target, last, ret, err);
-}

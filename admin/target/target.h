@@ -19,7 +19,6 @@
 
 struct buf;
 struct call;
-struct lineage;
 struct mountinfo;
 struct point_file;
 struct source;
@@ -28,24 +27,15 @@ struct tree;
 
 enum target_form { TARGET_PAYLOAD, TARGET_JSON, TARGET_FRAME };
 
-struct target_segment {
-	struct uuid uuid; /* first, for compare_uuids() */
-	uint64_t length;
-	uint64_t durable; /* bytes from 0 that have reached this disk */
-	uint64_t modified_ns;
-	char state[16]; /* open, sealed, TARGET_DAMAGED, TARGET_REMOVED */
-};
-
-/* Recovery found that acknowledged bytes from LENGTH on are lost. */
-constexpr char TARGET_DAMAGED[] = "damaged";
-/* Removed during the listing. The other fields are 0. */
-constexpr char TARGET_REMOVED[] = "removed";
-
-/* Called for each; a negative return ends the listing with that value. */
-typedef int target_segment_fn(void *arg, const struct target_segment *segment);
-/* OFFSET of the frame, SIZE of its payload. */
-typedef int target_atom_fn(void *arg, uint64_t offset, uint64_t size);
-
+/*
+ * An operation is a row of the table of calls (call.h), unless it needs two bodies. These do:
+ *
+ * - Atoms and segments are bulk data. A mount passes them through its files, in large requests, and the kernel
+ *   checks each mode on the way. That covers PUT, SYNC, RESOLVE, CAT, READ and SUMS.
+ * - A mount pins a POINT for the process that has listed wal/, for as long as it reads those files.
+ * - A mount PUBLISHes by a rename in roots/, which any member forwards to its leader.
+ * - The STATUS of a mount is mostly the daemon's own state, and that of a store is read from its disk.
+ */
 struct target_ops {
 	bool mounted; /* a daemon serves the store */
 	/* Frees TARGET, also on failure. Synced data is not affected by an error. */
@@ -55,11 +45,6 @@ struct target_ops {
 	int (*put)(struct target *target, struct source *source, struct engine_pointer *ret,
 		   struct reterr *err);
 	int (*sync)(struct target *target, struct reterr *err);
-	/*
-	 * Makes other clients' writes locally durable, as far as possible, and returns the first
-	 * error. Returns 0 if this user lacks the permission. nullptr if there are no other clients.
-	 */
-	int (*settle)(struct target *target, struct reterr *err);
 
 	/* The atom that NAME in atoms/in links to. -ENOENT or -EINVAL, without ERR: there is none. */
 	int (*resolve)(struct target *target, const char *name, struct engine_pointer *ret,
@@ -68,14 +53,8 @@ struct target_ops {
 	int (*cat)(struct target *target, const struct engine_pointer *pointer,
 		   enum target_form form, int fd, struct reterr *err);
 
-	/* Segments are listed in no particular order, atoms by offset. */
-	int (*segments)(struct target *target, target_segment_fn *fn, void *arg,
-			struct reterr *err);
-	int (*atoms)(struct target *target, const struct uuid *segment, target_atom_fn *fn,
-		     void *arg, struct reterr *err);
-
 	/*
-	 * Fills the zeroed RET with a recovery point that is no older than the last call of SEGMENTS.
+	 * Fills the zeroed RET with a recovery point that has all earlier writes.
 	 * Its segments stay readable unless the disk runs short. -ENOENT the mount shows no point.
 	 * A mount leaves the time 0, because it reuses the point of an unchanged store.
 	 */
@@ -88,52 +67,22 @@ struct target_ops {
 	 */
 	int (*read)(struct target *target, const struct uuid *segment, void *data, size_t size,
 		    uint64_t offset, bool from_disk, size_t *ret, struct reterr *err);
-	/* As tree_damage_list(). */
-	int (*lost)(struct target *target, struct buf *ret);
-	/*
-	 * The hash over the per-MiB checksums of SEGMENT, which has LENGTH bytes. Returns false if
-	 * it is not available without fetching the segment.
-	 */
-	bool (*sum_known)(struct target *target, const struct uuid *segment, uint64_t length,
-			  struct hash *ret);
 	/* The checksums of the durable bytes. Release them with checksum_file_done(). */
 	int (*sums)(struct target *target, const struct uuid *segment, struct checksum_file *ret,
 		    struct reterr *err);
 
 	/*
-	 * The range of retained roots; both 0 if there is none. Only a repair leaves gaps. ROOT
-	 * returns -ENOENT for a seq that is not retained. ROOTS fails if the newest one is unreadable.
-	 */
-	int (*roots)(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
-		     struct reterr *err);
-	int (*root)(struct target *target, uint64_t seq, struct engine_root *ret,
-		    struct reterr *err);
-	/*
-	 * The newest root with its payload; RET->seq is 0 if there is none. On a mount, the payload
-	 * is omitted if a dangling root occupies space_root for more than a second.
-	 */
-	int (*root_whole)(struct target *target, struct engine_root *ret, struct reterr *err);
-
-	/*
-	 * Publishes WANTED's pointer; if it has a seq, it is that old root again, with its
-	 * payload. EXPECTED as in engine_root_publish. -ESTALE the newest root is another one;
+	 * Publishes WANTED's pointer; if it has a seq, it is that old root again, with the
+	 * payload that it had. EXPECTED as in engine_root_publish. -ESTALE the newest root is another one;
 	 * -ENODATA no whole atom begins at the pointer. RET is the new root.
 	 */
 	int (*publish)(struct target *target, uint64_t expected, const struct engine_root *wanted,
 		       struct engine_root *ret, struct reterr *err);
 
-	/* For target_call(), which supplies the error. May be nullptr. */
+	/* For target_call(), which supplies the error. */
 	int (*call)(struct target *target, struct call *call);
 
 	int (*status)(struct target *target, bool json, struct buf *ret, struct reterr *err);
-	/* The store's UUID. Any user who can read the mount can get it. */
-	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
-	/* As store_lineage(). May be nullptr. */
-	int (*lineage)(struct target *target, struct lineage *ret, struct reterr *err);
-	/* As cluster_confirm(). May be nullptr. */
-	int (*confirm)(struct target *target, uint64_t *ret_term);
-	/* Whether the store encrypts its bucket. May be nullptr. */
-	int (*encrypts)(struct target *target, bool *ret, struct reterr *err);
 };
 
 /* Implementations put this first in their own struct. */
@@ -191,13 +140,18 @@ struct target_atom {
 [[nodiscard]] int target_atom_find(struct target *target, const struct target_atom *atom,
 				   struct engine_pointer *ret, struct reterr *err);
 
-/* For the implementations: explains that the newest root is unreadable, and returns -EIO. */
-int target_root_unreadable(struct reterr *err);
-/* Likewise -ENOENT, for a segment of LENGTH bytes. */
+/* For the implementations: explains that a segment of LENGTH bytes has no such atom, and returns -ENOENT. */
 int target_no_atom(uint64_t offset, uint64_t length, struct reterr *err);
-/* The newest root, RET->seq 0 if there is none. */
-[[nodiscard]] int target_root_newest(struct target *target, struct engine_root *ret,
-				     struct reterr *err);
+
+/*
+ * Makes the writes of a mount's other clients locally durable, as far as possible, and returns the first
+ * error. Returns 0 if this user lacks the permission, or TARGET is not mounted.
+ */
+[[nodiscard]] int target_settle(struct target *target, struct reterr *err);
+/* Keeps a mount's present segments readable, as POINT does, if it can. */
+void target_pin(struct target *target);
+/* As cluster_confirm(). -ENODATA TARGET is no mounted member, or another user's. */
+[[nodiscard]] int target_confirm(struct target *target, uint64_t *ret_term);
 
 /* ---- The implementations --------------------------------------------------------------------- */
 

@@ -1,7 +1,5 @@
 /* protofs ls: segments, atoms of a segment, roots. */
-#include <string.h>
-
-#include "admin/target/target.h"
+#include "admin/target/inspect.h"
 #include "cmd/atoms/ls_cloud.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
@@ -51,8 +49,7 @@ static error_t parse_ls(int key, char *, struct argp_state *state)
 static int on_segment(void *arg, const struct target_segment *segment)
 {
 	struct ls *ls = arg;
-	if (strcmp(segment->state, TARGET_REMOVED) != 0)
-		print_segment(&ls->print, segment);
+	print_segment(&ls->print, segment);
 	return 0;
 }
 
@@ -67,9 +64,9 @@ static int list(struct ls *ls, struct target *target, struct reterr *err)
 {
 	switch (ls->what) {
 	case LIST_SEGMENTS:
-		return target->ops->segments(target, on_segment, ls, err);
+		return target_each_segment(target, on_segment, ls, err);
 	case LIST_ATOMS:
-		return target->ops->atoms(target, &ls->segment, on_atom, ls, err);
+		return target_each_atom(target, &ls->segment, on_atom, ls, err);
 	case LIST_ROOTS:
 		return print_roots(&ls->print, target, 0, err);
 	case LIST_CLOUD:

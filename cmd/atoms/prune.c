@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "admin/target/call.h"
+#include "admin/target/inspect.h"
 #include "admin/target/target.h"
 #include "base/clock.h"
 #include "base/text/decimal.h"
@@ -60,16 +61,6 @@ static void check_arguments(struct argp_state *state)
 	}
 }
 
-/* Finds the first root in [SEQ, END), skipping those that a repair discarded. -ENOENT if none. */
-static int next_kept(struct target *target, uint64_t seq, uint64_t end, struct engine_root *ret,
-		     struct reterr *err)
-{
-	int r = -ENOENT;
-	for (; r == -ENOENT && seq < end; seq++)
-		r = target->ops->root(target, seq, ret, err);
-	return r;
-}
-
 /* Bisects for the oldest root at or after TIME_NS, or else the newest. Root times are monotonic. */
 static int first_since(struct target *target, uint64_t time_ns, uint64_t first, uint64_t last,
 		       uint64_t *ret, struct reterr *err)
@@ -77,7 +68,7 @@ static int first_since(struct target *target, uint64_t time_ns, uint64_t first, 
 	while (first < last) {
 		uint64_t middle = first + (last - first) / 2;
 		struct engine_root root;
-		int r = next_kept(target, middle, last, &root, err);
+		int r = target_root_within(target, middle, last - 1, &root, err);
 		if (r < 0 && r != -ENOENT)
 			return r;
 		if (r == 0 && root.time_ns < time_ns)
@@ -94,6 +85,19 @@ struct kept {
 	uint64_t count; /* by age, includes discarded roots: reading each is too slow */
 };
 
+struct countdown {
+	struct kept kept;
+	uint64_t wanted;
+};
+
+static int count_root(void *arg, const struct engine_root *root)
+{
+	struct countdown *countdown = arg;
+
+	countdown->kept.from = root->seq;
+	return ++countdown->kept.count == countdown->wanted;
+}
+
 /*
  * Selects the newest COUNT roots. Gaps in the numbering do not count: hundreds of numbers may be
  * missing before a root that was restored from the cloud.
@@ -101,17 +105,11 @@ struct kept {
 static int keep_newest(struct target *target, uint64_t count, uint64_t first, uint64_t last,
 		       struct kept *ret, struct reterr *err)
 {
-	struct kept kept = {.from = last + 1};
-	struct engine_root root;
+	struct countdown countdown = {.wanted = count};
 
-	while (kept.count < count && kept.from > first) {
-		int r = target->ops->root(target, --kept.from, &root, err);
-		if (r < 0 && r != -ENOENT)
-			return r;
-		kept.count += r == 0;
-	}
-	*ret = kept;
-	return 0;
+	const int r = target_each_root(target, last, first, count_root, &countdown, err);
+	*ret = (struct kept){r > 0 ? countdown.kept.from : first, countdown.kept.count};
+	return r < 0 ? r : 0;
 }
 
 static int keep_since(struct target *target, uint64_t age_ms, uint64_t first, uint64_t last,
@@ -131,7 +129,7 @@ static int drop(struct target *target, const struct prune *prune, struct reterr 
 	uint64_t first, last, dropped = 0;
 	struct kept kept = {};
 
-	int r = target->ops->roots(target, &first, &last, err);
+	int r = target_root_range(target, &first, &last, err);
 	if (r == 0 && last != 0)
 		r = prune->keep_count
 			    ? keep_newest(target, prune->keep_count, first, last, &kept, err)

@@ -1,7 +1,7 @@
 /* protofs root: shows, lists and publishes roots. */
 #include <errno.h>
 
-#include "admin/target/target.h"
+#include "admin/target/inspect.h"
 #include "base/text/decimal.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
@@ -52,8 +52,9 @@ static void take_arguments(struct argp_state *state)
 static int show(struct target *target, const struct root_args *subcommand, struct reterr *err)
 {
 	struct engine_root root;
-	int r = subcommand->argument ? target->ops->root(target, subcommand->seq, &root, err)
-				     : target_root_newest(target, &root, err);
+	int r = subcommand->argument
+			? target_root_within(target, subcommand->seq, subcommand->seq, &root, err)
+			: target_root_newest(target, &root, err);
 	if (r == 0 && root.seq == 0)
 		return reterr_set(err, -ENOENT, "no root has been published yet");
 	if (r == 0)
@@ -77,7 +78,7 @@ static int publish(struct target *target, struct root_args *subcommand, struct r
 	struct engine_root wanted = {}, root;
 
 	int r = subcommand->action == ACTION_ROLLBACK
-			? target->ops->root(target, subcommand->seq, &wanted, err)
+			? target_root_within(target, subcommand->seq, subcommand->seq, &wanted, err)
 			: target_atom_find(target, &subcommand->atom, &wanted.pointer, err);
 	if (r == 0)
 		r = target->ops->publish(target, subcommand->expected, &wanted, &root, err);

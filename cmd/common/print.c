@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "admin/target/inspect.h"
 #include "admin/target/target.h"
 #include "base/text/utc.h"
 #include "base/text/utf8.h"
@@ -121,20 +122,23 @@ static void print_root(struct print *print, const struct engine_root *root)
 		     root->node);
 }
 
+static int on_root(void *arg, const struct engine_root *root)
+{
+	print_root(arg, root);
+	return 0;
+}
+
 int print_roots(struct print *print, struct target *target, uint64_t newest, struct reterr *err)
 {
-	struct engine_root root;
-	uint64_t first, last;
+	uint64_t first = 0, last = 0;
 
-	int r = target->ops->roots(target, &first, &last, err);
-	for (uint64_t i = 0; r == 0 && last && i <= last - first && (!newest || i < newest); i++) {
-		r = target->ops->root(target, newest ? last - i : first + i, &root, err);
-		if (r == 0)
-			print_root(print, &root);
-		else if (r == -ENOENT)
-			r = 0; /* pruned meanwhile, or discarded by a repair */
-	}
-	return r;
+	const int r = target_root_range(target, &first, &last, err);
+	if (r < 0 || last == 0)
+		return r;
+	if (newest == 0)
+		return target_each_root(target, first, last, on_root, print, err);
+	return target_each_root(target, last, newest > last - first ? first : last - newest + 1,
+				on_root, print, err);
 }
 
 void print_root_alone(const struct engine_root *root, bool json)

@@ -7,6 +7,7 @@
 
 #include "admin/check/cloud.h"
 #include "admin/check/files.h"
+#include "admin/target/inspect.h"
 #include "admin/target/scrub.h"
 #include "admin/target/segments.h"
 #include "base/compare.h"
@@ -128,7 +129,7 @@ static uint64_t name_files(const struct scrub *scrub, struct target *target)
 	uint64_t problems = 0;
 	struct slice line;
 
-	int r = target->ops->lost(target, &list);
+	int r = target_lost(target, &list);
 	for (struct slice rest = buf_slice(&list); slice_line(&rest, &line);) {
 		if (skip_prefix(&line, TREE_DAMAGE_LOST)) {
 			log_warning("'%s': lost earlier: %.*s", scrub->path, (int)line.size,
@@ -168,6 +169,7 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 	int r = segments_list(target, &segments, err);
 	if (r < 0)
 		return r;
+	target_pin(target);
 	progress_begin("scrubbing", segments.bytes);
 	for (size_t i = 0; r == 0 && i < segments.count; i++)
 		r = scrub_segment(scrub, target, &segments.items[i]);

@@ -7,6 +7,7 @@
 #include <sys/statfs.h>
 #include <unistd.h>
 
+#include "admin/target/inspect.h"
 #include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/clock.h"
@@ -117,7 +118,7 @@ static bool is_all_lost(struct slice list)
 {
 	CLEANUP(buf_done) struct buf list = {.max = TREE_REPORT_MAX};
 
-	int r = target->ops->lost(target, &list);
+	int r = target_lost(target, &list);
 	if (r < 0)
 		return r;
 	return json ? damage_as_json(buf_slice(&list), out) : damage_as_text(buf_slice(&list), out);

@@ -3,7 +3,7 @@
  * in the daemon if the store is mounted, and in the command if it is not.
  *
  *    command -- target_call() --+-- unmounted ---------------------------+--> call_run()
- *                               +-- .ctl/call (wire.h) --+               |
+ *                               +-- an ioctl (wire.h) ---+               |
  *    mkdir snap/NAME, .ctl/gc, attributes, ... ----------+-- request_call()
  *
  * docs/internals/recipes.md says how to add one.
@@ -39,6 +39,14 @@ enum call_id {
 	CALL_BOOKMARK_ADD,    /* call_bookmark */
 	CALL_BOOKMARK_FIND,   /* call_bookmark */
 	CALL_CHANGES,         /* see changes.h */
+	CALL_IDENTITY,        /* call_identity. This and the following are in inspect.h */
+	CALL_SEGMENTS,        /* call_listing; output: struct call_segment for each */
+	CALL_ATOMS,           /* call_listing; output: struct call_atom for each */
+	CALL_HASH,            /* call_hash */
+	CALL_ROOT_RANGE,      /* call_root_range */
+	CALL_ROOTS,           /* call_roots; output: struct call_root for each */
+	CALL_NEWEST_ROOT, /* struct engine_root, with its payload. Its seq is 0 if there is none */
+	CALL_LOST,        /* output: as tree_damage_list() */
 	CALLS,
 };
 
@@ -124,6 +132,8 @@ struct update;
 struct call_host {
 	/* The tree, borrowed for the call. */
 	int (*tree)(const struct call_site *site, struct tree **ret, struct reterr *err);
+	/* The same, even if it is damaged or behind. */
+	int (*any_tree)(const struct call_site *site, struct tree **ret);
 	/* Completes RUN with the tree and the names, and passes it to call_collect(). */
 	int (*collect)(const struct call_site *site, struct collection *run, struct call *call);
 	/* As engine_root_prune(). */
@@ -141,6 +151,9 @@ struct call_host {
 	bool (*is_cancelled)(const struct call_site *site);
 	/* Applies UPDATE or has the leader apply it, commits it, and updates the kernel's caches. */
 	int (*submit)(const struct call_site *site, const struct update *update);
+	void (*commit)(const struct call_site *site); /* makes buffered writes durable, if it can */
+	/* As engine_root_range(), without the roots that a cluster has not committed. */
+	void (*root_range)(const struct call_site *site, uint64_t *ret_first, uint64_t *ret_last);
 };
 
 struct call_site {
@@ -151,13 +164,24 @@ struct call_site {
 	const struct fs_properties *properties; /* may be nullptr */
 	const struct fs_cloud *cloud;           /* likewise */
 	const struct remote_caller *caller;     /* likewise; for waits */
+	bool encrypted;                         /* as in struct fs_options */
+	/* Likewise. It is set if DIRECTORY is. */
+	int (*lineage)(const char *store, struct engine *engine, struct lineage *ret,
+		       struct reterr *err);
 };
 
 /* ---- The table ------------------------------------------------------------------------------- */
 
-/* Who may ask a mount. Each includes the conditions before it. */
+/* Who may ask a mount. */
 enum call_permission {
-	CALL_BY_ANYONE,   /* through a thin caller, since only the owner can enter .ctl/ */
+	/* A query (wire.h): any user who can open this for reading. */
+	CALL_IF_READS_TOP,     /* the top directory */
+	CALL_IF_READS_WAL,     /* wal/ */
+	CALL_IF_READS_SEGMENT, /* wal/UUID. The parameters begin with that UUID */
+	CALL_IF_READS_ATOMS,   /* atoms/UUID/. Likewise */
+	CALL_IF_READS_ROOTS,   /* roots/ */
+
+	/* Through .ctl/call. Each includes the conditions before it. */
 	CALL_BY_OWNER,    /* or root; in every role, also on a read-only mount */
 	CALL_IF_WRITABLE, /* the mount is not read-only; it may be a follower */
 	CALL_IF_WRITER,   /* the store accepts changes, or writers=any sends them to the leader */

@@ -10,6 +10,7 @@
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
 #include "fs/call/changes.h"
+#include "fs/call/inspect.h"
 #include "fs/call/wire.h"
 #include "fs/scrub/scrubber.h"
 #include "tree/tree.h"
@@ -318,8 +319,16 @@ static const struct call_row rows[CALLS] = {
 	[CALL_SCRUB_BUCKET] = {"scrub-bucket", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_bucket), scrub_bucket},
 	[CALL_SCRUB_RECORD] = {"scrub-record", CALL_IF_WRITABLE, CALL_CANCELLABLE, sizeof(struct call_scrubbed), scrub_record},
 	[CALL_BOOKMARK_ADD] = {"bookmark-add", CALL_BY_OWNER, CALL_AWAITED, sizeof(struct call_bookmark), add_bookmark},
-	[CALL_BOOKMARK_FIND] = {"bookmark-find", CALL_BY_ANYONE, CALL_REPEATABLE, sizeof(struct call_bookmark), find_bookmark},
+	[CALL_BOOKMARK_FIND] = {"bookmark-find", CALL_IF_READS_TOP, CALL_REPEATABLE, sizeof(struct call_bookmark), find_bookmark},
 	[CALL_CHANGES] = {"changes", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_changes), call_changes},
+	[CALL_IDENTITY] = {"identity", CALL_IF_READS_TOP, CALL_REPEATABLE, sizeof(struct call_identity), call_identity},
+	[CALL_SEGMENTS] = {"segments", CALL_IF_READS_WAL, CALL_REPEATABLE, sizeof(struct call_listing), call_segments},
+	[CALL_ATOMS] = {"atoms", CALL_IF_READS_ATOMS, CALL_REPEATABLE, sizeof(struct call_listing), call_atoms},
+	[CALL_HASH] = {"hash", CALL_IF_READS_SEGMENT, CALL_REPEATABLE, sizeof(struct call_hash), call_hash},
+	[CALL_ROOT_RANGE] = {"root-range", CALL_IF_READS_ROOTS, CALL_REPEATABLE, sizeof(struct call_root_range), call_root_range},
+	[CALL_ROOTS] = {"roots", CALL_IF_READS_ROOTS, CALL_REPEATABLE, sizeof(struct call_roots), call_roots},
+	[CALL_NEWEST_ROOT] = {"newest-root", CALL_IF_READS_WAL, CALL_REPEATABLE, sizeof(struct engine_root), call_newest_root},
+	[CALL_LOST] = {"lost", CALL_BY_OWNER, CALL_REPEATABLE, 0, call_lost},
 };
 /* clang-format on */
 

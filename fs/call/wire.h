@@ -9,6 +9,10 @@
  *
  * The frames travel by ioctl(2), because a read-only mount accepts no write(2). They name no process, so
  * they work from any PID namespace. After a role change the file is stale.
+ *
+ * A *query* is a call that other users may make too. It is a single CALL_QUERY on the directory or file that
+ * shows the same facts, as its row names it. The kernel has checked the user at the open, by the modes
+ * of that view. A query has no input, no progress, and at most a page of output.
  */
 #ifndef PROTOFS_FS_CALL_WIRE_H
 #define PROTOFS_FS_CALL_WIRE_H
@@ -36,5 +40,20 @@ struct call_frame {
 };
 
 #define CALL_FRAME _IOWR(0xb7, 0x7d, struct call_frame)
+
+constexpr int CALL_PAGE_SIZE = 14 << 10;
+
+struct call_query {
+	char name[32];
+	int64_t result;
+	char error[512];
+	uint8_t params[CALL_PARAMS_MAX]; /* as above */
+	uint64_t size;                   /* of the output */
+	uint8_t output[CALL_PAGE_SIZE];
+};
+
+static_assert(sizeof(struct call_query) <= _IOC_SIZEMASK, "an ioctl can carry it");
+
+#define CALL_QUERY _IOWR(0xb7, 0x7e, struct call_query)
 
 #endif

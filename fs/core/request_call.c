@@ -17,6 +17,8 @@ int request_call(struct fs_request *request, struct call *call)
 		.properties = options->properties,
 		.cloud = options->cloud,
 		.caller = &caller,
+		.encrypted = options->encrypted,
+		.lineage = options->lineage,
 	};
 
 	if (request->req) { /* fs_ctl_text() has no FUSE request */

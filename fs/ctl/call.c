@@ -1,5 +1,5 @@
 /*
- * Serves .ctl/call. Each open file is an exchange:
+ * Serves queries, and .ctl/call. There, each open file is an exchange:
  *
  *    FEEDING --CALL_RUN--> RUNNING --the function returns--> ENDED
  *
@@ -91,13 +91,14 @@ static void spill(void *arg)
 }
 
 /* -ENOSYS: the command is newer, and uses an operation or an argument that this version lacks. */
-[[nodiscard]] static int find_row(const struct call_frame *frame, enum call_id *ret)
+[[nodiscard]] static int find_row(const char *name, const uint8_t params[static CALL_PARAMS_MAX],
+				  enum call_id *ret)
 {
-	*ret = call_find(frame->name);
+	*ret = call_find(name);
 	if (*ret == CALLS)
 		return -ENOSYS;
-	for (size_t i = call_row(*ret)->params_size; i < sizeof(frame->params); i++)
-		if (frame->params[i])
+	for (size_t i = call_row(*ret)->params_size; i < CALL_PARAMS_MAX; i++)
+		if (params[i])
 			return -ENOSYS;
 	return 0;
 }
@@ -114,7 +115,7 @@ static void spill(void *arg)
 			    .arg = exchange};
 	struct reterr cause = {};
 
-	int r = find_row(frame, &call.id);
+	int r = find_row(frame->name, frame->params, &call.id);
 	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITABLE && !exchange->writable)
 		r = -EBADF;
 	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITER)
@@ -177,6 +178,64 @@ int ctl_call_serve(struct fs_request *request, uint64_t handle, ctl_call_check_f
 	}
 	exchange_unref(exchange);
 	return r;
+}
+
+/* ---- Queries --------------------------------------------------------------------------------- */
+
+static bool is_of_segment(const struct fs_request *request, enum node_subtype subtype)
+{
+	return node_kind(request->id) == NODE_SEGMENT && node_offset(request->id) == subtype;
+}
+
+/* Whether the caller has opened what PERMISSION names. SEGMENT is the start of the parameters. */
+static bool has_opened(const struct fs_request *request, enum call_permission permission,
+		       const struct uuid *segment)
+{
+	const struct engine_segment *found;
+
+	switch (permission) {
+	case CALL_IF_READS_TOP:
+		return request->id == NODE_TOP;
+	case CALL_IF_READS_WAL:
+		return request->id == NODE_WAL;
+	case CALL_IF_READS_ROOTS:
+		return request->id == NODE_ROOTS;
+	case CALL_IF_READS_SEGMENT:
+		found = engine_segment_find_readable(request->engine, segment);
+		return is_of_segment(request, NODE_SUBTYPE_WAL) && found &&
+		       engine_segment_number(found) == node_number(request->id);
+	case CALL_IF_READS_ATOMS:
+		found = is_of_segment(request, NODE_SUBTYPE_ATOMS) ? request_segment(request)
+								   : nullptr;
+		return found && uuid_equal(engine_segment_uuid(found), segment);
+	case CALL_BY_OWNER:
+	case CALL_IF_WRITABLE:
+	case CALL_IF_WRITER:
+	case CALL_IF_LEADER:
+		break;
+	}
+	return false;
+}
+
+void ctl_call_query(struct fs_request *request, struct call_query *query)
+{
+	CLEANUP(buf_done) struct buf output = {.max = sizeof(query->output)};
+	struct call call = {.params = query->params, .input = "", .output = &output};
+	struct uuid segment;
+
+	query->name[sizeof(query->name) - 1] = '\0';
+	memcpy(&segment, query->params, sizeof(segment));
+	int r = find_row(query->name, query->params, &call.id);
+	if (r == 0 && !has_opened(request, call_row(call.id)->permission, &segment))
+		r = -EBADF;
+	if (r == 0)
+		r = request_call(request, &call);
+	query->result = r;
+	(void)snprintf(query->error, sizeof(query->error), "%s",
+		       r < 0 && request->err.code ? request->err.text : "");
+	query->size = output.size;
+	if (output.size > 0)
+		memcpy(query->output, output.data, output.size);
 }
 
 /* ---- The file -------------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* .ctl/call: the daemon's end of fs/call/wire.h. */
+/* .ctl/call and queries: the daemon's end of fs/call/wire.h. */
 #ifndef PROTOFS_FS_CTL_CALL_H
 #define PROTOFS_FS_CTL_CALL_H
 
@@ -22,5 +22,7 @@ extern const struct view view_ctl_call;
 /* Serves FRAME, which becomes the reply. MAY_CHANGE decides on CALL_IF_LEADER. */
 [[nodiscard]] int ctl_call_serve(struct fs_request *request, uint64_t handle,
 				 ctl_call_check_fn *may_change, struct call_frame *frame);
+/* Serves QUERY, which becomes the reply. Its result is -EBADF unless the node is the one that its row names. */
+void ctl_call_query(struct fs_request *request, struct call_query *query);
 
 #endif

@@ -1,4 +1,5 @@
 /* A mount as the host of the operations in fs/call/call.h. */
+#include "fs/core/cluster/visible_roots.h"
 #include "fs/ctl/call.h"
 
 #include <errno.h>
@@ -16,6 +17,7 @@
 #include "fs/shared/client.h"
 #include "fs/shared/refresh.h"
 #include "fs/update/submit.h"
+#include "fs/wal/view_wal.h"
 
 static struct fs *fs_of(const struct call_site *site)
 {
@@ -32,6 +34,12 @@ static int tree(const struct call_site *site, struct tree **ret, struct reterr *
 	    refresh_replay(request) < 0)
 		request->err.code = 0;
 	*ret = fs_state(fs, FS_MODULE_TREE);
+	return 0;
+}
+
+static int any_tree(const struct call_site *site, struct tree **ret)
+{
+	*ret = fs_state(fs_of(site), FS_MODULE_TREE);
 	return 0;
 }
 
@@ -88,6 +96,16 @@ static int write_back(struct fs_request *request)
 	return r == -ECANCELED ? client_postpone(request) : r;
 }
 
+static void commit(const struct call_site *site)
+{
+	wal_commit_writes(site->arg);
+}
+
+static void root_range(const struct call_site *site, uint64_t *ret_first, uint64_t *ret_last)
+{
+	visible_root_range(site->arg, ret_first, ret_last);
+}
+
 static int submit(const struct call_site *site, const struct update *update)
 {
 	struct fs_request *request = site->arg;
@@ -115,10 +133,13 @@ static int submit(const struct call_site *site, const struct update *update)
 
 const struct call_host ctl_call_host = {
 	.tree = tree,
+	.any_tree = any_tree,
 	.collect = collect,
 	.prune = prune,
 	.configured = configured,
 	.record_scrub = record_scrub,
 	.is_cancelled = is_cancelled,
 	.submit = submit,
+	.commit = commit,
+	.root_range = root_range,
 };

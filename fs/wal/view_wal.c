@@ -173,7 +173,7 @@ static bool wal_list_segment(struct fs_request *request, const struct engine_seg
  * A copy of wal/ must include the data that is still buffered. If the commit fails, the segments
  * stay readable, since copying them is how a failing store is rescued.
  */
-static void commit_writes(struct fs_request *request)
+void wal_commit_writes(struct fs_request *request)
 {
 	struct reterr event;
 
@@ -234,7 +234,7 @@ static uint64_t summarize(struct fs_request *request)
 static int begin_listing(struct fs_request *request, uint64_t lease, struct listing *listing)
 {
 	request_block(request);
-	commit_writes(request);
+	wal_commit_writes(request);
 	return leases_list_point(wal_leases(request), request, lease, &(struct point_names){},
 				 listing);
 }

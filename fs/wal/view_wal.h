@@ -11,6 +11,9 @@ struct wal_checksums;
 /* Serves wal/<uuid>. */
 extern const struct view view_wal_file;
 
+/* What a listing does first. It only reports a failure. Call request_block() before. */
+void wal_commit_writes(struct fs_request *request);
+
 /* checksums.c serves wal/<uuid>.sum: the checksums of a segment's durable bytes, as of the open. */
 
 [[nodiscard]] int wal_checksums_new(struct wal_checksums **ret);

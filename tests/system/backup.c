@@ -6,6 +6,7 @@
 
 #include "admin/backup/backup_dir.h"
 #include "admin/restore/restore.h"
+#include "admin/target/call.h"
 #include "base/buf.h"
 #include "codec/point_file.h"
 #include "tests/system/world.h"
@@ -25,13 +26,17 @@ static int segment_copied(void *)
 	return 0;
 }
 
-/* In place of a follower's tree. */
-static int describe_loss(struct target *, struct buf *ret)
-{
-	return network_may_drop(machine_current()) ? buf_append_text(ret, "its disk is full\n") : 0;
-}
-
 static const struct target_ops *engine_ops;
+
+/* Answers in place of a follower's tree. */
+static int describe_loss(struct target *target, struct call *call)
+{
+	if (call->id != CALL_LOST)
+		return engine_ops->call(target, call);
+	return network_may_drop(machine_current())
+		       ? buf_append_text(call->output, "its disk is full\n")
+		       : 0;
+}
 
 static int describe_point(struct target *target, struct point_file *ret, struct reterr *err)
 {
@@ -59,7 +64,7 @@ static void backup_once(struct machine *m)
 	engine_ops = target->ops;
 	struct target_ops ops = *engine_ops;
 	ops.point = describe_point;
-	ops.lost = describe_loss;
+	ops.call = describe_loss;
 	target->ops = &ops;
 	const bool was_whole = !network_may_drop(m);
 	trace("a backup begins");

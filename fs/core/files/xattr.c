@@ -12,7 +12,7 @@
 #include "codec/render.h"
 #include "engine/compact.h"
 #include "engine/engine.h"
-#include "engine/locate.h"
+#include "fs/call/inspect.h"
 #include "fs/core/core.h"
 #include "fs/core/request_call.h"
 #include "tree/owners.h"
@@ -169,7 +169,7 @@ static int get_bookmark(struct fs_request *request, const char *which, struct bu
 	if (decimal_parse_digits(which + (adds ? strlen("after.") : 0), &params.bookmark) < 0)
 		return -ENODATA;
 	/* Other users could displace all bookmarks. */
-	if (call_row(call.id)->permission != CALL_BY_ANYONE && !is_from_owner(request))
+	if (call_row(call.id)->permission >= CALL_BY_OWNER && !is_from_owner(request))
 		return -EACCES;
 	const int r = request_call(request, &call);
 	return r < 0 ? r : buf_printf(ret, "%" PRIu64, params.result);
@@ -216,56 +216,13 @@ int xattr_top_list(struct buf *ret)
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-[[nodiscard]] static int hash_checksums(struct fs_request *request, struct engine_segment *segment,
-					struct hash_stream *stream)
+[[nodiscard]] static int put_segment_hash(struct fs_request *request,
+					  struct engine_segment *segment, struct buf *ret)
 {
-	struct engine_sum sums[64];
-	uint64_t from = 0;
+	struct hash hash;
 
-	for (;;) {
-		size_t count;
-		int r = engine_sums(request->engine, segment, from, UINT64_MAX, sums,
-				    ARRAY_SIZE(sums), &count);
-		if (r < 0)
-			return r;
-		for (size_t i = 0; i < count; i++)
-			hash_stream_update(stream, sums[i].hash.bytes, HASH_SIZE);
-		/* The last one is partial, or there was none. */
-		if (count == 0 || sums[count - 1].length < ENGINE_SUM_SIZE)
-			return 0;
-		from = sums[count - 1].offset + sums[count - 1].length;
-	}
-}
-
-/*
- * Uses the remote's checksum of a cloned segment, because computing it would fetch the whole
- * segment.
- */
-static bool checksum_is_known(struct fs_request *request, struct engine_segment *segment,
-			      struct hash *ret)
-{
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct engine_segment_info info;
-
-	engine_segment_info(request->engine, segment, &info);
-	return engine_bytes_in(segment, ENGINE_ABSENT) > 0 && cloud && cloud->sum &&
-	       cloud->sum(cloud->arg, &info.uuid, info.durable, ret);
-}
-
-[[nodiscard]] static int segment_hash(struct fs_request *request, struct engine_segment *segment,
-				      struct buf *ret)
-{
-	struct hash_stream *stream;
-	struct hash known;
 	request_block(request);
-	if (checksum_is_known(request, segment, &known))
-		return put_hash(&known, ret);
-	int r = hash_stream_new(&stream);
-	if (r < 0)
-		return r;
-	r = hash_checksums(request, segment, stream);
-	struct hash hash = hash_stream_sum(stream);
-	hash_stream_free(stream);
+	const int r = segment_hash(request->engine, fs_options(request->fs)->cloud, segment, &hash);
 	return r < 0 ? r : put_hash(&hash, ret);
 }
 
@@ -294,7 +251,7 @@ int xattr_segment(struct fs_request *request, struct engine_segment *segment, co
 	case XATTR_POINTER:
 		return buf_append_text(ret, uuid_format(&info.uuid, text));
 	case XATTR_XXH3:
-		return segment_hash(request, segment, ret);
+		return put_segment_hash(request, segment, ret);
 	case XATTR_DURABLE:
 		return put_durable(info.durable, on_majority(request, &info.uuid),
 				   in_cloud(request, &info.uuid), ret);

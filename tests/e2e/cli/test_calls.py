@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import struct
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -15,12 +16,15 @@ from cluster_lib import Cluster
 from lib import (CHECKOUT, MIB, OWN_PID_NAMESPACE, PROTOFS, Store, check_errno, open_files, protofs, publish, put, read_text,
                  refused, run, wait_for, write)
 
+NO_SEGMENT = "0f8fad5b-d9cb-469f-a165-70867728950e"
+NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
+
 
 class Scene:
     """Runs commands on WHERE."""
 
-    def __init__(self, store, where):
-        self.store, self.where = store, where
+    def __init__(self, store, where, pointer):
+        self.store, self.where, self.pointer = store, where, pointer
 
     def run(self, *args, **kwargs):
         return protofs(*(self.where if arg is ... else arg for arg in args), **kwargs)
@@ -43,6 +47,11 @@ class Scene:
 
 # For each row of the table, in the order of the test: what a command shows of it. `...` stands for the store or mount.
 ROWS = {
+    "segments": lambda s: [(one["state"], one["length"]) for one in s.json("ls", "segments", ...) if one["segment"] == s.pointer.segment],
+    "atoms": lambda s: ([one["size"] for one in s.json("ls", "atoms", ..., s.pointer.segment)], s.error("ls", "atoms", ..., NO_SEGMENT)),
+    "root-range": lambda s: s.json("root", "show", ...)["seq"],
+    "roots": lambda s: ([root["seq"] for root in s.json("root", "log", ..., "--count=2")], s.error("root", "show", ..., "4")),
+    "lost": lambda s: s.run("status", ..., "-v").out.splitlines()[-1],
     "snapshot-create": lambda s: (s.json("snapshot", "create", ..., "three"), s.error("snapshot", "create", ..., "three")),
     "snapshot-list": Scene.snapshots,
     "snapshot-diff": lambda s: (s.json("snapshot", "diff", ..., "one"), s.json("snapshot", "diff", ..., "two", "one")),
@@ -59,6 +68,9 @@ ROWS = {
     "scrub-record": lambda s: s.json("status", ...)["scrub_verified_bytes"] > 0,
     "bookmark-add": Scene.backup,
     "bookmark-find": Scene.backup,
+    "identity": Scene.backup,
+    "hash": lambda s: s.json("backup", ..., f"{s.store.base}/backup")["copied"],
+    "newest-root": lambda s: json.loads(read_text(f"{s.store.base}/backup/roots/current"))["seq"],
     "changes": lambda s: (s.error("cat", ..., "--all", "--after=now"), s.run("config", "set", ..., "changes_keep=1d").code,
                           list(json.loads(s.run("cat", ..., "--all", "--after=now").out))),
 }
@@ -74,9 +86,9 @@ def results(way):
             write(mnt / "small", b"small")
             os.mkdir(mnt / "snap/two")
             for data in b"first", b"second", b"third":
-                publish(mnt, put(mnt, data))
+                publish(mnt, pointer := put(mnt, data))
         with contextlib.nullcontext(store) if way == "unmounted" else store.mount() as where:
-            scene = Scene(store, where)
+            scene = Scene(store, where, pointer)
             return {name: step(scene) for name, step in ROWS.items()}
 
 
@@ -116,6 +128,8 @@ def check_only_reads(where, says):
     assert "kept" in protofs("snapshot", "list", where).out
     protofs("snapshot", "delete", where, "--dry-run", "kept")
     protofs("config", "get", where)
+    assert json.loads(protofs("ls", where, "--json").out)
+    assert protofs("root", "log", where).out == ""
     protofs("scrub", where)
     for change in ["snapshot", "create", where], ["snapshot", "delete", where, "kept"], ["gc", where], ["config", "set", where, "undo=yes"]:
         refused(*change, says=[says])
@@ -158,6 +172,44 @@ def test_other_namespaces_and_users():
             done = run([program, "scrub", mnt, *options], ok=1, user=65534, group=65534, extra_groups=[])
             assert not done.out
             assert re.fullmatch("protofs: cannot scrub .*: Permission denied: run the command as .*\n", done.err)
+
+
+@pytest.mark.root("to become another user")
+def test_another_user_may_ask_what_the_views_show():
+    with Store() as store, store.mount("allow_other", "private_views=no") as mnt:
+        os.chmod(store.base, 0o755)
+        program = shutil.copy(PROTOFS, store.base)
+        publish(mnt, pointer := put(mnt, b"shared"))
+        write(mnt / "private", b"secret", sync=True)
+        closed = next(name for name in os.listdir(mnt / "wal") if len(name) == 36 and not os.stat(mnt / f"wal/{name}").st_mode & 0o77)
+        by_view = {"wal": [["ls", "segments", mnt]], "atoms": [["ls", "atoms", mnt, pointer.segment], ["cat", mnt, pointer]],
+                   "roots": [["root", "show", mnt], ["root", "log", mnt], ["prune", mnt, "--keep-roots=1"]]}
+        assert "Permission denied" in run([program, "ls", "atoms", mnt, closed], ok=1, **NOBODY).err
+        assert "Permission denied" in run([program, "status", mnt], ok=1, **NOBODY).err
+        for view, commands in by_view.items():
+            for command in commands:
+                assert run([program, *command], **NOBODY).out == protofs(*command).out != ""
+            os.chmod(mnt / view, 0o700)
+            for command in commands:
+                assert "Permission denied" in run([program, *command], ok=1, **NOBODY).err
+
+
+def test_listings_take_many_pages():
+    count = 1100
+    with Store() as store:
+        with store.mount() as mnt:
+            pointers = protofs("put", mnt, "--lines", input="".join(f"{number}\n" for number in range(count))).out.split()
+            for number, pointer in enumerate(pointers):
+                os.symlink(f"../atoms/{pointer}", mnt / "roots/next")
+                os.rename(mnt / "roots/next", mnt / "roots/current")
+                if number < 300:
+                    write(mnt / f"space/{uuid.uuid4()}", b"x")
+            commands = ["ls", "atoms", ..., pointers[0].split("/")[0]], ["ls", "roots", ...], ["root", "log", ..., "--count=1000"]
+            atoms, roots, newest = on_mount = [Scene(store, mnt, None).json(*command) for command in commands]
+            assert len(atoms) == count and [root["seq"] for root in roots] == [*range(1, count + 1)] and newest == roots[:-1001:-1]
+            assert len({one["segment"] for one in json.loads(protofs("ls", mnt, "--json").out) if one["length"] == 1}) == 300
+            assert json.loads(protofs("prune", mnt, "--keep-roots=700", "--json").out)["dropped"] == count - 700
+        assert [Scene(store, store, None).json(*command) for command in commands] == on_mount
 
 
 def test_the_daemon_is_killed_during_a_call():
@@ -215,3 +267,31 @@ def test_a_long_difference_waits_on_the_disk_and_not_in_memory():
             send(listing, RUN, b"snapshot-list")
             send(difference, RUN, b"snapshot-diff", struct.pack("=Q", int(listing.read().split()[0])))
             assert any(name.startswith(store / "#") for name in open_files(mnt.pid)), "the daemon has no unnamed file"
+
+
+QUERY = struct.Struct("=32sq512s1024sQ14336s")  # struct call_query
+
+
+def ask(path, name, params=b""):
+    """The errno of a query on PATH, or 0."""
+    query, fd = bytearray(QUERY.pack(name, 0, b"", params, 0, b"")), os.open(path, os.O_RDONLY)
+    try:
+        fcntl.ioctl(fd, 0xc000b77e | QUERY.size << 16, query)
+    finally:
+        os.close(fd)
+    return -QUERY.unpack(query)[1]
+
+
+@pytest.mark.short
+def test_a_query_needs_the_view_of_its_row():
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "file", b"x", sync=True)
+        segment = put(mnt, b"atom").segment
+        other = next(name for name in os.listdir(mnt / "wal") if len(name) == len(segment) and name != segment)
+        params = uuid.UUID(segment).bytes
+        places = {b"identity": mnt, b"segments": mnt / "wal", b"root-range": mnt / "roots", b"atoms": mnt / f"atoms/{segment}",
+                  b"hash": mnt / f"wal/{segment}", b"lost": None}
+        for name, right in places.items():
+            for path in {*places.values(), mnt / "file", mnt / f"atoms/{other}", mnt / f"wal/{other}"} - {None}:
+                assert ask(path, name, params if name in (b"atoms", b"hash") else b"") == (0 if path == right else errno.EBADF)
+        assert ask(mnt, b"x" * 32) == ask(mnt, b"identity", bytes(1000) + b"a newer argument") == errno.ENOSYS
