@@ -96,7 +96,7 @@ def store_in_role(role, passphrase):
 
 
 def harm_replaceable(store, use, rows, fault):
-    parsed = [row.name for row in rows if re.search(r"\.check = (?!NULL)", row.fields)]
+    parsed = [row.name for row in rows if re.search(r"\.check = (?!nullptr)", row.fields)]
     for row in rows:
         if os.path.isfile(store / row.name):
             FAULTS[fault](store / row.name)
