@@ -24,9 +24,10 @@ tidy=(clang-tidy-22 --quiet --extra-arg=-fno-caret-diagnostics
 tidy_model=--extra-arg=-include$root/tests/lint/model.h
 
 # cppcheck ignores the cleanup attribute, assumes that a successful call leaves its result unset, and takes a list node
-# on the stack for an escape. Unchecked allocations are gcc's job. Debian's version cannot parse C23.
-cppcheck=(build/servers/cppcheck/bin/cppcheck --quiet '--enable=warning,performance,portability' --inline-suppr --error-exitcode=1
-	'--suppress=*:/usr/include/*' --suppress={internalAstError,memleak,uninitvar,autoVariables,'nullPointer*OutOf*',normalCheckLevelMaxBranches})
+# on the stack for an escape. Null pointers and freed memory are the others' jobs. Debian's version cannot parse C23.
+cppcheck=(build/servers/cppcheck/bin/cppcheck --quiet '--enable=warning,performance,portability' --library=bsd --inline-suppr
+	--error-exitcode=1 '--suppress=*:/usr/include/*'
+	--suppress={internalAstError,normalCheckLevelMaxBranches,memleak,deallocuse,uninitvar,autoVariables,'nullPointer*','ctu*'})
 
 # gcc loses track of loop counters and of pointers that are stored in arrays, and takes dup3() for a leak.
 gcc_analyzer=(-fanalyzer -fanalyzer-verbosity=1 -O1 -g0 -S -o /dev/null

@@ -2,7 +2,7 @@
  * A backup directory. It consists of plain files, laid out like a copy of a mount's views.
  *
  *   roots/current   the recovery point (codec/point_file.h), plus "point_time", "store", "lineage",
- *                   "bookmark" and "encrypted". Older versions wrote only the root, "segments"
+ *                   "bookmark" and "encrypted". An old backup has only the root, "segments"
  *                   and "point_time"
  *   roots/spare     a copy of it
  *   roots/encrypted empty. A backup is plaintext and holds no key, but notes that its store encrypts

@@ -182,7 +182,7 @@ bool nfs_probe_poll(struct nfs_probe *probe, const struct nfs_address *address)
 		if (probe->fd < 0)
 			return false;
 		/* The wildcard leads to loopback. A failure shows below. */
-		(void)connect(probe->fd, &address->socket.any, sizeof(address->socket));
+		(void)!connect(probe->fd, &address->socket.any, sizeof(address->socket));
 	}
 	const ssize_t size = recv(probe->fd, reply, sizeof(reply), 0);
 	if (size == 0 || (size < 0 && errno != EAGAIN))

@@ -152,7 +152,7 @@ static int check_covered(void *arg, const struct uuid *segment, uint64_t size)
 	return listed && size <= listed->length ? 0 : -ESTALE;
 }
 
-/* An older version that updates the backup leaves the spare stale. */
+/* The spare may be stale. */
 static bool spare_covers_all(struct backup_dir *dir)
 {
 	return dir->has_list && backup_dir_list(dir, check_covered, dir, nullptr) == 0 &&

@@ -164,11 +164,10 @@ static int promote_main(int argc, char **argv)
 		log_warning("--force removes the other voter: commits that only it holds are lost");
 	int r = ask_about(&subcommand, subcommand.force ? CONTROL_FORCE : CONTROL_PROMOTE, &err);
 	if (r == -EPIPE)
-		(void)reterr_set(
-			&err, r,
-			"this member or the leader closed the connection: it has exited, or "
-			"its version of protofs is too old for this. `protofs cluster status` "
-			"shows the leader");
+		(void)reterr_set(&err, r,
+				 "this member or the leader closed the connection: it has exited. "
+				 "`protofs cluster status` "
+				 "shows the leader");
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
 		(void)printf("member %" PRIu32 " is the writer\n", subcommand.node);
 	return command_exit_code("transfer leadership in the cluster of", subcommand.slots[0], r,

@@ -61,9 +61,7 @@ static int ask(const struct coordinator_args *args, struct buf *answer, struct r
 		r = control_call_any(&identity, &request, &asked, answer, err);
 	if (r != -EPIPE)
 		return r;
-	return reterr_set(err, r,
-			  "this member or the leader closed the connection: it has exited, or its "
-			  "version of protofs is too old for this");
+	return reterr_set(err, r, "this member or the leader closed the connection: it has exited");
 }
 
 static int coordinator_main(int argc, char **argv)

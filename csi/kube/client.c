@@ -127,7 +127,7 @@ static bool configure(struct exchange *x, const struct kube *kube,
 	     curl_easy_setopt(curl, CURLOPT_POSTFIELDS, request->body.data)))
 		return false;
 	/* Trusts only the cluster's CA. A TLS library without CA directories refuses the option. */
-	(void)curl_easy_setopt(curl, CURLOPT_CAPATH, nullptr);
+	(void)curl_easy_setopt(curl, CURLOPT_CAPATH, (char *)nullptr);
 	return !(curl_easy_setopt(curl, CURLOPT_CAINFO, kube->ca_path) ||
 		 curl_easy_setopt(curl, CURLOPT_URL, x->url.data) ||
 		 curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method) ||

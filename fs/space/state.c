@@ -24,8 +24,12 @@ static void report(void *fs, const struct reterr *event)
 
 	const int r = options->upgrade ? options->upgrade(&how) : 0;
 	if (r < 0 && r != -EBADMSG && r != -EREMOTE)
-		return reterr_set(err, r, "the auxiliary files of .protofs/space/ cannot be read: %s", strerror(-r));
-	atomic_store(&space->import, r == 0 ? SPACE_COMPLETE : r == -EBADMSG ? SPACE_DAMAGED : SPACE_UNREACHABLE);
+		return reterr_set(err, r,
+				  "the auxiliary files of .protofs/space/ cannot be read: %s",
+				  strerror(-r));
+	atomic_store(&space->import, r == 0          ? SPACE_COMPLETE
+				     : r == -EBADMSG ? SPACE_DAMAGED
+						     : SPACE_UNREACHABLE);
 	return 0;
 }
 

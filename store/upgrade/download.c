@@ -13,9 +13,9 @@
 #include "engine/download.h"
 #include "engine/locate.h"
 #include "engine/part/format.h"
+#include "engine/tier.h"
 #include "process/log.h"
 #include "store/upgrade/upgrade.h"
-#include "engine/tier.h"
 
 constexpr size_t SUM_SIZE = 8;
 constexpr size_t RECORD_SIZE = SUM_SIZE + PART_PAGE_SIZE;
@@ -48,9 +48,11 @@ static int read_pages(struct remote_reader *reader, const struct uuid *, void *d
 		size_t got = 0;
 
 		piece = min_u64(size - done, PART_PAGE_SIZE - skip);
-		const int r = disk_read(download->file, record, RECORD_SIZE, page * RECORD_SIZE, &got);
+		const int r =
+			disk_read(download->file, record, RECORD_SIZE, page * RECORD_SIZE, &got);
 		if (r < 0 || got < SUM_SIZE + skip + piece ||
-		    load_le64(record) != hash64_of(record + SUM_SIZE, got - SUM_SIZE) + page * PART_PAGE_SIZE)
+		    load_le64(record) !=
+			    hash64_of(record + SUM_SIZE, got - SUM_SIZE) + page * PART_PAGE_SIZE)
 			return reterr_set(err, -EBADMSG, "it is corrupt or unreadable");
 		memcpy((uint8_t *)data + done, record + SUM_SIZE + skip, piece);
 	}
@@ -59,13 +61,15 @@ static int read_pages(struct remote_reader *reader, const struct uuid *, void *d
 }
 
 /* Verifies the parts, which an interrupted upgrade may have written. */
-static int verify(struct engine *e, struct engine_segment *segment, uint8_t *page, struct reterr *err)
+static int verify(struct engine *e, struct engine_segment *segment, uint8_t *page,
+		  struct reterr *err)
 {
 	size_t got = 1;
 	int r = 0;
 
 	for (uint64_t at = 0; r == 0 && got > 0; at += got)
-		r = engine_read(e, segment, page, PART_PAGE_SIZE, at, ENGINE_READ_DISK | ENGINE_READ_LOCAL, &got, err);
+		r = engine_read(e, segment, page, PART_PAGE_SIZE, at,
+				ENGINE_READ_DISK | ENGINE_READ_LOCAL, &got, err);
 	return r;
 }
 
@@ -79,7 +83,8 @@ static int convert(struct engine *e, struct disk *disk, struct engine_segment *s
 	if (!download)
 		return -ENOMEM;
 	download->reader.ops = &ops;
-	const struct engine_download how = {.scope = ENGINE_DOWNLOAD_ALL, .from = &download->reader, .offline = true};
+	const struct engine_download how = {
+		.scope = ENGINE_DOWNLOAD_ALL, .from = &download->reader, .offline = true};
 	int r = disk_open(disk, path, DISK_READ, &download->file);
 	if (r == 0)
 		r = engine_download(segment, &how, err);
@@ -94,11 +99,13 @@ static int convert(struct engine *e, struct disk *disk, struct engine_segment *s
 }
 
 /* The bucket supplies what the file lacks. Its intact pages are kept, in case the bucket has lost them. */
-static int set_aside(struct disk *disk, const struct engine_segment *segment, const char *path, const char *why)
+static int set_aside(struct disk *disk, const struct engine_segment *segment, const char *path,
+		     const char *why)
 {
 	char kept[DISK_PATH_MAX], uuid[UUID_TEXT_LENGTH + 1];
 
-	(void)snprintf(kept, sizeof(kept), "lost+found/%s.download", uuid_format(engine_segment_uuid(segment), uuid));
+	(void)snprintf(kept, sizeof(kept), "lost+found/%s.download",
+		       uuid_format(engine_segment_uuid(segment), uuid));
 	int r = disk_mkdir(disk, "lost+found");
 	if (r == 0 || r == -EEXIST)
 		r = disk_rename(disk, path, kept);
@@ -108,7 +115,8 @@ static int set_aside(struct disk *disk, const struct engine_segment *segment, co
 }
 
 /* The segment after SEGMENT that has such a file, with its PATH; or nullptr. */
-static struct engine_segment *next_download(struct engine *e, struct disk *disk, struct engine_segment *segment,
+static struct engine_segment *next_download(struct engine *e, struct disk *disk,
+					    struct engine_segment *segment,
 					    char path[static DISK_PATH_MAX])
 {
 	struct engine_segment_info info;
@@ -134,10 +142,12 @@ static int check_space(struct engine *e, struct disk *disk, struct reterr *err)
 	char path[DISK_PATH_MAX], text[TEXT_SIZE_LENGTH];
 	uint64_t needed = 0, total;
 
-	for (struct engine_segment *segment = nullptr; (segment = next_download(e, disk, segment, path));)
+	for (struct engine_segment *segment = nullptr;
+	     (segment = next_download(e, disk, segment, path));)
 		needed = max_u64(needed, engine_download_pending(segment, ENGINE_DOWNLOAD_ALL));
 	if (needed > engine_disk_available(e, &total))
-		return reterr_set(err, -ENOSPC, "the upgrade needs %s of free space", text_size(needed, text));
+		return reterr_set(err, -ENOSPC, "the upgrade needs %s of free space",
+				  text_size(needed, text));
 	return 0;
 }
 

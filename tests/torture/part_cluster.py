@@ -223,7 +223,9 @@ def random_troubles(report, cluster):
 def work(report, cluster, troubles):
     """Calls each of TROUBLES while the clients write, and checks what was acknowledged."""
     counted = {0}
-    lib.publish(cluster.leader(), lib.put(cluster.leader(), b"%08d" % 0))
+    first = lib.Pointer(lib.new_uuid(), 0)  # by files alone, since the daemon may have another version
+    lib.append(cluster.leader() / f".protofs/space/{first.segment}", lib.frame(b"%08d" % 0))
+    lib.publish(cluster.leader(), first)
     lib.write(cluster.leader() / ".ctl/flush", b"1", flags=os.O_WRONLY)
     clients = [Client(cluster, n) for n in range(CLIENTS)]
     threads = [*clients, Counter(cluster, counted), Counter(cluster, counted), Garbage(cluster)]
