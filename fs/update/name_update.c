@@ -27,15 +27,19 @@ int name_update_encode(const struct name_entry *entry, struct buf *out)
 					   [MTIME] = atom->mtime_ns,
 					   [EXPECTED] = entry->expected,
 					   [MARK] = entry->mark};
-	uint8_t bytes[sizeof(numbers)];
+	const struct uuid *segment = &atom->pointer.segment;
+	const size_t name_size = strlen(entry->name) + 1;
+	const size_t size = sizeof(numbers) + sizeof(segment->bytes) + name_size;
 
-	for (size_t i = 0; i < NUMBERS; i++)
-		store_le64(bytes + i * sizeof(*numbers), numbers[i]);
-	int r = buf_append(out, bytes, sizeof(bytes));
-	if (r == 0)
-		r = buf_append(out, atom->pointer.segment.bytes,
-			       sizeof(atom->pointer.segment.bytes));
-	return r < 0 ? r : buf_append(out, entry->name, strlen(entry->name) + 1);
+	const int r = buf_reserve(out, size);
+	if (r < 0)
+		return r;
+	uint8_t *at = out->data + out->size;
+	for (size_t i = 0; i < NUMBERS; i++, at += sizeof(*numbers))
+		store_le64(at, numbers[i]);
+	memcpy(mempcpy(at, segment->bytes, sizeof(segment->bytes)), entry->name, name_size);
+	out->size += size;
+	return 0;
 }
 
 struct applying {
@@ -70,22 +74,31 @@ struct applying {
 	return 0;
 }
 
-/* A failover or a collection may have taken the atom since its append. */
+/* While an update was on its way, a failover or a collection may have taken its atom. */
+[[nodiscard]] static int check_present(struct engine *engine, const struct engine_position *end,
+				       uint64_t offset)
+{
+	struct engine_segment_info info;
+	struct engine_frame frame;
+
+	engine_segment_info(engine, end->segment, &info);
+	if (info.length < end->length)
+		return -ENOENT;
+	return engine_is_compacted(end->segment)
+		       ? engine_frame_at(engine, end->segment, offset, &frame)
+		       : 0;
+}
+
 [[nodiscard]] static int depend_on(const struct applying *self, const struct named_atom *atom)
 {
 	struct engine *engine = self->fs->engine;
 	const struct engine_position end = {
 		.segment = engine_segment_find(engine, &atom->pointer.segment),
 		.length = atom->pointer.offset + ENGINE_FRAME_HEADER_SIZE + atom->size};
-	struct engine_segment_info info;
-	struct engine_frame frame;
 
 	if (!end.segment)
 		return -ENOENT;
-	engine_segment_info(engine, end.segment, &info);
-	int r = info.length < end.length ? -ENOENT : 0;
-	if (r == 0 && engine_is_compacted(end.segment))
-		r = engine_frame_at(engine, end.segment, atom->pointer.offset, &frame);
+	const int r = self->run->receipt ? check_present(engine, &end, atom->pointer.offset) : 0;
 	return r < 0 ? r : tree_depend_on(self->run->tree, &end, self->caller, self->err);
 }
 
