@@ -12,7 +12,7 @@ import pytest
 
 from cluster_lib import FAST_ELECTIONS, Cluster, Lender
 from lib import (LONG, MIB, PATIENCE, PROTOFS, at_best, check_eq, close_dead, let_time_pass, protofs, random_bytes, read, read_text,
-                 refused, wait_blocked, wait_for, write)
+                 refused, run, wait_blocked, wait_for, write)
 from writers_lib import COORDINATORS, check_each_change, frozen, shared, wait_shared, writers_of
 
 PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
@@ -301,3 +301,21 @@ if PREVIOUS:
             protofs("config", "set", cluster.leader(), "writers=any")
             wait_shared(cluster)
             check_each_change(cluster.leader(), cluster.followers(), 1)
+
+    def test_members_of_both_releases_write_under_a_leader_of_either(tmp_path):
+        run([PREVIOUS, "init", tmp_path / "first", "--recommended"])
+        with Cluster(3, "writers=any", program=PREVIOUS, first_at=str(tmp_path / "first")) as cluster:
+            old, new, _ = cluster.members
+            os.mkdir(cluster.leader() / "d")
+            new.mount.umount()
+            new.program = PROTOFS
+            new.start()
+            for number, (leader, follower) in enumerate([(old, new), (new, old)]):
+                cluster.wait_in_sync()
+                cluster.elect(leader)
+                check_each_change(follower, [leader], number)
+                write(follower / f".protofs/atoms/by-name/{number}", b"record", sync=True)
+                os.rename(follower / f".protofs/atoms/by-name/{number}", follower / ".protofs/atoms/by-name/moved")
+                check_eq(read(leader / ".protofs/atoms/by-name/moved"), b"record", "the record")
+                os.unlink(follower / ".protofs/atoms/by-name/moved")
+                check_eq(os.listdir(leader / ".protofs/atoms/by-name"), [], "the records")
