@@ -300,7 +300,7 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 struct cloud_policy {
 	bool synchronous;     /* fsync waits for the upload: durability=cloud */
 	bool claims;          /* claim=always: a machine must know before it has the tree */
-	bool is_mixed;        /* the cluster still has FORMAT_PREVIOUS. Not inherited */
+	bool is_previous;     /* the manifest has FORMAT_PREVIOUS, like the store that writes it */
 	uint64_t interval_ms; /* upload_interval */
 	uint64_t keep_ms;     /* bucket_keep */
 	struct cloud_storage storage;

@@ -15,6 +15,7 @@
 #include "base/text/decimal.h"
 #include "codec/root_json.h"
 #include "engine/damage.h"
+#include "engine/format.h"
 
 constexpr int NAME_DIGITS = 2 * sizeof(uint32_t);
 
@@ -48,6 +49,7 @@ int point_file_of(struct engine *e, const struct engine_point *point, point_filt
 
 	file->time_ns = point->time_ns;
 	file->root = point->root;
+	file->format = engine_format_number(e);
 	for (uint32_t after = 0; r == 0 && engine_point_next(point, after, &at);) {
 		const struct point_segment segment = {
 			.uuid = *engine_segment_uuid(at.segment),
@@ -174,7 +176,7 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
-	root_json_format(w);
+	root_json_format(w, file->format);
 	json_close(w, JSON_ARRAY);
 	json_key(w, "lengths");
 	json_open(w, JSON_ARRAY);

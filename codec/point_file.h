@@ -43,7 +43,7 @@ struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
 	struct engine_root root; /* seq 0: none */
 	bool of_follower;        /* it may hold the beginning of a later state, too */
-	uint32_t format;         /* as root_parse_format(); not printed */
+	uint32_t format;         /* as root_parse_format(). 0 is printed as FORMAT_CURRENT */
 	enum layout layout;      /* LAYOUT_STANDARD if not recorded */
 	char properties[POINT_PROPERTIES_SIZE]; /* lines "NAME=VALUE"; only in .protofs/data */
 	struct point_names names;

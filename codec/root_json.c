@@ -363,10 +363,15 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 	return hex ? buf_append_text(ret_checksums, hex) : 0;
 }
 
-void root_json_format(struct json_writer *w)
+void root_json_format(struct json_writer *w, uint32_t format)
 {
 	char word[sizeof(FORMAT_WORD) + DECIMAL_SIZE];
 
+	if (format == FORMAT_PREVIOUS) {
+		json_string(w, slice_of_text("structured"), false);
+		json_string(w, slice_of_text("portable"), false);
+		return;
+	}
 	(void)snprintf(word, sizeof(word), FORMAT_WORD "%u", FORMAT_CURRENT);
 	json_string(w, slice_of_text(word), false);
 }

@@ -62,7 +62,7 @@ void root_json_members_with_payload(struct json_writer *w, const struct engine_r
 /* Whether the text of a point file, or of a backup's root, has the member "follower". */
 bool root_is_of_follower(struct slice text);
 /* The format number is the last element of "segments", because every release refuses an unknown one there. */
-void root_json_format(struct json_writer *w);
+void root_json_format(struct json_writer *w, uint32_t format);
 /* RET is 0 if the filesystem did not store the names of its records. -ENOTSUP, with RET set: a newer format. */
 [[nodiscard]] int root_parse_format(struct slice text, uint32_t *ret);
 /* The member "layout", or LAYOUT_STANDARD. */

@@ -268,11 +268,11 @@ static int lock_for_engine(struct store *store, const struct engine_options *opt
 	return r;
 }
 
-static void upgrade(struct store *store, const char *what)
+static void upgrade(struct store *store, bool raises, const char *what)
 {
 	struct reterr why = {};
 
-	const int r = upgrade_files(store->engine, store->disk, &why);
+	const int r = upgrade_files(store->engine, store->disk, raises, &why);
 	if (r < 0)
 		log_warning("'%s' keeps format %u until its next mount: %s", store->path,
 			    FORMAT_PREVIOUS, store_why(&why, r));
@@ -284,8 +284,19 @@ static void upgrade(struct store *store, const char *what)
 
 void store_upgrade_member(struct store *store, bool leads)
 {
-	upgrade(store, leads ? "all members run this version, so the cluster of" : nullptr);
+	upgrade(store, true, leads ? "all members run this version, so the cluster of" : nullptr);
 	properties_format_changed(store->properties);
+}
+
+/*
+ * A member rises with its cluster, and a clone with its bucket. The session that deposes an owner keeps the
+ * format, since an owner of the previous release is fenced only by a manifest that it can read.
+ */
+static bool may_raise(const struct store *store, const struct engine_options *options)
+{
+	if (store_role_follows(store->opened.role))
+		return options->take_over && !store->deposes;
+	return store->opened.role != STORE_MEMBER;
 }
 
 static int open_engine(struct store *store, const struct engine_options *options,
@@ -297,8 +308,7 @@ static int open_engine(struct store *store, const struct engine_options *options
 	if (r == 0) {
 		engine_free_removed(store->engine);
 		warn_of_limit(store->engine);
-		if (store->opened.role != STORE_MEMBER)
-			upgrade(store, "the store");
+		upgrade(store, may_raise(store, options), "the store");
 		return 0;
 	}
 	store->engine = nullptr;

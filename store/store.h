@@ -54,6 +54,7 @@ struct store {
 	struct store_cloud *cloud;       /* nullptr: none is configured, or it was not opened */
 	struct properties *properties;   /* nullptr until store_open_with_cloud */
 	bool found_current; /* the open has compared it with the bucket, so it keeps the mark of checked.h */
+	bool deposes;     /* it takes the bucket from an owner that has not released it */
 	bool ends_repair; /* set by fsck and by a release, which may write a store that is IN_REPAIR */
 	/*
 	 * The session takes no writes of users, and may restore tails without a journal. Its cache is
@@ -131,7 +132,7 @@ enum store_purpose {
 [[nodiscard]] int store_open_with_cloud(struct store *store, enum store_cloud_use use,
 					const struct engine_options *options, struct reterr *err);
 
-/* Other stores are upgraded when they are opened. A member's waits until cluster_format() has risen. */
+/* Call once cluster_format() has risen. */
 void store_upgrade_member(struct store *store, bool leads);
 
 /* Describes a store without a configured cloud whose SEGMENTS have BYTES only there. */

@@ -30,6 +30,7 @@
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
+#include "base/model/format.h"
 #include "codec/point_file.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -408,6 +409,7 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	backup->result.root = point.root;
 	backup->listed.details = point.details;
 	point.details = (struct point_details){};
+	backup->listed.format = point.format;
 	backup->listed.of_follower = point.of_follower;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
@@ -629,6 +631,7 @@ static void find_bookmark(struct backup *backup)
 static int commit(struct backup *backup, struct reterr *err)
 {
 	struct backup_dir *dir = &backup->dir;
+	const bool was_older = dir->has_list && dir->point.format < FORMAT_CURRENT;
 
 	leave_bookmark(backup);
 	backup_confirm(backup->target, &backup->listed, &backup->copied.lineage);
@@ -637,6 +640,10 @@ static int commit(struct backup *backup, struct reterr *err)
 		r = backup_preserve(dir, err);
 	if (r == 0)
 		r = backup_dir_commit(dir, &backup->listed, &backup->copied, err);
+	if (r == 0 && was_older && dir->point.format == FORMAT_CURRENT)
+		log_warning(
+			"the backup '%s' is upgraded to format %u, which earlier versions of protofs cannot restore",
+			dir->path, FORMAT_CURRENT);
 	if (r == 0 && dir->preserved[0])
 		log_warning(
 			"the previous backup may have data that the store has lost or never had, and is kept in '%s/%s': get missing files with `protofs export`, and lost roots with `protofs fsck --repair --from`, then delete it",

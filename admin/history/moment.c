@@ -313,7 +313,7 @@ static uint64_t contents_of_link(const char *path)
 	return fingerprint.contents;
 }
 
-/* A daemon before 0.8.0 lacks the attribute. */
+/* 0 if it is unknown. */
 static uint64_t contents_of_file(const char *path)
 {
 	char text[sizeof("18446744073709551615")] = "";

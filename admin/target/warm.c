@@ -18,6 +18,7 @@
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/model/layout.h"
 #include "base/os/dir_iter.h"
 #include "base/text/text_size.h"
 #include "fs/warm.h"
@@ -44,7 +45,8 @@ struct warming {
 	void *by_block; /* a tree of search.h */
 	uint64_t files, bytes, cache_size;
 	uint64_t slice_size;
-	struct stat views; /* their directory */
+	struct stat views;  /* their directory */
+	struct stat copies; /* .protofs/data, which shows atoms; zero if unknown */
 	bool failed;
 	bool pinned; /* the daemon has found that the files fit */
 
@@ -178,7 +180,8 @@ static enum dir_walk_step list_entry(void *arg, const struct dir_walk_entry *ent
 	int r = entry->error;
 
 	if (r == 0 && S_ISDIR(entry->st.st_mode) &&
-	    (entry->st.st_dev != w->views.st_dev || is_view(entry, &w->views)))
+	    (entry->st.st_dev != w->views.st_dev || is_view(entry, &w->views) ||
+	     (entry->parent && entry->st.st_ino == w->copies.st_ino)))
 		return DIR_WALK_SKIP;
 	if (r == 0 && S_ISREG(entry->st.st_mode))
 		r = list_file(w, entry->path, (uint64_t)entry->st.st_size);
@@ -193,6 +196,9 @@ static void list_path(struct warming *w, const char *path, const struct mountinf
 	CLEANUP(fd_close) int views = views_open(mount->mountpoint, nullptr);
 
 	w->views.st_dev = mount->device;
+	if (views < 0 || (fstatat(views, LAYOUT_DIRECTORY "/data", &w->copies, 0) < 0 &&
+			  fstatat(views, "data", &w->copies, 0) < 0))
+		w->copies = (struct stat){};
 	if (views < 0 ? !mount->partial : fstat(views, &w->views) < 0)
 		complain(w, path, views < 0 ? views : -errno);
 	else

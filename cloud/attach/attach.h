@@ -66,6 +66,7 @@ struct attach_bucket {
 
 /* The rows of the table. The first that matches applies. */
 enum attach_case {
+	CASE_NEWER, /* a standalone writer finds a newer format, which only a successor can have written */
 	CASE_UNREADABLE,
 	CASE_VACANT,  /* no store, and nothing in the bucket */
 	CASE_REMAINS, /* no store, and objects without a manifest */

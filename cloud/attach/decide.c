@@ -1,9 +1,12 @@
 /* The one place that decides whose a bucket is. No I/O, clock or state. */
+#include <errno.h>
+
 #include "cloud/attach/attach.h"
 #include "cloud/manifest/timeline.h"
 
 static const enum attach_verdict table[ATTACH_CASES][ATTACH_INTENTS] = {
 	/* read, write, take over, claim */
+	[CASE_NEWER] = {VERDICT_HOLD, VERDICT_FENCE, VERDICT_REFUSE, VERDICT_REFUSE},
 	[CASE_UNREADABLE] = {VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD, VERDICT_HOLD},
 	[CASE_VACANT] = {VERDICT_REFUSE, VERDICT_CREATE, VERDICT_REFUSE, VERDICT_CREATE},
 	[CASE_REMAINS] = {VERDICT_REFUSE, VERDICT_REFUSE, VERDICT_REFUSE, VERDICT_REFUSE},
@@ -124,7 +127,10 @@ static enum attach_case classify(const struct attach_store *store,
 				 const struct attach_bucket *bucket)
 {
 	if (bucket->content == ATTACH_UNREADABLE)
-		return CASE_UNREADABLE;
+		return bucket->detail.code == -EPROTONOSUPPORT && store->role == ATTACH_WRITER &&
+				       uuid_is_zero(&store->cluster)
+			       ? CASE_NEWER
+			       : CASE_UNREADABLE;
 	if (store->role == ATTACH_NO_STORE && bucket->content == ATTACH_FILESYSTEM)
 		return CASE_FOUND;
 	if (store->role == ATTACH_NO_STORE)

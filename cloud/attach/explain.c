@@ -192,6 +192,9 @@ int attach_explain(const struct attach_store *store, const struct attach_bucket 
 	if (decision.verdict == VERDICT_WAIT)
 		return explain_holder(&bucket->newest, err);
 	switch (decision.found) {
+	case CASE_NEWER:
+		return reterr_set(err, -EROFS, "another owner writes to this bucket: %s",
+				  bucket->detail.text);
 	case CASE_UNREADABLE:
 	case CASE_UNCOVERED:
 		if (err)

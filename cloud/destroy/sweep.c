@@ -7,8 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "cloud/backend/block_wave.h"
 #include "cloud/destroy/destroy.h"
+#include "cloud/encoding/object.h"
 #include "cloud/manifest/chain.h"
 
 constexpr char OWNER[] = "owner";
@@ -23,14 +25,14 @@ constexpr int PASSES_MAX = 10;
 static int visit_owner(struct block_store *stored, block_store_list_fn *fn, void *arg,
 		       struct reterr *err)
 {
-	static const char encoded[] = "{\"version\":3}\n", plain[] = "{\"version\":1,\"n\":";
-	char start[sizeof(plain)] = "";
+	uint8_t bytes[32];
 	size_t size = 0;
 
-	int r = block_store_get_range(stored, OWNER, start, strlen(plain), 0, &size, err);
+	int r = block_store_get_range(stored, OWNER, bytes, sizeof(bytes), 0, &size, err);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	return strcmp(start, plain) == 0 || strncmp(start, encoded, strlen(encoded)) == 0
+	const struct slice start = {bytes, size};
+	return object_is_plain_manifest(start) || slice_starts_with(start, "{\"version\":3}\n")
 		       ? fn(arg, OWNER, 0)
 		       : 0;
 }

@@ -299,6 +299,19 @@ int object_encode(struct object_coder *coder, const char *name, struct slice pla
 
 /* ---- The format ---- */
 
+bool object_is_plain_manifest(struct slice start)
+{
+	static const char key[] = "{\"version\":";
+	size_t at = strlen(key);
+
+	if (!slice_starts_with(start, key))
+		return false;
+	while (at < start.size && start.data[at] >= '0' && start.data[at] <= '9')
+		at++;
+	return at > strlen(key) &&
+	       slice_starts_with((struct slice){start.data + at, start.size - at}, ",\"n\":");
+}
+
 int object_format(struct slice start, struct codec_format *ret)
 {
 	/* The checksum keeps a damaged key ID from passing for another key. */
@@ -312,9 +325,7 @@ int object_format(struct slice start, struct codec_format *ret)
 	}
 	if (slice_starts_with(start, "{\"version\":1000,"))
 		return -ERR_DESTROYED;
-	if (!slice_starts_with(start, "{\"version\":1,") &&
-	    !slice_starts_with(start, "{\"version\":2,") &&
-	    !slice_starts_with(start, "{\"version\":4,"))
+	if (!object_is_plain_manifest(start))
 		return -EBADMSG;
 	*ret = (struct codec_format){.kind = CODEC_PLAIN};
 	return 0;

@@ -46,6 +46,8 @@ size_t object_bound(size_t size);
 				uint64_t first_frame, const uint8_t *salt, uint8_t *out,
 				size_t *ret_size);
 
+/* Whether START begins a manifest of any format that is neither compressed nor encrypted. */
+bool object_is_plain_manifest(struct slice start);
 /*
  * The format that an object's first bytes claim. Only a manifest can be told to be plain. -EBADMSG;
  * -EPROTONOSUPPORT an unknown cipher or chunk size; -ERR_DESTROYED a tombstone (destroy/destroy.h).

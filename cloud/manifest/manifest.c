@@ -215,7 +215,7 @@ static uint64_t version_of(const struct manifest *m)
 {
 	if (m->mark == MARK_DESTROYING)
 		return MANIFEST_VERSION_TOMBSTONE;
-	return m->policy.is_mixed ? MANIFEST_VERSION_PREVIOUS : FORMAT_CURRENT;
+	return m->policy.is_previous ? MANIFEST_VERSION_PREVIOUS : FORMAT_CURRENT;
 }
 
 static int put_manifest(struct json_writer *w, const struct manifest *m, enum detail detail)

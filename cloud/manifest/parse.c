@@ -373,6 +373,8 @@ static int on_number(void *arg, const char *text, size_t size)
 				      FORMAT_CURRENT);
 		return 0;
 	}
+	if (p->member == MEMBER_VERSION)
+		p->m->policy.is_previous = value < FORMAT_CURRENT;
 	if (p->member == MEMBER_ROOT_NODE)
 		p->m->root.node = (uint32_t)value;
 	if (p->member == MEMBER_SEGMENT_CLASS)

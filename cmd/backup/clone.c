@@ -199,6 +199,7 @@ static int create(struct clone *clone, struct reterr *err)
 					    .block_size = clone->point.block_size,
 					    .node = clone->node,
 					    .layout = layout_of(&clone->point.owner),
+					    .is_previous = clone->point.policy.is_previous,
 					    .lineage = &clone->point.lineage,
 					    .fill = fill,
 					    .arg = clone};

@@ -266,7 +266,7 @@ int cluster_make_store(const struct membership *membership, struct destination *
 	CLEANUP(bucket_format_done) struct bucket_format format = {};
 	CLEANUP(settings_done) struct settings settings = {};
 	const struct store_recipe recipe = {
-		.settings = &settings, .membership = membership, .joins = true};
+		.settings = &settings, .membership = membership, .is_previous = true};
 	struct slice text = buf_slice(&membership->settings);
 
 	int r = text.size > 0 ? bucket_format_take(&text, &format, err) : 0;

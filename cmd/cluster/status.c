@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/text/json_writer.h"
 #include "cluster/admin/membership.h"
+#include "cluster/consensus/message.h"
 #include "cluster/consensus/state.h"
 #include "cluster/coordinator/etcd_client.h"
 #include "cmd/cluster/action.h"
@@ -301,6 +302,24 @@ static void advise_too_few(const struct status_args *subcommand, unsigned voters
 			word);
 }
 
+static bool is_older(const struct status_args *subcommand, unsigned at)
+{
+	return subcommand->answers[at] && subcommand->versions[at].protocol < MESSAGE_VERSION;
+}
+
+static void advise_upgrade(const struct status_args *subcommand)
+{
+	const struct cluster_status *status = &subcommand->survey.status;
+	bool is_held = false;
+
+	for (unsigned i = 0; i < status->count; i++)
+		is_held |= !subcommand->answers[i] || is_older(subcommand, i);
+	if (is_held && status->format == FORMAT_PREVIOUS)
+		(void)printf(
+			"\nThe cluster keeps format %u until every member is mounted with this version.\n",
+			FORMAT_PREVIOUS);
+}
+
 /* What is wrong, and what to do about it. */
 static void advise(const struct status_args *subcommand)
 {
@@ -309,6 +328,7 @@ static void advise(const struct status_args *subcommand)
 
 	for (unsigned i = 0; i < status->count; i++)
 		voters += status->members[i].member.votes;
+	advise_upgrade(subcommand);
 	if (!subcommand->survey.mounted)
 		(void)printf("\n"
 			     "This member's store is not mounted, so it does not replicate: mount "
@@ -331,6 +351,10 @@ static void advise(const struct status_args *subcommand)
 		const enum reach reach = subcommand->survey.reach[i];
 		if (reach == REACH_BLANK)
 			advise_blank(status->members[i].member.node);
+		else if (is_older(subcommand, i) && status->format == FORMAT_CURRENT)
+			(void)printf("\nMember %" PRIu32
+				     " runs an older protofs, and is refused: upgrade it.\n",
+				     status->members[i].member.node);
 		else if (subcommand->survey.complete && !status->members[i].connected &&
 			 reach != REACH_FOREIGN)
 			advise_absent(subcommand, status->members[i].member.node);

@@ -254,6 +254,19 @@ static bool has_lost_store(const struct mountinfo *mount)
 	       views_health_reason(stats, "store_missing");
 }
 
+/* The daemon of the previous release may keep the names of records only in memory. */
+static uint64_t volatile_names(const struct mountinfo *mount)
+{
+	CLEANUP(json_free) yajl_val stats = nullptr;
+
+	if (store_is_memory(mount->source) || views_check_daemon(mount->mountpoint, nullptr) == 0)
+		return 0;
+	CLEANUP(fd_close) int views = views_open(mount->mountpoint, nullptr);
+	return views >= 0 && views_read_stats(views, &stats) == 0
+		       ? json_get_uint(stats, "volatile_names")
+		       : 0;
+}
+
 static int unmount(const struct umount *umount, const struct mountinfo *mount)
 {
 	bool dead = locate_is_dead(mount);
@@ -264,6 +277,15 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 		log_error(
 			"cannot unmount '%s': its store '%s' was deleted or moved, so the mount may have the last copy of the files. Move the store back, or copy the files out, and then add --allow-data-loss",
 			mount->mountpoint, mount->source);
+		return EXIT_CODE_FAILED;
+	}
+	const uint64_t names = dead || umount->allow_loss || umount->lazy ? 0
+									  : volatile_names(mount);
+	if (names > 0) {
+		log_error(
+			"cannot unmount '%s': its older daemon would drop the names of its records (%" PRIu64
+			"). Keep them with `protofs config set '%s' portable=yes`, or add --allow-data-loss",
+			mount->mountpoint, names, mount->mountpoint);
 		return EXIT_CODE_FAILED;
 	}
 	int r = mountinfo_unmount(mount->mountpoint, umount->lazy || dead);

@@ -82,7 +82,7 @@ snapshot, and other commands that take a _WHERE_ refuse it.
 options that its store has saved. The first three also use that store's key. Options and variables take precedence, and nothing
 saved is used if they name another endpoint, profile or credentials file. *destroy* uses only what it is given.
 Given a path in a mount, *history*, *revert* and *export --at* read the bucket through its daemon, and need no credentials. That is
-open to root and the mount's owner. They connect themselves if they get a connection option, or if the daemon is denied or older than 0.8.0.
+open to root and the mount's owner. They connect themselves if they get a connection option, or if the daemon is denied.
 A _URL_ names a whole filesystem, never a directory in it; one that lies inside another's prefix draws a warning.
 
 Every command takes *-h*, *--help* and *--usage*; *-v*, *--verbose*; and *-q*, *--quiet*, which leaves only errors and hides
@@ -261,8 +261,7 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	never make a write fail: when space is short, they are deleted, and those before deletions may be suspended. *status* shows both.
 
 *changes_keep*=_AGE_|off
-	Keep the changes of records this long, for *cat --all --follow* (default off). Versions before 0.8.0
-	then refuse the filesystem. *off* deletes the changes.
+	Keep the changes of records this long, for *cat --all --follow* (default off). *off* deletes the changes.
 
 *collect_atoms*=yes|no
 	Run *gc --atoms --compact* in the mount, at most hourly, once replaced records and dead atoms exceed 64 MiB and a quarter of all

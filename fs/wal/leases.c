@@ -37,10 +37,10 @@ static const unsigned timeouts_s[] = {
 };
 
 struct pin {
-	struct leased_point file;   /* first; the leases share one reference */
-	struct engine_point *point; /* valid while LEASES > 0 */
-	struct point_names
-		names; /* as its file says, whose size must not change; valid while LEASES > 0 */
+	struct leased_point file;               /* first; the leases share one reference */
+	struct engine_point *point;             /* valid while LEASES > 0 */
+	uint32_t format;                        /* as its file says, whose size must not change */
+	struct point_names names;               /* likewise; valid while LEASES > 0 */
 	struct point_details details;           /* likewise */
 	char properties[POINT_PROPERTIES_SIZE]; /* likewise */
 	unsigned leases;                        /* lock */
@@ -318,6 +318,7 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 		return -ENOMEM;
 	pin->file.time_ns = leases->last_time_ns;
 	pin->file.size = text.size;
+	pin->format = file.format;
 	memcpy(pin->properties, file.properties, sizeof(pin->properties));
 	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
 	if (r < 0) {
@@ -579,6 +580,7 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 	mutex_lock(&leases->lock);
 
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
+	ret->format = pin->format;
 	memcpy(ret->properties, pin->properties, sizeof(ret->properties));
 	if (r == 0)
 		r = point_names_copy(&pin->names, &ret->names);

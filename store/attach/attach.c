@@ -515,7 +515,14 @@ void store_attach_warn_of_loss(const struct manifest *newest, const struct uuid 
 {
 	char time[UTC_TEXT_SIZE];
 
-	if (newest->mark != MARK_HELD || uuid_equal(&newest->owner, self))
+	if (newest->mark == MARK_RELEASED || uuid_equal(&newest->owner, self))
+		return;
+	if (newest->policy.is_previous)
+		log_warning(
+			"the last owner, on host %s, has the previous format, which this store keeps until its next mount. "
+			"After that, an older protofs there no longer turns read-only: upgrade it before it is mounted again",
+			newest->host);
+	if (newest->mark != MARK_HELD)
 		return;
 	log_warning(
 		"the last owner, on host %s, has not recorded a clean stop. What it wrote after "

@@ -88,7 +88,7 @@ static int complete_superblock(const struct store_recipe *recipe, struct disk *d
 		return r;
 	superblock.flags |= (bucket->compressed ? SUPERBLOCK_COMPRESSED : 0) |
 			    (bucket->encrypted ? SUPERBLOCK_ENCRYPTED : 0);
-	if (recipe->joins)
+	if (recipe->is_previous)
 		superblock.format = FORMAT_PREVIOUS;
 	memcpy(superblock.key_id, bucket->id.bytes, sizeof(superblock.key_id));
 	return superblock_write(disk, &superblock, err);

@@ -24,10 +24,10 @@ struct store_recipe {
 	uint64_t block_size;
 	uint32_t node;
 	enum layout layout;
-	bool overrides_layout;               /* LAYOUT also replaces one that the contents store */
-	bool joins;                          /* a cluster, which tells its format later */
-	bool claims;                         /* it gets the property claim=always */
-	bool undo;                           /* unless SETTINGS decide that */
+	bool overrides_layout; /* LAYOUT also replaces one that the contents store */
+	bool is_previous; /* it has FORMAT_PREVIOUS: like its bucket, or until its cluster tells */
+	bool claims;      /* it gets the property claim=always */
+	bool undo;        /* unless SETTINGS decide that */
 	const struct membership *membership; /* decides block size, node and UUID instead */
 	const struct lineage *lineage;
 	/* PATH is the closed store. */

@@ -11,6 +11,7 @@
 #include "cloud/manifest/timeline.h"
 #include "engine/damage.h"
 #include "engine/follow.h"
+#include "engine/format.h"
 #include "engine/history.h"
 #include "engine/locate.h"
 #include "store/adapters/segments.h"
@@ -192,7 +193,7 @@ static bool is_in_lineage(const struct attach_store *store)
 
 /*
  * If no lineage names a former owner, only its segments tell, and catching up erases that
- * sign. A store without a lineage is of that version, in which a clone downloaded only metadata.
+ * sign. A store without a lineage is of a format in which a clone downloaded only metadata.
  */
 static int remember_ownership(struct engine *engine, const struct attach_store *store,
 			      struct reterr *err)
@@ -312,6 +313,8 @@ int catch_up(struct catch_up *clone, struct reterr *err)
 	if (r <= 0)
 		return r;
 	r = advance(clone, &chain, err);
+	if (r == 0 && !chain.newest.policy.is_previous)
+		r = engine_raise_format(clone->engine, err);
 	if (r == 0)
 		r = become_clone(clone, err);
 	if (r == 0)

@@ -81,9 +81,9 @@ bool properties_run_handover(struct properties *p)
 	return strcmp(effective_value(p->settings, &values, PROPERTY_RUN_HANDOVER), "no") != 0;
 }
 
-static bool is_mixed(const struct properties *p)
+static bool is_previous(const struct properties *p)
 {
-	return p->is_member && p->opened && engine_format_number(p->opened) < FORMAT_CURRENT;
+	return p->opened && engine_format_number(p->opened) < FORMAT_CURRENT;
 }
 
 struct cloud_policy properties_policy(struct properties *p)
@@ -91,7 +91,7 @@ struct cloud_policy properties_policy(struct properties *p)
 	const struct property_set values = values_now(p);
 
 	struct cloud_policy policy = effective_policy(p->settings, &values);
-	policy.is_mixed = is_mixed(p);
+	policy.is_previous = is_previous(p);
 	return policy;
 }
 
@@ -118,7 +118,7 @@ static void apply(struct properties *p)
 		effective_durability(p->settings, &p->values, p->is_member);
 	struct cloud_policy policy = effective_policy(p->settings, &p->values);
 
-	policy.is_mixed = is_mixed(p);
+	policy.is_previous = is_previous(p);
 	if (p->uploader && atomic_load(&p->known))
 		uploader_set_policy(p->uploader, &policy);
 	if (p->engine)

@@ -3,6 +3,7 @@
  *
  *    what                                   from           when
  *    downloads in one file (download.c)     version 0.5.0  upgrade_files(), before the number rises
+ *    file copies that have wal/             version 0.8.0  likewise
  *    the format number                      all            upgrade_files()
  *    a user's file `.protofs`               version 0.2.0  the first writer of the tree
  *    auxiliary files in a log (space.c)     version 0.1.0  each open of a tree that lacks them
@@ -24,10 +25,12 @@ struct fs_upgrade;
 struct tree;
 
 /*
- * Converts the files of the store that ENGINE has opened on DISK, and raises its number. Returns 1 then,
- * and 0 if the store is current or read-only. After a failure, it remains usable in the previous format.
+ * Converts the files of the store that ENGINE has opened on DISK, and with RAISES its number. Returns 1
+ * if that has risen. A current or read-only store stays as it is. After a failure, it remains
+ * usable in the previous format.
  */
-[[nodiscard]] int upgrade_files(struct engine *engine, struct disk *disk, struct reterr *err);
+[[nodiscard]] int upgrade_files(struct engine *engine, struct disk *disk, bool raises,
+				struct reterr *err);
 /* Its first step. -ENOSPC, before any change: the disk has no room for the converted files. */
 [[nodiscard]] int upgrade_downloads(struct engine *engine, struct disk *disk, struct reterr *err);
 

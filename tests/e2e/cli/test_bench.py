@@ -314,19 +314,6 @@ def test_a_follower_that_writes_is_compared_with_a_single_writer():
                ["mount", "single-writer"], ["leader"])
 
 
-def test_files_are_measured_with_the_defaults_of_create_if_the_program_has_it():
-    with temporary_dir() as base:
-        old = f'#!/bin/sh\ncase $1 in --help) exit;; create) exit 2;; init) set -- "$@" --undo=no; esac\nexec {PROTOFS} "$@"\n'
-        write(f"{base}/old", old.encode(), mode=0o755)
-        check_eq(evaluate(f"""
-            import sys, mounts, run, sides
-            sys.argv[1:], found = ["--dir", {base!r}, "--beside-protofs", "old={base}/old"], []
-            for b in sides.programs(run.make_bench(run.parse_args())).values():
-                with sides.new_store(b) as side:
-                    found.append(mounts.run(b.protofs, "config", "get", side.path.parent, "undo").split()[-2])
-            """), ["yes", "no"], "undo")
-
-
 def test_commits_are_measured_with_and_without_a_bucket():
     need_ceph()
     with temporary_dir() as base:

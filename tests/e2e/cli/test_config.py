@@ -175,6 +175,7 @@ def test_a_property_can_be_a_line_and_none_removes_it():
 
 def test_set_edits_the_settings_of_an_unmounted_machine():
     with with_bucket("--transfers", "3", "--disk-max", "auto") as store:
+        edit(store, "disk_max = auto", "#since-0.5 disk_max = auto")  # as up to format 8
         edit(store, "transfers = 3", "# ours\r\n Transfers=3\r\nDisk-Max = 2G")
         check_eq(get(store)["disk_max"], ("2G", "cloud.conf"), "a line above the generated one")
         change(store, disk_max="1G", transfers="none", bandwidth="9M")

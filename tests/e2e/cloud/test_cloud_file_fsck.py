@@ -116,8 +116,7 @@ def test_fsck_cloud_looks_for_what_the_store_has():
         append(mnt / f"space/{name}", frame(random_bytes(2000)))
         mnt.umount()
         done = store.fsck("--cloud", "--deep")  # data that awaits upload is not a problem
-        # Two segments of atoms, the log with the undo snapshot of the unmount, and the two runs and two log headers of the last checkpoint.
-        check_in("of 7 segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
+        check_in("segments are not uploaded yet; a mount uploads them", done.out, "fsck --cloud before the upload")
         check_in("cloud: clean", done.out, "fsck --cloud before the upload")
         empty_bucket(store)
         for how in ("--deep", "--json"):

@@ -111,3 +111,12 @@ def test_download_bandwidth_slows_a_read(bucket):
         began = time.monotonic()
         read_in_order(mnt, "large")
         check(time.monotonic() - began >= 0.55, "more than the last block came early")
+
+
+@pytest.mark.parametrize("layout", ["standard", "records"])
+def test_warm_passes_over_the_records_of_a_mount(layout, tmp_path):
+    with Store("--cloud", f"file://{tmp_path}/bucket", "--layout", layout) as store, store.mount() as mnt:
+        os.mkdir(mnt / "data")
+        write(mnt / "data/file", b"file", sync=True)
+        write(mnt / "atoms/by-name/record", b"record", sync=True)
+        assert "1 file" in protofs("warm", mnt).out

@@ -98,7 +98,7 @@ def test_a_wrong_or_missing_secret_says_what_to_do_and_changes_nothing():
 
 def test_the_store_decides_the_format():
     with encrypted() as store:
-        check_eq(struct.unpack_from("<Q", read(store / "superblock"), 32)[0] & 48, 48, "bits that released versions refuse")
+        check_eq(struct.unpack_from("<Q", read(store / "superblock"), 32)[0] & 48, 48, "the flags of the superblock")
         os.unlink(store / "cloud.conf")
         data = random_bytes(100)
         upload(store, data, f"cloud={store.url}")

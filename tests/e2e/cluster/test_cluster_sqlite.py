@@ -11,7 +11,7 @@ import threading
 import pytest
 
 from cluster_lib import Cluster, Lender
-from lib import LONG, PATIENCE, check, check_eq, check_in, let_time_pass, next_number, run, short, wait_for
+from lib import LONG, PATIENCE, check, check_eq, check_in, let_time_pass, next_number, protofs, run, short, wait_for
 
 # journal_mode and synchronous. SQLite's default is DEFAULT, with which it does not sync the removal of its journal.
 DURABLE = [("wal", "full"), ("truncate", "full"), ("delete", "extra")]
@@ -223,6 +223,7 @@ def test_a_connection_that_remembers_a_lost_commit_does_not_undo_a_later_one():
     """Both commits give the database the same change counter, so SQLite takes the pages in its cache for valid."""
     with Cluster(3, "flush_interval=60s", network=True) as cluster, contextlib.ExitStack() as stack:
         old, others, database = cluster.leader(), cluster.followers(), Database(DEFAULT)
+        protofs("config", "set", old, "undo=no")  # a snapshot would replicate the unsynced commit
         before = database.create(stack.enter_context(Program(old / database.name)))
         before.do("pragma synchronous = off")
         before.do("insert into a values(-1, randomblob(300))")

@@ -249,6 +249,13 @@ def test_a_nightly_copy_that_is_updated_across_the_upgrade_is_restored(tool):
                     check_sum(mnt / f"atoms/{pointer}", atom)
 
 
+def test_a_mount_whose_copies_have_wal_keeps_listing_its_replacement():
+    """Otherwise, once the atoms are gone, a restore of a copy would take the stale wal/."""
+    with unpacked("stopped", "stopped.cloud", of=ORIGINALS[-1:]) as ((top, _),), Store(init=False, at=f"{top}/stopped") as store:
+        with store.mount("take_over"):
+            check_eq(read(store / "superblock")[16] & 2, 0, "the flag that hides empty views")
+
+
 def test_a_bucket_is_cloned():
     with unpacked("clone", "stopped.cloud") as places:
         for top, expected in places:

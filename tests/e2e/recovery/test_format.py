@@ -11,7 +11,8 @@ import pytest
 
 from bare_restore import plaintext
 from cluster_lib import Cluster
-from lib import CHECKOUT, PROTOFS, MountFailed, Store, protofs, read, refused, run, stats, temporary_dir, wait_for, write, xxh3
+from lib import (CHECKOUT, PROTOFS, MountFailed, Store, is_read_only, protofs, read, refused, run, stats, temporary_dir, wait_for,
+                 write, xxh3)
 from stored import records
 from stored.cluster import StoredCluster, make_original, unpack
 from stored.shared import FILES, RECORDS, feed
@@ -119,10 +120,46 @@ def test_a_copy_of_the_previous_release_gives_a_current_store(old, source):
             protofs("clone", f"file://{old}/bucket", store, "--take-over")
         else:
             protofs("restore", f"{old}/{source}", store)
-        assert number_in(store) == FORMAT
         with store.mount() as mnt:
+            assert number_in(store) == FORMAT
             check_records(old, mnt, has_history=source != "copy")
         store.fsck("--deep")
+
+
+def test_a_backup_keeps_the_format_of_its_store(old):
+    assert UPGRADED not in protofs("backup", f"{old}/store", f"{old}/backup").err
+    assert json.loads(read(f"{old}/backup/roots/current"))["segments"][-1] == "portable"
+    protofs("flush", f"{old}/store")
+    assert [UPGRADED in protofs("backup", f"{old}/store", f"{old}/backup").err for _ in range(2)] == [True, False]
+
+
+def test_a_replica_rises_with_its_bucket(old):
+    with Store(init=False) as clone, Store(init=False, at=f"{old}/store") as store:
+        protofs("clone", f"file://{old}/bucket", clone)
+        with clone.mount("follow") as replica:
+            assert number_in(clone) == UNNUMBERED
+            with store.mount("stop_timeout=60") as mnt:
+                write(mnt / "new", b"")
+            wait_for(lambda: os.path.exists(replica / "new"), "the file on the replica")
+            assert number_in(clone) == FORMAT
+
+
+def test_a_take_over_keeps_the_format_until_the_next_mount(old):
+    with Store(init=False) as clone:
+        protofs("clone", f"file://{old}/bucket", clone)
+        for numbers in (UNNUMBERED, PREVIOUS_MANIFEST), (FORMAT, FORMAT):
+            with clone.mount("take_over", "stop_timeout=60") as mnt:
+                write(mnt / "new", b"")
+            assert (number_in(clone), manifest_number(f"{old}/bucket")) == numbers
+
+
+def test_an_owner_is_fenced_by_a_newer_format(new):
+    store, base = new
+    newest = newest_manifest(f"{base}/bucket")
+    write(f"{newest[:-20]}{int(newest[-20:]) + 1:020}", read(newest).replace(b'"version":%d' % FORMAT, b'"version":%d' % (FORMAT + 1)))
+    with store.mount("stop_timeout=0") as mnt:
+        wait_for(lambda: is_read_only(mnt), "the fence")
+        assert "use a newer protofs" in stats(mnt)["cloud"]["error"]["text"]
 
 
 def test_a_cluster_rises_with_its_last_member():
@@ -134,6 +171,7 @@ def test_a_cluster_rises_with_its_last_member():
         protofs("flush", cluster.leader())
         assert [number_in(member.store) for member in early] == [UNNUMBERED] * 2
         assert manifest_number(f"{cluster.base}/bucket") == PREVIOUS_MANIFEST
+        assert "keeps format 8 until" in protofs("cluster", "status", cluster.leader(), ok=None).out
         last.start()
         wait_for(lambda: {number_in(member.store) for member in cluster.members} == {FORMAT}, "the upgrade of every store")
         wait_for(lambda: UPGRADED in cluster.leader().mount.output(), "the leader's message")
@@ -156,6 +194,28 @@ if PREVIOUS:
         assert "use a newer protofs" in run([PREVIOUS, "clone", f"file://{base}/bucket", f"{base}/clone"], ok=1).err
         for source in points(base):
             run([PREVIOUS, "restore", f"{base}/{source}", f"{base}/restored"], ok=1)
+
+    def test_a_take_over_fences_an_owner_of_the_previous_release(tmp_path):
+        with Store(init=False) as store, Store(init=False) as clone:
+            run([PREVIOUS, "init", store, "--cloud", f"file://{tmp_path}/bucket", "--upload-interval", "100ms"])
+            with store.mount(program=PREVIOUS) as old:
+                write(old / "first", b"", sync=True)
+                protofs("flush", old)
+                protofs("clone", f"file://{tmp_path}/bucket", clone)
+                with clone.mount("take_over") as mnt:
+                    write(mnt / "new", b"", sync=True)
+                    protofs("flush", mnt)
+                    run(["touch", old / "late"], ok=None)
+                    wait_for(lambda: is_read_only(old), "the fence")
+
+    def test_umount_keeps_the_names_that_the_previous_daemon_would_drop():
+        with Store(init=False) as store:
+            run([PREVIOUS, "init", store])
+            with store.mount(program=PREVIOUS) as mnt:
+                write(mnt / f"{RECORDS}/record", b"data", sync=True)
+                refused("umount", mnt, says=["portable=yes"])
+                protofs("config", "set", mnt, "portable=yes")
+            assert protofs("cat", store, "record").out == "data"
 
     def restart(member, program):
         member.mount.umount()

@@ -13,6 +13,7 @@
 static const struct example {
 	const char *row;
 	uint64_t position, term, root, block_size, from, epoch, filled;
+	int error;
 	enum manifest_mark mark;
 	enum attach_role role;
 	enum attach_content content;
@@ -21,6 +22,10 @@ static const struct example {
 } examples[] = {
 #define WRITER .role = ATTACH_WRITER, .content = ATTACH_FILESYSTEM
 #define CLONE .role = ATTACH_CLONE, .content = ATTACH_FILESYSTEM
+	{"| of a newer format", .role = ATTACH_WRITER, .content = ATTACH_UNREADABLE,
+	 .error = -EPROTONOSUPPORT},
+	{"| any | unreachable", .role = ATTACH_CLONE, .content = ATTACH_UNREADABLE,
+	 .error = -EPROTONOSUPPORT},
 	{"| any | unreachable", .role = ATTACH_WRITER, .content = ATTACH_UNREADABLE},
 	{"| any | unreachable", .role = ATTACH_NO_STORE, .content = ATTACH_UNREADABLE},
 	{"| none | empty", .role = ATTACH_NO_STORE, .content = ATTACH_NOTHING},
@@ -106,20 +111,21 @@ static struct attach_decision decide(const struct example *e, enum attach_intent
 					   .pending = {{e->pending ? 7 : 0}},
 					   .claim_from = e->from,
 					   .root_seq = e->root};
-	const struct attach_bucket bucket = {.content = e->content,
-					     .newest = {.n = 10,
-							.owner = {{e->owner}},
-							.cluster = {{e->cluster}},
-							.term = 5,
-							.lineage.filesystem = {{e->filesystem}},
-							.lineage.filled_ns = e->filled,
-							.session = 6,
-							.epoch = e->epoch,
-							.mark = e->mark},
-					     .hash = {{7}},
-					     .diverged = e->diverged,
-					     .uncovered = e->uncovered,
-					     .detail = {.code = -EIO, .text = "the detail"}};
+	const struct attach_bucket bucket = {
+		.content = e->content,
+		.newest = {.n = 10,
+			   .owner = {{e->owner}},
+			   .cluster = {{e->cluster}},
+			   .term = 5,
+			   .lineage.filesystem = {{e->filesystem}},
+			   .lineage.filled_ns = e->filled,
+			   .session = 6,
+			   .epoch = e->epoch,
+			   .mark = e->mark},
+		.hash = {{7}},
+		.diverged = e->diverged,
+		.uncovered = e->uncovered,
+		.detail = {.code = e->error ? e->error : -EIO, .text = "the detail"}};
 	const struct attach_decision decision = attach_decide(&store, &bucket, intent);
 	const bool stops = !strstr("create clone follow claim", verdicts[decision.verdict]);
 	struct reterr err = {};

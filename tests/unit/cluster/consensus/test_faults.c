@@ -601,6 +601,24 @@ START_TEST(a_failover_delays_commands_by_the_margin)
 }
 END_TEST
 
+/* As after a restart with a shorter election timeout. */
+START_TEST(commands_wait_for_a_promise_that_outlasts_the_election)
+{
+	struct sim_member *old = begin_leased(1, 3);
+	const uint64_t promised_ms = sim->now_ms + 3 * FAILOVER_MS;
+
+	promise_assume(&after(old, 1)->core, promised_ms - sim->now_ms);
+	separate(old, after(old, 1));
+	separate(old, after(old, 2));
+	const struct sim_member *next = commit_within(FAILOVER_MS, 1);
+	for (; sim->now_ms < promised_ms; round_of(p))
+		ck_assert(!sim_may_start(next));
+	run_for(FAILOVER_MS);
+	ck_assert(sim_may_start(next));
+	heal_and_end();
+}
+END_TEST
+
 START_TEST(a_transfer_delays_no_command)
 {
 	struct sim_member *old = begin_leased(1, 3);
@@ -636,6 +654,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_leader_notices_and_refills_a_rolled_back_follower, 0, 2);
 	tcase_add_loop_test(tcase, a_slow_link_and_a_lost_follower_cost_no_lease, 0, 2);
 	tcase_add_loop_test(tcase, a_failover_delays_commands_by_the_margin, 0, 3);
+	tcase_add_test(tcase, commands_wait_for_a_promise_that_outlasts_the_election);
 	tcase_add_test(tcase, a_transfer_delays_no_command);
 	TCase *sweeps = tcase_create("sweeps");
 	tcase_add_test(sweeps, a_sound_majority_recovers_from_any_state);

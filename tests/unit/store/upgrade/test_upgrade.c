@@ -119,7 +119,7 @@ static void restart_and_finish(uint64_t seed)
 	engine_abandon(e);
 	disk_free(disk);
 	e = open_engine(disk = crashed, nullptr);
-	ck_assert_msg(upgrade_files(e, disk, &err) >= 0, "%s", err.text);
+	ck_assert_msg(upgrade_files(e, disk, true, &err) >= 0, "%s", err.text);
 	ck_assert_uint_eq(engine_format_number(e), FORMAT_CURRENT);
 	ck_assert(!exists(path));
 	ck_assert_int_eq(
@@ -135,7 +135,7 @@ START_TEST(a_power_cut_at_each_step)
 	for (int r = -EIO; r < 0; steps++) {
 		open_old_store((enum engine_location)_i, true);
 		sim_disk_cut_after(disk, steps);
-		r = upgrade_files(e, disk, nullptr);
+		r = upgrade_files(e, disk, true, nullptr);
 		restart_and_finish(steps);
 	}
 	ck_assert_uint_gt(steps, 5);
@@ -149,7 +149,7 @@ START_TEST(a_full_disk_at_each_step)
 	for (int r = -ENOSPC; r < 0; steps++) {
 		open_old_store((enum engine_location)_i, true);
 		sim_disk_fail(disk, SIM_WRITE, steps, -ENOSPC, true);
-		r = upgrade_files(e, disk, nullptr);
+		r = upgrade_files(e, disk, true, nullptr);
 		ck_assert_uint_eq(engine_format_number(e),
 				  r < 0 ? FORMAT_PREVIOUS : FORMAT_CURRENT);
 		restart_and_finish(steps);
@@ -161,7 +161,7 @@ END_TEST
 START_TEST(a_corrupt_download_is_set_aside)
 {
 	open_old_store((enum engine_location)_i, false);
-	ck_assert_int_eq(upgrade_files(e, disk, nullptr), 1);
+	ck_assert_int_eq(upgrade_files(e, disk, true, nullptr), 1);
 	ck_assert(!exists(path));
 	ck_assert(exists("lost+found/f0020000-0000-0000-0000-000000000000.download"));
 	ck_assert(!engine_is_local(engine_segment_find(e, &run)));
@@ -173,12 +173,12 @@ START_TEST(only_a_writable_store_is_upgraded_and_only_once)
 	open_old_store(ENGINE_ABSENT, true);
 	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	e = open_engine(disk, &(struct engine_options){.read_only = true});
-	ck_assert_int_eq(upgrade_files(e, disk, nullptr), 0);
+	ck_assert_int_eq(upgrade_files(e, disk, true, nullptr), 0);
 	ck_assert(exists(path));
 	ck_assert_int_eq(engine_close(e, nullptr), 0);
 	e = open_engine(disk, nullptr);
-	ck_assert_int_eq(upgrade_files(e, disk, nullptr), 1);
-	ck_assert_int_eq(upgrade_files(e, disk, nullptr), 0);
+	ck_assert_int_eq(upgrade_files(e, disk, true, nullptr), 1);
+	ck_assert_int_eq(upgrade_files(e, disk, true, nullptr), 0);
 }
 END_TEST
 
