@@ -288,15 +288,11 @@ void store_upgrade_member(struct store *store, bool leads)
 	properties_format_changed(store->properties);
 }
 
-/*
- * A member rises with its cluster, and a clone with its bucket. The session that deposes an owner keeps the
- * format, since an owner of the previous release is fenced only by a manifest that it can read.
- */
+/* A member rises with its cluster, and a clone with its bucket or when it claims that. */
 static bool may_raise(const struct store *store, const struct engine_options *options)
 {
-	if (store_role_follows(store->opened.role))
-		return options->take_over && !store->deposes;
-	return store->opened.role != STORE_MEMBER;
+	return !store->keeps_format && store->opened.role != STORE_MEMBER &&
+	       (options->take_over || !store_role_follows(store->opened.role));
 }
 
 static int open_engine(struct store *store, const struct engine_options *options,
@@ -505,6 +501,7 @@ static int open_for(struct store *store, enum store_purpose purpose, struct rete
 		r = store_plan(purpose, store->opened.role, &options, &use, err);
 	if (r != 0 || purpose == STORE_FOR_LOOK)
 		return r;
+	store->keeps_format = purpose == STORE_FOR_FILL;
 	if (purpose == STORE_FOR_FILL)
 		return store_open(store, &options, err);
 	r = store_lock(store, !options.read_only, err);

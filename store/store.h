@@ -54,7 +54,7 @@ struct store {
 	struct store_cloud *cloud;       /* nullptr: none is configured, or it was not opened */
 	struct properties *properties;   /* nullptr until store_open_with_cloud */
 	bool found_current; /* the open has compared it with the bucket, so it keeps the mark of checked.h */
-	bool deposes;     /* it takes the bucket from an owner that has not released it */
+	bool keeps_format; /* it is being filled, or deposes the owner of its bucket */
 	bool ends_repair; /* set by fsck and by a release, which may write a store that is IN_REPAIR */
 	/*
 	 * The session takes no writes of users, and may restore tails without a journal. Its cache is

@@ -251,7 +251,9 @@ int acquire_open(struct store *store, const struct acquire *how,
 	/* The uploader may continue only the claim that the store has put, and so deposes nobody. */
 	if (r == 0 && how->intent == ATTACH_CLAIM)
 		r = store_attach_position(store, &expected, err);
-	store->deposes = how->intent == ATTACH_TAKE_OVER || how->claim_from != 0;
+	/* An owner of the previous release is fenced only by a manifest that it can read. */
+	store->keeps_format = store_role_follows(description.role) &&
+			      (how->intent == ATTACH_TAKE_OVER || how->claim_from != 0);
 	with.take_over = how->intent == ATTACH_TAKE_OVER || store_role_follows(description.role);
 	if (r == 0)
 		r = store_open_with_cloud(store, STORE_CLOUD_LOOK, &with, err);

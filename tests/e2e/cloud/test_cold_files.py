@@ -7,7 +7,7 @@ import time
 import pytest
 
 from cloud_lib import S3Store, flush_and_stop
-from lib import MIB, check, check_eq, protofs, random_bytes, read, temporary_dir, wait_for, write
+from lib import MIB, Store, check, check_eq, protofs, random_bytes, read, temporary_dir, wait_for, write
 from s3_fault_server import FaultServer
 
 CHUNK = 256 << 10
