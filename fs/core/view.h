@@ -41,7 +41,7 @@ struct tree_extents;
 struct request_progress {
 	bool is_resumable; /* it may be served again in the next role */
 	bool has_finished; /* an update of KIND, with RESULT */
-	unsigned kind;
+	uint64_t kind;
 	uint64_t result;
 };
 
