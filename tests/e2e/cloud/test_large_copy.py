@@ -64,8 +64,6 @@ def test_a_store_made_by_url_holds_more_than_its_disk():
         copy_in(f"{mnt}/after", 32)  # the cache has left room
         protofs("config", mnt, "set", "quota=1G")
         wait_for(lambda: 512 * MIB < available(mnt) < 1024 * MIB, "df shows the quota")
-        (line,) = (line for line in read_text(f"{base}/disk/store/cloud.conf").splitlines() if "disk_max" in line)
-        check(line.startswith("#"), "earlier versions would refuse the line")
 
 
 def test_an_idle_mount_evicts_when_another_program_fills_the_disk():

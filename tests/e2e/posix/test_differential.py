@@ -78,7 +78,7 @@ def test_tools_copy_the_same_as_from_the_filesystem_below():
                 load.change(number)
                 if tool in INCREMENTAL:
                     load.msync()  # until then, neither POSIX nor ext4 promises a new mtime
-            let_time_pass(1.1, "the tools distrust or round a time within the last second")
+            let_time_pass(2.1, "the tools distrust a time within the last second, and Unison rounds to two")
             for tool, command in tools.items():
                 results = {}
                 for side in sides:
@@ -87,4 +87,4 @@ def test_tools_copy_the_same_as_from_the_filesystem_below():
                     shell(command.format(live=loads[tool, side].top, copy=f"{scratch}/copy", scratch=scratch))
                     results[side] = contents(f"{scratch}/copy")
                 assert results["protofs"] == results["below"], f"run {number} of {tool}"
-                assert len(results["protofs"][1]) == 100 * (number + 1)
+                assert len(results["protofs"][1]) == 100 * (number + 1), f"run {number} of {tool}"
