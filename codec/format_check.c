@@ -8,6 +8,7 @@
 
 #include <yajl/yajl_parse.h>
 
+#include "base/attr.h"
 #include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "codec/msgpack_reader.h"
@@ -141,6 +142,19 @@ static int step_structure(struct json *json, uint8_t byte, uint64_t at, struct r
 	return 0;
 }
 
+/* Whether yajl has stopped at what Python and JavaScript print for a float that is not finite. */
+static bool is_at_non_finite(struct slice text, size_t consumed)
+{
+	static const char *const words[] = {"NaN", "Infinity"};
+
+	for (size_t at = consumed ? consumed - 1 : 0; at <= consumed; at++)
+		for (size_t i = 0; i < ARRAY_SIZE(words); i++)
+			if (at + strlen(words[i]) <= text.size &&
+			    memcmp(text.data + at, words[i], strlen(words[i])) == 0)
+				return true;
+	return false;
+}
+
 /* Passes SIZE bytes, which start at offset AT, to yajl. */
 static int feed_yajl(struct json *json, const uint8_t *data, size_t size, uint64_t at,
 		     struct reterr *err)
@@ -148,7 +162,10 @@ static int feed_yajl(struct json *json, const uint8_t *data, size_t size, uint64
 	if (size == 0 || yajl_parse(json->yajl, data, size) == yajl_status_ok)
 		return 0;
 	size_t consumed = yajl_get_bytes_consumed(json->yajl); /* with the byte it complains of */
-	return refuse_structure(json, at + (consumed ? consumed - 1 : 0), err);
+	at += consumed ? consumed - 1 : 0;
+	if (is_at_non_finite((struct slice){data, size}, consumed))
+		return refuse_json(at, "JSON has no NaN or Infinity: write null, or a string", err);
+	return refuse_structure(json, at, err);
 }
 
 static int feed_json(struct format_check *check, struct slice piece, struct reterr *err)

@@ -1,10 +1,11 @@
-/* The ioctls of fs/call/wire.h, fs/warm.h, fs/atoms/batch.h, fs/cache/ioctl.h and fs/core/bulk.h. */
+/* The ioctls of fs/call/wire.h, fs/warm.h, fs/atoms/batch.h and in.h, fs/cache/ioctl.h and fs/core/bulk.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "engine/engine.h"
 #include "fs/atoms/batch.h"
+#include "fs/atoms/in.h"
 #include "fs/cache/retainer.h"
 #include "fs/core/reply/reply.h"
 #include "fs/ctl/call.h"
@@ -196,6 +197,23 @@ static void serve_batch(fuse_req_t req, fuse_ino_t id, unsigned command,
 		reply_ioctl(&request, &call, sizeof(call));
 }
 
+static void serve_prepare(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info,
+			  const void *in)
+{
+	struct fs_request request;
+	const struct view *view;
+	struct in_prepare call;
+
+	if (!dispatch_begin_change(&request, req, id, info, &view))
+		return;
+	memcpy(&call, in, sizeof(call));
+	const int r = in_prepare(&request, info->fh, &call);
+	if (r < 0)
+		reply_error(&request, r);
+	else
+		reply_ioctl(&request, &call, sizeof(call));
+}
+
 static int may_change_store(struct fs_request *request, enum call_permission permission)
 {
 	const struct view store = {.name = "the store",
@@ -280,6 +298,10 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *,
 	}
 	if (is_batch(command) && batch_serves(id) && is_whole) {
 		serve_batch(req, id, command, info, in);
+		return;
+	}
+	if (command == IN_PREPARE && !(flags & FUSE_IOCTL_DIR) && is_whole) {
+		serve_prepare(req, id, info, in);
 		return;
 	}
 	if (command == CACHE_CALL && is_whole) {

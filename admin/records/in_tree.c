@@ -100,10 +100,24 @@ static bool is_unchanged(struct records *records, uint64_t inode, struct records
 	return true;
 }
 
+int records_link_in_tree(struct records *records, const char *path,
+			 const struct engine_pointer *pointer, uint64_t size)
+{
+	const struct named_atom atom = {.pointer = *pointer,
+					.uid = geteuid(),
+					.gid = getegid(),
+					.mtime_ns = clock_wall_ns()};
+	const struct engine_position end = {
+		.segment = engine_segment_find(records->engine, &pointer->segment),
+		.length = pointer->offset + ENGINE_FRAME_HEADER_SIZE + size};
+
+	const int r = tree_depend_on(records->tree, &end, nullptr, records->err);
+	return r < 0 ? r : names_make_link(records->engine, records->tree, path, &atom);
+}
+
 static int put(struct records *records, struct records_item *items, size_t)
 {
 	const struct iovec iov = {(void *)(uintptr_t)items->payload.data, items->payload.size};
-	struct named_atom atom = {.uid = geteuid(), .gid = getegid(), .mtime_ns = clock_wall_ns()};
 	const char *name = items->name;
 	uint64_t directory = 0;
 	struct tree_attr old;
@@ -117,16 +131,10 @@ static int put(struct records *records, struct records_item *items, size_t)
 		if (is_unchanged(records, old.inode, items))
 			return 1;
 	}
-	r = engine_append(records->engine, ENGINE_CLASS_LOG, items->format, &iov, 1, &atom.pointer);
-	if (r < 0)
-		return r;
-	const struct engine_position end = {
-		.segment = engine_segment_find(records->engine, &atom.pointer.segment),
-		.length = atom.pointer.offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len};
-	r = tree_depend_on(records->tree, &end, nullptr, records->err);
+	r = engine_append(records->engine, ENGINE_CLASS_LOG, items->format, &iov, 1,
+			  &items->pointer);
 	if (r == 0)
-		r = names_make_link(records->engine, records->tree, items->name, &atom);
-	items->pointer = atom.pointer;
+		r = records_link_in_tree(records, items->name, &items->pointer, iov.iov_len);
 	return r < 0 ? r : 1;
 }
 

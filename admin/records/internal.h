@@ -56,6 +56,11 @@ struct records_ops {
 
 extern const struct records_ops records_in_mount, records_in_tree;
 
+[[nodiscard]] int records_make_parents(struct records *records, const char *path);
+/* Points PATH at the new atom POINTER, whose payload has SIZE bytes. */
+[[nodiscard]] int records_link_in_tree(struct records *records, const char *path,
+				       const struct engine_pointer *pointer, uint64_t size);
+
 struct records {
 	const struct records_ops *ops;
 	struct target *target; /* nullptr after records_open_tree() */

@@ -8,6 +8,7 @@
 #include "admin/records/internal.h"
 #include "base/compare.h"
 #include "codec/render.h"
+#include "fs/atoms/in.h"
 #include "tree/records/nested.h"
 
 /* Of the names that are sorted at once: on all levels together, and at least on each. */
@@ -135,6 +136,12 @@ static int change_directory(struct records *records, const char *path, size_t le
 	return r;
 }
 
+int records_make_parents(struct records *records, const char *path)
+{
+	leave(records);
+	return change_directory(records, path, parent_length(path), true);
+}
+
 static int remove_item(struct records *records, const struct records_item *item)
 {
 	const size_t name_at = parent_length(item->name);
@@ -160,8 +167,7 @@ int records_put(struct records *records, struct records_item *items, size_t coun
 		run++;
 	int r = records->ops->put(records, items, run);
 	if (r == -ENOENT || r == -ENOTDIR) {
-		leave(records);
-		r = change_directory(records, items->name, parent_length(items->name), true);
+		r = records_make_parents(records, items->name);
 		if (r == 0)
 			r = records->ops->put(records, items, run);
 	}
@@ -200,7 +206,9 @@ static int visit_item(void *arg, const struct records_item *found)
 				  found->name);
 	memcpy(records->path + walk->length, found->name, size);
 	item.name = records->path;
-	return walk->fn(walk->arg, &item);
+	return slice_starts_with(slice_of_text(item.name), ATOMS_IN_TRANSIENT)
+		       ? 0
+		       : walk->fn(walk->arg, &item);
 }
 
 static int walk_directory(struct walk *walk, struct records_dir *dir);
@@ -267,14 +275,23 @@ static int walk_directory(struct walk *walk, struct records_dir *dir)
 	return r;
 }
 
-int records_each(struct records *records, records_fn *fn, void *arg)
+int records_each(struct records *records, const char *directory, records_fn *fn, void *arg)
 {
 	struct walk walk = {.records = records, .room = LISTED_SIZE_MAX, .fn = fn, .arg = arg};
 
 	leave(records);
-	const int r = walk_directory(&walk, &records->top);
+	int r = directory ? change_directory(records, directory, strlen(directory), false) : 0;
+	if (r == -ENOENT || r == -ENOTDIR) {
+		leave(records);
+		return 0;
+	}
+	walk.length = strlen(records->path);
+	if (r == 0 && directory)
+		r = fn(arg, &(struct records_item){.name = directory, .directory = true});
+	if (r == 0)
+		r = walk_directory(&walk, directory ? &records->current : &records->top);
 	leave(records);
-	return r;
+	return r < 0 ? r : 1;
 }
 
 struct lookup {

@@ -42,9 +42,12 @@ void records_close(struct records **records); /* for CLEANUP; *RECORDS may be nu
 /*
  * Calls FN once for each record and directory that exists throughout, until FN fails. A directory
  * precedes its entries. Its records are in the order of writing, within each million or so.
+ * A DIRECTORY other than nullptr limits that to itself and what lies below it. The temporary files of `put` are left out.
+ * Returns 1, 0 if DIRECTORY does not exist, or -errno.
  */
 typedef int records_fn(void *arg, const struct records_item *item);
-[[nodiscard]] int records_each(struct records *records, records_fn *fn, void *arg);
+[[nodiscard]] int records_each(struct records *records, const char *directory, records_fn *fn,
+			       void *arg);
 /* Calls FN for the record PATH. -ENOENT. */
 [[nodiscard]] int records_get(struct records *records, const char *path, records_fn *fn, void *arg);
 

@@ -133,7 +133,7 @@ static int put_staged(struct direct *direct, struct source *source, struct engin
 			goto out;
 		progress_add(n);
 	}
-	if (source->at == 0) {
+	if (source->at == 0 && !source->may_be_empty) {
 		r = reterr_set(err, -EINVAL, "it is empty, and an atom needs at least one byte");
 		goto out;
 	}

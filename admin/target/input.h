@@ -14,6 +14,7 @@ struct source {
 	uint8_t format; /* enum ENGINE_FORMAT_* */
 	bool checked;   /* by source_check */
 	bool sized;     /* a regular file: SIZE is known, and bytes can be read twice */
+	bool may_be_empty;
 	uint64_t size;
 	uint64_t at;                /* read so far by source_next */
 	struct format_check *check; /* of JSON and MessagePack */

@@ -17,7 +17,7 @@
 
 /* ---- Put ------------------------------------------------------------------------------------ */
 
-static int copy_source(struct mounted *mounted, struct source *source, int fd, struct reterr *err)
+int target_mount_copy(struct mounted *mounted, struct source *source, int fd, struct reterr *err)
 {
 	size_t n = 1;
 	while (n > 0) {
@@ -30,7 +30,7 @@ static int copy_source(struct mounted *mounted, struct source *source, int fd, s
 						   err);
 		progress_add(n);
 	}
-	if (source->at == 0)
+	if (source->at == 0 && !source->may_be_empty)
 		return reterr_set(err, -EINVAL, "it is empty, and an atom needs at least one byte");
 	return 0;
 }
@@ -78,11 +78,17 @@ static int check_format(struct mounted *mounted, const struct source *source,
 			  render_format_name(source->format), format, text);
 }
 
-static const char *name_suffix(uint8_t format)
+char *target_mount_transient(struct mounted *mounted, uint8_t format,
+			     char ret[static TARGET_MOUNT_TRANSIENT_SIZE])
 {
-	return format == ENGINE_FORMAT_JSON      ? ".json"
-	       : format == ENGINE_FORMAT_MSGPACK ? ".msgpack"
-						 : "";
+	const char *suffix = format == ENGINE_FORMAT_JSON      ? ".json"
+			     : format == ENGINE_FORMAT_MSGPACK ? ".msgpack"
+							       : "";
+	char name[TARGET_MOUNT_NAME_SIZE];
+
+	(void)snprintf(ret, TARGET_MOUNT_TRANSIENT_SIZE, ATOMS_IN_TRANSIENT "%s%s",
+		       target_mount_name(mounted, name), suffix);
+	return ret;
 }
 
 int target_mount_sync(struct target *target, struct reterr *err)
@@ -110,15 +116,15 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 		     struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	char name[TARGET_MOUNT_NAME_SIZE], path[128];
+	char name[TARGET_MOUNT_TRANSIENT_SIZE], path[128];
 
-	(void)snprintf(path, sizeof(path), "atoms/in/" ATOMS_IN_TRANSIENT "%s%s",
-		       target_mount_name(mounted, name), name_suffix(source->format));
+	(void)snprintf(path, sizeof(path), "atoms/in/%s",
+		       target_mount_transient(mounted, source->format, name));
 	int fd = openat(mounted->top, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return target_mount_failed(mounted, -errno,
 					   "cannot create a file in .protofs/atoms/in", err);
-	int r = copy_source(mounted, source, fd, err);
+	int r = target_mount_copy(mounted, source, fd, err);
 	if (r == 0)
 		r = append_atom(mounted, fd, err);
 	if (r == 0)

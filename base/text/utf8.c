@@ -1,6 +1,7 @@
 /* Validates and escapes UTF-8, and reads users' text files. */
 #include "base/text/utf8.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #include "base/buf.h"
@@ -83,6 +84,16 @@ void utf8_skip_mark(struct slice *text)
 {
 	if (text->size >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0)
 		*text = (struct slice){text->data + 3, text->size - 3};
+}
+
+struct slice utf8_strip(struct slice text)
+{
+	utf8_skip_mark(&text);
+	while (text.size > 0 && isspace(text.data[text.size - 1]))
+		text.size--;
+	while (text.size > 0 && isspace(*text.data))
+		text = (struct slice){text.data + 1, text.size - 1};
+	return text;
 }
 
 struct slice utf8_trim(struct slice text)

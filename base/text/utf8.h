@@ -29,6 +29,8 @@ void utf8_skip_mark(struct slice *text);
 
 /* Drops what editors and shells add to a secret, which may be binary: a mark, and final line ends. */
 struct slice utf8_trim(struct slice text);
+/* Drops a mark, and the white space on both sides. */
+struct slice utf8_strip(struct slice text);
 
 /*
  * Turns the bytes of a user's file into TEXT, without a byte-order mark. If they contain a NUL, as

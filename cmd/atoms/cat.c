@@ -21,7 +21,7 @@
 struct cat {
 	const char *slots[2]; /* WHERE POINTER|NAME */
 	bool json, frame, all, names, exact, follow;
-	const char *after;
+	const char *after, *directory;
 	struct origin_args from;
 	enum target_form form;
 	struct target_atom atom; /* without --all */
@@ -33,7 +33,8 @@ static const struct command_option cat_options[] = {
 	{"json", 'j', nullptr, 0, "Print indented JSON; raw data as base64", FIELD(cat, json)},
 	{"frame", 'F', nullptr, 0, "Print the frame as stored, including its header",
 	 FIELD(cat, frame)},
-	{"all", 0, nullptr, 0, "Print all named records as JSON Lines", FIELD(cat, all)},
+	{"all", 0, nullptr, 0, "Print all named records, or those below DIR, as JSON Lines",
+	 FIELD(cat, all)},
 	{"names", 0, nullptr, 0, "With --all: print objects with name, pointer and value",
 	 FIELD(cat, names)},
 	{"exact", 0, nullptr, 0, "As --names, but keep every byte, for `put --lines --names`",
@@ -53,6 +54,10 @@ static error_t parse_cat(int key, char *arg, struct argp_state *state)
 {
 	struct cat *cat = state->input;
 
+	if (key == ARGP_KEY_ARG && cat->all && state->arg_num == 1) {
+		cat->directory = record_path_parse_directory(state, "DIR", arg);
+		return 0;
+	}
 	return args_positional(state, key, arg, cat->slots, cat->all ? 1 : 2);
 }
 
@@ -84,9 +89,7 @@ static void check_arguments(struct argp_state *state)
 		argp_error(state,
 			   "--follow and --after cannot be combined with --snapshot or --at");
 	cat->names |= wants_feed(cat);
-	record_path_check_where(state, cat->slots[0],
-				cat->all ? "select the lines of --names whose name begins with "
-					 : "begin the name with ");
+	record_path_check_where(state, cat->slots[0], cat->all ? "add " : "begin the name with ");
 	cat->from.name = cat->slots[0];
 	cat->form = cat->json ? TARGET_JSON : cat->frame ? TARGET_FRAME : TARGET_PAYLOAD;
 	cat->printer.style = cat->exact ? RECORD_EXACT : cat->names ? RECORD_NAMED : RECORD_VALUE;
@@ -119,10 +122,14 @@ static int print_records(struct cat *cat, struct records *records)
 {
 	if (!cat->all)
 		return records_get(records, cat->atom.name, print_contents, cat);
-	const int r = records_each(records, print_line, cat);
-	if (r == 0 && cat->printer.printed + cat->printer.skipped == 0)
-		log_warning("'%s' has no named records", cat->from.name);
-	return r;
+	const int r = records_each(records, cat->directory, print_line, cat);
+	if (r == 0)
+		return reterr_set(&cat->err, -ENOENT, "it has no directory of records '%.300s'",
+				  cat->directory);
+	if (r > 0 && cat->printer.printed + cat->printer.skipped == 0)
+		log_warning("'%s' has no named records%s", cat->from.name,
+			    cat->directory ? " in that directory" : "");
+	return r < 0 ? r : 0;
 }
 
 /* Logs the error R, and returns the exit code. */
@@ -223,7 +230,8 @@ static int run(struct cat *cat)
 		}
 	}
 	if (wants_feed(cat))
-		return cat_feed(cat->from.name, cat->after, cat->follow, cat->printer.style);
+		return cat_feed(cat->from.name, cat->directory, cat->after, cat->follow,
+				cat->printer.style);
 	if (needs_origin(cat))
 		return finish(cat, print_from_origin(cat));
 	const int opened = target_snapshot_open_for(cat->from.name, &target);
@@ -250,13 +258,13 @@ static int cat_main(int argc, char **argv)
 const struct command command_cat = {
 	.name = "cat",
 	.summary = "print an atom, or all records",
-	.usage = "WHERE POINTER|NAME\nWHERE --all",
+	.usage = "WHERE POINTER|NAME\nWHERE --all [DIR]",
 	.doc = "Print the atom at POINTER, which has the form <uuid>/<offset>, or the atom "
 	       "that has NAME in .protofs/atoms/in. A path in a snapshot as WHERE selects the records of that snapshot.\v"
 	       "For records, WHERE can also be a backup or a bucket's URL. Given a store or a mountpoint, --at chooses as in `protofs revert`.",
 	.examples = {"cat /srv/data ada.json",
 		     "cat /srv/data 0f8fad5b-d9cb-469f-a165-70867728950e/0 --json",
-		     "cat /srv/data --all --follow",
+		     "cat /srv/data --all orders --follow",
 		     "cat /backup/data --all --exact --snapshot monday"},
 	.options = cat_options,
 	.rows = ROWS_CONNECTION,

@@ -16,7 +16,9 @@
 #include "admin/target/mount.h"
 #include "admin/target/snapshots.h"
 #include "base/clock.h"
+#include "base/compare.h"
 #include "base/text/json_writer.h"
+#include "base/text/utf8.h"
 #include "cmd/atoms/cursor.h"
 #include "fs/atoms/in.h"
 #include "fs/call/changes.h"
@@ -30,6 +32,7 @@ constexpr int COPY_POLL_MS = 500;
 
 struct reader {
 	struct target *target;
+	const char *directory; /* of the wanted records; nullptr for all */
 	struct record_printer printer;
 	struct tree_cursor at;
 	struct tree_cursor ahead; /* a later state that the history must have too; see cursor.h */
@@ -61,8 +64,17 @@ struct reader {
 /* Such as the name under which `revert` prepares a record. */
 static bool is_reserved(const char *path)
 {
-	return strncmp(path, ATOMS_IN_TRANSIENT, strlen(ATOMS_IN_TRANSIENT)) == 0 ||
+	return slice_starts_with(slice_of_text(path), ATOMS_IN_TRANSIENT) ||
 	       strstr(path, "/" ATOMS_IN_TRANSIENT);
+}
+
+static bool is_wanted(const struct reader *reader, const char *path)
+{
+	const size_t length = reader->directory ? strlen(reader->directory) : 0;
+
+	return !is_reserved(path) &&
+	       (length == 0 || (strncmp(path, reader->directory, length) == 0 &&
+				(!path[length] || path[length] == '/')));
 }
 
 static int print_listed(void *arg, const struct records_item *item)
@@ -92,7 +104,7 @@ static int print_listed(void *arg, const struct records_item *item)
 	char text[CURSOR_TEXT_SIZE];
 
 	reader->at = change->cursor;
-	if (is_reserved(path))
+	if (!is_wanted(reader, path))
 		return 0;
 	if (kind == CHANGE_FREED) {
 		if (!reader->told_freed)
@@ -176,9 +188,9 @@ static int print_listed(void *arg, const struct records_item *item)
 		return r;
 	r = records_open(reader->target, &reader->err, &records);
 	if (r == 0)
-		r = records_each(records, print_listed, reader);
+		r = records_each(records, reader->directory, print_listed, reader);
 	records_close(&records);
-	if (r == 0)
+	if (r >= 0)
 		r = ask(reader, &after);
 	if (r == 0)
 		r = catch_up(reader, after.newest.number);
@@ -315,15 +327,18 @@ static bool explain(struct reader *reader, int r)
 	return r < 0 ? r : flush_output(reader);
 }
 
-int cat_feed(const char *path, const char *after, bool follow, enum record_style style)
+int cat_feed(const char *path, const char *directory, const char *after, bool follow,
+	     enum record_style style)
 {
-	struct reader reader = {.printer = {.style = style, .prints_errors = true},
+	struct reader reader = {.directory = directory,
+				.printer = {.style = style, .prints_errors = true},
 				.output.max = 2 * RENDER_PAYLOAD_MAX};
-	const bool lists = !after || strcmp(after, "start") == 0;
-	const bool resumes = !lists && strcmp(after, "now") != 0;
+	const struct slice given = utf8_strip(slice_of_text(after ? after : "start"));
+	const bool lists = slice_is_text(given, "start");
+	const bool resumes = !lists && !slice_is_text(given, "now");
 	struct cursor_range range = {};
 
-	if (resumes && cursor_range_parse(after, &range) < 0) {
+	if (resumes && cursor_range_parse(given, &range) < 0) {
 		log_error(
 			"'%s' is not a cursor: pass the last \"cursor\" that this command printed, `start` or `now`",
 			after);

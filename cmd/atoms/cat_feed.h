@@ -4,7 +4,8 @@
 
 #include "cmd/atoms/record_line.h"
 
-/* AFTER is a cursor, "start", "now" or nullptr. Returns an exit code. */
-int cat_feed(const char *path, const char *after, bool follow, enum record_style style);
+/* DIRECTORY may be nullptr. AFTER is a cursor, "start", "now" or nullptr. Returns an exit code. */
+int cat_feed(const char *path, const char *directory, const char *after, bool follow,
+	     enum record_style style);
 
 #endif

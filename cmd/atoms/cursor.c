@@ -38,16 +38,19 @@ int cursor_parse(const char *text, struct tree_cursor *ret)
 	return 0;
 }
 
-int cursor_range_parse(const char *text, struct cursor_range *ret)
+int cursor_range_parse(struct slice given, struct cursor_range *ret)
 {
-	const char *dots = strstr(text, "..");
-	char first[CURSOR_TEXT_SIZE];
+	char text[RANGE_TEXT_SIZE];
 
 	*ret = (struct cursor_range){};
+	if (given.size == 0 || given.size >= sizeof(text))
+		return -EINVAL;
+	*(char *)mempcpy(text, given.data, given.size) = '\0';
+	char *dots = strstr(text, "..");
 	if (!dots)
 		return strcmp(text, INCOMPLETE) == 0 ? 0 : cursor_parse(text, &ret->saved);
-	(void)snprintf(first, sizeof(first), "%.*s", (int)(dots - text), text);
-	const int r = cursor_parse(first, &ret->saved);
+	*dots = '\0';
+	const int r = cursor_parse(text, &ret->saved);
 	return r < 0 ? r : cursor_parse(dots + 2, &ret->ahead);
 }
 
@@ -55,8 +58,7 @@ int cursor_range_parse(const char *text, struct cursor_range *ret)
 
 int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {.max = RANGE_TEXT_SIZE};
-	char line[RANGE_TEXT_SIZE + 1] = "";
+	CLEANUP(buf_done) struct buf text = {.max = 2 * RANGE_TEXT_SIZE};
 
 	*ret = (struct cursor_file){.path = path};
 	int r = io_read_file(AT_FDCWD, path, &text);
@@ -67,13 +69,12 @@ int cursor_file_open(const char *path, struct cursor_file *ret, struct reterr *e
 	struct slice content = buf_slice(&text);
 	if (utf8_read(&content, path, -EINVAL, err) < 0)
 		return -EINVAL;
-	if (content.size > 0)
-		memcpy(line, content.data, content.size);
-	line[strcspn(line, "\r\n")] = '\0';
-	if (r == 0 && (!*line || strcmp(line, "start") == 0 || strcmp(line, "now") == 0))
+	content = utf8_strip(content);
+	ret->says_now = slice_is_text(content, "now");
+	if (r == 0 && (content.size == 0 || ret->says_now || slice_is_text(content, "start")))
 		return 0;
 	ret->is_written = true;
-	return r == 0 && cursor_range_parse(line, &ret->range) == 0
+	return r == 0 && cursor_range_parse(content, &ret->range) == 0
 		       ? 0
 		       : reterr_set(err, -EINVAL, "'%s' holds no cursor: name another file", path);
 }

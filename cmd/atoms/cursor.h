@@ -11,6 +11,7 @@
 #ifndef PROTOFS_CMD_ATOMS_CURSOR_H
 #define PROTOFS_CMD_ATOMS_CURSOR_H
 
+#include "base/slice.h"
 #include "tree/records/feed.h"
 
 constexpr int CURSOR_TEXT_SIZE = 40;
@@ -25,11 +26,12 @@ struct cursor_range {
 };
 
 /* Accepts the three forms. -EINVAL. */
-[[nodiscard]] int cursor_range_parse(const char *text, struct cursor_range *ret);
+[[nodiscard]] int cursor_range_parse(struct slice given, struct cursor_range *ret);
 
 struct cursor_file {
 	const char *path;
 	struct cursor_range range;
+	bool says_now;   /* it holds that word, so the mirror wants no first pass */
 	bool is_written; /* it holds RANGE */
 };
 

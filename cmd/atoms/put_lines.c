@@ -4,22 +4,20 @@
  */
 #include "cmd/atoms/put_lines.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <yajl/yajl_parse.h>
 
 #include "admin/target/input.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/text/utf8.h"
+#include "cmd/atoms/other_input.h"
 #include "cmd/atoms/record_line.h"
 #include "codec/format_check.h"
-#include "codec/json_string.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "fs/atoms/batch.h"
@@ -33,11 +31,10 @@ constexpr int COMMIT_RECORDS = 50000;
 constexpr int COMMIT_MS = 1000;
 constexpr int SHOWN_MAX = 80; /* bytes of a refused name */
 
-#define ARRAY_ADVICE "a JSON array, not JSON Lines: convert it with `jq -c '.[]'`"
-
 struct importer {
 	struct records *records;
 	struct put_lines_options options;
+	const char *file;
 	uint64_t started_ns;
 	struct reterr err;
 	uint64_t line;     /* the number of the one in progress, or of the one that has failed */
@@ -62,99 +59,6 @@ struct importer {
 
 /* ---- The name of a record ------------------------------------------------------------------- */
 
-struct search {
-	const char *key;
-	struct buf *value; /* gets a number or a string */
-	yajl_handle parser;
-	struct slice line;
-	unsigned depth;
-	bool matches, found;
-	int error;
-};
-
-static int on_key(void *arg, const unsigned char *text, size_t size)
-{
-	struct search *search = arg;
-
-	search->matches = search->depth == 1 &&
-			  slice_is_text((struct slice){text, size}, search->key);
-	return 1;
-}
-
-static int on_number(void *arg, const char *text, size_t size)
-{
-	struct search *search = arg;
-
-	search->found = search->matches;
-	if (search->found)
-		search->error = buf_append(search->value, text, size);
-	return !search->found;
-}
-
-static int on_string(void *arg, const unsigned char *, size_t)
-{
-	struct search *search = arg;
-
-	search->found = search->matches;
-	if (search->found)
-		search->error = json_string_decode(search->parser, search->line, search->value);
-	return !search->found;
-}
-
-static int on_open(void *arg)
-{
-	struct search *search = arg;
-
-	search->depth++;
-	return !search->matches;
-}
-
-static int on_close(void *arg)
-{
-	((struct search *)arg)->depth--;
-	return 1;
-}
-
-static int refuse_key(struct importer *im, struct slice value, const char *problem)
-{
-	return reterr_set(&im->err, -EINVAL, "its '%s', \"%.*s%s\", cannot be a file name: %s",
-			  im->options.key, value.size > SHOWN_MAX ? SHOWN_MAX : (int)value.size,
-			  (const char *)value.data, value.size > SHOWN_MAX ? "..." : "", problem);
-}
-
-static int name_by_key(struct importer *im, struct slice line, char ret[static NAME_MAX + 2])
-{
-	static const yajl_callbacks callbacks = {.yajl_number = on_number,
-						 .yajl_string = on_string,
-						 .yajl_map_key = on_key,
-						 .yajl_start_map = on_open,
-						 .yajl_end_map = on_close,
-						 .yajl_start_array = on_open,
-						 .yajl_end_array = on_close};
-	CLEANUP(buf_done) struct buf value = {.max = RENDER_PAYLOAD_MAX};
-	struct search search = {.key = im->options.key, .value = &value, .line = line};
-
-	search.parser = yajl_alloc(&callbacks, nullptr, &search);
-	if (!search.parser)
-		return -ENOMEM;
-	(void)yajl_parse(search.parser, line.data, line.size);
-	yajl_free(search.parser);
-	if (search.error < 0)
-		return search.error;
-	if (!search.found)
-		return reterr_set(&im->err, -EINVAL,
-				  "it needs a field '%s' with a number or a string", search.key);
-	if (value.size == 0)
-		return refuse_key(im, slice_of_text(""), "it is empty");
-	if (memchr(value.data, '\0', value.size))
-		return refuse_key(im, buf_slice(&value), "it contains a NUL character");
-	if (value.size > NAME_MAX - strlen(".json"))
-		return refuse_key(im, buf_slice(&value), "with .json, it has more than 255 bytes");
-	(void)snprintf(ret, NAME_MAX + 2, "%.*s.json", (int)value.size, (const char *)value.data);
-	const char *problem = batch_name_problem(ret);
-	return problem ? refuse_key(im, buf_slice(&value), problem) : 0;
-}
-
 /* Puts NAME, below the directory of --into, at the end of the queue. */
 static int set_path(struct importer *im, const char *name)
 {
@@ -172,11 +76,11 @@ static int set_path(struct importer *im, const char *name)
 /* These two fill the end of the queue. They return 1, or 0 if the line has no item. */
 static int take_plain(struct importer *im, struct slice line)
 {
-	char name[NAME_MAX + 2];
+	char name[RECORD_KEY_NAME_SIZE];
 
 	int r = format_check(ENGINE_FORMAT_JSON, line.size, format_slice_source, &line, &im->err);
 	if (r == 0 && im->options.key)
-		r = name_by_key(im, line, name);
+		r = record_key_name(im->options.key, line, im->file, im->line, name, &im->err);
 	else
 		(void)snprintf(name, sizeof(name), "%016" PRIx64 "-%09" PRIu64 ".json",
 			       im->started_ns, im->line);
@@ -187,6 +91,35 @@ static int take_plain(struct importer *im, struct slice line)
 	return r < 0 ? r : 1;
 }
 
+static int refuse_entry(void *arg, const struct records_item *item)
+{
+	struct importer *im = arg;
+
+	if (im->options.into && strcmp(item->name, im->options.into) == 0)
+		return 0;
+	return reterr_set(
+		&im->err, -ENOTEMPTY,
+		"the feed begins anew, so it would not delete what the mirror has, such as '%.*s': "
+		"empty the mirror, or write the cursor of its state into '%s'",
+		SHOWN_MAX, item->name, im->cursor_file.path);
+}
+
+/*
+ * A first pass has no deletions, so it needs an empty mirror. It begins with a line that has no cursor,
+ * or with a bare cursor if the source is empty.
+ */
+static int check_mirror(struct importer *im, const struct record_line *first)
+{
+	const struct cursor_file *file = &im->cursor_file;
+	const bool is_first_pass = first->item.name
+					   ? first->cursor.number == 0
+					   : file->range.saved.number == 0 && !file->says_now;
+
+	const int r = is_first_pass ? records_each(im->records, im->options.into, refuse_entry, im)
+				    : 0;
+	return r < 0 ? r : 0;
+}
+
 /* The payload is shorter than its LINE, and replaces it in the input. */
 static int take_named(struct importer *im, struct slice line)
 {
@@ -195,6 +128,8 @@ static int take_named(struct importer *im, struct slice line)
 
 	int r = record_line_parse(line, &im->parsed, &im->err);
 	*item = parsed->item;
+	if (r == 0 && im->accepted == 0 && im->options.cursor_file)
+		r = check_mirror(im, parsed);
 	if (r == 0 && item->name)
 		r = set_path(im, item->name);
 	if (r < 0)
@@ -311,36 +246,22 @@ static int refuse_long_line(struct importer *im)
 	return reterr_set(&im->err, -EFBIG, "it has more than %zu MiB", line_max(im) >> 20);
 }
 
-static struct slice skip_blanks(struct slice line)
+/* Says what the input is instead of R, if its first LINE shows that. */
+static int explain_input(struct importer *im, struct slice line, int r)
 {
-	utf8_skip_mark(&line);
-	while (line.size > 0 && isspace(*line.data))
-		line = (struct slice){line.data + 1, line.size - 1};
-	return line;
-}
+	const char *description = im->accepted > 0 ? nullptr : other_input_describe(line);
 
-/* The input may be one JSON document. Says so instead of R, if its first LINE shows that. */
-static int explain_document(struct importer *im, struct slice line, int r)
-{
-	line = skip_blanks(line);
-	if (im->accepted > 0 || line.size == 0)
-		return r;
-	if (*line.data == '[') {
-		im->err = (struct reterr){};
-		return reterr_set(&im->err, r, "the input is " ARRAY_ADVICE);
-	}
-	if (*line.data != '{' || skip_blanks((struct slice){line.data + 1, line.size - 1}).size > 0)
+	if (!description)
 		return r;
 	im->err = (struct reterr){};
-	return reterr_set(&im->err, r,
-			  "the input is indented JSON, not JSON Lines: convert it with `jq -c .`");
+	return reterr_set(&im->err, r, "the input is %s", description);
 }
 
 /* LINE has its newline, and a plain record keeps it. */
 static int queue_line(struct importer *im, struct slice line)
 {
 	utf8_skip_mark(&line);
-	const struct slice text = skip_blanks(line);
+	const struct slice text = utf8_strip(line);
 	if (text.size == 0)
 		return 0;
 	im->began_with_array |= im->accepted == 0 && *text.data == '[';
@@ -348,7 +269,7 @@ static int queue_line(struct importer *im, struct slice line)
 		      : im->options.names      ? take_named(im, line)
 					       : take_plain(im, line);
 	if (r < 0)
-		return explain_document(im, line, r);
+		return explain_input(im, line, r);
 	im->accepted++;
 	im->lines[im->queued] = im->line;
 	im->queued += (size_t)r;
@@ -368,9 +289,8 @@ static int take_lines(struct importer *im, struct buf *input)
 		return stored < 0 ? stored : r;
 	memmove(input->data, rest.data, rest.size);
 	input->size = rest.size;
-	return rest.size < line_max(im)
-		       ? 0
-		       : explain_document(im, buf_slice(input), refuse_long_line(im));
+	return rest.size < line_max(im) ? 0
+					: explain_input(im, buf_slice(input), refuse_long_line(im));
 }
 
 /* The records of a slow pipe do not wait for a full batch. */
@@ -418,7 +338,8 @@ static void report(const struct importer *im, const char *file, const char *wher
 			  im->committed == 1 ? "record was" : "records were",
 			  im->in_doubt ? ", and later ones may be" : "", store_why(&im->err, r));
 	else if (im->began_with_array && im->accepted == 1)
-		log_warning("'%s' became a single record, because it is " ARRAY_ADVICE, file);
+		log_warning("'%s' became a single record, because it is %s", file,
+			    OTHER_INPUT_ARRAY);
 }
 
 bool put_lines(struct target *target, const char *file, const struct put_lines_options *options)
@@ -431,6 +352,7 @@ bool put_lines(struct target *target, const char *file, const struct put_lines_o
 		return false;
 	}
 	im->options = *options;
+	im->file = file;
 	im->started_ns = clock_wall_ns();
 	im->pointers.max = 8 << 20;
 	int r = source_open(file, ENGINE_FORMAT_RAW, &source, &im->err);

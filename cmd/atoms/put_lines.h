@@ -3,10 +3,11 @@
 #define PROTOFS_CMD_ATOMS_PUT_LINES_H
 
 #include "admin/target/target.h"
+#include "cmd/atoms/record_key.h"
 
-/* Each text may be nullptr. */
+/* Each pointer may be nullptr. */
 struct put_lines_options {
-	const char *key;         /* the field that names a record */
+	struct record_key *key;
 	const char *into;        /* the directory of the records */
 	bool names;              /* the lines are those of record_line.h */
 	const char *cursor_file; /* gets the last cursor whose lines are durable */

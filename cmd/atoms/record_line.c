@@ -5,12 +5,12 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
-#include <yajl/yajl_parse.h>
 
 #include "base/compare.h"
 #include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "codec/format_check.h"
+#include "codec/json_members.h"
 #include "codec/json_string.h"
 #include "codec/text.h"
 #include "fs/atoms/batch.h"
@@ -134,97 +134,38 @@ void record_printer_done(struct record_printer *printer)
 
 /* ---- Parsing: the text of each member is found first, and then decoded ----------------------- */
 
-enum member { NAME, NAME_BASE64, DIRECTORY, DELETED, FORMAT, VALUE, BASE64, CURSOR, ERROR, OTHER };
+enum member {
+	NAME,
+	NAME_BASE64,
+	DIRECTORY,
+	DELETED,
+	FORMAT,
+	VALUE,
+	BASE64,
+	CURSOR,
+	ERROR,
+	MEMBERS
+};
 
-static const char *const member_names[OTHER] = {
+static const char *const member_names[MEMBERS] = {
 	"name",  "name_base64", "directory", "deleted", "format",
 	"value", "base64",      "cursor",    "error",
 };
 
 struct members {
-	struct slice text, found[OTHER + 1];
-	yajl_handle parser;
-	unsigned depth;
-	enum member current;
-	size_t key_end;
+	struct slice found[MEMBERS];
 };
 
-static int on_key(void *arg, const unsigned char *text, size_t size)
+static int find_members(struct slice text, struct members *ret, struct reterr *err)
 {
-	struct members *m = arg;
+	struct slice names[MEMBERS];
 
-	if (m->depth != 1)
-		return 1;
-	m->key_end = yajl_get_bytes_consumed(m->parser);
-	for (m->current = NAME; m->current < OTHER; m->current++)
-		if (slice_is_text((struct slice){text, size}, member_names[m->current]))
-			break;
-	return 1;
-}
-
-static int on_value_end(void *arg)
-{
-	struct members *m = arg;
-
-	if (m->depth != 1 || m->key_end == 0)
-		return 1;
-	size_t start = m->key_end;
-	while (m->text.data[start] == ':' || isspace(m->text.data[start]))
-		start++;
-	m->found[m->current] =
-		(struct slice){m->text.data + start, yajl_get_bytes_consumed(m->parser) - start};
-	return 1;
-}
-
-static int on_boolean(void *arg, int)
-{
-	return on_value_end(arg);
-}
-
-static int on_number(void *arg, const char *, size_t)
-{
-	return on_value_end(arg);
-}
-
-static int on_string(void *arg, const unsigned char *text, size_t size)
-{
-	return on_number(arg, (const char *)text, size);
-}
-
-static int on_open(void *arg)
-{
-	((struct members *)arg)->depth++;
-	return 1;
-}
-
-static int on_close(void *arg)
-{
-	((struct members *)arg)->depth--;
-	return on_value_end(arg);
-}
-
-static int find_members(struct members *m, struct reterr *err)
-{
-	static const yajl_callbacks callbacks = {.yajl_null = on_value_end,
-						 .yajl_boolean = on_boolean,
-						 .yajl_number = on_number,
-						 .yajl_string = on_string,
-						 .yajl_map_key = on_key,
-						 .yajl_start_map = on_open,
-						 .yajl_end_map = on_close,
-						 .yajl_start_array = on_open,
-						 .yajl_end_array = on_close};
-
-	m->parser = yajl_alloc(&callbacks, nullptr, m);
-	if (!m->parser)
-		return -ENOMEM;
-	const bool valid = yajl_parse(m->parser, m->text.data, m->text.size) == yajl_status_ok &&
-			   yajl_complete_parse(m->parser) == yajl_status_ok;
-	yajl_free(m->parser);
-	if (valid)
-		return 0;
-	const int r =
-		format_check(ENGINE_FORMAT_JSON, m->text.size, format_slice_source, &m->text, err);
+	for (size_t i = 0; i < MEMBERS; i++)
+		names[i] = slice_of_text(member_names[i]);
+	int r = json_members_find(text, names, MEMBERS, ret->found);
+	if (r != -EBADMSG)
+		return r;
+	r = format_check(ENGINE_FORMAT_JSON, text.size, format_slice_source, &text, err);
 	return r < 0 ? r : reterr_set(err, -EBADMSG, "it is not standard JSON");
 }
 
@@ -358,14 +299,14 @@ static int take_cursor(const struct members *m, struct record_line *line, struct
 
 int record_line_parse(struct slice text, struct record_line *line, struct reterr *err)
 {
-	struct members m = {.text = text};
+	struct members m;
 	struct records_item *item = &line->item;
 
 	*item = (struct records_item){};
 	line->cursor = (struct tree_cursor){};
 	line->name.max = 2 * PATH_MAX;
 	line->payload.max = RECORD_LINE_MAX;
-	int r = find_members(&m, err);
+	int r = find_members(text, &m, err);
 	if (r == 0 && m.found[CURSOR].data)
 		r = take_cursor(&m, line, err);
 	if (r < 0)

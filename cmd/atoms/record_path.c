@@ -6,6 +6,7 @@
 
 #include "admin/branch/mount_path.h"
 #include "base/attr.h"
+#include "fs/atoms/batch.h"
 
 const char *record_path_below(const char *path)
 {
@@ -18,6 +19,20 @@ const char *record_path_below(const char *path)
 				return at + length + strspn(at + length, "/");
 		}
 	}
+	return path;
+}
+
+const char *record_path_parse_directory(struct argp_state *state, const char *what, char *given)
+{
+	for (size_t size = strlen(given); size > 1 && given[size - 1] == '/'; size--)
+		given[size - 1] = '\0';
+	const char *path = record_path_below(given);
+	while (strncmp(path, "./", 2) == 0)
+		path += 2;
+	if (strcmp(path, ".") == 0 || (!*path && *given))
+		return nullptr;
+	if (batch_path_problem(path))
+		argp_error(state, "%s cannot be '%s': %s", what, path, batch_path_problem(path));
 	return path;
 }
 

@@ -9,5 +9,7 @@ const char *record_path_below(const char *path);
 
 /* WHERE stands for its whole filesystem, so a directory of records is a usage error. ADVICE precedes its path. */
 void record_path_check_where(struct argp_state *state, const char *where, const char *advice);
+/* The directory of records that the argument WHAT names, or nullptr for the top. It lies within GIVEN. */
+const char *record_path_parse_directory(struct argp_state *state, const char *what, char *given);
 
 #endif

@@ -509,18 +509,30 @@ A released store needs *--claim*; see *release*.
 
 # ATOMS AND ROOTS
 
-## put [-f|--format raw|json|msgpack] [--lines [--key FIELD | --names] [--into DIR]] [--claim]
+## put [-f|--format raw|json|msgpack] [--name PATH [--if-match POINTER | --if-absent]] [--lines [--key FIELD [--keep-last] | --names] [--into DIR]] [--claim]
 
 Stores each _FILE_ ('-' is standard input) as an atom, and prints its pointer once it is durable. Stops at the first failure.
 JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order mark.
+
+*--name* _PATH_
+	Store one _FILE_, by default standard input, as the record _atoms/by-name/PATH_, and create the directories that are missing.
+	The extension selects the format. A failure or a kill leaves the old record. It needs the permissions of a rename to that path.
+
+*--if-match* _POINTER_, *--if-absent*
+	With *--name*: store it only if the record has this pointer, or does not exist. Otherwise print the present pointer, if there
+	is one, and exit with 8.
 
 *--lines*
 	Read JSON Lines, by default from standard input, and store each line as a record in _atoms/by-name_.
 	A bad line ends the run: the message has its number, and counts the records before it, which are durable.
 
 *--key* _FIELD_
-	Name each record _VALUE_.json, after the string or number in this top-level field. It replaces a record of that name, unless
-	the two are equal. Without this option, every line gets a new name.
+	Name each record _VALUE_.json, after the string or number in this field. Dots select a nested field, as in *user.id*, and
+	MongoDB's ids are unwrapped. It replaces a record of that name, unless the two are equal. Two different lines with one key fail.
+	Without this option, every line gets a new name.
+
+*--keep-last*
+	With *--key*: accept lines that have the same key, and keep the last.
 
 *--names*
 	Read the lines of *cat --all --exact*, and restore their names, bytes and formats. Deletions from a change feed are applied too.
@@ -530,9 +542,10 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 
 *--save-cursor* _FILE_
 	With *--names*: keep in _FILE_ the position that the input's feed has durably reached, for *cat --after*. Since a feed is
-	then repeated from there, a conflict between a record and a directory gives only a warning.
+	then repeated from there, a conflict between a record and a directory gives only a warning. A feed that begins anew
+	needs a destination without records.
 
-## cat [-j|--json | -F|--frame] [--all [--names | --exact] [-f|--follow] [--after CURSOR]] [--snapshot NAME] [--at TIME]
+## cat [-j|--json | -F|--frame] [--all [DIR] [--names | --exact] [-f|--follow] [--after CURSOR]] [--snapshot NAME] [--at TIME]
 
 Prints an atom: its payload, indented JSON (base64 for raw data), or the stored frame with its header.
 Give its pointer, or its _NAME_, which is a path below _atoms/in_.
@@ -540,7 +553,7 @@ If _WHERE_ is a path in a snapshot, the names are those of that snapshot. For a 
 a bucket's URL, which is read as by *export*, and takes its options for keys and connections.
 
 *--all*
-	Print all named records as JSON Lines. A record that cannot be printed is reported, and makes the exit status 1.
+	Print all named records, or those below the directory _DIR_, as JSON Lines. A record that cannot be printed is reported, and makes the exit status 1.
 
 *--names*
 	Print each record as an object with *name*, *pointer* and *value*.
@@ -1305,7 +1318,7 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
 and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss;
 6 if the change feed cannot continue from a cursor; 7 if *umount*, a daemon, *restore* or *clone* has finished, but the bucket
-lacks changes of a store on this machine, or was not released.
+lacks changes of a store on this machine, or was not released; 8 if the condition of *put --name* does not hold.
 
 # EXAMPLES
 

@@ -30,6 +30,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/collect/naming.h"
 #include "fs/core/cluster/change.h"
@@ -101,6 +102,7 @@ bool in_may_append_again(struct fs_request *request, int r, unsigned tries)
 			  &why) < 0)
 		format = ENGINE_FORMAT_RAW;
 	const struct in_content content = {format, size, blob_source, &file->content};
+	file->format = format;
 	if (reuses && in_reuse(request, name, &content, &file->pointer))
 		return 0;
 	int r = in_append(request, &content, &file->pointer);
@@ -199,7 +201,8 @@ static bool has_lost_race(struct fs_request *request, int r, unsigned *races)
 			in_name_path(request->fs, name, path), why.text);
 	unsigned tries = 1, races = 0;
 	do
-		r = append_and_link(request, file, name, file->regular && tries == 1);
+		r = append_and_link(request, file, name,
+				    file->regular && !file->is_prepared && tries == 1);
 	while (has_lost_race(request, r, &races) || in_may_append_again(request, r, tries++));
 	if (r < 0)
 		return r;
@@ -412,6 +415,29 @@ static int file_fsync(struct fs_request *request, uint64_t)
 		return reterr_set(&request->err, -EIO,
 				  ".protofs/atoms/in: a failover has lost the atom");
 	return r;
+}
+
+int in_prepare(struct fs_request *request, uint64_t handle, struct in_prepare *call)
+{
+	struct staging_file *file = staging_file_of(request->node);
+	char name[STAGING_NAME_SIZE];
+
+	if (!request->node || request->node->view != &view_in_file)
+		return -ENOTTY;
+	if (handle == STAGING_READER)
+		return -EBADF;
+	if (!file->regular || staging_file_name(file, name) < 0 || in_name_is_durable(name))
+		return -EINVAL;
+	request_block(request);
+	mutex_lock(&file->content_lock);
+	file->is_prepared = true;
+	file->has_condition = call->has_expected != 0;
+	file->condition = call->expected;
+	file->changes++; /* the atom of an earlier call may be lost */
+	const int r = settle(request, file);
+	call->pointer = file->pointer;
+	call->format = file->format;
+	return end_settle(request, file, r);
 }
 
 static bool has_failed(struct staging_file *file)

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "codec/atom_pointers.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/shared/client.h"
 #include "fs/update/name_update.h"
@@ -15,6 +16,7 @@ struct rename {
 	unsigned flags;
 	struct staging_file
 		*file; /* the staged file that FROM shows, with content_lock; or nullptr */
+	struct staging_file *prepared; /* FILE or the one that FROM has replaced, after IN_PREPARE */
 	bool has_atom;
 	struct named_atom atom;
 };
@@ -28,6 +30,28 @@ struct rename {
 	return r;
 }
 
+/* Sets RET to what the update must find at the name TO. -EEXIST: the condition of IN_PREPARE fails. */
+[[nodiscard]] static int find_expected(struct fs_request *request, const struct rename *rename,
+				       uint64_t *ret)
+{
+	struct staging_file *file = rename->prepared;
+	struct engine_pointer present = {};
+
+	*ret = rename->flags & RENAME_NOREPLACE ? NAME_UPDATE_ABSENT : NAME_UPDATE_ANY;
+	if (!file || !file->has_condition)
+		return 0;
+	if (!rename->has_atom || !in_name_is_durable(rename->to))
+		return -EINVAL;
+	/* After a failover, TO may show this very rename. The update's receipt will tell. */
+	if (!client_resumes(request, UPDATE_NAME_ATOMS)) {
+		const int r = names_resolve_link(request, rename->to, &file->expected, &present);
+		if (r < 0 || !pointer_equal(&present, &file->condition))
+			return r < 0 && r != -ENOENT ? r : -EEXIST;
+	}
+	*ret = file->expected;
+	return 0;
+}
+
 [[nodiscard]] static int rename_staged(struct fs_request *request, const struct rename *rename)
 {
 	char final[STAGING_NAME_SIZE];
@@ -35,10 +59,11 @@ struct rename {
 	const bool links = rename->has_atom &&
 			   !(rename->file && in_name_is_temporary(rename->to, final));
 	const bool stores = rename->has_atom && in_name_is_durable(rename->to);
-	const uint64_t expected = rename->flags & RENAME_NOREPLACE ? NAME_UPDATE_ABSENT
-								   : NAME_UPDATE_ANY;
+	uint64_t expected;
 
-	int r = stores ? names_put_if(request, rename->to, &rename->atom, expected) : 0;
+	int r = find_expected(request, rename, &expected);
+	if (r == 0 && stores)
+		r = names_put_if(request, rename->to, &rename->atom, expected);
 	if (r < 0)
 		return r;
 	r = names_lookup(request, rename->from, &shadowed);
@@ -46,7 +71,7 @@ struct rename {
 		r = names_unlink_moved(request, rename->from,
 				       stores ? &rename->atom.pointer : nullptr);
 	if (r == 0 || r == -ENOENT)
-		r = staging_rename(request, rename->from, rename->to, rename->flags);
+		r = staging_rename(request, rename->from, rename->to, stores ? 0 : rename->flags);
 	if (r == 0 && !stores)
 		r = names_shadow(request, rename->to);
 	if (r == 0 && !stores && rename->file)
@@ -80,7 +105,10 @@ struct rename {
 	rename->has_atom = rename->file ? in_file_describe(rename->file, &rename->atom)
 					: in_link_describe(node, &rename->atom);
 	node_unref(fs_nodes(request->fs), node, 1);
-	return rename_staged(request, rename);
+	const int r = rename_staged(request, rename);
+	if (r == 0 && rename->prepared)
+		rename->prepared->is_prepared = false;
+	return r;
 }
 
 /* Returns the staged file of NAME with content_lock, or nullptr. The atom of NAME then cannot change. */
@@ -155,10 +183,16 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 	if (target < 0)
 		return target;
 	struct staging_file *file = hold_file(request->fs, from);
-	struct rename rename = {.from = from, .to = to, .flags = flags, .file = file};
+	struct rename rename = {.from = from,
+				.to = to,
+				.flags = flags,
+				.file = file,
+				.prepared = file && file->is_prepared ? file : nullptr};
 
 	const bool by_name = node_top(request->id) == NODE_BY_NAME;
-	int r = in_convert(request, from, to, file, by_name && !(flags & RENAME_EXCHANGE));
+	int r = rename.prepared ? 0
+				: in_convert(request, from, to, file,
+					     by_name && !(flags & RENAME_EXCHANGE));
 	const bool repeats_from = must_repeat(request, from, r > 0);
 	const bool repeats_to = flags & RENAME_EXCHANGE && must_repeat(request, to, target > 0);
 	if (repeats_from || repeats_to)

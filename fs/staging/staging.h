@@ -92,10 +92,14 @@ struct staging_file {
 	/* atoms/in: the atom that the content became, if HAS_POINTER */
 	bool has_pointer;
 	struct engine_pointer pointer;
+	uint8_t format;    /* that its content has last been valid in */
 	uint64_t rejected; /* the value of CHANGES when the content was refused */
 	struct staging_base base;
 	struct staging_claim claim;
-	uint64_t expected;   /* atoms/in: the link that the content is about to replace */
+	uint64_t expected;  /* atoms/in: the link that the content is about to replace */
+	bool is_prepared;   /* by IN_PREPARE, so a rename keeps its atom */
+	bool has_condition; /* that rename must replace the atom CONDITION */
+	struct engine_pointer condition;
 	bool is_overwritten; /* since BASE was set, it has had a change other than an append */
 	bool was_emptied;
 

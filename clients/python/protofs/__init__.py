@@ -14,16 +14,17 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 from .cloud import CloudObject, objects
-from .errors import CursorError, ProtofsError
+from .errors import Conflict, CursorError, ProtofsError
 from .feed import Change, changes
 from .mount import Mount
+from .records import get, put
 
 if TYPE_CHECKING:
     from .protobase0.provider import BlockProvider as BlockProvider  # noqa: F401  # `import *` would fail with ProtoBase 2
     from .storage import Storage
 
 __version__ = "0.8.0"
-__all__ = ["Change", "CloudObject", "CursorError", "Mount", "ProtofsError", "Storage", "changes", "objects"]
+__all__ = ["Change", "CloudObject", "Conflict", "CursorError", "Mount", "ProtofsError", "Storage", "changes", "get", "objects", "put"]
 
 _REPOSITORY = "github.com/gamarino/ProtoDB"
 # By the beginning of ProtoBase's version: the modules of the classes that need it.

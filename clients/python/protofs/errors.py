@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 
 
@@ -23,3 +24,18 @@ class ProtofsError(OSError):
 
 class CursorError(ProtofsError):
     """The change feed cannot continue from a cursor. Discard what was read, and start again without one."""
+
+
+class Conflict(ProtofsError):
+    """The condition of a put() does not hold. ``pointer`` is the record's present one, or None if there is no such record."""
+
+    def __init__(self, name: str, pointer: str | None, filename: str | None = None) -> None:
+        super().__init__(errno.EEXIST, f"cannot store the record {name}", filename,
+                         f"its pointer is {pointer}" if pointer else "it does not exist")
+        self.name, self.pointer = name, pointer
+
+    def __str__(self) -> str:
+        return f"{self.strerror}: {self.reason}"
+
+    def __reduce__(self) -> tuple[type[Conflict], tuple[str, str | None, str | None]]:
+        return type(self), (self.name, self.pointer, self.filename)

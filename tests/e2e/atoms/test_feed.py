@@ -440,6 +440,8 @@ def test_an_interrupted_mirror_resumes_only_if_nothing_is_missing(mnt, tmp_path)
         put = "put", mirror, "--lines", "--names", "--save-cursor", tmp_path / "cursor"
         save(mnt, "kept.json", 1)
         check_refused(mnt, interrupt_first_pass(), "first pass")
+        protofs("put", mirror, "--lines", "--names", input='{"name": "kept.json", "deleted": true}\n' + "".join(
+            json.dumps({"name": "d/" * depth + "d", "directory": True, "deleted": True}) + "\n" for depth in reversed(range(70))))
         protofs(*put, input=protofs("cat", mnt, "--all", "--exact", "--after", "start").out)
         saved = read_text(tmp_path / "cursor").strip()
         protofs("snapshot", "create", mnt, "good")
@@ -450,6 +452,41 @@ def test_an_interrupted_mirror_resumes_only_if_nothing_is_missing(mnt, tmp_path)
         protofs("snapshot", "rollback", mnt.store, "good", "--atoms")
         assert after(mnt.store, saved)[0] == []
         check_refused(mnt.store, both, "undone")
+
+
+def test_a_mirror_that_starts_again_must_be_empty(mnt, tmp_path):
+    def feed(start):
+        return protofs("cat", mnt, "--all", "--exact", "--after", start).out
+
+    with Store() as mirror:
+        cursor = tmp_path / "cursor"
+        put = "put", mirror, "--lines", "--names", "--save-cursor", cursor
+        save(mnt, "a.json", 1)
+        save(mnt, "b.json", 2)
+        protofs(*put, input=feed("start"))
+        saved = read_text(cursor)
+        os.unlink(path(mnt, "a.json"))
+        refused(*put, input=feed("start"), says=["empty the mirror"])
+        assert read_text(cursor) == saved
+        os.unlink(cursor)
+        os.unlink(path(mnt, "b.json"))
+        refused(*put, input=feed("start"), says=["empty the mirror"])  # only a cursor
+        protofs(*put, "--into=other", input=feed("start"))
+        write(cursor, b"\xef\xbb\xbf " + saved.strip().encode() + b" \r\n")
+        protofs(*put, input=feed(read_text(cursor)))
+        assert protofs("cat", mirror, "--all").out == ""
+
+
+def test_the_feed_selects_a_directory(mnt):
+    def names(start):
+        found = [json.loads(line) for line in protofs("cat", mnt, "--all", "d", "--after", start).out.splitlines()]
+        return [line["name"] for line in found if "name" in line], found[-1]["cursor"]
+
+    assert names("start") == ([], cursor := now(mnt))
+    for directory in "d", "dd":
+        os.mkdir(path(mnt, directory))
+        save(mnt, f"{directory}/a.json", 1)
+    assert names(cursor) == names("start") == (["d/a.json"], now(mnt))
 
 
 def test_a_mirror_can_repeat_changes_that_it_has_applied(mnt):

@@ -1,6 +1,9 @@
 """Records as JSON Lines: the exact round trip, directories, past states, and refused input."""
 import base64
+import bz2
+import gzip
 import json
+import lzma
 import os
 import subprocess
 from contextlib import nullcontext
@@ -138,7 +141,15 @@ def test_the_saved_cursor_never_passes_a_line_that_failed(where, tmp_path):
     (["--key=id"], '{"id":"a\\u0000"}', "NUL"),
     (["--key=id"], '{"id":"%s"}' % ("x" * 251), "more than 255 bytes"),
     (["--key=id"], '{"id":".protofs-1"}', "reserved"),
-    (["--key=id"], '{"id":null}', "needs a field 'id'"),
+    (["--key=id"], '{"id":null}', "its 'id' is not a number or a string"),
+    (["--key=id"], '{"of":{"id":1}}', "it has no field 'id'"),
+    (["--key=id"], '{"id":{"a":1}}', "as in --key id.NAME"),
+    ([], '{"loss": NaN}', "JSON has no NaN"),
+    ([], '{"loss":-Infinity,"a":1}', "JSON has no NaN or Infinity"),
+    (["--names"], '{"name":"x.json","value":[NaN]}', "JSON has no NaN"),
+    ([], '\ufeffid,name\r\n1,ada', "CSV"),
+    ([], '"id";"name"\n1;ada', "--ifs ';'"),
+    ([], "id\tname\n1\tada", "TSV"),
     (["--key=id"], '[{"id":1}]', "a JSON array, not JSON Lines: convert it with `jq -c '.[]'`"),
     ([], '\ufeff[\r\n {"id":1}\r\n]', "a JSON array"),
     ([], "[" + "1," * 9 * MIB + "1]", "a JSON array"),
@@ -149,11 +160,55 @@ def test_the_saved_cursor_never_passes_a_line_that_failed(where, tmp_path):
     (["--names"], '{"name":"x","value":{"raw":"aGk="}}', "needs a 'format'"),
     (["--names"], '{"name":"x","base64":"a"}', "not base64"),
     (["--names"], '{"name":"x.json","base64":"%s"}' % base64.b64encode(b"{").decode(), "line 1"),
-], ids=range(16))
+], ids=range(24))
 def test_refused_input_is_explained(args, text, message):
     with Store() as store:
         refused("put", store, "--lines", *args, input=text, says=[message])
         assert protofs("cat", store, "--all", "--exact").out == ""
+
+
+@pytest.mark.parametrize("module, tool", [(gzip, "zcat"), (bz2, "bzcat"), (lzma, "xzcat")])
+def test_compressed_input_is_explained(module, tool, tmp_path):
+    write(tmp_path / "input", module.compress(b'{"id":1}\n' * 1000))
+    with Store() as store:
+        refused("put", store, "--lines", tmp_path / "input", says=["compressed", f"`{tool}`"])
+
+
+@pytest.mark.parametrize("key, line, name", [
+    ("_id", {"n": 1, "_id": {"$oid": "5f0a"}}, "5f0a"),
+    ("_id", {"_id": {"$numberLong": "17"}}, "17"),
+    ("_id.$oid", {"_id": {"$oid": "5f0a"}}, "5f0a"),
+    ("a.b.c", {"c": 0, "a": {"c": 1, "b": {"d": [{"c": 2}], "c": -3}}}, "-3"),
+    ("a.b.c", {"a": {"b": 1}, "a.b": {"c": "x"}}, "x"),
+    ("a.b", {"a": {"b": "nested"}, "a.b": "literal"}, "literal"),
+], ids=range(6))
+def test_a_key_can_be_nested(key, line, name):
+    with Store() as store:
+        protofs("put", store, "--lines", "--key", key, input=text_of(line))
+        assert set(exact(store)) == {f"{name}.json"}
+
+
+def test_one_key_with_two_values_fails_unless_the_last_is_wanted(where, tmp_path):
+    put = "put", where, "--lines", "--key=id"
+    first, second = '{"id":1,"v":"tea"}', '{"id":"1","v":"milk"}'
+    refused(*put, input=f'{first}\n{{"id":2}}\n{first}\r\n{second}\n', says=["line 4 ", "line 1 of", "--keep-last"])
+    assert protofs("cat", where, "1.json").out.strip() == first
+    write(tmp_path / "a", first.encode())
+    write(tmp_path / "b", second.encode())
+    refused(*put, tmp_path / "a", tmp_path / "b", says=[f"line 1 of '{tmp_path}/a'"])
+    protofs(*put, "--keep-last", tmp_path / "a", tmp_path / "b")
+    assert protofs("cat", where, "1.json").out.strip() == second
+
+
+def test_cat_selects_a_directory(where):
+    names = "a.json", "d/b.json", "d/e/c.json", "dd/f.json"
+    protofs("put", where, "--lines", "--names", input=text_of(*({"name": name, "value": n} for n, name in enumerate(names))))
+    assert sorted(protofs("cat", where, "--all", "d/").out.split()) == ["1", "2"]
+    assert set(exact(where, "atoms/by-name/d/e")) == {"d/e", "d/e/c.json"}
+    assert len(exact(where, ".")) == 7
+    for missing in "none", "a.json", "d/none/x":
+        refused("cat", where, "--all", missing, says=[f"no directory of records '{missing}'"])
+    refused("cat", where, "--all", "../x", code=2)
 
 
 def test_an_array_that_becomes_one_record_is_pointed_out(where):
