@@ -102,11 +102,6 @@ int render_atom(uint8_t format, struct slice payload, struct buf *out, struct re
 	return render(format, payload, JSON_INDENT_2, out, err);
 }
 
-static bool contains(struct slice text, const char *part)
-{
-	return memmem(text.data, text.size, part, strlen(part)) != nullptr;
-}
-
 int render_line(uint8_t format, struct slice payload, struct buf *out, struct reterr *err)
 {
 	struct slice line = payload;
@@ -114,8 +109,8 @@ int render_line(uint8_t format, struct slice payload, struct buf *out, struct re
 	if (line.size > 0 && line.data[line.size - 1] == '\n')
 		line.size--;
 	if (format != ENGINE_FORMAT_JSON || line.size == 0 || line.data[0] > 0x7f ||
-	    contains(line, "\n") || contains(line, "\r") || contains(line, "NaN") ||
-	    contains(line, "Infinity"))
+	    memchr(line.data, '\n', line.size) || memchr(line.data, '\r', line.size) ||
+	    render_may_be_non_finite(line))
 		return render(format, payload, JSON_COMPACT, out, err);
 	int r = render(format, payload, JSON_COMPACT, nullptr, err);
 	if (r == 0)

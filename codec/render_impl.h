@@ -12,5 +12,7 @@
 
 /* Copies the JSON TEXT to RET with digits in place of each non-finite number. Without one, RET stays empty. */
 [[nodiscard]] int render_mask_non_finite(struct slice text, struct buf *ret);
+/* Whether TEXT contains NaN or Infinity, be it within a string. */
+bool render_may_be_non_finite(struct slice text);
 
 #endif

@@ -136,11 +136,25 @@ static bool is_non_finite(struct slice word)
 	       slice_is_text(word, "-Infinity");
 }
 
+/* memchr(3) rules most short texts out sooner than memmem(3) is prepared. */
+static bool contains(struct slice text, const char *word)
+{
+	return text.size > 0 && memchr(text.data, *word, text.size) &&
+	       memmem(text.data, text.size, word, strlen(word));
+}
+
+bool render_may_be_non_finite(struct slice text)
+{
+	return contains(text, "NaN") || contains(text, "Infinity");
+}
+
 int render_mask_non_finite(struct slice text, struct buf *ret)
 {
 	bool in_string = false;
 
-	for (size_t i = 0, start = 0; text.size > 0 && i <= text.size; i++) {
+	if (!render_may_be_non_finite(text))
+		return 0;
+	for (size_t i = 0, start = 0; i <= text.size; i++) {
 		const uint8_t c = i < text.size ? text.data[i] : ' ';
 		if (in_string) {
 			in_string = c != '"';

@@ -44,7 +44,10 @@ bool utf8_valid(struct slice text, size_t *ret_at)
 	struct utf8 state = {};
 	size_t good = 0;
 
-	for (size_t i = 0; i < text.size && utf8_step(&state, text.data[i]); i++)
+	while (text.size - good >= sizeof(uint64_t) &&
+	       !(load_le64(text.data + good) & 0x8080808080808080))
+		good += sizeof(uint64_t);
+	for (size_t i = good; i < text.size && utf8_step(&state, text.data[i]); i++)
 		if (state.missing == 0)
 			good = i + 1;
 	if (ret_at)

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "codec/format_check.h"
 #include "engine/compact.h"
+#include "engine/read_ahead.h"
 #include "fs/atoms/in.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/atoms/views.h"
@@ -249,7 +250,7 @@ static int resolve(struct fs_request *request, const char *name, struct batch_it
 
 /* Returns 1 if the item has to wait for the next call. */
 static int get_item(struct fs_request *request, const char *name, struct batch_call *call,
-		    struct batch_item *item)
+		    struct read_ahead *ahead, struct batch_item *item)
 {
 	struct engine_segment_info info;
 	struct engine_frame frame = {};
@@ -262,8 +263,11 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 	item->state = BATCH_LOST;
 	struct engine_segment *segment =
 		engine_segment_find_atoms(request->engine, &item->pointer.segment);
-	r = segment ? engine_frame_at(request->engine, segment, item->pointer.offset, &frame)
-		    : -ENOENT;
+	if (!segment)
+		return 0;
+	const bool is_read =
+		read_ahead_take(ahead, segment, item->pointer.offset, &frame, &payload);
+	r = is_read ? 0 : engine_frame_at(request->engine, segment, item->pointer.offset, &frame);
 	if (r < 0)
 		return r == -ENOENT || r == -EBADMSG ? 0 : r;
 	engine_segment_info(request->engine, segment, &info);
@@ -277,19 +281,25 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 	item->payload_at = (uint16_t)call->used;
 	item->size = (uint16_t)frame.size;
 	call->used += item->size;
-	r = record_read_atom(request, &atom, call->data + item->payload_at, item->size, 0,
-			     &payload);
+	if (is_read) {
+		memcpy(call->data + item->payload_at, payload.data, payload.size);
+	} else {
+		r = record_read_atom(request, &atom, call->data + item->payload_at, item->size, 0,
+				     &payload);
+		read_ahead_note(ahead, request->engine, segment, &frame);
+	}
 	item->state = r < 0 ? BATCH_LOST : BATCH_WHOLE;
 	return r == -EBADMSG ? 0 : r;
 }
 
 static int get_all(struct fs_request *request, struct batch_call *call, uint32_t count)
 {
+	struct read_ahead ahead = {};
 	int r = 0;
 
 	for (; r == 0 && call->count < count; call->count += r == 0) {
 		struct batch_item *item = &call->items[call->count];
-		r = get_item(request, (const char *)call->data + item->name_at, call, item);
+		r = get_item(request, (const char *)call->data + item->name_at, call, &ahead, item);
 	}
 	return call->count > 0 ? 0 : r;
 }

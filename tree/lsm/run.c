@@ -498,22 +498,37 @@ static size_t block_of(const struct run *run, const struct version_key *position
 	return low ? low - 1 : 0;
 }
 
-[[nodiscard]] static int seek(struct run_iterator *iter, const struct version_key *position)
+/* Takes a version from REST. Returns whether it precedes POSITION, or -EBADMSG. */
+[[nodiscard]] static int take_earlier(struct slice *rest, const struct version_key *position)
 {
 	struct version version;
 
+	if (version_take(rest, &version) < 0)
+		return -EBADMSG;
+	return version_key_compare(
+		       &(struct version_key){.key = version.item.key, .seq = version.seq},
+		       position) < 0;
+}
+
+/* A block can only be read from its start, or from its hint. That helps readers who ask for ascending keys. */
+[[nodiscard]] static int seek(struct run_iterator *iter, const struct version_key *position)
+{
 	iter->base.next = next_of_run;
 	iter->next = block_of(iter->run, position);
 	int r = next_block(iter);
-	struct slice rest = iter->rest;
-	while (r == 1 && rest.size > 0) {
-		if (version_take(&rest, &version) < 0)
-			return -EBADMSG;
-		const struct version_key at = {.key = version.item.key, .seq = version.seq};
-		if (version_key_compare(&at, position) >= 0)
-			break;
+	if (r <= 0)
+		return r;
+	struct block *block = iter->block;
+	unsigned hint = atomic_load_explicit(&block->hint, memory_order_relaxed);
+	struct slice rest = {block->bytes + hint, block->size - hint};
+	if (hint > 0 && take_earlier(&rest, position) > 0)
 		iter->rest = rest;
-	}
+	else
+		hint = 0;
+	for (rest = iter->rest; rest.size > 0 && (r = take_earlier(&rest, position)) > 0;
+	     iter->rest = rest)
+		hint = (unsigned)(iter->rest.data - block->bytes);
+	atomic_store_explicit(&block->hint, hint, memory_order_relaxed);
 	return r < 0 ? r : 0;
 }
 

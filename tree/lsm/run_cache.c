@@ -106,6 +106,7 @@ struct block *block_new(struct run_cache *cache, uint32_t run, uint32_t number, 
 		return nullptr;
 	}
 	atomic_init(&block->users, 1);
+	atomic_init(&block->hint, 0);
 	block->run = run;
 	block->number = number;
 	block->size = size;

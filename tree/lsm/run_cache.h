@@ -12,6 +12,7 @@ struct block {
 	atomic_uint users;
 	uint32_t run; /* the engine's number of its segment */
 	uint32_t number;
+	atomic_uint hint; /* the offset of the version before the last one that was sought, or 0 */
 	size_t size;
 	uint8_t bytes[] COUNTED_BY(size);
 };

@@ -160,6 +160,16 @@ def test_a_repeated_backup_needs_no_request_for_a_name_and_still_sees_each_chang
     back_up()
 
 
+def test_neighbouring_records_share_their_reads(mnt):
+    protofs("put", mnt, "--lines", "--key=id", input=lines(5000, 100))
+    for number in range(0, 5000, 7):
+        os.unlink(mnt / f"atoms/by-name/{number}.json")
+    mnt.remount()
+    before = counter(mnt, "syscr")
+    assert protofs("cat", mnt, "--all").out.splitlines() == [line for n, line in enumerate(lines(5000, 100).splitlines()) if n % 7]
+    assert counter(mnt, "syscr") - before < 2500
+
+
 def test_a_record_is_read_by_its_blocks(mnt):
     pointers = protofs("put", mnt, "--lines", input=lines(8000, 1000)).out.split()[:200:-200]
     mnt.remount()
