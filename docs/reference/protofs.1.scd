@@ -49,7 +49,7 @@ protofs run MNT -- COMMAND [ARGUMENT...]
 protofs nfs DIR
 protofs put WHERE FILE...
 protofs cat WHERE POINTER|NAME
-protofs cat WHERE --all
+protofs cat WHERE --all [DIR]
 protofs ls segments|roots|cloud WHERE
 protofs ls atoms WHERE SEGMENT
 protofs root show WHERE [SEQ]
