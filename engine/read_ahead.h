@@ -23,6 +23,7 @@ void read_ahead_note(struct read_ahead *ahead, struct engine *e, struct engine_s
 		     const struct engine_frame *frame);
 /* Returns whether AHEAD has the whole atom at OFFSET. RET_PAYLOAD lasts until read_ahead_note(). */
 [[nodiscard]] bool read_ahead_take(struct read_ahead *ahead, const struct engine_segment *segment,
-				   uint64_t offset, struct engine_frame *ret, struct slice *ret_payload);
+				   uint64_t offset, struct engine_frame *ret,
+				   struct slice *ret_payload);
 
 #endif

@@ -30,8 +30,8 @@ struct draft {
 {
 	int r = 0;
 
-	for (char *slash = path + strlen(path) - strlen(name); r == 0 && (slash = strchr(slash, '/'));
-	     *slash++ = '/') {
+	for (char *slash = path + strlen(path) - strlen(name);
+	     r == 0 && (slash = strchr(slash, '/')); *slash++ = '/') {
 		*slash = '\0';
 		r = mkdirat(mounted->top, path, 0777) < 0 && errno != EEXIST ? -errno : 0;
 	}
@@ -73,7 +73,8 @@ struct draft {
 		r = rename_draft(draft, wanted);
 	}
 	*ret = call.pointer;
-	return r == 0 || r == -EEXIST ? r : target_mount_failed(draft->mounted, r, wanted->name, err);
+	return r == 0 || r == -EEXIST ? r
+				      : target_mount_failed(draft->mounted, r, wanted->name, err);
 }
 
 [[nodiscard]] static int replace_in_mount(struct mounted *mounted, const struct replacement *wanted,
@@ -84,10 +85,12 @@ struct draft {
 	char name[TARGET_MOUNT_TRANSIENT_SIZE];
 
 	(void)target_mount_atoms_path(mounted, "by-name",
-				      target_mount_transient(mounted, source->format, name), draft.path);
+				      target_mount_transient(mounted, source->format, name),
+				      draft.path);
 	draft.fd = openat(mounted->top, draft.path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
 	if (draft.fd < 0)
-		return target_mount_failed(mounted, -errno, "cannot create a file in atoms/by-name", err);
+		return target_mount_failed(mounted, -errno, "cannot create a file in atoms/by-name",
+					   err);
 	int r = target_mount_copy(mounted, source, draft.fd, err);
 	if (r == 0)
 		r = publish(&draft, wanted, source->format, ret, err);

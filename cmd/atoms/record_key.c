@@ -71,8 +71,8 @@ struct seen {
 		return buf_append(ret, value.data, value.size);
 	if (*value.data == '{')
 		return reterr_set(err, -EINVAL,
-				  "its '%s' is an object: name a member, as in --key %s.NAME", field,
-				  field);
+				  "its '%s' is an object: name a member, as in --key %s.NAME",
+				  field, field);
 	return reterr_set(err, -EINVAL, "its '%s' is not a number or a string", field);
 }
 
@@ -97,11 +97,11 @@ static const char *make_name(struct slice value, char ret[static RECORD_KEY_NAME
 		hash_table_find(&key->seen, &now->name, sizeof(now->name)), struct seen, link);
 
 	if (before && before->contents != now->contents)
-		return reterr_set(
-			err, -EEXIST,
-			"line %" PRIu64 " of '%s' has the same '%s', and other contents for '%s': "
-			"choose a unique key, or add --keep-last",
-			before->line, before->file, key->field, name);
+		return reterr_set(err, -EEXIST,
+				  "line %" PRIu64
+				  " of '%s' has the same '%s', and other contents for '%s': "
+				  "choose a unique key, or add --keep-last",
+				  before->line, before->file, key->field, name);
 	if (before)
 		return 0;
 	struct seen *seen = malloc(sizeof(*seen));
