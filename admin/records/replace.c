@@ -10,12 +10,14 @@
 #include "admin/records/internal.h"
 #include "admin/target/input.h"
 #include "admin/target/mount.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "codec/atom_pointers.h"
 #include "codec/render.h"
 #include "fs/atoms/in.h"
 
 constexpr int TRIES_MAX = 5;
+constexpr int WRITER_WAIT_MS = 5000;
 
 /* ---- In a mount ----------------------------------------------------------------------------- */
 
@@ -70,8 +72,14 @@ struct draft {
 		if (call.format != format)
 			return reterr_set(err, -EINVAL, "the mount rejected it as %s",
 					  render_format_name(format));
-		r = rename_draft(draft, wanted);
+		const uint64_t deadline_ms = clock_now_ms() + WRITER_WAIT_MS;
+		while ((r = rename_draft(draft, wanted)) == -EBUSY && clock_now_ms() < deadline_ms)
+			clock_sleep_ms(2);
 	}
+	if (r == -EBUSY)
+		return reterr_set(
+			err, r,
+			"another program has the record open for writing: try again when it has closed it");
 	*ret = call.pointer;
 	return r == 0 || r == -EEXIST ? r
 				      : target_mount_failed(draft->mounted, r, wanted->name, err);

@@ -190,6 +190,9 @@ static int print_listed(void *arg, const struct records_item *item)
 	if (r == 0)
 		r = records_each(records, reader->directory, print_listed, reader);
 	records_close(&records);
+	if (r == 0)
+		log_warning("'%s' has no directory of records '%s' so far", reader->target->path,
+			    reader->directory);
 	if (r >= 0)
 		r = ask(reader, &after);
 	if (r == 0)

@@ -7,6 +7,7 @@
 #include "admin/records/replace.h"
 #include "admin/target/input.h"
 #include "admin/target/target.h"
+#include "base/text/utf8.h"
 #include "cmd/atoms/put_lines.h"
 #include "cmd/atoms/record_path.h"
 #include "cmd/common/args.h"
@@ -111,10 +112,16 @@ static void check_name(struct argp_state *state, struct put *put)
 /* POINTER is nullptr for --if-absent. */
 static void parse_condition(struct argp_state *state, const char *pointer, struct replacement *ret)
 {
+	char text[PATH_MAX];
+
 	if (ret->condition != REPLACE_ALWAYS)
 		argp_error(state, "give only one of --if-match and --if-absent");
 	ret->condition = pointer ? REPLACE_IF_MATCH : REPLACE_IF_ABSENT;
-	if (pointer && text_parse_pointer(pointer, &ret->expected) < 0)
+	if (!pointer)
+		return;
+	const struct slice given = utf8_strip(slice_of_text(pointer));
+	(void)snprintf(text, sizeof(text), "%.*s", (int)given.size, (const char *)given.data);
+	if (text_parse_pointer(text, &ret->expected) < 0)
 		argp_error(state, "--if-match needs a pointer, <uuid>/<offset>, not '%s'", pointer);
 }
 
@@ -220,9 +227,11 @@ static int report_conflict(struct target *target, const struct replacement *reco
 	if (r == 0)
 		(void)puts(text_pointer(&present, text));
 	log_error("cannot put '%s' into '%s': %s", record->name, target->path,
-		  record->condition == REPLACE_IF_ABSENT ? "it exists already"
-		  : r == -ENOENT                         ? "there is no such record"
-							 : "the record has changed: read it again");
+		  r == -EINVAL
+			  ? "that is a directory, or a record whose first version is being written"
+		  : record->condition == REPLACE_IF_ABSENT ? "it exists already"
+		  : r == -ENOENT                           ? "there is no such record"
+				 : "the record has changed: read it again");
 	return EXIT_CODE_CONFLICT;
 }
 

@@ -42,7 +42,7 @@ struct seen {
 /* MongoDB's Extended JSON wraps an id in an object that tells its type. */
 [[nodiscard]] static int unwrap(struct slice *value)
 {
-	static const char *const types[] = {"$oid", "$numberLong", "$numberInt", "$uuid"};
+	static const char *const types[] = {"$oid", "$numberLong", "$numberInt", "$uuid", "$date"};
 	struct slice inner = {};
 	int r = 0;
 

@@ -516,7 +516,7 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 
 *--name* _PATH_
 	Store one _FILE_, by default standard input, as the record _atoms/by-name/PATH_, and create the directories that are missing.
-	The extension selects the format. A failure or a kill leaves the old record. It needs the permissions of a rename to that path.
+	The extension selects the format. A failure or a kill leaves the old record. It needs the permissions of a rename from the top of _atoms/by-name_.
 
 *--if-match* _POINTER_, *--if-absent*
 	With *--name*: store it only if the record has this pointer, or does not exist. Otherwise print the present pointer, if there

@@ -18,6 +18,7 @@ struct fs_request;
  *   2. IN_PREPARE appends them as an atom, and notes the condition.
  *   3. Rename the open file to the record's path. The kernel checks the permissions, and tells watchers.
  *      EEXIST: the condition does not hold. ENOENT: a failover may have lost the atom; repeat step 2.
+ *      EBUSY: it holds, but a program on this mount is writing the record, and would lose its change.
  *   4. fsync the file.
  *
  * Only step 3 changes the record, so a writer that fails or dies earlier leaves it alone.

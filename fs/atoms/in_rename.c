@@ -30,7 +30,18 @@ struct rename {
 	return r;
 }
 
-/* Sets RET to what the update must find at the name TO. -EEXIST: the condition of IN_PREPARE fails. */
+/* Whether a rename over NAME would leave a program writing to an unlinked file. Its open may be under way. */
+static bool has_writer(const struct fs *fs, const char *name)
+{
+	struct staging_file *creator = staging_find_file(in_of(fs)->staging, name);
+	const bool is_writing = creator && !creator->superseded && staging_file_is_open(creator);
+
+	if (creator)
+		node_unref(fs_nodes(fs), &creator->node, 1);
+	return is_writing || in_draft_exists(fs, name);
+}
+
+/* Sets RET to what the update must find at the name TO. -EEXIST and -EBUSY as in in.h. */
 [[nodiscard]] static int find_expected(struct fs_request *request, const struct rename *rename,
 				       uint64_t *ret)
 {
@@ -47,6 +58,8 @@ struct rename {
 		const int r = names_resolve_link(request, rename->to, &file->expected, &present);
 		if (r < 0 || !pointer_equal(&present, &file->condition))
 			return r < 0 && r != -ENOENT ? r : -EEXIST;
+		if (has_writer(request->fs, rename->to))
+			return -EBUSY;
 	}
 	*ret = file->expected;
 	return 0;
@@ -106,8 +119,10 @@ struct rename {
 					: in_link_describe(node, &rename->atom);
 	node_unref(fs_nodes(request->fs), node, 1);
 	const int r = rename_staged(request, rename);
-	if (r == 0 && rename->prepared)
+	if (r == 0 && rename->prepared) {
 		rename->prepared->is_prepared = false;
+		rename->prepared->superseded = true; /* it stays open only for its fsync */
+	}
 	return r;
 }
 

@@ -9,6 +9,7 @@ import fcntl
 import json
 import os
 import struct
+import time
 import uuid
 from typing import NoReturn
 
@@ -21,6 +22,7 @@ _PREPARE = 0xC000B776 | _CALL.size << 16
 _FORMATS = {".json": 1, ".msgpack": 2}
 _AT_FDCWD, _RENAME_NOREPLACE = -100, 1
 _TRIES = 5
+_WRITER_WAIT_SECONDS = 5
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -79,7 +81,8 @@ def _top(mount: Mount) -> str:
 
 
 def _path(mount: Mount, name: str) -> str:
-    if any(part in ("", ".", "..") or part.startswith(_TRANSIENT) for part in name.split("/")):
+    name = name.removeprefix("atoms/by-name/")
+    if "\0" in name or any(part in ("", ".", "..") or part.startswith(_TRANSIENT) for part in name.split("/")):
         raise ValueError(f"{name!r} cannot name a record: give a path below atoms/by-name")
     return os.path.join(_top(mount), name)
 
@@ -87,7 +90,7 @@ def _path(mount: Mount, name: str) -> str:
 def _parse_pointer(text: str | None) -> tuple[bytes, int] | None:
     if text is None:
         return None
-    segment, _, offset = text.partition("/")
+    segment, _, offset = text.strip().partition("/")
     with contextlib.suppress(ValueError):
         if 0 <= int(offset) < 1 << 64:
             return uuid.UUID(segment).bytes, int(offset)
@@ -139,6 +142,18 @@ def _prepare(fd: int, draft: str, expected: tuple[bytes, int] | None) -> str:
     return f"{uuid.UUID(bytes=segment)}/{offset}"
 
 
+def _rename(draft: str, path: str, flags: int) -> int:
+    """Returns 0 or an errno."""
+    deadline = time.monotonic() + _WRITER_WAIT_SECONDS
+    while _LIBC.renameat2(_AT_FDCWD, os.fsencode(draft), _AT_FDCWD, os.fsencode(path), flags) != 0:
+        if (code := ctypes.get_errno()) != errno.EBUSY:
+            return code
+        if time.monotonic() > deadline:
+            raise ProtofsError(code, "cannot store the record", path, "another program has it open for writing")
+        time.sleep(0.002)
+    return 0
+
+
 def _publish(fd: int, draft: str, path: str, expected: tuple[bytes, int] | None, if_absent: bool) -> str | None:
     """Returns the new pointer, or None if the condition does not hold."""
     flags = _RENAME_NOREPLACE if if_absent else 0
@@ -147,9 +162,9 @@ def _publish(fd: int, draft: str, path: str, expected: tuple[bytes, int] | None,
         if expected is None:
             with contextlib.suppress(FileExistsError):  # the rename then reports the record that is in the way
                 os.makedirs(os.path.dirname(path), exist_ok=True)
-        if _LIBC.renameat2(_AT_FDCWD, os.fsencode(draft), _AT_FDCWD, os.fsencode(path), flags) == 0:
+        code = _rename(draft, path, flags)
+        if code == 0:
             return pointer
-        code = ctypes.get_errno()
         if code == errno.EEXIST or (code == errno.ENOENT and expected and not os.path.exists(path)):
             return None
         if code != errno.ENOENT:

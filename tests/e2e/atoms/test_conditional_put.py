@@ -6,12 +6,13 @@ import select
 import struct
 import subprocess
 import sys
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 import pytest
 from cluster_lib import Cluster
-from lib import CHECKOUT, MIB, PATIENCE, PROTOFS, Store, errors_text, protofs, random_bytes, read, refused, run, wait_for, write
+from lib import CHECKOUT, MIB, PATIENCE, PROTOFS, Store, errors_text, protofs, random_bytes, read, refused, run, shell, wait_for, write
 
 sys.path.insert(0, f"{CHECKOUT}/clients/python")
 from protofs import Conflict, ProtofsError, get, put  # noqa: E402
@@ -47,7 +48,7 @@ def test_a_condition_decides_and_a_conflict_prints_the_present_pointer(where):
 
     first = put_named(where, "a/b/c.json", "1", "--if-absent")
     assert conflict("a/b/c.json", "--if-absent", says="exists already") == first
-    second = put_named(where, "atoms/by-name/a/b/c.json", "1", "--if-match", first)
+    second = put_named(where, "atoms/by-name/a/b/c.json", "1", "--if-match", f" {first}\r")
     assert conflict("a/b/c.json", "--if-match", first, says="has changed") == second != first
     for missing in "a/none.json", "none/c.json":
         assert conflict(missing, "--if-match", second, says="no such record") == ""
@@ -106,6 +107,7 @@ def test_python_has_the_same_conditions(mnt):
             put(mnt, name, b"9", **condition)
         assert pickle.loads(pickle.dumps(raised.value)).pointer == present
     for name, data, condition in [("a/b.json", b"{", {}), ("a/b.json", b"NaN", {}), ("../x", b"", {}), ("/x", b"", {}),
+                                  ("a/b.json\0", b"{", {}),
                                   ("a/b.json", b"1", {"if_match": ""})]:
         with pytest.raises(ValueError):
             put(mnt, name, data, **condition)
@@ -164,6 +166,28 @@ def test_concurrent_writers_lose_no_update(mnt):
     with ThreadPoolExecutor(4) as pool:
         assert len(set(pool.map(add_one, [mnt] * 120))) == 120
     assert get(mnt, "n.json")[0] == b"120"
+
+
+def test_a_condition_costs_an_appender_no_line(mnt):
+    def add_line():
+        while True:
+            data, pointer = get(mnt, "log")
+            with suppress(Conflict):
+                return put(mnt, "log", data + b"put\n", if_match=pointer)
+
+    put(mnt, "log", b"")
+    with ThreadPoolExecutor(3) as pool:
+        loops = [pool.submit(shell, f"for i in $(seq 150); do echo append >> {top(mnt)}/log; done") for _ in range(2)]
+        for _ in range(50):
+            add_line()
+        assert all(loop.result().code == 0 for loop in loops)
+        assert Counter(get(mnt, "log")[0].split()) == {b"append": 300, b"put": 50}
+        with open(f"{top(mnt)}/log", "ab"):
+            pointer = get(mnt, "log")[1]
+            command = pool.submit(refused, "put", mnt, "--name=log", "--if-match", pointer, input="", says=["open for writing"])
+            with pytest.raises(ProtofsError, match="open for writing"):
+                put(mnt, "log", b"", if_match=pointer)
+            command.result()
 
 
 def test_three_members_count_through_a_failover():
