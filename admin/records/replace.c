@@ -97,8 +97,8 @@ struct draft {
 				      draft.path);
 	draft.fd = openat(mounted->top, draft.path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
 	if (draft.fd < 0)
-		return target_mount_failed(mounted, -errno, "cannot create a file in atoms/by-name",
-					   err);
+		return target_mount_failed(mounted, -errno,
+					   "cannot create a file in .protofs/atoms/by-name", err);
 	int r = target_mount_copy(mounted, source, draft.fd, err);
 	if (r == 0)
 		r = publish(&draft, wanted, source->format, ret, err);
