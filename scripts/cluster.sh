@@ -3,8 +3,16 @@
 
 cluster_members=(1 2 3)
 
+# A member keeps its port. So that lies below the ephemeral ones, which the kernel may give to any connection meanwhile.
 free_port() {
-	python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
+	local port
+	for port in $(shuf -i 20000-32767 -n 100); do
+		if python3 -c 'import socket, sys; socket.socket().bind(("127.0.0.1", int(sys.argv[1])))' "$port" 2>/dev/null; then
+			echo "$port"
+			return
+		fi
+	done
+	die "found no free port between 20000 and 32767"
 }
 
 # s3_runs DIR: whether the S3 server of this cluster runs. After a restart of the machine, its pid may be another program's.
