@@ -11,7 +11,8 @@ from s3_lib import clean_environment, new_bucket
 
 BLOCK = 64 << 10
 QUICK = "upload_interval=50ms"
-PREFIX = "team/store"
+# A URL stands for a store on this machine, whatever its endpoint. Suites that run at once must therefore not share one.
+PREFIX = f"team/{os.getpid():07}"
 
 
 class S3Store(Store):
