@@ -38,7 +38,7 @@ def error_of(call, *arguments):
 
 def put_lines(member, into, records):
     text = "".join(json.dumps(record) + "\n" for record in records)
-    done = subprocess.run([PROTOFS, "put", member, "--lines", "--key", "id", "--into", into], input=text, text=True,
+    done = subprocess.run([PROTOFS, "put", member, "--lines", "--key=id", "--keep-last", "--into", into], input=text, text=True,
                           capture_output=True, timeout=PATIENCE, check=False)
     check_eq(done.returncode, 0, f"the exit code of put, which says {done.stderr}")
 
