@@ -49,8 +49,8 @@ struct buffer {
 };
 
 struct writer {
-	struct hash_link link;
-	uint64_t inode;
+	struct hash_link link, by_handle;
+	uint64_t inode, handle;
 	int error;    /* of a buffer that was lost since its last fsync */
 	bool is_told; /* a write has returned that */
 };
@@ -59,8 +59,9 @@ struct buffers {
 	struct mutex lock; /* protects all fields */
 	pthread_cond_t sent;
 	atomic_uint used; /* buffers that are not FREE; also read without the lock */
-	uint64_t serial_last;
+	uint64_t serial_last, handle_last;
 	struct hash_table writers; /* by inode */
+	struct hash_table handles; /* the same ones */
 	struct buffer of[BUFFERS_MAX];
 	struct buf spare;
 };
@@ -84,6 +85,7 @@ void buffers_free(struct buffers *buffers)
 	for (size_t i = 0; i < BUFFERS_MAX; i++)
 		buf_done(&buffers->of[i].data);
 	buf_done(&buffers->spare);
+	hash_table_done(&buffers->handles);
 	hash_table_free_all(&buffers->writers, offsetof(struct writer, link));
 	pthread_cond_destroy(&buffers->sent);
 	mutex_done(&buffers->lock);
@@ -97,9 +99,15 @@ static bool are_unused(const struct fs *fs)
 
 /* ---- Writers --------------------------------------------------------------------------------- */
 
-static struct writer *writer_of(uint64_t handle)
+/*
+ * Valid until the lock is released, and nullptr for a closed file. The request of a killed caller is
+ * answered early, so the RELEASE of its file can overtake it.
+ */
+static struct writer *writer_of(struct buffers *buffers, uint64_t handle)
 {
-	return (struct writer *)(uintptr_t)handle;
+	mutex_assert_held(&buffers->lock);
+	return HASH_ENTRY(hash_table_find(&buffers->handles, &handle, sizeof(handle)),
+			  struct writer, by_handle);
 }
 
 int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret)
@@ -111,8 +119,10 @@ int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret)
 	*writer = (struct writer){.inode = inode};
 	mutex_lock(&buffers->lock);
 	hash_table_insert(&buffers->writers, &writer->link, &writer->inode, sizeof(inode));
+	*ret = writer->handle = ++buffers->handle_last;
+	hash_table_insert(&buffers->handles, &writer->by_handle, &writer->handle,
+			  sizeof(writer->handle));
 	mutex_unlock(&buffers->lock);
-	*ret = (uintptr_t)writer;
 	return 0;
 }
 
@@ -121,9 +131,11 @@ void buffers_remove_writer(struct buffers *buffers, uint64_t writer)
 	if (writer == 0)
 		return;
 	mutex_lock(&buffers->lock);
-	hash_table_remove(&buffers->writers, &writer_of(writer)->link);
+	struct writer *found = writer_of(buffers, writer);
+	hash_table_remove(&buffers->writers, &found->link);
+	hash_table_remove(&buffers->handles, &found->by_handle);
 	mutex_unlock(&buffers->lock);
-	free(writer_of(writer));
+	free(found);
 }
 
 static void fail_writers(struct buffers *buffers, uint64_t inode, int error)
@@ -242,19 +254,21 @@ static int drain_older(struct fs *fs, struct fs_request *request, uint64_t age_m
 	return r;
 }
 
-/* Returns the error of WRITER, which may be nullptr. */
-static int flush(struct fs_request *request, const struct writer *writer)
+/* Returns the error of the writer HANDLE, which may be 0. */
+static int flush(struct fs_request *request, uint64_t handle)
 {
 	struct buffer *buffer = find(request->fs->buffers, node_tree_inode(request->id));
 
 	const int r = drain(request->fs, request, buffer);
+	const struct writer *writer = writer_of(request->fs->buffers, handle);
 	return r < 0 || !writer ? r : writer->error;
 }
 
-/* The same, and WRITER has then been told. */
-static int flush_and_tell(struct fs_request *request, struct writer *writer)
+/* The same, and that writer has then been told. */
+static int flush_and_tell(struct fs_request *request, uint64_t handle)
 {
-	const int r = flush(request, writer);
+	const int r = flush(request, handle);
+	struct writer *writer = writer_of(request->fs->buffers, handle);
 
 	if (writer && r == writer->error)
 		writer->error = 0;
@@ -262,9 +276,10 @@ static int flush_and_tell(struct fs_request *request, struct writer *writer)
 }
 
 /* A program takes the error of a write for that of this write alone, so its fsync gets it again. */
-static int flush_for_write(struct fs_request *request, struct writer *writer)
+static int flush_for_write(struct fs_request *request, uint64_t handle)
 {
-	const int r = flush(request, nullptr);
+	const int r = flush(request, 0);
+	struct writer *writer = writer_of(request->fs->buffers, handle);
 
 	if (r < 0 || !writer || writer->is_told)
 		return r;
@@ -348,18 +363,19 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 
 	mutex_lock(&buffers->lock);
 	struct buffer *buffer = find(buffers, write->inode);
-	const bool has_news = writer_of(writer)->error != 0 && !writer_of(writer)->is_told;
+	const struct writer *found = writer_of(buffers, writer);
+	const bool has_news = found && found->error != 0 && !found->is_told;
 	if (buffer && !has_news && extends(buffer, write) &&
 	    buf_append(&buffer->data, write->data.data, write->data.size) == 0)
 		return unlock_with(request, 0);
-	const int r = flush_for_write(request, writer_of(writer));
+	const int r = flush_for_write(request, writer);
 	return unlock_with(request, r < 0 ? r : begin(request->fs, write));
 }
 
 int buffers_bypass(struct fs_request *request, uint64_t writer)
 {
 	mutex_lock(&request->fs->buffers->lock);
-	const int r = flush_for_write(request, writer_of(writer));
+	const int r = flush_for_write(request, writer);
 	return unlock_with(request, r < 0 ? r : BUFFERS_BYPASSED);
 }
 
@@ -398,13 +414,13 @@ int buffers_drain_all(struct fs_request *request)
 int buffers_flush(struct fs_request *request, uint64_t writer)
 {
 	mutex_lock(&request->fs->buffers->lock);
-	return unlock_with(request, flush_and_tell(request, writer_of(writer)));
+	return unlock_with(request, flush_and_tell(request, writer));
 }
 
 int buffers_close(struct fs_request *request, uint64_t writer)
 {
 	mutex_lock(&request->fs->buffers->lock);
-	return unlock_with(request, flush(request, writer_of(writer)));
+	return unlock_with(request, flush(request, writer));
 }
 
 int buffers_send(struct fs *fs, uint64_t age_ms)
