@@ -264,7 +264,7 @@ static int call_open(struct fs_request *request, int flags, struct opened *ret)
 	return 0;
 }
 
-static int call_read(struct fs_request *request, uint64_t handle, int, void *data, size_t size,
+static int call_read(struct fs_request *, uint64_t handle, int, void *data, size_t size,
 		     uint64_t offset, struct slice *ret)
 {
 	struct exchange *exchange = exchange_from(handle);
@@ -273,8 +273,7 @@ static int call_read(struct fs_request *request, uint64_t handle, int, void *dat
 	mutex_lock(&exchange->lock);
 	const bool ended = exchange->state == ENDED;
 	mutex_unlock(&exchange->lock);
-	const int r = ended ? long_text_read(request, &exchange->output, data, size, offset, ret)
-			    : 0;
+	const int r = ended ? long_text_read(&exchange->output, data, size, offset, ret) : 0;
 	exchange_unref(exchange);
 	return r;
 }

@@ -167,6 +167,7 @@ constexpr int HANDLE_WRITER = 1;
  * The writes must repeat the existing bytes, and may extend them.
  */
 struct rewrite {
+	atomic_uint references; /* a killed caller's file is closed while its write still runs */
 	uint64_t length;
 	atomic_uint_least64_t written; /* bytes from 0 */
 };
@@ -176,11 +177,25 @@ static struct rewrite *rewrite_of(uint64_t handle)
 	return handle > HANDLE_WRITER ? (struct rewrite *)(uintptr_t)handle : nullptr;
 }
 
+static struct rewrite *rewrite_ref(struct rewrite *rewrite)
+{
+	if (rewrite)
+		rewrite->references++;
+	return rewrite;
+}
+
+static void rewrite_unref(struct rewrite **rewrite)
+{
+	if (*rewrite && --(*rewrite)->references == 0)
+		free(*rewrite);
+}
+
 static int rewrite_new(uint64_t length, uint64_t *ret)
 {
 	struct rewrite *rewrite = calloc(1, sizeof(*rewrite));
 	if (!rewrite)
 		return -ENOMEM;
+	rewrite->references = 1;
 	rewrite->length = length;
 	*ret = (uintptr_t)rewrite;
 	return 0;
@@ -344,7 +359,7 @@ static int segment_take(struct fs_request *request, struct engine_segment *segme
 static int segment_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 			 size_t size, uint64_t offset)
 {
-	struct rewrite *rewrite = rewrite_of(handle);
+	CLEANUP(rewrite_unref) struct rewrite *rewrite = rewrite_ref(rewrite_of(handle));
 	struct engine_segment *segment;
 	struct engine_segment_info info;
 	int r = segment_info(request, &segment, &info);
@@ -398,7 +413,7 @@ static void segment_release(struct fs_request *request, uint64_t handle, int)
 	struct engine_segment_info info;
 	if (rewrite && atomic_load(&rewrite->written) == 0 && rewrite_check(request, rewrite) < 0)
 		fs_report(request->fs, &request->err);
-	free(rewrite);
+	rewrite_unref(&rewrite);
 	if (!segment || handle == HANDLE_READER)
 		return;
 	engine_writer_drop(request->engine, segment);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/fd.h"
+#include "fs/fuse/worker_pool.h"
 
 constexpr int SPILL_SIZE = 1 << 20;
 
@@ -62,8 +63,8 @@ int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
 	return 0;
 }
 
-int long_text_read(struct fs_request *request, const struct long_text *text, void *data,
-		   size_t size, uint64_t offset, struct slice *ret)
+int long_text_read(const struct long_text *text, void *data, size_t size, uint64_t offset,
+		   struct slice *ret)
 {
 	size_t got = 0;
 
@@ -72,7 +73,7 @@ int long_text_read(struct fs_request *request, const struct long_text *text, voi
 		*ret = (struct slice){.data = data, .size = got};
 		return 0;
 	}
-	request_block(request);
+	workers_block(); /* not request_block(): after an early answer, a RELEASE could free TEXT */
 	const size_t wanted = size < text->spilled - offset ? size
 							    : (size_t)(text->spilled - offset);
 	const int r = fd_read_at(text->fd, data, wanted, offset, &got);
@@ -83,10 +84,10 @@ int long_text_read(struct fs_request *request, const struct long_text *text, voi
 	return 0;
 }
 
-int text_read(struct fs_request *request, uint64_t handle, int, void *data, size_t size,
-	      uint64_t offset, struct slice *ret)
+int text_read(struct fs_request *, uint64_t handle, int, void *data, size_t size, uint64_t offset,
+	      struct slice *ret)
 {
-	return long_text_read(request, &text_from(handle)->bytes, data, size, offset, ret);
+	return long_text_read(&text_from(handle)->bytes, data, size, offset, ret);
 }
 
 void text_release(struct fs_request *request, uint64_t handle, int)

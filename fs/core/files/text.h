@@ -29,8 +29,8 @@ struct long_text {
 /* Moves a large tail of the struct long_text ARG to its file. On a full disk it stays in memory. */
 void long_text_spill(void *arg);
 /* As view.read. */
-[[nodiscard]] int long_text_read(struct fs_request *request, const struct long_text *text,
-				 void *data, size_t size, uint64_t offset, struct slice *ret);
+[[nodiscard]] int long_text_read(const struct long_text *text, void *data, size_t size,
+				 uint64_t offset, struct slice *ret);
 void long_text_done(struct long_text *text);
 
 /* For struct view. */
