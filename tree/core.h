@@ -109,6 +109,16 @@ struct dir_entry {
 /* -EIO: too little of the log was readable to answer for DIRECTORY. */
 [[nodiscard]] int tree_check_names(const struct tree *tree, uint64_t directory);
 
+/* directory.c. Sets the transaction's CREATED to a new number. */
+[[nodiscard]] int inode_number_take(struct transaction *txn, bool is_nested);
+struct inode inode_new(const struct transaction *txn, const struct tree_new *wanted,
+		       const struct inode *parent);
+/* tree_make() within TXN, whose CREATED is then the number of RET. */
+[[nodiscard]] int make_in(struct tree *tree, struct transaction *txn, const struct tree_new *wanted,
+			  struct inode *ret);
+/* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it may be open. */
+[[nodiscard]] int drop_link(struct tree *tree, struct transaction *txn, uint64_t number);
+
 /* nested.c: rules 2 to 4 of nested.h. The caller puts LINK, which has moved into DIRECTORY. */
 [[nodiscard]] int nested_put_path(struct transaction *txn, uint64_t number, uint64_t parent,
 				  const char *name);

@@ -31,129 +31,9 @@ int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct 
 	return tree_is_nested(number) ? nested_touch_top(txn) : 0;
 }
 
-/* ---- Creating -------------------------------------------------------------------------------- */
-
-static struct inode inode_new(const struct transaction *txn, const struct tree_new *wanted,
-			      const struct inode *parent)
-{
-	int64_t now = index_now_ns(txn->log->index);
-	struct inode inode = {
-		.mode = wanted->mode,
-		.links = S_ISDIR(wanted->mode) ? 2 : 1,
-		.uid = wanted->uid,
-		.gid = wanted->gid,
-		.device = wanted->device,
-		.size = wanted->target ? strlen(wanted->target) : 0,
-		.atime_ns = now,
-		.mtime_ns = wanted->mtime_ns ? *wanted->mtime_ns : now,
-		.ctime_ns = now,
-		.birth_ns = now - txn->log->index->jitter_ns, /* file handles depend on it */
-		.parent = S_ISDIR(wanted->mode) ? wanted->parent : 0,
-	};
-	if (parent->mode & S_ISGID) {
-		inode.gid = parent->gid;
-		if (S_ISDIR(inode.mode))
-			inode.mode |= S_ISGID;
-	}
-	return inode;
-}
-
-/* An O_TMPFILE file starts as an orphan, like an open file after its last unlink. */
-[[nodiscard]] static int add_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
-{
-	inode->links = 0;
-	return txn_put(txn, key_of(ITEM_ORPHAN, 0, number), "", 0);
-}
-
-[[nodiscard]] static int add_name(struct transaction *txn, const struct tree_new *wanted,
-				  uint64_t number, struct inode *parent)
-{
-	struct dir_entry entry;
-
-	int r = dirent_find(txn->log->index, txn, wanted->parent, wanted->name, &entry);
-	if (r == 0)
-		return -EEXIST;
-	if (r != -ENOENT)
-		return r;
-	parent->links += S_ISDIR(wanted->mode) ? 1 : 0;
-	r = dirent_add(txn, wanted->parent, wanted->name, number, wanted->mode);
-	return r < 0 ? r : txn_put_inode(txn, wanted->parent, parent);
-}
-
-[[nodiscard]] static int make(struct transaction *txn, const struct tree_new *wanted,
-			      uint64_t number, struct inode *ret)
-{
-	struct inode parent;
-
-	int r = parent_get(txn, wanted->parent, &parent);
-	if (r < 0)
-		return r;
-	*ret = inode_new(txn, wanted, &parent);
-	r = wanted->name ? add_name(txn, wanted, number, &parent) : add_orphan(txn, number, ret);
-	if (r == 0)
-		r = acl_inherit(txn, wanted->parent, wanted->umask, number, ret);
-	if (r == 0)
-		r = txn_put_inode(txn, number, ret);
-	if (r == 0 && wanted->target)
-		r = txn_put(txn, key_of(ITEM_TARGET, number, 0), wanted->target,
-			    strlen(wanted->target));
-	if (r == 0 && tree_is_nested(number))
-		r = nested_put_path(txn, number, wanted->parent, wanted->name);
-	return r;
-}
-
-[[nodiscard]] static int make_once(struct tree *tree, const struct tree_new *wanted,
-				   struct tree_attr *ret)
-{
-	struct transaction txn;
-	struct inode inode;
-
-	int r = txn_begin(tree->log, &txn);
-	if (r < 0)
-		return r;
-	const bool nested = S_ISDIR(wanted->mode) && tree_holds_names(wanted->parent);
-	const uint64_t next = tree->log->inode_last + 1;
-	const uint64_t number = txn.created = nested ? TREE_NESTED + next : next;
-	r = next < (nested ? TREE_NESTED_COUNT : TREE_NESTED) ? make(&txn, wanted, number, &inode)
-							      : -ENOSPC;
-	if (r == 0)
-		tree->log->inode_last = next; /* never reused, even if the append fails */
-	txn.completes = true;
-	r = txn_end(&txn, r);
-	if (r == 0)
-		attr_of(number, &inode, ret);
-	return r;
-}
-
-int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr *ret)
-{
-	struct fetches fetches;
-
-	if (wanted->target && strlen(wanted->target) >= ITEM_VALUE_MAX)
-		return -ENAMETOOLONG;
-	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
-	if (r < 0)
-		return r;
-	fetches_begin(&fetches);
-	do
-		r = make_once(tree, wanted, ret);
-	while (fetches_retry(&fetches, &r));
-	return r;
-}
-
-int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
-{
-	struct item_copy target;
-	int r = index_get(tree->index, key_of(ITEM_TARGET, inode, 0), &target);
-	if (r < 0)
-		return r == -ENOENT ? -EINVAL : r;
-	return buf_append(ret, target.value.data, target.value.size);
-}
-
 /* ---- Removing ------------------------------------------------------------------------------- */
 
-/* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it may be open. */
-[[nodiscard]] static int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
+int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
 {
 	struct inode inode;
 	int r = txn_inode(txn, number, &inode);
@@ -230,8 +110,6 @@ int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 	return remove_name(tree, parent, name, S_IFDIR);
 }
 
-/* ---- Linking -------------------------------------------------------------------------------- */
-
 /* Makes NAME available. An existing entry is unlinked if REPLACES, and is -EEXIST otherwise. */
 [[nodiscard]] static int free_name(struct tree *tree, struct transaction *txn, uint64_t directory,
 				   const char *name, bool replaces)
@@ -246,6 +124,135 @@ int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 		r = dirent_remove(txn, directory, &entry);
 	return r < 0 ? r : drop_link(tree, txn, entry.inode);
 }
+
+/* ---- Creating -------------------------------------------------------------------------------- */
+
+struct inode inode_new(const struct transaction *txn, const struct tree_new *wanted,
+		       const struct inode *parent)
+{
+	int64_t now = index_now_ns(txn->log->index);
+	struct inode inode = {
+		.mode = wanted->mode,
+		.links = S_ISDIR(wanted->mode) ? 2 : 1,
+		.uid = wanted->uid,
+		.gid = wanted->gid,
+		.device = wanted->device,
+		.size = wanted->target ? strlen(wanted->target) : 0,
+		.atime_ns = now,
+		.mtime_ns = wanted->mtime_ns ? *wanted->mtime_ns : now,
+		.ctime_ns = now,
+		.birth_ns = now - txn->log->index->jitter_ns, /* file handles depend on it */
+		.parent = S_ISDIR(wanted->mode) ? wanted->parent : 0,
+	};
+	if (parent->mode & S_ISGID) {
+		inode.gid = parent->gid;
+		if (S_ISDIR(inode.mode))
+			inode.mode |= S_ISGID;
+	}
+	return inode;
+}
+
+/* An O_TMPFILE file starts as an orphan, like an open file after its last unlink. */
+[[nodiscard]] static int add_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
+{
+	inode->links = 0;
+	return txn_put(txn, key_of(ITEM_ORPHAN, 0, number), "", 0);
+}
+
+[[nodiscard]] static int add_name(struct tree *tree, struct transaction *txn,
+				  const struct tree_new *wanted, uint64_t number,
+				  struct inode *parent)
+{
+	int r = free_name(tree, txn, wanted->parent, wanted->name, wanted->replaces);
+	if (r < 0)
+		return r;
+	parent->links += S_ISDIR(wanted->mode) ? 1 : 0;
+	r = dirent_add(txn, wanted->parent, wanted->name, number, wanted->mode);
+	return r < 0 ? r : txn_put_inode(txn, wanted->parent, parent);
+}
+
+int inode_number_take(struct transaction *txn, bool is_nested)
+{
+	const uint64_t next = txn->log->inode_last + 1;
+
+	if (next >= (is_nested ? TREE_NESTED_COUNT : TREE_NESTED))
+		return -ENOSPC;
+	txn->created = is_nested ? TREE_NESTED + next : next;
+	txn->log->inode_last = next; /* never reused, even if the transaction fails */
+	return 0;
+}
+
+int make_in(struct tree *tree, struct transaction *txn, const struct tree_new *wanted,
+	    struct inode *ret)
+{
+	struct inode parent;
+
+	int r = parent_get(txn, wanted->parent, &parent);
+	if (r == 0)
+		r = inode_number_take(txn,
+				      S_ISDIR(wanted->mode) && tree_holds_names(wanted->parent));
+	if (r < 0)
+		return r;
+	const uint64_t number = txn->created;
+	*ret = inode_new(txn, wanted, &parent);
+	r = wanted->name ? add_name(tree, txn, wanted, number, &parent)
+			 : add_orphan(txn, number, ret);
+	if (r == 0)
+		r = acl_inherit(txn, wanted->parent, wanted->umask, number, ret);
+	if (r == 0)
+		r = txn_put_inode(txn, number, ret);
+	if (r == 0 && wanted->target)
+		r = txn_put(txn, key_of(ITEM_TARGET, number, 0), wanted->target,
+			    strlen(wanted->target));
+	if (r == 0 && tree_is_nested(number))
+		r = nested_put_path(txn, number, wanted->parent, wanted->name);
+	return r;
+}
+
+[[nodiscard]] static int make_once(struct tree *tree, const struct tree_new *wanted,
+				   struct tree_attr *ret)
+{
+	struct transaction txn;
+	struct inode inode;
+
+	int r = txn_begin(tree->log, &txn);
+	if (r < 0)
+		return r;
+	r = make_in(tree, &txn, wanted, &inode);
+	const uint64_t number = txn.created;
+	txn.completes = true;
+	r = txn_end(&txn, r);
+	if (r == 0)
+		attr_of(number, &inode, ret);
+	return r;
+}
+
+int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr *ret)
+{
+	struct fetches fetches;
+
+	if (wanted->target && strlen(wanted->target) >= ITEM_VALUE_MAX)
+		return -ENAMETOOLONG;
+	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
+	if (r < 0)
+		return r;
+	fetches_begin(&fetches);
+	do
+		r = make_once(tree, wanted, ret);
+	while (fetches_retry(&fetches, &r));
+	return r;
+}
+
+int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
+{
+	struct item_copy target;
+	int r = index_get(tree->index, key_of(ITEM_TARGET, inode, 0), &target);
+	if (r < 0)
+		return r == -ENOENT ? -EINVAL : r;
+	return buf_append(ret, target.value.data, target.value.size);
+}
+
+/* ---- Linking -------------------------------------------------------------------------------- */
 
 [[nodiscard]] static int link_once(struct tree *tree, uint64_t number, uint64_t directory,
 				   const char *name, bool replaces)

@@ -184,6 +184,7 @@ struct tree_new {
 	uint32_t umask;          /* ignored if the parent has a default ACL */
 	const char *target;      /* of a symbolic link, else nullptr */
 	const int64_t *mtime_ns; /* nullptr: now */
+	bool replaces;           /* it takes the place of a file that has NAME, atomically */
 };
 
 /* Creates a file of any type. It may inherit its group and set-gid bit. -EEXIST. */

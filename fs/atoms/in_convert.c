@@ -56,7 +56,8 @@ static int describe(struct fs_request *request, const char *name, struct staging
 		return holder;
 	}
 	int r = names_lookup(request, name, &entry);
-	*ret = (struct named_atom){.uid = entry.attr.st_uid,
+	*ret = (struct named_atom){.mode = links_record_mode(entry.attr.st_mode),
+				   .uid = entry.attr.st_uid,
 				   .gid = entry.attr.st_gid,
 				   .mtime_ns = attr_ns_of(&entry.attr.st_mtim)};
 	if (r == 0)

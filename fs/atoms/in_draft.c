@@ -208,7 +208,9 @@ static int begin_draft(struct fs_request *request, const char *name, struct stag
 	if (found < 0)
 		return found;
 	struct in_draft *draft = calloc(1, sizeof(*draft));
-	r = draft ? staging_file_new(request, in->staging, atom.mode, &file) : -ENOMEM;
+	r = draft ? staging_file_new(request, in->staging, links_record_mode(link.attr.st_mode),
+				     &file)
+		  : -ENOMEM;
 	if (r != 0) {
 		free(draft);
 		return r;

@@ -44,7 +44,7 @@ static struct named_atom atom_of(struct staging_file *file)
 	staging_file_attr(file, &attr);
 	return (struct named_atom){.pointer = file->pointer,
 				   .size = file->content.size,
-				   .mode = attr.st_mode & 0777,
+				   .mode = attr.st_mode,
 				   .uid = attr.st_uid,
 				   .gid = attr.st_gid,
 				   .mtime_ns = attr_ns_of(&attr.st_mtim)};

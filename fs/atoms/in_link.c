@@ -33,7 +33,7 @@ static int link_getattr(struct fs_request *request, const uint64_t *, struct ent
 	char target[NAMES_TARGET_SIZE];
 	attr_symlink(request->fs, &ret->attr, request->id, names_target(&link->pointer, 0, target),
 		     atomic_load(&link->mtime_ns));
-	ret->attr.st_mode = S_IFLNK | link->mode;
+	ret->attr.st_mode = links_link_mode(link->mode);
 	ret->attr.st_uid = atomic_load(&link->uid);
 	ret->attr.st_gid = atomic_load(&link->gid);
 	ret->attr_timeout = FS_NEVER;

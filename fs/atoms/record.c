@@ -95,11 +95,11 @@ static int read_link(struct fs_request *request, struct record *record)
 
 int record_set_link(struct fs_request *request, uint64_t link, const struct setting *setting)
 {
-	const struct setting kept = {setting->valid & ~(unsigned)(SET_MODE | SET_SIZE),
-				     setting->attr};
+	struct setting kept = {setting->valid & ~(unsigned)SET_SIZE, setting->attr};
 	struct entry entry = {.id = link};
 	struct target_node own;
 
+	kept.attr.st_mode = links_link_mode(setting->attr.st_mode);
 	int r = node_kind(link) == NODE_TREE ? names_check_writer(request) : 0;
 	if (r < 0 || kept.valid == 0)
 		return r;
@@ -124,11 +124,13 @@ static void convert(const struct fs *fs, const struct record *record, struct ent
 		(uint32_t)hash64_of(&record->atom.pointer, sizeof(record->atom.pointer));
 	if (record->content == CONTENT_STAGED)
 		return;
-	entry->attr.st_mode = S_IFREG | record->atom.mode;
+	entry->attr.st_mode = links_record_mode(entry->attr.st_mode);
 	entry->attr.st_size = (off_t)record->atom.size;
 	entry->attr.st_blocks = (entry->attr.st_size + S_BLKSIZE - 1) / S_BLKSIZE;
-	if (record->atom.mode != ATTR_FILE_MODE) /* a link must not open a private segment */
-		entry->attr.st_uid = fs->uid;
+	if (record->atom.mode == ATTR_FILE_MODE)
+		return;
+	entry->attr.st_uid = fs->uid; /* a link must not open a private segment */
+	entry->attr.st_mode &= S_IFMT | S_IRWXU;
 }
 
 static int record_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)

@@ -85,7 +85,7 @@ void tree_node_entry(const struct fs_request *request, const struct tree_attr *a
 	}
 	if (attr->inode == TREE_TOP && request->fs->placeholder)
 		ret->attr_timeout = FS_BRIEFLY;
-	/* An auxiliary symlink is the name of an atom, and has an owner. */
+	/* An auxiliary symlink is the name of an atom, and has an owner and a mode (links.h). */
 	if (!node_is_auxiliary(ret->id) || S_ISLNK(attr->mode))
 		return;
 	/*

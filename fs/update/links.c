@@ -13,6 +13,21 @@
 #include "fs/collect/name_scan.h"
 #include "tree/log/receipt.h"
 
+constexpr mode_t DEFAULT_MODE = S_IFREG | 0644;
+
+mode_t links_record_mode(uint32_t link_mode)
+{
+	return (link_mode & ALLPERMS) == ACCESSPERMS ? DEFAULT_MODE
+						     : S_IFREG | (link_mode & ACCESSPERMS);
+}
+
+uint32_t links_link_mode(mode_t record_mode)
+{
+	const uint32_t bits = record_mode & ACCESSPERMS;
+
+	return S_IFLNK | bits | (bits == ACCESSPERMS ? S_ISVTX : 0);
+}
+
 size_t names_target(const struct engine_pointer *pointer, unsigned depth,
 		    char ret[static NAMES_TARGET_SIZE])
 {
@@ -38,11 +53,10 @@ bool names_parse_target(const char *target, struct engine_pointer *ret)
 
 int links_read_former(struct tree *tree, uint64_t directory, const char *name, struct former *ret)
 {
-	struct tree_attr link;
-
-	int r = tree_lookup(tree, directory, name, &link);
+	*ret = (struct former){};
+	int r = tree_lookup(tree, directory, name, &ret->attr);
 	if (r == 0)
-		r = name_scan_target(tree, link.inode, &ret->pointer);
+		r = name_scan_target(tree, ret->attr.inode, &ret->pointer);
 	ret->is_atom = r == 0;
 	return r == -ENOENT || r == -EINVAL ? 0 : r;
 }
@@ -67,38 +81,28 @@ int links_make(struct engine *engine, struct tree *tree, uint64_t directory, con
 {
 	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
-	struct tree_new wanted = {.parent = directory,
-				  .name = name,
-				  .mode = S_IFLNK | 0777,
-				  .uid = atom->uid,
-				  .gid = atom->gid,
-				  .target = target,
-				  .mtime_ns = &mtime_ns};
-	struct tree_attr made;
+	struct tree_attr link;
 
 	const int depth = nested_path(tree, directory, "", path);
 	if (depth < 0)
 		return depth;
 	(void)names_target(&atom->pointer, (unsigned)depth, target);
-	receipt_begin(receipt);
-	int r = tree_make(tree, &wanted, &made);
-	receipt_end();
-	if (r != -EEXIST)
-		return r;
 	const struct former former = links_find_former(tree, directory, name);
-	wanted.name = nullptr;
-	r = tree_make(tree, &wanted, &made);
-	if (r == 0)
-		r = tree_hold(tree, made.inode);
-	if (r < 0)
-		return r;
+	const mode_t kept = former.is_atom ? links_record_mode(former.attr.mode) : DEFAULT_MODE;
+	const struct tree_new wanted = {.parent = directory,
+					.name = name,
+					.mode = links_link_mode(atom->mode ? atom->mode : kept),
+					.uid = atom->uid,
+					.gid = atom->gid,
+					.target = target,
+					.mtime_ns = &mtime_ns,
+					.replaces = true};
 	receipt_begin(receipt);
-	r = tree_link_over(tree, made.inode, directory, name);
+	const int r = tree_make(tree, &wanted, &link);
 	receipt_end();
-	tree_release(tree, made.inode);
 	if (r == 0)
 		links_count_former(engine, &former, &atom->pointer);
-	return r < 0 ? r : 1;
+	return r < 0 ? r : former.attr.inode != 0;
 }
 
 int names_make_link(struct engine *engine, struct tree *tree, const char *path,

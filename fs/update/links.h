@@ -11,11 +11,18 @@ struct receipt;
 struct named_atom {
 	struct engine_pointer pointer;
 	uint64_t size; /* of the payload */
-	mode_t mode;   /* only names in memory keep it */
+	mode_t mode;   /* with S_IFREG; or 0 for that of the record that it replaces, else 0644 */
 	uid_t uid;
 	gid_t gid;
 	uint64_t mtime_ns;
 };
+
+/*
+ * A link has the permission bits of its record. In a link with 0777, as earlier versions wrote all of
+ * them, they mean 0644 unless S_ISVTX is set too. These convert the two modes, including their types.
+ */
+mode_t links_record_mode(uint32_t link_mode);
+uint32_t links_link_mode(mode_t record_mode);
 
 constexpr int NAMES_TARGET_SIZE = 3 * (1 + NESTED_DEPTH_MAX) + UUID_TEXT_LENGTH + 1 + 20 + 1;
 
@@ -37,9 +44,10 @@ bool names_parse_target(const char *target, struct engine_pointer *ret);
 			     const char *name, const struct named_atom *atom,
 			     struct receipt *receipt);
 
-/* The atom that a name holds before a change. */
+/* What a name holds before a change. */
 struct former {
-	struct engine_pointer pointer;
+	struct tree_attr attr;         /* zeroed if the name is absent */
+	struct engine_pointer pointer; /* zeroed unless IS_ATOM */
 	bool is_atom;
 };
 

@@ -15,6 +15,7 @@
 #include "tree/log/receipt.h"
 
 enum number { DIRECTORY, OFFSET, SIZE, UID, GID, MTIME, EXPECTED, MARK, NUMBERS };
+constexpr int MODE_SHIFT = 32; /* within UID, where a member of format 8 ignores it */
 
 int name_update_encode(const struct name_entry *entry, struct buf *out)
 {
@@ -22,7 +23,7 @@ int name_update_encode(const struct name_entry *entry, struct buf *out)
 	const uint64_t numbers[NUMBERS] = {[DIRECTORY] = entry->directory,
 					   [OFFSET] = atom->pointer.offset,
 					   [SIZE] = atom->size,
-					   [UID] = atom->uid,
+					   [UID] = (uint64_t)atom->mode << MODE_SHIFT | atom->uid,
 					   [GID] = atom->gid,
 					   [MTIME] = atom->mtime_ns,
 					   [EXPECTED] = entry->expected,
@@ -65,6 +66,7 @@ struct applying {
 				   .name = (const char *)name.data,
 				   .atom = {.pointer.offset = numbers[OFFSET],
 					    .size = numbers[SIZE],
+					    .mode = (mode_t)(numbers[UID] >> MODE_SHIFT),
 					    .uid = (uid_t)numbers[UID],
 					    .gid = (gid_t)numbers[GID],
 					    .mtime_ns = numbers[MTIME]},
