@@ -225,8 +225,9 @@ static int captured_listxattr(struct fs_request *request, struct buf *ret)
 /* After the result, the kernel looks the path up again, and repeats the call. */
 static int switch_to_present(struct fs_request *request)
 {
-	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
-	return -ESTALE;
+	const int r = copy_begin_change(request);
+
+	return r < 0 ? r : -ESTALE;
 }
 
 static int captured_open(struct fs_request *request, int flags, struct opened *ret)
@@ -242,7 +243,11 @@ static int captured_setattr(struct fs_request *request, const uint64_t *handle,
 	const uint64_t id = request->id;
 
 	int r = switch_to_present(request);
-	if (setting->valid & SET_SIZE)
+	if (r == -EPERM && !(setting->valid & SET_SIZE)) { /* ignored, for chown -R */
+		request->err.code = 0;
+		return captured_getattr(request, handle, ret);
+	}
+	if (r != -ESTALE || setting->valid & SET_SIZE)
 		return r;
 	request->id = revoked_current_id(&request->fs->revoked,
 					 node_of_tree(inode_of(id)) | NODE_AUXILIARY);

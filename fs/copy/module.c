@@ -8,14 +8,35 @@
 #include "fs/posix/tree_node.h"
 #include "fs/space/space.h"
 
+int copy_is_open(struct fs_request *request)
+{
+	int r = incoming_has_begun(tree_for_metadata(request));
+	if (r != 0)
+		return r;
+	r = copy_has_atoms(request);
+	/* Another thread of the tool may have brought the first ones meanwhile. */
+	return r > 0 ? incoming_has_begun(tree_of(request)) : r < 0 ? r : 1;
+}
+
 int copy_begin_change(struct fs_request *request)
 {
 	request_block_unrepeatable(request);
-	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
 	int r = request_check_leader(request);
 	if (r == 0)
 		r = engine_check_writable(request->engine, &request->err);
-	return r < 0 ? r : import_prepare(copy_state_of(request)->import, tree_of(request));
+	if (r == 0)
+		r = import_prepare(copy_state_of(request)->import, tree_of(request));
+	if (r == 0)
+		r = copy_is_open(request);
+	if (r == 0)
+		return reterr_set(
+			&request->err, -EPERM,
+			".protofs/data is read-only, since this filesystem has atoms. Change records in "
+			"atoms/by-name, and restore a backup into a new filesystem");
+	if (r < 0)
+		return r;
+	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
+	return 0;
 }
 
 void copy_check_lease(struct fs *fs, uint64_t lease)

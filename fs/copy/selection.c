@@ -79,3 +79,17 @@ int copy_select(struct fs_request *request)
 	}
 	return r;
 }
+
+int copy_has_atoms(struct fs_request *request)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment;
+
+	request_block(request);
+	int r = copy_select(request);
+	while (r == 0 && (segment = engine_segment_next(request->engine, info.number))) {
+		engine_segment_info(request->engine, segment, &info);
+		r = info.length > 0 && copy_includes(request->fs, &info);
+	}
+	return r;
+}

@@ -34,7 +34,12 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 
 /* ---- module.c ------------------------------------------------------------------------------- */
 
-/* Call before any change. Blocks REQUEST, sets the property, and shows the caller the present. */
+/*
+ * Whether .protofs/data accepts changes: 1, 0 or -errno. It does in a filesystem without atoms, and from
+ * the first file of a restore until the import is IDLE again. sed, find and git reach it by accident.
+ */
+[[nodiscard]] int copy_is_open(struct fs_request *request);
+/* Call before any change. Blocks REQUEST, and shows the caller the present. -EPERM unless it is open. */
 [[nodiscard]] int copy_begin_change(struct fs_request *request);
 /* Ends the captures of LEASE unless it exists. */
 void copy_check_lease(struct fs *fs, uint64_t lease);
@@ -48,6 +53,8 @@ void copy_check_lease(struct fs *fs, uint64_t lease);
 
 /* Inspects the segments whose class does not tell whether they hold atoms. May block. */
 [[nodiscard]] int copy_select(struct fs_request *request);
+/* Whether any segment has an atom: 1, 0 or -errno. May block. */
+[[nodiscard]] int copy_has_atoms(struct fs_request *request);
 /* Whether the segment is known to hold atoms. Does no I/O. */
 bool copy_includes(void *fs, const struct engine_segment_info *info);
 

@@ -1,7 +1,7 @@
 /*
- * An unlink in .protofs/data deletes nothing that the filesystem has: `rsync --delete` and
- * `git clean` reach this directory by accident. But tar and others unlink a file before they restore
- * it, and then create it with O_EXCL. So the unlink hides the file from its caller for a while.
+ * Even during a restore, an unlink in .protofs/data deletes nothing that the filesystem has. But tar
+ * and others unlink a file before they restore it, and then create it with O_EXCL. So the unlink
+ * hides the file from its caller for a while.
  */
 #include "base/clock.h"
 #include "fs/copy/state.h"

@@ -259,9 +259,6 @@ REPLACEMENTS = {
     "rename in atoms/in": "cd ../in; cat want.json >new.json; mv new.json log.json",
     "ln": 'cd ../in; ln -sf "$(readlink want.json)" log.json',
     "rm and ln": 'cd ../in; rm log.json; ln -s "$(readlink want.json)" log.json',
-    "restore": 'cd "$MNT/.protofs/data/atoms/in"; ln -sf "$(readlink want.json)" log.json',
-    "restore as tar does": 'cd "$MNT/.protofs/data/atoms/in"; python3 -c "import os; os.unlink(\'log.json\'); '
-                           'os.symlink(os.readlink(\'want.json\'), \'log.json\')"',
 }
 
 

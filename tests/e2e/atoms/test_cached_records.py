@@ -14,7 +14,7 @@ from lib import PROTOFS, Store, append, protofs, read, run, shell, temporary_dir
 
 pytestmark = pytest.mark.each_namespace
 
-RECORDS, LINKS, COPIED = ".protofs/atoms/by-name", ".protofs/atoms/in", ".protofs/data/atoms/in"
+RECORDS, LINKS = ".protofs/atoms/by-name", ".protofs/atoms/in"
 RECENT = 8192  # the daemon keeps the nodes of so many lookups
 
 
@@ -100,7 +100,6 @@ CHANGES = {
     "mv $L/a.json $L/b.json": {"a.json": None, "b.json": A},
     "printf 1 >$L/t && mv $L/t $L/c": {"c": b"1"},
     "ln -sf $(readlink $L/a.json) $L/c": {"c": A},
-    "ln -sf $(readlink $L/a.json) $C/c": {"c": A},
     "echo '{\"id\":\"a\"}' | protofs put $M --lines --key id $INTO": {"a.json": b'{"id":"a"}\n'},
     "protofs snapshot create $M s && printf 1 >$R/c && rm $R/a.json && ls -l $R && protofs revert $R/c $R/a.json --snapshot s"
     " && protofs snapshot delete $M s": {},
@@ -110,7 +109,7 @@ CHANGES = {
 
 def test_each_change_shows_at_once(mnt, where):
     env = {**os.environ, "M": str(mnt), "INTO": f"--into {where}" if where else "",
-           **{name: mnt / f"{top}/{where}" for name, top in (("R", RECORDS), ("L", LINKS), ("C", COPIED))}}
+           **{name: mnt / f"{top}/{where}" for name, top in (("R", RECORDS), ("L", LINKS))}}
     for script, changed in CHANGES.items():
         print(script)
         for name, data in BEFORE.items():

@@ -285,24 +285,6 @@ def test_a_pointer_into_a_remnant_keeps_it():
         assert read(mnt / f"atoms/{pointer}") == payload
 
 
-@pytest.mark.parametrize("obstacle", [None, "bucket", "another copy"])
-def test_an_earlier_copy_brings_back_a_freed_record_or_fails(obstacle):
-    with Store("--undo=no") as store, store.mount(*[f"cloud=file://{store.base}/bucket"] * (obstacle == "bucket")) as mnt:
-        data, copy = Data(), f"{store.base}/copy"
-        data.add_records(mnt, 3)
-        name, pointer = next(iter(data.records.items()))
-        run(["rsync", "-a", f"{mnt}/", copy])
-        mnt.remount()
-        if obstacle == "bucket":
-            flush(mnt)
-        if obstacle == "another copy":
-            os.listdir(mnt / ".protofs/data")
-        write(mnt / f"atoms/by-name/{name}", b"newer")
-        compact(mnt, "--all")
-        failed = run(["rsync", "-a", f"{copy}/", mnt], ok=None if obstacle else 0)[0]
-        assert read(mnt / f"atoms/by-name/{name}") == (b"newer" if failed else data.live[pointer])
-
-
 def read_during_collections(owner, reader, pid, deliver):
     """READER, whose daemon is PID, lags behind each collection, and is read while it catches up. DELIVER() sends it the changes."""
     paths = [f"atoms/{directory}/{n}" for n in range(40) for directory in ("by-name", "in")]

@@ -67,15 +67,14 @@ def test_a_cached_listing_follows_every_change(mnt):
         for _ in range(2):
             check_eq({entry.name: entry.is_symlink() for entry in os.scandir(mnt / "atoms/in")}, links, "the listing")
 
-    copied = mnt / ".protofs/data/atoms/in"
     check_listed()
     with open(mnt / "atoms/in/a", "wb", buffering=0) as file:
         file.write(b"a")
         check_listed(a=False)
     check_listed(a=True)
-    os.symlink(os.readlink(f"{copied}/a"), f"{copied}/b")
+    os.symlink(os.readlink(mnt / "atoms/in/a"), mnt / "atoms/in/b")
     check_listed(a=True, b=True)
-    os.rename(f"{copied}/b", f"{copied}/c")
+    os.rename(mnt / "atoms/by-name/b", mnt / "atoms/by-name/c")
     check_listed(a=True, c=True)
     os.unlink(mnt / "atoms/in/a")
     check_listed(c=True)
@@ -101,15 +100,6 @@ def test_rename_unlink_and_symlink(mnt):
         check_errno(error, f"a link to {bad}", os.symlink, bad, f"{top}/bad")
     check_errno(errno.EXDEV, "a hard link elsewhere", os.link, f"{top}/e", mnt / "e", follow_symlinks=False)
     check_lasting(mnt, {"b": b"d", "d": b"a", "e": b"d"})
-
-
-@pytest.mark.short
-def test_a_restoring_tool_changes_cached_names(mnt):
-    add(mnt, "a", b"a")
-    add(mnt, "b", b"b")
-    check_lasting(mnt, {"a": b"a", "b": b"b"})
-    os.rename(mnt / ".protofs/data/atoms/in/a", mnt / ".protofs/data/atoms/in/b")
-    wait_for(lambda: not os.path.lexists(mnt / "atoms/in/a") and read(mnt / "atoms/in/b") == b"a", "the rename to show")
 
 
 def test_an_open_file_follows_its_name(mnt):

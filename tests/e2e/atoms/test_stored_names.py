@@ -83,9 +83,9 @@ def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
     with Store("--undo=no") as store:
         with store.mount("noprotect") as mnt:
             segment = new_uuid()
+            os.symlink(f"../{new_uuid()}/0", mnt / ".protofs/data/atoms/in/dangling")
             append(mnt / f"space/{segment}", frame(b"record"))
             os.symlink(f"../{segment}/0", mnt / ".protofs/data/atoms/in/kept")
-            os.symlink(f"../{new_uuid()}/0", mnt / ".protofs/data/atoms/in/dangling")
             write(mnt / ".ctl/allow-data-loss", b"discard-copy")
             mnt.remount()
             check_errno(errno.EPERM, "rm of a named segment", os.unlink, mnt / f"space/{segment}")

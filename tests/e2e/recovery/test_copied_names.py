@@ -8,7 +8,7 @@ import pytest
 from cloud_lib import flush
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
-from lib import Store, append, need, new_uuid, put, read, read_text, run, wait_for, write
+from lib import Store, append, need, new_uuid, put, read, read_text, run, stats, wait_for, write
 
 DATA = ".protofs/data"
 NAMES, SPACE = f"{DATA}/atoms/in", f"{DATA}/space"
@@ -40,6 +40,14 @@ def mnt():
         write(mounted / "atoms/in/name", b"old")
         write(mounted / "space/file", b"old")
         yield mounted
+
+
+@pytest.fixture
+def restored(mnt):
+    """A copy of MNT in a new filesystem, whose restore lasts until it is mounted again."""
+    with alone() as (new, _):
+        run(["cp", "-aT", mnt, new])
+        yield new
 
 
 def shown(directory):
@@ -100,18 +108,18 @@ def test_a_copy_has_what_was_not_synced(mnt):
 
 
 @pytest.mark.short
-def test_a_tool_that_has_listed_changes_the_present(mnt):
+def test_a_tool_that_has_listed_changes_the_present(restored):
     def listed(path):
-        os.listdir(mnt / DATA)
-        os.listdir(mnt / SPACE)
-        return mnt / path
+        os.listdir(restored / DATA)
+        os.listdir(restored / SPACE)
+        return restored / path
 
-    os.lstat(mnt / "atoms/in/name")
+    os.lstat(restored / "atoms/in/name")
     os.utime(listed(f"{NAMES}/name"), (5, 5), follow_symlinks=False)
-    assert os.lstat(mnt / "atoms/in/name").st_mtime == os.lstat(mnt / f"{NAMES}/name").st_mtime == 5
-    os.rename(listed(f"{NAMES}/name"), mnt / f"{NAMES}/moved")
-    assert shown(mnt / NAMES) == shown(mnt / "atoms/in") == {"moved": b"old"}
-    wait_for(lambda: not os.path.lexists(mnt / "atoms/in/name"), "the kernel to forget the old name")
+    assert os.lstat(restored / "atoms/in/name").st_mtime == os.lstat(restored / f"{NAMES}/name").st_mtime == 5
+    os.rename(listed(f"{NAMES}/name"), restored / f"{NAMES}/moved")
+    assert shown(restored / NAMES) == shown(restored / "atoms/in") == {"moved": b"old"}
+    wait_for(lambda: not os.path.lexists(restored / "atoms/in/name"), "the kernel to forget the old name")
 
     write(listed(f"{SPACE}/file"), b"longer")
     os.truncate(listed(f"{SPACE}/file"), 4)
@@ -119,10 +127,10 @@ def test_a_tool_that_has_listed_changes_the_present(mnt):
     with open(listed(f"{SPACE}/file")) as file:
         os.fchmod(file.fileno(), 0o600)
     late = listed(f"{SPACE}/late")
-    write(mnt / "space/late", b"first")
+    write(restored / "space/late", b"first")
     write(late, b"second")
-    assert shown(mnt / SPACE) == {"file": b"long", "late": b"second"}
-    assert (os.stat(mnt / "space/file").st_mode, os.listxattr(mnt / "space/file")) == (0o100600, ["user.a"])
+    assert shown(restored / SPACE) == {"file": b"long", "late": b"second"}
+    assert (os.stat(restored / "space/file").st_mode, os.listxattr(restored / "space/file")) == (0o100600, ["user.a"])
 
 
 @pytest.mark.short
@@ -138,47 +146,60 @@ def test_a_name_may_be_the_first_thing_to_arrive():
         assert os.listdir(mnt / "snap/now") == os.listdir(mnt / SPACE) == []
 
 
-def test_only_names_and_auxiliary_files_are_taken(mnt):
+def test_only_names_and_auxiliary_files_are_taken(restored):
     for path in f"{NAMES}/name.rclonelink", f"{SPACE}/space_root", f"{SPACE}/{new_uuid()}":
         with pytest.raises(PermissionError):
-            write(mnt / path, b"")
-    for target in "elsewhere", f"/mnt/atoms/{new_uuid()}/0":
+            write(restored / path, b"")
+    for target in "elsewhere", f"/restored/atoms/{new_uuid()}/0":
         with pytest.raises(PermissionError):
-            os.symlink(target, mnt / f"{NAMES}/link")
+            os.symlink(target, restored / f"{NAMES}/link")
     with pytest.raises(PermissionError):
-        os.rename(mnt / f"{SPACE}/file", mnt / f"{SPACE}/space_root")
-    assert "rclone -l" in read_text(mnt / ".ctl/errors")
+        os.rename(restored / f"{SPACE}/file", restored / f"{SPACE}/space_root")
+    assert "rclone -l" in read_text(restored / ".ctl/errors")
 
 
 @pytest.mark.short
-def test_a_placeholder_of_tar_is_not_copied(mnt):
-    os.close(os.open(mnt / f"{NAMES}/reserved", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
-    os.listdir(mnt / DATA)
-    assert os.listdir(mnt / NAMES) == ["name"]
-    os.unlink(mnt / "atoms/in/reserved")
+def test_a_placeholder_of_tar_is_not_copied(restored):
+    os.close(os.open(restored / f"{NAMES}/reserved", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
+    os.listdir(restored / DATA)
+    assert os.listdir(restored / NAMES) == ["name"]
+    os.unlink(restored / "atoms/in/reserved")
 
 
-@pytest.mark.parametrize("command", ["rsync -a --delete ../empty/ .", "git init -q && git clean -fd", "rm -rf .protofs"],
-                         ids=["rsync", "git", "rm"])
-def test_a_tool_that_deletes_costs_no_name(mnt, command):
-    need(command.split()[0])
+AT_THE_TOP = {"rsync": "rsync -a --delete ../empty/ .", "git": "git init -q && git clean -fdx", "rm": "rm -rf .protofs",
+              "find": "find . -name name -delete", "sed": "find . -type f | xargs -n1 sed -i s/./x/"}
+
+
+@pytest.mark.parametrize("tool", AT_THE_TOP)
+def test_a_tool_at_the_top_fails_and_changes_no_record_and_no_health(mnt, tool):
+    need(tool)
     os.mkdir(mnt / "../empty")
-    run(["sh", "-c", command], cwd=mnt, ok=None)
+    assert "not permitted" in run(["sh", "-c", AT_THE_TOP[tool]], cwd=mnt, ok=None).err
+    assert "Change records in atoms/by-name" in read_text(mnt / ".ctl/errors") and stats(mnt)["health"]["state"] == "ok"
     mnt.remount()
     assert [read(mnt / path) for path in ("atoms/in/name", "space/file", f"{NAMES}/name")] == [b"old"] * 3
+    assert stats(mnt)["health"]["state"] == "ok"
 
 
-def test_a_name_stays_until_its_placeholder_is_replaced(mnt):
+@pytest.mark.short
+def test_a_restore_ends_with_its_mount(restored):
+    write(restored / f"{SPACE}/more", b"")
+    restored.remount()
+    with pytest.raises(PermissionError):
+        write(restored / f"{SPACE}/late", b"")
+
+
+def test_a_name_stays_until_its_placeholder_is_replaced(restored):
     """Makes the calls of tar, which may be interrupted between any two."""
-    path, target = mnt / f"{NAMES}/name", f"../{put(mnt, b'new')}"
+    path, target = restored / f"{NAMES}/name", f"../{put(restored, b'new')}"
     os.unlink(path)
     os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
-    assert read(mnt / "atoms/in/name") == b"old"
+    assert read(restored / "atoms/in/name") == b"old"
     with pytest.raises(PermissionError):
-        os.rename(path, mnt / f"{NAMES}/other")
+        os.rename(path, restored / f"{NAMES}/other")
     os.unlink(path)
-    assert read(mnt / "atoms/in/name") == b"old"
+    assert read(restored / "atoms/in/name") == b"old"
     with ThreadPoolExecutor() as other_thread:
         other_thread.submit(os.symlink, target, path).result()
-    wait_for(lambda: read(mnt / "atoms/in/name") == b"new", "the new record")
-    assert os.listdir(mnt / "atoms/in") == ["name"]
+    wait_for(lambda: read(restored / "atoms/in/name") == b"new", "the new record")
+    assert os.listdir(restored / "atoms/in") == ["name"]

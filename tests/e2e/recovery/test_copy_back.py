@@ -245,11 +245,17 @@ def test_an_interrupted_night_gives_the_one_before(scene, mnt):
     check_eq(problem(mnt), None, "the problem")
     mnt.remount()
     check_eq((problem(mnt), root_of(mnt)), (None, scene.old_root), "after a remount")
-    run(["rsync", "-a", "--delete", f"{scene.last}/", mnt])
-    check_whole(scene, mnt)
 
 
-def test_a_filesystem_keeps_its_own_root_and_bytes(scene, mnt):
+def test_a_filesystem_with_atoms_refuses_a_copy(scene, mnt):
+    write(mnt / "atoms/in/first1", b"own")
+    check_in("not permitted", run(["cp", "-aT", scene.first, mnt], ok=1).err, "cp's errors")
+    check_in("restore a backup into a new filesystem", errors_text(mnt), "the advice")
+    check_eq((problem(mnt), os.listdir(mnt / "atoms/in"), read(mnt / "atoms/in/first1")), (None, ["first1"], b"own"), "the filesystem")
+
+
+def test_a_root_that_a_program_publishes_during_a_restore_is_kept(scene, mnt):
+    put_back(scene.first, mnt, next(scene.first.glob(f"{DATA}/.point-*")).relative_to(scene.first))
     own = put(mnt, b"own")
     publish(mnt, own)
     copy(scene.first, mnt)
@@ -260,6 +266,10 @@ def test_a_filesystem_keeps_its_own_root_and_bytes(scene, mnt):
     check_in("discard-copy", problem(mnt), "the problem after a remount")
     write(mnt / ".ctl/allow-data-loss", b"discard-copy")
     check_eq((problem(mnt), root_of(mnt)), (None, own), "the problem and the root")
+
+
+def test_a_restore_changes_no_bytes_that_have_arrived(scene, mnt):
+    copy(scene.first, mnt)
     atom = mnt / f"{DATA}/atoms/{scene.names['first1']}"
     check_errno(errno.EPERM, "other bytes", write, atom, bytes(100))
     write(f"{atom}.tmp", bytes(100))
@@ -376,22 +386,6 @@ def test_a_lone_file_is_an_incomplete_copy(scene, mnt, first):
     check(problem(mnt), "the restore is incomplete")
     copy(scene.last, mnt)
     check_whole(scene, mnt)
-
-
-def test_a_collected_record_comes_back_only_as_a_new_atom():
-    with Store("--undo=no") as store, store.mount(f"cloud=file://{store.base}/bucket") as mnt:
-        name, old = mnt / "atoms/in/a", f"{store.base}/copy/{DATA}/atoms/in/a"
-        write(name, b"old")
-        copy(mnt, f"{store.base}/copy")
-        protofs("flush", mnt)
-        mnt.remount()
-        os.unlink(name)
-        write(name, b"new")
-        protofs("gc", mnt, "--atoms", "--force")
-        run(["cp", "-a", old, mnt / f"{DATA}/atoms/in/"], ok=1)
-        check_in("was removed here", errors_text(mnt), "the refusal of its old link")
-        run(["cp", "--remove-destination", old, mnt / "atoms/in/"])
-        check_eq(read(name), b"old", "the record, put back as the guide says")
 
 
 def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
