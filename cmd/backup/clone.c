@@ -287,10 +287,12 @@ static int run(struct clone *clone, struct reterr *err)
 	const int job = store_exists(clone->slots[1]) ? choose_job(clone, err) : JOB_CREATE;
 	const bool is_new = job == JOB_CREATE;
 	struct store_description description;
+	struct backlogs backlogs = {};
 
 	if (!clone->options.at_ns && (is_new || job == JOB_REFRESH))
-		clone->backlog = backlog_warn(clone->settings.cloud);
+		backlog_find(clone->settings.cloud, &backlogs);
 	int r = job < 0 ? job : prepare(clone, (enum job)job, err);
+	clone->backlog = backlog_warn(&backlogs, &clone->point.lineage);
 	if (r < 0)
 		return r;
 	if (clone->take_over) {

@@ -237,15 +237,17 @@ static int open_bucket(struct restore *restore, struct reterr *err)
 {
 	const struct key_args secret = {.encrypt = restore->keys.encrypt,
 					.file = restore->keys.file};
+	struct backlogs backlogs = {};
 
 	if (!restore->options.at_ns)
-		restore->backlog = backlog_warn(restore->source.cloud);
+		backlog_find(restore->source.cloud, &backlogs);
 	int r = restore->no_encrypt ? key_args_unlock(&secret, &restore->source, err)
 				    : key_args_rekey(&restore->keys, &restore->source,
 						     &restore->settings.format, err);
-	return r < 0 ? r
-		     : restore_from_bucket(&restore->source, &restore->options, err,
-					   &restore->from);
+	if (r >= 0)
+		r = restore_from_bucket(&restore->source, &restore->options, err, &restore->from);
+	restore->backlog = backlog_warn(&backlogs, r == 0 ? &restore->from->lineage : nullptr);
+	return r;
 }
 
 static int open_from(struct restore *restore, struct reterr *err)

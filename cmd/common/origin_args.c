@@ -21,7 +21,7 @@ static int choose_bucket(struct origin_args *args, struct reterr *err)
 {
 	args->origin.kind = EXPORT_BUCKET;
 	if (wants_newest(args))
-		args->backlog = backlog_warn(args->settings.cloud);
+		backlog_find(args->settings.cloud, &args->backlogs);
 	return key_args_unlock(&args->keys, &args->settings, err);
 }
 
@@ -164,13 +164,16 @@ int origin_args_choose(struct origin_args *args, struct reterr *err)
 	return r < 0 || !args->settings.cloud ? r : choose_bucket(args, err);
 }
 
-int origin_args_open(const struct origin_args *args, struct export_source *source,
-		     struct reterr *err)
+int origin_args_open(struct origin_args *args, struct export_source *source, struct reterr *err)
 {
 	struct export_origin origin = args->origin;
 
-	if (!*args->snapshot)
-		return export_source_open(&origin, source, err);
+	if (!*args->snapshot) {
+		const int r = export_source_open(&origin, source, err);
+		args->backlog = backlog_warn(&args->backlogs,
+					     source->from ? &source->from->lineage : nullptr);
+		return r;
+	}
 	origin.snapshot = args->snapshot;
 	origin.at_ns = 0;
 	if (origin.kind == EXPORT_BACKUP)
@@ -195,4 +198,5 @@ void origin_args_done(struct origin_args *args)
 {
 	settings_done(&args->settings);
 	location_done(&args->at);
+	backlog_done(&args->backlogs);
 }

@@ -13,15 +13,16 @@ struct origin_args {
 	struct settings settings;
 	struct key_args keys;
 	struct export_origin origin;
-	struct location at; /* unless NAME is a URL */
-	enum backlog_state backlog;
+	struct location at;          /* unless NAME is a URL */
+	struct backlogs backlogs;    /* until the open, */
+	enum backlog_state backlog;  /* which picks one */
 	char snapshot[NAME_MAX + 1]; /* the one that --at has chosen, or empty */
 };
 
 /* Completes ORIGIN. May prompt for a passphrase. -EBUSY the store is mounted. */
 [[nodiscard]] int origin_args_choose(struct origin_args *args, struct reterr *err);
 /* Then opens the chosen state, as export_source_open() does. */
-[[nodiscard]] int origin_args_open(const struct origin_args *args, struct export_source *source,
+[[nodiscard]] int origin_args_open(struct origin_args *args, struct export_source *source,
 				   struct reterr *err);
 /* Without the owner's store, only the time of SOURCE tells the user whether changes are missing. */
 void origin_args_warn_of_lag(const struct origin_args *args, const struct export_source *source);

@@ -4,6 +4,7 @@ import errno
 import glob
 import itertools
 import os
+import re
 
 import pytest
 
@@ -153,3 +154,29 @@ def test_no_failed_request_lets_a_repair_in(role):
             check_eq(sorted(objects), keys, f"the stranger's objects after the failure of request {passed + 1}")
             if not fault.hits:
                 break
+
+
+def test_a_backlog_counts_only_for_the_endpoint_of_its_store(tmp_path):
+    def copies(store, name):
+        """The exit codes of an export, a restore, a clone and its refresh, and the mounts or stores that they warn of."""
+        results = [protofs(command, store.url, *args, ok=None, env=store.env) for command, *args in
+                   [("export", "--to", tmp_path / f"{name}.export"), ("restore", tmp_path / f"{name}.restore"),
+                    ("clone", tmp_path / f"{name}.clone"), ("clone", tmp_path / f"{name}.clone")]]
+        return [result.code for result in results], [re.findall(r"latest changes of '(.*?)'", result.err) for result in results]
+
+    with faulty() as (_, behind), faulty() as (_, other), behind.mount("upload_interval=1h") as mnt:
+        assert behind.url == other.url
+        write(mnt / "old", b"old")
+        flush(mnt)
+        write(mnt / "new", b"new", sync=True)
+        with other.mount() as later:
+            write(later / "file", b"file")
+            flush(later)
+            assert copies(behind, "two mounts") == ([0] * 4, [[mnt.path]] * 4)
+        assert copies(other, "uploading") == ([0] * 4, [[]] * 4)
+        mnt.kill9(clean=False)
+        try:
+            assert copies(other, "stranded") == ([0] * 4, [[]] * 4)
+            assert copies(behind, "own") == ([1, 7, 7, 7], [[behind.dir]] * 4)
+        finally:
+            mnt.clean()
