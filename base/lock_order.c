@@ -17,10 +17,10 @@ static const struct lock_rule rules[] = {
 	/* fs: those that serialize the changes of one object, and then its tables */
 	{"fs.pack_import", .hold = LOCK_MAY_REPLICATE},
 	/* nested: a staged segment, then its .sum */
-	{"fs.staging.content", .hold = LOCK_MAY_REPLICATE, NEST_UNCHECKED},
-	{"fs.atoms_in", .hold = LOCK_MAY_REPLICATE},
+	{"fs.draft", .hold = LOCK_MAY_REPLICATE},
 	{"fs.space.importing", .hold = LOCK_MAY_REPLICATE},
 	{"fs.atoms", .hold = LOCK_MAY_REPLICATE},
+	{"fs.publishing", .hold = LOCK_MAY_REPLICATE},
 	{"fs.names", .hold = LOCK_MAY_REPLICATE},
 	{"fs.retainer", .hold = LOCK_MAY_REQUEST},
 	{"fs.snap_handles", .hold = LOCK_MAY_REQUEST},
@@ -29,7 +29,6 @@ static const struct lock_rule rules[] = {
 	{"fs.client", .hold = LOCK_HOT},
 	{"fs.captures", .hold = LOCK_HOT},
 	{"fs.drafts", .hold = LOCK_HOT},
-	{"fs.staging", .hold = LOCK_HOT},
 	{"fs.pending", .hold = LOCK_HOT},
 	{"process.programs", .hold = LOCK_HOT},
 

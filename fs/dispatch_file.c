@@ -3,7 +3,7 @@
 #include <fcntl.h>
 #include <string.h>
 
-#include "fs/atoms/in_internal.h"
+#include "fs/atoms/record.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/followed.h"
 #include "fs/core/notifier.h"
@@ -184,7 +184,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	if (r != -ECANCELED && fs->locks && locks_close(&request, info->lock_owner) < 0)
 		r = r < 0 ? r : -ECANCELED;
 	/* The close of a record has stored its name in atoms/in. */
-	const uint64_t changed = view == &view_in_file ? NODE_ATOMS_IN : id;
+	const uint64_t changed = view == &view_draft ? NODE_ATOMS_IN : id;
 	reply_error(&request, commits ? dispatch_commit(&request, changed, r) : r);
 }
 
@@ -196,7 +196,7 @@ void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int, struct fuse_file_info *i
 		return;
 	const uint64_t start_us = clock_now_us();
 	int r = view->fsync ? view->fsync(&request, info->fh) : dispatch_sync(&request);
-	if (r == 0 && (node_kind(id) == NODE_TREE || view == &view_in_file))
+	if (r == 0 && (node_kind(id) == NODE_TREE || view == &view_draft || view == &view_spool))
 		r = bucket_sync_wait(&request);
 	meter_fsync(&request, start_us);
 	syncers_add(&request.fs->syncers, request.pid, id);
@@ -210,14 +210,20 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	struct fs *fs = fuse_req_userdata(req);
 	uint64_t handle = info->fh;
 
-	if (info->flock_release && fs->flocks)
-		flock_release(fs, id, info->lock_owner);
 	const bool has_begun = dispatch_begin(&request, req, id, &view);
+	/* The next holder of a record's lock must find what this one has written. */
+	const bool unlocks_last = has_begun && info->flock_release && record_is_named(&request);
+	if (info->flock_release && !unlocks_last)
+		flock_release(fs, info->lock_owner);
 	if (has_begun && view->release && open_table_use(fs, &handle, nullptr) == 0)
 		view->release(&request, handle, info->flags);
 	if (has_begun && request.progress.is_resumable) {
 		reply_error(&request, -ECANCELED);
 		return;
+	}
+	if (unlocks_last) {
+		record_await_writers(&request);
+		flock_release(fs, info->lock_owner);
 	}
 	open_table_confirm(fs, info->fh);
 	(void)open_table_remove(fs, &info->fh);

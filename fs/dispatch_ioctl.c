@@ -197,17 +197,16 @@ static void serve_batch(fuse_req_t req, fuse_ino_t id, unsigned command,
 		reply_ioctl(&request, &call, sizeof(call));
 }
 
-static void serve_prepare(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info,
-			  const void *in)
+static void serve_put(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, const void *in)
 {
 	struct fs_request request;
 	const struct view *view;
-	struct in_prepare call;
+	struct in_put call;
 
 	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
 	memcpy(&call, in, sizeof(call));
-	const int r = in_prepare(&request, info->fh, &call);
+	const int r = spool_put(&request, &call);
 	if (r < 0)
 		reply_error(&request, r);
 	else
@@ -300,8 +299,8 @@ void dispatch_ioctl(fuse_req_t req, fuse_ino_t id, unsigned command, void *,
 		serve_batch(req, id, command, info, in);
 		return;
 	}
-	if (command == IN_PREPARE && !(flags & FUSE_IOCTL_DIR) && is_whole) {
-		serve_prepare(req, id, info, in);
+	if (command == IN_PUT && !(flags & FUSE_IOCTL_DIR) && is_whole) {
+		serve_put(req, id, info, in);
 		return;
 	}
 	if (command == CACHE_CALL && is_whole) {

@@ -1,8 +1,9 @@
-/* Requests about file locks. The kernel sends them only to a cluster member or a read replica. */
+/* Requests about file locks. The kernel sends those of fcntl(2) only to a cluster member or a read replica. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
 
+#include "fs/atoms/record.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/reply/reply.h"
 #include "fs/database_guard.h"
@@ -158,13 +159,16 @@ void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 		return;
 
 	const struct fs *fs = request.fs;
-	const bool is_of_view = fs->locks ? lock_table_inode(id) == 0
-					  : fs->flocks && node_kind(id) != NODE_TREE;
+	const bool is_in_table = fs->locks ? lock_table_inode(id) == 0
+					   : !fs->followed || node_kind(id) != NODE_TREE;
 	int r = check_meaning(&request, &wanted);
-	if (r == 0)
-		r = is_of_view ? flock_apply(&request, info->lock_owner, op)
-			       : set_flock(&request, wanted, !(op & (LOCK_NB | LOCK_UN)));
+	if (r == 0 && !is_in_table)
+		r = set_flock(&request, wanted, !(op & (LOCK_NB | LOCK_UN)));
+	else if (r == 0 && record_is_named(&request))
+		r = record_flock(&request, info->lock_owner, op);
+	else if (r == 0)
+		r = flock_apply(&request, (struct flock_key){.node = id}, info->lock_owner, op);
 	reply_error(&request, r);
-	if (r == 0 && is_of_view && request.reply_lost)
-		flock_release(request.fs, id, info->lock_owner);
+	if (r == 0 && is_in_table && request.reply_lost)
+		flock_release(request.fs, info->lock_owner);
 }

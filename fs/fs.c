@@ -11,6 +11,7 @@
 #include "base/thread/periodic.h"
 #include "base/thread/waiting.h"
 #include "engine/engine.h"
+#include "fs/atoms/views.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/cluster/followed.h"
 #include "fs/core/core.h"
@@ -72,8 +73,7 @@ static void stop_waiting(void *arg)
 	programs_trip(&fs->programs);
 	writers_stop(fs);
 	followed_stop(fs, true);
-	if (fs->flocks)
-		flock_table_stop(fs->flocks, true);
+	flock_table_stop(fs->flocks, true);
 	if (fs->options.ending)
 		fs->options.ending(fs->options.ending_arg, fs);
 	if (fs->options.cluster)
@@ -140,8 +140,10 @@ static int role_begin(struct fs *fs, struct engine *e, bool is_first, struct ret
 		r = writers_begin_role(fs, is_first);
 	if (r == 0 && is_first && !fs->locks && (fs->options.cluster || fs_follows(fs)))
 		r = followed_new(&fs->followed);
-	if (r == 0)
+	if (r == 0) {
 		followed_begin_role(fs);
+		in_start_sweeping(fs);
+	}
 	return r == 0 && fs_follows(fs) ? follow_start(fs) : r;
 }
 
@@ -204,8 +206,7 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	fs->had_role[fs->options.role] = true;
 	options_fill(fs, options);
 	programs_next_role(&fs->programs, options->role != FS_ROLE_FOLLOWER);
-	if (fs->flocks)
-		flock_table_stop(fs->flocks, false);
+	flock_table_stop(fs->flocks, false);
 	followed_stop(fs, false);
 	const bool updates_resume = writers_resume(fs);
 	int r = role_begin(fs, e, false, err);
@@ -261,7 +262,7 @@ static int parts_new(struct fs *fs)
 		mount_flags_imply_dirsync(fs->mount_flags, fs_is_shared, fs);
 	if (r == 0)
 		r = readdir_cache_new(session_drop_listing, fs, &fs->readdir_cache);
-	if (r == 0 && fs->options.cluster)
+	if (r == 0)
 		r = flock_table_new(&fs->flocks);
 	if (r == 0 && fs->options.role != FS_ROLE_STANDALONE)
 		r = handle_list_new(open_table_free_file, &fs->opens);
@@ -275,6 +276,8 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 		return -ENOMEM;
 	mutex_init(&fs->atoms_lock, "fs.atoms");
 	mutex_init(&fs->names_lock, "fs.names");
+	for (size_t i = 0; i < ARRAY_SIZE(fs->drafts.turns); i++)
+		mutex_init(&fs->drafts.turns[i], "fs.publishing");
 	mutex_init(&fs->change_times.lock, "fs.change_times");
 	unlinked_init(&fs->unlinked);
 	revoked_init(&fs->revoked, options->role != FS_ROLE_STANDALONE && !options->fence_programs);
@@ -331,6 +334,9 @@ void fs_free(struct fs *fs)
 	revoked_done(&fs->revoked);
 	mutex_done(&fs->atoms_lock);
 	mutex_done(&fs->names_lock);
+	for (size_t i = 0; i < ARRAY_SIZE(fs->drafts.turns); i++)
+		mutex_done(&fs->drafts.turns[i]);
+	free(fs->drafts.rows);
 	mutex_done(&fs->change_times.lock);
 	unlinked_done(&fs->unlinked);
 	naming_done(&fs->naming);

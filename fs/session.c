@@ -305,7 +305,6 @@ int fs_run(struct fs *fs, struct reterr *err)
 		.session = fs->session,
 		.changes_role = fs->opens != nullptr,
 		.maps_ids = fs->options.idmap,
-		.serves_flocks = fs->locks || fs->followed,
 		.serves_ranges = fs->locks || fs->followed,
 		/*
 		 * This saves a request for each use of an atom's name, but a cached symlink keeps its

@@ -75,7 +75,7 @@ void locks_status_load(struct tree *tree, struct locks_status *ret)
 	if (lock->kind == LOCK_KIND_MAPPING)
 		return buf_append_text(out, "mapping token of");
 	if (lock->kind == LOCK_KIND_NAME)
-		return buf_append_text(out, "a new record in");
+		return buf_printf(out, "%s flock on a record in", mode);
 	if (lock->kind == LOCK_KIND_FLOCK)
 		return buf_printf(out, "%s flock on", mode);
 	if (lock->last != LOCK_END)

@@ -116,6 +116,9 @@ struct inode inode_new(const struct transaction *txn, const struct tree_new *wan
 /* tree_make() within TXN, whose CREATED is then the number of RET. */
 [[nodiscard]] int make_in(struct tree *tree, struct transaction *txn, const struct tree_new *wanted,
 			  struct inode *ret);
+/* Likewise for tree_unlink() or tree_rmdir(), by the type in MODE. */
+[[nodiscard]] int remove_in(struct tree *tree, struct transaction *txn, uint64_t directory,
+			    const char *name, uint32_t mode);
 /* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it may be open. */
 [[nodiscard]] int drop_link(struct tree *tree, struct transaction *txn, uint64_t number);
 

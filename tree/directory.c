@@ -62,30 +62,36 @@ int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
 	return empty == 0 ? -ENOTEMPTY : empty < 0 ? empty : 0;
 }
 
-static int remove_once(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)
+int remove_in(struct tree *tree, struct transaction *txn, uint64_t directory, const char *name,
+	      uint32_t mode)
 {
 	struct dir_entry entry;
-	struct transaction txn;
 	struct inode parent;
 
-	int r = txn_begin(tree->log, &txn);
-	if (r < 0)
-		return r;
-	r = parent_get(&txn, directory, &parent);
+	int r = parent_get(txn, directory, &parent);
 	if (r == 0)
-		r = dirent_find(tree->index, &txn, directory, name, &entry);
+		r = dirent_find(tree->index, txn, directory, name, &entry);
 	if (r == 0)
 		r = check_removable(tree->index, &entry, mode);
 	if (r == 0)
-		r = dirent_remove(&txn, directory, &entry);
+		r = dirent_remove(txn, directory, &entry);
 	if (r == 0)
-		r = drop_link(tree, &txn, entry.inode);
-	if (r == 0) {
-		parent.links -= S_ISDIR(mode) ? 1 : 0;
-		r = txn_put_inode(&txn, directory, &parent);
-	}
+		r = drop_link(tree, txn, entry.inode);
+	if (r < 0)
+		return r;
+	parent.links -= S_ISDIR(mode) ? 1 : 0;
+	return txn_put_inode(txn, directory, &parent);
+}
+
+static int remove_once(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)
+{
+	struct transaction txn;
+
+	const int r = txn_begin(tree->log, &txn);
+	if (r < 0)
+		return r;
 	txn.completes = true;
-	return txn_end(&txn, r);
+	return txn_end(&txn, remove_in(tree, &txn, directory, name, mode));
 }
 
 static int remove_name(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)

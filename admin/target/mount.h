@@ -65,13 +65,10 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 
 /* ---- mount_atoms.c and mount_roots.c --------------------------------------------------------- */
 
-constexpr int TARGET_MOUNT_TRANSIENT_SIZE = TARGET_MOUNT_NAME_SIZE + 32;
-/* Generates a transient name (fs/atoms/in.h) that selects FORMAT. */
-char *target_mount_transient(struct mounted *mounted, uint8_t format,
-			     char ret[static TARGET_MOUNT_TRANSIENT_SIZE]);
-/* Writes all of SOURCE to FD, and validates it. */
-[[nodiscard]] int target_mount_copy(struct mounted *mounted, struct source *source, int fd,
-				    struct reterr *err);
+struct in_put;
+/* Validates SOURCE, writes it to the spool file FD (fs/atoms/in.h), and makes CALL. -EEXIST leaves ERR alone. */
+[[nodiscard]] int target_mount_spool(struct mounted *mounted, int fd, struct source *source,
+				     struct in_put *call, struct reterr *err);
 
 [[nodiscard]] int target_mount_put(struct target *target, struct source *source,
 				   struct engine_pointer *ret, struct reterr *err);

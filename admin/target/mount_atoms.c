@@ -17,7 +17,7 @@
 
 /* ---- Put ------------------------------------------------------------------------------------ */
 
-int target_mount_copy(struct mounted *mounted, struct source *source, int fd, struct reterr *err)
+static int copy_source(struct mounted *mounted, struct source *source, int fd, struct reterr *err)
 {
 	size_t n = 1;
 	while (n > 0) {
@@ -47,50 +47,6 @@ static int read_link(const struct mounted *mounted, const char *path, struct eng
 	return text_parse_pointer(text, ret);
 }
 
-static int read_address(struct mounted *mounted, const char *path, struct engine_pointer *ret,
-			struct reterr *err)
-{
-	const int r = read_link(mounted, path, ret);
-
-	return r < 0 ? target_mount_failed(mounted, r, "cannot read the address of the new atom",
-					   err)
-		     : 0;
-}
-
-/* The daemon falls back to a raw atom if it cannot validate the format that the name implies. */
-static int check_format(struct mounted *mounted, const struct source *source,
-			const struct engine_pointer *pointer, struct reterr *err)
-{
-	char path[PATH_MAX], text[TEXT_POINTER_LENGTH], format[32];
-
-	if (source->format == ENGINE_FORMAT_RAW)
-		return 0;
-	(void)text_pointer(pointer, text);
-	int length = snprintf(path, sizeof(path), "%s/atoms/%s", mounted->views_path, text);
-	if (length < 0 || (size_t)length >= sizeof(path))
-		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
-	int r = target_mount_attribute(path, "user.protofs.format", format, sizeof(format));
-	if (r < 0)
-		return target_mount_failed(mounted, r, path, err);
-	if (strcmp(format, render_format_name(source->format)) == 0)
-		return 0;
-	return reterr_set(err, -EINVAL, "the mount rejected it as %s: it became the %s atom %s",
-			  render_format_name(source->format), format, text);
-}
-
-char *target_mount_transient(struct mounted *mounted, uint8_t format,
-			     char ret[static TARGET_MOUNT_TRANSIENT_SIZE])
-{
-	const char *suffix = format == ENGINE_FORMAT_JSON      ? ".json"
-			     : format == ENGINE_FORMAT_MSGPACK ? ".msgpack"
-							       : "";
-	char name[TARGET_MOUNT_NAME_SIZE];
-
-	(void)snprintf(ret, TARGET_MOUNT_TRANSIENT_SIZE, ATOMS_IN_TRANSIENT "%s%s",
-		       target_mount_name(mounted, name), suffix);
-	return ret;
-}
-
 int target_mount_sync(struct target *target, struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
@@ -102,40 +58,36 @@ int target_mount_sync(struct target *target, struct reterr *err)
 	return failure->code < 0 ? reterr_set(err, failure->code, "%s", failure->text) : 0;
 }
 
-/* Closing any descriptor of the file appends its atom. */
-static int append_atom(struct mounted *mounted, int fd, struct reterr *err)
+int target_mount_spool(struct mounted *mounted, int fd, struct source *source, struct in_put *call,
+		       struct reterr *err)
 {
-	const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-
-	return copy < 0 || close(copy) < 0
-		       ? target_mount_failed(mounted, -errno, "cannot append it", err)
-		       : 0;
+	const int r = copy_source(mounted, source, fd, err);
+	if (r < 0)
+		return r;
+	call->format = source->format;
+	if (ioctl(fd, IN_PUT, call) == 0)
+		return 0;
+	if (errno == EILSEQ)
+		return reterr_set(err, -EINVAL, "the mount rejected it as %s",
+				  render_format_name(source->format));
+	return errno == EEXIST
+		       ? -EEXIST
+		       : target_mount_failed(mounted, -errno,
+					     *call->name ? call->name : "cannot append it", err);
 }
 
 int target_mount_put(struct target *target, struct source *source, struct engine_pointer *ret,
 		     struct reterr *err)
 {
 	struct mounted *mounted = target_mount_of(target);
-	char name[TARGET_MOUNT_TRANSIENT_SIZE], path[128];
+	struct in_put call = {};
 
-	(void)snprintf(path, sizeof(path), "atoms/in/%s",
-		       target_mount_transient(mounted, source->format, name));
-	int fd = openat(mounted->top, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	int fd = openat(mounted->top, "atoms/in", O_WRONLY | O_TMPFILE | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return target_mount_failed(mounted, -errno,
 					   "cannot create a file in .protofs/atoms/in", err);
-	int r = target_mount_copy(mounted, source, fd, err);
-	if (r == 0)
-		r = append_atom(mounted, fd, err);
-	if (r == 0)
-		r = read_address(mounted, path, ret, err);
-	if (r == 0)
-		r = check_format(mounted, source, ret, err);
-	/* Keep the close from appending a partial atom. A stale file appends nothing. */
-	if (r < 0 && ftruncate(fd, 0) < 0 && errno != ESTALE)
-		log_warning("cannot discard the partial file in .protofs/atoms/in: %s",
-			    strerror(errno));
-	(void)unlinkat(mounted->top, path, 0);
+	int r = target_mount_spool(mounted, fd, source, &call, err);
+	*ret = call.pointer;
 	if (r == 0 && !uuid_equal(&ret->segment, &mounted->put.segment))
 		r = target_mount_sync(target, err);
 	if (r < 0) {

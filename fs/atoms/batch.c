@@ -11,7 +11,7 @@
 #include "engine/compact.h"
 #include "engine/read_ahead.h"
 #include "fs/atoms/in.h"
-#include "fs/atoms/in_internal.h"
+#include "fs/atoms/record.h"
 #include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/caller.h"
@@ -21,7 +21,7 @@
 #include "fs/posix/tree_node.h"
 #include "fs/shared/client.h"
 #include "fs/shared/refresh.h"
-#include "fs/update/name_update.h"
+#include "fs/update/name_format.h"
 
 const char *batch_name_problem(const char *name)
 {
@@ -59,7 +59,7 @@ uint8_t batch_name_format(const char *path)
 {
 	const char *slash = strrchr(path, '/');
 
-	return in_name_format(slash ? slash + 1 : path);
+	return name_format(slash ? slash + 1 : path);
 }
 
 /* With writers=any, the names of a call become one update. An entry's mark is its item's index plus 1. */
@@ -77,33 +77,20 @@ static bool is_pending(const struct pending *pending, const char *name)
 	return false;
 }
 
-/* As a rename over NAME: a program that has it open keeps writing to an unlinked file. */
-static int link_name(struct fs_request *request, const char *name, const struct named_atom *atom)
-{
-	in_lock(request->fs);
-	const int r = names_put(request, name, atom);
-	if (r == 0)
-		in_draft_detach(request->fs, "", name);
-	in_unlock(request->fs);
-	return r;
-}
-
 /* Appends the payload of ITEM, and returns 1, unless NAME has those contents. */
 static int append_payload(struct fs_request *request, const char *name, struct slice payload,
 			  const struct pending *pending, struct batch_item *item)
 {
-	const struct in_content content = {item->format, payload.size, format_slice_source,
-					   &payload};
+	const struct content content = {item->format, payload.size, format_slice_source, &payload};
 
 	if (item->format != ENGINE_FORMAT_RAW &&
 	    ((item->format != ENGINE_FORMAT_JSON && item->format != ENGINE_FORMAT_MSGPACK) ||
 	     format_check(content.format, content.size, content.read, content.arg, nullptr) < 0))
 		return -EINVAL;
-	if (!is_pending(pending, name) && in_resolve(request, name, &item->pointer) == 0 &&
-	    staging_presence(in_of(request->fs)->staging, name) != STAGING_SHOWN &&
-	    in_atom_equals(request->engine, &item->pointer, &content))
+	if (!is_pending(pending, name) && names_resolve(request, name, &item->pointer) == 0 &&
+	    payload_equals(request->engine, &item->pointer, &content))
 		return 0;
-	const int r = in_append(request, &content, &item->pointer);
+	const int r = names_append(request, &content, &item->pointer);
 	return r < 0 ? r : 1;
 }
 
@@ -158,7 +145,7 @@ static int put_item(struct fs_request *request, struct batch_call *call, struct 
 	if (r > 0 && names_are_sent(request))
 		pending->entries[pending->count++] = entry;
 	else if (r > 0)
-		r = link_name(request, name, &entry.atom);
+		r = names_put(request, name, &entry.atom);
 	naming_end(&request->fs->naming, nullptr);
 	return r < 0 ? r : 0;
 }
@@ -170,7 +157,6 @@ static int send_pending(struct fs_request *request, const struct pending *pendin
 	char key[NAME_KEY_SIZE];
 	struct update_result last = {};
 
-	in_lock(request->fs);
 	const int r = names_submit(request, pending->entries, pending->count, 0, &last);
 	for (size_t i = 0; i < pending->count; i++) {
 		const struct name_entry *entry = &pending->entries[i];
@@ -178,9 +164,8 @@ static int send_pending(struct fs_request *request, const struct pending *pendin
 			call->count = r < 0 ? 0 : (uint32_t)entry->mark - 1;
 			break;
 		}
-		in_draft_detach(request->fs, "", name_key(entry->directory, entry->name, key));
+		names_changed(request->fs, name_key(entry->directory, entry->name, key));
 	}
-	in_unlock(request->fs);
 	return r;
 }
 
@@ -224,7 +209,7 @@ static int put_all(struct fs_request *request, struct batch_call *call, uint32_t
 	if (r < 0 || call->count > 0)
 		return r;
 	r = put_items(request, call, count);
-	for (unsigned tries = 1; in_may_append_again(request, r, tries); tries++)
+	for (unsigned tries = 1; names_may_append_again(request, r, tries); tries++)
 		r = put_items(request, call, count);
 	return r;
 }
@@ -244,8 +229,8 @@ static int resolve(struct fs_request *request, const char *name, struct batch_it
 	    tree_attr(tree_of(request), inode, &link) == 0 && link.links > 0 &&
 	    name_scan_target(tree_of(request), inode, &item->pointer) == 0)
 		return 0;
-	return in_resolve(request, name_key(node_names_directory(request->id), name, key),
-			  &item->pointer);
+	return names_resolve(request, name_key(node_names_directory(request->id), name, key),
+			     &item->pointer);
 }
 
 /* Returns 1 if the item has to wait for the next call. */
@@ -325,7 +310,7 @@ static int check_put(struct fs_request *request)
 				  "only root and the owner of the mount can store records in bulk");
 	if (request->id != NODE_BY_NAME)
 		return -EINVAL;
-	return fs_mount_flags(request->fs) & MS_RDONLY ? -EROFS : in_allow(request, "*.json");
+	return fs_mount_flags(request->fs) & MS_RDONLY ? -EROFS : names_allow(request, "*.json");
 }
 
 bool batch_serves(uint64_t id)
@@ -340,6 +325,7 @@ int batch_serve(struct fs_request *request, unsigned command, struct batch_call 
 	if (count > BATCH_ITEMS_MAX || call->used > BATCH_DATA_SIZE)
 		return -EINVAL;
 	request_block_unrepeatable(request);
+	drafters_await(&in_of(request->fs)->drafters, request, 0);
 	if (caller_identify(request) < 0 && command == BATCH_PUT)
 		return reterr_set(
 			&request->err, -EACCES,

@@ -5,21 +5,11 @@
  */
 #include <errno.h>
 
-#include "fs/atoms/in_internal.h"
-#include "fs/atoms/views.h"
-
-constexpr int LOOKUPS_MAX = 100;
-
-/* Fixed nodes count no references. The request's id still tells the directories apart. */
-static struct fs_request *as_in(struct fs_request *request)
-{
-	request->node = node_get(fs_nodes(request->fs), NODE_ATOMS_IN);
-	return request;
-}
+#include "fs/atoms/record.h"
 
 static int by_name_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	const int r = view_in.getattr(as_in(request), handle, ret);
+	const int r = view_in.getattr(request, handle, ret);
 
 	/* Otherwise a copy is world-writable, and fs.protected_regular limits even root. */
 	if (ret->attr.st_mode & S_ISVTX && !fs_options(request->fs)->allow_other)
@@ -30,7 +20,7 @@ static int by_name_getattr(struct fs_request *request, const uint64_t *handle, s
 static int by_name_setattr(struct fs_request *request, const uint64_t *handle,
 			   const struct setting *setting, struct entry *ret)
 {
-	const int r = view_in.setattr(as_in(request), handle, setting, ret);
+	const int r = view_in.setattr(request, handle, setting, ret);
 
 	fs_invalidate_attr(request->fs, NODE_ATOMS_IN);
 	return r < 0 ? r : by_name_getattr(request, handle, ret);
@@ -38,20 +28,7 @@ static int by_name_setattr(struct fs_request *request, const uint64_t *handle,
 
 static int by_name_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	aliases_enable(in_of(request->fs)->by_name_aliases);
-	if (in_draft_lacks_name(request))
-		record_recall(request, name);
-	int r = in_draft_lookup(request, name, ret);
-	if (r != 0)
-		return r < 0 ? r : 0;
-	/* A writer may replace the link between the two steps. */
-	r = -ESTALE;
-	for (unsigned n = 0; r == -ESTALE && n < LOOKUPS_MAX; n++) {
-		r = in_find(request, name, ret);
-		if (r == 0)
-			r = record_show(request, name, ret);
-	}
-	return r;
+	return view_in.lookup(request, name, ret);
 }
 
 static int by_name_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
@@ -59,7 +36,7 @@ static int by_name_readdir(struct fs_request *request, uint64_t handle, uint64_t
 {
 	listing_show_links_as_files(listing, in_may_cache(request) ? record_list : nullptr,
 				    request);
-	return view_in.readdir(as_in(request), handle, offset, listing);
+	return view_in.readdir(request, handle, offset, listing);
 }
 
 static int by_name_opendir(struct fs_request *request, struct opened *ret)
@@ -80,34 +57,24 @@ static int by_name_fsyncdir(struct fs_request *request)
 static int by_name_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			  struct entry *ret, struct opened *ret_opened)
 {
-	in_draft_arrived(request, nullptr, true); /* if the record has just been removed */
-	const int r = view_in.create(as_in(request), name, mode, flags, ret, ret_opened);
-	struct node *node = r < 0 ? nullptr : node_get(fs_nodes(request->fs), ret->id);
-
-	if (node) {
-		in_file_make_regular(staging_file_of(node));
-		node_unref(fs_nodes(request->fs), node, 1);
-	}
-	return r;
+	return view_in.create(request, name, mode, flags, ret, ret_opened);
 }
 
-static int by_name_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t,
+static int by_name_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 			 struct entry *ret)
 {
-	return by_name_create(request, name, mode, 0, ret, nullptr);
+	return view_in.mknod(request, name, mode, device, ret);
 }
 
 static int by_name_mkdir(struct fs_request *request, const char *name, mode_t mode,
 			 struct entry *ret)
 {
-	aliases_enable(in_of(request->fs)->by_name_aliases);
-	return view_in.mkdir(as_in(request), name, mode, ret);
+	return view_in.mkdir(request, name, mode, ret);
 }
 
 static int by_name_unlink(struct fs_request *request, const char *name)
 {
-	in_reuse_remember(request, name);
-	return view_in.unlink(as_in(request), name);
+	return view_in.unlink(request, name);
 }
 
 static int by_name_move(struct fs_request *request, const char *from, uint64_t directory,
@@ -122,8 +89,7 @@ static int by_name_move(struct fs_request *request, const char *from, uint64_t d
 			name_key_leaf(from));
 	if (node_top(directory) != NODE_BY_NAME)
 		return -EXDEV;
-	in_reuse_remember(request, from);
-	return in_rename(as_in(request), from, to, flags);
+	return in_rename(request, from, to, flags);
 }
 
 static const struct view view_directory = {
@@ -142,6 +108,7 @@ static const struct view view_directory = {
 	.unlink = by_name_unlink,
 	.rmdir = names_rmdir,
 	.move = by_name_move,
+	.unnamed = true,
 	.any_member = true,
 };
 
@@ -162,5 +129,6 @@ const struct view view_by_name = {
 	.mknod = by_name_mknod,
 	.unlink = by_name_unlink,
 	.move = by_name_move,
+	.unnamed = true,
 	.any_member = true,
 };

@@ -1,42 +1,32 @@
 /*
- * atoms/in/: a file that is written here becomes an atom, and its name a symlink to that atom.
+ * atoms/in/: the names of records, as symlinks to their atoms (names.h). A file that is written here is a
+ * draft (draft.c), and its name becomes such a link when it is published.
  *
- *   staged file (in_file.c) --close--> stored name (names.c)
- *         |
- *         +--close of a transient name (in.h)--> link in memory (in_link.c)
- *
- * The first two are in a staging directory, and shadow a stored name. A name is stored before its
- * staged entry is hidden, and readers look in the opposite order, so they need no lock. The hidden
- * entry follows renames while the file is open, since another write replaces the link. The kernel
- * caches a stored name only once that entry is gone.
+ * The final name selects the format; see in_convert.c for renames. Invalid content never fails a write: it
+ * becomes a raw atom, and .ctl/errors reports that.
  */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "fs/atoms/in_internal.h"
-#include "fs/core/cluster/change.h"
+#include "base/compare.h"
+#include "base/thread/backoff.h"
+#include "base/thread/periodic.h"
+#include "fs/atoms/draft_steps.h"
+#include "fs/atoms/in.h"
+#include "fs/atoms/record.h"
+#include "fs/atoms/views.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
 #include "fs/shared/client.h"
-#include "fs/shared/locks.h"
-#include "fs/update/name_update.h"
-#include "tree/snapshot/undo.h"
+#include "fs/update/name_format.h"
 
-/*
- * Beyond LINKS_MAX links in memory, the oldest are evicted. The rest of NAMES_MAX is for staged
- * files. A name takes up to two nodes, and the node table is shared with the other views.
- */
-constexpr int LINKS_MAX = 100000;
-constexpr int NAMES_MAX = 1 << 17;
-static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
-	      "a full directory of names must not keep others from making nodes");
-
-constexpr int PARKED_MAX = 64 << 20; /* of large staged files, at a role change */
-
-/* The readdir offsets of stored names follow those of staged ones. */
-constexpr uint64_t STORED_BEGIN = (uint64_t)1 << 56;
+constexpr mode_t TOP_MODE = 01733;
+constexpr int PARKED_MAX = 64 << 20; /* of large spool files, at a role change */
+constexpr int SWEEP_MS = 1000;
+constexpr int SWEEP_PAUSE_MAX_MS = 30000;
+constexpr int LOOKUPS_MAX = 100;
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
@@ -50,68 +40,67 @@ static struct aliases *aliases_of_top(const struct fs_request *request)
 	return node_top(request->id) == NODE_BY_NAME ? in->by_name_aliases : in->in_aliases;
 }
 
-static int in_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+static int in_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
-	const uint64_t stored_ns = names_modified_ns(request);
+	const struct atoms_in *in = in_of(request->fs);
 
-	int r = staging_getattr(request, handle, ret);
-	if (r == 0)
-		attr_advance_time(&ret->attr, stored_ns);
-	return r;
-}
-
-/* A tree with a damaged log cannot tell that a name is absent. A transient name does not need it. */
-[[nodiscard]] static int find_stored(struct fs_request *request, const char *name,
-				     struct entry *ret)
-{
-	const int r = names_lookup(request, name, ret);
-
-	return r == -EIO && !in_name_is_durable(name) ? -ENOENT : r;
-}
-
-int in_find(struct fs_request *request, const char *name, struct entry *ret)
-{
-	struct node *const own = request->node;
-
-	request->node = node_get(fs_nodes(request->fs), NODE_ATOMS_IN);
-	int r = staging_lookup(request, name, ret);
-	request->node = own;
-	if (r != -ENOENT || strlen(name_key_leaf(name)) > TREE_NAME_MAX)
-		return r;
-	const bool is_open = staging_presence(in_of(request->fs)->staging, name) != STAGING_ABSENT;
-	r = find_stored(request, name, ret);
-	if (is_open)
-		ret->entry_timeout = FS_NEVER;
-	return r;
-}
-
-static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
-{
-	aliases_enable(in_of(request->fs)->in_aliases);
-	return in_find(request, name, ret);
-}
-
-int in_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
-{
-	struct node *node = staging_find(in_of(request->fs)->staging, name);
-	struct named_atom atom;
-	const bool is_link = node && in_link_describe(node, &atom);
-
-	if (node)
-		node_unref(fs_nodes(request->fs), node, 1);
-	if (!is_link)
-		return names_resolve(request, name, ret);
-	*ret = atom.pointer;
+	ret->attr_timeout = FS_BRIEFLY;
+	attr_directory(request->fs, &ret->attr, request->id, in->mode, 0);
+	attr_set_time(&ret->attr, in->mtime_ns);
+	attr_advance_time(&ret->attr, names_modified_ns(request));
 	return 0;
 }
 
-static enum view_tree_verdict filter_stored(struct fs *fs, const char *name)
+static int in_setattr(struct fs_request *request, const uint64_t *handle,
+		      const struct setting *setting, struct entry *ret)
 {
-	const enum staging_presence presence = staging_presence(in_of(fs)->staging, name);
+	struct atoms_in *in = in_of(request->fs);
 
-	if (presence == STAGING_HIDDEN)
-		return VIEW_TREE_LIST_UNCACHED;
-	return presence == STAGING_SHOWN ? VIEW_TREE_OMIT : VIEW_TREE_LIST;
+	if (setting->valid & SET_SIZE)
+		return -EPERM;
+	if (setting->valid & SET_MODE)
+		in->mode = setting->attr.st_mode & 01777;
+	if (setting->valid & SET_MTIME)
+		in->mtime_ns = attr_ns_of(&setting->attr.st_mtim);
+	return in_getattr(request, handle, ret);
+}
+
+/* A link is not cached while it has a draft, so that its next lookup can wait for the close. */
+static int show_link(struct fs_request *request, const char *name, struct entry *entry)
+{
+	char final[TREE_NAME_MAX + 1];
+
+	if (S_ISREG(entry->attr.st_mode))
+		return record_show_private(request, name, entry);
+	if (S_ISDIR(entry->attr.st_mode) ||
+	    !drafters_expect(&in_of(request->fs)->drafters, drafters_hash(name)))
+		return 0;
+	entry->entry_timeout = FS_NEVER;
+	return name_is_temporary(name_key_leaf(name), final)
+		       ? record_show_private(request, name, entry)
+		       : 0;
+}
+
+/* Serves atoms/by-name too. A writer may replace the link between the two steps. */
+static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	const bool is_by_name = node_top(request->id) == NODE_BY_NAME;
+	int r = -ESTALE;
+
+	aliases_enable(aliases_of_top(request));
+	drafters_await(&in_of(request->fs)->drafters, request, drafters_hash(name));
+	for (unsigned n = 0; r == -ESTALE && n < LOOKUPS_MAX; n++) {
+		r = names_lookup(request, name, ret);
+		if (r == 0)
+			r = (is_by_name ? record_show : show_link)(request, name, ret);
+	}
+	return r;
+}
+
+static enum view_tree_verdict filter_written(struct fs *fs, const char *name)
+{
+	return drafters_expect(&in_of(fs)->drafters, drafters_hash(name)) ? VIEW_TREE_LIST_UNCACHED
+									  : VIEW_TREE_LIST;
 }
 
 bool in_may_cache(const struct fs_request *request)
@@ -123,6 +112,7 @@ static int in_opendir(struct fs_request *request, struct opened *ret)
 {
 	struct fs *fs = request->fs;
 
+	drafters_await(&in_of(fs)->drafters, request, 0);
 	if (!in_may_cache(request))
 		return 0;
 	ret->keep_cache = true;
@@ -142,43 +132,11 @@ static int in_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 {
 	if (listing_wants_attr(listing))
 		aliases_enable(aliases_of_top(request));
-	if (offset < STORED_BEGIN && !staging_list(request, offset, listing))
-		return 0;
-	return names_list(request, STORED_BEGIN, offset, filter_stored, listing);
+	return names_list(request, 0, offset,
+			  listing_wants_attr(listing) ? filter_written : nullptr, listing);
 }
 
 /* ---- Changing ------------------------------------------------------------------------------- */
-
-/* Shells ignore errors of close(2), so a name that cannot be stored is refused at the open. */
-int in_allow(struct fs_request *request, const char *name)
-{
-	const uint64_t directory = name_key_directory(name);
-	char path[NESTED_PATH_SIZE];
-	struct tree_attr attr;
-
-	if (!in_name_is_durable(name))
-		return 0;
-	if (tree_is_damaged(tree_of(request)))
-		return reterr_set(
-			&request->err, -EROFS,
-			".protofs/atoms/in/%s: the name cannot be stored: the metadata is "
-			"unreadable; see `protofs status`",
-			in_name_path(request->fs, name, path));
-	const int r = names_check_writer(request);
-	/* The kernel does not know if the directory was removed through another top. */
-	return r < 0 || directory == TREE_NAMES
-		       ? r
-		       : tree_attr(tree_for_metadata(request), directory, &attr);
-}
-
-/* For the same reason, the write reports the quota. */
-static int admit(struct fs_request *request, uint64_t end)
-{
-	constexpr int WRITE_MAX = 1 << 20; /* by which the scratch file of a large record grows */
-
-	tree_undo_make_room(tree_of(request), end < WRITE_MAX ? end : WRITE_MAX);
-	return tree_check_quota(tree_of(request), ENGINE_FRAME_HEADER_SIZE + end);
-}
 
 int in_await_aliases(struct fs_request *request, int r)
 {
@@ -203,52 +161,38 @@ int in_await_other_tops(struct fs_request *request, int r)
 static int in_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened)
 {
-	struct staging_claim claim = {};
-
-	int r = flags & O_EXCL ? in_claim(request, name, &claim) : 0;
-	if (r == 0)
-		r = staging_create(request, name, mode, flags, ret, ret_opened);
-	struct node *node = r == 0 && claim.ticket ? node_get(fs_nodes(request->fs), ret->id)
-						   : nullptr;
-	if (node) {
-		struct staging_file *file = staging_file_of(node);
-		mutex_lock(&file->content_lock);
-		file->claim = claim;
-		mutex_unlock(&file->content_lock);
-		node_unref(fs_nodes(request->fs), node, 1);
-	} else {
-		in_unclaim(request->fs, claim);
-	}
-	names_changed(request->fs, name);
-	return r;
+	return name ? draft_create(request, name, mode, flags, ret, ret_opened)
+		    : spool_create(request, mode, ret, ret_opened);
 }
 
-static int in_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+/* tar uses mknod(2) for files with extended attributes. */
+static int in_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t,
 		    struct entry *ret)
 {
-	int r = staging_mknod(request, name, mode, device, ret);
-	names_changed(request->fs, name);
-	return r;
+	const int r = draft_create(request, name, mode, 0, ret, nullptr);
+
+	return r < 0 ? r : in_lookup(request, name, ret);
 }
 
+/* mv would copy a link to another filesystem, and then remove its record. `rm -rf` gets here by a listing. */
 static int in_unlink(struct fs_request *request, const char *name)
 {
+	const char *leaf = name_key_leaf(name);
+	char path[NESTED_PATH_SIZE], final[TREE_NAME_MAX + 1];
 	struct entry entry = {};
 
 	request_block_unrepeatable(request);
-	in_lock(request->fs);
-	int r = find_stored(request, name, &entry);
-	if (r == 0 || client_resumes(request, UPDATE_UNLINK))
-		r = names_unlink(request, name);
-	/* A follower may have a transient name. */
-	if ((r == 0 || r == -ENOENT || (r == -EROFS && fs_follows(request->fs))) &&
-	    staging_unlink(request, name) == 0)
-		r = 0;
-	if (r == 0)
-		in_draft_follow(request->fs, name, "", false);
-	in_unlock(request->fs);
-	names_changed(request->fs, name);
-	return in_await_other_tops(request, r);
+	if (node_top(request->id) == NODE_ATOMS_IN &&
+	    !slice_starts_with(slice_of_text(leaf), ATOMS_IN_TRANSIENT) &&
+	    names_lookup(request, name, &entry) == 0 && S_ISLNK(entry.attr.st_mode) &&
+	    !(name_is_temporary(leaf, final) &&
+	      drafters_expect(&in_of(request->fs)->drafters, drafters_hash(name))))
+		return reterr_set(
+			&request->err, -EPERM,
+			"a record cannot be removed in .protofs/atoms/in: remove "
+			".protofs/atoms/by-name/%s",
+			name_path(tree_of(request), name_key_directory(name), leaf, path));
+	return in_await_other_tops(request, names_unlink(request, name));
 }
 
 /* Sets the pointer and the size in ATOM. */
@@ -288,26 +232,16 @@ static int in_symlink(struct fs_request *request, const char *name, const char *
 
 static int in_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
-	aliases_enable(in_of(request->fs)->in_aliases);
+	aliases_enable(aliases_of_top(request));
 	return names_mkdir(request, name, mode, false, ret);
 }
 
 static int in_fsyncdir(struct fs_request *request)
 {
-	const struct fs *fs = request->fs;
-	const bool follows = fs->options.role == FS_ROLE_FOLLOWER;
+	const int settled = draft_settle_all(request);
+	const int r = settled == -ECANCELED ? settled : names_sync(request);
 
-	/* Only the links in memory can have atoms that are not durable. */
-	if (fs->client && staging_count_done(in_of(fs)->staging) == 0)
-		return 0;
-	/* The names that this member accepted as the leader may be lost. */
-	if (follows && !fs->client && fs->had_role[FS_ROLE_LEADER])
-		return request_check_leader(request);
-	if (fs->options.read_only && !follows)
-		return 0;
-	request_block(request);
-	const int r = names_commit(request);
-	return r < 0 ? r : change_commit(request, nullptr, 0);
+	return r < 0 ? r : settled;
 }
 
 static const struct view view_directory = {
@@ -327,6 +261,7 @@ static const struct view view_directory = {
 	.rmdir = names_rmdir,
 	.symlink = in_symlink,
 	.rename = in_rename,
+	.unnamed = true,
 	.any_member = true,
 };
 
@@ -336,7 +271,7 @@ const struct view view_in = {
 	.mkdir = in_mkdir,
 	.rmdir = names_rmdir,
 	.getattr = in_getattr,
-	.setattr = staging_setattr,
+	.setattr = in_setattr,
 	.lookup = in_lookup,
 	.opendir = in_opendir,
 	.readdir = in_readdir,
@@ -348,6 +283,7 @@ const struct view view_in = {
 	.unlink = in_unlink,
 	.symlink = in_symlink,
 	.rename = in_rename,
+	.unnamed = true,
 	.any_member = true,
 };
 
@@ -361,116 +297,149 @@ static void drop_aliases(struct atoms_in *in)
 	in->in_aliases = in->copy_aliases = in->by_name_aliases = nullptr;
 }
 
-static void drop_staged(struct fs *fs, struct atoms_in *in)
-{
-	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));) {
-		node->is_kept = false;
-		if (node->view == &view_in_file && staging_file_of(node)->claim.ticket != 0)
-			locks_forget_handle(fs, staging_file_of(node)->claim.directory,
-					    staging_file_of(node)->claim.ticket);
-	}
-	in_draft_free_all(in);
-	LIST_INIT(&in->drafts);
-	LIST_INIT(&in->redirects);
-	staging_free(in->staging);
-	in->staging = nullptr;
-}
-
-static void module_atoms_in_stop(struct fs *fs, void *state)
+static void module_atoms_in_stop(struct fs *, void *state)
 {
 	struct atoms_in *in = state;
 
+	periodic_stop(&in->sweeper);
 	drop_aliases(in);
-	drop_staged(fs, in);
-	mutex_done(&in->drafts_lock);
-	mutex_done(&in->lock);
+	drafters_done(&in->drafters);
 	free(in);
 }
 
-/* Their scratch files end with the engine, so those wait in memory. */
-static bool keep_staged(struct fs *fs)
-{
-	uint64_t budget = PARKED_MAX;
-	struct named_atom unused;
-
-	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));) {
-		const bool is_file = node->view == &view_in_file;
-		if (is_file && blob_park(&staging_file_of(node)->content, &budget) < 0)
-			return false;
-		node->is_kept = is_file || in_link_describe(node, &unused);
-	}
-	return true;
-}
-
-/* With writers=any, the staged files outlast a role, as open ordinary files do. */
+/* Readers outlast a role. With writers=any, drafts and spool files do too, as open ordinary files do. */
 static void module_atoms_in_suspend(struct fs *fs, void *state)
 {
+	const bool resumes = client_will_resume(fs->client);
 	struct atoms_in *in = state;
+	uint64_t budget = PARKED_MAX;
 
+	periodic_stop(&in->sweeper);
 	drop_aliases(in);
-	for (size_t i = 0; i < RECORDS_RECENT; i++)
-		in->recent[i] = nullptr; /* the table frees them */
-	memset(in->removed, 0, sizeof(in->removed));
-	if (!client_will_resume(fs->client) || !keep_staged(fs))
-		drop_staged(fs, in);
+	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));)
+		node->is_kept =
+			node->view == &view_draft
+				? resumes
+				: (node->view == &view_record && !record_of(node)->read_only) ||
+					  (resumes && spool_suspend(node, &budget));
+	for (size_t i = 0; i < RECORDS_RECENT; i++) {
+		const struct node *node = in->recent[i];
+		if (node && !node->is_kept)
+			in->recent[i] = nullptr; /* the table frees it */
+	}
+	if (!resumes)
+		LIST_INIT(&in->drafters.open);
 }
 
-static void resume_staged(struct fs *fs, struct atoms_in *in)
+/* Reports only the first of a series of failures. */
+static uint64_t sweep(void *arg)
 {
-	staging_resume(in->staging);
-	for (struct node *node = nullptr; (node = node_table_next(fs_nodes(fs), node));)
-		if (node->view == &view_in_file)
-			staging_file_of(node)->content.engine = fs_engine(fs);
+	struct fs *fs = arg;
+	struct atoms_in *in = in_of(fs);
+	struct reterr err = {};
+
+	const int r = view_tree_is_damaged(fs) ? 0 : drafts_sweep(fs, &err);
+	if (r < 0 && in->sweep_pause_ms == 0 && err.code < 0)
+		fs_report(fs, &err);
+	in->sweep_pause_ms = r < 0 ? backoff_next(in->sweep_pause_ms, SWEEP_MS, SWEEP_PAUSE_MAX_MS)
+				   : 0;
+	return r < 0 ? in->sweep_pause_ms : SWEEP_MS;
+}
+
+void in_start_sweeping(struct fs *fs)
+{
+	struct atoms_in *in = in_of(fs);
+	struct reterr event;
+
+	if (fs->options.read_only)
+		return;
+	/* After a crash, the first request must find the drafts ended. But it must not wait for the bucket. */
+	const uint64_t first_ms = drafts_are_local(fs) ? sweep(fs) : 0;
+	const int r = periodic_start("drafts", sweep, fs, first_ms, &in->sweeper);
+	if (r == 0)
+		return;
+	(void)reterr_set(&event, r, "the drafts of records are not tidied up: %s", strerror(-r));
+	fs_report(fs, &event);
+}
+
+/* The leader has published a draft by itself, so the kernel may have the earlier version. */
+static void forget_version(struct fs *fs, uint64_t directory, const char *leaf)
+{
+	const struct atoms_in *in = in_of(fs);
+	struct aliases *const all[] = {in->in_aliases, in->by_name_aliases, in->copy_aliases};
+	char key[NAME_KEY_SIZE];
+	const char *name = name_key(directory, leaf, key);
+
+	names_changed(fs, name);
+	for (size_t i = 0; i < ARRAY_SIZE(all); i++) {
+		struct alias *alias = nullptr;
+		if (all[i] && aliases_are_enabled(all[i]) &&
+		    aliases_begin(all[i], name, &alias) == 0)
+			aliases_end(all[i], alias, true);
+	}
 }
 
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
-	const struct staging_options options = {
-		.id = NODE_ATOMS_IN,
-		.directory = &view_in,
-		.file = &view_in_file,
-		.names_max = NAMES_MAX,
-		.done_max = LINKS_MAX,
-		.size_max = fs_options(fs)->blob_size_max,
-		.mode = 01733,
-		/* The kernel may cache the files of a million names that are links by now. */
-		.ephemeral = true,
-		.allow = in_allow,
-		.admit = admit,
-	};
 	struct atoms_in *in = *ret_state ? *ret_state : calloc(1, sizeof(*in));
 	if (!in)
 		return reterr_set(err, -ENOMEM, "cannot create .protofs/atoms/in");
 	if (!*ret_state) {
-		mutex_init(&in->lock, "fs.atoms_in");
-		mutex_init(&in->drafts_lock, "fs.drafts");
+		drafters_init(&in->drafters);
+		in->mode = TOP_MODE;
+		in->mtime_ns = fs_started_ns(fs);
 	}
 	*ret_state = in;
+	in->drafters.may_have_strays = in->drafters.may_wait = true;
+	in->sweep_pause_ms = 0;
+	drafts_reset(fs, forget_version);
 	int r = aliases_new(fs, NODE_ATOMS_IN, &in->in_aliases);
 	if (r == 0)
 		r = aliases_new(fs, NODE_COPY_NAMES, &in->copy_aliases);
 	if (r == 0)
 		r = aliases_new(fs, NODE_BY_NAME, &in->by_name_aliases);
-	if (r == 0 && in->staging)
-		resume_staged(fs, in);
-	else if (r == 0)
-		r = staging_new(fs, &options, &in->staging);
 	if (r < 0)
 		return reterr_set(err, r, "cannot create .protofs/atoms/in");
+	fs_add_fixed(fs, NODE_ATOMS_IN, &view_in);
 	fs_add_fixed(fs, NODE_BY_NAME, &view_by_name);
 	return 0;
 }
 
-static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
+/* Ends the drafts whose RELEASE has not come. Each holds its node, which thus stays in the table. */
+static int end_drafts(struct fs *fs, struct reterr *err)
 {
-	const struct atoms_in *in = state;
+	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
+	int result = 0;
 
-	return !in->staging || !fs_engine(fs) || client_will_resume(fs->client)
-		       ? 0
-		       : in_file_finish_all(fs, err);
+	atomic_init(&request.wait.state, INTERRUPT_ANSWERED);
+	for (struct node *node = node_table_next(fs_nodes(fs), nullptr), *next; node; node = next) {
+		node_ref(node, 1);
+		request.err.code = 0;
+		const int r = node->view == &view_draft ? draft_finish(&request, record_of(node))
+							: 0;
+		if (r < 0 && result == 0 && r != -EROFS && r != -ESTALE)
+			result = reterr_set(err, r, "%s",
+					    request.err.code ? request.err.text : strerror(-r));
+		next = node_table_next(fs_nodes(fs), node);
+		node_unref(fs_nodes(fs), node, 1);
+	}
+	return result;
 }
 
-/* A record shows the owner and the times of its link. */
+static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	struct atoms_in *in = state;
+
+	if (!periodic_join(in->sweeper) || client_will_resume(fs->client))
+		return 0;
+	const int r = end_drafts(fs, err);
+	const int swept = fs->options.cluster || view_tree_is_damaged(fs)
+				  ? 0
+				  : drafts_sweep(fs, r < 0 ? nullptr : err);
+	return r < 0 ? r : swept;
+}
+
+/* A record shows the owner, the mode and the times of its link. */
 static void module_atoms_in_changed(const struct fs_request *request)
 {
 	const uint64_t record = node_of_record(node_tree_inode(request->id));
@@ -480,9 +449,17 @@ static void module_atoms_in_changed(const struct fs_request *request)
 		fs_invalidate_attr(request->fs, record);
 }
 
+static int module_atoms_in_sync(struct fs_request *request)
+{
+	const int settled = draft_settle_all(request);
+	const int r = settled == -ECANCELED ? settled : names_commit(request);
+
+	return r < 0 ? r : settled;
+}
+
 const struct module module_atoms_in = {.start = module_atoms_in_start,
 				       .finish = module_atoms_in_finish,
 				       .stop = module_atoms_in_stop,
 				       .suspend = module_atoms_in_suspend,
 				       .changed = module_atoms_in_changed,
-				       .sync = names_commit};
+				       .sync = module_atoms_in_sync};

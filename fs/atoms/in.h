@@ -1,4 +1,4 @@
-/* atoms/in/: the staging directory in which written files become atoms. */
+/* What `protofs put` and Python's put() need to know of atoms/in and atoms/by-name. */
 #ifndef PROTOFS_FS_ATOMS_IN_H
 #define PROTOFS_FS_ATOMS_IN_H
 
@@ -8,31 +8,34 @@
 
 struct fs_request;
 
-/* A name with this prefix is never stored, so followers accept it. `protofs put` uses one. */
+/* Names with this prefix are the temporary files of protofs itself, which the feed omits. */
 #define ATOMS_IN_TRANSIENT ".protofs-"
 
+enum in_condition : uint32_t { IN_ALWAYS, IN_IF_ABSENT, IN_IF_MATCH };
+
 /*
- * A conditional write, as by `put --name` and Python's put():
+ * A *spool file* stores an atom, on any member:
  *
- *   1. Create a transient file at the top of atoms/by-name, and write the contents.
- *   2. IN_PREPARE appends them as an atom, and notes the condition.
- *   3. Rename the open file to the record's path. The kernel checks the permissions, and tells watchers.
- *      EEXIST: the condition does not hold. ENOENT: a failover may have lost the atom; repeat step 2.
- *      EBUSY: it holds, but a program on this mount is writing the record, and would lose its change.
+ *   1. Open the record's directory with O_TMPFILE, or atoms/in for an atom without a name.
+ *   2. Write the contents.
+ *   3. IN_PUT appends them, and gives the atom its name. -EILSEQ: they are not valid in FORMAT.
+ *      -EEXIST: the condition does not hold. -EPERM: the directory's sticky bit protects the record.
  *   4. fsync the file.
  *
- * Only step 3 changes the record, so a writer that fails or dies earlier leaves it alone.
+ * Only step 3 changes anything, so a writer that fails or dies earlier leaves the record alone.
  */
-struct in_prepare {
-	struct engine_pointer expected; /* the record's present atom, if HAS_EXPECTED */
-	struct engine_pointer pointer;  /* set by the daemon, as is FORMAT */
-	uint32_t has_expected, format;
+struct in_put {
+	struct engine_pointer expected; /* the record's present atom, for IN_IF_MATCH */
+	struct engine_pointer pointer;  /* set by the daemon */
+	enum in_condition condition;
+	uint32_t format;
+	char name[256]; /* in that directory, or empty */
 };
-static_assert(sizeof(struct in_prepare) == 56, "clients/python/protofs/records.py has this layout");
+static_assert(sizeof(struct in_put) == 312, "clients/python/protofs/records.py has this layout");
 
-#define IN_PREPARE _IOWR(0xb7, 0x76, struct in_prepare)
+#define IN_PUT _IOWR(0xb7, 0x76, struct in_put)
 
-/* Serves that ioctl for a staged file, or else -ENOTTY. -EBADF: HANDLE is not open for writing. */
-[[nodiscard]] int in_prepare(struct fs_request *request, uint64_t handle, struct in_prepare *call);
+/* Serves that ioctl for a spool file, or else -ENOTTY. */
+[[nodiscard]] int spool_put(struct fs_request *request, struct in_put *call);
 
 #endif

@@ -5,14 +5,16 @@
 #include <stdio.h>
 
 #include "base/clock.h"
-#include "fs/atoms/in_internal.h"
+#include "fs/atoms/record.h"
 #include "fs/collect/name_scan.h"
+#include "fs/core/cluster/change.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
+#include "fs/space/space.h"
+#include "fs/update/name_format.h"
 #include "fs/update/name_update.h"
 
-/* The id by which view_tree knows DIRECTORY. */
-static uint64_t id_in_tree(uint64_t directory)
+uint64_t names_tree_id(uint64_t directory)
 {
 	return node_of_tree(directory) | NODE_AUXILIARY;
 }
@@ -22,7 +24,7 @@ static uint64_t enter(struct fs_request *request, uint64_t directory)
 {
 	const uint64_t id = request->id;
 
-	request->id = id_in_tree(directory);
+	request->id = names_tree_id(directory);
 	return id;
 }
 
@@ -131,23 +133,17 @@ struct aliases *names_copy_aliases(const struct fs *fs)
 	return in_of(fs)->copy_aliases;
 }
 
-/* A change of one name, for the other directories that show it. */
-struct change {
-	const char *name;
-	struct alias *in, *by_name, *copy;
-};
-
 /* Whether the request has named the change to the kernel. A close or a batch has not. */
 enum notice { UNANNOUNCED, ANNOUNCED };
 
 /* Call change_end() also after an error. */
 [[nodiscard]] static int change_begin(struct fs_request *request, const char *name,
-				      enum notice notice, struct change *ret)
+				      enum notice notice, struct names_change *ret)
 {
 	const struct atoms_in *in = in_of(request->fs);
 	const uint64_t top = node_top(request->id);
 
-	*ret = (struct change){.name = name};
+	*ret = (struct names_change){.name = name};
 	record_recall(request, name);
 	int r = aliases_begin(in->copy_aliases, name, &ret->copy);
 	if (r == 0 && (top != NODE_BY_NAME || notice == UNANNOUNCED))
@@ -158,7 +154,7 @@ enum notice { UNANNOUNCED, ANNOUNCED };
 	return aliases_begin(in->in_aliases, name, &ret->in);
 }
 
-static void change_end(struct fs_request *request, const struct change *change, bool stale)
+static void change_end(struct fs_request *request, const struct names_change *change, bool stale)
 {
 	const struct atoms_in *in = in_of(request->fs);
 
@@ -171,16 +167,70 @@ static void change_end(struct fs_request *request, const struct change *change, 
 		aliases_await(in->copy_aliases);
 }
 
-int names_shadow(struct fs_request *request, const char *name)
+int names_version_begin(struct fs_request *request, const char *name, struct names_version *ret)
 {
-	struct entry link = {};
-	struct change change;
+	struct entry old = {};
 
-	if (names_lookup(request, name, &link) == -ENOENT)
+	*ret = (struct names_version){.change.name = name};
+	if (!*name_key_leaf(name) || names_lookup(request, name, &old) < 0 ||
+	    !S_ISLNK(old.attr.st_mode))
 		return 0;
-	const int r = change_begin(request, name, ANNOUNCED, &change);
-	change_end(request, &change, r == 0);
-	return r;
+	ret->link = old.id;
+	return change_begin(request, name, UNANNOUNCED, &ret->change);
+}
+
+void names_version_end(struct fs_request *request, const struct names_version *version)
+{
+	struct entry now = {};
+
+	change_end(request, &version->change,
+		   version->link && (names_lookup(request, version->change.name, &now) < 0 ||
+				     now.id != version->link));
+}
+
+void names_attr_changed(struct fs *fs, uint64_t link)
+{
+	if (aliases_are_enabled(in_of(fs)->in_aliases) ||
+	    aliases_are_enabled(in_of(fs)->copy_aliases))
+		fs_invalidate_attr(fs, names_tree_id(link));
+	if (node_of_record(link) && aliases_are_enabled(in_of(fs)->by_name_aliases))
+		fs_invalidate_attr(fs, node_of_record(link));
+}
+
+/* Shells ignore errors of close(2), so a name that cannot be stored is refused at the open. */
+int names_allow(struct fs_request *request, const char *name)
+{
+	char path[NESTED_PATH_SIZE];
+
+	if (tree_is_damaged(tree_of(request)))
+		return reterr_set(
+			&request->err, -EROFS,
+			".protofs/atoms/in/%s: the name cannot be stored: the metadata is "
+			"unreadable; see `protofs status`",
+			name_path(tree_of(request), name_key_directory(name), name_key_leaf(name),
+				  path));
+	const int r = names_check_writer(request);
+	return r < 0 ? r : change_check(request);
+}
+
+int names_append(struct fs_request *request, const struct content *content,
+		 struct engine_pointer *ret)
+{
+	const int r = space_holds_root(request) ? space_commit_files(request) : 0;
+
+	return r < 0 ? r
+		     : change_append_atom(request, content->format, content->size, content->read,
+					  content->arg, ret);
+}
+
+bool names_may_append_again(struct fs_request *request, int r, unsigned tries)
+{
+	constexpr int TRIES_MAX = 5;
+
+	if (r != -ENOENT || !names_are_sent(request) || tries == TRIES_MAX)
+		return false;
+	request->err.code = 0;
+	return true;
 }
 
 int names_submit(struct fs_request *request, const struct name_entry *entries, size_t count,
@@ -196,7 +246,7 @@ int names_submit(struct fs_request *request, const struct name_entry *entries, s
 	const struct update update = {
 		.kind = UPDATE_NAME_ATOMS, .flags = flags, .data = buf_slice(&data)};
 	return (flags & NAME_UPDATE_EARLY ? update_submit_here : update_submit)(
-		request, id_in_tree(TREE_NAMES), &update, ret);
+		request, names_tree_id(TREE_NAMES), &update, ret);
 }
 
 static int link_atom(struct fs_request *request, const char *name, const struct named_atom *atom,
@@ -208,7 +258,7 @@ static int link_atom(struct fs_request *request, const char *name, const struct 
 					 .expected = expected,
 					 .mark = 1};
 	struct update_result result = {};
-	struct change change;
+	struct names_change change;
 
 	int r = change_begin(request, name, UNANNOUNCED, &change);
 	if (r == 0)
@@ -230,18 +280,21 @@ int names_put_if(struct fs_request *request, const char *name, const struct name
 	return r < 0 ? r : link_atom(request, name, atom, expected, 0);
 }
 
-int names_replace(struct fs_request *request, const char *name, const struct named_atom *atom,
-		  uint64_t expected)
+int names_put_version(struct fs_request *request, const char *name, const struct named_atom *atom,
+		      uint64_t expected)
 {
-	struct unlinked *unlinked = &request->fs->unlinked;
-	struct entry old = {};
+	const int r = names_check_writer(request);
 
-	const bool kept = names_lookup(request, name, &old) == 0 &&
-			  unlinked_keep(unlinked, tree_of(request), old.id) == 0;
-	const int r = names_put_if(request, name, atom, expected);
-	if (r < 0 && kept)
-		unlinked_drop(unlinked, tree_of(request), old.id);
-	return r;
+	return r < 0 ? r : link_atom(request, name, atom, expected, NAME_UPDATE_VERSION);
+}
+
+int names_resume(struct fs_request *request)
+{
+	struct update_result last = {};
+
+	const int r = names_submit(request, nullptr, 0, 0, &last);
+	request->progress.has_finished = false;
+	return r == -EEXIST || (r == 0 && last.count == 0) ? 1 : r;
 }
 
 int names_symlink(struct fs_request *request, const char *name,
@@ -255,11 +308,7 @@ int names_symlink(struct fs_request *request, const char *name,
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
-	in_lock(request->fs);
 	r = link_atom(request, name, &atom, NAME_UPDATE_ANY, NAME_UPDATE_EARLY);
-	if (r == 0)
-		in_draft_detach(request->fs, "", name);
-	in_unlock(request->fs);
 	r = in_await_other_tops(request, r);
 	return r < 0 ? r : names_lookup(request, name, ret);
 }
@@ -278,29 +327,21 @@ int names_reserve(struct fs_request *request, const char *name, mode_t mode, int
 
 int names_unlink(struct fs_request *request, const char *name)
 {
-	return names_unlink_moved(request, name, nullptr);
-}
-
-int names_unlink_moved(struct fs_request *request, const char *name,
-		       const struct engine_pointer *moved)
-{
-	struct update update = {.kind = UPDATE_UNLINK,
-				.inode = name_key_directory(name),
-				.name = name_key_leaf(name)};
-	struct change change;
+	const struct update update = {.kind = UPDATE_UNLINK,
+				      .inode = name_key_directory(name),
+				      .name = name_key_leaf(name)};
+	struct names_change change;
 
 	int r = names_check_writer(request);
 	if (r < 0)
 		return r;
-	if (moved) {
-		update.data = (struct slice){moved->segment.bytes, sizeof(moved->segment.bytes)};
-		update.offset = moved->offset;
-	}
 	r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0) {
 		const uint64_t id = enter(request, update.inode);
 		r = leave(request, id, tree_node_remove(request, &update));
 	}
+	if (r == 0)
+		drafters_follow(&in_of(request->fs)->drafters, name, nullptr, false);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -317,7 +358,7 @@ static void refresh_target(struct fs_request *request, const char *name)
 int names_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	const bool exchange = flags & RENAME_EXCHANGE;
-	struct change old = {}, new = {};
+	struct names_change old = {}, new = {};
 
 	int r = names_check_writer(request);
 	if (r == 0)
@@ -328,7 +369,7 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 		const uint64_t id = enter(request, name_key_directory(from));
 		r = leave(request, id,
 			  view_tree.move(request, name_key_leaf(from),
-					 id_in_tree(name_key_directory(to)), name_key_leaf(to),
+					 names_tree_id(name_key_directory(to)), name_key_leaf(to),
 					 flags));
 	}
 	if (r == 0 && name_key_directory(from) != name_key_directory(to)) {
@@ -336,8 +377,10 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 		if (exchange)
 			refresh_target(request, from);
 	}
-	if (r == 0)
+	if (r == 0) {
+		drafters_follow(&in_of(request->fs)->drafters, from, to, exchange);
 		record_recall(request, to);
+	}
 	if (r == 0 && exchange)
 		record_recall(request, from);
 	change_end(request, &old, r == 0);
@@ -347,27 +390,23 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 
 int names_move(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	in_lock(request->fs);
 	const int r = names_rename(request, from, to, flags);
-	if (r == 0)
-		in_draft_detach(request->fs, from, to);
-	in_unlock(request->fs);
 	return in_await_other_tops(request, r);
 }
 
 /* ---- Directories ---------------------------------------------------------------------------- */
 
-/* Submits UPDATE, with NAME as its inode and name. With in_lock. RET may be nullptr. */
+/* Submits UPDATE, with NAME as its inode and name. RET may be nullptr. */
 static int change_directory(struct fs_request *request, const char *name, struct update update,
 			    struct update_result *ret)
 {
-	struct change change;
+	struct names_change change;
 
 	update.inode = name_key_directory(name);
 	update.name = name_key_leaf(name);
 	int r = change_begin(request, name, ANNOUNCED, &change);
 	if (r == 0)
-		r = update_submit(request, id_in_tree(update.inode), &update, ret);
+		r = update_submit(request, names_tree_id(update.inode), &update, ret);
 	change_end(request, &change, r == 0);
 	return r;
 }
@@ -388,27 +427,11 @@ int names_mkdir(struct fs_request *request, const char *name, mode_t mode, bool 
 		r = engine_check_writable(request->engine, &request->err);
 	if (r < 0)
 		return r;
-	in_lock(request->fs);
 	r = replaces ? names_unlink(request, name) : 0;
-	if (r == 0 && replaces)
-		in_draft_detach(request->fs, "", name);
-	if (r == 0 && staging_presence(in_of(request->fs)->staging, name) == STAGING_SHOWN)
-		r = -EEXIST;
 	if (r == 0)
 		r = change_directory(request, name, update, &made);
-	in_unlock(request->fs);
 	r = in_await_other_tops(request, r);
 	return r < 0 ? r : directory_entry(request, made.attr.inode, ret);
-}
-
-/* A file that another member has staged in it is not seen, and will fail to close. */
-static bool has_staged_files(struct fs_request *request, const char *name)
-{
-	struct tree_attr attr;
-
-	return tree_lookup(tree_of(request), name_key_directory(name), name_key_leaf(name),
-			   &attr) == 0 &&
-	       staging_has_names_in(in_of(request->fs)->staging, attr.inode);
 }
 
 int names_rmdir(struct fs_request *request, const char *name)
@@ -417,12 +440,7 @@ int names_rmdir(struct fs_request *request, const char *name)
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	in_lock(request->fs);
-	r = has_staged_files(request, name)
-		    ? -ENOTEMPTY
-		    : change_directory(request, name, (struct update){.kind = UPDATE_RMDIR},
-				       nullptr);
-	in_unlock(request->fs);
+	r = change_directory(request, name, (struct update){.kind = UPDATE_RMDIR}, nullptr);
 	return in_await_other_tops(request, r);
 }
 
@@ -448,4 +466,20 @@ int names_commit(struct fs_request *request)
 	if (fs_only_reads(request->fs))
 		return 0;
 	return tree_sync(tree_of(request), TREE_TOP, &caller, &request->err);
+}
+
+int names_sync(struct fs_request *request)
+{
+	const struct fs *fs = request->fs;
+
+	if (fs->client) /* each update was durable */
+		return 0;
+	/* The names that this member accepted as the leader may be lost. */
+	if (fs->options.role == FS_ROLE_FOLLOWER && fs->had_role[FS_ROLE_LEADER])
+		return request_check_leader(request);
+	if (fs->options.read_only && fs->options.role != FS_ROLE_FOLLOWER)
+		return 0;
+	request_block(request);
+	const int r = names_commit(request);
+	return r < 0 ? r : change_commit(request, nullptr, 0);
 }

@@ -1,90 +1,97 @@
 /*
  * A record is a node that shows one link as a regular file. Its atom never changes, so a reader keeps
- * its contents and its size. Writers get another node (in_draft.c).
+ * its contents and its size. Writers need a private node (drafters.h).
  *
- * A node lasts only while it is open or among the RECORDS_RECENT last lookups. Its id follows from the
- * link's, so the kernel can cache a stored record beyond that, and its next request revives the node.
- * A revived node does not know its name, which the redirect of a writer needs. It learns it from the
- * writer's second lookup, or from a change that replaces the link first.
- *
- * A staged file has a record too, which redirects every open. The file itself vanishes at its close,
- * and an open that had just found it would use up its one retry.
+ * A node lasts only while it is open or among the RECORDS_RECENT last lookups. The id of a shared one follows
+ * from the link's, so the kernel can cache a record beyond that, and its next request revives the node.
+ * A revived node does not know its name, which a writer must mark. It learns it from the writer's second
+ * lookup, or from a change that replaces the link first.
  */
-#include "fs/atoms/views.h"
+#include "fs/atoms/record.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
+#include <unistd.h>
 
+#include "base/clock.h"
 #include "base/hash.h"
 #include "codec/atom_pointers.h"
 #include "codec/text.h"
 #include "engine/compact.h"
 #include "engine/locate.h"
-#include "fs/atoms/in_internal.h"
+#include "fs/atoms/views.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/core.h"
 #include "fs/core/files/segment_file.h"
 #include "fs/core/files/xattr.h"
 #include "fs/posix/tree_node.h"
-
-enum content { CONTENT_ATOM, CONTENT_STAGED, CONTENT_LOST };
-
-struct record {
-	struct node node;
-	atomic_uint_least64_t
-		name_hash; /* of the last lookup, or 0; the other fields are immutable */
-	struct entry link; /* as it was found, for the time after its removal */
-	enum content content;
-	struct named_atom atom;
-	bool read_only;
-};
-
-static struct record *record_of(struct node *node)
-{
-	return (struct record *)node;
-}
+#include "fs/shared/buffers.h"
 
 static void record_free(struct node *node)
 {
+	draft_free(record_of(node)->draft);
+	free(record_of(node)->name);
 	free(record_of(node));
+}
+
+static struct drafters *drafters_of(const struct fs *fs)
+{
+	return &in_of(fs)->drafters;
+}
+
+/* ---- Files that are no links ---------------------------------------------------------------- */
+
+/* An auxiliary file needs no rescue, but its updates are never sent. */
+uint64_t record_file_id(const struct fs *fs, uint64_t inode)
+{
+	return node_of_tree(inode) | (fs->client ? 0 : NODE_AUXILIARY);
+}
+
+static void convert_file(const struct tree_attr *attr, struct entry *ret)
+{
+	const uint64_t id = ret->id;
+
+	view_tree_entry(attr, node_of_tree(attr->inode) | NODE_AUXILIARY, ret);
+	*ret = (struct entry){.id = id, .attr = ret->attr, .birth = ret->birth};
+	ret->attr.st_nlink = 1;
+	ret->attr.st_blocks = (ret->attr.st_size + S_BLKSIZE - 1) / S_BLKSIZE;
+	ret->attr.st_blksize = 1 << 20; /* Python and cp use it as their write size */
+}
+
+int record_file_getattr(struct fs_request *request, uint64_t inode, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	int r = buffers_drain(request, inode);
+	if (r == 0)
+		r = tree_attr(tree_for_metadata(request), inode, &attr);
+	if (r == 0)
+		convert_file(&attr, ret);
+	return r;
+}
+
+int record_file_read(struct fs_request *request, uint64_t inode, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
+{
+	*ret = (struct slice){.data = data};
+	request_block(request);
+	const int r = buffers_drain(request, inode);
+	return r < 0 ? r : tree_read(tree_of(request), inode, data, size, offset, &ret->size);
 }
 
 /* ---- Requests to the link ------------------------------------------------------------------- */
 
-struct target_node {
-	uint64_t id;
-	struct node *node;
-};
-
-/* Redirects REQUEST to the node ID until leave(). Returns its view, or nullptr if ID is stale. */
-static const struct view *enter(struct fs_request *request, uint64_t id, struct target_node *ret)
-{
-	*ret = (struct target_node){request->id, request->node};
-	request->id = id;
-	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(request->fs->nodes, id)
-							: nullptr;
-	return fs_view_of(request->fs, id, request->node);
-}
-
-/* Returns R. */
-static int leave(struct fs_request *request, const struct target_node *own, int r)
-{
-	if (request->node)
-		node_unref(request->fs->nodes, request->node, 1);
-	request->id = own->id;
-	request->node = own->node;
-	return r;
-}
-
 static int read_link(struct fs_request *request, struct record *record)
 {
 	CLEANUP(buf_done) struct buf target = {.max = NAMES_TARGET_SIZE};
-	struct target_node own;
+	const struct view *view = fs_view_of(request->fs, record->link.id, nullptr);
+	const uint64_t id = request->id;
 
-	const struct view *view = enter(request, record->link.id, &own);
-	int r = leave(request, &own, view ? view->readlink(request, &target) : -ESTALE);
+	request->id = record->link.id;
+	int r = view ? view->readlink(request, &target) : -ESTALE;
+	request->id = id;
 	record->read_only = view && view->read_only;
 	if (r == 0)
 		r = buf_append(&target, "", 1);
@@ -93,19 +100,21 @@ static int read_link(struct fs_request *request, struct record *record)
 	return r == -EINVAL ? -ESTALE : r;
 }
 
-int record_set_link(struct fs_request *request, uint64_t link, const struct setting *setting)
+static int set_link(struct fs_request *request, const struct record *record,
+		    const struct setting *setting)
 {
-	struct setting kept = {setting->valid & ~(unsigned)SET_SIZE, setting->attr};
-	struct entry entry = {.id = link};
-	struct target_node own;
+	const uint64_t inode = inode_of(record->link.id);
+	const bool is_file = record->content == RECORD_FILE;
+	struct tree_attr attr;
 
-	kept.attr.st_mode = links_link_mode(setting->attr.st_mode);
-	int r = node_kind(link) == NODE_TREE ? names_check_writer(request) : 0;
-	if (r < 0 || kept.valid == 0)
+	const unsigned set = tree_node_convert(setting, &attr);
+	attr.mode = is_file ? attr.mode & ACCESSPERMS : links_link_mode(attr.mode);
+	int r = names_check_writer(request);
+	if (r < 0 || set == 0)
 		return r;
-	const struct view *view = enter(request, link, &own);
-	r = leave(request, &own, view ? view->setattr(request, nullptr, &kept, &entry) : -ESTALE);
-	fs_invalidate_attr(request->fs, link);
+	r = tree_node_set(request, is_file ? record_file_id(request->fs, inode) : record->link.id,
+			  set, &attr);
+	names_attr_changed(request->fs, inode);
 	if (r < 0 || names_are_sent(request) ||
 	    !(fs_mount_flags(request->fs) & (MS_DIRSYNC | MS_SYNCHRONOUS)))
 		return r;
@@ -122,7 +131,9 @@ static void convert(const struct fs *fs, const struct record *record, struct ent
 	entry->entry_timeout = FS_NEVER;
 	entry->generation =
 		(uint32_t)hash64_of(&record->atom.pointer, sizeof(record->atom.pointer));
-	if (record->content == CONTENT_STAGED)
+	if (record->name)
+		entry->attr_timeout = FS_BRIEFLY; /* no invalidation finds a private node */
+	if (record->content == RECORD_FILE)
 		return;
 	entry->attr.st_mode = links_record_mode(entry->attr.st_mode);
 	entry->attr.st_size = (off_t)record->atom.size;
@@ -137,52 +148,95 @@ static int record_getattr(struct fs_request *request, const uint64_t *, struct e
 {
 	const struct record *record = record_of(request->node);
 
-	if (fs_entry_of(request, record->link.id, ret) < 0)
+	if ((record->content == RECORD_FILE
+		     ? record_file_getattr(request, inode_of(record->link.id), ret)
+		     : fs_entry_of(request, record->link.id, ret)) < 0)
 		*ret = record->link;
 	convert(request->fs, record, ret);
 	return 0;
 }
 
-static int record_setattr(struct fs_request *request, const uint64_t *handle,
-			  const struct setting *setting, struct entry *ret)
+/* Returns -ESTALE unless the node is private and unused, and then makes it the caller's for USE. */
+[[nodiscard]] static int take_for_writing(struct fs_request *request, enum record_use use)
 {
-	const struct record *record = record_of(request->node);
+	struct record *record = record_of(request->node);
 
 	if (record->read_only)
 		return -EROFS;
-	if (setting->valid & SET_SIZE)
-		return in_draft_redirect_record(request, &record->name_hash, O_WRONLY);
-	const int r = record_set_link(request, record->link.id, setting);
-	return r < 0 ? r : record_getattr(request, handle, ret);
+	if (record->name && record->found_ms + DRAFTERS_MARK_MS > clock_now_ms() &&
+	    atomic_compare_exchange_strong(&record->use, &(enum record_use){RECORD_UNUSED}, use))
+		return 0;
+	record->is_wanted = true;
+	const uint64_t hashes[] = {record->name_hash, record->former_hash};
+	for (size_t i = 0; i < ARRAY_SIZE(hashes) && hashes[i] != 0; i++)
+		drafters_mark(drafters_of(request->fs), hashes[i]);
+	return -ESTALE;
 }
 
-int record_report_lost(struct fs_request *request, const struct engine_pointer *pointer)
+/* A later role may serve the request again. Returns R. */
+static int give_back_unless_draft(struct record *record, int r)
 {
-	char text[TEXT_POINTER_LENGTH];
+	if (!record->draft)
+		record->use = RECORD_UNUSED;
+	return r;
+}
 
-	return reterr_set(&request->err, -EIO,
-			  ".protofs/atoms/by-name: the atom %s of a record is missing or corrupt",
-			  text_pointer(pointer, text));
+static int record_setattr(struct fs_request *request, const uint64_t *handle,
+			  const struct setting *setting, struct entry *ret)
+{
+	struct record *record = record_of(request->node);
+	pid_t process;
+
+	if (setting->valid & SET_SIZE) {
+		const int r = take_for_writing(request, RECORD_TRUNCATED);
+		return r < 0 ? r
+			     : give_back_unless_draft(record,
+						      draft_truncate(request, setting, ret));
+	}
+	if (record->read_only)
+		return -EROFS;
+	const bool is_event = setting->valid & SET_MTIME_NOW &&
+			      request_process(request, &process) == 0 && process == getpid();
+	const int r = is_event ? 0 : set_link(request, record, setting);
+	return r < 0 ? r : record_getattr(request, handle, ret);
 }
 
 static int record_open(struct fs_request *request, int flags, struct opened *ret)
 {
+	struct record *record = record_of(request->node);
+	enum record_use use = RECORD_UNUSED;
+
+	if (open_changes(flags)) {
+		const int r = take_for_writing(request, RECORD_WRITTEN);
+		return r < 0 ? r : give_back_unless_draft(record, draft_open(request, flags, ret));
+	}
+	if (!atomic_compare_exchange_strong(&record->use, &use, RECORD_READ) && use != RECORD_READ)
+		return -ESTALE;
+	if (record->content == RECORD_LOST)
+		return payload_report_lost(&record->atom.pointer, &request->err);
+	const bool is_file = record->content == RECORD_FILE;
+	const int r = is_file ? tree_hold(tree_of(request), inode_of(record->link.id)) : 0;
+	if (r < 0)
+		return r;
+	node_ref(request->node, 1);
+	*ret = (struct opened){.direct_io = is_file, .keep_cache = !is_file, .flushless = true};
+	return 0;
+}
+
+static bool record_resume(struct fs_request *request, int)
+{
 	const struct record *record = record_of(request->node);
 
-	if (open_changes(flags) || record->content == CONTENT_STAGED)
-		return record->read_only
-			       ? -EROFS
-			       : in_draft_redirect_record(request, &record->name_hash, flags);
-	in_draft_arrived(request, nullptr, false);
-	if (record->content == CONTENT_LOST)
-		return record_report_lost(request, &record->atom.pointer);
-	node_ref(request->node, 1);
-	ret->keep_cache = ret->flushless = true;
-	return 0;
+	return record->content != RECORD_FILE ||
+	       tree_hold(tree_of(request), inode_of(record->link.id)) == 0;
 }
 
 static void record_release(struct fs_request *request, uint64_t, int)
 {
+	const struct record *record = record_of(request->node);
+
+	if (record->content == RECORD_FILE)
+		tree_release(tree_of(request), inode_of(record->link.id));
 	node_unref(request->fs->nodes, request->node, 1);
 }
 
@@ -202,14 +256,19 @@ int record_read_atom(struct fs_request *request, const struct named_atom *atom, 
 		segment ? segment_file_read(request, segment, 0, false, data, count, from, ret)
 			: -ENOENT;
 	return r == -ENOENT || (r == 0 && ret->size < count)
-		       ? record_report_lost(request, &atom->pointer)
+		       ? payload_report_lost(&atom->pointer, &request->err)
 		       : r;
 }
 
 static int record_read(struct fs_request *request, uint64_t, int, void *data, size_t size,
 		       uint64_t offset, struct slice *ret)
 {
-	return record_read_atom(request, &record_of(request->node)->atom, data, size, offset, ret);
+	const struct record *record = record_of(request->node);
+
+	return record->content == RECORD_FILE
+		       ? record_file_read(request, inode_of(record->link.id), data, size, offset,
+					  ret)
+		       : record_read_atom(request, &record->atom, data, size, offset, ret);
 }
 
 static struct engine_segment *segment_of(const struct fs_request *request)
@@ -225,25 +284,26 @@ static bool record_is_remote(struct fs_request *request)
 
 static int record_fsync(struct fs_request *request, uint64_t)
 {
-	return view_in.fsyncdir(request);
+	return names_sync(request);
 }
 
 /* The attributes are not listed, or copies of the file would keep them. */
 static int record_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
 	const uint64_t offset = record_of(request->node)->atom.pointer.offset;
+	const uint64_t name_hash = record_of(request->node)->name_hash;
 	struct engine_segment *segment = segment_of(request);
 
 	if (strcmp(name, "security.selinux") == 0) /* ls then stops asking */
 		return -ENOTSUP;
 	if (strcmp(name, XATTR_APPENDED) == 0)
-		return buf_printf(
-			ret, "%d",
-			in_draft_has_appender(request->fs, record_of(request->node)->name_hash));
+		return buf_printf(ret, "%d",
+				  name_hash &&
+					  drafters_append(drafters_of(request->fs), name_hash));
 	return segment ? xattr_atom(request, segment, offset, name, ret) : -ENODATA;
 }
 
-static const struct view view_record = {
+const struct view view_record = {
 	.name = "record",
 	.getattr = record_getattr,
 	.setattr = record_setattr,
@@ -252,13 +312,15 @@ static const struct view view_record = {
 	.is_remote = record_is_remote,
 	.fsync = record_fsync,
 	.release = record_release,
+	.resume = record_resume,
 	.getxattr = record_getxattr,
 	.any_member = true,
 };
 
 /* ---- Lookup --------------------------------------------------------------------------------- */
 
-int record_measure(struct fs_request *request, struct named_atom *atom)
+/* Sets the size and mode of ATOM from its pointer. Returns 1, 0 if it is lost, or -errno. */
+static int record_measure(struct fs_request *request, struct named_atom *atom)
 {
 	struct engine_segment *segment =
 		engine_segment_find_atoms(request->engine, &atom->pointer.segment);
@@ -282,37 +344,62 @@ int record_measure(struct fs_request *request, struct named_atom *atom)
 /* The id for the record of LINK, or 0 for any. */
 static uint64_t id_for(uint64_t link)
 {
-	if (node_kind(link) == NODE_ALLOCATED)
-		return NODE_CHOSEN_MIN + link;
 	return node_kind(link) == NODE_TREE ? node_of_record(node_tree_inode(link)) : 0;
 }
 
-/* Returns a node like WANTED, with a reference. */
+/* Adds a node like WANTED, which takes over its name. RET has a reference. */
+static int add_node(struct fs_request *request, struct record *wanted, struct node **ret)
+{
+	int r = wanted->content == RECORD_ATOM ? record_measure(request, &wanted->atom) : 1;
+	if (r == 0)
+		wanted->content = RECORD_LOST;
+	const uint64_t id = r > 0 && !wanted->name ? id_for(wanted->link.id) : 0;
+	struct record *record = r < 0 ? nullptr : malloc(sizeof(*record));
+	if (!record) {
+		free(wanted->name);
+		return r < 0 ? r : -ENOMEM;
+	}
+	*record = *wanted;
+	r = node_add_as(request->fs->nodes, id, &record->node, &view_record, record_free);
+	if (r < 0)
+		record_free(&record->node);
+	else
+		*ret = &record->node;
+	return r;
+}
+
+/* The same for a shared node, which may exist. */
 static int get_node(struct fs_request *request, struct record *wanted, struct node **ret)
 {
-	const uint64_t id = id_for(wanted->link.id);
-
-	*ret = node_get(request->fs->nodes, id);
+	*ret = node_get(request->fs->nodes, id_for(wanted->link.id));
 	/* After a failover, another link can have the inode number. */
 	if (*ret && pointer_equal(&record_of(*ret)->atom.pointer, &wanted->atom.pointer))
 		return 0;
 	if (*ret)
 		node_unref(request->fs->nodes, *ret, 1);
-	int r = wanted->content == CONTENT_ATOM ? record_measure(request, &wanted->atom) : 1;
-	if (r < 0)
-		return r;
-	if (r == 0)
-		wanted->content = CONTENT_LOST;
-	struct record *record = malloc(sizeof(*record));
-	if (!record)
-		return -ENOMEM;
-	*record = *wanted;
-	r = node_add_as(request->fs->nodes, r > 0 ? id : 0, &record->node, &view_record,
-			record_free);
-	if (r < 0)
-		free(record);
-	else
-		*ret = &record->node;
+	return add_node(request, wanted, ret);
+}
+
+/* The same for a private one. */
+static int get_private_node(struct fs_request *request, const char *name, struct record *wanted,
+			    struct node **ret)
+{
+	wanted->name = strdup(name);
+	wanted->name_hash = drafters_hash(name);
+	wanted->directory = name_key_directory(name);
+	wanted->is_by_name = node_top(request->id) == NODE_BY_NAME;
+	wanted->found_ms = clock_now_ms();
+	return wanted->name ? add_node(request, wanted, ret) : -ENOMEM;
+}
+
+int record_new(struct fs_request *request, const char *name, struct record **ret)
+{
+	struct record wanted = {
+		.node.ephemeral = true, .content = RECORD_FILE, .use = RECORD_WRITTEN};
+	struct node *node = nullptr;
+
+	const int r = get_private_node(request, name, &wanted, &node);
+	*ret = record_of(node);
 	return r;
 }
 
@@ -328,44 +415,75 @@ static void keep_recent(struct fs *fs, struct node *node)
 
 static void set_name(struct fs *fs, struct node *node, const char *name)
 {
-	const uint64_t name_hash = in_name_hash(name);
+	struct record *record = record_of(node);
+	const uint64_t name_hash = drafters_hash(name);
 
-	record_of(node)->name_hash = name_hash;
-	/* An earlier node of this id may have left a redirect too. */
-	in_draft_learn_name(fs, node->id, name_hash);
+	if (record->name_hash != name_hash)
+		record->former_hash = record->name_hash;
+	record->directory = name_key_directory(name);
+	record->name_hash = name_hash;
+	if (atomic_exchange(&record->is_wanted, false))
+		drafters_mark(drafters_of(fs), name_hash);
 }
 
-/* A name with a writer is looked up at each use, since that may have to wait for its close. */
 static bool may_cache(struct fs_request *request, const char *name, const struct record *record)
 {
-	return record->content == CONTENT_ATOM && record->link.entry_timeout > FS_NEVER &&
+	return record->content == RECORD_ATOM && record->link.entry_timeout > FS_NEVER &&
 	       node_kind(record->link.id) == NODE_TREE &&
 	       record->node.id == id_for(record->link.id) && in_may_cache(request) &&
-	       !in_draft_exists(request->fs, name) && !in_rename_is_repeated(request->fs, name);
+	       !in_rename_is_repeated(request->fs, name);
+}
+
+int record_show_private(struct fs_request *request, const char *name, struct entry *entry)
+{
+	const bool is_link = S_ISLNK(entry->attr.st_mode);
+	struct record wanted = {.node.ephemeral = true,
+				.content = is_link ? RECORD_ATOM : RECORD_FILE};
+	struct node *node = nullptr;
+
+	int r = is_link ? 0 : record_file_getattr(request, inode_of(entry->id), entry);
+	wanted.link = *entry;
+	if (r == 0 && is_link)
+		r = read_link(request, &wanted);
+	if (r == 0)
+		r = get_private_node(request, name, &wanted, &node);
+	if (r != 0)
+		return r;
+	convert(request->fs, record_of(node), entry);
+	keep_recent(request->fs, node);
+	return 0;
 }
 
 int record_show(struct fs_request *request, const char *name, struct entry *entry)
 {
-	const bool is_link = S_ISLNK(entry->attr.st_mode);
-	struct record wanted = {.node.ephemeral = true,
-				.link = *entry,
-				.content = is_link ? CONTENT_ATOM : CONTENT_STAGED};
+	const bool is_present = node_kind(entry->id) == NODE_TREE;
+	struct drafters *drafters = drafters_of(request->fs);
+	struct record wanted = {.node.ephemeral = true, .link = *entry};
 	struct node *node = nullptr;
 
-	if (!is_link && node_kind(entry->id) != NODE_ALLOCATED)
-		return 0; /* the placeholder of a restore */
-	int r = is_link ? read_link(request, &wanted) : 0;
+	if (S_ISDIR(entry->attr.st_mode))
+		return 0;
+	if (!S_ISLNK(entry->attr.st_mode))
+		return is_present ? record_show_private(request, name, entry) : 0;
+	if (is_present && drafters_expect(drafters, drafters_hash(name)))
+		return record_show_private(request, name, entry);
+	int r = read_link(request, &wanted);
 	if (r == 0)
 		r = get_node(request, &wanted, &node);
 	if (r != 0)
 		return r;
-	set_name(request->fs, node, name);
-	convert(request->fs, record_of(node), entry);
+	if (is_present)
+		set_name(request->fs, node, name);
 	wanted.node.id = node->id;
-	if (may_cache(request, name, &wanted))
-		entry->entry_timeout = wanted.link.entry_timeout;
+	if (is_present && drafters_expect(drafters, drafters_hash(name))) {
+		r = record_show_private(request, name, entry);
+	} else {
+		convert(request->fs, record_of(node), entry);
+		if (may_cache(request, name, &wanted))
+			entry->entry_timeout = wanted.link.entry_timeout;
+	}
 	keep_recent(request->fs, node);
-	return 0;
+	return r;
 }
 
 /* ---- The kernel's cache --------------------------------------------------------------------- */
@@ -385,8 +503,9 @@ bool record_list(void *arg, const char *leaf, struct entry *entry)
 	char key[NAME_KEY_SIZE];
 	struct record record;
 
-	if (!describe(request, entry, &record) ||
-	    !may_cache(request, name_key(inode_of(request->id), leaf, key), &record) ||
+	const char *name = name_key(inode_of(request->id), leaf, key);
+	if (!describe(request, entry, &record) || !may_cache(request, name, &record) ||
+	    drafters_expect(drafters_of(request->fs), drafters_hash(name)) ||
 	    !engine_atom_is_local(request->engine, &record.atom.pointer) ||
 	    record_measure(request, &record.atom) != 1)
 		return false;

@@ -32,6 +32,9 @@ struct engine_frame;
 /* The kernel caches a record for longer than its node lasts. Returns REQUEST's node with a reference, or nullptr. */
 struct node *record_revive(struct fs_request *request);
 
+/* in.c: once the modules of a role have started, ends the drafts that earlier ones have left. */
+void in_start_sweeping(struct fs *fs);
+
 /* snapshot.c serves snap/NAME/.protofs/: the records and the root of a snapshot. */
 
 extern const struct view view_snapshot_atoms; /* of the kind NODE_SNAP_ATOMS */

@@ -9,6 +9,7 @@
 #include "fs/collect/naming.h"
 #include "fs/core/bulk.h"
 #include "fs/core/change_time.h"
+#include "fs/core/draft_state.h"
 #include "fs/core/follow_grace.h"
 #include "fs/core/mappings.h"
 #include "fs/core/meter.h"
@@ -93,13 +94,13 @@ struct fs {
 	struct mount_flags *mount_flags;
 	struct bulk bulk;
 	struct readdir_cache *readdir_cache;
-	struct flock_table *flocks; /* nullptr outside of clusters: the kernel keeps the locks */
-	struct lock_table *locks;   /* nullptr unless the mount began with writers=any */
-	struct followed *followed;  /* nullptr with LOCKS, and on a mount that never follows */
-	struct handle_list *opens;  /* the open-file table; nullptr if the role cannot change */
-	struct client *client;      /* nullptr unless the mount began with writers=any */
-	struct buffers *buffers;    /* likewise */
-	struct moves *moves;        /* likewise */
+	struct flock_table *flocks;
+	struct lock_table *locks;  /* nullptr unless the mount began with writers=any */
+	struct followed *followed; /* nullptr with LOCKS, and on a mount that never follows */
+	struct handle_list *opens; /* the open-file table; nullptr if the role cannot change */
+	struct client *client;     /* nullptr unless the mount began with writers=any */
+	struct buffers *buffers;   /* likewise */
+	struct moves *moves;       /* likewise */
 	struct cached_pages *cached_pages; /* likewise */
 	struct incomplete *incomplete;     /* likewise */
 	struct bucket_sync *bucket_sync;   /* likewise */
@@ -109,8 +110,9 @@ struct fs {
 	struct revoked revoked;
 	struct programs programs;
 	struct naming naming;
-	struct mutex names_lock;   /* serializes the updates of stored names (name_update.c) */
-	struct handle_list *calls; /* the open files of .ctl/call */
+	struct mutex names_lock; /* serializes the updates of stored names (name_update.c) */
+	struct draft_table drafts;
+	struct handle_list *calls;                             /* the open files of .ctl/call */
 	atomic_uint_least64_t refused_moves[FS_REFUSED_MOVES]; /* see dispatch_dir.c */
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 

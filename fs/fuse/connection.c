@@ -72,11 +72,10 @@ static uint32_t capabilities_wanted(const struct connection *connection)
 {
 	return FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES |
 	       FUSE_DONT_MASK | FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_PARALLEL_DIROPS |
-	       FUSE_POSIX_ACL | FUSE_MAX_PAGES | FUSE_HANDLE_KILLPRIV_V2 |
+	       FUSE_POSIX_ACL | FUSE_MAX_PAGES | FUSE_HANDLE_KILLPRIV_V2 | FUSE_FLOCK_LOCKS |
 	       (connection->changes_role ? FUSE_AUTO_INVAL_DATA : 0U) |
 	       (connection->caches_symlinks ? FUSE_CACHE_SYMLINKS : 0U) |
 	       (connection->maps_ids ? FUSE_SETXATTR_EXT : 0U) |
-	       (connection->serves_flocks ? FUSE_FLOCK_LOCKS : 0U) |
 	       (connection->serves_ranges ? FUSE_POSIX_LOCKS : 0U);
 }
 

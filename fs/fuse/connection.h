@@ -22,7 +22,6 @@ struct connection {
 	 * to the kernel, which therefore checks mtime and size before each read.
 	 */
 	bool changes_role;
-	bool serves_flocks;   /* otherwise the kernel keeps them, which is faster */
 	bool serves_ranges;   /* likewise for the locks of fcntl(2) */
 	bool caches_symlinks; /* the kernel reads the target of a node only once */
 	bool maps_ids;        /* allows id-mapped mounts, and most requests then name no user */

@@ -1,6 +1,7 @@
 /* Inspects calling processes through /proc: signals, working directories and locks. */
 #include "fs/fuse/process.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -15,8 +16,8 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "base/fd.h"
 #include "base/io.h"
-#include "base/os/proc_locks.h"
 #include "process/mountinfo.h"
 #include "process/proc_self.h"
 
@@ -142,7 +143,7 @@ bool process_was_killed(pid_t tid)
 }
 
 /* A FUSE file handle consists of the node id, high half first, and the generation. */
-static int node_id_at(const char *path, uint64_t *ret)
+static int node_id_at(int directory, const char *path, uint64_t *ret)
 {
 	constexpr int FUSE_HANDLE_TYPE = 0x81;
 	uint32_t words[3] = {};
@@ -152,13 +153,50 @@ static int node_id_at(const char *path, uint64_t *ret)
 	} buffer = {.handle.handle_bytes = sizeof(words)};
 	int mount_id;
 
-	int r = name_to_handle_at(AT_FDCWD, path, &buffer.handle, &mount_id, AT_SYMLINK_FOLLOW);
+	int r = name_to_handle_at(directory, path, &buffer.handle, &mount_id, AT_SYMLINK_FOLLOW);
 	if (r < 0 && errno != EOPNOTSUPP && errno != EOVERFLOW)
 		return -errno;
 	if (r == 0 && buffer.handle.handle_type == FUSE_HANDLE_TYPE)
 		memcpy(words, buffer.space + sizeof(struct file_handle), sizeof(words));
 	*ret = (uint64_t)words[0] << 32 | words[1];
 	return 0;
+}
+
+bool process_lives(pid_t process)
+{
+	return process > 0 && (kill(process, 0) == 0 || errno == EPERM);
+}
+
+static bool refers_to(int directory, const char *name, dev_t device, uint64_t id)
+{
+	uint64_t found = 0;
+	struct statx attr;
+
+	return statx(directory, name, AT_STATX_DONT_SYNC, 0, &attr) == 0 &&
+	       makedev(attr.stx_dev_major, attr.stx_dev_minor) == device &&
+	       node_id_at(directory, name, &found) == 0 && found == id;
+}
+
+/* The entries come in the order of their numbers, after the two dots. */
+bool process_has_open(pid_t tid, dev_t device, uint64_t id)
+{
+	constexpr int DESCRIPTORS = 64;
+	constexpr int ENTRY_SIZE = 24;
+	alignas(struct dirent64) char entries[(2 + DESCRIPTORS) * ENTRY_SIZE];
+	char path[32];
+
+	if (!is_visible(tid))
+		return false;
+	snprintf(path, sizeof(path), "/proc/%d/fd", (int)tid);
+	CLEANUP(fd_close) int directory = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const ssize_t size = directory < 0 ? 0 : getdents64(directory, entries, sizeof(entries));
+	for (ssize_t at = 0; at < size;) {
+		const struct dirent64 *entry = (const void *)(entries + at);
+		if (entry->d_type == DT_LNK && refers_to(directory, entry->d_name, device, id))
+			return true;
+		at += entry->d_reclen;
+	}
+	return false;
 }
 
 int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id)
@@ -172,7 +210,7 @@ int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id)
 	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &attr) < 0)
 		return errno == ENOENT ? -ESRCH : -errno;
 	*ret_device = makedev(attr.stx_dev_major, attr.stx_dev_minor);
-	return node_id_at(path, ret_id);
+	return node_id_at(AT_FDCWD, path, ret_id);
 }
 
 bool process_directory_is_dead(pid_t tid, dev_t device)
@@ -191,15 +229,4 @@ bool process_sees_all(void)
 
 	return io_read_start(AT_FDCWD, "/proc/self/status", text, sizeof(text)) > 0 &&
 	       status_number(text, "\nCapEff:", 16) & (uint64_t)1 << CAP_SYS_PTRACE;
-}
-
-bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode)
-{
-	struct statx attr;
-
-	/* AT_STATX_DONT_SYNC avoids a request to this daemon. */
-	if (statx(AT_FDCWD, mountpoint, AT_STATX_DONT_SYNC, 0, &attr) < 0)
-		return false;
-	return proc_locks_has_flock(process, makedev(attr.stx_dev_major, attr.stx_dev_minor),
-				    inode);
 }

@@ -27,6 +27,14 @@ enum process_fate process_fate(pid_t tid);
 /* Whether thread TID is exiting because of a fatal signal. */
 bool process_was_killed(pid_t tid);
 
+/* Whether PROCESS exists. 0 is none. */
+bool process_lives(pid_t process);
+/*
+ * Whether thread TID has, among its first 64 descriptors, one for the node ID of the mount on DEVICE. False if it cannot be
+ * seen. Sends no request.
+ */
+bool process_has_open(pid_t tid, dev_t device, uint64_t id);
+
 /*
  * The device and FUSE node id (otherwise 0) of the working directory of TID. Sends no request.
  * -ESRCH, -EACCES.
@@ -41,11 +49,5 @@ bool process_directory_is_dead(pid_t tid, dev_t device);
 
 /* Whether this process may look at the working directories of all others. */
 bool process_sees_all(void);
-
-/*
- * Whether PROCESS holds an exclusive flock(2) on INODE of the filesystem at MOUNTPOINT, according
- * to /proc/locks.
- */
-bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode);
 
 #endif

@@ -137,8 +137,7 @@ int tree_node_getattr(struct fs_request *request, const uint64_t *, struct entry
 	return r;
 }
 
-int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct setting *setting,
-		      struct entry *ret)
+unsigned tree_node_convert(const struct setting *setting, struct tree_attr *ret)
 {
 	static const struct {
 		unsigned ours, trees;
@@ -148,7 +147,9 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct
 		{SET_ATIME, TREE_SET_ATIME},       {SET_MTIME, TREE_SET_MTIME},
 		{SET_ATIME_NOW, UPDATE_ATIME_NOW}, {SET_MTIME_NOW, UPDATE_MTIME_NOW},
 	};
-	struct tree_attr attr = {
+	unsigned set = 0;
+
+	*ret = (struct tree_attr){
 		.mode = setting->attr.st_mode,
 		.uid = setting->attr.st_uid,
 		.gid = setting->attr.st_gid,
@@ -156,10 +157,17 @@ int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct
 		.atime_ns = ns_of(&setting->attr.st_atim),
 		.mtime_ns = ns_of(&setting->attr.st_mtim),
 	};
-	unsigned set = 0;
-
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
+	return set;
+}
+
+int tree_node_setattr(struct fs_request *request, const uint64_t *, const struct setting *setting,
+		      struct entry *ret)
+{
+	struct tree_attr attr;
+
+	unsigned set = tree_node_convert(setting, &attr);
 	/* Linux clears the set-id bits on chown, and on truncation by an unprivileged caller. */
 	if (setting->valid & (SET_UID | SET_GID) ||
 	    (setting->valid & SET_SIZE && !caller_keeps_setid(request)))

@@ -34,6 +34,8 @@ static inline bool tree_node_is_shared(const struct fs_request *request)
 uint64_t tree_node_id(const struct fs_request *request, uint64_t inode);
 void tree_node_entry(const struct fs_request *request, const struct tree_attr *attr,
 		     struct entry *ret);
+/* Returns the FLAGS of an UPDATE_SET for SETTING, whose values RET gets. */
+unsigned tree_node_convert(const struct setting *setting, struct tree_attr *ret);
 /* Submits an UPDATE_SET of node ID. ATTR has the values that SET selects, and then the result. */
 [[nodiscard]] int tree_node_set(struct fs_request *request, uint64_t id, unsigned set,
 				struct tree_attr *attr);

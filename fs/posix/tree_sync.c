@@ -77,6 +77,8 @@ static int sync_shared_top(struct fs_request *request)
 	int r = buffers_drain_all(request);
 	if (r == 0)
 		r = mappings_write_back(request->fs);
+	if (r == 0)
+		r = request->fs->modules[FS_MODULE_ATOMS_IN]->sync(request);
 	return r == -ECANCELED ? client_postpone(request) : r;
 }
 

@@ -494,6 +494,14 @@ bool client_resumes(const struct fs_request *request, enum update_kind kind)
 	return resumes;
 }
 
+bool client_has_parked(struct client *client)
+{
+	mutex_lock(&client->lock);
+	const bool has_parked = client->parked != nullptr;
+	mutex_unlock(&client->lock);
+	return has_parked;
+}
+
 uint64_t client_registration(struct client *client)
 {
 	mutex_lock(&client->lock);

@@ -42,6 +42,8 @@ void client_abandon(struct client *client, struct update *update);
 [[nodiscard]] int client_postpone_if_deposed(struct fs_request *request, int r);
 /* Whether an earlier role has sent an update of KIND for REQUEST, so the tree may already show it. */
 bool client_resumes(const struct fs_request *request, enum update_kind kind);
+/* Whether any request is still to be served again. */
+bool client_has_parked(struct client *client);
 
 /* The registration under which the mount has last sent an update, or 0. It may have ended. */
 uint64_t client_registration(struct client *client);

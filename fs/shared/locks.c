@@ -406,39 +406,44 @@ int locks_test(struct fs_request *request, const struct file_lock *wanted, struc
 	return r < 0 ? r : 0;
 }
 
-static int take(struct fs_request *request, uint64_t id, struct file_lock token)
+static uint32_t pid_of(const struct fs_request *request)
 {
 	pid_t process;
 
-	token.owner = token.handle;
-	token.mode = LOCK_MODE_SHARED;
-	if (request_process(request, &process) == 0)
-		token.pid = (uint32_t)process;
-	const int r = set_on(request, id, &token, false);
-	return r == -ECANCELED ? client_postpone(request) : r;
+	return request_process(request, &process) == 0 ? (uint32_t)process : 0;
 }
 
 int locks_take_token(struct fs_request *request, uint64_t id, uint64_t handle)
 {
-	const struct file_lock token = {
-		.last = LOCK_END, .handle = handle, .kind = LOCK_KIND_MAPPING};
-
-	return lock_table_inode(id) == 0 ? 0 : take(request, id, token);
+	if (lock_table_inode(id) == 0)
+		return 0;
+	const struct file_lock token = {.owner = handle,
+					.last = LOCK_END,
+					.handle = handle,
+					.pid = pid_of(request),
+					.kind = LOCK_KIND_MAPPING,
+					.mode = LOCK_MODE_SHARED};
+	const int r = set_on(request, id, &token, false);
+	return r == -ECANCELED ? client_postpone(request) : r;
 }
 
-int locks_claim_name(struct fs_request *request, uint64_t id, uint64_t name_hash, uint64_t handle)
+int locks_set_name(struct fs_request *request, uint64_t id, uint64_t name_hash, uint64_t owner,
+		   bool is_exclusive, bool waits)
 {
-	const struct file_lock token = {.first = name_hash & LOCK_END,
-					.last = name_hash & LOCK_END,
-					.handle = handle,
-					.kind = LOCK_KIND_NAME};
+	const struct file_lock lock = {.owner = owner,
+				       .first = name_hash & LOCK_END,
+				       .last = name_hash & LOCK_END,
+				       .handle = owner,
+				       .pid = pid_of(request),
+				       .kind = LOCK_KIND_NAME,
+				       .mode = is_exclusive ? LOCK_MODE_EXCLUSIVE
+							    : LOCK_MODE_SHARED};
 
-	const int r = take(request, id, token);
+	const int r = set_on(request, id, &lock, waits);
 	if (r != -ENOLCK)
 		return r;
 	return reterr_set(&request->err, r,
-			  "with writers=any, %d new records of one directory can be open with "
-			  "O_EXCL at a time",
+			  "with writers=any, %d records of one directory can be locked at a time",
 			  TREE_LOCKS_MAX);
 }
 

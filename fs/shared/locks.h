@@ -37,9 +37,9 @@ constexpr int LOCK_WAITERS_MAX = 1000;   /* each occupies a worker */
 uint32_t locks_token_holder(struct fs_request *request);
 /* Likewise, but confirmed by the leader, and also for an exclusive lock. Fails as client_update(). */
 [[nodiscard]] int locks_find_user(struct fs_request *request, uint32_t *ret);
-/* Takes the token for a new record in the directory ID. HANDLE is any unique number. -EAGAIN as above. */
-[[nodiscard]] int locks_claim_name(struct fs_request *request, uint64_t id, uint64_t name_hash,
-				   uint64_t handle);
+/* As locks_set(), for flock(2) on a record in the directory ID. OWNER is also its handle. */
+[[nodiscard]] int locks_set_name(struct fs_request *request, uint64_t id, uint64_t name_hash,
+				 uint64_t owner, bool is_exclusive, bool waits);
 
 /* Releases the locks and the token of an open file that has ended. Does not block. */
 void locks_forget_handle(struct fs *fs, uint64_t id, uint64_t handle);

@@ -38,6 +38,7 @@ static const char *program_of(const struct fs_request *request, const struct upd
 			      char ret[static LOAD_NAME_SIZE])
 {
 	const bool may_destroy = removes_name(update->kind) || update->kind == UPDATE_NAME_ATOMS ||
+				 update->kind == UPDATE_DRAFT ||
 				 (update->kind == UPDATE_SET && update->flags & TREE_SET_SIZE) ||
 				 (update->kind == UPDATE_WRITE && update->offset == 0);
 

@@ -14,7 +14,6 @@
 #include "fs/core/cluster/visible_roots.h"
 #include "fs/core/core.h"
 #include "fs/core/files/xattr.h"
-#include "fs/fuse/process.h"
 #include "fs/space/space.h"
 
 /* The root that space_root shows. A dangling root is newer than all published ones. */
@@ -147,12 +146,7 @@ static bool holds_lock(const struct fs_request *request)
 {
 	pid_t process;
 
-	if (request_process(request, &process) < 0)
-		return false;
-	return request->fs->flocks
-		       ? flock_has_root(request->fs, process)
-		       : process_holds_lock(process, fs_options(request->fs)->mountpoint,
-					    NODE_ROOT_LOCK);
+	return request_process(request, &process) == 0 && flock_has_root(request->fs, process);
 }
 
 static int root_fence(struct fs_request *request)

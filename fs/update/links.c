@@ -12,6 +12,7 @@
 #include "engine/compact.h"
 #include "fs/collect/name_scan.h"
 #include "tree/log/receipt.h"
+#include "tree/records/draft.h"
 
 constexpr mode_t DEFAULT_MODE = S_IFREG | 0644;
 
@@ -76,8 +77,10 @@ void links_count_former(struct engine *engine, const struct former *former,
 		engine_unnamed_add(engine, &former->pointer);
 }
 
-int links_make(struct engine *engine, struct tree *tree, uint64_t directory, const char *name,
-	       const struct named_atom *atom, struct receipt *receipt)
+/* DRAFT may be nullptr. */
+static int make(struct engine *engine, struct tree *tree, uint64_t directory, const char *name,
+		const struct named_atom *atom, const struct tree_draft *draft,
+		struct receipt *receipt)
 {
 	char target[NAMES_TARGET_SIZE], path[NESTED_PATH_SIZE];
 	const int64_t mtime_ns = (int64_t)atom->mtime_ns;
@@ -98,11 +101,26 @@ int links_make(struct engine *engine, struct tree *tree, uint64_t directory, con
 					.mtime_ns = &mtime_ns,
 					.replaces = true};
 	receipt_begin(receipt);
-	const int r = tree_make(tree, &wanted, &link);
+	const int r = draft ? tree_draft_publish(tree, draft, &wanted)
+			    : tree_make(tree, &wanted, &link);
 	receipt_end();
 	if (r == 0)
 		links_count_former(engine, &former, &atom->pointer);
 	return r < 0 ? r : former.attr.inode != 0;
+}
+
+int links_make(struct engine *engine, struct tree *tree, uint64_t directory, const char *name,
+	       const struct named_atom *atom, struct receipt *receipt)
+{
+	return make(engine, tree, directory, name, atom, nullptr, receipt);
+}
+
+int links_publish(struct engine *engine, struct tree *tree, const struct tree_draft *draft,
+		  const struct named_atom *atom, struct receipt *receipt)
+{
+	const int r = make(engine, tree, draft->directory, draft->name, atom, draft, receipt);
+
+	return r < 0 ? r : 0;
 }
 
 int names_make_link(struct engine *engine, struct tree *tree, const char *path,

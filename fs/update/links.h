@@ -6,6 +6,7 @@
 #include "tree/records/nested.h"
 
 struct receipt;
+struct tree_draft;
 
 /* What a name holds. */
 struct named_atom {
@@ -43,6 +44,11 @@ bool names_parse_target(const char *target, struct engine_pointer *ret);
 [[nodiscard]] int links_make(struct engine *engine, struct tree *tree, uint64_t directory,
 			     const char *name, const struct named_atom *atom,
 			     struct receipt *receipt);
+
+/* The same for the name of DRAFT, whose item is stored in that transaction. */
+[[nodiscard]] int links_publish(struct engine *engine, struct tree *tree,
+				const struct tree_draft *draft, const struct named_atom *atom,
+				struct receipt *receipt);
 
 /* What a name holds before a change. */
 struct former {

@@ -10,6 +10,7 @@
 #include "codec/atom_pointers.h"
 #include "engine/compact.h"
 #include "fs/core/core.h"
+#include "fs/update/reuse.h"
 #include "tree/dependency.h"
 #include "tree/hidden.h"
 #include "tree/log/receipt.h"
@@ -42,13 +43,6 @@ int name_update_encode(const struct name_entry *entry, struct buf *out)
 	out->size += size;
 	return 0;
 }
-
-struct applying {
-	struct fs *fs;
-	struct update_run *run;
-	const struct remote_caller *caller;
-	struct reterr *err;
-};
 
 [[nodiscard]] static int decode(struct slice *in, struct name_entry *ret)
 {
@@ -91,7 +85,7 @@ struct applying {
 		       : 0;
 }
 
-[[nodiscard]] static int depend_on(const struct applying *self, const struct named_atom *atom)
+int name_update_depend_on(const struct applying *self, const struct named_atom *atom)
 {
 	struct engine *engine = self->fs->engine;
 	const struct engine_position end = {
@@ -133,6 +127,8 @@ struct applying {
 	if (run->receipt && own.is_logged)
 		*run->receipt = own;
 	run->result.has_replaced |= r > 0;
+	if (r >= 0 && !(run->update->flags & NAME_UPDATE_VERSION))
+		drafts_detach(self, entry->directory, entry->name);
 	return r < 0 ? r : 0;
 }
 
@@ -142,7 +138,9 @@ struct applying {
 
 	naming_begin(&fs->naming);
 	waiting_lock(&fs->names_lock);
-	int r = self->run->update->flags & NAME_UPDATE_EARLY ? 0 : depend_on(self, &entry->atom);
+	int r = self->run->update->flags & NAME_UPDATE_EARLY
+			? 0
+			: name_update_depend_on(self, &entry->atom);
 	if (r == 0)
 		r = link_entry(self, entry);
 	mutex_unlock(&fs->names_lock);
@@ -165,27 +163,30 @@ struct applying {
 }
 
 /* An unreadable link can be removed, and replaced. */
-[[nodiscard]] static int unlink_name(struct fs *fs, struct update_run *run)
+[[nodiscard]] static int unlink_name(const struct applying *self)
 {
+	struct update_run *run = self->run;
 	const struct update *update = run->update;
-	struct engine_pointer moved = {.offset = update->offset};
-	const bool has_moved = update->data.size == sizeof(moved.segment.bytes);
+	struct fs *fs = self->fs;
 
-	if (has_moved)
-		memcpy(moved.segment.bytes, update->data.data, update->data.size);
 	waiting_lock(&fs->names_lock);
 	const struct former former = links_find_former(run->tree, update->inode, update->name);
 	const int r = tree_apply(run);
-	if (r == 0)
-		links_count_former(fs->engine, &former, has_moved ? &moved : nullptr);
+	if (r == 0) {
+		links_count_former(fs->engine, &former, nullptr);
+		reuse_remember(fs, update->inode, update->name, &former);
+		drafts_detach(self, update->inode, update->name);
+	}
 	mutex_unlock(&fs->names_lock);
 	return r;
 }
 
 /* A collection's scan may miss a name that moves, so the collection is told of its atom. */
-[[nodiscard]] static int move_name(struct fs *fs, struct update_run *run)
+[[nodiscard]] static int move_name(const struct applying *self)
 {
+	struct update_run *run = self->run;
 	const struct update *update = run->update;
+	struct fs *fs = self->fs;
 	const bool exchanges = update->flags & RENAME_EXCHANGE;
 	struct former from = {}, to = {};
 
@@ -199,6 +200,10 @@ struct applying {
 		r = exchanges && second < 0 ? second : tree_apply(run);
 	if (r == 0 && !exchanges)
 		links_count_former(fs->engine, &to, from.is_atom ? &from.pointer : nullptr);
+	if (r == 0) {
+		reuse_remember(fs, update->inode, update->name, &from);
+		drafts_follow_rename(self);
+	}
 	mutex_unlock(&fs->names_lock);
 	if (exchanges)
 		naming_end(&fs->naming, to.is_atom ? &to.pointer : nullptr);
@@ -210,14 +215,22 @@ bool name_update_concerns(const struct update *update)
 {
 	const enum update_kind kind = update->kind;
 
-	return kind == UPDATE_NAME_ATOMS || ((kind == UPDATE_UNLINK || kind == UPDATE_RENAME) &&
-					     tree_holds_names(update->inode));
+	if (kind == UPDATE_UNLINK || kind == UPDATE_RENAME)
+		return tree_holds_names(update->inode);
+	return kind == UPDATE_NAME_ATOMS || kind == UPDATE_DRAFT ||
+	       (kind == UPDATE_SNAPSHOT && !update->flags);
 }
 
-int name_update_apply(struct fs *fs, struct update_run *run, const struct remote_caller *caller,
-		      struct reterr *err)
+int name_update_apply(const struct applying *self)
 {
-	if (run->update->kind == UPDATE_NAME_ATOMS)
-		return name_atoms(&(struct applying){fs, run, caller, err});
-	return (run->update->kind == UPDATE_RENAME ? move_name : unlink_name)(fs, run);
+	const enum update_kind kind = self->run->update->kind;
+
+	if (kind == UPDATE_NAME_ATOMS)
+		return name_atoms(self);
+	if (kind == UPDATE_DRAFT)
+		return drafts_apply(self);
+	if (kind == UPDATE_UNLINK)
+		return unlink_name(self);
+	const int r = (kind == UPDATE_RENAME ? drafts_before_rename : drafts_settle)(self);
+	return r < 0 ? r : kind == UPDATE_RENAME ? move_name(self) : tree_apply(self->run);
 }

@@ -8,16 +8,12 @@
  *
  * An error is that of the first entry: -ENOENT its atom was collected or lost; -EEXIST the name holds
  * something unexpected.
- *
- * If an UPDATE_UNLINK has DATA, that is a segment's UUID. The atom at OFFSET in it has got another name,
- * and so does not count as replaced.
  */
 #ifndef PROTOFS_FS_UPDATE_NAME_UPDATE_H
 #define PROTOFS_FS_UPDATE_NAME_UPDATE_H
 
 #include "fs/core/view.h"
-#include "fs/update/links.h"
-#include "tree/update/apply.h"
+#include "fs/update/drafts.h"
 
 /* What a name must hold for its entry to take effect. Any other value is the inode of a link. */
 constexpr int NAME_UPDATE_ANY = 0;
@@ -25,6 +21,8 @@ constexpr uint64_t NAME_UPDATE_ABSENT = UINT64_MAX;
 
 /* In FLAGS of UPDATE_NAME_ATOMS, for a restore: the atoms may arrive later. It is never sent. */
 constexpr int NAME_UPDATE_EARLY = 1;
+/* The atom is the next version of the record, whose writers thus keep their name. */
+constexpr int NAME_UPDATE_VERSION = 2;
 
 struct name_entry {
 	uint64_t directory;
@@ -37,10 +35,11 @@ struct name_entry {
 /* Appends ENTRY to the DATA of an UPDATE_NAME_ATOMS. -EFBIG, -ENOMEM. */
 [[nodiscard]] int name_update_encode(const struct name_entry *entry, struct buf *out);
 
-/* Whether UPDATE creates, moves or removes the name of an atom. */
+/* Whether UPDATE creates, moves or removes the name of an atom, or a draft. A user's snapshot can. */
 bool name_update_concerns(const struct update *update);
 /* As tree_apply() for such an update, with all that the collector of atoms requires. */
-[[nodiscard]] int name_update_apply(struct fs *fs, struct update_run *run,
-				    const struct remote_caller *caller, struct reterr *err);
+[[nodiscard]] int name_update_apply(const struct applying *self);
+/* Call before ATOM gets a name. -ENOENT: it was collected or lost. */
+[[nodiscard]] int name_update_depend_on(const struct applying *self, const struct named_atom *atom);
 
 #endif

@@ -16,8 +16,9 @@ int update_apply(struct fs *fs, struct update_run *run, const struct remote_call
 
 	if (r < 0)
 		return r;
-	return name_update_concerns(run->update) ? name_update_apply(fs, run, caller, err)
-						 : tree_apply(run);
+	return name_update_concerns(run->update)
+		       ? name_update_apply(&(struct applying){fs, run, caller, err})
+		       : tree_apply(run);
 }
 
 struct author {

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "tree/check/passes.h"
+#include "tree/records/draft.h"
 
 /* Moves ROW and its ancestors from state FROM to TO. Returns the first one in another state. */
 static struct check_inode *mark_ancestors(const struct check *check, struct check_inode *row,
@@ -50,9 +51,24 @@ static bool visit_orphan(void *arg, const struct item *item)
 	return true;
 }
 
+/* Its item counts as a link. */
+static int visit_draft(void *arg, const struct tree_draft *draft)
+{
+	struct check *check = arg;
+	struct check_inode *row = check_find(check, draft->inode);
+
+	if (row && row->type == S_IFREG)
+		row->entries++;
+	else
+		check_report(check, draft->inode, "is a draft of a record, but no regular file");
+	return 0;
+}
+
 int check_orphans(struct check *check)
 {
-	int r = index_each(check->tree->index, key_of(ITEM_ORPHAN, 0, 0), visit_orphan, check);
+	int r = tree_drafts(check->tree, visit_draft, check);
+	if (r == 0)
+		r = index_each(check->tree->index, key_of(ITEM_ORPHAN, 0, 0), visit_orphan, check);
 
 	for (size_t i = 0; r == 0 && i < check->inode_count; i++) {
 		const struct check_inode *row = &check->inodes[i];

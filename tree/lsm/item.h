@@ -20,6 +20,7 @@
  *   REGISTRATION  0, node                 u64 the member's last registration (update.h); u8 1 unless that has ended
  *   RECEIPT    0, node << 8 | slot        u64 registration, sequence number, result
  *   LOCKS      0, inode                   the locks of all mounts on that file (update/lock_set.h)
+ *   DRAFT      0, inode                   the record that the file is to become (records/draft.h)
  *
  * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}.
  * The length 0xffff marks a tombstone.
@@ -46,6 +47,7 @@ enum item_type : uint8_t {
 	ITEM_REGISTRATION = 10,
 	ITEM_RECEIPT = 11,
 	ITEM_LOCKS = 12,
+	ITEM_DRAFT = 13,
 };
 
 constexpr int ITEM_TYPE_SHIFT = 56;

@@ -17,6 +17,7 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "tree/core.h"
+#include "tree/records/draft.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
 static_assert(RUNS_MAX_WITH_USAGE < RUNS_MAX, "a checkpoint leaves room for the run of step 2");
@@ -56,7 +57,14 @@ static bool add_exempt(void *arg, const char *, uint64_t inode, uint32_t, uint64
 	return rollback->result == 0;
 }
 
-/* Adds the hidden directories and everything below them, as STATE has them. */
+static int exempt_draft(void *arg, const struct tree_draft *draft)
+{
+	const struct rollback *rollback = arg;
+
+	return add_exempt(arg, nullptr, draft->inode, S_IFREG, 0) ? 0 : rollback->result;
+}
+
+/* Adds the hidden directories and everything below them, as STATE has them. Drafts belong with the names. */
 [[nodiscard]] static int exempt_hidden(struct rollback *rollback, struct tree *state)
 {
 	size_t next = rollback->exempt_count;
@@ -69,7 +77,9 @@ static bool add_exempt(void *arg, const char *, uint64_t inode, uint32_t, uint64
 		if (r < 0 && r != -ENOTDIR)
 			return r;
 	}
-	return rollback->result;
+	return rollback->result < 0 || rollback->with_names
+		       ? rollback->result
+		       : tree_drafts(state, exempt_draft, rollback);
 }
 
 static bool is_exempt(const struct rollback *rollback, uint64_t inode)
@@ -81,7 +91,8 @@ static bool is_exempt(const struct rollback *rollback, uint64_t inode)
 static bool is_affected(const struct rollback *rollback, struct key key)
 {
 	if (key.object == 0)
-		return (key_type(key) == ITEM_ORPHAN || key_type(key) == ITEM_PROMISE) &&
+		return (key_type(key) == ITEM_ORPHAN || key_type(key) == ITEM_PROMISE ||
+			key_type(key) == ITEM_DRAFT) &&
 		       !is_exempt(rollback, key_rest(key));
 	if (key_type(key) == ITEM_INODE)
 		return !is_exempt(rollback, key.object);
@@ -96,7 +107,7 @@ static bool returns(const struct item *item)
 	if (item->tombstone)
 		return false;
 	if (item->key.object == 0)
-		return key_type(item->key) == ITEM_PROMISE;
+		return key_type(item->key) != ITEM_ORPHAN;
 	return key_type(item->key) != ITEM_INODE || inode_parse(item->value, &inode) < 0 ||
 	       inode.links > 0;
 }

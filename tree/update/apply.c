@@ -211,6 +211,7 @@ int tree_apply_rescue(const struct update_run *run, uint64_t directory, const ch
 	case UPDATE_DELETE_SNAPSHOT:
 		return tree_snapshot_remove(tree, name);
 	case UPDATE_NAME_ATOMS:
+	case UPDATE_DRAFT:
 	case UPDATE_LOCKS:
 	case UPDATE_REGISTER:
 	case UPDATE_KINDS:

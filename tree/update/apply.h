@@ -12,8 +12,8 @@ struct receipt;
 
 struct update_result {
 	struct tree_attr attr; /* of the file that was made, linked or set */
-	uint64_t count;    /* the bytes copied; the last mark of UPDATE_NAME_ATOMS that was sent */
-	bool has_replaced; /* UPDATE_NAME_ATOMS may have replaced a name */
+	uint64_t count; /* the bytes copied; a new draft; the last mark of UPDATE_NAME_ATOMS that was sent */
+	bool has_replaced; /* the name of an atom may have lost its link */
 };
 
 /* One run of an update. */

@@ -13,14 +13,14 @@ enum lock_kind : uint8_t {
 	LOCK_KIND_RANGE,   /* fcntl(2): POSIX and OFD locks */
 	LOCK_KIND_FLOCK,   /* flock(2) */
 	LOCK_KIND_MAPPING, /* the right to map the file for writing */
-	LOCK_KIND_NAME,    /* the right to create a record. Its range is a hash of the name */
+	LOCK_KIND_NAME, /* flock(2) on a record in this directory. Its range is a hash of the name */
 	LOCK_KINDS,
 };
 
 /* No program asks for a token. The processes of a mount share it, and it excludes other mounts. */
 static inline bool lock_is_token(enum lock_kind kind)
 {
-	return kind == LOCK_KIND_MAPPING || kind == LOCK_KIND_NAME;
+	return kind == LOCK_KIND_MAPPING;
 }
 
 /* Ordered by strength. The values are stored. */

@@ -31,7 +31,7 @@ enum update_kind : uint64_t {
 	UPDATE_NOTHING,  /* once it is answered, no earlier update of its slot can take effect */
 	UPDATE_MAKE,     /* NAME (empty: none) in INODE; ATTR, UMASK; DATA: a target, with NUL */
 	UPDATE_LINK,     /* NAME in INODE for the inode OTHER */
-	UPDATE_UNLINK,   /* NAME in INODE; for a record, see fs/update/name_update.h */
+	UPDATE_UNLINK,   /* NAME in INODE */
 	UPDATE_RMDIR,    /* NAME in INODE */
 	UPDATE_RENAME,   /* NAME in INODE to OTHER_NAME in OTHER; FLAGS of renameat2(2) */
 	UPDATE_SET,      /* ATTR of INODE; FLAGS are enum tree_set. For DATA, see below */
@@ -46,6 +46,7 @@ enum update_kind : uint64_t {
 	UPDATE_SNAPSHOT,        /* takes NAME; FLAGS is 1 for an undo snapshot */
 	UPDATE_DELETE_SNAPSHOT, /* NAME */
 	UPDATE_SYNC, /* changes nothing. The leader replies once the bucket has all earlier updates */
+	UPDATE_DRAFT, /* as in fs/update/drafts.h, which also runs it */
 	UPDATE_KINDS,
 };
 

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import fcntl
 import json
 import os
 import struct
-import time
 import uuid
 from typing import NoReturn
 
@@ -17,13 +15,11 @@ from .errors import Conflict, ProtofsError
 from .mount import Mount
 
 _TRANSIENT = ".protofs-"
-_CALL = struct.Struct("=16sQ16sQII")  # struct in_prepare
-_PREPARE = 0xC000B776 | _CALL.size << 16
+_CALL = struct.Struct("=16sQ16sQII256s")  # struct in_put
+_PUT = 0xC000B776 | _CALL.size << 16
+_ALWAYS, _IF_ABSENT, _IF_MATCH = range(3)
 _FORMATS = {".json": 1, ".msgpack": 2}
-_AT_FDCWD, _RENAME_NOREPLACE = -100, 1
 _TRIES = 5
-_WRITER_WAIT_SECONDS = 5
-_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def get(where: str | os.PathLike[str] | Mount, name: str) -> tuple[bytes, str]:
@@ -58,21 +54,18 @@ def put(where: str | os.PathLike[str] | Mount, name: str, data: bytes | str, *, 
     suffix = next((suffix for suffix in _FORMATS if name.lower().endswith(suffix)), "")
     if suffix == ".json":
         json.loads(contents, parse_constant=_refuse_constant, parse_int=str)
-    draft = os.path.join(_top(mount), f"{_TRANSIENT}{uuid.uuid4().hex}{suffix}")
-    with mount.explaining(f"cannot store the record {name}"), open(draft, "xb", buffering=0) as file:
-        try:
-            rest = memoryview(contents)
-            while rest:
-                rest = rest[file.write(rest):]
-            pointer = _publish(file.fileno(), draft, path, expected, if_absent)
-        except BaseException:
-            with contextlib.suppress(OSError):
-                os.unlink(draft)
-            raise
+    condition = _IF_MATCH if expected else _IF_ABSENT if if_absent else _ALWAYS
+    directory, leaf = os.path.split(os.fsencode(path))
+    call = _CALL.pack(*(expected or (b"", 0)), b"", 0, condition, _FORMATS.get(suffix, 0), leaf)
+    with mount.explaining(f"cannot store the record {name}"):
+        if len(leaf) > 255:
+            raise OSError(errno.ENAMETOOLONG, os.strerror(errno.ENAMETOOLONG))
+        if not expected:
+            with contextlib.suppress(FileExistsError):  # the open then reports the record that is in the way
+                os.makedirs(directory, exist_ok=True)
+        pointer = _spool(directory, contents, call) if not expected or os.path.isdir(directory) else None
         if pointer is None:
-            os.unlink(draft)
             raise Conflict(name, _present_pointer(path), mount.path)
-        os.fsync(file.fileno())
     return pointer
 
 
@@ -127,46 +120,22 @@ def _present_pointer(path: str) -> str | None:
         raise
 
 
-def _prepare(fd: int, draft: str, expected: tuple[bytes, int] | None) -> str:
+def _spool(directory: bytes, contents: bytes, call: bytes) -> str | None:
+    """Returns the new pointer, or None if the condition does not hold."""
     try:
-        reply = fcntl.ioctl(fd, _PREPARE, _CALL.pack(*(expected or (b"", 0)), b"", 0, expected is not None, 0))
+        with open(os.open(directory, os.O_WRONLY | os.O_TMPFILE, 0o666), "wb", buffering=0) as file:
+            rest = memoryview(contents)
+            while rest:
+                rest = rest[file.write(rest):]
+            _, _, segment, offset, *_ = _CALL.unpack(fcntl.ioctl(file, _PUT, call))
+            os.fsync(file.fileno())
+    except FileExistsError:
+        return None
     except OSError as error:
-        if error.errno == errno.ENOTTY:
-            raise ProtofsError(errno.ENOTSUP, "cannot store the record", draft,
+        if error.errno == errno.EILSEQ:
+            raise ValueError("the data is not valid in the format that the name selects") from None
+        if error.errno == errno.ENOTSUP:
+            raise ProtofsError(errno.ENOTSUP, "cannot store the record", os.fsdecode(directory),
                                "put() needs protofs 0.9.0 or later: upgrade it, and mount again") from error
         raise
-    _, _, segment, offset, _, stored_format = _CALL.unpack(reply)
-    suffix = os.path.splitext(draft)[1]
-    if stored_format != _FORMATS.get(suffix, stored_format):
-        raise ValueError(f"the data is not valid for a name that ends in {suffix}")
     return f"{uuid.UUID(bytes=segment)}/{offset}"
-
-
-def _rename(draft: str, path: str, flags: int) -> int:
-    """Returns 0 or an errno."""
-    deadline = time.monotonic() + _WRITER_WAIT_SECONDS
-    while _LIBC.renameat2(_AT_FDCWD, os.fsencode(draft), _AT_FDCWD, os.fsencode(path), flags) != 0:
-        if (code := ctypes.get_errno()) != errno.EBUSY:
-            return code
-        if time.monotonic() > deadline:
-            raise ProtofsError(code, "cannot store the record", path, "another program has it open for writing")
-        time.sleep(0.002)
-    return 0
-
-
-def _publish(fd: int, draft: str, path: str, expected: tuple[bytes, int] | None, if_absent: bool) -> str | None:
-    """Returns the new pointer, or None if the condition does not hold."""
-    flags = _RENAME_NOREPLACE if if_absent else 0
-    for _ in range(_TRIES):
-        pointer = _prepare(fd, draft, expected)
-        if expected is None:
-            with contextlib.suppress(FileExistsError):  # the rename then reports the record that is in the way
-                os.makedirs(os.path.dirname(path), exist_ok=True)
-        code = _rename(draft, path, flags)
-        if code == 0:
-            return pointer
-        if code == errno.EEXIST or (code == errno.ENOENT and expected and not os.path.exists(path)):
-            return None
-        if code != errno.ENOENT:
-            break
-    raise OSError(code, os.strerror(code))

@@ -159,7 +159,7 @@ static int send_atom(struct fs_request *request, struct remote_length *end, uint
 }
 
 /* Streaming costs a large buffer and a look at the free space, so a small atom goes in one piece. */
-static int append_here(struct engine *engine, uint8_t format, uint64_t size, engine_source_fn *read,
+int change_append_here(struct engine *engine, uint8_t format, uint64_t size, engine_source_fn *read,
 		       void *arg, struct engine_pointer *ret)
 {
 	uint8_t payload[16 << 10];
@@ -196,7 +196,7 @@ int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size
 	const bool retries = request->fs->client && request->req && fs_is_shared(request->fs);
 
 	if (!follows(request))
-		return append_here(request->engine, format, size, read, arg, ret);
+		return change_append_here(request->engine, format, size, read, arg, ret);
 	for (unsigned tries = 1;; tries++) {
 		int r = retries ? refresh_lease(request) : 0;
 		if (r == 0)
@@ -259,7 +259,7 @@ int change_publish(struct fs_request *request, uint64_t expected,
 		   const struct engine_pointer *pointer, struct slice payload)
 {
 	struct flock_base base, root = {.pointer = *pointer};
-	const bool locked = request->fs->flocks && flock_get_base(request->fs, &base);
+	const bool locked = request->fs->options.cluster && flock_get_base(request->fs, &base);
 	const bool by_lock = locked && expected == ENGINE_ROOT_EXPECT_ANY;
 
 	if (!by_lock)

@@ -27,6 +27,10 @@ constexpr uint64_t CHANGE_AT_END = UINT64_MAX;
 [[nodiscard]] int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size,
 				     engine_source_fn *read, void *arg, struct engine_pointer *ret);
 
+/* The same on a store that is no follower. */
+[[nodiscard]] int change_append_here(struct engine *engine, uint8_t format, uint64_t size,
+				     engine_source_fn *read, void *arg, struct engine_pointer *ret);
+
 /* engine_commit_for, and engine_sync_for if SEGMENT is nullptr. */
 [[nodiscard]] int change_commit(struct fs_request *request, struct engine_segment *segment,
 				uint64_t length);

@@ -1,6 +1,9 @@
 /*
- * flock(2) on the views of a cluster member. An exclusive lock on space/space_root.lock is also the cluster's
- * root lock. All other locks are local, but FUSE cannot delegate the locks of one file only.
+ * flock(2), except on the ordinary files of a cluster member or a replica. FUSE cannot delegate the locks of
+ * some files only, and two kinds need more than the kernel's:
+ *
+ * - A record's lock is on its name, since each version is another node. With writers=any it is published too.
+ * - An exclusive lock on space/space_root.lock is also the cluster's root lock.
  *
  * A lock belongs to an open file description, its OWNER, so dup and fork share it and the last
  * close releases it. It survives a role change. The cluster's root lock does not, which is safe
@@ -14,8 +17,8 @@
 #include "engine/engine.h"
 #include "fs/core/view.h"
 
-constexpr int FLOCKS_MAX = 65536;
-constexpr int FLOCK_WAITERS_MAX = 200; /* each occupies a worker */
+constexpr int FLOCKS_MAX = 1 << 20;
+constexpr int FLOCK_WAITERS_MAX = 2000; /* each occupies a worker */
 
 struct flock_table;
 
@@ -24,12 +27,20 @@ void flock_table_free(struct flock_table *table); /* accepts nullptr */
 /* While it is STOPPED, all waits end with -ECANCELED. The locks stay. */
 void flock_table_stop(struct flock_table *table, bool stopped);
 
+/* What is locked. */
+struct flock_key {
+	uint64_t node;      /* for a record, its directory as a node of the tree */
+	uint64_t name_hash; /* of a record, and otherwise 0 */
+};
+
 /*
- * Applies OP of flock(2) to the request's node. A conversion releases the old lock first. -EAGAIN
- * with LOCK_NB; -EINTR; -ENOLCK too many locks.
+ * Applies OP of flock(2). A conversion releases the old lock first. -EAGAIN with LOCK_NB; -EINTR;
+ * -ENOLCK too many locks; or as locks_set().
  */
-[[nodiscard]] int flock_apply(struct fs_request *request, uint64_t owner, int op);
-void flock_release(struct fs *fs, uint64_t node, uint64_t owner);
+[[nodiscard]] int flock_apply(struct fs_request *request, struct flock_key key, uint64_t owner,
+			      int op);
+/* May block, if the lock was a record's or the cluster's. */
+void flock_release(struct fs *fs, uint64_t owner);
 
 /* Whether PROCESS has the root lock. */
 bool flock_has_root(struct fs *fs, pid_t process);

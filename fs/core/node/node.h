@@ -210,7 +210,7 @@ bool node_root_by_time(uint64_t id);
  */
 struct node {
 	uint64_t id;
-	const struct view *view;
+	_Atomic(const struct view *) view; /* a record's changes when it becomes a draft */
 	atomic_uint_least64_t refs;
 	bool ephemeral; /* the kernel holds no reference, so its id may become stale; immutable */
 	bool is_kept;   /* by node_table_clear(); changes only between roles */

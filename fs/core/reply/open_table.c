@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "fs/core/core.h"
+#include "fs/core/node/name_key.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/shared/cached_pages.h"
 #include "fs/shared/locks.h"
@@ -141,7 +142,7 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 /* Allocated nodes, except the fixed and the kept ones, were freed with the previous role. */
 static struct node *lasting_node(struct fs *fs, uint64_t id)
 {
-	struct node *node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : nullptr;
+	struct node *node = node_get_top(fs->nodes, id);
 
 	if (node)
 		node_unref(fs->nodes, node, 1); /* no request can drop the other references */

@@ -2,6 +2,8 @@
 #include "fs/shared/role/writers.h"
 
 #include "base/thread/periodic.h"
+#include "fs/atoms/draft_steps.h"
+#include "fs/atoms/in_internal.h"
 #include "fs/core/notifier.h"
 #include "fs/shared/bucket_sync.h"
 #include "fs/shared/buffers.h"
@@ -25,6 +27,7 @@ static uint64_t send_in_background(void *arg)
 	incomplete_prune(fs);
 	client_end_given_up(fs);
 	lock_keeper_run(fs);
+	draft_end_strays(fs);
 	return SEND_EVERY_MS;
 }
 
@@ -71,8 +74,10 @@ void writers_drain(void *arg)
 {
 	struct fs *fs = arg;
 
-	if (!resumes(fs))
+	if (!resumes(fs)) {
 		(void)buffers_send(fs, 0); /* writers_end_role() reports what is left */
+		drafters_await(&in_of(fs)->drafters, nullptr, 0);
+	}
 	mappings_drain(fs, resumes(fs));
 	if (resumes(fs))
 		return;

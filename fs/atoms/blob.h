@@ -1,12 +1,12 @@
 /*
- * The content of a file that is being written in a staging directory. Small contents stay in memory,
- * and larger ones spill to a scratch file of the store (engine_stage).
+ * The contents of a spool file (in.h). Small ones stay in memory, and larger ones spill to a scratch file
+ * of the store (engine_stage).
  *
  * Not thread-safe. A zeroed blob with ENGINE and SIZE_MAX set is empty. Errors are those of the
  * engine's stages, and -EFBIG beyond SIZE_MAX. A failed write may be partly applied.
  */
-#ifndef PROTOFS_FS_STAGING_BLOB_H
-#define PROTOFS_FS_STAGING_BLOB_H
+#ifndef PROTOFS_FS_ATOMS_BLOB_H
+#define PROTOFS_FS_ATOMS_BLOB_H
 
 #include <stddef.h>
 #include <stdint.h>

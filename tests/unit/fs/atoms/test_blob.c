@@ -6,7 +6,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "fs/staging/blob.h"
+#include "fs/atoms/blob.h"
 #include "tests/lib/engine_fixture.h"
 #include "tests/lib/fault_alloc.h"
 

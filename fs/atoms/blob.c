@@ -1,5 +1,5 @@
 /* A byte buffer that spills from memory to a scratch file. */
-#include "fs/staging/blob.h"
+#include "fs/atoms/blob.h"
 
 #include <errno.h>
 #include <stdatomic.h>
