@@ -250,7 +250,7 @@ static void serve_query(struct fs_request *request, const void *in)
 
 static bool is_batch(unsigned command)
 {
-	return command == BATCH_PUT || command == BATCH_GET;
+	return command == BATCH_PUT || command == BATCH_GET || command == BATCH_STAT;
 }
 
 static void serve_warm(fuse_req_t req, fuse_ino_t id, unsigned command, struct fuse_file_info *info,

@@ -109,12 +109,34 @@ static int find_atom(struct fs_request *request, const char *name, struct batch_
 		*ret_size = frame.size;
 		return r < 0 ? r : 1;
 	}
-	if (item->state != BATCH_WHOLE)
+	if (item->state != BATCH_WHOLE && item->state != BATCH_UNCHANGED)
 		return -EINVAL;
 	*ret_size = item->size;
-	return append_payload(request, name,
-			      (struct slice){call->data + item->payload_at, item->size}, pending,
-			      item);
+	const int r = append_payload(request, name,
+				     (struct slice){call->data + item->payload_at, item->size},
+				     pending, item);
+	item->state = r == 0 ? BATCH_UNCHANGED : BATCH_WHOLE;
+	return r;
+}
+
+/* Gives ATOM the attributes that ITEM has, if any. */
+static int take_attr(const struct fs_request *request, const struct batch_call *call,
+		     const struct batch_item *item, struct named_atom *atom)
+{
+	struct batch_attr attr;
+
+	if (item->state != BATCH_POINTER || item->size == 0)
+		return 0;
+	if (item->size != sizeof(attr))
+		return -EINVAL;
+	memcpy(&attr, call->data + item->payload_at, sizeof(attr));
+	if (request->uid != 0 && (attr.uid != request->uid || attr.gid != request->gid))
+		return -EPERM;
+	*atom = (struct named_atom){.mode = S_IFREG | (attr.mode & ACCESSPERMS),
+				    .uid = attr.uid,
+				    .gid = attr.gid,
+				    .mtime_ns = (uint64_t)attr.mtime_ns};
+	return 0;
 }
 
 /* Sets the directory and the name in RET. */
@@ -136,6 +158,8 @@ static int put_item(struct fs_request *request, struct batch_call *call, struct 
 	char key[NAME_KEY_SIZE];
 
 	int r = locate_item(request, call, item, &entry);
+	if (r == 0)
+		r = take_attr(request, call, item, &entry.atom);
 	if (r < 0)
 		return r;
 	const char *name = name_key(entry.directory, entry.name, key);
@@ -215,7 +239,8 @@ static int put_all(struct fs_request *request, struct batch_call *call, uint32_t
 }
 
 /* The links of a sorted listing are adjacent in the metadata, whereas their names are scattered. */
-static int resolve(struct fs_request *request, const char *name, struct batch_item *item)
+static int find_link(struct fs_request *request, const char *name, struct batch_item *item,
+		     struct entry *ret)
 {
 	const uint64_t inode = item->inode_number - inode_number_of(node_of_tree(0));
 	char key[NAME_KEY_SIZE];
@@ -224,13 +249,48 @@ static int resolve(struct fs_request *request, const char *name, struct batch_it
 	if (strchr(name, '/')) /* as a key, it would bypass the mode of a directory */
 		return -EINVAL;
 	if (snapshot_shows_records(request->id))
-		return snapshot_resolve(request, name, &item->pointer);
+		return snapshot_resolve(request, name, ret, &item->pointer);
 	if (caller_is_owner(request) && inode < TREE_INODE_MAX &&
 	    tree_attr(tree_of(request), inode, &link) == 0 && link.links > 0 &&
-	    name_scan_target(tree_of(request), inode, &item->pointer) == 0)
+	    name_scan_target(tree_of(request), inode, &item->pointer) == 0) {
+		view_tree_entry(&link, node_of_tree(inode), ret);
 		return 0;
-	return names_resolve(request, name_key(node_names_directory(request->id), name, key),
-			     &item->pointer);
+	}
+	name = name_key(node_names_directory(request->id), name, key);
+	/* A writer may replace the link between the two steps. */
+	for (uint64_t tried = 0;; tried = ret->id) {
+		int r = names_lookup(request, name, ret);
+		if (r == 0)
+			r = name_scan_target(tree_of(request), inode_of(ret->id), &item->pointer);
+		if (r != -EINVAL || ret->id == tried)
+			return r;
+	}
+}
+
+/* Sets the pointer of ITEM, and all of RET but the size. -ENOENT, -EINVAL NAME is no record. */
+static int resolve(struct fs_request *request, const char *name, struct batch_item *item,
+		   struct batch_attr *ret)
+{
+	const struct fs *fs = request->fs;
+	struct entry link = {};
+
+	const int r = find_link(request, name, item, &link);
+	*ret = (struct batch_attr){.inode_number = link.attr.st_ino,
+				   .mtime_ns = (int64_t)attr_ns_of(&link.attr.st_mtim),
+				   .ctime_ns = (int64_t)attr_ns_of(&link.attr.st_ctim),
+				   .mode = links_record_mode(link.attr.st_mode),
+				   .uid = fs->options.force_owner ? fs->uid : link.attr.st_uid,
+				   .gid = fs->options.force_owner ? fs->gid : link.attr.st_gid};
+	return r;
+}
+
+/* The other cases are left to the kernel, which knows the caller's groups, capabilities and idmap. */
+static bool is_evidently_readable(const struct fs_request *request, const struct batch_attr *attr)
+{
+	constexpr mode_t BY_ALL = S_IRUSR | S_IRGRP | S_IROTH;
+
+	return request->uid == 0 || (attr->mode & BY_ALL) == BY_ALL ||
+	       (caller_user(request) == attr->uid && attr->mode & S_IRUSR);
 }
 
 /* Returns 1 if the item has to wait for the next call. */
@@ -239,12 +299,17 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 {
 	struct engine_segment_info info;
 	struct engine_frame frame = {};
+	struct batch_attr attr;
 	struct slice payload;
 
 	item->state = BATCH_ABSENT;
-	int r = resolve(request, name, item);
+	int r = resolve(request, name, item, &attr);
 	if (r < 0)
 		return r == -ENOENT || r == -EINVAL ? 0 : r;
+	if (!is_evidently_readable(request, &attr)) {
+		*item = (struct batch_item){.name_at = item->name_at, .state = BATCH_PRIVATE};
+		return 0;
+	}
 	item->state = BATCH_LOST;
 	struct engine_segment *segment =
 		engine_segment_find_atoms(request->engine, &item->pointer.segment);
@@ -277,14 +342,44 @@ static int get_item(struct fs_request *request, const char *name, struct batch_c
 	return r == -EBADMSG ? 0 : r;
 }
 
-static int get_all(struct fs_request *request, struct batch_call *call, uint32_t count)
+/* Returns as get_item(). */
+static int stat_item(struct fs_request *request, const char *name, struct batch_call *call,
+		     struct batch_item *item)
+{
+	struct batch_attr attr;
+
+	if (sizeof(attr) > BATCH_DATA_SIZE - call->used)
+		return item == call->items ? -EINVAL : 1;
+	item->state = BATCH_ABSENT;
+	int r = resolve(request, name, item, &attr);
+	if (r < 0)
+		return r == -ENOENT || r == -EINVAL ? 0 : r;
+	struct named_atom atom = {.pointer = item->pointer};
+	r = record_measure(request, &atom);
+	if (r < 0)
+		return r;
+	attr.size = atom.size;
+	if (!(atom.mode & S_IROTH)) /* as a lookup shows a record in a private segment */
+		attr.mode &= S_IFMT | S_IRWXU;
+	item->state = r > 0 ? BATCH_POINTER : BATCH_LOST;
+	item->payload_at = (uint16_t)call->used;
+	item->size = sizeof(attr);
+	memcpy(call->data + call->used, &attr, sizeof(attr));
+	call->used += item->size;
+	return 0;
+}
+
+static int get_all(struct fs_request *request, unsigned command, struct batch_call *call,
+		   uint32_t count)
 {
 	struct read_ahead ahead = {};
 	int r = 0;
 
 	for (; r == 0 && call->count < count; call->count += r == 0) {
 		struct batch_item *item = &call->items[call->count];
-		r = get_item(request, (const char *)call->data + item->name_at, call, &ahead, item);
+		const char *name = (const char *)call->data + item->name_at;
+		r = command == BATCH_GET ? get_item(request, name, call, &ahead, item)
+					 : stat_item(request, name, call, item);
 	}
 	return call->count > 0 ? 0 : r;
 }
@@ -340,6 +435,7 @@ int batch_serve(struct fs_request *request, unsigned command, struct batch_call 
 	if (r == 0 && named == 0 && count > 0)
 		r = -EINVAL;
 	if (r == 0)
-		r = (command == BATCH_PUT ? put_all : get_all)(request, call, named);
+		r = command == BATCH_PUT ? put_all(request, call, named)
+					 : get_all(request, command, call, named);
 	return in_await_aliases(request, r);
 }

@@ -1,6 +1,6 @@
 /*
- * The ioctls behind `protofs put --lines` and `protofs cat --all`, on atoms/by-name. BATCH_PUT
- * takes paths. BATCH_GET takes the names of one directory, which may lie below, or in a snapshot.
+ * The ioctls behind `protofs put --lines`, `cat --all` and `revert`, on atoms/by-name. BATCH_PUT
+ * takes paths. The others take the names of one directory, which may lie below, or in a snapshot.
  * Each handles the first records of a call, and returns how many in COUNT. It fails only if the very
  * first one fails, so the caller learns of an error when it continues.
  */
@@ -22,6 +22,15 @@ enum batch_state {
 	BATCH_LOST,    /* its atom is missing or corrupt */
 	BATCH_POINTER, /* the caller must read the atom itself */
 	BATCH_WHOLE,
+	BATCH_PRIVATE,   /* its mode may exclude the caller, who must open the record instead */
+	BATCH_UNCHANGED, /* as BATCH_WHOLE, and BATCH_PUT has found those contents there */
+};
+
+/* The payload of an item that stands for a record without its contents. It is not aligned. */
+struct batch_attr {
+	uint64_t inode_number, size; /* BATCH_PUT ignores these, and CTIME_NS */
+	int64_t mtime_ns, ctime_ns;
+	uint32_t mode, uid, gid, unused;
 };
 
 struct batch_call {
@@ -37,11 +46,15 @@ struct batch_call {
 
 /*
  * Stores records, and sets the pointers. For root and the mount's owner. The state of an item says
- * what it holds: BATCH_WHOLE a payload and its format, or BATCH_POINTER an existing atom.
+ * what it holds: BATCH_WHOLE a payload and its format, or BATCH_POINTER an existing atom. The latter
+ * may have a struct batch_attr. -EPERM that names another user or group, and the caller is not root.
+ * The kernel does not learn of the change, so it raises no inotify event.
  */
 #define BATCH_PUT _IOWR(0xb7, 0x74, struct batch_call)
 /* Fills in the items, given their names. */
 #define BATCH_GET _IOWR(0xb7, 0x75, struct batch_call)
+/* The same, but each payload is a struct batch_attr. The state is BATCH_ABSENT, _LOST or _POINTER. */
+#define BATCH_STAT _IOWR(0xb7, 0x7f, struct batch_call)
 
 /* Why BATCH_PUT refuses NAME, or nullptr if it does not. */
 const char *batch_name_problem(const char *name);

@@ -319,8 +319,7 @@ const struct view view_record = {
 
 /* ---- Lookup --------------------------------------------------------------------------------- */
 
-/* Sets the size and mode of ATOM from its pointer. Returns 1, 0 if it is lost, or -errno. */
-static int record_measure(struct fs_request *request, struct named_atom *atom)
+int record_measure(struct fs_request *request, struct named_atom *atom)
 {
 	struct engine_segment *segment =
 		engine_segment_find_atoms(request->engine, &atom->pointer.segment);

@@ -43,6 +43,8 @@ extern const struct view view_record, view_draft;
 				      struct entry *entry);
 /* A private node for the record NAME that is being created, with a reference. */
 [[nodiscard]] int record_new(struct fs_request *request, const char *name, struct record **ret);
+/* Sets the size and mode of ATOM from its pointer. Returns 1, 0 if it is lost, or -errno. */
+[[nodiscard]] int record_measure(struct fs_request *request, struct named_atom *atom);
 /* As view.read, for the payload of ATOM. */
 [[nodiscard]] int record_read_atom(struct fs_request *request, const struct named_atom *atom,
 				   void *data, size_t size, uint64_t offset, struct slice *ret);

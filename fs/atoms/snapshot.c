@@ -116,16 +116,17 @@ static const struct view *enter_names(struct fs_request *request)
 	return &view_snapshot;
 }
 
-int snapshot_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
+int snapshot_resolve(struct fs_request *request, const char *name, struct entry *link,
+		     struct engine_pointer *ret)
 {
 	CLEANUP(buf_done) struct buf target = {.max = NAMES_TARGET_SIZE};
 	const uint64_t id = request->id;
-	struct entry link = {};
 
-	int r = enter_names(request)->lookup(request, name, &link);
-	request->id = link.id;
+	int r = enter_names(request)->lookup(request, name, link);
+	request->id = link->id;
 	if (r == 0)
-		r = S_ISLNK(link.attr.st_mode) ? view_snapshot.readlink(request, &target) : -EINVAL;
+		r = S_ISLNK(link->attr.st_mode) ? view_snapshot.readlink(request, &target)
+						: -EINVAL;
 	request->id = id;
 	if (r == 0)
 		r = buf_append(&target, "", 1);

@@ -40,8 +40,8 @@ void in_start_sweeping(struct fs *fs);
 extern const struct view view_snapshot_atoms; /* of the kind NODE_SNAP_ATOMS */
 /* Whether ID is atoms/by-name of a snapshot, or a directory in it. */
 bool snapshot_shows_records(uint64_t id);
-/* The atom of NAME in such a directory. Errors as names_resolve(). */
-[[nodiscard]] int snapshot_resolve(struct fs_request *request, const char *name,
+/* The link NAME in such a directory, and its atom. Errors as names_resolve(). */
+[[nodiscard]] int snapshot_resolve(struct fs_request *request, const char *name, struct entry *link,
 				   struct engine_pointer *ret);
 
 #endif
