@@ -16,6 +16,7 @@
 #include "engine/compact.h"
 #include "fs/collect/name_scan.h"
 #include "fs/core/files/segment_file.h"
+#include "fs/update/links.h"
 #include "store/remote/properties.h"
 #include "tree/hidden.h"
 
@@ -273,27 +274,6 @@ static int read_frame(struct export_source *source, struct export_node node, voi
 	return r == 0 && got < size ? -ENODATA : r;
 }
 
-/* A record has the times of its name. */
-static int complete_record_attr(struct export_source *source, struct export_node node,
-				struct tree_attr *attr)
-{
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
-	struct tree_attr name;
-
-	int r = tree_attr(source->tree, node.id, &name);
-	if (r == 0)
-		r = read_frame(source, node, header, sizeof(header), 0);
-	if (r < 0)
-		return r;
-	attr->size = load_le64(header);
-	attr->atime_ns = name.atime_ns;
-	attr->mtime_ns = name.mtime_ns;
-	attr->ctime_ns = name.ctime_ns;
-	const uint8_t format = header[sizeof(header) - 1];
-	return attr->size > ENGINE_FRAME_PAYLOAD_MAX || format > ENGINE_FORMAT_MSGPACK ? -EBADMSG
-										       : 0;
-}
-
 static int stored_attr(const struct export_source *source, uint64_t inode, struct tree_attr *ret)
 {
 	const int r = tree_attr(source->tree, inode, ret);
@@ -303,6 +283,30 @@ static int stored_attr(const struct export_source *source, uint64_t inode, struc
 		ret->gid = source->owner.gid;
 	}
 	return r;
+}
+
+/* A record has the mode, the owner and the times of its name. */
+static int complete_record_attr(struct export_source *source, struct export_node node,
+				struct tree_attr *attr)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {};
+	struct tree_attr name;
+
+	int r = stored_attr(source, node.id, &name);
+	if (r == 0)
+		r = read_frame(source, node, header, sizeof(header), 0);
+	if (r < 0)
+		return r;
+	attr->size = load_le64(header);
+	attr->mode = links_record_mode(name.mode);
+	attr->uid = name.uid;
+	attr->gid = name.gid;
+	attr->atime_ns = name.atime_ns;
+	attr->mtime_ns = name.mtime_ns;
+	attr->ctime_ns = name.ctime_ns;
+	const uint8_t format = header[sizeof(header) - 1];
+	return attr->size > ENGINE_FRAME_PAYLOAD_MAX || format > ENGINE_FORMAT_MSGPACK ? -EBADMSG
+										       : 0;
 }
 
 /* What lies outside the tree has no stored attributes. It is private to the caller. */

@@ -4,6 +4,7 @@
 
 #include <stddef.h>
 
+#include "engine/engine.h"
 #include "tree/equality.h"
 
 /* Why an inventory ends at an entry. */
@@ -18,6 +19,13 @@ struct inventory_entry {
 	char *path; /* from the top of the mount, for which it is empty */
 	struct version_attr attr;
 	struct fingerprint fingerprint; /* filled in when a comparison needs it */
+	/* Only of a record. Its owner is no difference, since any writer becomes that. */
+	struct {
+		struct engine_pointer
+			atom; /* if HAS_ATOM: it was listed in a snapshot, and is intact */
+		uint32_t uid, gid;
+		bool has_atom;
+	} record;
 	enum cover cover;
 	char change; /* in a list of changes: '+', '-' or 'M' */
 };

@@ -12,6 +12,7 @@
 #include "admin/branch/mount_path.h"
 #include "admin/branch/stage.h"
 #include "admin/history/xattrs.h"
+#include "admin/records/links.h"
 #include "admin/target/mount.h"
 #include "base/compare.h"
 #include "base/fd.h"
@@ -67,10 +68,13 @@ int moment_add(const struct subject *subject, struct moment *state, struct inven
 	    text_after(path + parent + 1, STAGE_PREFIX))
 		return 0;
 	if (inventory_is_record(path)) { /* whose other attributes depend on the mount */
-		if (!S_ISDIR(entry.attr.mode) || strcmp(path, TREE_RECORDS_PATH) == 0) {
+		const bool is_top = strcmp(path, TREE_RECORDS_PATH) == 0;
+		entry.record.uid = entry.attr.uid;
+		entry.record.gid = entry.attr.gid;
+		if (is_top)
 			entry.attr.mode &= S_IFMT;
+		if (is_top || !S_ISDIR(entry.attr.mode))
 			entry.attr.uid = entry.attr.gid = 0;
-		}
 		entry.attr.links = 1;
 		entry.fingerprint.xattrs = FINGERPRINT_EMPTY.xattrs;
 		if (S_ISDIR(entry.attr.mode))
@@ -138,14 +142,19 @@ struct reading {
 	int result;
 };
 
+/* The inode in the tree that has the NUMBER of stat(2), or 0. */
+static uint64_t inode_in_tree(const struct moment *state, uint64_t number)
+{
+	const uint64_t inode = number - (state->source == MOMENT_PRESENT
+						 ? inode_number_of(node_of_tree(0))
+						 : inode_number_in_snapshot(state->snapshot, 0));
+
+	return inode < TREE_INODE_MAX ? inode : 0;
+}
+
 static struct inventory_entry entry_of(const struct moment *state, const struct stat *st)
 {
-	const uint64_t inode =
-		st->st_ino - (state->source == MOMENT_PRESENT
-				      ? inode_number_of(node_of_tree(0))
-				      : inode_number_in_snapshot(state->snapshot, 0));
-
-	return (struct inventory_entry){.attr = {.inode = inode < TREE_INODE_MAX ? inode : 0,
+	return (struct inventory_entry){.attr = {.inode = inode_in_tree(state, st->st_ino),
 						 .size = (uint64_t)st->st_size,
 						 .mtime_ns = moment_ns_of(st->st_mtim),
 						 .ctime_ns = moment_ns_of(st->st_ctim),
@@ -204,6 +213,58 @@ static bool mark_closed(const struct inventory *files, const char *path)
 	return moment_add(reading->subject, state, entry, path);
 }
 
+/* A directory of records in a snapshot. The daemon describes many of them in one call. */
+struct records_reading {
+	const struct reading *reading;
+	struct dir_iter directory;
+	const char *path;
+};
+
+[[nodiscard]] static int read_records(const struct reading *reading, int at, const char *name,
+				      const char *path);
+
+static int add_link(void *arg, const struct records_link *link)
+{
+	const struct records_reading *parent = arg;
+	const struct reading *reading = parent->reading;
+	struct inventory_entry entry = {
+		.attr = {.inode = inode_in_tree(reading->state, link->attr.inode_number),
+			 .size = link->attr.size,
+			 .mtime_ns = link->attr.mtime_ns,
+			 .ctime_ns = link->attr.ctime_ns,
+			 .mode = link->attr.mode,
+			 .uid = link->attr.uid,
+			 .gid = link->attr.gid},
+		.record = {.atom = link->pointer, .has_atom = !link->is_lost}};
+	char path[PATH_MAX];
+	struct stat st;
+
+	if (snprintf(path, sizeof(path), "%s/%s", parent->path, link->name) >= PATH_MAX)
+		return -ENAMETOOLONG;
+	if (link->directory) {
+		if (fstatat(parent->directory.fd, link->name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+			return -errno;
+		entry = entry_of(reading->state, &st);
+	}
+	const int r = moment_add(reading->subject, reading->state, entry, path);
+	return r > 0 ? read_records(reading, parent->directory.fd, link->name, path) : r;
+}
+
+/* Adds the contents of PATH, which is NAME in AT. The depth of records bounds the recursion. */
+static int read_records(const struct reading *reading, int at, const char *name, const char *path)
+{
+	struct records_reading records = {.reading = reading, .path = path};
+
+	int r = faccessat(at, name, X_OK, AT_EACCESS) < 0
+			? -errno
+			: dir_iter_open(at, name, &records.directory);
+	if (r < 0)
+		return r == -EACCES && mark_closed(&reading->state->files, path) ? 0 : r;
+	r = records_list_links(&records.directory, add_link, &records);
+	dir_iter_close(&records.directory);
+	return r;
+}
+
 static enum dir_walk_step visit(void *arg, const struct dir_walk_entry *found)
 {
 	struct reading *reading = arg;
@@ -212,7 +273,10 @@ static enum dir_walk_step visit(void *arg, const struct dir_walk_entry *found)
 
 	const bool fits = snprintf(path, sizeof(path), "%s%s", reading->path,
 				   below + (!*reading->path && *below)) < PATH_MAX;
-	const int r = fits ? add_found(reading, found, path) : -ENAMETOOLONG;
+	int r = fits ? add_found(reading, found, path) : -ENAMETOOLONG;
+	if (r > 0 && reading->depth == MOMENT_WHOLE && reading->state->source == MOMENT_SNAPSHOT &&
+	    inventory_is_record(path))
+		r = read_records(reading, AT_FDCWD, found->path, path);
 	if (r == -ENAMETOOLONG)
 		log_error(
 			"the paths below '%.300s' are too long; `revert --exclude` leaves them out",

@@ -13,7 +13,7 @@
  * 2. After a revert, the same revert to the same state finds nothing to do, unless it has warned.
  * 3. Nothing is replaced before its saved copy is durable, except with DISCARD.
  * 4. At no moment has a user an access that both states deny.
- * 5. It acts only through the mount, so it can do nothing that its user could not do with cp and mv.
+ * 5. It acts only through the mount, so it can do nothing that its user could not do with cp, mv and put.
  *
  * Functions return 0 or -errno; timeline_explain() completes the error.
  */

@@ -10,7 +10,7 @@
  * 7. Give the modified directories their old attributes, from the bottom up.
  *
  * Unchanged files are not touched. Directories of records cannot be renamed, so records come and go
- * one by one.
+ * one by one. For root and the mount's owner, one call brings many of them back from a snapshot.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -37,8 +37,9 @@ struct job {
 	const struct revert_changes *changes;
 	const atomic_int *stop;
 
-	int top;   /* of the mount, O_PATH */
-	int links; /* atoms/in, if a record changes */
+	int top;               /* of the mount, O_PATH */
+	int by_name;           /* atoms/by-name, O_PATH, if a record changes */
+	struct records *batch; /* the same, unless this user may not list it */
 	char directory[PATH_MAX];
 	struct stage stage; /* in DIRECTORY. Its FD is -1 if there is none */
 	struct revert_copy files, records;
@@ -75,7 +76,7 @@ static struct revert_place present_place(const struct job *job, const char *path
 {
 	if (!inventory_is_record(path))
 		return revert_place_to_change(job->top, path);
-	return revert_place_to_change(job->links, path + sizeof(TREE_RECORDS_PATH));
+	return revert_place_to_change(job->by_name, path + sizeof(TREE_RECORDS_PATH));
 }
 
 /* ---- Step 1 ---------------------------------------------------------------------------------- */
@@ -448,7 +449,7 @@ static int displace(const struct job *job, const struct revert_change *change)
 	const char *rest = whole + sizeof(TREE_RECORDS_PATH);
 	char path[PATH_MAX];
 
-	CLEANUP(fd_close) int found = mount_path_descend(job->links, &rest);
+	CLEANUP(fd_close) int found = mount_path_descend(job->by_name, &rest);
 	int r = found < 0 ? found : 0;
 	for (; r == 0 && (rest = strchr(rest, '/')) != nullptr; rest++) {
 		share(path, true, whole, (size_t)(rest - whole));
@@ -501,6 +502,26 @@ static int publish(const struct job *job, const struct revert_change *change)
 						  change->change == '+' ? RENAME_NOREPLACE : 0);
 }
 
+/* The daemon refuses a batch if it cannot see who calls. The kernel then checks each record. */
+[[nodiscard]] static int publish_all(const struct job *job)
+{
+	bool in_batches = job->batch && revert_may_snapshot(job->revert);
+
+	for (size_t i = 0; i < job->changes->count;) {
+		const struct revert_change *change = &job->changes->items[i];
+		const bool is_batch = in_batches && revert_is_linkable(change);
+		const int r = is_batch ? revert_link_records(job->revert, job->batch, i)
+				       : publish(job, change);
+		if (is_batch && (r == -EACCES || r == -EPERM))
+			in_batches = false;
+		else if (r < 0)
+			return revert_failed(job->revert, r, change->path);
+		else
+			i += is_batch ? (size_t)r : 1;
+	}
+	return 0;
+}
+
 /* ---- The whole ------------------------------------------------------------------------------- */
 
 [[nodiscard]] static int change_files(const struct job *job)
@@ -516,20 +537,28 @@ static int publish(const struct job *job, const struct revert_change *change)
 	if (r == 0)
 		r = each_change(job, BOTTOM_UP, displace);
 	if (r == 0)
-		r = each_change(job, TOP_DOWN, publish);
+		r = publish_all(job);
 	return r < 0 ? r : each_change(job, BOTTOM_UP, restore_directory);
+}
+
+[[nodiscard]] static int open_records(struct job *job)
+{
+	struct target *target = job->revert->subject->target;
+
+	job->by_name = mount_path_open(target_mount_of(target)->top, "atoms/by-name");
+	if (job->by_name < 0)
+		return job->by_name;
+	return faccessat(job->by_name, ".", R_OK, AT_EACCESS) < 0
+		       ? 0
+		       : records_open(target, job->revert->err, &job->batch);
 }
 
 [[nodiscard]] static int open_mount(struct job *job)
 {
 	job->top = moment_open_top(job->revert->subject, &job->revert->present);
-	for (size_t i = 0; job->top >= 0 && job->links < 0 && i < job->changes->count; i++) {
-		if (!inventory_is_record(job->changes->items[i].path))
-			continue;
-		job->links = openat(job->top, TREE_LINKS_PATH, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-		if (job->links < 0)
-			return -errno;
-	}
+	for (size_t i = 0; job->top >= 0 && i < job->changes->count; i++)
+		if (inventory_is_record(job->changes->items[i].path))
+			return open_records(job);
 	return job->top < 0 ? job->top : 0;
 }
 
@@ -551,9 +580,9 @@ static int publish(const struct job *job, const struct revert_change *change)
 		revert_remove_stage(&job->stage);
 		revert_place_done(&writable);
 	}
-	if (r == 0 && (fsync(job->stage.parent) < 0 || (job->links >= 0 && fsync(job->links) < 0)))
-		r = -errno;
-	return r;
+	if (r == 0 && job->batch)
+		r = records_sync(job->batch);
+	return r == 0 && fsync(job->stage.parent) < 0 ? -errno : r;
 }
 
 int revert_apply(struct revert *revert, const atomic_int *stop)
@@ -562,7 +591,7 @@ int revert_apply(struct revert *revert, const atomic_int *stop)
 			  .changes = &revert->changes,
 			  .stop = stop,
 			  .top = -1,
-			  .links = -1,
+			  .by_name = -1,
 			  .stage = {.parent = -1, .fd = -1}};
 
 	(void)umask(077);
@@ -571,7 +600,8 @@ int revert_apply(struct revert *revert, const atomic_int *stop)
 	const int r = run(&job);
 	stage_close(&job.stage);
 	fd_close(&job.stage.parent);
-	fd_close(&job.links);
+	records_close(&job.batch);
+	fd_close(&job.by_name);
 	fd_close(&job.top);
 	return r == -ESTALE ? r : revert_failed(revert, r, revert->subject->paths[0].path);
 }

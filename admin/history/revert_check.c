@@ -271,15 +271,18 @@ static void check_source(struct check *check, const struct revert_change *change
 	const struct revert *revert = check->revert;
 	const struct version_attr *attr = &change->then->attr;
 	const bool is_record = inventory_is_record(change->path);
+	const uint32_t uid = is_record ? change->then->record.uid : attr->uid;
+	const uint32_t gid = is_record ? change->then->record.gid : attr->gid;
 	char path[PATH_MAX];
 
-	if (!is_record && (!is_mine(attr->uid) || !is_in_group(attr->gid)))
+	if (!is_mine(uid) || !is_in_group(gid))
 		remark(&check->other_owner, change->path);
 	if (geteuid() != 0 && (S_ISCHR(attr->mode) || S_ISBLK(attr->mode)))
 		obstruct(check, -EPERM, change->path,
 			 "is a device, which only root can create: use --exclude");
 	if (revert->past.source != MOMENT_SNAPSHOT || !S_ISREG(attr->mode) ||
-	    (!is_record && (geteuid() == 0 || attr->size == 0)))
+	    (!is_record && (geteuid() == 0 || attr->size == 0)) ||
+	    (change->then->record.has_atom && is_mine(uid) && attr->mode & S_IRUSR))
 		return;
 	CLEANUP(fd_close)
 	int fd = open(moment_path(revert->subject, &revert->past, change->path, path),

@@ -6,6 +6,7 @@
 
 #include "admin/branch/stage.h"
 #include "admin/history/revert.h"
+#include "admin/records/records.h"
 
 static inline bool revert_is_of_directory(const struct revert_change *change)
 {
@@ -151,7 +152,12 @@ void revert_place_done(struct revert_place *place);
 
 /* ---- revert_records.c ------------------------------------------------------------------------ */
 
-/* Makes the change of a record at PLACE, in atoms/in. STAGED has it if it is from the bucket. */
+/* Whether CHANGE brings back a record whose atom is known, and whose owner this user can keep. */
+bool revert_is_linkable(const struct revert_change *change);
+/* Makes such changes in one call, from the one at FIRST on. Returns as records_put_links(). */
+[[nodiscard]] int revert_link_records(const struct revert *revert, struct records *records,
+				      size_t first);
+/* Makes the change of any record at PLACE, in atoms/by-name. STAGED has it if it is from the bucket. */
 [[nodiscard]] int revert_put_record(const struct revert *revert, const struct revert_place *place,
 				    const struct revert_change *change,
 				    const struct revert_place *staged);

@@ -6,45 +6,105 @@
 #include <unistd.h>
 
 #include "admin/history/revert_internal.h"
+#include "admin/records/links.h"
+#include "admin/target/mount.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
-[[nodiscard]] static int link_old_atom(const struct revert *revert, int links, const char *record,
-				       const char *name)
+/* The path below atoms/by-name. */
+static const char *name_of(const struct revert_change *change)
 {
+	return change->path + sizeof(TREE_RECORDS_PATH);
+}
+
+/* As for files, a group that cannot be restored gets no more access than other users. */
+[[nodiscard]] static int set_owner_and_mode(int fd, uint32_t uid, uint32_t gid, uint32_t mode)
+{
+	if (geteuid() == 0 && fchown(fd, uid, gid) < 0)
+		return -errno;
+	const bool has_group = geteuid() == 0 || fchown(fd, (uid_t)-1, gid) == 0;
+	const mode_t denied = has_group ? 0 : S_IRWXG & ~((mode & S_IRWXO) << 3);
+	return fchmod(fd, mode & ALLPERMS & ~denied) < 0 ? -errno : 0;
+}
+
+/* ---- Many records at once -------------------------------------------------------------------- */
+
+bool revert_is_linkable(const struct revert_change *change)
+{
+	const struct inventory_entry *then = change->then;
+
+	return then && then->record.has_atom &&
+	       (geteuid() == 0 || (then->record.uid == geteuid() && then->record.gid == getegid()));
+}
+
+int revert_link_records(const struct revert *revert, struct records *records, size_t first)
+{
+	const struct revert_changes *changes = &revert->changes;
+	struct records_link links[BATCH_ITEMS_MAX];
+	size_t count = 0;
+
+	for (; count < BATCH_ITEMS_MAX && first + count < changes->count; count++) {
+		const struct revert_change *change = &changes->items[first + count];
+		if (!revert_is_linkable(change))
+			break;
+		const struct inventory_entry *then = change->then;
+		links[count] = (struct records_link){
+			.name = name_of(change),
+			.pointer = then->record.atom,
+			.attr = {.mtime_ns = revert->options.touch ? (int64_t)clock_wall_ns()
+								   : then->attr.mtime_ns,
+				 .mode = then->attr.mode,
+				 .uid = then->record.uid,
+				 .gid = then->record.gid}};
+	}
+	return records_put_links(records, links, count);
+}
+
+/* ---- One record ------------------------------------------------------------------------------ */
+
+/* These two make NAME at PLACE, with the owner and mode of the past. Only atoms/in takes symbolic links. */
+[[nodiscard]] static int link_old_atom(const struct revert *revert,
+				       const struct revert_place *place,
+				       const struct revert_change *change, const char *name)
+{
+	const struct inventory_entry *then = change->then;
 	char path[PATH_MAX], target[PATH_MAX] = "";
-	struct stat st;
 
 	CLEANUP(fd_close) int top = moment_open_top(revert->subject, &revert->past);
 	if (top < 0)
 		return top;
-	(void)snprintf(path, sizeof(path), TREE_RECORDS_PATH "/%s", record);
-	CLEANUP(fd_close)
-	int atom = openat(top, path, O_RDONLY | O_CLOEXEC); /* fails if it is lost */
-	if (atom < 0)
-		return -errno;
-	(void)snprintf(path, sizeof(path), TREE_LINKS_PATH "/%s", record);
+	(void)snprintf(path, sizeof(path), TREE_LINKS_PATH "/%s", name_of(change));
+	CLEANUP(revert_place_done)
+	struct revert_place links = revert_place_of(target_mount_of(revert->subject->target)->top,
+						    path + sizeof(LAYOUT_DIRECTORY));
+	if (links.directory < 0)
+		return links.directory;
 	if (readlinkat(top, path, target, sizeof(target) - 1) < 0 ||
-	    symlinkat(target, links, name) < 0 || fstat(atom, &st) < 0)
+	    symlinkat(target, links.directory, name) < 0)
 		return -errno;
-	return geteuid() == 0 &&
-			       fchownat(links, name, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW) < 0
-		       ? -errno
-		       : 0;
+	CLEANUP(fd_close) /* fails if the atom is lost */
+	int fd = openat(place->directory, name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+	return fd < 0 ? -errno
+		      : set_owner_and_mode(fd, then->record.uid, then->record.gid, then->attr.mode);
 }
 
-[[nodiscard]] static int store_new_atom(const struct revert_place *staged, int links,
-					const char *name)
+[[nodiscard]] static int store_new_atom(const struct revert_place *staged,
+					const struct revert_place *place,
+					const struct inventory_entry *then, const char *name)
 {
 	if (staged->directory < 0)
 		return staged->directory;
 	CLEANUP(fd_close) int from = openat(staged->directory, staged->name, O_RDONLY | O_CLOEXEC);
 	if (from < 0)
 		return -errno;
-	const int to = openat(links, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	const int to =
+		openat(place->directory, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (to < 0)
 		return -errno;
-	const int r = fd_copy(from, to);
+	int r = fd_copy(from, to);
+	if (r == 0)
+		r = set_owner_and_mode(to, then->record.uid, then->record.gid, then->attr.mode);
 	return close(to) < 0 && r == 0 ? -errno : r;
 }
 
@@ -57,23 +117,25 @@ int revert_put_record(const struct revert *revert, const struct revert_place *pl
 					 revert->options.touch
 						 ? (struct timespec){.tv_nsec = UTIME_NOW}
 						 : export_timespec(change->then->attr.mtime_ns)};
-	const char *record = change->path + sizeof(TREE_RECORDS_PATH);
 	const size_t length = strlen(place->name);
-	const int links = place->directory;
+	const int directory = place->directory;
 	char name[NAME_MAX + 1];
 
 	(void)snprintf(name, sizeof(name), STAGE_PREFIX "%.*s", TAIL_MAX,
 		       place->name + (length > TAIL_MAX ? length - TAIL_MAX : 0));
-	(void)unlinkat(links, name, 0); /* from a killed attempt */
-	int r = revert->past.source == MOMENT_SNAPSHOT ? link_old_atom(revert, links, record, name)
-						       : store_new_atom(staged, links, name);
-	if (r == 0 && (utimensat(links, name, times, AT_SYMLINK_NOFOLLOW) < 0 ||
-		       renameat(links, name, links, place->name) < 0))
+	(void)unlinkat(directory, name, 0); /* from a killed attempt */
+	int r = revert->past.source == MOMENT_SNAPSHOT
+			? link_old_atom(revert, place, change, name)
+			: store_new_atom(staged, place, change->then, name);
+	if (r == 0 && (utimensat(directory, name, times, AT_SYMLINK_NOFOLLOW) < 0 ||
+		       renameat(directory, name, directory, place->name) < 0))
 		r = -errno;
 	if (r < 0)
-		(void)unlinkat(links, name, 0);
+		(void)unlinkat(directory, name, 0);
 	return r;
 }
+
+/* ---- Directories ----------------------------------------------------------------------------- */
 
 int revert_set_record_directory(const struct revert_place *place, const struct version_attr *then)
 {
@@ -81,12 +143,7 @@ int revert_set_record_directory(const struct revert_place *place, const struct v
 	int fd = openat(place->directory, place->name,
 			O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
-	if (fd < 0 || (geteuid() == 0 && fchown(fd, then->uid, then->gid) < 0))
-		return -errno;
-	/* As for files, a group that cannot be restored gets no more access than other users. */
-	const bool has_group = geteuid() == 0 || fchown(fd, (uid_t)-1, then->gid) == 0;
-	const mode_t denied = has_group ? 0 : S_IRWXG & ~((then->mode & S_IRWXO) << 3);
-	return fchmod(fd, then->mode & ALLPERMS & ~denied) < 0 ? -errno : 0;
+	return fd < 0 ? -errno : set_owner_and_mode(fd, then->uid, then->gid, then->mode);
 }
 
 [[nodiscard]] static int stat_past(const struct revert *revert, const char *path,

@@ -44,9 +44,8 @@ static int enter(struct records *records, const struct records_dir *dir, const c
 	return r < 0 ? name_failed(records, r) : 0;
 }
 
-/* Adds a record to CALL, unless its data would then exceed SIZE_MAX. */
-static struct batch_item *add_item(struct batch_call *call, const char *name, struct slice payload,
-				   size_t size_max)
+struct batch_item *records_call_add(struct batch_call *call, const char *name, struct slice payload,
+				    size_t size_max)
 {
 	const size_t payload_at = call->used + strlen(name) + 1;
 
@@ -76,15 +75,20 @@ static int list(struct records *records, struct records_dir *dir, struct records
 	return r < 0 ? failed(records, r) : 0;
 }
 
-static int read_atom(struct records *records, struct records_item *item)
+static int read_pointer(int fd, struct engine_pointer *ret)
 {
-	char path[TEXT_POINTER_LENGTH + 8], text[TEXT_POINTER_LENGTH];
+	char text[TEXT_POINTER_LENGTH + 1] = "";
+
+	return fgetxattr(fd, "user.protofs.pointer", text, sizeof(text) - 1) < 0
+		       ? -errno
+		       : text_parse_pointer(text, ret);
+}
+
+static int read_payload(struct records *records, int fd, struct records_item *item)
+{
 	struct stat st;
 
-	(void)snprintf(path, sizeof(path), "atoms/%s", text_pointer(&item->pointer, text));
-	CLEANUP(fd_close)
-	int fd = openat(target_mount_of(records->target)->top, path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0 || fstat(fd, &st) < 0)
+	if (fstat(fd, &st) < 0)
 		return failed(records, -errno);
 	if ((uint64_t)st.st_size > RENDER_PAYLOAD_MAX) {
 		item->problem = RECORDS_TOO_LARGE;
@@ -98,6 +102,39 @@ static int read_atom(struct records *records, struct records_item *item)
 	return r < 0 ? failed(records, r) : 0;
 }
 
+static int read_atom(struct records *records, struct records_item *item)
+{
+	char path[TEXT_POINTER_LENGTH + 8], text[TEXT_POINTER_LENGTH];
+
+	(void)snprintf(path, sizeof(path), "atoms/%s", text_pointer(&item->pointer, text));
+	CLEANUP(fd_close)
+	int fd = openat(target_mount_of(records->target)->top, path, O_RDONLY | O_CLOEXEC);
+	return fd < 0 ? failed(records, -errno) : read_payload(records, fd, item);
+}
+
+/* Lets the kernel decide whether this user may read ITEM. Returns 1 if it is gone. */
+static int read_private(struct records *records, const struct records_dir *dir,
+			struct records_item *item)
+{
+	char format[16] = "";
+
+	CLEANUP(fd_close) int fd = openat(dir->iter.fd, item->name, O_RDONLY | O_CLOEXEC);
+	if (fd < 0 && errno == ENOENT)
+		return 1;
+	if (fd < 0) {
+		item->problem = errno == EACCES ? RECORDS_PRIVATE
+				: errno == EIO  ? RECORDS_LOST
+						: nullptr;
+		return item->problem ? 0 : failed(records, -errno);
+	}
+	int r = fgetxattr(fd, "user.protofs.format", format, sizeof(format) - 1) < 0
+			? -errno
+			: render_parse_format(format, &item->format);
+	if (r == 0)
+		r = read_pointer(fd, &item->pointer);
+	return r < 0 ? failed(records, r) : read_payload(records, fd, item);
+}
+
 static int get(struct records *records, const struct records_dir *dir, const char *names,
 	       const struct records_entry *entries, size_t count, records_fn *fn, void *arg)
 {
@@ -105,8 +142,8 @@ static int get(struct records *records, const struct records_dir *dir, const cha
 
 	call->count = call->used = 0;
 	for (size_t i = 0; i < count; i++) {
-		struct batch_item *asked = add_item(call, names + entries[i].name_at,
-						    (struct slice){}, BATCH_DATA_SIZE / 4);
+		struct batch_item *asked = records_call_add(call, names + entries[i].name_at,
+							    (struct slice){}, BATCH_DATA_SIZE / 4);
 		if (!asked)
 			break;
 		asked->inode_number = entries[i].inode;
@@ -122,28 +159,20 @@ static int get(struct records *records, const struct records_dir *dir, const cha
 					    .format = got->format,
 					    .problem = got->state == BATCH_LOST ? RECORDS_LOST
 										: nullptr};
-		r = got->state == BATCH_POINTER ? read_atom(records, &item) : 0;
-		if (r == 0 && got->state != BATCH_ABSENT)
-			r = fn(arg, &item);
+		r = got->state == BATCH_POINTER   ? read_atom(records, &item)
+		    : got->state == BATCH_PRIVATE ? read_private(records, dir, &item)
+						  : got->state == BATCH_ABSENT;
+		r = r == 0 ? fn(arg, &item) : r < 0 ? r : 0;
 	}
 	return r < 0 ? r : (int)call->count;
 }
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 
-static int read_pointer(int fd, struct engine_pointer *ret)
-{
-	char text[TEXT_POINTER_LENGTH + 1] = "";
-
-	return fgetxattr(fd, "user.protofs.pointer", text, sizeof(text) - 1) < 0
-		       ? -errno
-		       : text_parse_pointer(text, ret);
-}
-
 static int put_file(struct records *records, int at, const char *name, struct records_item *item)
 {
 	const bool is_new = faccessat(at, name, F_OK, 0) < 0 && errno == ENOENT;
-	int fd = openat(at, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	int fd = openat(at, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
 	if (fd < 0)
 		return name_failed(records, -errno);
 	int r = fd_write(fd, item->payload.data, item->payload.size);
@@ -186,7 +215,7 @@ static int put(struct records *records, struct records_item *items, size_t count
 	call->count = call->used = 0;
 	for (size_t i = 0; i < count; i++) {
 		struct batch_item *sent =
-			add_item(call, items[i].name, items[i].payload, BATCH_DATA_SIZE);
+			records_call_add(call, items[i].name, items[i].payload, BATCH_DATA_SIZE);
 		if (!sent)
 			break;
 		sent->state = BATCH_WHOLE;
@@ -197,15 +226,19 @@ static int put(struct records *records, struct records_item *items, size_t count
 		const int r = put_unnamed(records, items);
 		if (r < 0)
 			return r;
-		(void)add_item(call, name, (struct slice){}, BATCH_DATA_SIZE);
+		(void)records_call_add(call, name, (struct slice){}, BATCH_DATA_SIZE);
 		call->items->state = BATCH_POINTER;
 		call->items->pointer = items->pointer;
 	}
 	/* Even an empty call checks that this user may store records here. */
 	if (ioctl(top, BATCH_PUT, call) < 0)
 		return name_failed(records, -errno);
-	for (size_t i = 0; i < call->count; i++)
+	for (size_t i = 0; i < call->count; i++) {
 		items[i].pointer = call->items[i].pointer;
+		if (call->items[i].state != BATCH_UNCHANGED)
+			records_events_add(&records->events, top, items[i].name,
+					   (struct timespec){.tv_nsec = UTIME_NOW});
+	}
 	return needs_file ? put_file(records, top, name, items) : (int)call->count;
 }
 
@@ -224,6 +257,7 @@ static int remove_name(struct records *records, const struct records_dir *dir, c
 
 static int commit(struct records *records)
 {
+	records_events_raise(&records->events, records->top.iter.fd);
 	return fsync(records->top.iter.fd) < 0 ? failed(records, -errno) : 0;
 }
 

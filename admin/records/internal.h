@@ -4,6 +4,7 @@
 
 #include <limits.h>
 
+#include "admin/records/events.h"
 #include "admin/records/records.h"
 #include "base/os/dir_iter.h"
 #include "fs/atoms/batch.h"
@@ -56,6 +57,10 @@ struct records_ops {
 
 extern const struct records_ops records_in_mount, records_in_tree;
 
+/* Adds a record to CALL, unless its data would then exceed SIZE_MAX. */
+struct batch_item *records_call_add(struct batch_call *call, const char *name, struct slice payload,
+				    size_t size_max);
+
 [[nodiscard]] int records_make_parents(struct records *records, const char *path);
 /* Points PATH at the new atom POINTER, whose payload has SIZE bytes. */
 [[nodiscard]] int records_link_in_tree(struct records *records, const char *path,
@@ -74,6 +79,7 @@ struct records {
 	char path[PATH_MAX];
 	struct buf payload;
 	struct batch_call call;
+	struct records_events events;
 };
 
 #endif

@@ -60,6 +60,7 @@ void records_close(struct records **records)
 {
 	if (!*records)
 		return;
+	records_events_raise(&(*records)->events, (*records)->top.iter.fd);
 	dir_iter_close(&(*records)->top.iter);
 	dir_iter_close(&(*records)->current.iter);
 	buf_done(&(*records)->payload);

@@ -9,6 +9,7 @@ struct records;
 
 constexpr char RECORDS_LOST[] = "its atom is missing or corrupt";
 constexpr char RECORDS_TOO_LARGE[] = "it has more than 16 MiB";
+constexpr char RECORDS_PRIVATE[] = "its mode does not let this user read it";
 
 /* A record, a directory of records, or the deletion of either. */
 struct records_item {
@@ -36,7 +37,7 @@ void records_close(struct records **records); /* for CLEANUP; *RECORDS may be nu
  * Returns how many of the COUNT items it has applied, which is at least one, or -errno.
  */
 [[nodiscard]] int records_put(struct records *records, struct records_item *items, size_t count);
-/* Makes them durable. Fails if a failover may have lost one. */
+/* Tells watchers of the changes (events.h), and makes them durable. Fails if a failover may have lost one. */
 [[nodiscard]] int records_sync(struct records *records);
 
 /*

@@ -92,7 +92,7 @@ def test_a_repeated_revert_from_the_bucket_finds_nothing_to_do(tmp_path):
 @pytest.mark.parametrize("record", ["r.json", "d/r.json"])
 def test_the_temporary_name_of_a_record_does_not_return(created, record):
     shell(f"mkdir {RECORDS}/d; echo 1 >{RECORDS}/{record}; mkdir .protofs/snap/s; echo 22 >{RECORDS}/{record}", cwd=created)
-    assert len(revert(created, ".", "-s", "s", "--discard")) == 1
+    assert len(revert(created, f"{RECORDS}/{record}", "-s", "s", "--discard")) == 1
     newest = snapshots(created)[-1]
     assert ".protofs-branch-r.json" in run(["find", created / f".protofs/snap/{newest}/.protofs/atoms/"]).out
     assert revert(created, ".", "--at=now") == [f"M ./.protofs/{RECORDS}/{record}"]
