@@ -110,7 +110,7 @@ static void list_space(struct export_source *source, struct export_listing *list
 		add(listing, "space_root", EXPORT_NODE_ROOT, 0);
 }
 
-/* A copy that is being restored may have other entries than links to atoms. */
+/* EXPORT_NODE_TREE is no record: the draft of a new one, or a placeholder of a restore. */
 static struct export_node named_node(struct export_source *source, uint64_t inode)
 {
 	if (tree_is_nested(inode))
@@ -184,6 +184,21 @@ static void list_others(struct export_source *source, struct export_node directo
 		place_views(source, listing);
 }
 
+static void keep_records(struct export_source *source, struct export_listing *listing)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < listing->count; i++) {
+		struct export_child child = listing->children[i];
+		child.node = named_node(source, child.node.id);
+		if (child.node.kind == EXPORT_NODE_TREE)
+			free(child.name);
+		else
+			listing->children[kept++] = child;
+	}
+	listing->count = kept;
+}
+
 void export_node_list(struct export_source *source, struct export_node directory,
 		      struct export_listing *listing)
 {
@@ -191,8 +206,8 @@ void export_node_list(struct export_source *source, struct export_node directory
 		note_error(listing, tree_list(source->tree, directory.id, 0, add_inode, listing));
 	list_others(source, directory, listing);
 	SORT(listing->children, listing->count, compare_children);
-	for (size_t i = 0; directory.kind == EXPORT_NODE_NAMES && i < listing->count; i++)
-		listing->children[i].node = named_node(source, listing->children[i].node.id);
+	if (directory.kind == EXPORT_NODE_NAMES)
+		keep_records(source, listing);
 }
 
 /* The other paths by which a mount reaches the records. */
@@ -222,9 +237,13 @@ int export_node_lookup(struct export_source *source, struct export_node director
 	int r = is_stored(directory) ? tree_lookup(source->tree, directory.id, name, &attr)
 				     : -ENOENT;
 	if (r == 0) {
-		*ret = directory.kind == EXPORT_NODE_NAMES
-			       ? named_node(source, attr.inode)
-			       : (struct export_node){EXPORT_NODE_TREE, attr.inode};
+		const bool is_name = directory.kind == EXPORT_NODE_NAMES;
+		const struct export_node found =
+			is_name ? named_node(source, attr.inode)
+				: (struct export_node){EXPORT_NODE_TREE, attr.inode};
+		if (is_name && found.kind == EXPORT_NODE_TREE)
+			return -ENOENT;
+		*ret = found;
 		return 0;
 	}
 	list_others(source, directory, &others);

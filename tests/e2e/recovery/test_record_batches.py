@@ -90,6 +90,33 @@ def test_touch_gives_records_the_present_time(mnt):
     assert min(mtime for *_, mtime in describe(top).values()) > 15 * 10**17
 
 
+def test_records_return_one_by_one_if_the_daemon_refuses_a_batch(mnt):
+    fill(top := mnt / f"{RECORDS}/d")
+    before = describe(top)
+    protofs("snapshot", "create", mnt, "s")
+    shell(f"rm -r {top}")
+    calls = run([*STRACE, "-P", os.path.realpath(mnt / RECORDS), "-e", "trace=ioctl", "-e", "inject=ioctl:error=EACCES",
+                 PROTOFS, "revert", top, "--local"]).err
+    assert describe(top) == before and calls.count("INJECTED") == 1
+
+
+def test_half_a_new_record_is_neither_exported_nor_brought_back(mnt, tmp_path):
+    put_lines(mnt, ["whole"])
+    with open((top := mnt / f"{RECORDS}/d") + "/half.json", "wb", buffering=0) as draft:
+        draft.write(b"{")
+        protofs("snapshot", "create", mnt, "s")
+        protofs("flush", mnt)
+        flushed = f"--at={datetime.now(timezone.utc).isoformat()}"
+        protofs("export", f"file://{tmp_path}/bucket", "--to", tmp_path / "out")
+        assert os.listdir(tmp_path / "out/.protofs/atoms/in/d") == ["whole.json"]
+        protofs("export", f"file://{tmp_path}/bucket", f"{RECORDS}/d/half.json", "--to", tmp_path / "named", ok=1)
+        draft.write(b"}")
+    for state in "--snapshot=s", flushed:
+        shell(f"rm -r {top}")
+        protofs("revert", top, state, "--discard")
+        assert os.listdir(top) == ["whole.json"]
+
+
 def test_history_notices_a_mode(mnt):
     write(path := mnt / f"{RECORDS}/a.json", b"1")
     os.chmod(path, 0o600)
