@@ -232,7 +232,7 @@ def test_atoms_go_back_into_a_mount(out):
         old = put(mnt, random_bytes(200_000))
         protofs("root", "set", mnt, old)
         protofs("backup", mnt, out)
-        os.unlink(mnt / record)
+        os.unlink(mnt / "atoms/by-name/a.json")
         write(mnt / "file", b"new")
         later = put(mnt, b"later")
         for to in mnt, new:

@@ -135,6 +135,9 @@ def test_an_export_keeps_modes(mnt, tmp_path):
     mnt.umount()
     protofs("export", mnt.store, "--to", tmp_path / "out")
     assert describe(tmp_path / "out/.protofs/atoms/in/d") == before
+    with Store() as other, other.mount() as new:
+        protofs("export", mnt.store, "--to", new, "--overwrite")
+        assert describe(new / f"{RECORDS}/d") == before
     protofs("export", mnt.store, "--tar", tmp_path / "out.tar")
     with tarfile.open(tmp_path / "out.tar") as archive:
         assert {name: archive.getmember(f".protofs/atoms/in/d/{name}").mode for name in MODES} == MODES
