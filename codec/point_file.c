@@ -79,31 +79,11 @@ const struct point_segment *point_file_find(const struct point_file *file,
 	return SEARCH(segment, file->segments, file->count, compare_uuids);
 }
 
-int point_names_copy(const struct point_names *names, struct point_names *ret)
-{
-	const size_t size = names->checksums ? names->count * sizeof(*names->checksums) : 0;
-
-	*ret = (struct point_names){.count = names->count};
-	if (size == 0)
-		return 0;
-	ret->checksums = malloc(size);
-	if (!ret->checksums)
-		return -ENOMEM;
-	memcpy(ret->checksums, names->checksums, size);
-	ret->list = names->list ? strdup(names->list) : nullptr;
-	return names->list && !ret->list ? -ENOMEM : 0;
-}
-
-void point_names_done(struct point_names *names)
-{
-	free(names->checksums);
-	free(names->list);
-	*names = (struct point_names){};
-}
-
 void point_file_done(struct point_file *file)
 {
-	point_names_done(&file->names);
+	free(file->names.checksums);
+	free(file->names.list);
+	record_list_done(&file->records);
 	free(file->segments);
 	point_details_done(&file->details);
 	segment_ranges_done(&file->lost);
@@ -123,28 +103,6 @@ static void write_lost(struct json_writer *w, const struct segment_ranges *lost)
 		json_string(w, slice_of_text(text), false);
 	}
 	json_close(w, JSON_ARRAY);
-}
-
-static void write_names(struct json_writer *w, const struct point_names *names)
-{
-	uint8_t bytes[sizeof(uint32_t)];
-
-	json_name_uint(w, "names", names->count);
-	if (!names->checksums)
-		return;
-	char *hex = malloc(names->count * NAME_DIGITS + 1);
-	if (!hex) {
-		w->error = -ENOMEM;
-		return;
-	}
-	for (size_t i = 0; i < names->count; i++) {
-		store_le32(bytes, names->checksums[i]);
-		hex_format(bytes, sizeof(bytes), hex + i * NAME_DIGITS);
-	}
-	json_name_string(w, "name_checksums", hex);
-	free(hex);
-	if (names->list)
-		json_name_string(w, "name_list", names->list);
 }
 
 bool point_file_has_remnant(const struct point_file *file, const struct uuid *origin)
@@ -170,13 +128,14 @@ void point_file_members(struct json_writer *w, const struct point_file *file)
 		json_name_string(w, "layout", layout_name(file->layout));
 	if (*file->properties)
 		json_name_string(w, "properties", file->properties);
-	if (file->names.count > 0)
-		write_names(w, &file->names);
+	if (file->records_text)
+		json_name_string(w, "records", file->records_text);
 	json_key(w, "segments");
 	json_open(w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
 		json_string(w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
-	root_json_format(w, file->format);
+	/* An earlier version would restore it without its records. */
+	root_json_format(w, file->records_text ? FORMAT_CURRENT : file->format);
 	json_close(w, JSON_ARRAY);
 	json_key(w, "lengths");
 	json_open(w, JSON_ARRAY);
@@ -220,12 +179,18 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 	return point_file_add(arg, &segment);
 }
 
-static int parse_names(struct slice text, struct point_names *names)
+static int parse_names(struct slice text, struct point_file *file)
 {
+	struct point_names *names = &file->names;
+	char *records = nullptr;
 	CLEANUP(buf_done) struct buf hex = {.max = text.size};
 	uint8_t bytes[sizeof(uint32_t)] = {};
 
-	int r = root_parse_names(text, &names->count, &hex, &names->list);
+	int r = root_parse_names(text, &names->count, &hex, &names->list, &records);
+	file->has_records = records != nullptr;
+	if (r == 0 && records)
+		r = record_list_parse(records, &file->records);
+	free(records);
 	if (r < 0 || hex.size == 0)
 		return r;
 	if (hex.size % NAME_DIGITS != 0 || hex.size / NAME_DIGITS != names->count)
@@ -257,7 +222,7 @@ int point_file_parse(struct slice text, struct point_file *file)
 	if (r == 0)
 		r = root_parse_properties(text, file->properties, sizeof(file->properties));
 	if (r == 0)
-		r = parse_names(text, &file->names);
+		r = parse_names(text, file);
 	if (r == 0)
 		r = point_details_parse(text, &file->details);
 	return r < 0 ? r : root_parse_rows(text, add_row, file);

@@ -14,6 +14,7 @@
 #include "base/slice.h"
 #include "base/text/json_writer.h"
 #include "codec/point_details.h"
+#include "codec/record_list.h"
 #include "engine/engine.h"
 
 #define POINT_FILE_PREFIX ".point-"
@@ -28,16 +29,12 @@ struct point_segment {
 	struct hash checksum; /* XXH3-128 of the XXH3-128s of each MiB below LENGTH */
 };
 
-/* The names that a copy of .protofs/data must have. */
+/* The symlinks that a copy of .protofs/data in the formats 5 to 8 must have. They are never printed. */
 struct point_names {
 	uint64_t count;      /* "names" */
 	uint32_t *checksums; /* "name_checksums", ascending; nullptr if the point has none */
 	char *list; /* "name_list": in that order, escaped, each followed by '/'; or nullptr */
 };
-
-/* RET needs point_names_done() even after a failure. */
-[[nodiscard]] int point_names_copy(const struct point_names *names, struct point_names *ret);
-void point_names_done(struct point_names *names);
 
 struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
@@ -47,6 +44,10 @@ struct point_file {
 	enum layout layout;      /* LAYOUT_STANDARD if not recorded */
 	char properties[POINT_PROPERTIES_SIZE]; /* lines "NAME=VALUE"; only in .protofs/data */
 	struct point_names names;
+	/* Only in .protofs/data, from format 9 on. The text is printed, and a parser fills the others. */
+	const char *records_text; /* borrowed */
+	bool has_records;
+	struct record_list records;
 	struct point_details details; /* point_file_of() leaves them out */
 	struct point_segment *segments;
 	size_t count, capacity;

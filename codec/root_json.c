@@ -44,6 +44,7 @@ enum key {
 	EARLIER_ROOTS,
 	TIMES,
 	DETAILS_CHECKSUM,
+	RECORDS,
 	UNKNOWN
 };
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
@@ -58,6 +59,7 @@ static const char *const key_names[UNKNOWN] = {
 	"name_list",      "layout",     "properties",
 	"block_size",     "compressed", "first_root",
 	"earlier_roots",  "times",      "details_checksum",
+	"records",
 };
 
 #define FORMAT_WORD "format "
@@ -346,7 +348,7 @@ int root_parse_properties(struct slice text, char *ret, size_t size)
 }
 
 int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_checksums,
-		     char **ret_list)
+		     char **ret_list, char **ret_records)
 {
 	CLEANUP(document_done) struct document doc = {};
 
@@ -357,7 +359,9 @@ int root_parse_names(struct slice text, uint64_t *ret_count, struct buf *ret_che
 		*ret_count = 0;
 	const char *list = member(&doc, NAME_LIST, STRING);
 	*ret_list = list ? strdup(list) : nullptr;
-	if (list && !*ret_list)
+	const char *records = member(&doc, RECORDS, STRING);
+	*ret_records = records ? strdup(records) : nullptr;
+	if ((list && !*ret_list) || (records && !*ret_records))
 		return -ENOMEM;
 	const char *hex = member(&doc, NAME_CHECKSUMS, STRING);
 	return hex ? buf_append_text(ret_checksums, hex) : 0;

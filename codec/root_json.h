@@ -71,9 +71,9 @@ void root_json_format(struct json_writer *w, uint32_t format);
 [[nodiscard]] int root_parse_properties(struct slice text, char *ret, size_t size);
 /*
  * The member "names", or 0. Appends the text of "name_checksums", if there is any. RET_LIST is
- * "name_list" or nullptr; the caller frees it, even after an error.
+ * "name_list" and RET_RECORDS is "records", or nullptr; the caller frees them, even after an error.
  */
 [[nodiscard]] int root_parse_names(struct slice text, uint64_t *ret_count,
-				   struct buf *ret_checksums, char **ret_list);
+				   struct buf *ret_checksums, char **ret_list, char **ret_records);
 
 #endif

@@ -209,7 +209,7 @@ int dispatch_commit(struct fs_request *request, uint64_t id, int r)
 {
 	struct fs *fs = request->fs;
 	const bool in_tree = node_kind(id) == NODE_TREE;
-	const bool has_names = id == NODE_TOP || id == NODE_SPACE || id == NODE_COPY_NAMES ||
+	const bool has_names = id == NODE_TOP || id == NODE_SPACE || id == NODE_COPY_RECORDS ||
 			       id == NODE_COPY_SPACE || node_kind(id) == NODE_NESTED ||
 			       id == NODE_ATOMS_IN || id == NODE_BY_NAME;
 
@@ -232,13 +232,6 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
-	/* atoms/in shows the same names. Before the reply, this could deadlock with a rename. */
-	if (node_top(parent) == NODE_COPY_NAMES) {
-		workers_block();
-		fs_invalidate_entry(request->fs,
-				    node_of_names(NODE_ATOMS_IN, node_names_directory(parent)),
-				    name);
-	}
 	if (!request->reply_lost && !request->uncommitted)
 		return;
 	workers_block();

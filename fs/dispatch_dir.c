@@ -45,10 +45,9 @@ static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 		return NODE_VIEWS;
 	case NODE_COPY_LOG:
 	case NODE_COPY_ATOMS:
+	case NODE_COPY_RECORDS:
 	case NODE_COPY_SPACE:
 		return NODE_COPY;
-	case NODE_COPY_NAMES:
-		return NODE_COPY_ATOMS;
 	case NODE_ATOMS_IN:
 	case NODE_BY_NAME:
 		return NODE_ATOMS;
@@ -172,7 +171,7 @@ static bool lists_tree(uint64_t id)
 {
 	return node_kind(id) == NODE_TREE || node_kind(id) == NODE_NESTED || id == NODE_TOP ||
 	       id == NODE_SNAPS || id == NODE_SPACE || id == NODE_ATOMS_IN || id == NODE_BY_NAME ||
-	       id == NODE_COPY_NAMES || id == NODE_COPY_SPACE;
+	       id == NODE_COPY_RECORDS || id == NODE_COPY_SPACE;
 }
 
 static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,

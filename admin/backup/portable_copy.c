@@ -32,7 +32,8 @@ static bool is_atoms(const char *name)
 static bool belongs_in_data(const char *name)
 {
 	return point_file_parse_name(name, &(uint64_t){}) || strcmp(name, "atoms") == 0 ||
-	       strcmp(name, ".log") == 0 || strcmp(name, "space") == 0;
+	       strcmp(name, ".log") == 0 || strcmp(name, "space") == 0 ||
+	       strcmp(name, "records") == 0;
 }
 
 static bool belongs_in_wal(const char *name)
@@ -173,6 +174,8 @@ int portable_copy_has_atoms(const struct portable_copy *copy)
 	int r = has_name(copy->fd, PORTABLE_DATA "/.log", is_segment);
 	if (r == 0)
 		r = has_name(copy->fd, PORTABLE_DATA "/atoms", is_segment);
+	if (r == 0)
+		r = has_record(copy->fd, PORTABLE_DATA "/records", 0);
 	return r != 0 ? r : has_record(copy->fd, PORTABLE_DATA "/atoms/in", 0);
 }
 
@@ -224,8 +227,9 @@ bool portable_copy_is_record_link(const char *target, unsigned depth)
 	for (; depth > 0; depth--)
 		if (!text_skip(&target, "../"))
 			return false;
-	if (text_skip(&target, LAYOUT_DIRECTORY "/"))
-		(void)text_skip(&target, "data/");
+	if (text_skip(&target, LAYOUT_DIRECTORY "/") && text_skip(&target, "data/") &&
+	    text_skip(&target, "records/"))
+		return *target != '\0';
 	if (text_skip(&target, "atoms/in/"))
 		return *target != '\0';
 	if (text_skip(&target, "atoms/") || text_skip(&target, "space/"))
@@ -239,6 +243,8 @@ static char *path_of(const struct incoming_dir *dir, const char *name, char path
 
 	if (dir->area == INCOMING_POINTS)
 		(void)snprintf(path, PATH_MAX, PORTABLE_DATA "/%s", name);
+	else if (dir->area == INCOMING_RECORDS)
+		(void)snprintf(path, PATH_MAX, PORTABLE_DATA "/records/%s", name);
 	else
 		(void)snprintf(path, PATH_MAX, PORTABLE_DATA "/%s/%s/%s",
 			       dir->area == INCOMING_LOG ? ".log" : "atoms",

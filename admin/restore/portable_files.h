@@ -33,13 +33,13 @@ void portable_files_done(struct portable_files *files);
 /* The attributes of a file. FOR_STORE, only root keeps other owners, as with cp. */
 struct tree_attr portable_files_attr(const struct stat *st, bool for_store);
 
-/* portable_names.c: recreates the names of a portable copy in a tree, and compares them with its point. */
+/* portable_links.c: recreates the names of a copy in the formats 5 to 8, which has them as symlinks. */
 
 /*
  * The segments of POINT are sorted by UUID. A missing name is a flaw of FROM. A name that POINT does
  * not list is kept if its atom is.
  */
-[[nodiscard]] int portable_names_load(const struct portable_copy *copy,
+[[nodiscard]] int portable_links_load(const struct portable_copy *copy,
 				      const struct point_file *point, struct restore_from *from,
 				      struct tree *tree, struct reterr *err);
 

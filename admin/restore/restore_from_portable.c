@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "admin/restore/portable_files.h"
+#include "admin/restore/portable_records.h"
 #include "base/fd.h"
 #include "base/io.h"
 #include "base/model/errors.h"
@@ -28,6 +29,9 @@ struct portable {
 	bool is_unpacking;
 	struct unpack unpack; /* of the segment that was read last */
 	struct portable_files files;
+	bool has_links; /* in place of the files of RECORDS */
+	struct portable_records records;
+	const struct record_list *listed; /* by POINT */
 };
 
 static struct portable *portable_of(struct restore_from *from)
@@ -107,8 +111,7 @@ static int choose_point(struct portable *p, struct reterr *err)
 				  utc_format(search.later_ns, time));
 	if (at_ns)
 		log_warning(
-			"--at selects only the atoms and the root of a file copy: its files and "
-			"names are those that were copied last");
+			"--at does not select the ordinary files of a file copy: they are those that were copied last");
 	p->from.unlisted = r > 0 || p->point.time_ns != search.found_ns;
 	if (p->from.unlisted)
 		restore_from_flaw(
@@ -169,7 +172,8 @@ static int seek(struct portable *p, const struct uuid *segment, uint64_t offset)
 
 	if (!p->is_unpacking || !uuid_equal(&p->unpack.segment, segment)) {
 		unpack_done(&p->unpack);
-		r = unpack_init(&p->unpack, &p->pieces, segment);
+		r = unpack_init(&p->unpack, &p->pieces, segment,
+				(struct unpack_records){&p->listed, 1});
 		p->is_unpacking = r == 0;
 	}
 	if (r == 0)
@@ -212,13 +216,28 @@ static int add_further_atoms(struct portable *p)
 	for (size_t i = 0; r == 0 && i < p->point.count; i++) {
 		const uint64_t length = p->point.segments[i].length;
 		r = extend(p, &p->point.segments[i]);
-		has_grown |= i < listed && p->point.segments[i].length > length;
+		/* Only the missing point could name the files of newer records, but an index shows them. */
+		const bool is_indexed = !uuid_is_zero(&p->unpack.span.atom.segment);
+		has_grown |= i < listed && (p->point.segments[i].length > length ||
+					    (is_indexed && !p->has_links));
 	}
 	point_file_sort(&p->point);
 	if (has_grown && !p->from.unlisted)
 		restore_from_flaw(&p->from, RESTORE_FLAW_LOSS,
 				  "some atoms are newer than " PORTABLE_DATA "/" POINT_FILE_PREFIX
 				  "*: the last point file is missing, so the root may be outdated");
+	return r;
+}
+
+/* Adds the segment of the salvaged files to the point. */
+static int find_records(struct portable *p)
+{
+	int r = portable_records_scan(&p->records, &p->copy, &p->point, &p->from);
+	if (r == 0)
+		r = portable_records_salvage(&p->records, &p->copy, &p->point, &p->from);
+	if (r == 0 && p->records.salvaged.count > 0)
+		r = point_file_add(&p->point, &p->records.segment);
+	point_file_sort(&p->point);
 	return r;
 }
 
@@ -252,6 +271,8 @@ static int portable_read(struct restore_from *from, const struct segment_range *
 	const struct span *span = &p->unpack.span;
 	int r = segment && range->to <= segment->length ? 0 : -ENOENT;
 
+	if (r == 0 && uuid_equal(&range->segment, &p->records.segment.uuid))
+		return explain(portable_records_read(&p->records, &p->copy, range, data), err);
 	for (uint64_t at = range->from; r == 0 && at < range->to; at = span->to) {
 		r = seek(p, &range->segment, at);
 		if (r == 0 && !span_is_intact(span))
@@ -272,7 +293,9 @@ static int portable_populate(struct restore_from *from, struct tree *tree, bool 
 	struct portable *p = portable_of(from);
 
 	inherited_limits(); /* each level of directories takes a descriptor */
-	const int r = portable_names_load(&p->copy, &p->point, from, tree, err);
+	const int r = p->has_links
+			      ? portable_links_load(&p->copy, &p->point, from, tree, err)
+			      : explain(portable_records_store(&p->records, &p->point, tree), err);
 	return r < 0 ? r
 		     : portable_files_load(&p->copy, from, tree, with_data ? nullptr : &p->files,
 					   err);
@@ -293,6 +316,7 @@ static void portable_close(struct restore_from *from)
 
 	restore_from_done(from);
 	portable_files_done(&p->files);
+	portable_records_done(&p->records);
 	unpack_done(&p->unpack);
 	point_file_done(&p->point);
 	fd_close(&p->copy.fd);
@@ -382,8 +406,12 @@ int restore_from_portable(const char *dir, const struct restore_options *options
 		r = check_only_files(p, err);
 	if (r == 0)
 		r = choose_point(p, err);
+	p->listed = &p->point.records;
+	p->has_links = !portable_records_are_files(&p->copy, &p->point);
 	if (r == 0 && !options->at_ns)
 		r = explain(add_further_atoms(p), err);
+	if (r == 0 && !p->has_links && !options->for_repair)
+		r = explain(find_records(p), err);
 	if (r < 0) {
 		portable_close(&p->from);
 		return r;

@@ -1,6 +1,6 @@
 /*
  * The kernel caches the stored names in three directories: atoms/in, atoms/by-name and
- * .protofs/data/atoms/in. A change through one directory must invalidate the name in the others.
+ * .protofs/data/records. A change through one directory must invalidate the name in the others.
  *
  * An invalidation takes the kernel's lock of that directory. A request that holds the lock of another
  * directory could thus deadlock with a rename between the two. So each directory has a queue with a

@@ -81,7 +81,7 @@ static int by_name_move(struct fs_request *request, const char *from, uint64_t d
 			const char *to, unsigned flags)
 {
 	/* After EXDEV, mv would remove TO first, which may be this very record. */
-	if (node_top(directory) == NODE_ATOMS_IN || node_top(directory) == NODE_COPY_NAMES)
+	if (node_top(directory) == NODE_ATOMS_IN || node_top(directory) == NODE_COPY_RECORDS)
 		return reterr_set(
 			&request->err, -EPERM,
 			".protofs/atoms/in and .protofs/atoms/by-name have the same names: rename '%s' "

@@ -35,7 +35,7 @@ static struct aliases *aliases_of_top(const struct fs_request *request)
 {
 	const struct atoms_in *in = in_of(request->fs);
 
-	if (node_top(request->id) == NODE_COPY_NAMES)
+	if (node_top(request->id) == NODE_COPY_RECORDS)
 		return in->copy_aliases;
 	return node_top(request->id) == NODE_BY_NAME ? in->by_name_aliases : in->in_aliases;
 }
@@ -395,7 +395,7 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 	drafts_reset(fs, forget_version);
 	int r = aliases_new(fs, NODE_ATOMS_IN, &in->in_aliases);
 	if (r == 0)
-		r = aliases_new(fs, NODE_COPY_NAMES, &in->copy_aliases);
+		r = aliases_new(fs, NODE_COPY_RECORDS, &in->copy_aliases);
 	if (r == 0)
 		r = aliases_new(fs, NODE_BY_NAME, &in->by_name_aliases);
 	if (r < 0)

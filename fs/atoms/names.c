@@ -42,7 +42,7 @@ static uint64_t top_of(const struct fs_request *request)
 {
 	const uint64_t top = node_top(request->id);
 
-	return top == NODE_BY_NAME || top == NODE_COPY_NAMES ? top : NODE_ATOMS_IN;
+	return top == NODE_BY_NAME || top == NODE_COPY_RECORDS ? top : NODE_ATOMS_IN;
 }
 
 static int directory_entry(struct fs_request *request, uint64_t inode, struct entry *ret)
@@ -148,8 +148,7 @@ enum notice { UNANNOUNCED, ANNOUNCED };
 	int r = aliases_begin(in->copy_aliases, name, &ret->copy);
 	if (r == 0 && (top != NODE_BY_NAME || notice == UNANNOUNCED))
 		r = aliases_begin(in->by_name_aliases, name, &ret->by_name);
-	/* For a restore, see dispatch_refresh_name(). */
-	if (r < 0 || top == NODE_ATOMS_IN || top == NODE_COPY_NAMES)
+	if (r < 0 || top == NODE_ATOMS_IN)
 		return r;
 	return aliases_begin(in->in_aliases, name, &ret->in);
 }
@@ -163,7 +162,7 @@ static void change_end(struct fs_request *request, const struct names_change *ch
 	aliases_end(in->in_aliases, change->in, stale);
 	aliases_end(in->by_name_aliases, change->by_name, stale);
 	aliases_end(in->copy_aliases, change->copy, stale);
-	if (stale && node_top(request->id) != NODE_COPY_NAMES)
+	if (stale && node_top(request->id) != NODE_COPY_RECORDS)
 		aliases_await(in->copy_aliases);
 }
 
@@ -297,32 +296,13 @@ int names_resume(struct fs_request *request)
 	return r == -EEXIST || (r == 0 && last.count == 0) ? 1 : r;
 }
 
-int names_symlink(struct fs_request *request, const char *name,
-		  const struct engine_pointer *pointer, struct entry *ret)
+int names_restore(struct fs_request *request, const char *name, const struct named_atom *atom)
 {
-	const struct named_atom atom = {.pointer = *pointer,
-					.uid = request->uid,
-					.gid = request->gid,
-					.mtime_ns = clock_wall_ns()};
-
 	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
-	r = link_atom(request, name, &atom, NAME_UPDATE_ANY, NAME_UPDATE_EARLY);
-	r = in_await_other_tops(request, r);
-	return r < 0 ? r : names_lookup(request, name, ret);
-}
-
-int names_reserve(struct fs_request *request, const char *name, mode_t mode, int flags,
-		  struct entry *ret, struct opened *ret_opened)
-{
-	const uint64_t id = enter(request, name_key_directory(name));
-	const int r =
-		leave(request, id,
-		      view_tree.create(request, name_key_leaf(name), mode, flags, ret, ret_opened));
-
-	names_changed(request->fs, name);
-	return r;
+	r = link_atom(request, name, atom, NAME_UPDATE_ANY, NAME_UPDATE_EARLY);
+	return in_await_other_tops(request, r);
 }
 
 int names_unlink(struct fs_request *request, const char *name)
@@ -386,12 +366,6 @@ int names_rename(struct fs_request *request, const char *from, const char *to, u
 	change_end(request, &old, r == 0);
 	change_end(request, &new, r == 0);
 	return r;
-}
-
-int names_move(struct fs_request *request, const char *from, const char *to, unsigned flags)
-{
-	const int r = names_rename(request, from, to, flags);
-	return in_await_other_tops(request, r);
 }
 
 /* ---- Directories ---------------------------------------------------------------------------- */

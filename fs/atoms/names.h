@@ -36,7 +36,7 @@ uint64_t names_modified_ns(struct fs_request *request);
 bool names_are_sent(const struct fs_request *request);
 /* -EROFS: this member cannot change names. */
 [[nodiscard]] int names_check_writer(struct fs_request *request);
-/* Those of .protofs/data/atoms/in. */
+/* Those of .protofs/data/records. */
 struct aliases *names_copy_aliases(const struct fs *fs);
 /* Drops the cached listings of the directory of NAME. The functions below call it themselves. */
 void names_changed(const struct fs *fs, const char *name);
@@ -82,18 +82,12 @@ bool names_may_append_again(struct fs_request *request, int r, unsigned tries);
 				    const struct named_atom *atom, uint64_t expected);
 /* The outcome of such an update that an earlier role has sent, or 1 if it had no effect. */
 [[nodiscard]] int names_resume(struct fs_request *request);
-/* For a restore: as names_put(), but the atom may arrive later, and open files lose NAME. */
-[[nodiscard]] int names_symlink(struct fs_request *request, const char *name,
-				const struct engine_pointer *pointer, struct entry *ret);
-/* For a restore: creates an empty placeholder file. -EEXIST. */
-[[nodiscard]] int names_reserve(struct fs_request *request, const char *name, mode_t mode,
-				int flags, struct entry *ret, struct opened *ret_opened);
+/* For a restore: as names_put(), but the atom may be missing, and open files lose NAME. */
+[[nodiscard]] int names_restore(struct fs_request *request, const char *name,
+				const struct named_atom *atom);
 [[nodiscard]] int names_unlink(struct fs_request *request, const char *name);
 [[nodiscard]] int names_rename(struct fs_request *request, const char *from, const char *to,
 			       unsigned flags);
-/* For a restore: as names_rename() without an exchange, and open files follow. */
-[[nodiscard]] int names_move(struct fs_request *request, const char *from, const char *to,
-			     unsigned flags);
 /* If REPLACES, it takes the place of a record. -EPERM: the filesystem cannot have directories. */
 [[nodiscard]] int names_mkdir(struct fs_request *request, const char *name, mode_t mode,
 			      bool replaces, struct entry *ret);

@@ -1,11 +1,14 @@
 /*
- * .protofs/data/atoms/<uuid>/: the loose atoms of a segment. After a compaction, its holders
- * (engine/compact.h) share that one directory, so that the names of a copy still resolve.
+ * .protofs/data/atoms/<uuid>/: the loose atoms of a segment. A lease lists only those that are no record.
+ * After a compaction, the holders (engine/compact.h) share that one directory, so that no file is copied again.
  */
 #include <errno.h>
 
 #include "base/text/decimal.h"
+#include "engine/damage.h"
+#include "engine/locate.h"
 #include "fs/copy/state.h"
+#include "tree/hidden.h"
 
 /* Keeps those holders of ORIGIN that have bytes in the point of LEASE; without a lease, all that can be read. */
 static int leased_holders(struct fs_request *request, const struct uuid *origin, uint64_t lease,
@@ -75,21 +78,66 @@ int copy_atoms_name(struct fs_request *request, uint64_t lease, const struct pie
 	return r == -ENODATA ? -ENOENT : r;
 }
 
-/* A holder in the caller's own point comes first, since it stays until that copy ends. */
+/* If there are several, those in the caller's OWN point come first, since they stay until that copy ends. */
+static int find_holders(struct fs_request *request, const struct uuid *origin,
+			struct engine_holders *own, struct engine_holders *all)
+{
+	const int r = leased_holders(request, origin, 0, all);
+
+	if (r < 0 || all->count < 2)
+		return r;
+	return listed_holders(request, origin,
+			      leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE),
+			      own);
+}
+
 int copy_atoms_find(struct fs_request *request, const struct uuid *origin, const char *name,
 		    struct piece_source *ret_source, struct piece *ret)
 {
 	CLEANUP(engine_holders_done) struct engine_holders all = {};
 	CLEANUP(engine_holders_done) struct engine_holders own = {};
 
-	int r = leased_holders(request, origin, 0, &all);
-	if (r == 0 && all.count > 1)
-		r = listed_holders(
-			request, origin,
-			leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE), &own);
+	int r = find_holders(request, origin, &own, &all);
 	if (r == 0)
 		r = piece_find_atom(request->engine, &own, name, ret_source, ret);
 	return r == -ENOENT ? piece_find_atom(request->engine, &all, name, ret_source, ret) : r;
+}
+
+static int locate_in(struct engine *e, struct engine_segment *holder, uint64_t offset,
+		     struct stored_atom *ret)
+{
+	struct segment_range range = {.segment = *engine_segment_uuid(holder)};
+	struct engine_frame frame = {};
+
+	int r = engine_holder_locate(holder, offset, &range.from);
+	if (r == 0)
+		r = engine_frame_size_at(e, holder, range.from, &frame);
+	range.to = range.from + ENGINE_FRAME_HEADER_SIZE + frame.size;
+	*ret = (struct stored_atom){holder, range.from, frame.size};
+	return r == -ENODATA || engine_damage_find(e, ENGINE_DAMAGE_LOST, &range, nullptr) ? -ENOENT
+											   : r;
+}
+
+static int locate_among(struct engine *e, const struct engine_holders *holders, uint64_t offset,
+			struct stored_atom *ret)
+{
+	int r = -ENOENT;
+
+	for (size_t i = 0; r == -ENOENT && i < holders->count; i++)
+		r = locate_in(e, holders->items[i], offset, ret);
+	return r;
+}
+
+int copy_atom_locate(struct fs_request *request, const struct engine_pointer *atom,
+		     struct stored_atom *ret)
+{
+	CLEANUP(engine_holders_done) struct engine_holders all = {};
+	CLEANUP(engine_holders_done) struct engine_holders own = {};
+
+	int r = find_holders(request, &atom->segment, &own, &all);
+	if (r == 0)
+		r = locate_among(request->engine, &own, atom->offset, ret);
+	return r == -ENOENT ? locate_among(request->engine, &all, atom->offset, ret) : r;
 }
 
 /* Atoms of one holder, with the offsets of its origin. */
@@ -124,6 +172,7 @@ int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
 		    struct listing *listing)
 {
 	CLEANUP(engine_holders_done) struct engine_holders holders = {};
+	CLEANUP(shown_done) struct shown shown = {};
 	struct batch first = {.count = 1}, other;
 	char name[DECIMAL_SIZE];
 	struct entry entry;
@@ -131,6 +180,8 @@ int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
 
 	request_block(request);
 	int r = copy_atoms_origin(request, &origin);
+	if (r == 0)
+		r = shown_of_lease(request, lease, TREE_NAMES, &shown);
 	if (r == 0)
 		r = listed_holders(request, &origin, lease, &holders);
 	while (r == 0 && first.count > 0) {
@@ -144,6 +195,10 @@ int copy_atoms_list(struct fs_request *request, uint64_t lease, uint64_t offset,
 		}
 		for (size_t i = 0; r == 0 && i < first.count; i++) {
 			offset = piece_of_frame(&first.frames[i]).to;
+			const struct engine_pointer atom = {origin, first.frames[i].offset};
+			if (shown.capture &&
+			    record_list_of_atom(&shown.capture->records, &atom, nullptr))
+				continue;
 			copy_piece_entry(request, &first.source, &first.pieces[i], &entry);
 			if (!listing_add(listing, decimal_format(first.frames[i].offset, name),
 					 &entry, offset))

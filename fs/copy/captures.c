@@ -39,12 +39,18 @@ int captures_new(struct captures **ret)
 	return 0;
 }
 
+static void capture_done(struct capture *capture)
+{
+	(void)tree_close(capture->tree, nullptr); /* nothing was written to it */
+	record_list_done(&capture->records);
+}
+
 /* Without the lock, since closing a capture may delete segments. */
 static void row_put(struct row *row)
 {
 	if (!row || atomic_fetch_sub(&row->users, 1) > 1)
 		return;
-	(void)tree_close(row->capture.tree, nullptr); /* nothing was written to it */
+	capture_done(&row->capture);
 	free(row);
 }
 
@@ -85,7 +91,8 @@ static struct row *row_of_node(const struct captures *captures, uint64_t id)
 {
 	struct row *row = TAILQ_FIRST(&captures->rows);
 
-	while (row && node_of_captured(row->capture.serial, node_tree_inode(id)) != id)
+	while (row &&
+	       node_capture_slot(node_of_captured(row->capture.serial, 0)) != node_capture_slot(id))
 		row = TAILQ_NEXT(row, link);
 	return row;
 }
@@ -121,26 +128,27 @@ static void evict(struct captures *captures, struct rows *ended)
 
 /* ---- Entry points ---------------------------------------------------------------------------- */
 
-int captures_take(struct captures *captures, struct tree *tree, uint64_t lease, uint64_t directory)
+int captures_add(struct captures *captures, struct capture *capture)
 {
 	static atomic_uint taken; /* node ids outlive a role, and so this table */
 	struct rows ended = TAILQ_HEAD_INITIALIZER(ended);
 	struct row *row = malloc(sizeof(*row));
+	uint64_t id;
 
-	if (!row)
+	if (!row) {
+		capture_done(capture);
 		return -ENOMEM;
-	*row = (struct row){.capture = {.lease = lease, .directory = directory}, .users = 1};
-	int r = tree_capture(tree, &row->capture.tree);
-	if (r < 0) {
-		free(row);
-		return r;
 	}
+	*row = (struct row){.capture = *capture, .users = 1};
 	mutex_lock(&captures->lock);
 	evict(captures, &ended);
-	do
+	do {
 		row->capture.serial = atomic_fetch_add(&taken, 1);
-	while (row_of_node(captures, node_of_captured(row->capture.serial, directory)));
-	struct rows *rows = row_of_lease(captures, lease, directory) ? &ended : &captures->rows;
+		id = node_of_captured(row->capture.serial, 0);
+	} while (node_capture_slot(id) == CAPTURE_PRESENT || row_of_node(captures, id));
+	struct rows *rows = row_of_lease(captures, capture->lease, capture->directory)
+				    ? &ended
+				    : &captures->rows;
 	TAILQ_INSERT_HEAD(rows, row, link);
 	mutex_unlock(&captures->lock);
 	rows_put(&ended);
@@ -177,7 +185,8 @@ struct capture *captures_of_node(struct captures *captures, uint64_t id)
 	return capture;
 }
 
-bool captures_agree(struct captures *captures, const char *key, uint64_t inode)
+bool captures_agree(struct captures *captures, const struct capture *known, const char *key,
+		    uint64_t inode)
 {
 	struct row *rows[CAPTURES_MAX];
 	size_t count = 0;
@@ -185,7 +194,7 @@ bool captures_agree(struct captures *captures, const char *key, uint64_t inode)
 
 	mutex_lock(&captures->lock);
 	for (struct row *row = TAILQ_FIRST(&captures->rows); row; row = TAILQ_NEXT(row, link)) {
-		if (row->capture.directory != TREE_NAMES)
+		if (row->capture.directory != TREE_NAMES || &row->capture == known)
 			continue;
 		atomic_fetch_add(&row->users, 1);
 		rows[count++] = row;

@@ -8,29 +8,37 @@
 #ifndef PROTOFS_FS_COPY_CAPTURES_H
 #define PROTOFS_FS_COPY_CAPTURES_H
 
+#include "codec/record_list.h"
+#include "fs/copy/file_time.h"
 #include "tree/tree.h"
+
+/* In place of a serial number, in the node ids of the present. No capture has that slot. */
+constexpr uint32_t CAPTURE_PRESENT = 0;
 
 /* Immutable. */
 struct capture {
 	uint64_t lease, directory;
 	uint32_t serial; /* its low bits are its slot in node ids */
 	struct tree *tree;
+	/* For TREE_NAMES. */
+	struct record_list records; /* sorted, and without their paths */
+	struct file_times times;
 };
 
 struct captures;
 [[nodiscard]] int captures_new(struct captures **ret);
 void captures_free(struct captures *captures); /* accepts nullptr */
 
-/* Captures TREE, unless there is a capture for LEASE and DIRECTORY. May block. */
-[[nodiscard]] int captures_take(struct captures *captures, struct tree *tree, uint64_t lease,
-				uint64_t directory);
+/* Sets the serial number, and takes over CAPTURE. Drops it on an error, or if its lease has one. May block. */
+[[nodiscard]] int captures_add(struct captures *captures, struct capture *capture);
 void captures_end(struct captures *captures, uint64_t lease);
 
 /* Both return a reference, or nullptr. */
 struct capture *captures_find(struct captures *captures, uint64_t lease, uint64_t directory);
 struct capture *captures_of_node(struct captures *captures, uint64_t id);
 void capture_put(struct capture **capture); /* for CLEANUP; *CAPTURE may be nullptr */
-/* Whether the record KEY is INODE, or absent, in each capture of TREE_NAMES. May block. */
-bool captures_agree(struct captures *captures, const char *key, uint64_t inode);
+/* Whether the record KEY is INODE, or absent, in each capture of TREE_NAMES but KNOWN. May block. */
+bool captures_agree(struct captures *captures, const struct capture *known, const char *key,
+		    uint64_t inode);
 
 #endif

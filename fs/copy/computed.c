@@ -107,20 +107,25 @@ static int computed_read(struct fs_request *request, uint64_t handle, int flags,
 	return left == 0 ? 0 : piece_read(&source, data, ret->size, atom.to - left);
 }
 
-static int computed_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
-			  size_t size, uint64_t offset)
+int copy_write_same(struct fs_request *request, const struct view *view, uint64_t handle,
+		    const void *data, size_t size, uint64_t offset)
 {
 	struct slice present = {};
 
 	if (size == 0)
 		return 0;
 	void *scratch = malloc(size);
-	int r = scratch ? computed_read(request, handle, flags, scratch, size, offset, &present)
-			: -ENOMEM;
+	int r = scratch ? view->read(request, handle, 0, scratch, size, offset, &present) : -ENOMEM;
 	if (r == 0 && (present.size != size || memcmp(present.data, data, size) != 0))
 		r = copy_refuse_change(request);
 	free(scratch);
 	return r;
+}
+
+static int computed_write(struct fs_request *request, uint64_t handle, int, const void *data,
+			  size_t size, uint64_t offset)
+{
+	return copy_write_same(request, &view_copy_piece, handle, data, size, offset);
 }
 
 static int computed_setattr(struct fs_request *request, const uint64_t *,

@@ -3,7 +3,8 @@
  * They all have the time of that state (leases_set_time()).
  *
  * Names sort and are listed in the order that makes an interrupted copy harmless: first the point,
- * which tells that it is incomplete, then the atoms, and then the names that refer to them.
+ * which tells that it is incomplete, then the atoms, and then the records. So the
+ * previous version of a record is among the atoms before its file is replaced.
  */
 #include <errno.h>
 
@@ -13,7 +14,6 @@
 #include "fs/atoms/aliases.h"
 #include "fs/atoms/names.h"
 #include "fs/copy/state.h"
-#include "fs/pack/name_check.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
@@ -165,8 +165,6 @@ static int segments_lookup(struct fs_request *request, const char *name, struct 
 	struct engine_segment_info info;
 	struct uuid uuid;
 
-	if (request->id == NODE_COPY_ATOMS && strcmp(name, "in") == 0)
-		return fs_entry_of(request, NODE_COPY_NAMES, ret);
 	if (uuid_parse(name, &uuid) < 0)
 		return -ENOENT;
 	const struct engine_segment *segment =
@@ -209,6 +207,8 @@ static int segments_mkdir(struct fs_request *request, const char *name, mode_t, 
 	struct engine_segment *segment;
 	struct uuid uuid;
 
+	if (request->id == NODE_COPY_ATOMS && strcmp(name, "in") == 0)
+		return import_refuse_links(-EPERM, &request->err);
 	if (uuid_parse(name, &uuid) < 0) {
 		copy_explain_stray(request, name);
 		return -EPERM;
@@ -223,7 +223,7 @@ static int segments_mkdir(struct fs_request *request, const char *name, mode_t, 
 	return r < 0 && r != -EEXIST ? r : segments_lookup(request, name, ret);
 }
 
-/* Readdir offsets are the segments' numbers. "in" follows them. */
+/* Readdir offsets are the segments' numbers. */
 static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			    struct listing *listing)
 {
@@ -254,9 +254,7 @@ static int segments_readdir(struct fs_request *request, uint64_t handle, uint64_
 		if (!listing_add(listing, uuid_format(&uuid, name), &entry, source.info.number))
 			return 0;
 	}
-	int r = of_atoms ? list_fixed(request, "in", NODE_COPY_NAMES, NODE_NUMBER_MAX + 1, listing)
-			 : 0;
-	return r < 0 ? r : 0;
+	return 0;
 }
 
 const struct view view_copy_segments = {
@@ -274,7 +272,10 @@ const struct view view_copy_segments = {
 static const struct {
 	const char *name;
 	enum node_fixed id;
-} children[] = {{".log", NODE_COPY_LOG}, {"atoms", NODE_COPY_ATOMS}, {"space", NODE_COPY_SPACE}};
+} children[] = {{".log", NODE_COPY_LOG},
+		{"atoms", NODE_COPY_ATOMS},
+		{"records", NODE_COPY_RECORDS},
+		{"space", NODE_COPY_SPACE}};
 
 static int data_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
 {
@@ -292,9 +293,9 @@ static int data_lookup(struct fs_request *request, const char *name, struct entr
 }
 
 /* Returns 1 if the reply is full. A store that cannot commit must still be copied, to rescue it. */
-static int list_point(struct fs_request *request, uint64_t lease, struct listing *listing)
+static int list_point(struct fs_request *request, uint64_t lease, const char *records,
+		      struct listing *listing)
 {
-	const struct copy_state *copy = copy_state_of(request);
 	struct engine_stats stats;
 	struct engine_root root;
 	struct reterr event;
@@ -314,28 +315,23 @@ static int list_point(struct fs_request *request, uint64_t lease, struct listing
 				 strerror(-r));
 		fs_report(request->fs, &event);
 	}
-	CLEANUP(capture_put)
-	struct capture *names = captures_find(copy->captures, lease, TREE_NAMES);
-	CLEANUP(point_names_done) struct point_names listed = {};
-	r = names ? name_check_list(names->tree, &listed) : -ESTALE;
-	return r < 0 ? r : leases_list_point(copy->leases, request, lease, &listed, listing);
+	return leases_list_point(copy_state_of(request)->leases, request, lease, records, listing);
 }
 
 /* The names are captured before the point commits the atoms, so it has the atom of each name. */
 int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listing *listing)
 {
-	struct captures *captures = copy_state_of(request)->captures;
+	CLEANUP(buf_done) struct buf records = {.max = POINT_FILE_SIZE_MAX};
 
 	request_block(request);
-	captures_end(captures, lease); /* if the directory was rewound */
+	captures_end(copy_state_of(request)->captures, lease); /* if the directory was rewound */
 	int r = copy_select(request);
 	if (r == 0)
-		r = captures_take(captures, fs_state(request->fs, FS_MODULE_TREE), lease,
-				  TREE_NAMES);
+		r = copy_capture_records(request, lease, &records);
 	/* The capture may have a change whose old link the kernel still caches. */
 	aliases_flush(names_copy_aliases(request->fs));
 	if (r == 0)
-		r = list_point(request, lease, listing);
+		r = list_point(request, lease, (const char *)records.data, listing);
 	copy_check_lease(request->fs, lease);
 	return r;
 }
@@ -354,13 +350,17 @@ uint64_t copy_summarize(struct fs_request *request)
 {
 	const struct engine_shares shares = engine_shares(request->engine);
 	char properties[POINT_PROPERTIES_SIZE];
+	const uint64_t names_ns = view_tree_ctime(request, TREE_NAMES);
+	const struct file_times times = copy_present_times(request);
 	uint64_t first_root, last_root;
 
 	(void)copy_properties(request->fs, properties); /* the listing reports an error */
 	engine_root_range(request->engine, &first_root, &last_root);
 	const uint64_t state[] = {shares.other_bytes,
 				  last_root,
-				  view_tree_ctime(request, TREE_NAMES),
+				  names_ns,
+				  file_time_is_recent(&times, (int64_t)names_ns) ? times.recent_s
+										 : 0,
 				  view_tree_ctime(request, TREE_SPACE),
 				  space_of(request)->changes,
 				  hash64_of(properties, strlen(properties))};

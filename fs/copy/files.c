@@ -21,10 +21,12 @@ static void incoming_entry(const struct fs_request *request, uint64_t id,
 	ret->attr.st_gid = request->fs->gid;
 }
 
-static uint64_t incoming_id(const struct fs_request *request, uint64_t inode)
+void copy_incoming_entry(const struct fs_request *request, const struct tree_attr *attr,
+			 struct entry *ret)
 {
-	return revoked_current_id(&request->fs->revoked,
-				  node_of_tree(inode) | NODE_AUXILIARY | NODE_INCOMING);
+	const uint64_t id = node_of_tree(attr->inode) | NODE_AUXILIARY | NODE_INCOMING;
+
+	incoming_entry(request, revoked_current_id(&request->fs->revoked, id), attr, ret);
 }
 
 static int incoming_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
@@ -58,7 +60,7 @@ static int incoming_open(struct fs_request *request, int flags, struct opened *r
 
 static int incoming_flush(struct fs_request *request, uint64_t writable)
 {
-	char name[TREE_NAME_MAX + 1];
+	char name[NESTED_PATH_SIZE];
 	struct incoming_dir dir;
 	struct tree_attr attr;
 
@@ -176,7 +178,7 @@ int copy_file_lookup(struct fs_request *request, const char *name, struct entry 
 	if (r == 0 && place.computed.id == 0) {
 		r = incoming_lookup(tree_for_metadata(request), &place.dir, name, &attr);
 		if (r == 0)
-			incoming_entry(request, incoming_id(request, attr.inode), &attr, ret);
+			copy_incoming_entry(request, &attr, ret);
 		if (r != -ENOENT)
 			return r;
 		r = find_place(request, name, &place); /* it may just have been imported */
@@ -203,7 +205,7 @@ int copy_file_mknod(struct fs_request *request, const char *name, mode_t, dev_t,
 	}
 	r = incoming_create(tree_of(request), &place.dir, name, &attr);
 	if (r == 0)
-		incoming_entry(request, incoming_id(request, attr.inode), &attr, ret);
+		copy_incoming_entry(request, &attr, ret);
 	return r;
 }
 

@@ -55,6 +55,11 @@ static struct import_target target_of(struct fs_request *request, struct remote_
 		.engine = request->engine,
 		.tree = tree_of(request),
 		.caller = ret_caller,
+		.keeps_owners = request->fs->uid == 0,
+		.uid = request->fs->uid,
+		.gid = request->fs->gid,
+		.name = copy_name_record,
+		.arg = request,
 	};
 }
 
@@ -73,15 +78,6 @@ int copy_import(struct fs_request *request, const struct incoming_dir *dir, cons
 
 	return imported(request, import_changed(copy_state_of(request)->import, &target, dir, name,
 						&request->err));
-}
-
-int copy_import_name(struct fs_request *request, const struct import_name *name)
-{
-	struct remote_caller caller;
-	const struct import_target target = target_of(request, &caller);
-
-	return imported(request, import_name_added(copy_state_of(request)->import, &target, name,
-						   &request->err));
 }
 
 static int give_up(struct fs_request *request,
@@ -195,6 +191,8 @@ static int copy_start(struct fs *fs, struct reterr *, void **ret_state)
 	if (!copy)
 		return -ENOMEM;
 	mutex_init(&copy->lock, "fs.copy");
+	/* A copy of the previous mount or role may have used it. */
+	copy->claimed_s = file_time_recent_at((int64_t)clock_wall_ns());
 	int r = leases_new(fs, &options, &copy->leases);
 	if (r == 0)
 		r = captures_new(&copy->captures);
@@ -208,12 +206,13 @@ static int copy_start(struct fs *fs, struct reterr *, void **ret_state)
 	fs_add_fixed(fs, NODE_COPY, &view_copy);
 	fs_add_fixed(fs, NODE_COPY_LOG, &view_copy_segments);
 	fs_add_fixed(fs, NODE_COPY_ATOMS, &view_copy_segments);
-	fs_add_fixed(fs, NODE_COPY_NAMES, &view_copy_names);
+	fs_add_fixed(fs, NODE_COPY_RECORDS, &view_copy_records);
 	fs_add_fixed(fs, NODE_COPY_SPACE, &view_copy_space);
 	fs_set_subtype(fs, NODE_SUBTYPE_COPY_LOG, &view_copy_segment);
 	fs_set_subtype(fs, NODE_SUBTYPE_COPY_ATOMS, &view_copy_segment);
 	fs_set_view(fs, NODE_PIECE, &view_copy_piece);
 	fs_set_view(fs, NODE_CAPTURED, &view_copy_captured);
+	fs_set_view(fs, NODE_COPIED_RECORD, &view_copy_record);
 	fs->incoming = &view_copy_incoming;
 	*ret_state = copy;
 	return 0;

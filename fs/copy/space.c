@@ -9,6 +9,7 @@
 
 #include "fs/copy/state.h"
 #include "fs/posix/view_tree.h"
+#include "tree/capture.h"
 #include "tree/hidden.h"
 
 /* The functions of space/ leave their own directory in REQUEST. Returns R. */
@@ -32,8 +33,11 @@ static int leave(struct fs_request *request, int r)
 	r = tree_has_entries(tree, TREE_SPACE);
 	if (r > 0)
 		r = view_tree_flush(request->fs);
+	struct capture taken = {.lease = lease, .directory = TREE_SPACE};
 	if (r == 0)
-		r = captures_take(captures, tree, lease, TREE_SPACE);
+		r = tree_capture(tree, &taken.tree);
+	if (r == 0)
+		r = captures_add(captures, &taken);
 	copy_check_lease(request->fs, lease);
 	return r;
 }
@@ -43,10 +47,10 @@ static int files_lookup(struct fs_request *request, const char *name, struct ent
 	const uint64_t lease = leases_own(copy_state_of(request)->leases, request, LEASE_WALK_NONE);
 
 	int r = begin_read(request, lease);
-	if (r < 0)
-		return r;
-	if (lease)
-		return captured_lookup(request, lease, TREE_SPACE, name, ret);
+	if (r == 0 && !lease)
+		r = copy_is_open(request);
+	if (r <= 0)
+		return r < 0 ? r : captured_lookup(request, lease, name, ret);
 	r = leave(request, space_file_lookup(request, name, ret));
 	return r == 0 && copy_whiteout_hides(request, ret->id) ? -ENOENT : r;
 }
@@ -62,7 +66,7 @@ static int files_opendir(struct fs_request *request, struct opened *ret)
 static int files_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
-	return handle ? captured_list(request, handle, TREE_SPACE, offset, listing)
+	return handle ? captured_list(request, handle, offset, listing)
 		      : leave(request, space_file_list(request, offset, listing));
 }
 

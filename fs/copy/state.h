@@ -25,6 +25,9 @@ struct copy_state {
 		uid_t uid;
 	} whiteouts[COPY_WHITEOUTS_MAX];
 	size_t next_whiteout;
+	/* The last period whose odd second a copy has used (file_time.h), and a hash of its versions. */
+	uint64_t claimed_s, claimed_by;
+	uint64_t scanned_s; /* file_times.recent_s of the last capture, or 0 */
 };
 
 static inline struct copy_state *copy_state_of(const struct fs_request *request)
@@ -43,8 +46,6 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 [[nodiscard]] int copy_begin_change(struct fs_request *request);
 /* Ends the captures of LEASE unless it exists. */
 void copy_check_lease(struct fs *fs, uint64_t lease);
-/* As import_name_added(). */
-[[nodiscard]] int copy_import_name(struct fs_request *request, const struct import_name *name);
 /* As import_changed(). */
 [[nodiscard]] int copy_import(struct fs_request *request, const struct incoming_dir *dir,
 			      const char *name);
@@ -81,25 +82,46 @@ int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listin
 /* The handle is the caller's lease, or 0. */
 int copy_directory_open(struct fs_request *request, struct opened *ret);
 
-/* ---- names.c, space.c and captured.c -------------------------------------------------------- */
+/* ---- shown.c -------------------------------------------------------------------------------- */
 
-extern const struct view view_copy_names, view_copy_space, view_copy_captured;
-/*
- * LOOKUP and READDIR in the capture of DIRECTORY for LEASE. -ESTALE it has ended.
- * Below TREE_NAMES, they serve the request's directory, and NAME is a key.
- */
-int captured_lookup(struct fs_request *request, uint64_t lease, uint64_t directory,
-		    const char *name, struct entry *ret);
-int captured_list(struct fs_request *request, uint64_t lease, uint64_t directory, uint64_t offset,
+/* The state of the tree that a request sees. Starts zeroed. */
+struct shown {
+	struct capture *capture; /* a reference, or nullptr for the present */
+	struct tree *tree;
+	uint64_t lease; /* 0 for the present */
+	uint32_t serial;
+	struct file_times times;
+};
+
+/* DIRECTORY as LEASE, which may be 0, has captured it. -ESTALE the capture has ended. */
+[[nodiscard]] int shown_of_lease(struct fs_request *request, uint64_t lease, uint64_t directory,
+				 struct shown *ret);
+/* Likewise for the state that the request's node belongs to. */
+[[nodiscard]] int shown_of_node(struct fs_request *request, struct shown *ret);
+void shown_done(struct shown *shown);
+
+/* ---- records.c, record_file.c and record_scan.c --------------------------------------------- */
+
+extern const struct view view_copy_records, view_copy_record;
+/* For struct import_target. ARG is the request. */
+int copy_name_record(void *arg, const char *path, const struct listed_record *record);
+/* Describes the file for LINK, whose key is NAME. -ENOENT it has none: its atom is lost, or it is no link. */
+[[nodiscard]] int copy_record_entry(struct fs_request *request, const struct shown *shown,
+				    const char *name, const struct tree_attr *link,
+				    struct entry *ret);
+/* Takes the capture of TREE_NAMES for LEASE, and appends the text of its records. May block. */
+[[nodiscard]] int copy_capture_records(struct fs_request *request, uint64_t lease,
+				       struct buf *ret_text);
+struct file_times copy_present_times(struct fs_request *request);
+
+/* ---- space.c and captured.c ----------------------------------------------------------------- */
+
+extern const struct view view_copy_space, view_copy_captured;
+/* LOOKUP and READDIR of the auxiliary files as LEASE, which may be 0, shows them. */
+int captured_lookup(struct fs_request *request, uint64_t lease, const char *name,
+		    struct entry *ret);
+int captured_list(struct fs_request *request, uint64_t lease, uint64_t offset,
 		  struct listing *listing);
-/* Describes the directory of records INODE as the caller's capture has it, or else the present. */
-[[nodiscard]] int captured_directory(struct fs_request *request, uint64_t inode, struct entry *ret);
-/* NAME is INODE in CAPTURE. If the kernel may cache it, sets ENTRY to the present link. */
-void copy_share_name(struct fs_request *request, const struct capture *capture, const char *name,
-		     uint64_t inode, struct entry *entry);
-/* Whether the point of LEASE lacks an ATOM that the store has, as after a failed commit. */
-bool captured_lacks_atom(struct fs_request *request, uint64_t lease,
-			 const struct engine_pointer *atom);
 
 /* ---- computed.c: pieces and point files ----------------------------------------------------- */
 
@@ -110,10 +132,15 @@ void copy_piece_entry(struct fs_request *request, const struct piece_source *sou
 		      const struct piece *piece, struct entry *ret);
 /* Returns -EPERM, and says that the files cannot change. */
 int copy_refuse_change(struct fs_request *request);
+/* A write that succeeds if VIEW reads the same bytes there. */
+int copy_write_same(struct fs_request *request, const struct view *view, uint64_t handle,
+		    const void *data, size_t size, uint64_t offset);
 
 /* ---- files.c: names in data/, .log/<uuid>/ and atoms/<uuid>/ -------------------------------- */
 
 extern const struct view view_copy_incoming;
+void copy_incoming_entry(const struct fs_request *request, const struct tree_attr *attr,
+			 struct entry *ret);
 int copy_file_lookup(struct fs_request *request, const char *name, struct entry *ret);
 int copy_file_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		     struct entry *ret, struct opened *ret_opened);
@@ -123,6 +150,15 @@ int copy_file_unlink(struct fs_request *request, const char *name);
 int copy_file_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
 
 /* ---- atoms.c ---- */
+
+struct stored_atom {
+	struct engine_segment *holder;
+	uint64_t offset, size; /* of its frame in HOLDER, and of its payload */
+};
+
+/* Also finds an atom that only a lease keeps. -ENOENT it is missing or lost. */
+[[nodiscard]] int copy_atom_locate(struct fs_request *request, const struct engine_pointer *atom,
+				   struct stored_atom *ret);
 
 /* The segment whose number identifies atoms/ORIGIN/, or nullptr; and the ORIGIN of a request to that node. */
 struct engine_segment *copy_atoms_directory(struct fs_request *request, const struct uuid *origin);

@@ -3,10 +3,10 @@
 
 #include <errno.h>
 
+#include "base/text/decimal.h"
 #include "engine/damage.h"
 #include "fs/pack/incoming.h"
 #include "fs/pack/piece.h"
-#include "fs/pack/unpack.h"
 
 constexpr int APPEND_MAX = 1 << 20;
 
@@ -36,7 +36,8 @@ uint64_t assemble_length(struct engine *e, const struct uuid *segment)
 
 /*
  * A copy may have a segment both before and after its compaction. The two share the files of their
- * atoms, so the second reads those from the first. Such a file has this stamp, and its offset as handle.
+ * atoms, so the second reads those from the first. Likewise, a record stands for the file that it has
+ * replaced. Such a file has this stamp, and its offset as handle.
  */
 constexpr int64_t STAMP_OF_HOLDER = INT64_MIN;
 
@@ -47,24 +48,39 @@ static int list_files(void *self, const struct incoming_dir *dir, copy_name_fn *
 	return a->incoming.list(a->incoming.self, dir, fn, arg);
 }
 
+/* Sets the holder. */
+static int find_stored(struct assembly *a, const struct incoming_dir *dir, const char *name,
+		       struct arrived_atom *ret)
+{
+	CLEANUP(engine_holders_done) struct engine_holders holders = {};
+	struct engine *e = a->target->engine;
+	struct piece atom = {};
+
+	if (dir->area == INCOMING_RECORDS) {
+		const int r = arrivals_find_atom(a->target, name, ret);
+		a->holder = (struct piece_source){.engine = e, .segment = ret->segment};
+		return r;
+	}
+	int r = dir->area == INCOMING_ATOMS ? engine_holders(e, &dir->segment, false, &holders)
+					    : -ENOENT;
+	if (r == 0)
+		r = piece_find_atom(e, &holders, name, &a->holder, &atom);
+	*ret = (struct arrived_atom){.offset = atom.to - atom.size, .size = atom.size};
+	return r;
+}
+
 static int open_file(void *self, const struct incoming_dir *dir, const char *name,
 		     struct copy_file *ret)
 {
 	struct assembly *a = self;
-	CLEANUP(engine_holders_done) struct engine_holders holders = {};
-	struct piece atom;
+	struct arrived_atom atom = {};
 
 	int r = a->incoming.open(a->incoming.self, dir, name, ret);
-	if (r != -ENOENT || dir->area != INCOMING_ATOMS)
+	if (r != -ENOENT)
 		return r;
-	r = engine_holders(a->target->engine, &dir->segment, false, &holders);
+	r = find_stored(a, dir, name, &atom);
 	if (r == 0)
-		r = piece_find_atom(a->target->engine, &holders, name, &a->holder, &atom);
-	if (r == 0)
-		*ret = (struct copy_file){.is_open = true,
-					  .handle = atom.to - atom.size,
-					  .size = atom.size,
-					  .stamp = STAMP_OF_HOLDER};
+		*ret = (struct copy_file){true, atom.offset, atom.size, STAMP_OF_HOLDER};
 	return r;
 }
 
@@ -146,12 +162,22 @@ static int commit(struct assembly *a)
 		       : -ESTALE;
 }
 
-static int discard(void *arg, const struct incoming_dir *dir, const char *name)
+static int discard(const struct assembly *a, const struct incoming_dir *dir, const char *name)
 {
-	const struct assembly *a = arg;
-
 	int r = incoming_unlink(a->target->tree, dir, name);
 	return r == -ENOENT ? 0 : r;
+}
+
+static int discard_atom(void *arg, const struct incoming_dir *dir, uint64_t offset)
+{
+	const struct assembly *a = arg;
+	const struct engine_pointer atom = {dir->segment, offset};
+	char name[DECIMAL_SIZE];
+
+	int r = discard(a, dir, decimal_format(offset, name));
+	for (size_t i = 0; r == 0 && i < a->unpack.records.count; i++)
+		r = arrivals_adopt(a->target, a->unpack.records.lists[i], &atom);
+	return r;
 }
 
 /* ---- Spans ---------------------------------------------------------------------------------- */
@@ -201,7 +227,7 @@ static int apply_span(struct assembly *a)
 		return r;
 	r = commit(a);
 	if (r == 0)
-		r = unpack_list_atoms(&a->unpack, discard, a);
+		r = unpack_list_atoms(&a->unpack, discard_atom, a);
 	if (r < 0)
 		return r;
 	pack_name_format(piece, name);
@@ -240,7 +266,7 @@ static int apply_spans(struct assembly *a, uint64_t length)
 		/* A tool is rewriting a large atom, and its close will resume the import. */
 		if (r == -EBADMSG && span->piece.is_index && a->length >= length) {
 			(void)reterr_set(a->why, -ENODATA,
-					 "a file in .protofs/data/atoms/%s/ is incomplete",
+					 "the file of an atom in the segment %s is incomplete",
 					 a->uuid);
 			return 0;
 		}
@@ -250,8 +276,8 @@ static int apply_spans(struct assembly *a, uint64_t length)
 	return r;
 }
 
-int assemble_with_loss(const struct import_target *target, const struct uuid *segment,
-		       uint64_t length, struct reterr *why)
+int assemble_with_loss(const struct import_target *target, struct unpack_records records,
+		       const struct uuid *segment, uint64_t length, struct reterr *why)
 {
 	struct assembly a = {
 		.target = target,
@@ -265,7 +291,7 @@ int assemble_with_loss(const struct import_target *target, const struct uuid *se
 
 	why->code = 0;
 	uuid_format(segment, a.uuid);
-	int r = unpack_init(&a.unpack, &files, segment);
+	int r = unpack_init(&a.unpack, &files, segment, records);
 	if (r == 0)
 		r = apply_spans(&a, length);
 	unpack_done(&a.unpack);
@@ -275,7 +301,8 @@ int assemble_with_loss(const struct import_target *target, const struct uuid *se
 	return r;
 }
 
-int assemble(const struct import_target *target, const struct uuid *segment, struct reterr *why)
+int assemble(const struct import_target *target, struct unpack_records records,
+	     const struct uuid *segment, struct reterr *why)
 {
-	return assemble_with_loss(target, segment, 0, why);
+	return assemble_with_loss(target, records, segment, 0, why);
 }

@@ -5,28 +5,22 @@
 #ifndef PROTOFS_FS_PACK_ASSEMBLE_H
 #define PROTOFS_FS_PACK_ASSEMBLE_H
 
-#include "engine/engine.h"
-
-struct tree;
-
-/* The store that receives a copy. */
-struct import_target {
-	struct engine *engine;
-	struct tree *tree;
-	const struct remote_caller *caller; /* may be nullptr */
-};
+#include "fs/pack/arrivals.h"
+#include "fs/pack/unpack.h"
 
 /* 0 if there is no such segment. */
 uint64_t assemble_length(struct engine *e, const struct uuid *segment);
 
 /*
- * Appends what verifies, and deletes each piece once its bytes are durable. WHY then names the file
+ * Appends what verifies, and deletes each piece, or makes it a record, once its bytes are durable.
+ * WHY then names the file
  * that is needed next, or the cause of an error. -EEXIST the segment has other bytes.
  */
-[[nodiscard]] int assemble(const struct import_target *target, const struct uuid *segment,
-			   struct reterr *why);
+[[nodiscard]] int assemble(const struct import_target *target, struct unpack_records records,
+			   const struct uuid *segment, struct reterr *why);
 /* The same, but gives up as lost what is missing or corrupt below LENGTH. */
-[[nodiscard]] int assemble_with_loss(const struct import_target *target, const struct uuid *segment,
+[[nodiscard]] int assemble_with_loss(const struct import_target *target,
+				     struct unpack_records records, const struct uuid *segment,
 				     uint64_t length, struct reterr *why);
 
 #endif

@@ -11,14 +11,15 @@
 #include "base/uuid.h"
 
 enum incoming_area {
-	INCOMING_POINTS, /* .protofs/data/ itself */
-	INCOMING_LOG,    /* its .log/<uuid>/ */
-	INCOMING_ATOMS,  /* its atoms/<uuid>/ */
+	INCOMING_POINTS,  /* .protofs/data/ itself */
+	INCOMING_LOG,     /* its .log/<uuid>/ */
+	INCOMING_ATOMS,   /* its atoms/<uuid>/ */
+	INCOMING_RECORDS, /* its records/; a name is a path below it, and is never listed */
 };
 
 struct incoming_dir {
 	enum incoming_area area;
-	struct uuid segment; /* zero for INCOMING_POINTS */
+	struct uuid segment; /* zero for INCOMING_POINTS and INCOMING_RECORDS */
 };
 
 struct copy_file {

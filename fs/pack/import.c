@@ -1,6 +1,6 @@
 /*
  * A copy can hold several point files: cp keeps the old ones, and so does an interrupted rsync. The
- * newest complete one gives the root, whatever the order of their arrival.
+ * newest complete one gives the root and the records, whatever the order of their arrival.
  */
 #include "fs/pack/import.h"
 
@@ -14,7 +14,6 @@
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
 #include "engine/compact.h"
-#include "fs/pack/name_check.h"
 #include "fs/pack/record.h"
 #include "fs/pack/unpack.h"
 #include "tree/hidden.h"
@@ -31,23 +30,28 @@ struct points {
 			POINT_UNREAD,
 			POINT_CORRUPT,
 			POINT_LACKS_BYTES,
-			POINT_LACKS_NAMES,
+			POINT_LACKS_RECORDS,
+			POINT_HAS_LINKS, /* of an earlier format */
 			POINT_LACKS_ROOT
 		} state;
 		struct point_segment awaited; /* POINT_LACKS_BYTES: one that is too short */
-		struct name_check names;      /* POINT_LACKS_NAMES: at least those are missing */
+		bool is_loaded;
+		struct record_list records; /* if loaded */
+		size_t arrived;             /* POINT_LACKS_RECORDS: the first one that is missing */
 	} items[POINTS_MAX + 1];
 	size_t count;
-	bool has_imported; /* one of the incoming points */
+	const struct record_list *lists[POINTS_MAX]; /* for records_of() */
+	bool has_imported;                           /* one of the incoming points */
 };
 
 struct import {
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
 
-	struct mutex lock;    /* serializes imports, and so is held across I/O */
-	struct points points; /* lock */
-	bool published;       /* lock: by the current call */
+	struct mutex lock;           /* serializes imports, and so is held across I/O */
+	struct points points;        /* lock */
+	struct record_list imported; /* lock: of the last point that this role has completed */
+	bool published;              /* lock: by the current call */
 
 	struct mutex problem_lock; /* a leaf */
 	struct reterr problem;
@@ -87,7 +91,7 @@ static int note_point(void *arg, const char *name)
 static void keep_points(struct points *points, size_t count)
 {
 	while (points->count > count)
-		name_check_done(&points->items[--points->count].names);
+		record_list_done(&points->items[--points->count].records);
 }
 
 /* Replaces the points in RET. */
@@ -143,17 +147,50 @@ static const struct point_segment *find_missing(struct engine *e, const struct p
 	return found;
 }
 
-static int check_names(struct tree *tree, const struct point_file *file, struct name_check *check)
+/* Reads the records of the points that are new. One that is unreadable has none, and examine() says why. */
+static int load_records(struct tree *tree, struct points *points)
 {
-	CLEANUP(point_names_done) struct point_names present = {};
+	for (size_t i = 0; i < points->count; i++) {
+		CLEANUP(point_file_done) struct point_file file = {};
+		struct pending *point = &points->items[i];
+		const int r = point->is_loaded ? -EINVAL : read_point(tree, point->time_ns, &file);
+		if (r < 0 && r != -EINVAL && r != -ENOTSUP)
+			return r;
+		point->is_loaded = true;
+		if (r == 0) {
+			point->records = file.records;
+			file.records = (struct record_list){};
+		}
+	}
+	return 0;
+}
 
-	name_check_done(check);
-	int r = name_check_init(check, &file->names);
-	if (r == 0)
-		r = name_check_list(tree, &present);
-	for (size_t i = 0; r == 0 && i < present.count; i++)
-		(void)name_check_add(check, present.checksums[i]);
-	return r;
+/* Valid until the points change. */
+static struct unpack_records records_of(struct points *points)
+{
+	for (size_t i = 0; i < points->count; i++)
+		points->lists[i] = &points->items[i].records;
+	return (struct unpack_records){points->lists, points->count};
+}
+
+/*
+ * Returns 1 if a file of records/ is still to come, 0 or -errno. Its atom may be here already, but a
+ * tool would fail to create the file if the record existed.
+ */
+static int lacks_records(const struct import_target *target, struct pending *point,
+			 struct reterr *why)
+{
+	for (; point->arrived < point->records.count; point->arrived++) {
+		const struct listed_record *record = &point->records.items[point->arrived];
+		const char *path = record_list_path(&point->records, record);
+		const int r = record->file_s ? arrivals_has(target, path) : 1;
+		if (r == 0)
+			(void)reterr_set(why, -ENODATA, ".protofs/data/records/%.300s is missing",
+					 path);
+		if (r <= 0)
+			return r < 0 ? r : 1;
+	}
+	return 0;
 }
 
 /* ---- Completing a point --------------------------------------------------------------------- */
@@ -175,6 +212,13 @@ static int refuse_root(const struct engine_pointer *root, struct reterr *err)
 		"this filesystem has its own. If you want the copy's, publish it with "
 		"`protofs root set`. Then write discard-copy to .protofs/.ctl/allow-data-loss",
 		err);
+}
+
+int import_refuse_links(int code, struct reterr *err)
+{
+	return reterr_set(
+		err, code,
+		"protofs 0.8.0 or earlier has made this copy, and only `protofs restore` reads its records");
 }
 
 static int skip_lost_root(const struct import *import, const struct engine_pointer *root)
@@ -228,12 +272,31 @@ static int publish(struct import *import, const struct import_target *target,
 	return r < 0 ? r : 0;
 }
 
+/* Also removes the records that earlier points have made, and that were deleted since. */
+static int name_records(const struct import *import, const struct import_target *target,
+			const struct point_file *file, uint64_t imported_ns)
+{
+	CLEANUP(point_file_done) struct point_file imported = {};
+	const struct points *points = &import->points;
+
+	int r = imported_ns ? read_point(target->tree, imported_ns, &imported) : -EINVAL;
+	if (r == 0 || r == -EINVAL)
+		r = arrivals_remove_deleted(target, &imported.records, &file->records);
+	for (size_t i = 0; r == 0 && i < points->count; i++)
+		if (points->items[i].time_ns < file->time_ns)
+			r = arrivals_remove_deleted(target, &points->items[i].records,
+						    &file->records);
+	return r < 0 ? r : arrivals_name_all(target, &file->records);
+}
+
 static int complete(struct import *import, const struct import_target *target,
 		    const struct point_file *file, struct reterr *err)
 {
 	struct import_record record;
 
 	int r = import_record_load(target->tree, &record);
+	if (r == 0)
+		r = name_records(import, target, file, record.point_ns);
 	if (r == 0)
 		r = engine_sync_for(target->engine, target->caller, err);
 	if (r == 0 && file->root.seq > 0)
@@ -258,18 +321,21 @@ static int examine(struct import *import, const struct import_target *target, st
 		return r == -EINVAL ? 0 : r;
 	while ((missing = find_missing(target->engine, &file))) {
 		/* This names the missing file, and resumes after a crash or a full disk. */
-		(void)assemble(target, &missing->uuid, &why);
+		(void)assemble(target, records_of(&import->points), &missing->uuid, &why);
 		if (!has_arrived(target->engine, missing))
 			break;
 	}
 	point->awaited = missing ? *missing : (struct point_segment){};
-	r = missing ? 0 : check_names(target->tree, &file, &point->names);
+	r = missing ? 0 : lacks_records(target, point, &why);
 	if (r < 0)
 		return r;
-	if (missing) {
+	if (file.names.count > 0) {
+		point->state = POINT_HAS_LINKS;
+		(void)import_refuse_links(-ENOTSUP, &why);
+	} else if (missing) {
 		point->state = POINT_LACKS_BYTES;
-	} else if (name_check_explain(&point->names, &why) < 0) {
-		point->state = POINT_LACKS_NAMES;
+	} else if (r > 0) {
+		point->state = POINT_LACKS_RECORDS;
 	} else {
 		why = (struct reterr){};
 		r = complete(import, target, &file, &why);
@@ -284,19 +350,37 @@ static int examine(struct import *import, const struct import_target *target, st
 	return 0;
 }
 
+/* Whether what POINT has been waiting for is there. An error counts, and examine() then reports it. */
+static bool is_due(struct import *import, const struct import_target *target, struct pending *point)
+{
+	struct reterr why;
+
+	if (point->state == POINT_LACKS_BYTES)
+		return has_arrived(target->engine, &point->awaited);
+	if (point->state != POINT_LACKS_RECORDS)
+		return point->state == POINT_UNREAD;
+	if (lacks_records(target, point, &why) <= 0)
+		return true;
+	if (point == import->points.items)
+		set_problem(import, &why);
+	return false;
+}
+
 static int review(struct import *import, const struct import_target *target, struct reterr *err)
 {
 	struct points *points = &import->points;
 	char name[POINT_FILE_NAME_SIZE];
 	struct reterr problem = {};
-	int r = 0;
 
+	int r = load_records(target->tree, points);
 	for (size_t i = 0; r == 0 && i < points->count; i++) {
 		struct pending *point = &points->items[i];
-		if (point->state == POINT_UNREAD || (point->state == POINT_LACKS_BYTES &&
-						     has_arrived(target->engine, &point->awaited)))
+		if (is_due(import, target, point))
 			r = examine(import, target, point, err);
 		if (r > 0) {
+			record_list_done(&import->imported);
+			import->imported = point->records;
+			point->records = (struct record_list){};
 			keep_points(points, i);
 			points->has_imported = true;
 		}
@@ -351,7 +435,7 @@ static int continue_segments(struct import *import, const struct import_target *
 			     const struct incoming_dir *dir, const char *name, struct reterr *err)
 {
 	CLEANUP(engine_holders_done) struct engine_holders holders = {};
-	const struct points *points = &import->points;
+	struct points *points = &import->points;
 	struct reterr why;
 
 	int r = engine_holders(target->engine, &dir->segment, false, &holders);
@@ -359,11 +443,34 @@ static int continue_segments(struct import *import, const struct import_target *
 		const struct uuid uuid = *engine_segment_uuid(holders.items[i]);
 		if (!is_next(target->engine, holders.items[i], dir, name))
 			continue;
-		r = assemble(target, &uuid, &why);
+		r = assemble(target, records_of(points), &uuid, &why);
 		if (points->count > 0 && uuid_equal(&points->items[0].awaited.uuid, &uuid))
 			set_problem(import, &why);
 		if (r < 0)
 			*err = why;
+	}
+	return r;
+}
+
+/* Each point may take the file PATH for another atom. */
+static int continue_with_record(struct import *import, const struct import_target *target,
+				const char *path, struct reterr *err)
+{
+	char name[DECIMAL_SIZE];
+
+	/* A repeated restore brings back a record that a program has changed since. */
+	const struct listed_record *known = record_list_find(&import->imported, path);
+	int r = arrivals_drop_repeated(target, path);
+	if (r == 0 && known)
+		r = arrivals_adopt(target, &import->imported, &known->atom);
+	for (size_t i = 0; r == 0 && i < import->points.count; i++) {
+		const struct record_list *list = &import->points.items[i].records;
+		const struct listed_record *record = record_list_find(list, path);
+		if (!record)
+			continue;
+		const struct incoming_dir dir = {INCOMING_ATOMS, record->atom.segment};
+		r = continue_segments(import, target, &dir,
+				      decimal_format(record->atom.offset, name), err);
 	}
 	return r;
 }
@@ -375,48 +482,14 @@ int import_changed(struct import *import, const struct import_target *target,
 	if (begun <= 0)
 		return begun;
 	begin(import);
-	const int r = dir->area == INCOMING_POINTS
-			      ? list_points(target->tree, &import->points)
-			      : continue_segments(import, target, dir, name, err);
+	int r = dir->area == INCOMING_POINTS ? list_points(target->tree, &import->points)
+					     : load_records(target->tree, &import->points);
+	if (r == 0 && dir->area == INCOMING_RECORDS)
+		r = continue_with_record(import, target, name, err);
+	else if (r == 0 && dir->area != INCOMING_POINTS)
+		r = continue_segments(import, target, dir, name, err);
 	const int reviewed = review(import, target, r < 0 ? nullptr : err);
 	return end(import, r < 0 ? r : reviewed);
-}
-
-static void note_name(struct import *import, struct pending *point, const struct import_name *name)
-{
-	struct reterr why;
-
-	if (point->names.wanted.checksums || name->added > 0)
-		(void)name_check_add(&point->names, name->checksum);
-	else if (name->added < 0)
-		point->names.missing++;
-	if (name_check_explain(&point->names, &why) == 0)
-		point->state = POINT_UNREAD;
-	else if (point == import->points.items)
-		set_problem(import, &why);
-}
-
-int import_name_added(struct import *import, const struct import_target *target,
-		      const struct import_name *name, struct reterr *err)
-{
-	const struct engine_pointer *atom = &name->atom;
-	struct points *points = &import->points;
-	int r = 0;
-
-	begin(import);
-	if (points->count == 0) {
-		if (points->has_imported || engine_kept_atom(target->engine, atom) ||
-		    atom->offset < assemble_length(target->engine, &atom->segment))
-			return end(import, 0);
-		/* A name without its atom begins a copy, as any other file does. */
-		r = incoming_exists(target->tree, &points_dir);
-		if (r == 0)
-			r = incoming_note(target->tree, &points_dir, INCOMING_BEGUN);
-	}
-	for (size_t i = 0; i < points->count; i++)
-		if (points->items[i].state == POINT_LACKS_NAMES)
-			note_name(import, &points->items[i], name);
-	return end(import, r < 0 ? r : review(import, target, err));
 }
 
 /* 1, 0 or -errno. */
@@ -467,6 +540,7 @@ static int clear(struct import *import, struct tree *tree)
 	record.point_ns = 0;
 	r = import_record_save(tree, &record);
 	keep_points(&import->points, 0);
+	record_list_done(&import->imported);
 	import->points.has_imported = false;
 	struct reterr problem = {};
 	if (cleared < 0) /* what is left counts as an incomplete copy */
@@ -528,10 +602,13 @@ static int fill_newest(struct import *import, const struct import_target *target
 	}
 	if (r == -EINVAL) /* nothing tells what is missing, so keep what was appended */
 		return engine_sync_for(target->engine, target->caller, err);
+	if (r == 0)
+		r = file.names.count > 0 ? import_refuse_links(-ENOTSUP, err)
+					 : load_records(target->tree, &import->points);
 	for (size_t i = 0; r == 0 && i < file.count; i++) {
 		struct reterr why;
-		r = assemble_with_loss(target, &file.segments[i].uuid, file.segments[i].length,
-				       &why);
+		r = assemble_with_loss(target, records_of(&import->points), &file.segments[i].uuid,
+				       file.segments[i].length, &why);
 		if (r < 0)
 			*err = why;
 	}
@@ -582,6 +659,7 @@ void import_free(struct import *import)
 	if (!import)
 		return;
 	keep_points(&import->points, 0);
+	record_list_done(&import->imported);
 	mutex_done(&import->lock);
 	mutex_done(&import->problem_lock);
 	free(import);

@@ -1,7 +1,7 @@
 /*
- * Turns the files that are copied into .protofs/data back into segments and a root.
+ * Turns the files that are copied into .protofs/data back into segments, records and a root.
  *
- *	IDLE --a piece or point arrives--> INCOMPLETE --the newest point has all it names--> COMPLETE
+ *	IDLE --a file arrives--> INCOMPLETE --the newest point has all it names--> COMPLETE
  *	COMPLETE --a newer point arrives--> INCOMPLETE
  *	COMPLETE --the next mount--> CLEARING
  *	INCOMPLETE --import_accept_loss, import_discard--> CLEARING
@@ -23,6 +23,9 @@
 /* -EINPROGRESS if the state is INCOMPLETE. Sets ERR on any error. */
 [[nodiscard]] int import_check_complete(struct tree *tree, struct reterr *err);
 
+/* Explains that a copy in the formats 5 to 8 has no files for its records, and returns CODE. */
+int import_refuse_links(int code, struct reterr *err);
+
 struct import;
 /* REPORT receives the reason why the root of a copy was not published. */
 [[nodiscard]] int import_new(void (*report)(void *arg, const struct reterr *event), void *arg,
@@ -31,22 +34,12 @@ void import_free(struct import *import); /* accepts nullptr */
 
 /* Loads the state, before the first request. If WRITABLE, deletes what a complete copy has left. */
 [[nodiscard]] int import_resume(struct import *import, struct tree *tree, bool writable);
-/* Call before a file or a name is copied in, and refuse that on an error. */
+/* Call before a file is copied in, and refuse that on an error. */
 [[nodiscard]] int import_prepare(struct import *import, struct tree *tree);
 /* Call after the file NAME was written, renamed or removed. */
 [[nodiscard]] int import_changed(struct import *import, const struct import_target *target,
 				 const struct incoming_dir *dir, const char *name,
 				 struct reterr *err);
-
-struct import_name {
-	struct engine_pointer atom;
-	uint32_t checksum; /* name_checksum() */
-	int added;         /* by how many the names have grown: 1, 0 or -1 */
-};
-
-/* Call after a copying tool has created, replaced or renamed a name. */
-[[nodiscard]] int import_name_added(struct import *import, const struct import_target *target,
-				    const struct import_name *name, struct reterr *err);
 /* What an INCOMPLETE copy lacks; otherwise the code is 0. Never waits. */
 void import_problem(struct import *import, struct reterr *ret);
 

@@ -1,9 +1,10 @@
 /*
- * The hidden directory has the subdirectories "points", "<uuid>.log" and "<uuid>.atoms". An extended
- * attribute of each file has its area (1 byte), segment and name, since FLUSH names only the inode.
+ * The hidden directory has the subdirectories "points", "<uuid>.log", "<uuid>.atoms" and "records".
+ * The last is flat: the name of a file is the hash of its path. An extended attribute of each file has
+ * its area (1 byte), segment and name, since FLUSH names only the inode.
  *
- * Each has a twin with the prefix "tmp.", for the files whose names are not those of a copy. rsync renames
- * such a file into place, but sed and editors make them too, so they show no restore.
+ * The first three have a twin with the prefix "tmp.", for the files whose names are not those of a
+ * copy. rsync renames such a file into place, but sed and editors make them too, so they show no restore.
  */
 #include "fs/pack/incoming.h"
 
@@ -12,6 +13,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/hash.h"
 #include "base/text/decimal.h"
 #include "codec/pack_file.h"
 #include "codec/point_file.h"
@@ -25,10 +27,21 @@ constexpr int DIR_NAME_SIZE = UUID_TEXT_LENGTH + 12;
 static bool is_temporary(const struct incoming_dir *dir, const char *name)
 {
 	if (dir->area == INCOMING_POINTS)
-		return !point_file_parse_name(name, &(uint64_t){}) &&
-		       strcmp(name, INCOMING_BEGUN) != 0;
+		return !point_file_parse_name(name, &(uint64_t){});
+	if (dir->area == INCOMING_RECORDS)
+		return false;
 	return dir->area == INCOMING_LOG ? !pack_name_parse(name, &(struct pack_name){})
 					 : decimal_parse(name, &(uint64_t){}) < 0;
+}
+
+/* The name of the file NAME in its hidden directory. */
+static const char *stored_name(const struct incoming_dir *dir, const char *name,
+			       char ret[static HASH_TEXT_LENGTH + 1])
+{
+	if (dir->area != INCOMING_RECORDS)
+		return name;
+	const struct hash hash = hash_of(name, strlen(name));
+	return hash_format(&hash, ret);
 }
 
 /* Finds the directory for FILE, or that of the pieces and points if FILE is nullptr. */
@@ -43,6 +56,8 @@ static int find_dir(struct tree *tree, const struct incoming_dir *dir, const cha
 
 	if (dir->area == INCOMING_POINTS)
 		(void)snprintf(name, sizeof(name), "%spoints", prefix);
+	else if (dir->area == INCOMING_RECORDS)
+		(void)snprintf(name, sizeof(name), "records");
 	else
 		(void)snprintf(name, sizeof(name), "%s%s.%s", prefix,
 			       uuid_format(&dir->segment, uuid),
@@ -60,10 +75,10 @@ static int find_dir(struct tree *tree, const struct incoming_dir *dir, const cha
 static int set_location(struct tree *tree, uint64_t inode, const struct incoming_dir *dir,
 			const char *name)
 {
-	uint8_t value[LOCATION_HEAD + TREE_NAME_MAX + 1] = {(uint8_t)dir->area};
+	uint8_t value[LOCATION_HEAD + NESTED_PATH_SIZE] = {(uint8_t)dir->area};
 	const size_t length = strlen(name);
 
-	if (length > TREE_NAME_MAX)
+	if (length >= NESTED_PATH_SIZE)
 		return -ENAMETOOLONG;
 	memcpy(value + 1, dir->segment.bytes, sizeof(dir->segment.bytes));
 	memcpy(value + LOCATION_HEAD, name, length + 1);
@@ -71,56 +86,63 @@ static int set_location(struct tree *tree, uint64_t inode, const struct incoming
 }
 
 int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
-		    char ret_name[static TREE_NAME_MAX + 1])
+		    char ret_name[static NESTED_PATH_SIZE])
 {
-	CLEANUP(buf_done) struct buf value = {.max = LOCATION_HEAD + TREE_NAME_MAX};
+	CLEANUP(buf_done) struct buf value = {.max = LOCATION_HEAD + NESTED_PATH_SIZE - 1};
 
 	int r = tree_getxattr(tree, inode, location_attribute, &value);
 	if (r < 0)
 		return r;
-	if (value.size <= LOCATION_HEAD || value.data[0] > INCOMING_ATOMS)
+	if (value.size <= LOCATION_HEAD || value.data[0] > INCOMING_RECORDS)
 		return -EBADMSG;
 	ret->area = (enum incoming_area)value.data[0];
 	memcpy(ret->segment.bytes, value.data + 1, sizeof(ret->segment.bytes));
-	ret_name[buf_read(&value, ret_name, TREE_NAME_MAX, LOCATION_HEAD)] = '\0';
+	ret_name[buf_read(&value, ret_name, NESTED_PATH_SIZE - 1, LOCATION_HEAD)] = '\0';
 	return 0;
 }
 
 int incoming_lookup(struct tree *tree, const struct incoming_dir *dir, const char *name,
 		    struct tree_attr *ret)
 {
+	char hashed[HASH_TEXT_LENGTH + 1];
 	uint64_t parent = 0;
+
 	int r = find_dir(tree, dir, name, false, &parent);
-	return r < 0 ? r : tree_lookup(tree, parent, name, ret);
+	return r < 0 ? r : tree_lookup(tree, parent, stored_name(dir, name, hashed), ret);
 }
 
 int incoming_unlink(struct tree *tree, const struct incoming_dir *dir, const char *name)
 {
+	char hashed[HASH_TEXT_LENGTH + 1];
 	uint64_t parent = 0;
+
 	int r = find_dir(tree, dir, name, false, &parent);
-	return r < 0 ? r : tree_unlink(tree, parent, name);
+	return r < 0 ? r : tree_unlink(tree, parent, stored_name(dir, name, hashed));
 }
 
 int incoming_rename(struct tree *tree, const struct incoming_dir *dir, const char *from,
 		    const char *to, unsigned flags)
 {
 	struct tree_attr attr;
+	char hashed[2][HASH_TEXT_LENGTH + 1];
+	const char *old = stored_name(dir, from, hashed[0]), *new = stored_name(dir, to, hashed[1]);
 	uint64_t parent = 0, new_parent = 0;
 
 	int r = find_dir(tree, dir, from, false, &parent);
 	if (r == 0)
-		r = tree_lookup(tree, parent, from, &attr);
+		r = tree_lookup(tree, parent, old, &attr);
 	if (r == 0)
 		r = find_dir(tree, dir, to, true, &new_parent);
 	if (r == 0)
 		r = set_location(tree, attr.inode, dir, to);
-	return r < 0 ? r : tree_rename(tree, parent, from, new_parent, to, flags);
+	return r < 0 ? r : tree_rename(tree, parent, old, new_parent, new, flags);
 }
 
 int incoming_create(struct tree *tree, const struct incoming_dir *dir, const char *name,
 		    struct tree_attr *ret)
 {
 	struct tree_new wanted = {.mode = S_IFREG | 0600};
+	char hashed[HASH_TEXT_LENGTH + 1];
 	struct tree_attr attr = {};
 
 	int r = find_dir(tree, dir, name, true, &wanted.parent);
@@ -132,7 +154,7 @@ int incoming_create(struct tree *tree, const struct incoming_dir *dir, const cha
 		return r;
 	r = set_location(tree, attr.inode, dir, name);
 	if (r == 0)
-		r = tree_link_over(tree, attr.inode, wanted.parent, name);
+		r = tree_link_over(tree, attr.inode, wanted.parent, stored_name(dir, name, hashed));
 	if (r == 0)
 		r = tree_attr(tree, attr.inode, ret);
 	tree_release(tree, attr.inode);

@@ -6,10 +6,7 @@
 #define PROTOFS_FS_PACK_INCOMING_H
 
 #include "fs/pack/copy_files.h"
-#include "tree/tree.h"
-
-/* Noted among the points if a copy begins with something else than a file. */
-constexpr char INCOMING_BEGUN[] = "name";
+#include "tree/records/nested.h"
 
 /* These behave like the tree's functions. A directory that does not exist is empty. */
 [[nodiscard]] int incoming_lookup(struct tree *tree, const struct incoming_dir *dir,
@@ -24,7 +21,7 @@ constexpr char INCOMING_BEGUN[] = "name";
 /* Records that NAME has arrived, as an empty file in its place. */
 [[nodiscard]] int incoming_note(struct tree *tree, const struct incoming_dir *dir,
 				const char *name);
-/* Whether a piece or a point has arrived, even if it is gone again: 1, 0 or -errno. */
+/* Whether a piece, a point or a record has arrived, even if it is gone again: 1, 0 or -errno. */
 [[nodiscard]] int incoming_has_begun(struct tree *tree);
 /* The same for DIR. */
 [[nodiscard]] int incoming_exists(struct tree *tree, const struct incoming_dir *dir);
@@ -34,7 +31,7 @@ constexpr char INCOMING_BEGUN[] = "name";
 
 /* The last name of INODE. */
 [[nodiscard]] int incoming_locate(struct tree *tree, uint64_t inode, struct incoming_dir *ret,
-				  char ret_name[static TREE_NAME_MAX + 1]);
+				  char ret_name[static NESTED_PATH_SIZE]);
 /* Borrows TREE. */
 struct copy_files incoming_files(struct tree *tree);
 

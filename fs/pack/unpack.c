@@ -10,7 +10,7 @@
 #include "base/model/remnant.h"
 #include "base/text/decimal.h"
 
-constexpr int POINT_SIZE_MAX = 1 << 30 /* over 100 million names */;
+constexpr int POINT_SIZE_MAX = 1 << 30 /* over 10 million records */;
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
@@ -161,7 +161,6 @@ static int open_index(struct unpack *u, const struct pack_name *index)
 
 int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg)
 {
-	char name[DECIMAL_SIZE];
 	struct pack_entry entry = {};
 	int r = 0;
 
@@ -171,7 +170,7 @@ int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg)
 			return 0;
 		const struct incoming_dir dir = dir_of(&entry);
 		if (r == 0)
-			r = fn(arg, &dir, decimal_format(entry.file.offset, name));
+			r = fn(arg, &dir, entry.file.offset);
 	}
 	return r;
 }
@@ -186,9 +185,15 @@ static int blame(int r, struct incoming_dir dir, const char *name, const char *s
 
 	if (!is_damage(r))
 		return r;
-	(void)reterr_set(&span->why, -ENODATA, ".protofs/data/%s/%s/%s is %s",
-			 dir.area == INCOMING_LOG ? ".log" : "atoms",
-			 uuid_format(&dir.segment, uuid), name, r == -ENOENT ? "missing" : state);
+	if (r == -ENOENT)
+		state = "missing";
+	if (dir.area == INCOMING_RECORDS)
+		(void)reterr_set(&span->why, -ENODATA, ".protofs/data/records/%.300s is %s", name,
+				 state);
+	else
+		(void)reterr_set(&span->why, -ENODATA, ".protofs/data/%s/%s/%s is %s",
+				 dir.area == INCOMING_LOG ? ".log" : "atoms",
+				 uuid_format(&dir.segment, uuid), name, state);
 	return 0;
 }
 
@@ -210,21 +215,56 @@ static int read_data(void *arg, void *data, size_t size, uint64_t offset)
 	return buf_read(&u->data, data, size, offset) == size ? 0 : -EBADMSG;
 }
 
-static int try_atom(struct unpack *u, const struct pack_entry *entry, struct span *span)
+/* Loads or opens the file NAME. -EBADMSG it is not the payload of ENTRY. */
+static int try_payload(struct unpack *u, const struct pack_entry *entry, struct incoming_dir dir,
+		       const char *name)
 {
 	const struct engine_frame *frame = &entry->frame;
-	char name[DECIMAL_SIZE];
 	uint32_t checksum = 0;
 
-	int r = open_file(u, dir_of(entry), decimal_format(entry->file.offset, name), &u->atom);
+	int r = open_file(u, dir, name, &u->atom);
 	if (r == 0 && u->atom.size != frame->size)
 		r = -EBADMSG;
 	if (r == 0 && frame->size <= PACK_WINDOW)
 		r = load(&u->files, &u->atom, &u->data);
 	if (r == 0)
 		r = pack_entry_checksum(&u->segment, frame, read_data, u, &checksum);
-	if (r == 0 && checksum != entry->checksum)
-		r = -EBADMSG;
+	return r == 0 && checksum != entry->checksum ? -EBADMSG : r;
+}
+
+/* Tries the files of its records, and then its own. After damage, SPAN blames the first of them. */
+static int find_payload(struct unpack *u, const struct pack_entry *entry, struct span *span)
+{
+	const struct incoming_dir records = {.area = INCOMING_RECORDS};
+	char name[DECIMAL_SIZE];
+
+	for (size_t i = 0; i < u->records.count; i++) {
+		const struct record_list *list = u->records.lists[i];
+		for (const struct listed_record *record = nullptr;
+		     (record = record_list_of_atom(list, &entry->file, record));) {
+			const char *path = record_list_path(list, record);
+			const int r = try_payload(u, entry, records, path);
+			if (!is_damage(r))
+				return r;
+			if (span->why.code == 0)
+				(void)blame(r, records, path,
+					    "corrupt or from another backup, or its index is",
+					    span);
+		}
+	}
+	const int r =
+		try_payload(u, entry, dir_of(entry), decimal_format(entry->file.offset, name));
+	if (span->why.code == 0)
+		(void)blame(r, dir_of(entry), name, "corrupt, or its index is", span);
+	return r;
+}
+
+static int try_atom(struct unpack *u, const struct pack_entry *entry, struct span *span)
+{
+	const struct engine_frame *frame = &entry->frame;
+
+	const int r = find_payload(u, entry, span);
+	span->atom = entry->file;
 	span->from = frame->offset;
 	span->bad = span->to = end_of(frame);
 	span->size = frame->size;
@@ -233,7 +273,7 @@ static int try_atom(struct unpack *u, const struct pack_entry *entry, struct spa
 		return 0;
 	span->bad = frame->size > 0 ? span->to - frame->size : span->from;
 	span->format = frame->format > ENGINE_FORMAT_MSGPACK ? ENGINE_FORMAT_RAW : frame->format;
-	return blame(r, dir_of(entry), name, "corrupt, or its index is", span);
+	return is_damage(r) ? 0 : r;
 }
 
 /* In the next two, SPAN starts as a gap from the wanted byte to the end of its piece. */
@@ -360,12 +400,15 @@ static int by_offset(const void *first, const void *second)
 	return (a->to > b->to) - (a->to < b->to);
 }
 
-int unpack_init(struct unpack *ret, const struct copy_files *files, const struct uuid *segment)
+int unpack_init(struct unpack *ret, const struct copy_files *files, const struct uuid *segment,
+		struct unpack_records records)
 {
 	const struct incoming_dir log = {INCOMING_LOG, *segment};
 
-	*ret = (struct unpack){
-		.segment = *segment, .files = *files, .data.max = PACK_FILE_SIZE_MAX};
+	*ret = (struct unpack){.segment = *segment,
+			       .files = *files,
+			       .records = records,
+			       .data.max = PACK_FILE_SIZE_MAX};
 	const int r = files->list(files->self, &log, note_piece, ret);
 	SORT(ret->pieces, ret->count, by_offset);
 	return r;

@@ -14,16 +14,23 @@ struct span {
 	uint64_t from, to;
 	/* Where missing or corrupt bytes begin; they reach to TO. A bad atom keeps its header. */
 	uint64_t bad;
-	struct pack_name piece; /* the pack or index that has it, if any */
-	uint64_t size;          /* of an atom's payload */
-	uint8_t format;         /* of an atom */
-	struct reterr why;      /* names the file, unless the span is intact */
+	struct pack_name piece;     /* the pack or index that has it, if any */
+	struct engine_pointer atom; /* if an index has it: what names it in the origin; else zero */
+	uint64_t size;              /* of an atom's payload */
+	uint8_t format;             /* of an atom */
+	struct reterr why;          /* names the file, unless the span is intact */
 };
 
 static inline bool span_is_intact(const struct span *span)
 {
 	return span->bad == span->to;
 }
+
+/* Borrowed. Any file that one of these lists names for an atom may supply its payload. */
+struct unpack_records {
+	const struct record_list *const *lists;
+	size_t count;
+};
 
 struct unpack {
 	struct uuid segment;
@@ -32,6 +39,7 @@ struct unpack {
 	struct segment_ranges lost; /* what the original had lost, if the span is an intact pack */
 
 	struct copy_files files;
+	struct unpack_records records;
 	struct pack_name *pieces; /* by offset */
 	size_t count, capacity;
 	struct copy_file index;      /* the one that was used last, */
@@ -43,7 +51,7 @@ struct unpack {
 
 /* Lists the pieces of SEGMENT. RET needs unpack_done() even after an error. */
 [[nodiscard]] int unpack_init(struct unpack *ret, const struct copy_files *files,
-			      const struct uuid *segment);
+			      const struct uuid *segment, struct unpack_records records);
 void unpack_done(struct unpack *u); /* accepts a zeroed one */
 
 /* Finds and verifies the span that has the byte OFFSET. Damage is no error. */
@@ -56,8 +64,8 @@ void unpack_done(struct unpack *u); /* accepts a zeroed one */
  */
 struct segment_range unpack_loss(const struct unpack *u, uint64_t from, uint64_t to,
 				 const struct segment_ranges *known);
-/* If the span is an intact atom, calls FN with the file of each atom in its index. */
-typedef int unpack_file_fn(void *arg, const struct incoming_dir *dir, const char *name);
+/* If the span is an intact atom, calls FN for each atom in its index, whose own file is DIR/OFFSET. */
+typedef int unpack_file_fn(void *arg, const struct incoming_dir *dir, uint64_t offset);
 [[nodiscard]] int unpack_list_atoms(struct unpack *u, unpack_file_fn *fn, void *arg);
 
 /* Fills the zeroed RET from a point file. -EINVAL it is missing, incomplete or corrupt. */

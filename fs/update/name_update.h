@@ -19,7 +19,7 @@
 constexpr int NAME_UPDATE_ANY = 0;
 constexpr uint64_t NAME_UPDATE_ABSENT = UINT64_MAX;
 
-/* In FLAGS of UPDATE_NAME_ATOMS, for a restore: the atoms may arrive later. It is never sent. */
+/* In FLAGS of UPDATE_NAME_ATOMS, for a restore: the atoms may be missing. It is never sent. */
 constexpr int NAME_UPDATE_EARLY = 1;
 /* The atom is the next version of the record, whose writers thus keep their name. */
 constexpr int NAME_UPDATE_VERSION = 2;

@@ -40,8 +40,8 @@ struct pin {
 	struct leased_point file;               /* first; the leases share one reference */
 	struct engine_point *point;             /* valid while LEASES > 0 */
 	uint32_t format;                        /* as its file says, whose size must not change */
-	struct point_names names;               /* likewise; valid while LEASES > 0 */
-	struct point_details details;           /* likewise */
+	char *records;                          /* likewise; may be nullptr */
+	struct point_details details;           /* likewise; valid while LEASES > 0 */
 	char properties[POINT_PROPERTIES_SIZE]; /* likewise */
 	unsigned leases;                        /* lock */
 };
@@ -106,7 +106,6 @@ static void end_lease(struct leases *leases, size_t index)
 		leases->options.ended(leases->fs, number);
 	if (is_last) {
 		engine_point_release(pin->point);
-		point_names_done(&pin->names);
 		point_details_done(&pin->details);
 		node_unref(fs_nodes(leases->fs), &pin->file.node, 1);
 	}
@@ -281,19 +280,19 @@ static int describe(const struct leases *leases, const struct engine_point *poin
 
 static void free_pin(struct node *node)
 {
+	free(((struct pin *)node)->records);
 	free(node);
 }
 
 /* Under the lock: finds a pin of the same state as POINT, or moves POINT into a new pin. */
-static int pin_for(struct leases *leases, struct engine_point **point,
-		   const struct point_names *names, struct pin **ret)
+static int pin_for(struct leases *leases, struct engine_point **point, const char *records,
+		   struct pin **ret)
 {
 	CLEANUP(point_file_done) struct point_file file = {};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
 	int r = describe(leases, *point, &file);
-	if (r == 0)
-		r = point_names_copy(names, &file.names);
+	file.records_text = records;
 	if (r == 0 && !leases->options.includes) /* it describes the whole store */
 		r = point_details_of(fs_engine(leases->fs), *point, &file.details);
 	if (r == 0 && leases->options.properties)
@@ -320,13 +319,14 @@ static int pin_for(struct leases *leases, struct engine_point **point,
 	pin->file.size = text.size;
 	pin->format = file.format;
 	memcpy(pin->properties, file.properties, sizeof(pin->properties));
-	r = node_add(fs_nodes(leases->fs), &pin->file.node, leases->options.view, free_pin);
+	pin->records = records ? strdup(records) : nullptr;
+	r = records && !pin->records ? -ENOMEM
+				     : node_add(fs_nodes(leases->fs), &pin->file.node,
+						leases->options.view, free_pin);
 	if (r < 0) {
-		free(pin);
+		free_pin(&pin->file.node);
 		return r;
 	}
-	pin->names = file.names;
-	file.names = (struct point_names){};
 	pin->details = file.details;
 	file.details = (struct point_details){};
 	pin->point = *point;
@@ -394,8 +394,8 @@ static void choose_time(struct leases *leases, uint64_t number, bool is_new)
 }
 
 /* Returns the point file with a reference, or nullptr. */
-static int take(struct leases *leases, pid_t process, uint64_t lease,
-		const struct point_names *names, struct leased_point **ret)
+static int take(struct leases *leases, pid_t process, uint64_t lease, const char *records,
+		struct leased_point **ret)
 {
 	struct engine_point *point = nullptr;
 	struct pin *pin = nullptr;
@@ -410,7 +410,7 @@ static int take(struct leases *leases, pid_t process, uint64_t lease,
 	if (r == 0)
 		r = engine_point_take(fs_engine(leases->fs), ENGINE_PIN_BREAKABLE, &point);
 	if (r == 0)
-		r = pin_for(leases, &point, names, &pin);
+		r = pin_for(leases, &point, records, &pin);
 	if (pin) {
 		choose_time(leases, lease, leases->last_time_ns != last_time_ns);
 		add_lease(leases, lease, process, pin);
@@ -423,14 +423,14 @@ static int take(struct leases *leases, pid_t process, uint64_t lease,
 }
 
 int leases_list_point(struct leases *leases, struct fs_request *request, uint64_t lease,
-		      const struct point_names *names, struct listing *listing)
+		      const char *records, struct listing *listing)
 {
 	const pid_t process = process_of(request);
 	struct leased_point *point = join_walk(leases, process);
 	char name[POINT_FILE_NAME_SIZE];
 	struct entry entry;
 
-	int r = point ? 0 : take(leases, process, lease, names, &point);
+	int r = point ? 0 : take(leases, process, lease, records, &point);
 	if (r < 0 || !point)
 		return r;
 	r = fs_entry_of(request, point->node.id, &entry);
@@ -582,8 +582,7 @@ int leases_describe(struct leases *leases, const struct node *node, struct point
 	int r = pin->leases > 0 ? describe(leases, pin->point, ret) : -ESTALE;
 	ret->format = pin->format;
 	memcpy(ret->properties, pin->properties, sizeof(ret->properties));
-	if (r == 0)
-		r = point_names_copy(&pin->names, &ret->names);
+	ret->records_text = pin->records;
 	if (r == 0)
 		r = point_details_copy(&pin->details, &ret->details);
 	if (r == 0 && engine_point_is_broken(pin->point))

@@ -52,17 +52,16 @@ void leases_set_time(struct leases *leases, struct fs_request *request, struct e
 /*
  * Leases the current point to the caller under the number LEASE, and lists its file with the offset
  * 1. There is none without a segment, or if the root is unreadable. Returns 1 if the reply is full.
- * LISTING may be nullptr.
+ * RECORDS (codec/record_list.h) and LISTING may be nullptr.
  */
 [[nodiscard]] int leases_list_point(struct leases *leases, struct fs_request *request,
-				    uint64_t lease, const struct point_names *names,
-				    struct listing *listing);
+				    uint64_t lease, const char *records, struct listing *listing);
 /*
  * Returns the node id of the leased point with this time, or 0. While the directory's time is
  * unchanged, its last point is leased again if necessary, since a tool need not list it again.
  */
 uint64_t leases_lookup(struct leases *leases, struct fs_request *request, uint64_t time_ns);
-/* Fills the zeroed RET with the point of NODE. -ESTALE it is no longer pinned. */
+/* Fills the zeroed RET with the point of NODE, which it borrows from. -ESTALE it is no longer pinned. */
 [[nodiscard]] int leases_describe(struct leases *leases, const struct node *node,
 				  struct point_file *ret);
 /* Finds the first segment above AFTER in the point of LEASE. False if LEASE does not exist. */

@@ -235,8 +235,7 @@ static int begin_listing(struct fs_request *request, uint64_t lease, struct list
 {
 	request_block(request);
 	wal_commit_writes(request);
-	return leases_list_point(wal_leases(request), request, lease, &(struct point_names){},
-				 listing);
+	return leases_list_point(wal_leases(request), request, lease, nullptr, listing);
 }
 
 static int wal_opendir(struct fs_request *request, struct opened *ret)

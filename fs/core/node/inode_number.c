@@ -35,6 +35,7 @@ uint64_t inode_number_of(uint64_t id)
 		return NODE_FIXED_MAX +
 		       spread((id & NODE_INCARNATION_MASK & ~NODE_ALIAS) / NODE_INCARNATION_ONE,
 			      node_tree_inode(id), TREE_BITS);
+	case NODE_COPIED_RECORD:
 	case NODE_CAPTURED: /* so that incremental backups recognize the file */
 		return NODE_FIXED_MAX + node_tree_inode(id);
 	case NODE_ROOT:

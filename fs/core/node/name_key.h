@@ -1,6 +1,6 @@
 /*
  * The directories of records (tree/records/nested.h) appear below three *tops*: atoms/in, atoms/by-name and
- * .protofs/data/atoms/in. A directory has a node id of kind NODE_NESTED for each of them.
+ * .protofs/data/records. A directory has a node id of kind NODE_NESTED for each of them.
  *
  * One string, its *key*, identifies a name in any of those directories. In a top, it is the name.
  * Below, it is "INODE/name", with the directory's inode number. The dispatcher passes keys to the

@@ -18,6 +18,7 @@
  *       That kind also has the directories of its by-name, as their inode - NODE_NESTED_COUNT
  *    7  file of the tree: NODE_AUXILIARY | NODE_INCOMING | incarnation << 45 | inode
  *       With only the second flag, NODE_CAPTURED: a file in a capture, as slot << 45 | inode
+ *       If NODE_ALIAS is set too, NODE_COPIED_RECORD: a link in a capture, shown as a regular file
  *       With no flag and the inode of a directory of records, NODE_NESTED: top << 45 | inode (name_key.h)
  *
  * The engine reuses no segment number within a mount, even across roles, so an id keeps its
@@ -43,11 +44,12 @@ enum node_kind {
 	NODE_ROOT = 5,
 	NODE_SNAP = 6,
 	NODE_TREE = 7,
-	NODE_PIECE = 8,       /* shares its three bits with NODE_ALLOCATED */
-	NODE_CAPTURED = 9,    /* shares them with NODE_TREE */
-	NODE_SNAP_ATOMS = 10, /* shares them with NODE_SNAP */
-	NODE_NESTED = 11,     /* shares them with NODE_TREE */
-	NODE_KINDS = 12,
+	NODE_PIECE = 8,          /* shares its three bits with NODE_ALLOCATED */
+	NODE_CAPTURED = 9,       /* shares them with NODE_TREE */
+	NODE_SNAP_ATOMS = 10,    /* shares them with NODE_SNAP */
+	NODE_NESTED = 11,        /* shares them with NODE_TREE */
+	NODE_COPIED_RECORD = 12, /* likewise */
+	NODE_KINDS = 13,
 };
 
 /* The files that one segment appears as. */
@@ -97,7 +99,7 @@ enum node_fixed {
 	NODE_COPY_POINT, /* only the inode number of its point file */
 	NODE_COPY_LOG,
 	NODE_COPY_ATOMS,
-	NODE_COPY_NAMES, /* its atoms/in/ */
+	NODE_COPY_RECORDS, /* its records/ */
 	NODE_COPY_SPACE,
 	NODE_BY_NAME,        /* atoms/by-name/ */
 	NODE_GITIGNORE,      /* in each directory that the top reserves */
@@ -150,7 +152,7 @@ static inline enum node_kind node_kind(uint64_t id)
 	if (kind == NODE_SNAP && nested + NODE_NESTED_COUNT < NODE_NESTED_COUNT)
 		return NODE_SNAP_ATOMS;
 	if (kind == NODE_TREE && (id & (NODE_AUXILIARY | NODE_INCOMING)) == NODE_INCOMING)
-		return NODE_CAPTURED;
+		return id & NODE_ALIAS ? NODE_COPIED_RECORD : NODE_CAPTURED;
 	if (kind == NODE_SNAP && id % NODE_INCARNATION_ONE >> 32 == NODE_SNAP_PLACES >> 32)
 		return NODE_SNAP_ATOMS;
 	return kind == NODE_ALLOCATED && id > NODE_OFFSET_MAX ? NODE_PIECE : kind;
@@ -166,7 +168,18 @@ static inline uint64_t node_of_tree(uint64_t inode)
 static inline uint64_t node_of_captured(uint32_t serial, uint64_t inode)
 {
 	return node_of_tree(inode) | NODE_INCOMING |
-	       (serial * NODE_INCARNATION_ONE & NODE_INCARNATION_MASK);
+	       (serial * NODE_INCARNATION_ONE & NODE_INCARNATION_MASK & ~NODE_ALIAS);
+}
+
+static inline uint64_t node_of_copied_record(uint32_t serial, uint64_t inode)
+{
+	return node_of_captured(serial, inode) | NODE_ALIAS;
+}
+
+/* The low bits of that serial number. */
+static inline uint32_t node_capture_slot(uint64_t id)
+{
+	return (uint32_t)((id & NODE_INCARNATION_MASK & ~NODE_ALIAS) / NODE_INCARNATION_ONE);
 }
 
 static inline uint64_t node_tree_inode(uint64_t id)

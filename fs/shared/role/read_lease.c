@@ -18,7 +18,7 @@ static enum need need_of_node(uint64_t id)
 	if (id == NODE_TOP)
 		return NEED_REPLAY;
 	if (node_kind(id) == NODE_NESTED)
-		return node_top(id) == NODE_COPY_NAMES ? NEED_NOTHING : NEED_LEASE;
+		return node_top(id) == NODE_COPY_RECORDS ? NEED_NOTHING : NEED_LEASE;
 	return node_kind(id) == NODE_TREE ? NEED_LEASE : NEED_NOTHING;
 }
 

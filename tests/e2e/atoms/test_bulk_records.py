@@ -8,7 +8,7 @@ import msgpack
 import pytest
 
 from cluster_lib import Cluster
-from lib import MIB, PROTOFS, Store, flip, new_uuid, protofs, read, read_text, refused, run, write
+from lib import MIB, PROTOFS, Store, add_dangling_name, flip, protofs, read, read_text, refused, run, write
 
 
 def lines(count, size=300):
@@ -82,7 +82,7 @@ def test_each_record_is_one_line_or_an_error():
                "large": bytes(17 * MIB)}
     with Store() as store:
         with store.mount() as mnt:
-            os.symlink(f"../{new_uuid()}/0", mnt / ".protofs/data/atoms/in/dangling")
+            add_dangling_name(mnt, "dangling")
             for name, data in records.items():
                 write(mnt / f"atoms/by-name/{name}", data, sync=True)
             mounted = refused("cat", mnt, "--all", says=["'dangling'", "'large'"])

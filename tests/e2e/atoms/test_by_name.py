@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, PROTOFS, Store, append, check_errno, close_dead, errors_text, need, new_uuid, protofs, random_bytes, read, run,
-                 shell, wait_for, wait_released, write)
+from lib import (MIB, PROTOFS, Store, add_dangling_name, append, check_errno, close_dead, errors_text, need, protofs, random_bytes, read,
+                 run, shell, wait_for, wait_released, write)
 
 pytestmark = pytest.mark.each_namespace
 
@@ -323,7 +323,7 @@ def test_an_empty_record_survives_gc_and_a_copy(empty, tmp_path):
 
 
 def test_a_record_without_its_atom_fails_until_it_is_replaced(empty):
-    os.symlink(f"../{new_uuid()}/0", empty / ".protofs/data/atoms/in/a")
+    add_dangling_name(empty, "a")
     assert "Input/output error" in run(["tar", "c", "-C", at(empty), "."], ok=2).err
     check_errno(errno.EIO, "an append", append, at(empty, "a"), NEW)
     assert "missing or corrupt" in errors_text(empty)

@@ -151,7 +151,7 @@ def test_a_nightly_file_copy_is_restored(tool, back):
                 data.delete_half(mnt)
                 compact(mnt, "--all")
             run([*tool.split(), f"{mnt}/.", copy])
-        assert all(read(f"{copy}/.protofs/data/atoms/in/{name}") == data.live[pointer] for name, pointer in data.records.items())
+        assert all(read(f"{copy}/.protofs/data/records/{name}") == data.live[pointer] for name, pointer in data.records.items())
         assert bool(data.traces(copy)) != exact
         protofs("fsck", copy)
         if back == "restore":
@@ -178,8 +178,9 @@ def test_a_copy_that_began_before_the_compaction_is_whole():
         os.listdir(top)
         compact(mnt, "--all")
         segment = next(iter(data.records.values())).segment
-        assert os.listdir(f"{top}/atoms") == [segment, "in"]
+        assert os.listdir(f"{top}/atoms") == [segment]
         copied = {Pointer(segment, int(name)): read(f"{top}/atoms/{segment}/{name}") for name in os.listdir(f"{top}/atoms/{segment}")}
+        copied |= {pointer: read(f"{top}/records/{name}") for name, pointer in data.records.items() if pointer.segment == segment}
         assert copied == {pointer: payload for pointer, payload in (data.live | data.dead).items() if pointer.segment == segment}
         data.check(mnt)
 

@@ -118,15 +118,15 @@ def test_a_revert_shows_only_the_restored_records(mnt):
     assert after(mnt, cursor)[0] == ["a.json=1", "d/b.json=1"]
 
 
-def test_it_waits_for_a_copy_that_brings_the_name_first(mnt):
+def test_it_waits_for_a_copy_that_brings_the_record_first(mnt):
     with Store() as other, other.mount() as source:
         save(source, "a.json", 1)
         run(["cp", "-r", f"{source}/.protofs/data", copy := f"{mnt.store.base}/copy"])
     with Follower(mnt) as follower:
         cursor = follower.line()["cursor"]
-        run(["cp", "-r", f"{copy}/atoms", f"{mnt}/.protofs/data"])
+        run(["cp", "-r", f"{copy}/records", f"{mnt}/.protofs/data"])
         refused("cat", mnt, "--all", "--after", cursor, says=["a copy into it"])
-        run(["cp", "-r", *(f"{copy}/{name}" for name in os.listdir(copy) if name != "atoms"), f"{mnt}/.protofs/data"])
+        run(["cp", "-r", *(f"{copy}/{name}" for name in os.listdir(copy) if name != "records"), f"{mnt}/.protofs/data"])
         assert follower.take(1) == ["a.json=1"]
 
 

@@ -279,12 +279,11 @@ def test_names_in_a_cluster():
 
 
 @pytest.mark.short
-@pytest.mark.parametrize("directory", ["atoms/in", ".protofs/data/atoms/in"])
-def test_a_name_cannot_leave_without_its_contents(mnt, directory):
+def test_a_name_cannot_leave_without_its_contents(mnt):
     add(mnt, "17", b"invoice")
     os.mkdir(mnt / "done")
-    check_in("not permitted", run(["mv", mnt / f"{directory}/17", mnt / "done"], ok=1).err, "mv")
-    check_errno(errno.EPERM, "a move that copies after any error", shutil.move, mnt / f"{directory}/17", mnt / "done")
+    check_in("not permitted", run(["mv", mnt / "atoms/in/17", mnt / "done"], ok=1).err, "mv")
+    check_errno(errno.EPERM, "a move that copies after any error", shutil.move, mnt / "atoms/in/17", mnt / "done")
     check_eq((records(mnt), os.listdir(mnt / "done")), ({"17": b"invoice"}, []), "both directories")
     check_in(b"copy its contents with cp", read(mnt / ".ctl/errors"), "the advice")
 

@@ -11,9 +11,9 @@ import struct
 import pytest
 
 from cluster_lib import Cluster
-from lib import PROTOFS, Store, check_errno, errors_text, new_uuid, protofs, read, refused, run, shell, wait_for, write
+from lib import PROTOFS, Store, add_dangling_name, check_errno, errors_text, protofs, read, refused, run, shell, wait_for, write
 
-RECORDS, LINKS, COPIED = ".protofs/atoms/by-name", ".protofs/atoms/in", ".protofs/data/atoms/in"
+RECORDS, LINKS, COPIED = ".protofs/atoms/by-name", ".protofs/atoms/in", ".protofs/data/records"
 PREVIOUS = os.environ.get("PROTOFS_PREVIOUS")
 TREE = {"top.json": b"0", "a": None, "a/1.json": b"1", "a/b": None, "a/b/1.json": b"2", "a/b/x\\x2f": b"3", "empty": None}
 
@@ -298,17 +298,19 @@ def test_a_restore_checks_the_paths_of_a_copy(mnt, tmp_path):
             assert records(back) == TREE and mode_of(back / f"{RECORDS}/a/b") == 0o750
     os.rename(copy / f"{COPIED}/a/b", copy / f"{COPIED}/a/c")
     done = protofs("restore", copy, tmp_path / "store", ok=None)
-    assert done.code != 0 and "'atoms/in/a/b/1.json'" in done.err and "'atoms/in/a/b/x\\x5cx2f'" in done.err
+    assert done.code != 0 and "'atoms/in/a/b/1.json'" in done.err and "records/a/b/1.json is missing" in done.err
 
 
-def test_a_restore_takes_directories_that_the_point_predates(tmp_path):
+def test_a_restore_makes_the_directories_that_a_tool_has_omitted(tmp_path):
     with Store() as store, store.mount() as mnt:
+        add_dangling_name(mnt, "lost/record")
         write(mnt / f"{RECORDS}/record", b"record")
-        run(["cp", "-a", mnt, copy := tmp_path / "copy"])
-    os.mkdir(copy / f"{COPIED}/later")
-    os.symlink("../" + os.readlink(copy / f"{COPIED}/record"), copy / f"{COPIED}/later/record")
-    protofs("restore", copy, tmp_path / "store")
-    assert protofs("cat", tmp_path / "store", "later/record").out == "record"
+        run(["rsync", "-a", "--prune-empty-dirs", f"{mnt}/", copy := tmp_path / "copy"])
+    assert os.listdir(copy / COPIED) == ["record"]
+    with Store(init=False) as store:
+        protofs("restore", copy, store)
+        with store.mount() as back:
+            assert os.listdir(back / f"{LINKS}/lost") == ["record"]
 
 
 def test_a_copy_needs_no_point_until_a_directory_has_a_record(tmp_path):
@@ -319,7 +321,7 @@ def test_a_copy_needs_no_point_until_a_directory_has_a_record(tmp_path):
         protofs("restore", copy, store)
         with store.mount() as back:
             assert records(back) == empty
-    os.symlink(f"../../../{new_uuid()}/0", copy / f"{COPIED}/a/b/record")
+    write(copy / f"{COPIED}/a/b/record", b"record")
     refused("restore", copy, tmp_path / "store", says=[".point-* is missing"])
 
 
@@ -345,7 +347,7 @@ def test_a_directory_has_its_mode_in_each_view_and_only_the_owner_restores():
             assert run(["cat", mnt / f"{view}/own/record"], user=65534).out == "x\n"
             assert "Permission denied" in run(["cat", mnt / f"{view}/own/record"], user=1, ok=1).err
         assert mode_of(mnt / f"{COPIED}/own") == 0o700
-        for command in ["ln", "-s", f"../../{new_uuid()}/0", "link"], ["mkdir", "new"], ["mv", "record", "moved"], ["chmod", "777", "."]:
+        for command in ["touch", "new"], ["mkdir", "new"], ["mv", "record", "moved"], ["chmod", "777", "."]:
             assert "Permission denied" in run(command, cwd=mnt / f"{COPIED}/own", user=65534, ok=1).err
         assert records(mnt) == {"own": None, "own/record": b"x\n"}
 

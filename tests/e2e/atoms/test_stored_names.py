@@ -8,8 +8,8 @@ import tarfile
 
 import pytest
 
-from lib import (Pointer, Store, append, check_errno, errors_text, frame, new_uuid, protofs, put, random_bytes, read, read_text,
-                 refused, run, shell, write)
+from lib import (Pointer, Store, add_dangling_name, append, check_errno, errors_text, frame, new_uuid, protofs, put, random_bytes, read,
+                 read_text, refused, run, shell, write)
 from protobase_lib import Clients, names as databases
 
 ADA = b'{"name": "Ada"}'
@@ -83,10 +83,9 @@ def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
     with Store("--undo=no") as store:
         with store.mount("noprotect") as mnt:
             segment = new_uuid()
-            os.symlink(f"../{new_uuid()}/0", mnt / ".protofs/data/atoms/in/dangling")
+            add_dangling_name(mnt, "dangling")
             append(mnt / f"space/{segment}", frame(b"record"))
-            os.symlink(f"../{segment}/0", mnt / ".protofs/data/atoms/in/kept")
-            write(mnt / ".ctl/allow-data-loss", b"discard-copy")
+            os.symlink(f"../{segment}/0", names(mnt, "kept"))
             mnt.remount()
             check_errno(errno.EPERM, "rm of a named segment", os.unlink, mnt / f"space/{segment}")
             assert "remove the name" in errors_text(mnt) and read(names(mnt, "kept")) == b"record"

@@ -8,7 +8,7 @@ import tempfile
 import time
 from collections import namedtuple
 
-from lib import CHECKOUT, PATIENCE, STRACE, TIMEOUT, check, die_with_parent, need, read_text, run, wait_for, write
+from lib import CHECKOUT, PATIENCE, STRACE, TIMEOUT, check, die_with_parent, let_time_pass, need, read_text, run, wait_for, write
 
 Commands = namedtuple("Commands", "backup restore")
 GUIDE = {name: Commands(*commands) for name, *commands in
@@ -16,6 +16,11 @@ GUIDE = {name: Commands(*commands) for name, *commands in
 INIT = {"restic": "restic -r REPO init", "borg": "borg init --encryption none REPO"}
 UNPRIVILEGED = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.geteuid() == 0 else []
 READS = "read,pread64,copy_file_range,sendfile,splice"
+
+
+def wait_until_records_are_settled():
+    """Until then, the files of the latest records have a provisional time in a copy."""
+    let_time_pass(3.1 - time.time() % 2, "a period of two seconds, and one more second")
 
 
 class Tool:

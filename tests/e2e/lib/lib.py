@@ -843,6 +843,12 @@ def xxh3_64(data):
     return _xxhash("XXH3_64bits", ctypes.c_uint64)(bytes(data), len(data))
 
 
+def add_dangling_name(mnt, name):
+    """Restores a copy whose only record has lost its atom. MNT must have no atoms yet."""
+    line = json.dumps({"records": f"{new_uuid()}\n0 420 0 0 0 0 {name}\n", "segments": [], "lengths": [], "checksums": []}) + "\n"
+    write(mnt / ".protofs/data/.point-1", f"{line}{xxh3(line.encode())}\n".encode())
+
+
 # ---- Files ---------------------------------------------------------------------------------------
 
 

@@ -55,12 +55,12 @@ def test_the_times_stay_while_a_process_copies():
         return [(attr.st_mtime_ns, attr.st_ctime_ns) for attr in map(os.fstat, opened)]
 
     def times_for_others():
-        return set(shell("stat -c %.9Y . atoms/in", cwd=mnt / ".protofs/data").out.split())
+        return set(shell("stat -c %.9Y . records", cwd=mnt / ".protofs/data").out.split())
 
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/a", b"a")
         opened = []
-        for path in "", "atoms", "atoms/in":
+        for path in "", "atoms", "records":
             opened.append(os.open(mnt / f".protofs/data/{path}", os.O_RDONLY))
             os.listdir(opened[-1])
         own, others = times(), times_for_others()
@@ -87,7 +87,7 @@ def test_unison_mirrors_every_record():
                 write(mnt / f"atoms/in/{i}", b"%d" % i)
             mirror(0.05)
             mirror()
-            assert len(os.listdir(f"{scratch}/copy/.protofs/data/atoms/in")) == first + 5
+            assert len(os.listdir(f"{scratch}/copy/.protofs/data/records")) == first + 5
         mirror(0)
         mirror(7)  # the recovery point has expired, and must stay in the copy
         with Store(init=False) as restored:

@@ -218,7 +218,7 @@ def test_the_commands_agree_on_damaged_metadata(originals, scratch, fault):
 
 @pytest.mark.parametrize("target, whole", [
     ("../file", True), ("../atoms/in", True), ("../.protofs/snap/monday", True), ("atoms/in/r0", True), ("/other/atoms/in/r0", True),
-    ("../atoms/in/r0", False), ("../.protofs/data/atoms/in/r0", False), ("../roots/current", False)])
+    ("../atoms/in/r0", False), ("../.protofs/data/records/r0", False), ("../roots/current", False)])
 def test_a_copy_needs_no_records_unless_it_links_to_one(scratch, target, whole):
     copy = scratch / "copy"
     (copy / "dir").mkdir(parents=True)

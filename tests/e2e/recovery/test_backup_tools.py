@@ -11,7 +11,7 @@ from collections import namedtuple
 import msgpack
 import pytest
 
-from backup_tools import GUIDE, Tool
+from backup_tools import GUIDE, Tool, wait_until_records_are_settled
 from cluster_lib import Cluster
 from file_bucket import cloned, clouded
 from lib import (LONG, MIB, Store, append, check_eq, die_with_parent, frame, new_uuid, protofs, random_bytes, read, sample, small_names,
@@ -57,13 +57,13 @@ class Writer:
         return path
 
     def change_records(self):
-        """Adds records, replaces one and publishes a root. Returns the path of a new atom, relative to the mount."""
+        """Adds records, replaces one and publishes a root. Returns the path of a new record's file, relative to the mount."""
         added = [self.add_record(f"record {next(self.numbers)}.json") for _ in range(4)]
         os.rename(added.pop(), self.mnt / ".protofs/atoms/in/latest.json")
         print(file=self.client.stdin, flush=True)
         self.commits += 1
         check_eq(self.client.stdout.readline(), f"{self.commits}\n", "the counter in the database")
-        return os.path.normpath(f".protofs/data/atoms/in/{os.readlink(added[1])}")
+        return f".protofs/data/records/{os.path.basename(added[1])}"
 
     def first_day(self):
         os.makedirs(self.mnt / "docs/empty")
@@ -71,7 +71,8 @@ class Writer:
         os.setxattr(self.mnt / "docs/script", "user.origin", b"test")
         os.link(self.mnt / "docs/script", self.mnt / "hard link")
         os.symlink("docs/script", self.mnt / "symlink")
-        self.add_record("photo", random_bytes(100_000))
+        os.chmod(self.add_record("photo", random_bytes(100_000)).replace("/in/", "/by-name/"), 0o600)
+        os.symlink(os.readlink(self.mnt / ".protofs/atoms/in/photo"), self.mnt / ".protofs/atoms/in/the same photo")
         self.add_record("map.msgpack", msgpack.packb({"name": "ada"}))
         self.next_day()
 
@@ -107,7 +108,7 @@ def contents(mnt):
     for name in small_names(mnt):
         found.auxiliary[name] = read(f"{views}/space/{name}")
     for link in os.scandir(f"{views}/atoms/in"):
-        found.names[link.name] = os.readlink(link), os.lstat(link).st_mtime_ns, xxh3(read(link))
+        found.names[link.name] = os.readlink(link), os.lstat(link).st_mtime_ns, os.lstat(link).st_mode, xxh3(read(link))
     for segment in set(os.listdir(f"{views}/atoms")) - {"in"}:
         for atom in os.scandir(f"{views}/atoms/{segment}"):
             found.atoms[f"{segment}/{atom.name}"] = xxh3(read(atom)), os.getxattr(atom, "user.protofs.format")
@@ -233,7 +234,7 @@ def test_three_nights_of_a_replica():
 def restore_again(tool, mnt):
     if tool.name == "restic" and tool.run("restic version").out.startswith("restic 0.14."):
         # On any filesystem, this version deletes existing hard links and fails at existing symlinks.
-        tool.run(f"{tool.commands.restore} --exclude '*link' --exclude /.protofs/data/atoms/in", mnt)
+        tool.run(f"{tool.commands.restore} --exclude '*link'", mnt)
     else:
         tool.restore(mnt)
 
@@ -278,11 +279,12 @@ def test_a_copy_holds_only_live_data(layout):
             writer.add_record("ada.json", b'{"name": "ada"}')
             writer.change_records()
         tool = Tool("rsync", store.base)
+        wait_until_records_are_settled()
         tool.run(rsync, mnt)
         copied = tool.run("find DIR -type f -exec cat {} + | wc -c").out
         assert 300_000 <= int(copied) <= 1.1 * 300_000
         tool.run("grep -r 'a secret' DIR", ok=1)
-        assert tool.run("cat DIR/.protofs/data/atoms/in/ada.json").out == '{"name": "ada"}'
+        assert tool.run("cat DIR/.protofs/data/records/ada.json").out == '{"name": "ada"}'
         assert tool.run(rsync, mnt).out == ""
         mnt.remount()  # which takes a new point, and gives the views new times
         assert [line for line in tool.run(rsync, mnt).out.splitlines() if "/.point-" not in line and not line.startswith(".d..t")] == []

@@ -1,4 +1,4 @@
-"""Names and auxiliary files in .protofs/data. This process takes the leases; its children see the present."""
+"""Records and auxiliary files in .protofs/data. This process takes the leases; its children see the present."""
 import contextlib
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +11,7 @@ from file_bucket import cloned, clouded
 from lib import Store, append, need, new_uuid, put, read, read_text, run, stats, wait_for, write
 
 DATA = ".protofs/data"
-NAMES, SPACE = f"{DATA}/atoms/in", f"{DATA}/space"
+NAMES, SPACE = f"{DATA}/records", f"{DATA}/space"
 
 
 @contextlib.contextmanager
@@ -51,10 +51,6 @@ def restored(mnt):
 
 
 def shown(directory):
-    """Also checks that the atom of each name is listed."""
-    for entry in os.scandir(directory):
-        segment, offset = os.path.split(os.path.realpath(entry))
-        assert offset in os.listdir(segment)
     return {entry.name: read(entry) for entry in os.scandir(directory)}
 
 
@@ -71,7 +67,7 @@ def test_nothing_changes_under_a_copy(mounts, directory):
             write(owner / mark, b"", sync=True)
             wait_for(lambda: os.path.exists(source / mark), "the source to catch up")
 
-        live, copied = owner / directory, source / f"{DATA}/{directory}"
+        live, copied = owner / directory, source / (SPACE if directory == "space" else NAMES)
         before = {name: name.encode() for name in ("replaced", "renamed", "deleted")}
         put(owner, b"a point needs an atom")
         for name, data in before.items():
@@ -114,13 +110,6 @@ def test_a_tool_that_has_listed_changes_the_present(restored):
         os.listdir(restored / SPACE)
         return restored / path
 
-    os.lstat(restored / "atoms/in/name")
-    os.utime(listed(f"{NAMES}/name"), (5, 5), follow_symlinks=False)
-    assert os.lstat(restored / "atoms/in/name").st_mtime == os.lstat(restored / f"{NAMES}/name").st_mtime == 5
-    os.rename(listed(f"{NAMES}/name"), restored / f"{NAMES}/moved")
-    assert shown(restored / NAMES) == shown(restored / "atoms/in") == {"moved": b"old"}
-    wait_for(lambda: not os.path.lexists(restored / "atoms/in/name"), "the kernel to forget the old name")
-
     write(listed(f"{SPACE}/file"), b"longer")
     os.truncate(listed(f"{SPACE}/file"), 4)
     os.setxattr(listed(f"{SPACE}/file"), "user.a", b"1")
@@ -133,37 +122,15 @@ def test_a_tool_that_has_listed_changes_the_present(restored):
     assert (os.stat(restored / "space/file").st_mode, os.listxattr(restored / "space/file")) == (0o100600, ["user.a"])
 
 
-@pytest.mark.short
-def test_a_name_may_be_the_first_thing_to_arrive():
-    target = f"../{new_uuid()}/0"
-    with Store() as store, store.mount() as mnt:
-        os.symlink(target, mnt / f"{NAMES}/.temporary")
-        os.rename(mnt / f"{NAMES}/.temporary", mnt / f"{NAMES}/name")
-        mnt.remount()
-        assert os.readlink(mnt / "atoms/in/name") == target
-        assert os.listdir(mnt) == [".protofs"]
-        os.mkdir(mnt / "snap/now")
-        assert os.listdir(mnt / "snap/now") == os.listdir(mnt / SPACE) == []
-
-
-def test_only_names_and_auxiliary_files_are_taken(restored):
-    for path in f"{NAMES}/name.rclonelink", f"{SPACE}/space_root", f"{SPACE}/{new_uuid()}":
+def test_only_records_and_auxiliary_files_are_taken(restored):
+    for path in f"{SPACE}/space_root", f"{SPACE}/{new_uuid()}":
         with pytest.raises(PermissionError):
             write(restored / path, b"")
-    for target in "elsewhere", f"/restored/atoms/{new_uuid()}/0":
-        with pytest.raises(PermissionError):
-            os.symlink(target, restored / f"{NAMES}/link")
     with pytest.raises(PermissionError):
-        os.rename(restored / f"{SPACE}/file", restored / f"{SPACE}/space_root")
-    assert "rclone -l" in read_text(restored / ".ctl/errors")
-
-
-@pytest.mark.short
-def test_a_placeholder_of_tar_is_not_copied(restored):
-    os.close(os.open(restored / f"{NAMES}/reserved", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
-    os.listdir(restored / DATA)
-    assert os.listdir(restored / NAMES) == ["name"]
-    os.unlink(restored / "atoms/in/reserved")
+        os.symlink("name", restored / f"{NAMES}/link")
+    for old, new in (f"{SPACE}/file", f"{SPACE}/space_root"), (f"{NAMES}/name", f"{NAMES}/other"):
+        with pytest.raises(PermissionError):
+            os.rename(restored / old, restored / new)
 
 
 AT_THE_TOP = {"rsync": "rsync -a --delete ../empty/ .", "git": "git init -q && git clean -fdx", "rm": "rm -rf .protofs",
@@ -189,17 +156,25 @@ def test_a_restore_ends_with_its_mount(restored):
         write(restored / f"{SPACE}/late", b"")
 
 
-def test_a_name_stays_until_its_placeholder_is_replaced(restored):
-    """Makes the calls of tar, which may be interrupted between any two."""
-    path, target = restored / f"{NAMES}/name", f"../{put(restored, b'new')}"
-    os.unlink(path)
-    os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0))
-    assert read(restored / "atoms/in/name") == b"old"
-    with pytest.raises(PermissionError):
-        os.rename(path, restored / f"{NAMES}/other")
-    os.unlink(path)
-    assert read(restored / "atoms/in/name") == b"old"
-    with ThreadPoolExecutor() as other_thread:
-        other_thread.submit(os.symlink, target, path).result()
-    wait_for(lambda: read(restored / "atoms/in/name") == b"new", "the new record")
-    assert os.listdir(restored / "atoms/in") == ["name"]
+def test_a_tool_at_the_top_changes_no_record_and_no_health_right_after_a_restore(restored):
+    assert "not permitted" in run(["sh", "-c", AT_THE_TOP["sed"]], cwd=restored, ok=None).err
+    run(["sh", "-c", f"rm -rf {NAMES}; printf new >{NAMES}/name"], cwd=restored)
+    for _ in range(2):
+        assert read(restored / "atoms/in/name") == b"old" and stats(restored)["health"]["state"] == "ok"
+        restored.remount()
+
+
+def test_chmod_and_writes_in_place_change_nothing(mnt):
+    os.makedirs(mnt / "atoms/by-name/directory", 0o750)
+    run(["chmod", "-R", "go=", mnt / DATA])
+    for path in f"{NAMES}/name", f"{SPACE}/file":
+        for redirection in ">", ">>":
+            assert "not permitted" in run(["sh", "-c", f"printf new {redirection}{path}"], cwd=mnt, ok=2).err
+    assert [os.stat(mnt / path).st_mode & 0o777 for path in ("atoms/by-name/directory", "atoms/by-name/name", "space/file")] == \
+        [0o750, 0o644, 0o644]
+
+
+def test_an_open_file_outlasts_its_record(mnt):
+    with open(mnt / f"{NAMES}/name", "rb") as file:
+        write(mnt / "atoms/by-name/name", b"longer")
+        assert file.read() == b"old"

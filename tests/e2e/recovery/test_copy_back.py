@@ -97,6 +97,13 @@ def restored(source, *options):
         store.fsck()
 
 
+def rot(path, offset):
+    """As a bad disk does, it leaves the time."""
+    before = os.stat(path)
+    flip(path, offset)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
 def files_of(top):
     return sorted(path.relative_to(top) for path in top.rglob("*") if not path.is_dir())
 
@@ -116,10 +123,10 @@ def test_an_earlier_night_can_be_created_after_a_later_one(scene, mnt):
 
 
 @pytest.mark.short
-def test_a_copy_without_symlinks_is_incomplete(scene, mnt):
-    run(["rsync", "-r", f"{scene.last}/", mnt])
+def test_a_copy_without_its_records_is_incomplete(scene, mnt):
+    run(["rsync", "-r", "--exclude", "last2", f"{scene.last}/", mnt])
     check_eq(root_of(mnt), None, "the root")
-    check_in("symlinks", problem(mnt), "the problem")
+    check_in("records/last2 is missing", problem(mnt), "the problem")
     check_in(".point-", run(["cp", "-a", mnt, f"{mnt.store.base}/backup"], ok=1).err, "a backup meanwhile")
     protofs("backup", mnt, f"{mnt.store.base}/log", ok=1)
     for command, *rest in ["fsck"], ["restore", f"{mnt.store.base}/new"], ["export", "--to", f"{mnt.store.base}/files"]:
@@ -158,7 +165,7 @@ def test_any_order_gives_the_newest_state(scene, mnt, order):
 
 
 def test_a_crash_is_reported_until_the_copy_is_repeated(scene, mnt):
-    files = [path for path in files_of(scene.last) if not (scene.last / path).is_symlink()]
+    files = files_of(scene.last)
     for path in rng.sample(files, len(files) - 2):
         put_back(scene.last, mnt, path)
     write(mnt / ".ctl/sync", b"1")
@@ -177,12 +184,12 @@ def test_a_crash_is_reported_until_the_copy_is_repeated(scene, mnt):
 FAULTS = {"missing": os.unlink, "flipped": lambda path: flip(path, 12), "short": lambda path: os.truncate(path, 16)}
 
 
-@pytest.mark.parametrize("victim, fault", [(victim, fault) for victim in (".point-*", ".log/*/*.pack", ".log/*/*.index", "atoms/*/10")
+@pytest.mark.parametrize("victim, fault", [(victim, fault) for victim in (".point-*", ".log/*/*.pack", ".log/*/*.index", "records/first1")
                                            for fault in sample(list(FAULTS), len(FAULTS) if LONG else 1, victim)])
 def test_a_bad_file_is_named_and_no_root_is_published(scene, spoilt, mnt, victim, fault):
     path = min((spoilt / DATA).glob(victim))
     FAULTS[fault](path)
-    named = ".point-" if victim == ".point-*" else path.parent.name
+    named = ".point-" if victim == ".point-*" else victim if victim.startswith("records") else path.parent.name
     check_in(named, protofs("fsck", spoilt, ok=1).err, "the check of the copy")
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
@@ -192,7 +199,7 @@ def test_a_bad_file_is_named_and_no_root_is_published(scene, spoilt, mnt, victim
 
 
 def test_an_accepted_loss_costs_only_its_atoms_also_in_the_next_copy(scene, spoilt, mnt):
-    flip(spoilt / DATA / "atoms/in/first1", 3)
+    rot(spoilt / DATA / "records/first1", 3)
     os.unlink(sorted((spoilt / DATA).glob(".log/*/*.pack"))[1])
     lost = [scene.names["first1"], *(pointer for pointer, data in scene.atoms.items() if pointer.segment == scene.client
                                      and pointer.offset < 8 * MIB and pointer.offset + len(frame(data)) > 4 * MIB)]
@@ -220,7 +227,7 @@ def test_an_accepted_loss_costs_only_its_atoms_also_in_the_next_copy(scene, spoi
 
 def accept_a_corrupt_record(spoilt, mnt, *wait):
     """The records before it have left this disk by then."""
-    flip(spoilt / DATA / "atoms/in/last1", 3)
+    rot(spoilt / DATA / "records/last1", 3)
     copy(spoilt, mnt)
     run(wait)
     write(mnt / ".ctl/allow-data-loss", b"copy\n")
@@ -270,11 +277,12 @@ def test_a_root_that_a_program_publishes_during_a_restore_is_kept(scene, mnt):
 
 def test_a_restore_changes_no_bytes_that_have_arrived(scene, mnt):
     copy(scene.first, mnt)
-    atom = mnt / f"{DATA}/atoms/{scene.names['first1']}"
-    check_errno(errno.EPERM, "other bytes", write, atom, bytes(100))
-    write(f"{atom}.tmp", bytes(100))
-    check_errno(errno.EPERM, "other bytes by a rename", os.rename, f"{atom}.tmp", atom)
-    check_eq(read(atom), scene.atoms[scene.names["first1"]], "the atom")
+    for atom in mnt / f"{DATA}/atoms/{scene.names['first1']}", mnt / f"{DATA}/records/first1":
+        write(atom, scene.atoms[scene.names["first1"]], flags=os.O_WRONLY)
+        check_errno(errno.EPERM, "other bytes", write, atom, bytes(100), os.O_WRONLY)
+        write(f"{atom}.tmp", bytes(100))
+        check_errno(errno.EPERM, "other bytes by a rename", os.rename, f"{atom}.tmp", atom)
+        check_eq(read(atom), scene.atoms[scene.names["first1"]], "the atom")
     append(mnt / f"space/{scene.client}", frame(b"diverges"))
     run(["cp", "-aT", scene.last, mnt], ok=1)
     check_in("other bytes", problem(mnt), "the problem")
@@ -340,46 +348,68 @@ def test_a_restored_cluster_survives_its_leader(scene, spoilt):
         check_whole(scene, cluster.leader(), [scene.names["last1"]])
 
 
+def stored_copy(release, target, ok=0):
+    return run(["tar", "-xf", Path(__file__).parent.parent / f"stores/copies/{release}.tar.xz", "-C", target], ok=ok)
+
+
 @pytest.mark.parametrize("release", [5, 6, 7, 8])
-def test_the_stored_copy_of_a_release_goes_back(mnt, release):
-    with temporary_dir() as top:
-        for target in mnt, top:
-            run(["tar", "-xf", Path(__file__).parent.parent / f"stores/copies/{release}.tar.xz", "-C", target])
-        paths = "hello.txt", "space/notes", f"atoms/{root_of(mnt)}", f"atoms/{pointer_of(mnt, 'ada.json')}.d/name"
+def test_the_stored_copy_of_a_release_is_restored(release):
+    with temporary_dir() as top, temporary_dir() as files:
+        stored_copy(release, top)
+        protofs("fsck", top)
+        protofs("export", top, "--to", files)
+        check_in("ada", read_text(f"{files}/atoms/in/ada.json"), "the exported record")
         with restored(top) as new:
-            for each in mnt, new:
-                check_eq([read_text(each / path).strip() for path in paths], ["hi", "aux", "root", "ada"], "the contents")
-                check_eq((problem(each), root_of(each)), (None, root_of(mnt)), "the problem and the root")
+            paths = "hello.txt", "space/notes", f"atoms/{root_of(new)}", f"atoms/{pointer_of(new, 'ada.json')}.d/name"
+            check_eq([read_text(new / path).strip() for path in paths], ["hi", "aux", "root", "ada"], "the contents")
+            check_eq(f"../{pointer_of(new, 'ada.json')}", os.readlink(f"{top}/{DATA}/atoms/in/ada.json"), "the pointer")
         os.unlink(f"{top}/{DATA}/atoms/in/ada.json")
         check_in("lacks 1 of", protofs("fsck", top, ok=1).err, "the missing name")
+
+
+def test_a_mount_refuses_the_copy_of_an_earlier_release(mnt):
+    check_in("not permitted", stored_copy(8, mnt, ok=2).err, "tar's errors")
+    check_in("`protofs restore`", problem(mnt), "the problem")
+    check_errno(errno.ENOTSUP, "accepting a loss", write, mnt / ".ctl/allow-data-loss", b"copy")
+
+
+def test_cp_over_the_copy_of_an_earlier_release_writes_through_no_link():
+    with temporary_dir() as top:
+        stored_copy(8, top)
+        old = read(f"{top}/{DATA}/atoms/in/ada.json")
+        with restored(top) as mnt:
+            write(mnt / "atoms/in/ada.json", b"{}")
+            copy(mnt, top)
+        check_eq(read(f"{top}/{DATA}/atoms/in/ada.json"), old, "the earlier atom")
+        with restored(top) as new:
+            check_eq(read(new / "atoms/in/ada.json"), b"{}", "the record of the newest point")
 
 
 def test_a_stray_file_is_refused(mnt):
     check_errno(errno.EPERM, "a file", write, mnt / f"{DATA}/notes", b"")
     check_errno(errno.EPERM, "a directory", os.mkdir, mnt / f"{DATA}/atoms/notes")
-    check_eq(os.stat(mnt / f"{DATA}/atoms/in").st_mode & 0o777, 0o711, "others cannot list the names, as in atoms/in")
 
 
-def test_a_name_with_another_target_is_reported_until_rsync_replaces_it(scene, spoilt, mnt):
-    run(["ln", "-sf", f"../{scene.names['last1']}", spoilt / DATA / "atoms/in/last2"])
+def test_a_record_of_another_backup_is_reported_until_rsync_replaces_it(scene, spoilt, mnt):
+    write(spoilt / DATA / "records/last2", b"other")
     copy(spoilt, mnt)
-    check_in("1 of its 12 names", problem(mnt), "the problem")
-    run(["rsync", "-a", f"{scene.last}/{DATA}/atoms/in/", mnt / f"{DATA}/atoms/in"])
+    check_in("records/last2 is corrupt or from another backup", problem(mnt), "the problem")
+    run(["rsync", "-a", f"{scene.last}/{DATA}/records/", mnt / f"{DATA}/records"])
     check_whole(scene, mnt)
 
 
-def test_one_missing_name_is_reported_until_it_is_given_up(scene, spoilt, mnt):
-    os.rename(spoilt / DATA / "atoms/in/last2", spoilt / DATA / "atoms/in/no substitute")
+def test_one_missing_record_is_reported_until_it_is_given_up(scene, spoilt, mnt):
+    os.rename(spoilt / DATA / "records/last2", spoilt / DATA / "records/no substitute")
     for command in ["fsck", spoilt], ["restore", spoilt, f"{mnt.store.base}/new"], ["export", spoilt, "--to", f"{mnt.store.base}/files"]:
-        check_in("1 of its 12 names", protofs(*command, ok=1).err, command[0])
+        check_in("records/last2 is missing", protofs(*command, ok=1).err, command[0])
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
-    check_in("1 of its 12 names, such as 'last2'", problem(mnt), "the problem")
+    check_in("records/last2 is missing", problem(mnt), "the problem")
     write(mnt / ".ctl/allow-data-loss", b"copy")
-    check_eq((problem(mnt), root_of(mnt)), (None, scene.root), "the problem and the root")
+    check_whole(scene, mnt, [scene.names["last2"]])
 
 
-@pytest.mark.parametrize("first", ["atoms/in/first1", ".log/*/*.index"])
+@pytest.mark.parametrize("first", ["records/first1", ".log/*/*.index"])
 def test_a_lone_file_is_an_incomplete_copy(scene, mnt, first):
     put_back(scene.last, mnt, min((scene.last / DATA).glob(first)).relative_to(scene.last))
     mnt.remount()
@@ -394,8 +424,8 @@ def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
         point = next(name for name in os.listdir(mnt / DATA) if name.startswith(".point-"))
         os.unlink(mnt / "atoms/in/a")
         check(point not in os.listdir(mnt / DATA), "the second listing has a new point")
-        check_in('"names": 1', read_text(mnt / f"{DATA}/{point}"), "the first point")
-        check_eq(os.listdir(mnt / f"{DATA}/atoms/in"), ["a"], "its names")
+        check_in(r" a\n", read_text(mnt / f"{DATA}/{point}"), "the first point")
+        check_eq(os.listdir(mnt / f"{DATA}/records"), ["a"], "its records")
 
 
 @contextlib.contextmanager
@@ -466,31 +496,9 @@ def test_an_older_point_does_not_pass_for_the_newest(scene, spoilt):
     copy(scene.first, spoilt)
     check_in("last point file is missing", protofs("fsck", spoilt, ok=1).err, "the problem")
     with restored(spoilt, "--allow-data-loss") as mnt:
-        check_whole(scene._replace(root=scene.old_root), mnt)
-
-
-def test_fsck_names_each_missing_name():
-    shown = {"plain": "plain", 'é "quoted"': 'é "quoted"', "two\nlines": r"two\x0alines", "\udcff": r"\xff", "n" * 255: "n" * 255}
-    with Store() as store, store.mount() as mnt, temporary_dir() as top:
-        for name in "kept", *shown:
-            write(mnt / f"atoms/in/{name}", b"data")
-        copy(mnt, top)
-        for name in shown:
-            os.unlink(f"{top}/{DATA}/atoms/in/{name}")
-        check_eq(set(re.findall("name: 'atoms/in/(.*)'", protofs("fsck", top, ok=1).err)), set(shown.values()), "the names")
-
-
-def test_a_name_that_cp_has_kept_is_no_damage():
-    with Store() as store, store.mount() as mnt, temporary_dir() as top:
-        for name in "deleted", "kept":
-            write(mnt / f"atoms/in/{name}", name.encode())
-            copy(mnt, top)
-            os.unlink(mnt / f"atoms/in/{name}")
-            mnt.remount()
-            protofs("gc", mnt, "--atoms", "--force")
-        check_in("'deleted'", protofs("fsck", top).err, "the warning")
-        with restored(top) as new:
-            check_eq([read(new / f"atoms/in/{name}") for name in ("deleted", "kept")], [b"deleted", b"kept"], "the records")
+        check_eq(root_of(mnt), scene.old_root, "the root")
+        check_eq({name: read(mnt / f"atoms/in/{name}") for name in os.listdir(mnt / "atoms/in")},
+                 {name: scene.atoms[pointer] for name, pointer in scene.names.items()}, "the records")
 
 
 @pytest.mark.parametrize("offset, neighbours", [(0, "first5 last0"), (0xffffff, "first5 last0 last2")])
@@ -501,7 +509,9 @@ def test_a_corrupt_offset_in_an_index_costs_only_its_neighbours(scene, spoilt, o
     lost = set(re.findall(r"cannot restore 'atoms/in/(\w+)'", protofs("fsck", spoilt, ok=1).err))
     check_eq(lost, {"last1", *neighbours.split()}, "the lost records")
     with restored(spoilt, "--allow-data-loss") as mnt:
-        check_whole(scene, mnt, [scene.names[name] for name in lost])
+        check_eq({name for name, pointer in scene.names.items() if pointer_of(mnt, name) != pointer}, lost, "those with a new pointer")
+        for name, pointer in scene.names.items():
+            check_eq(read(mnt / f"atoms/in/{name}"), scene.atoms[pointer], name)
 
 
 def test_an_unreadable_file_makes_a_copy_incomplete(spoilt):

@@ -36,7 +36,7 @@ START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 	target.engine = open_engine(disk, nullptr);
 	target.tree = open_idle_tree(target.engine);
 	ck_assert_int_eq(import_new(nullptr, nullptr, &import), 0);
-	ck_assert_int_eq(incoming_note(target.tree, &points, INCOMING_BEGUN), 0);
+	ck_assert_int_eq(incoming_note(target.tree, &points, ".point-1"), 0);
 	ck_assert_int_eq(tree_flush(target.tree), 0);
 
 	fill_disk(disk, &target);
@@ -47,7 +47,7 @@ START_TEST(a_failed_discard_does_not_hide_the_next_incomplete_copy)
 
 	sim_disk_set_space(disk, DISK_SIZE);
 	ck_assert_int_eq(import_prepare(import, target.tree), 0);
-	ck_assert_int_eq(incoming_note(target.tree, &points, INCOMING_BEGUN), 0);
+	ck_assert_int_eq(incoming_note(target.tree, &points, ".point-1"), 0);
 	ck_assert_int_eq(import_prepare(import, target.tree), 0);
 	ck_assert_int_eq(import_check_complete(target.tree, &err), -EINPROGRESS);
 

@@ -56,8 +56,9 @@ def acquire(world: World, machine: Machine, by_force: bool = False) -> None:
 
 def modification_times(world: World) -> dict[str, int]:
     """What an incremental copy compares."""
-    paths = [*world.contents.files, *(f".protofs/data/atoms/in/{name}" for name in world.contents.names)]
-    return {path: os.stat(f"{world.owner.mnt}/{path}").st_mtime_ns for path in paths}
+    mnt, records = world.owner.mnt, [f".protofs/data/records/{name}" for name in world.contents.names]
+    return ({path: os.stat(f"{mnt}/{path}").st_mtime_ns for path in world.contents.files} |
+            {path: os.stat(f"{mnt}/{path}").st_ctime_ns for path in records})  # from which the time of their files follows
 
 
 @step(14, MACHINES, {"signal": "", "umount": "", "release": "claim"}, needs="-cluster")

@@ -1,17 +1,15 @@
 /*
- * Finds out whether a copy has the names that its point lists. Each name has a checksum of its own,
- * because a copy may also have names that were deleted since: cp keeps them.
+ * Finds out whether a copy in the formats 5 to 8 has the names that its point lists. Each has a checksum
+ * of its own, because a copy may also have names that were deleted since: cp keeps them.
  */
-#ifndef PROTOFS_FS_PACK_NAME_CHECK_H
-#define PROTOFS_FS_PACK_NAME_CHECK_H
+#ifndef PROTOFS_ADMIN_RESTORE_NAME_CHECK_H
+#define PROTOFS_ADMIN_RESTORE_NAME_CHECK_H
 
 #include "codec/point_file.h"
 #include "tree/records/nested.h"
 
 /* Of the symlink PATH, which is relative to atoms/in, and its TARGET. */
 uint32_t name_checksum(const char *path, struct slice target);
-/* Fills the zeroed RET with the paths of the records in TREE. Like other directories, theirs are not listed. */
-[[nodiscard]] int name_check_list(struct tree *tree, struct point_names *ret);
 
 constexpr int NAME_CHECK_TEXT_SIZE = 4 * NESTED_PATH_SIZE;
 
@@ -21,8 +19,8 @@ struct name_cursor {
 };
 
 struct name_check {
-	struct point_names wanted;
-	bool *found; /* for each checksum */
+	struct point_names wanted; /* borrowed */
+	bool *found;               /* for each checksum */
 	uint64_t missing;
 	struct name_cursor first; /* no name before it is missing */
 };

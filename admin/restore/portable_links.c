@@ -7,12 +7,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "admin/restore/name_check.h"
 #include "base/array.h"
 #include "base/compare.h"
 #include "base/os/dir_iter.h"
 #include "codec/text.h"
-#include "fs/atoms/names.h"
-#include "fs/pack/name_check.h"
+#include "fs/update/links.h"
 #include "process/log.h"
 
 #define NAMES PORTABLE_DATA "/atoms/in"
@@ -205,7 +205,7 @@ static void report_missing(struct name_check *check, struct restore_from *from)
 		restore_from_flaw(from, RESTORE_FLAW_LOSS, "%s", why.text);
 }
 
-int portable_names_load(const struct portable_copy *copy, const struct point_file *point,
+int portable_links_load(const struct portable_copy *copy, const struct point_file *point,
 			struct restore_from *from, struct tree *tree, struct reterr *err)
 {
 	CLEANUP(links_done)

@@ -1,0 +1,163 @@
+/* Compares the incoming files of records/ with atoms, and names those. */
+#include "fs/pack/arrivals.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/compare.h"
+#include "codec/atom_pointers.h"
+#include "fs/pack/incoming.h"
+#include "fs/update/links.h"
+
+constexpr int COMPARE_SIZE = 16 << 10;
+
+static const struct incoming_dir records_dir = {.area = INCOMING_RECORDS};
+
+/* -ENOENT PATH is no record. */
+static int find_link(struct tree *tree, const char *path, struct former *ret)
+{
+	uint64_t directory = 0;
+
+	int r = nested_descend(tree, &path, &directory);
+	if (r == 0)
+		r = links_read_former(tree, directory, path, ret);
+	return r == -ENOTDIR || (r == 0 && !ret->is_atom) ? -ENOENT : r;
+}
+
+/* -ENOENT it is missing or lost. */
+static int measure(struct engine *e, const struct engine_pointer *atom, struct arrived_atom *ret)
+{
+	struct engine_segment *segment = engine_segment_find(e, &atom->segment);
+	struct engine_frame frame = {};
+
+	const int r = segment ? engine_frame_at(e, segment, atom->offset, &frame) : -ENOENT;
+	*ret = (struct arrived_atom){segment, atom->offset + ENGINE_FRAME_HEADER_SIZE, frame.size};
+	return r == -EBADMSG ? -ENOENT : r;
+}
+
+int arrivals_find_atom(const struct import_target *target, const char *path,
+		       struct arrived_atom *ret)
+{
+	struct former link = {};
+
+	const int r = find_link(target->tree, path, &link);
+	return r < 0 ? r : measure(target->engine, &link.pointer, ret);
+}
+
+int arrivals_has(const struct import_target *target, const char *path)
+{
+	int r = incoming_lookup(target->tree, &records_dir, path, &(struct tree_attr){});
+	if (r == -ENOENT)
+		r = find_link(target->tree, path, &(struct former){});
+	return r == 0 || r == -ENOENT ? r == 0 : r;
+}
+
+/* Whether the incoming file PATH has the bytes of POINTER: 1, 0 or -errno. */
+static int file_equals(const struct import_target *target, const char *path,
+		       const struct engine_pointer *pointer)
+{
+	const struct copy_files files = incoming_files(target->tree);
+	uint8_t copied[COMPARE_SIZE], stored[COMPARE_SIZE];
+	struct arrived_atom atom = {};
+	struct copy_file file = {};
+
+	int r = files.open(files.self, &records_dir, path, &file);
+	if (r == 0)
+		r = measure(target->engine, pointer, &atom);
+	if (r == 0 && file.size != atom.size)
+		return 0;
+	for (uint64_t at = 0; r == 0 && at < atom.size; at += COMPARE_SIZE) {
+		const size_t size = (size_t)min_u64(atom.size - at, COMPARE_SIZE);
+		size_t got = 0;
+		r = files.read(files.self, &file, copied, size, at);
+		if (r == 0)
+			r = engine_read(target->engine, atom.segment, stored, size,
+					atom.offset + at, 0, &got, nullptr);
+		if (r == 0 && (got < size || memcmp(copied, stored, size) != 0))
+			return 0;
+	}
+	return r == 0 || r == -ENOENT || r == -EBADMSG ? r == 0 : r;
+}
+
+static int drop_file(const struct import_target *target, const char *path)
+{
+	const int r = incoming_unlink(target->tree, &records_dir, path);
+
+	return r == -ENOENT ? 0 : r;
+}
+
+int arrivals_drop_repeated(const struct import_target *target, const char *path)
+{
+	struct former link = {};
+
+	int r = find_link(target->tree, path, &link);
+	if (r == 0)
+		r = file_equals(target, path, &link.pointer);
+	return r > 0 ? drop_file(target, path) : r == -ENOENT ? 0 : r;
+}
+
+static int name(const struct import_target *target, const char *path, struct listed_record record)
+{
+	struct former link = {};
+
+	if (!target->keeps_owners) {
+		record.uid = target->uid;
+		record.gid = target->gid;
+	}
+	const int r = find_link(target->tree, path, &link);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (r == 0 && pointer_equal(&link.pointer, &record.atom) &&
+	    (links_record_mode(link.attr.mode) & ACCESSPERMS) == record.mode &&
+	    link.attr.uid == record.uid && link.attr.gid == record.gid &&
+	    (uint64_t)link.attr.mtime_ns == record.mtime_ns)
+		return 0;
+	return target->name(target->arg, path, &record);
+}
+
+int arrivals_adopt(const struct import_target *target, const struct record_list *list,
+		   const struct engine_pointer *atom)
+{
+	const struct listed_record *record = nullptr;
+	int r = 0;
+
+	while (r == 0 && (record = record_list_of_atom(list, atom, record))) {
+		const char *path = record_list_path(list, record);
+		r = file_equals(target, path, atom);
+		if (r <= 0)
+			continue;
+		r = name(target, path, *record);
+		if (r == 0)
+			r = drop_file(target, path);
+	}
+	return r;
+}
+
+int arrivals_name_all(const struct import_target *target, const struct record_list *list)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < list->count; i++) {
+		const char *path = record_list_path(list, &list->items[i]);
+		r = name(target, path, list->items[i]);
+		if (r == 0)
+			r = arrivals_drop_repeated(target, path);
+	}
+	return r;
+}
+
+int arrivals_remove_deleted(const struct import_target *target, const struct record_list *older,
+			    const struct record_list *list)
+{
+	int r = 0;
+
+	for (size_t i = 0; (r == 0 || r == -ENOENT) && i < older->count; i++) {
+		const char *path = record_list_path(older, &older->items[i]);
+		struct former link = {};
+		r = record_list_find(list, path) ? -ENOENT : find_link(target->tree, path, &link);
+		if (r == 0 && pointer_equal(&link.pointer, &older->items[i].atom))
+			r = target->name(target->arg, path, nullptr);
+	}
+	return r == -ENOENT ? 0 : r;
+}
