@@ -7,6 +7,7 @@
 #include "engine/damage.h"
 #include "fs/collect/name_scan.h"
 #include "fs/copy/state.h"
+#include "fs/core/node/name_key.h"
 #include "fs/posix/tree_node.h"
 #include "fs/posix/view_tree.h"
 #include "fs/update/links.h"
@@ -17,13 +18,14 @@ struct scan {
 	struct tree *tree;
 	bool has_losses;
 	struct link {
-		uint64_t inode;
+		uint64_t inode, directory;
 		size_t path; /* an offset in PATHS */
 		int64_t changed_ns;
 	} * links;
 	size_t count, capacity;
 	struct buf paths;
-	char directory[NESTED_PATH_SIZE]; /* the path of the one that is being listed */
+	uint64_t directory;            /* the one that is being listed */
+	char prefix[NESTED_PATH_SIZE]; /* its path */
 	int error;
 	struct record_list records; /* in the order of LINKS, until it is sorted */
 };
@@ -41,9 +43,10 @@ static bool note_link(void *arg, const char *name, uint64_t inode, uint32_t mode
 
 	if (!S_ISLNK(mode))
 		return true;
-	int r = ARRAY_APPEND(scan, links, (struct link){.inode = inode, .path = scan->paths.size});
+	int r = ARRAY_APPEND(scan, links,
+			     (struct link){inode, scan->directory, scan->paths.size, 0});
 	if (r == 0)
-		r = buf_append_text(&scan->paths, scan->directory);
+		r = buf_append_text(&scan->paths, scan->prefix);
 	scan->error = r < 0 ? r : buf_append(&scan->paths, name, strlen(name) + 1);
 	return scan->error == 0;
 }
@@ -53,7 +56,8 @@ static int find_links(struct scan *scan)
 	int r = 0;
 
 	for (uint64_t directory = TREE_NAMES; r == 0 && directory;) {
-		r = nested_path(scan->tree, directory, "", scan->directory);
+		scan->directory = directory;
+		r = nested_path(scan->tree, directory, "", scan->prefix);
 		if (r >= 0)
 			r = nested_list(scan->tree, directory, 0, note_link, scan);
 		else if (r == -ESTALE) /* it is removed, but open */
@@ -149,6 +153,16 @@ static uint64_t claim_second(const struct scan *scan, struct file_times *times)
 }
 
 /* The kernel learns of a new name or version at once, but of new attributes only here. */
+static void forget_name(const struct scan *scan, const struct link *link)
+{
+	struct fs *fs = scan->request->fs;
+	const char *path = (const char *)scan->paths.data + link->path, *slash = strrchr(path, '/');
+
+	if (fs_options(fs)->role == FS_ROLE_STANDALONE)
+		fs_invalidate_entry(fs, node_of_names(NODE_COPY_RECORDS, link->directory),
+				    slash ? slash + 1 : path);
+}
+
 static void set_times(struct scan *scan, struct file_times *times)
 {
 	const struct file_times previous = {.recent_s = claim_second(scan, times)};
@@ -159,8 +173,7 @@ static void set_times(struct scan *scan, struct file_times *times)
 		if (record->file_s)
 			record->file_s = file_time_of(times, link->changed_ns, &record->atom);
 		if (previous.recent_s && file_time_is_recent(&previous, link->changed_ns))
-			fs_invalidate_attr(scan->request->fs,
-					   node_of_copied_record(CAPTURE_PRESENT, link->inode));
+			forget_name(scan, link);
 	}
 }
 

@@ -7,12 +7,14 @@
 
 #include "base/compare.h"
 #include "codec/atom_pointers.h"
+#include "codec/text.h"
 #include "fs/pack/incoming.h"
 #include "fs/update/links.h"
 
 constexpr int COMPARE_SIZE = 16 << 10;
 
 static const struct incoming_dir records_dir = {.area = INCOMING_RECORDS};
+static const struct incoming_dir replaced_dir = {.area = INCOMING_REPLACED};
 
 /* -ENOENT PATH is no record. */
 static int find_link(struct tree *tree, const char *path, struct former *ret)
@@ -36,20 +38,56 @@ static int measure(struct engine *e, const struct engine_pointer *atom, struct a
 	return r == -EBADMSG ? -ENOENT : r;
 }
 
-int arrivals_find_atom(const struct import_target *target, const char *path,
-		       struct arrived_atom *ret)
+/* -ENOENT; also if a crash has left the file empty. */
+static int find_replaced(struct tree *tree, const char *path, struct engine_pointer *ret)
+{
+	char text[TEXT_POINTER_LENGTH] = "";
+	struct tree_attr attr;
+
+	int r = incoming_lookup(tree, &replaced_dir, path, &attr);
+	if (r == 0)
+		r = tree_read(tree, attr.inode, text, sizeof(text) - 1, 0, &(size_t){});
+	return r == 0 && text_parse_pointer(text, ret) < 0 ? -ENOENT : r;
+}
+
+/* Call before a point takes the record PATH from ATOM. */
+static int keep_replaced(struct tree *tree, const char *path, const struct engine_pointer *atom)
+{
+	char text[TEXT_POINTER_LENGTH];
+	struct tree_attr attr;
+
+	int r = find_replaced(tree, path, &(struct engine_pointer){});
+	if (r != -ENOENT)
+		return r;
+	r = incoming_create(tree, &replaced_dir, path, &attr);
+	(void)text_pointer(atom, text);
+	return r < 0 ? r : tree_write(tree, attr.inode, text, strlen(text), 0, 0);
+}
+
+static int find_substitute(struct tree *tree, const char *path, struct engine_pointer *ret)
 {
 	struct former link = {};
 
-	const int r = find_link(target->tree, path, &link);
-	return r < 0 ? r : measure(target->engine, &link.pointer, ret);
+	int r = find_replaced(tree, path, ret);
+	if (r == -ENOENT && (r = find_link(tree, path, &link)) == 0)
+		*ret = link.pointer;
+	return r;
+}
+
+int arrivals_find_atom(const struct import_target *target, const char *path,
+		       struct arrived_atom *ret)
+{
+	struct engine_pointer atom = {};
+
+	const int r = find_substitute(target->tree, path, &atom);
+	return r < 0 ? r : measure(target->engine, &atom, ret);
 }
 
 int arrivals_has(const struct import_target *target, const char *path)
 {
 	int r = incoming_lookup(target->tree, &records_dir, path, &(struct tree_attr){});
 	if (r == -ENOENT)
-		r = find_link(target->tree, path, &(struct former){});
+		r = find_substitute(target->tree, path, &(struct engine_pointer){});
 	return r == 0 || r == -ENOENT ? r == 0 : r;
 }
 
@@ -82,8 +120,9 @@ static int file_equals(const struct import_target *target, const char *path,
 
 static int drop_file(const struct import_target *target, const char *path)
 {
-	const int r = incoming_unlink(target->tree, &records_dir, path);
-
+	int r = incoming_unlink(target->tree, &replaced_dir, path);
+	if (r == 0 || r == -ENOENT)
+		r = incoming_unlink(target->tree, &records_dir, path);
 	return r == -ENOENT ? 0 : r;
 }
 
@@ -105,7 +144,9 @@ static int name(const struct import_target *target, const char *path, struct lis
 		record.uid = target->uid;
 		record.gid = target->gid;
 	}
-	const int r = find_link(target->tree, path, &link);
+	int r = find_link(target->tree, path, &link);
+	if (r == 0 && !pointer_equal(&link.pointer, &record.atom))
+		r = keep_replaced(target->tree, path, &link.pointer);
 	if (r < 0 && r != -ENOENT)
 		return r;
 	if (r == 0 && pointer_equal(&link.pointer, &record.atom) &&
@@ -156,7 +197,10 @@ int arrivals_remove_deleted(const struct import_target *target, const struct rec
 		const char *path = record_list_path(older, &older->items[i]);
 		struct former link = {};
 		r = record_list_find(list, path) ? -ENOENT : find_link(target->tree, path, &link);
-		if (r == 0 && pointer_equal(&link.pointer, &older->items[i].atom))
+		if (r < 0 || !pointer_equal(&link.pointer, &older->items[i].atom))
+			continue;
+		r = keep_replaced(target->tree, path, &link.pointer);
+		if (r == 0)
 			r = target->name(target->arg, path, nullptr);
 	}
 	return r == -ENOENT ? 0 : r;

@@ -3,7 +3,8 @@
  * A point says which atom that is, and has the record's mode, owner and time.
  *
  * A file is deleted only when a record of its name has the same bytes. That record then stands for
- * the file, both to the tool and to a later point. One caller at a time.
+ * the file, both to the tool and to a later point. If another point replaces or removes it first, a file
+ * in INCOMING_REPLACED keeps its pointer. One caller at a time.
  */
 #ifndef PROTOFS_FS_PACK_ARRIVALS_H
 #define PROTOFS_FS_PACK_ARRIVALS_H
@@ -31,10 +32,10 @@ struct arrived_atom {
 	uint64_t offset, size;
 };
 
-/* Finds the atom of the record PATH. -ENOENT. */
+/* Finds the atom that stands for the file PATH. -ENOENT. */
 [[nodiscard]] int arrivals_find_atom(const struct import_target *target, const char *path,
 				     struct arrived_atom *ret);
-/* Whether PATH is an incoming file or a record: 1, 0 or -errno. */
+/* Whether the file PATH has arrived, or an atom stands for it: 1, 0 or -errno. */
 [[nodiscard]] int arrivals_has(const struct import_target *target, const char *path);
 /* Deletes the incoming file PATH if it only repeats its record. */
 [[nodiscard]] int arrivals_drop_repeated(const struct import_target *target, const char *path);

@@ -11,15 +11,16 @@
 #include "base/uuid.h"
 
 enum incoming_area {
-	INCOMING_POINTS,  /* .protofs/data/ itself */
-	INCOMING_LOG,     /* its .log/<uuid>/ */
-	INCOMING_ATOMS,   /* its atoms/<uuid>/ */
-	INCOMING_RECORDS, /* its records/; a name is a path below it, and is never listed */
+	INCOMING_POINTS,   /* .protofs/data/ itself */
+	INCOMING_LOG,      /* its .log/<uuid>/ */
+	INCOMING_ATOMS,    /* its atoms/<uuid>/ */
+	INCOMING_RECORDS,  /* its records/; a name is a path below it, and is never listed */
+	INCOMING_REPLACED, /* no part of a copy: see arrivals.h. Its names are those paths too */
 };
 
 struct incoming_dir {
 	enum incoming_area area;
-	struct uuid segment; /* zero for INCOMING_POINTS and INCOMING_RECORDS */
+	struct uuid segment; /* only for INCOMING_LOG and INCOMING_ATOMS */
 };
 
 struct copy_file {

@@ -325,7 +325,7 @@ static int examine(struct import *import, const struct import_target *target, st
 		if (!has_arrived(target->engine, missing))
 			break;
 	}
-	point->awaited = missing ? *missing : (struct point_segment){};
+	point->awaited = missing && file.names.count == 0 ? *missing : (struct point_segment){};
 	r = missing ? 0 : lacks_records(target, point, &why);
 	if (r < 0)
 		return r;

@@ -1,6 +1,6 @@
 /*
- * The hidden directory has the subdirectories "points", "<uuid>.log", "<uuid>.atoms" and "records".
- * The last is flat: the name of a file is the hash of its path. An extended attribute of each file has
+ * The hidden directory has the subdirectories "points", "<uuid>.log", "<uuid>.atoms", "records" and
+ * "replaced". In the last two, the name of a file is the hash of its path. An extended attribute of each file has
  * its area (1 byte), segment and name, since FLUSH names only the inode.
  *
  * The first three have a twin with the prefix "tmp.", for the files whose names are not those of a
@@ -24,11 +24,16 @@ static const char location_attribute[] = "protofs.location", temporary_prefix[] 
 constexpr int LOCATION_HEAD = 1 + sizeof(struct uuid);
 constexpr int DIR_NAME_SIZE = UUID_TEXT_LENGTH + 12;
 
+static bool has_paths(const struct incoming_dir *dir)
+{
+	return dir->area == INCOMING_RECORDS || dir->area == INCOMING_REPLACED;
+}
+
 static bool is_temporary(const struct incoming_dir *dir, const char *name)
 {
 	if (dir->area == INCOMING_POINTS)
 		return !point_file_parse_name(name, &(uint64_t){});
-	if (dir->area == INCOMING_RECORDS)
+	if (has_paths(dir))
 		return false;
 	return dir->area == INCOMING_LOG ? !pack_name_parse(name, &(struct pack_name){})
 					 : decimal_parse(name, &(uint64_t){}) < 0;
@@ -38,7 +43,7 @@ static bool is_temporary(const struct incoming_dir *dir, const char *name)
 static const char *stored_name(const struct incoming_dir *dir, const char *name,
 			       char ret[static HASH_TEXT_LENGTH + 1])
 {
-	if (dir->area != INCOMING_RECORDS)
+	if (!has_paths(dir))
 		return name;
 	const struct hash hash = hash_of(name, strlen(name));
 	return hash_format(&hash, ret);
@@ -56,8 +61,9 @@ static int find_dir(struct tree *tree, const struct incoming_dir *dir, const cha
 
 	if (dir->area == INCOMING_POINTS)
 		(void)snprintf(name, sizeof(name), "%spoints", prefix);
-	else if (dir->area == INCOMING_RECORDS)
-		(void)snprintf(name, sizeof(name), "records");
+	else if (has_paths(dir))
+		(void)snprintf(name, sizeof(name), "%s",
+			       dir->area == INCOMING_RECORDS ? "records" : "replaced");
 	else
 		(void)snprintf(name, sizeof(name), "%s%s.%s", prefix,
 			       uuid_format(&dir->segment, uuid),

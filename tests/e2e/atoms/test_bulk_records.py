@@ -7,6 +7,7 @@ from contextlib import nullcontext
 import msgpack
 import pytest
 
+from backup_tools import wait_until_records_are_settled
 from cluster_lib import Cluster
 from lib import MIB, PROTOFS, Store, add_dangling_name, flip, protofs, read, read_text, refused, run, write
 
@@ -140,17 +141,18 @@ def test_a_failover_leaves_no_printed_pointer_without_its_atom(tmp_path):
 
 
 def test_a_repeated_backup_needs_no_request_for_a_name_and_still_sees_each_change(mnt, tmp_path):
-    def links(directory):
-        return {name: os.readlink(f"{directory}/{name}") for name in os.listdir(directory)}
+    def contents(directory):
+        return {name: read(f"{directory}/{name}") for name in os.listdir(directory)}
 
     def back_up():
         before = counter(mnt, "syscw")
         run(["rsync", "-a", "--delete", f"{mnt}/", tmp_path])
         replies = counter(mnt, "syscw") - before
-        assert links(tmp_path / ".protofs/data/atoms/in") == links(mnt / "atoms/in")
+        assert contents(tmp_path / ".protofs/data/records") == contents(mnt / "atoms/in")
         return replies
 
     protofs("put", mnt, "--lines", "--key=id", input=lines(1000))
+    wait_until_records_are_settled()
     assert any(back_up() < 1000 for _ in range(10))
     write(mnt / "atoms/by-name/0.json", b"0")
     os.rename(mnt / "atoms/in/1.json", mnt / "atoms/in/2.json")

@@ -190,6 +190,8 @@ def test_a_bad_file_is_named_and_no_root_is_published(scene, spoilt, mnt, victim
     path = min((spoilt / DATA).glob(victim))
     FAULTS[fault](path)
     named = ".point-" if victim == ".point-*" else victim if victim.startswith("records") else path.parent.name
+    if victim.endswith(".index") and fault != "missing":
+        named = "index"
     check_in(named, protofs("fsck", spoilt, ok=1).err, "the check of the copy")
     copy(spoilt, mnt)
     check_eq(root_of(mnt), None, "the root")
@@ -378,7 +380,7 @@ def test_cp_over_the_copy_of_an_earlier_release_writes_through_no_link():
         stored_copy(8, top)
         old = read(f"{top}/{DATA}/atoms/in/ada.json")
         with restored(top) as mnt:
-            write(mnt / "atoms/in/ada.json", b"{}")
+            write(mnt / "atoms/by-name/ada.json", b"{}")
             copy(mnt, top)
         check_eq(read(f"{top}/{DATA}/atoms/in/ada.json"), old, "the earlier atom")
         with restored(top) as new:
