@@ -89,6 +89,28 @@ static int walk_directory(struct walk *walk, int at, const char *name)
 	return r == -ENOENT || r == -ENOTDIR || r == -EIO ? 0 : r;
 }
 
+/* The tool has failed at such a record, whose atom the original could not commit. */
+static void check_atoms(const struct point_file *point, struct restore_from *from)
+{
+	const struct record_list *list = &point->records;
+	uint64_t length = 0;
+
+	for (size_t i = 0; i < list->count; i++) {
+		const struct listed_record *record = &list->items[i];
+		const struct uuid *uuid = &record->atom.segment;
+		if (i == 0 || !uuid_equal(uuid, &record[-1].atom.segment)) {
+			const struct point_segment *segment = point_file_find(point, uuid);
+			length = point_file_has_remnant(point, uuid) ? UINT64_MAX
+				 : segment                           ? segment->length
+								     : 0;
+		}
+		if (record->file_s && record->atom.offset >= length)
+			restore_from_flaw(from, RESTORE_FLAW_LOSS,
+					  "its point lacks the atom of 'atoms/in/%.380s'",
+					  record_list_path(list, record));
+	}
+}
+
 int portable_records_scan(struct portable_records *records, const struct portable_copy *copy,
 			  const struct point_file *point, struct restore_from *from)
 {
@@ -103,6 +125,7 @@ int portable_records_scan(struct portable_records *records, const struct portabl
 					  "/%.380s is newer than the last point file, which "
 					  "does not list it",
 					  record_list_path(unlisted, &unlisted->items[i]));
+	check_atoms(point, from);
 	return r;
 }
 

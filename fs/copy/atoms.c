@@ -103,13 +103,18 @@ int copy_atoms_find(struct fs_request *request, const struct uuid *origin, const
 	return r == -ENOENT ? piece_find_atom(request->engine, &all, name, ret_source, ret) : r;
 }
 
-static int locate_in(struct engine *e, struct engine_segment *holder, uint64_t offset,
+static int locate_in(struct fs_request *request, struct engine_segment *holder, uint64_t offset,
 		     struct stored_atom *ret)
 {
 	struct segment_range range = {.segment = *engine_segment_uuid(holder)};
+	struct engine *e = request->engine;
+	struct engine_segment_info info;
 	struct engine_frame frame = {};
 
-	int r = engine_holder_locate(holder, offset, &range.from);
+	engine_segment_info(e, holder, &info);
+	int r = copy_excludes(request->fs, &info)
+			? -ENOENT
+			: engine_holder_locate(holder, offset, &range.from);
 	if (r == 0)
 		r = engine_frame_size_at(e, holder, range.from, &frame);
 	range.to = range.from + ENGINE_FRAME_HEADER_SIZE + frame.size;
@@ -118,13 +123,13 @@ static int locate_in(struct engine *e, struct engine_segment *holder, uint64_t o
 											   : r;
 }
 
-static int locate_among(struct engine *e, const struct engine_holders *holders, uint64_t offset,
-			struct stored_atom *ret)
+static int locate_among(struct fs_request *request, const struct engine_holders *holders,
+			uint64_t offset, struct stored_atom *ret)
 {
 	int r = -ENOENT;
 
 	for (size_t i = 0; r == -ENOENT && i < holders->count; i++)
-		r = locate_in(e, holders->items[i], offset, ret);
+		r = locate_in(request, holders->items[i], offset, ret);
 	return r;
 }
 
@@ -136,8 +141,8 @@ int copy_atom_locate(struct fs_request *request, const struct engine_pointer *at
 
 	int r = find_holders(request, &atom->segment, &own, &all);
 	if (r == 0)
-		r = locate_among(request->engine, &own, atom->offset, ret);
-	return r == -ENOENT ? locate_among(request->engine, &all, atom->offset, ret) : r;
+		r = locate_among(request, &own, atom->offset, ret);
+	return r == -ENOENT ? locate_among(request, &all, atom->offset, ret) : r;
 }
 
 /* Atoms of one holder, with the offsets of its origin. */

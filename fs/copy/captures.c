@@ -209,3 +209,19 @@ bool captures_agree(struct captures *captures, const struct capture *known, cons
 	}
 	return agree;
 }
+
+bool captures_are_current(struct captures *captures, int64_t changed_ns)
+{
+	bool current = true;
+
+	mutex_lock(&captures->lock);
+	for (struct row *row = TAILQ_FIRST(&captures->rows); row; row = TAILQ_NEXT(row, link)) {
+		const struct capture *capture = &row->capture;
+		/* A recent time may stand for several changes. */
+		current &= capture->directory != TREE_NAMES ||
+			   (capture->changed_ns == changed_ns &&
+			    !file_time_is_recent(&capture->times, changed_ns));
+	}
+	mutex_unlock(&captures->lock);
+	return current;
+}

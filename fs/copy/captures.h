@@ -23,6 +23,7 @@ struct capture {
 	/* For TREE_NAMES. */
 	struct record_list records; /* sorted, and without their paths */
 	struct file_times times;
+	int64_t changed_ns; /* of TREE_NAMES, and so of any name */
 };
 
 struct captures;
@@ -40,5 +41,7 @@ void capture_put(struct capture **capture); /* for CLEANUP; *CAPTURE may be null
 /* Whether the record KEY is INODE, or absent, in each capture of TREE_NAMES but KNOWN. May block. */
 bool captures_agree(struct captures *captures, const struct capture *known, const char *key,
 		    uint64_t inode);
+/* Whether each such capture has the names that the last change, at CHANGED_NS, has left. */
+bool captures_are_current(struct captures *captures, int64_t changed_ns);
 
 #endif

@@ -54,6 +54,22 @@ static int describe(struct fs_request *request, const struct shown *shown,
 	return 0;
 }
 
+void copy_check_current(struct fs_request *request, struct shown *shown)
+{
+	struct copy_state *copy = copy_state_of(request);
+
+	if (!shown->lease || fs_options(request->fs)->role != FS_ROLE_STANDALONE)
+		return;
+	aliases_enable(names_copy_aliases(request->fs));
+	/* Only after the newest capture does the next one notice a chmod since. */
+	mutex_lock(&copy->lock);
+	const bool is_newest = copy->scanned_s == shown->times.recent_s;
+	mutex_unlock(&copy->lock);
+	shown->is_current =
+		is_newest &&
+		captures_are_current(copy->captures, (int64_t)view_tree_ctime(request, TREE_NAMES));
+}
+
 static bool may_cache(struct fs_request *request, const struct shown *shown, const char *name,
 		      const struct tree_attr *link)
 {
@@ -62,6 +78,8 @@ static bool may_cache(struct fs_request *request, const struct shown *shown, con
 	if (!shown->lease || fs_options(request->fs)->role != FS_ROLE_STANDALONE ||
 	    file_time_is_recent(&shown->times, link->ctime_ns))
 		return false;
+	if (shown->is_current)
+		return true;
 	aliases_enable(names_copy_aliases(request->fs));
 	return tree_lookup(tree_of(request), name_key_directory(name), name_key_leaf(name), &now) ==
 		       0 &&

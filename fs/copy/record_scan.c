@@ -79,7 +79,9 @@ static bool is_lost(const struct scan *scan, const struct engine_pointer *atom)
 	if (segment)
 		engine_segment_info(e, segment, &info);
 	if (segment && !scan->has_losses &&
-	    (engine_is_compacted(segment) ? engine_kept_atom(e, atom) : atom->offset < info.length))
+	    (engine_is_compacted(segment)
+		     ? engine_kept_atom(e, atom)
+		     : atom->offset < info.length && copy_includes(scan->request->fs, &info)))
 		return false;
 	return copy_atom_locate(scan->request, atom, &(struct stored_atom){}) == -ENOENT;
 }
@@ -182,12 +184,16 @@ int copy_capture_records(struct fs_request *request, uint64_t lease, struct buf 
 	CLEANUP(scan_done) struct scan scan = {.request = request, .paths.max = SIZE_MAX};
 	struct capture capture = {
 		.lease = lease, .directory = TREE_NAMES, .times = copy_present_times(request)};
+	struct tree_attr top = {};
 
 	int r = tree_capture(tree_of(request), &capture.tree);
 	if (r < 0)
 		return r;
 	scan.tree = capture.tree;
-	r = find_links(&scan);
+	r = tree_attr(capture.tree, TREE_NAMES, &top);
+	capture.changed_ns = top.ctime_ns;
+	if (r == 0)
+		r = find_links(&scan);
 	if (r == 0)
 		r = read_links(&scan);
 	if (r == 0) {

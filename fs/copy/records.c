@@ -138,6 +138,7 @@ static int records_readdir(struct fs_request *request, uint64_t lease, uint64_t 
 
 	request_block(request);
 	const int r = shown_of_lease(request, lease, TREE_NAMES, &shown);
+	copy_check_current(request, &shown);
 	return r < 0 ? r
 		     : tree_list(shown.tree, node_names_directory(request->id), offset, list_name,
 				 &filling);

@@ -35,6 +35,11 @@ bool copy_includes(void *fs, const struct engine_segment_info *info)
 	return content_of(fs, info) == CONTENT_ATOMS;
 }
 
+bool copy_excludes(struct fs *fs, const struct engine_segment_info *info)
+{
+	return content_of(fs, info) == CONTENT_FILES;
+}
+
 static int inspect(struct fs_request *request, struct engine_segment *segment)
 {
 	const uint32_t number = engine_segment_number(segment);

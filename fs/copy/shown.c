@@ -25,7 +25,7 @@ static int show_capture(struct fs_request *request, struct capture *found, struc
 		return reterr_set(&request->err, -ESTALE,
 				  "a copy of .protofs/data has lost its recovery point, because it "
 				  "paused for too long or too many copies ran: repeat it");
-	*ret = (struct shown){found, found->tree, found->lease, found->serial, found->times};
+	*ret = (struct shown){found, found->tree, found->lease, found->serial, found->times, false};
 	leases_renew(copy_state_of(request)->leases, found->lease);
 	if (fs_options(request->fs)->cloud && tree_may_wait_for_cloud(found->tree))
 		request_block(request);

@@ -58,6 +58,8 @@ void copy_check_lease(struct fs *fs, uint64_t lease);
 [[nodiscard]] int copy_has_atoms(struct fs_request *request);
 /* Whether the segment is known to hold atoms. Does no I/O. */
 bool copy_includes(void *fs, const struct engine_segment_info *info);
+/* Likewise, to hold files. */
+bool copy_excludes(struct fs *fs, const struct engine_segment_info *info);
 
 /* ---- whiteouts.c ---------------------------------------------------------------------------- */
 
@@ -91,6 +93,7 @@ struct shown {
 	uint64_t lease; /* 0 for the present */
 	uint32_t serial;
 	struct file_times times;
+	bool is_current; /* set by copy_check_current() */
 };
 
 /* DIRECTORY as LEASE, which may be 0, has captured it. -ESTALE the capture has ended. */
@@ -109,6 +112,8 @@ int copy_name_record(void *arg, const char *path, const struct listed_record *re
 [[nodiscard]] int copy_record_entry(struct fs_request *request, const struct shown *shown,
 				    const char *name, const struct tree_attr *link,
 				    struct entry *ret);
+/* For a listing: finds out at once whether all records of SHOWN may be cached. */
+void copy_check_current(struct fs_request *request, struct shown *shown);
 /* Takes the capture of TREE_NAMES for LEASE, and appends the text of its records. May block. */
 [[nodiscard]] int copy_capture_records(struct fs_request *request, uint64_t lease,
 				       struct buf *ret_text);
@@ -156,7 +161,7 @@ struct stored_atom {
 	uint64_t offset, size; /* of its frame in HOLDER, and of its payload */
 };
 
-/* Also finds an atom that only a lease keeps. -ENOENT it is missing or lost. */
+/* Also finds an atom that only a lease keeps. -ENOENT it is missing or lost, or holds files. */
 [[nodiscard]] int copy_atom_locate(struct fs_request *request, const struct engine_pointer *atom,
 				   struct stored_atom *ret);
 

@@ -103,7 +103,7 @@ MATRIX = [
     Row("backup", "cut current", "damaged"),
     Row("old", "remove current", "incomplete"),
     Row("backup", "cut spare", "damaged"),
-    Row("log portable", "cut point", "incomplete"),
+    Row("log", "cut point", "incomplete"),
     Row("bucket", "flip file", "incomplete", "f1"),
     Row("bucket", "remove file", "incomplete", "f1 f2"),
     Row("bucket", "remove record", "incomplete", "r0 r1"),
@@ -112,8 +112,6 @@ MATRIX = [
     Row("portable", "cut record", "incomplete", "r0"),
     Row("portable", "remove record", "incomplete", "r0"),
     Row("portable", "flip index", "incomplete", "r2"),
-    Row("portable", "remove index", "incomplete", "r0 r1 r2 r3"),
-    Row("portable", "remove point", "incomplete"),
 ]
 
 
@@ -132,7 +130,10 @@ def damaged_copy(original, damage, copy):
         found = PLACES[place](copy)
         assert found, f"the copy has no {place}"
         for path, at in found:
+            before = os.stat(path)
             FAULTS[fault](path, at)
+            if fault != "remove":  # as a bad disk does, it leaves the time
+                os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
     return copy
 
 
@@ -202,6 +203,15 @@ def test_the_commands_agree(originals, scratch, kind, row):
         names = [ROOT] if kind == "portable" else [ROOT, "f1"]  # such a copy has no segments of files
         assert lost_by_repair(originals / "store", copy, scratch / "repaired", names) == lost | unverified
     assert {path: path.lstat().st_ctime_ns for path in (copy, *copy.rglob("*"))} == before
+
+
+@pytest.mark.parametrize("damage", ["remove index", "remove point", "cut point"])
+def test_the_files_of_records_outlast_what_gives_them_their_pointers(originals, scratch, damage):
+    copy, new = damaged_copy(originals / "portable", damage, scratch / "copy"), scratch / "new"
+    assert protofs("fsck", copy, ok=1).out.splitlines()[-1].startswith("incomplete")
+    refused("restore", copy, new, says=["--allow-data-loss"])
+    assert named("with a new pointer:", protofs("restore", copy, new, "--allow-data-loss")) == set(map(os.path.basename, RECORDS))
+    assert unreadable_in(new) == set() and is_marked_incomplete(new)
 
 
 @pytest.mark.parametrize("fault", ["flip", "cut"])

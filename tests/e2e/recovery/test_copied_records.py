@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from backup_tools import wait_until_records_are_settled
-from lib import Store, append, frame, new_uuid, protofs, put, read, refused, run, shell, stats, write
+from lib import Store, append, frame, new_uuid, protofs, put, read, refused, run, shell, stats, write, xxh3
 
 DATA, RECORDS = ".protofs/data", ".protofs/atoms/by-name"
 RESTORES = {"restore": None, "cp": "cp -aT $S $D", "rsync": "rsync -a $S/ $D", "tar": "tar c -C $S . | tar x -C $D",
@@ -166,3 +166,14 @@ def test_a_restore_goes_on_with_a_later_copy(mnt, copy, how):
             shell(f"S={copy} D={new}; {RESTORES[how]}")
             assert described(new) == described(mnt) and stats(new)["health"]["state"] == "ok"
             os.unlink(mnt / f"{RECORDS}/night {night[0]}")
+
+
+@pytest.mark.parametrize("old, new, says", [(" a\\n", " ../a\\n", "incomplete or corrupt"), (" a\\n", " d//a\\n", "incomplete or corrupt"),
+                                            (" a\\n", " a\\\\x00\\n", "incomplete or corrupt"), ("\\n0 ", "\\n99 ", "lacks the atom")])
+def test_a_point_with_an_impossible_record_is_refused(mnt, copy, old, new, says):
+    write(mnt / f"{RECORDS}/a", b"a")
+    rsync(mnt, copy)
+    point, = glob.glob(f"{copy}/{DATA}/.point-*")
+    line = read(point).splitlines(True)[0].replace(old.encode(), new.encode())
+    write(point, line + f"{xxh3(line)}\n".encode())
+    refused("fsck", copy, says=[says])
