@@ -38,7 +38,7 @@ struct reader {
 	struct tree_cursor ahead; /* a later state that the history must have too; see cursor.h */
 	uint64_t printed;         /* the number of the last cursor in the output */
 	bool is_exact;            /* the output describes the state AT */
-	bool told_freed, told_behind, told_copying;
+	bool told_freed, told_behind;
 	struct buf output; /* of the last call */
 	struct reterr err;
 };
@@ -212,16 +212,6 @@ static bool output_is_closed(void)
 	return poll(&output, 1, 0) > 0 && output.revents & (POLLERR | POLLHUP);
 }
 
-static void await_copy(struct reader *reader)
-{
-	if (!reader->told_copying)
-		log_warning(
-			"a copy into '%s' has not brought the contents of the next record; waiting for them",
-			reader->target->path);
-	reader->told_copying = true;
-	clock_sleep_ms(COPY_POLL_MS);
-}
-
 static void warn_behind(struct reader *reader)
 {
 	if (!reader->told_behind)
@@ -255,10 +245,6 @@ static void warn_behind(struct reader *reader)
 			continue;
 		}
 		has_seen = true;
-		if (r == -EINPROGRESS) {
-			await_copy(reader);
-			r = 0;
-		}
 		if (r == 0)
 			r = print_changes(reader);
 		if (r == 0)
@@ -296,10 +282,6 @@ static bool explain(struct reader *reader, int r)
 		(void)reterr_set(
 			err, r,
 			"it has not received the changes up to the cursor: try again later, or add --follow to wait");
-	else if (r == -EINPROGRESS)
-		(void)reterr_set(
-			err, r,
-			"a copy into it has not brought the contents of the next record: see `protofs status`, and resume when the copy is complete");
 	else if (r == -ENOTCONN || r == -ECONNABORTED)
 		(void)reterr_set(
 			err, r,

@@ -11,7 +11,6 @@
 #include "codec/render.h"
 #include "codec/text.h"
 #include "engine/compact.h"
-#include "fs/pack/import.h"
 
 constexpr int OUTPUT_SIZE = 1 << 20;
 constexpr int WAIT_MAX_MS = 10000;
@@ -49,7 +48,7 @@ struct batch {
 	return r;
 }
 
-/* Returns the kind of CHANGE, which has stored the link INODE. -EINPROGRESS: see changes.h. */
+/* Returns the kind of CHANGE, which has stored the link INODE. */
 [[nodiscard]] static int read_version(struct batch *batch, uint64_t inode,
 				      struct call_change *change)
 {
@@ -60,9 +59,6 @@ struct batch {
 		r = tree_attr(batch->tree, inode, &link);
 		if (r < 0 || link.links == 0)
 			return r == 0 || r == -ESTALE ? CHANGE_FREED : r;
-		r = import_check_complete(batch->tree, &(struct reterr){});
-		if (r < 0)
-			return r;
 		if (batch->arrival_ms == 0)
 			return CHANGE_LOST;
 		batch->arrival_ms -= ARRIVAL_POLL_MS;
@@ -99,8 +95,6 @@ static int add_change(void *arg, const struct tree_change *change)
 	if (batch->last && change->cursor.number > batch->last)
 		return 1;
 	int r = describe(batch, change, &header);
-	if (r == -EINPROGRESS)
-		return batch->output->size > 0 ? 1 : r;
 	if (r < 0) {
 		/* The cause of a failed read must not pass for a verdict on the cursor. */
 		return reterr_set(batch->err, -EIO, "the record '%.*s' cannot be read: %s",

@@ -7,8 +7,7 @@
 
 /*
  * The call returns about a megabyte of changes at most, and only such as are durable on a writer.
- * It fails as tree_feed_read() does, or with -EINPROGRESS if a file copy has brought the name of the
- * next record, but not yet its atom.
+ * It fails as tree_feed_read() does.
  */
 struct call_changes {
 	struct tree_cursor after; /* number 0: there is no output, and only the results are set */

@@ -125,7 +125,7 @@ def test_it_waits_for_a_copy_that_brings_the_record_first(mnt):
     with Follower(mnt) as follower:
         cursor = follower.line()["cursor"]
         run(["cp", "-r", f"{copy}/records", f"{mnt}/.protofs/data"])
-        refused("cat", mnt, "--all", "--after", cursor, says=["a copy into it"])
+        assert after(mnt, cursor)[0] == []
         run(["cp", "-r", *(f"{copy}/{name}" for name in os.listdir(copy) if name != "records"), f"{mnt}/.protofs/data"])
         assert follower.take(1) == ["a.json=1"]
 
