@@ -28,7 +28,7 @@
 constexpr int WAIT_MS = 2000;         /* of one call */
 constexpr int ROLE_CHANGE_MS = 60000; /* how long interrupted calls are repeated */
 constexpr int RETRY_MS = 100;
-constexpr int COPY_POLL_MS = 500;
+constexpr int POLL_MS = 500;
 
 struct reader {
 	struct target *target;
@@ -222,7 +222,7 @@ static void warn_behind(struct reader *reader)
 
 [[nodiscard]] static int check_ahead(struct reader *reader, bool follow)
 {
-	for (;; clock_sleep_ms(COPY_POLL_MS)) {
+	for (;; clock_sleep_ms(POLL_MS)) {
 		struct call_changes params = {.after = reader->ahead, .last = reader->ahead.number};
 		const int r = ask(reader, &params);
 		if (r != -EAGAIN || !follow || output_is_closed())

@@ -7,6 +7,7 @@
 #include "engine/damage.h"
 #include "fs/pack/incoming.h"
 #include "fs/pack/piece.h"
+#include "fs/pack/unpack.h"
 
 constexpr int APPEND_MAX = 1 << 20;
 

@@ -6,7 +6,7 @@
 #define PROTOFS_FS_PACK_ASSEMBLE_H
 
 #include "fs/pack/arrivals.h"
-#include "fs/pack/unpack.h"
+#include "fs/pack/copy_files.h"
 
 /* 0 if there is no such segment. */
 uint64_t assemble_length(struct engine *e, const struct uuid *segment);

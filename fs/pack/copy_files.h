@@ -29,6 +29,14 @@ struct copy_file {
 	int64_t stamp; /* changes with its contents */
 };
 
+struct record_list;
+
+/* Borrowed. Any file that one of these lists names for an atom may supply its payload. */
+struct unpack_records {
+	const struct record_list *const *lists;
+	size_t count;
+};
+
 typedef int copy_name_fn(void *arg, const char *name);
 
 struct copy_files {

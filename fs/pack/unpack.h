@@ -26,12 +26,6 @@ static inline bool span_is_intact(const struct span *span)
 	return span->bad == span->to;
 }
 
-/* Borrowed. Any file that one of these lists names for an atom may supply its payload. */
-struct unpack_records {
-	const struct record_list *const *lists;
-	size_t count;
-};
-
 struct unpack {
 	struct uuid segment;
 	uint64_t length;            /* where its last piece ends */

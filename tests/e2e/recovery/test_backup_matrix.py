@@ -48,8 +48,10 @@ def regular_files(top):
 
 
 def bytes_of(name, offset=400_000):
+    """The tree's segments, whose UUIDs are of version 7, also have the deleted drafts of the records."""
     needle = CONTENTS[name][offset:offset + 16]
-    return lambda top: [(path, at) for path in regular_files(top) if (at := read(path).find(needle)) >= 0]
+    return lambda top: [(path, at) for path in regular_files(top) if (at := read(path).find(needle)) >= 0
+                        and not (name in RECORDS and re.search(r"-\w{4}-7\w{3}-\w{4}-", str(path)))]
 
 
 def metadata(top):

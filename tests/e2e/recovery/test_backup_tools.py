@@ -79,7 +79,7 @@ class Writer:
     def next_day(self):
         """Also adds, changes and deletes files, auxiliary files and names. Returns as change_records does."""
         number = next(self.numbers)
-        for directory in "docs", ".protofs/space", ".protofs/atoms/in":
+        for directory in "docs", ".protofs/space", ".protofs/atoms/by-name":
             for name in os.listdir(self.mnt / directory):
                 if name.startswith("day-"):
                     os.unlink(self.mnt / f"{directory}/{name}")

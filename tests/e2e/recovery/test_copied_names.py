@@ -59,7 +59,7 @@ def times(directory):
 
 
 @pytest.mark.parametrize("mounts", [alone, with_follower, with_replica])
-@pytest.mark.parametrize("directory", ["atoms/in", "space"])
+@pytest.mark.parametrize("directory", ["atoms/by-name", "space"])
 def test_nothing_changes_under_a_copy(mounts, directory):
     with mounts() as (owner, source):
         def collect(mark):

@@ -424,7 +424,7 @@ def test_a_process_that_lists_twice_sees_the_point_that_it_copies():
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/a", b"a")
         point = next(name for name in os.listdir(mnt / DATA) if name.startswith(".point-"))
-        os.unlink(mnt / "atoms/in/a")
+        os.unlink(mnt / "atoms/by-name/a")
         check(point not in os.listdir(mnt / DATA), "the second listing has a new point")
         check_in(r" a\n", read_text(mnt / f"{DATA}/{point}"), "the first point")
         check_eq(os.listdir(mnt / f"{DATA}/records"), ["a"], "its records")
