@@ -1,4 +1,4 @@
-/* Starts the views of .protofs/data, and connects them to the import. */
+/* Starts the views of .protofs/data, and reports the state of a restore. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -6,101 +6,6 @@
 #include "fs/copy/state.h"
 #include "fs/pack/record.h"
 #include "fs/posix/tree_node.h"
-#include "fs/space/space.h"
-
-int copy_is_open(struct fs_request *request)
-{
-	int r = incoming_has_begun(tree_for_metadata(request));
-	if (r != 0)
-		return r;
-	r = copy_has_atoms(request);
-	/* Another thread of the tool may have brought the first ones meanwhile. */
-	return r > 0 ? incoming_has_begun(tree_of(request)) : r < 0 ? r : 1;
-}
-
-int copy_begin_change(struct fs_request *request)
-{
-	request_block_unrepeatable(request);
-	int r = request_check_leader(request);
-	if (r == 0)
-		r = engine_check_writable(request->engine, &request->err);
-	if (r == 0)
-		r = import_prepare(copy_state_of(request)->import, tree_of(request));
-	if (r == 0)
-		r = copy_is_open(request);
-	if (r == 0)
-		return reterr_set(
-			&request->err, -EPERM,
-			".protofs/data is read-only, since this filesystem has atoms. Change records in "
-			"atoms/by-name, and restore a backup into a new filesystem");
-	if (r < 0)
-		return r;
-	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);
-	return 0;
-}
-
-void copy_check_lease(struct fs *fs, uint64_t lease)
-{
-	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
-
-	if (leases_length(copy->leases, lease, nullptr) == UINT64_MAX)
-		captures_end(copy->captures, lease);
-}
-
-static struct import_target target_of(struct fs_request *request, struct remote_caller *ret_caller)
-{
-	request_block_unrepeatable(request);
-	*ret_caller = request_caller(request);
-	return (struct import_target){
-		.engine = request->engine,
-		.tree = tree_of(request),
-		.caller = ret_caller,
-		.keeps_owners = request->fs->uid == 0,
-		.uid = request->fs->uid,
-		.gid = request->fs->gid,
-		.name = copy_name_record,
-		.arg = request,
-	};
-}
-
-/* Ends a call of the import, whose result is R. It may have published a root before it failed. */
-static int imported(const struct fs_request *request, int r)
-{
-	if (r != 0)
-		space_root_changed(request);
-	return r < 0 ? r : 0;
-}
-
-int copy_import(struct fs_request *request, const struct incoming_dir *dir, const char *name)
-{
-	struct remote_caller caller;
-	const struct import_target target = target_of(request, &caller);
-
-	return imported(request, import_changed(copy_state_of(request)->import, &target, dir, name,
-						&request->err));
-}
-
-static int give_up(struct fs_request *request,
-		   int (*how)(struct import *, const struct import_target *, struct reterr *))
-{
-	struct remote_caller caller;
-	const struct import_target target = target_of(request, &caller);
-
-	int r = request_check_leader(request);
-	return r < 0 ? r
-		     : imported(request,
-				how(copy_state_of(request)->import, &target, &request->err));
-}
-
-int copy_accept_loss(struct fs_request *request)
-{
-	return give_up(request, import_accept_loss);
-}
-
-int copy_discard(struct fs_request *request)
-{
-	return give_up(request, import_discard);
-}
 
 void copy_problem(struct fs *fs, struct reterr *ret)
 {

@@ -6,7 +6,6 @@
  * has taken it (fs/pack/arrivals.h). A record can be replaced in that way, but not removed (whiteouts.c).
  */
 #include <errno.h>
-#include <stdio.h>
 
 #include "fs/atoms/names.h"
 #include "fs/copy/state.h"
@@ -283,55 +282,6 @@ static int directory_setattr(struct fs_request *request, const uint64_t *handle,
 	if (r > 0 && (r = copy_begin_change(request)) == 0)
 		r = names_directory_setattr(request, handle, setting, ret);
 	return r < 0 ? r : directory_getattr(request, handle, ret);
-}
-
-/* Finds the key of PATH, and creates the directories that the tool has omitted. */
-static int key_of(struct fs_request *request, const char *path, char ret[static NAME_KEY_SIZE])
-{
-	char names[NESTED_PATH_SIZE], *rest = names, key[NAME_KEY_SIZE];
-	uint64_t directory = TREE_NAMES;
-
-	(void)snprintf(names, sizeof(names), "%s", path);
-	for (;;) {
-		struct entry entry = {};
-		(void)snprintf(ret, NAME_KEY_SIZE, "%s",
-			       name_key(directory, strsep(&rest, "/"), key));
-		if (!rest)
-			return 0;
-		int r = names_lookup(request, ret, &entry);
-		if (r == -ENOENT)
-			r = names_mkdir(request, ret, 0755, false, &entry);
-		if (r < 0 || !S_ISDIR(entry.attr.st_mode))
-			return r < 0 ? r : -ENOTDIR;
-		directory = node_tree_inode(entry.id);
-	}
-}
-
-static int name_record(struct fs_request *request, const char *key,
-		       const struct listed_record *record)
-{
-	const struct named_atom atom = {.pointer = record->atom,
-					.mode = S_IFREG | record->mode,
-					.uid = record->uid,
-					.gid = record->gid,
-					.mtime_ns = record->mtime_ns};
-
-	return names_restore(request, key, &atom);
-}
-
-int copy_name_record(void *arg, const char *path, const struct listed_record *record)
-{
-	struct fs_request *request = arg;
-	const uint64_t id = request->id;
-	char key[NAME_KEY_SIZE];
-
-	/* The kernel may hold the lock of a directory here, so its invalidations must not be awaited. */
-	request->id = NODE_COPY_RECORDS;
-	int r = key_of(request, path, key);
-	if (r == 0)
-		r = record ? name_record(request, key, record) : names_unlink(request, key);
-	request->id = id;
-	return r;
 }
 
 static const struct view view_directory = {

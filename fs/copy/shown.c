@@ -49,3 +49,11 @@ int shown_of_node(struct fs_request *request, struct shown *ret)
 		       ? show_present(request, ret)
 		       : show_capture(request, captures_of_node(captures, request->id), ret);
 }
+
+void copy_check_lease(struct fs *fs, uint64_t lease)
+{
+	const struct copy_state *copy = fs_state(fs, FS_MODULE_COPY);
+
+	if (leases_length(copy->leases, lease, nullptr) == UINT64_MAX)
+		captures_end(copy->captures, lease);
+}

@@ -35,7 +35,7 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 	return fs_state(request->fs, FS_MODULE_COPY);
 }
 
-/* ---- module.c ------------------------------------------------------------------------------- */
+/* ---- restore.c ------------------------------------------------------------------------------ */
 
 /*
  * Whether .protofs/data accepts changes: 1, 0 or -errno. It does in a filesystem without atoms, and from
@@ -44,8 +44,6 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 [[nodiscard]] int copy_is_open(struct fs_request *request);
 /* Call before any change. Blocks REQUEST, and shows the caller the present. -EPERM unless it is open. */
 [[nodiscard]] int copy_begin_change(struct fs_request *request);
-/* Ends the captures of LEASE unless it exists. */
-void copy_check_lease(struct fs *fs, uint64_t lease);
 /* As import_changed(). */
 [[nodiscard]] int copy_import(struct fs_request *request, const struct incoming_dir *dir,
 			      const char *name);
@@ -102,12 +100,12 @@ struct shown {
 /* Likewise for the state that the request's node belongs to. */
 [[nodiscard]] int shown_of_node(struct fs_request *request, struct shown *ret);
 void shown_done(struct shown *shown);
+/* Ends the captures of LEASE unless it exists. */
+void copy_check_lease(struct fs *fs, uint64_t lease);
 
 /* ---- records.c, record_file.c and record_scan.c --------------------------------------------- */
 
 extern const struct view view_copy_records, view_copy_record;
-/* For struct import_target. ARG is the request. */
-int copy_name_record(void *arg, const char *path, const struct listed_record *record);
 /* Describes the file for LINK, whose key is NAME. -ENOENT it has none: its atom is lost, or it is no link. */
 [[nodiscard]] int copy_record_entry(struct fs_request *request, const struct shown *shown,
 				    const char *name, const struct tree_attr *link,

@@ -2,14 +2,13 @@
 #include "fs/pack/arrivals.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "base/compare.h"
 #include "codec/atom_pointers.h"
 #include "codec/text.h"
 #include "fs/pack/incoming.h"
-#include "fs/update/links.h"
 
 constexpr int COMPARE_SIZE = 16 << 10;
 
@@ -17,14 +16,19 @@ static const struct incoming_dir records_dir = {.area = INCOMING_RECORDS};
 static const struct incoming_dir replaced_dir = {.area = INCOMING_REPLACED};
 
 /* -ENOENT PATH is no record. */
-static int find_link(struct tree *tree, const char *path, struct former *ret)
+static int find_link(struct tree *tree, const char *path, struct engine_pointer *ret)
 {
-	uint64_t directory = 0;
+	CLEANUP(buf_done) struct buf target = {.max = PATH_MAX + 1};
+	struct tree_attr link;
 
-	int r = nested_descend(tree, &path, &directory);
+	int r = nested_lookup(tree, path, &link);
 	if (r == 0)
-		r = links_read_former(tree, directory, path, ret);
-	return r == -ENOTDIR || (r == 0 && !ret->is_atom) ? -ENOENT : r;
+		r = tree_readlink(tree, link.inode, &target);
+	if (r == 0)
+		r = buf_append(&target, "", 1);
+	if (r == 0)
+		r = text_parse_pointer((const char *)target.data, ret);
+	return r == -ENOTDIR || r == -EINVAL || r == -ESTALE ? -ENOENT : r;
 }
 
 /* -ENOENT it is missing or lost. */
@@ -66,12 +70,9 @@ static int keep_replaced(struct tree *tree, const char *path, const struct engin
 
 static int find_substitute(struct tree *tree, const char *path, struct engine_pointer *ret)
 {
-	struct former link = {};
+	const int r = find_replaced(tree, path, ret);
 
-	int r = find_replaced(tree, path, ret);
-	if (r == -ENOENT && (r = find_link(tree, path, &link)) == 0)
-		*ret = link.pointer;
-	return r;
+	return r == -ENOENT ? find_link(tree, path, ret) : r;
 }
 
 int arrivals_find_atom(const struct import_target *target, const char *path,
@@ -128,33 +129,23 @@ static int drop_file(const struct import_target *target, const char *path)
 
 int arrivals_drop_repeated(const struct import_target *target, const char *path)
 {
-	struct former link = {};
+	struct engine_pointer link = {};
 
 	int r = find_link(target->tree, path, &link);
 	if (r == 0)
-		r = file_equals(target, path, &link.pointer);
+		r = file_equals(target, path, &link);
 	return r > 0 ? drop_file(target, path) : r == -ENOENT ? 0 : r;
 }
 
-static int name(const struct import_target *target, const char *path, struct listed_record record)
+static int name(const struct import_target *target, const char *path,
+		const struct listed_record *record)
 {
-	struct former link = {};
+	struct engine_pointer link = {};
 
-	if (!target->keeps_owners) {
-		record.uid = target->uid;
-		record.gid = target->gid;
-	}
 	int r = find_link(target->tree, path, &link);
-	if (r == 0 && !pointer_equal(&link.pointer, &record.atom))
-		r = keep_replaced(target->tree, path, &link.pointer);
-	if (r < 0 && r != -ENOENT)
-		return r;
-	if (r == 0 && pointer_equal(&link.pointer, &record.atom) &&
-	    (links_record_mode(link.attr.mode) & ACCESSPERMS) == record.mode &&
-	    link.attr.uid == record.uid && link.attr.gid == record.gid &&
-	    (uint64_t)link.attr.mtime_ns == record.mtime_ns)
-		return 0;
-	return target->name(target->arg, path, &record);
+	if (r == 0 && !pointer_equal(&link, &record->atom))
+		r = keep_replaced(target->tree, path, &link);
+	return r < 0 && r != -ENOENT ? r : target->name(target->arg, path, record);
 }
 
 int arrivals_adopt(const struct import_target *target, const struct record_list *list,
@@ -168,7 +159,7 @@ int arrivals_adopt(const struct import_target *target, const struct record_list 
 		r = file_equals(target, path, atom);
 		if (r <= 0)
 			continue;
-		r = name(target, path, *record);
+		r = name(target, path, record);
 		if (r == 0)
 			r = drop_file(target, path);
 	}
@@ -181,7 +172,7 @@ int arrivals_name_all(const struct import_target *target, const struct record_li
 
 	for (size_t i = 0; r == 0 && i < list->count; i++) {
 		const char *path = record_list_path(list, &list->items[i]);
-		r = name(target, path, list->items[i]);
+		r = name(target, path, &list->items[i]);
 		if (r == 0)
 			r = arrivals_drop_repeated(target, path);
 	}
@@ -195,11 +186,11 @@ int arrivals_remove_deleted(const struct import_target *target, const struct rec
 
 	for (size_t i = 0; (r == 0 || r == -ENOENT) && i < older->count; i++) {
 		const char *path = record_list_path(older, &older->items[i]);
-		struct former link = {};
+		struct engine_pointer link = {};
 		r = record_list_find(list, path) ? -ENOENT : find_link(target->tree, path, &link);
-		if (r < 0 || !pointer_equal(&link.pointer, &older->items[i].atom))
+		if (r < 0 || !pointer_equal(&link, &older->items[i].atom))
 			continue;
-		r = keep_replaced(target->tree, path, &link.pointer);
+		r = keep_replaced(target->tree, path, &link);
 		if (r == 0)
 			r = target->name(target->arg, path, nullptr);
 	}

@@ -19,8 +19,6 @@ struct import_target {
 	struct engine *engine;
 	struct tree *tree;
 	const struct remote_caller *caller; /* may be nullptr */
-	bool keeps_owners;                  /* otherwise the records belong to UID and GID */
-	uint32_t uid, gid;
 	/* Creates or replaces the record PATH, whose atom may be missing. Removes it if RECORD is nullptr. */
 	int (*name)(void *arg, const char *path, const struct listed_record *record);
 	void *arg;
