@@ -53,6 +53,14 @@ static int has_name(int top, const char *directory, bool (*matches)(const char *
 	return r == -ENOENT || r == -ENOTDIR || r == -ELOOP ? 0 : r;
 }
 
+static bool has_atoms_link(int top)
+{
+	char target[sizeof(LAYOUT_ATOMS_TARGET) + 1] = "";
+
+	return readlinkat(top, "atoms", target, sizeof(target) - 1) > 0 &&
+	       strcmp(target, LAYOUT_ATOMS_TARGET) == 0;
+}
+
 static int find_layout(int top, struct portable_copy *copy)
 {
 	int r = has_name(top, LAYOUT_DIRECTORY "/wal", belongs_in_wal);
@@ -62,6 +70,11 @@ static int find_layout(int top, struct portable_copy *copy)
 	copy->has_old_views = r > 0;
 	if (r != 0)
 		return r;
+	copy->has_atoms_link = has_atoms_link(top);
+	if (copy->has_atoms_link) {
+		copy->layout = LAYOUT_RECORDS;
+		return 0;
+	}
 	/* The point of a copy with atoms has the layout, unless that is LAYOUT_STANDARD. */
 	r = has_name(top, ".", copy->has_data ? is_view : is_atoms);
 	if (r > 0)
@@ -142,7 +155,7 @@ int portable_copy_refuse(const char *path, struct reterr *err)
 
 bool portable_copy_hides(const struct portable_copy *copy, const char *name)
 {
-	return strcmp(name, LAYOUT_DIRECTORY) == 0 ||
+	return strcmp(name, LAYOUT_DIRECTORY) == 0 || (copy->has_atoms_link && is_atoms(name)) ||
 	       (copy->has_old_views && copy->layout == LAYOUT_STANDARD && is_view(name));
 }
 

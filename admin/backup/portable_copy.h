@@ -17,10 +17,11 @@
 
 struct portable_copy {
 	char top[PATH_MAX];
-	int fd;             /* of TOP */
-	bool has_data;      /* .protofs/data, which a mount without atoms does not list */
-	enum layout layout; /* one that hides none of its files */
-	bool has_old_views; /* where LAYOUT has them */
+	int fd;              /* of TOP */
+	bool has_data;       /* .protofs/data, which a mount without atoms does not list */
+	enum layout layout;  /* one that hides none of its files */
+	bool has_atoms_link; /* the symlink that a mount with atoms lists beside .protofs */
+	bool has_old_views;  /* where LAYOUT has them */
 };
 
 /*

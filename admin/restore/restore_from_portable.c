@@ -123,6 +123,8 @@ static int choose_point(struct portable *p, struct reterr *err)
 	p->from.time_ns = p->root_ns = p->point.time_ns;
 	if (p->point.layout != LAYOUT_STANDARD)
 		p->from.layout = p->point.layout;
+	if (p->from.layout == LAYOUT_FILES) /* a user has made it */
+		p->copy.has_atoms_link = false;
 	/* Only a point or the views show that the original had the standard layout. */
 	if (p->from.layout == LAYOUT_STANDARD && !p->point.time_ns && !p->copy.has_old_views)
 		p->from.layout = LAYOUT_RECORDS;
@@ -347,6 +349,18 @@ static int check_export(struct portable *p, struct reterr *err)
 	return 0;
 }
 
+static int check_star(struct portable *p, struct reterr *err)
+{
+	if (!p->from.options.accept)
+		return reterr_set(
+			err, -ERR_NO_BACKUP,
+			"it has the link 'atoms', but not the records in .protofs: copy `MNT/.`, since `MNT/*` omits "
+			"them. `protofs restore --allow-data-loss` restores only ordinary files");
+	restore_from_flaw(&p->from, RESTORE_FLAW_LOSS,
+			  "it lacks .protofs, and so the records of the original");
+	return 0;
+}
+
 /* A mount without atoms lists no .protofs, so its copy counts as whole unless something contradicts that. */
 static int check_only_files(struct portable *p, struct reterr *err)
 {
@@ -357,6 +371,8 @@ static int check_only_files(struct portable *p, struct reterr *err)
 				  "it holds no segment that a repair could use");
 	if (portable_copy_is_export(&p->copy))
 		return check_export(p, err);
+	if (p->copy.has_atoms_link)
+		return check_star(p, err);
 	const int r = portable_copy_find_trace(&p->copy, trace);
 	if (r <= 0)
 		return r < 0 ? reterr_set(err, r, "cannot list its files: %s", strerror(-r)) : 0;

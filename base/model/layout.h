@@ -14,6 +14,7 @@
 #include "base/uuid.h"
 
 #define LAYOUT_DIRECTORY ".protofs"
+#define LAYOUT_ATOMS_TARGET LAYOUT_DIRECTORY "/atoms" /* of the symlink atoms in LAYOUT_RECORDS */
 /* The inode numbers of all that lies in a snapshot begin at this power of two. */
 constexpr int LAYOUT_SNAPSHOT_INODE_BITS = 52;
 

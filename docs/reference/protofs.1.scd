@@ -1179,7 +1179,7 @@ Prints the versions of protofs, its libraries and the kernel.
 # THE MOUNT
 
 The top directory holds your files. The views below are always in _.protofs/_, and
-with the standard layout also at the top. None is listed. Once the store has an atom, a root or a file in _space/_, the top lists _.protofs/data_ instead, so
+with the standard layout also at the top. None is listed. Once the store has an atom, a root or a file in _space/_, the top lists _.protofs/data_ and the link _atoms_ instead, so
 *cp -a* or *rsync -a* of the mount is a backup. *restore* accepts it, and it can be copied back into a new mount.
 
 |[ _snap/_

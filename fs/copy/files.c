@@ -8,6 +8,7 @@
 
 #include "fs/copy/state.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 
 /* ---- Incoming files ------------------------------------------------------------------------- */
@@ -198,6 +199,8 @@ int copy_file_mknod(struct fs_request *request, const char *name, mode_t, dev_t,
 	int r = find_place_to_change(request, name, &place);
 	if (r < 0)
 		return r;
+	if (request->id == NODE_COPY)
+		top_expect_link(request);
 	copy_whiteout_end(request, place.computed.id);
 	if (is_piece(&place)) {
 		*ret = place.computed;

@@ -73,6 +73,7 @@ static void copy_stop(struct fs *, void *state)
 	leases_free(copy->leases);
 	captures_free(copy->captures);
 	import_free(copy->import);
+	whiteouts_done(&copy->whiteouts);
 	mutex_done(&copy->lock);
 	free(copy->contents);
 	free(copy);
@@ -96,6 +97,7 @@ static int copy_start(struct fs *fs, struct reterr *, void **ret_state)
 	if (!copy)
 		return -ENOMEM;
 	mutex_init(&copy->lock, "fs.copy");
+	whiteouts_init(&copy->whiteouts);
 	/* A copy of the previous mount or role may have used it. */
 	copy->claimed_s = file_time_recent_at((int64_t)clock_wall_ns());
 	int r = leases_new(fs, &options, &copy->leases);

@@ -3,7 +3,7 @@
  * (record_file.c has the files). Names are keys (name_key.h).
  *
  * A file that a tool writes here is an incoming file, and hides the record of its name until the import
- * has taken it (fs/pack/arrivals.h). A record can be replaced in that way, but not removed (whiteouts.c).
+ * has taken it (fs/pack/arrivals.h). A record can be replaced in that way, but not removed (whiteouts.h).
  */
 #include <errno.h>
 

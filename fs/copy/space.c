@@ -1,6 +1,6 @@
 /*
  * .protofs/data/space: the auxiliary files of space/, without its segments, root and lock. A file
- * here can be replaced, but not removed (whiteouts.c).
+ * here can be replaced, but not removed (whiteouts.h).
  */
 #include "fs/space/space.h"
 

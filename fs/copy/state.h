@@ -6,25 +6,19 @@
 #include "fs/copy/captures.h"
 #include "fs/pack/import.h"
 #include "fs/pack/piece.h"
+#include "fs/posix/whiteouts.h"
 #include "fs/wal/leases.h"
-
-constexpr int COPY_WHITEOUTS_MAX = 256;
 
 struct copy_state {
 	struct leases *leases;
 	struct captures *captures;
 	struct import *import;
+	struct whiteouts whiteouts;
 	atomic_bool restore_incomplete; /* caches restore_mark_load(), so that status never waits */
 
 	struct mutex lock; /* a leaf; protects the fields below */
 	uint8_t *contents; /* by segment number: what selection.c has found */
 	size_t contents_capacity;
-	struct whiteout {
-		uint64_t id, until_ms;
-		pid_t process; /* 0 for all outside the daemon's PID namespace */
-		uid_t uid;
-	} whiteouts[COPY_WHITEOUTS_MAX];
-	size_t next_whiteout;
 	/* The last period whose odd second a copy has used (file_time.h), and a hash of its versions. */
 	uint64_t claimed_s, claimed_by;
 	uint64_t scanned_s; /* file_times.recent_s of the last capture, or 0 */
@@ -33,6 +27,21 @@ struct copy_state {
 static inline struct copy_state *copy_state_of(const struct fs_request *request)
 {
 	return fs_state(request->fs, FS_MODULE_COPY);
+}
+
+static inline void copy_whiteout_add(const struct fs_request *request, uint64_t id)
+{
+	whiteouts_add(&copy_state_of(request)->whiteouts, request, id, WHITEOUT_MS);
+}
+
+static inline bool copy_whiteout_hides(const struct fs_request *request, uint64_t id)
+{
+	return whiteouts_hide(&copy_state_of(request)->whiteouts, request, id);
+}
+
+static inline void copy_whiteout_end(const struct fs_request *request, uint64_t id)
+{
+	whiteouts_end(&copy_state_of(request)->whiteouts, id);
 }
 
 /* ---- restore.c ------------------------------------------------------------------------------ */
@@ -58,14 +67,6 @@ static inline struct copy_state *copy_state_of(const struct fs_request *request)
 bool copy_includes(void *fs, const struct engine_segment_info *info);
 /* Likewise, to hold files. */
 bool copy_excludes(struct fs *fs, const struct engine_segment_info *info);
-
-/* ---- whiteouts.c ---------------------------------------------------------------------------- */
-
-/* Hides the node ID from the calling process, in place of an unlink. */
-void copy_whiteout_add(const struct fs_request *request, uint64_t id);
-bool copy_whiteout_hides(const struct fs_request *request, uint64_t id);
-/* Shows ID to all processes again. */
-void copy_whiteout_end(const struct fs_request *request, uint64_t id);
 
 /* ---- directories.c -------------------------------------------------------------------------- */
 

@@ -69,6 +69,15 @@ int process_of_thread(pid_t tid, pid_t *ret)
 	return 0;
 }
 
+bool process_is_named(pid_t tid, const char *name)
+{
+	char text[STATUS_SIZE];
+	const size_t length = strlen(name);
+
+	return proc_read(tid, "comm", text) == 0 && strncmp(text, name, length) == 0 &&
+	       text[length] == '\n';
+}
+
 /* Parses the filesystem id, which is the fourth number after KEY. */
 static bool status_id(const char *text, const char *key, uint32_t *ret)
 {

@@ -27,6 +27,9 @@ enum process_fate process_fate(pid_t tid);
 /* Whether thread TID is exiting because of a fatal signal. */
 bool process_was_killed(pid_t tid);
 
+/* Whether thread TID runs the program NAME. */
+bool process_is_named(pid_t tid, const char *name);
+
 /* Whether PROCESS exists. 0 is none. */
 bool process_lives(pid_t process);
 /*

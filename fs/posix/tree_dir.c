@@ -47,7 +47,7 @@ int tree_node_lookup(struct fs_request *request, const char *name, struct entry 
 
 	const int reserved = request->id == NODE_TOP ? top_find(request, name) : 0;
 	if (reserved != 0)
-		return reserved < 0 ? reserved : fs_entry_of(request, (uint64_t)reserved, ret);
+		return reserved < 0 ? reserved : top_lookup(request, reserved, ret);
 	int r = tree_lookup(tree_for_metadata(request), inode_of(request->id), name, &attr);
 	if (r == -ENOENT) {
 		*ret = (struct entry){.entry_timeout = FS_FOREVER};
@@ -292,7 +292,10 @@ int tree_node_mkdir(struct fs_request *request, const char *name, mode_t mode, s
 int tree_node_symlink(struct fs_request *request, const char *name, const char *target,
 		      struct entry *ret)
 {
-	return make(request, name, S_IFLNK | 0777, 0, target, O_EXCL, ret);
+	const int reserved = request->id == NODE_TOP ? top_find(request, name) : 0;
+
+	return reserved > 0 ? top_symlink(request, reserved, target, ret)
+			    : make(request, name, S_IFLNK | 0777, 0, target, O_EXCL, ret);
 }
 
 int tree_node_link(struct fs_request *request, uint64_t id, const char *name, struct entry *ret)
@@ -367,9 +370,9 @@ int tree_node_unlink(struct fs_request *request, const char *name)
 {
 	const struct update update = {
 		.kind = UPDATE_UNLINK, .inode = inode_of(request->id), .name = name};
+	const int reserved = request->id == NODE_TOP ? top_find(request, name) : 0;
 
-	return is_reserved(request, request->id, name) ? -EISDIR
-						       : tree_node_remove(request, &update);
+	return reserved > 0 ? top_unlink(request, reserved) : tree_node_remove(request, &update);
 }
 
 int tree_node_rmdir(struct fs_request *request, const char *name)

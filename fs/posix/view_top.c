@@ -9,8 +9,10 @@
 #include "engine/changes.h"
 #include "engine/engine.h"
 #include "fs/core/files/segment_file.h"
+#include "fs/fuse/process.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_gitignore.h"
+#include "fs/posix/whiteouts.h"
 #include "tree/hidden.h"
 #include "tree/layout.h"
 
@@ -34,8 +36,9 @@ struct top {
 	atomic_bool listed; /* in the latest listing */
 	/* Since when the reserved names are listed. 0 if they are not, or if that was not noticed yet. */
 	atomic_uint_least64_t listed_ns;
-	atomic_bool examined; /* LISTED_NS has been computed in this role */
-	atomic_bool expected; /* they may appear unknown to the kernel */
+	atomic_bool examined;       /* LISTED_NS has been computed in this role */
+	atomic_bool expected;       /* they may appear unknown to the kernel */
+	struct whiteouts whiteouts; /* of the symlink atoms */
 };
 
 static struct top *top_of(const struct fs *fs)
@@ -185,6 +188,66 @@ void top_set_time(const struct fs *fs, struct entry *entry)
 		attr_advance_time(&entry->attr, top->listed_ns);
 }
 
+/* ---- The symlink atoms ---------------------------------------------------------------------- */
+
+int top_lookup(struct fs_request *request, int id, struct entry *ret)
+{
+	if (id == NODE_ATOMS_LINK &&
+	    whiteouts_hide(&top_of(request->fs)->whiteouts, request, NODE_ATOMS_LINK))
+		return -ENOENT;
+	return fs_entry_of(request, (uint64_t)id, ret);
+}
+
+/* Outside a restore it stays visible, since a script may write a record right after `rm -rf *`. */
+int top_unlink(struct fs_request *request, int id)
+{
+	if (id != NODE_ATOMS_LINK)
+		return -EISDIR;
+	const int r =
+		atoms_since_ns(request->engine) == 0
+			? 1
+			: tree_has_entries(fs_state(request->fs, FS_MODULE_TREE), TREE_INCOMING);
+	if (r > 0)
+		whiteouts_add(&top_of(request->fs)->whiteouts, request, NODE_ATOMS_LINK,
+			      WHITEOUT_MS);
+	return r < 0 ? r : 0;
+}
+
+int top_symlink(struct fs_request *request, int id, const char *target, struct entry *ret)
+{
+	if (id != NODE_ATOMS_LINK || strcmp(target, LAYOUT_ATOMS_TARGET) != 0)
+		return -EEXIST;
+	whiteouts_end(&top_of(request->fs)->whiteouts, NODE_ATOMS_LINK);
+	return fs_entry_of(request, NODE_ATOMS_LINK, ret);
+}
+
+/* restic 0.14 fails at a symlink that exists, and creates its symlinks after all files. */
+void top_expect_link(struct fs_request *request)
+{
+	constexpr uint64_t RESTORE_MS = (uint64_t)7 * 24 * 3600 * 1000;
+
+	if (process_is_named(request->pid, "restic"))
+		whiteouts_add(&top_of(request->fs)->whiteouts, request, NODE_ATOMS_LINK,
+			      RESTORE_MS);
+}
+
+static int list_link(struct fs_request *request, struct listing *listing, bool *ret_full)
+{
+	struct entry entry;
+
+	int r = top_find(request, "atoms");
+	if (r == NODE_ATOMS_LINK)
+		r = unless_taken(request, ".git", NODE_ATOMS_LINK);
+	if (r != NODE_ATOMS_LINK)
+		return r < 0 ? r : 0;
+	r = fs_entry_of(request, NODE_ATOMS_LINK, &entry);
+	if (r == 0)
+		*ret_full = !listing_add(listing, "atoms", &entry, 2);
+	return r;
+}
+
+/* ---- The listing ---------------------------------------------------------------------------- */
+
 int top_list(struct fs_request *request, uint64_t offset, struct listing *listing, bool *ret_full)
 {
 	struct top *top = top_of(request->fs);
@@ -210,7 +273,7 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 	r = fs_entry_of(request, NODE_VIEWS, &entry);
 	if (r == 0 && offset == 0)
 		*ret_full = !listing_add(listing, LAYOUT_DIRECTORY, &entry, 1);
-	return r;
+	return r == 0 && !*ret_full && offset <= 1 ? list_link(request, listing, ret_full) : r;
 }
 
 unsigned top_count(const struct fs *fs)
@@ -276,7 +339,7 @@ constexpr int LINK_TARGET_SIZE = 32;
 static const char *link_target(const struct fs_request *request, char text[static LINK_TARGET_SIZE])
 {
 	if (request->id == NODE_ATOMS_LINK)
-		return LAYOUT_DIRECTORY "/atoms";
+		return LAYOUT_ATOMS_TARGET;
 	(void)snprintf(text, LINK_TARGET_SIZE, "../%s", views[request->id - NODE_VIEW_LINKS].name);
 	return text;
 }
@@ -312,6 +375,7 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	if (!top)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	engine_stats(fs_engine(fs), &stats);
+	whiteouts_init(&top->whiteouts);
 	top->layout = layout_of(&stats.store);
 	top->always_listed = !stats.files_first;
 	atomic_init(&top->listed, top->always_listed || atoms_since_ns(fs_engine(fs)) > 0);
@@ -325,6 +389,7 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 
 static void top_stop(struct fs *, void *state)
 {
+	whiteouts_done(&((struct top *)state)->whiteouts);
 	free(state);
 }
 

@@ -13,6 +13,9 @@
  * Reserved names can always be looked up, but only .protofs and its data/ are listed, so that a
  * recursive copy of the mount has each atom once, and nothing that was deleted. They are listed while
  * the store has an atom, a root or a file in space/.
+ *
+ * The symlink atoms is listed with them. A shell's * omits .protofs, so in such a copy the link dangles,
+ * and `protofs restore` refuses that. It is not listed beside .git, or git would add it.
  */
 #ifndef PROTOFS_FS_POSIX_VIEW_TOP_H
 #define PROTOFS_FS_POSIX_VIEW_TOP_H
@@ -29,6 +32,17 @@ constexpr int TOP_POSITIONS = 16; /* readdir offsets of reserved names; those of
 /* Lists the reserved names after OFFSET. Sets RET_FULL if the reply buffer has filled up. */
 [[nodiscard]] int top_list(struct fs_request *request, uint64_t offset, struct listing *listing,
 			   bool *ret_full);
+/*
+ * A tool that restores a copy unlinks and creates the symlink atoms, which changes nothing. ID is a
+ * result of top_find(). Both fail for any other reserved name.
+ */
+[[nodiscard]] int top_unlink(struct fs_request *request, int id);
+[[nodiscard]] int top_symlink(struct fs_request *request, int id, const char *target,
+			      struct entry *ret);
+/* Call when a tool restores a point file. */
+void top_expect_link(struct fs_request *request);
+/* Looks up the reserved node ID. -ENOENT the caller has unlinked it. */
+[[nodiscard]] int top_lookup(struct fs_request *request, int id, struct entry *ret);
 /* Call before a name is created in a view, since that can make the reserved names appear. */
 void top_expect_views(struct fs *fs);
 /* Advances the times in the top directory's ENTRY to their appearance. */

@@ -33,7 +33,7 @@ def gc(where, *args):
 def test_the_python_package_finds_the_unlisted_views():
     with Store() as store, store.mount() as mnt:
         Clients(store, mnt)
-        assert os.listdir(mnt) == [".protofs"] and databases("ls", mnt).out == "db/\n"
+        assert os.listdir(mnt) == [".protofs", "atoms"] and databases("ls", mnt).out == "db/\n"
 
 
 # ---- Garbage collection ----

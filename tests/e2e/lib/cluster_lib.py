@@ -422,8 +422,8 @@ def picture(top):
     found = {}
     try:
         for where, directories, files in os.walk(top, onerror=_raise):
-            if where == os.fspath(top) and ".protofs" in directories:  # it differs between members
-                directories.remove(".protofs")
+            if where == os.fspath(top):  # the views differ between members
+                directories[:] = set(directories) & set(file_names(top))
             for name in directories + files:
                 path = os.path.join(where, name)
                 attr = os.lstat(path)

@@ -889,8 +889,12 @@ def close_dead(fd):
 
 
 def file_names(mnt):
-    """The names in the top directory, without .protofs."""
-    return sorted(set(os.listdir(mnt)) - {".protofs"})
+    """The names in the top directory, without .protofs and the link to its atoms."""
+    return sorted(name for name in os.listdir(mnt) if name != ".protofs" and not is_atoms_link(f"{mnt}/{name}"))
+
+
+def is_atoms_link(path):
+    return os.path.basename(path) == "atoms" and os.path.islink(path) and os.readlink(path) == ".protofs/atoms"
 
 
 def small_names(mnt):

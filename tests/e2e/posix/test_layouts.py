@@ -39,7 +39,7 @@ def test_the_copy_is_listed_as_soon_as_the_views_hold_data():
             check_eq(os.listdir(mnt), ["file"], "with files alone")
             add(mnt)
             for when in ("at once", "after a remount"):
-                check_eq(sorted(os.listdir(mnt)), [".protofs", "file"], when)
+                check_eq(sorted(os.listdir(mnt)), [".protofs", "atoms", "file"], when)
                 check_eq(os.stat(mnt).st_nlink, 3, f"links {when}")
                 mnt.remount()
 

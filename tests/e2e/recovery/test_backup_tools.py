@@ -97,7 +97,7 @@ def contents(mnt):
     views = mnt / ".protofs"
     found = Contents({}, {}, {}, {}, {}, json.loads(read(f"{views}/space/space_root")))
     for where, directories, files in os.walk(mnt):
-        directories[:] = set(directories) - {".protofs"}
+        directories[:] = set(directories) - {".protofs", "atoms"}
         for path in (f"{where}/{name}" for name in directories + files):
             name, attr = os.path.relpath(path, mnt), os.lstat(path)
             if stat.S_ISREG(attr.st_mode):
@@ -287,7 +287,7 @@ def test_a_copy_holds_only_live_data(layout):
         assert tool.run("cat DIR/.protofs/data/records/ada.json").out == '{"name": "ada"}'
         assert tool.run(rsync, mnt).out == ""
         mnt.remount()  # which takes a new point, and gives the views new times
-        assert [line for line in tool.run(rsync, mnt).out.splitlines() if "/.point-" not in line and not line.startswith(".d..t")] == []
+        assert [line for line in tool.run(rsync, mnt).out.splitlines() if "/.point-" not in line and not line.startswith((".d..t", ".L..t"))] == []
 
 
 @pytest.mark.parametrize("command", ["cp -aT MNT DIR", "rsync -a -@-1 MNT/ DIR"], ids=["cp", "rsync"])

@@ -177,3 +177,25 @@ def test_a_point_with_an_impossible_record_is_refused(mnt, copy, old, new, says)
     line = read(point).splitlines(True)[0].replace(old.encode(), new.encode())
     write(point, line + f"{xxh3(line)}\n".encode())
     refused("fsck", copy, says=[says])
+
+
+@pytest.mark.short
+def test_a_copy_by_a_wildcard_is_refused(mnt, copy):
+    write(mnt / "file", b"file")
+    write(mnt / f"{RECORDS}/a", b"a")
+    shell(f"mkdir {copy}; cp -a {mnt}/* {copy}")
+    refused("restore", copy, copy.parent / "store", says=["`MNT/*` omits"])
+    protofs("restore", copy, copy.parent / "store", "--allow-data-loss")
+    protofs("export", copy.parent / "store", "--to", copy.parent / "files")
+    assert os.listdir(copy.parent / "files") == ["file"]
+
+
+def test_wildcards_at_the_top_delete_no_record(mnt):
+    os.mkdir(mnt / f"{RECORDS}/d")
+    for name in "a", "d/b":
+        write(mnt / f"{RECORDS}/{name}", b"kept")
+    before = described(mnt)
+    shell("rm -rf */", cwd=mnt, ok=1)
+    shell("rm -rf *", cwd=mnt)
+    os.unlink(mnt / "atoms")
+    assert read(mnt / "atoms/by-name/a") == b"kept" and described(mnt) == before

@@ -5,7 +5,7 @@ import os
 from collections.abc import Container
 from dataclasses import dataclass, field
 
-from lib import HEADER, VIEWS, Pointer, check, check_eq, read
+from lib import HEADER, VIEWS, Pointer, check, check_eq, is_atoms_link, read
 
 Files = dict[str, bytes]  # by path
 
@@ -25,7 +25,7 @@ def read_or_none(path: str) -> bytes | None:
 
 def paths_below(top: str, folder: str = "", views: Container[str] = (".protofs",)) -> list[str]:
     with os.scandir(f"{top}/{folder}") as entries:
-        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name not in views]
+        found = [(folder + entry.name, entry.is_dir()) for entry in entries if entry.name not in views and not is_atoms_link(entry.path)]
     return [path for name, is_folder in found for path in (paths_below(top, f"{name}/") if is_folder else [name])]
 
 
