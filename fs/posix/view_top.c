@@ -198,19 +198,28 @@ int top_lookup(struct fs_request *request, int id, struct entry *ret)
 	return fs_entry_of(request, (uint64_t)id, ret);
 }
 
-/* Outside a restore it stays visible, since a script may write a record right after `rm -rf *`. */
+/*
+ * tar repeats its unlink until the name is gone. But a script may write a record right after `rm -rf *`,
+ * so outside a restore the link is hidden only briefly, and never from callers that cannot be told apart.
+ */
 int top_unlink(struct fs_request *request, int id)
 {
+	constexpr int BRIEFLY_MS = 1000;
+
 	if (id != NODE_ATOMS_LINK)
 		return -EISDIR;
-	const int r =
-		atoms_since_ns(request->engine) == 0
+	const int restores =
+		engine_shares(request->engine).other_bytes == 0
 			? 1
 			: tree_has_entries(fs_state(request->fs, FS_MODULE_TREE), TREE_INCOMING);
-	if (r > 0)
-		whiteouts_add(&top_of(request->fs)->whiteouts, request, NODE_ATOMS_LINK,
-			      WHITEOUT_MS);
-	return r < 0 ? r : 0;
+	if (restores < 0)
+		return restores;
+	if (!restores && request->pid == 0)
+		return reterr_set(&request->err, -EPERM,
+				  "the link atoms leads to the records, and cannot be removed");
+	whiteouts_add(&top_of(request->fs)->whiteouts, request, NODE_ATOMS_LINK,
+		      restores ? WHITEOUT_MS : BRIEFLY_MS);
+	return 0;
 }
 
 int top_symlink(struct fs_request *request, int id, const char *target, struct entry *ret)

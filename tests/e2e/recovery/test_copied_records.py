@@ -196,6 +196,5 @@ def test_wildcards_at_the_top_delete_no_record(mnt):
         write(mnt / f"{RECORDS}/{name}", b"kept")
     before = described(mnt)
     shell("rm -rf */", cwd=mnt, ok=1)
-    shell("rm -rf *", cwd=mnt)
-    os.unlink(mnt / "atoms")
-    assert read(mnt / "atoms/by-name/a") == b"kept" and described(mnt) == before
+    assert shell("tar cf ../link.tar atoms && tar xf ../link.tar && rm -rf * && cat atoms/by-name/a", cwd=mnt).out == "kept"
+    assert described(mnt) == before

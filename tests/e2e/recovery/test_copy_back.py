@@ -105,7 +105,7 @@ def rot(path, offset):
 
 
 def files_of(top):
-    return sorted(path.relative_to(top) for path in top.rglob("*") if not path.is_dir())
+    return sorted(path.relative_to(top) for path in (top / DATA).rglob("*") if not path.is_dir())
 
 
 def put_back(top, mnt, path):
