@@ -33,7 +33,7 @@ def move_in(top):
 
 
 def check_moved_in(top):
-    assert sorted(os.listdir(top)) == sorted([*FREED, ".protofs"])
+    assert sorted(os.listdir(top)) == sorted([*FREED, ".protofs", "atoms"])
     assert [read(f"{top}/{name}/file").decode() for name in FREED] == FREED
     assert read(f"{top}/atoms/in/record") == b"record"
 

@@ -234,7 +234,7 @@ def test_three_nights_of_a_replica():
 def restore_again(tool, mnt):
     if tool.name == "restic" and tool.run("restic version").out.startswith("restic 0.14."):
         # On any filesystem, this version deletes existing hard links and fails at existing symlinks.
-        tool.run(f"{tool.commands.restore} --exclude '*link'", mnt)
+        tool.run(f"{tool.commands.restore} --exclude '*link' --exclude /atoms", mnt)
     else:
         tool.restore(mnt)
 

@@ -324,7 +324,7 @@ def test_unzip_restores_the_names_also_over_existing_ones(scene, mnt):
     archive = f"{mnt.store.base}/backup.zip"
     run(["zip", "-qry0", archive, "."], cwd=scene.last)
     for _ in range(2):
-        run(["unzip", "-qo", archive, "-d", mnt])
+        run(["unzip", "-qo", archive, "-x", "atoms", "-d", mnt])
         check_whole(scene, mnt)
 
 

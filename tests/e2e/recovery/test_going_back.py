@@ -9,7 +9,7 @@ import time
 import pytest
 
 from cloud_lib import faulty
-from lib import MIB, PROTOFS, Store, let_time_pass, need, protofs, read, refused, run, shell, write
+from lib import MIB, PROTOFS, Store, file_names, let_time_pass, need, protofs, read, refused, run, shell, write
 
 RECORDS = "atoms/by-name"
 
@@ -33,7 +33,7 @@ def now():
 def describe(path):
     st = os.lstat(path)
     if stat.S_ISDIR(st.st_mode):
-        return st.st_mode, {name: describe(f"{path}/{name}") for name in os.listdir(path) if name != ".protofs"}
+        return st.st_mode, {name: describe(f"{path}/{name}") for name in file_names(path)}
     if stat.S_ISLNK(st.st_mode):
         return os.readlink(path)
     return st.st_mode, st.st_mtime_ns, st.st_nlink, read(path)
