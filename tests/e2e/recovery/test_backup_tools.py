@@ -287,7 +287,8 @@ def test_a_copy_holds_only_live_data(layout):
         assert tool.run("cat DIR/.protofs/data/records/ada.json").out == '{"name": "ada"}'
         assert tool.run(rsync, mnt).out == ""
         mnt.remount()  # which takes a new point, and gives the views new times
-        assert [line for line in tool.run(rsync, mnt).out.splitlines() if "/.point-" not in line and not line.startswith((".d..t", ".L..t"))] == []
+        assert [line for line in tool.run(rsync, mnt).out.splitlines()
+                if "/.point-" not in line and not line.startswith((".d..t", ".L..t"))] == []
 
 
 @pytest.mark.parametrize("command", ["cp -aT MNT DIR", "rsync -a -@-1 MNT/ DIR"], ids=["cp", "rsync"])

@@ -1,7 +1,6 @@
 """Records and auxiliary files in .protofs/data. This process takes the leases; its children see the present."""
 import contextlib
 import os
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
