@@ -108,7 +108,7 @@ lint_python() {
 	flake8 &&
 		MYPYPATH=tests/e2e/lib "${mypy[@]}" --check-untyped-defs --follow-imports silent bench &&
 		MYPYPATH=tests/e2e/lib "${mypy[@]}" --strict --allow-untyped-calls --follow-imports silent \
-			--ignore-missing-imports tests/e2e/lib/{damage_sweep,life,computed_*.py,scale_lib.py} tests/torture/kubernetes &&
+			--ignore-missing-imports tests/e2e/lib/{damage_sweep,life,record_contract,computed_*.py,old_kernel.py,scale_lib.py} tests/torture/kubernetes &&
 		"${mypy[@]}" --check-untyped-defs tests/report.py tests/coverage/summary.py &&
 		"${mypy[@]}" --strict --ignore-missing-imports scripts/decrypt_bucket.py packaging/portable/libraries.py &&
 		(cd clients/python && "${mypy[@]}" --strict --python-version 3.11 protofs)

@@ -4,8 +4,6 @@ import errno
 import fcntl
 import mmap
 import os
-import re
-import shlex
 import sqlite3
 import struct
 from concurrent.futures import ThreadPoolExecutor
@@ -13,8 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster_lib import Cluster
-from lib import HERE, PATIENCE, PROTOFS, check, check_eq, check_errno, read, read_text, temporary_dir, wait_for, write
-from nfs_lib import user_mode_linux
+from lib import check, check_eq, check_errno, read, write
+from old_kernel import run_in_guest
 from writers_lib import check_each_change
 
 
@@ -83,12 +81,4 @@ def test_the_rules_hold():
 @pytest.mark.root("for the memory of user-mode-linux")
 @pytest.mark.unsanitized("user-mode-linux has no room for the shadow memory")
 def test_they_hold_in_user_mode_linux():
-    command = ["env", f"PROTOFS={PROTOFS}", f"PROTOFS_BUILD={os.environ['PROTOFS_BUILD']}", f"TEST_PATIENCE={PATIENCE}",
-               "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", "/usr/bin/python3", "-B", "-m", "pytest", "-s", f"{__file__}::test_the_rules_hold"]
-    with temporary_dir() as base:
-        write(f"{base}/run", shlex.join(command).encode())
-        with user_mode_linux("800M", [f"GUEST_OUT={base}", f"init={HERE}/guests/cases.sh"], f"{base}/console") as kernel:
-            wait_for(lambda: "\nEND" in read_text(f"{base}/console") or kernel.poll() is not None, "the guest", 5 * PATIENCE)
-        console = read_text(f"{base}/console")
-        print(console[-6000:])
-        check(re.search(r"1 passed.*\nEND 0 ", console, re.S), "the case passes in the guest")
+    run_in_guest(f"{__file__}::test_the_rules_hold")

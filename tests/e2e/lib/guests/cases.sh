@@ -1,5 +1,5 @@
 #!/bin/bash
-# Process 1 of user-mode-linux in test_cluster_old_kernel.py. Runs the script /run/out/run, which the host has written into GUEST_OUT.
+# Process 1 of user-mode-linux in old_kernel.py. Runs the script /run/out/run, which the host has written into GUEST_OUT.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/run TMPDIR=/run
 
 mount -t proc proc /proc
