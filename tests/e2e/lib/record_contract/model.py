@@ -241,7 +241,7 @@ class Model:
             for order in itertools.permutations(drafts):
                 rest, kept = added, []
                 for file in order:
-                    kept.append(os.path.commonprefix([rest, file.unpublished]) if may_lose else file.unpublished)
+                    kept.append((os.path.commonprefix([rest, file.unpublished]) or b"") if may_lose else file.unpublished)
                     rest = rest.removeprefix(kept[-1])
                 if b"".join(kept) == added:
                     break

@@ -36,7 +36,7 @@ FAILOVERS = ["crash", "promote", "crash {slot}", "stop {slot}"]
 
 
 def drawn(rng: random.Random, count: int, faults: list[str]) -> Plan:
-    """COUNT calls before each of the FAULTS, and after the last one."""
+    """COUNT calls before each of the FAULTS, and after the last one. In the end the copies and a remount must equal the model."""
     def fill(trial: Trial, step: str) -> str:
         holder, slot = rng.choice(list(trial.model.descriptors) or [("p0", 0)])
         return step.format(
@@ -59,11 +59,13 @@ def drawn(rng: random.Random, count: int, faults: list[str]) -> Plan:
                     break
                 yield from calls(trial, 1)
         yield from calls(trial, count)
+        yield from [f"close {program} {slot}" for program, slot in trial.model.descriptors]
+        yield from ("copies", "stop")
     return plan
 
 
 def listed(steps: str) -> Plan:
-    return lambda _: filter(str.strip, steps.split(";"))
+    return lambda _: [step.strip() for step in steps.split(";")]
 
 
 def attempt(setup: Setup, plan: Plan) -> tuple[list[str], Exception | None]:
@@ -73,8 +75,7 @@ def attempt(setup: Setup, plan: Plan) -> tuple[list[str], Exception | None]:
         with setup() as rig, trial_on(rig) as trial:
             taken = trial.taken
             for step in plan(trial):
-                trial.take(step.strip())
-            trial.finish()
+                trial.take(step)
     except (AssertionError, OSError) as error:
         return taken, error
     return taken, None

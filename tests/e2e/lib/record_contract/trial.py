@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from lib import Failure, check, check_eq, check_in, fail, is_root, protofs, run, short, temporary_dir, wait_for, write
+from lib import Daemon, Failure, check, check_eq, check_in, is_root, protofs, run, short, temporary_dir, wait_for, write
 
 from . import copies
 from .model import Kind, Model, Picture, Unspecified, picture, require
@@ -44,7 +44,7 @@ SHELL_LINES: dict[str, str | tuple[str, str]] = {
 
 # They run at the top of a mount, with an empty directory as $1 and a place for a repository as $2.
 TOOLS = {
-    "sed": "find . -type f -exec sed -i s/1/2/ {} +",
+    "sed": "find . -type f -print0 | xargs -0 -n1 sed -i s/1/2/",
     "find": "find . -mindepth 1 -delete",
     "rm": "shopt -s dotglob; rm -rf ./*/ ./*",
     "git": 'git init -q --bare "$2" && git --git-dir="$2" --work-tree=. clean -ffdx',
@@ -72,19 +72,17 @@ class Trial:
     def __init__(self, rig: Rig, base: Path, parent: Program) -> None:
         self.rig, self.base, self.parent = rig, base, parent
         self.members = range(len(rig.mounts))
-        self.model = Model(base, sees_pids=not rig.mounts[0].daemon.apart)
+        self.model = Model(base, sees_pids=not Daemon.apart)
         self.programs: dict[str, Program] = {}
         self.taken: list[str] = []
 
-    def take(self, step: str) -> bool:
+    def take(self, step: str) -> None:
         name, *words = step.split()
         self.taken.append(step)
         try:
             getattr(self, f"do_{name}")(*(int(word, 0) if word[0].isdigit() else word for word in words))
         except Unspecified:
             self.taken.pop()
-            return False
-        return True
 
     def _program(self, name: str) -> Program:
         if name not in self.programs:
@@ -250,6 +248,7 @@ class Trial:
             self._after_close(member)
 
     def do_tool(self, name: str) -> None:
+        require(len(self.rig.mounts) == 1)  # the health of a cluster changes by itself after a failover
         mount = self.rig.mounts[0]
         health = protofs("status", mount, ok=None).code
         write(mount / "ordinary", b"1\n")
@@ -352,13 +351,6 @@ class Trial:
                 self.do_look()
         wait_for(lambda: outcome(sync_of, mount) is None, "a sync that succeeds")
         self.do_look()
-
-    def finish(self) -> None:
-        """The programs close their files. Everything that is derived from the mount must then equal the model, and so must a remount."""
-        for program, slot in list(self.model.descriptors):
-            self.take(f"close {program} {slot}")
-        for step in "copies", "stop":
-            self.take(step) or fail(f"{step} is left out")
 
 
 @contextlib.contextmanager
