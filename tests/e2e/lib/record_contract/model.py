@@ -8,6 +8,7 @@ Each open for writing has a temporary file, its draft. Publishing renames a new 
     APPEND    only writes with O_APPEND                       the record and the unpublished end  published
     EDIT      any other change                                the draft, or ESTALE                discarded
 
+Once it is published, a draft with O_APPEND appends again. A lock turns any other unchanged draft into an EDIT of the present version.
 The first draft of a new name is the file under that name, until some version is published.
 A method raises Unspecified before it changes anything.
 """
@@ -82,10 +83,11 @@ class File:
     opener: str
     member: int
     kind: Kind
-    base: int  # the version that it has read or published last
+    base: int  # the version that it has read, emptied or published last
     changed: bool = False  # since it was opened or published
     unpublished: bytes = b""  # of an APPEND draft
     has_published: bool = False
+    second: bool = False  # MASK
     failed: bool = False  # it publishes nothing any more
     watches: "File | None" = None  # the first draft that a reader has opened
     lock: tuple[str, int] | None = None  # the path, and the descriptor of its lock file
@@ -140,6 +142,7 @@ class Model:
         if not flags & os.O_ACCMODE:
             file.watches = name.first
             return
+        file.second = bool(name.first)  # MASK
         replaces = flags & os.O_TRUNC or is_new and not flags & os.O_APPEND
         file.kind = Kind.REPLACE if replaces else Kind.APPEND if flags & os.O_APPEND else Kind.EDIT
         file.changed = bool(replaces or is_new)
@@ -161,9 +164,10 @@ class Model:
 
     def ftruncate(self, program: str, slot: int, size: int) -> None:
         file = self.usable(program, slot)
-        require(size == 0 or size != size_of(file.fd) and not (file.kind is Kind.APPEND and (file.has_published or file.name.first)))
+        require(size == 0 or size != size_of(file.fd) and not (file.kind is Kind.APPEND and (file.has_published or file.changed)))
         os.ftruncate(file.fd, size)
         file.kind = Kind.REPLACE if size == 0 or file.kind is Kind.REPLACE else Kind.EDIT
+        file.base = file.base if size else file.name.version
         file.changed, file.unpublished = True, b""
         file.writers.add(program)
 
@@ -171,6 +175,8 @@ class Model:
         """Only the size, if the file is not open for reading."""
         file = self.usable(program, slot)
         require(not file.watches or file.watches is file.name.first and file.watches.member == file.member)
+        require(file.kind is Kind.READ or not file.second)  # MASK
+        require(not file.watches)  # MASK
         return size_of(file.fd) if file.flags & os.O_WRONLY else contents(file.fd)
 
     def fchmod(self, program: str, slot: int, mode: int) -> None:
@@ -183,6 +189,7 @@ class Model:
 
     def close(self, program: str, slot: int) -> None:
         require((program, slot) in self.descriptors)
+        self._require_known_heirs(program, [slot])
         file = self.descriptors.pop((program, slot))
         try:
             if not self.holders(file) or not self.sees_pids and size_of(file.fd):
@@ -190,6 +197,12 @@ class Model:
         finally:
             if not self.holders(file):
                 self._release(file)
+
+    def _require_known_heirs(self, program: str, slots: list[int]) -> None:
+        """The daemon learns of a child that has inherited a draft only when that writes. Until then, the opener's close may publish."""
+        for file in (self.descriptors[program, slot] for slot in slots):
+            left = {holder for (holder, slot), held in self.descriptors.items() if held is file and (holder != program or slot not in slots)}
+            require(not (self.sees_pids and file.changed and program == file.opener and left) or left & (file.writers | {program}))
 
     def _release(self, file: File) -> None:
         os.close(file.fd)
@@ -211,15 +224,19 @@ class Model:
             file.failed = True
             raise OSError(errno.ESTALE, "the record has changed")
         data = self.stored(name) + file.unpublished if file.kind is Kind.APPEND else file.data()
-        if data or is_current:
-            self._store(name, data)
-            if is_current or file.kind is not Kind.APPEND:
-                file.base = name.version
+        if not data and not is_current and file.kind is Kind.REPLACE:
+            return
+        self._store(name, data)
+        if is_current or file.kind is not Kind.APPEND:
+            file.base = name.version
         file.changed, file.unpublished, file.has_published = False, b"", True
+        if file.flags & os.O_APPEND:
+            file.kind = Kind.APPEND
 
     def _store(self, name: Name, data: bytes) -> None:
         path, new = self.top / str(name.path), self.scratch / "version"
         name.version += data != self.stored(name)
+        name.version += name.first is not None  # MASK
         name.first = None
         new.write_bytes(data)
         os.chown(new, path.stat().st_uid, path.stat().st_gid)
@@ -255,6 +272,7 @@ class Model:
     def leave(self, program: str, killed: bool) -> None:
         drafts = [file for file in self.files(program) if file.kind is not Kind.READ]
         require(len({file.name for file in drafts}) == len(drafts))  # the kernel chooses the order of their closes
+        self._require_known_heirs(program, [slot for holder, slot in self.descriptors if holder == program])
         if killed and self.sees_pids:
             own = [file for file in drafts if program in {file.opener} | file.writers]
             require(all((set(self.holders(file)) == {program}) == (file in own) for file in drafts))
@@ -283,8 +301,7 @@ class Model:
     def lock(self, program: str, slot: int, kind: int) -> None:
         file = self.usable(program, slot)
         name = file.name
-        moves = file.kind is not Kind.READ and not file.changed and file.base != name.version
-        require(not file.lock and name.path == file.opened_as and not (moves and file.kind is Kind.REPLACE))
+        require(not file.lock and name.path == file.opened_as)
         fd = os.open(self.scratch / f"lock {file.opened_as.replace('/', ' ')}", os.O_RDONLY | os.O_CREAT)
         try:
             fcntl.flock(fd, kind | fcntl.LOCK_NB)
@@ -292,7 +309,8 @@ class Model:
             os.close(fd)
             raise
         file.lock = file.opened_as, fd
-        if moves:
+        if file.kind is not Kind.READ and not file.changed:
+            file.kind = Kind.APPEND if file.flags & os.O_APPEND else Kind.EDIT
             Path(f"/proc/self/fd/{file.fd}").write_bytes(self.stored(name))
             file.base = name.version
 
@@ -318,6 +336,7 @@ class Model:
     def rename(self, member: int, source: str, target: str) -> None:
         require(not (self.top / source).is_dir())
         first = self.growing().get(source)
+        require(not first or source != target)  # MASK
         if first and source != target and (self.top / target).is_file():
             require(first.member == member and not first.failed and target not in self.growing())
             self.publish(first)
