@@ -8,7 +8,7 @@ Each open for writing has a temporary file, its draft. Publishing renames a new 
     APPEND    only writes with O_APPEND                       the record and the unpublished end  published
     EDIT      any other change                                the draft, or ESTALE                discarded
 
-Once it is published, a draft with O_APPEND appends again. A lock turns any other unchanged draft into an EDIT of the present version.
+Once it is published, a REPLACE draft with O_APPEND appends. A lock turns any other unchanged draft into an EDIT of the present version.
 The first draft of a new name is the file under that name, until some version is published.
 A method raises Unspecified before it changes anything.
 """
@@ -20,7 +20,7 @@ import itertools
 import os
 import shutil
 import stat
-from collections.abc import Iterable
+from collections.abc import Container
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -230,7 +230,7 @@ class Model:
         if is_current or file.kind is not Kind.APPEND:
             file.base = name.version
         file.changed, file.unpublished, file.has_published = False, b"", True
-        if file.flags & os.O_APPEND:
+        if file.flags & os.O_APPEND and file.kind is Kind.REPLACE:
             file.kind = Kind.APPEND
 
     def _store(self, name: Name, data: bytes) -> None:
@@ -243,28 +243,28 @@ class Model:
         shutil.copymode(path, new)
         new.rename(path)
 
-    def appenders(self, files: Iterable[File]) -> dict[str, list[File]]:
-        """The drafts among FILES that have something to append, by path."""
+    def _appenders(self) -> dict[str, list[File]]:
+        """The drafts that have something to append, by path."""
         found: dict[str, list[File]] = {}
-        for file in files:
+        for file in self.files():
             if file.kind is Kind.APPEND and file.unpublished and file.name.path and not file.failed:
                 found.setdefault(file.name.path, []).append(file)
         return found
 
-    def publish_appends(self, files: Iterable[File], seen: Picture, may_lose: bool = False) -> None:
-        """Their order is free, and so is how much a crash loses. Takes the outcome that the mount has SEEN, if it is allowed."""
-        for path, drafts in self.appenders(files).items():
+    def publish_appends(self, seen: Picture, crashed: Container[File] = ()) -> None:
+        """Their order is free, and so is how much the CRASHED drafts lose. Takes the outcome SEEN on the mount, if it is allowed."""
+        for path, drafts in self._appenders().items():
             added = (seen[path].data or b"" if path in seen else b"")[len(self.stored(drafts[0].name)):]
             for order in itertools.permutations(drafts):
                 rest, kept = added, []
                 for file in order:
-                    kept.append((os.path.commonprefix([rest, file.unpublished]) or b"") if may_lose else file.unpublished)
+                    kept.append((os.path.commonprefix([rest, file.unpublished]) or b"") if file in crashed else file.unpublished)
                     rest = rest.removeprefix(kept[-1])
                 if b"".join(kept) == added:
                     break
             for file, data in zip(order, kept):
                 file.unpublished = data
-                if path in seen or not may_lose:
+                if path in seen or file not in crashed:
                     self.publish(file)
 
     # ---- The end of programs and mounts ----
@@ -336,6 +336,9 @@ class Model:
     def rename(self, member: int, source: str, target: str) -> None:
         require(not (self.top / source).is_dir())
         first = self.growing().get(source)
+        if any(f.kind is not Kind.READ and f.name.path == source for f in self.files()):  # MASK
+            require(source.endswith("json") or not target.endswith("json"))  # MASK
+            require(not (self.top / target).is_file() or (self.top / target).read_bytes() != (self.top / source).read_bytes())  # MASK
         require(not first or source != target)  # MASK
         if first and source != target and (self.top / target).is_file():
             require(first.member == member and not first.failed and target not in self.growing())

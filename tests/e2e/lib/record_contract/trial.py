@@ -12,7 +12,7 @@ from typing import Any
 from lib import Daemon, Failure, check, check_eq, check_in, is_root, protofs, run, short, temporary_dir, wait_for, write
 
 from . import copies
-from .model import Kind, Model, Picture, Unspecified, picture, require
+from .model import Kind, Model, Unspecified, picture, require
 from .program import outcome
 from .rigs import Program, Rig, first_program
 
@@ -175,6 +175,7 @@ class Trial:
     def do_close(self, program: str, slot: int) -> None:
         require((program, slot) in self.model.descriptors)
         has_failed = self.model.descriptors[program, slot].failed
+        has_failed |= self.model.descriptors[program, slot].opener != program  # MASK
         want = outcome(self.model.close, program, slot)
         got = self.programs[program].call("close", self.programs[program].fds.pop(slot))
         check_in(got, (None, "ESTALE") if has_failed else (want,), "the outcome of close")
@@ -261,14 +262,11 @@ class Trial:
 
     # ---- The whole filesystem ----
 
-    def _seen(self) -> Picture:
-        return picture(self.rig.records(self.rig.leader()))
-
     def _sync(self, publish: Callable[[], Any]) -> None:
         for mount in self.rig.mounts[1:]:
             sync_of(mount)
         publish()
-        self.model.publish_appends(self.model.files(), self._seen())
+        self.model.publish_appends(picture(self.rig.records(0)))
         self.do_look()
 
     def _require_sync(self) -> None:
@@ -293,8 +291,7 @@ class Trial:
         mount = self.rig.mounts[self.rig.leader()]
         check_same(copies.printed(mount), self._contents(), "cat --all")
         check_same(copies.mirror_of_feed(mount, self.base), self._contents(), "the mirror of the feed")
-        if all(e.mode in ("-rw-r--r--", "drwxr-xr-x") for e in self.model.published().values()):  # MASK
-         if any(data is not None for data in self._contents().values()):  # restore refuses a copy without records
+        if any(data is not None for data in self._contents().values()):  # restore refuses a copy without records
             check_same(copies.restored_copy(mount, self.base), self.model.published(), "the restored copy")
 
     def do_stop(self, member: int | str = "leader") -> None:
@@ -307,6 +304,7 @@ class Trial:
         member = which % len(self.members) if isinstance(which, int) else self.rig.leader()
         mount, files = self.rig.mounts[member], [file for file in self.model.files() if file.member == member]
         self.model.require_discardable(files)
+        self._require_sync()
         if crash:
             sync_of(self.rig.records(member))  # makes the published versions durable
             mount.kill9()
@@ -316,7 +314,10 @@ class Trial:
             if program.member == member:
                 self.programs.pop(name).end(killed=True)
         self.rig.start(member)
-        self.model.publish_appends(files, picture(self.rig.records(member)), may_lose=crash)
+        for other in self.rig.mounts:
+            if other is not mount:
+                sync_of(other)  # a change of role may have published some of its appends
+        self.model.publish_appends(picture(self.rig.records(member)), files if crash else ())
         self.model.discard(files)
         self._compare(member)
         self._converge()
@@ -324,7 +325,9 @@ class Trial:
     def do_promote(self) -> None:
         if not self.rig.cluster:
             raise Unspecified
+        self._require_sync()
         self.rig.cluster.elect(self.rig.cluster.followers()[0])
+        self.do_sync()
 
     def do_shortage(self, program: str, slot: int, cause: str, before: int, during: int) -> None:
         """Writes BEFORE bytes while there is space, and DURING bytes while there is none. Then it closes, and frees space."""
