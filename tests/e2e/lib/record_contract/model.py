@@ -311,6 +311,7 @@ class Model:
         file.lock = file.opened_as, fd
         if file.kind is not Kind.READ and not file.changed:
             file.kind = Kind.APPEND if file.flags & os.O_APPEND else Kind.EDIT
+            file.second |= file.kind is Kind.APPEND  # MASK
             Path(f"/proc/self/fd/{file.fd}").write_bytes(self.stored(name))
             file.base = name.version
 
