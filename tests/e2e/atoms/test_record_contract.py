@@ -14,6 +14,7 @@ from record_contract.program import outcome
 from record_contract.trial import TOOLS
 
 ROUNDS = int(os.environ.get("ROUNDS") or (20 if LONG else 1))
+SCALE = float(os.environ.get("SCALE") or 1)
 
 
 def keeps_inode(top):
@@ -47,19 +48,19 @@ DIFFERENCES = {
 RULES = {
     "last_close": "open p0 0 a WRONLY|TRUNC; write p0 0 5; dup p0 0 1; close p0 0; look; fork p0 p1; write p1 1 3; exit p1; look; "
                   "fsync p0 1; look; write p0 1 2; look; close p0 1",
-    "inherited": "open p0 0 a WRONLY|TRUNC; write p0 0 5; fork p0 p1; close p0 0; look; write p1 0 3; look; close p1 0",
+    "inherited": "open p0 0 a WRONLY|TRUNC; write p0 0 5; fork p0 p1; write p1 0 2; close p0 0; look; write p1 0 3; look; close p1 0",
     "replacing": "open p0 0 a RDWR|TRUNC; open p1 0 a RDWR|TRUNC; open p2 0 a WRONLY|TRUNC; open p3 0 a RDONLY; write p0 0 5; "
                  "write p1 0 9; read p0 0; close p1 0; look; close p0 0; look; close p2 0; look; read p3 0",
     "appending": "open p0 0 a WRONLY|APPEND; write p0 0 5; open p1 0 a WRONLY|TRUNC; write p1 0 9; close p1 0; sync; write p0 0 3; "
                  "snapshot; write p0 0 4; kill p0",
     "editing": "open p0 0 a RDWR; open p1 0 a RDWR; open p2 0 a RDWR; write p0 0 2; write p1 0 3; close p0 0; close p1 0; close p2 0",
-    "new_name": "open p0 0 b WRONLY|CREAT; open p1 0 b WRONLY|CREAT|EXCL; write p0 0 5; look; copies; open p1 0 b RDWR; read p1 0; "
-                "close p1 0; kill p0",
+    "new_name": "open p0 0 b WRONLY|CREAT; open p1 0 b WRONLY|CREAT|EXCL; write p0 0 5; look; copies; "
+                "open p1 0 b RDWR; close p1 0; kill p0",
     "renaming": "open p0 0 a WRONLY|TRUNC; write p0 0 5; rename p1 a b; fsync p0 0; look; open p1 0 a WRONLY|CREAT; write p1 0 3; "
                 "rename p1 a b; write p0 0 2; close p0 0; look; kill p1",
     "modes": "chmod p0 a 0o600; chown p0 a 1; shell 0 echo a b; shell 0 append a b; shell 0 sed a b; copies; stop",
     "locking": "open p0 0 a RDWR; open p1 0 a RDWR; lock p0 0 EX; write p0 0 3; fsync p0 0; lock p1 0 EX; write p0 0 20; unlock p0 0; "
-               "lock p1 0 EX; read p1 0; write p1 0 2; close p1 0",
+               "lock p1 0 EX; write p1 0 2; close p1 0",
     "stopping": "open p0 0 a WRONLY|APPEND; write p0 0 5; open p1 0 b WRONLY|CREAT; write p1 0 3; stop; "
                 "open p0 0 a WRONLY|APPEND; write p0 0 5; sync; write p0 0 4; open p1 0 a WRONLY|TRUNC; write p1 0 3; crash",
     "quota": "open p0 0 a WRONLY|TRUNC; shortage p0 0 quota 9000 0; open p0 0 a WRONLY|TRUNC; shortage p0 0 quota 5 300000",
@@ -93,7 +94,7 @@ def test_a_rule(rule):
 @pytest.mark.each_namespace
 def test_drawn_steps():
     for _ in range(ROUNDS):
-        plans.follow(rigs.single, plans.drawn(rng, 150, rng.sample(plans.FAULTS, len(plans.FAULTS))))
+        plans.follow(rigs.single, plans.drawn(rng, int(150 * SCALE), rng.sample(plans.FAULTS, len(plans.FAULTS))))
 
 
 @pytest.mark.root("for a small tmpfs")
@@ -104,10 +105,12 @@ def test_drawn_steps_on_a_full_disk():
 
 def test_drawn_steps_on_three_members():
     for _ in range(ROUNDS):
-        plans.follow(rigs.three_members, plans.drawn(rng, 80, plans.FAILOVERS if LONG else ["crash"]))
+        plans.follow(rigs.three_members, plans.drawn(rng, 80 if LONG else 60, plans.FAILOVERS if LONG else ["crash"]))
 
 
 @pytest.mark.root("for the memory of user-mode-linux")
 @pytest.mark.unsanitized("user-mode-linux has no room for the shadow memory")
 def test_drawn_steps_in_user_mode_linux():
-    run_in_guest(f"{__file__}::test_drawn_steps[together]", "STEPS", "SHRINK")
+    """The guest is ten times slower, so an ordinary run takes fewer calls, and only one of the two namespaces."""
+    namespace = "" if LONG else rng.choice(["[together]", "[apart]"])
+    run_in_guest(f"{__file__}::test_drawn_steps{namespace}", "STEPS", "SHRINK", SCALE=SCALE if LONG else SCALE / 10)

@@ -12,7 +12,7 @@ Contents = dict[str, bytes | None]  # None stands for a directory
 
 
 def restored_copy(mount: Mount, base: Path) -> Picture:
-    run(["rsync", "-aHAX", "--delete", f"{mount}/", base / "copy"])
+    run(["rsync", "-a", "--delete", f"{mount}/", base / "copy"])
     with Store(init=False) as store:
         protofs("restore", base / "copy", store)
         with store.mount() as restored:

@@ -37,6 +37,12 @@ def require(condition: object) -> None:
         raise Unspecified
 
 
+def known_fault(condition: object, what: str) -> None:
+    """Leaves out a step in which the filesystem breaks the contract, as WHAT says."""
+    if condition:
+        raise Unspecified(what)
+
+
 class Entry(NamedTuple):
     mode: str
     owner: tuple[int, int]
@@ -87,7 +93,7 @@ class File:
     changed: bool = False  # since it was opened or published
     unpublished: bytes = b""  # of an APPEND draft
     has_published: bool = False
-    second: bool = False  # MASK
+    size_lags: bool = False  # see read()
     failed: bool = False  # it publishes nothing any more
     watches: "File | None" = None  # the first draft that a reader has opened
     lock: tuple[str, int] | None = None  # the path, and the descriptor of its lock file
@@ -139,10 +145,10 @@ class Model:
         fd = os.open(self.top / path, flags & ~os.O_TRUNC, mode)
         name = self.names.setdefault(path, Name(path))
         file = self.descriptors[program, slot] = File(fd, flags, name, path, program, member, Kind.READ, name.version)
+        file.size_lags = bool(name.first)
         if not flags & os.O_ACCMODE:
             file.watches = name.first
             return
-        file.second = bool(name.first)  # MASK
         replaces = flags & os.O_TRUNC or is_new and not flags & os.O_APPEND
         file.kind = Kind.REPLACE if replaces else Kind.APPEND if flags & os.O_APPEND else Kind.EDIT
         file.changed = bool(replaces or is_new)
@@ -175,8 +181,7 @@ class Model:
         """Only the size, if the file is not open for reading."""
         file = self.usable(program, slot)
         require(not file.watches or file.watches is file.name.first and file.watches.member == file.member)
-        require(file.kind is Kind.READ or not file.second)  # MASK
-        require(not file.watches)  # MASK
+        known_fault(file.size_lags, "fstat gives an old size after a lock, and for a file that was opened beside a first draft")
         return size_of(file.fd) if file.flags & os.O_WRONLY else contents(file.fd)
 
     def fchmod(self, program: str, slot: int, mode: int) -> None:
@@ -189,7 +194,7 @@ class Model:
 
     def close(self, program: str, slot: int) -> None:
         require((program, slot) in self.descriptors)
-        self._require_known_heirs(program, [slot])
+        self._exclude_silent_heirs(program, [slot])
         file = self.descriptors.pop((program, slot))
         try:
             if not self.holders(file) or not self.sees_pids and size_of(file.fd):
@@ -198,11 +203,12 @@ class Model:
             if not self.holders(file):
                 self._release(file)
 
-    def _require_known_heirs(self, program: str, slots: list[int]) -> None:
-        """The daemon learns of a child that has inherited a draft only when that writes. Until then, the opener's close may publish."""
+    def _exclude_silent_heirs(self, program: str, slots: list[int]) -> None:
         for file in (self.descriptors[program, slot] for slot in slots):
-            left = {holder for (holder, slot), held in self.descriptors.items() if held is file and (holder != program or slot not in slots)}
-            require(not (self.sees_pids and file.changed and program == file.opener and left) or left & (file.writers | {program}))
+            left = {holder for (holder, slot), held in self.descriptors.items()
+                    if held is file and (holder != program or slot not in slots)}
+            known_fault(self.sees_pids and file.changed and program == file.opener and left and not left & (file.writers | {program}),
+                        "the opener's close publishes, unless a child that has inherited the draft has written to it")
 
     def _release(self, file: File) -> None:
         os.close(file.fd)
@@ -235,8 +241,7 @@ class Model:
 
     def _store(self, name: Name, data: bytes) -> None:
         path, new = self.top / str(name.path), self.scratch / "version"
-        name.version += data != self.stored(name)
-        name.version += name.first is not None  # MASK
+        name.version += data != self.stored(name) or name.first is not None  # a known fault: an empty first version makes edits stale
         name.first = None
         new.write_bytes(data)
         os.chown(new, path.stat().st_uid, path.stat().st_gid)
@@ -272,7 +277,7 @@ class Model:
     def leave(self, program: str, killed: bool) -> None:
         drafts = [file for file in self.files(program) if file.kind is not Kind.READ]
         require(len({file.name for file in drafts}) == len(drafts))  # the kernel chooses the order of their closes
-        self._require_known_heirs(program, [slot for holder, slot in self.descriptors if holder == program])
+        self._exclude_silent_heirs(program, [slot for holder, slot in self.descriptors if holder == program])
         if killed and self.sees_pids:
             own = [file for file in drafts if program in {file.opener} | file.writers]
             require(all((set(self.holders(file)) == {program}) == (file in own) for file in drafts))
@@ -311,7 +316,7 @@ class Model:
         file.lock = file.opened_as, fd
         if file.kind is not Kind.READ and not file.changed:
             file.kind = Kind.APPEND if file.flags & os.O_APPEND else Kind.EDIT
-            file.second |= file.kind is Kind.APPEND  # MASK
+            file.size_lags |= file.base != name.version
             Path(f"/proc/self/fd/{file.fd}").write_bytes(self.stored(name))
             file.base = name.version
 
@@ -337,10 +342,10 @@ class Model:
     def rename(self, member: int, source: str, target: str) -> None:
         require(not (self.top / source).is_dir())
         first = self.growing().get(source)
-        if any(f.kind is not Kind.READ and f.name.path == source for f in self.files()):  # MASK
-            require(source.endswith("json") or not target.endswith("json"))  # MASK
-            require(not (self.top / target).is_file() or (self.top / target).read_bytes() != (self.top / source).read_bytes())  # MASK
-        require(not first or source != target)  # MASK
+        known_fault(first and source == target, "a rename onto itself publishes a first draft")
+        if any(file.kind is not Kind.READ and file.name.path == source for file in self.files()):
+            is_equal = (self.top / target).is_file() and (self.top / target).read_bytes() == (self.top / source).read_bytes()
+            known_fault(source != target and (is_equal or target.endswith(".json")), "a rename that changes the pointer makes drafts stale")
         if first and source != target and (self.top / target).is_file():
             require(first.member == member and not first.failed and target not in self.growing())
             self.publish(first)

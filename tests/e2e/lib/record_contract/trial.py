@@ -174,9 +174,10 @@ class Trial:
 
     def do_close(self, program: str, slot: int) -> None:
         require((program, slot) in self.model.descriptors)
-        has_failed = self.model.descriptors[program, slot].failed
-        has_failed |= self.model.descriptors[program, slot].opener != program  # MASK
+        file = self.model.descriptors[program, slot]
+        has_failed = file.failed
         want = outcome(self.model.close, program, slot)
+        has_failed |= file.failed and file.opener != program  # a known fault: only the opener's close reports ESTALE
         got = self.programs[program].call("close", self.programs[program].fds.pop(slot))
         check_in(got, (None, "ESTALE") if has_failed else (want,), "the outcome of close")
         self._after_close(self.programs[program].member)
