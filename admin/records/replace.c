@@ -16,21 +16,37 @@
 
 /* ---- In a mount ----------------------------------------------------------------------------- */
 
-/* PATH ends with NAME. */
-[[nodiscard]] static int make_parents(const struct mounted *mounted, char *path, const char *name)
+/* PATH ends with NAME. RET_MADE counts the new directories. */
+[[nodiscard]] static int make_parents(const struct mounted *mounted, char *path, const char *name,
+				      unsigned *ret_made)
 {
 	int r = 0;
 
 	for (char *slash = path + strlen(path) - strlen(name);
 	     r == 0 && (slash = strchr(slash, '/')); *slash++ = '/') {
 		*slash = '\0';
-		r = mkdirat(mounted->top, path, 0777) < 0 && errno != EEXIST ? -errno : 0;
+		if (mkdirat(mounted->top, path, 0777) == 0)
+			++*ret_made;
+		else if (errno != EEXIST)
+			r = -errno;
 	}
 	return r;
 }
 
+/* One that another program has filled meanwhile stays. */
+static void remove_parents(struct mounted *mounted, const char *name, unsigned count)
+{
+	char path[TARGET_MOUNT_ATOMS_PATH_SIZE];
+
+	(void)target_mount_atoms_path(mounted, "by-name", name, path);
+	for (unsigned i = 0; i < count; i++) {
+		*strrchr(path, '/') = '\0';
+		(void)unlinkat(mounted->top, path, AT_REMOVEDIR);
+	}
+}
+
 /* Opens a spool file in the directory of the record. -EEXIST: the condition needs one that is missing. */
-[[nodiscard]] static int open_spool(struct mounted *mounted, const struct replacement *wanted)
+[[nodiscard]] static int open_spool(struct mounted *mounted, const struct replacement *wanted, unsigned *ret_made)
 {
 	constexpr int FLAGS = O_WRONLY | O_TMPFILE | O_CLOEXEC;
 	char path[TARGET_MOUNT_ATOMS_PATH_SIZE];
@@ -38,7 +54,7 @@
 	(void)target_mount_atoms_path(mounted, "by-name", wanted->name, path);
 	const int r = wanted->condition == REPLACE_IF_MATCH
 			      ? 0
-			      : make_parents(mounted, path, wanted->name);
+			      : make_parents(mounted, path, wanted->name, ret_made);
 	*strrchr(path, '/') = '\0';
 	const int fd = r < 0 ? r : openat(mounted->top, path, FLAGS, 0666);
 	if (r < 0 || fd >= 0)
@@ -55,12 +71,15 @@
 			      .condition = wanted->condition == REPLACE_IF_MATCH    ? IN_IF_MATCH
 					   : wanted->condition == REPLACE_IF_ABSENT ? IN_IF_ABSENT
 										    : IN_ALWAYS};
+	unsigned made = 0;
 
-	CLEANUP(fd_close) int fd = open_spool(mounted, wanted);
+	CLEANUP(fd_close) int fd = open_spool(mounted, wanted, &made);
 	if (fd < 0)
 		return fd == -EEXIST ? fd : target_mount_failed(mounted, fd, wanted->name, err);
 	(void)snprintf(call.name, sizeof(call.name), "%s", slash ? slash + 1 : wanted->name);
 	const int r = target_mount_spool(mounted, fd, source, &call, err);
+	if (r < 0)
+		remove_parents(mounted, wanted->name, made);
 	*ret = call.pointer;
 	return r == 0 && fsync(fd) < 0
 		       ? target_mount_failed(mounted, -errno, "the new version may not be durable",

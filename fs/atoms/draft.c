@@ -138,6 +138,8 @@ int draft_open(struct fs_request *request, int flags, struct opened *ret)
 					 .gid = found->st_gid};
 
 	ret->direct_io = true;
+	if (!(flags & O_TRUNC)) /* it may start from another version than the lookup has found */
+		fs_invalidate_attr(request->fs, request->id);
 	return begin(request, record, flags & ~(O_CREAT | O_EXCL), &access);
 }
 
@@ -353,7 +355,7 @@ static int draft_reopen(struct fs_request *request, int flags, struct opened *re
 	request->id = record_file_id(request->fs, item->inode);
 	int r = draft->writer ? buffers_close(request, draft->writer) : 0;
 	request->id = id;
-	if (r == -ECANCELED || r == -EINTR || item->kind == DRAFT_APPENDS)
+	if (r == -ECANCELED || r == -EINTR || item->kind == DRAFT_APPENDS || !*item->name)
 		return r;
 	if (r == 0 && draft->gap.error < 0)
 		r = reterr_set(&request->err, draft->gap.error,
@@ -424,6 +426,7 @@ int draft_locked(struct fs_request *request)
 	int r = lock(request, &item);
 	if (r == 0 && !draft_of(request)->has_changed)
 		r = draft_step_refresh(request, &item);
+	fs_invalidate_attr(request->fs, request->id);
 	return unlock(draft_of(request), r);
 }
 

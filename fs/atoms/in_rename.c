@@ -1,6 +1,7 @@
 /* Renames in atoms/in and atoms/by-name. */
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "fs/atoms/in_internal.h"
 #include "fs/posix/tree_node.h"
@@ -55,6 +56,8 @@ int in_rename(struct fs_request *request, const char *from, const char *to, unsi
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;
+	if (strcmp(from, to) == 0) /* the kernel has two private nodes for it */
+		return 0;
 	request_block_unrepeatable(request);
 	if (client_resumes(request, UPDATE_RENAME))
 		return names_rename(request, from, to, flags);

@@ -6,7 +6,6 @@
 
 #include "base/clock.h"
 #include "fs/atoms/record.h"
-#include "fs/collect/name_scan.h"
 #include "fs/core/cluster/change.h"
 #include "fs/core/reply/readdir_cache.h"
 #include "fs/posix/tree_node.h"
@@ -71,28 +70,15 @@ int names_lookup(struct fs_request *request, const char *name, struct entry *ret
 	return r == 0 && ret->id == 0 ? -ENOENT : r;
 }
 
-int names_resolve_link(struct fs_request *request, const char *name, uint64_t *ret_link,
-		       struct engine_pointer *ret)
-{
-	struct entry entry = {};
-
-	/* A writer may replace the link between the two steps. */
-	for (uint64_t tried = 0;; tried = entry.id) {
-		int r = names_lookup(request, name, &entry);
-		if (r == 0)
-			r = name_scan_target(tree_of(request), inode_of(entry.id), ret);
-		if (r == 0)
-			*ret_link = inode_of(entry.id);
-		if (r != -EINVAL || entry.id == tried)
-			return r;
-	}
-}
-
 int names_resolve(struct fs_request *request, const char *name, struct engine_pointer *ret)
 {
-	uint64_t link;
+	struct former present;
 
-	return names_resolve_link(request, name, &link, ret);
+	const int r = links_read_former(tree_for_metadata(request), name_key_directory(name),
+					name_key_leaf(name), &present);
+	if (r == 0 && present.is_atom)
+		*ret = present.pointer;
+	return r < 0 || present.is_atom ? r : present.attr.inode ? -EINVAL : -ENOENT;
 }
 
 int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
@@ -166,25 +152,33 @@ static void change_end(struct fs_request *request, const struct names_change *ch
 		aliases_await(in->copy_aliases);
 }
 
+static uint64_t find_link(struct fs_request *request, const char *name)
+{
+	const struct former present =
+		links_find_former(tree_of(request), name_key_directory(name), name_key_leaf(name));
+
+	return S_ISLNK(present.attr.mode) ? names_tree_id(present.attr.inode) : 0;
+}
+
+/* A path walk in atoms/in that has found the old link can still read it (unlinked.h). */
 int names_version_begin(struct fs_request *request, const char *name, struct names_version *ret)
 {
-	struct entry old = {};
-
-	*ret = (struct names_version){.change.name = name};
-	if (!*name_key_leaf(name) || names_lookup(request, name, &old) < 0 ||
-	    !S_ISLNK(old.attr.st_mode))
+	*ret = (struct names_version){.change.name = name, .link = find_link(request, name)};
+	if (ret->link == 0)
 		return 0;
-	ret->link = old.id;
+	ret->is_pinned = aliases_are_enabled(in_of(request->fs)->in_aliases) &&
+			 unlinked_keep(&request->fs->unlinked, tree_of(request), ret->link) == 0;
 	return change_begin(request, name, UNANNOUNCED, &ret->change);
 }
 
 void names_version_end(struct fs_request *request, const struct names_version *version)
 {
-	struct entry now = {};
+	const bool is_replaced = version->link &&
+				 find_link(request, version->change.name) != version->link;
 
-	change_end(request, &version->change,
-		   version->link && (names_lookup(request, version->change.name, &now) < 0 ||
-				     now.id != version->link));
+	if (version->is_pinned && !is_replaced)
+		unlinked_drop(&request->fs->unlinked, tree_of(request), version->link);
+	change_end(request, &version->change, is_replaced);
 }
 
 void names_attr_changed(struct fs *fs, uint64_t link)

@@ -23,9 +23,6 @@ uint64_t names_tree_id(uint64_t directory);
 /* -ENOENT; -EINVAL if NAME is not a symlink to an atom. */
 [[nodiscard]] int names_resolve(struct fs_request *request, const char *name,
 				struct engine_pointer *ret);
-/* The same, and sets RET_LINK to the inode of that symlink. */
-[[nodiscard]] int names_resolve_link(struct fs_request *request, const char *name,
-				     uint64_t *ret_link, struct engine_pointer *ret);
 /* As view_tree_list_filtered(), for the request's directory. FILTER gets keys. */
 [[nodiscard]] int names_list(struct fs_request *request, uint64_t base, uint64_t offset,
 			     view_tree_filter_fn *filter, struct listing *listing);
@@ -54,6 +51,7 @@ struct names_change {
 struct names_version {
 	struct names_change change;
 	uint64_t link; /* the node id of the earlier one, or 0 */
+	bool is_pinned;
 };
 
 /* These enclose an update that may replace the link of NAME. Call the second also after an error. */

@@ -131,8 +131,8 @@ static void convert(const struct fs *fs, const struct record *record, struct ent
 	entry->entry_timeout = FS_NEVER;
 	entry->generation =
 		(uint32_t)hash64_of(&record->atom.pointer, sizeof(record->atom.pointer));
-	if (record->name)
-		entry->attr_timeout = FS_BRIEFLY; /* no invalidation finds a private node */
+	if (record->name) /* no invalidation finds a private node */
+		entry->attr_timeout = record->content == RECORD_FILE ? FS_NEVER : FS_BRIEFLY;
 	if (record->content == RECORD_FILE)
 		return;
 	entry->attr.st_mode = links_record_mode(entry->attr.st_mode);

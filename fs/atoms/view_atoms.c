@@ -150,8 +150,7 @@ static int refuse_write(struct fs_request *request)
 {
 	return reterr_set(
 		&request->err, -EROFS,
-		"atoms are immutable: to write to a name in .protofs/atoms/in again, remove the "
-		"name first, or write to it in .protofs/atoms/by-name");
+		"atoms are immutable: to change a record, write to it in .protofs/atoms/by-name");
 }
 
 /* A tool that copies a private file into atoms/in sets its mode after the close, and must not fail. */

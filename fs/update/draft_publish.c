@@ -71,24 +71,11 @@ int draft_start_from(const struct applying *self, const struct former *present,
 	return r == -EBADMSG && ret->file.inode && ret->draft.kind == DRAFT_REPLACES ? 0 : r;
 }
 
-/* Returns 1 if PLAN has a version to publish, and otherwise 0 or -ESTALE. */
-[[nodiscard]] static int judge(const struct plan *plan, bool is_finished, struct reterr *err)
+/* Whether the draft replaces any version. */
+static bool is_unconditional(const struct plan *plan)
 {
-	const struct tree_draft *draft = &plan->draft;
-	const bool is_first = plan->present.attr.inode == draft->inode;
-	const bool is_current = pointer_equal(&plan->present.pointer, &draft->expected);
-
-	if (!*draft->name || (plan->file.size == 0 && !(draft->flags & DRAFT_BY_NAME)))
-		return 0;
-	if (draft->kind == DRAFT_APPENDS)
-		return plan->file.size > draft->published || (is_first && is_finished);
-	if (!is_finished || is_current)
-		return is_finished;
-	if (draft->kind == DRAFT_REPLACES)
-		return plan->file.size > 0 && !(draft->flags & DRAFT_WAITS);
-	return reterr_set(
-		err, -ESTALE,
-		"another writer has changed it meanwhile; repeat that change under flock");
+	return plan->draft.kind == DRAFT_REPLACES && plan->file.size > 0 &&
+	       !(plan->draft.flags & DRAFT_WAITS);
 }
 
 static bool still_holds(const struct plan *plan, const struct plan *now)
@@ -98,11 +85,44 @@ static bool still_holds(const struct plan *plan, const struct plan *now)
 	       plan->draft.published == now->draft.published &&
 	       plan->draft.kind == now->draft.kind &&
 	       (pointer_equal(&plan->present.pointer, &now->present.pointer) ||
-		(plan->draft.kind == DRAFT_REPLACES && plan->file.size > 0 &&
-		 !(plan->draft.flags & DRAFT_WAITS)));
+		is_unconditional(plan));
 }
 
-/* ---- The atom -------------------------------------------------------------------------------- */
+/* ---- The atom, without it -------------------------------------------------------------------- */
+
+/* Whether the record has the contents from which the draft has started. A rename can change the pointer. */
+static bool is_current(struct engine *engine, const struct plan *plan)
+{
+	const struct engine_pointer *expected = &plan->draft.expected;
+	struct payload start = {};
+
+	if (pointer_equal(&plan->present.pointer, expected))
+		return true;
+	if (!pointer_equal(expected, &(struct engine_pointer){}) &&
+	    payload_open(engine, expected, &start) < 0)
+		return false;
+	return payload_equals(engine, &plan->present.pointer,
+			      &(struct content){ENGINE_FORMAT_RAW, start.size, payload_read, &start});
+}
+
+/* Returns 1 if PLAN has a version to publish, and otherwise 0 or -ESTALE. */
+[[nodiscard]] static int judge(const struct applying *self, const struct plan *plan, bool is_finished)
+{
+	const struct tree_draft *draft = &plan->draft;
+	const bool is_first = plan->present.attr.inode == draft->inode;
+
+	if (!*draft->name || (plan->file.size == 0 && !(draft->flags & DRAFT_BY_NAME)))
+		return 0;
+	if (draft->kind == DRAFT_APPENDS)
+		return plan->file.size > draft->published || (is_first && is_finished);
+	if (!is_finished || is_unconditional(plan) || is_current(self->fs->engine, plan))
+		return is_finished;
+	if (draft->kind == DRAFT_REPLACES)
+		return 0;
+	return reterr_set(
+		self->err, -ESTALE,
+		"another writer has changed it meanwhile; repeat that change under flock");
+}
 
 static int read_version(void *arg, void *data, size_t size, uint64_t offset)
 {
@@ -221,7 +241,7 @@ int draft_publish(const struct applying *self, const struct publishing *wanted)
 		r = read_state(tree, wanted->inode, &plan);
 		mutex_unlock(&fs->names_lock);
 		if (r == 0)
-			r = judge(&plan, wanted->is_finished, self->err);
+			r = judge(self, &plan, wanted->is_finished);
 		if (r > 0)
 			r = carry_out(self, wanted, &plan);
 	} while (r > 0);

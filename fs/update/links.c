@@ -54,10 +54,19 @@ bool names_parse_target(const char *target, struct engine_pointer *ret)
 
 int links_read_former(struct tree *tree, uint64_t directory, const char *name, struct former *ret)
 {
-	*ret = (struct former){};
-	int r = tree_lookup(tree, directory, name, &ret->attr);
-	if (r == 0)
-		r = name_scan_target(tree, ret->attr.inode, &ret->pointer);
+	constexpr int TRIES_MAX = 100;
+	int r = -ESTALE;
+
+	/* Without names_lock, a writer may replace the link between the steps. */
+	for (uint64_t tries = 0, tried = 0; r == -ESTALE && tries < TRIES_MAX; tries++) {
+		*ret = (struct former){};
+		r = tree_lookup(tree, directory, name, &ret->attr);
+		if (r == 0)
+			r = name_scan_target(tree, ret->attr.inode, &ret->pointer);
+		if (r == -EINVAL && S_ISLNK(ret->attr.mode) && ret->attr.inode != tried)
+			r = -ESTALE;
+		tried = ret->attr.inode;
+	}
 	ret->is_atom = r == 0;
 	return r == -ENOENT || r == -EINVAL ? 0 : r;
 }

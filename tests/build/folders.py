@@ -33,7 +33,7 @@ LAYERS = """
     tree/files tree/gc tree(/records|/snapshot|/update)? tree/check
     codec status process process/run
     fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/shared fs/core/cluster fs/core/files fs/core/reply
-    fs/update fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs(/shared/role)?
+    fs/update fs/posix fs/space fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs(/shared/role)?
     store/config store/upgrade store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
     admin/target admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check
@@ -50,7 +50,7 @@ CYCLES = {
     "cmd/backup": 2, "cmd/mount": 3,
     "daemon": 2,
     "engine": 36, "engine/fsck": 2, "engine/part": 3,
-    "fs": 5, "fs/atoms": 10, "fs/copy": 6, "fs/ctl": 5, "fs/posix": 2, "fs/space": 4, "fs/staging": 2,
+    "fs": 5, "fs/atoms": 10, "fs/copy": 6, "fs/ctl": 5, "fs/posix": 2, "fs/space": 4,
     "store/remote": 5,
     "tree": 11, "tree/gc": 10, "tree/lsm": 3,
 }

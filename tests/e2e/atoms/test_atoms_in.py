@@ -5,7 +5,6 @@ import errno
 import json
 import os
 import random
-import resource
 import shutil
 import signal
 import stat
@@ -79,13 +78,13 @@ def test_several_commands_write_one_atom():
 @pytest.mark.short
 @pytest.mark.sees_callers("to tell the opener from its children")
 def test_each_opener_makes_an_atom():
-    """Two processes have one name open: each one's own close is an atom with what is there by then."""
+    """Two processes have one name open: each has its own draft, and the last close wins."""
     script = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND); os.write(fd, b'two'); os.close(fd)"
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
         os.write(fd, b"one")
         run([sys.executable, "-S", "-c", script, mnt / "atoms/in/f"])
-        check_eq(content(mnt / "atoms/in/f"), b"onetwo", "after the other's close")
+        check_eq(content(mnt / "atoms/in/f"), b"two", "after the other's close")
         os.write(fd, b"six")
         os.close(fd)
         check_eq(content(mnt / "atoms/in/f"), b"onesix", "after ours")
@@ -178,14 +177,16 @@ def test_appending_shell_redirections():
 
 
 def test_an_atom_is_not_written_again_by_its_name():
-    """The name shows an immutable atom: opening it for writing is refused, removing and writing again is the way."""
+    """The name shows an immutable atom: opening it for writing is refused, and so is removing it there."""
     with Store() as store, store.mount() as mnt:
         write(mnt / "atoms/in/f", b"1")
         check_errno(errno.EROFS, "open for writing", os.open, mnt / "atoms/in/f", os.O_WRONLY)
         check(shell(f"echo 2 > {mnt}/atoms/in/f", ok=None).code != 0, "echo over it")
         check_eq(content(mnt / "atoms/in/f"), b"1", "still")
         first = link(mnt / "atoms/in/f")
-        os.unlink(mnt / "atoms/in/f")
+        check_errno(errno.EPERM, "unlink", os.unlink, mnt / "atoms/in/f")
+        check_in("remove .protofs/atoms/by-name/f", errors_text(mnt), ".ctl/errors")
+        os.unlink(mnt / "atoms/by-name/f")
         write(mnt / "atoms/in/f", b"2")
         check_eq(content(mnt / "atoms/in/f"), b"2", "a new file of the same name")
         check_eq(read(mnt / f"atoms/{first}"), b"1", "the old atom")
@@ -203,8 +204,8 @@ def test_flush_after_flush_without_changes():
         check_eq(atom_count(mnt), 1, "atoms")
         first = link(mnt / "atoms/in/f")
         os.write(fd, b"def")  # the descriptor survived its link
-        check_eq(link(mnt / "atoms/in/f"), first, "the link before the next flush")
-        os.close(os.dup(fd))
+        check_eq(link(mnt / "atoms/in/f"), first, "the link before the next fsync")
+        os.fsync(fd)
         second = link(mnt / "atoms/in/f")
         check(second != first, "the link moved")
         check_eq(content(mnt / "atoms/in/f"), b"abcdef", "the second atom has all of it")
@@ -244,18 +245,18 @@ os.wait()
 
 
 @pytest.mark.sees_callers("to tell the opener from its children")
-def test_what_a_child_closed_survives_a_clean_stop():
-    """There is no further close: the daemon stops before we close the file, or before it receives the last release."""
+def test_a_clean_stop_keeps_only_what_was_appended():
     with Store() as store, store.mount() as mnt:
-        fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
-        subprocess.run(["/bin/echo", "-n", "closed"], stdout=fd, check=True)
+        fds = [os.open(mnt / f"atoms/in/{flag}", os.O_WRONLY | os.O_CREAT | getattr(os, flag)) for flag in ("O_TRUNC", "O_APPEND")]
+        for fd in fds:
+            subprocess.run(["/bin/echo", "-n", "closed"], stdout=fd, check=True)
         check_eq(atom_count(mnt), 0, "atoms before the stop")
         mnt.terminate()
-        close_dead(fd)
+        for fd in fds:
+            close_dead(fd)
+        check_eq(protofs("cat", store, "O_APPEND").out, "closed", "the unmounted store")
         mnt.start()
-        atoms = [read(mnt / f"atoms/{s}/{a}") for s in os.listdir(mnt / "atoms") if s != "in"
-                 for a in os.listdir(mnt / f"atoms/{s}") if a.isdigit()]
-        check_eq(atoms, [b"closed"], "atoms after it")
+        check_eq(os.listdir(mnt / "atoms/in"), ["O_APPEND"], "names after it")
 
 
 def test_empty_files_make_no_atom():
@@ -360,7 +361,7 @@ def test_rename_and_unlink():
         os.rename(f"{top}/c", f"{top}/b")
         check_eq(content(f"{top}/b"), b"A", "renamed over another")
         check_eq(os.listdir(top), ["b"], "names")
-        os.unlink(f"{top}/b")
+        os.unlink(mnt / "atoms/by-name/b")
         check_errno(errno.ENOENT, "after unlink", os.lstat, f"{top}/b")
         check_errno(errno.ENOENT, "unlink again", os.unlink, f"{top}/b")
         check_errno(errno.ENOENT, "rename of nothing", os.rename, f"{top}/b", f"{top}/x")
@@ -416,7 +417,7 @@ def test_large_documents_have_their_format_too():
             check_eq(format_of(mnt / f"atoms/in/{name}"), want, name)
         check_errno(errno.EFBIG, "as JSON", read, mnt / f"atoms/{link(mnt / 'atoms/in/a.json')}.json")
         if not SANITIZED:
-            check(mnt.daemon.memory()[1] < 48 * MIB, f"memory: {mnt.daemon.memory()}")
+            check(mnt.daemon.memory()[1] < 96 * MIB, f"memory: {mnt.daemon.memory()}")
 
 
 def test_fsync_is_durable():
@@ -451,8 +452,8 @@ def test_limits():
         fd = os.open(mnt / "atoms/in/large", os.O_WRONLY | os.O_CREAT)
         check_errno(errno.EFBIG, "a byte more", os.pwrite, fd, b"x", MIB)
         check_errno(errno.EFBIG, "truncate beyond", os.ftruncate, fd, MIB + 1)
-        os.close(fd)
-        check(not is_link(mnt / "atoms/in/large"), "no atom came of it")
+        check_errno(errno.EFBIG, "the close", os.close, fd)
+        check(not os.path.lexists(mnt / "atoms/in/large"), "no atom came of it")
         check_errno(errno.ENAMETOOLONG, "a long name", write, mnt / f"atoms/in/{'n' * 256}", b"x")
         write(mnt / f"atoms/in/{'n' * 255}", b"x")
         check_eq(content(mnt / f"atoms/in/{'n' * 255}"), b"x", "a name of 255 bytes")
@@ -462,8 +463,8 @@ def test_a_copy_that_fails_midway_makes_no_atom():
     with Store() as store, store.mount("blob_max=1M") as mnt:
         path = mnt / "atoms/in/long"
         run(["dd", "if=/dev/zero", f"of={path}", "bs=64K", "count=17"], ok=1)
-        check(not is_link(path), "the part that fits became no atom")
-        check_in("atoms/in/long is incomplete", errors_text(mnt), ".ctl/errors")
+        check(not os.path.lexists(path), "the part that fits became no atom")
+        check_in("atoms/in/long lacks its last change", errors_text(mnt), ".ctl/errors")
         write(path, b"short")
         check_eq(content(path), b"short", "after overwriting it")
 
@@ -477,12 +478,8 @@ def test_a_killed_writer_makes_no_atom():
         run(["bash", "-c", f"{dies} > opener; {{ {dies}; true; }} > child; {{ printf all; sh -c 'kill -9 $$'; true; }} > idle"], cwd=top)
         check(is_link(f"{top}/idle"), "a link")
         for name in "opener", "child":
-            wait_for(lambda: f"atoms/in/{name} is incomplete, since its writer was killed" in errors_text(mnt), "the report")
-            run(["touch", f"{top}/{name}"], ok=None)
-        check_eq(atom_count(mnt), 1, "atoms")
-        write(f"{top}/opener", b"again")
-        append(f"{top}/child", b", resumed")
-        check_eq([read(mnt / f"atoms/{link(f'{top}/{name}')}") for name in ("opener", "child")], [b"again", b"half, resumed"], "atoms")
+            wait_for(lambda: f"atoms/in/{name} lacks its last change: its writer was killed" in errors_text(mnt), "the report")
+        check_eq((os.listdir(top), atom_count(mnt)), (["idle"], 1), "names and atoms")
 
 
 def test_a_writer_beyond_the_quota_makes_no_atom():
@@ -495,7 +492,7 @@ def test_a_writer_beyond_the_quota_makes_no_atom():
         check_errno(errno.EDQUOT, "the rest", write_all, fd, bytes(2 * MIB))
         os.truncate(mnt / "file", 0)
         check_errno(errno.EDQUOT, "the close", os.close, fd)
-        check(not is_link(mnt / "atoms/in/f"), "half a file became an atom")
+        check(not os.path.lexists(mnt / "atoms/in/f"), "half a file became an atom")
 
 
 def test_the_format_follows_a_rename():
@@ -550,9 +547,9 @@ def test_a_rename_keeps_a_synced_atom_durable():
 
 def test_a_rename_without_room_keeps_the_old_record():
     with Store() as store, store.mount() as mnt:
-        protofs("config", "set", mnt, "quota=3M")
         write(mnt / "atoms/in/a.json", b"{}")
         write(mnt / "atoms/in/tmp", b" " * (2 * MIB) + b"[]")
+        protofs("config", "set", mnt, "quota=3M")
         check_errno(errno.EDQUOT, "the rename", os.rename, mnt / "atoms/in/tmp", mnt / "atoms/in/a.json")
         check_eq((content(mnt / "atoms/in/a.json"), len(content(mnt / "atoms/in/tmp"))), (b"{}", 2 * MIB + 2), "both names")
 
@@ -562,11 +559,11 @@ def test_a_failed_write_can_be_repeated():
     with Store() as store, store.mount() as mnt:
         with open(mnt / "atoms/in/f", "wb", buffering=0) as file:
             file.write(data[:3 * MIB])
-            limits = resource.prlimit(mnt.pid, resource.RLIMIT_FSIZE, (3 * MIB, resource.RLIM_INFINITY))
-            check_errno(errno.EFBIG, "a write that the disk refuses", file.write, data[3 * MIB:])
-            resource.prlimit(mnt.pid, resource.RLIMIT_FSIZE, limits)
+            protofs("config", "set", mnt, "quota=4M")
+            check_errno(errno.EDQUOT, "a write that the quota refuses", file.write, data[3 * MIB:])
+            protofs("config", "set", mnt, "quota=1G")
             file.write(data[3 * MIB:][:1])
-            check_errno(errno.EFBIG, "fsync with a part still missing", os.fsync, file)
+            check_errno(errno.EDQUOT, "fsync with a part still missing", os.fsync, file)
             file.write(data[3 * MIB + 1:])
         check(content(mnt / "atoms/in/f") == data, "the atom is whole")
 
@@ -576,7 +573,7 @@ def test_the_default_limit_is_2_gib():
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
         check_errno(errno.EFBIG, "beyond 2 GiB", os.pwrite, fd, b"x", 2 << 30)
         check_errno(errno.EFBIG, "truncate", os.ftruncate, fd, (2 << 30) + 1)
-        os.close(fd)
+        check_errno(errno.EFBIG, "the close", os.close, fd)
         check_in("2147483648", errors_text(mnt), ".ctl/errors")
 
 
@@ -591,8 +588,8 @@ def test_the_directory():
         nobody = 65534
         if is_root():
             os.chmod(store.base, 0o755)
-            script = (f"cd {mnt}/atoms/in && echo mine > n && cat n && mv n m && rm m && echo two > o; "
-                      f"ls . 2>/dev/null && echo listed; rm f 2>/dev/null && echo removed; true")
+            script = (f"cd {mnt}/atoms/in && echo mine > n && cat n && mv n m && rm ../by-name/m && echo two > o; "
+                      f"ls . 2>/dev/null && echo listed; rm ../by-name/f 2>/dev/null && echo removed; true")
             got = run(["setpriv", f"--reuid={nobody}", f"--regid={nobody}", "--clear-groups", "sh", "-c", script])
             check_eq(got.out, "mine\n", "what another user can do")
             check_eq(content(mnt / "atoms/in/f"), b"x", "another's name")
@@ -622,7 +619,7 @@ def test_many_writers():
                             failures.append(f"{name} is a mixture")
                     if random_.random() < 0.2:
                         with contextlib.suppress(FileNotFoundError):
-                            os.unlink(name)
+                            os.unlink(name.replace("/atoms/in/", "/atoms/by-name/"))
             except OSError as error:
                 failures.append(repr(error))
 

@@ -41,7 +41,7 @@ class Data:
 
     def delete_half(self, mnt):
         for name in rng.sample(list(self.records), len(self.records) // 2):
-            os.unlink(f"{mnt}/atoms/in/{name}")
+            os.unlink(f"{mnt}/atoms/by-name/{name}")
             pointer = self.records.pop(name)
             self.dead[pointer] = self.live.pop(pointer)
 
@@ -164,7 +164,7 @@ def test_a_nightly_file_copy_is_restored(tool, back):
             protofs("fsck", f"{other.base}/again")
             mnt.remount()
             for name in set(os.listdir(mnt / "atoms/in")) - set(data.records):
-                os.unlink(mnt / f"atoms/in/{name}")
+                os.unlink(mnt / f"atoms/by-name/{name}")
             publish(mnt, data.root)
             protofs("prune", mnt, "--keep-roots=1", "--yes")
             compact(mnt, "--all")
@@ -254,7 +254,7 @@ def test_damage_in_a_remnant_names_its_records():
         with store.mount() as mnt:
             check_errno(errno.EIO, "the lost record", read, mnt / f"atoms/in/{name}")
             for lost in [name for name in data.records if name in read_text(mnt / ".ctl/lost")]:
-                os.unlink(mnt / f"atoms/in/{lost}")
+                os.unlink(mnt / f"atoms/by-name/{lost}")
                 del data.live[data.records.pop(lost)]
             assert len(data.records) >= 8
             compact(mnt, "--all")

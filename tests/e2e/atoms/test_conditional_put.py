@@ -125,15 +125,21 @@ def test_python_has_the_same_conditions(mnt):
 
 
 def test_a_watcher_finds_the_new_version_at_its_event(mnt):
-    moved_to, libc = 0x80, ctypes.CDLL(None)
+    modified, libc = 0x2, ctypes.CDLL(None)
     put(mnt, "d/a", b"old")
     with open(libc.inotify_init(), "rb", buffering=0) as events:
-        assert libc.inotify_add_watch(events.fileno(), f"{top(mnt)}/d".encode(), moved_to) > 0
+        assert libc.inotify_add_watch(events.fileno(), f"{top(mnt)}/d".encode(), modified) > 0
         assert read(f"{top(mnt)}/d/a") == b"old"
         put(mnt, "d/a", b"new")
         assert select.select([events], [], [], PATIENCE)[0]
-        assert struct.unpack_from("4xI8xs", events.read(4096)) == (moved_to, b"a")
-        assert read(f"{top(mnt)}/d/a") == b"new"
+        assert struct.pack("I", 16) + b"a\0" in events.read(4096)
+        with open(f"{top(mnt)}/d/a", "wb", buffering=0) as writer:
+            writer.write(b"newest")
+            events.read(4096)
+            assert read(f"{top(mnt)}/d/a") == b"new"
+        assert select.select([events], [], [], PATIENCE)[0]
+        assert struct.unpack_from("4xI8xs", events.read(4096)) == (modified, b"a")
+        assert read(f"{top(mnt)}/d/a") == b"newest"
 
 
 @pytest.mark.root("to act as another user")
@@ -182,12 +188,10 @@ def test_a_condition_costs_an_appender_no_line(mnt):
             add_line()
         assert all(loop.result().code == 0 for loop in loops)
         assert Counter(get(mnt, "log")[0].split()) == {b"append": 300, b"put": 50}
-        with open(f"{top(mnt)}/log", "ab"):
-            pointer = get(mnt, "log")[1]
-            command = pool.submit(refused, "put", mnt, "--name=log", "--if-match", pointer, input="", says=["open for writing"])
-            with pytest.raises(ProtofsError, match="open for writing"):
-                put(mnt, "log", b"", if_match=pointer)
-            command.result()
+    with open(f"{top(mnt)}/log", "ab", buffering=0) as appender:
+        appender.write(b"pending")
+        put(mnt, "log", b"emptied ", if_match=get(mnt, "log")[1])
+    assert get(mnt, "log")[0] == b"emptied pending"
 
 
 def test_three_members_count_through_a_failover():

@@ -76,7 +76,7 @@ def test_a_cached_listing_follows_every_change(mnt):
     check_listed(a=True, b=True)
     os.rename(mnt / "atoms/by-name/b", mnt / "atoms/by-name/c")
     check_listed(a=True, c=True)
-    os.unlink(mnt / "atoms/in/a")
+    os.unlink(mnt / "atoms/by-name/a")
     check_listed(c=True)
 
 
@@ -125,7 +125,7 @@ def test_an_unfinished_file_shadows_the_name_that_it_replaces(mnt):
         os.write(files[name], b"new")
         move(mnt, "new", name)
     check_eq(records(mnt), dict.fromkeys(files, b"new"), "while they are open")
-    os.unlink(mnt / "atoms/in/removed")
+    os.unlink(mnt / "atoms/by-name/removed")
     move(mnt, "moved", "elsewhere")
     for name in "closed", "removed", "moved":
         os.close(files[name])
@@ -206,8 +206,8 @@ def test_a_full_disk_keeps_the_acknowledged_names():
                     want[str(i)] = bytes(60_000)
 
             check_errno(errno.ENOSPC, "more than fits", fill)
-            os.unlink(mnt / f"atoms/in/{len(want)}")
-            os.unlink(mnt / f"atoms/in/{want.popitem()[0]}")
+            os.unlink(mnt / f"atoms/by-name/{len(want)}")
+            os.unlink(mnt / f"atoms/by-name/{want.popitem()[0]}")
             run(["mount", "-o", "remount,size=256M", top])
             check_lasting(mnt, want)
 
@@ -248,7 +248,7 @@ def test_too_many_unfinished_files_block_nothing_else(mnt):
     publish(mnt, pointer)
     write(mnt / "space/small", b"x")
     write(mnt / f"space/{new_uuid()}", frame(b"in a segment"))
-    os.unlink(mnt / "atoms/in/unfinished-0")
+    os.unlink(mnt / "atoms/by-name/unfinished-0")
     write(mnt / "atoms/in/again", b"x")
     check_eq(read(mnt / "atoms/in/again"), b"x", "after removing one")
 
@@ -265,7 +265,7 @@ def test_names_in_a_cluster():
             add(leader, name, data, sync=name == "19")
         wait_for(lambda: len(os.listdir(follower / "atoms/in")) == len(want), "the names on a follower")
         check_errno(errno.EROFS, "a new name", os.open, follower / "atoms/in/new", os.O_WRONLY | os.O_CREAT)
-        check_errno(errno.EROFS, "unlink", os.unlink, follower / "atoms/in/0")
+        check_errno(errno.EROFS, "unlink", os.unlink, follower / "atoms/by-name/0")
         check_errno(errno.EROFS, "rename", move, follower, "0", "1.json")
         pointer = put(follower, b"put")
         check_eq(records(follower), want, "after put on the follower")
@@ -315,7 +315,7 @@ def test_the_collector_follows_each_pointer_that_protofs_prints(mnt):
     for name, data in referrers.items():
         add(mnt, name, data)
         pointers.append(os.readlink(mnt / f"atoms/in/{name}"))
-        os.unlink(mnt / f"atoms/in/{name}")
+        os.unlink(mnt / f"atoms/by-name/{name}")
     protofs("root", "set", mnt, put(mnt, json.dumps(pointers).encode(), "json"))
     protofs("gc", mnt, "--atoms", "--force")
     kept = {name for name, target in zip(["lost", *referrers], targets) if target.segment in os.listdir(mnt / "atoms")}

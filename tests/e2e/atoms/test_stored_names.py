@@ -25,6 +25,10 @@ def names(mnt, name=""):
     return mnt / f".protofs/atoms/in/{name}"
 
 
+def record(mnt, name):
+    return mnt / f".protofs/atoms/by-name/{name}"
+
+
 def gc(where, *args):
     return json.loads(protofs("gc", where, "--atoms", "--json", *args).out)
 
@@ -46,13 +50,13 @@ def test_gc_keeps_named_atoms_without_a_root():
             for name in ("first", "second"):
                 write(names(mnt, name), b"obsolete")
                 gc(mnt)
-            os.unlink(names(mnt, "first"))
+            os.unlink(record(mnt, "first"))
             refused("gc", mnt, "--atoms", says=["there is no root", "--force"])
             assert gc(mnt, "--dry-run")["removed_segments"] == gc(mnt, "--force")["removed_segments"] == 1
             mnt.kill9()
             mnt.remount()
             assert sorted(os.listdir(names(mnt))) == ["ada.json", "second"]
-            os.unlink(names(mnt, "second"))
+            os.unlink(record(mnt, "second"))
         result = gc(store, "--force")
         assert (result["names"], result["dangling_names"], result["removed_segments"]) == (1, 0, 1)
         with store.mount() as mnt:
@@ -89,7 +93,7 @@ def test_rm_keeps_a_named_segment_and_dangling_names_are_reported():
             mnt.remount()
             check_errno(errno.EPERM, "rm of a named segment", os.unlink, mnt / f"space/{segment}")
             assert "remove the name" in errors_text(mnt) and read(names(mnt, "kept")) == b"record"
-            os.unlink(names(mnt, "kept"))
+            os.unlink(record(mnt, "kept"))
             os.unlink(mnt / f"space/{segment}")
             advice = re.search("dangling  1 .*`(.*)`", protofs("gc", mnt, "--atoms").out)[1]
             assert shell(advice.replace("MNT", str(mnt))).out.split() == [names(mnt, "dangling")]
@@ -180,7 +184,7 @@ def test_a_record_with_a_mistake_keeps_what_it_points_to(text, encoding):
             mnt.remount()
             write(names(mnt, "record.json"), text.replace("POINTER", middle.json().decode()).encode(encoding))
             for name in "unreachable", "middle.json":
-                os.unlink(names(mnt, name))
+                os.unlink(record(mnt, name))
         protofs("gc", store, "--atoms", "--force")
         assert protofs("cat", store, leaf).out == "leaf"
         refused("cat", store, garbage)

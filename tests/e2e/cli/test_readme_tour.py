@@ -105,7 +105,7 @@ def test_the_backup_of_the_readme_can_be_repeated():
     at = steps.index(backup)
     restore = [(f"({command}\n) > /dev/null; echo $?", ["0"]) for command, _ in steps[at + 1:-1]]
     check_tour([*steps[:at], ("echo 1 | tee mnt/gone > mnt/atoms/in/gone.json", []), backup,
-                ("rm mnt/gone mnt/atoms/in/gone.json && echo bye > mnt/hello.txt", []),
+                ("rm mnt/gone mnt/atoms/by-name/gone.json && echo bye > mnt/hello.txt", []),
                 ("sed -i s/ada/grace/ mnt/atoms/in/ada.json && echo 2 > mnt/atoms/in/new.json", []), backup, *restore,
                 ("cat mnt/* mnt/atoms/in/*", ["bye", '{"name": "grace"}', "2"]),
                 ("protofs status mnt | sed -n 1p", ["health     ok"]), steps[-1]], os.environ)

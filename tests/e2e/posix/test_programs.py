@@ -54,7 +54,7 @@ def test_a_directorys_time_tells_of_what_is_new():
                 (lambda: put(mnt, b"y"), (f"atoms/{pointer.segment}", "atoms/in")),
                 (lambda: write(mnt / "space/small", b"x"), ("space",)),
                 (lambda: write(mnt / "atoms/in/y", b"x"), ("atoms/in",)),
-                (lambda: os.unlink(mnt / "atoms/in/y"), ("atoms/in",)),
+                (lambda: os.unlink(mnt / "atoms/by-name/y"), ("atoms/in",)),
                 (lambda: publish(mnt, pointer), ("roots", "roots/by-time")),
                 (lambda: os.symlink("1", mnt / "roots/next"), ("roots",)),
                 (lambda: protofs("prune", mnt, "--keep-roots", "1", "--yes"), ("roots", "roots/by-time"))):

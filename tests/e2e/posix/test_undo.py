@@ -52,7 +52,7 @@ def test_an_unmount_takes_one_after_each_kind_of_change():
         assert taken(mnt) == []
         for change in (lambda: write(mnt / "file", b"1"), lambda: write(mnt / "file", b"2", os.O_WRONLY),
                        lambda: os.chmod(mnt / "file", 0o600),
-                       lambda: write(mnt / "atoms/in/record", b"r"), lambda: os.unlink(mnt / "atoms/in/record"),
+                       lambda: write(mnt / "atoms/in/record", b"r"), lambda: os.unlink(mnt / "atoms/by-name/record"),
                        lambda: protofs("root", "set", mnt, pointer), lambda: protofs("root", "set", mnt, put(mnt, b"next"))):
             before = taken(mnt)
             change()
@@ -205,7 +205,7 @@ def test_deleted_records_leave_the_quota():
         for _ in range(2):
             write(mnt / "atoms/in/record", random_bytes(6 * MIB), sync=True)
             mnt.remount()
-            os.unlink(mnt / "atoms/in/record")
+            os.unlink(mnt / "atoms/by-name/record")
             protofs("gc", mnt, "--atoms", "--force")
         assert earlier in taken(mnt)
 

@@ -37,7 +37,7 @@ def test_a_new_listing_has_a_new_time():
             "an auxiliary file": lambda: write(mnt / "space/auxiliary", b"x"),
             "two snapshots": lambda: [os.mkdir(mnt / f"snap/{name}") for name in "ab"],
             "deleting the older one": lambda: os.rmdir(mnt / "snap/a"),
-            "a removal and a remount": lambda: (os.unlink(mnt / "atoms/in/b"), mnt.remount()),
+            "a removal and a remount": lambda: (os.unlink(mnt / "atoms/by-name/b"), mnt.remount()),
         }
         before = survey(mnt)
         for what, step in steps.items():

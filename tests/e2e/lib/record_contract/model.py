@@ -37,12 +37,6 @@ def require(condition: object) -> None:
         raise Unspecified
 
 
-def known_fault(condition: object, what: str) -> None:
-    """Leaves out a step in which the filesystem breaks the contract, as WHAT says."""
-    if condition:
-        raise Unspecified(what)
-
-
 class Entry(NamedTuple):
     mode: str
     owner: tuple[int, int]
@@ -93,7 +87,6 @@ class File:
     changed: bool = False  # since it was opened or published
     unpublished: bytes = b""  # of an APPEND draft
     has_published: bool = False
-    size_lags: bool = False  # see read()
     failed: bool = False  # it publishes nothing any more
     watches: "File | None" = None  # the first draft that a reader has opened
     lock: tuple[str, int] | None = None  # the path, and the descriptor of its lock file
@@ -145,7 +138,6 @@ class Model:
         fd = os.open(self.top / path, flags & ~os.O_TRUNC, mode)
         name = self.names.setdefault(path, Name(path))
         file = self.descriptors[program, slot] = File(fd, flags, name, path, program, member, Kind.READ, name.version)
-        file.size_lags = bool(name.first)
         if not flags & os.O_ACCMODE:
             file.watches = name.first
             return
@@ -181,7 +173,6 @@ class Model:
         """Only the size, if the file is not open for reading."""
         file = self.usable(program, slot)
         require(not file.watches or file.watches is file.name.first and file.watches.member == file.member)
-        known_fault(file.size_lags, "fstat gives an old size after a lock, and for a file that was opened beside a first draft")
         return size_of(file.fd) if file.flags & os.O_WRONLY else contents(file.fd)
 
     def fchmod(self, program: str, slot: int, mode: int) -> None:
@@ -204,11 +195,11 @@ class Model:
                 self._release(file)
 
     def _exclude_silent_heirs(self, program: str, slots: list[int]) -> None:
+        """The opener's close publishes although a child has the draft, unless that has written to it."""
         for file in (self.descriptors[program, slot] for slot in slots):
             left = {holder for (holder, slot), held in self.descriptors.items()
                     if held is file and (holder != program or slot not in slots)}
-            known_fault(self.sees_pids and file.changed and program == file.opener and left and not left & (file.writers | {program}),
-                        "the opener's close publishes, unless a child that has inherited the draft has written to it")
+            require(not (self.sees_pids and file.changed and program == file.opener and left and not left & (file.writers | {program})))
 
     def _release(self, file: File) -> None:
         os.close(file.fd)
@@ -316,7 +307,6 @@ class Model:
         file.lock = file.opened_as, fd
         if file.kind is not Kind.READ and not file.changed:
             file.kind = Kind.APPEND if file.flags & os.O_APPEND else Kind.EDIT
-            file.size_lags |= file.base != name.version
             Path(f"/proc/self/fd/{file.fd}").write_bytes(self.stored(name))
             file.base = name.version
 
@@ -342,10 +332,6 @@ class Model:
     def rename(self, member: int, source: str, target: str) -> None:
         require(not (self.top / source).is_dir())
         first = self.growing().get(source)
-        known_fault(first and source == target, "a rename onto itself publishes a first draft")
-        if any(file.kind is not Kind.READ and file.name.path == source for file in self.files()):
-            is_equal = (self.top / target).is_file() and (self.top / target).read_bytes() == (self.top / source).read_bytes()
-            known_fault(source != target and (is_equal or target.endswith(".json")), "a rename that changes the pointer makes drafts stale")
         if first and source != target and (self.top / target).is_file():
             require(first.member == member and not first.failed and target not in self.growing())
             self.publish(first)
