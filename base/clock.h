@@ -3,6 +3,7 @@
 #define PROTOFS_BASE_CLOCK_H
 
 #include <stdint.h>
+#include <time.h>
 
 constexpr int MICROSECOND_NS = 1000;
 constexpr int MILLISECOND_NS = 1000 * MICROSECOND_NS;
@@ -15,5 +16,15 @@ uint64_t clock_now_us(void); /* the clock of clock_now_ms() */
 
 /* A signal that has a handler ends the sleep early. */
 void clock_sleep_ms(uint64_t ms);
+
+/* Also for a time before 1970. */
+static inline struct timespec clock_timespec_of(int64_t time_ns)
+{
+	constexpr int64_t SECOND = 1000000000;
+	const int64_t rest = time_ns % SECOND;
+
+	return (struct timespec){.tv_sec = time_ns / SECOND - (rest < 0),
+				 .tv_nsec = rest < 0 ? rest + SECOND : rest};
+}
 
 #endif

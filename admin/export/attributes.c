@@ -3,6 +3,7 @@
  * the mode may take away the permission to set extended attributes.
  */
 #include "admin/export/attributes.h"
+#include "base/clock.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -108,8 +109,8 @@ static bool set_mode(const struct new_file *file, mode_t mode, struct reterr *er
 
 static bool set_times(const struct new_file *file, const struct tree_attr *attr, struct reterr *err)
 {
-	const struct timespec times[] = {export_timespec(attr->atime_ns),
-					 export_timespec(attr->mtime_ns)};
+	const struct timespec times[] = {clock_timespec_of(attr->atime_ns),
+					 clock_timespec_of(attr->mtime_ns)};
 
 	int r = file->name ? utimensat(file->fd, file->name, times, AT_SYMLINK_NOFOLLOW)
 			   : futimens(file->fd, times);

@@ -15,10 +15,3 @@ void export_entry_done(struct export_entry *entry)
 	buf_done(&entry->target);
 }
 
-struct timespec export_timespec(int64_t time_ns)
-{
-	const int64_t second = SECOND_NS, rest = time_ns % second;
-
-	return (struct timespec){.tv_sec = time_ns / second - (rest < 0),
-				 .tv_nsec = rest < 0 ? rest + second : rest};
-}

@@ -30,6 +30,5 @@ struct export_entry {
 };
 
 void export_entry_done(struct export_entry *entry);
-struct timespec export_timespec(int64_t time_ns);
 
 #endif

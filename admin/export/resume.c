@@ -1,5 +1,6 @@
 /* The marker's note is the kernel's boot ID. */
 #include "admin/export/resume.h"
+#include "base/clock.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -42,7 +43,7 @@ int resume_begin(int top, uint64_t id, struct resume *ret, struct reterr *err)
 
 bool resume_has_file(const struct resume *resume, int at, const struct export_entry *entry)
 {
-	const struct timespec mtime = export_timespec(entry->attr.mtime_ns);
+	const struct timespec mtime = clock_timespec_of(entry->attr.mtime_ns);
 	struct stat st;
 
 	return resume->state == RESUME_KILLED &&

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "admin/export/libarchive.h"
+#include "base/clock.h"
 #include "base/le.h"
 #include "base/text/utf8.h"
 #include "tree/acl.h"
@@ -83,8 +84,8 @@ static void add_extents(struct archive_entry *header, const struct export_entry 
 int tar_header_fill(struct archive_entry *header, const struct export_entry *entry)
 {
 	const struct tree_attr *attr = &entry->attr;
-	const struct timespec atime = export_timespec(attr->atime_ns);
-	const struct timespec mtime = export_timespec(attr->mtime_ns);
+	const struct timespec atime = clock_timespec_of(attr->atime_ns);
+	const struct timespec mtime = clock_timespec_of(attr->mtime_ns);
 	int r = 0;
 
 	libarchive.entry_copy_pathname(header, entry->path);

@@ -116,7 +116,7 @@ int revert_put_record(const struct revert *revert, const struct revert_place *pl
 	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT},
 					 revert->options.touch
 						 ? (struct timespec){.tv_nsec = UTIME_NOW}
-						 : export_timespec(change->then->attr.mtime_ns)};
+						 : clock_timespec_of(change->then->attr.mtime_ns)};
 	const size_t length = strlen(place->name);
 	const int directory = place->directory;
 	char name[NAME_MAX + 1];

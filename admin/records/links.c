@@ -3,8 +3,8 @@
 
 #include <errno.h>
 
-#include "admin/export/entry.h"
 #include "admin/records/internal.h"
+#include "base/clock.h"
 
 /* Of a call's data, so that the answers fit too. */
 constexpr size_t NAMES_SIZE_MAX = BATCH_DATA_SIZE - BATCH_ITEMS_MAX * sizeof(struct batch_attr);
@@ -72,6 +72,6 @@ int records_put_links(struct records *records, const struct records_link *links,
 		return -errno;
 	for (size_t i = 0; i < call->count; i++)
 		records_events_add(&records->events, records->top.iter.fd, links[i].name,
-				   export_timespec(links[i].attr.mtime_ns));
+				   clock_timespec_of(links[i].attr.mtime_ns));
 	return (int)call->count;
 }

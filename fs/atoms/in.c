@@ -65,6 +65,29 @@ static int in_setattr(struct fs_request *request, const uint64_t *handle,
 	return in_getattr(request, handle, ret);
 }
 
+/* Whether the regular file INODE is shown. Only the mount of its writer shows an unfinished draft. */
+static bool is_visible(struct fs *fs, uint64_t inode)
+{
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	struct tree_draft draft;
+	struct tree_attr attr;
+
+	if (drafters_have(&in_of(fs)->drafters, inode))
+		return true;
+	if (tree_draft_get(tree, inode, &draft) == 0)
+		return draft.flags & DRAFT_WAITS;
+	return tree_attr(tree, inode, &attr) == 0 && attr.links > 0;
+}
+
+/* -ENOENT, or -ESTALE if NAME has just got another file. */
+static int hide(struct fs_request *request, const char *name, uint64_t inode)
+{
+	const struct former now =
+		links_find_former(tree_of(request), name_key_directory(name), name_key_leaf(name));
+
+	return now.attr.inode == inode ? -ENOENT : -ESTALE;
+}
+
 /* A link is not cached while it has a draft, so that its next lookup can wait for the close. */
 static int show_link(struct fs_request *request, const char *name, struct entry *entry)
 {
@@ -91,14 +114,18 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 	drafters_await(&in_of(request->fs)->drafters, request, drafters_hash(name));
 	for (unsigned n = 0; r == -ESTALE && n < LOOKUPS_MAX; n++) {
 		r = names_lookup(request, name, ret);
+		if (r == 0 && S_ISREG(ret->attr.st_mode) && !is_visible(request->fs, inode_of(ret->id)))
+			r = hide(request, name, inode_of(ret->id));
 		if (r == 0)
 			r = (is_by_name ? record_show : show_link)(request, name, ret);
 	}
 	return r;
 }
 
-static enum view_tree_verdict filter_written(struct fs *fs, const char *name)
+static enum view_tree_verdict filter_written(struct fs *fs, const char *name, uint64_t inode, uint32_t mode)
 {
+	if (S_ISREG(mode))
+		return is_visible(fs, inode) ? VIEW_TREE_LIST_UNCACHED : VIEW_TREE_OMIT;
 	return drafters_expect(&in_of(fs)->drafters, drafters_hash(name)) ? VIEW_TREE_LIST_UNCACHED
 									  : VIEW_TREE_LIST;
 }
@@ -133,7 +160,7 @@ static int in_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 	if (listing_wants_attr(listing))
 		aliases_enable(aliases_of_top(request));
 	return names_list(request, 0, offset,
-			  listing_wants_attr(listing) ? filter_written : nullptr, listing);
+			  filter_written, listing);
 }
 
 /* ---- Changing ------------------------------------------------------------------------------- */

@@ -463,7 +463,7 @@ int record_show(struct fs_request *request, const char *name, struct entry *entr
 	if (S_ISDIR(entry->attr.st_mode))
 		return 0;
 	if (!S_ISLNK(entry->attr.st_mode))
-		return is_present ? record_show_private(request, name, entry) : 0;
+		return record_show_private(request, name, entry);
 	if (is_present && drafters_expect(drafters, drafters_hash(name)))
 		return record_show_private(request, name, entry);
 	int r = read_link(request, &wanted);

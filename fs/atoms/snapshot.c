@@ -141,6 +141,8 @@ static int place_lookup(struct fs_request *request, const char *name, struct ent
 	if (place == LINKS || place == RECORDS) {
 		const int r = enter_names(request)->lookup(request, name, ret);
 		request->id = id;
+		if (r == 0 && S_ISREG(ret->attr.st_mode)) /* an unfinished draft */
+			return -ENOENT;
 		if (r < 0 || place == LINKS)
 			return r;
 		if (!S_ISDIR(ret->attr.st_mode))
@@ -168,6 +170,7 @@ static int place_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	if (place == RECORDS)
 		listing_show_links_as_files(listing, nullptr, nullptr);
 	if (place == LINKS || place == RECORDS) {
+		listing_omit_files(listing);
 		const int r = enter_names(request)->readdir(request, handle, offset, listing);
 		request->id = id;
 		return r;

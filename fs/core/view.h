@@ -187,6 +187,8 @@ bool listing_wants_attr(const struct listing *listing);
  */
 typedef bool listing_convert_fn(void *arg, const char *name, struct entry *entry);
 void listing_show_links_as_files(struct listing *listing, listing_convert_fn *convert, void *arg);
+/* From now on, the names that are added as regular files are left out. */
+void listing_omit_files(struct listing *listing);
 
 /* ---- The view ------------------------------------------------------------------------------- */
 

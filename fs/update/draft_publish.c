@@ -13,7 +13,6 @@
 #include "fs/core/cluster/change.h"
 #include "fs/update/draft_table.h"
 #include "fs/update/name_format.h"
-#include "fs/update/name_update.h"
 #include "fs/update/reuse.h"
 #include "tree/log/receipt.h"
 
@@ -184,7 +183,7 @@ static int read_version(void *arg, void *data, size_t size, uint64_t offset)
 	draft->published = plan->file.size;
 	if (draft->flags & DRAFT_APPENDS_LATER)
 		draft->kind = DRAFT_APPENDS;
-	int r = name_update_depend_on(self, atom);
+	int r = applying_depend_on(self, atom);
 	if (r < 0)
 		return r;
 	if (present->is_atom) /* nobody repeats a close(2), so a killed caller does not end this */

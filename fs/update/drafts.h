@@ -20,9 +20,8 @@
 #define PROTOFS_FS_UPDATE_DRAFTS_H
 
 #include "fs/core/draft_state.h"
-#include "fs/update/links.h"
+#include "fs/update/applying.h"
 #include "tree/records/draft.h"
-#include "tree/update/apply.h"
 
 /* The SIZE of an UPDATE_DRAFT. INODE is the draft, unless a comment says otherwise. */
 enum draft_step : uint64_t {
@@ -50,14 +49,6 @@ enum draft_step_flags {
 
 constexpr uint64_t PUBLISHED_INVALID =
 	UINT64_MAX; /* for the format of its name, and so it is raw */
-
-/* What applies an update, or ends a draft by itself. */
-struct applying {
-	struct fs *fs;
-	struct update_run *run;
-	const struct remote_caller *caller; /* may be nullptr */
-	struct reterr *err;
-};
 
 /* At the start of a role. CHANGED gets each name that a draft changes, other than by its own step. */
 void drafts_reset(struct fs *fs, draft_changed_fn *changed);

@@ -39,7 +39,5 @@ struct name_entry {
 bool name_update_concerns(const struct update *update);
 /* As tree_apply() for such an update, with all that the collector of atoms requires. */
 [[nodiscard]] int name_update_apply(const struct applying *self);
-/* Call before ATOM gets a name. -ENOENT: it was collected or lost. */
-[[nodiscard]] int name_update_depend_on(const struct applying *self, const struct named_atom *atom);
 
 #endif

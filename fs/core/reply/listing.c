@@ -54,6 +54,8 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 	struct entry plain = *entry;
 	struct node *node = nullptr;
 
+	if (listing->omits_files && S_ISREG(plain.attr.st_mode))
+		return true;
 	if (plain.attr.st_ino == 0)
 		plain.attr.st_ino = inode_number_of(entry->id);
 	if (listing->as_files)
@@ -97,4 +99,9 @@ void listing_undo(struct listing *listing)
 	for (size_t i = 0; i < listing->node_count; i++)
 		node_unref(listing->fs->nodes, listing->nodes[i], 1);
 	listing->node_count = 0;
+}
+
+void listing_omit_files(struct listing *listing)
+{
+	listing->omits_files = true;
 }

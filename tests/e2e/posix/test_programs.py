@@ -51,7 +51,7 @@ def test_a_directorys_time_tells_of_what_is_new():
 
         for change, directories in (
                 (lambda: append(mnt / f"space/{new_uuid()}", frame(b"x")), ("space", "wal", "atoms")),
-                (lambda: put(mnt, b"y"), (f"atoms/{pointer.segment}", "atoms/in")),
+                (lambda: put(mnt, b"y"), (f"atoms/{pointer.segment}",)),
                 (lambda: write(mnt / "space/small", b"x"), ("space",)),
                 (lambda: write(mnt / "atoms/in/y", b"x"), ("atoms/in",)),
                 (lambda: os.unlink(mnt / "atoms/by-name/y"), ("atoms/in",)),

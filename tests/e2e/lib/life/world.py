@@ -296,7 +296,7 @@ class World:
 
     def delete_record(self, name: str) -> None:
         """Also removes the directories that it leaves empty."""
-        top = f"{self.owner.mnt}/atoms/in"
+        top = f"{self.owner.mnt}/atoms/by-name"
         self.site.record(self.owner.name, "rm", f"{top}/{name}")
         os.unlink(f"{top}/{name}")
         del self.contents.names[name]
