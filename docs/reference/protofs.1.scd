@@ -516,7 +516,7 @@ JSON and MessagePack are validated; JSON is UTF-8, with or without a byte-order 
 
 *--name* _PATH_
 	Store one _FILE_, by default standard input, as the record _atoms/by-name/PATH_, and create the directories that are missing.
-	The extension selects the format. A failure or a kill leaves the old record. It needs the permissions of a rename from the top of _atoms/by-name_.
+	The extension selects the format. A failure or a kill leaves the old record. It needs the permissions of a rename within the record's directory.
 
 *--if-match* _POINTER_, *--if-absent*
 	With *--name*: store it only if the record has this pointer, or does not exist. Otherwise print the present pointer, if there
@@ -1193,7 +1193,7 @@ with the standard layout also at the top. None is listed. Once the store has an 
 |  _atoms/by-name/_
 :  the named records as regular files, which any tool can read and replace, in directories; cached by the kernel outside clusters and replicas; not listed
 |  _atoms/in/_
-:  a file written here becomes an atom on close, and its name a link to it
+:  a file written here becomes an atom on close, and its name a link to it; remove that in _by-name/_
 |  _roots/_
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
