@@ -35,7 +35,7 @@ const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req
 	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
 	request->wait.has_grace = false;
-	request->reply_lost = request->uncommitted = request->writeback = false;
+	request->reply_lost = request->uncommitted = request->writeback = request->datasync = false;
 	request->progress = (struct request_progress){};
 	request_observe_waits(request);
 

@@ -14,13 +14,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/thread/waiting.h"
 #include "fs/atoms/draft_steps.h"
 #include "fs/atoms/record.h"
 #include "fs/fuse/process.h"
 #include "fs/posix/tree_node.h"
 #include "fs/shared/buffers.h"
-#include "tree/snapshot/undo.h"
 
 enum fate { FATE_ALIVE, FATE_WRITER_KILLED, FATE_OPENER_KILLED };
 
@@ -39,6 +39,7 @@ struct draft {
 	_Atomic pid_t last_writer, other_writer; /* the latter is not the opener */
 	_Atomic enum fate fate;
 	atomic_bool has_changed; /* since it was last published */
+	atomic_bool is_pristine; /* its program has neither written nor truncated it */
 	atomic_bool is_left;     /* the opener may have closed its last descriptor */
 
 	struct mutex lock; /* protects the rest, and is held across updates */
@@ -105,6 +106,7 @@ void draft_free(struct draft *draft)
 		.opener = process_of(request),
 		.is_synchronous = fs_writes_synchronously(fs, flags),
 		.has_changed = flags & (O_TRUNC | O_CREAT),
+		.is_pristine = !(flags & O_TRUNC),
 		.opens = 1};
 	drafters->asked++;
 	int r = draft_step_begin(request, record->name, flags, record->is_by_name, access,
@@ -188,6 +190,7 @@ static void note_change(struct fs_request *request)
 	const pid_t process = request->pid == draft->last_writer ? request->pid
 								 : process_of(request);
 
+	draft->is_pristine = false;
 	draft->last_writer = process;
 	if (process != draft->opener)
 		draft->other_writer = process;
@@ -424,7 +427,7 @@ int draft_locked(struct fs_request *request)
 	if (!request->node || request->node->view != &view_draft)
 		return 0;
 	int r = lock(request, &item);
-	if (r == 0 && !draft_of(request)->has_changed)
+	if (r == 0 && (!draft_of(request)->has_changed || draft_of(request)->is_pristine))
 		r = draft_step_refresh(request, &item);
 	fs_invalidate_attr(request->fs, request->id);
 	return unlock(draft_of(request), r);
@@ -459,6 +462,8 @@ static bool judge_close(struct fs_request *request, pid_t process)
 	} else if (is_opener) {
 		draft->is_left = !process_has_open(request->pid, request->fs->device, request->id);
 		is_last = draft->is_left && !process_lives(draft->other_writer);
+	} else if (draft->is_left) {
+		draft->is_left = !process_has_open(draft->opener, request->fs->device, request->id);
 	}
 	if (draft->is_left)
 		drafters_set_state(drafters_of(request), &draft->drafter, DRAFTER_CLOSED);
@@ -536,6 +541,19 @@ static void draft_release(struct fs_request *request, uint64_t, int)
 		fs_report(request->fs, &request->err);
 }
 
+/* Whether all that is missing is the RELEASE. An empty draft is in that state after each `>`. */
+static bool is_closed(struct fs_request *request)
+{
+	constexpr int RECENT_MS = 2000;
+	const struct draft *draft = draft_of(request);
+	struct tree_attr file;
+
+	return draft->drafter.state != DRAFTER_OPEN && !process_lives(draft->other_writer) &&
+	       !process_has_open(draft->opener, request->fs->device, request->id) &&
+	       tree_attr(tree_of(request), draft->drafter.inode, &file) == 0 &&
+	       (file.size > 0 || (draft->opener != 0 && draft->drafter.closed_ms + RECENT_MS > clock_now_ms()));
+}
+
 int draft_finish(struct fs_request *request, struct record *record)
 {
 	struct draft *draft = record->draft;
@@ -545,7 +563,7 @@ int draft_finish(struct fs_request *request, struct record *record)
 	request->node = &record->node;
 	request->id = record->node.id;
 	mutex_lock(&draft->lock);
-	return end(request, draft->drafter.state != DRAFTER_OPEN);
+	return end(request, is_closed(request));
 }
 
 int draft_truncate(struct fs_request *request, const struct setting *setting, struct entry *ret)

@@ -179,6 +179,8 @@ int draft_settle_all(struct fs_request *request)
 	struct drafters *drafters = &in_of(request->fs)->drafters;
 	const struct update update = step(DRAFT_SETTLE, 0, 0);
 
+	if (request->datasync) /* SQLite does that at each commit */
+		return 0;
 	drafters_await(drafters, request, 0);
 	if (names_are_sent(request)
 		    ? !drafters->may_wait && !drafters_append(drafters, 0)

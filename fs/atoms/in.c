@@ -380,7 +380,7 @@ void in_start_sweeping(struct fs *fs)
 
 	if (fs->options.read_only)
 		return;
-	/* After a crash, the first request must find the drafts ended. But it must not wait for the bucket. */
+	/* After a crash, the first request must find the drafts ended. But the mount must not hang. */
 	const uint64_t first_ms = drafts_are_local(fs) ? sweep(fs) : 0;
 	const int r = periodic_start("drafts", sweep, fs, first_ms, &in->sweeper);
 	if (r == 0)

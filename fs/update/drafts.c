@@ -8,6 +8,7 @@
 
 #include "base/model/errors.h"
 #include "base/thread/waiting.h"
+#include "engine/barrier.h"
 #include "engine/compact.h"
 #include "fs/sharing.h"
 #include "fs/update/draft_publish.h"
@@ -33,6 +34,8 @@ bool drafts_are_local(struct fs *fs)
 {
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 
+	if (fs->options.cluster || engine_has_barrier(fs->engine))
+		return false;
 	return !fs->options.cloud ||
 	       (!tree_may_wait_for_cloud(tree) && tree_drafts(tree, check_local, fs->engine) == 0);
 }

@@ -52,7 +52,7 @@ constexpr uint64_t PUBLISHED_INVALID =
 
 /* At the start of a role. CHANGED gets each name that a draft changes, other than by its own step. */
 void drafts_reset(struct fs *fs, draft_changed_fn *changed);
-/* Whether a sweep needs nothing that is only in the bucket. */
+/* Whether a sweep waits neither for the bucket nor for other members. */
 bool drafts_are_local(struct fs *fs);
 [[nodiscard]] int drafts_apply(const struct applying *self);
 /* As DRAFT_SETTLE. */

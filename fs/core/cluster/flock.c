@@ -303,8 +303,7 @@ int flock_apply(struct fs_request *request, struct flock_key key, uint64_t owner
 		return -ENOMEM;
 	*entry = (struct flock_entry){.key = key, .owner = owner, .exclusive = exclusive};
 	cond_init_monotonic(&entry->may_proceed);
-	if (is_root_lock(entry) && request->fs->options.fence_root &&
-	    request_process(request, &entry->process) < 0)
+	if (is_root_lock(entry) && request_process(request, &entry->process) < 0)
 		entry->process = 0;
 	mutex_lock(&table->lock);
 	const int r = take(request, table, entry, !(op & LOCK_NB));

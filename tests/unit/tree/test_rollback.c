@@ -280,6 +280,41 @@ START_TEST(hidden_files_stay_and_orphans_do_not_return)
 }
 END_TEST
 
+static uint64_t begin_draft(const char *name)
+{
+	const struct tree_new wanted = {.parent = TREE_NAMES, .name = name, .mode = S_IFREG | 0600};
+	struct tree_draft draft = {.directory = TREE_NAMES, .name = "record", .published = 7};
+
+	OK(tree_draft_make(tree, &wanted, &draft));
+	return draft.inode;
+}
+
+/* With and without the name of their record. */
+START_TEST(drafts_outlast_a_crash_and_a_rollback)
+{
+	const char *name = _i ? "record" : nullptr;
+	struct tree_draft draft;
+	struct tree_attr attr;
+
+	make_store();
+	const uint64_t ended = begin_draft(name);
+	take_snapshot(0);
+	OK(tree_draft_get(tree, ended, &draft));
+	OK(tree_draft_end(tree, &draft, false));
+	const uint64_t open = begin_draft(name);
+	OK(tree_sync(tree, open, nullptr, nullptr));
+	crash(1);
+	OK(tree_rollback(tree, &snapshots[0]));
+	ck_assert_int_eq(tree_attr(tree, ended, &attr), -ESTALE);
+	ck_assert_int_eq(tree_draft_get(tree, ended, &draft), -ESTALE);
+	OK(tree_attr(tree, open, &attr));
+	OK(tree_draft_get(tree, open, &draft));
+	ck_assert(draft.published == 7 && strcmp(draft.name, "record") == 0);
+	check_all();
+	free_store();
+}
+END_TEST
+
 START_TEST(promises_return_to_their_old_state)
 {
 	struct tree_usage usage;
@@ -348,6 +383,7 @@ int main(void)
 	tcase_add_loop_test(tests, random_histories_match_a_model, 0, THOROUGH ? 8 : 1);
 	tcase_add_test(tests, a_power_cut_leaves_the_old_state_or_the_new);
 	tcase_add_loop_test(tests, hidden_files_stay_and_orphans_do_not_return, 0, 3);
+	tcase_add_loop_test(tests, drafts_outlast_a_crash_and_a_rollback, 0, 2);
 	tcase_add_test(tests, promises_return_to_their_old_state);
 	tcase_add_test(tests, a_deleted_snapshot_shares_nothing);
 	tcase_add_test(tests, diff_sees_an_overwrite_within_one_clock_tick);
