@@ -232,7 +232,7 @@ class Model:
 
     def _store(self, name: Name, data: bytes) -> None:
         path, new = self.top / str(name.path), self.scratch / "version"
-        name.version += data != self.stored(name) or name.first is not None  # a known fault: an empty first version makes edits stale
+        name.version += data != self.stored(name)
         name.first = None
         new.write_bytes(data)
         os.chown(new, path.stat().st_uid, path.stat().st_gid)

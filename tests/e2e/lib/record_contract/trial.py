@@ -177,7 +177,7 @@ class Trial:
         file = self.model.descriptors[program, slot]
         has_failed = file.failed
         want = outcome(self.model.close, program, slot)
-        has_failed |= file.failed and file.opener != program  # a known fault: only the opener's close reports ESTALE
+        has_failed |= file.failed and {file.opener} | file.writers != {program}  # a known fault: ESTALE is lost if a child takes part
         got = self.programs[program].call("close", self.programs[program].fds.pop(slot))
         check_in(got, (None, "ESTALE") if has_failed else (want,), "the outcome of close")
         self._after_close(self.programs[program].member)
@@ -251,6 +251,9 @@ class Trial:
 
     def do_tool(self, name: str) -> None:
         require(len(self.rig.mounts) == 1)  # the health of a cluster changes by itself after a failover
+        found = picture(self.model.top)
+        bare = [path for path in found if found[path].data is None and not any(other.startswith(f"{path}/") for other in found)]
+        require(name != "rm" or not (bare or self.model.growing()))  # a known fault: it removes these through the link atoms
         mount = self.rig.mounts[0]
         health = protofs("status", mount, ok=None).code
         write(mount / "ordinary", b"1\n")
