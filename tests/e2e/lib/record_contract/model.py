@@ -69,7 +69,6 @@ class Kind(enum.Enum):
 class Name:
     """What the open files of one record share. It follows a rename."""
     path: str | None  # None after an unlink, or a rename over it
-    version: int = 0  # counts the changes of its contents
     first: "File | None" = None  # the draft that readers see, while no version is published
 
 
@@ -83,10 +82,11 @@ class File:
     opener: str
     member: int
     kind: Kind
-    base: int  # the version that it has read, emptied or published last
+    base: bytes  # the contents that it has read, emptied or published last
     changed: bool = False  # since it was opened or published
     unpublished: bytes = b""  # of an APPEND draft
     has_published: bool = False
+    refused: bool = False  # with ESTALE; its close tries again
     failed: bool = False  # it publishes nothing any more
     watches: "File | None" = None  # the first draft that a reader has opened
     lock: tuple[str, int] | None = None  # the path, and the descriptor of its lock file
@@ -112,7 +112,7 @@ class Model:
         return [holder for (holder, _), held in self.descriptors.items() if held is file]
 
     def usable(self, program: str, slot: int) -> File:
-        require((program, slot) in self.descriptors and not self.descriptors[program, slot].failed)
+        require((program, slot) in self.descriptors and not self.descriptors[program, slot].refused)
         return self.descriptors[program, slot]
 
     def is_unused(self, path: str) -> bool:
@@ -137,7 +137,7 @@ class Model:
         is_new = not os.path.exists(self.top / path)
         fd = os.open(self.top / path, flags & ~os.O_TRUNC, mode)
         name = self.names.setdefault(path, Name(path))
-        file = self.descriptors[program, slot] = File(fd, flags, name, path, program, member, Kind.READ, name.version)
+        file = self.descriptors[program, slot] = File(fd, flags, name, path, program, member, Kind.READ, self.stored(name))
         if not flags & os.O_ACCMODE:
             file.watches = name.first
             return
@@ -165,7 +165,7 @@ class Model:
         require(size == 0 or size != size_of(file.fd) and not (file.kind is Kind.APPEND and (file.has_published or file.changed)))
         os.ftruncate(file.fd, size)
         file.kind = Kind.REPLACE if size == 0 or file.kind is Kind.REPLACE else Kind.EDIT
-        file.base = file.base if size else file.name.version
+        file.base = file.base if size else self.stored(file.name)
         file.changed, file.unpublished = True, b""
         file.writers.add(program)
 
@@ -216,23 +216,22 @@ class Model:
         name = file.name
         if file.failed or not file.changed or name.path is None:
             return
-        is_current = file.base == name.version
+        is_current = file.base == self.stored(name)
         if file.kind is Kind.EDIT and not is_current:
-            file.failed = True
+            file.refused = True
             raise OSError(errno.ESTALE, "the record has changed")
         data = self.stored(name) + file.unpublished if file.kind is Kind.APPEND else file.data()
         if not data and not is_current and file.kind is Kind.REPLACE:
             return
         self._store(name, data)
         if is_current or file.kind is not Kind.APPEND:
-            file.base = name.version
+            file.base = self.stored(name)
         file.changed, file.unpublished, file.has_published = False, b"", True
         if file.flags & os.O_APPEND and file.kind is Kind.REPLACE:
             file.kind = Kind.APPEND
 
     def _store(self, name: Name, data: bytes) -> None:
         path, new = self.top / str(name.path), self.scratch / "version"
-        name.version += data != self.stored(name)
         name.first = None
         new.write_bytes(data)
         os.chown(new, path.stat().st_uid, path.stat().st_gid)
@@ -308,7 +307,7 @@ class Model:
         if file.kind is not Kind.READ and not file.changed:
             file.kind = Kind.APPEND if file.flags & os.O_APPEND else Kind.EDIT
             Path(f"/proc/self/fd/{file.fd}").write_bytes(self.stored(name))
-            file.base = name.version
+            file.base = self.stored(name)
 
     def unlock(self, program: str, slot: int) -> None:
         file = self.usable(program, slot)
@@ -333,7 +332,7 @@ class Model:
         require(not (self.top / source).is_dir())
         first = self.growing().get(source)
         if first and source != target and (self.top / target).is_file():
-            require(first.member == member and not first.failed and target not in self.growing())
+            require(first.member == member and not first.refused and target not in self.growing())
             self.publish(first)
         os.rename(self.top / source, self.top / target)
         if source != target:

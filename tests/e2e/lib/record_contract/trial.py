@@ -170,14 +170,14 @@ class Trial:
     def do_unlock(self, program: str, slot: int) -> None:
         self.model.unlock(program, slot)
         got = self.programs[program].call("flock", self.programs[program].fds[slot], fcntl.LOCK_UN)
-        check_in(got, (None, "ESTALE") if self.model.descriptors[program, slot].failed else (None,), "the outcome of the unlock")
+        check_in(got, (None, "ESTALE") if self.model.descriptors[program, slot].refused else (None,), "the outcome of the unlock")
 
     def do_close(self, program: str, slot: int) -> None:
         require((program, slot) in self.model.descriptors)
         file = self.model.descriptors[program, slot]
-        has_failed = file.failed
+        has_failed = file.refused
         want = outcome(self.model.close, program, slot)
-        has_failed |= file.failed and {file.opener} | file.writers != {program}  # a known fault: ESTALE is lost if a child takes part
+        has_failed |= file.refused and {file.opener} | file.writers != {program}  # a known fault: ESTALE is lost if a child takes part
         got = self.programs[program].call("close", self.programs[program].fds.pop(slot))
         check_in(got, (None, "ESTALE") if has_failed else (want,), "the outcome of close")
         self._after_close(self.programs[program].member)
@@ -337,7 +337,8 @@ class Trial:
         """Writes BEFORE bytes while there is space, and DURING bytes while there is none. Then it closes, and frees space."""
         file = self.model.usable(program, slot)
         require(not self.rig.cluster and (cause == "quota" or self.rig.disk))
-        require(self.model.holders(file) == [file.opener] and file.kind is not Kind.READ and file.base == file.name.version)
+        require(self.model.holders(file) == [file.opener] and file.kind is not Kind.READ)
+        require(file.base == self.model.stored(file.name))
         require(all(other is file or other.kind is Kind.READ for other in self.model.files() if other.name is file.name))
         self.do_sync()
         self.do_write(program, slot, before)
