@@ -100,6 +100,8 @@ void dispatch_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
 		    struct fuse_file_info *info);
 
 /* dispatch_lock.c */
+/* The kernel's own lock owner recurs as soon as a file is closed, which is before its RELEASE is served. */
+uint64_t dispatch_flock_owner(const struct fuse_file_info *info);
 void dispatch_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, struct flock *lock);
 void dispatch_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, struct flock *lock,
 		    int waits);

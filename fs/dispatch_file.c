@@ -214,7 +214,7 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	/* The next holder of a record's lock must find what this one has written. */
 	const bool unlocks_last = has_begun && info->flock_release && record_is_named(&request);
 	if (info->flock_release && !unlocks_last)
-		flock_release(fs, info->lock_owner);
+		flock_release(fs, dispatch_flock_owner(info));
 	if (has_begun && view->release && open_table_use(fs, &handle, nullptr) == 0)
 		view->release(&request, handle, info->flags);
 	if (has_begun && request.progress.is_resumable) {
@@ -223,7 +223,7 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 	}
 	if (unlocks_last) {
 		record_await_writers(&request);
-		flock_release(fs, info->lock_owner);
+		flock_release(fs, dispatch_flock_owner(info));
 	}
 	open_table_confirm(fs, info->fh);
 	(void)open_table_remove(fs, &info->fh);

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/file.h>
 
+#include "base/hash.h"
 #include "fs/atoms/record.h"
 #include "fs/core/cluster/flock.h"
 #include "fs/core/reply/reply.h"
@@ -150,6 +151,13 @@ static int set_flock(struct fs_request *request, struct file_lock wanted, bool w
 	return r < 0 ? r : set_lock(request, &wanted, true);
 }
 
+uint64_t dispatch_flock_owner(const struct fuse_file_info *info)
+{
+	const uint64_t parts[] = {info->lock_owner, info->fh};
+
+	return hash64_of(parts, sizeof(parts));
+}
+
 void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op)
 {
 	const struct file_lock wanted = whole_file(info, op);
@@ -165,10 +173,10 @@ void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 	if (r == 0 && !is_in_table)
 		r = set_flock(&request, wanted, !(op & (LOCK_NB | LOCK_UN)));
 	else if (r == 0 && record_is_named(&request))
-		r = record_flock(&request, info->lock_owner, op);
+		r = record_flock(&request, dispatch_flock_owner(info), op);
 	else if (r == 0)
-		r = flock_apply(&request, (struct flock_key){.node = id}, info->lock_owner, op);
+		r = flock_apply(&request, (struct flock_key){.node = id}, dispatch_flock_owner(info), op);
 	reply_error(&request, r);
 	if (r == 0 && is_in_table && request.reply_lost)
-		flock_release(request.fs, info->lock_owner);
+		flock_release(request.fs, dispatch_flock_owner(info));
 }

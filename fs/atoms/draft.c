@@ -284,6 +284,8 @@ static int draft_write(struct fs_request *request, uint64_t, int flags, const vo
 	/* A failed append leaves no gap, as in any file. */
 	if (!(flags & O_APPEND) || item.kind != DRAFT_APPENDS)
 		update_gap(&draft->gap, write.offset, write.offset + size, r);
+	else if (r == 0)
+		draft->drafter.has_appended = true;
 	draft->has_changed = true;
 	return unlock(draft, r);
 }
@@ -379,6 +381,7 @@ static int draft_reopen(struct fs_request *request, int flags, struct opened *re
 		r = draft_step_publish(request, item);
 	if (r < 0)
 		return r;
+	draft->drafter.has_appended = false;
 	/* In atoms/in, an empty file waits for its end. */
 	draft->has_changed = !(item->flags & DRAFT_BY_NAME) && draft_has_name(request, item);
 	drafters_set_state(drafters_of(request), &draft->drafter, DRAFTER_OPEN);

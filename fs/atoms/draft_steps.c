@@ -167,11 +167,33 @@ int draft_step_end(struct fs_request *request, uint64_t inode, bool publishes)
 
 	if (tree_draft_get(tree_of(request), inode, &item) < 0)
 		return submit(request, &update, nullptr);
+	const bool is_quick = !publishes && item.kind != DRAFT_APPENDS && !draft_has_name(request, &item);
+	if (is_quick && item.flags & DRAFT_BY_NAME && !names_are_sent(request))
+		return update_submit(request, names_tree_id(TREE_NAMES), &update, nullptr);
 	/* rsync is about to set the mode of its temporary file, which it cannot do to a link. */
 	if (!(item.flags & DRAFT_BY_NAME) && name_is_temporary(item.name, final))
 		drafters_mark(&in_of(request->fs)->drafters,
 			      drafters_hash(name_key(item.directory, item.name, key)));
 	return submit_version(request, &item, &update);
+}
+
+/* Without space, the record must still be readable, and removable. */
+int draft_settle_name(struct fs_request *request, const char *name)
+{
+	struct drafters *drafters = &in_of(request->fs)->drafters;
+	struct update update = step(DRAFT_SETTLE, name_key_directory(name), 0);
+
+	drafters_await(drafters, request, drafters_hash(name));
+	if (!drafters_have_appended(drafters, drafters_hash(name)))
+		return 0;
+	update.name = name_key_leaf(name);
+	const int r = submit(request, &update, nullptr);
+	if (r == -ECANCELED || r == -EINTR)
+		return r;
+	if (r < 0 && request->err.code < 0)
+		fs_report(request->fs, &request->err);
+	request->err.code = 0;
+	return 0;
 }
 
 int draft_settle_all(struct fs_request *request)

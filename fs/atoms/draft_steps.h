@@ -28,6 +28,11 @@ int draft_explain(struct fs_request *request, const struct tree_draft *item, int
 [[nodiscard]] int draft_step_publish(struct fs_request *request, const struct tree_draft *item);
 [[nodiscard]] int draft_step_end(struct fs_request *request, uint64_t inode, bool publishes);
 
+/*
+ * For a lookup: waits for the drafts of NAME that are ending, and publishes what this mount has appended to it.
+ * A program that moves or compresses the record would otherwise drop those bytes.
+ */
+[[nodiscard]] int draft_settle_name(struct fs_request *request, const char *name);
 /* For a sync: waits for the drafts that are ending, and publishes appended bytes and waiting drafts. */
 [[nodiscard]] int draft_settle_all(struct fs_request *request);
 /* With writers=any, outside of a request: ends this member's drafts that no program has open. */

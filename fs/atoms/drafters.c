@@ -131,6 +131,17 @@ bool drafters_append(struct drafters *drafters, uint64_t name_hash)
 	return at != nullptr;
 }
 
+bool drafters_have_appended(struct drafters *drafters, uint64_t name_hash)
+{
+	bool any = false;
+
+	mutex_lock(&drafters->lock);
+	for (struct drafter *at = LIST_FIRST(&drafters->open); at; at = LIST_NEXT(at, link))
+		any |= at->name_hash == name_hash && at->has_appended;
+	mutex_unlock(&drafters->lock);
+	return any;
+}
+
 static bool find(struct drafters *drafters, uint64_t inode, bool only_incomplete)
 {
 	mutex_lock(&drafters->lock);

@@ -34,6 +34,7 @@ struct drafter {
 	uint64_t name_hash; /* this and the next two are protected by the mutex */
 	enum drafter_state state;
 	uint64_t closed_ms;
+	atomic_bool has_appended; /* since it has last published */
 	atomic_bool is_observed;   /* somebody has looked at its record meanwhile */
 	atomic_bool is_incomplete; /* a write has failed, or the program was killed */
 };
@@ -69,6 +70,8 @@ void drafters_await(struct drafters *drafters, struct fs_request *request, uint6
 
 /* Whether a program has that record, or with 0 any, open for appending. */
 bool drafters_append(struct drafters *drafters, uint64_t name_hash);
+/* Whether one may have appended bytes to it that are not published. */
+bool drafters_have_appended(struct drafters *drafters, uint64_t name_hash);
 /* Whether INODE is an open draft; and whether it is one that must not become a record. */
 bool drafters_have(struct drafters *drafters, uint64_t inode);
 bool drafters_have_incomplete(struct drafters *drafters, uint64_t inode);

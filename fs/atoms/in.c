@@ -111,7 +111,9 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 	int r = -ESTALE;
 
 	aliases_enable(aliases_of_top(request));
-	drafters_await(&in_of(request->fs)->drafters, request, drafters_hash(name));
+	const int settled = draft_settle_name(request, name);
+	if (settled < 0)
+		return settled;
 	for (unsigned n = 0; r == -ESTALE && n < LOOKUPS_MAX; n++) {
 		r = names_lookup(request, name, ret);
 		if (r == 0 && S_ISREG(ret->attr.st_mode) && !is_visible(request->fs, inode_of(ret->id)))
@@ -201,25 +203,52 @@ static int in_mknod(struct fs_request *request, const char *name, mode_t mode, d
 	return r < 0 ? r : in_lookup(request, name, ret);
 }
 
-/* mv would copy a link to another filesystem, and then remove its record. `rm -rf` gets here by a listing. */
-static int in_unlink(struct fs_request *request, const char *name)
+/* Whether NAME is a file that was written in atoms/in and is no record yet, or a temporary file. */
+static bool is_scratch(struct fs_request *request, const char *name)
 {
 	const char *leaf = name_key_leaf(name);
-	char path[NESTED_PATH_SIZE], final[TREE_NAME_MAX + 1];
-	struct entry entry = {};
+	const struct former present =
+		links_find_former(tree_of(request), name_key_directory(name), leaf);
+	char final[TREE_NAME_MAX + 1];
+	struct tree_draft draft;
+
+	if (slice_starts_with(slice_of_text(leaf), ATOMS_IN_TRANSIENT))
+		return true;
+	if (S_ISLNK(present.attr.mode))
+		return name_is_temporary(leaf, final) &&
+		       drafters_expect(&in_of(request->fs)->drafters, drafters_hash(name));
+	return !S_ISDIR(present.attr.mode) &&
+	       (tree_draft_get(tree_of(request), present.attr.inode, &draft) < 0 ||
+		!(draft.flags & DRAFT_BY_NAME));
+}
+
+/* mv would copy a link to another filesystem, and then remove its record. `rm -rf` gets here by a listing. */
+[[nodiscard]] static int check_removal(struct fs_request *request, const char *name)
+{
+	char path[NESTED_PATH_SIZE];
 
 	request_block_unrepeatable(request);
-	if (node_top(request->id) == NODE_ATOMS_IN &&
-	    !slice_starts_with(slice_of_text(leaf), ATOMS_IN_TRANSIENT) &&
-	    names_lookup(request, name, &entry) == 0 && S_ISLNK(entry.attr.st_mode) &&
-	    !(name_is_temporary(leaf, final) &&
-	      drafters_expect(&in_of(request->fs)->drafters, drafters_hash(name))))
-		return reterr_set(
-			&request->err, -EPERM,
-			"a record cannot be removed in .protofs/atoms/in: remove "
-			".protofs/atoms/by-name/%s",
-			name_path(tree_of(request), name_key_directory(name), leaf, path));
-	return in_await_other_tops(request, names_unlink(request, name));
+	if (node_top(request->id) != NODE_ATOMS_IN || is_scratch(request, name))
+		return 0;
+	return reterr_set(&request->err, -EPERM,
+			  "a record cannot be removed in .protofs/atoms/in: remove "
+			  ".protofs/atoms/by-name/%s",
+			  name_path(tree_of(request), name_key_directory(name), name_key_leaf(name),
+				    path));
+}
+
+static int in_unlink(struct fs_request *request, const char *name)
+{
+	const int r = check_removal(request, name);
+
+	return r < 0 ? r : in_await_other_tops(request, names_unlink(request, name));
+}
+
+static int in_rmdir(struct fs_request *request, const char *name)
+{
+	const int r = check_removal(request, name);
+
+	return r < 0 ? r : names_rmdir(request, name);
 }
 
 /* Sets the pointer and the size in ATOM. */
@@ -285,7 +314,7 @@ static const struct view view_directory = {
 	.mknod = in_mknod,
 	.mkdir = in_mkdir,
 	.unlink = in_unlink,
-	.rmdir = names_rmdir,
+	.rmdir = in_rmdir,
 	.symlink = in_symlink,
 	.rename = in_rename,
 	.unnamed = true,
@@ -296,7 +325,7 @@ const struct view view_in = {
 	.name = "atoms/in",
 	.nested = &view_directory,
 	.mkdir = in_mkdir,
-	.rmdir = names_rmdir,
+	.rmdir = in_rmdir,
 	.getattr = in_getattr,
 	.setattr = in_setattr,
 	.lookup = in_lookup,

@@ -12,6 +12,7 @@
 #include "base/model/remedy.h"
 #include "engine/changes.h"
 #include "fs/atoms/aliases.h"
+#include "fs/atoms/draft_steps.h"
 #include "fs/atoms/names.h"
 #include "fs/copy/state.h"
 #include "fs/posix/view_access.h"
@@ -325,7 +326,14 @@ int copy_begin_listing(struct fs_request *request, uint64_t lease, struct listin
 
 	request_block(request);
 	captures_end(copy_state_of(request)->captures, lease); /* if the directory was rewound */
-	int r = copy_select(request);
+	/* A store that cannot publish must still be copied. */
+	int r = draft_settle_all(request);
+	if (r < 0 && r != -ECANCELED && request->err.code < 0)
+		fs_report(request->fs, &request->err);
+	if (r != -ECANCELED) {
+		request->err.code = 0;
+		r = copy_select(request);
+	}
 	if (r == 0)
 		r = copy_capture_records(request, lease, &records);
 	/* The capture may have a change whose old link the kernel still caches. */

@@ -98,6 +98,7 @@ struct fs {
 	struct lock_table *locks;  /* nullptr unless the mount began with writers=any */
 	struct followed *followed; /* nullptr with LOCKS, and on a mount that never follows */
 	struct handle_list *opens; /* the open-file table; nullptr if the role cannot change */
+	atomic_uint_least64_t open_serial; /* see open_table.c */
 	struct client *client;     /* nullptr unless the mount began with writers=any */
 	struct buffers *buffers;   /* likewise */
 	struct moves *moves;       /* likewise */

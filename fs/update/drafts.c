@@ -322,6 +322,11 @@ typedef int visit_fn(const struct applying *self, const struct tree_draft *draft
 
 static int settle_one(const struct applying *self, const struct tree_draft *draft, bool)
 {
+	const struct update *update = self->run->update;
+
+	if (update->kind == UPDATE_DRAFT && update->inode != 0 &&
+	    (draft->directory != update->inode || strcmp(draft->name, update->name) != 0))
+		return 0;
 	if (draft->flags & DRAFT_WAITS)
 		return end(self, draft->inode, true);
 	return draft->kind == DRAFT_APPENDS

@@ -35,7 +35,7 @@ enum draft_step : uint64_t {
 	DRAFT_REFRESH, /* a draft without changes moves to the present version */
 	DRAFT_PUBLISH, /* -ESTALE: rule 5. The result is PUBLISHED_INVALID or 0, as for the next one */
 	DRAFT_END,     /* publishes appended bytes, and with END_PUBLISH any draft */
-	DRAFT_SETTLE, /* publishes the appended bytes of all drafts, and those that wait */
+	DRAFT_SETTLE, /* publishes appended bytes and waiting drafts: of NAME in INODE, or with 0 all */
 };
 
 enum draft_step_flags {

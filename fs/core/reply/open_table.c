@@ -31,6 +31,14 @@ struct open_file {
 	bool is_wal_index; /* a revoked -shm file of SQLite */
 };
 
+/* Without a table, a file whose view needs no handle gets this plus a serial number. */
+constexpr uint64_t SERIAL_MIN = (uint64_t)0xf10c << 48;
+
+static bool is_serial(uint64_t handle)
+{
+	return handle >> 48 == SERIAL_MIN >> 48;
+}
+
 void open_table_free_file(struct handle_link *link)
 {
 	free(link);
@@ -43,6 +51,8 @@ static struct open_file *file_of(uint64_t handle)
 
 int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket, uint64_t *handle)
 {
+	if (!fs->opens && *handle == 0 && !(flags & O_DIRECTORY))
+		*handle = SERIAL_MIN + fs->open_serial++;
 	if (!fs->opens)
 		return 0;
 	struct open_file *file = malloc(sizeof(*file));
@@ -66,8 +76,10 @@ int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket, uint6
 
 int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
 {
-	if (!fs->opens)
+	if (!fs->opens) {
+		*handle = is_serial(*handle) ? 0 : *handle;
 		return 0;
+	}
 	const struct open_file *file = file_of(*handle);
 	if (file->state == OPEN_STALE)
 		return reterr_set(

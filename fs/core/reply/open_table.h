@@ -8,7 +8,8 @@
  * read-only, because its changes may be lost. A database file becomes stale and its node id is
  * revoked (revoked.h); with fence_programs, all files do.
  *
- * Thread-safe; the mutex is a leaf. Other mounts have no table, and handles pass through unchanged.
+ * Thread-safe; the mutex is a leaf. Other mounts have no table. There, handles only differ from file
+ * to file, which flock(2) relies on.
  */
 #ifndef PROTOFS_FS_CORE_REPLY_OPEN_TABLE_H
 #define PROTOFS_FS_CORE_REPLY_OPEN_TABLE_H

@@ -224,7 +224,7 @@ def test_a_killed_writer_costs_no_other_its_writes(empty, exists):
             write(at(empty, name), b"old ")
         subprocess.run(["bash", "-c", script.replace("log", f'"{name}"') + "; true"], cwd=at(empty))
         words = ["old"] * (exists or "old" in script) + want.split()
-        wait_for(lambda: os.path.islink(empty / f"atoms/in/{name}") and sorted(read(at(empty, name)).decode().split()) == sorted(words), name)
+        wait_for(lambda: os.path.islink(empty / f"atoms/in/{name}") and read(at(empty, name)).decode().split() == words, name)
 
 
 @pytest.mark.parametrize("exists", [False, True], ids=["new", "existing"])
@@ -243,7 +243,7 @@ def test_an_open_appender_does_not_undo_a_replacement(mnt, exists):
         append(log, b"c ")
         assert read(log) == b"new c "
         appender.write(b"d")
-    assert records(mnt)["log"] == b"new c b d"
+    assert records(mnt)["log"] == b"new c d"
 
 
 REPLACEMENTS = {

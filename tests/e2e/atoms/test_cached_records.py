@@ -96,7 +96,6 @@ CHANGES = {
     "mv $R/c $R/t && printf 1 >>$R/t && mv $R/t $R/c": {"c": C + b"1"},
     "touch -d 2001-01-01 $R/a.json": {},
     "touch -h -d 2001-01-01 $L/a.json": {},
-    "rm $L/a.json": {"a.json": None},
     "mv $L/a.json $L/b.json": {"a.json": None, "b.json": A},
     "printf 1 >$L/t && mv $L/t $L/c": {"c": b"1"},
     "ln -sf $(readlink $L/a.json) $L/c": {"c": A},

@@ -189,8 +189,9 @@ def test_a_condition_costs_an_appender_no_line(mnt):
         assert all(loop.result().code == 0 for loop in loops)
         assert Counter(get(mnt, "log")[0].split()) == {b"append": 300, b"put": 50}
     with open(f"{top(mnt)}/log", "ab", buffering=0) as appender:
+        pointer = get(mnt, "log")[1]
         appender.write(b"pending")
-        put(mnt, "log", b"emptied ", if_match=get(mnt, "log")[1])
+        put(mnt, "log", b"emptied ", if_match=pointer)
     assert get(mnt, "log")[0] == b"emptied pending"
 
 

@@ -46,6 +46,17 @@ def test_a_snapshot_has_appended_bytes_and_no_unfinished_record(mnt):
     assert os.listdir(past) == ["log"] and read(f"{past}/log") == b"line" and not os.path.exists(f"{past}/new")
 
 
+@pytest.mark.short
+def test_a_moved_or_copied_log_has_what_its_open_appender_has_written(mnt, tmp_path):
+    with open(at(mnt, "log"), "ab", buffering=0) as log:
+        for line in b"1", b"2":
+            log.write(line)
+            run(["rsync", "-a", f"{mnt}/", tmp_path])
+        log.write(b"3")
+        run(["mv", at(mnt, "log"), mnt / "moved"])
+    assert (read(tmp_path / ".protofs/data/records/log"), read(mnt / "moved")) == (b"12", b"123")
+
+
 def test_a_draft_without_room_waits_through_a_remount(mnt):
     write(at(mnt, "a"), b"old")
     fd = os.open(at(mnt, "a"), os.O_WRONLY | os.O_TRUNC)
@@ -83,6 +94,13 @@ def test_a_lock_loses_no_update_from_the_creation_on(mnt, add):
             assert int(read(at(mnt, name))) == 12
 
 
+def test_a_close_releases_no_later_lock(mnt):
+    """The kernel gives a new file the lock owner of one whose RELEASE is still to come."""
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(add_one, [at(mnt, "n")] * 1500))
+    assert read(at(mnt, "n")) == b"1500"
+
+
 def test_the_creator_of_a_record_reads_what_an_earlier_holder_has_written(mnt):
     with open(os.open(at(mnt, "n"), os.O_RDWR | os.O_CREAT), "r+b", buffering=0) as creator:
         add_one(at(mnt, "n"))
@@ -109,10 +127,7 @@ def test_an_ordinary_lock_ends_with_its_close(mnt):
 
 
 def test_members_lock_and_read_through_a_failover():
-    with Cluster(3, patient=True) as cluster:
-        protofs("config", "set", cluster.leader(), "writers=any")
-        for member in [*cluster.followers(), cluster.leader()]:
-            member.remount()
+    with Cluster(3, "writers=any", patient=True) as cluster:
         leader, (first, second) = cluster.leader(), cluster.followers()
         os.mkdir(at(first, "d"))
         for number in range(100):

@@ -112,10 +112,10 @@ def test_each_view_shows_the_changes_of_the_other(mnt):
 def test_an_open_file_keeps_its_directory_and_follows_a_move(mnt):
     with open(mnt / f"{RECORDS}/empty/open", "wb", buffering=0) as new, open(mnt / f"{RECORDS}/a/1.json", "ab", buffering=0) as old:
         assert os.listdir(mnt / f"{RECORDS}/empty") == ["open"] and "open" not in os.listdir(mnt / RECORDS)
-        check_errno(errno.ENOTEMPTY, "rmdir", os.rmdir, mnt / f"{LINKS}/empty")
+        check_errno(errno.ENOTEMPTY, "rmdir", os.rmdir, mnt / f"{RECORDS}/empty")
         os.rename(mnt / f"{RECORDS}/empty/open", mnt / f"{RECORDS}/a/b/open")
         os.rename(mnt / f"{RECORDS}/a/1.json", mnt / f"{RECORDS}/1.json")
-        os.rmdir(mnt / f"{LINKS}/empty")
+        os.rmdir(mnt / f"{RECORDS}/empty")
         new.write(b"new")
         old.write(b"1")
     unmoved = {path: data for path, data in TREE.items() if path not in ("empty", "a/1.json")}

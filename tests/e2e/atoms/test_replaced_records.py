@@ -63,7 +63,7 @@ def test_status_counts_each_atom_that_loses_its_name():
             append(at(mnt, "a"), b"y")
             os.rename(at(mnt, "a"), at(mnt, "b"))
             os.unlink(at(mnt, "d/c"))
-            os.unlink(mnt / f"{LINKS}/e")
+            os.unlink(mnt / f"{RECORDS}/e")
             want = 1111 + 4 * HEADER
             assert unnamed(mnt) == want and "up to 1.1 KiB in replaced records" in protofs("status", mnt).out
         assert unnamed(store) == want

@@ -337,6 +337,6 @@ def test_root_copies_files_of_others():
                 if directory == "space":
                     info = os.stat(mnt / "space/doc.txt")
                     check_eq((oct(info.st_mode & 0o777), info.st_mtime, info.st_uid), ("0o640", 10**9, os.getuid()), way)
-                os.unlink(mnt / f"{directory}/doc.txt")
+                os.unlink(mnt / f"{directory.replace('/in', '/by-name')}/doc.txt")
         os.chmod(mnt / "space", 0o700)  # as tools do with what they have copied; it changes nothing
         check_eq(stat.filemode(os.stat(mnt / "space").st_mode), "drwxr-xr-x", "the mode of space/")

@@ -238,7 +238,7 @@ class Model:
         shutil.copymode(path, new)
         new.rename(path)
 
-    def _appenders(self) -> dict[str, list[File]]:
+    def appenders(self) -> dict[str, list[File]]:
         """The drafts that have something to append, by path."""
         found: dict[str, list[File]] = {}
         for file in self.files():
@@ -248,7 +248,7 @@ class Model:
 
     def publish_appends(self, seen: Picture, crashed: Container[File] = ()) -> None:
         """Their order is free, and so is how much the CRASHED drafts lose. Takes the outcome SEEN on the mount, if it is allowed."""
-        for path, drafts in self._appenders().items():
+        for path, drafts in self.appenders().items():
             added = (seen[path].data or b"" if path in seen else b"")[len(self.stored(drafts[0].name)):]
             for order in itertools.permutations(drafts):
                 rest, kept = added, []

@@ -66,6 +66,10 @@ def sync_of(path: object) -> None:
         os.close(fd)
 
 
+ON_DESCRIPTORS = {"write", "seek", "ftruncate", "read", "fchmod", "fsync", "lock", "unlock", "close", "dup", "fork", "sync", "snapshot"}
+DEATHS = {"kill", "exit", "crash", "stop"}
+
+
 class Trial:
     """A step is the name of a method do_NAME, and its arguments. Program pN runs on member N, or where it was forked."""
 
@@ -80,6 +84,8 @@ class Trial:
         name, *words = step.split()
         self.taken.append(step)
         try:
+            if name not in ON_DESCRIPTORS:
+                self._observe(unless_alone=name in DEATHS)
             getattr(self, f"do_{name}")(*(int(word, 0) if word[0].isdigit() else word for word in words))
         except Unspecified:
             self.taken.pop()
@@ -103,7 +109,15 @@ class Trial:
 
     # ---- Comparing ----
 
+    def _observe(self, unless_alone: bool = False) -> None:
+        """A lookup publishes what was appended on its member."""
+        if any(len(files) > unless_alone for files in self.model.appenders().values()):
+            for member in self.members:
+                picture(self.rig.records(member))
+            self.model.publish_appends(picture(self.rig.records(0)))
+
     def _compare(self, member: int) -> None:
+        self._observe()
         got, want = picture(self.rig.records(member)), picture(self.model.top)
         for path, draft in self.model.growing().items():
             if draft.member != member and path in got:  # its bytes arrive later
@@ -177,7 +191,7 @@ class Trial:
         file = self.model.descriptors[program, slot]
         has_failed = file.refused
         want = outcome(self.model.close, program, slot)
-        has_failed |= file.refused and {file.opener} | file.writers != {program}  # a known fault: ESTALE is lost if a child takes part
+        has_failed |= file.refused and {file.opener} | file.writers != {program}  # only the RELEASE may be left to refuse it
         got = self.programs[program].call("close", self.programs[program].fds.pop(slot))
         check_in(got, (None, "ESTALE") if has_failed else (want,), "the outcome of close")
         self._after_close(self.programs[program].member)
@@ -251,9 +265,6 @@ class Trial:
 
     def do_tool(self, name: str) -> None:
         require(len(self.rig.mounts) == 1)  # the health of a cluster changes by itself after a failover
-        found = picture(self.model.top)
-        bare = [path for path in found if found[path].data is None and not any(other.startswith(f"{path}/") for other in found)]
-        require(name != "rm" or not (bare or self.model.growing()))  # a known fault: it removes these through the link atoms
         mount = self.rig.mounts[0]
         health = protofs("status", mount, ok=None).code
         write(mount / "ordinary", b"1\n")

@@ -71,7 +71,7 @@ def undelete(world: World, kind: str, source: str) -> None:
             world.flush()
         else:
             temporary.append(owner.run("snapshot", "create", owner.mnt).out.strip())
-    os.unlink(f"{owner.mnt}/{path}")
+    os.unlink(f"{owner.mnt}/{path}".replace("/atoms/in/", "/atoms/by-name/"))
     gc(world, "atoms")
 
     flags = ["--local"] * (source == "snapshot")
