@@ -175,7 +175,8 @@ void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 	else if (r == 0 && record_is_named(&request))
 		r = record_flock(&request, dispatch_flock_owner(info), op);
 	else if (r == 0)
-		r = flock_apply(&request, (struct flock_key){.node = id}, dispatch_flock_owner(info), op);
+		r = flock_apply(&request, (struct flock_key){.node = id},
+				dispatch_flock_owner(info), op);
 	reply_error(&request, r);
 	if (r == 0 && is_in_table && request.reply_lost)
 		flock_release(request.fs, dispatch_flock_owner(info));

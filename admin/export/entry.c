@@ -14,4 +14,3 @@ void export_entry_done(struct export_entry *entry)
 	buf_done(&entry->xattr_names);
 	buf_done(&entry->target);
 }
-

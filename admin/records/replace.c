@@ -46,7 +46,8 @@ static void remove_parents(struct mounted *mounted, const char *name, unsigned c
 }
 
 /* Opens a spool file in the directory of the record. -EEXIST: the condition needs one that is missing. */
-[[nodiscard]] static int open_spool(struct mounted *mounted, const struct replacement *wanted, unsigned *ret_made)
+[[nodiscard]] static int open_spool(struct mounted *mounted, const struct replacement *wanted,
+				    unsigned *ret_made)
 {
 	constexpr int FLAGS = O_WRONLY | O_TMPFILE | O_CLOEXEC;
 	char path[TARGET_MOUNT_ATOMS_PATH_SIZE];

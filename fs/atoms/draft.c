@@ -554,7 +554,8 @@ static bool is_closed(struct fs_request *request)
 	return draft->drafter.state != DRAFTER_OPEN && !process_lives(draft->other_writer) &&
 	       !process_has_open(draft->opener, request->fs->device, request->id) &&
 	       tree_attr(tree_of(request), draft->drafter.inode, &file) == 0 &&
-	       (file.size > 0 || (draft->opener != 0 && draft->drafter.closed_ms + RECENT_MS > clock_now_ms()));
+	       (file.size > 0 ||
+		(draft->opener != 0 && draft->drafter.closed_ms + RECENT_MS > clock_now_ms()));
 }
 
 int draft_finish(struct fs_request *request, struct record *record)

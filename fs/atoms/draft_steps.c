@@ -167,7 +167,8 @@ int draft_step_end(struct fs_request *request, uint64_t inode, bool publishes)
 
 	if (tree_draft_get(tree_of(request), inode, &item) < 0)
 		return submit(request, &update, nullptr);
-	const bool is_quick = !publishes && item.kind != DRAFT_APPENDS && !draft_has_name(request, &item);
+	const bool is_quick = !publishes && item.kind != DRAFT_APPENDS &&
+			      !draft_has_name(request, &item);
 	if (is_quick && item.flags & DRAFT_BY_NAME && !names_are_sent(request))
 		return update_submit(request, names_tree_id(TREE_NAMES), &update, nullptr);
 	/* rsync is about to set the mode of its temporary file, which it cannot do to a link. */

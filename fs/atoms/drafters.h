@@ -34,7 +34,7 @@ struct drafter {
 	uint64_t name_hash; /* this and the next two are protected by the mutex */
 	enum drafter_state state;
 	uint64_t closed_ms;
-	atomic_bool has_appended; /* since it has last published */
+	atomic_bool has_appended;  /* since it has last published */
 	atomic_bool is_observed;   /* somebody has looked at its record meanwhile */
 	atomic_bool is_incomplete; /* a write has failed, or the program was killed */
 };

@@ -116,7 +116,8 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 		return settled;
 	for (unsigned n = 0; r == -ESTALE && n < LOOKUPS_MAX; n++) {
 		r = names_lookup(request, name, ret);
-		if (r == 0 && S_ISREG(ret->attr.st_mode) && !is_visible(request->fs, inode_of(ret->id)))
+		if (r == 0 && S_ISREG(ret->attr.st_mode) &&
+		    !is_visible(request->fs, inode_of(ret->id)))
 			r = hide(request, name, inode_of(ret->id));
 		if (r == 0)
 			r = (is_by_name ? record_show : show_link)(request, name, ret);
@@ -124,7 +125,8 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 	return r;
 }
 
-static enum view_tree_verdict filter_written(struct fs *fs, const char *name, uint64_t inode, uint32_t mode)
+static enum view_tree_verdict filter_written(struct fs *fs, const char *name, uint64_t inode,
+					     uint32_t mode)
 {
 	if (S_ISREG(mode))
 		return is_visible(fs, inode) ? VIEW_TREE_LIST_UNCACHED : VIEW_TREE_OMIT;
@@ -161,8 +163,7 @@ static int in_readdir(struct fs_request *request, uint64_t, uint64_t offset,
 {
 	if (listing_wants_attr(listing))
 		aliases_enable(aliases_of_top(request));
-	return names_list(request, 0, offset,
-			  filter_written, listing);
+	return names_list(request, 0, offset, filter_written, listing);
 }
 
 /* ---- Changing ------------------------------------------------------------------------------- */
@@ -230,11 +231,11 @@ static bool is_scratch(struct fs_request *request, const char *name)
 	request_block_unrepeatable(request);
 	if (node_top(request->id) != NODE_ATOMS_IN || is_scratch(request, name))
 		return 0;
-	return reterr_set(&request->err, -EPERM,
-			  "a record cannot be removed in .protofs/atoms/in: remove "
-			  ".protofs/atoms/by-name/%s",
-			  name_path(tree_of(request), name_key_directory(name), name_key_leaf(name),
-				    path));
+	return reterr_set(
+		&request->err, -EPERM,
+		"a record cannot be removed in .protofs/atoms/in: remove "
+		".protofs/atoms/by-name/%s",
+		name_path(tree_of(request), name_key_directory(name), name_key_leaf(name), path));
 }
 
 static int in_unlink(struct fs_request *request, const char *name)

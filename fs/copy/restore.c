@@ -34,7 +34,7 @@ int copy_begin_change(struct fs_request *request)
 		return reterr_set(
 			&request->err, -EPERM,
 			".protofs/data is read-only, since this filesystem has atoms. Change records in "
-			"atoms/by-name, and restore a backup into a new filesystem");
+			".protofs/atoms/by-name, and restore a backup into a new filesystem");
 	if (r < 0)
 		return r;
 	(void)leases_own(copy_state_of(request)->leases, request, LEASE_WALK_WRITING);

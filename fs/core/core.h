@@ -99,9 +99,9 @@ struct fs {
 	struct followed *followed; /* nullptr with LOCKS, and on a mount that never follows */
 	struct handle_list *opens; /* the open-file table; nullptr if the role cannot change */
 	atomic_uint_least64_t open_serial; /* see open_table.c */
-	struct client *client;     /* nullptr unless the mount began with writers=any */
-	struct buffers *buffers;   /* likewise */
-	struct moves *moves;       /* likewise */
+	struct client *client;             /* nullptr unless the mount began with writers=any */
+	struct buffers *buffers;           /* likewise */
+	struct moves *moves;               /* likewise */
 	struct cached_pages *cached_pages; /* likewise */
 	struct incomplete *incomplete;     /* likewise */
 	struct bucket_sync *bucket_sync;   /* likewise */

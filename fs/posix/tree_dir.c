@@ -129,7 +129,8 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 		char key[NAME_KEY_SIZE];
 		const enum view_tree_verdict verdict =
 			filter ? filter(request->fs,
-					name_key(inode_of(request->id), listed->name, key), listed->inode, listed->mode)
+					name_key(inode_of(request->id), listed->name, key),
+					listed->inode, listed->mode)
 			       : VIEW_TREE_LIST;
 		if (verdict == VIEW_TREE_OMIT)
 			continue;

@@ -75,7 +75,8 @@ bool view_tree_is_damaged(const struct fs *fs);
  * Among the records, FILTER gets keys, and directories are listed as TOP shows them (name_key.h).
  */
 enum view_tree_verdict { VIEW_TREE_LIST, VIEW_TREE_LIST_UNCACHED, VIEW_TREE_OMIT };
-typedef enum view_tree_verdict view_tree_filter_fn(struct fs *fs, const char *name, uint64_t inode, uint32_t mode);
+typedef enum view_tree_verdict view_tree_filter_fn(struct fs *fs, const char *name, uint64_t inode,
+						   uint32_t mode);
 [[nodiscard]] int view_tree_list_filtered(struct fs_request *request, uint64_t base,
 					  uint64_t offset, view_tree_filter_fn *filter,
 					  uint64_t top, struct listing *listing);

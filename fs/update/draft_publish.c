@@ -100,12 +100,14 @@ static bool is_current(struct engine *engine, const struct plan *plan)
 	if (!pointer_equal(expected, &(struct engine_pointer){}) &&
 	    payload_open(engine, expected, &start) < 0)
 		return false;
-	return payload_equals(engine, &plan->present.pointer,
-			      &(struct content){ENGINE_FORMAT_RAW, start.size, payload_read, &start});
+	return payload_equals(
+		engine, &plan->present.pointer,
+		&(struct content){ENGINE_FORMAT_RAW, start.size, payload_read, &start});
 }
 
 /* Returns 1 if PLAN has a version to publish, and otherwise 0 or -ESTALE. */
-[[nodiscard]] static int judge(const struct applying *self, const struct plan *plan, bool is_finished)
+[[nodiscard]] static int judge(const struct applying *self, const struct plan *plan,
+			       bool is_finished)
 {
 	const struct tree_draft *draft = &plan->draft;
 	const bool is_first = plan->present.attr.inode == draft->inode;

@@ -17,7 +17,7 @@ struct listing {
 	size_t size; /* capacity of DATA */
 	size_t used;
 	bool plus;
-	bool as_files; /* listing_show_links_as_files() */
+	bool as_files;    /* listing_show_links_as_files() */
 	bool omits_files; /* listing_omit_files() */
 	listing_convert_fn *convert;
 	void *convert_arg;

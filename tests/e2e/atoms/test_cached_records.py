@@ -167,12 +167,13 @@ def test_no_append_is_lost_or_refused_among_listings(mnt, where):
     assert {bytes(sorted(read(f"{directory}{n}"))) for n in range(100)} == {b"abc"}
 
 
-def test_removals_through_both_directories_do_not_wait_for_each_other(mnt):
+def test_changes_through_both_directories_do_not_wait_for_each_other(mnt):
     """Each would otherwise wait a second for the kernel's lock that the other holds."""
     put_lines(mnt, "", ({"id": n} for n in range(2000)))
+    os.mkdir(mnt / f"{RECORDS}/d")
     for top in RECORDS, LINKS:
         run(["ls", "-l", mnt / top])
-    shell(f"(cd {mnt / RECORDS} && rm *[02468].json) & cd {mnt / LINKS} && rm *[13579].json && wait", timeout=120)
+    shell(f"(cd {mnt / RECORDS} && rm *[02468].json) & cd {mnt / LINKS} && mv *[13579].json d && wait", timeout=120)
     assert not any(os.path.lexists(mnt / f"{top}/{n}.json") for top in (RECORDS, LINKS) for n in range(2000))
 
 

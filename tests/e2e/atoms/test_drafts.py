@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster_lib import Cluster
-from lib import MIB, Store, check_errno, errors_text, protofs, read, run, shell, wait_for, wait_released, write
+from lib import MIB, Store, check_errno, errors_text, protofs, read, run, shell, wait_for, write
 
 
 @pytest.fixture
@@ -143,5 +143,4 @@ def test_members_lock_and_read_through_a_failover():
             list(counting)
             assert (reader.read(), len(list(listing))) == (b"x", 99)
             new.write(b" and half")
-        wait_released(first)
         assert (read(at(second, "n")), read(at(second, "new"))) == (b"90", b"half and half")

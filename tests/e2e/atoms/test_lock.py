@@ -3,7 +3,6 @@ import contextlib
 import errno
 import fcntl
 import os
-import re
 import signal
 import stat
 import subprocess
@@ -12,8 +11,8 @@ import time
 
 import pytest
 
-from lib import (PATIENCE, PROMPT, Pointer, Store, at_best, check, check_eq, check_errno, die_with_parent, fail, publish, put,
-                 read, wait_for, write)
+from lib import (PATIENCE, PROMPT, Pointer, Store, at_best, check, check_eq, check_errno, die_with_parent, fail, is_being_served,
+                 publish, put, read, wait_for, write)
 
 pytestmark = pytest.mark.each_namespace
 
@@ -40,6 +39,7 @@ for line in sys.stdin:
 """
 
     def __init__(self, mnt):
+        self.mnt = mnt
         self.process = subprocess.Popen(["/usr/bin/python3", "-c", self.PROGRAM, mnt / "space/space_root.lock"],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
                                         preexec_fn=die_with_parent)
@@ -56,9 +56,7 @@ for line in sys.stdin:
         return self.process.stdout.readline().strip()
 
     def wait_until_it_waits(self):
-        """As /proc/locks says: `1: -> FLOCK  ADVISORY  WRITE PID ...`."""
-        waits = re.compile(rf"-> FLOCK +ADVISORY +\w+ {self.process.pid} ")
-        wait_for(lambda: waits.search(read("/proc/locks").decode()), "a process that waits for the lock", 60)
+        wait_for(lambda: is_being_served(self.mnt, self.process.pid), "a process that waits for the lock", 60)
 
     def kill9(self):
         self.process.kill()

@@ -92,7 +92,7 @@ def test_rename_unlink_and_symlink(mnt):
     for name in "abcd":
         add(mnt, name, name.encode())
     move(mnt, "a", "b")
-    os.unlink(f"{top}/c")
+    os.unlink(f"{top}/../by-name/c")
     target = os.readlink(f"{top}/d")
     run(["ln", "-s", target, f"{top}/e"])
     check_eq(ctypes.CDLL(None).renameat2(-1, f"{top}/b".encode(), -1, f"{top}/d".encode(), 2), 0, "RENAME_EXCHANGE")
@@ -117,7 +117,7 @@ def test_an_open_file_follows_its_name(mnt):
     check_lasting(mnt, {"b": b"other"})
 
 
-def test_an_unfinished_file_shadows_the_name_that_it_replaces(mnt):
+def test_an_open_new_file_is_published_before_it_replaces_a_record(mnt):
     files = {}
     for name in "closed", "removed", "moved", "crashed":
         add(mnt, name, b"old")
@@ -133,7 +133,7 @@ def test_an_unfinished_file_shadows_the_name_that_it_replaces(mnt):
     mnt.kill9()
     close_dead(files["crashed"])
     mnt.start()
-    check_eq(records(mnt), {"closed": b"new", "elsewhere": b"new", "crashed": b"old"}, "after a crash")
+    check_eq(records(mnt), {"closed": b"new", "elsewhere": b"new", "crashed": b"new"}, "after a crash")
 
 
 def test_each_kind_of_fsync_commits_atom_and_name(mnt):
@@ -187,9 +187,9 @@ def test_a_name_belongs_to_its_writer():
         add(mnt, "root", b"x")
         as_nobody("echo x > nobody")
         mnt.remount()
-        as_nobody("rm -f root", ok=1)
+        as_nobody("rm -f ../by-name/root", ok=1)
         as_nobody("mv -f nobody root", ok=1)
-        as_nobody("rm nobody")
+        as_nobody("rm ../by-name/nobody")
         check_eq(records(mnt), {"root": b"x"}, "what is left")
 
 

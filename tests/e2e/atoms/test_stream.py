@@ -136,5 +136,5 @@ def put_quickly(mnt, n):
     name = mnt / f"atoms/in/{n}"
     write(name, b"%d" % n, sync=True)
     pointer = Pointer.parse(os.readlink(name).removeprefix("../"))
-    os.unlink(name)
+    os.unlink(mnt / f"atoms/by-name/{n}")
     return pointer

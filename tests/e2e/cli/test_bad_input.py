@@ -295,7 +295,7 @@ def test_errors_say_why():
                 (errno.EFBIG, "1 MiB", [lambda: write(mnt / "space/space_root.2.tmp", bytes(2 * MIB)),
                                         lambda: os.truncate(mnt / "space/space_root.2.tmp", 2 * MIB)]),
                 (errno.EPERM, "directories", [lambda: os.mkdir(mnt / "space/d")] * 2),
-                (errno.EROFS, "remove the name", [overwrite, overwrite]),
+                (errno.EROFS, "write to it in", [overwrite, overwrite]),
                 (errno.EPERM, "noprotect", [lambda s=s: os.unlink(mnt / f"space/{s}") for s in segments])]:
             before = errors_text(mnt).splitlines()
             for call in refused_calls:

@@ -499,7 +499,7 @@ def test_starts_in_time_and_small():
 
 @pytest.mark.parametrize("kernel", [{}, {"INIT_SHORT": "1"}], ids=["new_kernel", "old_kernel"])
 def test_capabilities_do_not_depend_on_libfuse(kernel):
-    bits = {"ASYNC_READ": 0, "ATOMIC_O_TRUNC": 3, "EXPORT_SUPPORT": 4, "BIG_WRITES": 5, "DONT_MASK": 6,
+    bits = {"ASYNC_READ": 0, "ATOMIC_O_TRUNC": 3, "EXPORT_SUPPORT": 4, "BIG_WRITES": 5, "DONT_MASK": 6, "FLOCK_LOCKS": 10,
             "DO_READDIRPLUS": 13, "READDIRPLUS_AUTO": 14, "PARALLEL_DIROPS": 18, "POSIX_ACL": 20, "MAX_PAGES": 22,
             "CACHE_SYMLINKS": 23, "HANDLE_KILLPRIV_V2": 28}
     with Store() as store, temporary_dir() as scratch:

@@ -107,7 +107,7 @@ def test_the_backup_of_the_readme_can_be_repeated():
     check_tour([*steps[:at], ("echo 1 | tee mnt/gone > mnt/atoms/in/gone.json", []), backup,
                 ("rm mnt/gone mnt/atoms/by-name/gone.json && echo bye > mnt/hello.txt", []),
                 ("sed -i s/ada/grace/ mnt/atoms/in/ada.json && echo 2 > mnt/atoms/in/new.json", []), backup, *restore,
-                ("cat mnt/* mnt/atoms/in/*", ["bye", '{"name": "grace"}', "2"]),
+                ("test ! -e mnt/gone && cat mnt/*.txt mnt/atoms/in/*", ["bye", '{"name": "grace"}', "2"]),
                 ("protofs status mnt | sed -n 1p", ["health     ok"]), steps[-1]], os.environ)
 
 

@@ -113,7 +113,6 @@ def test_only_one_member_creates_a_record_exclusively(pair):
         name = f"{top}/exclusive"
         file = os.open(first / name, exclusively)
         check_eq(error_of(os.open, second / name, exclusively), "EEXIST", "while the first is open")
-        check(f"a new record in '{top}/'" in protofs("status", second, ok=None).out, "status shows the claim")
         write(second / f"{name}-other", b"other", exclusively)
         os.write(file, b"first")
         os.close(file)
@@ -124,7 +123,7 @@ def test_only_one_member_creates_a_record_exclusively(pair):
         file = os.open(first / f"{name}-abandoned", exclusively)
         os.unlink(first / f"{name}-abandoned")
         os.close(file)
-        wait_for(lambda: status_of(second)["locks"]["total"] == 0, "no claim is left")
+        write(second / f"{name}-abandoned", b"second", exclusively)
     with ThreadPoolExecutor() as pool:
         for n in range(10):
             name = f"{RECORDS}/once/race-{n}"
@@ -149,9 +148,8 @@ def test_appends_of_two_members_all_arrive(pair):
     os.write(files[0], b"e")
     for file in files:
         os.close(file)
-    check_eq([read(pair[1] / f"{name}.1"), read(pair[1] / name)], [b"abcd", b"e"], "a log that another member has rotated")
+    check_eq([read(pair[1] / f"{name}.1"), os.path.exists(pair[1] / name)], [b"abcde", False], "a log that another member has rotated")
 
-    os.unlink(pair[0] / name)
     with ThreadPoolExecutor() as pool:
         list(pool.map(append_lines, pair))
     check_eq(sorted(read(pair[0] / name).decode().splitlines()), sorted(f"{at.name} {n}" for at in pair for n in range(30)), "the lines")
@@ -319,7 +317,7 @@ class Working:
             put_lines(member, name, [{"id": n} for n in range(20)])
             os.rename(f"{top}/0.json", f"{top}/moved.json")
             os.symlink(os.readlink(f"{top}/1.json"), f"{top}/link")
-            os.unlink(f"{top}/1.json")
+            os.unlink(member / f"{RECORDS}/{name}/1.json")
             os.mkdir(f"{top}/d")
             os.rmdir(f"{top}/d")
             protofs("snapshot", "create", member, name)

@@ -202,8 +202,8 @@ def test_deleted_records_leave_the_quota():
         write(mnt / "file", b"")
         mnt.remount()
         earlier = taken(mnt)[0]
-        for _ in range(2):
-            write(mnt / "atoms/in/record", random_bytes(6 * MIB), sync=True)
+        for _ in range(3):
+            write(mnt / "atoms/in/record", random_bytes(3 * MIB), sync=True)
             mnt.remount()
             os.unlink(mnt / "atoms/by-name/record")
             protofs("gc", mnt, "--atoms", "--force")
@@ -272,9 +272,9 @@ def test_sizes_include_the_records_that_nothing_else_names():
             protofs("snapshot", "create", mnt, "a")
             write(mnt / "atoms/by-name/only-a", b"replaced")
             os.rename(f"{names}/renamed", f"{names}/moved")
-            os.unlink(f"{names}/aliased")
+            os.unlink(mnt / "atoms/by-name/aliased")
             protofs("snapshot", "create", mnt, "b")
-            os.unlink(f"{names}/both")
+            os.unlink(mnt / "atoms/by-name/both")
             assert sizes(mnt) == ([1, 0], "would free 3.0 MiB\n")
         assert sizes(store) == ([1, 0], "would free 3.0 MiB\n")
 

@@ -141,7 +141,7 @@ def test_a_tool_at_the_top_fails_and_changes_no_record_and_no_health(mnt, tool):
     need(tool)
     os.mkdir(mnt / "../empty")
     assert "not permitted" in run(["sh", "-c", AT_THE_TOP[tool]], cwd=mnt, ok=None).err
-    assert "Change records in atoms/by-name" in read_text(mnt / ".ctl/errors") and stats(mnt)["health"]["state"] == "ok"
+    assert "Change records in .protofs/atoms/by-name" in read_text(mnt / ".ctl/errors") and stats(mnt)["health"]["state"] == "ok"
     mnt.remount()
     assert [read(mnt / path) for path in ("atoms/in/name", "space/file", f"{NAMES}/name")] == [b"old"] * 3
     assert stats(mnt)["health"]["state"] == "ok"

@@ -288,7 +288,7 @@ class Worker:
             half = len(data) // 2 if "m" in how else 0
             if half:
                 os.write(fd, data[:half])
-                os.close(os.dup(fd))  # a FLUSH in between makes an atom of its own
+                os.close(os.dup(fd))  # a FLUSH in between
             os.write(fd, data[half:])
             if "s" in how:
                 os.fsync(fd)
@@ -300,7 +300,7 @@ class Worker:
         _, segment, offset = os.readlink(path).split("/")
         if read_all(path) != data:
             raise AssertionError(f"atoms/in: what {path} leads to is not what was written")
-        os.unlink(path)
+        os.unlink(f"{self.mnt}/atoms/by-name/{os.path.basename(path)}")
         return segment, int(offset)
 
     def do_lock(self, how):

@@ -408,7 +408,7 @@ class AtomWriter(Client):
             self.world.atoms.append(kept)
         else:
             self.world.atoms[self.rng.randrange(self.kept_max)] = kept
-        os.unlink(name)
+        os.unlink(f"{mnt}/atoms/by-name/{self.ident}-{self.number}")
 
 
 def check_atom(mnt, atom):

@@ -9,9 +9,9 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/tree_fixture.h"
-#include "tree/records/draft.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
+#include "tree/records/draft.h"
 
 constexpr int FILES = 4;
 constexpr int PAGES = 4;

@@ -120,8 +120,8 @@ class Trial:
         self._observe()
         got, want = picture(self.rig.records(member)), picture(self.model.top)
         for path, draft in self.model.growing().items():
-            if draft.member != member and path in got:  # its bytes arrive later
-                got[path] = got[path]._replace(size=want[path].size, data=want[path].data)
+            if draft.member != member:  # other members see a new record once it is published
+                del want[path]
         check_same(got, want, f"the records on member {member}")
 
     def _converge(self) -> None:
