@@ -115,16 +115,8 @@ int portable_records_scan(struct portable_records *records, const struct portabl
 			  const struct point_file *point, struct restore_from *from)
 {
 	struct walk walk = {.records = records, .point = point};
-	const struct record_list *unlisted = &records->unlisted;
 
 	const int r = walk_directory(&walk, copy->fd, RECORDS);
-	for (size_t i = 0; i < unlisted->count && !from->incomplete && !from->options.at_ns; i++)
-		if ((int64_t)unlisted->items[i].mtime_ns > (int64_t)point->time_ns)
-			restore_from_flaw(from, RESTORE_FLAW_LOSS,
-					  RECORDS
-					  "/%.380s is newer than the last point file, which "
-					  "does not list it",
-					  record_list_path(unlisted, &unlisted->items[i]));
 	check_atoms(point, from);
 	return r;
 }
@@ -215,7 +207,6 @@ static int salvage_unmatched(struct portable_records *records, struct portable_c
 {
 	const struct copy_files files = portable_copy_pieces(copy);
 	const struct record_list *list = &point->records;
-	CLEANUP(audit_done)
 	struct audit audit = {.point = point,
 			      .verdicts = calloc(list->count + 1, sizeof(enum verdict))};
 	struct stat st;
@@ -229,6 +220,7 @@ static int salvage_unmatched(struct portable_records *records, struct portable_c
 		    stat_file(copy, path, &st) == 0 && is_unmatched(&audit, i, &st))
 			r = salvage(records, path, &st);
 	}
+	audit_done(&audit);
 	return r;
 }
 

@@ -111,27 +111,28 @@ static int read_journal(struct backlog *backlog, struct reterr *err)
 /* MOUNTPOINT is nullptr if STORE has none. */
 [[nodiscard]] static int add_store(struct backlogs *backlogs, const char *store, char *mountpoint)
 {
-	struct backlog backlog = {.store = strdup(store)};
 	struct store_description description;
 	struct reterr err = {};
 
-	if (!backlog.store)
+	int r = ARRAY_APPEND(backlogs, items, (struct backlog){});
+	if (r < 0)
+		return r;
+	struct backlog *backlog = &backlogs->items[backlogs->count - 1];
+	backlog->store = strdup(store);
+	if (!backlog->store)
 		return -ENOMEM;
 	if (store_describe_at(store, &description, nullptr) < 0 ||
-	    store_lineage_of(store, &description.uuid, false, &backlog.lineage, nullptr) < 0)
-		backlog.lineage = (struct lineage){};
-	int r = mountpoint ? ask_daemon(&backlog, mountpoint, &err) : -ENOTCONN;
+	    store_lineage_of(store, &description.uuid, false, &backlog->lineage, nullptr) < 0)
+		backlog->lineage = (struct lineage){};
+	r = mountpoint ? ask_daemon(backlog, mountpoint, &err) : -ENOTCONN;
 	if (r == -ENOTCONN)
-		r = read_journal(&backlog, &err);
+		r = read_journal(backlog, &err);
 	if (r < 0)
-		(void)snprintf(backlog.warning, sizeof(backlog.warning),
+		(void)snprintf(backlog->warning, sizeof(backlog->warning),
 			       "cannot tell whether the bucket has the latest changes of '%s': %s",
 			       store, store_why(&err, r));
-	backlog.state = r < 0 ? BACKLOG_UNKNOWN : (enum backlog_state)r;
-	r = ARRAY_APPEND(backlogs, items, backlog);
-	if (r < 0)
-		free(backlog.store);
-	return r;
+	backlog->state = r < 0 ? BACKLOG_UNKNOWN : (enum backlog_state)r;
+	return 0;
 }
 
 void backlog_find(const char *url, struct backlogs *ret)

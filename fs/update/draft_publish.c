@@ -185,12 +185,9 @@ static int read_version(void *arg, void *data, size_t size, uint64_t offset)
 	draft->published = plan->file.size;
 	if (draft->flags & DRAFT_APPENDS_LATER)
 		draft->kind = DRAFT_APPENDS;
-	int r = applying_depend_on(self, atom);
-	if (r < 0)
-		return r;
 	if (present->is_atom) /* nobody repeats a close(2), so a killed caller does not end this */
 		(void)tree_apply_rescue(self->run, draft->directory, draft->name, TREE_REMOVE);
-	r = links_publish(self->fs->engine, now->tree, draft, atom, wanted->receipt);
+	const int r = links_publish(self->fs->engine, now->tree, draft, atom, wanted->receipt);
 	self->run->result.has_replaced |= r == 0 && present->is_atom;
 	return r;
 }
@@ -210,6 +207,8 @@ static int read_version(void *arg, void *data, size_t size, uint64_t offset)
 	const uint64_t result = why.code ? PUBLISHED_INVALID : 0;
 	if (wanted->receipt)
 		wanted->receipt->result = result;
+	if (r == 0) /* this can wait for the bucket */
+		r = applying_depend_on(self, &atom);
 	waiting_lock(&fs->names_lock);
 	if (r == 0)
 		r = read_state(plan->tree, wanted->inode, &now);

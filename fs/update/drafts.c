@@ -227,7 +227,7 @@ static struct tree_draft describe(const struct update *update, bool is_new)
 	struct former present;
 
 	int r = lock_draft(self, self->run->update->inode, &draft, &present);
-	if (r < 0 || !present.is_atom)
+	if (r != 0 || !present.is_atom)
 		return unlock_table(self, r);
 	r = draft_start_from(self, &present, &draft);
 	draft.kind = DRAFT_APPENDS;

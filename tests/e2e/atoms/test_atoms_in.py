@@ -15,7 +15,7 @@ import threading
 import msgpack
 import pytest
 
-from lib import (MIB, SANITIZED, SEED, Pointer, Store, append, check, check_eq, check_errno, check_in, close_dead, errors_text,
+from lib import (MIB, SANITIZED, SEED, Pointer, Store, check, check_eq, check_errno, check_in, close_dead, errors_text,
                  have, is_being_served, is_root, need, new_uuid, parse_frames, protofs, put, random_bytes, read,
                  run, shell, temporary_dir, wait_for, words, write, write_all)
 

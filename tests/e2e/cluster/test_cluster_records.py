@@ -319,7 +319,7 @@ class Working:
             os.symlink(os.readlink(f"{top}/1.json"), f"{top}/link")
             os.unlink(member / f"{RECORDS}/{name}/1.json")
             os.mkdir(f"{top}/d")
-            os.rmdir(f"{top}/d")
+            os.rmdir(member / f"{RECORDS}/{name}/d")
             protofs("snapshot", "create", member, name)
             os.mkdir(member / f"{SNAPS}/{name}-2")
             protofs("snapshot", "delete", member, f"{name}-2")

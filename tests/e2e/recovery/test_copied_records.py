@@ -145,12 +145,11 @@ def test_an_interrupted_update_fails_and_its_files_can_become_new_records(copy, 
     assert '{"v": 1}' in protofs("cat", copy.parent / "store", "--all").out.splitlines()
 
 
-def test_a_file_that_is_newer_than_the_point_is_not_dropped_silently(mnt, copy):
+def test_a_file_that_the_point_does_not_list_is_not_dropped_silently(mnt, copy):
     write(mnt / f"{RECORDS}/a", b"a")
     rsync(mnt, copy)
     write(copy / DATA / "records/added", b"by hand")
-    refused("restore", copy, copy.parent / "store", says=["records/added is newer"])
-    assert restored(copy, "restore", "--allow-data-loss")["added"][0] == b"by hand"
+    assert "does not list (cp keeps deleted records): 1, such as 'added'" in protofs("restore", copy, copy.parent / "by-its-point").err
     os.unlink(*glob.glob(f"{copy}/{DATA}/.point-*"))
     shutil.rmtree(copy / DATA / ".log")
     assert {name: data for name, (data, *_) in restored(copy, "restore", "--allow-data-loss").items()} == {"a": b"a", "added": b"by hand"}

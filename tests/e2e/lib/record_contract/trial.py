@@ -95,6 +95,11 @@ class Trial:
             self.programs[name] = self.parent.fork(int(name[1:]) % len(self.members))
         return self.programs[name]
 
+    def _require_visible(self, program: str, *paths: str) -> None:
+        """The model has one tree, in which a new record has its name before other members see it."""
+        growing = self.model.growing()
+        require(all(growing[path].member == self._program(program).member for path in paths if path in growing))
+
     def _data(self, size: int) -> bytes:
         """It differs from step to step. Digits alone are valid JSON."""
         number = len(self.taken)
@@ -150,6 +155,8 @@ class Trial:
     def do_open(self, program: str, slot: int, path: str, flags: str, mode: int = 0o644) -> None:
         caller = self._program(program)
         bits = functools.reduce(operator.or_, (getattr(os, f"O_{flag}") for flag in flags.split("|")))
+        if not bits & os.O_EXCL:
+            self._require_visible(program, path)
         want = outcome(self.model.open, program, slot, caller.member, path, bits, mode)
         got = caller.call("open", str(self.rig.records(caller.member) / path), bits, mode)
         if isinstance(got, int):
@@ -205,27 +212,33 @@ class Trial:
     # ---- Calls on paths ----
 
     def do_rename(self, program: str, source: str, target: str) -> None:
+        self._require_visible(program, source, target)
         member = self._program(program).member
         self._on_path(outcome(self.model.rename, member, source, target), program, "rename", source, str(self.rig.records(member) / target))
 
     def do_unlink(self, program: str, path: str) -> None:
+        self._require_visible(program, path)
         self._on_path(outcome(self.model.unlink, path), program, "unlink", path)
 
     def do_truncate(self, program: str, path: str, size: int) -> None:
+        self._require_visible(program, path)
         self._on_path(outcome(self.model.truncate, path, size), program, "truncate", path, size)
 
     def do_mkdir(self, program: str, path: str) -> None:
         self._on_path(outcome(os.mkdir, self.model.top / path), program, "mkdir", path)
 
     def do_rmdir(self, program: str, path: str) -> None:
+        self._require_visible(program, path)
         self._on_path(outcome(os.rmdir, self.model.top / path), program, "rmdir", path)
 
     def do_chmod(self, program: str, path: str, mode: int) -> None:
         mode |= stat.S_IXUSR if os.path.isdir(self.model.top / path) else 0
+        self._require_visible(program, path)
         self._on_path(outcome(os.chmod, self.model.top / path, mode), program, "chmod", path, mode)
 
     def do_chown(self, program: str, path: str, owner: int) -> None:
         require(is_root())
+        self._require_visible(program, path)
         self._on_path(outcome(os.chown, self.model.top / path, owner, owner + 1), program, "chown", path, owner, owner + 1)
 
     # ---- Programs ----
