@@ -170,10 +170,10 @@ def test_no_append_is_lost_or_refused_among_listings(mnt, where):
 def test_changes_through_both_directories_do_not_wait_for_each_other(mnt):
     """Each would otherwise wait a second for the kernel's lock that the other holds."""
     put_lines(mnt, "", ({"id": n} for n in range(2000)))
-    os.mkdir(mnt / f"{RECORDS}/d")
+    os.mkdir(mnt / f"{RECORDS}/moved")
     for top in RECORDS, LINKS:
         run(["ls", "-l", mnt / top])
-    shell(f"(cd {mnt / RECORDS} && rm *[02468].json) & cd {mnt / LINKS} && mv *[13579].json d && wait", timeout=120)
+    shell(f"(cd {mnt / RECORDS} && rm *[02468].json) & cd {mnt / LINKS} && mv *[13579].json moved && wait", timeout=120)
     assert not any(os.path.lexists(mnt / f"{top}/{n}.json") for top in (RECORDS, LINKS) for n in range(2000))
 
 
