@@ -135,6 +135,9 @@ class Storm:
         lib.check_output(said, "protofs clone")
         if self.world.stop.is_set():
             return False
+        if process.returncode == 7:  # the original's daemon was killed with a backlog
+            check("the bucket lacks the latest changes" in said, f"clone ends with 7 and says {said!r}")
+            return True
         if process.returncode != 0:
             check(process.returncode == 1 and said.strip(), f"clone ends with {process.returncode} and says {said!r}")
             self.report.tried("clones that an S3 fault stopped, with a reason")
