@@ -91,7 +91,7 @@ class Run:
     def go(self):
         processes = 1 + max([op[1] for op in self.history["operations"]] + [0])
         with lib.Store("--block-size", self.history["block_size"], base=self.base) as store:
-            self.mnt = store.mount(*self.history["options"])
+            self.mnt = store.mount("undo=no", *self.history["options"])  # the reference has no snapshots, which keep segments
             self.workers = Workers(processes, self.mnt.path)
             try:
                 self.mnt.start()
