@@ -274,7 +274,8 @@ def test_a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
         for tried in range(rounds):
             waiting = subprocess.Popen([sys.executable, "-c", script, mnt, str(tried), str(waiters)], stdout=subprocess.PIPE)
             check_eq(waiting.stdout.readline(), b"started\n", "those who wait")
-            wait_for(lambda: sum(name.startswith(f"{tried}-") for name in os.listdir(mnt / "atoms/in")) == waiters, "the records of all of them")
+            wait_for(lambda: sum(name.startswith(f"{tried}-") for name in os.listdir(mnt / "atoms/in")) == waiters,
+                     "the records of all of them")
             wait_blocked(mnt, waiting.pid)
             waiting.kill()
             check(waiting.wait(PATIENCE) != 0, "those who wait")
