@@ -17,6 +17,14 @@ static inline size_t leb128_store(uint8_t out[static LEB128_MAX], uint64_t value
 	return n;
 }
 
+/* Stores COUNT numbers, and returns their end. Each is cut to 42 bits. */
+static inline uint8_t *leb128_store_all(uint8_t *out, const uint64_t *values, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		out += leb128_store(out, values[i] & ((UINT64_C(1) << (7 * LEB128_MAX)) - 1));
+	return out;
+}
+
 /* -ENODATA truncated; -EBADMSG out of range. */
 [[nodiscard]] static inline int leb128_take(struct slice *in, uint64_t *ret)
 {
@@ -35,6 +43,16 @@ static inline size_t leb128_store(uint8_t out[static LEB128_MAX], uint64_t value
 		}
 	}
 	return -EBADMSG;
+}
+
+[[nodiscard]] static inline int leb128_take_all(struct slice *in, uint64_t *const *ret,
+						size_t count)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = leb128_take(in, ret[i]);
+	return r;
 }
 
 #endif

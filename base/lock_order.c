@@ -38,7 +38,6 @@ static const struct lock_rule rules[] = {
 
 	/* tree: its locks may be held during a fetch of evicted metadata (tree/lsm/fetch.h) */
 	{"tree.sticky", .hold = LOCK_MAY_REPLICATE},
-	{"tree.rescues.taking", .hold = LOCK_MAY_REPLICATE},
 	{"tree.gc", .hold = LOCK_MAY_REPLICATE},
 	{"tree.snapshot_gate", .hold = LOCK_MAY_REPLICATE},
 	{"tree.gc.promise", .hold = LOCK_MAY_REQUEST},

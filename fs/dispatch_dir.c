@@ -96,6 +96,9 @@ static int lookup_by_handle(struct fs_request *request, const char *name, struct
 		r = id ? fs_entry_of(request, id, ret) : -ESTALE;
 	if (r == 0 && node_kind(id) == NODE_TREE && ret->id != id)
 		r = -ESTALE; /* only a regular file has several ids */
+	if (r == 0 && node_kind(id) == NODE_TREE && ret->attr.st_nlink == 0 &&
+	    view_tree_is_shelved(request, id))
+		r = -ESTALE;
 	ret->id = id;
 	ret->entry_timeout = FS_NEVER;
 	return r == -ENOENT ? -ESTALE : r;
@@ -282,7 +285,7 @@ static int change_begin(struct fs_request *request, const struct view *view, boo
 		r = -ENOTDIR;
 	if (r == 0 && !has_operation)
 		r = dispatch_refusal(request, view, what);
-	if (r == 0 && view != &view_tree && request->id != NODE_SNAPS)
+	if (r == 0 && view != &view_tree && request->id != NODE_SNAPS && request->id != NODE_KEPT)
 		top_expect_views(request->fs);
 	return r;
 }

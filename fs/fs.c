@@ -24,6 +24,7 @@
 #include "fs/ctl/call.h"
 #include "fs/dispatch.h"
 #include "fs/follow.h"
+#include "fs/fuse/authors.h"
 #include "fs/fuse/load.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_snap.h"
@@ -251,6 +252,8 @@ static int parts_new(struct fs *fs)
 		r = handle_list_new(ctl_call_free, &fs->calls);
 	if (r == 0)
 		r = load_new(&fs->meter.load);
+	if (r == 0)
+		r = authors_new(&fs->authors);
 	workers.load = fs->meter.load;
 	if (r == 0)
 		r = workers_new(&workers, &fs->workers);
@@ -323,6 +326,7 @@ void fs_free(struct fs *fs)
 	handle_list_free(fs->calls);
 	workers_free(fs->workers);
 	load_free(fs->meter.load);
+	authors_free(fs->authors);
 	interrupt_watch_free(fs->watch);
 	readdir_cache_free(fs->readdir_cache);
 	mount_flags_free(fs->mount_flags);

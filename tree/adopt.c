@@ -92,7 +92,7 @@ static void map_chunk(const struct tree_adopted *file, uint64_t pointer, uint64_
 	txn.adopts = true;
 	r = put_bytes(&txn, file, number, &inode.map);
 	if (r == 0)
-		r = dirent_add(&txn, TREE_SPACE, file->name, number, inode.mode);
+		r = dirent_add(&txn, TREE_SPACE, file->name, number, &inode);
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
 	return txn_finish(&txn, r);

@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "base/thread/waiting.h"
-#include "tree/core.h"
+#include "tree/journal/note.h"
 
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret)
 {
@@ -21,6 +21,7 @@ void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret)
 		.mtime_ns = inode->mtime_ns,
 		.ctime_ns = inode->ctime_ns,
 		.birth_ns = inode->birth_ns,
+		.shelved = inode->flags & INODE_SHELVED,
 		.settled = true,
 	};
 }
@@ -127,6 +128,7 @@ struct change {
 	const struct tree_attr *wanted;
 	/* A step that is repeated after a fetch must not cut what was written meanwhile. */
 	enum { NOT_RESIZED, SHRUNK, GROWN } resized;
+	bool is_noted; /* the journal knows of the new size */
 };
 
 [[nodiscard]] static int resize(struct tree *tree, struct file *file, struct change *change)
@@ -136,6 +138,10 @@ struct change {
 
 	if (change->resized == NOT_RESIZED) {
 		int r = file_inode(tree->files, file, &inode);
+		if (r == 0 && !change->is_noted)
+			r = journal_note_write(file, &inode, JOURNAL_TRUNCATES,
+					       &(struct range){size, 0});
+		change->is_noted |= r == 0;
 		if (r == 0)
 			r = file_truncate(tree->files, file, size);
 		if (r != 0)
@@ -162,7 +168,13 @@ static int set(struct tree *tree, struct file *file, void *arg)
 		return r;
 	r = txn_inode(&txn, file->inode, &inode);
 	if (r == 0) {
+		const struct inode before = inode;
 		apply(flags, wanted, &inode);
+		r = journal_note_attributes(&txn, file->inode, &before, &inode);
+	}
+	if (r == 0) {
+		if (S_ISDIR(inode.mode) && flags & (TREE_SET_MODE | TREE_SET_GID))
+			journal_note_directory(tree);
 		files_touch(tree->files, file->inode, &inode);
 		if (flags & TREE_SET_ATIME)
 			atimes_forget(tree, file->inode);
@@ -216,7 +228,7 @@ int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tr
 	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
-	r = change_in_steps(tree, file, set, &(struct change){flags, wanted, NOT_RESIZED});
+	r = change_in_steps(tree, file, set, &(struct change){.flags = flags, .wanted = wanted});
 	if (r == 0 && flags & TREE_SET_SIZE)
 		r = drop_capabilities(tree, file);
 	file_put(tree->files, file);

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/thread/waiting.h"
-#include "tree/core.h"
+#include "tree/journal/note.h"
 #include "tree/log/receipt.h"
 
 constexpr int CHUNKS_AT_ONCE = 512;  /* extent maps per transaction */
@@ -193,7 +193,10 @@ static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t 
 	uint64_t size = shareable(copy, from.size, to.size);
 	if (size == 0)
 		return 0;
-	r = writeback_file(copy->source->files, copy->from);
+	r = journal_note_write(copy->to, &to, JOURNAL_WRITES,
+			       &(struct range){copy->to_offset, size});
+	if (r == 0)
+		r = writeback_file(copy->source->files, copy->from);
 	if (r == 0)
 		r = writeback_file(tree->files, copy->to);
 	uint64_t first = copy->to_offset / PAGE_SIZE_;

@@ -37,10 +37,10 @@ struct tree {
 	struct collector *gc;
 	struct atimes *atimes;
 	struct flusher *flusher;
-	atomic_bool keeps_orphans;   /* see tree_keep_orphans() */
-	atomic_uint layout;          /* 1 + enum layout, or 0 until it is set */
-	struct rwlock snapshot_gate; /* see snapshot.c */
-	struct rescues *rescues;
+	atomic_bool keeps_orphans;    /* see tree_keep_orphans() */
+	atomic_uint layout;           /* 1 + enum layout, or 0 until it is set */
+	struct rwlock snapshot_gate;  /* see snapshot.c */
+	struct tree_journal *journal; /* nullptr in a snapshot */
 	struct aging aging;
 	struct senders senders;
 };
@@ -72,22 +72,15 @@ void tree_skip_inodes(struct tree *tree); /* whose numbers lost transactions may
 
 /* snapshot.c. Call it without locks, after a write has dirtied its pages and before it returns. */
 void snapshot_pass_gate(struct tree *tree);
-enum snapshot_origin { BY_USER, BY_SCHEDULE, FOR_UNDO, FOR_RESCUE };
-/* Takes a snapshot without waiting for space. Call tree_flush() first, since writers wait for this. */
-[[nodiscard]] int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin origin,
-				struct tree_snapshot *ret);
 /* Opens a read-only tree that reads the index of TREE as of transaction AT. */
 [[nodiscard]] int tree_open_past(struct tree *tree, uint64_t at, struct tree **ret);
 /* snapshot_atoms.c. Adds the newest root, if there is one, to the transaction of a snapshot. */
 [[nodiscard]] int snapshot_put_root(struct tree *tree, struct transaction *txn);
 
-/* rescue.c */
-struct tree_undo_status;
-[[nodiscard]] int rescues_new(struct rescues **ret);
-void rescues_free(struct rescues *rescues); /* accepts nullptr */
-/* After each trim. SQUEEZED: some were deleted for space since the last. A repetition suspends them. */
-void rescues_note_trim(struct tree *tree, bool squeezed);
-void rescues_describe(struct tree *tree, struct tree_undo_status *ret); /* RET starts as zeros */
+/* records/feed.c. As feed_head_get(), but -EIO if the tree may show an older state than the present. */
+[[nodiscard]] int feed_read_head(struct tree *tree, uint64_t feed, struct feed_head *ret);
+/* Repeats feed_trim_some() without a lock. Returns 1 if STEPS_MAX transactions were too few. */
+[[nodiscard]] int feed_trim_paced(struct tree *tree, struct feed_trim *trim, uint64_t steps_max);
 
 /* dirent.c */
 struct dir_entry {
@@ -99,9 +92,9 @@ struct dir_entry {
 /* TXN may be nullptr. Returns -ENOENT or -ENAMETOOLONG if there is no such entry. */
 [[nodiscard]] int dirent_find(struct tree_index *index, struct transaction *txn, uint64_t directory,
 			      const char *name, struct dir_entry *ret);
-/* NAME must not exist. */
+/* NAME must not exist. Sets the hint of INODE, which the caller then puts. */
 [[nodiscard]] int dirent_add(struct transaction *txn, uint64_t directory, const char *name,
-			     uint64_t inode, uint32_t mode);
+			     uint64_t number, struct inode *inode);
 [[nodiscard]] int dirent_remove(struct transaction *txn, uint64_t directory,
 				const struct dir_entry *found);
 /* Returns 1, 0 or an error. */
@@ -109,8 +102,7 @@ struct dir_entry {
 /* -EIO: too little of the log was readable to answer for DIRECTORY. */
 [[nodiscard]] int tree_check_names(const struct tree *tree, uint64_t directory);
 
-/* directory.c. Sets the transaction's CREATED to a new number. */
-[[nodiscard]] int inode_number_take(struct transaction *txn, bool is_nested);
+/* directory.c */
 struct inode inode_new(const struct transaction *txn, const struct tree_new *wanted,
 		       const struct inode *parent);
 /* tree_make() within TXN, whose CREATED is then the number of RET. */
@@ -119,8 +111,12 @@ struct inode inode_new(const struct transaction *txn, const struct tree_new *wan
 /* Likewise for tree_unlink() or tree_rmdir(), by the type in MODE. */
 [[nodiscard]] int remove_in(struct tree *tree, struct transaction *txn, uint64_t directory,
 			    const char *name, uint32_t mode);
-/* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it may be open. */
-[[nodiscard]] int drop_link(struct tree *tree, struct transaction *txn, uint64_t number);
+/*
+ * Decrements the link count. At zero the inode is deleted, unless it may be open or becomes a victim.
+ * NAME in DIRECTORY was that link, or is nullptr.
+ */
+[[nodiscard]] int drop_link(struct tree *tree, struct transaction *txn, uint64_t number,
+			    uint64_t directory, const char *name);
 
 /* nested.c: rules 2 to 4 of nested.h. The caller puts LINK, which has moved into DIRECTORY. */
 [[nodiscard]] int nested_put_path(struct transaction *txn, uint64_t number, uint64_t parent,

@@ -4,7 +4,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "tree/core.h"
+#include "tree/gc/victims.h"
+#include "tree/journal/note.h"
 
 constexpr int LINKS_MAX = 65000;
 
@@ -33,17 +34,23 @@ int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct 
 
 /* ---- Removing ------------------------------------------------------------------------------- */
 
-int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
+int drop_link(struct tree *tree, struct transaction *txn, uint64_t number, uint64_t directory,
+	      const char *name)
 {
 	struct inode inode;
 	int r = txn_inode(txn, number, &inode);
+	if (r == 0 && name)
+		r = journal_note_removed(txn,
+					 &(struct journal_name){directory, name, number, &inode});
 	if (r < 0)
 		return r;
+	const bool is_victim = r > 0;
 	inode.links = S_ISDIR(inode.mode) ? 0 : inode.links - 1;
 	files_touch(tree->files, number, &inode);
 	if (inode.links == 0 && !atomic_load(&tree->keeps_orphans) &&
 	    !file_is_held(tree->files, number))
-		return txn_delete(txn, key_of(ITEM_INODE, number, 0));
+		return is_victim ? victim_shelve(txn, number, &inode)
+				 : txn_delete(txn, key_of(ITEM_INODE, number, 0));
 	r = txn_put_inode(txn, number, &inode);
 	if (r == 0 && inode.links == 0)
 		r = txn_put(txn, key_of(ITEM_ORPHAN, 0, number), "", 0);
@@ -76,7 +83,7 @@ int remove_in(struct tree *tree, struct transaction *txn, uint64_t directory, co
 	if (r == 0)
 		r = dirent_remove(txn, directory, &entry);
 	if (r == 0)
-		r = drop_link(tree, txn, entry.inode);
+		r = drop_link(tree, txn, entry.inode, directory, name);
 	if (r < 0)
 		return r;
 	parent.links -= S_ISDIR(mode) ? 1 : 0;
@@ -128,7 +135,7 @@ int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 	r = replaces ? check_removable(txn->log->index, &entry, S_IFREG) : -EEXIST;
 	if (r == 0)
 		r = dirent_remove(txn, directory, &entry);
-	return r < 0 ? r : drop_link(tree, txn, entry.inode);
+	return r < 0 ? r : drop_link(tree, txn, entry.inode, directory, name);
 }
 
 /* ---- Creating -------------------------------------------------------------------------------- */
@@ -148,7 +155,7 @@ struct inode inode_new(const struct transaction *txn, const struct tree_new *wan
 		.mtime_ns = wanted->mtime_ns ? *wanted->mtime_ns : now,
 		.ctime_ns = now,
 		.birth_ns = now - txn->log->index->jitter_ns, /* file handles depend on it */
-		.parent = S_ISDIR(wanted->mode) ? wanted->parent : 0,
+		.parent = wanted->parent,
 	};
 	if (parent->mode & S_ISGID) {
 		inode.gid = parent->gid;
@@ -167,25 +174,14 @@ struct inode inode_new(const struct transaction *txn, const struct tree_new *wan
 
 [[nodiscard]] static int add_name(struct tree *tree, struct transaction *txn,
 				  const struct tree_new *wanted, uint64_t number,
-				  struct inode *parent)
+				  struct inode *inode, struct inode *parent)
 {
 	int r = free_name(tree, txn, wanted->parent, wanted->name, wanted->replaces);
 	if (r < 0)
 		return r;
 	parent->links += S_ISDIR(wanted->mode) ? 1 : 0;
-	r = dirent_add(txn, wanted->parent, wanted->name, number, wanted->mode);
+	r = dirent_add(txn, wanted->parent, wanted->name, number, inode);
 	return r < 0 ? r : txn_put_inode(txn, wanted->parent, parent);
-}
-
-int inode_number_take(struct transaction *txn, bool is_nested)
-{
-	const uint64_t next = txn->log->inode_last + 1;
-
-	if (next >= (is_nested ? TREE_NESTED_COUNT : TREE_NESTED))
-		return -ENOSPC;
-	txn->created = is_nested ? TREE_NESTED + next : next;
-	txn->log->inode_last = next; /* never reused, even if the transaction fails */
-	return 0;
 }
 
 int make_in(struct tree *tree, struct transaction *txn, const struct tree_new *wanted,
@@ -195,13 +191,12 @@ int make_in(struct tree *tree, struct transaction *txn, const struct tree_new *w
 
 	int r = parent_get(txn, wanted->parent, &parent);
 	if (r == 0)
-		r = inode_number_take(txn,
-				      S_ISDIR(wanted->mode) && tree_holds_names(wanted->parent));
+		r = txn_take_inode(txn, S_ISDIR(wanted->mode) && tree_holds_names(wanted->parent));
 	if (r < 0)
 		return r;
 	const uint64_t number = txn->created;
 	*ret = inode_new(txn, wanted, &parent);
-	r = wanted->name ? add_name(tree, txn, wanted, number, &parent)
+	r = wanted->name ? add_name(tree, txn, wanted, number, ret, &parent)
 			 : add_orphan(txn, number, ret);
 	if (r == 0)
 		r = acl_inherit(txn, wanted->parent, wanted->umask, number, ret);
@@ -212,7 +207,10 @@ int make_in(struct tree *tree, struct transaction *txn, const struct tree_new *w
 			    strlen(wanted->target));
 	if (r == 0 && tree_is_nested(number))
 		r = nested_put_path(txn, number, wanted->parent, wanted->name);
-	return r;
+	if (r < 0 || !wanted->name)
+		return r;
+	return journal_note_added(
+		txn, &(struct journal_name){wanted->parent, wanted->name, number, ret}, false);
 }
 
 [[nodiscard]] static int make_once(struct tree *tree, const struct tree_new *wanted,
@@ -260,6 +258,15 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 
 /* ---- Linking -------------------------------------------------------------------------------- */
 
+/* An O_TMPFILE file gets its first name, or a victim returns. */
+[[nodiscard]] static int end_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
+{
+	const int r = txn_delete(txn, key_of(ITEM_ORPHAN, 0, number));
+
+	inode->flags &= ~INODE_SHELVED;
+	return r < 0 ? r : txn_delete(txn, victim_key(number));
+}
+
 [[nodiscard]] static int link_once(struct tree *tree, uint64_t number, uint64_t directory,
 				   const char *name, bool replaces)
 {
@@ -276,9 +283,8 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 		r = -EPERM;
 	if (r == 0 && inode.links >= LINKS_MAX)
 		r = -EMLINK;
-	/* An O_TMPFILE file gets its first name. */
 	if (r == 0 && inode.links == 0)
-		r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, number));
+		r = end_orphan(&txn, number, &inode);
 	if (r == 0)
 		r = parent_get(&txn, directory, &parent);
 	if (r == 0)
@@ -286,8 +292,11 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 	if (r == 0) {
 		inode.links++;
 		files_touch(tree->files, number, &inode);
-		r = dirent_add(&txn, directory, name, number, inode.mode);
+		r = dirent_add(&txn, directory, name, number, &inode);
 	}
+	if (r == 0)
+		r = journal_note_added(
+			&txn, &(struct journal_name){directory, name, number, &inode}, true);
 	if (r == 0)
 		r = txn_put_inode(&txn, directory, &parent);
 	if (r == 0)
@@ -358,24 +367,49 @@ struct side {
 		return r;
 	files_touch(tree->files, old->entry.inode, &inode);
 	if (S_ISDIR(inode.mode))
-		inode.parent = new_->directory;
+		journal_note_directory(tree);
 	if (S_ISLNK(inode.mode) && tree_holds_names(new_->directory) &&
 	    new_->directory != old->directory)
 		r = nested_move_link(txn, old->entry.inode, &inode, new_->directory);
 	if (r == 0)
-		r = txn_put_inode(txn, old->entry.inode, &inode);
-	return r < 0 ? r
-		     : dirent_add(txn, new_->directory, new_->name, old->entry.inode, inode.mode);
+		r = dirent_add(txn, new_->directory, new_->name, old->entry.inode, &inode);
+	return r < 0 ? r : txn_put_inode(txn, old->entry.inode, &inode);
+}
+
+/* Tells the journal that the inode of MOVING leaves or takes the name of SIDE. */
+[[nodiscard]] static int note_move(struct transaction *txn, enum journal_kind kind,
+				   const struct side *moving, const struct side *side)
+{
+	struct inode inode;
+	const struct journal_name name = {side->directory, side->name, moving->entry.inode, &inode};
+
+	const int r = txn_inode(txn, name.number, &inode);
+	return r < 0 ? r : journal_note_moved(txn, kind, &name);
+}
+
+[[nodiscard]] static int note_rename(struct transaction *txn, const struct side *from,
+				     const struct side *to, bool exchange)
+{
+	int r = note_move(txn, JOURNAL_MOVED_FROM, from, from);
+	if (r == 0 && exchange)
+		r = note_move(txn, JOURNAL_MOVED_FROM, to, to);
+	if (r == 0)
+		r = note_move(txn, JOURNAL_MOVED_TO, from, to);
+	return r == 0 && exchange ? note_move(txn, JOURNAL_MOVED_TO, to, from) : r;
 }
 
 /* Creates an overlayfs whiteout: a character device with number 0. */
 [[nodiscard]] static int leave_whiteout(struct transaction *txn, const struct side *from)
 {
 	const struct tree_new wanted = {.mode = S_IFCHR};
-	const struct inode inode = inode_new(txn, &wanted, &(struct inode){});
+	struct inode inode = inode_new(txn, &wanted, &(struct inode){});
 	uint64_t number = ++txn->log->inode_last;
 
-	int r = dirent_add(txn, from->directory, from->name, number, inode.mode);
+	int r = dirent_add(txn, from->directory, from->name, number, &inode);
+	if (r == 0)
+		r = journal_note_added(
+			txn, &(struct journal_name){from->directory, from->name, number, &inode},
+			false);
 	return r < 0 ? r : txn_put_inode(txn, number, &inode);
 }
 
@@ -425,7 +459,9 @@ struct side {
 	if (r == 0 && to->there)
 		r = dirent_remove(txn, to->directory, &to->entry);
 	if (r == 0 && to->there && !exchange)
-		r = drop_link(tree, txn, to->entry.inode);
+		r = drop_link(tree, txn, to->entry.inode, to->directory, to->name);
+	if (r == 0 && journal_has_author())
+		r = note_rename(txn, from, to, exchange);
 	if (r == 0)
 		r = moved(tree, txn, from, to);
 	if (r == 0 && exchange)

@@ -57,8 +57,8 @@ int dirent_find(struct tree_index *index, struct transaction *txn, uint64_t dire
 	}
 }
 
-int dirent_add(struct transaction *txn, uint64_t directory, const char *name, uint64_t inode,
-	       uint32_t mode)
+int dirent_add(struct transaction *txn, uint64_t directory, const char *name, uint64_t number,
+	       struct inode *inode)
 {
 	uint8_t value[NAME_HEADER_SIZE + TREE_NAME_MAX];
 	const struct slice bytes = {.data = (const uint8_t *)name, .size = strlen(name)};
@@ -73,8 +73,9 @@ int dirent_add(struct transaction *txn, uint64_t directory, const char *name, ui
 		hash++;
 	if (r < 0 && r != -ENOENT)
 		return r;
-	store_le64(value, inode);
-	value[8] = (uint8_t)((mode & S_IFMT) >> 12);
+	inode_set_hint(inode, directory, hash);
+	store_le64(value, number);
+	value[8] = (uint8_t)((inode->mode & S_IFMT) >> 12);
 	memcpy(value + NAME_HEADER_SIZE, bytes.data, bytes.size);
 	return txn_put(txn, key_of(ITEM_NAME, directory, hash), value,
 		       NAME_HEADER_SIZE + bytes.size);

@@ -6,7 +6,7 @@
 #include "base/invariant.h"
 #include "base/thread/waiting.h"
 #include "engine/pace.h"
-#include "tree/core.h"
+#include "tree/journal/note.h"
 
 /* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
 constexpr int MEMORY_MAX = 64 << 20;
@@ -205,6 +205,10 @@ bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset)
 		r = waiting_is_abandoned() ? -EINTR : file_inode(tree->files, file, &inode);
 		if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
 			r = -EFBIG;
+		if (r == 0 && size > 0)
+			r = journal_note_write(
+				file, &inode, JOURNAL_WRITES,
+				&(struct range){flags & WRITE_AT_END ? inode.size : offset, size});
 		if (r == 0 && size > 0 && flags & WRITE_LOGGED)
 			r = write_logged(tree, file, &inode, range, data, flags);
 		else if (r == 0 && size > 0)
@@ -269,7 +273,15 @@ struct allocation {
 static int allocate_step(struct tree *tree, struct file *file, void *arg)
 {
 	struct allocation *allocation = arg;
-	return file_allocate(tree->files, file, allocation->mode, &allocation->rest);
+	struct range changed = allocation->rest;
+	struct inode inode;
+
+	int r = file_inode(tree->files, file, &inode);
+	if (r == 0 && !(allocation->mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)))
+		changed.offset = max_u64(changed.offset, inode.size);
+	if (r == 0)
+		r = journal_note_write(file, &inode, JOURNAL_WRITES, &changed);
+	return r < 0 ? r : file_allocate(tree->files, file, allocation->mode, &allocation->rest);
 }
 
 int allocate_from(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size,

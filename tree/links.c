@@ -5,6 +5,7 @@
 #include "tree/links.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 
 constexpr int NEAR_INODES = 1 << 14;
 
@@ -63,4 +64,48 @@ int links_find(struct tree_index *index, const struct link_query *query, link_fn
 	if (r == 0)
 		r = search_in(&search, query, TREE_TOP, near - 1);
 	return r < 0 ? r : search_in(&search, query, last + 1, TREE_INODE_MAX);
+}
+
+struct single {
+	uint64_t inode;
+	struct found_link *link;
+};
+
+static int take_link(void *arg, const struct item *entry)
+{
+	constexpr int HEADER_SIZE = 9;
+	struct found_link *link = ((struct single *)arg)->link;
+
+	link->directory = entry->key.object;
+	link->slot = key_rest(entry->key);
+	*(char *)mempcpy(link->name, entry->value.data + HEADER_SIZE,
+			 entry->value.size - HEADER_SIZE) = '\0';
+	return 0;
+}
+
+static bool take_if_single(void *arg, const struct item *entry)
+{
+	return load_le64(entry->value.data) != ((struct single *)arg)->inode ||
+	       take_link(arg, entry) != 0;
+}
+
+int links_find_one(struct tree_index *index, uint64_t number, const struct inode *inode,
+		   struct found_link *ret)
+{
+	const uint64_t first = (uint64_t)(inode->flags >> INODE_HINT_SHIFT) << INODE_SLOT_SHIFT;
+	const uint64_t last = first + (UINT64_C(1) << INODE_SLOT_SHIFT) - 1;
+	const struct link_query query = {.inodes = &number,
+					 .count = 1,
+					 .directory = S_ISDIR(inode->mode) ? inode->parent : 0,
+					 .links = 1};
+	struct single single = {number, ret};
+
+	ret->directory = 0;
+	int r = inode->parent ? index_range(index, key_of(ITEM_NAME, inode->parent, first),
+					    key_of(ITEM_NAME, inode->parent, last), take_if_single,
+					    &single)
+			      : 0;
+	if (r == 0 && ret->directory == 0)
+		r = links_find(index, &query, take_link, &single);
+	return r < 0 ? r : ret->directory ? 0 : -ENOENT;
 }

@@ -17,4 +17,13 @@ struct link_query {
 [[nodiscard]] int links_find(struct tree_index *index, const struct link_query *query, link_fn *fn,
 			     void *arg);
 
+struct found_link {
+	uint64_t directory, slot;
+	char name[TREE_NAME_MAX + 1];
+};
+
+/* Finds one entry of the inode NUMBER, where its hint (lsm/inode.h) is right in constant time. -ENOENT. */
+[[nodiscard]] int links_find_one(struct tree_index *index, uint64_t number,
+				 const struct inode *inode, struct found_link *ret);
+
 #endif

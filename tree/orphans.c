@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "tree/core.h"
+#include "tree/gc/victims.h"
 
 void tree_keep_orphans(struct tree *tree, bool keeps)
 {
@@ -37,10 +38,21 @@ int tree_list_orphans(struct tree *tree, enum orphan_kind kind, size_t max, uint
 	return r;
 }
 
+/* A victim stays. */
 [[nodiscard]] static int delete_orphan(struct transaction *txn, uint64_t inode)
 {
-	const int r = txn_delete(txn, key_of(ITEM_INODE, inode, 0));
+	struct item_copy victim;
+	struct inode kept;
 
+	int r = txn_get(txn, victim_key(inode), &victim);
+	if (r == 0)
+		r = txn_inode(txn, inode, &kept);
+	if (r == 0 && kept.flags & INODE_SHELVED)
+		return 0;
+	if (r == 0)
+		r = victim_shelve(txn, inode, &kept);
+	else if (r == -ENOENT || r == -ESTALE)
+		r = txn_delete(txn, key_of(ITEM_INODE, inode, 0));
 	return r < 0 ? r : txn_delete(txn, key_of(ITEM_ORPHAN, 0, inode));
 }
 

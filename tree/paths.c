@@ -10,12 +10,6 @@
 constexpr int DEPTH_MAX = 1024;
 constexpr int NAME_HEADER_SIZE = 9;
 
-struct found_name {
-	uint64_t parent;
-	char name[TREE_NAME_MAX + 1];
-	bool found;
-};
-
 bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TREE_NAME_MAX + 1])
 {
 	if (key_type(item->key) != ITEM_NAME || item->value.size <= NAME_HEADER_SIZE ||
@@ -30,16 +24,6 @@ bool path_entry(const struct item *item, struct dir_entry *ret, char ret_name[TR
 	memcpy(ret_name, item->value.data + NAME_HEADER_SIZE, size);
 	ret_name[size] = '\0';
 	return ret->inode != 0;
-}
-
-static int take_name(void *arg, const struct item *item)
-{
-	struct found_name *entry = arg;
-	struct dir_entry stored;
-
-	entry->found = path_entry(item, &stored, entry->name);
-	entry->parent = item->key.object;
-	return 0;
 }
 
 void tree_set_layout(struct tree *tree, enum layout layout)
@@ -79,31 +63,23 @@ const char *path_of_hidden(struct tree *tree, uint64_t root)
 	return tree_layout(tree) != LAYOUT_STANDARD ? path : strchr(path, '/') + 1;
 }
 
-[[nodiscard]] static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
+[[nodiscard]] static int find_entry(struct tree *tree, uint64_t number, struct found_link *ret)
 {
 	struct inode inode;
 
-	*ret = (struct found_name){.found = false};
 	if (tree_is_hidden(number)) {
-		ret->parent = TREE_TOP;
+		ret->directory = TREE_TOP;
 		(void)memccpy(ret->name, path_of_hidden(tree, number), '\0', sizeof(ret->name));
 		return 0;
 	}
-	int r = index_inode(tree->index, number, &inode);
-	if (r < 0)
-		return r;
-	const struct link_query query = {.inodes = &number,
-					 .count = 1,
-					 .directory = S_ISDIR(inode.mode) ? inode.parent : 0,
-					 .links = 1};
-	r = links_find(tree->index, &query, take_name, ret);
-	return r < 0 ? r : ret->found ? 0 : -ENOENT;
+	const int r = index_inode(tree->index, number, &inode);
+	return r < 0 ? r : links_find_one(tree->index, number, &inode, ret);
 }
 
 int tree_path(struct tree *tree, uint64_t inode, struct buf *ret)
 {
 	CLEANUP(buf_done) struct buf path = {.max = ret->max}, longer = {.max = ret->max};
-	struct found_name entry;
+	struct found_link entry;
 	int r = 0;
 
 	for (int depth = 0; r == 0 && inode != TREE_TOP && depth < DEPTH_MAX; depth++) {
@@ -117,7 +93,7 @@ int tree_path(struct tree *tree, uint64_t inode, struct buf *ret)
 		const struct buf shorter = path;
 		path = longer;
 		longer = shorter;
-		inode = entry.parent;
+		inode = entry.directory;
 	}
 	return r < 0 ? r : buf_append(ret, path.data, path.size);
 }

@@ -3,9 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tree/core.h"
 #include "tree/dependency.h"
 #include "tree/failover.h"
+#include "tree/journal/note.h"
 #include "tree/update/registration.h"
 
 /* ---- Opening -------------------------------------------------------------------------------- */
@@ -14,7 +14,7 @@ void tree_free(struct tree *tree)
 {
 	if (!tree)
 		return;
-	rescues_free(tree->rescues);
+	tree_journal_free(tree->journal);
 	atimes_free(tree->atimes);
 	gc_free(tree->gc);
 	files_free(tree->files);
@@ -46,8 +46,8 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 		r = gc_new(tree->files, &tree->gc);
 	if (r == 0)
 		r = atimes_new(&tree->atimes);
-	if (r == 0)
-		r = rescues_new(&tree->rescues);
+	if (r == 0 && !options->is_snapshot)
+		r = tree_journal_new(&tree->journal);
 	if (r < 0) {
 		tree_free(tree);
 		return r;

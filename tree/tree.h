@@ -42,6 +42,7 @@ struct tree_attr {
 	uint64_t size;
 	uint64_t stored; /* allocated bytes */
 	int64_t atime_ns, mtime_ns, ctime_ns, birth_ns;
+	bool shelved; /* it is deleted, and only the journal keeps it */
 	bool settled; /* false: there are dirty pages, and STORED is an estimate */
 };
 
@@ -193,7 +194,7 @@ struct tree_new {
 /* Adds a hard link. -EEXIST, -EMLINK; -EPERM for a directory. */
 [[nodiscard]] int tree_link(struct tree *tree, uint64_t inode, uint64_t parent, const char *name,
 			    struct tree_attr *ret);
-/* Links an unnamed file, and atomically replaces an existing entry. */
+/* Likewise, and atomically replaces an existing entry for another file. */
 [[nodiscard]] int tree_link_over(struct tree *tree, uint64_t inode, uint64_t parent,
 				 const char *name);
 /* As unlink(2) and rmdir(2). An open inode survives until its last tree_release(). */
@@ -372,7 +373,7 @@ struct tree_quota {
 
 /* ---- Corruption ------------------------------------------------------------------------------ */
 
-/* Appends one relative path of INODE, without a NUL. Scans all entries. -ENOENT: unlinked. */
+/* Appends one relative path of INODE, without a NUL. May scan all entries. -ENOENT: unlinked. */
 [[nodiscard]] int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
 /*
  * Describes, a line each, losses that checksums do not reveal: an incomplete log, a follower without
@@ -396,7 +397,7 @@ struct tree_snapshot {
 	char name[TREE_NAME_MAX + 1];
 	bool scheduled; /* made by the schedule, which may also delete it */
 	bool undo;      /* scheduled, and deleted when space is short: see undo.h */
-	bool rescue;    /* undo, and taken just before a deletion: see rescue.h */
+	bool rescue;    /* undo, and taken by format 8 just before a deletion */
 };
 
 constexpr int SNAPSHOT_DATED_SIZE = 48;

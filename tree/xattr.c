@@ -13,7 +13,7 @@
 #include "base/invariant.h"
 #include "base/model/errors.h"
 #include "tree/acl.h"
-#include "tree/core.h"
+#include "tree/journal/note.h"
 
 constexpr int INLINE_MAX = 1024;  /* the largest inline value */
 constexpr int READ_TRIES_MAX = 8; /* garbage collection may relocate a value during a read */
@@ -211,6 +211,26 @@ int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, con
 	return xattr_put(txn, number, inode, name, value);
 }
 
+/* Tells the journal the value that is about to go. One that cannot be read must not fail the change. */
+[[nodiscard]] static int note_change(struct tree *tree, struct transaction *txn, uint64_t number,
+				     const struct inode *inode, const char *name)
+{
+	CLEANUP(buf_done) struct buf value = {.max = TREE_XATTR_MAX};
+	int r = 0;
+
+	if (journal_has_author()) {
+		struct attribute old = find(tree->index, number, name, &value);
+		r = old.in_pages ? pages_read(tree->index, number, old.hash, &value) : old.result;
+		const struct slice bytes = buf_slice(&value);
+		if (r == 0)
+			r = journal_note_xattr(txn, number, inode, name,
+					       old.found ? &bytes : nullptr);
+	}
+	if (S_ISDIR(inode->mode))
+		journal_note_directory(tree);
+	return r == FETCH_NEEDED ? r : 0;
+}
+
 [[nodiscard]] static int set_once(struct tree *tree, uint64_t number, const char *name,
 				  const void *value, size_t size, int flags)
 {
@@ -231,6 +251,8 @@ int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, con
 		else if (r == -ENODATA && !(flags & XATTR_REPLACE))
 			r = 0;
 	}
+	if (r == 0)
+		r = note_change(tree, &txn, number, &inode, name);
 	if (r == 0)
 		r = set(&txn, number, &inode, name, (struct slice){.data = value, .size = size},
 			flags);
@@ -281,6 +303,8 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 	r = txn_inode(&txn, number, &inode);
 	if (r == 0)
 		r = xattr_probe(tree->index, number, name);
+	if (r == 0)
+		r = note_change(tree, &txn, number, &inode, name);
 	if (r == 0)
 		r = xattr_drop(&txn, number, &inode, name);
 	if (r == 0) {

@@ -174,17 +174,11 @@ static bool format_local(yajl_val status, const char *key, char ret[static TIME_
 
 static void print_undo(yajl_val status)
 {
-	const char *rescues = knows(status, "rescues") ? json_get_text(status, "rescues") : "";
 	char when[TIME_SPEC_SIZE];
 
-	if (strcmp(rescues, "suspended") == 0)
-		(void)printf("rescues    SUSPENDED for %" PRIu64
-			     " s: deletions took too much space, and are not saved\n",
-			     json_get_uint(status, "rescues_suspended_seconds"));
-	else if (strcmp(rescues, "failing") == 0)
-		(void)puts("rescues    FAILING: the last deletion was not saved");
 	if (format_local(status, "undo_deleted_seconds", when))
-		(void)printf("undo       snapshots were deleted to free space, last at %s\n", when);
+		(void)printf("undo       earlier versions were deleted to free space, last at %s\n",
+			     when);
 }
 
 static void print_reach(yajl_val status)

@@ -43,7 +43,7 @@ static struct drafters *drafters_of(const struct fs *fs)
 
 /* ---- Files that are no links ---------------------------------------------------------------- */
 
-/* An auxiliary file needs no rescue, but its updates are never sent. */
+/* An auxiliary file has no author, but its updates are never sent. */
 uint64_t record_file_id(const struct fs *fs, uint64_t inode)
 {
 	return node_of_tree(inode) | (fs->client ? 0 : NODE_AUXILIARY);

@@ -39,6 +39,8 @@ enum call_id {
 	CALL_BOOKMARK_ADD,    /* call_bookmark */
 	CALL_BOOKMARK_FIND,   /* call_bookmark */
 	CALL_CHANGES,         /* see changes.h */
+	CALL_JOURNAL,         /* see journal.h */
+	CALL_CALLER,          /* likewise */
 	CALL_IDENTITY,        /* call_identity. This and the following are in inspect.h */
 	CALL_SEGMENTS,        /* call_listing; output: struct call_segment for each */
 	CALL_ATOMS,           /* call_listing; output: struct call_atom for each */
@@ -125,7 +127,9 @@ struct call {
 
 /* ---- Where it runs --------------------------------------------------------------------------- */
 
+struct call_caller;
 struct call_site;
+struct journal_reader;
 struct update;
 
 /* What a daemon and a command do differently: a daemon has kernel caches, other clients and peers. */
@@ -154,6 +158,9 @@ struct call_host {
 	void (*commit)(const struct call_site *site); /* makes buffered writes durable, if it can */
 	/* As engine_root_range(), without the roots that a cluster has not committed. */
 	void (*root_range)(const struct call_site *site, uint64_t *ret_first, uint64_t *ret_last);
+	/* Who is asking: for the journal, and as CALL_CALLER. */
+	void (*reader)(const struct call_site *site, struct journal_reader *ret);
+	int (*caller)(const struct call_site *site, struct call_caller *params, struct buf *output);
 };
 
 struct call_site {

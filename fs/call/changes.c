@@ -123,8 +123,8 @@ static bool is_cancelled(const struct call_site *site)
 
 	for (;;) {
 		const uint64_t version = tree_feed_version(batch->tree);
-		const int r = tree_feed_read(batch->tree, params->after, add_change, batch,
-					     &params->newest);
+		const int r = tree_feed_read(batch->tree, FEED_RECORDS, params->after, add_change,
+					     batch, &params->newest);
 		if ((r < 0 && r != -EAGAIN) || batch->output->size > 0)
 			return r;
 		waiting_begin();

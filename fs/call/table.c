@@ -11,6 +11,7 @@
 #include "engine/pace.h"
 #include "fs/call/changes.h"
 #include "fs/call/inspect.h"
+#include "fs/call/journal.h"
 #include "fs/call/wire.h"
 #include "fs/scrub/scrubber.h"
 #include "tree/tree.h"
@@ -321,6 +322,8 @@ static const struct call_row rows[CALLS] = {
 	[CALL_BOOKMARK_ADD] = {"bookmark-add", CALL_BY_OWNER, CALL_AWAITED, sizeof(struct call_bookmark), add_bookmark},
 	[CALL_BOOKMARK_FIND] = {"bookmark-find", CALL_IF_READS_TOP, CALL_REPEATABLE, sizeof(struct call_bookmark), find_bookmark},
 	[CALL_CHANGES] = {"changes", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_changes), call_changes},
+	[CALL_JOURNAL] = {"journal", CALL_IF_READS_TOP, CALL_REPEATABLE, sizeof(struct call_journal), call_journal},
+	[CALL_CALLER] = {"caller", CALL_IF_READS_TOP, CALL_REPEATABLE, sizeof(struct call_caller), call_caller},
 	[CALL_IDENTITY] = {"identity", CALL_IF_READS_TOP, CALL_REPEATABLE, sizeof(struct call_identity), call_identity},
 	[CALL_SEGMENTS] = {"segments", CALL_IF_READS_WAL, CALL_REPEATABLE, sizeof(struct call_listing), call_segments},
 	[CALL_ATOMS] = {"atoms", CALL_IF_READS_ATOMS, CALL_REPEATABLE, sizeof(struct call_listing), call_atoms},

@@ -6,7 +6,7 @@
 #include "fs/collect/atoms.h"
 #include "fs/pack/import.h"
 #include "fs/pack/record.h"
-#include "tree/records/feed.h"
+#include "tree/journal/journal.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
@@ -20,6 +20,9 @@ static int collect_files(struct collection *run)
 
 	tree_progress(run->tree, &before);
 	int r = run->options.all && !dry_run ? tree_feed_purge(run->tree) : 0;
+	if (r == 0 && !dry_run)
+		r = run->options.all ? tree_journal_forget(run->tree, false)
+				     : tree_victims_drop_temporary(run->tree);
 	if (r == 0 && !dry_run)
 		r = run->options.all ? tree_collect_all(run->tree) : tree_collect(run->tree, true);
 	tree_progress(run->tree, &after);
@@ -59,8 +62,8 @@ int collect_run(struct collection *run, struct reterr *err)
 		return reterr_set(
 			err, -EBUSY,
 			"a backup is only partly restored, so its root and names may be missing: see `protofs status`");
-	if (r == 0 && run->options.atoms && !run->options.dry_run && !run->options.automatic)
-		r = tree_undo_release_atoms(run->tree);
+	if (r == 0 && run->options.atoms && !run->options.dry_run)
+		r = tree_undo_release_atoms(run->tree, run->options.automatic);
 	if (r == 0 && run->options.atoms)
 		r = collect_atoms(run, err);
 	if (r < 0)

@@ -19,7 +19,7 @@
 #include "codec/text.h"
 #include "fs/collect/name_scan.h"
 #include "fs/collect/naming.h"
-#include "tree/records/feed.h"
+#include "tree/journal/journal.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
 constexpr int MARKS_MAX = 1 << 25 /* about 2 GiB of memory */;
@@ -486,10 +486,30 @@ static int trace_feed(struct name_trace *trace)
 		return r == -ENODATA ? 0 : r;
 	do {
 		versions.count = 0;
-		r = tree_feed_scan(tree, versions.after, last.number, note_version, &versions);
+		r = tree_feed_scan(tree, FEED_RECORDS, versions.after, last.number, note_version,
+				   &versions);
 		for (size_t i = 0; r == 0 && i < versions.count; i++)
 			r = trace_name(trace, nullptr, &versions.atoms[i]);
 	} while (r == 0 && versions.count == VERSIONS_MAX);
+	return r;
+}
+
+/* A name that the first scan has missed is a victim by now. */
+static int trace_victims(struct name_trace *trace)
+{
+	struct tree *tree = trace->marks->run->tree;
+	uint64_t inodes[VERSIONS_MAX];
+	struct engine_pointer atom;
+	size_t count = VERSIONS_MAX;
+	int r = 0;
+
+	for (uint64_t after = 0; r == 0 && count == VERSIONS_MAX;) {
+		r = tree_victims_list_records(tree, after, VERSIONS_MAX, inodes, &count);
+		for (size_t i = 0; r == 0 && i < count; after = inodes[i++]) {
+			r = name_scan_target(tree, inodes[i], &atom);
+			r = r == -EINVAL ? 0 : r < 0 ? r : trace_name(trace, nullptr, &atom);
+		}
+	}
 	return r;
 }
 
@@ -514,6 +534,8 @@ int marks_scan_names(struct marks *marks, struct reterr *err)
 	/* Snapshots come second, because one may take over a name that the first scan then misses. */
 	if (r == 0)
 		r = tree_snapshots_held(run->tree, trace_held, &trace);
+	if (r == 0 && !run->options.all) /* which deletes the victims */
+		r = trace_victims(&trace);
 	run->result.snapshot_bytes = live_bytes(marks) - present;
 	if (r == 0 &&
 	    !run->options.all) /* which deletes the feed's changes, unless the run is dry */

@@ -10,7 +10,7 @@
 
 /*
  * Until the directory is closed, dirsync does not commit the changes of the calling thread, which
- * calls fsync itself. Its removals take no rescue snapshot. No other thread is affected.
+ * calls fsync itself. No other thread is affected.
  */
 #define BULK_BEGIN _IO(0xb7, 0x72)
 

@@ -9,6 +9,8 @@
 #define PROTOFS_FS_CORE_CALLER_H
 
 #include "fs/core/view.h"
+#include "fs/fuse/authors.h"
+#include "tree/journal/journal.h"
 
 #define CALLER_UNKNOWN ((uid_t)-1)
 
@@ -32,5 +34,11 @@ bool caller_in_group(const struct fs_request *request, gid_t gid);
 
 /* Whether listxattr(2) shows the names in trusted.*. The kernel guards their values. */
 bool caller_lists_trusted(const struct fs_request *request);
+
+/* For the journal: the caller as the author of a change, and as a reader. */
+void caller_describe(const struct fs_request *request, struct author_text *ret);
+void caller_as_reader(const struct fs_request *request, struct journal_reader *ret);
+/* The caller has opened INODE for reading and writing, and so may map it. */
+void caller_note_open(const struct fs_request *request, uint64_t inode);
 
 #endif

@@ -93,6 +93,7 @@ struct fs {
 	struct interrupt_watch *watch;
 	struct mount_flags *mount_flags;
 	struct bulk bulk;
+	struct authors *authors;
 	struct readdir_cache *readdir_cache;
 	struct flock_table *flocks;
 	struct lock_table *locks;  /* nullptr unless the mount began with writers=any */

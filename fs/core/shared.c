@@ -32,8 +32,8 @@ bool fs_sends_updates(const struct fs *fs, uint64_t id)
 
 bool fs_sends_entries(const struct fs *fs, uint64_t id)
 {
-	return fs->client &&
-	       (id == NODE_SNAPS || node_top(id) == NODE_ATOMS_IN || node_top(id) == NODE_BY_NAME);
+	return fs->client && (id == NODE_SNAPS || id == NODE_KEPT ||
+			      node_top(id) == NODE_ATOMS_IN || node_top(id) == NODE_BY_NAME);
 }
 
 int request_check_sender(struct fs_request *request)

@@ -15,7 +15,7 @@
 #include "fs/call/call.h"
 #include "fs/core/core.h"
 #include "fs/ctl/files.h"
-#include "tree/snapshot/undo.h"
+#include "tree/journal/journal.h"
 #include "tree/tree.h"
 
 constexpr int POLL_MS = 1000;
@@ -35,18 +35,16 @@ struct auto_gc {
 	bool has_reported; /* since the last run that succeeded */
 };
 
-/* Only a rescue snapshot keeps a replaced record for a program that still has it open. */
+/* Only a victim of the journal keeps a replaced record for a program that still has it open. */
 static bool is_allowed(struct fs *fs, struct tree *tree)
 {
 	const struct fs_properties *properties = fs->options.properties;
 	const struct fs_schedule schedule = properties->schedule(properties->arg);
-	struct tree_undo_status undo;
 
 	if (!schedule.collect_atoms || !schedule.undo)
 		return false;
-	tree_undo_status(tree, &undo);
-	return undo.rescues == TREE_RESCUES_ON && tree_has_own_log(tree) &&
-	       !tree_is_damaged(tree) && engine_check_writable(fs->engine, nullptr) != -EROFS;
+	return tree_journal_is_on(tree) && tree_has_own_log(tree) && !tree_is_damaged(tree) &&
+	       engine_check_writable(fs->engine, nullptr) != -EROFS;
 }
 
 static bool is_due(struct fs *fs)

@@ -5,10 +5,13 @@
 #include <errno.h>
 
 #include "base/model/errors.h"
+#include "fs/call/journal.h"
+#include "fs/core/caller.h"
 #include "fs/core/core.h"
 #include "fs/core/run_host.h"
 #include "fs/ctl/files.h"
 #include "fs/ctl/scrub.h"
+#include "fs/fuse/process.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
 #include "fs/roots/view_roots.h"
@@ -131,6 +134,24 @@ static int submit(const struct call_site *site, const struct update *update)
 				   &request->err);
 }
 
+static void reader(const struct call_site *site, struct journal_reader *ret)
+{
+	caller_as_reader(site->arg, ret);
+}
+
+static int caller(const struct call_site *site, struct call_caller *params, struct buf *output)
+{
+	struct author_process process;
+	struct author_text author;
+	pid_t parent;
+
+	params->lives = params->pid <= INT32_MAX &&
+			process_describe((pid_t)params->pid, &process, &parent) == 0 &&
+			process.start == params->start;
+	caller_describe(site->arg, &author);
+	return buf_append(output, author.bytes, author.size);
+}
+
 const struct call_host ctl_call_host = {
 	.tree = tree,
 	.any_tree = any_tree,
@@ -142,4 +163,6 @@ const struct call_host ctl_call_host = {
 	.submit = submit,
 	.commit = commit,
 	.root_range = root_range,
+	.reader = reader,
+	.caller = caller,
 };

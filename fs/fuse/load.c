@@ -115,14 +115,6 @@ static const struct program *program_of(struct load *load, pid_t thread)
 	return cached;
 }
 
-const char *load_program_name(struct load *load, pid_t thread, char ret[static LOAD_NAME_SIZE])
-{
-	mutex_lock(&load->lock);
-	memcpy(ret, program_of(load, thread)->name, LOAD_NAME_SIZE);
-	mutex_unlock(&load->lock);
-	return ret;
-}
-
 static void note_program(struct load *load, pid_t thread)
 {
 	struct program *slot = load->programs;

@@ -17,8 +17,6 @@ struct load;
 void load_free(struct load *load); /* accepts nullptr */
 /* Call for each raw REQUEST, before its reply. */
 void load_note(struct load *load, const void *request);
-/* Returns RET: the command name of THREAD's process, or "unknown". It is cached, and can predate an exec(2). */
-const char *load_program_name(struct load *load, pid_t thread, char ret[static LOAD_NAME_SIZE]);
 /* For the thread WATCHER: appends the lines "kind:KIND COUNT" and "program:NAME[LAST_PID] COUNT". */
 [[nodiscard]] int load_print(struct load *load, pid_t watcher, struct buf *out);
 

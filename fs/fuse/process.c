@@ -18,6 +18,7 @@
 
 #include "base/fd.h"
 #include "base/io.h"
+#include "base/model/author.h"
 #include "process/mountinfo.h"
 #include "process/proc_self.h"
 
@@ -36,7 +37,7 @@ static bool is_visible(pid_t tid)
 /* Reads /proc/TID/NAME as a string. -ESRCH. */
 static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 {
-	char path[32];
+	char path[64];
 	if (!is_visible(tid))
 		return -ESRCH;
 	snprintf(path, sizeof(path), "/proc/%d/%s", (int)tid, name);
@@ -66,6 +67,58 @@ int process_of_thread(pid_t tid, pid_t *ret)
 	if (process <= 0)
 		return -ESRCH;
 	*ret = process;
+	return 0;
+}
+
+size_t process_groups(pid_t tid, uint32_t *ret, size_t max)
+{
+	char text[STATUS_SIZE];
+	size_t count = 0;
+
+	char *at = proc_read(tid, "status", text) < 0 ? nullptr : strstr(text, "\nGroups:\t");
+	for (at = at ? at + strlen("\nGroups:\t") : nullptr;
+	     at && count < max && *at >= '0' && *at <= '9'; at++) {
+		ret[count] = (uint32_t)strtoul(at, &at, 10);
+		if (*at != ' ') /* the text is cut off */
+			break;
+		count++;
+	}
+	return count;
+}
+
+int process_describe(pid_t process, struct author_process *ret, pid_t *ret_parent)
+{
+	enum { PARENT, GROUP, SESSION, TERMINAL, FOREGROUND, THREADS = 16, START = 18, FIELDS };
+	char text[STATUS_SIZE], name[32];
+	long long fields[FIELDS];
+
+	if (proc_read(process, "stat", text) < 0)
+		return -ESRCH;
+	/* The command name may contain any character, so count fields from its end. */
+	const char *begin = strchr(text, '(');
+	char *end = strrchr(text, ')');
+	if (!begin || !end || strlen(end) < sizeof(") Z "))
+		return -ESRCH;
+	char *at = end + strlen(") Z");
+	for (size_t i = 0; i < FIELDS; i++)
+		fields[i] = strtoll(at, &at, 10);
+	if (end[2] == 'Z' && fields[THREADS] <= 1)
+		return -ESRCH;
+	*ret = (struct author_process){.pid = (uint64_t)process,
+				       .group = (uint64_t)fields[GROUP],
+				       .session = (uint64_t)fields[SESSION],
+				       .start = (uint64_t)fields[START]};
+	if (fields[TERMINAL] != 0)
+		ret->flags = AUTHOR_HAS_TERMINAL |
+			     (fields[FOREGROUND] != fields[GROUP] ? AUTHOR_IN_BACKGROUND : 0U);
+	(void)snprintf(ret->name, sizeof(ret->name), "%.*s", (int)(end - begin - 1), begin + 1);
+	*ret_parent = (pid_t)fields[PARENT];
+
+	(void)snprintf(name, sizeof(name), "task/%d/io", (int)process); /* without its children */
+	if (proc_read(process, name, text) == 0) {
+		ret->reads = status_number(text, "\nsyscr:", 10);
+		ret->writes = status_number(text, "\nsyscw:", 10);
+	}
 	return 0;
 }
 

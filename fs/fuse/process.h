@@ -11,6 +11,13 @@
 /* The ids with which the thread TID accesses files. -ESRCH as above. */
 [[nodiscard]] int process_ids(pid_t tid, uid_t *ret_uid, gid_t *ret_gid);
 
+/* Lists up to MAX supplementary groups of the thread TID, and returns how many. */
+size_t process_groups(pid_t tid, uint32_t *ret, size_t max);
+
+struct author_process;
+/* -ESRCH as above, also for a zombie. It waits while PROCESS is within execve(2). */
+[[nodiscard]] int process_describe(pid_t process, struct author_process *ret, pid_t *ret_parent);
+
 enum process_fate {
 	PROCESS_LIVES,
 	PROCESS_CANCELLED, /* it survives, but has to handle a signal that asks it to stop */

@@ -134,6 +134,13 @@ size_t protocol_size(const void *request)
 	return ((const struct fuse_in_header *)request)->len;
 }
 
+bool protocol_may_execute(const void *request)
+{
+	const struct fuse_in_header *header = request;
+
+	return !header || header->opcode == FUSE_FLUSH || header->opcode == FUSE_RELEASE;
+}
+
 uint64_t protocol_unique(const void *request)
 {
 	return ((const struct fuse_in_header *)request)->unique;

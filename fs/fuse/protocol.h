@@ -47,6 +47,8 @@ void protocol_prune(struct fuse_session *session, uint64_t id);
 /* Returns the size of REQUEST if it is idempotent and can be served again, or else 0. */
 size_t protocol_repeatable(const void *request);
 size_t protocol_size(const void *request);
+/* Whether the caller of REQUEST can be within execve(2), which closes files. So can that of nullptr. */
+bool protocol_may_execute(const void *request);
 uint64_t protocol_unique(const void *request); /* the kernel's id for it */
 
 /* The reply to STATX (FUSE 7.39). The protocol lays its attributes out as statx(2) does. */

@@ -16,7 +16,7 @@
 #include "fs/core/core.h"
 #include "fs/posix/snap_thinning.h"
 #include "status/members.h"
-#include "tree/records/feed.h"
+#include "tree/journal/journal.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 
@@ -27,8 +27,6 @@ constexpr int POLL_MS = 500;
 constexpr int RETRY_MS = 60000;
 constexpr int TRIM_MS = 5000;
 constexpr int TRIM_SHARE = 100;
-constexpr int RESCUES_BATCH =
-	64; /* are deleted together, since a deletion causes a garbage collection */
 constexpr int REPORT_MS = 3600000; /* between two reports of one kind */
 
 struct plan {
@@ -45,9 +43,10 @@ struct snap_schedule {
 
 	/* Only the worker uses these. */
 	struct plan user, undo;
-	uint64_t trim_at_ms, trim_baseline;
+	uint64_t trim_at_ms;
+	struct tree_undo_baseline trim_baseline;
 	uint64_t dropped_saved, dropped_reported; /* values of tree_undo_status.dropped */
-	uint64_t report_dropped_at_ms, report_rescues_at_ms;
+	uint64_t report_dropped_at_ms;
 };
 
 static struct tree *tree_of(const struct snap_schedule *schedule)
@@ -202,9 +201,8 @@ static void trim(struct snap_schedule *schedule)
 	if (start_ms < schedule->trim_at_ms || !may_write(schedule, &schedule->undo))
 		return;
 	/* The next round reports a failure, and the snapshots still give way to a writer. */
-	if (tree_undo_count_rescues(tree_of(schedule)) >= RESCUES_KEPT + RESCUES_BATCH)
-		(void)thin(schedule, &schedule->undo);
 	(void)tree_undo_trim(tree_of(schedule), &schedule->trim_baseline);
+	(void)tree_journal_expire(tree_of(schedule), (uint64_t)schedule->undo.policy.keep_ms);
 	schedule->trim_at_ms = start_ms + TRIM_MS + TRIM_SHARE * (clock_now_ms() - start_ms);
 }
 
@@ -223,18 +221,10 @@ static void report_losses(struct snap_schedule *schedule)
 	    now_ms >= schedule->report_dropped_at_ms) {
 		(void)reterr_set(
 			&event, -ENOSPC,
-			"undo snapshots were deleted to free space; `protofs status` shows how far back you can still go");
+			"earlier versions of files were deleted to free space; `protofs status` shows how far back you can still go");
 		fs_report(schedule->fs, &event);
 		schedule->dropped_reported = status.dropped;
 		schedule->report_dropped_at_ms = now_ms + REPORT_MS;
-	}
-	if (status.rescues == TREE_RESCUES_FAILING && now_ms >= schedule->report_rescues_at_ms) {
-		(void)reterr_set(
-			&event, status.error,
-			"no undo snapshot could be taken before a deletion: %s. Later deletions try again",
-			strerror(-status.error));
-		fs_report(schedule->fs, &event);
-		schedule->report_rescues_at_ms = now_ms + REPORT_MS;
 	}
 }
 

@@ -108,7 +108,7 @@ static bool keeps(const struct list *series, size_t at, const struct snap_policy
 	if (snap_series_of(snapshot) == SERIES_REQUESTED)
 		return !is_older(snapshot, now_ms, policy->keep_ms);
 	if (snap_series_of(snapshot) == SERIES_RESCUE)
-		return series->count - at <= RESCUES_KEPT && snapshot->stamp_ns > day_ago_ns &&
+		return snapshot->stamp_ns > day_ago_ns &&
 		       !is_older(snapshot, now_ms, policy->keep_ms);
 	return snap_thinning_keeps(series->snapshots, series->count, at, now_ms,
 				   policy->interval_ms, policy->keep_ms);

@@ -9,11 +9,9 @@ enum snap_series {
 	SERIES_USER,      /* never deleted */
 	SERIES_SCHEDULE,  /* of snapshot_interval; see snap_thinning_keeps() */
 	SERIES_UNDO,      /* of every five minutes; likewise */
-	SERIES_RESCUE,    /* the newest RESCUES_KEPT stay for a running day, at most KEEP_MS */
+	SERIES_RESCUE,    /* format 8 took them. They stay for a running day, at most KEEP_MS */
 	SERIES_REQUESTED, /* other undo snapshots, such as that of a revert; all stay for KEEP_MS */
 };
-
-constexpr int RESCUES_KEPT = 640;
 
 enum snap_series snap_series_of(const struct tree_snapshot *snapshot);
 

@@ -32,6 +32,13 @@ int view_tree_parent(struct fs_request *request, uint64_t *ret)
 	return r;
 }
 
+bool view_tree_is_shelved(struct fs_request *request, uint64_t id)
+{
+	struct tree_attr attr;
+
+	return tree_attr(tree_of(request), inode_of(id), &attr) == 0 && attr.shelved;
+}
+
 uint64_t view_tree_ctime(struct fs_request *request, uint64_t directory)
 {
 	struct tree_attr attr;
@@ -423,6 +430,29 @@ int tree_node_move(struct fs_request *request, const char *from, uint64_t direct
 	for (size_t i = 0; i < ARRAY_SIZE(moved); i++)
 		if (moved[i])
 			listing_changed(request, moved[i]);
+	return r;
+}
+
+int tree_node_return(struct fs_request *request, uint64_t inode, uint64_t directory,
+		     const char *name, bool replaces)
+{
+	const struct update update = {.kind = UPDATE_LINK,
+				      .inode = inode_of(directory),
+				      .name = name,
+				      .other = inode,
+				      .flags = replaces};
+
+	if (is_reserved(request, directory, name))
+		return reterr_set(&request->err, -EBUSY, "this name is reserved by protofs");
+	if (directory != NODE_TOP &&
+	    (node_kind(directory) != NODE_TREE || node_is_auxiliary(directory)))
+		return -EXDEV;
+	const uint64_t kept = replaces ? keep(request, update.inode, name, true) : 0;
+	const int r = update_submit(request, directory, &update, nullptr);
+	if (r < 0 && kept)
+		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
+	listing_changed(request, directory);
+	fs_invalidate_attr(request->fs, tree_node_id(request, inode));
 	return r;
 }
 

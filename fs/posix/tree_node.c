@@ -210,6 +210,8 @@ int tree_node_hold(const struct fs_request *request, uint64_t id, int flags)
 	int r = tree_hold(tree_of(request), inode_of(id));
 	if (r < 0)
 		return r;
+	if ((flags & O_ACCMODE) == O_RDWR)
+		caller_note_open(request, inode_of(id));
 	r = mappings_track(&request->fs->mappings, id, flags);
 	if (r < 0)
 		tree_release(tree_of(request), inode_of(id));

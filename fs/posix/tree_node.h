@@ -41,6 +41,9 @@ unsigned tree_node_convert(const struct setting *setting, struct tree_attr *ret)
 				struct tree_attr *attr);
 /* Submits an UPDATE_UNLINK or UPDATE_RMDIR in the request's directory, and pins the inode (unlinked.h). */
 [[nodiscard]] int tree_node_remove(struct fs_request *request, const struct update *update);
+/* Links INODE, which may be a victim, as NAME in the node DIRECTORY. */
+[[nodiscard]] int tree_node_return(struct fs_request *request, uint64_t inode, uint64_t directory,
+				   const char *name, bool replaces);
 /* Reads ATTR again if this mount has buffered writes to its file, after sending those. */
 [[nodiscard]] int tree_node_settle_attr(struct fs_request *request, struct tree_attr *attr);
 /*

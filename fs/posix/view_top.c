@@ -12,6 +12,7 @@
 #include "fs/fuse/process.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_gitignore.h"
+#include "fs/posix/view_kept.h"
 #include "fs/posix/whiteouts.h"
 #include "tree/hidden.h"
 #include "tree/layout.h"
@@ -321,6 +322,8 @@ static int views_lookup(struct fs_request *request, const char *name, struct ent
 
 	if (strcmp(name, copy_name) == 0)
 		return fs_entry_of(request, NODE_COPY, ret);
+	if (strcmp(name, "kept") == 0)
+		return fs_entry_of(request, NODE_KEPT, ret);
 	return i < VIEWS ? view_entry(request, i, ret) : -ENOENT;
 }
 
@@ -389,6 +392,7 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	top->always_listed = !stats.files_first;
 	atomic_init(&top->listed, top->always_listed || atoms_since_ns(fs_engine(fs)) > 0);
 	fs_add_fixed(fs, NODE_VIEWS, &view_views);
+	fs_add_fixed(fs, NODE_KEPT, &view_kept);
 	fs_add_fixed(fs, NODE_GITIGNORE, &view_gitignore);
 	for (size_t i = 0; i <= VIEWS; i++)
 		fs_add_fixed(fs, (enum node_fixed)(NODE_VIEW_LINKS + i), &view_link);

@@ -81,4 +81,7 @@ typedef enum view_tree_verdict view_tree_filter_fn(struct fs *fs, const char *na
 					  uint64_t offset, view_tree_filter_fn *filter,
 					  uint64_t top, struct listing *listing);
 
+/* Whether the file ID is deleted, and only the journal keeps it. */
+bool view_tree_is_shelved(struct fs_request *request, uint64_t id);
+
 #endif

@@ -23,6 +23,7 @@
 #include "base/hash_table.h"
 #include "fs/core/core.h"
 #include "fs/core/node/inode_number.h"
+#include "fs/fuse/authors.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/shared/client.h"
 #include "fs/shared/incomplete.h"
@@ -42,7 +43,7 @@ struct buffer {
 	uint64_t serial; /* differs for each filling */
 	struct update update;
 	struct buf data;
-	char program[UPDATE_PROGRAM_SIZE];
+	struct author_text author;
 	uint64_t since_ms;
 	int error;        /* of its last reply */
 	uint64_t carrier; /* a postponed request whose UPDATE_SET went with it, or 0 */
@@ -287,9 +288,18 @@ static int flush_for_write(struct fs_request *request, uint64_t handle)
 	return writer->error;
 }
 
+static bool has_same_author(const struct buffer *buffer, const struct update *update)
+{
+	struct author_id first = {}, second = {};
+
+	return author_parse_id(buffer->update.author, &first) ==
+		       author_parse_id(update->author, &second) &&
+	       first.process == second.process;
+}
+
 static bool extends(const struct buffer *buffer, const struct update *write)
 {
-	return buffer->state == BUFFER_FILLING &&
+	return buffer->state == BUFFER_FILLING && has_same_author(buffer, write) &&
 	       write->write_flags == buffer->update.write_flags &&
 	       write->offset == buffer->update.offset + buffer->data.size &&
 	       write->data.size <= UPDATE_DATA_MAX - buffer->data.size;
@@ -325,9 +335,10 @@ static int begin(struct fs *fs, const struct update *write)
 		buf_done(&buffer->data);
 		return BUFFERS_BYPASSED;
 	}
-	(void)snprintf(buffer->program, sizeof(buffer->program), "%s",
-		       write->program ? write->program : "");
-	buffer->update.program = buffer->program;
+	buffer->author.size = write->author.size;
+	if (write->author.size > 0)
+		memcpy(buffer->author.bytes, write->author.data, write->author.size);
+	buffer->update.author = author_slice(&buffer->author);
 	set_state(buffers, buffer, BUFFER_FILLING);
 	return 0;
 }
@@ -340,7 +351,8 @@ static struct buffer *load_carrier(struct buffers *buffers, uint64_t unique,
 		if (buffer->carrier == unique)
 			return buffer;
 	struct buffer *buffer = find(buffers, set->inode);
-	if (!buffer || buffer->state != BUFFER_FILLING || set->flags & TREE_SET_SIZE)
+	if (!buffer || buffer->state != BUFFER_FILLING || set->flags & TREE_SET_SIZE ||
+	    !has_same_author(buffer, set))
 		return nullptr;
 	buffer->update.kind = UPDATE_SET;
 	buffer->update.flags = set->flags;

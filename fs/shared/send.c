@@ -6,14 +6,12 @@
 
 #include "fs/core/caller.h"
 #include "fs/core/core.h"
-#include "fs/fuse/load.h"
 #include "fs/shared/bucket_sync.h"
 #include "fs/shared/buffers.h"
 #include "fs/shared/client.h"
 #include "fs/shared/incomplete.h"
 
 static_assert((int)FS_SCRATCH_SIZE <= (int)UPDATE_DATA_MAX, "a write is one update");
-static_assert((int)LOAD_NAME_SIZE <= (int)UPDATE_PROGRAM_SIZE, "the name of a program");
 
 static struct tree *tree_of(const struct fs_request *request)
 {
@@ -31,19 +29,6 @@ static uint32_t uid_for_sticky_bit(const struct fs_request *request)
 	const uid_t uid = caller_user(request);
 
 	return uid == CALLER_UNKNOWN || request->fs->options.force_owner ? 0 : uid;
-}
-
-/* Only a rescue needs the name, which may have to be read from /proc. */
-static const char *program_of(const struct fs_request *request, const struct update *update,
-			      char ret[static LOAD_NAME_SIZE])
-{
-	const bool may_destroy = removes_name(update->kind) || update->kind == UPDATE_NAME_ATOMS ||
-				 update->kind == UPDATE_DRAFT ||
-				 (update->kind == UPDATE_SET && update->flags & TREE_SET_SIZE) ||
-				 (update->kind == UPDATE_WRITE && update->offset == 0);
-
-	return may_destroy ? load_program_name(request->fs->meter.load, request->pid, ret)
-			   : nullptr;
 }
 
 /* The update itself reports a name that cannot be found. */
@@ -81,11 +66,9 @@ static int send_earlier_writes(struct fs_request *request, const struct update *
 int send_update(struct fs_request *request, const struct update *update, struct update_result *ret)
 {
 	const enum update_kind kind = update->kind;
-	char program[LOAD_NAME_SIZE];
 	struct update sent = *update;
 
 	sent.uid = uid_for_sticky_bit(request);
-	sent.program = program_of(request, update, program);
 	int r = kind == UPDATE_SET ? buffers_carry(request, &sent) : BUFFERS_BYPASSED;
 	if (r == BUFFERS_BYPASSED && (r = send_earlier_writes(request, &sent)) == 0)
 		r = client_update(request, &sent, &ret->count);
@@ -103,13 +86,11 @@ int send_update(struct fs_request *request, const struct update *update, struct 
 
 int send_write(struct fs_request *request, uint64_t handle, int flags, const struct update *write)
 {
-	char program[LOAD_NAME_SIZE];
 	struct update sent = *write;
 
 	if (request->writeback)
 		return send_update(request, write, &(struct update_result){});
 	sent.kind = flags & O_APPEND ? UPDATE_APPEND : UPDATE_WRITE;
-	sent.program = program_of(request, &sent, program);
 	const bool syncs = fs_writes_synchronously(request->fs, flags);
 	int r = flags & (O_APPEND | O_DIRECT) || syncs ? buffers_bypass(request, handle)
 						       : buffers_write(request, handle, &sent);

@@ -185,8 +185,6 @@ static int read_version(void *arg, void *data, size_t size, uint64_t offset)
 	draft->published = plan->file.size;
 	if (draft->flags & DRAFT_APPENDS_LATER)
 		draft->kind = DRAFT_APPENDS;
-	if (present->is_atom) /* nobody repeats a close(2), so a killed caller does not end this */
-		(void)tree_apply_rescue(self->run, draft->directory, draft->name, TREE_REMOVE);
 	const int r = links_publish(self->fs->engine, now->tree, draft, atom, wanted->receipt);
 	self->run->result.has_replaced |= r == 0 && present->is_atom;
 	return r;

@@ -370,7 +370,7 @@ static int sweep_one(const struct applying *self, const struct tree_draft *draft
 
 int drafts_sweep(struct fs *fs, struct reterr *err)
 {
-	const struct update update = {.kind = UPDATE_DRAFT, .program = "protofs"};
+	const struct update update = {.kind = UPDATE_DRAFT};
 	struct update_run run = {.tree = fs_state(fs, FS_MODULE_TREE), .update = &update};
 
 	return visit_all(&(struct applying){.fs = fs, .run = &run, .err = err}, sweep_one);

@@ -88,8 +88,6 @@ int name_update_encode(const struct name_entry *entry, struct buf *out)
 	int r = check_expected(run->tree, entry);
 	if (r < 0)
 		return r;
-	/* Nobody repeats a close(2), so the record is stored even if its writer was killed. */
-	(void)tree_apply_rescue(run, entry->directory, entry->name, TREE_REMOVE);
 	own.result = entry->mark;
 	own.is_logged = false;
 	r = links_make(self->fs->engine, run->tree, entry->directory, entry->name, &entry->atom,

@@ -3,40 +3,43 @@
 
 #include "fs/core/caller.h"
 #include "fs/core/core.h"
-#include "fs/fuse/load.h"
 #include "fs/shared/send.h"
 #include "fs/update/acl_guard.h"
 #include "fs/update/name_update.h"
 #include "tree/hidden.h"
+#include "tree/journal/journal.h"
 
 int update_apply(struct fs *fs, struct update_run *run, const struct remote_caller *caller,
 		 struct reterr *err)
 {
-	const int r = acl_guard_admit(fs, run->update, err);
+	int r = acl_guard_admit(fs, run->update, err);
 
 	if (r < 0)
 		return r;
-	return name_update_concerns(run->update)
-		       ? name_update_apply(&(struct applying){fs, run, caller, err})
-		       : tree_apply(run);
+	tree_journal_begin(run->tree, run->update->author);
+	r = name_update_concerns(run->update)
+		    ? name_update_apply(&(struct applying){fs, run, caller, err})
+		    : tree_apply(run);
+	tree_journal_end();
+	return r;
 }
 
-struct author {
-	const struct fs_request *request;
-	uint64_t id;
-	char program[LOAD_NAME_SIZE];
-};
-
-/* Auxiliary files other than records are not rescued. A branch removes only its own copies. */
-static const char *program_to_rescue_for(void *arg)
+/* Returns UPDATE with its author, which TEXT then holds. Auxiliary files other than records have none. */
+static struct update with_author(const struct fs_request *request, uint64_t id,
+				 const struct update *update, struct author_text *text)
 {
-	struct author *author = arg;
-	const struct fs_request *request = author->request;
+	struct update authored = *update;
+	const bool is_auxiliary = node_is_auxiliary(id) && !name_update_concerns(update) &&
+				  update->kind != UPDATE_SET && !tree_holds_names(update->inode);
 
-	if ((node_is_auxiliary(author->id) && !tree_holds_names(node_tree_inode(author->id))) ||
-	    bulk_has(&request->fs->bulk, request->pid, caller_user(request)))
-		return nullptr;
-	return load_program_name(request->fs->meter.load, request->pid, author->program);
+	if (is_auxiliary || !tree_journal_is_on(fs_state(request->fs, FS_MODULE_TREE)))
+		return authored;
+	if (request->writeback)
+		authors_describe_opener(request->fs->authors, update->inode, text);
+	else
+		caller_describe(request, text);
+	authored.author = author_slice(text);
+	return authored;
 }
 
 /* Tells the modules if the request's own node has changed. Returns R. */
@@ -52,10 +55,10 @@ int update_submit_here(struct fs_request *request, uint64_t id, const struct upd
 		       struct update_result *ret)
 {
 	const struct remote_caller caller = request_caller(request);
+	struct author_text author;
+	const struct update authored = with_author(request, id, update, &author);
 	struct update_run run = {.tree = fs_state(request->fs, FS_MODULE_TREE),
-				 .update = update,
-				 .program = program_to_rescue_for,
-				 .arg = &(struct author){.request = request, .id = id}};
+				 .update = &authored};
 
 	const int r = update_apply(request->fs, &run, &caller, &request->err);
 	if (r == 0 && ret)
@@ -67,17 +70,24 @@ int update_submit_here(struct fs_request *request, uint64_t id, const struct upd
 int update_submit(struct fs_request *request, uint64_t id, const struct update *update,
 		  struct update_result *ret)
 {
+	struct author_text author;
+
 	if (!request->req || !fs_sends_updates(request->fs, id))
 		return update_submit_here(request, id, update, ret);
+	const struct update authored = with_author(request, id, update, &author);
 	return announce(request, id,
-			send_update(request, update, ret ? ret : &(struct update_result){}));
+			send_update(request, &authored, ret ? ret : &(struct update_result){}));
 }
 
 int update_submit_write(struct fs_request *request, uint64_t handle, int flags,
 			const struct update *write)
 {
-	if (fs_sends_updates(request->fs, request->id))
-		return send_write(request, handle, flags, write);
+	struct author_text author;
+
+	if (fs_sends_updates(request->fs, request->id)) {
+		const struct update authored = with_author(request, request->id, write, &author);
+		return send_write(request, handle, flags, &authored);
+	}
 	if (tree_write_waits(fs_state(request->fs, FS_MODULE_TREE), write->data.size,
 			     write->offset))
 		request_block_unrepeatable(request);

@@ -22,8 +22,8 @@
 #include "store/config/effective.h"
 #include "store/remote/defaults.h"
 #include "store/upgrade/upgrade.h"
+#include "tree/journal/journal.h"
 #include "tree/layout.h"
-#include "tree/records/feed.h"
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
@@ -143,7 +143,7 @@ static void apply_quota(const struct properties *p, struct tree *tree)
 	/* After `undo` is turned off, its snapshots remain, and must still give way. */
 	if (p->values.of[PROPERTY_UNDO].stamp || p->settings->options.of[PROPERTY_UNDO].stamp)
 		tree_undo_enable(tree);
-	tree_rescue_enable(tree, has_undo(p, &p->values));
+	tree_journal_enable(tree, has_undo(p, &p->values));
 }
 
 void properties_attach_cluster(struct properties *p, struct cluster *cluster, bool fence_programs)
@@ -346,15 +346,22 @@ static bool must_store(const struct properties *p, const struct property_set *va
 	return false;
 }
 
-/* Starts or ends the change feed, as VALUES demand. */
+/* Starts or ends the change feed, and ends the journal, as VALUES demand. */
 static int apply_feed(struct properties *p, struct tree *tree, const struct property_set *values,
 		      struct reterr *err)
 {
 	const uint64_t keep_ms = property_ms(
 		PROPERTY_CHANGES_KEEP, effective_value(p->settings, values, PROPERTY_CHANGES_KEEP));
 
-	const int r = tree_feed_keep(tree, keep_ms);
-	return r < 0 ? reterr_set(err, r, "changes_keep cannot be applied: %s", strerror(-r)) : 0;
+	int r = tree_feed_keep(tree, keep_ms);
+	if (r < 0)
+		return reterr_set(err, r, "changes_keep cannot be applied: %s", strerror(-r));
+	if (has_undo(p, values))
+		return 0;
+	tree_journal_enable(tree, false);
+	r = tree_journal_forget(tree, true);
+	return r < 0 ? reterr_set(err, r, "the journal of undo cannot be deleted: %s", strerror(-r))
+		     : 0;
 }
 
 /* A copy that cannot be written, as on a full disk, is written by a later call. */
@@ -551,7 +558,8 @@ static int change_locked(struct properties *p, struct tree *tree,
 	if (r == 0 &&
 	    (changes->of[PROPERTY_WRITERS].stamp || changes->of[PROPERTY_DURABILITY].stamp))
 		r = check_writers(p, &values, err);
-	if (r == 0 && changes->of[PROPERTY_CHANGES_KEEP].stamp)
+	if (r == 0 &&
+	    (changes->of[PROPERTY_CHANGES_KEEP].stamp || changes->of[PROPERTY_UNDO].stamp))
 		r = apply_feed(p, tree, &values, err);
 	if (r < 0)
 		return r;

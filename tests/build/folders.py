@@ -30,14 +30,14 @@ LAYERS = """
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers|sharing).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
     tree/(tree|hidden|records/feed|update/update).h tree/lsm tree/index tree/log
-    tree/files tree/gc tree(/records|/snapshot|/update)? tree/check
+    tree/files tree/gc tree(/records|/snapshot|/update|/journal)? tree/check
     codec status process process/run
     fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/shared fs/core/cluster fs/core/files fs/core/reply
     fs/update fs/posix fs/space fs/atoms fs/wal fs/roots fs/copy fs/cache fs/ctl fs(/shared/role)?
     store/config store/upgrade store/store.h store/adapters store/follow store/remote store store/locate store/attach
     daemon/guard daemon/state daemon/http daemon/stop daemon/cluster daemon
-    admin/target admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/check
-    cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/backup cmd/mount cmd/cluster cmd
+    admin/target admin/records admin/nfs admin/branch admin/backup admin/restore admin/export admin/history admin/undo admin/check
+    cmd/subcommand.h cmd/common cmd/atoms cmd/maintenance cmd/undo cmd/backup cmd/mount cmd/cluster cmd
     csi/config.h csi/grpc csi/kube csi/volume csi/controller csi/supervisor csi/node csi/shared csi
 """.split()
 ACYCLIC = {"cluster", "cluster/format", "cluster/runtime", "cluster/services", "cluster/peers"}

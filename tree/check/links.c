@@ -51,6 +51,20 @@ static bool visit_orphan(void *arg, const struct item *item)
 	return true;
 }
 
+static bool visit_victim(void *arg, const struct item *item)
+{
+	struct check *check = arg;
+	struct check_inode *row = check_find(check, key_rest(item->key));
+
+	/* A compaction drops the inode from a snapshot, and leaves the item. */
+	if (row && !is_linked(row))
+		row->on_orphan_list = true;
+	else if (!check->snapshot)
+		check_report(check, key_rest(item->key),
+			     "is kept for undo, but is no deleted file");
+	return true;
+}
+
 /* Its item counts as a link. */
 static int visit_draft(void *arg, const struct tree_draft *draft)
 {
@@ -69,6 +83,8 @@ int check_orphans(struct check *check)
 	int r = tree_drafts(check->tree, visit_draft, check);
 	if (r == 0)
 		r = index_each(check->tree->index, key_of(ITEM_ORPHAN, 0, 0), visit_orphan, check);
+	if (r == 0)
+		r = index_each(check->tree->index, key_of(ITEM_VICTIM, 0, 0), visit_victim, check);
 
 	for (size_t i = 0; r == 0 && i < check->inode_count; i++) {
 		const struct check_inode *row = &check->inodes[i];

@@ -1,17 +1,15 @@
 /*
  * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
  * checked first. If space is short, one writer collects garbage while the others wait. If that is
- * not enough, it deletes undo snapshots (tree/snapshot/undo.h).
+ * not enough, it deletes victims and undo snapshots (tree/snapshot/undo.h).
  */
 #include <errno.h>
-
-#include <protofs/clock.h>
 
 #include "base/clock.h"
 #include "base/thread/waiting.h"
 #include "engine/budget.h"
 #include "engine/resident.h"
-#include "tree/gc/collector.h"
+#include "tree/gc/victims.h"
 
 constexpr int ITEMS_SIZE_MAX =
 	128 << 20; /* hard limit on the memtable; a checkpoint is due far earlier */
@@ -88,19 +86,6 @@ static void collect_for(struct collector *gc, const struct goal *goal)
 	return 0;
 }
 
-/* Under log.lock. */
-static void note_dropped(struct collector *gc, const struct tree_snapshot *snapshot)
-{
-	const struct clock *clock = gc->log->options->clock;
-
-	atomic_store(&gc->undo_dropped_ns, (int64_t)clock->wall_ns(clock));
-	if (snapshot->time_ns > atomic_load(&gc->undo_dropped_until_ns))
-		atomic_store(&gc->undo_dropped_until_ns, snapshot->time_ns);
-	if (snapshot->rescue)
-		atomic_store(&gc->rescue_dropped, true);
-	atomic_fetch_add(&gc->undo_dropped, 1);
-}
-
 int undo_drop(struct collector *gc, uint64_t number)
 {
 	struct tree_snapshot snapshot;
@@ -114,52 +99,71 @@ int undo_drop(struct collector *gc, uint64_t number)
 	txn.freed = max_u64(gc_snapshot_garbage(gc, number), RETRY_GARBAGE);
 	r = txn_finish(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, number)));
 	if (r == 0)
-		note_dropped(gc, &snapshot);
+		undo_note_dropped(gc, snapshot.time_ns);
 	mutex_unlock(&gc->log->lock);
 	return r;
 }
 
-int undo_drop_rescues(struct collector *gc, size_t count)
+static bool drop_snapshots(struct collector *gc, unsigned count)
 {
-	struct tree_snapshot oldest;
-	int r = 0;
-
-	for (; r == 0 && count > 0 && snapshots_count_rescues(gc->index, &oldest) > 0; count--)
-		r = undo_drop(gc, oldest.number);
-	return r;
-}
-
-/*
- * Deletes half of the rescue snapshots, or else up to COUNT other undo snapshots. Deletes none if SIZE
- * bytes would not fit even without snapshots and atoms.
- */
-static bool undo_yield(struct collector *gc, uint64_t size, unsigned count)
-{
-	const uint64_t stored = census_stored(gc);
-	const struct census_record census = estimate_census(gc, stored);
 	struct tree_snapshot oldest;
 	unsigned dropped = 0;
-	uint64_t total;
 
-	if (size > engine_disk_available(gc->engine, &total) + census_others(gc) + stored -
-			   (census.live - census.only_snapshots) + FULL_SIZE)
-		return false;
-	const size_t rescues = snapshots_count_rescues(gc->index, &oldest);
-	if (rescues > 0)
-		return undo_drop_rescues(gc, (rescues + 1) / 2) == 0;
 	while (dropped < count && snapshot_next_undo(gc->index, 0, &oldest) &&
 	       undo_drop(gc, oldest.number) == 0)
 		dropped++;
 	return dropped > 0;
 }
 
-/* About what the undo snapshots would give up for a writer. With other snapshots, an upper bound. */
+/* Deletes the older half of the journal, or all of a short one. */
+static bool drop_entries(struct collector *gc)
+{
+	struct feed_head head;
+
+	if (feed_head_get(gc->index, FEED_JOURNAL, &head) < 0 || head.size < RETRY_GARBAGE)
+		return false;
+	struct feed_trim trim = {.feed = FEED_JOURNAL,
+				 .last = UINT64_MAX,
+				 .size_max = head.size / 2,
+				 .keep_from_ns = INT64_MIN,
+				 .keep_to_ns = INT64_MAX};
+	int r;
+	while ((r = feed_trim_some(gc->log, &trim)) > 0)
+		;
+	return r == 0;
+}
+
+/*
+ * Deletes what costs users least, and more in each ROUND: large victims, undo snapshots, the other
+ * victims, and then entries of the journal. Deletes nothing if SIZE bytes would not fit even without all
+ * of those and the atoms.
+ */
+static bool undo_yield(struct collector *gc, uint64_t size, unsigned round)
+{
+	constexpr uint64_t LARGE_SIZE = 1 << 20;
+	const uint64_t stored = census_stored(gc);
+	const struct census_record census = estimate_census(gc, stored);
+	const uint64_t wanted = max_u64(size, stored / 16) << min_u64(2 * (round - 1), 6);
+	uint64_t total;
+
+	if (size > engine_disk_available(gc->engine, &total) + census_others(gc) + stored -
+			   (census.live - census.only_snapshots) + FULL_SIZE)
+		return false;
+	if (victims_give_way(gc, wanted, LARGE_SIZE) <= 0 && !drop_snapshots(gc, round) &&
+	    victims_give_way(gc, wanted, 0) <= 0 && !drop_entries(gc))
+		return false;
+	atomic_fetch_add(&gc->log->garbage, RETRY_GARBAGE);
+	return true;
+}
+
+/* About what undo would give up for a writer. With other snapshots, an upper bound. */
 static uint64_t undo_held(struct collector *gc)
 {
 	struct tree_snapshot oldest;
 	struct tree_usage usage;
 
-	return snapshot_next_undo(gc->index, 0, &oldest) && usage_get(gc, &usage) == 0
+	return (atomic_load(&gc->keeps_victims) || snapshot_next_undo(gc->index, 0, &oldest)) &&
+			       usage_get(gc, &usage) == 0
 		       ? usage.only_snapshots
 		       : 0;
 }

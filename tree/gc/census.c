@@ -65,7 +65,7 @@ static int tally_item(void *arg, const struct item *item, bool present)
 
 	scan->record.metadata += size;
 	if (present) {
-		scan->record.totals.files += key_is_file(item->key);
+		scan->record.totals.files += item_is_file(item);
 		scan->record.totals.allocated += item_allocated(item);
 	} else {
 		scan->record.only_snapshots += size;

@@ -89,8 +89,8 @@ struct collector {
 	struct mutex promise_lock; /* serializes promises_recount() */
 	struct quota quota;
 	atomic_bool undo;           /* see tree_undo_enable() */
-	atomic_ullong undo_dropped; /* undo snapshots that have given way */
-	atomic_bool rescue_dropped; /* one of them, since tree_undo_trim() has cleared this */
+	atomic_ullong undo_dropped; /* how often undo snapshots or victims have given way */
+	atomic_bool keeps_victims;  /* see tree_journal_enable() */
 	atomic_llong undo_dropped_ns, undo_dropped_until_ns; /* see struct tree_undo_status */
 
 	atomic_bool running; /* see struct tree_progress */
@@ -167,8 +167,6 @@ struct goal {
 				     const struct range *range, enum quota_mode mode);
 /* Deletes the undo snapshot NUMBER for space, if it still exists. */
 [[nodiscard]] int undo_drop(struct collector *gc, uint64_t number);
-/* Likewise the oldest COUNT rescue snapshots. */
-[[nodiscard]] int undo_drop_rescues(struct collector *gc, size_t count);
 /* No lock held: makes room for atoms if undo snapshots may take it. The append itself may yet fail. */
 void undo_admit_atoms(struct collector *gc, uint64_t size);
 /* No lock held, at disk_max: deletes some undo snapshots and collects. False if there are none. */

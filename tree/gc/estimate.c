@@ -81,7 +81,7 @@ static uint64_t scale_down(uint64_t bytes, uint64_t before, uint64_t now)
 	return (uint64_t)((double)min_u64(bytes, INT64_MAX) * ((double)now / (double)before));
 }
 
-/* Growth counts as live. So does what was deleted, if a snapshot may hold it. */
+/* Growth counts as live. So does what was deleted, if a snapshot or a victim may hold it. */
 static void advance(struct census_record *census, struct totals now, bool has_snapshots)
 {
 	const struct totals before = census->totals;
@@ -106,7 +106,8 @@ struct census_record estimate_census(struct collector *gc, uint64_t stored)
 	if (census.time_s == 0)
 		census = guess_from_runs(gc->index);
 	if (totals_are_known(now))
-		advance(&census, now, snapshots_count(gc->index, &unused) > 0);
+		advance(&census, now,
+			snapshots_count(gc->index, &unused) > 0 || atomic_load(&gc->keeps_victims));
 	census.live = min_u64(census.live, stored);
 	census.only_snapshots = min_u64(census.only_snapshots, census.live);
 	return census;

@@ -37,6 +37,12 @@ static inline bool key_is_file(struct key key)
 	return key_type(key) == ITEM_INODE && key.object != 0 && !tree_is_root(key.object);
 }
 
+/* Whether ITEM counts as a file. */
+static inline bool item_is_file(const struct item *item)
+{
+	return key_is_file(item->key) && !item->tombstone && !inode_is_shelved(item->value);
+}
+
 #define KEY_LAST ((struct key){.object = TREE_INODE_MAX, .sub = UINT64_MAX})
 
 constexpr int TOMBSTONES_MANY = 1024; /* fewer do not slow a scan noticeably */
@@ -136,7 +142,7 @@ typedef bool item_fn(void *arg, const struct item *item);
 [[nodiscard]] int index_all(struct tree_index *index, item_fn *fn, void *arg);
 /* Scans all items from those of OBJECT on, including what deleted inodes have left. */
 [[nodiscard]] int index_from(struct tree_index *index, uint64_t object, item_fn *fn, void *arg);
-/* Scans every version that the PRESENT or a snapshot sees, until FN returns an error. */
+/* Scans every version that the PRESENT or a snapshot sees, until FN returns an error. Victims are not present. */
 typedef int retained_fn(void *arg, const struct item *item, bool present);
 [[nodiscard]] int index_retained(struct tree_index *index, retained_fn *fn, void *arg);
 /* -ESTALE: the inode does not exist. */
@@ -191,8 +197,6 @@ bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_sn
 bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret);
 /* Finds the oldest undo snapshot with a number above AFTER. */
 bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_snapshot *ret);
-/* Returns how many rescue snapshots there are. If there is one, RET_OLDEST is set. */
-size_t snapshots_count_rescues(struct tree_index *index, struct tree_snapshot *ret_oldest);
 bool snapshot_newest_scheduled(struct tree_index *index, struct tree_snapshot *ret);
 size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
 size_t snapshots_newest(struct tree_index *index, struct tree_snapshot *ret, size_t max);

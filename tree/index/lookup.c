@@ -320,6 +320,7 @@ struct retained {
 	struct filter filter;
 	retained_fn *fn;
 	void *arg;
+	uint64_t shelved; /* the last such inode */
 };
 
 static int visit_if_retained(void *arg, const struct version *version)
@@ -329,7 +330,13 @@ static int visit_if_retained(void *arg, const struct version *version)
 
 	if (!filter_keeps(&retained->filter, version, &unused))
 		return 0;
-	return retained->fn(retained->arg, &version->item, retained->filter.viewer == 0);
+	const struct item *item = &version->item;
+	const bool present = retained->filter.viewer == 0;
+	if (present && key_is_file(item->key) && inode_is_shelved(item->value))
+		retained->shelved = item->key.object;
+	return retained->fn(
+		retained->arg, item,
+		present && (item->key.object == 0 || item->key.object != retained->shelved));
 }
 
 int index_retained(struct tree_index *index, retained_fn *fn, void *arg)

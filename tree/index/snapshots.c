@@ -23,8 +23,7 @@ size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out)
 	memcpy(out + TIME_SIZE, snapshot->name, size + 1);
 	if (!snapshot->scheduled)
 		return TIME_SIZE + size;
-	out[TIME_SIZE + size + 1] = FLAG_SCHEDULED | (snapshot->undo ? FLAG_UNDO : 0) |
-				    (snapshot->rescue ? FLAG_RESCUE : 0);
+	out[TIME_SIZE + size + 1] = FLAG_SCHEDULED | (snapshot->undo ? FLAG_UNDO : 0);
 	const size_t stamp_at = TIME_SIZE + size + SNAPSHOT_FLAGS_SIZE;
 	if (stamp_at > TREE_NAME_MAX)
 		return stamp_at;
@@ -156,25 +155,6 @@ bool snapshot_next_undo(struct tree_index *index, uint64_t after, struct tree_sn
 	}
 	rwlock_unlock(&index->lock);
 	return found;
-}
-
-size_t snapshots_count_rescues(struct tree_index *index, struct tree_snapshot *ret_oldest)
-{
-	const struct snapshot_entry *oldest = nullptr;
-	size_t count = 0;
-
-	rwlock_rdlock(&index->lock);
-	for (size_t i = 0; i < index->snapshot_count; i++) {
-		const struct snapshot_entry *entry = entry_of(index, index->snapshots[i]);
-		if (entry && entry->snapshot.rescue) {
-			oldest = entry;
-			count++;
-		}
-	}
-	if (oldest)
-		*ret_oldest = oldest->snapshot;
-	rwlock_unlock(&index->lock);
-	return count;
 }
 
 bool snapshot_newest_scheduled(struct tree_index *index, struct tree_snapshot *ret)

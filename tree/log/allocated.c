@@ -20,7 +20,7 @@ static bool count_item(void *arg, const struct item *item)
 {
 	struct step *step = arg;
 
-	step->files += key_is_file(item->key);
+	step->files += item_is_file(item);
 	step->allocated += item_allocated(item);
 	if (++step->items < STEP_ITEMS)
 		return true;

@@ -1,15 +1,16 @@
 /*
- * Writes the change feed. Its items have the type CHANGE, and belong to TREE_NAMES.
+ * Writes the two feeds, whose items have the type CHANGE. That of the records belongs to TREE_NAMES. The
+ * journal belongs to object 0, and gives the flags and the target its own meaning (journal/entry.h).
  *
  *   the head, number 0                      a change, number (transaction << 3) + index
  *    0  u64  expired up to this number       0  u64  checksum of the state before it
  *    8  u64  number of the newest state      8  s64  time in ns
  *   16  u64  its checksum                   16  u64  inode of the new link, or 0
- *                                           24  u8   flags
- *                                           25  u16  size of the path
- *                                           27       the path, and then the link's target
+ *   and in the journal:                     24  u8   flags
+ *   24  u64  its newest step                25  u16  size of the path
+ *   32  u64  bytes; 40  s64  settled time   27       the path, and then the link's target
  *
- * 1. The feed is on if and only if the head exists, so no writer can forget it.
+ * 1. The feed of the records is on if and only if the head exists, so no writer can forget it.
  * 2. A transaction that changes a name also adds the change, and updates the head.
  * 3. The checksum of a state is that of its change's value; the first one is arbitrary. The changes
  *    thus form a chain, in which a reader notices a gap or a different history.
@@ -19,6 +20,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
@@ -27,6 +29,7 @@
 #include "tree/log/log.h"
 
 constexpr int HEAD_SIZE = 24;
+constexpr int JOURNAL_HEAD_SIZE = 48;
 constexpr int CHANGE_HEADER_SIZE = 27;
 constexpr int ENTRY_HEADER_SIZE = 9;
 constexpr int SLOTS_MAX = 4; /* a rename frees two slots, and fills two */
@@ -56,49 +59,175 @@ void feed_wake(struct feed *feed)
 
 /* ---- Encoding -------------------------------------------------------------------------------- */
 
-int feed_head_get(struct tree_index *index, struct feed_head *ret)
+static size_t head_size(uint64_t feed)
 {
-	struct item_copy item;
+	return feed == FEED_JOURNAL ? JOURNAL_HEAD_SIZE : HEAD_SIZE;
+}
 
-	const int r = index_get(index, feed_key(0), &item);
+/* R and ITEM are the results of a lookup. */
+[[nodiscard]] static int parse_head(uint64_t feed, int r, const struct item_copy *item,
+				    struct feed_head *ret)
+{
+	*ret = (struct feed_head){.feed = feed, .expired = 1, .newest.number = 1};
 	if (r < 0)
-		return r == -ENOENT ? -ENODATA : r;
-	if (item.value.size != HEAD_SIZE)
+		return r != -ENOENT ? r : feed == FEED_JOURNAL ? 0 : -ENODATA;
+	if (item->value.size != head_size(feed))
 		return -EBADMSG;
-	*ret = (struct feed_head){
-		.expired = load_le64(item.bytes),
-		.newest = {load_le64(item.bytes + 8), load_le64(item.bytes + 16)}};
+	ret->expired = load_le64(item->bytes);
+	ret->newest = (struct tree_cursor){load_le64(item->bytes + 8), load_le64(item->bytes + 16)};
+	if (feed == FEED_JOURNAL) {
+		ret->step = load_le64(item->bytes + 24);
+		ret->size = load_le64(item->bytes + 32);
+		ret->settled_ns = (int64_t)load_le64(item->bytes + 40);
+	}
 	return ret->expired > ret->newest.number || ret->newest.number >= ITEM_REST_MAX ? -EBADMSG
 											: 0;
 }
 
-int feed_head_put(struct transaction *txn, const struct feed_head *head)
+int feed_head_get(struct tree_index *index, uint64_t feed, struct feed_head *ret)
 {
-	uint8_t value[HEAD_SIZE];
+	struct item_copy item;
 
-	store_le64(value, head->expired);
-	store_le64(value + 8, head->newest.number);
-	store_le64(value + 16, head->newest.checksum);
-	return txn_put(txn, feed_key(0), value, sizeof(value));
+	return parse_head(feed, index_get(index, feed_key(feed, 0), &item), &item, ret);
 }
 
-int feed_parse(const struct item *item, struct tree_change *ret, uint64_t *ret_previous)
+int feed_head_in(struct transaction *txn, uint64_t feed, struct feed_head *ret)
 {
-	struct slice rest = item->value, header, path;
+	struct item_copy item;
+
+	return parse_head(feed, txn_get(txn, feed_key(feed, 0), &item), &item, ret);
+}
+
+int feed_head_put(struct transaction *txn, const struct feed_head *head)
+{
+	const uint64_t numbers[] = {head->expired, head->newest.number, head->newest.checksum,
+				    head->step,    head->size,          (uint64_t)head->settled_ns};
+	uint8_t value[JOURNAL_HEAD_SIZE];
+
+	for (size_t i = 0; i < ARRAY_SIZE(numbers); i++)
+		store_le64(value + i * sizeof(*numbers), numbers[i]);
+	return txn_put(txn, feed_key(head->feed, 0), value, head_size(head->feed));
+}
+
+int tree_change_parse(uint64_t number, struct slice value, struct tree_change *ret)
+{
+	struct slice rest = value, header, path;
 
 	if (slice_take(&rest, CHANGE_HEADER_SIZE, &header) < 0 ||
 	    slice_take(&rest, load_le16(header.data + 25), &path) < 0)
 		return -EBADMSG;
-	*ret_previous = load_le64(header.data);
 	*ret = (struct tree_change){
-		.cursor = {key_rest(item->key), hash64_of(item->value.data, item->value.size)},
+		.cursor = {number, hash64_of(value.data, value.size)},
 		.time_ns = (int64_t)load_le64(header.data + 8),
 		.inode = load_le64(header.data + 16),
 		.flags = header.data[24],
 		.path = path,
 		.target = rest,
+		.value = value,
 	};
 	return 0;
+}
+
+uint64_t tree_change_previous(const struct tree_change *change)
+{
+	return load_le64(change->value.data);
+}
+
+struct slice feed_link_target(struct slice target)
+{
+	while (target.size >= 3 && memcmp(target.data, "../", 3) == 0)
+		target = (struct slice){target.data + 3, target.size - 3};
+	return target;
+}
+
+uint64_t feed_next_number(const struct transaction *txn, const struct feed_head *head)
+{
+	return MAX(txn->seq << FEED_INDEX_BITS, head->newest.number + 1);
+}
+
+int feed_append(struct transaction *txn, struct feed_head *head, const struct tree_change *change)
+{
+	const size_t size = CHANGE_HEADER_SIZE + change->path.size + change->target.size;
+	uint8_t value[ITEM_VALUE_MAX];
+
+	if (size > sizeof(value))
+		return -EFBIG;
+	store_le64(value, head->newest.checksum);
+	store_le64(value + 8, (uint64_t)index_now_ns(txn->log->index));
+	store_le64(value + 16, change->inode);
+	value[24] = (uint8_t)change->flags;
+	store_le16(value + 25, (uint16_t)change->path.size);
+	if (change->path.size > 0)
+		memcpy(value + CHANGE_HEADER_SIZE, change->path.data, change->path.size);
+	if (change->target.size > 0)
+		memcpy(value + size - change->target.size, change->target.data,
+		       change->target.size);
+	head->newest = (struct tree_cursor){feed_next_number(txn, head), hash64_of(value, size)};
+	head->size += size;
+	return txn_put(txn, feed_key(head->feed, head->newest.number), value, size);
+}
+
+/* ---- Deleting -------------------------------------------------------------------------------- */
+
+constexpr int TRIM_MAX = 1024; /* changes in one transaction */
+
+struct trimming {
+	const struct feed_trim *trim;
+	struct feed_head head;
+	size_t count;
+	uint64_t numbers[TRIM_MAX];
+};
+
+static bool select_change(void *arg, const struct item *item)
+{
+	struct trimming *trimming = arg;
+	const struct feed_trim *trim = trimming->trim;
+	const bool fits = trim->size_max == 0 || trimming->head.size <= trim->size_max;
+	struct tree_change change;
+
+	if (key_rest(item->key) > trim->last ||
+	    (fits && tree_change_parse(0, item->value, &change) == 0 &&
+	     change.time_ns >= trim->keep_from_ns && change.time_ns < trim->keep_to_ns))
+		return false;
+	trimming->head.size -= MIN(trimming->head.size, item->value.size);
+	trimming->numbers[trimming->count++] = key_rest(item->key);
+	return trimming->count < TRIM_MAX;
+}
+
+/* The journal keeps its head, so that no number of a step is used twice. */
+[[nodiscard]] static int end_feed(struct transaction *txn, struct feed_head *head)
+{
+	if (head->feed == FEED_RECORDS)
+		return txn_delete(txn, feed_key(head->feed, 0));
+	head->expired = head->newest.number = feed_next_number(txn, head);
+	head->newest.checksum++;
+	head->settled_ns = 0;
+	return feed_head_put(txn, head);
+}
+
+int feed_trim_some(struct tree_log *log, const struct feed_trim *trim)
+{
+	struct trimming trimming = {.trim = trim};
+	struct feed_head *head = &trimming.head;
+	struct transaction txn;
+
+	int r = txn_begin(log, &txn);
+	if (r < 0)
+		return r;
+	r = feed_head_get(log->index, trim->feed, head);
+	if (r == 0)
+		r = index_each(log->index, feed_key(trim->feed, head->expired + 1), select_change,
+			       &trimming);
+	for (size_t i = 0; r == 0 && i < trimming.count; i++) {
+		head->expired = trimming.numbers[i];
+		r = txn_delete(&txn, feed_key(trim->feed, head->expired));
+	}
+	if (r == 0 && trim->ends_feed && trimming.count < TRIM_MAX)
+		r = end_feed(&txn, head);
+	else if (r == 0 && trimming.count > 0)
+		r = feed_head_put(&txn, head);
+	r = txn_end(&txn, r);
+	return r < 0 ? r : trimming.count == TRIM_MAX;
 }
 
 /* ---- Noticing an undone history -------------------------------------------------------------- */
@@ -107,7 +236,9 @@ static bool take_previous(void *arg, const struct item *item)
 {
 	struct tree_change change;
 
-	(void)feed_parse(item, &change, arg); /* a failure leaves a checksum that differs */
+	/* A failure leaves a checksum that differs. */
+	if (tree_change_parse(key_rest(item->key), item->value, &change) == 0)
+		*(uint64_t *)arg = tree_change_previous(&change);
 	return false;
 }
 
@@ -116,10 +247,11 @@ static bool continues(struct tree_index *index, struct tree_cursor state)
 {
 	struct feed_head head;
 
-	if (feed_head_get(index, &head) < 0)
+	if (feed_head_get(index, FEED_RECORDS, &head) < 0)
 		return false;
 	uint64_t checksum = head.newest.checksum;
-	return index_each(index, feed_key(state.number + 1), take_previous, &checksum) == 0 &&
+	return index_each(index, feed_key(FEED_RECORDS, state.number + 1), take_previous,
+			  &checksum) == 0 &&
 	       checksum == state.checksum;
 }
 
@@ -129,7 +261,7 @@ void feed_before_swap(struct feed *feed, struct tree_index *shown, struct tree_i
 
 	/* On a replica, these lookups can be downloads. */
 	if (atomic_load(&feed->is_read) &&
-	    (feed_head_get(shown, &head) < 0 || !continues(fresh, head.newest)))
+	    (feed_head_get(shown, FEED_RECORDS, &head) < 0 || !continues(fresh, head.newest)))
 		atomic_fetch_add(&feed->epoch, 1);
 }
 
@@ -194,47 +326,33 @@ static bool has_name(const struct entries *entries, const struct entry *wanted)
 	return count;
 }
 
-/* Appends the target of a link, or the path of a directory of records. */
-[[nodiscard]] static int append_target(struct transaction *txn, uint64_t inode, bool is_link,
-				       struct buf *out)
+/* Reads the target of a link, or the path of a directory of records. */
+[[nodiscard]] static int get_target(struct transaction *txn, uint64_t inode, struct item_copy *ret)
 {
-	struct item_copy item;
-	size_t at = 0;
+	const int r = txn_get(txn, key_of(ITEM_TARGET, inode, 0), ret);
 
-	const int r = txn_get(txn, key_of(ITEM_TARGET, inode, 0), &item);
-	if (r < 0)
-		return r == -ENOENT ? -EBADMSG : r;
-	while (is_link && item.value.size - at >= 3 && memcmp(item.bytes + at, "../", 3) == 0)
-		at += 3;
-	return buf_append(out, item.bytes + at, item.value.size - at);
+	return r == -ENOENT ? -EBADMSG : r;
 }
 
 [[nodiscard]] static int add_change(struct transaction *txn, const struct entry *entry,
-				    unsigned flags, struct tree_cursor *newest)
+				    unsigned flags, struct feed_head *head)
 {
-	CLEANUP(buf_done) struct buf value = {.max = ITEM_VALUE_MAX};
-	const uint64_t first = txn->seq << FEED_INDEX_BITS;
-	uint8_t header[CHANGE_HEADER_SIZE] = {};
+	CLEANUP(buf_done) struct buf path = {.max = ITEM_VALUE_MAX};
+	struct tree_change change = {.flags = flags |
+					      (entry->is_directory ? CHANGE_OF_DIRECTORY : 0U)};
+	struct item_copy item;
+	int r = 0;
 
-	flags |= entry->is_directory ? CHANGE_OF_DIRECTORY : 0U;
-	store_le64(header, newest->checksum);
-	store_le64(header + 8, (uint64_t)index_now_ns(txn->log->index));
-	store_le64(header + 16, flags ? 0 : entry->inode);
-	header[24] = (uint8_t)flags;
-	int r = buf_append(&value, header, sizeof(header));
-	if (r == 0 && tree_is_nested(entry->directory))
-		r = append_target(txn, entry->directory, false, &value);
+	if (tree_is_nested(entry->directory) && (r = get_target(txn, entry->directory, &item)) == 0)
+		r = buf_append(&path, item.value.data, item.value.size);
 	if (r == 0)
-		r = buf_append(&value, entry->name, entry->size);
-	if (r == 0)
-		store_le16(value.data + 25, (uint16_t)(value.size - sizeof(header)));
-	if (r == 0 && !flags)
-		r = append_target(txn, entry->inode, true, &value);
-	if (r < 0)
-		return r;
-	*newest = (struct tree_cursor){newest->number < first ? first : newest->number + 1,
-				       hash64_of(value.data, value.size)};
-	return txn_put(txn, feed_key(newest->number), value.data, value.size);
+		r = buf_append(&path, entry->name, entry->size);
+	if (r == 0 && !change.flags && (r = get_target(txn, entry->inode, &item)) == 0) {
+		change.inode = entry->inode;
+		change.target = feed_link_target(item.value);
+	}
+	change.path = buf_slice(&path);
+	return r < 0 ? r : feed_append(txn, head, &change);
 }
 
 int feed_note(struct transaction *txn)
@@ -247,7 +365,7 @@ int feed_note(struct transaction *txn)
 	const int count = find_slots(txn, slots);
 	if (count <= 0)
 		return count;
-	int r = feed_head_get(txn->log->index, &head);
+	int r = feed_head_get(txn->log->index, FEED_RECORDS, &head);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
 
@@ -261,8 +379,8 @@ int feed_note(struct transaction *txn)
 	}
 	for (size_t i = 0; r == 0 && i < before.count; i++)
 		if (!has_name(&after, &before.of[i]))
-			r = add_change(txn, &before.of[i], CHANGE_DELETES, &head.newest);
+			r = add_change(txn, &before.of[i], CHANGE_DELETES, &head);
 	for (size_t i = 0; r == 0 && i < after.count; i++)
-		r = add_change(txn, &after.of[i], 0, &head.newest);
+		r = add_change(txn, &after.of[i], 0, &head);
 	return r < 0 ? r : feed_head_put(txn, &head);
 }

@@ -130,6 +130,8 @@ void txn_start(struct tree_log *log, struct transaction *ret);
 /* Like index_get() and index_inode(), but the transaction sees its own writes. */
 [[nodiscard]] int txn_get(struct transaction *txn, struct key key, struct item_copy *ret);
 [[nodiscard]] int txn_inode(struct transaction *txn, uint64_t number, struct inode *ret);
+/* Sets the transaction's CREATED to a new inode number. -ENOSPC. */
+[[nodiscard]] int txn_take_inode(struct transaction *txn, bool is_nested);
 /* Stores DATA in the transaction itself, and returns a relative pointer to it. */
 [[nodiscard]] int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret);
 /* Makes the pointers of ITEMS, logged in SEGMENT at OFFSET, absolute, and inserts the items. */

@@ -56,11 +56,12 @@ static void account_allocated(struct transaction *txn, const struct item *item, 
 {
 	if (item->key.object >= atomic_load(&txn->log->allocated_end))
 		return;
-	if (key_is_file(item->key))
-		txn->files_added += !item->tombstone - (r != -ENOENT);
+	txn->files_added += item_is_file(item);
 	txn->allocated += item_allocated(item);
 	if (r == 0) {
-		txn->allocated -= inode_allocated(inode_stored(before->value));
+		const struct item old = {.key = item->key, .value = before->value};
+		txn->files_added -= item_is_file(&old);
+		txn->allocated -= item_allocated(&old);
 	} else if (r != -ENOENT) {
 		allocated_forget(txn->log);
 		txn->allocated = 0;
@@ -111,7 +112,8 @@ int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t se
 		if (item_take(&rest, &item) < 0)
 			return -EBADMSG;
 		count++;
-		changes_feed |= key_type(item.key) == ITEM_CHANGE;
+		changes_feed |= key_type(item.key) == ITEM_CHANGE &&
+				item.key.object == FEED_RECORDS;
 		if (item.tombstone)
 			continue;
 		uint8_t *value = items->data + (item.value.data - items->data);

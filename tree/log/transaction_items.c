@@ -121,6 +121,17 @@ int txn_put_map(struct transaction *txn, uint64_t number, struct inode *inode, u
 	return txn_put(txn, key, value, map_store(map, value));
 }
 
+int txn_take_inode(struct transaction *txn, bool is_nested)
+{
+	const uint64_t next = txn->log->inode_last + 1;
+
+	if (next >= (is_nested ? TREE_NESTED_COUNT : TREE_NESTED))
+		return -ENOSPC;
+	txn->created = is_nested ? TREE_NESTED + next : next;
+	txn->log->inode_last = next; /* never reused, even if the transaction fails */
+	return 0;
+}
+
 int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret)
 {
 	if (txn->items.size + txn->data.size + size > TXN_BODY_MAX)

@@ -36,6 +36,11 @@ bool inode_is_unlinked(struct slice in)
 	return in.size >= INODE_HEADER_SIZE && load_le32(in.data + 4) == 0;
 }
 
+bool inode_is_shelved(struct slice in)
+{
+	return in.size >= INODE_HEADER_SIZE && load_le32(in.data + 20) & INODE_SHELVED;
+}
+
 uint64_t inode_stored(struct slice in)
 {
 	return in.size < INODE_HEADER_SIZE ? 0 : load_le64(in.data + 32);
@@ -93,7 +98,8 @@ bool item_is_access(const struct item *a, const struct item *b)
 
 uint64_t item_allocated(const struct item *item)
 {
-	if (item->tombstone || item->key.object == 0 || key_type(item->key) != ITEM_INODE)
+	if (item->tombstone || item->key.object == 0 || key_type(item->key) != ITEM_INODE ||
+	    inode_is_shelved(item->value))
 		return 0;
 	return inode_allocated(inode_stored(item->value));
 }

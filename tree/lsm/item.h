@@ -4,8 +4,8 @@
  * inode first, and deleting the inode implicitly deletes the others.
  *
  *   type       object, rest of the key    value (numbers are little-endian)
- *   INODE      inode, 0                   u32 mode, links, uid, gid, device, flags (0); u64 size, bytes stored;
- *                                         s64 atime, mtime, ctime, birth in ns; u64 parent of a directory;
+ *   INODE      inode, 0                   u32 mode, links, uid, gid, device, flags; u64 size, bytes stored;
+ *                                         s64 atime, mtime, ctime, birth in ns; u64 parent (inode.h);
  *                                         the map of chunk 0 (extent_map.h)
  *   MAP        inode, chunk               the map of the 256 KiB from chunk * 256 KiB on
  *   XATTR      inode, hash of the name    u8 length of the name, name, value
@@ -13,14 +13,16 @@
  *   TARGET     inode, 0                   the target of a symbolic link
  *   SEGMENT    0, number                  16 UUID, u8 class; declares a number for pointers
  *   SNAPSHOT   0, sequence number         s64 time in ns, name; if it is automatic, then a NUL, u8 flags (1, 0x81 for
- *                                         undo, 0xc1 for a rescue) and an optional s64 stamp (aging.h)
+ *                                         undo, 0xc1 for a rescue of format 8) and an optional s64 stamp (aging.h)
  *   ORPHAN     0, inode                   empty; the file was unlinked while open
  *   PROMISE    0, inode                   u64 sequence number; {u64 first page, u64 end} for each range of fallocate
- *   CHANGE     TREE_NAMES, number         the change feed (log/feed.c)
+ *   CHANGE     TREE_NAMES, number         the change feed of the records (log/feed.c)
+ *              0, number                  the journal (journal/entry.h)
  *   REGISTRATION  0, node                 u64 the member's last registration (update.h); u8 1 unless that has ended
  *   RECEIPT    0, node << 8 | slot        u64 registration, sequence number, result
  *   LOCKS      0, inode                   the locks of all mounts on that file (update/lock_set.h)
  *   DRAFT      0, inode                   the record that the file is to become (records/draft.h)
+ *   VICTIM     0, inode                   the journal keeps that inode, which has no link (gc/victims.c)
  *
  * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}.
  * The length 0xffff marks a tombstone.
@@ -48,6 +50,7 @@ enum item_type : uint8_t {
 	ITEM_RECEIPT = 11,
 	ITEM_LOCKS = 12,
 	ITEM_DRAFT = 13,
+	ITEM_VICTIM = 14,
 };
 
 constexpr int ITEM_TYPE_SHIFT = 56;

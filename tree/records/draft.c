@@ -133,7 +133,7 @@ static int make(struct transaction *txn, struct change *change)
 	struct inode inode = inode_new(txn, wanted, &(struct inode){});
 
 	int r = wanted->name ? make_in(change->tree, txn, wanted, &inode)
-			     : inode_number_take(txn, false);
+			     : txn_take_inode(txn, false);
 	if (r < 0)
 		return r;
 	change->draft.inode = txn->created;
@@ -183,7 +183,7 @@ static int end(struct transaction *txn, struct change *change)
 	if (r == 0 && entry.inode == draft->inode && !change->keeps_name)
 		r = remove_in(change->tree, txn, draft->directory, draft->name, S_IFREG);
 	if (r == 0 || r == -ENOENT)
-		r = drop_link(change->tree, txn, draft->inode);
+		r = drop_link(change->tree, txn, draft->inode, 0, nullptr);
 	return r < 0 ? r : txn_delete(txn, key_for(draft->inode));
 }
 

@@ -12,61 +12,12 @@
 
 constexpr int64_t MS_NS = 1000000;
 
-constexpr int TRIM_MAX = 1024;       /* changes in one transaction */
-constexpr int EXPIRE_STEPS_MAX = 64; /* such transactions in one call of tree_feed_expire() */
+constexpr int EXPIRE_STEPS_MAX = 64; /* transactions in one call of tree_feed_expire() */
 constexpr int EXPIRE_PAUSE_MAX_MS = 60000;
 
 /* ---- Deleting -------------------------------------------------------------------------------- */
 
-/* Deletes the oldest changes up to the number LAST, until it meets one whose time is in the range. */
-struct trim {
-	uint64_t last;
-	int64_t keep_from_ns, keep_to_ns;
-	bool ends_feed; /* the head goes with the last change */
-
-	size_t count;
-	uint64_t numbers[TRIM_MAX];
-};
-
-static bool select_change(void *arg, const struct item *item)
-{
-	struct trim *trim = arg;
-	struct tree_change change;
-	uint64_t previous;
-
-	if (key_rest(item->key) > trim->last ||
-	    (feed_parse(item, &change, &previous) == 0 && change.time_ns >= trim->keep_from_ns &&
-	     change.time_ns < trim->keep_to_ns))
-		return false;
-	trim->numbers[trim->count++] = key_rest(item->key);
-	return trim->count < TRIM_MAX;
-}
-
-[[nodiscard]] static int trim_once(struct tree *tree, struct trim *trim)
-{
-	struct transaction txn;
-	struct feed_head head;
-
-	trim->count = 0;
-	int r = txn_begin(tree->log, &txn);
-	if (r < 0)
-		return r;
-	r = feed_head_get(tree->index, &head);
-	if (r == 0)
-		r = index_each(tree->index, feed_key(head.expired + 1), select_change, trim);
-	for (size_t i = 0; r == 0 && i < trim->count; i++) {
-		head.expired = trim->numbers[i];
-		r = txn_delete(&txn, feed_key(head.expired));
-	}
-	if (r == 0 && trim->ends_feed && trim->count < TRIM_MAX)
-		r = txn_delete(&txn, feed_key(0));
-	else if (r == 0 && trim->count > 0)
-		r = feed_head_put(&txn, &head);
-	return txn_end(&txn, r);
-}
-
-/* Returns 1 if STEPS_MAX transactions were too few. */
-[[nodiscard]] static int trim_feed(struct tree *tree, struct trim *trim, uint64_t steps_max)
+int feed_trim_paced(struct tree *tree, struct feed_trim *trim, uint64_t steps_max)
 {
 	struct fetches fetches;
 	int r;
@@ -74,21 +25,23 @@ static bool select_change(void *arg, const struct item *item)
 	do {
 		fetches_begin(&fetches);
 		do
-			r = trim_once(tree, trim);
+			r = feed_trim_some(tree->log, trim);
 		while (fetches_retry(&fetches, &r));
 		pace_long_change(tree);
-	} while (r == 0 && trim->count == TRIM_MAX && --steps_max > 0);
-	return r == -ENODATA ? 0 : r < 0 ? r : trim->count == TRIM_MAX;
+	} while (r > 0 && --steps_max > 0);
+	return r == -ENODATA ? 0 : r;
 }
 
 int tree_feed_purge(struct tree *tree)
 {
 	struct feed_head head;
 
-	const int r = feed_head_get(tree->index, &head);
+	const int r = feed_head_get(tree->index, FEED_RECORDS, &head);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
-	return trim_feed(tree, &(struct trim){.last = head.newest.number}, UINT64_MAX);
+	return feed_trim_paced(
+		tree, &(struct feed_trim){.feed = FEED_RECORDS, .last = head.newest.number},
+		UINT64_MAX);
 }
 
 int tree_feed_expire(struct tree *tree)
@@ -105,11 +58,12 @@ int tree_feed_expire(struct tree *tree)
 	/* A change from the far future, after a wrong date, must not hold back all that follow it. */
 	const int64_t aging_ns = tree_aging_now_ns(tree), wall_ns = tree_wall_ns(tree);
 	const int64_t keep_ns = (int64_t)keep_ms * MS_NS;
-	struct trim trim = {.last = UINT64_MAX,
-			    .keep_from_ns = MIN(aging_ns, wall_ns) - keep_ns,
-			    .keep_to_ns =
-				    MAX(aging_ns, wall_ns) + keep_ns + AGING_CREDIT_MS * MS_NS};
-	const int r = trim_feed(tree, &trim, EXPIRE_STEPS_MAX);
+	struct feed_trim trim = {.feed = FEED_RECORDS,
+				 .last = UINT64_MAX,
+				 .keep_from_ns = MIN(aging_ns, wall_ns) - keep_ns,
+				 .keep_to_ns = MAX(aging_ns, wall_ns) + keep_ns +
+					       AGING_CREDIT_MS * MS_NS};
+	const int r = feed_trim_paced(tree, &trim, EXPIRE_STEPS_MAX);
 	if (r <= 0)
 		feed->expire_at_ms = next_ms;
 	return MIN(r, 0);
@@ -129,7 +83,9 @@ int tree_feed_expire(struct tree *tree)
 		int64_t time_ns;
 	} salt = {tree->log->uuid, index_now_ns(tree->index)};
 	const uint64_t number = txn.seq << FEED_INDEX_BITS;
-	const struct feed_head head = {number, {number, hash64_of(&salt, sizeof(salt))}};
+	const struct feed_head head = {.feed = FEED_RECORDS,
+				       .expired = number,
+				       .newest = {number, hash64_of(&salt, sizeof(salt))}};
 	return txn_end(&txn, feed_head_put(&txn, &head));
 }
 
@@ -138,36 +94,40 @@ int tree_feed_keep(struct tree *tree, uint64_t keep_ms)
 	struct feed_head head;
 
 	atomic_store(&tree->log->feed.keep_ms, keep_ms);
-	const int r = feed_head_get(tree->index, &head);
+	const int r = feed_head_get(tree->index, FEED_RECORDS, &head);
 	if (r == -ENODATA)
 		return keep_ms ? start(tree) : 0;
 	if (r < 0 || keep_ms)
 		return r;
-	return trim_feed(tree, &(struct trim){.last = UINT64_MAX, .ends_feed = true}, UINT64_MAX);
+	return feed_trim_paced(
+		tree,
+		&(struct feed_trim){.feed = FEED_RECORDS, .last = UINT64_MAX, .ends_feed = true},
+		UINT64_MAX);
 }
 
 /* ---- Reading --------------------------------------------------------------------------------- */
 
 /* A tree whose log is corrupt shows an older state, which must not pass for the present. */
-[[nodiscard]] static int read_head(struct tree *tree, struct feed_head *ret)
+int feed_read_head(struct tree *tree, uint64_t feed, struct feed_head *ret)
 {
 	if (tree_is_damaged(tree) && !tree->options.follows)
 		return -EIO;
 	const int r = tree_check_names(tree, TREE_NAMES);
-	return r < 0 ? r : feed_head_get(tree->index, ret);
+	return r < 0 ? r : feed_head_get(tree->index, feed, ret);
 }
 
 int tree_feed_cursor(struct tree *tree, struct tree_cursor *ret)
 {
 	struct feed_head head;
 
-	const int r = read_head(tree, &head);
+	const int r = feed_read_head(tree, FEED_RECORDS, &head);
 	if (r == 0)
 		*ret = head.newest;
 	return r;
 }
 
 struct reading {
+	uint64_t feed;
 	struct tree_cursor at;
 	tree_change_fn *fn;
 	void *arg;
@@ -178,10 +138,9 @@ static bool visit_change(void *arg, const struct item *item)
 {
 	struct reading *reading = arg;
 	struct tree_change change;
-	uint64_t previous;
 
-	reading->result = feed_parse(item, &change, &previous);
-	if (reading->result < 0 || previous != reading->at.checksum)
+	reading->result = tree_change_parse(key_rest(item->key), item->value, &change);
+	if (reading->result < 0 || tree_change_previous(&change) != reading->at.checksum)
 		return false;
 	reading->at = change.cursor;
 	reading->result = reading->fn(reading->arg, &change);
@@ -193,24 +152,25 @@ static bool visit_change(void *arg, const struct item *item)
 {
 	struct feed_head head;
 
-	int r = read_head(tree, &head);
+	int r = feed_read_head(tree, reading->feed, &head);
 	if (r == 0 && reading->at.number < head.newest.number)
-		r = index_range(tree->index, feed_key(reading->at.number + 1),
-				feed_key(head.newest.number), visit_change, reading);
+		r = index_range(tree->index, feed_key(reading->feed, reading->at.number + 1),
+				feed_key(reading->feed, head.newest.number), visit_change, reading);
 	if (r < 0 || reading->result < 0)
 		return r < 0 ? r : reading->result;
 	*ret_newest = head.newest;
 	if (reading->result > 0 || (reading->at.number == head.newest.number &&
 				    reading->at.checksum == head.newest.checksum))
 		return 0;
-	r = read_head(tree, &head); /* changes may have expired during the scan */
+	r = feed_read_head(tree, reading->feed,
+			   &head); /* changes may have expired during the scan */
 	return r < 0 ? r : reading->at.number < head.expired ? -ETIME : -EIDRM;
 }
 
-int tree_feed_read(struct tree *tree, struct tree_cursor from, tree_change_fn *fn, void *arg,
-		   struct tree_cursor *ret_newest)
+int tree_feed_read(struct tree *tree, uint64_t feed, struct tree_cursor from, tree_change_fn *fn,
+		   void *arg, struct tree_cursor *ret_newest)
 {
-	struct reading reading = {.at = from, .fn = fn, .arg = arg};
+	struct reading reading = {.feed = feed, .at = from, .fn = fn, .arg = arg};
 
 	const int r = read_changes(tree, &reading, ret_newest);
 	if (!tree->options.follows || (r != -EIDRM && r != -ENODATA))
@@ -232,22 +192,22 @@ static bool scan_change(void *arg, const struct item *item)
 {
 	struct scan *scan = arg;
 	struct tree_change change;
-	uint64_t previous;
 
-	scan->result = feed_parse(item, &change, &previous);
+	scan->result = tree_change_parse(key_rest(item->key), item->value, &change);
 	if (scan->result == 0)
 		scan->result = scan->fn(scan->arg, &change);
 	return scan->result == 0;
 }
 
-int tree_feed_scan(struct tree *tree, uint64_t after, uint64_t last, tree_change_fn *fn, void *arg)
+int tree_feed_scan(struct tree *tree, uint64_t feed, uint64_t after, uint64_t last,
+		   tree_change_fn *fn, void *arg)
 {
 	struct scan scan = {.fn = fn, .arg = arg};
 
 	if (after >= last)
 		return 0;
-	const int r =
-		index_range(tree->index, feed_key(after + 1), feed_key(last), scan_change, &scan);
+	const int r = index_range(tree->index, feed_key(feed, after + 1), feed_key(feed, last),
+				  scan_change, &scan);
 	return r < 0 ? r : MIN(scan.result, 0);
 }
 

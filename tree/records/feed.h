@@ -8,7 +8,11 @@
 #define PROTOFS_TREE_RECORDS_FEED_H
 
 #include "base/slice.h"
-#include "tree/tree.h"
+#include "tree/hidden.h"
+
+/* There is a second feed in the same format (journal/journal.h). These name the two. */
+constexpr uint64_t FEED_RECORDS = TREE_NAMES;
+constexpr uint64_t FEED_JOURNAL = 0;
 
 /* A state of the records. CHECKSUM covers all changes that have led to it, since numbers can recur. */
 struct tree_cursor {
@@ -26,7 +30,13 @@ struct tree_change {
 	/* Only for a new version of a record: */
 	uint64_t inode;
 	struct slice target; /* of that link, without each leading "../" */
+	struct slice value;  /* all of the above, as it is stored */
 };
+
+/* RET points into VALUE. -EBADMSG. */
+[[nodiscard]] int tree_change_parse(uint64_t number, struct slice value, struct tree_change *ret);
+/* The checksum of the state before CHANGE. */
+uint64_t tree_change_previous(const struct tree_change *change);
 
 /*
  * Starts the feed if it is off, and has it keep changes for KEEP_MS. 0 ends it, and deletes the
@@ -41,7 +51,7 @@ struct tree_change {
 /* The present state, which may not be durable yet. -ENODATA: the feed is off. */
 [[nodiscard]] int tree_feed_cursor(struct tree *tree, struct tree_cursor *ret);
 /*
- * Calls FN for the changes after FROM, until it returns 1 or an error. Sets RET_NEWEST to the state
+ * Calls FN for the changes of FEED after FROM, until it returns 1 or an error. Sets RET_NEWEST to the state
  * at which it would end.
  *
  * -ENODATA  the feed is off
@@ -50,10 +60,10 @@ struct tree_change {
  * -EAGAIN   a follower has not come as far as FROM, and so cannot judge it
  */
 typedef int tree_change_fn(void *arg, const struct tree_change *change);
-[[nodiscard]] int tree_feed_read(struct tree *tree, struct tree_cursor from, tree_change_fn *fn,
-				 void *arg, struct tree_cursor *ret_newest);
+[[nodiscard]] int tree_feed_read(struct tree *tree, uint64_t feed, struct tree_cursor from,
+				 tree_change_fn *fn, void *arg, struct tree_cursor *ret_newest);
 /* As tree_feed_read(), for all kept changes whose numbers are above AFTER, and at most LAST. */
-[[nodiscard]] int tree_feed_scan(struct tree *tree, uint64_t after, uint64_t last,
+[[nodiscard]] int tree_feed_scan(struct tree *tree, uint64_t feed, uint64_t after, uint64_t last,
 				 tree_change_fn *fn, void *arg);
 /* Makes the changes so far as durable as fsync would. Does nothing in a tree that only reads. */
 [[nodiscard]] int tree_feed_commit(struct tree *tree, const struct remote_caller *caller,

@@ -17,6 +17,7 @@
 #include "base/array.h"
 #include "base/compare.h"
 #include "tree/core.h"
+#include "tree/journal/journal.h"
 #include "tree/records/draft.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
@@ -114,8 +115,7 @@ static bool returns(const struct item *item)
 
 static struct totals totals_of(const struct item *item)
 {
-	return (struct totals){.files = key_is_file(item->key) && !item->tombstone,
-			       .allocated = item_allocated(item)};
+	return (struct totals){.files = item_is_file(item), .allocated = item_allocated(item)};
 }
 
 /* ITEM has the current key. */
@@ -265,6 +265,8 @@ static int revert_version(void *arg, const struct version *version)
 	int r = tree_snapshot_check(tree, snapshot);
 	if (r == 0)
 		r = tree_flush(tree);
+	if (r == 0)
+		r = tree_journal_forget(tree, true);
 	if (r == 0)
 		r = tree_remove_orphans(tree);
 	if (r == 0)

@@ -17,6 +17,8 @@
 #include "tree/snapshot/snapshot_atoms.h"
 #include "tree/snapshot/undo.h"
 
+enum snapshot_origin { BY_USER, BY_SCHEDULE, FOR_UNDO };
+
 struct visiting {
 	tree_snapshot_fn *fn;
 	void *arg;
@@ -119,12 +121,11 @@ int tree_snapshot_date(const char *prefix, int64_t seconds, char ret[static SNAP
 	*ret = (struct tree_snapshot){.number = txn.seq,
 				      .time_ns = tree_wall_ns(tree),
 				      .scheduled = origin != BY_USER,
-				      .undo = origin == FOR_UNDO || origin == FOR_RESCUE,
-				      .rescue = origin == FOR_RESCUE};
+				      .undo = origin == FOR_UNDO};
 	ret->stamp_ns = ret->scheduled ? tree_aging_now_ns(tree) : ret->time_ns;
 	memcpy(ret->name, name, strlen(name) + 1);
 	const size_t size = snapshot_store(ret, value);
-	txn.completes = origin != FOR_RESCUE;
+	txn.completes = true;
 	return txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value, size));
 }
 
@@ -134,8 +135,8 @@ void snapshot_pass_gate(struct tree *tree)
 	rwlock_unlock(&tree->snapshot_gate);
 }
 
-int snapshot_take(struct tree *tree, const char *name, enum snapshot_origin origin,
-		  struct tree_snapshot *ret)
+[[nodiscard]] static int snapshot_take(struct tree *tree, const char *name,
+				       enum snapshot_origin origin, struct tree_snapshot *ret)
 {
 	waiting_wrlock(&tree->snapshot_gate);
 	int r = writeback_all(tree->files, false);

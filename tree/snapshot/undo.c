@@ -8,6 +8,7 @@
 #include "engine/budget.h"
 #include "engine/resident.h"
 #include "tree/core.h"
+#include "tree/gc/victims.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/snapshot_atoms.h"
 
@@ -32,13 +33,6 @@ bool tree_undo_is_allowed(struct tree *tree)
 	return !log_is_untouched(tree->log);
 }
 
-size_t tree_undo_count_rescues(struct tree *tree)
-{
-	struct tree_snapshot unused;
-
-	return snapshots_count_rescues(tree->index, &unused);
-}
-
 /* ---- The status ------------------------------------------------------------------------------ */
 
 /* An attribute of TREE_SPACE: s64 dropped_ns, s64 dropped_until_ns. */
@@ -51,7 +45,6 @@ void tree_undo_status(struct tree *tree, struct tree_undo_status *ret)
 	*ret = (struct tree_undo_status){.dropped = atomic_load(&tree->gc->undo_dropped)};
 	ret->dropped_ns = atomic_load(&tree->gc->undo_dropped_ns);
 	ret->dropped_until_ns = atomic_load(&tree->gc->undo_dropped_until_ns);
-	rescues_describe(tree, ret);
 }
 
 void tree_undo_load_status(struct tree *tree, struct tree_undo_status *ret)
@@ -94,6 +87,14 @@ static uint64_t share_of(struct tree *tree, uint64_t freeable, uint64_t needed)
 	return quota ? min_u64(share, quota) : share;
 }
 
+static bool has_room(struct tree *tree)
+{
+	uint64_t total;
+	const uint64_t available = engine_disk_available(tree->engine, &total);
+
+	return available >= total / SHORT_SHARE || engine_evicts(tree->engine);
+}
+
 /*
  * A large deletion exceeds the share at once, and is what a user most wants to undo. It takes no new
  * space, so OLDEST stays for a day, unless the disk is nearly full.
@@ -101,10 +102,8 @@ static uint64_t share_of(struct tree *tree, uint64_t freeable, uint64_t needed)
 static bool has_grace(struct tree *tree, const struct tree_snapshot *oldest)
 {
 	struct tree_snapshot next;
-	uint64_t total;
-	const uint64_t available = engine_disk_available(tree->engine, &total);
 
-	if (available < total / SHORT_SHARE && !engine_evicts(tree->engine))
+	if (!has_room(tree))
 		return false;
 	return !snapshot_next_undo(tree->index, oldest->number, &next) ||
 	       next.stamp_ns > tree_aging_now_ns(tree) - GRACE_NS;
@@ -115,30 +114,25 @@ static bool is_undo(void *, const struct tree_snapshot *snapshot)
 	return snapshot->undo;
 }
 
-static bool is_rescue(void *, const struct tree_snapshot *snapshot)
+/*
+ * *BASELINE is the stored size when the victims were last within their share. A large deletion takes no new
+ * space, so its victims stay while the store hardly grows and the disk has room.
+ */
+[[nodiscard]] static int trim_victims(struct tree *tree, uint64_t *baseline)
 {
-	return snapshot->rescue;
-}
+	const uint64_t stored = census_stored(tree->gc);
+	uint64_t held = 0;
 
-/* Each round costs a scan, and so deletes a quarter of them. The newest stays. */
-[[nodiscard]] static int trim_rescues(struct tree *tree)
-{
-	struct tree_usage usage;
-
-	if (tree_undo_count_rescues(tree) < 2 ||
-	    census_stored(tree->gc) <= share_of(tree, 0, 0) / SHARE)
-		return 0;
-	int r = tree_usage(tree, &usage);
-	if (r < 0)
-		return r == -EREMOTE ? 0 : r;
-	uint64_t held = usage.only_snapshots; /* an upper bound */
-	const uint64_t share = share_of(tree, held + usage.garbage, usage.live - held) / SHARE;
-	for (size_t count; r == 0 && held > share && (count = tree_undo_count_rescues(tree)) > 1;) {
-		r = tree_snapshots_exclusive(tree, is_rescue, nullptr, &held);
-		if (r == 0 && held > share)
-			r = undo_drop_rescues(tree->gc, (count + 3) / 4);
-	}
-	return r;
+	int r = stored > share_of(tree, 0, 0) / SHARE ? victims_size(tree->gc, &held) : 0;
+	held = min_u64(held, stored);
+	const uint64_t share = share_of(tree, held, stored - held) / SHARE;
+	if (r < 0 ||
+	    (*baseline != 0 && held > share && stored <= *baseline + share && has_room(tree)))
+		return r;
+	if (held > share && (*baseline != 0 || !has_room(tree)))
+		r = victims_give_way(tree->gc, held - share, 0);
+	*baseline = stored + 1 - (r > 0 ? held - share : 0);
+	return r < 0 ? r : 0;
 }
 
 /* *BASELINE is the live size when the snapshots were last within their share. */
@@ -162,9 +156,7 @@ static bool is_rescue(void *, const struct tree_snapshot *snapshot)
 		const bool has_grown = needed + held > *baseline + share / SHARE;
 		if (!has_grown && has_grace(tree, &oldest))
 			return 0;
-		const size_t rescues = has_grown ? tree_undo_count_rescues(tree) : 0;
-		r = rescues > 0 ? undo_drop_rescues(tree->gc, (rescues + 3) / 4)
-				: undo_drop(tree->gc, oldest.number);
+		r = undo_drop(tree->gc, oldest.number);
 		if (r == 0)
 			r = tree_snapshots_exclusive(tree, is_undo, nullptr, &held);
 	}
@@ -172,14 +164,14 @@ static bool is_rescue(void *, const struct tree_snapshot *snapshot)
 	return r;
 }
 
-int tree_undo_trim(struct tree *tree, uint64_t *baseline)
+int tree_undo_trim(struct tree *tree, struct tree_undo_baseline *baseline)
 {
-	int r = trim_rescues(tree);
-	if (r == 0)
-		r = trim_all(tree, baseline);
-	rescues_note_trim(tree, atomic_exchange(&tree->gc->rescue_dropped, false));
-	return r;
+	const int r = trim_victims(tree, &baseline->victims);
+
+	return r < 0 ? r : trim_all(tree, &baseline->snapshots);
 }
+
+/* ---- Atoms ----------------------------------------------------------------------------------- */
 
 static int drop_holder(void *arg, const struct tree_held *held)
 {
@@ -198,16 +190,34 @@ static int drop_holder(void *arg, const struct tree_held *held)
 	return undo_drop(tree->gc, held->snapshot->number);
 }
 
-int tree_undo_release_atoms(struct tree *tree)
+static enum victim_choice choose_record(void *arg, const struct victim *victim)
 {
-	const uint64_t atoms = census_others(tree->gc);
-	struct tree_snapshot oldest;
-	uint64_t dropped;
-	int r;
+	return victim->is_record && victim->time_ns < *(const int64_t *)arg ? VICTIM_GOES
+									    : VICTIM_STAYS;
+}
 
-	if (!snapshot_next_undo(tree->index, 0, &oldest) || tree->log->read_only ||
+[[nodiscard]] static int drop_records(struct tree *tree, int64_t before_ns)
+{
+	struct victim_scan scan = {.choose = choose_record, .arg = &before_ns};
+
+	const int r = victims_scan(tree->gc, &scan);
+	if (scan.dropped > 0)
+		undo_note_dropped(tree->gc, scan.newest_ns);
+	return r;
+}
+
+int tree_undo_release_atoms(struct tree *tree, bool is_automatic)
+{
+	constexpr int64_t OPEN_NS = INT64_C(600) * SECOND_NS; /* a program may still read those */
+	const uint64_t atoms = census_others(tree->gc);
+	uint64_t dropped;
+
+	if (tree->log->read_only ||
 	    (!quota_is_set(tree->gc) && atoms <= share_of(tree, atoms, census_stored(tree->gc))))
 		return 0;
+	int r = drop_records(tree, is_automatic ? tree_now_ns(tree) - OPEN_NS : INT64_MAX);
+	if (r < 0 || is_automatic)
+		return r;
 	do { /* each scan names only the oldest holder */
 		dropped = atomic_load(&tree->gc->undo_dropped);
 		r = tree_snapshots_held(tree, drop_holder, tree);

@@ -21,55 +21,6 @@ static uint64_t progress_of(const struct update_run *run)
 	return run->receipt ? run->receipt->progress : 0;
 }
 
-/* ---- Rescues. The operation itself reports a victim that cannot be read. --------------------- */
-
-[[nodiscard]] static int rescue_victim(const struct update_run *run, const struct tree_attr *victim,
-				       enum tree_threat threat)
-{
-	const char *program = run->program ? run->program(run->arg) : text_of(run->update->program);
-	const bool has_waited = program && tree_rescue(run->tree, victim, threat, program);
-
-	return has_waited && waiting_is_abandoned() ? -EINTR : 0;
-}
-
-int tree_apply_rescue(const struct update_run *run, uint64_t directory, const char *name,
-		      enum tree_threat threat)
-{
-	struct tree_attr victim;
-
-	if (!tree_rescue_is_enabled(run->tree) ||
-	    tree_lookup(run->tree, directory, text_of(name), &victim) < 0)
-		return 0;
-	return rescue_victim(run, &victim, threat);
-}
-
-[[nodiscard]] static int rescue(const struct update_run *run)
-{
-	const struct update *update = run->update;
-	const enum update_kind kind = update->kind;
-	const uint64_t size = update->attr.size;
-	struct tree *tree = run->tree;
-	struct tree_attr victim;
-
-	if (kind == UPDATE_UNLINK || kind == UPDATE_RMDIR)
-		return tree_apply_rescue(run, update->inode, update->name, TREE_REMOVE);
-	if (kind == UPDATE_RENAME) {
-		const enum tree_threat threat = update->flags & RENAME_EXCHANGE ? TREE_MOVE
-										: TREE_REMOVE;
-		const int r = tree_apply_rescue(run, update->inode, update->name, TREE_MOVE);
-		return r < 0 ? r
-			     : tree_apply_rescue(run, update->other, update->other_name, threat);
-	}
-	if (kind == UPDATE_SET && update->flags & TREE_SET_SIZE &&
-	    tree_attr(tree, update->inode, &victim) == 0 && size < victim.size)
-		return rescue_victim(run, &victim, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
-	if (kind == UPDATE_WRITE && update->offset == 0 &&
-	    !(update->write_flags & TREE_WRITEBACK) &&
-	    tree_attr(tree, update->inode, &victim) == 0 && tree_rescue_is_rewrite(tree, &victim))
-		return rescue_victim(run, &victim, TREE_REWRITE);
-	return 0;
-}
-
 /* ---- The operations -------------------------------------------------------------------------- */
 
 [[nodiscard]] static int make(struct update_run *run)
@@ -185,7 +136,9 @@ int tree_apply_rescue(const struct update_run *run, uint64_t directory, const ch
 	case UPDATE_MAKE:
 		return make(run);
 	case UPDATE_LINK:
-		return tree_link(tree, update->other, inode, name, &run->result.attr);
+		return update->flags
+			       ? tree_link_over(tree, update->other, inode, name)
+			       : tree_link(tree, update->other, inode, name, &run->result.attr);
 	case UPDATE_UNLINK:
 		return tree_unlink(tree, inode, name);
 	case UPDATE_RMDIR:
@@ -275,10 +228,5 @@ static bool is_sticky(struct tree *tree, uint64_t directory)
 
 int tree_apply(struct update_run *run)
 {
-	if (progress_of(run) == 0 && tree_rescue_is_enabled(run->tree)) {
-		const int r = rescue(run);
-		if (r < 0)
-			return r;
-	}
 	return run->receipt ? operate_for_sender(run) : operate(run);
 }

@@ -1,6 +1,7 @@
 /*
- * The encoding of an update: the u64 numbers below in their order, then NAME, OTHER_NAME and PROGRAM,
- * each with a NUL, and then DATA. It passes only between members, and is never stored.
+ * The encoding of an update: the u64 numbers below in their order, then NAME, OTHER_NAME and an unused
+ * text, each with a NUL, and then AUTHOR and DATA. The upper half of CALLER is the size of AUTHOR, which is
+ * sent only if all members have format 9. An update passes only between members, and is never stored.
  */
 #include <errno.h>
 #include <string.h>
@@ -37,7 +38,7 @@ int update_encode(const struct update *update, struct buf *out)
 		[SNAPSHOT] = update->snapshot,
 		[WRITE_FLAGS] = update->write_flags,
 		[UMASK] = update->umask,
-		[CALLER] = update->uid,
+		[CALLER] = (uint64_t)update->author.size << 32 | update->uid,
 		[ATTR_MODE] = update->attr.mode,
 		[ATTR_UID] = update->attr.uid,
 		[ATTR_GID] = update->attr.gid,
@@ -57,7 +58,9 @@ int update_encode(const struct update *update, struct buf *out)
 	if (r == 0)
 		r = append_text(out, update->other_name, TREE_NAME_MAX);
 	if (r == 0)
-		r = append_text(out, update->program, UPDATE_PROGRAM_SIZE - 1);
+		r = append_text(out, "", 0);
+	if (r == 0)
+		r = buf_append(out, update->author.data, update->author.size);
 	return r < 0 ? r : buf_append(out, update->data.data, update->data.size);
 }
 
@@ -107,7 +110,8 @@ int update_decode(struct slice bytes, struct update *ret)
 	};
 	if (take_text(&bytes, TREE_NAME_MAX, &update.name) < 0 ||
 	    take_text(&bytes, TREE_NAME_MAX, &update.other_name) < 0 ||
-	    take_text(&bytes, UPDATE_PROGRAM_SIZE - 1, &update.program) < 0 ||
+	    take_text(&bytes, TREE_NAME_MAX, &(const char *){nullptr}) < 0 ||
+	    slice_take(&bytes, numbers[CALLER] >> 32, &update.author) < 0 ||
 	    bytes.size > UPDATE_DATA_MAX)
 		return -EBADMSG;
 	if (update.kind == UPDATE_MAKE && bytes.size > 0 && bytes.data[bytes.size - 1] != '\0')

@@ -22,21 +22,20 @@
 
 constexpr int UPDATE_SLOTS = 8;
 constexpr int UPDATE_DATA_MAX = 1 << 20;
-constexpr int UPDATE_PROGRAM_SIZE = 32;
-constexpr int UPDATE_SIZE_MAX = UPDATE_DATA_MAX + 1024; /* of an encoded one */
+constexpr int UPDATE_SIZE_MAX = UPDATE_DATA_MAX + 2048; /* of an encoded one */
 
 /* The numbers pass between members. Each comment names the fields that the kind uses. */
 enum update_kind : uint64_t {
 	UPDATE_REGISTER, /* ends the sender's registration, and returns its next one. Has no slot */
 	UPDATE_NOTHING,  /* once it is answered, no earlier update of its slot can take effect */
 	UPDATE_MAKE,     /* NAME (empty: none) in INODE; ATTR, UMASK; DATA: a target, with NUL */
-	UPDATE_LINK,     /* NAME in INODE for the inode OTHER */
-	UPDATE_UNLINK,   /* NAME in INODE */
-	UPDATE_RMDIR,    /* NAME in INODE */
-	UPDATE_RENAME,   /* NAME in INODE to OTHER_NAME in OTHER; FLAGS of renameat2(2) */
-	UPDATE_SET,      /* ATTR of INODE; FLAGS are enum tree_set. For DATA, see below */
-	UPDATE_WRITE,    /* DATA at OFFSET of INODE; WRITE_FLAGS */
-	UPDATE_APPEND,   /* likewise at its end */
+	UPDATE_LINK,   /* NAME in INODE for the inode OTHER; FLAGS is 1 if it may replace a file */
+	UPDATE_UNLINK, /* NAME in INODE */
+	UPDATE_RMDIR,  /* NAME in INODE */
+	UPDATE_RENAME, /* NAME in INODE to OTHER_NAME in OTHER; FLAGS of renameat2(2) */
+	UPDATE_SET,    /* ATTR of INODE; FLAGS are enum tree_set. For DATA, see below */
+	UPDATE_WRITE,  /* DATA at OFFSET of INODE; WRITE_FLAGS */
+	UPDATE_APPEND, /* likewise at its end */
 	UPDATE_ALLOCATE, /* SIZE bytes at OFFSET of INODE; FLAGS of fallocate(2) */
 	UPDATE_COPY,     /* SIZE bytes at OTHER_OFFSET of OTHER in SNAPSHOT, written likewise */
 	UPDATE_SETXATTR, /* NAME of INODE to DATA; FLAGS as for tree_setxattr() */
@@ -72,10 +71,10 @@ struct update {
 	uint32_t write_flags;  /* enum tree_write */
 	struct tree_attr attr; /* only its mode, owners, device, size, atime and mtime */
 	struct slice data;
+	struct slice author; /* for the journal (base/model/author.h); may be empty */
 
 	/* Only in an update that is sent. */
-	uint32_t uid;        /* of the caller, for the sticky bit; 0 passes that check */
-	const char *program; /* of the caller, for rescues; may be nullptr */
+	uint32_t uid; /* of the caller, for the sticky bit; 0 passes that check */
 };
 
 /*

@@ -216,10 +216,7 @@ function reachNotes(status, now_ms) {
   return [
     oldest > 0 && html("p", "", `You can go back to ${atTime(oldest)} (`, ago(oldest * 1000, now_ms), ")."),
     keep > 0 && html("p", "", `The bucket's history covers up to ${duration(keep)}.`),
-    status.rescues === "suspended" && html("p", "",
-      `Deletions are not saved for ${duration(status.rescues_suspended_seconds)}, because they kept taking too much space.`),
-    status.rescues === "failing" && html("p", "", "The last deletion could not be saved."),
-    deleted > 0 && html("p", "", "Undo snapshots were deleted to free space, last ", ago(deleted * 1000, now_ms), "."),
+    deleted > 0 && html("p", "", "Earlier versions were deleted to free space, last ", ago(deleted * 1000, now_ms), "."),
   ];
 }
 

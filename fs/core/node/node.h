@@ -83,6 +83,7 @@ enum node_fixed {
 	NODE_TOP = 1,
 	NODE_SPACE,
 	NODE_WAL,
+	NODE_KEPT,      /* .protofs/kept/ */
 	NODE_ATOMS = 6, /* file handles hold these numbers */
 	NODE_ATOMS_IN,
 	NODE_ROOTS,

@@ -5,6 +5,7 @@
 #include "fs/atoms/draft_steps.h"
 #include "fs/atoms/in_internal.h"
 #include "fs/core/notifier.h"
+#include "fs/fuse/authors.h"
 #include "fs/shared/bucket_sync.h"
 #include "fs/shared/buffers.h"
 #include "fs/shared/cached_pages.h"
@@ -15,6 +16,7 @@
 #include "fs/shared/role/lock_keeper.h"
 #include "fs/shared/role/update_server.h"
 #include "fs/sharing.h"
+#include "status/members.h"
 
 constexpr int SEND_EVERY_MS = 250;
 constexpr int BUFFER_AGE_MS = 500;
@@ -34,10 +36,13 @@ static uint64_t send_in_background(void *arg)
 int writers_begin_role(struct fs *fs, bool is_first)
 {
 	const struct fs_cluster *cluster = fs->options.cluster;
+	struct members_status status = {};
 	int r = 0;
 
 	if (!cluster)
 		return 0;
+	cluster->status(cluster->arg, &status);
+	authors_set_member(fs->authors, status.node);
 	if (is_first && fs_sharing_of(cluster)->begin_sharing(cluster->arg)) {
 		r = client_new(&fs->client);
 		if (r == 0)

@@ -1,0 +1,90 @@
+/* Serves the victims of the journal; see view_kept.h. */
+#include "fs/posix/view_kept.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/text/decimal.h"
+#include "fs/core/caller.h"
+#include "fs/posix/tree_node.h"
+#include "tree/journal/journal.h"
+
+enum purpose { TO_READ, TO_TAKE };
+
+/*
+ * The author and the owner could have kept a link to the inode. Any other user finds only a deleted one,
+ * since a file with a name may have moved to a closed directory.
+ */
+[[nodiscard]] static int find(struct fs_request *request, const char *name, enum purpose purpose,
+			      struct tree_attr *ret)
+{
+	CLEANUP(buf_done) struct buf value = {.max = 4096};
+	struct journal_reader reader;
+	struct journal_entry entry;
+	uint64_t number;
+
+	if (decimal_parse(name, &number) < 0)
+		return -ENOENT;
+	caller_as_reader(request, &reader);
+	struct tree *tree = tree_for_metadata(request);
+	int r = tree_journal_get(tree, number, &value, &entry);
+	if (r < 0)
+		return r;
+	/* A record returns by its pointer, and a directory is made anew. */
+	if (entry.kind == JOURNAL_STEP || !journal_may_see(&reader, &entry) ||
+	    (S_ISLNK(entry.mode) && entry.data.size > 0) || tree_is_nested(entry.inode))
+		return -ENOENT;
+	r = tree_attr(tree, entry.copy ? entry.copy : entry.inode, ret);
+	if (r < 0)
+		return r == -ESTALE ? -ENOENT : r;
+	if (S_ISDIR(ret->mode) && ret->links > 0)
+		return -ENOENT;
+	return journal_concerns(&reader, &entry) || (purpose == TO_READ && ret->links == 0)
+		       ? 0
+		       : -EACCES;
+}
+
+static int kept_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	const int r = find(request, name, TO_READ, &attr);
+	if (r < 0)
+		return r;
+	tree_node_entry(request, &attr, ret);
+	ret->entry_timeout = ret->attr_timeout = FS_NEVER;
+	return 0;
+}
+
+static int kept_move(struct fs_request *request, const char *from, uint64_t directory,
+		     const char *to, unsigned flags)
+{
+	struct tree_attr attr;
+
+	if (flags & ~(unsigned)RENAME_NOREPLACE)
+		return -EINVAL;
+	request_block_unrepeatable(request);
+	const int r = find(request, from, TO_TAKE, &attr);
+	return r < 0 ? r : tree_node_return(request, attr.inode, directory, to, flags == 0);
+}
+
+static int kept_getattr(struct fs_request *request, const uint64_t *, struct entry *ret)
+{
+	attr_directory(request->fs, &ret->attr, request->id, 0333, 0);
+	ret->attr_timeout = FS_FOREVER;
+	return 0;
+}
+
+static int kept_readdir(struct fs_request *, uint64_t, uint64_t, struct listing *)
+{
+	return 0;
+}
+
+const struct view view_kept = {
+	.name = "the files that undo keeps",
+	.getattr = kept_getattr,
+	.lookup = kept_lookup,
+	.readdir = kept_readdir,
+	.move = kept_move,
+	.sends_updates = true,
+};
