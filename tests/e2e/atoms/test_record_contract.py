@@ -58,7 +58,8 @@ RULES = {
                 "open p1 0 b RDWR; close p1 0; kill p0",
     "renaming": "open p0 0 a WRONLY|TRUNC; write p0 0 5; rename p1 a b; fsync p0 0; look; open p1 0 a WRONLY|CREAT; write p1 0 3; "
                 "rename p1 a b; write p0 0 2; close p0 0; look; kill p1",
-    "modes": "chmod p0 a 0o600; chown p0 a 1; shell 0 echo a b; shell 0 append a b; shell 0 sed a b; copies; stop",
+    "modes": "chmod p0 a 0o600; shell 0 echo a b; shell 0 append a b; shell 0 sed a b; copies; stop",
+    "owners": "chmod p0 a 0o600; chown p0 a 1; shell 0 echo a b; shell 0 append a b; shell 0 sed a b; copies; stop",
     "locking": "open p0 0 a RDWR; open p1 0 a RDWR; lock p0 0 EX; write p0 0 3; fsync p0 0; lock p1 0 EX; write p0 0 20; unlock p0 0; "
                "lock p1 0 EX; write p1 0 2; close p1 0",
     "stopping": "open p0 0 a WRONLY|APPEND; write p0 0 5; open p1 0 b WRONLY|CREAT; write p1 0 3; stop; "
@@ -85,7 +86,8 @@ def test_the_allowed_differences():
 
 
 @pytest.mark.each_namespace
-@pytest.mark.parametrize("rule", RULES)
+@pytest.mark.parametrize("rule", [pytest.param(rule, marks=pytest.mark.root("to change an owner")) if "chown" in steps else rule
+                                  for rule, steps in RULES.items()])
 def test_a_rule(rule):
     steps = f"shell 0 echo a b; {RULES[rule]}; look"
     check_eq("; ".join(plans.follow(rigs.single, plans.listed(steps))), steps, "the steps that were not left out")
