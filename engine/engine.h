@@ -397,7 +397,8 @@ typedef int engine_atom_fn(struct engine *e, struct engine_segment *segment, uin
 			   const struct iovec *iov, int iov_count, uint64_t *ret);
 /* Resizes the reserve file, as far as space allows. It keeps at least 8 MiB. */
 void engine_reserve_set(struct engine *e, uint64_t size);
-uint64_t engine_reserve_size(const struct engine *e);
+/* The bytes of the disk that would be free without the reserve file. */
+uint64_t engine_disk_with_reserve(struct engine *e);
 /* The free and total bytes of the disk, as in engine_stats but in constant time. */
 uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total);
 

@@ -104,9 +104,15 @@ void engine_reserve_set(struct engine *e, uint64_t size)
 	reserve_restore(e);
 }
 
-uint64_t engine_reserve_size(const struct engine *e)
+/* Under the lock, because a release or a restore moves bytes between the two terms. */
+uint64_t engine_disk_with_reserve(struct engine *e)
 {
-	return atomic_load(&e->reserve.size);
+	uint64_t total;
+
+	mutex_lock(&e->reserve.lock);
+	const uint64_t size = engine_disk_available(e, &total) + atomic_load(&e->reserve.size);
+	mutex_unlock(&e->reserve.lock);
+	return size;
 }
 
 int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
@@ -116,8 +122,8 @@ int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_
 	uint64_t total;
 
 	int r = engine_segment_atom(e, segment, format, iov, iov_count, ret);
-	/* The reserve is no help against disk_max. */
-	if (r != -ENOSPC || engine_disk_available(e, &total) > atomic_load(&e->reserve.wanted))
+	/* The reserve is no help against disk_max. Another thread may have released it by now. */
+	if (r != -ENOSPC || engine_disk_unreserved(e, &total) > atomic_load(&e->reserve.wanted))
 		return r;
 	for (int tries = 0; r == -ENOSPC && tries < TRIES_MAX && reserve_release(e); tries++)
 		r = engine_segment_atom(e, segment, format, iov, iov_count, ret);

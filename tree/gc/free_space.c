@@ -178,7 +178,7 @@ struct budget free_space_budget(struct collector *gc)
 	return (struct budget){
 		.step = min_u64(usable, wanted),
 		.single = evicts ? UINT64_MAX : usable,
-		.reserve = size_minus(stats.disk_available + engine_reserve_size(gc->engine),
+		.reserve = size_minus(engine_disk_with_reserve(gc->engine),
 				      compaction + OVERHEAD_SIZE),
 	};
 }

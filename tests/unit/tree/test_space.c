@@ -327,6 +327,64 @@ END_TEST
 
 static const struct disk_ops *memory_ops;
 
+static void start_with_space(uint64_t size, int (*space)(struct disk *, struct disk_space *))
+{
+	static struct disk_ops ops;
+
+	start(size);
+	unmount();
+	memory_ops = disk->ops;
+	ops = *memory_ops;
+	ops.space = space;
+	disk->ops = &ops;
+	mount();
+}
+
+/* When the reserve is released, relative to this thread's next query of the free space. */
+static thread_local enum { RELEASE_NEVER, RELEASE_BEFORE, RELEASE_AFTER } release;
+
+/* Acts as the sealer, which may release the reserve at any time on a full disk. */
+static int space_beside_sealer(struct disk *self, struct disk_space *ret)
+{
+	if (release == RELEASE_BEFORE)
+		ck_assert(reserve_release(engine));
+	const int r = memory_ops->space(self, ret);
+	if (release == RELEASE_AFTER)
+		ck_assert(reserve_release(engine));
+	release = RELEASE_NEVER;
+	return r;
+}
+
+START_TEST(an_append_uses_a_reserve_that_the_sealer_has_released)
+{
+	const struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
+	struct engine_segment *segment;
+	struct uuid uuid;
+	uint64_t offset;
+
+	start_with_space(48 * MIB, space_beside_sealer);
+	OK(uuid_random(&uuid));
+	OK(engine_segment_begin(engine, ENGINE_CLASS_TREE_DATA, &uuid, &segment));
+	OK(engine_segment_atom(engine, segment, FORMAT_DATA, &iov, 1, &offset));
+	neighbour_fills();
+	/* The part is open, so the next query follows the append that finds the disk full. */
+	for (release = RELEASE_BEFORE; release != RELEASE_NEVER;)
+		OK(engine_reserve_atom(engine, segment, FORMAT_DATA, &iov, 1, &offset));
+}
+END_TEST
+
+START_TEST(the_budget_counts_a_reserve_that_the_sealer_releases)
+{
+	start_with_space(48 * MIB, space_beside_sealer);
+	neighbour_fills();
+	const uint64_t before = free_space_budget(tree->gc).reserve;
+	ck_assert_uint_gt(before, 4 * MIB);
+	release = RELEASE_AFTER;
+	ck_assert_uint_eq(free_space_budget(tree->gc).reserve, before);
+	ck_assert_int_eq(release, RELEASE_NEVER);
+}
+END_TEST
+
 static int space_of_large_disk(struct disk *self, struct disk_space *ret)
 {
 	const int r = memory_ops->space(self, ret);
@@ -337,15 +395,7 @@ static int space_of_large_disk(struct disk *self, struct disk_space *ret)
 
 START_TEST(a_large_disk_that_is_nearly_full_takes_files)
 {
-	static struct disk_ops ops;
-
-	start(100 * MIB);
-	unmount();
-	memory_ops = disk->ops;
-	ops = *memory_ops;
-	ops.space = space_of_large_disk;
-	disk->ops = &ops;
-	mount();
+	start_with_space(100 * MIB, space_of_large_disk);
 	verify(make_filled("file", 24 * MIB), 24 * MIB);
 }
 END_TEST
@@ -357,6 +407,8 @@ int main(void)
 	tcase_set_timeout(tcase, 240);
 	tcase_add_checked_fixture(tcase, nullptr, teardown);
 	tcase_add_test(tcase, a_write_cannot_take_the_released_reserve);
+	tcase_add_test(tcase, an_append_uses_a_reserve_that_the_sealer_has_released);
+	tcase_add_test(tcase, the_budget_counts_a_reserve_that_the_sealer_releases);
 	tcase_add_test(tcase, most_of_the_disk_can_be_overwritten);
 	tcase_add_test(tcase, a_full_disk_takes_overwrites);
 	tcase_add_loop_test(tcase, scattered_deletions_free_space, 0, 2);
