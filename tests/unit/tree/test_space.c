@@ -284,9 +284,9 @@ END_TEST
 START_TEST(an_idle_collection_goes_on_until_its_goal)
 {
 	start(48 * MIB);
-	const uint64_t inode = make_filled("file", 28 * MIB);
+	const uint64_t inode = make_filled("file", 26 * MIB);
 	OK(gc_run_idle(tree->gc));
-	punch_every(inode, 28 * MIB, 4);
+	punch_every(inode, 26 * MIB, 4);
 	OK(gc_run_idle(tree->gc));
 	ck_assert_uint_lt(usage().garbage, usage().live / 10);
 }
