@@ -43,12 +43,15 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 static const char *advise_by_path(const struct timeline *timeline)
 {
 	const struct subject_path *named = timeline->subject->paths;
-	const struct inventory_entry *now =
-		inventory_find(&timeline_present(timeline)->files, named->path);
+	char path[PATH_MAX];
+	struct stat st;
 
-	if (!now && strpbrk(named->path, "*?["))
+	/* A walk releases the inventory of each state that it has passed, including the present. */
+	(void)moment_path(timeline->subject, timeline_present(timeline), named->path, path);
+	const bool exists = lstat(path, &st) == 0;
+	if (!exists && strpbrk(named->path, "*?["))
 		return "; the shell expands a pattern only to files that exist, so use `protofs revert DIRECTORY --missing`";
-	if (now && S_ISLNK(now->attr.mode))
+	if (exists && S_ISLNK(st.st_mode))
 		return "; it is a symbolic link, so name the file that it leads to";
 	return nullptr;
 }

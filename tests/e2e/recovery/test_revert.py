@@ -178,7 +178,10 @@ def test_a_deleted_working_directory_returns(created):
     assert texts(created, "d/f") == ["1"]
 
 
-def test_what_the_user_may_have_meant_is_suggested(mnt):
+@pytest.mark.parametrize("has_older_state", [False, True])
+def test_what_the_user_may_have_meant_is_suggested(mnt, has_older_state):
+    if has_older_state:
+        save(mnt, "older")
     os.symlink("target", mnt / "link")
     refused("revert", mnt / "link", says=["symbolic link"])
     refused("revert", mnt / "*.c", says=["--missing"])
