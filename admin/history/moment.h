@@ -85,7 +85,8 @@ void moment_add_absent(struct moment *state, int64_t parent_ctime_ns);
 struct comparison {
 	const struct subject *subject;
 	struct moment *from, *to;
-	unsigned ignored; /* a set of enum difference */
+	unsigned ignored;    /* a set of enum difference */
+	bool ignores_stamps; /* also ignore the time of a file if moment_may_be_stamped() */
 	/* If set, FROM is the present, and the bucket's files in doubt are compared byte by byte. */
 	struct reterr *download_err;
 
@@ -101,6 +102,11 @@ void comparison_done(struct comparison *comparison);
 /* Reads up to SIZE bytes at the start of PATH in STATE, which is FROM or TO. Returns their count. */
 [[nodiscard]] int comparison_peek(struct comparison *comparison, const struct moment *state,
 				  const char *path, void *data, size_t size);
+/*
+ * Whether a revert to THEN can have given NOW the time of that revert. That holds for a copy, and for
+ * what a revert changes in place: a record, or a file with several links.
+ */
+bool moment_may_be_stamped(const struct inventory_entry *now, const struct inventory_entry *then);
 /* Whether one of the subject's own paths has another inode in A than in B. */
 bool moment_has_copies(const struct subject *subject, const struct moment *a,
 		       const struct moment *b);

@@ -136,11 +136,26 @@ static unsigned compare_fingerprints(const struct inventory_entry *a,
 	return found;
 }
 
+bool moment_may_be_stamped(const struct inventory_entry *now, const struct inventory_entry *then)
+{
+	return !now->attr.inode || now->attr.inode != then->attr.inode || now->attr.links > 1 ||
+	       inventory_is_record(now->path);
+}
+
+static unsigned ignored_in(const struct comparison *comparison, const struct inventory_entry *from,
+			   const struct inventory_entry *to)
+{
+	const bool is_stamp = comparison->ignores_stamps && moment_may_be_stamped(from, to);
+
+	return comparison->ignored | (is_stamp ? DIFFERS_IN_MTIME : 0);
+}
+
 int comparison_of_entries(struct comparison *comparison, struct inventory_entry *from,
 			  struct inventory_entry *to)
 {
 	const int64_t captured_ns = MIN(comparison->from->time_ns, comparison->to->time_ns);
 	const unsigned in_attrs = equality_compare_attrs(&from->attr, &to->attr);
+	const unsigned ignored = ignored_in(comparison, from, to);
 
 	if (in_attrs & DIFFERS_IN_TYPE ||
 	    (!in_attrs && equality_is_untouched(&from->attr, &to->attr, captured_ns)))
@@ -151,21 +166,21 @@ int comparison_of_entries(struct comparison *comparison, struct inventory_entry 
 		moment_read_fingerprint(comparison->subject, comparison->to, to);
 	unsigned found = compare_fingerprints(from, to, in_attrs);
 	const bool in_doubt = comparison->to->source == MOMENT_BUCKET && S_ISREG(to->attr.mode) &&
-			      !(in_attrs & ~(comparison->ignored | DIFFERS_IN_LINKS));
+			      !(in_attrs & ~(ignored | DIFFERS_IN_LINKS));
 	if (in_doubt && comparison->download_err) {
 		const int r = compare_download(comparison, from);
 		if (r < 0)
 			return r;
 		found = in_attrs | (unsigned)r;
 	}
-	return (int)(found & ~comparison->ignored);
+	return (int)(found & ~ignored);
 }
 
 static int differ(void *arg, struct inventory_entry *from, struct inventory_entry *to)
 {
 	struct comparison *comparison = arg;
 
-	if (equality_compare_attrs(&from->attr, &to->attr) & ~comparison->ignored)
+	if (equality_compare_attrs(&from->attr, &to->attr) & ~ignored_in(comparison, from, to))
 		return 1;
 	const int r = comparison_of_entries(comparison, from, to);
 	return r < 0 ? r : r > 0;

@@ -10,7 +10,8 @@
  * Invariants:
  *
  * 1. A foreseeable obstacle changes nothing.
- * 2. After a revert, the same revert to the same state finds nothing to do, unless it has warned.
+ * 2. After a revert, the same revert to the same state finds nothing to do, unless it has warned. The time
+ *    that it has given to a file is therefore no difference.
  * 3. Nothing is replaced before its saved copy is durable, except with DISCARD.
  * 4. At no moment has a user an access that both states deny.
  * 5. It acts only through the mount, so it can do nothing that its user could not do with cp, mv and put.
@@ -35,8 +36,15 @@ struct revert_options {
 	bool local;           /* ignore the bucket */
 	bool discard;         /* keep nothing for an undo */
 	bool missing;         /* only bring back what is gone */
-	bool touch;           /* the files that return get the current time */
+	bool touch;           /* all files that return get the current time */
 	bool force;           /* also replace files that are in use */
+};
+
+/* The modification time of a file that returns, without the option TOUCH. */
+enum revert_time {
+	REVERT_TIME_PAST,
+	REVERT_TIME_CURRENT, /* its contents replace others, which build tools must notice */
+	REVERT_TIME_KEPT, /* only attributes change, and an earlier revert may have set its time */
 };
 
 struct revert_change {
@@ -49,6 +57,7 @@ struct revert_change {
 	bool rewrites;     /* this change gives KEPT its old contents and attributes, in place */
 	bool splits_links; /* the file that returns has fewer links than it had, or than NOW has */
 	bool in_parent;    /* it comes or goes together with its directory */
+	enum revert_time time;
 	/* Of a '+': the length of the first path on its way that is missing. That is what is published. */
 	size_t missing_length;
 };

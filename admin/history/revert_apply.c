@@ -381,6 +381,9 @@ static int link_in_stage(const struct job *job, const struct revert_change *chan
 	struct revert_place at = revert_place_of(job->top, change->kept->path);
 	if (staged.directory < 0 || at.directory < 0)
 		return staged.directory < 0 ? staged.directory : at.directory;
+	if (change->time == REVERT_TIME_CURRENT &&
+	    utimensat(at.directory, at.name, nullptr, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
 	return unlinkat(staged.directory, staged.name, 0) < 0 ||
 			       linkat(at.directory, at.name, staged.directory, staged.name, 0) < 0
 		       ? -errno

@@ -32,8 +32,7 @@ struct choice {
 		EXTENDING, /* PAST is a candidate, but the mistake may have begun before it */
 		CHOSEN,
 	} phase;
-	/* For EARLIER: only states before the first count, and none before the second equals the present. */
-	int64_t before_ns, newest_mtime_ns;
+	int64_t before_ns; /* for EARLIER: only states before this count */
 
 	/* The paths of the reverts that the walk has met, and the snapshot of the newest one. */
 	struct inventory reverted;
@@ -321,24 +320,9 @@ static int take_step(void *arg, struct moment *older, struct moment *, struct in
 			return r < 0 ? r : moment_copy(&revert->past, older);
 		choice->phase = CHOSEN;
 	}
-	if (choice->phase == CHOSEN &&
-	    (!revert->options.earlier || older->time_ns < choice->newest_mtime_ns))
+	if (choice->phase == CHOSEN && !revert->options.earlier)
 		return WALK_ENDS;
 	return consider(choice, older);
-}
-
-static int64_t newest_mtime(const struct revert *revert)
-{
-	const struct inventory *files = &revert->present.files;
-	int64_t newest_ns = 0;
-
-	for (size_t i = 0; !revert->options.touch && i < files->count; i++) {
-		const struct version_attr *attr = &files->entries[i].attr;
-		if (!S_ISDIR(attr->mode) && !files->entries[i].cover &&
-		    attr->mtime_ns > newest_ns && attr->mtime_ns <= attr->ctime_ns)
-			newest_ns = attr->mtime_ns;
-	}
-	return newest_ns;
 }
 
 /*
@@ -371,7 +355,6 @@ static int64_t newest_mtime(const struct revert *revert)
 {
 	struct revert *revert = choice->revert;
 
-	choice->newest_mtime_ns = newest_mtime(revert);
 	int r = revert->options.earlier ? continue_last_revert(choice) : 0;
 	if (r == 0)
 		r = timeline_walk(&choice->timeline, 0);

@@ -8,6 +8,9 @@
 #include "admin/history/revert.h"
 #include "admin/records/records.h"
 
+/* A comparison that ignores these finds only another type or other contents. */
+constexpr unsigned REVERT_ATTRIBUTES = ~(unsigned)(DIFFERS_IN_TYPE | DIFFERS_IN_CONTENTS);
+
 static inline bool revert_is_of_directory(const struct revert_change *change)
 {
 	return S_ISDIR((change->then ? change->then : change->now)->attr.mode);
@@ -33,6 +36,8 @@ struct revert_change *revert_changes_find(const struct revert_changes *changes, 
 /* Lists the changes that lead from the present to PAST, which has been read. RET starts zeroed. */
 [[nodiscard]] int revert_list(struct revert *revert, struct moment *past,
 			      struct revert_changes *ret);
+/* The modification time that the file of CHANGE gets, as for utimensat(2). */
+struct timespec revert_time_of(const struct revert *revert, const struct revert_change *change);
 /* Whether this user may take snapshots. Otherwise replaced files stay beside the new ones. */
 bool revert_may_snapshot(const struct revert *revert);
 /* Explains R, unless it is no error or has been explained. Returns R. */

@@ -216,6 +216,7 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 					.from = &revert->present,
 					.to = past,
 					.ignored = revert->options.touch ? DIFFERS_IN_MTIME : 0,
+					.ignores_stamps = true,
 					.download_err = revert->err};
 	CLEANUP(inventory_done) struct inventory differences = {};
 
@@ -291,6 +292,49 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 		}
 	}
 	return r;
+}
+
+/* ---- Modification times ---------------------------------------------------------------------- */
+
+[[nodiscard]] static int choose_time(struct comparison *of_contents, struct revert_change *change)
+{
+	struct inventory_entry *now =
+		change->rewrites ? change->kept
+				 : inventory_find(&of_contents->from->files, change->path);
+
+	if (!now || !change->then || revert_is_of_directory(change))
+		return 0;
+	const int r = comparison_of_entries(of_contents, now, change->then);
+	if (r > 0)
+		change->time = REVERT_TIME_CURRENT;
+	else if (r == 0 && moment_may_be_stamped(now, change->then))
+		change->time = REVERT_TIME_KEPT;
+	return r < 0 ? r : 0;
+}
+
+[[nodiscard]] static int choose_times(struct revert *revert)
+{
+	CLEANUP(comparison_done)
+	struct comparison of_contents = {.subject = revert->subject,
+					 .from = &revert->present,
+					 .to = &revert->past,
+					 .ignored = REVERT_ATTRIBUTES,
+					 .download_err = revert->err};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && !revert->options.to && i < revert->changes.count; i++)
+		r = choose_time(&of_contents, &revert->changes.items[i]);
+	return r;
+}
+
+struct timespec revert_time_of(const struct revert *revert, const struct revert_change *change)
+{
+	const struct inventory_entry *now = change->rewrites ? change->kept : change->now;
+
+	if (revert->options.touch || change->time == REVERT_TIME_CURRENT)
+		return (struct timespec){.tv_nsec = UTIME_NOW};
+	return clock_timespec_of(
+		(change->time == REVERT_TIME_KEPT ? now : change->then)->attr.mtime_ns);
 }
 
 /* ---- The whole plan -------------------------------------------------------------------------- */
@@ -532,6 +576,8 @@ int revert_plan(struct revert *revert)
 		r = check_paths(revert);
 	if (r == 0)
 		r = to ? list_copies(revert) : revert_list(revert, &revert->past, &revert->changes);
+	if (r == 0)
+		r = choose_times(revert);
 	if (r < 0)
 		return r;
 	warn_of_covered(revert);

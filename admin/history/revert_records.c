@@ -49,11 +49,12 @@ int revert_link_records(const struct revert *revert, struct records *records, si
 		if (!revert_is_linkable(change))
 			break;
 		const struct inventory_entry *then = change->then;
+		const struct timespec time = revert_time_of(revert, change);
 		links[count] = (struct records_link){
 			.name = name_of(change),
 			.pointer = then->record.atom,
-			.attr = {.mtime_ns = revert->options.touch ? (int64_t)clock_wall_ns()
-								   : then->attr.mtime_ns,
+			.attr = {.mtime_ns = time.tv_nsec == UTIME_NOW ? (int64_t)clock_wall_ns()
+								       : moment_ns_of(time),
 				 .mode = then->attr.mode,
 				 .uid = then->record.uid,
 				 .gid = then->record.gid}};
@@ -113,10 +114,7 @@ int revert_put_record(const struct revert *revert, const struct revert_place *pl
 		      const struct revert_change *change, const struct revert_place *staged)
 {
 	constexpr int TAIL_MAX = 200;
-	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT},
-					 revert->options.touch
-						 ? (struct timespec){.tv_nsec = UTIME_NOW}
-						 : clock_timespec_of(change->then->attr.mtime_ns)};
+	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT}, revert_time_of(revert, change)};
 	const size_t length = strlen(place->name);
 	const int directory = place->directory;
 	char name[NAME_MAX + 1];

@@ -109,11 +109,14 @@ static bool is_wanted(const void *arg, const char *below)
 	return r;
 }
 
-/* The group of a file that cannot keep its own gets no more access than other users have. */
+/* Sets the time of a copy. The group of a file that cannot keep its own gets no more access than other users have. */
 [[nodiscard]] static int adjust(const struct revert *revert, const struct stage *stage,
-				const struct revert_copy *copy, const struct inventory_entry *then)
+				const struct revert_copy *copy, const struct revert_change *change)
 {
-	const bool touches = revert->options.touch && !S_ISDIR(then->attr.mode);
+	const struct inventory_entry *then = change->then;
+	const struct timespec times[] = {{.tv_nsec = UTIME_OMIT}, revert_time_of(revert, change)};
+	const bool touches = !S_ISDIR(then->attr.mode) &&
+			     (revert->options.touch || change->time != REVERT_TIME_PAST);
 	const bool is_foreign = geteuid() != 0 && then->attr.gid != getegid() &&
 				!S_ISLNK(then->attr.mode) && !inventory_is_record(then->path);
 	char path[PATH_MAX];
@@ -123,7 +126,7 @@ static bool is_wanted(const void *arg, const char *below)
 		return 0;
 	(void)revert_copy_path(copy, then->path, path);
 	if (fstatat(stage->fd, path, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
-	    (touches && utimensat(stage->fd, path, nullptr, AT_SYMLINK_NOFOLLOW) < 0))
+	    (touches && utimensat(stage->fd, path, times, AT_SYMLINK_NOFOLLOW) < 0))
 		return -errno;
 	const mode_t denied = S_IRWXG & ~((st.st_mode & S_IRWXO) << 3);
 	return is_foreign && st.st_gid != then->attr.gid &&
@@ -142,7 +145,7 @@ int revert_copy(const struct revert *revert, const struct stage *stage,
 	for (size_t i = 0; r == 0 && i < revert->changes.count; i++) {
 		const struct revert_change *change = &revert->changes.items[i];
 		if (change->then && inventory_is_within(change->path, copy->base))
-			r = revert_failed(revert, adjust(revert, stage, copy, change->then),
+			r = revert_failed(revert, adjust(revert, stage, copy, change),
 					  change->path);
 	}
 	/* The fsync fails if a failover may have lost a part of the copy. */

@@ -131,18 +131,6 @@ static void print_undo(FILE *out, const struct revert *revert)
 			      revert->saved_as);
 }
 
-static bool makes_a_file_older(const struct revert *revert)
-{
-	for (size_t i = 0; !revert->options.touch && i < revert->changes.count; i++) {
-		const struct revert_change *change = &revert->changes.items[i];
-		if (change->change == 'M' && S_ISREG(change->now->attr.mode) &&
-		    !inventory_is_record(change->path) &&
-		    change->then->attr.mtime_ns < change->now->attr.mtime_ns)
-			return true;
-	}
-	return false;
-}
-
 /* These go to stderr, since programs may read the last line of stdout. */
 static void print_hints(const struct revert *revert, bool dry_run)
 {
@@ -160,10 +148,6 @@ static void print_hints(const struct revert *revert, bool dry_run)
 				    ? "to bring back what was deleted before that, repeat it\n"
 				    : "to go further back, repeat it with --earlier\n",
 			    stderr);
-	if (makes_a_file_older(revert))
-		(void)fputs(
-			"files get their old times, so `make` takes its outputs for up to date; --touch avoids that\n",
-			stderr);
 }
 
 static void print_text(const struct revert *revert, bool dry_run)
@@ -323,8 +307,7 @@ static const struct command_option revert_options[] = {
 	{"dry-run", 'n', nullptr, 0, "Only list what would change", FIELD(revert_args, dry_run)},
 	{"yes", 'y', nullptr, 0, "Do not ask before changes that may undo other work",
 	 FIELD(revert_args, yes)},
-	{"touch", 0, nullptr, 0,
-	 "Give the files that return the current time, so that make sees them",
+	{"touch", 0, nullptr, 0, "Give all files that return the current time, also deleted ones",
 	 FIELD(revert_args, options.touch)},
 	{"force", 0, nullptr, 0, "Also replace files that a program has open for writing",
 	 FIELD(revert_args, options.force)},

@@ -822,7 +822,7 @@ The mountpoint includes the records. The root stays as it is.
 	Do not ask.
 
 *--touch*
-	Give the files that return the current time. With their old times, *make*(1) takes its outputs for up to date.
+	Give all files that return the current time. By default, only contents that replace other contents get it.
 
 *--force*
 	Also replace files that are in use. Their programs keep the old files.

@@ -36,6 +36,11 @@ def describe(top, omit=r"^\.protofs"):
     return found
 
 
+def timeless(files):
+    """A description without the modification times, which a revert renews if it replaces contents."""
+    return {name: file._replace(mtime=None) for name, file in files.items()}
+
+
 class Tester:
     """Runs commands in the mount MNT, as this user or as the user UID."""
     __test__ = False

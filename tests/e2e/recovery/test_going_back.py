@@ -30,13 +30,14 @@ def now():
     return "@%d.%09d" % divmod(time.time_ns(), 10**9)
 
 
-def describe(path):
+def describe(path, renewed=()):
+    """Omits the times of the files whose names are in RENEWED."""
     st = os.lstat(path)
     if stat.S_ISDIR(st.st_mode):
-        return st.st_mode, {name: describe(f"{path}/{name}") for name in file_names(path)}
+        return st.st_mode, {name: describe(f"{path}/{name}", renewed) for name in file_names(path)}
     if stat.S_ISLNK(st.st_mode):
         return os.readlink(path)
-    return st.st_mode, st.st_mtime_ns, st.st_nlink, read(path)
+    return st.st_mode, os.path.basename(path) in renewed or st.st_mtime_ns, st.st_nlink, read(path)
 
 
 def take_snapshot(mnt):
@@ -100,24 +101,47 @@ def test_a_directory_comes_back_and_that_can_be_undone(mnt, top, tmp_path):
     shell("mkdir -p gone/deep sub was-dir; for f in same sub/text sub.txt gone/deep/f was-dir/f was-file; do echo $f >$f; done;"
           "ln gone/deep/f twin; ln -s same link; truncate -s 3M gone/sparse; echo end >>gone/sparse; chmod 555 gone/deep", cwd=top)
     mnt.save()
-    then, before, same = now(), describe(top), os.stat(f"{top}/same")
+    renewed = "text", "was-dir", "was-file"
+    then, before, same = now(), describe(top, renewed), os.stat(f"{top}/same")
     shell("chmod 700 sub gone/deep; rm -r gone twin was-dir was-file; echo more >>sub/text; ln -sf sub link;"
           "mkdir was-file; touch was-dir was-file/f", cwd=top)
     write(mnt / f"{RECORDS}/record", b"new")
-    after, changes = describe(top), history(".", "--since", then, cwd=top)
+    after, changes = describe(top, renewed), history(".", "--since", then, cwd=top)
     kinds = "added", "modified", "removed"
     assert {kind: sorted(change["path"][2:] for change in changes if change["change"] == kind) for kind in kinds} == {
         "added": ["was-dir", "was-file/", "was-file/f"], "modified": [*records, "link", "sub/", "sub/text"],
         "removed": ["gone/", "gone/deep/", "gone/deep/f", "gone/sparse", "twin", "was-dir/", "was-dir/f", "was-file"]}
     revert(top, "--to", tmp_path / "copy")
-    assert describe(tmp_path / "copy") == before and describe(top) == after
+    assert describe(tmp_path / "copy", renewed) == before and describe(top, renewed) == after
     assert os.stat(tmp_path / "copy/gone/sparse").st_blocks * 512 < MIB
     saved = revert(".", cwd=top)["saved"]
-    assert describe(top) == before and os.path.samestat(same, os.stat(f"{top}/same"))
+    assert describe(top, renewed) == before and os.path.samestat(same, os.stat(f"{top}/same"))
     assert read(mnt / f"{RECORDS}/record") == (b"old" if records else b"new")
     os.chmod(f"{top}/gone/deep", 0o755)
-    assert revert(top, "--snapshot", saved, "--discard")["saved"] is None and describe(top) == after
+    assert revert(top, "--snapshot", saved, "--discard")["saved"] is None and describe(top, renewed) == after
     assert read(mnt / f"{RECORDS}/record") == b"new"
+
+
+@pytest.mark.short
+def test_only_contents_that_replace_others_get_the_current_time(mnt):
+    def times():
+        return {name: os.stat(mnt / name).st_mtime_ns for name in replaced + others}
+
+    replaced = ["d/edited", "d/same-size", "d/linked", "d/relinked", "d/was-link", f"{RECORDS}/edited"]
+    others = ["d/deleted", "d/mode", "d/touched", f"{RECORDS}/deleted", f"{RECORDS}/mode"]
+    names = " ".join(replaced + others)
+    shell(f"mkdir d; echo good | tee {names}; touch -d @5 {names}; ln d/linked outside; ln d/relinked d/twin", cwd=mnt)
+    mnt.save()
+    arguments = "d", RECORDS, "--at", now()
+    shell(f"echo spoilt | tee d/edited d/linked {RECORDS}/edited; echo evil >d/same-size; sed -i s/good/bad/ d/relinked;"
+          f"ln -sf edited d/was-link; rm d/deleted {RECORDS}/deleted; chmod 700 d/mode {RECORDS}/mode; touch d/touched", cwd=mnt)
+    spoilt = os.stat(mnt / "d/edited").st_mtime_ns
+    revert(*arguments, cwd=mnt)
+    after = times()
+    assert [name for name in after if after[name] >= spoilt] == replaced and {after[name] for name in others} == {5 * 10**9}
+    assert {read(mnt / name) for name in after} == {b"good\n"} and revert(*arguments, cwd=mnt)["changes"] == []
+    os.chmod(mnt / "d/edited", 0o700)
+    assert len(revert(*arguments, cwd=mnt)["changes"]) == 1 and times() == after
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -153,12 +177,13 @@ def test_missing_parents_return_and_links_stand_for_themselves(mnt):
 def test_all_records_come_back(mnt):
     shell("echo 1 >gone.json; echo 2 >changed; echo 3 >same", cwd=mnt / RECORDS)
     mnt.save()
-    before, links, then = describe(mnt / RECORDS), describe(mnt / "atoms/in"), now()
+    before, links, then = describe(mnt / RECORDS, ["changed"]), describe(mnt / "atoms/in"), now()
     shell("rm gone.json; echo 4 >changed; echo 5 >new", cwd=mnt / RECORDS)
     listed = protofs("history", "in", "--since", then, cwd=mnt / "atoms").out
     assert listed.splitlines()[1:] == ["M in/changed", "- in/gone.json", "+ in/new"]
     revert(mnt / RECORDS)
-    assert describe(mnt / RECORDS) == before and os.getxattr(mnt / f"{RECORDS}/gone.json", "user.protofs.format") == b"json"
+    assert describe(mnt / RECORDS, ["changed"]) == before
+    assert os.getxattr(mnt / f"{RECORDS}/gone.json", "user.protofs.format") == b"json"
     assert mnt.source == "bucket" or describe(mnt / "atoms/in") == links
 
 

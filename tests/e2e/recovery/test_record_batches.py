@@ -252,7 +252,7 @@ def test_a_watcher_gets_an_event(mnt, count, into):
         put_lines(mnt, keys, 2, into)
         assert modified() == expected
         protofs("revert", top, "--snapshot=s")
-        assert modified() == expected and os.stat(f"{top}/r0.json").st_mtime_ns == time_ns
+        assert modified() == expected and os.stat(f"{top}/r0.json").st_mtime_ns > time_ns
 
 
 def test_each_directory_of_a_large_import_gets_an_event(mnt):

@@ -12,7 +12,7 @@ from datetime import datetime, timezone
 import pytest
 
 from lib import PROTOFS, Store, acl, at_terminal, let_time_pass, need, protofs, read, refused, run, shell, wait_for, write
-from revert_lib import ACCESS, DEFAULT, NOBODY, Tester, describe
+from revert_lib import ACCESS, DEFAULT, NOBODY, Tester, describe, timeless
 from wall_clock import WallClock
 
 RECORDS = "atoms/by-name"
@@ -74,7 +74,7 @@ def test_a_repeated_revert_finds_nothing_to_do(mnt):
     mnt.remount()
     before = snapshots(mnt)
     assert revert(mnt, ".", "-s", "good") == [] and snapshots(mnt) == before
-    assert protofs("snapshot", "diff", mnt, "good").out == ""
+    assert protofs("snapshot", "diff", mnt, "good").out == f"M .protofs/{RECORDS}/r.json\n"  # by its time
 
 
 def test_a_repeated_revert_from_the_bucket_finds_nothing_to_do(tmp_path):
@@ -285,7 +285,7 @@ def test_a_plain_mistake_needs_no_confirmation(mnt, path, mistake):
     abandon(mnt / "d/db", "pragma journal_mode=wal", "create table t(v)")
     before = describe(mnt / "d")
     shell(f"mkdir .protofs/snap/s; {mistake}", cwd=mnt)
-    assert unasked(mnt, path) and describe(mnt / "d") == before
+    assert unasked(mnt, path) and timeless(describe(mnt / "d")) == timeless(before)
 
 
 @pytest.mark.parametrize("answer, left", [("y\n", ["a"]), ("n\n", ["new"]), ("\n", ["new"]), ("\4", ["new"])])
@@ -374,12 +374,10 @@ def test_excluded_paths_stay(mnt, pattern):
     assert "'typo' matches nothing" in protofs("revert", *arguments, "--exclude=typo", cwd=mnt).err
 
 
-def test_touch_makes_a_file_new_for_make(mnt):
-    shell("echo good >f; touch -d 2020-01-01 f; mkdir .protofs/snap/s; echo bad >f", cwd=mnt)
-    spoilt = os.stat(mnt / "f").st_mtime_ns
-    assert "--touch" in protofs("revert", mnt / "f", "-n").err
-    assert "--touch" not in protofs("revert", mnt / "f", "--touch").err and os.stat(mnt / "f").st_mtime_ns >= spoilt
-    assert texts(mnt, "f") == ["good"] and revert(mnt, "f", "--touch", "-s", "s") == []
+def test_touch_makes_a_deleted_file_new_for_make(mnt):
+    shell("echo good >f; touch -d @5 f; mkdir .protofs/snap/s; rm f", cwd=mnt)
+    assert revert(mnt, "f", "--touch") == ["+ f"] and os.stat(mnt / "f").st_mtime > 5
+    assert texts(mnt, "f") == ["good"] and revert(mnt, "f", "--touch", "-s", "s") == revert(mnt, "f", "-s", "s") == []
 
 
 @pytest.mark.root("to mount")
@@ -475,7 +473,7 @@ def test_a_linked_file_that_replaced_its_like_is_not_claimed_twice(mnt, first):
     before = describe(mnt / "d")
     shell("mv d/a d/b; cat .protofs/snap/s/d/b >d/b; touch -d @5 d/b; ln d/b outside", cwd=mnt)
     revert(mnt, "d", "-s", "s")
-    assert describe(mnt / "d") == before and revert(mnt, "d", "-s", "s") == []
+    assert timeless(describe(mnt / "d")) == timeless(before) and revert(mnt, "d", "-s", "s") == []
 
 
 def test_a_split_of_links_is_reported(mnt):
@@ -543,7 +541,7 @@ def test_read_only_directories_of_the_user_are_no_obstacle(owner):
     after = describe(owner.mnt / "p")
     for wanted in before, after:
         owner.protofs("revert", "--yes", "p")
-        assert describe(owner.mnt / "p") == wanted
+        assert timeless(describe(owner.mnt / "p")) == timeless(wanted)
     owner.shell("chmod 600 p/both")
     assert "chmod -R u+rX" in owner.protofs("revert", "p", ok=1).err
 

@@ -14,7 +14,7 @@ import pytest
 
 import lib
 from lib import Store, acl, need, rng, run
-from revert_lib import ACCESS, DEFAULT, Tester, describe
+from revert_lib import ACCESS, DEFAULT, Tester, describe, timeless
 from wall_clock import WallClock
 
 ROUNDS = int(os.environ.get("ROUNDS", 12 if lib.LONG else 6))
@@ -77,7 +77,7 @@ class Model:
 
     def check_revert(self, name):
         self.revert(TOP, "--snapshot", name)
-        assert self.describe() == self.states[name]
+        assert timeless(self.describe()) == timeless(self.states[name])
         assert self.revert(TOP, "--snapshot", name)["changes"] == []
 
     def check_partial_revert(self, name):
@@ -90,7 +90,7 @@ class Model:
             return
         for path in {*past, *after}:
             if any(f"{path}/".startswith(f"{named}/") for named in paths):
-                assert after[path]._replace(names=None) == past[path]._replace(names=None)
+                assert after[path]._replace(names=None, mtime=None) == past[path]._replace(names=None, mtime=None)
         for path in before:
             if not any(f"{path}/".startswith(f"{named}/") or "/db" in path for named in paths):
                 assert after[path][:4] == before[path][:4] and after[path].contents == before[path].contents or "links change" in done.err
