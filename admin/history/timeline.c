@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/xattr.h>
 
 #include "admin/branch/stage.h"
 #include "admin/export/selection.h"
@@ -25,7 +26,9 @@
 #include "base/array.h"
 #include "base/clock.h"
 #include "base/os/dir_iter.h"
+#include "cloud/manifest/chain.h"
 #include "cloud/manifest/history.h"
+#include "cloud/manifest/timeline.h"
 #include "process/log.h"
 #include "store/config/settings.h"
 #include "store/locate/locate.h"
@@ -49,9 +52,24 @@ static void give_up_bucket(struct timeline *timeline, int r, const struct reterr
 	timeline->oldest_ns = 0;
 }
 
+[[nodiscard]] static int read_lineage(struct block_store *remote, struct lineage *ret,
+				      struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest newest = {};
+	struct hash hash;
+	uint64_t n;
+
+	int r = manifest_find_newest(remote, err, &n);
+	if (r == 0)
+		r = manifest_get_until(remote, n, err, &newest, &hash, nullptr);
+	if (r == 0)
+		*ret = timeline_lineage(&newest);
+	return r;
+}
+
 /* Waits only briefly, since the snapshots work offline. */
 [[nodiscard]] static int read_range(const struct settings *settings, struct history_range *ret,
-				    struct reterr *err)
+				    struct lineage *ret_lineage, struct reterr *err)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct block_store *remote;
@@ -62,14 +80,41 @@ static void give_up_bucket(struct timeline *timeline, int r, const struct reterr
 	if (r < 0)
 		return r;
 	r = history_range(remote, err, ret);
+	if (r == 0)
+		r = read_lineage(remote, ret_lineage, err);
 	block_store_free(remote);
 	return r;
+}
+
+/* If another writer has continued the BUCKET, leaves out its points: this store has never had them. */
+static void omit_successors(struct timeline *timeline, const struct lineage *bucket)
+{
+	char text[LINEAGE_TEXT_SIZE];
+	struct lineage own;
+
+	const ssize_t size = getxattr(timeline->subject->mount.mountpoint, "user.protofs.lineage",
+				      text, sizeof(text));
+	if (size <= 0 || lineage_parse((struct slice){(uint8_t *)text, (size_t)size}, &own) < 0 ||
+	    !lineage_is_deposed(&own, bucket))
+		return;
+	const struct uuid *writer = &own.writers[own.count - 1].id;
+	if (lineage_ends_with(bucket, writer))
+		return; /* a later session of the same store or cluster */
+	for (size_t i = 0; i < bucket->count; i++)
+		if (uuid_equal(&bucket->writers[i].id, writer))
+			timeline->deposed_ns = (int64_t)bucket->writers[i].until_ns;
+	timeline->newest_ns = MIN(timeline->newest_ns, timeline->deposed_ns);
+	if (timeline->newest_ns < timeline->oldest_ns) {
+		timeline->limit = 0;
+		timeline->oldest_ns = timeline->newest_ns = 0;
+	}
 }
 
 static void open_bucket(struct timeline *timeline)
 {
 	const struct subject *subject = timeline->subject;
 	struct history_range range = {};
+	struct lineage lineage = {};
 	struct reterr why = {};
 
 	int r = locate_bucket(subject->mount.mountpoint, LOCATE_WITH_KEY, subject->settings, &why);
@@ -77,7 +122,7 @@ static void open_bucket(struct timeline *timeline)
 		r = reterr_set(&why, -EPERM, "other users share this mount, so that needs root");
 	if (r == 0) {
 		locate_relay(subject->mount.mountpoint, subject->settings);
-		r = read_range(subject->settings, &range, &why);
+		r = read_range(subject->settings, &range, &lineage, &why);
 	}
 	timeline->oldest_ns = (int64_t)range.oldest_ns;
 	timeline->newest_ns = (int64_t)range.newest_ns;
@@ -86,12 +131,16 @@ static void open_bucket(struct timeline *timeline)
 		timeline->limit = 0;
 	else if (r < 0)
 		give_up_bucket(timeline, r, &why);
+	else
+		omit_successors(timeline, &lineage);
 }
 
 static bool fetch(struct timeline *timeline, int64_t at_ns, struct moment *ret)
 {
 	struct reterr why = {};
 
+	if (timeline->deposed_ns)
+		at_ns = MIN(at_ns, timeline->deposed_ns);
 	const int r = moment_fetch(timeline->subject, at_ns, ret, &why);
 	if (r < 0) {
 		give_up_bucket(timeline, r, &why);

@@ -20,6 +20,7 @@ struct timeline {
 	struct moment *states; /* the snapshots, oldest first, and then the present */
 	size_t count, capacity;
 	int64_t oldest_ns, newest_ns; /* of the recovery points; 0 without a bucket */
+	int64_t deposed_ns;           /* if set, the points after it are another writer's */
 	int64_t reached_ns;           /* the oldest state that a walk has read */
 	int bucket_error;             /* why a bucket that this user may read was given up, or 0 */
 	bool warned;                  /* of closed snapshots */

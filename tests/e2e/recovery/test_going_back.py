@@ -214,6 +214,26 @@ def test_the_sources_are_joined_and_snapshots_work_offline(both, tmp_path):
     os.rename(tmp_path / "away", tmp_path / "bucket")
 
 
+def test_a_deposed_store_omits_the_points_of_its_successor(both, tmp_path):
+    for size in 1, 2:
+        write(both / "file", bytes(size))
+        protofs("flush", both)
+    both.remount("upload=no")
+    with Store(init=False) as clone:
+        protofs("clone", f"file://{tmp_path}/bucket", clone)
+        write(both / "file", bytes(3))
+        with clone.mount("take_over", "upload_interval=1h") as new:
+            write(new / "file", bytes(9))
+            protofs("flush", new)
+            assert sizes(new / "file") == [9, 2, 1]
+    between = now()
+    write(both / "file", bytes(4))
+    both.remount("ro")
+    assert sizes(both / "file") == [4, 2, 1]
+    revert(both / "file", "--at", between, "--to", tmp_path / "copy")
+    assert read(tmp_path / "copy") == bytes(2)
+
+
 def test_the_cost_follows_the_versions_and_not_the_recovery_points():
     def cost(*args):
         server.forget()
