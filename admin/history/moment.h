@@ -102,6 +102,9 @@ void comparison_done(struct comparison *comparison);
 /* Reads up to SIZE bytes at the start of PATH in STATE, which is FROM or TO. Returns their count. */
 [[nodiscard]] int comparison_peek(struct comparison *comparison, const struct moment *state,
 				  const char *path, void *data, size_t size);
+/* Adds the paths in DIRECTORY of that STATE to RET, without attributes. -ENOENT, -ENOTDIR, -EACCES. */
+[[nodiscard]] int comparison_list(struct comparison *comparison, const struct moment *state,
+				  const char *directory, struct inventory *ret);
 /*
  * Whether a revert to THEN can have given NOW the time of that revert. That holds for a copy, and for
  * what a revert changes in place: a record, or a file with several links.

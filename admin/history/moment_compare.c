@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -13,6 +14,7 @@
 #include "admin/history/moment.h"
 #include "base/compare.h"
 #include "base/fd.h"
+#include "base/os/dir_iter.h"
 
 constexpr int READ_SIZE = 1 << 20;
 
@@ -74,6 +76,46 @@ int comparison_peek(struct comparison *comparison, const struct moment *state, c
 	if (r == 0 && size > 0)
 		r = export_node_read(&comparison->point, node, data, size, 0);
 	return r < 0 ? r : (int)size;
+}
+
+[[nodiscard]] static int add_name(struct inventory *paths, const char *directory, const char *name)
+{
+	char path[PATH_MAX];
+
+	return snprintf(path, sizeof(path), "%s%s%s", directory, *directory ? "/" : "", name) <
+			       PATH_MAX
+		       ? inventory_add(paths, (struct inventory_entry){}, path)
+		       : 0;
+}
+
+[[nodiscard]] static int list_in_mount(const struct subject *subject, const struct moment *state,
+				       const char *directory, struct inventory *ret)
+{
+	CLEANUP(dir_iter_close) struct dir_iter it = {};
+	char whole[PATH_MAX];
+
+	int r = dir_iter_open(AT_FDCWD, moment_path(subject, state, directory, whole), &it);
+	while (dir_iter_next(&it, &r))
+		r = add_name(ret, directory, it.name);
+	return r == -ELOOP ? -ENOTDIR : r;
+}
+
+int comparison_list(struct comparison *comparison, const struct moment *state,
+		    const char *directory, struct inventory *ret)
+{
+	CLEANUP(export_listing_done) struct export_listing listing = {};
+	struct export_node node = {};
+
+	if (state->source != MOMENT_BUCKET)
+		return list_in_mount(comparison->subject, state, directory, ret);
+	int r = find_in_point(comparison, directory, &node);
+	if (r < 0)
+		return r;
+	export_node_list(&comparison->point, node, &listing);
+	r = listing.error;
+	for (size_t i = 0; r == 0 && i < listing.count; i++)
+		r = add_name(ret, directory, listing.children[i].name);
+	return r;
 }
 
 /* Returns 1 if NODE and the first SIZE bytes of FD differ. */

@@ -2,7 +2,8 @@
  * The work of `protofs revert`, which plans everything before it changes anything:
  *
  *   revert_choose.c   picks the state to go back to
- *   revert_plan.c     lists the changes, with revert_links.c, revert_database.c and revert_transient.c
+ *   revert_plan.c     lists the changes, with revert_links.c, revert_database.c, revert_companions.c
+ *                     and revert_transient.c
  *   revert_check.c    collects the obstacles
  *   revert_stage.c    copies the files that return into a private directory
  *   revert_apply.c    saves the present, and makes the changes
@@ -68,6 +69,15 @@ struct revert_changes {
 	size_t count, capacity;
 };
 
+/* The files that would stay as they are, although they differ and belong to a file that changes. */
+struct revert_strays {
+	struct revert_stray {
+		const char *path, *changed;
+	} * items;
+	size_t count, capacity;
+	struct inventory differing; /* owns each PATH */
+};
+
 /* The caller sets the first group of fields, and zeroes the rest. */
 struct revert {
 	struct subject *subject; /* gains the files that belong to its databases */
@@ -77,6 +87,7 @@ struct revert {
 	struct moment present, past;
 	bool undoes_revert; /* PAST is what an earlier revert of these paths has replaced */
 	struct revert_changes changes;
+	struct revert_strays strays;
 	const char *doubt; /* why the user must confirm the changes, or nullptr */
 	bool to_directory; /* the option TO names one, which receives the copies */
 

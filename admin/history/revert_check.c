@@ -352,6 +352,22 @@ static void check_destination(struct check *check, const struct revert_change *c
 	return 0;
 }
 
+static void check_strays(struct check *check)
+{
+	const struct revert *revert = check->revert;
+	char shown[SUBJECT_SHOWN_SIZE], why[RETERR_TEXT_SIZE];
+
+	for (size_t i = 0; i < revert->strays.count; i++) {
+		const struct revert_stray *stray = &revert->strays.items[i];
+		(void)snprintf(
+			why, sizeof(why),
+			"has changed too, and may belong to '%.100s' like a journal to its database: %s, or --exclude it",
+			revert_show(revert, stray->changed, shown),
+			revert->options.missing ? "revert both without --missing" : "name it too");
+		obstruct(check, -EINVAL, stray->path, why);
+	}
+}
+
 /* A directory cannot be removed while a branch or revert works in it. */
 static void check_stages(struct check *check)
 {
@@ -377,6 +393,7 @@ static void check_stages(struct check *check)
 
 	check_users(check);
 	check_stages(check);
+	check_strays(check);
 	for (size_t i = 0; i < revert->changes.count; i++) {
 		const struct revert_change *change = &revert->changes.items[i];
 		if (change->splits_links)

@@ -8,9 +8,6 @@
 #include "admin/history/revert.h"
 #include "admin/records/records.h"
 
-/* A comparison that ignores these finds only another type or other contents. */
-constexpr unsigned REVERT_ATTRIBUTES = ~(unsigned)(DIFFERS_IN_TYPE | DIFFERS_IN_CONTENTS);
-
 static inline bool revert_is_of_directory(const struct revert_change *change)
 {
 	return S_ISDIR((change->then ? change->then : change->now)->attr.mode);
@@ -36,6 +33,10 @@ struct revert_change *revert_changes_find(const struct revert_changes *changes, 
 /* Lists the changes that lead from the present to PAST, which has been read. RET starts zeroed. */
 [[nodiscard]] int revert_list(struct revert *revert, struct moment *past,
 			      struct revert_changes *ret);
+/* Compares the present with PAST, and finds only another type or other contents. */
+struct comparison revert_compare_contents(struct revert *revert);
+/* Whether an earlier revert by a user without snapshots has set PATH aside. */
+bool revert_is_set_aside(const char *path);
 /* The modification time that the file of CHANGE gets, as for utimensat(2). */
 struct timespec revert_time_of(const struct revert *revert, const struct revert_change *change);
 /* Whether this user may take snapshots. Otherwise replaced files stay beside the new ones. */
@@ -65,6 +66,13 @@ bool revert_holds_no_rows(struct revert *revert, struct moment *past,
 			  const struct revert_change *change);
 /* Whether CHANGE alters what is left of a database that has a write-ahead log in either state. */
 bool revert_meets_log(const struct revert *revert, const struct revert_change *change);
+
+/* ---- revert_companions.c --------------------------------------------------------------------- */
+
+/* A named path that PAST lacks becomes an implied one, and so goes, if it pairs with one that returns. */
+[[nodiscard]] int revert_imply_companions(struct revert *revert);
+/* Fills STRAYS. The changes have their times. */
+[[nodiscard]] int revert_find_strays(struct revert *revert);
 
 /* ---- revert_transient.c ---------------------------------------------------------------------- */
 

@@ -92,8 +92,7 @@ static void keep_with_parents(struct revert_changes *changes, const char *path)
 	}
 }
 
-/* Whether an earlier revert by a user without snapshots has set PATH aside. */
-static bool is_set_aside(const char *path)
+bool revert_is_set_aside(const char *path)
 {
 	return strstr(path, "." REVERT_SAVED_PREFIX);
 }
@@ -108,7 +107,7 @@ static void keep_covered(const struct revert *revert, struct revert_changes *cha
 			change->change = 0;
 		else if (change->change == '-' && change->now->cover)
 			keep_with_parents(changes, change->path);
-		else if (change->change == '-' && sets_aside && is_set_aside(change->path))
+		else if (change->change == '-' && sets_aside && revert_is_set_aside(change->path))
 			keep_path(changes,
 				  change->path); /* unless its directory is set aside too */
 	}
@@ -233,6 +232,15 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 	return r < 0 ? r : revert_plan_links(revert, &comparison, ret);
 }
 
+struct comparison revert_compare_contents(struct revert *revert)
+{
+	return (struct comparison){.subject = revert->subject,
+				   .from = &revert->present,
+				   .to = &revert->past,
+				   .ignored = ~(unsigned)(DIFFERS_IN_TYPE | DIFFERS_IN_CONTENTS),
+				   .download_err = revert->err};
+}
+
 [[nodiscard]] static int list_copies(struct revert *revert)
 {
 	const struct inventory *files = &revert->past.files;
@@ -314,15 +322,10 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 
 [[nodiscard]] static int choose_times(struct revert *revert)
 {
-	CLEANUP(comparison_done)
-	struct comparison of_contents = {.subject = revert->subject,
-					 .from = &revert->present,
-					 .to = &revert->past,
-					 .ignored = REVERT_ATTRIBUTES,
-					 .download_err = revert->err};
+	CLEANUP(comparison_done) struct comparison of_contents = revert_compare_contents(revert);
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && !revert->options.to && i < revert->changes.count; i++)
+	for (size_t i = 0; r == 0 && i < revert->changes.count; i++)
 		r = choose_time(&of_contents, &revert->changes.items[i]);
 	return r;
 }
@@ -478,7 +481,7 @@ static void warn_of_covered(const struct revert *revert)
 	}
 	for (size_t i = 0; i < subject->exclusions.count; i++) {
 		const struct subject_exclusion *exclusion = &subject->exclusions.items[i];
-		if (!matches_any(subject, exclusion, files) &&
+		if (!exclusion->matches_neighbour && !matches_any(subject, exclusion, files) &&
 		    !matches_any(subject, exclusion, &revert->past.files))
 			log_warning("--exclude '%s' matches nothing", exclusion->given);
 	}
@@ -572,12 +575,16 @@ int revert_plan(struct revert *revert)
 		r = read_with_databases(revert, &revert->past);
 	if (r == 0)
 		r = refuse_closed(revert, &revert->past);
+	if (r == 0 && !to)
+		r = revert_imply_companions(revert);
 	if (r == 0)
 		r = check_paths(revert);
 	if (r == 0)
 		r = to ? list_copies(revert) : revert_list(revert, &revert->past, &revert->changes);
-	if (r == 0)
+	if (r == 0 && !to)
 		r = choose_times(revert);
+	if (r == 0 && !to)
+		r = revert_find_strays(revert);
 	if (r < 0)
 		return r;
 	warn_of_covered(revert);
@@ -589,6 +596,8 @@ int revert_plan(struct revert *revert)
 void revert_done(struct revert *revert)
 {
 	revert_changes_done(&revert->changes);
+	free(revert->strays.items);
+	inventory_done(&revert->strays.differing);
 	moment_done(&revert->present);
 	moment_done(&revert->past);
 }

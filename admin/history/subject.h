@@ -18,9 +18,10 @@ struct subject_path {
 };
 
 struct subject_exclusion {
-	const char *given; /* borrowed */
-	char *pattern;     /* matches a name, or a path below one of the subject's */
-	char *resolved;    /* GIVEN as a path from the top, or nullptr */
+	const char *given;      /* borrowed */
+	char *pattern;          /* matches a name, or a path below one of the subject's */
+	char *resolved;         /* GIVEN as a path from the top, or nullptr */
+	bool matches_neighbour; /* a possible companion outside the subject */
 };
 
 struct subject {

@@ -2,6 +2,7 @@
 import glob
 import json
 import os
+import pathlib
 import shutil
 import stat
 import time
@@ -142,6 +143,25 @@ def test_only_contents_that_replace_others_get_the_current_time(mnt):
     assert {read(mnt / name) for name in after} == {b"good\n"} and revert(*arguments, cwd=mnt)["changes"] == []
     os.chmod(mnt / "d/edited", 0o700)
     assert len(revert(*arguments, cwd=mnt)["changes"]) == 1 and times() == after
+
+
+@pytest.mark.parametrize("named, other", [("r.db", "r.db.wal"), ("r.db.wal", "r.db")])
+@pytest.mark.parametrize("journal, mistake", [pytest.param("echo 1 >r.db.wal", "echo 22 | tee -a r.db*", marks=pytest.mark.short),
+                                              ("echo 1 >r.db.wal", "rm r.db*"), ("true", "echo 22 | tee r.db r.db.wal")])
+def test_a_binary_file_returns_with_its_companion_or_not_at_all(mnt, journal, mistake, named, other):
+    def contents():
+        return {name: read(top / name) for name in os.listdir(top)}
+
+    top = pathlib.Path(mnt / "d")
+    shell(f"mkdir d; cd d; head -c9 /dev/zero >r.db; {journal}", cwd=mnt)
+    mnt.save()
+    at, before = f"--at={now()}", contents()
+    shell(mistake, cwd=top)
+    after = contents()
+    refused("revert", named, at, cwd=top, says=[f"/{other}' has", "name it too", "--exclude"] if named in before else ["did not exist"])
+    assert contents() == after
+    assert len(revert(named, other, at, cwd=top)["changes"]) == 2 and contents() == before
+    assert revert(named, other, at, cwd=top)["changes"] == []
 
 
 @pytest.mark.parametrize("order", [1, -1])

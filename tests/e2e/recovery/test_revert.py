@@ -444,6 +444,20 @@ def test_options_do_not_split_a_database(mnt):
     assert rows(mnt / "d/db") == 500
 
 
+def test_only_an_exclusion_separates_a_companion(mnt):
+    shell("mkdir d; head -c9 /dev/zero >d/db; echo 1 >d/db-log; mkdir .protofs/snap/s; rm d/db; echo 2 >d/db-log", cwd=mnt)
+    refused("revert", "d", "-ss", "--missing", cwd=mnt, says=["'d/db-log' has changed too", "without --missing"])
+    assert revert(mnt, "d", "-ss", "-n", "--missing", "--exclude=db-log") == ["+ d/db"]
+    done = protofs("revert", "d/db", "-ss", "--exclude=d/db-log", cwd=mnt)
+    assert done.err == "" and os.path.exists(mnt / "d/db") and texts(mnt, "d/db-log") == ["2"]
+
+
+def test_other_neighbours_are_no_companions(mnt):
+    shell("head -c9 /dev/zero >db; mkdir db.d; echo 1 | tee db2 db. db.same db.d/f; mkdir .protofs/snap/s;"
+          "echo 2 | tee db db2 db. db.d/f; chmod 700 db.same; touch db.same; ln -s db db.link", cwd=mnt)
+    assert revert(mnt, "db", "-ss") == ["M db"]
+
+
 def test_a_file_that_is_only_named_like_a_journal_stays(mnt):
     shell("echo 1 | tee dream dream-journal; mkdir .protofs/snap/s; echo 2 | tee dream dream-journal", cwd=mnt)
     assert revert(mnt, "dream") == ["M dream"]
