@@ -15,9 +15,10 @@ const struct command_group command_groups[] = {
 	{"Mounting",
 	 {&command_create, &command_init, &command_mount, &command_umount, &command_flush,
 	  &command_warm, &command_cache, &command_config, &command_owner, &command_release}},
+	{"Going back", {&command_log, &command_undo, &command_history, &command_revert}},
 	{"Snapshots and backups",
 	 {&command_snapshot, &command_branch, &command_backup, &command_restore, &command_clone,
-	  &command_export, &command_history, &command_revert}},
+	  &command_export}},
 	{"Clusters", {&command_cluster, &command_run, &command_nfs}},
 	{"Atoms and roots",
 	 {&command_put, &command_cat, &command_ls, &command_root, &command_prune}},
@@ -27,11 +28,11 @@ const struct command_group command_groups[] = {
 	{},
 };
 
-static const struct command_group common = {"Common commands",
-					    {&command_create, &command_mount, &command_umount,
-					     &command_status, &command_config, &command_history,
-					     &command_revert, &command_snapshot, &command_backup,
-					     &command_restore, &command_fsck, &command_cluster}};
+static const struct command_group common = {
+	"Common commands",
+	{&command_create, &command_mount, &command_umount, &command_status, &command_config,
+	 &command_log, &command_undo, &command_history, &command_revert, &command_snapshot,
+	 &command_backup, &command_restore, &command_fsck, &command_cluster}};
 
 const struct command *commands_find(const char *name)
 {
@@ -64,13 +65,12 @@ static bool resembles(const char *typed, const char *name)
 static const char *synonym_of(const char *typed)
 {
 	static const char *const synonyms[][2] = {
-		{"undo", "'revert'"},
-		{"undelete", "'revert'"},
-		{"unrm", "'revert'"},
+		{"undelete", "'undo' or 'revert'"},
+		{"unrm", "'undo' or 'revert'"},
 		{"recover", "'revert' or 'restore'"},
 		{"checkout", "'revert'"},
 		{"rollback", "'revert' or 'snapshot rollback'"},
-		{"log", "'history'"},
+		{"redo", "'undo'"},
 		{"versions", "'history' or 'version'"},
 		{"trash", "'history' or 'revert'"},
 		{"diff", "'history' or 'snapshot diff'"},

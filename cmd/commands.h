@@ -6,7 +6,7 @@
 
 #include "cmd/common/command.h"
 
-constexpr int GROUP_COMMANDS_MAX = 12;
+constexpr int GROUP_COMMANDS_MAX = 14;
 
 /* A part of the main help, and a folder of cmd/. */
 struct command_group {

@@ -36,6 +36,8 @@ extern const struct command command_put;
 extern const struct command command_release;
 extern const struct command command_restore;
 extern const struct command command_revert;
+extern const struct command command_log;
+extern const struct command command_undo;
 extern const struct command command_export;
 extern const struct command command_root;
 extern const struct command command_run;

@@ -1,21 +1,13 @@
-/*
- * Finds what would stop a revert half-way, or make it useless.
- *
- * A program that has a file open for writing would go on writing to the replaced one. A lease finds
- * such programs in any namespace, also those that have only a mapping. Only the owner of a file and
- * root may take one, so other users can merely test for locks. On other members of a cluster, only locks
- * and mapping tokens show a program.
- */
+/* Finds what would stop a revert half-way, or make it useless. */
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "admin/history/revert_internal.h"
+#include "admin/history/use.h"
 #include "admin/target/mount.h"
 #include "base/clock.h"
 #include "base/fd.h"
@@ -92,46 +84,17 @@ static const char *present_path(const struct revert *revert, const char *path,
 
 /* ---- Files in use ---------------------------------------------------------------------------- */
 
-enum use { USE_NONE, USE_READ, USE_WRITE, USE_ELSEWHERE, USE_UNKNOWN };
-
-/* The writers of a record have an inode of their own. The daemon learns of a close a moment later. */
-static enum use use_of_record(const struct revert *revert, const char *path)
-{
-	constexpr int POLLS_MAX = 100;
-	constexpr int POLL_MS = 10;
-	char whole[PATH_MAX], value = 0;
-
-	(void)present_path(revert, path, whole);
-	for (int polls = 0; polls < POLLS_MAX; polls++) {
-		if (lgetxattr(whole, XATTR_APPENDED, &value, 1) < 0 || value != '1')
-			return USE_NONE;
-		clock_sleep_ms(POLL_MS);
-	}
-	return USE_WRITE;
-}
-
 static enum use use_of(struct check *check, const char *path)
 {
-	const struct revert *revert = check->revert;
-	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-	char whole[PATH_MAX], member[16];
+	char whole[PATH_MAX];
+	bool is_shared = false;
 
-	CLEANUP(fd_close)
-	int fd = open(present_path(revert, path, whole),
-		      O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-	if (fd < 0) /* EWOULDBLOCK: another program holds a write lease */
-		return errno == ENOENT ? USE_NONE : errno == EWOULDBLOCK ? USE_WRITE : USE_UNKNOWN;
-	const bool is_shared = fgetxattr(fd, XATTR_USED_BY, member, sizeof(member)) > 0;
-	if (is_shared && member[0] != '0')
-		return USE_ELSEWHERE;
+	(void)present_path(check->revert, path, whole);
+	const enum use use = inventory_is_record(path) ? use_of_record(whole)
+						       : use_of_file(whole, &is_shared);
 	if (is_shared)
 		remark(&check->other_members, path);
-	if (fcntl(fd, F_SETLEASE, F_WRLCK) == 0)
-		return USE_NONE;
-	if (errno == EAGAIN)
-		return fcntl(fd, F_SETLEASE, F_RDLCK) == 0 ? USE_READ : USE_WRITE;
-	return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK ? USE_WRITE
-									    : USE_UNKNOWN;
+	return use;
 }
 
 static void check_use(struct check *check, const struct inventory_entry *file, bool rewrites)
@@ -147,8 +110,7 @@ static void check_use(struct check *check, const struct inventory_entry *file, b
 
 	if (!S_ISREG(file->attr.mode))
 		return;
-	const enum use use = inventory_is_record(file->path) ? use_of_record(revert, file->path)
-							     : use_of(check, file->path);
+	const enum use use = use_of(check, file->path);
 	if (use == USE_UNKNOWN)
 		remark(&check->unknown_users, file->path);
 	if (use == USE_NONE || use == USE_UNKNOWN || (use == USE_READ && !rewrites)) {
@@ -169,7 +131,6 @@ static void check_users(struct check *check)
 {
 	const struct revert_changes *changes = &check->revert->changes;
 
-	(void)signal(SIGIO, SIG_IGN); /* which tells the holder of a lease about another open */
 	for (size_t i = 0; i < changes->count; i++) {
 		const struct revert_change *change = &changes->items[i];
 		if (change->rewrites)

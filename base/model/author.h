@@ -59,4 +59,10 @@ static inline bool author_same_process(const struct author_process *a,
 	return a->pid == b->pid && a->start == b->start;
 }
 
+/* Whether PROCESS is the first one of a terminal, which is usually its shell. */
+static inline bool author_leads_terminal(const struct author_process *process)
+{
+	return process->pid == process->session && process->flags & AUTHOR_HAS_TERMINAL;
+}
+
 #endif

@@ -7,7 +7,6 @@
 #include "cmd/atoms/cat_feed.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -20,6 +19,7 @@
 #include "base/text/json_writer.h"
 #include "base/text/utf8.h"
 #include "cmd/atoms/cursor.h"
+#include "cmd/common/print.h"
 #include "fs/atoms/in.h"
 #include "fs/call/changes.h"
 #include "process/exit_code.h"
@@ -204,14 +204,6 @@ static int print_listed(void *arg, const struct records_item *item)
 		       : r;
 }
 
-/* As tail(1), ends without waiting for the next change if the pipe has lost its reader. */
-static bool output_is_closed(void)
-{
-	struct pollfd output = {.fd = STDOUT_FILENO};
-
-	return poll(&output, 1, 0) > 0 && output.revents & (POLLERR | POLLHUP);
-}
-
 static void warn_behind(struct reader *reader)
 {
 	if (!reader->told_behind)
@@ -225,7 +217,7 @@ static void warn_behind(struct reader *reader)
 	for (;; clock_sleep_ms(POLL_MS)) {
 		struct call_changes params = {.after = reader->ahead, .last = reader->ahead.number};
 		const int r = ask(reader, &params);
-		if (r != -EAGAIN || !follow || output_is_closed())
+		if (r != -EAGAIN || !follow || print_output_is_closed())
 			return r;
 		warn_behind(reader);
 	}
@@ -236,7 +228,7 @@ static void warn_behind(struct reader *reader)
 {
 	int r = flush_output(reader);
 
-	while (r == 0 && !output_is_closed()) {
+	while (r == 0 && !print_output_is_closed()) {
 		struct call_changes params = {.after = reader->at, .wait_ms = WAIT_MS};
 		r = ask(reader, &params);
 		if (r == -EAGAIN && !has_seen) {
@@ -258,35 +250,15 @@ static void warn_behind(struct reader *reader)
 /* Words the error R, and returns whether it refuses the cursor. */
 static bool explain(struct reader *reader, int r)
 {
-	static const char advice[] = "Discard what you have read, and start again without --after";
-	struct reterr *err = &reader->err;
 	const bool has_cursor = reader->at.number != 0;
 
-	if (r == -ETIME)
+	if (r == -ENODATA)
 		(void)reterr_set(
-			err, r,
-			"changes after the cursor have expired, or `gc --all` has deleted them. %s",
-			advice);
-	else if (r == -EIDRM)
-		(void)reterr_set(
-			err, r,
-			"the cursor is from another filesystem, or from a history that a crash, failover or rollback has undone. %s",
-			advice);
-	else if (r == -ENODATA)
-		(void)reterr_set(
-			err, r,
+			&reader->err, r,
 			"it keeps no changes: set changes_keep with `protofs config set`, for example to 7d%s",
 			has_cursor ? ", and start again without --after"
 				   : ". If `init` has set it, mount the store once");
-	else if (r == -EAGAIN)
-		(void)reterr_set(
-			err, r,
-			"it has not received the changes up to the cursor: try again later, or add --follow to wait");
-	else if (r == -ENOTCONN || r == -ECONNABORTED)
-		(void)reterr_set(
-			err, r,
-			"its daemon has ended: mount the store again, and pass the last cursor to --after");
-	return r == -ETIME || r == -EIDRM || (r == -ENODATA && has_cursor);
+	return cursor_explain(r, &reader->err) || (r == -ENODATA && has_cursor);
 }
 
 [[nodiscard]] static int read_feed(struct reader *reader, bool lists, bool follow)

@@ -125,3 +125,28 @@ int cursor_file_save(struct cursor_file *file, struct tree_cursor cursor, struct
 {
 	return write_range(file, (struct cursor_range){cursor, file->range.ahead}, err);
 }
+
+bool cursor_explain(int r, struct reterr *err)
+{
+	static const char advice[] = "Discard what you have read, and start again without --after";
+
+	if (r == -ETIME)
+		(void)reterr_set(
+			err, r,
+			"changes after the cursor have expired, or `gc --all` has deleted them. %s",
+			advice);
+	else if (r == -EIDRM)
+		(void)reterr_set(
+			err, r,
+			"the cursor is from another filesystem, or from a history that a crash, failover or rollback has undone. %s",
+			advice);
+	else if (r == -EAGAIN)
+		(void)reterr_set(
+			err, r,
+			"it has not received the changes up to the cursor: try again later, or add --follow to wait");
+	else if (r == -ENOTCONN || r == -ECONNABORTED)
+		(void)reterr_set(
+			err, r,
+			"its daemon has ended: mount the store again, and pass the last cursor to --after");
+	return r == -ETIME || r == -EIDRM;
+}

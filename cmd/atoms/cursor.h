@@ -20,6 +20,9 @@ const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT
 /* -EINVAL. */
 [[nodiscard]] int cursor_parse(const char *text, struct tree_cursor *ret);
 
+/* Words the error R of a feed, if it is one of tree_feed_read(). Returns whether it refuses the cursor. */
+bool cursor_explain(int r, struct reterr *err);
+
 /* A cursor that is absent has the number 0. */
 struct cursor_range {
 	struct tree_cursor saved, ahead;

@@ -1,10 +1,14 @@
 /* Prints segments, atoms and roots as text or JSON. */
 #include "cmd/common/print.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "admin/target/inspect.h"
 #include "admin/target/target.h"
@@ -26,14 +30,59 @@ void print_end(struct print *print, int result)
 		(void)fputs(print->any ? "\n]\n" : "]\n", stdout);
 }
 
+void print_escaped(FILE *out, const char *text)
+{
+	for (const unsigned char *c = (const unsigned char *)text; *c; c++) {
+		if (*c < ' ' || *c == 0x7f || *c == '\\')
+			(void)fprintf(out, "\\%03o", *c);
+		else
+			(void)fputc(*c, out);
+	}
+}
+
+void print_shell_word(FILE *out, const char *text)
+{
+	bool is_plain = *text != '\0';
+
+	for (const char *c = text; *c; c++)
+		is_plain &= isalnum((unsigned char)*c) || strchr("/._-+,@", *c);
+	(void)fputs(is_plain ? "" : "'", out);
+	for (const char *c = text; *c; c++) {
+		if (*c == '\'')
+			(void)fputs("'\\''", out);
+		else if (iscntrl((unsigned char)*c))
+			(void)fprintf(out, "'$'\\%03o''", (unsigned char)*c);
+		else
+			(void)fputc(*c, out);
+	}
+	(void)fputs(is_plain ? "" : "'", out);
+}
+
+bool print_can_ask(void)
+{
+	return isatty(STDIN_FILENO) && isatty(STDOUT_FILENO) && isatty(STDERR_FILENO);
+}
+
+bool print_ask(const char *question)
+{
+	char answer[64] = "";
+
+	(void)fflush(stdout);
+	(void)fprintf(stderr, "%s [y/N] ", question);
+	return fgets(answer, sizeof(answer), stdin) &&
+	       (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0);
+}
+
+bool print_output_is_closed(void)
+{
+	struct pollfd output = {.fd = STDOUT_FILENO};
+
+	return poll(&output, 1, 0) > 0 && output.revents & (POLLERR | POLLHUP);
+}
+
 void print_name(const char *name)
 {
-	for (const unsigned char *c = (const unsigned char *)name; *c; c++) {
-		if (*c < ' ' || *c == 0x7f || *c == '\\')
-			(void)printf("\\%03o", *c);
-		else
-			(void)putchar(*c);
-	}
+	print_escaped(stdout, name);
 	(void)putchar('\n');
 }
 

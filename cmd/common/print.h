@@ -24,7 +24,17 @@ void print_end(struct print *print, int result);
 /* Opens the next object of the JSON array. The caller writes its members and closes it. */
 struct json_writer print_next(struct print *print);
 
-/* Ends a line with NAME. Control characters and backslashes become octal escapes. */
+/* Control characters and backslashes become octal escapes. */
+void print_escaped(FILE *out, const char *text);
+/* In quotes, unless a shell takes it as it is. */
+void print_shell_word(FILE *out, const char *text);
+/* Whether a user can answer a question. The second asks one on stderr, and returns whether that is a yes. */
+bool print_can_ask(void);
+bool print_ask(const char *question);
+/* As tail(1) does, a command that follows ends at once if its pipe has lost its reader. */
+bool print_output_is_closed(void);
+
+/* Ends a line of stdout with NAME, escaped. */
 void print_name(const char *name);
 /* JSON cannot hold a name that is not UTF-8, so KEY is then null and "base64" has the bytes. */
 void print_json_name(struct json_writer *w, const char *key, const char *name);

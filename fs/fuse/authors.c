@@ -101,7 +101,7 @@ static void read_chain(pid_t process, struct author *author)
 		if (process_describe(process, link, &process) < 0)
 			break;
 		author->count++;
-		if (link->pid == link->session && link->flags & AUTHOR_HAS_TERMINAL)
+		if (author_leads_terminal(link))
 			break;
 	}
 }

@@ -7,6 +7,7 @@
 #include "base/text/decimal.h"
 #include "fs/core/caller.h"
 #include "fs/posix/tree_node.h"
+#include "fs/posix/view_tree.h"
 #include "tree/journal/journal.h"
 
 enum purpose { TO_READ, TO_TAKE };
@@ -51,7 +52,7 @@ static int kept_lookup(struct fs_request *request, const char *name, struct entr
 	const int r = find(request, name, TO_READ, &attr);
 	if (r < 0)
 		return r;
-	tree_node_entry(request, &attr, ret);
+	view_tree_entry(&attr, tree_node_id(request, attr.inode), ret);
 	ret->entry_timeout = ret->attr_timeout = FS_NEVER;
 	return 0;
 }
