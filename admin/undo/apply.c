@@ -101,10 +101,11 @@ static unsigned flags_for(const struct slot *slot)
 
 static int clear_slot(struct applying *self, struct action *action)
 {
-	struct trace_node *node = action->node, *occupant = node->old->node;
+	struct trace_node *node = action->node,
+			  *occupant = action_places(action) ? node->old->node : nullptr;
 	char name[NAME_MAX + 1];
 
-	if (!action_places(action) || !occupant || occupant == node)
+	if (!occupant || occupant == node)
 		return 0;
 	const bool are_files = !S_ISDIR(node->mode) && !S_ISDIR(occupant->mode);
 	if (are_files && action->replaces) /* in one rename */

@@ -98,9 +98,17 @@ static bool continues(const struct step *before, const struct step *step)
 static struct command_line *find_open(struct command_line *open[static OPEN_MAX],
 				      const struct step *step, size_t *ret_at)
 {
-	for (*ret_at = 0; *ret_at < OPEN_MAX - 1 && open[*ret_at]; ++*ret_at)
-		if (continues(open[*ret_at]->last, step))
+	const struct step *undo = nullptr; /* it has ended the commands of its session */
+
+	for (*ret_at = 0; *ret_at < OPEN_MAX - 1 && open[*ret_at]; ++*ret_at) {
+		const struct step *last = open[*ret_at]->last;
+		const bool has_ended = undo && last->count > 0 &&
+				       last->chain->session == undo->chain->session &&
+				       !author_same_process(last->chain, step->chain);
+		if (continues(last, step) && !has_ended)
 			return open[*ret_at];
+		undo = !undo && step->count > 0 && step_undoes(last) ? last : undo;
+	}
 	return nullptr;
 }
 
