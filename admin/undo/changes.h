@@ -50,6 +50,7 @@ struct change {
 	struct slice data; /* followed by a NUL */
 
 	struct change *next_of_step, *next_of_inode;
+	bool is_scratch;  /* see routine.c */
 	bool is_selected; /* it is to be undone; for the caller */
 	char path[];
 };

@@ -167,8 +167,11 @@ static bool was_remade(const struct trace_node *node)
 	       (node->is_filled_by_selection || step_undoes(node->filled->step));
 }
 
-static bool needs_action(const struct trace_node *node)
+static bool needs_action(const struct undo_plan *plan, const struct trace_node *node)
 {
+	if (node->is_scratch && node->is_gone &&
+	    (plan->options.skips_scratch || !node->removal->is_selected))
+		return false;
 	if (node_is_new(node))
 		return !node->is_gone;
 	return node->is_touched || node->is_filled_by_selection || was_remade(node) ||
@@ -373,7 +376,7 @@ static int compare_actions(const void *a, const void *b)
 	int r = trace_all(plan);
 
 	for (struct trace_node *node = &plan->trace.top; r == 0 && node; node = node->next)
-		r = needs_action(node) ? plan_node(plan, node) : 0;
+		r = needs_action(plan, node) ? plan_node(plan, node) : 0;
 	spare_occupied(plan);
 	for (size_t i = 0; r == 0 && i < plan->all.count; i++) {
 		if (action_places(plan->all.items[i])) {

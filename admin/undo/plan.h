@@ -64,10 +64,11 @@ struct action {
 };
 
 struct undo_options {
-	bool is_limited;   /* to the subject's paths, without its exclusions */
-	bool only_missing; /* only deleted files return, and only under names that are free */
-	bool forces;       /* files that are open are no conflict */
-	bool touches;      /* all files that return get the present time */
+	bool is_limited;    /* to the subject's paths, without its exclusions */
+	bool only_missing;  /* only deleted files return, and only under names that are free */
+	bool forces;        /* files that are open are no conflict */
+	bool skips_scratch; /* see routine.c */
+	bool touches;       /* all files that return get the present time */
 };
 
 /* The caller sets the first group of fields, and zeroes the rest. */

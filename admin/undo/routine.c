@@ -2,7 +2,12 @@
  * Two kinds of step follow each mistake in a terminal, and would hide it: a shell appends to its history,
  * and a prompt's `git status` refreshes the index. They are commands of their own, which a bare `undo`
  * passes over. Their numbers undo them like any other.
+ *
+ * A *scratch* file is a hidden one that a process has made and later removed, such as an editor's swap file.
+ * It conflicts with nothing, and a bare `undo` leaves it out.
  */
+#include <sys/stat.h>
+
 #include "admin/undo/commands.h"
 
 static const char *name_of(const struct change *change)
@@ -72,8 +77,28 @@ static bool is_routine_of_shell(const struct changes *changes, const struct step
 	return true;
 }
 
+/* FIRST is the first change of its inode. */
+static bool is_scratch(const struct change *first)
+{
+	const struct change *change = first;
+
+	if (first->kind != JOURNAL_ADDED || !S_ISREG(first->mode) || first->step->count == 0)
+		return false;
+	for (; *name_of(change) == '.' && change->step->count > 0 &&
+	       author_same_process(change->step->chain, first->step->chain);
+	     change = change->next_of_inode)
+		if (!change->next_of_inode)
+			return change->kind == JOURNAL_REMOVED;
+	return false;
+}
+
 void routine_mark(struct changes *changes)
 {
+	for (size_t i = 0; i < changes->count; i++) {
+		struct change *change = changes->items[i];
+		const struct change *first = changes_first_of_inode(changes, change->inode);
+		change->is_scratch = change == first ? is_scratch(first) : first->is_scratch;
+	}
 	for (size_t i = 0; i < changes->steps.count; i++) {
 		struct step *step = changes->steps.items[i];
 		step->is_refresh = is_refresh(step);

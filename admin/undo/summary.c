@@ -99,7 +99,7 @@ static enum verb verb_of(const struct trace_node *node)
 {
 	const struct trace_node *former = node->slot ? node->slot->ghosts[0] : nullptr;
 
-	if (node_is_new(node) && node->is_gone)
+	if (node->is_scratch || (node_is_new(node) && node->is_gone))
 		return VERB_TEMPORARY;
 	if (node_is_new(node))
 		return former && former->is_gone && former->old == node->slot ? VERB_CHANGED

@@ -200,9 +200,11 @@ static struct trace_node *find_returning(const struct slot *slot, const struct c
 		return 0;
 	}
 	node = make_node(trace, slot, change->mode, change, is_selected);
-	if (node)
-		node->inode = change->inode;
-	return node ? 0 : -ENOMEM;
+	if (!node)
+		return -ENOMEM;
+	node->inode = change->inode;
+	node->is_scratch = change->is_scratch;
+	return 0;
 }
 
 static void arrive(struct trace *trace, struct slot *slot, const struct change *change,
@@ -248,6 +250,7 @@ int trace_add(struct trace *trace, const struct change *change, bool is_selected
 		return -ENOMEM;
 	node->inode = change->inode;
 	node->mode = change->mode;
+	node->is_scratch = change->is_scratch;
 	if (!slot || (kind != JOURNAL_REMOVED && kind != JOURNAL_MOVED_FROM)) {
 		node->is_touched |= is_selected;
 		node->is_written |= is_selected && kind == JOURNAL_WRITTEN;

@@ -51,6 +51,7 @@ struct trace_node {
 	const struct change *former; /* the removal of a directory that was made again, or nullptr */
 	bool is_touched;             /* the selection has changed its contents or attributes */
 
+	bool is_scratch; /* as in struct change */
 	bool is_written; /* its contents are among those */
 
 	struct action *action;   /* for plan.c */

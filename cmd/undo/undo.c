@@ -95,6 +95,7 @@ static error_t parse_undo(int key, char *, struct argp_state *state)
 		.subject = &undo->subject,
 		.changes = &undo->changes,
 		.options = {.is_limited = *undo->subject.paths[0].path, .forces = args->force}};
+	undo->plan.options.skips_scratch = args->count == 0;
 	for (size_t i = 0; r == 0 && i < args->step_count; i++)
 		r = changes_load_step(&undo->changes, steps_lowest(args->words[i]), &undo->err);
 	if (r == 0)
@@ -159,22 +160,54 @@ static void tell_heading(const struct undo *undo)
 	(void)fputc('\n', undo->out);
 }
 
-/* What a proposal leaves out of its job, such as a script with pauses. */
-static void tell_earlier_parts(const struct undo *undo)
+/* Appends the selection together with the earlier steps of its job. Returns 1 if there are any. */
+[[nodiscard]] static int append_whole_job(struct undo *undo, struct buf *out)
 {
-	const struct step *first = undo->plan.first->step, *oldest = first;
+	const struct step *first = undo->plan.first->step;
+	struct step *const *steps = undo->changes.steps.items;
+	size_t earlier = 0, count = 0;
 
-	for (size_t i = undo->changes.steps.count; i-- > 0;) {
-		const struct step *step = undo->changes.steps.items[i];
-		if (step->number < first->number &&
-		    (step->command == first->command || steps_share_job(step, first)))
-			oldest = step;
+	for (; steps[earlier] != first; earlier++) {
+		struct step *step = steps[earlier];
+		step->is_selected =
+			step->is_whole && !step_undoes(step) &&
+			(step->command == first->command || steps_share_job(step, first));
+		count += step->is_selected;
 	}
-	if (oldest != first)
+	const int r = count > 0 ? steps_append_selected(&undo->changes, out) : 0;
+	while (earlier > 0)
+		steps[--earlier]->is_selected = false;
+	return r < 0 ? r : count > 0;
+}
+
+/* A proposal can be the end of a script, or of a loop that has waited for input. */
+static void tell_earlier_parts(struct undo *undo)
+{
+	constexpr int64_t LOOP_NS = 10 * (int64_t)SECOND_NS;
+	constexpr size_t TEXT_MAX = 60;
+	const struct proposal *proposal = &undo->proposal;
+	const struct command_line *before = proposal->recent_count > 1 ? proposal->recent[1]
+								       : nullptr;
+	const struct step *first = undo->plan.first->step;
+	CLEANUP(buf_done) struct buf job = {.max = TEXT_MAX};
+	char steps[STEPS_TEXT_SIZE];
+
+	const int r = append_whole_job(undo, &job);
+	if (r > 0)
+		(void)fprintf(
+			undo->out,
+			"The same program has made earlier changes, which stay. All its steps are %s.\n",
+			(const char *)job.data);
+	else if (r < 0)
+		(void)fputs(
+			"The same program has made earlier changes, which stay. `protofs log` lists them.\n",
+			undo->out);
+	else if (before && proposal->recent[0] == proposal->command &&
+		 first->first_ns - before->last_ns < LOOP_NS &&
+		 strcmp(step_program(before->last), step_program(first)) == 0)
 		(void)fprintf(undo->out,
-			      "The same program has made earlier changes, from step %" PRIu64
-			      " on. They stay; `protofs log` lists them.\n",
-			      oldest->number);
+			      "The same program ran just before, as %s. Those changes stay.\n",
+			      steps_of_command(before->first, steps));
 }
 
 static void tell_recent(const struct undo *undo)

@@ -93,16 +93,19 @@ static pid_t process_of(struct authors *authors, pid_t id, uint64_t now_ms)
 	return thread.process;
 }
 
-/* The chain ends with the leader of a terminal's session. */
+/*
+ * The chain ends with the leader of a terminal. It goes on if that is a fork of its parent, as when sudo gives
+ * its command a terminal of its own.
+ */
 static void read_chain(pid_t process, struct author *author)
 {
 	while (author->count < AUTHOR_CHAIN_MAX && process > 0) {
 		struct author_process *link = &author->chain[author->count];
-		if (process_describe(process, link, &process) < 0)
+		if (process_describe(process, link, &process) < 0 ||
+		    (author->count > 0 && author_leads_terminal(link - 1) &&
+		     !(link->flags & AUTHOR_HAS_TERMINAL && strcmp(link->name, link[-1].name) == 0)))
 			break;
 		author->count++;
-		if (author_leads_terminal(link))
-			break;
 	}
 }
 
