@@ -304,8 +304,8 @@ static int open_directory(struct applying *self, struct action *action)
 	const struct timespec old[] = {{.tv_nsec = UTIME_OMIT},
 				       clock_timespec_of(action->mtime_ns)};
 
-	if (S_ISREG(action->node->mode) &&
-	    (action->replaces || (plan->options.touches && action_places(action)))) {
+	if (S_ISREG(action->node->mode) && ((action->replaces && !action->is_equal) ||
+					    (plan->options.touches && action_places(action)))) {
 		(void)utimensat(place->at, place->name, nullptr, AT_SYMLINK_NOFOLLOW);
 		return 0;
 	}

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "admin/export/selection.h"
@@ -226,7 +227,8 @@ static bool is_back(struct undo_plan *plan, const struct action *action, const c
 	CLEANUP(fd_close) int present = undo_files_open_path(&plan->files, path, O_RDONLY);
 	return victim >= 0 && present >= 0 && fstat(victim, &kept) == 0 &&
 	       kept.st_size == there->st_size && kept.st_mode == there->st_mode &&
-	       kept.st_uid == there->st_uid &&
+	       kept.st_uid == there->st_uid && kept.st_gid == there->st_gid && kept.st_nlink == 0 &&
+	       flistxattr(victim, nullptr, 0) == 0 && flistxattr(present, nullptr, 0) == 0 &&
 	       undo_same_bytes(victim, present, (uint64_t)kept.st_size);
 }
 
@@ -263,17 +265,20 @@ static void claim_slot(struct undo_plan *plan, struct action *action)
 	if (slot->claimant)
 		action_refuse(action, CONFLICT_IN_THE_WAY, action->node->made);
 	slot->claimant = action->node;
-	if (other && (other->name == NAME_MOVES || action_takes_away(other))) {
-		action->replaces = action_takes_away(other);
-		if (action->replaces)
-			other->name = NAME_REPLACED;
-		if (action->replaces && S_ISDIR(occupant->mode))
-			mark_replaced(plan, occupant);
-		return;
-	}
 	const int r = slot->directory->is_gone || !trace_path(slot, TRACE_NOW, path)
 			      ? -ENOENT
 			      : undo_files_stat(&plan->files, path, &there);
+	if (other && other->name == NAME_MOVES)
+		return;
+	if (other && action_takes_away(other)) {
+		action->replaces = true;
+		other->name = NAME_REPLACED;
+		if (S_ISDIR(occupant->mode))
+			mark_replaced(plan, occupant);
+		else if (r == 0 && is_back(plan, action, path, &there))
+			action->is_equal = other->is_equal = true;
+		return;
+	}
 	if (r == 0 && is_back(plan, action, path, &there)) {
 		*action = (struct action){
 			.node = action->node, .path = action->path, .old_path = action->old_path};
@@ -422,6 +427,8 @@ struct undo_counts undo_plan_count(const struct undo_plan *plan)
 		counts.hash = hash64_of(facts, sizeof(facts));
 		if (action->conflict)
 			counts.conflicts++;
+		else if (action->is_equal)
+			continue;
 		else if (action->name == NAME_GOES)
 			counts.removals++;
 		else if (action->name == NAME_SPARED)

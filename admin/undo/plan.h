@@ -30,7 +30,7 @@ enum name_action : uint8_t {
 	NAME_MOVES,    /* back */
 	NAME_GOES,     /* a new one is removed, if the user agrees to that separately */
 	NAME_REPLACED, /* a new one is removed, since an old one needs its name */
-	NAME_SPARED,   /* a new one stays, since it has later work */
+	NAME_SPARED,   /* a new file, or a shell's history, stays since it has later work */
 };
 
 enum conflict : uint8_t {
@@ -52,6 +52,7 @@ struct action {
 
 	enum name_action name;
 	bool replaces; /* the node takes the place of a new one */
+	bool is_equal; /* that one has the same contents and attributes, so only the inode changes */
 	bool restores_contents;
 	struct version_of contents;
 	unsigned attributes; /* JOURNAL_MODE, JOURNAL_OWNER and JOURNAL_MTIME */

@@ -111,6 +111,13 @@ static void plan_contents(struct undo_plan *plan, struct action *action,
 	CLEANUP(fd_close) int own = open_node(plan, action);
 	if (st->st_ino != 0 && equals(plan, own, size, &before))
 		return;
+	if (writes.foreign && writes.foreign->step->is_routine && !writes.first->step->is_routine &&
+	    writes.first->flags == 0 &&
+	    action->name == NAME_STAYS) { /* a shell's history has gone on */
+		action->name = NAME_SPARED;
+		action->by = writes.foreign;
+		return;
+	}
 	action->restores_contents = true;
 	action->contents = before;
 	const bool was_interrupted = writes.has_only_undos && begins_as(plan, own, size, &before);

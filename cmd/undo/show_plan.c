@@ -28,6 +28,8 @@ static enum deed deed_of(const struct action *action)
 {
 	if (action->conflict)
 		return action->is_implied ? DEEDS : CONFLICT;
+	if (action->is_equal)
+		return DEEDS;
 	switch (action->name) {
 	case NAME_RETURNS:
 		return action->replaces ? REPLACE : BRING_BACK;

@@ -408,7 +408,7 @@ static bool is_harmless(const struct undo *undo)
 	show_plan(undo->out, &undo->plan, PART_SPARED, whole);
 	if (undo->proposal.command)
 		tell_earlier_parts(undo);
-	if (undo->plan.count == counts->spared) {
+	if (counts->conflicts + counts->returns + counts->changes + counts->removals == 0) {
 		(void)fprintf(undo->out, "Nothing to undo%s.\n",
 			      undo->plan.options.is_limited
 				      ? " in those paths"
