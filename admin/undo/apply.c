@@ -121,14 +121,13 @@ static int clear_slot(struct applying *self, struct action *action)
 
 /* An ACL of the new directory's parent must not stay on it. */
 [[nodiscard]] static int copy_xattrs(const struct undo_plan *plan, const struct change *removal,
-				     int fd)
+				     const struct place *place)
 {
 	CLEANUP(export_entry_done) struct export_entry old = {};
-	char path[2 * PATH_MAX], name[KEPT_NAME_SIZE];
+	CLEANUP(fd_close)
+	int fd = openat(place->at, place->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
-	(void)snprintf(path, sizeof(path), "%s/" JOURNAL_KEPT_PATH "/%s",
-		       plan->subject->mount.mountpoint, undo_kept_name(removal, name));
-	int r = removal->flags & JOURNAL_KEPT ? xattrs_load(path, &old) : 0;
+	int r = fd < 0 ? -errno : undo_kept_xattrs(&plan->files, removal, &old);
 	if (r == 0)
 		r = xattrs_remove_others(fd, &old);
 	for (size_t i = 0; r == 0 && i < old.xattr_count; i++)
@@ -143,11 +142,7 @@ static int clear_slot(struct applying *self, struct action *action)
 {
 	if (mkdirat(place->at, place->name, S_IRWXU) < 0)
 		return -errno;
-	CLEANUP(fd_close)
-	int fd = openat(place->at, place->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0)
-		return -errno;
-	return inventory_is_record(place->path) ? 0 : copy_xattrs(plan, action->node->removal, fd);
+	return inventory_is_record(place->path) ? 0 : copy_xattrs(plan, action->node->removal, place);
 }
 
 static int take_slot(struct applying *self, struct action *action)
@@ -256,12 +251,11 @@ static int open_directory(struct applying *self, struct action *action)
 [[nodiscard]] static int restore_xattrs(const struct undo_plan *plan, const struct action *action,
 					const struct place *place)
 {
-	const struct trace_node *node = action->node;
 	char path[PATH_MAX];
-	int r = 0;
 
+	int r = action->copies_xattrs ? copy_xattrs(plan, action->node->former, place) : 0;
 	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d/%s", place->at, place->name);
-	for (const struct change *change = plan_first_of_inode(plan, node->inode); r == 0 && change;
+	for (const struct change *change = action->history; r == 0 && change;
 	     change = change->next_of_inode) {
 		if (!plan_restores_xattr(plan, change))
 			continue;

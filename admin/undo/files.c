@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "admin/branch/mount_path.h"
+#include "admin/history/xattrs.h"
 #include "admin/target/mount.h"
 #include "base/fd.h"
 #include "base/text/decimal.h"
@@ -133,6 +134,16 @@ const char *undo_show(const struct subject *subject, const char *path,
 const char *undo_kept_name(const struct change *change, char ret[static KEPT_NAME_SIZE])
 {
 	return decimal_format(change->cursor.number, ret);
+}
+
+int undo_kept_xattrs(const struct undo_files *files, const struct change *removal,
+		     struct export_entry *ret)
+{
+	char path[2 * PATH_MAX], name[KEPT_NAME_SIZE];
+
+	(void)snprintf(path, sizeof(path), "%s/" JOURNAL_KEPT_PATH "/%s", files->subject->mount.mountpoint,
+		       undo_kept_name(removal, name));
+	return removal->flags & JOURNAL_KEPT && !inventory_is_record(removal->path) ? xattrs_load(path, ret) : 0;
 }
 
 /* ---- Contents -------------------------------------------------------------------------------- */

@@ -4,6 +4,7 @@
 
 #include <sys/stat.h>
 
+#include "admin/export/entry.h"
 #include "admin/history/subject.h"
 #include "admin/undo/changes.h"
 
@@ -37,6 +38,10 @@ const char *undo_show(const struct subject *subject, const char *path,
 constexpr int KEPT_NAME_SIZE = 24;
 /* Returns RET: the name in FILES->KEPT of the inode or copy of CHANGE. */
 const char *undo_kept_name(const struct change *change, char ret[static KEPT_NAME_SIZE]);
+
+/* Adds the extended attributes of the directory that REMOVAL has removed to RET. */
+[[nodiscard]] int undo_kept_xattrs(const struct undo_files *files, const struct change *removal,
+				   struct export_entry *ret);
 
 /* The contents that a file had at some time: the first SIZE bytes of another one. */
 struct version_of {

@@ -376,10 +376,29 @@ static int compare_actions(const void *a, const void *b)
 	return r;
 }
 
+/* The journal does not list the directories that an interrupted undo has made within a new one. */
+[[nodiscard]] static int find_remade(struct undo_plan *plan)
+{
+	char path[PATH_MAX];
+	struct stat st;
+
+	for (struct trace_node *node = plan->trace.top.next; node; node = node->next) {
+		struct slot *slot = node->old;
+		if (node->is_gone && S_ISDIR(node->mode) && slot && !slot->node && !slot->directory->is_gone &&
+		    slot->directory->filled && trace_path(slot, TRACE_NOW, path) &&
+		    undo_files_stat(&plan->files, path, &st) == 0 && S_ISDIR(st.st_mode) &&
+		    !trace_occupant(&plan->trace, slot, st.st_mode))
+			return -ENOMEM;
+	}
+	return 0;
+}
+
 [[nodiscard]] static int make(struct undo_plan *plan)
 {
 	int r = trace_all(plan);
 
+	if (r == 0)
+		r = find_remade(plan);
 	for (struct trace_node *node = &plan->trace.top; r == 0 && node; node = node->next)
 		r = needs_action(plan, node) ? plan_node(plan, node) : 0;
 	spare_occupied(plan);

@@ -59,6 +59,8 @@ struct action {
 	uint32_t mode, owner, group;
 	int64_t mtime_ns;
 	bool restores_xattrs;
+	bool copies_xattrs; /* first, from the directory that it was */
+	const struct change *history; /* the changes of its inode */
 
 	enum conflict conflict;
 	const struct change *by;

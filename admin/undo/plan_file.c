@@ -135,6 +135,17 @@ static void plan_contents(struct undo_plan *plan, struct action *action,
 		action_refuse(action, CONFLICT_DENIED, nullptr);
 }
 
+/* Whether the selection has removed as many names of an inode as it has added. */
+static bool regains_name(const struct change *change)
+{
+	int added = 0;
+
+	for (; change; change = change->next_of_inode)
+		if (change->is_selected)
+			added += (change->kind == JOURNAL_ADDED) - (change->kind == JOURNAL_REMOVED);
+	return added <= 0;
+}
+
 bool plan_has_later_work(struct undo_plan *plan, const struct action *action,
 			 const struct stat *present, const struct change **ret_by)
 {
@@ -143,7 +154,7 @@ bool plan_has_later_work(struct undo_plan *plan, const struct action *action,
 		plan_first_of_inode(plan, node->inode ? node->inode : present->st_ino);
 
 	/* Another name keeps the file. The work in a directory has nodes of its own. */
-	if (S_ISDIR(node->mode) || (present->st_nlink > 1 && node->made->flags & JOURNAL_LINKED))
+	if (S_ISDIR(node->mode) || (node->made->flags & JOURNAL_LINKED && (present->st_nlink > 1 || regains_name(changes))))
 		return false;
 	const struct aspect writes = aspect_of(changes, JOURNAL_WRITTEN, 0, true);
 	const struct aspect modes = aspect_of(changes, JOURNAL_ATTRIBUTES, JOURNAL_MODE, true);
@@ -268,6 +279,32 @@ static void plan_xattr(const struct undo_plan *plan, struct action *action,
 		take_value(action, change, JOURNAL_MODE);
 }
 
+static bool has_changed_xattr(const struct change *change, const char *name)
+{
+	for (; change; change = change->next_of_inode)
+		if (change->is_selected && change->kind == JOURNAL_XATTR &&
+		    strcmp((const char *)change->data.data, name) == 0)
+			return true;
+	return false;
+}
+
+/* Whether a directory that was made again lacks extended attributes of the one that REMOVAL has kept. */
+static bool lacks_xattrs(const struct undo_plan *plan, const struct action *action,
+			 const struct change *removal, const struct change *changes)
+{
+	CLEANUP(export_entry_done) struct export_entry old = {};
+	char path[2 * PATH_MAX];
+	bool lacks = false;
+
+	if (undo_kept_xattrs(&plan->files, removal, &old) < 0)
+		return false;
+	(void)snprintf(path, sizeof(path), "%s/%s", plan->subject->mount.mountpoint, action->path);
+	for (size_t i = 0; i < old.xattr_count; i++)
+		lacks |= !has_changed_xattr(changes, old.xattrs[i].name) &&
+			 lgetxattr(path, old.xattrs[i].name, nullptr, 0) != (ssize_t)old.xattrs[i].value.size;
+	return lacks;
+}
+
 void plan_file(struct undo_plan *plan, struct action *action, const struct stat *present,
 	       bool was_remade)
 {
@@ -288,6 +325,9 @@ void plan_file(struct undo_plan *plan, struct action *action, const struct stat 
 			take_value(action, removal, flags[i]);
 		plan_attribute(action, changes, flags[i], present);
 	}
+	action->history = changes;
+	if (was_remade && lacks_xattrs(plan, action, removal, changes))
+		action->restores_xattrs = action->copies_xattrs = true;
 	if (S_ISREG(node->mode))
 		plan_contents(plan, action, changes, present);
 	for (const struct change *change = changes; change; change = change->next_of_inode)

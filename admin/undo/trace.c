@@ -96,14 +96,23 @@ static struct trace_node *new_node(struct trace *trace, struct slot *slot, uint3
 	return node;
 }
 
-/* A directory that is made where an old one was removed counts as that one. */
+/* A directory that is made where an old one was removed counts as that one. An undo makes it where it belongs. */
+static bool is_made_again(const struct trace_node *ghost, const struct slot *slot,
+			  const struct change *made, bool is_selected)
+{
+	if (!ghost || !ghost->is_gone || !S_ISDIR(ghost->mode) || !ghost->old)
+		return false;
+	if (is_selected && (!ghost->selected || ghost->foreign))
+		return false;
+	return ghost->slot == slot || (ghost->old == slot && step_undoes(made->step));
+}
+
 static struct trace_node *make_node(struct trace *trace, struct slot *slot, uint32_t mode,
 				    const struct change *made, bool is_selected)
 {
 	struct trace_node *ghost = slot->ghosts[0];
 
-	if (!made || !S_ISDIR(mode) || !ghost || !ghost->is_gone || ghost->slot != slot ||
-	    !S_ISDIR(ghost->mode) || !ghost->old)
+	if (!made || !S_ISDIR(mode) || !is_made_again(ghost, slot, made, is_selected))
 		return new_node(trace, slot, mode, made, is_selected);
 	ghost->former = ghost->former ? ghost->former : ghost->removal;
 	enter(ghost, slot);

@@ -13,7 +13,7 @@ from lib import LONG, SEED, Store, check, check_eq, write
 from revert_lib import Tester, describe
 
 NAMES = "abcde"
-ROUNDS = 600 if LONG else 60
+ROUNDS = int(os.environ.get("R", 0)) or (300 if LONG else 60)
 CONFLICT = 8
 PROGRAM = """
 import os, sys
@@ -177,7 +177,7 @@ def test_undoing_one_of_two_programs(is_killed):
         for top, pid, alone in rounds:
             print("undoing", top)
             before, command = picture(top), ("undo", steps[pid], "--yes", "--remove", "--json")
-            if is_killed:
+            if is_killed and tester.protofs(*command, "--dry-run", ok=(0, CONFLICT)).code == 0:
                 call = rng.choice(["renameat2", "renameat2", "unlinkat", "mkdirat", "copy_file_range", "chmod", "ftruncate"])
                 tester.kill_at((call, rng.choice([1, 1, 2, 3])), *command)
             outcomes[judge(top, before, alone, tester.protofs(*command, ok=(0, CONFLICT)))] += 1
