@@ -60,6 +60,14 @@ static void place_done(struct place *place)
 	return 0;
 }
 
+[[nodiscard]] static int place_open_kept(const struct undo_plan *plan, const struct change *removal,
+					 struct place *ret)
+{
+	ret->name = undo_kept_name(removal, ret->path);
+	ret->at = fcntl(plan->files.kept, F_DUPFD_CLOEXEC, 0);
+	return ret->at < 0 ? -errno : 0;
+}
+
 static int result_of(int returned)
 {
 	return returned < 0 ? -errno : 0;
@@ -142,7 +150,8 @@ static int clear_slot(struct applying *self, struct action *action)
 {
 	if (mkdirat(place->at, place->name, S_IRWXU) < 0)
 		return -errno;
-	return inventory_is_record(place->path) ? 0 : copy_xattrs(plan, action->node->removal, place);
+	return inventory_is_record(place->path) ? 0
+						: copy_xattrs(plan, action->node->removal, place);
 }
 
 static int take_slot(struct applying *self, struct action *action)
@@ -313,10 +322,12 @@ static int restore_file(struct applying *self, struct action *action)
 	CLEANUP(place_done) struct place place = {.at = -1};
 	const struct trace_node *node = action->node;
 
-	if (node->is_gone || (action->name == NAME_RETURNS && node->inode & RECORD_ID_BIT) ||
+	if ((node->is_gone && !action->is_nameless) ||
+	    (action->name == NAME_RETURNS && node->inode & RECORD_ID_BIT) ||
 	    !(action_alters_file(action) || action->replaces || self->plan->options.touches))
 		return 0;
-	int r = place_open(self->plan, node->slot, false, &place);
+	int r = action->is_nameless ? place_open_kept(self->plan, node->removal, &place)
+				    : place_open(self->plan, node->slot, false, &place);
 	if (r == 0 && action->attributes & JOURNAL_OWNER)
 		r = restore_owner(action, &place);
 	if (r == 0 && action->restores_contents)

@@ -168,13 +168,20 @@ static bool was_remade(const struct trace_node *node)
 	       (node->is_filled_by_selection || step_undoes(node->filled->step));
 }
 
+/* The selection has changed a file by a name that is gone, and is not to return. Another name has that file. */
+static bool lives_elsewhere(const struct trace_node *node)
+{
+	return node->is_gone && node->is_touched && node->removal->flags & JOURNAL_LINKED &&
+	       (node_is_new(node) || !node->selected);
+}
+
 static bool needs_action(const struct undo_plan *plan, const struct trace_node *node)
 {
 	if (node->is_scratch && node->is_gone &&
 	    (plan->options.skips_scratch || !node->removal->is_selected))
 		return false;
 	if (node_is_new(node))
-		return !node->is_gone;
+		return !node->is_gone || lives_elsewhere(node);
 	return node->is_touched || node->is_filled_by_selection || was_remade(node) ||
 	       (node->selected && (node->is_gone || node->slot != node->old));
 }
@@ -187,7 +194,11 @@ static bool needs_action(const struct undo_plan *plan, const struct trace_node *
 	if (r < 0)
 		return r;
 	struct action *action = node->action;
-	if (node->is_gone) {
+	if (lives_elsewhere(node) && is_kept(plan, node->removal, &st) && st.st_nlink > 0) {
+		action->is_nameless = true;
+	} else if (node->is_gone && node_is_new(node)) {
+		return 0;
+	} else if (node->is_gone) {
 		plan_gone(plan, action, &st);
 	} else if (!find_present(plan, action, &st)) {
 		if (!node_is_new(node))
@@ -384,8 +395,9 @@ static int compare_actions(const void *a, const void *b)
 
 	for (struct trace_node *node = plan->trace.top.next; node; node = node->next) {
 		struct slot *slot = node->old;
-		if (node->is_gone && S_ISDIR(node->mode) && slot && !slot->node && !slot->directory->is_gone &&
-		    slot->directory->filled && trace_path(slot, TRACE_NOW, path) &&
+		if (node->is_gone && S_ISDIR(node->mode) && slot && !slot->node &&
+		    !slot->directory->is_gone && slot->directory->filled &&
+		    trace_path(slot, TRACE_NOW, path) &&
 		    undo_files_stat(&plan->files, path, &st) == 0 && S_ISDIR(st.st_mode) &&
 		    !trace_occupant(&plan->trace, slot, st.st_mode))
 			return -ENOMEM;

@@ -53,13 +53,15 @@ struct action {
 	enum name_action name;
 	bool replaces; /* the node takes the place of a new one */
 	bool is_equal; /* that one has the same contents and attributes, so only the inode changes */
+	bool is_nameless; /* its file is reached only through the removal of its name */
+	bool is_companion; /* it is NAME_REPLACED, since it belongs with contents that are replaced */
 	bool restores_contents;
 	struct version_of contents;
 	unsigned attributes; /* JOURNAL_MODE, JOURNAL_OWNER and JOURNAL_MTIME */
 	uint32_t mode, owner, group;
 	int64_t mtime_ns;
 	bool restores_xattrs;
-	bool copies_xattrs; /* first, from the directory that it was */
+	bool copies_xattrs;           /* first, from the directory that it was */
 	const struct change *history; /* the changes of its inode */
 
 	enum conflict conflict;

@@ -142,7 +142,8 @@ static bool regains_name(const struct change *change)
 
 	for (; change; change = change->next_of_inode)
 		if (change->is_selected)
-			added += (change->kind == JOURNAL_ADDED) - (change->kind == JOURNAL_REMOVED);
+			added +=
+				(change->kind == JOURNAL_ADDED) - (change->kind == JOURNAL_REMOVED);
 	return added <= 0;
 }
 
@@ -154,7 +155,8 @@ bool plan_has_later_work(struct undo_plan *plan, const struct action *action,
 		plan_first_of_inode(plan, node->inode ? node->inode : present->st_ino);
 
 	/* Another name keeps the file. The work in a directory has nodes of its own. */
-	if (S_ISDIR(node->mode) || (node->made->flags & JOURNAL_LINKED && (present->st_nlink > 1 || regains_name(changes))))
+	if (S_ISDIR(node->mode) || (node->made->flags & JOURNAL_LINKED &&
+				    (present->st_nlink > 1 || regains_name(changes))))
 		return false;
 	const struct aspect writes = aspect_of(changes, JOURNAL_WRITTEN, 0, true);
 	const struct aspect modes = aspect_of(changes, JOURNAL_ATTRIBUTES, JOURNAL_MODE, true);
@@ -251,8 +253,12 @@ static bool has_xattr(const struct undo_plan *plan, const struct action *action,
 	char path[2 * PATH_MAX], value[PATH_MAX];
 
 	(void)snprintf(path, sizeof(path), "%s/%s", plan->subject->mount.mountpoint, action->path);
+	if (action->is_nameless)
+		(void)snprintf(path, sizeof(path), "%s/" JOURNAL_KEPT_PATH "/%s",
+			       plan->subject->mount.mountpoint,
+			       undo_kept_name(action->node->removal, value));
 	const ssize_t size = lgetxattr(path, (const char *)change->data.data, value, sizeof(value));
-	if (action->node->is_gone || change->flags & JOURNAL_LOST)
+	if ((action->node->is_gone && !action->is_nameless) || change->flags & JOURNAL_LOST)
 		return false;
 	return change->flags & JOURNAL_EXISTED
 		       ? (size_t)size == old.size && memcmp(value, old.data, old.size) == 0
@@ -301,7 +307,8 @@ static bool lacks_xattrs(const struct undo_plan *plan, const struct action *acti
 	(void)snprintf(path, sizeof(path), "%s/%s", plan->subject->mount.mountpoint, action->path);
 	for (size_t i = 0; i < old.xattr_count; i++)
 		lacks |= !has_changed_xattr(changes, old.xattrs[i].name) &&
-			 lgetxattr(path, old.xattrs[i].name, nullptr, 0) != (ssize_t)old.xattrs[i].value.size;
+			 lgetxattr(path, old.xattrs[i].name, nullptr, 0) !=
+				 (ssize_t)old.xattrs[i].value.size;
 	return lacks;
 }
 

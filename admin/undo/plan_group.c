@@ -100,6 +100,28 @@ static void mark_stems(struct undo_plan *plan, const struct slot *slot, const st
 		stem->companion = stem->companion ? stem->companion : by;
 }
 
+/* A new journal must not stay beside an old database, whatever the user says about new files. */
+static void remove_companions(struct undo_plan *plan)
+{
+	struct slot *stem;
+
+	for (size_t i = 0; i < plan->count; i++) {
+		struct action *action = plan->actions[i];
+		for (size_t length = 0; action->name == NAME_GOES && S_ISREG(action->node->mode) &&
+					(stem = next_stem(plan, action->node->slot, &length));) {
+			const struct trace_node *main = stem->claimant ? stem->claimant
+								       : stem->node;
+			if (main && main->action && main->action->is_wanted &&
+			    (main->action->restores_contents ||
+			     (main->action->replaces && !main->action->is_equal)) &&
+			    holds_binary(plan, stem)) {
+				action->name = NAME_REPLACED;
+				action->is_companion = true;
+			}
+		}
+	}
+}
+
 /* A database and its journal return together or not at all. */
 static void check_companions(struct undo_plan *plan)
 {
@@ -169,6 +191,7 @@ void plan_spread_conflicts(struct undo_plan *plan)
 {
 	struct action *needed[2];
 
+	remove_companions(plan);
 	check_companions(plan);
 	for (bool has_spread = true; has_spread;) {
 		has_spread = false;

@@ -4,14 +4,13 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/attr.h"
-
 void trace_done(struct trace *trace)
 {
 	for (struct trace_node *node = trace->top.next, *next; node; node = next) {
 		next = node->next;
 		free(node);
 	}
+	hash_table_done(&trace->removed);
 	hash_table_free_all(&trace->slots, offsetof(struct slot, link));
 	*trace = (struct trace){};
 }
@@ -185,12 +184,18 @@ static void displace(struct slot *slot, const struct change *change)
 }
 
 /* The node that ADDED links again where it has been before, as an undo does. Or nullptr. */
-static struct trace_node *find_returning(const struct slot *slot, const struct change *added)
+static struct trace_node *find_returning(struct trace *trace, const struct slot *slot,
+					 const struct change *added)
 {
-	for (size_t i = 0; i < ARRAY_SIZE(slot->ghosts); i++)
-		if (slot->ghosts[i] && slot->ghosts[i]->is_gone &&
-		    slot->ghosts[i]->inode == added->inode)
-			return slot->ghosts[i];
+	for (struct hash_link *link =
+		     hash_table_find(&trace->removed, &added->inode, sizeof(added->inode));
+	     link; link = hash_table_find_next(link)) {
+		struct trace_node *node = HASH_ENTRY(link, struct trace_node, link);
+		if (node->slot == slot || node->old == slot) {
+			hash_table_remove(&trace->removed, link);
+			return node;
+		}
+	}
 	return nullptr;
 }
 
@@ -198,7 +203,7 @@ static struct trace_node *find_returning(const struct slot *slot, const struct c
 			     bool is_selected)
 {
 	displace(slot, change);
-	struct trace_node *node = find_returning(slot, change);
+	struct trace_node *node = find_returning(trace, slot, change);
 	if (node) {
 		if (is_selected && !node->selected) { /* without the selection it stays gone */
 			node->old = nullptr;
@@ -272,5 +277,7 @@ int trace_add(struct trace *trace, const struct change *change, bool is_selected
 		trace->moving[trace->moving[0] != nullptr] = node;
 	else
 		note_name(node, change, is_selected);
+	if (kind == JOURNAL_REMOVED && !S_ISDIR(node->mode))
+		hash_table_insert(&trace->removed, &node->link, &node->inode, sizeof(node->inode));
 	return 0;
 }

@@ -31,6 +31,7 @@ struct slot {
 };
 
 struct trace_node {
+	struct hash_link link;
 	struct slot *slot; /* where it is, or was last. nullptr for the top */
 	bool is_gone;
 	uint64_t inode; /* 0 until a change has named it */
@@ -63,6 +64,7 @@ struct trace_node {
 struct trace {
 	struct trace_node top, *last;
 	struct hash_table slots;
+	struct hash_table removed;    /* the files that are gone, by inode */
 	struct trace_node *moving[2]; /* between the two entries of a rename */
 };
 

@@ -7,7 +7,18 @@
 constexpr int LINES_MAX = 40; /* of one deed */
 constexpr int HIDDEN_LINES_MAX = 5;
 
-enum deed { BRING_BACK, MOVE_BACK, REPLACE, RESTORE, ATTRIBUTES, REMOVE, KEEP, CONFLICT, DEEDS };
+enum deed {
+	BRING_BACK,
+	MOVE_BACK,
+	REPLACE,
+	RESTORE,
+	ATTRIBUTES,
+	REMOVE_TOO,
+	REMOVE,
+	KEEP,
+	CONFLICT,
+	DEEDS
+};
 
 static const struct {
 	const char *text, *json;
@@ -18,6 +29,7 @@ static const struct {
 	[REPLACE] = {"replace", "replace", PART_CHANGES},
 	[RESTORE] = {"restore", "restore", PART_CHANGES},
 	[ATTRIBUTES] = {"reset", "reset", PART_CHANGES},
+	[REMOVE_TOO] = {"remove", "remove", PART_CHANGES},
 	[REMOVE] = {"remove", "remove", PART_REMOVALS},
 	[KEEP] = {"keep", "keep", PART_SPARED},
 	[CONFLICT] = {"conflict", "conflict", PART_CONFLICTS},
@@ -40,7 +52,7 @@ static enum deed deed_of(const struct action *action)
 	case NAME_SPARED:
 		return KEEP;
 	case NAME_REPLACED:
-		return DEEDS;
+		return action->is_companion ? REMOVE_TOO : DEEDS;
 	case NAME_STAYS:
 		break;
 	}

@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterator
 from typing import Any
 
-from lib import Store, protofs, run
+from lib import Store, check_eq, protofs, run
 from revert_lib import describe, timeless
 
 FILES = "mkdir -p src/lib; for i in 1 2 3; do echo good $i >src/$i.c; echo lib $i >src/lib/$i.h; done; echo notes >notes"
@@ -34,6 +34,16 @@ def last_steps(where: Any) -> str:
 
 
 def state(top: Any) -> Any:
-    """The files and records, without their times."""
+    """The files and records, without their times and the attributes that protofs computes."""
     records = os.path.join(top, ".protofs/atoms/by-name")
-    return timeless(describe(top, omit=r"^(\.protofs|atoms)$")), timeless(describe(records)) if os.path.exists(records) else None
+    files = describe(top, omit=r"^(\.protofs|atoms)$")
+    if os.path.exists(records):
+        files |= {f"/atoms{name}": file for name, file in describe(records).items() if name}
+    return {name: file._replace(xattrs={key: value for key, value in file.xattrs.items() if not key.startswith("user.protofs.")})
+            for name, file in timeless(files).items()}
+
+
+def check_state(top: Any, want: Any, what: str) -> None:
+    got = state(top)
+    paths = sorted(path for path in got.keys() | want.keys() if got.get(path) != want.get(path))
+    check_eq({path: got.get(path) for path in paths[:2]}, {path: want.get(path) for path in paths[:2]}, f"{what}, in {paths[:10]}")

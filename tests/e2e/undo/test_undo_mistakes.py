@@ -2,16 +2,16 @@
 import contextlib
 import json
 import os
+import re
 import sqlite3
 
 import pytest
 
-from cluster_lib import wait_same
+from cluster_lib import Cluster, wait_same
 from lib import (MIB, OWN_PID_NAMESPACE, acl, check, check_eq, check_in, let_time_pass, need, need_root, protofs,
                  random_bytes, read, refused, run, write)
 from revert_lib import Tester
-from undo_lib import CONFLICT, FILES, GIT, command, last_steps, log, mounted, state
-from writers_lib import shared
+from undo_lib import CONFLICT, FILES, GIT, check_state, command, last_steps, log, mounted, state
 
 RECORDS = "mkdir -p atoms/by-name/d; echo 1 >atoms/by-name/a.json; echo 2 >atoms/by-name/d/b.json; chmod 600 atoms/by-name/a.json"
 MISTAKES = {
@@ -58,22 +58,22 @@ def test_an_ordinary_user_undoes_and_redoes_a_mistake(name):
         spoiled, steps = state(user.mnt), last_steps(user.mnt)
         check(spoiled != before, "the mistake has changed nothing")
         redo = user.protofs("undo", steps, "--yes", "--remove").out.split()[-1]
-        check_eq(state(user.mnt), before, "the files after the undo")
+        check_state(user.mnt, before, "the files after the undo")
         check_in("Nothing to undo", user.protofs("undo", steps).out, "a second undo")
         user.protofs("undo", redo, "--yes", "--remove")
-        check_eq(state(user.mnt), spoiled, "the files after the undo was undone")
+        check_state(user.mnt, spoiled, "the files after the undo was undone")
 
 
 def test_attributes_of_directories_return():
     with mounted() as mnt:
         command(mnt, FILES)
-        os.setxattr(mnt / "src", "system.posix_acl_default", acl(7, 5, 5, 0, {4321: 5}))
+        os.setxattr(mnt / "src", "system.posix_acl_default", acl(7, 5, 5, 0, [(4321, 5)]))
         os.setxattr(mnt / "src/lib", "user.long", random_bytes(3000))
-        os.setxattr(mnt / "notes", "system.posix_acl_access", acl(6, 0, 4, 0, {4321: 4}))
+        os.setxattr(mnt / "notes", "system.posix_acl_access", acl(6, 0, 4, 0, [(4321, 4)]))
         before = state(mnt)
         command(mnt, "rm -r src; python3 -c \"import os; os.removexattr('notes', 'system.posix_acl_access')\"")
         undo(mnt, last_steps(mnt), "--yes")
-        check_eq(state(mnt), before, "the files")
+        check_state(mnt, before, "the files")
 
 
 def test_owners_return():
@@ -83,7 +83,7 @@ def test_owners_return():
         before = state(mnt)
         command(mnt, "chown -R 7:8 notes src; rm -r src/lib")
         undo(mnt, last_steps(mnt), "--yes")
-        check_eq(state(mnt), before, "the files")
+        check_state(mnt, before, "the files")
 
 
 def test_other_work_stays():
@@ -120,11 +120,11 @@ def test_a_script_gets_the_plan_and_the_command():
         asked = refused("undo", steps, "notes", "it's new", says=["Nothing was changed"], cwd=mnt).out
         for line in "restore     notes", "remove      it's new":
             check_in(line, asked, "the plan")
-        check_eq(state(mnt), spoiled, "the files after the refusal")
+        check_state(mnt, spoiled, "the files after the refusal")
         check_in("The new files stay", undo(mnt, steps, "--yes").out, "an undo without --remove")
         check(os.path.exists(mnt / "it's new"), "a new file has gone without its own yes")
         run(["bash", "-c", asked.split("To do this: ")[1].replace("protofs", os.environ["PROTOFS"])], cwd=mnt)
-        check_eq(state(mnt), before, "the files after the printed command")
+        check_state(mnt, before, "the files after the printed command")
 
 
 def test_a_path_limits_the_undo():
@@ -134,9 +134,9 @@ def test_a_path_limits_the_undo():
         command(mnt, "rm -r src notes")
         steps = last_steps(mnt)
         undo(mnt, steps, "src/lib/1.h")
-        check_eq(sorted(state(mnt)[0]), ["", "/src", "/src/lib", "/src/lib/1.h"], "the paths")
+        check_eq(sorted(state(mnt)), ["", "/src", "/src/lib", "/src/lib/1.h"], "the paths")
         undo(mnt, steps)
-        check_eq(state(mnt), before, "the files after the rest")
+        check_state(mnt, before, "the files after the rest")
 
 
 @pytest.mark.parametrize("later", ["echo theirs >>notes", "sed -i s/o/a/ notes", "rm notes"])
@@ -150,16 +150,16 @@ def test_a_conflict_changes_nothing_and_is_named(mistake, later):
         command(mnt, later)
         theirs, present = last_steps(mnt), state(mnt)
         said = refused("undo", steps, "--yes", code=CONFLICT, cwd=mnt).out
-        check_in(f"conflict    notes: it has changed since, in step {theirs} ", said, "the conflict")
-        check_eq(state(mnt), present, "the files after the conflict")
+        check(re.search(f"conflict    notes: .*, in step {theirs} ", said), f"the conflict is not named: {said}")
+        check_state(mnt, present, "the files after the conflict")
 
         copy = json.loads(undo(mnt, steps, "--yes", "--keep-newer", "--json").out)["copies"][0]["path"]
         check_eq((read(mnt / copy), read(mnt / "src/1.c")), (b"notes\n", b"good 1\n"), "the old versions")
-        check_eq(state(mnt)[0].get("/notes"), present[0].get("/notes"), "the newer version")
+        check_eq(state(mnt).get("/notes"), present.get("/notes"), "the newer version")
         os.unlink(mnt / copy)
         undo(mnt, theirs, "--yes")
         undo(mnt, steps, "--yes")
-        check_eq(state(mnt), before, "the files after both were undone")
+        check_state(mnt, before, "the files after both were undone")
 
 
 def test_what_cannot_be_done_is_refused():
@@ -223,12 +223,12 @@ def test_each_kill_is_finished_by_a_repeat():
             before, args = prepare(str(number))
             tester.kill_at(call, *args)
             tester.protofs(*args)
-            check_eq(state(mnt / str(number)), before, f"the files after a kill at {call}")
+            check_state(mnt / str(number), before, f"the files after a kill at {call}")
 
 
 def test_a_mistake_is_undone_after_a_crash_and_a_collection():
     with mounted() as mnt:
-        command(mnt, f"{FILES}; {RECORDS}")
+        command(mnt, f"{FILES}; {RECORDS}; sync .")
         before = state(mnt)
         command(mnt, "rm -r src atoms/by-name/d; echo oops >notes; echo 5 >atoms/by-name/a.json; sync notes")
         steps = last_steps(mnt)
@@ -236,7 +236,7 @@ def test_a_mistake_is_undone_after_a_crash_and_a_collection():
         mnt.start()
         protofs("gc", "--atoms", "--compact", mnt)
         undo(mnt, steps, "--yes")
-        check_eq(state(mnt), before, "the files")
+        check_state(mnt, before, "the files")
 
 
 def test_a_caller_in_another_pid_namespace():
@@ -249,15 +249,15 @@ def test_a_caller_in_another_pid_namespace():
         check_eq(log(mnt)[0]["program"], "unknown", "the program")
         check_in("bring back  src/", refused("undo", says=["needs a yes"], cwd=mnt).out, "the proposal")
         undo(mnt, last_steps(mnt))
-        check_eq(state(mnt), before, "the files")
+        check_state(mnt, before, "the files")
 
 
 def test_any_member_undoes_the_mistake_of_another_after_a_failover():
-    with shared() as cluster:
+    with Cluster(3, "writers=any") as cluster:
         old, (first, second) = cluster.leader(), cluster.followers()
-        command(first, f"{FILES}; {RECORDS}")
+        command(first, f"{FILES}; {RECORDS}".replace("atoms", ".protofs/atoms"))
         before = state(first)
-        command(first, "rm -r src atoms/by-name/a.json; echo oops >notes")
+        command(first, "rm -r src .protofs/atoms/by-name/a.json; echo oops >notes")
         line = log(second)[0]
         check_eq((line["program"], line["member"]), ("rm", first.state()["node"]), "who has made the mistake")
         command(old, "echo theirs >other")
@@ -268,4 +268,4 @@ def test_any_member_undoes_the_mistake_of_another_after_a_failover():
         wait_same([first, second])
         check_eq(read(first / "other"), b"theirs\n", "the other member's work")
         os.unlink(first / "other")
-        check_eq(state(second), before, "the files")
+        check_state(second, before, "the files")
