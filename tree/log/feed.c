@@ -153,7 +153,10 @@ int feed_append(struct transaction *txn, struct feed_head *head, const struct tr
 	if (size > sizeof(value))
 		return -EFBIG;
 	store_le64(value, head->newest.checksum);
-	store_le64(value + 8, (uint64_t)index_now_ns(txn->log->index));
+	/* The coarse clock could date a change before a time that `revert --at` gets. */
+	const int64_t exact_ns = head->feed == FEED_JOURNAL ? (int64_t)clock_wall_ns() : 0;
+	const int64_t now_ns = index_now_ns(txn->log->index);
+	store_le64(value + 8, (uint64_t)(exact_ns > now_ns ? exact_ns : now_ns));
 	store_le64(value + 16, change->inode);
 	value[24] = (uint8_t)change->flags;
 	store_le16(value + 25, (uint16_t)change->path.size);
