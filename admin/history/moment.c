@@ -37,11 +37,6 @@ void moment_done(struct moment *state)
 	state->changed_ns = state->parents_ns = 0;
 }
 
-bool moment_is_automatic(const struct moment *state)
-{
-	return state->source == MOMENT_BUCKET || text_after(state->snapshot, UNDO_PREFIX);
-}
-
 bool moment_names_rescue(const char *name)
 {
 	return text_after(name, UNDO_PREFIX) && strchr(name, '.');

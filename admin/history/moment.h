@@ -11,13 +11,15 @@
 
 #include "base/clock.h"
 
-enum moment_source { MOMENT_PRESENT, MOMENT_SNAPSHOT, MOMENT_BUCKET };
+enum moment_source { MOMENT_PRESENT, MOMENT_SNAPSHOT, MOMENT_BUCKET, MOMENT_JOURNAL };
 
 struct moment {
 	enum moment_source source;
 	char snapshot[NAME_MAX + 1];
 	int64_t time_ns;
-	int64_t next_ns; /* the time of the next snapshot, or 0 */
+	int64_t next_ns; /* the time of the next snapshot or change, or 0 */
+	/* A state of the journal is only a label, and cannot be read. This step has ended it, or is 0. */
+	uint64_t step;
 
 	enum moment_depth {
 		MOMENT_UNREAD,
@@ -42,9 +44,7 @@ static inline int64_t moment_ns_of(struct timespec time)
 
 /* Forgets what was read, and keeps the source. */
 void moment_done(struct moment *state);
-/* Whether it was saved at an instant that no user has chosen. */
-bool moment_is_automatic(const struct moment *state);
-/* Whether the snapshot NAME was taken before a destruction. Listings give those their fraction. */
+/* Whether release 0.8.0 took the snapshot NAME before a destruction. Listings give those their fraction. */
 bool moment_names_rescue(const char *name);
 /* Replaces TO. */
 [[nodiscard]] int moment_copy(struct moment *to, const struct moment *from);

@@ -1,9 +1,9 @@
 /*
- * The work of `protofs revert`, which plans everything before it changes anything:
+ * `protofs revert` from a snapshot or the bucket; admin/undo/rewind.h has the journal as its source. It plans
+ * everything before it changes anything:
  *
  *   revert_choose.c   picks the state to go back to
- *   revert_plan.c     lists the changes, with revert_links.c, revert_database.c, revert_companions.c
- *                     and revert_transient.c
+ *   revert_plan.c     lists the changes, with revert_links.c, revert_database.c and revert_companions.c
  *   revert_check.c    collects the obstacles
  *   revert_stage.c    copies the files that return into a private directory
  *   revert_apply.c    saves the present, and makes the changes
@@ -24,6 +24,7 @@
 
 #include <stdatomic.h>
 
+#include "admin/branch/stage.h"
 #include "admin/history/timeline.h"
 #include "admin/target/snapshots.h"
 
@@ -85,7 +86,7 @@ struct revert {
 	struct reterr *err;
 
 	struct moment present, past;
-	bool undoes_revert; /* PAST is what an earlier revert of these paths has replaced */
+	int64_t before_ns; /* if set, only older states count, since the journal has led there */
 	struct revert_changes changes;
 	struct revert_strays strays;
 	const char *doubt; /* why the user must confirm the changes, or nullptr */
@@ -97,7 +98,13 @@ struct revert {
 };
 
 void revert_done(struct revert *revert);
-/* Chooses PAST, lists CHANGES, and logs what it will leave alone. Writes nothing. */
+/* Looks at the present, and adds the side files of the named databases to the subject. */
+[[nodiscard]] int revert_begin(struct revert *revert);
+/* Sets PAST to a snapshot or a recovery point. -ERANGE: none is as old as the time. */
+[[nodiscard]] int revert_choose(struct revert *revert);
+/* Forgets PAST, CHANGES and DOUBT. */
+void revert_forget_plan(struct revert *revert);
+/* Chooses PAST unless that is done, lists CHANGES, and logs what it will leave alone. Writes nothing. */
 [[nodiscard]] int revert_plan(struct revert *revert);
 /* Fails if the changes would not all succeed. Logs each of several obstacles. Writes nothing. */
 [[nodiscard]] int revert_check(struct revert *revert);
@@ -106,6 +113,12 @@ void revert_done(struct revert *revert);
 /* Makes the changes durably. A nonzero STOP gives -EINTR, unless they have begun. Sets the umask. */
 [[nodiscard]] int revert_apply(struct revert *revert, const atomic_int *stop);
 
+/* Saves the present as a snapshot, and sets SAVED and SAVED_AS. */
+[[nodiscard]] int revert_save(struct revert *revert, struct reterr *err);
+/* Removes the staging directory, and logs a failure. */
+void revert_remove_stage(const struct stage *stage);
+/* Explains R, unless it is no error or has been explained. Returns R. */
+int revert_failed(const struct revert *revert, int r, const char *path);
 /* Returns RET: where the user finds PATH afterwards. */
 const char *revert_show(const struct revert *revert, const char *path,
 			char ret[static SUBJECT_SHOWN_SIZE]);

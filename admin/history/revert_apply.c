@@ -124,7 +124,7 @@ static bool is_directory_in(const struct moment *state, const char *path)
 	return found < 0 ? found : 0;
 }
 
-/* A later revert looks for the note in the directory that all paths share. The records have none. */
+/* The staging directory lies in the one that all paths share. The records have none. */
 [[nodiscard]] static int choose_directory(struct job *job)
 {
 	const struct revert *revert = job->revert;
@@ -211,7 +211,7 @@ static const char *stage_key(const struct job *job, char ret[static STAGE_KEY_SI
 	int r = choose_directory(job);
 	if (r == 0)
 		r = lock_stage(job);
-	/* Without copies, it would only hold the note. Deleting must work on a full disk too. */
+	/* Without copies, it only excludes other reverts. Deleting must work on a full disk too. */
 	if (!*job->files.name && !*job->records.name && job->stage.parent >= 0) {
 		if (r == -ENOSPC && !job->revert->options.discard)
 			return reterr_set(
@@ -244,30 +244,29 @@ static bool is_undeletion(const struct job *job)
 	return true;
 }
 
-[[nodiscard]] static int save_present(const struct job *job)
+int revert_save(struct revert *revert, struct reterr *err)
 {
-	struct revert *revert = job->revert;
-	const bool replaces = !is_undeletion(job);
-	/* An undeletion has nothing to save. If the snapshot expires, it is taken for its note. */
-	const bool saves = !revert->options.discard &&
-			   (replaces || target_snapshot_has_undo(revert->subject->target));
-	struct reterr why;
 	int r = -EEXIST;
 
 	/* Another revert can take the name of this millisecond. */
 	for (int tries = 0; r == -EEXIST && tries < SAVE_TRIES_MAX; tries++) {
 		clock_sleep_ms(tries > 0);
-		why = (struct reterr){};
+		*err = (struct reterr){};
 		(void)target_snapshot_name(REVERT_SAVED_PREFIX, revert->saved_as);
-		r = job->stage.fd < 0 ? 0 : revert_note_write(revert, &job->stage, job->directory);
-		if (r < 0 && r != -ENOSPC && r != -EDQUOT)
-			return r;
-		r = saves ? target_snapshot_create_undo(revert->subject->target, revert->saved_as,
-							&why)
-			  : 0;
+		r = target_snapshot_create_undo(revert->subject->target, revert->saved_as, err);
 	}
-	if (!saves || !replaces)
+	revert->saved = r == 0 ? REVERT_IN_SNAPSHOT : REVERT_UNSAVED;
+	return r;
+}
+
+[[nodiscard]] static int save_present(const struct job *job)
+{
+	struct revert *revert = job->revert;
+	struct reterr why;
+
+	if (revert->options.discard || is_undeletion(job))
 		return 0;
+	const int r = revert_save(revert, &why);
 	if (r < 0 && r != -EACCES)
 		return reterr_set(revert->err, r,
 				  "cannot save the present state (--discard omits that): %s",

@@ -2,10 +2,8 @@
  * An SQLite database is its file together with the write-ahead log or rollback journal beside it. With
  * the side files of another time, SQLite loses commits or corrupts it. So all of them return together.
  */
-#include <endian.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "admin/history/revert_internal.h"
@@ -172,89 +170,4 @@ bool revert_meets_log(const struct revert *revert, const struct revert_change *c
 
 	return (change->now || inventory_find(&revert->present.files, database)) &&
 	       (find_log(&revert->present, database) || find_log(&revert->past, database));
-}
-
-static size_t number_at(const uint8_t *bytes)
-{
-	uint32_t number;
-
-	memcpy(&number, bytes, sizeof(number));
-	return be32toh(number);
-}
-
-/*
- * Writes the pages of LOG into DATABASE, as a checkpoint does. Big-endian:
- *
- *    header  32 bytes; the page size is at 8, and the salt at 16
- *    frame   the page's number, 4 other bytes, the salt, 8 other bytes, and the page
- *
- * Frames with another salt are left from before the last checkpoint.
- */
-static void apply_log(struct slice log, uint8_t *database, size_t size)
-{
-	constexpr int HEADER_SIZE = 32;
-	constexpr int FRAME_HEADER_SIZE = 24;
-	constexpr int SALT_SIZE = 8;
-	struct slice header, frame;
-
-	if (slice_take(&log, HEADER_SIZE, &header) < 0)
-		return;
-	const size_t page_size = number_at(header.data + 8);
-	while (page_size > 0 && slice_take(&log, FRAME_HEADER_SIZE + page_size, &frame) == 0 &&
-	       memcmp(frame.data + 8, header.data + 16, SALT_SIZE) == 0) {
-		const size_t index = number_at(frame.data) - 1;
-		if (index < size / page_size)
-			memcpy(database + index * page_size, frame.data + FRAME_HEADER_SIZE,
-			       page_size);
-	}
-}
-
-/*
- * Whether a checkpoint has made the present DATABASE of that in PAST. A rescue precedes the checkpoint
- * but not the commits in the log, so it is no earlier version. In doubt, the result is false.
- */
-static bool is_checkpoint_of(struct revert *revert, struct moment *past, const char *database)
-{
-	constexpr uint64_t COMPARED_MAX = 16 << 20;
-	const struct inventory_entry *now = inventory_find(&revert->present.files, database);
-	const struct inventory_entry *then = inventory_find(&past->files, database);
-	const struct inventory_entry *log = find_log(past, database);
-
-	if (!now || !then || !log || find_log(&revert->present, database) ||
-	    now->attr.size > COMPARED_MAX || log->attr.size > COMPARED_MAX ||
-	    equality_compare_attrs(&now->attr, &then->attr) & (DIFFERS_IN_MODE | DIFFERS_IN_OWNER))
-		return false;
-	CLEANUP(comparison_done)
-	struct comparison comparison = {.subject = revert->subject,
-					.from = &revert->present,
-					.to = past,
-					.download_err = &(struct reterr){}};
-	const size_t size = (size_t)now->attr.size, log_size = (size_t)log->attr.size;
-	uint8_t *old = calloc(1, 2 * size + log_size + 1);
-	if (!old)
-		return false;
-	uint8_t *present = old + size, *frames = present + size;
-	bool is_equal = comparison_peek(&comparison, past, database, old, size) >= 0 &&
-			comparison_peek(&comparison, past, log->path, frames, log_size) >= 0 &&
-			comparison_peek(&comparison, &revert->present, database, present, size) >=
-				0;
-	if (is_equal) {
-		apply_log((struct slice){frames, log_size}, old, size);
-		is_equal = size > 0 && memcmp(old, present, size) == 0;
-	}
-	free(old);
-	return is_equal;
-}
-
-/* The index holds no rows. Neither does a log that SQLite has removed after its last checkpoint. */
-bool revert_holds_no_rows(struct revert *revert, struct moment *past,
-			  const struct revert_change *change)
-{
-	const char *suffix = revert_side_suffix(change->path);
-
-	if (suffix && subject_find(revert->subject, change->path)->implied &&
-	    (strcmp(suffix, suffixes[SIDE_SHM]) == 0 ||
-	     (strcmp(suffix, suffixes[SIDE_WAL]) == 0 && change->change == '+')))
-		return true;
-	return is_checkpoint_of(revert, past, stem_of(change->path, (char[PATH_MAX]){}));
 }

@@ -19,11 +19,6 @@ static inline bool revert_keeps_file(const struct revert_change *change)
 	return change->kept && change->now && change->kept->attr.inode == change->now->attr.inode;
 }
 
-/* ---- revert_choose.c ------------------------------------------------------------------------- */
-
-/* Sets PAST. The present has been read. */
-[[nodiscard]] int revert_choose(struct revert *revert);
-
 /* ---- revert_plan.c --------------------------------------------------------------------------- */
 
 void revert_changes_done(struct revert_changes *changes);
@@ -41,8 +36,6 @@ bool revert_is_set_aside(const char *path);
 struct timespec revert_time_of(const struct revert *revert, const struct revert_change *change);
 /* Whether this user may take snapshots. Otherwise replaced files stay beside the new ones. */
 bool revert_may_snapshot(const struct revert *revert);
-/* Explains R, unless it is no error or has been explained. Returns R. */
-int revert_failed(const struct revert *revert, int r, const char *path);
 
 /* ---- revert_links.c -------------------------------------------------------------------------- */
 
@@ -61,9 +54,6 @@ const char *revert_side_suffix(const char *path);
 				     char ret[static PATH_MAX]);
 /* Adds the files that belong to the named ones in STATE to the subject. Returns 1 if it has grown. */
 [[nodiscard]] int revert_add_databases(struct revert *revert, struct moment *state);
-/* Whether CHANGE, which leads to PAST, is of a database and makes no difference to its rows. */
-bool revert_holds_no_rows(struct revert *revert, struct moment *past,
-			  const struct revert_change *change);
 /* Whether CHANGE alters what is left of a database that has a write-ahead log in either state. */
 bool revert_meets_log(const struct revert *revert, const struct revert_change *change);
 
@@ -73,44 +63,6 @@ bool revert_meets_log(const struct revert *revert, const struct revert_change *c
 [[nodiscard]] int revert_imply_companions(struct revert *revert);
 /* Fills STRAYS. The changes have their times. */
 [[nodiscard]] int revert_find_strays(struct revert *revert);
-
-/* ---- revert_transient.c ---------------------------------------------------------------------- */
-
-/* Whether the past file THEN has another name now, as the temporary file of an editor has. */
-bool revert_was_renamed(const struct revert *revert, const struct inventory_entry *then);
-/* Whether THEN, which the present lacks, has existed in PAST only because a program was at work. */
-bool revert_is_transient(const struct revert *revert, const struct moment *past,
-			 const struct inventory_entry *then);
-/* Whether the name of PATH is that of such a file. */
-bool revert_may_be_transient(const struct revert *revert, const char *path);
-/* Whether the CHANGES that lead to PAST would bring back none of the user's work. */
-bool revert_is_only_bookkeeping(struct revert *revert, struct moment *past,
-				const struct revert_changes *changes);
-
-/* ---- revert_note.c --------------------------------------------------------------------------- */
-
-/*
- * While a revert changes files, its staging directory has a note. The snapshots of that time keep it,
- * which lets a later revert tell this one's changes from a user's.
- */
-struct revert_note {
-	struct moment source; /* the state that it has brought back; unread */
-	char saved_as[TARGET_SNAPSHOT_NAME_SIZE];
-	int64_t time_ns;
-	struct inventory paths; /* sorted */
-};
-
-void revert_note_done(struct revert_note *note);
-[[nodiscard]] int revert_note_write(const struct revert *revert, const struct stage *stage,
-				    const char *directory);
-/*
- * Returns 1 if STATE, which has been read, was saved during a revert of a part of the subject. RET
- * starts zeroed. The TIMELINE is that of STATE.
- */
-[[nodiscard]] int revert_note_find(struct revert *revert, const struct timeline *timeline,
-				   struct moment *state, struct revert_note *ret);
-/* Whether PATH lies within one of the sorted PATHS. */
-bool revert_paths_contain(const struct inventory *paths, const char *path);
 
 /* ---- revert_check.c -------------------------------------------------------------------------- */
 
@@ -134,8 +86,6 @@ const char *revert_copy_path(const struct revert_copy *copy, const char *path,
 			     char ret[static PATH_MAX]);
 /* The whole of revert_apply() with the option TO. */
 [[nodiscard]] int revert_copy_out(struct revert *revert, const atomic_int *stop);
-/* Removes the staging directory, and logs a failure. */
-void revert_remove_stage(const struct stage *stage);
 
 /* ---- revert_file.c --------------------------------------------------------------------------- */
 

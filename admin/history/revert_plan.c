@@ -113,15 +113,6 @@ static void keep_covered(const struct revert *revert, struct revert_changes *cha
 	}
 }
 
-static void omit_transient(const struct revert *revert, const struct moment *past,
-			   struct revert_changes *changes)
-{
-	for (size_t i = 0; i < changes->count; i++)
-		if (changes->items[i].change == '+' &&
-		    revert_is_transient(revert, past, changes->items[i].then))
-			changes->items[i].change = 0;
-}
-
 /* A named path that the past lacks is not deleted. */
 static void keep_new_paths(const struct revert *revert, const struct moment *past,
 			   struct revert_changes *changes)
@@ -226,7 +217,6 @@ int revert_list(struct revert *revert, struct moment *past, struct revert_change
 		return r;
 	keep_covered(revert, ret);
 	keep_new_paths(revert, past, ret);
-	omit_transient(revert, past, ret);
 	r = keep_by_options(revert, &comparison, &differences, ret);
 	revert_changes_sort(ret);
 	return r < 0 ? r : revert_plan_links(revert, &comparison, ret);
@@ -506,11 +496,8 @@ static void warn_of_omitted(const struct revert *revert)
 				    !revert_changes_find(&revert->changes, parent))
 			continue;
 		log_warning(
-			"leaving out '%s', which %s",
-			subject_show(revert->subject, then->path, shown),
-			revert_is_transient(revert, &revert->past, then)
-				? "looks like a lock or temporary file: name it to bring it back"
-				: "cannot return without a change to another path");
+			"leaving out '%s', which cannot return without a change to another path",
+			subject_show(revert->subject, then->path, shown));
 	}
 }
 
@@ -556,7 +543,7 @@ static bool has_directory(const struct moment *state, const char *path)
 	return r;
 }
 
-int revert_plan(struct revert *revert)
+int revert_begin(struct revert *revert)
 {
 	const char *to = revert->options.to;
 	struct stat st;
@@ -566,10 +553,23 @@ int revert_plan(struct revert *revert)
 		return reterr_set(revert->err, -ENOTDIR,
 				  "with several paths, --to must name an existing directory");
 	revert->present.time_ns = INT64_MAX;
-	int r = read_with_databases(revert, &revert->present);
+	int r = moment_read(revert->subject, &revert->present, MOMENT_SHALLOW);
+	if (r == 0)
+		r = revert_add_databases(revert, &revert->present);
+	if (r <= 0)
+		return r;
+	moment_done(&revert->present);
+	return moment_read(revert->subject, &revert->present, MOMENT_SHALLOW);
+}
+
+int revert_plan(struct revert *revert)
+{
+	const char *to = revert->options.to;
+
+	int r = moment_read(revert->subject, &revert->present, MOMENT_WHOLE);
 	if (r == 0 && !to)
 		r = refuse_closed(revert, &revert->present);
-	if (r == 0)
+	if (r == 0 && revert->past.source == MOMENT_PRESENT)
 		r = revert_choose(revert);
 	if (r == 0)
 		r = read_with_databases(revert, &revert->past);
@@ -593,11 +593,18 @@ int revert_plan(struct revert *revert)
 	return r < 0 ? r : find_subtrees(revert);
 }
 
-void revert_done(struct revert *revert)
+void revert_forget_plan(struct revert *revert)
 {
 	revert_changes_done(&revert->changes);
+	moment_done(&revert->past);
+	revert->past = (struct moment){};
+	revert->doubt = nullptr;
+}
+
+void revert_done(struct revert *revert)
+{
+	revert_forget_plan(revert);
 	free(revert->strays.items);
 	inventory_done(&revert->strays.differing);
 	moment_done(&revert->present);
-	moment_done(&revert->past);
 }

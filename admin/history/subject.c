@@ -294,7 +294,8 @@ bool subject_matches(const struct subject *subject, const struct subject_exclusi
 	}
 	if (!text_skip(&pattern, "./"))
 		(void)text_skip(&pattern, "/");
-	return fits(pattern, rest_of(subject_find(subject, path), path));
+	const struct subject_path *of = subject_find(subject, path);
+	return of && fits(pattern, rest_of(of, path));
 }
 
 bool subject_excludes(const struct subject *subject, const char *path)
@@ -303,6 +304,21 @@ bool subject_excludes(const struct subject *subject, const char *path)
 		if (subject_matches(subject, &subject->exclusions.items[i], path))
 			return true;
 	return false;
+}
+
+bool subject_covers(const struct subject *subject, const char *path)
+{
+	const struct subject_path *of = subject_find(subject, path);
+	char prefix[PATH_MAX];
+
+	if (!of || subject->exclusions.count == 0)
+		return of;
+	(void)snprintf(prefix, sizeof(prefix), "%s", path);
+	for (; *prefix && strlen(prefix) >= strlen(of->path);
+	     prefix[inventory_parent_length(prefix)] = '\0')
+		if (subject_excludes(subject, prefix))
+			return false;
+	return true;
 }
 
 /* ---- Output ---------------------------------------------------------------------------------- */

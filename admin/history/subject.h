@@ -55,10 +55,12 @@ void subject_drop_files(struct subject *subject);
 
 /* The subject's path that PATH lies within, or nullptr. */
 const struct subject_path *subject_find(const struct subject *subject, const char *path);
-/* Whether EXCLUSION matches PATH, which lies within the subject. */
+/* Whether EXCLUSION matches PATH itself. */
 bool subject_matches(const struct subject *subject, const struct subject_exclusion *exclusion,
 		     const char *path);
 bool subject_excludes(const struct subject *subject, const char *path);
+/* Whether PATH lies within the subject, and not within an excluded path. */
+bool subject_covers(const struct subject *subject, const char *path);
 
 constexpr int SUBJECT_SHOWN_SIZE = 2 * PATH_MAX;
 /* Returns RET: PATH as the user would write it. */

@@ -317,20 +317,11 @@ struct filter {
 	int result;
 };
 
-static bool is_in_subject(const struct subject *subject, char *path)
+static bool is_in_subject(const struct subject *subject, const char *path)
 {
-	if (strstr(path, STAGE_PREFIX) ||
-	    (selection_is_below(path, LAYOUT_DIRECTORY) && !inventory_is_record(path)))
-		return false;
-	const struct subject_path *of = subject_find(subject, path);
-	bool excluded = !of;
-	for (size_t end = strlen(path); !excluded && end >= MAX(1, strlen(of->path)); end--) {
-		const char next = path[end];
-		path[end] = '\0';
-		excluded = (!next || next == '/') && subject_excludes(subject, path);
-		path[end] = next;
-	}
-	return !excluded;
+	return !strstr(path, STAGE_PREFIX) &&
+	       (!selection_is_below(path, LAYOUT_DIRECTORY) || inventory_is_record(path)) &&
+	       subject_covers(subject, path);
 }
 
 static void add_if_in_subject(void *arg, char change, const char *listed)

@@ -11,8 +11,6 @@
 #include "codec/time_spec.h"
 #include "process/views.h"
 
-constexpr int REFUSAL_RECENT_S = 600;
-
 /* Writes RET only if the status has a reason. */
 static void advise_by_status(const struct subject *subject, char ret[static TIMELINE_ADVICE_SIZE])
 {
@@ -22,21 +20,10 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 	if (views_read_stats(target_mount_of(subject->target)->top, &status) < 0)
 		return;
 	const uint64_t deleted_s = json_get_uint(status, "undo_deleted_seconds");
-	const uint64_t refused_s = json_get_uint(status, "rescues_refused_seconds");
-	const char *rescues = json_get_text(status, "rescues");
 	if (deleted_s > 0)
 		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
 			       "; undo snapshots were deleted to free disk space, last at %s",
 			       time_spec_format(deleted_s * SECOND_NS, 0, time));
-	else if (strcmp(rescues, "suspended") == 0 || strcmp(rescues, "failing") == 0)
-		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
-			       "; snapshots before deletions are %s, as `protofs status` explains",
-			       rescues);
-	else if (refused_s > 0 && refused_s + REFUSAL_RECENT_S > clock_wall_ns() / SECOND_NS)
-		(void)snprintf(
-			ret, TIMELINE_ADVICE_SIZE,
-			"; a program has recently destroyed so many versions under a second old that not all were saved, last at %s",
-			time_spec_format(refused_s * SECOND_NS, 0, time));
 }
 
 /* Returns nullptr unless the user may have meant other files. */
@@ -64,9 +51,12 @@ const char *timeline_advice(const struct timeline *timeline, char ret[static TIM
 	if (advice)
 		return advice;
 	if (!target_snapshot_has_undo(subject->target))
-		advice = "; `protofs config set MNT undo=yes` takes snapshots from now on";
+		advice = "; `protofs config set MNT undo=yes` keeps earlier versions from now on";
+	else if (timeline->count > 1)
+		advice = "; `protofs log PATH` lists its recent changes";
 	else
-		advice = timeline->count > 1 ? "" : "; there is no snapshot yet";
+		advice =
+			"; there is no snapshot yet, and `protofs log PATH` lists its recent changes";
 	(void)snprintf(ret, TIMELINE_ADVICE_SIZE, "%s", advice);
 	advise_by_status(subject, ret);
 	return ret;

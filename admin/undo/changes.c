@@ -66,6 +66,13 @@ const char *step_program(const struct step *step)
 	return step->count > 0 ? step->chain[0].name : "unknown";
 }
 
+bool steps_share_process(const struct step *a, const struct step *b)
+{
+	if (a->count == 0 || b->count == 0)
+		return a->count == b->count && a->uid == b->uid;
+	return a->machine == b->machine && author_same_process(a->chain, b->chain);
+}
+
 bool step_undoes(const struct step *step)
 {
 	return strcmp(step_program(step), UNDO_PROGRAM) == 0 ||
@@ -89,6 +96,18 @@ struct change *changes_first_of_inode(const struct changes *changes, uint64_t in
 	const struct inode_changes *found = find_inode(changes, inode);
 
 	return found ? found->first : nullptr;
+}
+
+static int compare_to_number(const void *item, const void *number)
+{
+	return compare_u64(&(*(struct change *const *)item)->cursor.number, number);
+}
+
+size_t changes_index_of(const struct changes *changes, const struct change *change)
+{
+	return array_lower_bound((const void *)changes->items, changes->count,
+				 sizeof(*changes->items), &change->cursor.number,
+				 compare_to_number);
 }
 
 void changes_select_steps(struct changes *changes)
@@ -237,6 +256,12 @@ int changes_load_page(struct changes *changes, const struct call_journal *params
 	clear(changes);
 	changes->last = *params;
 	return ask(changes, params->after.number, err);
+}
+
+bool changes_are_available(struct changes *changes)
+{
+	return changes_load_page(changes, &(struct call_journal){.after.number = UINT64_MAX},
+				 &(struct reterr){}) == 0;
 }
 
 static int compare_steps(const void *a, const void *b)

@@ -73,6 +73,8 @@ struct changes {
 };
 
 void changes_done(struct changes *changes);
+/* Whether the mount has a journal. A daemon of an earlier release has none. Call it before any load. */
+bool changes_are_available(struct changes *changes);
 /*
  * Reads the newest changes. Each further call reads them again, with several times as many older ones.
  * -ENODATA: the mount has no journal.
@@ -93,6 +95,8 @@ void changes_done(struct changes *changes);
 /* Both return nullptr if there is none. */
 struct step *changes_find_step(const struct changes *changes, uint64_t number);
 struct change *changes_first_of_inode(const struct changes *changes, uint64_t inode);
+/* Where CHANGE is in the items. */
+size_t changes_index_of(const struct changes *changes, const struct change *change);
 /* Selects the changes of the selected steps, and no others. */
 void changes_select_steps(struct changes *changes);
 
@@ -110,6 +114,8 @@ bool change_is_of_record(const struct change *change);
 struct slice change_xattr_value(const struct change *change);
 /* The name of the step's program. It may contain any byte. */
 const char *step_program(const struct step *step);
+/* Of processes that the daemon cannot see, each user counts as one. */
+bool steps_share_process(const struct step *a, const struct step *b);
 /* Whether STEP is the work of `protofs undo` or `protofs revert`. */
 bool step_undoes(const struct step *step);
 

@@ -13,6 +13,7 @@
 struct command_line {
 	struct step *first, *last; /* linked by step.next */
 	int64_t last_ns;           /* of its newest change */
+	bool is_searched;          /* for the caller */
 };
 
 /* Starts zeroed. */

@@ -24,9 +24,9 @@ void summary_done(struct summary *summary)
 
 bool summary_is_named(const struct subject *subject, const char *path)
 {
-	return (subject_find(subject, path) ||
-		(!*subject->paths[0].path && inventory_is_record(path))) &&
-	       !subject_excludes(subject, path);
+	return subject_covers(subject, path) ||
+	       (!*subject->paths[0].path && inventory_is_record(path) &&
+		!subject_find(subject, path));
 }
 
 /* Whether a path of SUBJECT lies below DIRECTORY, and if MADE is set, was born in the second of that. */

@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/undo/rewind.h"
 #include "base/array.h"
 #include "base/text/utc.h"
 #include "cmd/backup/versions.h"
@@ -15,6 +17,9 @@
 #include "cmd/common/at_args.h"
 #include "cmd/common/print.h"
 #include "cmd/subcommand.h"
+#include "cmd/undo/show.h"
+#include "cmd/undo/show_plan.h"
+#include "cmd/undo/steps.h"
 #include "process/inherited.h"
 #include "process/interrupt.h"
 #include "process/log.h"
@@ -138,12 +143,7 @@ static void print_hints(const struct revert *revert, bool dry_run)
 
 	if (fflush(stdout) != 0 || !log_shows(LOG_LEVEL_WARNING))
 		return;
-	if (revert->undoes_revert)
-		(void)fprintf(
-			stderr,
-			"this %s the last revert; to go further back instead, repeat it with --earlier\n",
-			dry_run ? "would undo" : "has undone");
-	else if (!options->at_ns && !options->snapshot && !options->to && !dry_run)
+	if (!options->at_ns && !options->snapshot && !options->to && !dry_run)
 		(void)fputs(options->missing
 				    ? "to bring back what was deleted before that, repeat it\n"
 				    : "to go further back, repeat it with --earlier\n",
@@ -205,8 +205,48 @@ static void warn_of_root(void *, char change, const char *path)
 	return r;
 }
 
-[[nodiscard]] static int plan(const struct revert_args *args, struct revert *revert)
+/* Returns 1 if the journal is the source. With a time, it is only if no saved state is as exact. */
+[[nodiscard]] static int try_journal(struct rewind *journal)
 {
+	struct revert *revert = journal->revert;
+	const int64_t at_ns = (int64_t)revert->options.at_ns;
+
+	if (revert->options.snapshot)
+		return 0;
+	const int chosen = at_ns ? revert_choose(revert) : 0;
+	if ((chosen < 0 && chosen != -ERANGE && chosen != -EACCES) ||
+	    (at_ns && revert->past.time_ns >= at_ns))
+		return chosen;
+	const struct reterr why = *revert->err;
+	*revert->err = (struct reterr){};
+	const int r = rewind_plan(journal);
+	if (r == 0)
+		*revert->err = why;
+	return r == 0 ? chosen : r;
+}
+
+[[nodiscard]] static int refuse_conflicts(const struct rewind *journal)
+{
+	const struct undo_plan *plan = &journal->plan;
+	const size_t count = journal->revert->options.to ? 0 : undo_plan_count(plan).conflicts;
+	bool is_open = false;
+
+	if (count == 0)
+		return 0;
+	for (size_t i = 0; i < plan->count; i++)
+		is_open |= plan->actions[i]->conflict == CONFLICT_OPEN;
+	show_plan(stderr, plan, PART_CONFLICTS, false);
+	return reterr_set(
+		journal->revert->err, is_open ? -ETXTBSY : -EEXIST,
+		"nothing was changed, because of %s: %s",
+		count == 1 ? "that conflict" : "those conflicts",
+		is_open ? "stop the program, or use --exclude or --force"
+			: "use --exclude, --missing or --to, or choose a state with --at");
+}
+
+[[nodiscard]] static int plan(const struct revert_args *args, struct rewind *journal)
+{
+	struct revert *revert = journal->revert;
 	struct subject *subject = revert->subject;
 	const bool has_records = !args->no_records && !*subject->paths[0].path &&
 				 target_snapshot_holds_names(subject->target);
@@ -216,7 +256,12 @@ static void warn_of_root(void *, char change, const char *path)
 			    " to copy the records");
 	int r = has_records && !args->options.to ? subject_imply_records(subject) : 0;
 	if (r >= 0)
-		r = revert_plan(revert);
+		r = revert_begin(revert);
+	if (r == 0)
+		r = try_journal(journal);
+	if (r != 0)
+		return r < 0 ? r : refuse_conflicts(journal);
+	r = revert_plan(revert);
 	if (r == 0 && has_records && !args->options.to && revert->past.source == MOMENT_SNAPSHOT)
 		(void)target_snapshot_diff(subject->target, revert->past.snapshot, nullptr,
 					   warn_of_root, nullptr, &(struct reterr){});
@@ -240,22 +285,63 @@ static void print_losses(const struct revert *revert)
 		log_error("and %zu more, which --dry-run lists", count - SHOWN_MAX);
 }
 
-[[nodiscard]] static int confirm(const struct revert *revert)
+/* Prints the command that does the same, and whose meaning no later change can alter. */
+static void print_undo_command(const struct revert_args *args, const struct rewind *journal)
 {
-	char time[UTC_TEXT_SIZE], answer[16] = "";
+	CLEANUP(buf_done) struct buf steps = {.max = SIZE_MAX};
+
+	if (!journal->undoes_command || args->excluded.count > 0 || args->no_records ||
+	    steps_append_selected(&journal->changes, &steps) < 0)
+		return;
+	(void)fprintf(stderr, "To do this: protofs undo %s", (const char *)steps.data);
+	for (size_t i = 0; i < args->path_count; i++) {
+		const char *path = args->paths[i];
+		(void)fputs(*path == '-' || !path[strspn(path, "0123456789,+-")] ? " ./" : " ",
+			    stderr);
+		print_shell_word(stderr, path);
+	}
+	(void)fprintf(stderr, "%s --yes%s\n", args->options.force ? " --force" : "",
+		      undo_plan_count(&journal->plan).removals > 0 ? " --remove" : "");
+}
+
+/* Programs have gone on while the user was reading. */
+[[nodiscard]] static int plan_again(struct rewind *journal)
+{
+	struct revert *revert = journal->revert;
+	const uint64_t hash = undo_plan_count(&journal->plan).hash, step = revert->past.step;
+
+	revert_forget_plan(revert);
+	const int r = rewind_plan(journal);
+	if (r > 0 && undo_plan_count(&journal->plan).hash == hash && revert->past.step == step)
+		return 0;
+	return r < 0 ? r
+		     : reterr_set(
+			       revert->err, -EAGAIN,
+			       "files have changed while it was asking, so nothing was changed: repeat the command");
+}
+
+[[nodiscard]] static int confirm(const struct revert_args *args, struct rewind *journal)
+{
+	const struct revert *revert = journal->revert;
+	const bool is_of_journal = revert->past.source == MOMENT_JOURNAL;
+	const bool can_ask = isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+	char time[UTC_TEXT_SIZE], by[4 * SHOWN_TEXT_SIZE];
 
 	(void)utc_format((uint64_t)revert->past.time_ns, time);
 	print_losses(revert);
-	if (!isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
+	if (is_of_journal)
+		log_error("the changes begin with %s", show_change(journal->plan.first, by));
+	if (is_of_journal && !can_ask)
+		print_undo_command(args, journal);
+	if (!can_ask)
 		return reterr_set(
 			revert->err, -ECANCELED,
 			"it would go back to %s; %s. Nothing was changed. Add --yes to do it, "
 			"--missing to bring back only what is gone, or --at TIME to choose a state from `protofs history`",
 			time, revert->doubt);
-	(void)fprintf(stderr, "This goes back to %s; %s.\nGo on? [y/N] ", time, revert->doubt);
-	if (fgets(answer, sizeof(answer), stdin) &&
-	    (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0))
-		return 0;
+	(void)fprintf(stderr, "This goes back to %s; %s.\n", time, revert->doubt);
+	if (print_ask("Go on?"))
+		return is_of_journal ? plan_again(journal) : 0;
 	return reterr_set(
 		revert->err, -ECANCELED,
 		"nothing was changed. --missing brings back only what is gone, and --at TIME chooses a state");
@@ -271,17 +357,20 @@ static int revert_main(int argc, char **argv)
 
 	args_parse(&command_revert, argc, argv, &args);
 	inherited_limits();
+	(void)prctl(PR_SET_NAME, REVERT_PROGRAM);
 	CLEANUP(revert_done)
 	struct revert revert = {.subject = &subject, .options = args.options, .err = &err};
+	CLEANUP(rewind_done) struct rewind journal = {.revert = &revert};
 	int r = open_subject(&args, &subject, &failed_path, &err);
 	if (r == 0)
-		r = plan(&args, &revert);
-	if (r == 0 && args.dry_run)
+		r = plan(&args, &journal);
+	if (r == 0 && (args.dry_run || revert.past.source == MOMENT_JOURNAL))
 		r = revert_check_writable(&revert);
 	if (r == 0 && revert.doubt && !args.dry_run && !args.yes)
-		r = confirm(&revert);
+		r = confirm(&args, &journal);
 	if (r == 0 && !args.dry_run)
-		r = revert_apply(&revert, interrupt_catch());
+		r = revert.past.source == MOMENT_JOURNAL ? rewind_apply(&journal, interrupt_catch())
+							 : revert_apply(&revert, interrupt_catch());
 	if (r == -EINTR)
 		interrupt_raise();
 	if (timeline_explain(r, &err) < 0)
@@ -311,11 +400,11 @@ static const struct command_option revert_options[] = {
 	 FIELD(revert_args, options.touch)},
 	{"force", 0, nullptr, 0, "Also replace files that a program has open for writing",
 	 FIELD(revert_args, options.force)},
-	{"local", 0, nullptr, 0, "Use only the snapshots, and not the bucket",
+	{"local", 0, nullptr, 0, "Use only the journal and the snapshots, and not the bucket",
 	 FIELD(revert_args, options.local)},
 	{"no-records", 0, nullptr, 0, "If PATH is the mountpoint, leave the records as they are",
 	 FIELD(revert_args, no_records)},
-	{"discard", 0, nullptr, 0, "Do not save the current state for an undo",
+	{"discard", 0, nullptr, 0, "Take no snapshot of the current state",
 	 FIELD(revert_args, options.discard)},
 	{"json", 'j', nullptr, 0, "Print JSON", FIELD(revert_args, json)},
 	{},
@@ -325,13 +414,14 @@ const struct command command_revert = {
 	.name = "revert",
 	.summary = "bring back files, records or directories",
 	.usage = "PATH...",
-	.doc = "Return each PATH, in a mount, to its previous version, also after its deletion. All "
-	       "come from one state, in a snapshot or in the bucket.\v"
-	       "A directory also loses the changes that were made since. Unless you have chosen the state, "
-	       "revert asks before that, and a script needs --yes. The current state is first "
-	       "saved as a snapshot, so that another revert can undo this one. If a file is open for "
-	       "writing, or something else is in the way, nothing changes. `protofs history "
-	       "PATH` lists the versions.",
+	.doc = "Return each PATH, in a mount, to its previous version, also after its deletion. That "
+	       "comes from the journal of the last day, or else from a snapshot or the bucket.\v"
+	       "In a directory, revert undoes the last command that has destroyed something there. With "
+	       "--at or --snapshot, or if the journal has no such command, the whole directory goes back. "
+	       "Unless you have chosen the state, revert asks before it changes or deletes a file in a "
+	       "directory, and a script needs --yes. What it replaces is first saved in a snapshot. If a "
+	       "file is open for writing, or something else is in the way, nothing changes. `protofs "
+	       "history PATH` lists the versions.",
 	.examples = {"revert /srv/data/notes.txt",
 		     "revert /srv/data/site --at '2 hours ago' --dry-run",
 		     "revert /srv/data/site --missing --exclude node_modules",

@@ -37,7 +37,8 @@ void versions_print_state(struct json_writer *w, const struct moment *state)
 {
 	static const char *const sources[] = {[MOMENT_PRESENT] = "present",
 					      [MOMENT_SNAPSHOT] = "snapshot",
-					      [MOMENT_BUCKET] = "bucket"};
+					      [MOMENT_BUCKET] = "bucket",
+					      [MOMENT_JOURNAL] = "journal"};
 	const bool to_terminal = isatty(STDOUT_FILENO);
 	char time[TIME_SPEC_SIZE] = "-";
 
@@ -46,6 +47,8 @@ void versions_print_state(struct json_writer *w, const struct moment *state)
 		json_name_string(w, "source", sources[state->source]);
 		if (*state->snapshot)
 			print_json_name(w, "snapshot", state->snapshot);
+		if (state->step)
+			json_name_uint(w, "step", state->step);
 		return;
 	}
 	if (state->source != MOMENT_PRESENT && to_terminal)
@@ -54,6 +57,8 @@ void versions_print_state(struct json_writer *w, const struct moment *state)
 		(void)utc_format((uint64_t)state->time_ns, time);
 	(void)printf("%-*s  %s%s", to_terminal ? 23 : 30, time, sources[state->source],
 		     *state->snapshot ? " " : "");
+	if (state->step)
+		(void)printf(", before step %" PRIu64, state->step);
 	print_name(state->snapshot);
 }
 

@@ -5,14 +5,17 @@ import os
 import re
 import shutil
 import signal
+import sqlite3
 import stat
 import subprocess
+import sys
 
-from lib import PROTOFS, STRACE, Result, Store, children_of, is_root, read, read_text, run, wait_for
+from lib import PROTOFS, STRACE, Result, Store, children_of, is_root, protofs, read, read_text, run, wait_for
 
 ACCESS, DEFAULT = "system.posix_acl_access", "system.posix_acl_default"
 NOBODY = 65534
 CHANGES = "/^(mkdir|rmdir|rename|link|symlink|unlink|f?chmod|[fl]?chown|[fl]?(set|remove)xattr|ftruncate|copy_file|utimens|fsync)"
+FILL = "insert into t with recursive n(i) as (select 1 union all select i + 1 from n where i < 500) select randomblob(300) from n"
 
 # NAMES has all names of a file within the described directory.
 File = collections.namedtuple("File", "mode uid gid xattrs mtime contents names")
@@ -39,6 +42,39 @@ def describe(top, omit=r"^\.protofs"):
 def timeless(files):
     """A description without the modification times, which a revert renews if it replaces contents."""
     return {name: file._replace(mtime=None) for name, file in files.items()}
+
+
+def revert(mnt, *args):
+    """Returns the changes as they are printed."""
+    return unasked(mnt, "--yes", *args)
+
+
+def unasked(mnt, *args):
+    return re.findall(r"^[-+M] .*", protofs("revert", *args, cwd=mnt).out, re.M)
+
+
+def save(mnt, name):
+    os.mkdir(mnt / f".protofs/snap/{name}")
+
+
+def snapshots(mnt):
+    return os.listdir(mnt / ".protofs/snap")
+
+
+def texts(mnt, *names):
+    return [read(mnt / name).decode().strip() for name in names]
+
+
+def abandon(path, *statements):
+    """The program ends without closing its database."""
+    run([sys.executable, "-c", "import os, sqlite3, sys\ndb = sqlite3.connect(sys.argv[1], isolation_level=None)\n"
+         "for statement in sys.argv[2:]: db.execute(statement).fetchall()\nos._exit(0)", path, *statements])
+
+
+def rows(path):
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        assert db.execute("pragma integrity_check").fetchall() == [("ok",)]
+        return db.execute("select count(*) from t").fetchone()[0]
 
 
 class Tester:

@@ -1,9 +1,7 @@
 """`protofs revert` does no harm: the state that it chooses, what belongs together, obstacles, and its options."""
-import contextlib
 import json
 import os
 import re
-import sqlite3
 import stat
 import subprocess
 import sys
@@ -12,7 +10,7 @@ from datetime import datetime, timezone
 import pytest
 
 from lib import PROTOFS, Store, acl, at_terminal, let_time_pass, need, protofs, read, refused, run, shell, wait_for, write
-from revert_lib import ACCESS, DEFAULT, NOBODY, Tester, describe, timeless
+from revert_lib import ACCESS, DEFAULT, FILL, NOBODY, Tester, abandon, describe, revert, rows, save, snapshots, texts, timeless, unasked
 from wall_clock import WallClock
 
 RECORDS = "atoms/by-name"
@@ -36,27 +34,6 @@ def created():
 def owner():
     with Tester.ordinary("--undo=no") as owner:
         yield owner
-
-
-def revert(mnt, *args):
-    """Returns the changes as they are printed."""
-    return unasked(mnt, "--yes", *args)
-
-
-def unasked(mnt, *args):
-    return re.findall(r"^[-+M] .*", protofs("revert", *args, cwd=mnt).out, re.M)
-
-
-def save(mnt, name):
-    os.mkdir(mnt / f".protofs/snap/{name}")
-
-
-def snapshots(mnt):
-    return os.listdir(mnt / ".protofs/snap")
-
-
-def texts(mnt, *names):
-    return [read(mnt / name).decode().strip() for name in names]
 
 
 # ---- Equality ------------------------------------------------------------------------------------
@@ -393,20 +370,6 @@ def test_a_nested_mount_is_skipped(mnt, command):
 
 
 # ---- What belongs together -----------------------------------------------------------------------
-
-FILL = "insert into t with recursive n(i) as (select 1 union all select i + 1 from n where i < 500) select randomblob(300) from n"
-
-
-def abandon(path, *statements):
-    """The program ends without closing its database."""
-    run([sys.executable, "-c", "import os, sqlite3, sys\ndb = sqlite3.connect(sys.argv[1], isolation_level=None)\n"
-         "for statement in sys.argv[2:]: db.execute(statement).fetchall()\nos._exit(0)", path, *statements])
-
-
-def rows(path):
-    with contextlib.closing(sqlite3.connect(path)) as db:
-        assert db.execute("pragma integrity_check").fetchall() == [("ok",)]
-        return db.execute("select count(*) from t").fetchone()[0]
 
 
 @pytest.mark.short

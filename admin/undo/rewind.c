@@ -1,0 +1,368 @@
+/* Turns the picks into a selection and a plan, and describes that as a revert; see rewind.h. */
+#include "admin/undo/rewind.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "admin/export/selection.h"
+#include "admin/history/companion.h"
+#include "admin/undo/past.h"
+#include "admin/undo/plan_internal.h"
+#include "base/array.h"
+#include "base/compare.h"
+#include "process/log.h"
+
+void rewind_done(struct rewind *self)
+{
+	undo_plan_done(&self->plan);
+	undo_files_done(&self->files);
+	commands_done(&self->commands);
+	changes_done(&self->changes);
+	free(self->picks);
+	*self = (struct rewind){.revert = self->revert};
+}
+
+/* ---- The selection --------------------------------------------------------------------------- */
+
+static const struct pick *oldest_pick(const struct rewind *self)
+{
+	const struct pick *oldest = self->picks;
+
+	for (size_t i = 1; i < self->revert->subject->count; i++) {
+		const struct change *cut = self->picks[i].cut;
+		if (cut && (!oldest->cut || cut->cursor.number < oldest->cut->cursor.number))
+			oldest = &self->picks[i];
+	}
+	return oldest;
+}
+
+/* The pick of the path that the user has named, and in which CHANGE lies. Or nullptr. */
+static const struct pick *named_pick(const struct rewind *self, const struct change *change)
+{
+	const struct subject *subject = self->revert->subject;
+	const struct subject_path *of = subject_find(subject, change->path);
+
+	return of ? &self->picks[of - subject->paths] : nullptr;
+}
+
+static bool follows_cut(const struct pick *pick, const struct change *change)
+{
+	return pick && pick->cut && change->cursor.number >= pick->cut->cursor.number &&
+	       (pick->is_whole || change->step->command == pick->cut->step->command);
+}
+
+/* Whether CHANGE precedes the cut, but belongs to it, as the write of a journal does to that of its database. */
+static bool prepares_cut(const struct pick *pick, const struct change *change)
+{
+	const struct change *cut = pick->cut;
+
+	return cut && !pick->is_directory && change->step == cut->step &&
+	       change->cursor.number > pick->floor && !S_ISDIR(change->mode) &&
+	       (companion_extends(cut->path, change->path) ||
+		companion_extends(change->path, cut->path));
+}
+
+/* Whether the file that leaves its name in CHANGE was made for a save, as those of sed and SQLite are. */
+static bool is_temporary(const struct rewind *self, const struct pick *pick,
+			 const struct change *first, const struct change *change)
+{
+	const struct subject_path *of = subject_find(self->revert->subject, change->path);
+
+	if (first->is_selected || first->kind != JOURNAL_ADDED || S_ISDIR(first->mode) ||
+	    strcmp(first->path, change->path) != 0 ||
+	    !steps_share_process(first->step, change->step) ||
+	    (of && !of->implied && strcmp(of->path, change->path) == 0))
+		return false;
+	if (change->kind == JOURNAL_MOVED_FROM)
+		return first->step->command == change->step->command;
+	return change->kind == JOURNAL_REMOVED && first->cursor.number > pick->floor &&
+	       (change->flags & JOURNAL_LOST || !of || (of->implied && !pick->is_directory));
+}
+
+/* Changes outside the paths follow the oldest pick. The plan uses only those that it needs. */
+static void select_changes(struct rewind *self)
+{
+	struct changes *changes = &self->changes;
+	const struct pick *oldest = oldest_pick(self);
+
+	for (size_t i = 0; i < changes->steps.count; i++)
+		changes->steps.items[i]->is_selected = false;
+	for (size_t i = 0; i < changes->count; i++) {
+		struct change *change = changes->items[i];
+		const struct pick *pick = named_pick(self, change);
+		change->is_selected = follows_cut(pick ? pick : oldest, change) ||
+				      prepares_cut(pick ? pick : oldest, change);
+	}
+	for (size_t i = 0; i < changes->count; i++) {
+		struct change *change = changes->items[i], *to = change->next_of_inode;
+		const struct pick *pick = named_pick(self, change);
+		if (change->kind == JOURNAL_MOVED_FROM && to) { /* a named end decides for both */
+			const struct pick *other = named_pick(self, to);
+			if (pick || other)
+				change->is_selected = to->is_selected =
+					(pick && change->is_selected) || (other && to->is_selected);
+		}
+		change->step->is_selected |= change->is_selected;
+		struct change *first = changes_first_of_inode(changes, change->inode);
+		if (change->is_selected && is_temporary(self, pick ? pick : oldest, first, change))
+			for (; first != change; first = first->next_of_inode)
+				first->is_selected = true;
+	}
+}
+
+/* ---- The plan -------------------------------------------------------------------------------- */
+
+/* The plan takes the records for a part of the top, and adds companions although they are excluded. */
+static bool is_left_out(const struct subject *subject, const struct action *action)
+{
+	const char *path = action->old_path;
+
+	if (subject_find(subject, path) || subject_find(subject, action->path))
+		return false;
+	return inventory_is_record(path) ? !*subject->paths->path : subject_excludes(subject, path);
+}
+
+/* A new directory stays if a path in it is excluded. */
+static void spare_directories(const struct undo_plan *plan)
+{
+	for (size_t i = 0; i < plan->all.count; i++) {
+		const struct trace_node *node = plan->all.items[i]->node;
+		if (node->action->is_wanted || node->is_gone)
+			continue;
+		while (node->slot && (node = node->slot->directory)->action &&
+		       node->action->name == NAME_GOES)
+			node->action->name = NAME_SPARED;
+	}
+}
+
+int rewind_make_plan(struct rewind *self)
+{
+	struct undo_plan *plan = &self->plan;
+	size_t count = 0;
+
+	select_changes(self);
+	const int r = undo_plan_make(plan, self->revert->err);
+	spare_directories(plan);
+	for (size_t i = 0; i < plan->count; i++) {
+		struct action *action = plan->actions[i];
+		if (action->name != NAME_SPARED && !is_left_out(plan->subject, action))
+			plan->actions[count++] = action;
+	}
+	plan->count = count;
+	return r;
+}
+
+/* Loads more changes until they have the picks, with the beginnings of their commands. */
+[[nodiscard]] static int load_and_pick(struct rewind *self)
+{
+	struct changes *changes = &self->changes;
+
+	for (;;) {
+		undo_plan_done(&self->plan);
+		int r = changes_load_more(changes, self->revert->err);
+		if (r == 0)
+			r = changes_load_since(changes,
+					       self->revert->options.at_ns
+						       ? self->revert->past.time_ns
+						       : INT64_MAX,
+					       self->revert->err);
+		if (r == 0)
+			r = commands_group(changes, &self->commands);
+		self->revert->before_ns = 0;
+		if (r == 0)
+			r = rewind_pick(self);
+		const struct change *cut = r > 0 ? oldest_pick(self)->cut : nullptr;
+		const bool may_be_cut = cut &&
+					cut->step->command->first->first_ns <
+						changes->items[0]->time_ns + 2 * (int64_t)SECOND_NS;
+		if (r < 0 || changes->is_all || (r > 0 && !may_be_cut))
+			return r;
+	}
+}
+
+/* The journal does not list the contents of a directory that has moved. */
+static bool has_moved_parent(const struct rewind *self)
+{
+	const struct subject *subject = self->revert->subject;
+
+	for (size_t i = 0; i < self->changes.count; i++) {
+		const struct change *change = self->changes.items[i];
+		if (!change->is_selected || !S_ISDIR(change->mode) ||
+		    (change->kind != JOURNAL_MOVED_FROM && change->kind != JOURNAL_MOVED_TO) ||
+		    subject_find(subject, change->path))
+			continue;
+		for (size_t j = 0; j < subject->count; j++)
+			if (inventory_is_within(subject->paths[j].path, change->path))
+				return true;
+	}
+	return false;
+}
+
+/* Whether the journal has all that the plan needs. Otherwise a saved state has to serve. */
+static bool is_complete(const struct rewind *self)
+{
+	const struct revert *revert = self->revert;
+	char shown[SUBJECT_SHOWN_SIZE];
+
+	for (size_t i = 0; i < self->plan.count; i++) {
+		const struct action *action = self->plan.actions[i];
+		const struct subject_path *of = subject_find(revert->subject, action->path);
+		if (revert->options.at_ns && of && !of->implied && action->name == NAME_GOES &&
+		    strcmp(of->path, action->path) == 0)
+			return false; /* a named path is never deleted */
+		if (action->conflict == CONFLICT_NOT_KEPT && !action->is_implied) {
+			log_warning(
+				"the journal has not kept the old version of '%s', so only an older saved state can return",
+				subject_show(revert->subject, action->old_path, shown));
+			return false;
+		}
+	}
+	return !has_moved_parent(self);
+}
+
+/* ---- Describing ------------------------------------------------------------------------------ */
+
+[[nodiscard]] static int list_path(struct inventory *list, char change, const char *path,
+				   const struct action *action)
+{
+	const uint32_t mode = S_ISDIR(action->node->mode) ? S_IFDIR : S_IFREG;
+
+	return inventory_add(list, (struct inventory_entry){.change = change, .attr.mode = mode},
+			     path);
+}
+
+static int compare_listed(const void *a, const void *b)
+{
+	const struct inventory_entry *left = a, *right = b;
+	const int order = selection_order(left->path, right->path);
+
+	return order ? order : (left->change != '-') - (right->change != '-');
+}
+
+[[nodiscard]] static int list_actions(const struct undo_plan *plan, struct inventory *list)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < plan->count; i++) {
+		const struct action *action = plan->actions[i];
+		if (action_takes_away(action) || action->name == NAME_MOVES)
+			r = list_path(list, '-', action->path, action);
+		if (r == 0 && action_places(action))
+			r = list_path(list, '+', action->old_path, action);
+		else if (r == 0 && action->name == NAME_STAYS)
+			r = list_path(list, 'M', action->path, action);
+	}
+	SORT(list->entries, list->count, compare_listed);
+	return r;
+}
+
+/* The changes point into the files of PAST. A file that takes the place of another is a modification. */
+[[nodiscard]] static int list_changes(struct revert *revert)
+{
+	struct inventory *list = &revert->past.files;
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < list->count; i++) {
+		struct inventory_entry *entry = &list->entries[i];
+		const bool is_replaced = entry->change == '-' && i + 1 < list->count &&
+					 strcmp(entry[1].path, entry->path) == 0 &&
+					 entry[1].attr.mode == entry->attr.mode;
+		i += is_replaced;
+		r = ARRAY_APPEND(&revert->changes, items,
+				 (struct revert_change){is_replaced ? 'M' : entry->change,
+							entry->path, .then = entry});
+	}
+	return r;
+}
+
+static const char *doubt_of(const struct rewind *self, const struct action *action)
+{
+	const struct subject *subject = self->revert->subject;
+	const struct subject_path *of = subject_find(subject, action->path);
+
+	if (action->name == NAME_RETURNS ||
+	    !(action_takes_away(action) || action_alters_file(action)))
+		return nullptr;
+	if (!of)
+		return "that also changes a file that you have not named";
+	return self->picks[of - subject->paths].is_directory
+		       ? "that undoes the last command that has destroyed something in the directory"
+		       : nullptr;
+}
+
+[[nodiscard]] static int describe(struct rewind *self)
+{
+	struct revert *revert = self->revert;
+	const struct revert_options *options = &revert->options;
+	const struct change *cut = oldest_pick(self)->cut;
+	const struct changes *changes = &self->changes;
+
+	for (size_t i = 0; !cut && i < revert->subject->count; i++)
+		cut = self->picks[i].mistake;
+	const size_t at = cut ? changes_index_of(changes, cut) : 0;
+	moment_done(&revert->past);
+	revert->past =
+		(struct moment){.source = MOMENT_JOURNAL, .time_ns = (int64_t)options->at_ns};
+	if (cut) {
+		revert->past.step = cut->step->number;
+		revert->past.next_ns = cut->time_ns;
+	}
+	if (cut && (!options->at_ns || options->at_ns % SECOND_NS == 0))
+		revert->past.time_ns =
+			past_time_before(cut, at > 0 ? changes->items[at - 1]->time_ns : 0);
+	for (size_t i = 0; !options->at_ns && !options->to && i < self->plan.count; i++)
+		revert->doubt = revert->doubt ? revert->doubt
+					      : doubt_of(self, self->plan.actions[i]);
+	const int r = options->to ? rewind_copy(self, nullptr)
+				  : list_actions(&self->plan, &revert->past.files);
+	return r < 0 ? r : list_changes(revert);
+}
+
+int rewind_plan(struct rewind *self)
+{
+	struct revert *revert = self->revert;
+	const struct revert_options *options = &revert->options;
+
+	rewind_done(self);
+	self->changes.target = revert->subject->target;
+	self->plan = (struct undo_plan){.subject = revert->subject,
+					.changes = &self->changes,
+					.options = {.is_limited = true,
+						    .only_missing = options->missing,
+						    .forces = options->force || options->to,
+						    .touches = options->touch}};
+	self->picks = calloc(revert->subject->count, sizeof(*self->picks));
+	if (!self->picks)
+		return -ENOMEM;
+	if (!changes_are_available(&self->changes) ||
+	    undo_files_open(&self->files, revert->subject) < 0)
+		return 0;
+	int r = load_and_pick(self);
+	if (r <= 0)
+		return r;
+	/* An editor's swap file returns only if it is named. */
+	self->plan.options.skips_scratch = self->undoes_command;
+	r = rewind_make_plan(self);
+	if (r < 0 || !is_complete(self))
+		return r;
+	r = describe(self);
+	return r < 0 ? r : 1;
+}
+
+int rewind_apply(struct rewind *self, const atomic_int *stop)
+{
+	struct revert *revert = self->revert;
+	const struct undo_counts counts = undo_plan_count(&self->plan);
+
+	if (revert->options.to)
+		return rewind_copy(self, stop);
+	if (self->plan.count == 0)
+		return 0;
+	/* The journal keeps what is replaced, but only for a day. */
+	if (counts.changes + counts.removals > 0 && !revert->options.discard)
+		(void)revert_save(revert, &(struct reterr){});
+	if (atomic_load(stop))
+		return -EINTR;
+	revert->has_begun = true;
+	return undo_apply(&self->plan, true, revert->err);
+}
