@@ -388,6 +388,7 @@ enum fs_module {
 	FS_MODULE_TOP,
 	FS_MODULE_TREE,
 	FS_MODULE_SNAP,
+	FS_MODULE_KEPT,
 	FS_MODULE_SPACE,
 	FS_MODULE_WAL,
 	FS_MODULE_ATOMS,
@@ -429,9 +430,9 @@ struct module {
 };
 
 /* fs/modules.c lists them. */
-extern const struct module module_top, module_tree, module_snap, module_space, module_wal,
-	module_atoms, module_atoms_in, module_values, module_roots, module_copy, module_cache,
-	module_ctl, module_auto_gc;
+extern const struct module module_top, module_tree, module_snap, module_kept, module_space,
+	module_wal, module_atoms, module_atoms_in, module_values, module_roots, module_copy,
+	module_cache, module_ctl, module_auto_gc;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 

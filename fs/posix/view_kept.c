@@ -1,6 +1,8 @@
-/* Serves the victims of the journal; see view_kept.h. */
-#include "fs/posix/view_kept.h"
-
+/*
+ * .protofs/kept/, through which `protofs undo` and `protofs history` reach the victims of the journal. It
+ * cannot be listed. The name N leads to the inode or the copy of entry N, if the caller may see that entry.
+ * A rename out of it gives that inode a name, under the kernel's checks of the destination.
+ */
 #include <errno.h>
 #include <stdio.h>
 
@@ -81,7 +83,7 @@ static int kept_readdir(struct fs_request *, uint64_t, uint64_t, struct listing 
 	return 0;
 }
 
-const struct view view_kept = {
+static const struct view view_kept = {
 	.name = "the files that undo keeps",
 	.getattr = kept_getattr,
 	.lookup = kept_lookup,
@@ -89,3 +91,11 @@ const struct view view_kept = {
 	.move = kept_move,
 	.sends_updates = true,
 };
+
+static int kept_start(struct fs *fs, struct reterr *, void **)
+{
+	fs_add_fixed(fs, NODE_KEPT, &view_kept);
+	return 0;
+}
+
+const struct module module_kept = {.start = kept_start};

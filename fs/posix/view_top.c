@@ -12,7 +12,6 @@
 #include "fs/fuse/process.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_gitignore.h"
-#include "fs/posix/view_kept.h"
 #include "fs/posix/whiteouts.h"
 #include "tree/hidden.h"
 #include "tree/layout.h"
@@ -392,7 +391,6 @@ static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
 	top->always_listed = !stats.files_first;
 	atomic_init(&top->listed, top->always_listed || atoms_since_ns(fs_engine(fs)) > 0);
 	fs_add_fixed(fs, NODE_VIEWS, &view_views);
-	fs_add_fixed(fs, NODE_KEPT, &view_kept);
 	fs_add_fixed(fs, NODE_GITIGNORE, &view_gitignore);
 	for (size_t i = 0; i <= VIEWS; i++)
 		fs_add_fixed(fs, (enum node_fixed)(NODE_VIEW_LINKS + i), &view_link);
