@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "tree/core.h"
 #include "tree/gc/victims.h"
-#include "tree/journal/journal.h"
+#include "tree/journal/note.h"
 #include "tree/snapshot/aging.h"
 
 constexpr int64_t MS_NS = 1000000;
@@ -76,6 +76,7 @@ int tree_journal_forget(struct tree *tree, bool breaks)
 	/* A broken journal has a state without an entry, and needs no second one. */
 	if (r < 0 || head.step == 0 || (head.size == 0 && (!breaks || head.settled_ns == 0)))
 		return r;
+	journal_end_steps(tree);
 	struct feed_trim trim = {.feed = FEED_JOURNAL,
 				 .last = breaks ? UINT64_MAX : head.newest.number,
 				 .ends_feed = breaks};

@@ -80,6 +80,13 @@ void journal_note_directory(struct tree *tree)
 	places_forget(&tree->journal->places);
 }
 
+void journal_end_steps(struct tree *tree)
+{
+	mutex_lock(&tree->log->lock);
+	steps_end_all(&tree->journal->steps);
+	mutex_unlock(&tree->log->lock);
+}
+
 static struct stepping stepping(void)
 {
 	return (struct stepping){&author.tree->journal->steps, &author.id,

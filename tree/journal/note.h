@@ -36,6 +36,8 @@ void tree_journal_free(struct tree_journal *journal); /* accepts nullptr */
 				     const struct slice *old);
 /* Under log.lock, with or without an author: a directory has moved, or its permissions have changed. */
 void journal_note_directory(struct tree *tree);
+/* No entry so far stands for a later change, or precedes the later entries of its step. Takes log.lock. */
+void journal_end_steps(struct tree *tree);
 /* Whether the changes of the calling thread get entries. */
 bool journal_has_author(void);
 

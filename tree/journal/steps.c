@@ -72,6 +72,17 @@ struct step *steps_current(const struct stepping *at)
 	return step;
 }
 
+void steps_end_all(struct steps *steps)
+{
+	mutex_lock(&steps->lock);
+	for (struct step *step = steps->steps; step < steps->steps + STEPS_PROCESSES; step++)
+		step->until_ms = 0;
+	for (struct touched *one = steps->touched; one < steps->touched + STEPS_INODES; one++)
+		if (one->inode != 0) /* an unused page takes no memory */
+			one->until_ms = one->mixed_until_ms = 0;
+	mutex_unlock(&steps->lock);
+}
+
 static enum covers covers_locking(const struct stepping *at, uint64_t inode)
 {
 	mutex_lock(&at->steps->lock);

@@ -51,6 +51,8 @@ struct stepping {
 
 /* Requires log.lock. The author's step, which may be new. */
 struct step *steps_current(const struct stepping *at);
+/* Requires log.lock. Ends all steps, since their entries are about to be deleted. */
+void steps_end_all(struct steps *steps);
 /* Whether the author's step has made INODE, and no other step has changed it. */
 bool steps_has_made(const struct stepping *at, uint64_t inode);
 /* Whether the author's step has an entry that stands for its writes to INODE. */
