@@ -56,10 +56,9 @@ static bool visit_victim(void *arg, const struct item *item)
 	struct check *check = arg;
 	struct check_inode *row = check_find(check, key_rest(item->key));
 
-	/* A compaction drops the inode from a snapshot, and leaves the item. */
 	if (row && !is_linked(row))
 		row->on_orphan_list = true;
-	else if (!check->snapshot)
+	else
 		check_report(check, key_rest(item->key),
 			     "is kept for undo, but is no deleted file");
 	return true;
@@ -78,12 +77,18 @@ static int visit_draft(void *arg, const struct tree_draft *draft)
 	return 0;
 }
 
+/* A compaction drops a snapshot's orphans and victims, but not always together with their items. */
+static bool is_leftover(const struct check *check, const struct check_inode *row)
+{
+	return check->snapshot && row->links == 0;
+}
+
 int check_orphans(struct check *check)
 {
 	int r = tree_drafts(check->tree, visit_draft, check);
 	if (r == 0)
 		r = index_each(check->tree->index, key_of(ITEM_ORPHAN, 0, 0), visit_orphan, check);
-	if (r == 0)
+	if (r == 0 && !check->snapshot)
 		r = index_each(check->tree->index, key_of(ITEM_VICTIM, 0, 0), visit_victim, check);
 
 	for (size_t i = 0; r == 0 && i < check->inode_count; i++) {
@@ -93,7 +98,7 @@ int check_orphans(struct check *check)
 			check_report(
 				check, row->number,
 				"is linked, but on the orphan list: a read-write mount deletes it");
-		else if (!row->on_orphan_list && !is_linked(row))
+		else if (!row->on_orphan_list && !is_linked(row) && !is_leftover(check, row))
 			check_report(check, row->number,
 				     "is in no directory, and not on the orphan list");
 	}
