@@ -1,6 +1,7 @@
 /*
  * Random operations on a tree and on a model of it in memory. After a power cut the tree must be what the log said at some
- * moment, and not before the last sync. From seed RESCUE_SEED on, time passes, and rescue snapshots precede deletions.
+ * moment, and not before the last sync. From seed JOURNAL_SEED on, time passes, and three processes make the changes.
+ * The journal must then give the tree's names, and its victims must have the lost contents.
  *
  *	test_model              some seeds
  *	test_model SEED         one of them, tracing each operation
@@ -21,7 +22,7 @@
 #include "tests/lib/thorough.h"
 #include "tree/check/check.h"
 #include "tree/core.h"
-#include "tree/snapshot/rescue.h"
+#include "tree/journal/journal.h"
 
 constexpr int NODES = 24;
 constexpr int DIRECTORIES = 4; /* the first nodes; 0 is the top */
@@ -30,8 +31,9 @@ constexpr int PAGE = 4096;
 constexpr int SIZE_MAX_ = 400 << 10;
 constexpr int STEPS = 120;
 constexpr int STATES = 1 << 12;
-constexpr int SNAPSHOTS_MAX = 2 * STEPS;
-constexpr int RESCUE_SEED = 1000;
+constexpr int SNAPSHOTS_MAX = STEPS;
+constexpr int PATH_SIZE = 96;
+constexpr int JOURNAL_SEED = 1000;
 constexpr int OPERATIONS = 150; /* disk operations in a collection and a checkpoint */
 
 struct content {
@@ -45,8 +47,12 @@ struct node {
 	int parent; /* of a directory */
 	unsigned links;
 	struct content now, logged;
-	uint64_t born_ms;
-	uint64_t unsaved_ms; /* of its oldest write that no rescue has, or 0 */
+	uint64_t born_ms, maker;
+};
+
+struct victim {
+	uint64_t entry, inode;
+	uint64_t now, logged; /* hashes of its contents */
 };
 
 struct model {
@@ -66,11 +72,14 @@ struct model {
 	char snapshot_names[SNAPSHOTS_MAX][SNAPSHOT_DATED_SIZE];
 	bool kept[SNAPSHOTS_MAX];
 	int snapshot_count;
-	bool rescues;
+	bool journals;
 	struct fake_clock clock;
-	uint64_t rescue_ms;               /* of the last one in this mount, or 0 */
-	uint64_t rescued[SNAPSHOTS_MAX];  /* for a rescue, its transaction */
-	size_t rescued_at[SNAPSHOTS_MAX]; /* and its index in STATES */
+	uint64_t process; /* that makes the changes */
+	uint8_t author[AUTHOR_SIZE_MAX];
+	uint64_t noted; /* the last entry that note_victims() has seen */
+	struct victim victims[2 * STEPS];
+	uint64_t implied[STEPS]; /* see is_implied() */
+	size_t victim_count, implied_count;
 	const char *problem;
 };
 
@@ -216,8 +225,8 @@ static void start_tree(struct model *model)
 {
 	const struct tree_options options = {.no_flusher = true,
 					     .data_size = 300000,
-					     .clock = model->rescues ? &model->clock.clock
-								     : nullptr,
+					     .clock = model->journals ? &model->clock.clock
+								      : nullptr,
 					     .report = tell_event};
 	struct reterr err = {};
 	int r = engine_open(model->disk, nullptr, &err, &model->engine);
@@ -229,72 +238,195 @@ static void start_tree(struct model *model)
 	if (r < 0)
 		return;
 	CHECK(model, is_consistent(model->tree));
-	tree_rescue_enable(model->tree, model->rescues);
-	model->rescue_ms = 0;
+	tree_journal_enable(model->tree, model->journals);
 }
 
-/* ---- Rescues -------------------------------------------------------------------------------- */
+/* ---- The journal ---------------------------------------------------------------------------- */
 
-static void note_rescue(struct model *model, const struct tree_snapshot *rescue)
+static void act_as(struct model *model, uint64_t process)
 {
-	const uint64_t now_ms = model->clock.now_ms;
-	const int number = model->snapshot_count++;
+	const struct author author = {.id = {.key = process, .process = process}};
 
-	invariant(number < SNAPSHOTS_MAX);
-	tell(model, "rescue", number, 0, now_ms);
-	CHECK(model, model->rescue_ms == 0 || now_ms - model->rescue_ms >= RESCUE_MS);
-	model->rescue_ms = now_ms;
-	(void)memccpy(model->snapshot_names[number], rescue->name, '\0', SNAPSHOT_DATED_SIZE);
-	model->snapshots[number] = model_state(model, 0, false, 1);
-	model->kept[number] = true;
-	for (int i = DIRECTORIES; i < NODES; i++) {
-		log_node(&model->nodes[i]);
-		model->nodes[i].unsaved_ms = 0;
-	}
-	model->rescued[number] = rescue->number;
-	model->rescued_at[number] = model->state_count;
-	note_state(model);
+	model->process = process;
+	tree_journal_begin(model->tree,
+			   (struct slice){model->author, author_store(&author, model->author)});
 }
 
-/* As the mount does before NODE is moved or loses contents. Checks invariants 1 and 4 of rescue.h. */
-static void threaten(struct model *model, int node, enum tree_threat threat)
+static uint64_t newest_entry(struct tree *tree)
 {
-	struct tree_snapshot newest = {};
-	struct tree_attr attr;
+	struct journal_state state = {};
 
-	if (!model->rescues || node < 0)
-		return;
-	struct node *victim = &model->nodes[node];
-	const uint64_t now_ms = model->clock.now_ms, seq = log_last_seq(model->tree->log);
-	CHECK(model, tree_attr(model->tree, victim->inode, &attr) == 0);
-	attr.birth_ns = (int64_t)(model->clock.wall_ns - (now_ms - victim->born_ms) * 1000000);
-	attr.ctime_ns = 0; /* the allowance would hide a rescue that is missing */
-	(void)tree_rescue(model->tree, &attr, threat, "rm");
-	if (tree_snapshots_newest(model->tree, &newest, 1) == 1 && newest.number > seq) {
-		CHECK(model, newest.rescue && now_ms - victim->born_ms >= RESCUE_MS);
-		note_rescue(model, &newest);
-	}
-	CHECK(model, victim->unsaved_ms == 0 || now_ms - victim->unsaved_ms < RESCUE_MS);
-	if (threat == TREE_EMPTY)
-		victim->unsaved_ms = 0;
+	return tree_journal_state(tree, &state) == 0 ? state.newest.number : 0;
 }
 
-/*
- * Checks invariant 2: CRASHED has every rescue that precedes one of its transactions. Returns whether
- * the cut may have come during the writeback for one, which leaves a state that the model lacks.
- */
-static bool check_rescues(const struct model *model, struct model *crashed)
+static uint64_t content_hash(const struct content *content)
 {
-	struct tree_snapshot found;
+	return mix(0, content->bytes, content->size);
+}
 
-	for (int i = 0; i < model->snapshot_count; i++) {
-		if (model->rescued[i] > log_last_seq(crashed->tree->log))
-			return model->rescued_at[i] > model->synced;
-		if (model->rescued[i] && model->kept[i])
-			CHECK(crashed, tree_snapshot_find(crashed->tree, model->snapshot_names[i],
-							  &found) == 0);
+/* Remembers the victim of CHANGE, if it has one. The model still has the old contents. */
+static int note_victim(void *arg, const struct tree_change *change)
+{
+	struct model *model = arg;
+	struct journal_entry entry = {};
+
+	CHECK(model, journal_entry_parse(change, &entry) == 0);
+	for (int i = DIRECTORIES; i < NODES && entry.flags & JOURNAL_KEPT; i++) {
+		struct node *node = &model->nodes[i];
+		if (!node->used || node->inode != entry.inode)
+			continue;
+		if (entry.copy) {
+			log_node(node);
+			note_state(model);
+		}
+		tell(model, "victim", i, (int)entry.copy, entry.cursor.number);
+		invariant(model->victim_count < ARRAY_SIZE(model->victims));
+		model->victims[model->victim_count++] =
+			(struct victim){entry.cursor.number, entry.copy ? entry.copy : entry.inode,
+					content_hash(&node->now), content_hash(&node->logged)};
 	}
+	return 0;
+}
+
+/* Call it after the tree has lost contents, and before the model does. */
+static void note_victims(struct model *model)
+{
+	const uint64_t after = model->noted;
+
+	model->noted = newest_entry(model->tree);
+	CHECK(model, tree_feed_scan(model->tree, FEED_JOURNAL, after, model->noted, note_victim,
+				    model) == 0);
+}
+
+/* Whether TREE has the victim of each of its entries. A crash may lose the writes that were not logged. */
+static bool has_victims(const struct model *model, struct tree *tree)
+{
+	static uint8_t bytes[SIZE_MAX_ + 1];
+	const uint64_t newest = newest_entry(tree);
+	struct content content = {.bytes = bytes};
+
+	for (const struct victim *victim = model->victims;
+	     victim < model->victims + model->victim_count && victim->entry <= newest; victim++)
+		if (tree_read(tree, victim->inode, bytes, sizeof(bytes), 0, &content.size) < 0 ||
+		    (content_hash(&content) != victim->now &&
+		     (tree == model->tree || content_hash(&content) != victim->logged)))
+			return false;
+	return true;
+}
+
+/* The names that the entries so far give. One that is moving has the path "#INODE". */
+struct replay {
+	const struct model *model;
+	struct tree *tree;
+	bool wrong;
+	size_t count;
+	struct replayed {
+		uint64_t inode;
+		char path[PATH_SIZE];
+	} names[DIRECTORIES * NAMES + 2];
+};
+
+static struct replayed *replayed(struct replay *replay, const char *path)
+{
+	for (size_t i = 0; i < replay->count; i++)
+		if (strcmp(replay->names[i].path, path) == 0)
+			return &replay->names[i];
+	return nullptr;
+}
+
+/* Whether the step that has made the directory of INODE may also have made INODE, and so logged no entry. */
+static bool is_implied(const struct model *model, uint64_t inode)
+{
+	for (size_t i = 0; i < model->implied_count; i++)
+		if (model->implied[i] == inode)
+			return true;
 	return false;
+}
+
+static void replay_add(struct replay *replay, const char *path, uint64_t inode)
+{
+	replay->wrong |= replayed(replay, path) || replay->count == ARRAY_SIZE(replay->names);
+	if (replay->wrong)
+		return;
+	replay->names[replay->count].inode = inode;
+	(void)stpcpy(replay->names[replay->count++].path, path);
+}
+
+static void replay_require(struct replay *replay, const char *path, uint64_t inode)
+{
+	if (!replayed(replay, path) && is_implied(replay->model, inode))
+		replay_add(replay, path, inode);
+	const struct replayed *name = replayed(replay, path);
+	replay->wrong |= !name || name->inode != inode;
+}
+
+static void replay_move(struct replay *replay, const char *from, const char *to)
+{
+	const size_t size = strlen(from);
+	char moved[2 * PATH_SIZE];
+
+	replay->wrong |= !replayed(replay, from) || replayed(replay, to);
+	for (struct replayed *name = replay->names; name < replay->names + replay->count; name++) {
+		if (strncmp(name->path, from, size) != 0 || !strchr("/", name->path[size]))
+			continue;
+		(void)stpcpy(stpcpy(moved, to), name->path + size);
+		(void)stpcpy(name->path, moved);
+	}
+}
+
+static int replay_entry(void *arg, const struct tree_change *change)
+{
+	struct replay *replay = arg;
+	char path[PATH_SIZE], moving[PATH_SIZE];
+	struct journal_entry entry;
+
+	const int r = journal_entry_parse(change, &entry);
+	if (r < 0 || entry.kind == JOURNAL_STEP)
+		return r;
+	(void)snprintf(path, sizeof(path), "/%.*s", (int)entry.path.size,
+		       (const char *)entry.path.data);
+	(void)snprintf(moving, sizeof(moving), "#%llu", (unsigned long long)entry.inode);
+	if (entry.kind == JOURNAL_ADDED)
+		replay_add(replay, path, entry.inode);
+	else if (entry.kind == JOURNAL_MOVED_TO)
+		replay_move(replay, moving, path);
+	replay_require(replay, path, entry.inode);
+	if (entry.kind == JOURNAL_MOVED_FROM)
+		replay_move(replay, path, moving);
+	struct replayed *name = replayed(replay, path);
+	if (entry.kind == JOURNAL_REMOVED && name)
+		*name = replay->names[--replay->count];
+	return replay->wrong;
+}
+
+/* Requires each name below DIRECTORY, and returns their number. */
+static size_t require_names(struct replay *replay, uint64_t directory, const char *prefix)
+{
+	char path[PATH_SIZE];
+	struct tree_attr attr;
+	size_t count = 0;
+
+	for (int name = 0; name < NAMES; name++) {
+		if (tree_lookup(replay->tree, directory, name_of(name), &attr) < 0)
+			continue;
+		(void)stpcpy(stpcpy(stpcpy(path, prefix), "/"), name_of(name));
+		replay_require(replay, path, attr.inode);
+		count += 1 + (S_ISDIR(attr.mode) ? require_names(replay, attr.inode, path) : 0);
+	}
+	return count;
+}
+
+/* Whether the entries of TREE give its names, and lead to the old contents. */
+static bool is_journaled(const struct model *model, struct tree *tree)
+{
+	struct replay replay = {.model = model, .tree = tree};
+
+	if (!model->journals)
+		return true;
+	if (tree_feed_scan(tree, FEED_JOURNAL, 0, newest_entry(tree), replay_entry, &replay) < 0)
+		return false;
+	const size_t count = require_names(&replay, TREE_TOP, "");
+	return !replay.wrong && count == replay.count && has_victims(model, tree);
 }
 
 /* ---- Operations ----------------------------------------------------------------------------- */
@@ -332,7 +464,10 @@ static void op_make(struct model *model)
 	made->links = 1;
 	made->parent = directory;
 	made->born_ms = model->clock.now_ms;
-	made->unsaved_ms = 0;
+	made->maker = model->process;
+	if (made->maker == model->nodes[directory].maker &&
+	    made->born_ms < model->nodes[directory].born_ms + AUTHOR_STEP_MS)
+		model->implied[model->implied_count++] = attr.inode;
 	made->now.size = made->logged.size = 0;
 	model->names[directory][name] = node;
 	for (int i = 0; sub && i < NAMES; i++)
@@ -358,9 +493,8 @@ static void write_node(struct model *model, int node, const uint8_t *data, size_
 
 	tell(model, "write", node, (int)size, offset);
 	CHECK(model, tree_write(model->tree, model->nodes[node].inode, data, size, offset, 0) == 0);
+	note_victims(model);
 	if (size > 0) {
-		if (model->nodes[node].unsaved_ms == 0)
-			model->nodes[node].unsaved_ms = model->clock.now_ms;
 		if (offset > now->size)
 			memset(now->bytes + now->size, 0, offset - now->size);
 		memcpy(now->bytes + offset, data, size);
@@ -424,10 +558,8 @@ static void op_truncate(struct model *model)
 		return;
 	struct content *now = &model->nodes[node].now;
 	size_t size = (size_t)draw(model, draw(model, 2) ? SIZE_MAX_ : now->size + 1);
-	if (model->rescues && draw(model, 2))
+	if (model->journals && draw(model, 2))
 		size = 0;
-	if (size < now->size)
-		threaten(model, node, size == 0 ? TREE_EMPTY : TREE_SHORTEN);
 	struct tree_attr attr = {.size = size};
 	bool clean = draw(model, 2);
 	if (clean)
@@ -436,6 +568,7 @@ static void op_truncate(struct model *model)
 	tell(model, "truncate", node, 0, size);
 	CHECK(model,
 	      tree_set(model->tree, model->nodes[node].inode, TREE_SET_SIZE, &attr, &attr) == 0);
+	note_victims(model);
 	if (size > now->size)
 		memset(now->bytes + now->size, 0, size - now->size);
 	now->size = size;
@@ -454,6 +587,7 @@ static void op_punch(struct model *model)
 	tell(model, "punch", node, (int)size, offset);
 	CHECK(model, tree_allocate(model->tree, model->nodes[node].inode,
 				   FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, size) == 0);
+	note_victims(model);
 	if (offset < now->size)
 		memset(now->bytes + offset, 0,
 		       offset + size < now->size ? size : now->size - offset);
@@ -483,6 +617,7 @@ static void op_copy(struct model *model)
 	for (; size > 0; size -= copied) {
 		CHECK(model, tree_copy(model->tree, model->nodes[from].inode, from_offset,
 				       model->nodes[to].inode, to_offset, size, 0, &copied) == 0);
+		note_victims(model);
 		CHECK(model, copied > 0 || from_offset == source->size);
 		if (copied == 0 || model->problem)
 			break;
@@ -509,10 +644,10 @@ static void op_remove(struct model *model)
 		CHECK(model, tree_unlink(model->tree, parent, name_of(name)) == -ENOENT);
 		return;
 	}
-	threaten(model, node, TREE_REMOVE);
 	if (!is_directory(model, node)) {
 		CHECK(model, tree_rmdir(model->tree, parent, name_of(name)) == -ENOTDIR);
 		CHECK(model, tree_unlink(model->tree, parent, name_of(name)) == 0);
+		note_victims(model);
 		drop_node(model, node);
 		model->names[directory][name] = -1;
 		return;
@@ -600,15 +735,12 @@ static void op_rename(struct model *model)
 	int outcome = rename_outcome(model, from, to, from_directory, to_directory, exchange);
 
 	tell(model, exchange ? "exchange" : "rename", from, to, (uint64_t)to_directory);
-	if (outcome == 0) {
-		threaten(model, from, TREE_MOVE);
-		threaten(model, to, exchange ? TREE_MOVE : TREE_REMOVE);
-	}
 	const bool flushes = from >= 0 && from < DIRECTORIES && files_dirty(model->tree->files) > 0;
 	int r = tree_rename(model->tree, model->nodes[from_directory].inode, name_of(from_name),
 			    model->nodes[to_directory].inode, name_of(to_name),
 			    exchange ? RENAME_EXCHANGE : 0);
 	CHECK(model, r == (outcome == 1 ? 0 : outcome));
+	note_victims(model);
 	if (from >= DIRECTORIES)
 		log_node(&model->nodes[from]);
 	if (outcome == 0) {
@@ -729,7 +861,7 @@ static bool add_allocated(void *arg, const struct item *item)
 {
 	struct totals *totals = arg;
 
-	totals->files += key_is_file(item->key);
+	totals->files += item_is_file(item);
 	totals->allocated += item_allocated(item);
 	return true;
 }
@@ -761,6 +893,7 @@ static void compare(struct model *model)
 		kept += model->kept[i];
 	CHECK(model, tree_state(model->tree, TREE_TOP, 1) == model_state(model, 0, false, 1));
 	CHECK(model, check_snapshots(model, model->tree) == kept);
+	CHECK(model, is_journaled(model, model->tree));
 	compare_quota(model);
 }
 
@@ -808,14 +941,18 @@ static void step(struct model *model)
 	};
 	static void (*const destructions[])(struct model *) = {op_truncate, op_remove, op_rename};
 
-	if (model->rescues)
-		fake_clock_advance_ms(&model->clock, draw(model, 4) * RESCUE_MS / 8);
+	if (model->journals) {
+		fake_clock_advance_ms(&model->clock, draw(model, 4) * AUTHOR_STEP_MS / 8);
+		act_as(model,
+		       model->process && draw(model, 3) ? model->process : 1 + draw(model, 3));
+	}
 	if (draw(model, 40) == 0)
 		op_remount(model);
-	else if (model->rescues && draw(model, 3) == 0)
+	else if (model->journals && draw(model, 3) == 0)
 		destructions[draw(model, ARRAY_SIZE(destructions))](model);
 	else
 		operations[draw(model, ARRAY_SIZE(operations))](model);
+	tree_journal_end();
 	if (!model->problem && !sim_disk_is_off(model->disk))
 		compare(model);
 	note_state(model);
@@ -860,6 +997,7 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 		CHECK(&last, tree_collect(last.tree, true) == 0);
 		CHECK(&last, tree_state(last.tree, TREE_TOP, 1) == state);
 		CHECK(&last, check_snapshots(model, last.tree) == snapshots);
+		CHECK(&last, is_journaled(model, last.tree));
 		CHECK(&last, tree_close(last.tree, nullptr) == 0);
 		CHECK(&last, engine_close(last.engine, nullptr) == 0);
 	}
@@ -879,8 +1017,8 @@ static void check_cut(struct model *model, uint64_t seed)
 		uint64_t state = tree_state(after.tree, TREE_TOP, 1);
 		for (size_t i = model->synced; i < model->state_count; i++)
 			known = known || model->states[i] == state;
-		const bool is_partial = check_rescues(model, &after);
-		CHECK(&after, known || is_partial);
+		CHECK(&after, known);
+		CHECK(&after, is_journaled(model, after.tree));
 		change_and_sync(&after);
 	}
 	if (!after.problem)
@@ -895,7 +1033,7 @@ static struct model *model_new(uint64_t seed, bool told)
 	invariant(model != nullptr);
 	model->random = seed * 7919 + 88172645463325252u;
 	model->told = told;
-	model->rescues = seed >= RESCUE_SEED;
+	model->journals = seed >= JOURNAL_SEED;
 	fake_clock_init(&model->clock);
 	model->disk = sim_disk_new(seed);
 	for (int i = 0; i < NODES; i++) {
@@ -960,7 +1098,7 @@ int main(int argc, char **argv)
 	if (argc > 1)
 		return !run(strtoull(argv[1], nullptr, 10), true);
 	for (uint64_t seed = 1; seed <= seeds && good; seed++)
-		good = run(seed, false) && run(RESCUE_SEED + seed, false);
+		good = run(seed, false) && run(JOURNAL_SEED + seed, false);
 	(void)printf("%llu histories of %d operations, each with %d power cuts\n",
 		     2 * (unsigned long long)seeds, STEPS, STEPS / CUT_EVERY + 1);
 	return !good;

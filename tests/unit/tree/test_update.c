@@ -631,7 +631,7 @@ END_TEST
 START_TEST(a_malformed_update_is_refused)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = UPDATE_SIZE_MAX};
-	struct update update = {UPDATE_MAKE, .name = "name", .program = "program"};
+	struct update update = {UPDATE_MAKE, .name = "name", .author = slice_of_text("author")};
 	char name[TREE_NAME_MAX + 2] = "";
 
 	OK(update_encode(&update, &bytes));

@@ -14,6 +14,7 @@
 #include "tests/lib/sim/sim_disk.h"
 #include "tests/lib/thorough.h"
 #include "tests/lib/tree_fixture.h"
+#include "tree/core.h"
 #include "tree/snapshot/aging.h"
 #include "tree/snapshot/undo.h"
 
@@ -119,7 +120,6 @@ static void mount(void)
 	const struct tree_options options = {.no_flusher = true, .clock = &world.clock.clock};
 
 	world.tree = open_tree(world.engine, &options);
-	tree_rescue_enable(world.tree, true);
 	(void)tree_aging_now_ns(world.tree);
 	world.budget_ms += AGING_CREDIT_MS;
 }
@@ -174,12 +174,22 @@ static void take(const char *prefix)
 	world.taken[world.count++].budget_ms = world.budget_ms;
 }
 
+/* Stores a rescue snapshot, as version 0.8.0 did before a deletion. */
 static void rescue(void)
 {
-	const struct tree_attr old = {.inode = 2, .mode = S_IFREG, .links = 1};
+	constexpr uint8_t FLAGS = 0xc1;
+	uint8_t value[64];
+	struct transaction txn;
 
-	run_for(RESCUE_MS);
-	ck_assert(tree_rescue(world.tree, &old, TREE_REMOVE, "rm"));
+	run_for(1000);
+	store_le64(value, world.clock.wall_ns);
+	uint8_t *at = value + 8;
+	at += sprintf((char *)at, "undo-%llu.000000", (unsigned long long)world.clock.now_ms) + 1;
+	*at++ = FLAGS;
+	store_le64(at, (uint64_t)tree_aging_now_ns(world.tree));
+	OK(txn_begin(world.tree->log, &txn));
+	OK(txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value,
+				 (size_t)(at + 8 - value))));
 }
 
 /* The snapshot of a revert goes only by age, so its deletion shows how fast it has aged. */
@@ -289,16 +299,17 @@ START_TEST(no_series_displaces_another)
 {
 	constexpr int PERIODIC = 24;
 	constexpr int REVERTS = 30;
+	constexpr int RESCUES = 640;
 
 	for (int i = 0; i < PERIODIC; i++)
 		take(UNDO_PREFIX);
 	for (int i = 0; i < REVERTS; i++)
 		take("before-revert-");
-	for (int i = 0; i < RESCUES_KEPT + 5; i++)
+	for (int i = 0; i < RESCUES; i++)
 		rescue();
-	ck_assert_uint_eq(thin(), PERIODIC + REVERTS + RESCUES_KEPT);
+	ck_assert_uint_eq(thin(), PERIODIC + REVERTS + RESCUES);
 	run_for(DAY_MS - HOUR_MS);
-	ck_assert_uint_eq(thin(), PERIODIC + REVERTS + RESCUES_KEPT);
+	ck_assert_uint_eq(thin(), PERIODIC + REVERTS + RESCUES);
 	run_for(2 * HOUR_MS);
 	ck_assert_uint_eq(thin(), PERIODIC + REVERTS);
 	rescue();

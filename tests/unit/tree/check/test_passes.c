@@ -149,18 +149,18 @@ static void lost_map(void)
 
 static void dangling_entry(void)
 {
-	OK(dirent_add(&change, inner, "ghost", NO_INODE, S_IFREG));
+	OK(dirent_add(&change, inner, "ghost", NO_INODE, &(struct inode){.mode = S_IFREG}));
 }
 
 static void invalid_name(void)
 {
-	OK(dirent_add(&change, inner, "a/b", file, S_IFREG));
+	OK(dirent_add(&change, inner, "a/b", file, &(struct inode){.mode = S_IFREG}));
 	EDIT(file, links++);
 }
 
 static void duplicate_name(void)
 {
-	OK(dirent_add(&change, outer, "file", file, S_IFREG));
+	OK(dirent_add(&change, outer, "file", file, &(struct inode){.mode = S_IFREG}));
 	EDIT(file, links++);
 }
 
@@ -185,7 +185,7 @@ static void wrong_parent(void)
 
 static void linked_directory(void)
 {
-	OK(dirent_add(&change, inner, "up", outer, S_IFDIR));
+	OK(dirent_add(&change, inner, "up", outer, &(struct inode){.mode = S_IFDIR}));
 	EDIT(inner, links++);
 }
 
