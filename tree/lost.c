@@ -37,6 +37,16 @@ int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret)
 	return r;
 }
 
+int tree_drop_damaged_victims(struct tree *tree)
+{
+	CLEANUP(segment_ranges_done) struct segment_ranges ranges = {};
+
+	int r = engine_damage_list_live(tree->engine, ENGINE_DAMAGE_ANY, &ranges);
+	if (r == 0)
+		r = tree_missing_ranges(tree, &ranges);
+	return r < 0 ? r : tree_owners_drop_victims(tree, &ranges);
+}
+
 static int print_truncated(void *arg, const struct tree_owner *owner)
 {
 	return buf_printf(

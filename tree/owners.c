@@ -21,6 +21,7 @@
 #include "base/text/utf8.h"
 #include "engine/part/class.h"
 #include "tree/core.h"
+#include "tree/gc/victims.h"
 #include "tree/layout.h"
 
 constexpr uint64_t PRESENT =
@@ -385,6 +386,23 @@ int tree_owners(struct tree *tree, const struct segment_ranges *ranges, tree_own
 	buf_done(&search.path);
 	buf_done(&search.text);
 	return r;
+}
+
+static enum victim_choice choose_hit(void *arg, const struct victim *victim)
+{
+	return facts_next(arg, nullptr, victim->inode, PRESENT) ? VICTIM_GOES : VICTIM_STAYS;
+}
+
+int tree_owners_drop_victims(struct tree *tree, const struct segment_ranges *ranges)
+{
+	struct search search = {.tree = tree, .ranges = ranges};
+	struct victim_scan victims = {.choose = choose_hit, .arg = &search.hits};
+
+	int r = ranges->count > 0 ? scan(&search, collect_hit) : 0;
+	if (r == 0 && search.hits.count > 0)
+		r = victims_scan(tree->gc, &victims);
+	free(search.hits.items);
+	return r < 0 ? r : victims.dropped > 0;
 }
 
 struct printer {

@@ -39,8 +39,14 @@ typedef int tree_owner_fn(void *arg, const struct tree_owner *owner);
 [[nodiscard]] int tree_owners_print(struct tree *tree, const struct segment_ranges *ranges,
 				    const char *prefix, char end, struct buf *ret);
 
+/* Deletes the victims of the journal that have bytes in RANGES. Returns 1 if there was one. */
+[[nodiscard]] int tree_owners_drop_victims(struct tree *tree, const struct segment_ranges *ranges);
+
 /* Adds the ranges to which the tree points, and which lie beyond the ends of their segments. */
 [[nodiscard]] int tree_missing_ranges(struct tree *tree, struct segment_ranges *ret);
+
+/* As tree_owners_drop_victims() for all known damage, which a victim would otherwise keep in the store. */
+[[nodiscard]] int tree_drop_damaged_victims(struct tree *tree);
 
 #define TREE_DAMAGE_CORRUPT "corrupt: "
 #define TREE_DAMAGE_LOST "lost: "

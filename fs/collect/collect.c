@@ -10,6 +10,15 @@
 #include "tree/snapshot/undo.h"
 #include "tree/tree.h"
 
+static int purge(struct tree *tree)
+{
+	int r = tree_feed_purge(tree);
+
+	if (r == 0)
+		r = tree_journal_forget(tree, false);
+	return r < 0 ? r : tree_collect_all(tree);
+}
+
 static int collect_files(struct collection *run)
 {
 	/* A restored store stays as it is until its first change. */
@@ -19,12 +28,9 @@ static int collect_files(struct collection *run)
 	struct tree_estimate estimate = {};
 
 	tree_progress(run->tree, &before);
-	int r = run->options.all && !dry_run ? tree_feed_purge(run->tree) : 0;
-	if (r == 0 && !dry_run)
-		r = run->options.all ? tree_journal_forget(run->tree, false)
-				     : tree_victims_drop_temporary(run->tree);
-	if (r == 0 && !dry_run)
-		r = run->options.all ? tree_collect_all(run->tree) : tree_collect(run->tree, true);
+	int r = dry_run            ? 0
+		: run->options.all ? purge(run->tree)
+				   : tree_collect_on_request(run->tree);
 	tree_progress(run->tree, &after);
 	if (r == 0)
 		r = tree_estimate(run->tree, run->options.all && dry_run, &estimate);

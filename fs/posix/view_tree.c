@@ -15,6 +15,7 @@
 #include "fs/posix/tree_node.h"
 #include "fs/shared/buffers.h"
 #include "status/members.h"
+#include "tree/journal/journal.h"
 
 const struct view view_tree = {
 	.name = "files",
@@ -142,7 +143,7 @@ int view_tree_collect(struct fs *fs)
 
 	int r = tree_flush(tree);
 	/* A restored store stays as it is until its first change. */
-	return r < 0 || !tree_has_own_log(tree) ? r : tree_collect(tree, true);
+	return r < 0 || !tree_has_own_log(tree) ? r : tree_collect_on_request(tree);
 }
 
 void view_tree_await_collection(struct fs_request *request)

@@ -6,6 +6,7 @@
 #include "tree/core.h"
 #include "tree/gc/victims.h"
 #include "tree/journal/note.h"
+#include "tree/owners.h"
 #include "tree/snapshot/aging.h"
 
 constexpr int64_t MS_NS = 1000000;
@@ -91,13 +92,20 @@ static enum victim_choice choose_temporary(void *, const struct victim *victim)
 		       : VICTIM_STAYS;
 }
 
-int tree_victims_drop_temporary(struct tree *tree)
+int tree_collect_on_request(struct tree *tree)
 {
-	const int r = tree_flush(tree); /* an inode counts only the bytes that are logged */
+	struct victim_scan temporary = {.reads_inodes = true, .choose = choose_temporary};
 
-	return r < 0 ? r
-		     : victims_scan(tree->gc, &(struct victim_scan){.reads_inodes = true,
-								    .choose = choose_temporary});
+	int r = tree_flush(tree); /* an inode counts only the bytes that are logged */
+	if (r == 0)
+		r = victims_scan(tree->gc, &temporary);
+	if (r == 0)
+		r = tree_drop_damaged_victims(tree);
+	if (r >= 0)
+		r = tree_collect(tree, true);
+	if (r == 0) /* the collection may have found more damage */
+		r = tree_drop_damaged_victims(tree);
+	return r > 0 ? tree_collect(tree, true) : r;
 }
 
 struct listing {

@@ -53,8 +53,8 @@ struct journal_state {
 [[nodiscard]] int tree_journal_expire(struct tree *tree, uint64_t keep_ms);
 /* Deletes all entries and victims. If BREAKS, changes go unrecorded next, so no cursor stays valid. */
 [[nodiscard]] int tree_journal_forget(struct tree *tree, bool breaks);
-/* Deletes the large victims that had lived for less than a minute. */
-[[nodiscard]] int tree_victims_drop_temporary(struct tree *tree);
+/* As tree_collect() with ALWAYS. Also deletes damaged victims, and large ones that had lived under a minute. */
+[[nodiscard]] int tree_collect_on_request(struct tree *tree);
 /* Lists up to MAX victims that are links to atoms, with inode numbers above AFTER. */
 [[nodiscard]] int tree_victims_list_records(struct tree *tree, uint64_t after, size_t max,
 					    uint64_t *ret_inodes, size_t *ret_count);

@@ -242,6 +242,29 @@ def test_a_corrupt_segment_goes_with_its_last_damaged_file():
         protofs("scrub", mnt)
 
 
+def test_undo_keeps_no_damaged_file_from_a_collection():
+    hit = random_bytes(MIB // 4)
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "hit", hit, sync=True)
+            write(mnt / "intact", b"the intact file", sync=True)
+            mnt.umount()
+            part = max((part for segment in store.segments() for part in store.parts(segment)), key=os.path.getsize)
+            flip(part, read(part).index(hit[MIB // 8:][:32]))
+            mnt.start()
+            check_errno(errno.EIO, "the damaged file", read, mnt / "hit")
+            run(["rm", mnt / "hit", mnt / "intact"])
+            for name in os.listdir(mnt / "snap"):
+                os.rmdir(mnt / f"snap/{name}")
+            check_in("run `protofs gc MNT`", read_text(mnt / ".ctl/lost"), "the advice")
+            check_eq(gc(mnt)["blocked_segments"], 0, "the blocked segments")
+            wait_for(lambda: not os.path.exists(part), "the removal of the segment")
+            protofs("scrub", mnt)
+            protofs("undo", mnt / "intact")
+            check_eq(read(mnt / "intact"), b"the intact file", "the other deleted file")
+        store.fsck("--deep")
+
+
 @pytest.mark.parametrize("repairs", [False, True])
 def test_a_map_that_points_into_a_lost_segment_stops_the_run(repairs):
     with Store("--undo=no") as store:

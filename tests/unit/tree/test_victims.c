@@ -257,11 +257,11 @@ START_TEST(a_large_deletion_stays_until_the_store_grows)
 }
 END_TEST
 
-START_TEST(a_collection_by_hand_drops_only_large_temporary_files)
+START_TEST(a_collection_on_request_drops_only_large_temporary_files)
 {
 	const uint64_t small = new_victim(BY_UNLINK, 5000), large = new_victim(BY_UNLINK, 2 * MIB);
 
-	OK(tree_victims_drop_temporary(tree));
+	OK(tree_collect_on_request(tree));
 	ck_assert(exists(small) && !exists(large));
 }
 END_TEST
@@ -561,7 +561,7 @@ int main(void)
 	tcase_add_test(tests, a_full_disk_permits_overwrites_of_small_files);
 	tcase_add_loop_test(tests, large_victims_give_way_first_and_a_small_old_one_last, 0, 2);
 	tcase_add_test(tests, a_large_deletion_stays_until_the_store_grows);
-	tcase_add_test(tests, a_collection_by_hand_drops_only_large_temporary_files);
+	tcase_add_test(tests, a_collection_on_request_drops_only_large_temporary_files);
 	tcase_add_loop_test(tests, a_victim_counts_neither_against_the_quota_nor_as_a_file, 0,
 			    BY_OVERWRITE);
 	tcase_add_loop_test(tests, victims_and_entries_expire_after_a_running_day, 0, 2);
