@@ -5,15 +5,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/model/errors.h"
 #include "base/thread/waiting.h"
 #include "engine/barrier.h"
 #include "engine/compact.h"
+#include "fs/fuse/authors.h"
 #include "fs/sharing.h"
 #include "fs/update/draft_publish.h"
 #include "fs/update/draft_table.h"
 #include "fs/update/payload.h"
+#include "tree/journal/journal.h"
 #include "tree/log/receipt.h"
 
 constexpr int COPY_SIZE = 1 << 20;
@@ -368,12 +371,27 @@ static int sweep_one(const struct applying *self, const struct tree_draft *draft
 	return r < 0 ? r : give_up_name(self, draft->inode);
 }
 
+/* The daemon is the author, so that the journal has the record and keeps the one that it replaces. */
+static int sweep_as_daemon(const struct applying *self, const struct tree_draft *draft,
+			   bool is_left)
+{
+	struct author_text author;
+
+	authors_describe(self->fs->authors,
+			 &(struct author_caller){.thread = getpid(), .uid = self->fs->uid},
+			 &author);
+	tree_journal_begin(self->run->tree, author_slice(&author));
+	const int r = sweep_one(self, draft, is_left);
+	tree_journal_end();
+	return r;
+}
+
 int drafts_sweep(struct fs *fs, struct reterr *err)
 {
 	const struct update update = {.kind = UPDATE_DRAFT};
 	struct update_run run = {.tree = fs_state(fs, FS_MODULE_TREE), .update = &update};
 
-	return visit_all(&(struct applying){.fs = fs, .run = &run, .err = err}, sweep_one);
+	return visit_all(&(struct applying){.fs = fs, .run = &run, .err = err}, sweep_as_daemon);
 }
 
 int drafts_apply(const struct applying *self)

@@ -74,6 +74,20 @@ def test_a_draft_without_room_waits_through_a_remount(mnt):
     wait_for(lambda: read(at(mnt, "a")) == b"x" * MIB, "the new version")
 
 
+def test_the_journal_has_a_draft_that_the_daemon_publishes(mnt):
+    write(at(mnt, "a"), b"old")
+    fd = os.open(at(mnt, "a"), os.O_WRONLY | os.O_TRUNC)
+    os.write(fd, b"x" * MIB)
+    protofs("config", "set", mnt, "quota=1100K")
+    check_errno(errno.EDQUOT, "the close", os.close, fd)
+    protofs("config", "set", mnt, "quota=1G")
+    wait_for(lambda: " protofs " in protofs("log", at(mnt, "a")).out, "the daemon's step")
+    assert read(at(mnt, "a")) == b"x" * MIB
+    newest_step = protofs("log", at(mnt, "a")).out.split()[0].split("-")[-1]
+    protofs("undo", newest_step, at(mnt, "a"), "--yes")
+    assert read(at(mnt, "a")) == b"old"
+
+
 def add_one(path):
     with open(os.open(path, os.O_RDWR | os.O_CREAT), "r+b", buffering=0) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
