@@ -17,8 +17,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	invariant(update.kind < UPDATE_KINDS && update.slot < UPDATE_SLOTS);
 	invariant(update.data.data + update.data.size == data + size);
-	invariant(update_encode(&update, &bytes) == 0 && bytes.size == size);
+	invariant(update_encode(&update, &bytes) == 0 &&
+		  bytes.size <= size); /* without the unused text */
 	invariant(update_decode(buf_slice(&bytes), &again) == 0);
+	invariant(again.author.size == update.author.size && again.data.size == update.data.size);
 	invariant(again.sequence == update.sequence && again.attr.mtime_ns == update.attr.mtime_ns);
 	invariant(strcmp(again.name, update.name) == 0 &&
 		  strcmp(again.other_name, update.other_name) == 0);

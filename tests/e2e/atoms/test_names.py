@@ -295,7 +295,7 @@ def test_the_collector_follows_each_pointer_that_protofs_prints(mnt):
         targets.append(put(mnt, b"target"))
         return targets[-1]
 
-    protofs("config", "set", mnt, "undo=no")  # or a rescue would keep the targets
+    protofs("config", "set", mnt, "undo=no")  # or undo would keep the targets
     targets = []
     lost = printed()
     referrers = {

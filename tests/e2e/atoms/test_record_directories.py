@@ -227,7 +227,8 @@ def test_a_purge_leaves_no_path(mnt):
     protofs("gc", mnt, "--all")
     assert traces()
     shutil.rmtree(mnt / f"{RECORDS}/SECRET")
-    protofs("snapshot", "delete", mnt, *os.listdir(mnt / "snap"))  # the rescues, as the guide says
+    for name in os.listdir(mnt / "snap"):  # as the guide says
+        protofs("snapshot", "delete", mnt, name)
     collect(mnt)
     wait_for(lambda: not traces(), "the removal of the old segments")
     assert records(mnt) == TREE

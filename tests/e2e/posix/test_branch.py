@@ -240,13 +240,17 @@ def test_an_error_or_a_signal_leaves_nothing():
 
 
 @pytest.mark.sees_callers
-def test_a_failed_branch_takes_no_rescue_of_its_copy():
+def test_a_failed_branch_leaves_nothing_that_counts():
     need("strace")
     with Store() as store, store.mount() as mnt:
         os.mkdir(mnt / "a")
         write(mnt / "a/file", b"data")
+        protofs("config", "set", mnt, "quota=1G")
+        protofs("gc", mnt)
+        before = os.statvfs(mnt)
         run(injected("renameat2", "error=EEXIST", mnt / "a", mnt / "b"), ok=1)
-        assert not [name for name in os.listdir(mnt / "snap") if re.fullmatch(r"undo-.*\.\d+", name)]
+        after = os.statvfs(mnt)
+        assert (after.f_files - after.f_ffree, after.f_bfree) == (before.f_files - before.f_ffree, before.f_bfree)
 
 
 def test_a_failed_fsync_is_reported():

@@ -6,7 +6,7 @@ import sqlite3
 
 import pytest
 
-from lib import MIB, Store, check_errno, close_dead, errors_text, preloading, random_bytes, protofs, read, run, shell, temporary_dir, write
+from lib import MIB, Store, check_errno, close_dead, errors_text, preloading, random_bytes, read, run, shell, temporary_dir, write
 
 pytestmark = pytest.mark.each_namespace
 
@@ -43,12 +43,6 @@ def mnt():
         yield mounted
 
 
-@pytest.fixture
-def without_undo(mnt):
-    """A rescue, as before the removal of a journal, writes back all files."""
-    protofs("config", "set", mnt, "undo=no")
-
-
 @pytest.mark.short
 @pytest.mark.parametrize("script, top", [("sync new", "new"), ("mkdir other && sync other", "new"),
                                          ("mv new done && touch mark && sync mark", "done")])
@@ -79,7 +73,7 @@ def test_a_sync_of_the_mountpoint_covers_everything(mnt):
     assert [read(mnt / name) for name in ("open", "mapped", "atoms/in/record", "space/auxiliary")] == [b"new"] * 4
 
 
-def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt, without_undo):
+def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt):
     os.mkdir(mnt / "below")
     unpack(mnt / "tree")
     for name in "db", "below/db":
@@ -91,7 +85,7 @@ def test_a_commit_of_sqlite_does_not_wait_for_other_files(mnt, without_undo):
 
 
 @pytest.mark.sees_callers("to recognize the thread of SQLite")
-def test_neither_does_that_of_sqlite_without_fdatasync(mnt, without_undo):
+def test_neither_does_that_of_sqlite_without_fdatasync(mnt):
     database = sqlite3.connect(mnt / "db", isolation_level=None)
     database.executescript("create table t (x); begin; insert into t values (1)")
     journal = read(mnt / "db-journal")

@@ -4,7 +4,6 @@ import errno
 import itertools
 import json
 import os
-import re
 
 import pytest
 
@@ -151,7 +150,7 @@ def test_the_oldest_give_way(writer):
         write(mnt / "kept", b"kept")
         protofs("snapshot", "create", mnt, "mine")
         save_versions(mnt, 8, 8)
-        before = [name for name in taken(mnt) if not re.search(r"\.\d{6}$", name)]  # a slow writer also causes rescues
+        before = taken(mnt)
         WRITERS[writer](mnt)
         after = taken(mnt)  # listed once, because the daemon may still be deleting
         left = [name for name in before if name in after]

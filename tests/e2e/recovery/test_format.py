@@ -181,6 +181,26 @@ def test_a_cluster_rises_with_its_last_member():
         assert {name: read(last / name) for name in FILES} == FILES
 
 
+def test_a_cluster_begins_its_journal_with_its_last_member():
+    with StoredCluster(f"{STORES}/clusters/8-shared.tar.xz") as cluster:
+        *early, last = cluster.members
+
+        def write_and_remove(name):
+            for member in early:
+                write(member / name, b"work", sync=True)
+                run(["rm", member / name])
+            return protofs("log", cluster.leader(), "--all", ok=None).out
+
+        for member in early:
+            member.start()
+        protofs("config", "set", cluster.leader(), "undo=yes")
+        write_and_remove("early")
+        last.start()
+        wait_for(lambda: {number_in(member.store) for member in cluster.members} == {FORMAT}, "the upgrade of every store")
+        log = write_and_remove("late")
+        assert log.count(" rm ") == len(early) and "late" in log and "early" not in log
+
+
 def test_a_new_member_takes_the_format_of_its_cluster_in_silence():
     with Cluster(3) as cluster:
         wait_for(lambda: {number_in(member.store) for member in cluster.members} == {FORMAT}, "the number in every store")
