@@ -341,6 +341,16 @@ static bool may_change_names(struct undo_plan *plan, const struct slot *slot)
 	       faccessat(at, ".", W_OK | X_OK, AT_EACCESS) == 0 || errno != EACCES;
 }
 
+/* As journal_concerns(). The mount's owner owns the directory of the victims. */
+static bool may_take(const struct undo_plan *plan, const struct change *removal)
+{
+	struct stat kept;
+
+	return S_ISDIR(removal->mode) || removal->step->uid == geteuid() ||
+	       removal->owner == geteuid() || !plan->subject->mount.allow_other ||
+	       (fstat(plan->files.kept, &kept) == 0 && kept.st_uid == geteuid());
+}
+
 static void check_obstacles(struct undo_plan *plan, struct action *action)
 {
 	const struct trace_node *node = action->node;

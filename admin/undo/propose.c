@@ -149,12 +149,13 @@ static bool is_same_process(const struct step *a, const struct step *b)
 
 [[nodiscard]] static int check_running(struct search *search, const struct step *step)
 {
-	struct kinship kin = {};
+	struct kinship kin;
 
+	const bool is_ours = is_near(search, step, &kin);
 	if (step->count == 0 || step->machine != search->caller.machine ||
-	    (is_near(search, step, &kin) && kin.first == 0))
+	    (is_ours && kin.first == 0))
 		return 0;
-	const struct author_process *process = &step->chain[kin.first > 0 ? kin.first - 1 : 0];
+	const struct author_process *process = &step->chain[is_ours ? kin.first - 1 : 0];
 	const int r = changes_process_lives(search->plan->changes, process, search->err);
 	search->proposal->running = r > 0 ? process : nullptr;
 	return r < 0 ? r : 0;

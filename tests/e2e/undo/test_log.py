@@ -12,9 +12,9 @@ import threading
 import pytest
 
 from cluster_lib import Cluster
-from lib import (MIB, NOBODY, PROTOFS, SEED, Store, check, check_eq, check_errno, check_in, protofs, random_bytes, read, refused, run,
+from lib import (MIB, PROTOFS, SEED, Store, check, check_eq, check_errno, check_in, protofs, random_bytes, read, refused, run,
                  temporary_dir, wait_for, write)
-from revert_lib import Tester
+from revert_lib import NOBODY, Tester
 from undo_lib import FILES, command, last_steps, log, mounted
 
 STALE_CURSOR = 6
@@ -198,8 +198,8 @@ def test_a_replica_has_the_feed():
         os.mkdir(mnt / "d")
         protofs("flush", mnt)
         with Store(init=False) as second:
-            protofs("clone", f"file://{base}/bucket", second, "--read-only")
-            with second.mount("ro", "follow") as replica, (mirror := Mirror(replica, copy)).following():
+            protofs("clone", f"file://{base}/bucket", second)
+            with second.mount("follow") as replica, (mirror := Mirror(replica, copy)).following():
                 for _ in range(3):
                     change_at_random(mnt, rng, 100)
                     protofs("flush", mnt)
@@ -217,7 +217,7 @@ def test_a_cursor_that_would_miss_changes_is_refused(event):
             protofs("gc", "--all", mnt)
         elif event == "rollback":
             mnt.umount()
-            protofs("snapshot", "rollback", mnt.store, "s", "--yes")
+            protofs("snapshot", "rollback", mnt.store, "s")
             mnt.start()
         else:
             protofs("config", "set", mnt, "undo=no")
