@@ -356,7 +356,8 @@ static void check_obstacles(struct undo_plan *plan, struct action *action)
 	const struct trace_node *node = action->node;
 	char whole[2 * PATH_MAX];
 
-	if (geteuid() != 0 && ((action_places(action) && !may_change_names(plan, node->old)) ||
+	if (geteuid() != 0 && ((action->name == NAME_RETURNS && !may_take(plan, node->removal)) ||
+			       (action_places(action) && !may_change_names(plan, node->old)) ||
 			       ((action->name == NAME_MOVES || action_takes_away(action)) &&
 				!may_change_names(plan, node->slot))))
 		action_refuse(action, CONFLICT_DENIED, nullptr);
