@@ -140,7 +140,8 @@ static bool drop_entries(struct collector *gc)
  */
 static bool undo_yield(struct collector *gc, uint64_t size, unsigned round)
 {
-	constexpr uint64_t LARGE_SIZE = 1 << 20;
+	constexpr struct victim_filter LARGE = {.size_min = 1 << 20};
+	constexpr struct victim_filter ALL = {};
 	const uint64_t stored = census_stored(gc);
 	const struct census_record census = estimate_census(gc, stored);
 	const uint64_t wanted = max_u64(size, stored / 16) << min_u64(2 * (round - 1), 6);
@@ -149,8 +150,8 @@ static bool undo_yield(struct collector *gc, uint64_t size, unsigned round)
 	if (size > engine_disk_available(gc->engine, &total) + census_others(gc) + stored -
 			   (census.live - census.only_snapshots) + FULL_SIZE)
 		return false;
-	if (victims_give_way(gc, wanted, LARGE_SIZE) <= 0 && !drop_snapshots(gc, round) &&
-	    victims_give_way(gc, wanted, 0) <= 0 && !drop_entries(gc))
+	if (victims_give_way(gc, LARGE, wanted) <= 0 && !drop_snapshots(gc, round) &&
+	    victims_give_way(gc, ALL, wanted) <= 0 && !drop_entries(gc))
 		return false;
 	atomic_fetch_add(&gc->log->garbage, RETRY_GARBAGE);
 	return true;

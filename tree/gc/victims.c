@@ -201,7 +201,7 @@ constexpr int RANKS = 129;
 /* A rank is the logarithm of size times age. Only one rank is deleted in part. */
 struct ranking {
 	int64_t now_ns;
-	uint64_t size_min;
+	struct victim_filter filter;
 	uint64_t sizes[RANKS];
 	unsigned lowest; /* the lowest rank that goes, */
 	uint64_t left;   /* with so many bytes */
@@ -210,6 +210,12 @@ struct ranking {
 static uint64_t size_of(const struct victim *victim)
 {
 	return victim->stored + INODE_HEADER_SIZE;
+}
+
+static bool passes(const struct victim_filter *filter, const struct victim *victim)
+{
+	return victim->stored >= filter->size_min &&
+	       (filter->before_ns == 0 || victim->time_ns < filter->before_ns);
 }
 
 static unsigned rank_of(const struct ranking *ranking, const struct victim *victim)
@@ -224,7 +230,7 @@ static enum victim_choice add_to_rank(void *arg, const struct victim *victim)
 {
 	struct ranking *ranking = arg;
 
-	if (victim->stored >= ranking->size_min)
+	if (passes(&ranking->filter, victim))
 		ranking->sizes[rank_of(ranking, victim)] += size_of(victim);
 	return VICTIM_STAYS;
 }
@@ -234,7 +240,7 @@ static enum victim_choice choose_by_rank(void *arg, const struct victim *victim)
 	struct ranking *ranking = arg;
 	const unsigned rank = rank_of(ranking, victim);
 
-	if (victim->stored < ranking->size_min || rank < ranking->lowest ||
+	if (!passes(&ranking->filter, victim) || rank < ranking->lowest ||
 	    (rank == ranking->lowest && ranking->left == 0))
 		return VICTIM_STAYS;
 	if (rank == ranking->lowest)
@@ -250,9 +256,9 @@ static enum victim_choice choose_by_rank(void *arg, const struct victim *victim)
 		&(struct victim_scan){.reads_inodes = true, .choose = add_to_rank, .arg = ranking});
 }
 
-int victims_size(struct collector *gc, uint64_t *ret)
+int victims_size(struct collector *gc, struct victim_filter filter, uint64_t *ret)
 {
-	struct ranking ranking = {};
+	struct ranking ranking = {.filter = filter};
 
 	const int r = rank_all(gc, &ranking);
 	*ret = 0;
@@ -261,9 +267,9 @@ int victims_size(struct collector *gc, uint64_t *ret)
 	return r;
 }
 
-int victims_give_way(struct collector *gc, uint64_t size, uint64_t size_min)
+int victims_give_way(struct collector *gc, struct victim_filter filter, uint64_t size)
 {
-	struct ranking ranking = {.size_min = size_min, .lowest = RANKS - 1, .left = size};
+	struct ranking ranking = {.filter = filter, .lowest = RANKS - 1, .left = size};
 	struct victim_scan scan = {.reads_inodes = true, .choose = choose_by_rank, .arg = &ranking};
 
 	int r = rank_all(gc, &ranking);

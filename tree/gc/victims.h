@@ -46,13 +46,21 @@ struct victim_scan {
 
 /* Visits the victims in the order of their inodes, and deletes the chosen ones. Takes log.lock. */
 [[nodiscard]] int victims_scan(struct collector *gc, struct victim_scan *scan);
+
+/* Zeros select all victims. */
+struct victim_filter {
+	uint64_t size_min;
+	int64_t before_ns;
+};
+
 /* Their bytes, where shared ones count for each. */
-[[nodiscard]] int victims_size(struct collector *gc, uint64_t *ret);
+[[nodiscard]] int victims_size(struct collector *gc, struct victim_filter filter, uint64_t *ret);
 /*
- * Deletes victims of at least SIZE_MIN bytes for space, until they add up to SIZE. Those with the greatest
- * size times age go first. Returns 1 if there was one.
+ * Deletes victims for space, until they add up to SIZE. Those with the greatest size times age go first.
+ * Returns 1 if there was one.
  */
-[[nodiscard]] int victims_give_way(struct collector *gc, uint64_t size, uint64_t size_min);
+[[nodiscard]] int victims_give_way(struct collector *gc, struct victim_filter filter,
+				   uint64_t size);
 /* For the status: an undo snapshot or victims from up to TIME_NS have given way. */
 void undo_note_dropped(struct collector *gc, int64_t time_ns);
 

@@ -114,25 +114,40 @@ static bool is_undo(void *, const struct tree_snapshot *snapshot)
 	return snapshot->undo;
 }
 
+/* Short mounts expire no victim for a long time, and each of them starts with a new baseline. */
+[[nodiscard]] static int trim_past_grace(struct tree *tree, uint64_t share)
+{
+	const struct victim_filter old = {.before_ns = tree_aging_now_ns(tree) - GRACE_NS};
+	uint64_t held;
+
+	const int r = victims_size(tree->gc, old, &held);
+	return r < 0 || held <= share ? r : victims_give_way(tree->gc, old, held - share);
+}
+
 /*
  * *BASELINE is the stored size when the victims were last within their share. A large deletion takes no new
- * space, so its victims stay while the store hardly grows and the disk has room.
+ * space, so its victims stay for a day while the store hardly grows and the disk has room.
  */
 [[nodiscard]] static int trim_victims(struct tree *tree, uint64_t *baseline)
 {
+	constexpr struct victim_filter ALL = {};
 	const uint64_t stored = census_stored(tree->gc);
 	uint64_t held = 0;
 
-	int r = stored > share_of(tree, 0, 0) / SHARE ? victims_size(tree->gc, &held) : 0;
+	int r = stored > share_of(tree, 0, 0) / SHARE ? victims_size(tree->gc, ALL, &held) : 0;
+	if (r < 0)
+		return r;
 	held = min_u64(held, stored);
 	const uint64_t share = share_of(tree, held, stored - held) / SHARE;
-	if (r < 0 ||
-	    (*baseline != 0 && held > share && stored <= *baseline + share && has_room(tree)))
-		return r;
-	if (held > share && (*baseline != 0 || !has_room(tree)))
-		r = victims_give_way(tree->gc, held - share, 0);
+	if (*baseline == 0 || held <= share)
+		*baseline = stored + 1;
+	if (held <= share)
+		return 0;
+	if (stored <= *baseline + share && has_room(tree))
+		return trim_past_grace(tree, share);
+	r = victims_give_way(tree->gc, ALL, held - share);
 	*baseline = stored + 1 - (r > 0 ? held - share : 0);
-	return r < 0 ? r : 0;
+	return r;
 }
 
 /* *BASELINE is the live size when the snapshots were last within their share. */

@@ -340,6 +340,23 @@ START_TEST(a_weekend_without_a_mount_expires_nothing)
 }
 END_TEST
 
+START_TEST(short_mounts_keep_a_large_deletion_only_for_a_day)
+{
+	const uint64_t letter = new_victim(BY_UNLINK, 5000);
+	const uint64_t large = new_victim(BY_UNLINK, DISK_SIZE / 4);
+	struct tree_snapshot snapshot;
+
+	start_aging();
+	for (int mounts = 1; mounts <= 2; mounts++) {
+		fake_clock_advance_ms(&fake, 13 * HOUR_MS);
+		remount();
+		OK(tree_undo_make(tree, mounts == 1 ? "undo-second" : "undo-third", &snapshot));
+		OK(tree_undo_trim(tree, &(struct tree_undo_baseline){}));
+		ck_assert(exists(letter) && exists(large) == (mounts == 1));
+	}
+}
+END_TEST
+
 START_TEST(entries_beyond_their_share_expire_oldest_first)
 {
 	char name[TREE_NAME_MAX];
@@ -566,6 +583,7 @@ int main(void)
 			    BY_OVERWRITE);
 	tcase_add_loop_test(tests, victims_and_entries_expire_after_a_running_day, 0, 2);
 	tcase_add_test(tests, a_weekend_without_a_mount_expires_nothing);
+	tcase_add_test(tests, short_mounts_keep_a_large_deletion_only_for_a_day);
 	tcase_add_test(tests, entries_beyond_their_share_expire_oldest_first);
 	tcase_add_loop_test(tests, forgetting_deletes_all_and_may_end_the_cursors, 0, 2);
 	tcase_add_loop_test(tests, a_step_that_outlasts_the_forgetting_begins_again, 0, 2);
