@@ -117,6 +117,8 @@ void revert_forget_plan(struct revert *revert);
 [[nodiscard]] int revert_save(struct revert *revert, struct reterr *err);
 /* Removes the staging directory, and logs a failure. */
 void revert_remove_stage(const struct stage *stage);
+/* Returns the suffix if PATH ends like one of SQLite's side files, and else nullptr. */
+const char *revert_side_suffix(const char *path);
 /* Explains R, unless it is no error or has been explained. Returns R. */
 int revert_failed(const struct revert *revert, int r, const char *path);
 /* Returns RET: where the user finds PATH afterwards. */

@@ -47,8 +47,6 @@ void revert_split_links(struct revert_changes *changes, const struct inventory_e
 
 /* ---- revert_database.c ----------------------------------------------------------------------- */
 
-/* Returns the suffix if PATH ends like one of SQLite's side files, and else nullptr. */
-const char *revert_side_suffix(const char *path);
 /* Returns 1 if PATH is such a side file in the compared states. RET is then its database. */
 [[nodiscard]] int revert_database_of(struct comparison *comparison, const char *path,
 				     char ret[static PATH_MAX]);

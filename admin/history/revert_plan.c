@@ -515,7 +515,9 @@ static bool has_directory(const struct moment *state, const char *path)
 	const bool in_directory = has_directory(&revert->present, named) ||
 				  has_directory(&revert->past, named);
 
-	if (in_directory && (change->change != '+' || change->rewrites))
+	if (text_after(revert->past.snapshot, REVERT_SAVED_PREFIX) && change->change != '+')
+		*ret = "an earlier revert has saved that state, so it may hold the mistake again";
+	else if (in_directory && (change->change != '+' || change->rewrites))
 		*ret = "that may also undo other work in the directory";
 	else if (revert_meets_log(revert, change))
 		*ret = "a database with a -wal is not saved at each commit, so that may undo more than the last one";
@@ -523,7 +525,7 @@ static bool has_directory(const struct moment *state, const char *path)
 		return 0;
 	const int r = comparison_of_entries(comparison, change->now, change->then);
 	if (r > 0 && r & (DIFFERS_IN_MODE | DIFFERS_IN_OWNER | DIFFERS_IN_XATTRS))
-		*ret = "nothing is saved before a change of attributes, so that may also undo earlier work";
+		*ret = "no state is saved before a change of attributes, so that may also undo earlier work";
 	return r < 0 ? r : 0;
 }
 

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "admin/history/moment.h"
 #include "admin/target/mount.h"
 #include "base/array.h"
 #include "base/clock.h"
@@ -65,6 +66,12 @@ static bool leaves(const struct change *change)
 	return 0;
 }
 
+static bool has_read_nothing(const struct step *before, const struct step *step)
+{
+	return step->count > 0 && before->chain->reads == step->chain->reads &&
+	       !author_leads_terminal(step->chain);
+}
+
 /* Whether CHANGE belongs to the save that has begun with FIRST, and whose last change so far is LAST. */
 static bool continues(const struct change *first, const struct change *last,
 		      const struct change *change)
@@ -77,12 +84,13 @@ static bool continues(const struct change *first, const struct change *last,
 	    change->time_ns - first->time_ns > SAVE_MAX_NS)
 		return false;
 	const bool writes = change->kind == JOURNAL_WRITTEN;
-	/* Writes are attributed to the process as it was when it opened the file. */
-	const bool is_same_open = first->kind == JOURNAL_WRITTEN && first->flags & JOURNAL_KEPT &&
-				  change->step->count > 0 &&
-				  first->step->uptime == change->step->uptime;
-	if (writes && (change->size == 0 || is_same_open))
+	const bool fills = first->kind == JOURNAL_WRITTEN && first->flags & JOURNAL_KEPT &&
+			   (first->step->command == change->step->command ||
+			    has_read_nothing(first->step, change->step));
+	if (writes && (change->size == 0 || fills))
 		return true;
+	if (!writes && strcmp(step_program(last->step), step_program(change->step)) != 0)
+		return false; /* a shell has executed its last command */
 	return change->time_ns - MAX(last->time_ns, arrives(change) ? 0 : change->mtime_ns) <
 	       PAUSE_NS;
 }
@@ -156,6 +164,17 @@ static int locate(const struct undo_files *files, const struct change *ended,
 	return files->kept;
 }
 
+/* Only the entry of a write or of a new time is sure to have the time of the last write. */
+static int64_t mtime_before(const struct change *ended, const struct stat *file)
+{
+	if (!S_ISREG(ended->mode))
+		return ended->mtime_ns;
+	for (const struct change *change = ended; change; change = change->next_of_inode)
+		if (change->kind == JOURNAL_WRITTEN || change->flags & JOURNAL_MTIME)
+			return change->mtime_ns;
+	return moment_ns_of(file->st_mtim);
+}
+
 int past_stat(const struct undo_files *files, const struct change *ended, struct version_attr *ret)
 {
 	const struct version_of contents = undo_version_before(ended);
@@ -169,7 +188,7 @@ int past_stat(const struct undo_files *files, const struct change *ended, struct
 		return -errno;
 	*ret = (struct version_attr){
 		.size = contents.is_present ? (uint64_t)st.st_size : contents.size,
-		.mtime_ns = ended->mtime_ns,
+		.mtime_ns = mtime_before(ended, &st),
 		.mode = change_is_of_record(ended) ? links_record_mode(ended->mode) : ended->mode,
 		.uid = ended->owner,
 		.gid = ended->group};

@@ -22,7 +22,7 @@ struct past {
 };
 
 void past_done(struct past *past);
-/* Replaces PAST. PRESENT is nullptr if PATH is missing. -ENOMEM. */
+/* Replaces PAST, after commands_group(). PRESENT is nullptr if PATH is missing. -ENOMEM. */
 [[nodiscard]] int past_list(const struct changes *changes, const char *path,
 			    const struct stat *present, struct past *past);
 

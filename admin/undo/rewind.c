@@ -2,6 +2,7 @@
 #include "admin/undo/rewind.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "admin/export/selection.h"
@@ -71,6 +72,7 @@ static bool is_temporary(const struct rewind *self, const struct pick *pick,
 	if (first->is_selected || first->kind != JOURNAL_ADDED || S_ISDIR(first->mode) ||
 	    strcmp(first->path, change->path) != 0 ||
 	    !steps_share_process(first->step, change->step) ||
+	    strcmp(step_program(first->step), step_program(change->step)) != 0 ||
 	    (of && !of->implied && strcmp(of->path, change->path) == 0))
 		return false;
 	if (change->kind == JOURNAL_MOVED_FROM)
@@ -122,6 +124,18 @@ static bool is_left_out(const struct subject *subject, const struct action *acti
 	return inventory_is_record(path) ? !*subject->paths->path : subject_excludes(subject, path);
 }
 
+/* The time that an undo has given to a file is no difference. */
+static bool only_unstamps(const struct undo_plan *plan, const struct action *action)
+{
+	if (action->name || action->conflict || action->restores_contents ||
+	    action->restores_xattrs || action->attributes != JOURNAL_MTIME)
+		return false;
+	const struct change *change = plan_first_of_inode(plan, action->node->inode);
+	while (change && !(change->is_selected && change->flags & JOURNAL_MTIME))
+		change = change->next_of_inode;
+	return change && step_undoes(change->step);
+}
+
 /* A new directory stays if a path in it is excluded. */
 static void spare_directories(const struct undo_plan *plan)
 {
@@ -145,7 +159,8 @@ int rewind_make_plan(struct rewind *self)
 	spare_directories(plan);
 	for (size_t i = 0; i < plan->count; i++) {
 		struct action *action = plan->actions[i];
-		if (action->name != NAME_SPARED && !is_left_out(plan->subject, action))
+		if (action->name != NAME_SPARED && !is_left_out(plan->subject, action) &&
+		    !only_unstamps(plan, action))
 			plan->actions[count++] = action;
 	}
 	plan->count = count;
@@ -206,10 +221,6 @@ static bool is_complete(const struct rewind *self)
 
 	for (size_t i = 0; i < self->plan.count; i++) {
 		const struct action *action = self->plan.actions[i];
-		const struct subject_path *of = subject_find(revert->subject, action->path);
-		if (revert->options.at_ns && of && !of->implied && action->name == NAME_GOES &&
-		    strcmp(of->path, action->path) == 0)
-			return false; /* a named path is never deleted */
 		if (action->conflict == CONFLICT_NOT_KEPT && !action->is_implied) {
 			log_warning(
 				"the journal has not kept the old version of '%s', so only an older saved state can return",
@@ -218,6 +229,83 @@ static bool is_complete(const struct rewind *self)
 		}
 	}
 	return !has_moved_parent(self);
+}
+
+/* A deleted database is not recognized before the plan has found its log. Returns 1 if it has one. */
+[[nodiscard]] static int imply_side_files(struct rewind *self)
+{
+	struct subject *subject = self->revert->subject;
+	char database[PATH_MAX], shown[SUBJECT_SHOWN_SIZE];
+	const size_t count = subject->count;
+	int r = 0;
+
+	for (size_t i = 0; r >= 0 && i < self->plan.count; i++) {
+		const char *path = self->plan.actions[i]->old_path,
+			   *suffix = revert_side_suffix(path);
+		if (!suffix)
+			continue;
+		(void)snprintf(database, sizeof(database), "%.*s", (int)(suffix - path), path);
+		const struct subject_path *of = subject_find(subject, database);
+		if (of && snprintf(shown, sizeof(shown), "%s%s", of->shown, suffix) > 0)
+			r = subject_imply(subject, path, shown);
+	}
+	return r < 0 ? r : subject->count > count;
+}
+
+/* Whether the subject's path AT exists after the plan. */
+static bool will_exist(const struct rewind *self, size_t at)
+{
+	const char *path = self->revert->subject->paths[at].path;
+	bool exists = self->picks[at].exists;
+
+	for (size_t i = 0; i < self->plan.count; i++) {
+		const struct action *action = self->plan.actions[i];
+		if (action_places(action) && strcmp(action->old_path, path) == 0)
+			return true;
+		exists &= action->name == NAME_STAYS || action->name == NAME_RETURNS ||
+			  strcmp(action->path, path) != 0;
+	}
+	return exists;
+}
+
+static bool has_named_companion(const struct subject *subject, size_t at)
+{
+	const char *path = subject->paths[at].path;
+
+	for (size_t i = 0; i < subject->count; i++)
+		if (companion_extends(subject->paths[i].path, path))
+			return true;
+	return false;
+}
+
+/* A named path that is newer than the chosen time stays, unless it belongs to another one. */
+[[nodiscard]] static int keep_new_paths(struct rewind *self)
+{
+	const struct subject *subject = self->revert->subject;
+	const struct subject_path *new = nullptr;
+	bool has_old = false;
+
+	for (size_t i = 0; i < subject->count; i++) {
+		const struct subject_path *of = &subject->paths[i];
+		const bool is_new = !of->implied && !will_exist(self, i);
+		has_old |= !of->implied && !is_new;
+		if (!is_new || (self->picks[i].exists && has_named_companion(subject, i)))
+			continue;
+		new = of;
+		if (!self->picks[i].exists) {
+			has_old = false;
+			break;
+		}
+		if (subject->count > 1)
+			log_warning("'%s' did not exist then, and stays as it is", of->shown);
+		self->picks[i].cut = nullptr;
+	}
+	if (!has_old && new)
+		return reterr_set(
+			self->revert->err, -ENOENT,
+			"'%.200s' did not exist then; `protofs history` lists its versions",
+			new->shown);
+	return new ? rewind_make_plan(self) : 0;
 }
 
 /* ---- Describing ------------------------------------------------------------------------------ */
@@ -318,7 +406,8 @@ static const char *doubt_of(const struct rewind *self, const struct action *acti
 	return r < 0 ? r : list_changes(revert);
 }
 
-int rewind_plan(struct rewind *self)
+/* Returns 1 if the journal has the state. */
+[[nodiscard]] static int pick_and_plan(struct rewind *self)
 {
 	struct revert *revert = self->revert;
 	const struct revert_options *options = &revert->options;
@@ -337,15 +426,29 @@ int rewind_plan(struct rewind *self)
 	if (!changes_are_available(&self->changes) ||
 	    undo_files_open(&self->files, revert->subject) < 0)
 		return 0;
-	int r = load_and_pick(self);
+	int r = changes_describe_caller(&self->changes, &self->caller, revert->err);
+	if (r == 0)
+		r = load_and_pick(self);
 	if (r <= 0)
 		return r;
 	/* An editor's swap file returns only if it is named. */
 	self->plan.options.skips_scratch = self->undoes_command;
 	r = rewind_make_plan(self);
-	if (r < 0 || !is_complete(self))
+	return r < 0 ? r : is_complete(self);
+}
+
+int rewind_plan(struct rewind *self)
+{
+	int r = pick_and_plan(self);
+	if (r <= 0)
 		return r;
-	r = describe(self);
+	r = imply_side_files(self);
+	if (r > 0 && (r = pick_and_plan(self)) == 0)
+		return 0;
+	if (r >= 0 && self->revert->options.at_ns && !self->revert->options.to)
+		r = keep_new_paths(self);
+	if (r >= 0)
+		r = describe(self);
 	return r < 0 ? r : 1;
 }
 

@@ -38,6 +38,7 @@ struct rewind {
 	struct changes changes;
 	struct commands commands;
 	struct undo_files files;
+	struct author caller;
 	struct pick *picks; /* one for each path of the subject */
 	struct undo_plan plan;
 	bool undoes_command; /* in a directory; the selected steps say which */

@@ -141,11 +141,12 @@ static void pick_version(struct file *file, struct pick *pick)
 	const bool is_copy = revert->options.to && !revert->options.earlier;
 	const size_t at = is_copy ? find_older(file, 0, false)
 				  : find_older(file, position, undos > 0);
+	const bool is_reverted = undos > 0 && !is_copy &&
+				 (position > 0 || !was_interrupted(file, at));
 
-	if (undos > 0 && !is_copy && !revert->options.earlier &&
-	    (position > 0 || !was_interrupted(file, at)))
+	if (is_reverted && !revert->options.earlier)
 		pick->mistake = file->past.items[undos + (undos + 1 < file->past.count)].ended;
-	else if (at > 0)
+	else if (at > 0 && (position > 0 || !is_reverted)) /* else it has come from a snapshot */
 		take_version(file, at, pick);
 	else if (position > 0)
 		revert->before_ns = file->past.items[position].made
@@ -217,7 +218,9 @@ static bool destroys(const struct rewind *self, const struct change *change)
 
 	for (size_t i = changes_index_of(changes, cut);
 	     r == 0 && i < changes->count && changes->items[i]->time_ns <= command->last_ns; i++)
-		if (changes->items[i]->step->command == command)
+		if (changes->items[i]->step->command == command &&
+		    (changes->items[i]->kind < JOURNAL_WRITTEN ||
+		     destroys(self, changes->items[i])))
 			r = trace_add(&trace, changes->items[i], true);
 	for (const struct trace_node *node = &trace.top; r == 0 && node; node = node->next)
 		r = !node_is_new(node) && !node->is_scratch &&
@@ -248,21 +251,38 @@ static const struct step *first_destroyer(const struct rewind *self, const struc
 	return step;
 }
 
-/*
- * Finds the part of a command that has an effect, given its LAST change that destroys. In `echo hi >f; rm f`,
- * that is only the last process. With IS_EXACT, a process may also have made what it has destroyed.
- */
+/* How much of a command may be left out, so that the rest has an effect. Each pass tries one more. */
+enum split {
+	SPLIT_OWN, /* the earlier processes, if the caller's shell or script has started them */
+	SPLIT_PROCESSES, /* any earlier processes, as in `sh -c 'echo hi >f; rm f'` */
+	SPLIT_CHANGES,   /* the earlier changes of the last process too */
+	SPLITS,
+};
+
+static bool was_started_by_caller(const struct rewind *self, const struct step *step)
+{
+	const struct step *first = step->command->first;
+	struct kinship kin;
+
+	return step->machine == self->caller.machine &&
+	       commands_find_kin(first->chain, first->count, step->chain, step->count, &kin) &&
+	       commands_find_kin(&step->chain[kin.second], 1, self->caller.chain,
+				 self->caller.count, &(struct kinship){});
+}
+
+/* Finds the part of a command that has an effect, given its LAST change that destroys. */
 [[nodiscard]] static int find_cut(const struct rewind *self, const struct change *last,
-				  bool is_exact, const struct change **ret)
+				  enum split split, const struct change **ret)
 {
 	const struct change *cuts[] = {
-		is_exact ? nullptr : last->step->command->first->changes,
-		is_exact ? nullptr
-			 : first_of_process(self, first_destroyer(self, last->step), false),
-		first_of_process(self, last->step, is_exact)};
+		last->step->command->first->changes,
+		first_of_process(self, first_destroyer(self, last->step), false),
+		first_of_process(self, last->step, split == SPLIT_CHANGES)};
+	const size_t count =
+		split > SPLIT_OWN || was_started_by_caller(self, last->step) ? ARRAY_SIZE(cuts) : 1;
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(cuts); i++) {
+	for (size_t i = 0; r == 0 && i < count; i++) {
 		*ret = cuts[i];
 		r = cuts[i] && (i == 0 || cuts[i] != cuts[i - 1]) ? has_effect(self, cuts[i]) : 0;
 	}
@@ -277,7 +297,7 @@ struct mistakes {
 	size_t count, capacity;
 	size_t undos; /* the undos and reverts there since the newest one */
 	size_t next;  /* the changes from this index on have been searched */
-	bool is_exact;
+	enum split split;
 };
 
 static void mistakes_done(struct mistakes *mistakes)
@@ -302,7 +322,7 @@ static void mistakes_done(struct mistakes *mistakes)
 		if (command->is_searched || !destroys(self, mistake.last))
 			continue;
 		command->is_searched = true;
-		r = find_cut(self, mistake.last, found->is_exact, &mistake.cut);
+		r = find_cut(self, mistake.last, found->split, &mistake.cut);
 		if (r > 0)
 			r = ARRAY_APPEND(found, items, mistake);
 	}
@@ -331,9 +351,15 @@ enum outcome { OUTCOME_UNDONE, OUTCOME_POSSIBLE, OUTCOME_CONFLICTS, OUTCOME_NO_M
 	r = rewind_make_plan(self);
 	if (r < 0)
 		return r;
-	return undo_plan_count(&self->plan).conflicts > 0 ? OUTCOME_CONFLICTS
-	       : self->plan.count > 0                     ? OUTCOME_POSSIBLE
-							  : OUTCOME_UNDONE;
+	size_t conflicts = 0, by_undos = 0;
+	for (size_t i = 0; i < self->plan.count; i++) {
+		const struct action *action = self->plan.actions[i];
+		conflicts += action->conflict != CONFLICT_NONE;
+		by_undos += action->conflict && action->by && step_undoes(action->by->step);
+	}
+	if (by_undos == self->plan.count) /* reverts may have gone further back since */
+		return OUTCOME_UNDONE;
+	return conflicts > 0 ? OUTCOME_CONFLICTS : OUTCOME_POSSIBLE;
 }
 
 /* Returns 1 if it has picked a mistake, or has found that there is nothing to do. */
@@ -370,9 +396,9 @@ enum outcome { OUTCOME_UNDONE, OUTCOME_POSSIBLE, OUTCOME_CONFLICTS, OUTCOME_NO_M
 {
 	int r = 0;
 
-	for (int pass = 0; r == 0 && pass <= self->changes.is_all; pass++) {
+	for (enum split split = 0; r == 0 && split < (self->changes.is_all ? SPLITS : 1); split++) {
 		CLEANUP(mistakes_done)
-		struct mistakes found = {.next = self->changes.count, .is_exact = pass > 0};
+		struct mistakes found = {.next = self->changes.count, .split = split};
 		for (size_t i = 0; i < self->commands.count; i++)
 			self->commands.items[i]->is_searched = false;
 		r = choose_mistake(self, &found);
@@ -450,8 +476,9 @@ static void join_companions(struct rewind *self)
 	const int r = file_list(&file);
 	for (size_t i = 1; r == 0 && !*ret && i < file.past.count; i++) {
 		const struct change *ended = file.past.items[i].ended;
-		if (file.past.items[i].exists && !S_ISDIR(ended->mode) &&
-		    ended->mtime_ns - ended->mtime_ns % SECOND_NS == at_ns)
+		struct version_attr attr = {};
+		if (file.past.items[i].exists && past_stat(&self->files, ended, &attr) == 0 &&
+		    !S_ISDIR(attr.mode) && attr.mtime_ns - attr.mtime_ns % SECOND_NS == at_ns)
 			*ret = ended;
 	}
 	return r;
@@ -463,10 +490,13 @@ static bool has_changed_since(const struct rewind *self, int64_t saved_ns, int64
 {
 	for (size_t i = 0; i < self->changes.count; i++) {
 		const struct change *change = self->changes.items[i];
-		/* An entry also stands for later writes, whose time only the next one has. */
-		const int64_t time_ns = i < cut ? change->time_ns : change->mtime_ns;
-		if (time_ns > saved_ns && time_ns <= at_ns &&
-		    summary_concerns(self->revert->subject, change))
+		struct version_attr attr = {.mtime_ns = change->time_ns};
+		if (change->time_ns <= saved_ns || !summary_concerns(self->revert->subject, change))
+			continue;
+		/* An entry also stands for later writes, whose time only the file has. */
+		if (i >= cut && S_ISREG(change->mode) && change->kind != JOURNAL_ADDED)
+			(void)past_stat(&self->files, change, &attr);
+		if (attr.mtime_ns > saved_ns && attr.mtime_ns <= at_ns)
 			return true;
 	}
 	return false;

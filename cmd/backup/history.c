@@ -44,6 +44,14 @@ static error_t parse_history(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
+static void check_history(struct argp_state *state)
+{
+	const struct history *history = state->input;
+
+	if (history->options.diff && history->options.json)
+		argp_error(state, "--diff cannot be combined with --json");
+}
+
 static int range_of_remote(struct history *history, struct reterr *err)
 {
 	CLEANUP(store_cloud_close_remote) struct block_store *remote = nullptr;
@@ -152,7 +160,7 @@ static int run(struct history *history, struct reterr *err)
 	const bool is_path = r == 0, in_mount = is_path || subject.mount.mountpoint;
 	/* A bind mount of a subdirectory gives -EXDEV too. */
 	const int opened = in_mount && r == -EXDEV ? 0 : r;
-	if (!options->since_ns && !options->limit && !options->local &&
+	if (!options->since_ns && !options->limit && !options->local && !options->diff &&
 	    (!in_mount || may_have_range(source))) {
 		why = (struct reterr){};
 		history->source = locate_top(source, top);
@@ -187,7 +195,9 @@ static int history_main(int argc, char **argv)
 
 static const struct command_option history_options[] = {
 	{"since", OPTION_SINCE, "TIME", 0, "List only what has changed after TIME", nullptr},
-	{"local", 0, nullptr, 0, "Use only the snapshots, and not the bucket",
+	{"diff", 0, nullptr, 0, "Show what each version of a file has changed",
+	 FIELD(history, options.diff)},
+	{"local", 0, nullptr, 0, "Use only the journal and the snapshots, and not the bucket",
 	 FIELD(history, options.local)},
 	{"limit", 0, "N", 0, "Search the bucket for the newest N versions (default: 20)",
 	 FIELD(history, options.limit)},
@@ -200,20 +210,22 @@ const struct command command_history = {
 	.name = "history",
 	.summary = "list the versions of a path, or the times that can be restored",
 	.usage = "PATH|URL|WHERE|DIR",
-	.doc = "List the versions of a file or record in a mount, also after its deletion. For a "
-	       "directory, list what was added (+), removed (-) or modified (M). Both come from the "
-	       "snapshots and the bucket, newest first. Pass a time to `protofs revert --at`.\v"
+	.doc = "List the versions of a file or record in a mount, also after its deletion, and who has made "
+	       "those of the last day. For a directory, list what was added (+), removed (-) or modified (M) "
+	       "between the snapshots and the states in the bucket; `protofs log` lists each command. The "
+	       "newest come first. Pass a time to `protofs revert --at`.\v"
 	       "For a bucket or a backup, print the times of the oldest and the newest state that "
 	       "`protofs clone --at` or `protofs restore --at` can restore. A store or, without "
 	       "--since, a mountpoint stands for its bucket.",
-	.examples = {"history /srv/data/notes.txt", "history /srv/data --since '1 day ago'",
+	.examples = {"history /srv/data/notes.txt --diff", "history /srv/data --since '1 day ago'",
 		     "history s3://bucket/data", "history /backup/data"},
 	.options = history_options,
 	.rows = ROWS_CONNECTION,
-	.common = "since local limit json key-file ask-passphrase",
+	.common = "since diff local limit json key-file ask-passphrase",
 	.arguments = FIELD(history, source),
 	.keys = FIELD(history, keys),
 	.settings = FIELD(history, settings),
 	.parser = parse_history,
+	.check = check_history,
 	.run = history_main,
 };

@@ -157,6 +157,7 @@ static void print_text(const struct revert *revert, bool dry_run)
 					 : dry_run                  ? "would bring back"
 								    : "brought back");
 	versions_print_state(nullptr, &revert->past);
+	(void)putchar('\n');
 	print_undo(stdout, revert);
 	print_hints(revert, dry_run);
 }
@@ -235,6 +236,7 @@ static void warn_of_root(void *, char change, const char *path)
 		return 0;
 	for (size_t i = 0; i < plan->count; i++)
 		is_open |= plan->actions[i]->conflict == CONFLICT_OPEN;
+	log_error("%s in the way:", count == 1 ? "this is" : "these are");
 	show_plan(stderr, plan, PART_CONFLICTS, false);
 	return reterr_set(
 		journal->revert->err, is_open ? -ETXTBSY : -EEXIST,

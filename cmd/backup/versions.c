@@ -13,15 +13,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/text/text_size.h"
 #include "base/text/utc.h"
+#include "cmd/backup/versions_file.h"
 #include "cmd/common/at_args.h"
 #include "cmd/common/print.h"
 #include "codec/time_spec.h"
 #include "process/log.h"
 
 constexpr int LIMIT_DEFAULT = 20;
-constexpr int DIFFERENCES_SIZE = 96;
 
 struct versions {
 	const struct subject *subject;
@@ -29,11 +28,17 @@ struct versions {
 	bool to_terminal;
 	bool has_summed_up;
 	enum { NEVER_SEEN, OF_FILE, OF_DIRECTORY } kind;
+	struct versions_file file;
 };
+
+static void versions_done(struct versions *versions)
+{
+	versions_file_done(&versions->file);
+}
 
 /* ---- States and changes ---------------------------------------------------------------------- */
 
-void versions_print_state(struct json_writer *w, const struct moment *state)
+int versions_print_state(struct json_writer *w, const struct moment *state)
 {
 	static const char *const sources[] = {[MOMENT_PRESENT] = "present",
 					      [MOMENT_SNAPSHOT] = "snapshot",
@@ -49,17 +54,18 @@ void versions_print_state(struct json_writer *w, const struct moment *state)
 			print_json_name(w, "snapshot", state->snapshot);
 		if (state->step)
 			json_name_uint(w, "step", state->step);
-		return;
+		return 0;
 	}
 	if (state->source != MOMENT_PRESENT && to_terminal)
 		(void)at_format_local((uint64_t)state->time_ns, (uint64_t)state->next_ns, time);
 	else if (state->source != MOMENT_PRESENT)
 		(void)utc_format((uint64_t)state->time_ns, time);
-	(void)printf("%-*s  %s%s", to_terminal ? 23 : 30, time, sources[state->source],
-		     *state->snapshot ? " " : "");
+	(void)printf("%-*s  ", to_terminal ? 23 : 30, time);
+	const int width = printf("%s%s", sources[state->source], *state->snapshot ? " " : "");
 	if (state->step)
 		(void)printf(", before step %" PRIu64, state->step);
-	print_name(state->snapshot);
+	print_escaped(stdout, state->snapshot);
+	return width + (int)strlen(state->snapshot);
 }
 
 void versions_print_change(struct json_writer *w, char change, const char *shown, uint32_t mode)
@@ -80,6 +86,7 @@ static void print_changes(struct versions *versions, const struct moment *older,
 	if (!print->json) {
 		(void)fputs(print->any ? "\nafter " : "after ", stdout);
 		versions_print_state(nullptr, older);
+		(void)putchar('\n');
 		print->any = true;
 	}
 	if (versions->to_terminal) {
@@ -101,111 +108,6 @@ static void print_changes(struct versions *versions, const struct moment *older,
 	}
 }
 
-/* ---- Versions of a file ---------------------------------------------------------------------- */
-
-static const struct {
-	enum difference difference;
-	const char *name;
-} differences[] = {
-	{DIFFERS_IN_TYPE, "type"},     {DIFFERS_IN_CONTENTS, "contents"},
-	{DIFFERS_IN_MTIME, "mtime"},   {DIFFERS_IN_MODE, "mode"},
-	{DIFFERS_IN_OWNER, "owner"},   {DIFFERS_IN_LINKS, "links"},
-	{DIFFERS_IN_XATTRS, "xattrs"},
-};
-
-/* Returns RET: the differences FOUND, with the values of FILE. */
-static const char *describe(unsigned found, const struct version_attr *file,
-			    char ret[static DIFFERENCES_SIZE])
-{
-	char *end = ret;
-
-	if (found & DIFFERS_IN_CONTENTS)
-		found &= ~(unsigned)DIFFERS_IN_MTIME; /* which has a column */
-	(void)snprintf(ret, DIFFERENCES_SIZE, "-");
-	for (size_t i = 0; i < ARRAY_SIZE(differences); i++) {
-		const enum difference difference = differences[i].difference;
-		char value[32] = "";
-		if (!(found & difference))
-			continue;
-		if (difference == DIFFERS_IN_MODE)
-			(void)snprintf(value, sizeof(value), " %04o", file->mode & ALLPERMS);
-		else if (difference == DIFFERS_IN_OWNER)
-			(void)snprintf(value, sizeof(value), " %u:%u", file->uid, file->gid);
-		end += snprintf(end, (size_t)(ret + DIFFERENCES_SIZE - end), "%s%s%s",
-				end > ret ? ", " : "", differences[i].name, value);
-	}
-	return ret;
-}
-
-static void print_version_json(struct print *print, const struct moment *state,
-			       const struct version_attr *file, unsigned found)
-{
-	struct json_writer w = print_next(print);
-
-	versions_print_state(&w, state);
-	json_name_bool(&w, "deleted", !file);
-	at_json(&w, "modified", file && file->mtime_ns > 0 ? (uint64_t)file->mtime_ns : 0);
-	json_name_uint(&w, "size", file ? file->size : 0);
-	json_key(&w, "differs");
-	json_open(&w, JSON_ARRAY);
-	for (size_t i = 0; i < ARRAY_SIZE(differences); i++)
-		if (found & differences[i].difference)
-			(void)json_string(&w, slice_of_text(differences[i].name), false);
-	json_close(&w, JSON_ARRAY);
-	json_close(&w, JSON_MAP);
-}
-
-/* FOUND has its differences from the version that was printed before it. */
-static void print_version(struct versions *versions, const struct moment *state, unsigned found)
-{
-	const struct version_attr *file = state->files.count ? &state->files.entries->attr
-							     : nullptr;
-	char time[TIME_SPEC_SIZE] = "deleted", size[TEXT_SIZE_LENGTH] = "-";
-	char text[DIFFERENCES_SIZE];
-	struct print *print = &versions->print;
-
-	if (print->json) {
-		print_version_json(print, state, file, found);
-		return;
-	}
-	if (!print->any && versions->to_terminal)
-		(void)printf("%-19s  %10s  %-12s  %-23s  SOURCE\n", "MODIFIED", "SIZE",
-			     "DIFFERS IN", "SAVED");
-	else if (!print->any)
-		(void)printf("%-20s  %10s  %-30s  SOURCE\n", "MODIFIED", "SIZE", "SAVED");
-	print->any = true;
-	const uint64_t mtime_ns = file && file->mtime_ns > 0 ? (uint64_t)file->mtime_ns : 0;
-	const char *amount = !file                 ? size
-			     : S_ISDIR(file->mode) ? "directory"
-						   : text_size(file->size, size);
-	if (versions->to_terminal)
-		(void)printf("%-19s  %10s  %-12s  ",
-			     file ? time_spec_format(mtime_ns, 0, time) : time, amount,
-			     file ? describe(found, file, text) : "-");
-	else if (file)
-		(void)printf("%.19sZ  %10s  ", utc_format(mtime_ns, time), amount);
-	else
-		(void)printf("%-20s  %10s  ", time, amount);
-	versions_print_state(nullptr, state);
-}
-
-/* NEWER is nullptr for the present. */
-[[nodiscard]] static int print_versions(struct versions *versions, struct moment *older,
-					struct moment *newer)
-{
-	struct comparison comparison = {.subject = versions->subject, .from = older, .to = newer};
-	int found = 0;
-
-	if (newer && newer->files.count == 0)
-		print_version(versions, newer, 0);
-	else if (newer)
-		found = comparison_of_entries(&comparison, older->files.entries,
-					      newer->files.entries);
-	if (found >= 0)
-		print_version(versions, older, (unsigned)found);
-	return found < 0 ? found : 0;
-}
-
 /* ---- The walk -------------------------------------------------------------------------------- */
 
 /* NEWER and CHANGES are nullptr for the present. */
@@ -219,54 +121,93 @@ static int print_step(void *arg, struct moment *older, struct moment *newer,
 		versions->kind = S_ISDIR(older->files.entries->attr.mode) ? OF_DIRECTORY : OF_FILE;
 	if (versions->kind == OF_DIRECTORY && changes)
 		print_changes(versions, older, changes);
-	const int r = versions->kind == OF_FILE && exists ? print_versions(versions, older, newer)
-							  : 0;
+	if (versions->kind == OF_DIRECTORY && versions->file.options->diff)
+		return -EISDIR;
+	const int r = versions->kind == OF_DIRECTORY
+			      ? 0
+			      : versions_file_print(&versions->file, older, newer);
 	return r == 0 && fflush(stdout) != 0 ? -errno : r; /* the next version may take a while */
+}
+
+/* Says what the list lacks. */
+static void print_remarks(const struct versions *versions, const struct timeline *timeline,
+			  uint64_t limit)
+{
+	const struct versions_options *options = versions->file.options;
+	const bool has_only_journal = timeline->reached_ns == 0 && versions->file.listed > 0;
+	char time[UTC_TEXT_SIZE], advice[TIMELINE_ADVICE_SIZE];
+
+	if (versions->has_summed_up)
+		(void)puts("\nto see every change, name a subdirectory, or pipe this into `less`");
+	if (timeline->reached_ns == 0 && !has_only_journal)
+		log_warning("no earlier state was found%s", timeline_advice(timeline, advice));
+	else if (timeline->oldest_ns && timeline->limit == 0)
+		log_warning("the bucket was searched for the newest %" PRIu64
+			    " versions; --limit finds more",
+			    limit);
+	else if (options->since_ns && (uint64_t)timeline->reached_ns > options->since_ns)
+		log_warning("the history begins at %s",
+			    utc_format((uint64_t)timeline->reached_ns, time));
+	if (versions->kind != OF_DIRECTORY || !versions->file.has_journal || options->json ||
+	    timeline->reached_ns == 0 || fflush(stdout) != 0 || !log_shows(LOG_LEVEL_WARNING))
+		return;
+	(void)fputs("for each command of the last day, also between these states: protofs log ",
+		    stderr);
+	print_shell_word(stderr, versions->subject->paths->shown);
+	(void)fputc('\n', stderr);
+}
+
+[[nodiscard]] static int print_all(struct versions *versions, struct timeline *timeline,
+				   struct reterr *err)
+{
+	int r = versions_file_open(&versions->file, timeline_present(timeline));
+	if (r < 0)
+		return r;
+	if (r > 0)
+		versions->kind = S_ISDIR((unsigned)r) ? OF_DIRECTORY : OF_FILE;
+	print_begin(&versions->print);
+	r = print_step(versions, timeline_present(timeline), nullptr, nullptr);
+	if (r == 0)
+		r = timeline_walk(timeline, (int64_t)versions->file.options->since_ns);
+	if (r == 0 && versions->kind == OF_FILE)
+		r = versions_file_finish(&versions->file);
+	print_end(&versions->print, r);
+	return r == -EISDIR ? reterr_set(err, r, "--diff needs a file, and this is a directory")
+			    : r;
 }
 
 int versions_list(struct subject *subject, const struct versions_options *options,
 		  struct reterr *err)
 {
 	const uint64_t limit = options->limit ? options->limit : LIMIT_DEFAULT;
-	struct versions versions = {.subject = subject,
-				    .print.json = options->json,
-				    .to_terminal = !options->json && isatty(STDOUT_FILENO)};
+	const bool to_terminal = !options->json && isatty(STDOUT_FILENO);
+	CLEANUP(versions_done)
+	struct versions versions = {
+		.subject = subject,
+		.print.json = options->json,
+		.to_terminal = to_terminal,
+		.file = {subject, options, &versions.print, err, .to_terminal = to_terminal}};
 	CLEANUP(timeline_close)
 	struct timeline timeline = {.subject = subject,
 				    .limit = options->local ? 0 : limit,
 				    .fn = print_step,
 				    .arg = &versions};
-	char time[UTC_TEXT_SIZE], advice[TIMELINE_ADVICE_SIZE];
+	char advice[TIMELINE_ADVICE_SIZE];
 
 	int r = subject_imply_records(subject);
 	if (r >= 0)
 		r = timeline_open(&timeline, err);
-	if (r < 0)
-		return timeline_explain(r, err);
-	print_begin(&versions.print);
-	r = print_step(&versions, timeline_present(&timeline), nullptr, nullptr);
-	if (r == 0)
-		r = timeline_walk(&timeline, (int64_t)options->since_ns);
-	print_end(&versions.print, r);
+	if (r >= 0)
+		r = print_all(&versions, &timeline, err);
 	if (r < 0)
 		return timeline_explain(r, err);
 	if (timeline.bucket_error)
 		return reterr_set(err, -EIO,
 				  "the list is incomplete; --local lists only the snapshots");
-	if (versions.kind == NEVER_SEEN)
+	if (versions.kind == NEVER_SEEN || (versions.kind == OF_FILE && !versions.print.any))
 		return reterr_set(err, -ENOENT,
 				  "it does not exist, and no earlier version was found%s",
 				  timeline_advice(&timeline, advice));
-	if (versions.has_summed_up)
-		(void)puts("\nto see every change, name a subdirectory, or pipe this into `less`");
-	if (timeline.reached_ns == 0)
-		log_warning("no earlier state was found%s", timeline_advice(&timeline, advice));
-	else if (timeline.oldest_ns && timeline.limit == 0)
-		log_warning("the bucket was searched for the newest %" PRIu64
-			    " versions; --limit finds more",
-			    limit);
-	else if (options->since_ns && (uint64_t)timeline.reached_ns > options->since_ns)
-		log_warning("the history begins at %s",
-			    utc_format((uint64_t)timeline.reached_ns, time));
+	print_remarks(&versions, &timeline, limit);
 	return 0;
 }

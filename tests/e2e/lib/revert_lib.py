@@ -44,6 +44,11 @@ def timeless(files):
     return {name: file._replace(mtime=None) for name, file in files.items()}
 
 
+def command(mnt, script):
+    """Runs SCRIPT as a command of its own. Without the colon, bash would turn into the last program."""
+    run(["setsid", "-w", "bash", "-ec", f"{script}; :"], cwd=mnt)
+
+
 def revert(mnt, *args):
     """Returns the changes as they are printed."""
     return unasked(mnt, "--yes", *args)

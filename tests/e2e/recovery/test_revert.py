@@ -10,7 +10,8 @@ from datetime import datetime, timezone
 import pytest
 
 from lib import PROTOFS, Store, acl, at_terminal, let_time_pass, need, protofs, read, refused, run, shell, wait_for, write
-from revert_lib import ACCESS, DEFAULT, FILL, NOBODY, Tester, abandon, describe, revert, rows, save, snapshots, texts, timeless, unasked
+from revert_lib import (ACCESS, DEFAULT, FILL, NOBODY, Tester, abandon, command, describe, revert, rows, save, snapshots, texts, timeless,
+                        unasked)
 from wall_clock import WallClock
 
 RECORDS = "atoms/by-name"
@@ -58,7 +59,7 @@ def test_a_repeated_revert_from_the_bucket_finds_nothing_to_do(tmp_path):
     with Store("--cloud", f"file://{tmp_path}/bucket", "--upload-interval=1h") as store, store.mount() as mnt:
         shell(f"echo 1 >a; echo 1 >b; echo 1 >{RECORDS}/r.json", cwd=mnt)
         protofs("flush", mnt)
-        flushed = f"--at={datetime.now(timezone.utc).isoformat()}"  # `now` would choose the rescue of each later change
+        flushed = f"--at={datetime.now(timezone.utc).isoformat()}"
         shell(f"echo 2 >a; echo 2 >{RECORDS}/r.json", cwd=mnt)
         assert len(revert(mnt, ".", flushed, "--discard")) == 2
         assert revert(mnt, ".", flushed) == []
@@ -66,13 +67,11 @@ def test_a_repeated_revert_from_the_bucket_finds_nothing_to_do(tmp_path):
         assert revert(mnt, ".", flushed) == ["M ./b"]
 
 
-@pytest.mark.parametrize("record", ["r.json", "d/r.json"])
-def test_the_temporary_name_of_a_record_does_not_return(created, record):
-    shell(f"mkdir {RECORDS}/d; echo 1 >{RECORDS}/{record}; mkdir .protofs/snap/s; echo 22 >{RECORDS}/{record}", cwd=created)
-    assert len(revert(created, f"{RECORDS}/{record}", "-s", "s", "--discard")) == 1
-    newest = snapshots(created)[-1]
-    assert ".protofs-branch-r.json" in run(["find", created / f".protofs/snap/{newest}/.protofs/atoms/"]).out
-    assert revert(created, ".", "--at=now") == [f"M ./.protofs/{RECORDS}/{record}"]
+@pytest.mark.parametrize("directory", ["", "d/"])
+def test_the_temporary_name_of_a_record_does_not_return(mnt, directory):
+    shell(f"mkdir d; echo 1 | tee {directory}r.json {directory}.protofs-branch-r.json", cwd=mnt / RECORDS)
+    shell(f"mkdir .protofs/snap/s; rm {RECORDS}/{directory}{{,.protofs-branch-}}r.json", cwd=mnt)
+    assert revert(mnt, ".", "-ss") == [f"+ ./.protofs/{RECORDS}/{directory}r.json"]
 
 
 def test_an_overwrite_within_the_tick_of_the_snapshot_is_found(mnt):
@@ -99,31 +98,24 @@ def test_a_rename_and_back_is_no_version(mnt):
 @pytest.mark.parametrize("mistake", ["rm src/*.c", "sed -i s/good/bad/ src/*.c", "for f in src/*; do echo bad >$f; done"])
 def test_a_mistake_is_undone_from_its_start(created, mistake, paths):
     shell(f"mkdir src; echo good | tee src/1.c src/2.c src/3.c; {mistake}", cwd=created)
-    times = [os.stat(created / f".protofs/snap/{name}").st_mtime for name in snapshots(created)]
     revert(created, *paths)
-    # On a busy machine, the steps of the mistake may have been far enough apart to count as separate.
-    assert texts(created, "src/3.c") == ["good"]
-    assert times[-1] - times[0] > 0.2 or texts(created, "src/1.c", "src/2.c") == ["good"] * 2
-    assert sorted(os.listdir(created / "src"))[-1] == "3.c"
+    assert texts(created, "src/1.c", "src/2.c", "src/3.c") == ["good"] * 3 and len(os.listdir(created / "src")) == 3
 
 
 @pytest.mark.parametrize("mistake", ["git reset -q --hard", "git checkout -q .", "rm f; git status"])
 def test_the_bookkeeping_of_git_is_no_version(created, mistake):
-    shell("git init -q p; cd p; echo 1 >f; git add f; git -c user.name=a -c user.email=a@example.com commit -qm1; echo 2 >f", cwd=created)
-    let_time_pass(1.1, "the work to be a second old")
-    shell(mistake, cwd=created / "p")
-    let_time_pass(1.1, "git's index to be a second old")
-    shell("touch .git/index.lock; cat .git/index >.git/index.lock; mv .git/index.lock .git/index", cwd=created / "p")
+    command(created, "git init -q p; cd p; echo 1 | tee f g; git add .; git -c user.name=a -c user.email=a@example.com commit -qm1")
+    for script in "echo 2 >f", mistake, "git status":
+        command(created / "p", script)
     revert(created, "p")
     assert shell("git add f && git status -s && cat f", cwd=created / "p").out == "M  f\n2\n"
 
 
 def test_the_files_of_an_editor_are_no_version(created):
-    shell("mkdir d; echo good >d/a; echo state >d/.a.swp", cwd=created)
-    let_time_pass(1.1, "the work to be a second old")
-    shell("touch 4913; rm 4913; mv a a~; echo bad >a; rm a~", cwd=created / "d")
-    let_time_pass(1.1, "the session to go on")
-    os.unlink(created / "d/.a.swp")
+    need("vim")
+    command(created, "mkdir d; echo good >d/a")
+    for edit in "s/good/bad/|w", "1":
+        command(created, f"vim -e -u NONE -i NONE -N '+set writebackup' '+{edit}' +q d/a </dev/null")
     assert revert(created, "d") == ["M d/a"] and texts(created, "d/a") == ["good"]
 
 
@@ -137,17 +129,6 @@ def test_an_undeletion_does_not_lead_its_directory_further_back(created):
 def test_recovered_files_are_not_deleted_by_a_repeat(mnt):
     shell("mkdir d; echo 1 >d/a; mkdir .protofs/snap/s; rm d/a", cwd=mnt)
     assert revert(mnt, "d") == ["+ d/a"] and revert(mnt, "d") == []
-
-
-def test_a_database_goes_back_by_one_commit_at_a_time(created):
-    for statement in "create table t(v)", *["insert into t values (1)"] * 3, "delete from t":
-        run(["sqlite3", created / "db", statement])
-        let_time_pass(0.03, "a tick of the clock")
-    revert(created, "db")
-    assert rows(created / "db") == 3
-    for count in 2, 1:
-        revert(created, "db", "--earlier")
-        assert rows(created / "db") == count
 
 
 def test_a_deleted_working_directory_returns(created):
@@ -165,9 +146,8 @@ def test_what_the_user_may_have_meant_is_suggested(mnt, has_older_state):
 
 
 def test_separate_edits_are_undone_separately(created):
-    shell("mkdir d; echo 1 | tee d/a d/b; echo 2 >d/a", cwd=created)
-    let_time_pass(1.1, "a pause between two edits")
-    write(created / "d/b", b"2")
+    for script in "mkdir d; echo 1 | tee d/a d/b", "echo 2 >d/a", "echo 2 >d/b":
+        command(created, script)
     assert revert(created, "d") == ["M d/b"]
 
 
@@ -191,33 +171,38 @@ def test_an_undeletion_can_be_repeated_and_continued(created, path):
     refused("revert", "d/f", "--earlier", cwd=created, says=["no earlier version"])
 
 
+@pytest.mark.parametrize("source", ["mnt", "created"])
 @pytest.mark.parametrize("paths", [["d/f"], ["d"], ["d/f", "d/g"], [f"{RECORDS}/r"]])
-def test_a_revert_of_the_same_paths_undoes_the_last(created, paths):
-    name = paths[0] if paths != ["d"] else "d/f"
-    shell(f"mkdir d; touch d/g; echo good >{name}; mkdir .protofs/snap/s; echo bad >{name}", cwd=created)
-    for text in "good", "bad", "good":
-        done = protofs("revert", "--yes", *paths, cwd=created)
-        assert texts(created, name) == [text]
-    assert "has undone the last revert" in done.err
+def test_only_the_saved_snapshot_undoes_a_revert(request, source, paths):
+    mnt, name = request.getfixturevalue(source), paths[0] if paths != ["d"] else "d/f"
+    shell(f"mkdir d; touch d/g; echo good >{name}; mkdir .protofs/snap/s; echo bad >{name}", cwd=mnt)
+    saved = re.search("--snapshot (.*)", protofs("revert", "--yes", *paths, cwd=mnt).out)[1]
+    assert revert(mnt, *paths) == [] and texts(mnt, name) == ["good"]
+    assert revert(mnt, *paths, "--snapshot", saved) == [f"M {name}"] and texts(mnt, name) == ["bad"]
 
 
 @pytest.mark.short
 @pytest.mark.parametrize("wider", [["src"], ["src/1.c", "src/2.c", "src/3.c"], ["."]])
 def test_a_wider_revert_does_not_repeat_the_mistake(mnt, wider):
     shell("mkdir src; echo good | tee src/1.c src/2.c src/3.c; mkdir .protofs/snap/good; sed -i s/good/bad/ src/*.c", cwd=mnt)
-    revert(mnt, "src/1.c")
-    revert(mnt, "src/2.c")
-    refused("revert", *wider, cwd=mnt, says=["--snapshot good", f"--snapshot {snapshots(mnt)[-1]} undoes"])
-    revert(mnt, "src/3.c")
+    unasked(mnt, "src/1.c")
+    unasked(mnt, "src/2.c")
+    refused("revert", *wider, cwd=mnt, says=["an earlier revert has saved", "--at"])
+    unasked(mnt, "src/3.c")
     assert revert(mnt, *wider) == [] and texts(mnt, "src/1.c", "src/2.c", "src/3.c") == ["good"] * 3
 
 
-def test_a_narrower_revert_does_not_repeat_the_mistake(mnt):
+@pytest.mark.parametrize("source", ["mnt", "created"])
+def test_a_narrower_revert_does_not_repeat_the_mistake(request, source):
+    mnt = request.getfixturevalue(source)
     shell("mkdir d; echo good >d/f; mkdir .protofs/snap/good; echo bad >d/f", cwd=mnt)
     revert(mnt, "d")
     assert revert(mnt, "d/f") == []
     shell("echo more >>d/f", cwd=mnt)
-    assert revert(mnt, "d/f") == ["M d/f"] and texts(mnt, "d/f") == ["good"]
+    if source == "mnt":
+        refused("revert", "d/f", cwd=mnt, says=["an earlier revert has saved"])
+    else:
+        assert unasked(mnt, "d/f") == ["M d/f"] and texts(mnt, "d/f") == ["good"]
 
 
 def test_times_need_not_rise(tmp_path):
@@ -284,26 +269,6 @@ def test_a_database_with_a_log_needs_confirmation(mnt):
     abandon(mnt / "db", FILL)
     refused("revert", "db", cwd=mnt, says=["-wal", "--yes"])
     assert rows(mnt / "db") == 1000
-
-
-@pytest.mark.parametrize("path", ["d/db", "d"])
-def test_a_checkpoint_is_no_version(mnt, path):
-    os.mkdir(mnt / "d")
-    run(["sqlite3", mnt / "d/db", "pragma journal_mode=wal", "create table t(v)", FILL])
-    save(mnt, "good")
-    abandon(mnt / "d/db", "delete from t")
-    save(mnt, "before-the-checkpoint")
-    assert rows(mnt / "d/db") == 0
-    assert revert(mnt, path) == ["M d/db"] and rows(mnt / "d/db") == 500
-
-
-def test_only_the_locks_of_a_real_git_directory_are_left_out_and_named(created):
-    locks, others = ["p.git/index.lock", "p.git/refs/heads/main.lock"], ["fake.git/index.lock", "p.git/main/Cargo.lock"]
-    shell(f"git init -q --bare d/p.git; cd d; mkdir p.git/main fake.git; touch {' '.join(locks + others)}", cwd=created)
-    let_time_pass(1.1, "the files to be a second old")
-    shell(f"rm {' '.join(others + locks)}", cwd=created / "d")
-    done = protofs("revert", "d", cwd=created)
-    assert re.findall(r"^\+ d/(.*)", done.out, re.M) == others and re.findall("leaving out 'd/(.*?)'", done.err) == locks
 
 
 # ---- Many paths, and options ---------------------------------------------------------------------
@@ -470,8 +435,9 @@ def test_a_directory_gets_its_acls_and_attributes_back(mnt):
         os.removexattr(mnt / "d", name)
     os.setxattr(mnt / "d", "user.new", b"2")
     after = describe(mnt / "d")
-    for wanted in before, after:
-        assert revert(mnt, "d") == ["M d/"] and describe(mnt / "d") == wanted
+    save(mnt, "bad")
+    for name, wanted in ("good", before), ("bad", after):
+        assert revert(mnt, "d", "-s", name) == ["M d/"] and describe(mnt / "d") == wanted
 
 
 # ---- Obstacles -----------------------------------------------------------------------------------
@@ -516,8 +482,9 @@ def test_read_only_directories_of_the_user_are_no_obstacle(owner):
     before = describe(owner.mnt / "p")
     owner.shell("chmod -R u+w p; rm -r p/old; mkdir -p p/new/deep; echo 2 | tee p/new/deep/f p/both/f; chmod -R a-w p")
     after = describe(owner.mnt / "p")
-    for wanted in before, after:
-        owner.protofs("revert", "--yes", "p")
+    save(owner.mnt, "later")
+    for name, wanted in ("s", before), ("later", after):
+        owner.protofs("revert", "p", "-s", name)
         assert timeless(describe(owner.mnt / "p")) == timeless(wanted)
     owner.shell("chmod 600 p/both")
     assert "chmod -R u+rX" in owner.protofs("revert", "p", ok=1).err

@@ -1,26 +1,25 @@
-"""Rescue snapshots: every kind of destruction can be reverted, few are taken for temporary files, and none holds a call up."""
+"""The journal's victims: every kind of destruction can be reverted, temporary files leave few, and none holds a call up."""
 import contextlib
+import json
 import os
 import sqlite3
 import subprocess
 import threading
-import time
 
 import pytest
 
 from cloud_lib import faulty
 from cluster_lib import Cluster
 from file_bucket import small_filesystem
-from lib import (LONG, MIB, Store, errors_text, let_time_pass, prompt, protofs, random_bytes, read, read_text, run, shell, stats,
-                 temporary_dir, wait_blocked, wait_error, wait_for, wait_released, write)
+from lib import (MIB, Store, prompt, protofs, random_bytes, read, run, shell, stats, temporary_dir, wait_blocked, wait_for,
+                 wait_released, write)
 
-ALLOWANCE = 16
 MISTAKES = {
     "removed": "rm {0}",
     "emptied": ": > {0}",
     "shortened": "truncate -s 1 {0}",
     "moved-over": "echo 1 > {0}.new && mv {0}.new {0}",
-    "moved-away": "mv {0} {0}~ && echo 1 > {0} && rm {0}~",
+    "moved-away": "perl -e 'rename qw({0} {0}~); open F, q(>{0}); print F 1; close F; unlink q({0}~)'",
     "atoms/by-name/removed.json": "rm {0}",
     "atoms/by-name/replaced.json": "echo 1 > {0}",
     "atoms/by-name/moved-over.json": "echo 1 > {0}.json && mv {0}.json {0}",
@@ -32,9 +31,9 @@ def snapshots(mnt):
 
 
 def versions(mnt, name):
-    inside = f".protofs/{name}" if name.startswith("atoms/") else name
-    paths = (mnt / f".protofs/snap/{snapshot}/{inside}" for snapshot in snapshots(mnt))
-    return {read(path) for path in paths if os.path.exists(path)}
+    """The sizes of those that only the journal has."""
+    listed = json.loads(protofs("history", mnt / name, "--json", "--local", ok=(0, 1)).out)
+    return [version["size"] for version in listed if version["source"] == "journal" and not version["deleted"]]
 
 
 def use_temporary_files(mnt, count):
@@ -44,7 +43,7 @@ def use_temporary_files(mnt, count):
 
 
 @pytest.mark.short
-@pytest.mark.parametrize("name", [name for name in MISTAKES if name != "moved-away"])
+@pytest.mark.parametrize("name", MISTAKES)
 def test_a_mistake_can_be_reverted_at_once(name):
     with Store() as store, store.mount() as mnt:
         write(mnt / name, b'"work"')
@@ -53,53 +52,44 @@ def test_a_mistake_can_be_reverted_at_once(name):
         assert read(mnt / name) == b'"work"'
 
 
-def test_work_that_is_a_second_old_needs_no_allowance():
-    with contextlib.ExitStack() as stack:
-        mounts = {name: stack.enter_context(stack.enter_context(Store()).mount()) for name in MISTAKES}
-        for name, mnt in mounts.items():
-            use_temporary_files(mnt, 2 * ALLOWANCE)
-            write(mnt / name, b'"work"')
-        let_time_pass(1, "for the work to be a second old")
-        for name, mnt in mounts.items():
-            shell(MISTAKES[name].format(mnt / name))
-            assert b'"work"' in versions(mnt, name), name
-
-
-def test_one_program_cannot_use_up_the_allowance_of_another():
+def test_temporary_files_displace_no_work():
     with Store() as store, store.mount() as mnt:
-        use_temporary_files(mnt, 10 * ALLOWANCE)
-        assert stats(mnt)["rescues_refused_seconds"] > 0
-        assert "under a second old" in protofs("revert", mnt / "never", ok=1).err
-        write(mnt / "file", b"work")
-        run(["rm", mnt / "file"])
-        assert versions(mnt, "file") == {b"work"}
+        for name in MISTAKES:
+            write(mnt / name, b'"work"')
+            use_temporary_files(mnt, 50)
+            shell(MISTAKES[name].format(mnt / name))
+        use_temporary_files(mnt, 500)
+        protofs("revert", *(mnt / name for name in MISTAKES if "removed" in name))
+        for name in MISTAKES:
+            protofs("revert", mnt / name)
+            assert read(mnt / name) == b'"work"', name
 
 
 def test_a_file_that_is_rewritten_and_then_truncated_returns_whole():
     with Store() as store, store.mount() as mnt:
-        write(mnt / "file", b"the old contents")
-        write(mnt / "large", bytes(8 * MIB) + b"old")
-        let_time_pass(1.1, "for the work to be a second old")
-        write(mnt / "large", b"new", os.O_WRONLY)
-        assert not [name for name in snapshots(mnt) if len(name.partition(".")[2]) == 6]
-        began = time.monotonic()
+        shell("echo the old contents >file", cwd=mnt)
         with open(mnt / "file", "r+b") as file:
             file.write(b"new")
             file.truncate()
-        assert b"the old contents" in versions(mnt, "file")
-        if time.monotonic() - began < 1:  # a slow writer leaves partial versions too
-            protofs("revert", mnt / "file")
-            assert read(mnt / "file") == b"the old contents"
+        protofs("revert", mnt / "file")
+        assert read(mnt / "file") == b"the old contents\n"
+
+
+@pytest.mark.parametrize("size, is_kept", [(8 * MIB, True), (8 * MIB + 1, False)])
+def test_only_a_small_file_is_kept_before_an_overwrite(size, is_kept):
+    with Store() as store, store.mount() as mnt:
+        shell(f"head -c{size} /dev/zero >file", cwd=mnt)
+        write(mnt / "file", b"new", os.O_WRONLY)
+        assert versions(mnt, "file") == [size] * is_kept
 
 
 def test_they_follow_the_property():
     with Store("--undo=no") as store, store.mount() as mnt:
-        for undo, state in ("no", "off"), ("yes", "on"), ("no", "off"):
+        for size, undo in enumerate(["no", "yes", "no"], 1):
             protofs("config", "set", mnt, f"undo={undo}")
-            data = random_bytes(10)
-            write(mnt / "file", data)
-            os.unlink(mnt / "file")
-            assert (data in versions(mnt, "file"), stats(mnt)["rescues"]) == (undo == "yes", state)
+            write(mnt / "file", bytes(size))
+            run(["rm", mnt / "file"])
+            assert versions(mnt, "file") == [size] * (undo == "yes")
 
 
 def commit(journal):
@@ -111,15 +101,17 @@ def commit(journal):
     return load
 
 
-@pytest.mark.parametrize("load", [use_temporary_files, commit("delete"), commit("truncate")], ids=["files", "delete", "truncate"])
-def test_temporary_files_and_journals_cause_few(load):
+def rewrite_temporary_file(mnt, count):
+    for _ in range(count):
+        use_temporary_files(mnt, 1)
+
+
+@pytest.mark.parametrize("load, name", [(rewrite_temporary_file, "temporary-0"), (commit("delete"), "db-journal"),
+                                        (commit("truncate"), "db-journal")], ids=["files", "delete", "truncate"])
+def test_temporary_files_and_journals_leave_few(load, name):
     with Store() as store, store.mount() as mnt:
-        stalls = 0
-        for _ in range(40 if LONG else 8):
-            began = time.monotonic()
-            load(mnt, 50)
-            stalls += int(2 * (time.monotonic() - began))  # on a busy machine, a file can become a second old
-        assert len([name for name in snapshots(mnt) if len(name.partition(".")[2]) == 6]) <= ALLOWANCE + 1 + stalls
+        load(mnt, 400)
+        assert len(versions(mnt, name)) < 40 and snapshots(mnt) == []
 
 
 def test_a_deletion_waits_for_no_stalled_bucket():
@@ -131,48 +123,28 @@ def test_a_deletion_waits_for_no_stalled_bucket():
         with subprocess.Popen(["dd", "if=/dev/urandom", f"of={mnt / 'large'}", "bs=1M", "count=64", "status=none"]) as writer:
             try:
                 wait_for(lambda: os.path.exists(mnt / "large") and stats(mnt)["disk_used_bytes"] > 24 * MIB, "disk_max")
-                let_time_pass(1, "for the work to be a second old")
                 wait_blocked(mnt, writer.pid)
                 with prompt("a deletion at disk_max"):
                     os.unlink(mnt / "work")
-                assert versions(mnt, "work") == {b"work"} and writer.poll() is None
+                assert versions(mnt, "work") == [4] and writer.poll() is None
             finally:
                 answer.set()
         assert writer.returncode == 0
 
 
-def test_a_failover_that_keeps_a_deletion_keeps_its_rescue():
+def test_a_failover_that_keeps_a_deletion_keeps_its_victim():
     with Cluster(3, "undo=yes") as cluster:
         leader = cluster.leader()
-        write(leader / "file", b"work")
+        write(leader / "file", b"work", sync=True)
         os.unlink(leader / "file")
         write(leader / "later", b"", sync=True)
         leader.kill9()
         successor = cluster.leader()
-        wait_for(lambda: stats(successor)["rescues"] == "on", "the new leader to take rescues")
         protofs("revert", successor / "file")
         assert read(successor / "file") == b"work"
         write(successor / "next", b"more")
         os.unlink(successor / "next")
-        assert versions(successor, "next") == {b"more"}
-
-
-@pytest.mark.root("for a small disk")
-def test_the_status_tells_of_deletions_for_space_and_of_a_suspension():
-    with temporary_dir() as disk, small_filesystem(disk, 96 * MIB), Store(at=f"{disk}/store") as store:
-        with store.mount() as mnt:
-            assert stats(mnt)["undo_deleted_seconds"] == 0 and errors_text(mnt) == ""
-
-            def is_suspended():
-                write(mnt / "large", random_bytes(8 * MIB))
-                return stats(mnt)["rescues"] == "suspended"
-            wait_for(is_suspended, "a suspension", interval=1)
-            wait_error(mnt, "undo snapshots were deleted to free space")
-            text = read_text(mnt / ".ctl/status")
-            assert "\nrescues    SUSPENDED for " in text and "were deleted to free space" in text
-            mnt.remount()
-            assert stats(mnt)["rescues"] == "on" and stats(mnt)["undo_deleted_seconds"] > 0
-        store.fsck()
+        assert versions(successor, "next") == [4]
 
 
 def test_a_deleted_file_that_was_open_during_a_snapshot_can_be_purged():
@@ -181,7 +153,8 @@ def test_a_deleted_file_that_was_open_during_a_snapshot_can_be_purged():
             write(mnt / "secret", b"the-secret-text", sync=True)
             with open(mnt / "secret", "rb"):
                 os.unlink(mnt / "secret")
-                protofs("snapshot", "delete", mnt, *snapshots(mnt))
+                for undo in "no", "yes":  # which deletes the victims
+                    protofs("config", "set", mnt, f"undo={undo}")
                 protofs("snapshot", "create", mnt, "later")
             wait_released(mnt)
             protofs("gc", mnt, "--all")
@@ -198,10 +171,11 @@ def fill(disk, left):
 
 @pytest.mark.root("for a small disk")
 @pytest.mark.parametrize("left_mib", [0, 20, 24, 28, 32])
-def test_a_revert_on_a_full_disk_never_costs_its_source(left_mib):
+def test_a_revert_on_a_full_disk_never_costs_its_snapshot(left_mib):
     with temporary_dir() as disk, small_filesystem(disk, 200 * MIB), Store(at=f"{disk}/store") as store:
         with store.mount() as mnt:
             write(mnt / "work", b"work")
+            os.mkdir(mnt / ".protofs/snap/gives-way", 0o1777)
             os.unlink(mnt / "work")
             protofs("config", "set", mnt, "undo=no")  # only a writer deletes them now
             write(mnt / "later", b"", sync=True)
