@@ -100,11 +100,13 @@ struct revert {
 void revert_done(struct revert *revert);
 /* Looks at the present, and adds the side files of the named databases to the subject. */
 [[nodiscard]] int revert_begin(struct revert *revert);
+/* Reads all of the present, which the comparison with a saved state needs. */
+[[nodiscard]] int revert_read_present(struct revert *revert);
 /* Sets PAST to a snapshot or a recovery point. -ERANGE: none is as old as the time. */
 [[nodiscard]] int revert_choose(struct revert *revert);
 /* Forgets PAST, CHANGES and DOUBT. */
 void revert_forget_plan(struct revert *revert);
-/* Chooses PAST unless that is done, lists CHANGES, and logs what it will leave alone. Writes nothing. */
+/* Lists the CHANGES that lead to PAST, and logs what it will leave alone. Writes nothing. */
 [[nodiscard]] int revert_plan(struct revert *revert);
 /* Fails if the changes would not all succeed. Logs each of several obstacles. Writes nothing. */
 [[nodiscard]] int revert_check(struct revert *revert);

@@ -564,17 +564,18 @@ int revert_begin(struct revert *revert)
 	return moment_read(revert->subject, &revert->present, MOMENT_SHALLOW);
 }
 
+int revert_read_present(struct revert *revert)
+{
+	const int r = moment_read(revert->subject, &revert->present, MOMENT_WHOLE);
+
+	return r < 0 || revert->options.to ? r : refuse_closed(revert, &revert->present);
+}
+
 int revert_plan(struct revert *revert)
 {
 	const char *to = revert->options.to;
 
-	int r = moment_read(revert->subject, &revert->present, MOMENT_WHOLE);
-	if (r == 0 && !to)
-		r = refuse_closed(revert, &revert->present);
-	if (r == 0 && revert->past.source == MOMENT_PRESENT)
-		r = revert_choose(revert);
-	if (r == 0)
-		r = read_with_databases(revert, &revert->past);
+	int r = read_with_databases(revert, &revert->past);
 	if (r == 0)
 		r = refuse_closed(revert, &revert->past);
 	if (r == 0 && !to)

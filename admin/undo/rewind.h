@@ -2,7 +2,8 @@
  * `protofs revert` with the journal as its source. It selects changes, and leaves the rest to plan.h.
  *
  *   rewind_pick.c    finds for each path the first change to undo
- *   rewind.c         selects the changes, makes the plan, and lists it
+ *   rewind_select.c  selects the changes, and makes the plan
+ *   rewind.c         checks and lists that
  *   rewind_copy.c    the option TO
  *
  * Invariants:
@@ -58,6 +59,8 @@ void rewind_done(struct rewind *self);
 
 /* Sets the picks. Returns 1 if the loaded changes have what the options ask for. */
 [[nodiscard]] int rewind_pick(struct rewind *self);
+/* The pick with the oldest cut, or any if none has one. */
+const struct pick *rewind_oldest_pick(const struct rewind *self);
 /* Makes the plan of the picks. */
 [[nodiscard]] int rewind_make_plan(struct rewind *self);
 /* Lists the copies in the files of PAST, and with a STOP also makes them. */

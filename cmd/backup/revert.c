@@ -263,7 +263,11 @@ static void warn_of_root(void *, char change, const char *path)
 		r = try_journal(journal);
 	if (r != 0)
 		return r < 0 ? r : refuse_conflicts(journal);
-	r = revert_plan(revert);
+	r = revert_read_present(revert);
+	if (r == 0 && !args->options.at_ns)
+		r = revert_choose(revert);
+	if (r == 0)
+		r = revert_plan(revert);
 	if (r == 0 && has_records && !args->options.to && revert->past.source == MOMENT_SNAPSHOT)
 		(void)target_snapshot_diff(subject->target, revert->past.snapshot, nullptr,
 					   warn_of_root, nullptr, &(struct reterr){});

@@ -15,9 +15,7 @@
 
 #include "base/text/utc.h"
 #include "cmd/backup/versions_file.h"
-#include "cmd/common/at_args.h"
 #include "cmd/common/print.h"
-#include "codec/time_spec.h"
 #include "process/log.h"
 
 constexpr int LIMIT_DEFAULT = 20;
@@ -36,46 +34,7 @@ static void versions_done(struct versions *versions)
 	versions_file_done(&versions->file);
 }
 
-/* ---- States and changes ---------------------------------------------------------------------- */
-
-int versions_print_state(struct json_writer *w, const struct moment *state)
-{
-	static const char *const sources[] = {[MOMENT_PRESENT] = "present",
-					      [MOMENT_SNAPSHOT] = "snapshot",
-					      [MOMENT_BUCKET] = "bucket",
-					      [MOMENT_JOURNAL] = "journal"};
-	const bool to_terminal = isatty(STDOUT_FILENO);
-	char time[TIME_SPEC_SIZE] = "-";
-
-	if (w) {
-		at_json(w, "time", state->source == MOMENT_PRESENT ? 0 : (uint64_t)state->time_ns);
-		json_name_string(w, "source", sources[state->source]);
-		if (*state->snapshot)
-			print_json_name(w, "snapshot", state->snapshot);
-		if (state->step)
-			json_name_uint(w, "step", state->step);
-		return 0;
-	}
-	if (state->source != MOMENT_PRESENT && to_terminal)
-		(void)at_format_local((uint64_t)state->time_ns, (uint64_t)state->next_ns, time);
-	else if (state->source != MOMENT_PRESENT)
-		(void)utc_format((uint64_t)state->time_ns, time);
-	(void)printf("%-*s  ", to_terminal ? 23 : 30, time);
-	const int width = printf("%s%s", sources[state->source], *state->snapshot ? " " : "");
-	if (state->step)
-		(void)printf(", before step %" PRIu64, state->step);
-	print_escaped(stdout, state->snapshot);
-	return width + (int)strlen(state->snapshot);
-}
-
-void versions_print_change(struct json_writer *w, char change, const char *shown, uint32_t mode)
-{
-	char whole[SUBJECT_SHOWN_SIZE + 1];
-
-	(void)snprintf(whole, sizeof(whole), "%s%s", shown,
-		       S_ISDIR(mode) && shown[strlen(shown) - 1] != '/' ? "/" : "");
-	print_path_change(w, change, whole);
-}
+/* ---- The changes of a directory -------------------------------------------------------------- */
 
 static void print_changes(struct versions *versions, const struct moment *older,
 			  struct inventory *changes)
@@ -108,6 +67,40 @@ static void print_changes(struct versions *versions, const struct moment *older,
 	}
 }
 
+/* For a missing directory that no saved state has: what the command that has removed it has deleted there. */
+[[nodiscard]] static int print_removal(struct versions *versions)
+{
+	const struct versions_file *file = &versions->file;
+	const struct past_version *last = file->past.count > 1 ? &file->past.items[1] : nullptr;
+	CLEANUP(inventory_done) struct inventory removed = {};
+	const struct change *first = nullptr;
+	int r = 0;
+
+	if (!last || !last->exists || last->ended->time_ns <= (int64_t)file->options->since_ns)
+		return 0;
+	for (size_t i = 0; r == 0 && i < file->changes.count; i++) {
+		const struct change *change = file->changes.items[i];
+		if ((change != last->ended && change->kind != JOURNAL_REMOVED) ||
+		    change->step->command != last->ended->step->command ||
+		    !subject_covers(file->subject, change->path))
+			continue;
+		first = first ? first : change;
+		r = inventory_add(
+			&removed,
+			(struct inventory_entry){.change = '-', .attr.mode = change->mode},
+			change->path);
+	}
+	inventory_sort(&removed);
+	if (r == 0 && first)
+		print_changes(versions,
+			      &(struct moment){.source = MOMENT_JOURNAL,
+					       .time_ns = first->time_ns - 1,
+					       .next_ns = first->time_ns,
+					       .step = first->step->number},
+			      &removed);
+	return r;
+}
+
 /* ---- The walk -------------------------------------------------------------------------------- */
 
 /* NEWER and CHANGES are nullptr for the present. */
@@ -134,7 +127,9 @@ static void print_remarks(const struct versions *versions, const struct timeline
 			  uint64_t limit)
 {
 	const struct versions_options *options = versions->file.options;
-	const bool has_only_journal = timeline->reached_ns == 0 && versions->file.listed > 0;
+	const bool has_only_journal = timeline->reached_ns == 0 &&
+				      (versions->file.listed > 0 ||
+				       (versions->kind == OF_DIRECTORY && versions->print.any));
 	char time[UTC_TEXT_SIZE], advice[TIMELINE_ADVICE_SIZE];
 
 	if (versions->has_summed_up)
@@ -171,6 +166,8 @@ static void print_remarks(const struct versions *versions, const struct timeline
 		r = timeline_walk(timeline, (int64_t)versions->file.options->since_ns);
 	if (r == 0 && versions->kind == OF_FILE)
 		r = versions_file_finish(&versions->file);
+	if (r == 0 && versions->kind == OF_DIRECTORY && !versions->print.any)
+		r = print_removal(versions);
 	print_end(&versions->print, r);
 	return r == -EISDIR ? reterr_set(err, r, "--diff needs a file, and this is a directory")
 			    : r;

@@ -17,7 +17,7 @@ struct versions_options {
 [[nodiscard]] int versions_list(struct subject *subject, const struct versions_options *options,
 				struct reterr *err);
 
-/* Both print text or, unless W is nullptr, members of its open map. */
+/* versions_print.c. Both print text or, unless W is nullptr, members of its open map. */
 
 /* Leaves the line open, and returns the width of its last column. */
 int versions_print_state(struct json_writer *w, const struct moment *state);

@@ -47,7 +47,7 @@ CYCLES = {
     "cloud": 14, "cloud/backend": 2, "cloud/manifest": 2, "cloud/read": 8, "cloud/s3": 4, "cloud/s3/dialects": 4,
     "cloud/s3/providers": 4, "cloud/upload": 9,
     "cluster/consensus": 10,
-    "cmd/backup": 2, "cmd/mount": 3,
+    "cmd/mount": 3,
     "daemon": 2,
     "engine": 36, "engine/fsck": 2, "engine/part": 3,
     "fs": 5, "fs/atoms": 10, "fs/copy": 6, "fs/ctl": 5, "fs/posix": 2, "fs/space": 4,

@@ -194,7 +194,7 @@ def test_a_snapshot_keeps_a_removed_directory(mnt):
 def test_undo_brings_back_a_removed_directory(mnt):
     protofs("config", "set", mnt, "undo=yes")
     shutil.rmtree(mnt / f"{RECORDS}/a")
-    collect(mnt)
+    protofs("gc", mnt, "--atoms", "--compact")  # --all would purge the journal
     assert f"- {mnt}/{RECORDS}/a/b/1.json" in protofs("history", mnt / f"{RECORDS}/a").out
     protofs("revert", mnt / f"{RECORDS}/a")
     assert records(mnt) == TREE and mode_of(mnt / f"{RECORDS}/a/b") == 0o750

@@ -1,4 +1,5 @@
 """What protofs says about the way back is true, and its times can be pasted into --at."""
+import json
 import os
 import re
 
@@ -43,3 +44,16 @@ def test_the_name_of_a_snapshot_selects_it():
         saved, = set(os.listdir(mnt / "snap")) - {"first"}
         protofs("revert", mnt / "file", "--at", saved)
         assert read(mnt / "file") == b"newer"
+
+
+def test_a_rescue_of_an_earlier_release_is_still_a_saved_state():
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "file", b"old")
+        os.mkdir(mnt / "snap/undo-2027-01-01T06-21-06Z.469341", 0o1777)
+        os.unlink(mnt / "file")
+        for undo in "no", "yes":  # that release has left no journal
+            protofs("config", "set", mnt, f"undo={undo}")
+        rescue = json.loads(protofs("history", mnt / "file", "--json").out)[1]
+        for number, option in enumerate([[], ["--snapshot", rescue["snapshot"]], ["--at", rescue["time"]]]):
+            protofs("revert", mnt / "file", *option, "--to", mnt / str(number))
+            assert read(mnt / str(number)) == b"old"

@@ -82,3 +82,12 @@ def test_a_file_that_no_snapshot_has_is_found(mnt, snapshots):
         command(mnt, script)
     assert "protofs log" in protofs("history", "d", cwd=mnt).err and "d/f" in protofs("log", "d", cwd=mnt).out
     assert [(version["deleted"], version["program"]) for version in history(mnt, "d/f")] == [(True, "rm"), (False, "bash")]
+
+
+def test_a_removed_directory_that_no_snapshot_has_is_listed(mnt):
+    for script in "mkdir -p d/sub; echo 1 >d/sub/f", "rm -r d":
+        command(mnt, script)
+    listed = history(mnt, "d")
+    assert [(change["change"], change["path"]) for change in listed] == [("removed", path) for path in ("d/", "d/sub/", "d/sub/f")]
+    protofs("revert", "d", "--at", listed[0]["time"], cwd=mnt)
+    assert texts(mnt, "d/sub/f") == ["1"]

@@ -151,6 +151,18 @@ def test_a_database_returns_with_its_log(mnt, mistake, tmp_path):
     assert rows(mnt / "db") == 500
 
 
+def test_options_do_not_split_a_database(mnt):
+    os.mkdir(mnt / "d")
+    abandon(mnt / "d/db", "pragma journal_mode=wal", "create table t(v)", FILL)
+    command(mnt, "sqlite3 d/db 'delete from t where rowid > 7'")
+    before = describe(mnt / "d")
+    for option in "--missing", "--exclude=db":
+        refused("revert", "d", "--yes", option, cwd=mnt, says=["no earlier version"])
+        assert describe(mnt / "d") == before
+    revert(mnt, "d", "--exclude=*-wal")
+    assert rows(mnt / "d/db") == 500
+
+
 def test_a_writer_is_an_obstacle(mnt):
     command(mnt, "echo good >f; echo bad >f")
     with open(mnt / "f", "a"):
@@ -223,6 +235,16 @@ def test_a_terminal_is_asked(mnt, answer, meanwhile, left):
             command(mnt, meanwhile)
             screen.write(f"{answer}\n".encode())
     assert b"would delete 'd/new'" in shown and os.listdir(mnt / "d") == left and done.returncode == (left != ["a"])
+
+
+@pytest.mark.parametrize("mistake", ["git rebase -q --onto HEAD~3 HEAD~2", "git stash drop -q", "git reset -q --hard HEAD~2"])
+def test_a_command_of_git_is_undone_from_its_start(mnt, mistake):
+    command(mnt, "git init -q p; cd p; git config user.name a; git config user.email a@example.com;"
+            "for i in 1 2 3 4; do echo $i >f$i; git add .; git commit -qm$i; done; echo 5 >f1; git stash -q")
+    before = timeless(describe(mnt / "p"))
+    command(mnt / "p", mistake)
+    revert(mnt, "p")
+    assert timeless(describe(mnt / "p")) == before
 
 
 def test_later_work_in_the_same_file_is_a_conflict(mnt):
