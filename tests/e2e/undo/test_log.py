@@ -30,12 +30,14 @@ def test_it_says_who_has_deleted_a_file():
         command(mnt, FILES)
         command(mnt, "rm -r src")
         command(mnt, "mv notes $'a\\nb'; chmod 600 a*b")
-        check_eq([changes(line) for line in log(mnt)], [[("moved", "a\nb")], [("deleted", "src")], [("added", "notes"), ("added", "src")]], "all")
+        expected = [[("moved", "a\nb")], [("deleted", "src")], [("added", "notes"), ("added", "src")]]
+        check_eq([changes(line) for line in log(mnt)], expected, "all")
         line = log(mnt, "src/lib/2.h")[0]
         check_eq((changes(line), line["program"], line["user"], line["host"]),
                  ([("deleted", "src/lib/2.h")], "rm", pwd.getpwuid(os.getuid()).pw_name, socket.gethostname()), "the deletion")
         text = protofs("log", cwd=mnt).out.splitlines()
-        check(len(text) == 3 and text[0].endswith("moved notes to a\\012b") and text[1].endswith("deleted src/ (7 inside)"), f"the text is {text}")
+        check_eq(len(text), 3, f"the lines of {text}")
+        check(text[0].endswith("moved notes to a\\012b") and text[1].endswith("deleted src/ (7 inside)"), f"the text is {text}")
         check_eq(len(log(mnt, "--limit", "2")), 2, "the lines with a limit")
 
 
@@ -45,7 +47,8 @@ def test_repeats_are_folded():
         command(mnt, "rm notes")
         for number in range(30):
             command(mnt, f"echo {number} >src/1.c")
-        check_eq([(changes(line)[0], line["repeats"]) for line in log(mnt)][:2], [(("changed", "src/1.c"), 29), (("deleted", "notes"), 0)], "the lines")
+        folded = [(changes(line)[0], line["repeats"]) for line in log(mnt)]
+        check_eq(folded[:2], [(("changed", "src/1.c"), 29), (("deleted", "notes"), 0)], "the lines")
         check_eq(len(log(mnt, "--all")), 32, "the lines with --all")
 
 
@@ -53,7 +56,8 @@ def test_no_argument_is_stored_and_a_purge_erases_the_rest():
     secrets = {name: name.encode() + b"-" + os.urandom(8).hex().encode() for name in ("argument", "name", "contents", "attribute")}
 
     def stored(store):
-        everything = b"".join(read(f"{top}/{name}") for top, _, names in os.walk(store) for name in names if os.path.isfile(f"{top}/{name}"))
+        paths = (f"{top}/{name}" for top, _, names in os.walk(store) for name in names)
+        everything = b"".join(read(path) for path in paths if os.path.isfile(path))
         return {name for name, secret in secrets.items() if secret in everything}
     with Store() as store:
         with store.mount() as mnt:
@@ -61,7 +65,8 @@ def test_no_argument_is_stored_and_a_purge_erases_the_rest():
             write(path, secrets["contents"], sync=True)
             os.setxattr(path, "user.a", secrets["attribute"])
             os.chmod(path, 0o600)
-            run(["bash", "-c", f"echo >{path}; rm {path}", secrets["argument"].decode()], env=os.environ | {"X": secrets["argument"].decode()})
+            argument = secrets["argument"].decode()
+            run(["bash", "-c", f"echo >{path}; rm {path}", argument], env=os.environ | {"X": argument})
         check_eq(stored(store), {"name", "contents", "attribute"}, "what the store has")
         with store.mount() as mnt:
             for name in os.listdir(mnt / ".protofs/snap"):
@@ -138,7 +143,8 @@ class Mirror:
 
     @contextlib.contextmanager
     def following(self):
-        with subprocess.Popen([PROTOFS, "log", "--json", "--follow", "--after", self.cursor, f"{self.source}/d"], stdout=subprocess.PIPE) as feed:
+        command = [PROTOFS, "log", "--json", "--follow", "--after", self.cursor, f"{self.source}/d"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as feed:
             reader = threading.Thread(target=lambda: [self.take(json.loads(line)) for line in feed.stdout])
             reader.start()
             try:

@@ -22,7 +22,8 @@ MISTAKES = {
     "an append": (FILES, "echo oops >>notes"),
     "a truncation": ("seq 300000 >big", "truncate -s 5 big"),
     "a hole": ("seq 300000 >big", "fallocate -p -o 8192 -l 8192 big"),
-    "a write through a mapping": (FILES, "python3 -c \"import mmap; f = open('notes', 'r+b'); m = mmap.mmap(f.fileno(), 0); m[0] = 88; m.flush()\""),
+    "a write through a mapping": (
+        FILES, "python3 -c \"import mmap; f = open('notes', 'r+b'); m = mmap.mmap(f.fileno(), 0); m[0] = 88; m.flush()\""),
     "shred -u": (FILES, "shred -u notes"),
     "sed -i": (FILES, "sed -i s/good/bad/ src/*.c"),
     "mv over a file": (FILES, "mv notes src/1.c"),

@@ -13,7 +13,7 @@ from lib import LONG, SEED, Store, check, check_eq, write
 from revert_lib import Tester, describe
 
 NAMES = "abcde"
-ROUNDS = int(os.environ.get("R", 0)) or (300 if LONG else 60)
+ROUNDS = 300 if LONG else 60
 CONFLICT = 8
 PROGRAM = """
 import os, sys
