@@ -15,7 +15,7 @@ enum exit_code {
 	EXIT_CODE_DAMAGED = 5,   /* the repair before a mount or release would lose data */
 	EXIT_CODE_CURSOR = 6,    /* the change feed cannot continue from the cursor */
 	EXIT_CODE_BACKLOG = 7,   /* done, but some changes exist only in a local store */
-	EXIT_CODE_CONFLICT = 8,  /* the condition of a put does not hold */
+	EXIT_CODE_CONFLICT = 8,  /* the condition of a put does not hold, or an undo conflicts */
 };
 
 /*

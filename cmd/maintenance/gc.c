@@ -18,7 +18,7 @@ struct gc_args {
 
 static const struct command_option gc_options[] = {
 	{"all", 0, nullptr, 0,
-	 "Rewrite every segment that holds any deleted data or name, and defragment files",
+	 "Delete the journal of undo, rewrite every segment that holds any deleted data or name, and defragment files",
 	 FIELD(gc_args, options.all)},
 	{"atoms", 'a', nullptr, 0,
 	 "Also remove the segments that no retained root and no stored name reaches",

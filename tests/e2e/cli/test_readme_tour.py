@@ -25,7 +25,8 @@ CHANGING = (
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"), "TIME"),
     (re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+"), "LOCAL TIME"),
     (re.compile(r"(s3|file)://\S+"), "URL"),
-    (re.compile(r"snapshot undo-\S+"), "snapshot undo-TIME"),
+    (re.compile(r"by \S+@\S+ at [\d:]+, \d+ s ago"), "by USER at TIME"),
+    (re.compile(r"(?<=[Ss]tep )\d+|(?<=protofs undo )[\d+-]+"), "N"),
     (re.compile(r".*\r\x1b\[K"), ""),  # a progress bar, which erases itself
 )
 
@@ -50,8 +51,14 @@ def typed(commands, cwd, home, environment):
     termios.tcsetattr(terminal, termios.TCSANOW, settings)
     env = {name: value for name, value in environment.items() if not name.startswith(("XDG_", "LS_", "PROTOFS"))}
     script = "".join(f"{command}\necho '{MARK}'\n" for command in commands)
-    shell_process = subprocess.Popen(["bash", "--norc", "-c", script], cwd=cwd, stdin=terminal, stdout=terminal, stderr=terminal,
+    # `protofs undo` knows a typed command by its shell, which leads the terminal and reads one line at a time.
+    lines, keyboard = os.pipe()
+    os.write(keyboard, script.encode())
+    os.close(keyboard)
+    shell_process = subprocess.Popen(["setsid", "--ctty", "bash", "--norc", f"/dev/fd/{lines}"], cwd=cwd, pass_fds=[lines],
+                                     stdin=terminal, stdout=terminal, stderr=terminal,
                                      env=env | {"HOME": home, "TERM": "dumb", "LC_ALL": "C.UTF-8"})
+    os.close(lines)
     os.close(terminal)
     printed = b""
     with contextlib.suppress(OSError):  # EIO: no process has the terminal open any more
@@ -136,7 +143,8 @@ def test_the_everyday_tasks_end_with_the_directory_that_moved_in(bucket):
             for mountpoint in mounted_below(home):
                 protofs("umount", mountpoint, "--lazy", ok=None)
         answers = {command.partition("#")[0].strip(): output for command, output in zip(commands, printed)}
-        for command, answer in (("history work/notes.txt", "deleted"), ('history work --since "1 day ago"', "- work/notes.txt"),
+        for command, answer in (("log work", "deleted work/notes.txt"), ("undo work", "bring back  work/notes.txt"),
+                                ("history work/notes.txt", "present"),
                                 ("status work", "Snapshots"), ("snapshot list work", "before-edit")):
             check_in(answer, answers[f"protofs {command}"], command)
         protofs("export", f"{home}/restored.store", "--to", f"{home}/restored")
