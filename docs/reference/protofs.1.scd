@@ -32,6 +32,8 @@ protofs backup WHERE DIR
 protofs restore DIR|URL STORE
 protofs clone URL|WHERE STORE
 protofs export STORE|URL|BACKUP [PATH...]
+protofs log [PATH...]
+protofs undo [STEPS] [PATH...]
 protofs history PATH|URL|WHERE|DIR
 protofs revert PATH...
 protofs probe URL|WHERE
@@ -254,18 +256,18 @@ replace those in _cloud.conf_, and the properties of *SETTINGS*.
 	Snapshots made by users are never deleted. Whatever the date, a snapshot ages at most 24 times as fast as time passes, plus a day for each mount.
 
 *undo*=yes|no, *undo_keep*=_AGE_
-	With *yes*, which a new filesystem has, take a snapshot _undo-TIME_ every five minutes in which something has changed, and at an unmount. These are thinned
-	likewise, up to the age *undo_keep* (default 7d). Also take one before a file or record is deleted, truncated or replaced, if it
-	was written at least a second earlier. That one stays until a mount has run for a day or 640 newer ones exist, and at most
-	for *undo_keep*. All are uploaded. They
-	never make a write fail: when space is short, they are deleted, and those before deletions may be suspended. *status* shows both.
+	With *yes*, which a new filesystem has, keep a journal of all changes for *log* and *undo*, with the files that they have destroyed.
+	Those stay until a mount has run for a day, and at most for *undo_keep* (default 7d). Also take a snapshot _undo-TIME_ every five minutes
+	in which something has changed, and at an unmount. These are thinned likewise, up to the age *undo_keep*. Both are uploaded.
+	They never make a write fail: when space is short, they are deleted, and *status* says so. *no* deletes the journal.
 
 *changes_keep*=_AGE_|off
 	Keep the changes of records this long, for *cat --all --follow* (default off). *off* deletes the changes.
+	Above a day, it also extends the journal's entries, and so the cursors of *log --after*.
 
 *collect_atoms*=yes|no
 	Run *gc --atoms --compact* in the mount, at most hourly, once replaced records and dead atoms exceed 64 MiB and a quarter of all
-	atoms (default no). *status* shows both. It needs *undo*=yes, and keeps what snapshots, roots and the change feed
+	atoms (default no). *status* shows both. It needs *undo*=yes, and keeps what snapshots, roots, the journal and the change feed
 	need. An atom whose pointer is stored only elsewhere is deleted.
 
 *scrub_interval*=_AGE_|off, *scrub_bucket*=yes|no
@@ -598,7 +600,10 @@ Frees the space of deleted and overwritten files now. In a cluster, run it on th
 which includes the most that would be downloaded from the bucket.
 In a restored store, the collection is postponed until a file has been changed.
 
-A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* rewrites every segment that holds any deleted
+Of the files that the journal keeps for *undo*, it deletes those of 1 MiB or more that had lived for under a minute, and damaged ones.
+
+A segment that is 90 % live stays, unless it has corrupt or lost bytes. *--all* deletes the whole journal, so that no earlier
+command can be undone, and rewrites every segment that holds any deleted
 data or name. As far as the free space allows, it also defragments the files on the local disk. Programs may keep writing.
 A segment whose damaged bytes a file or snapshot still needs always stays, and is reported as _blocked_.
 
@@ -771,10 +776,50 @@ On a disk without hard links, each name gets a copy.
 *--skip-existing*, *--overwrite*
 	Keep, or replace, a file that the destination already has. By default it is kept, and counts as an error.
 
-## history [--since TIME] [--local] [--limit N]
+## log [-n|--limit N] [--since TIME] [-a|--all] [-f|--follow] [--after CURSOR]
 
-For the _PATH_ of a file or record in a mount, lists its versions, also after its deletion. For a directory, lists what was added (+), removed (-)
-or modified (M) after each saved state. The newest comes first, and *--since* ends the list at _TIME_. All snapshots are searched. The bucket is
+Lists the commands that have changed files or records in a mount, or in each _PATH_, newest first. Without a _PATH_, the mount is that of the working
+directory, or else your only one. A line has the _STEPS_ for *undo*, the time, the user and host, the programs, and their effect. A _step_ is the changes of one
+process within one second. It needs *undo*=yes. Other users than root and the mount's owner see their own changes, those of their files, and those in directories that they could list.
+
+It prints the newest _N_ lines (default 20), or all after _TIME_. *--all* prints all commands and paths, and folds no repeated ones.
+
+*--follow* and *--after* print a change feed instead, also on a follower or replica. Each line means that its path must be read again, and a directory with all
+that is in it. Lines can repeat, and come about a second late. _CURSOR_ is one that the feed has printed, *now*, or *start*, which with *--json* begins with a line
+for each _PATH_. Without *--follow*, the feed ends at the present. If changes are missing or were undone, the exit status is 6: use *start* again.
+
+## undo
+
+Reverses the changes of your last command, or of _STEPS_, and keeps all other changes. With a _PATH_, it undoes only what lies there.
+_STEPS_ is a number from *log*, a range such as *12-15*, or a list such as *12,15*. *12+* is step 12 with the rest of its command.
+
+If names only come back, it acts at once. Otherwise it shows its plan, and asks. Without a terminal, it prints the command that does it, and fails.
+If a file has changed since, is open for writing, or was not kept, nothing changes, and the exit status is 8. An undo can itself be undone.
+After an interruption, repeat it with the same _STEPS_.
+
+The journal does not keep overwrites in files above 8 MiB or in files that are written without a pause, nor most files that one process
+makes and deletes within a second.
+
+*-n*, *--dry-run*
+	Only list all that would change.
+
+*-y*, *--yes*
+	Do not ask. New files stay, unless *--remove* is given too.
+
+*--remove*
+	Also remove the files that the steps have made.
+
+*--keep-newer*
+	If files conflict, undo the rest, and put the old version of each beside it, as _NAME.before-STEP_.
+
+*--force*
+	Also change files that a program has open for writing.
+
+## history [--since TIME] [--local] [--limit N] [--diff]
+
+For the _PATH_ of a file or record in a mount, lists its versions, also after its deletion, and who has made those of the last day.
+*--diff* shows what each has changed, with *diff*(1). For a directory, lists what was added (+), removed (-)
+or modified (M) after each saved state. The newest comes first, and *--since* ends the list at _TIME_. All snapshots are searched, and for a file the journal too. The bucket is
 searched for the newest _N_ versions (default 20), or with *--local* not at all. If it does not answer, the snapshots are listed, and the command fails.
 A terminal gets local times, what differs between the versions, and a summary of many changes.
 
@@ -783,20 +828,21 @@ A mountpoint counts as a _PATH_ if it has no bucket, is written as *.*, or comes
 
 ## revert
 
-Returns each _PATH_ in a mount, a file, record or directory, to one saved state. By default that is the previous version; right after a revert
-of the same paths, it undoes that. Prints the changes, and the time of the state. A directory also loses the files that were added since.
+Returns each _PATH_ in a mount, a file, record or directory, to an earlier state from the journal, a snapshot or the bucket. Prints the changes, and the time of the state.
+By default, a file gets its previous version, and in a directory the last command that has destroyed something is undone. A repeated revert changes nothing.
+With *--at* or *--snapshot*, or if the journal has no such command, a whole directory goes back, and loses the files that were added since.
 An SQLite database returns with its log or journal. If anything is in the way, such as a file that is open for writing, nothing changes.
 
-Without *--at*, *--snapshot*, *--missing* or *--to*, it asks before it deletes or changes anything in a directory, changes a file's mode, owner or
-extended attributes, or changes a database that has a _-wal_. Without a terminal, it fails instead.
+Without *--at*, *--snapshot*, *--missing* or *--to*, it asks before it deletes or changes anything in a directory. From a snapshot or the bucket, it also asks before it changes
+a file's mode, owner or extended attributes, or a database that has a _-wal_. Without a terminal, it fails instead.
 
-If a _PATH_ exists, the present is first saved as the snapshot _before-revert-TIME_. For a user who may not take one, each replaced file is
-kept with that suffix. With *undo=yes*, that snapshot is taken for deleted paths too, and expires and gives way like the other undo snapshots.
+Before it replaces anything, it saves the present as the snapshot _before-revert-TIME_. With *undo=yes*, that snapshot expires and gives way like the other undo snapshots.
+For a user who may not take one, the journal keeps each replaced file. If the state is not from the journal, the file is also kept with that suffix.
 
 The mountpoint includes the records. The root stays as it is.
 
 *--at* _TIME_
-	Use the newest saved state that is not after _TIME_.
+	Use the newest known state that is not after _TIME_.
 
 *-s*, *--snapshot* _NAME_
 	Use this snapshot.
@@ -834,7 +880,7 @@ The mountpoint includes the records. The root stays as it is.
 	Leave the records as they are, if _PATH_ is the mountpoint.
 
 *--discard*
-	Do not save the present. With *undo=yes*, the replaced files are still saved like any others.
+	Take no snapshot of the present. With *undo=yes*, the journal still keeps the replaced files.
 
 ## probe
 
@@ -1184,6 +1230,8 @@ with the standard layout also at the top. None is listed. Once the store has an 
 
 |[ _snap/_
 :< snapshots of all files: *mkdir* takes one, *rmdir* deletes it
+|  _kept/_
+:  the files that the journal keeps, for *undo*; only in _.protofs/_, and it lists nothing
 |  _space/_
 :  ProtoBase's directory: client segments, _space_root_, its lock, auxiliary files
 |  _wal/_
@@ -1317,8 +1365,8 @@ _/etc/updatedb.conf_. An export by the kernel's NFS server needs *allow_other* a
 
 0 on success; 1 if the operation failed or found corruption; 2 for a usage error; 3 if *fsck* has repaired the store,
 and data was lost; 4 if another store holds the bucket; 5 if *release --repair* or *mount -o repair* cannot repair the store without loss;
-6 if the change feed cannot continue from a cursor; 7 if *umount*, a daemon, *restore* or *clone* has finished, but the bucket
-lacks changes of a store on this machine, or was not released; 8 if the condition of *put --name* does not hold.
+6 if a change feed cannot continue from a cursor; 7 if *umount*, a daemon, *restore* or *clone* has finished, but the bucket
+lacks changes of a store on this machine, or was not released; 8 if the condition of *put --name* does not hold, or *undo* has met a conflict.
 
 # EXAMPLES
 
