@@ -52,7 +52,7 @@ def test_long_lists_of_options_have_headings():
 
 @pytest.mark.short
 def test_the_plain_help_fits_two_screens():
-    assert len(re.findall(r"^  [a-z]+ ", protofs("--help").out, re.M)) == 12
+    assert len(re.findall(r"^  [a-z]+ ", protofs("--help").out, re.M)) == 14
     for name in "", "create", "init", "mount", "clone", "cluster start":
         text = protofs("help", *name.split()).out
         assert text.count("\n") <= 60 and "--help-all" in text, name
@@ -105,7 +105,7 @@ def test_misplaced_arguments_are_explained():
 def test_a_mistyped_command_gets_a_suggestion():
     for typed, meant in (("unmount", "'umount'"), ("mont", "'mount'"), ("fcsk", "'fsck'"), ("clune", "'clone'"), ("LS", "'ls'"),
                          ("snapshots", "'snapshot'"), ("help snap", "'snapshot'"), ("stat", "'status' or 'stats'"),
-                         ("undo file", "'revert'"), ("undelete", "'revert'"), ("log", "'history'"),
+                         ("redo", "'undo'"), ("undelete", "'undo' or 'revert'"),
                          ("diff", "'history' or 'snapshot diff'")):
         refused(*typed.split(), code=2, says=[f"did you mean {meant}?"])
     for typed in "", "frobnicate":
