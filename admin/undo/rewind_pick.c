@@ -484,17 +484,21 @@ static void join_companions(struct rewind *self)
 	return r;
 }
 
-/* Whether the subject has changed after SAVED_NS and before the change with the index CUT, or AT_NS. */
-static bool has_changed_since(const struct rewind *self, int64_t saved_ns, int64_t at_ns,
-			      size_t cut)
+/*
+ * Whether the subject has changed after SAVED_NS and up to AT_NS, which precedes the change with the index CUT.
+ * An entry also stands for later writes, whose time shows only in the file's first change from CUT on.
+ */
+static bool has_changed_since(struct rewind *self, int64_t saved_ns, int64_t at_ns, size_t cut)
 {
 	for (size_t i = 0; i < self->changes.count; i++) {
-		const struct change *change = self->changes.items[i];
+		struct change *change = self->changes.items[i];
 		struct version_attr attr = {.mtime_ns = change->time_ns};
+		const bool is_first = i >= cut && !change->is_selected;
+		if (i >= cut && change->next_of_inode) /* a mark, which the selection replaces */
+			change->next_of_inode->is_selected = true;
 		if (change->time_ns <= saved_ns || !summary_concerns(self->revert->subject, change))
 			continue;
-		/* An entry also stands for later writes, whose time only the file has. */
-		if (i >= cut && S_ISREG(change->mode) && change->kind != JOURNAL_ADDED)
+		if (is_first && S_ISREG(change->mode) && change->kind != JOURNAL_ADDED)
 			(void)past_stat(&self->files, change, &attr);
 		if (attr.mtime_ns > saved_ns && attr.mtime_ns <= at_ns)
 			return true;
