@@ -94,6 +94,8 @@ static int remove_once(struct tree *tree, uint64_t directory, const char *name, 
 {
 	struct transaction txn;
 
+	if (!S_ISDIR(mode))
+		journal_prepare_removal(directory, name);
 	const int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
@@ -484,6 +486,8 @@ struct side {
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT))
 		return -EINVAL;
+	if (!(flags & (RENAME_NOREPLACE | RENAME_EXCHANGE)))
+		journal_prepare_removal(to_parent, to_name);
 	/*
 	 * Log the contents first, so that a crash leaves the old or the new file complete. Files do
 	 * not know their directories, so a directory needs all of them.

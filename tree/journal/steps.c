@@ -45,13 +45,19 @@ static enum covers covers_of(const struct stepping *at, uint64_t inode)
 		       : COVERS_NOTHING;
 }
 
+static bool has_spare(const struct stepping *at, uint64_t size)
+{
+	const struct step *step = slot_of_author(at);
+
+	return step->key == at->author->key && step->spare > 0 && size > 0 &&
+	       size <= SPARE_SIZE_MAX;
+}
+
 static bool take_spare(const struct stepping *at, uint64_t size)
 {
-	struct step *step = slot_of_author(at);
-
-	if (step->key != at->author->key || step->spare == 0 || size == 0 || size > SPARE_SIZE_MAX)
+	if (!has_spare(at, size))
 		return false;
-	step->spare--;
+	slot_of_author(at)->spare--;
 	return true;
 }
 
@@ -134,15 +140,28 @@ void steps_note_changed(const struct stepping *at, uint64_t inode)
 	mutex_unlock(&at->steps->lock);
 }
 
-bool steps_is_temporary(const struct stepping *at, uint64_t inode)
+static bool is_own_and_new(const struct stepping *at, uint64_t inode)
 {
 	const struct touched *touched = &at->steps->touched[inode % STEPS_INODES];
 
+	return touched->inode == inode && touched->process == at->author->process &&
+	       touched->born_ms != 0 && at->now_ms < touched->born_ms + AUTHOR_STEP_MS;
+}
+
+bool steps_will_keep(const struct stepping *at, uint64_t inode)
+{
 	mutex_lock(&at->steps->lock);
-	const bool is_temporary =
-		touched->inode == inode && touched->process == at->author->process &&
-		touched->born_ms != 0 && at->now_ms < touched->born_ms + AUTHOR_STEP_MS &&
-		!take_spare(at, touched->end);
+	const bool keeps = !is_own_and_new(at, inode) ||
+			   has_spare(at, at->steps->touched[inode % STEPS_INODES].end);
+	mutex_unlock(&at->steps->lock);
+	return keeps;
+}
+
+bool steps_is_temporary(const struct stepping *at, uint64_t inode)
+{
+	mutex_lock(&at->steps->lock);
+	const bool is_temporary = is_own_and_new(at, inode) &&
+				  !take_spare(at, at->steps->touched[inode % STEPS_INODES].end);
 	mutex_unlock(&at->steps->lock);
 	return is_temporary;
 }

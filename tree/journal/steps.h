@@ -61,6 +61,8 @@ bool steps_has_written(const struct stepping *at, uint64_t inode);
 void steps_note_made(const struct stepping *at, uint64_t inode, uint64_t size);
 /* INODE has got an entry for a name or an attribute. */
 void steps_note_changed(const struct stepping *at, uint64_t inode);
+/* What steps_is_temporary() would deny, without using up a spare version. */
+bool steps_will_keep(const struct stepping *at, uint64_t inode);
 /* Whether INODE, which is losing its last name, is a temporary file that need not be kept. */
 bool steps_is_temporary(const struct stepping *at, uint64_t inode);
 

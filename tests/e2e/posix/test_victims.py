@@ -132,10 +132,23 @@ def test_a_deletion_waits_for_no_stalled_bucket():
         assert writer.returncode == 0
 
 
+@pytest.mark.parametrize("how", ["rm file", "echo new >new; mv new file"])
+def test_a_crash_that_keeps_a_removal_keeps_the_unsynced_contents_of_its_victim(how):
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "file", b"work")
+            run(["sh", "-c", how], cwd=mnt)
+            write(mnt / "later", b"", sync=True)
+            mnt.kill9()
+        with store.mount() as mnt:
+            protofs("revert", mnt / "file")
+            assert read(mnt / "file") == b"work"
+
+
 def test_a_failover_that_keeps_a_deletion_keeps_its_victim():
     with Cluster(3, "undo=yes") as cluster:
         leader = cluster.leader()
-        write(leader / "file", b"work", sync=True)
+        write(leader / "file", b"work")
         os.unlink(leader / "file")
         write(leader / "later", b"", sync=True)
         leader.kill9()
