@@ -8,6 +8,7 @@
 #include "admin/records/records.h"
 #include "base/os/dir_iter.h"
 #include "fs/atoms/batch.h"
+#include "fs/fuse/authors.h"
 
 /* An open directory. */
 struct records_dir {
@@ -77,6 +78,7 @@ struct records {
 	/* records_put() keeps the directory PATH open. records_each() builds each path there. */
 	struct records_dir current;
 	char path[PATH_MAX];
+	struct author_text author; /* empty unless the target is an unmounted store */
 	struct buf payload;
 	struct batch_call call;
 	struct records_events events;

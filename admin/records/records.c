@@ -4,11 +4,13 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "admin/records/internal.h"
 #include "base/compare.h"
 #include "codec/render.h"
 #include "fs/atoms/in.h"
+#include "tree/journal/journal.h"
 #include "tree/records/nested.h"
 
 /* Of the names that are sorted at once: on all levels together, and at least on each. */
@@ -37,6 +39,21 @@ int records_open_tree(struct engine *engine, struct tree *tree, struct reterr *e
 	return records_in_tree.enter(*ret, nullptr, nullptr, &(*ret)->top);
 }
 
+/* Without a daemon, this process tells the journal who makes the changes. */
+[[nodiscard]] static int begin_as_author(struct records *records)
+{
+	struct authors *authors;
+
+	const int r = authors_new(&authors);
+	if (r < 0)
+		return r;
+	authors_describe(authors, &(struct author_caller){.thread = gettid(), .uid = geteuid()},
+			 &records->author);
+	authors_free(authors);
+	tree_journal_begin(records->tree, author_slice(&records->author));
+	return 0;
+}
+
 int records_open(struct target *target, struct reterr *err, struct records **ret)
 {
 	struct tree *tree = nullptr;
@@ -51,15 +68,18 @@ int records_open(struct target *target, struct reterr *err, struct records **ret
 	}
 	struct engine *engine = target_direct_store(target)->engine;
 	r = records_open_tree(engine, tree, err, ret);
-	if (r == 0)
-		(*ret)->target = target;
-	return r;
+	if (r < 0)
+		return r;
+	(*ret)->target = target;
+	return begin_as_author(*ret);
 }
 
 void records_close(struct records **records)
 {
 	if (!*records)
 		return;
+	if ((*records)->author.size > 0)
+		tree_journal_end();
 	records_events_raise(&(*records)->events, (*records)->top.iter.fd);
 	dir_iter_close(&(*records)->top.iter);
 	dir_iter_close(&(*records)->current.iter);

@@ -50,6 +50,7 @@ def test_repeats_are_folded():
         folded = [(changes(line)[0], line["repeats"]) for line in log(mnt)]
         check_eq(folded[:2], [(("changed", "src/1.c"), 29), (("deleted", "notes"), 0)], "the lines")
         check_eq(len(log(mnt, "--all")), 32, "the lines with --all")
+        check_eq([line["repeats"] for line in log(mnt, "src/1.c")], [0] * 20, "the lines of the file itself")
 
 
 def test_no_argument_is_stored_and_a_purge_erases_the_rest():
@@ -118,6 +119,18 @@ def test_a_collection_frees_large_temporary_files():
 
 
 # ---- The feed ----
+
+def test_the_feed_has_the_changes_to_an_unmounted_store():
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "f", b"")
+            cursor = json.loads(protofs("log", "--json", "--after", "now", mnt).out.splitlines()[-1])["cursor"]
+        run(["sh", "-c", f"echo 1 | {PROTOFS} put {store} --name x.json"])
+        with store.mount() as mnt:
+            lines = [json.loads(line) for line in protofs("log", "--json", "--after", cursor, mnt).out.splitlines()]
+            named = [(line["path"], line["program"]) for line in lines if "path" in line]
+            check_eq(named, [(".protofs/atoms/by-name/x.json", "protofs")], "the feed")
+
 
 class Mirror:
     """Copies a path whenever the feed names it."""
