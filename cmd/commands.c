@@ -119,11 +119,17 @@ static bool is_common(const struct command *command)
 
 static void print_other_names(const struct command_group *group)
 {
-	(void)printf("  %-22s", group->heading);
-	for (const struct command *const *command = group->commands; *command; command++)
-		if (!is_common(*command))
-			(void)printf(" %s", (*command)->name);
-	(void)putchar('\n');
+	size_t count = 0;
+
+	for (const struct command *const *command = group->commands; *command; command++) {
+		if (is_common(*command))
+			continue;
+		if (count++ == 0)
+			(void)printf("  %-22s", group->heading);
+		(void)printf(" %s", (*command)->name);
+	}
+	if (count > 0)
+		(void)putchar('\n');
 }
 
 static void print_help(bool all)

@@ -258,7 +258,7 @@ static bool explain(struct reader *reader, int r)
 			"it keeps no changes: set changes_keep with `protofs config set`, for example to 7d%s",
 			has_cursor ? ", and start again without --after"
 				   : ". If `init` has set it, mount the store once");
-	return cursor_explain(r, &reader->err) || (r == -ENODATA && has_cursor);
+	return cursor_explain(r, "without --after", &reader->err) || (r == -ENODATA && has_cursor);
 }
 
 [[nodiscard]] static int read_feed(struct reader *reader, bool lists, bool follow)

@@ -126,20 +126,20 @@ int cursor_file_save(struct cursor_file *file, struct tree_cursor cursor, struct
 	return write_range(file, (struct cursor_range){cursor, file->range.ahead}, err);
 }
 
-bool cursor_explain(int r, struct reterr *err)
+bool cursor_explain(int r, const char *anew, struct reterr *err)
 {
-	static const char advice[] = "Discard what you have read, and start again without --after";
+	static const char advice[] = "Discard what you have read, and start again";
 
 	if (r == -ETIME)
 		(void)reterr_set(
 			err, r,
-			"changes after the cursor have expired, or `gc --all` has deleted them. %s",
-			advice);
+			"changes after the cursor have expired, or `gc --all` has deleted them. %s %s",
+			advice, anew);
 	else if (r == -EIDRM)
 		(void)reterr_set(
 			err, r,
-			"the cursor is from another filesystem, or from a history that a crash, failover or rollback has undone. %s",
-			advice);
+			"the cursor is from another filesystem, or from a history that a crash, failover or rollback has undone. %s %s",
+			advice, anew);
 	else if (r == -EAGAIN)
 		(void)reterr_set(
 			err, r,

@@ -20,8 +20,11 @@ const char *cursor_format(struct tree_cursor cursor, char ret[static CURSOR_TEXT
 /* -EINVAL. */
 [[nodiscard]] int cursor_parse(const char *text, struct tree_cursor *ret);
 
-/* Words the error R of a feed, if it is one of tree_feed_read(). Returns whether it refuses the cursor. */
-bool cursor_explain(int r, struct reterr *err);
+/*
+ * Words the error R of a feed, if it is one of tree_feed_read(). Returns whether it refuses the cursor.
+ * ANEW says with which options the command reads everything.
+ */
+bool cursor_explain(int r, const char *anew, struct reterr *err);
 
 /* A cursor that is absent has the number 0. */
 struct cursor_range {

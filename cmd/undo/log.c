@@ -109,12 +109,21 @@ static uint64_t hash_of_line(const struct show_line *line)
 	return facts[0];
 }
 
-/* Returns 1 if LINE repeats a newer one. A deletion always has a line of its own. */
+static bool is_named(const struct subject *subject, const char *path)
+{
+	for (size_t i = 0; i < subject->count; i++)
+		if (strcmp(subject->paths[i].path, path) == 0)
+			return true;
+	return false;
+}
+
+/* Returns 1 if LINE repeats a newer one. A deletion, and a change of a named file, have their own lines. */
 [[nodiscard]] static int fold(struct listing *listing, const struct show_line *line)
 {
 	const uint64_t hash = hash_of_line(line);
 
-	if (listing->args->all || line->summary.items[0].verb == VERB_DELETED)
+	if (listing->args->all || line->summary.items[0].verb == VERB_DELETED ||
+	    is_named(listing->subject, line->summary.items[0].path))
 		return 0;
 	struct folded *found = HASH_ENTRY(hash_table_find(&listing->folded, &hash, sizeof(hash)),
 					  struct folded, link);

@@ -88,7 +88,13 @@ static void print_change(const struct reader *reader, const struct change *chang
 /* For `start`: all is new to the reader. */
 static void print_everything(const struct reader *reader)
 {
-	for (size_t i = 0; reader->json && i < reader->subject->count; i++) {
+	for (size_t i = 0; i < reader->subject->count; i++) {
+		if (!reader->json) {
+			(void)fputs("all of ", stdout);
+			show_path(stdout, reader->subject, reader->subject->paths[i].path, true);
+			(void)putchar('\n');
+			continue;
+		}
 		struct json_writer w = json_line_begin(stdout);
 		json_name_string(&w, "change", "added");
 		print_json_name(&w, "path", reader->subject->paths[i].path);
@@ -281,7 +287,8 @@ int log_feed(const struct subject *subject, const char *after, bool follow, bool
 		print_everything(&reader);
 	if (r == 0)
 		r = follow ? follow_changes(&reader, !resumes) : catch_up(&reader);
-	const bool is_refused = cursor_explain(r, &reader.err) || (r == -ENODATA && resumes);
+	const bool is_refused = cursor_explain(r, "with --after start", &reader.err) ||
+				(r == -ENODATA && resumes);
 	if (r < 0)
 		log_error("cannot print the changes: %s",
 			  reader.err.code ? reader.err.text : strerror(-r));

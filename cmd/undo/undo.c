@@ -256,7 +256,9 @@ static void tell_ways_out(const struct undo *undo)
 		return;
 	if (has_conflict(undo, CONFLICT_CHANGED))
 		(void)fputs("Undo the later step first, if it was a mistake too.\n", undo->out);
-	(void)fputs("To undo the rest, and put the old versions beside the newer ones: ",
+	(void)fputs(has_conflict(undo, CONFLICT_NOT_KEPT) && undo->counts.conflicts == 1
+			    ? "To undo the rest: "
+			    : "To undo the rest, and put the old versions beside the newer ones: ",
 		    undo->out);
 	tell_command(undo, steps, " --keep-newer");
 }
@@ -339,14 +341,13 @@ static bool is_harmless(const struct undo *undo)
 	if (args->remove)
 		show_plan(undo->out, &undo->plan, PART_REMOVALS, false);
 	if ((has_changes || args->remove) &&
-	    !print_ask(counts->changes > 0 ? "Undo this? What it replaces is kept for a day."
+	    !print_ask(counts->changes > 0 ? "Undo this? You can take the undo back."
 					   : "Undo this?"))
 		return reterr_set(&undo->err, -ECANCELED, "nothing was changed");
 	if (counts->removals == 0 || args->remove)
 		return 0;
 	show_plan(undo->out, &undo->plan, PART_REMOVALS, false);
-	args->remove = print_ask(
-		"Remove these new files? They may be the only copies, and are kept for a day.");
+	args->remove = print_ask("Remove these new files? They may be the only copies.");
 	return has_changes || args->remove
 		       ? 0
 		       : reterr_set(&undo->err, -ECANCELED, "nothing was changed");
