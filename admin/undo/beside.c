@@ -112,10 +112,10 @@ static const char *path_beside(const struct undo_plan *plan, const struct slot *
 	return r;
 }
 
-[[nodiscard]] static int keep_record(struct undo_plan *plan, const struct action *action)
+[[nodiscard]] static int keep_record(struct undo_plan *plan, const struct action *action,
+				     const struct slot *slot)
 {
 	CLEANUP(undo_records_done) struct undo_records records = {.plan = plan};
-	const struct slot *slot = action->node->old;
 	char path[PATH_MAX];
 
 	int r = path_beside(plan, slot, strlen(slot->name), path)
@@ -132,7 +132,7 @@ static const char *path_beside(const struct undo_plan *plan, const struct slot *
 	struct slot *slot = node->old ? node->old : node->slot;
 
 	if (action->name == NAME_RETURNS && change_is_of_record(node->removal))
-		return keep_record(plan, action);
+		return keep_record(plan, action, slot);
 	if (!S_ISREG(node->mode) || (action->name != NAME_RETURNS && !action->restores_contents &&
 				     action->conflict != CONFLICT_COMPANION))
 		return 0;

@@ -141,9 +141,11 @@ int undo_kept_xattrs(const struct undo_files *files, const struct change *remova
 {
 	char path[2 * PATH_MAX], name[KEPT_NAME_SIZE];
 
-	(void)snprintf(path, sizeof(path), "%s/" JOURNAL_KEPT_PATH "/%s", files->subject->mount.mountpoint,
-		       undo_kept_name(removal, name));
-	return removal->flags & JOURNAL_KEPT && !inventory_is_record(removal->path) ? xattrs_load(path, ret) : 0;
+	(void)snprintf(path, sizeof(path), "%s/" JOURNAL_KEPT_PATH "/%s",
+		       files->subject->mount.mountpoint, undo_kept_name(removal, name));
+	return removal->flags & JOURNAL_KEPT && !inventory_is_record(removal->path)
+		       ? xattrs_load(path, ret)
+		       : 0;
 }
 
 /* ---- Contents -------------------------------------------------------------------------------- */

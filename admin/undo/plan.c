@@ -265,6 +265,16 @@ static const struct trace_node *taken_from(const struct slot *slot)
 		       : nullptr;
 }
 
+/* The change that has put a file into SLOT, if the journal knows it. */
+static const struct change *filler_of(const struct slot *slot)
+{
+	const struct trace_node *occupant = slot->node;
+
+	if (occupant && occupant->action && occupant->action->by)
+		return occupant->action->by;
+	return occupant && occupant->made ? occupant->made : slot->directory->filled;
+}
+
 static void claim_slot(struct undo_plan *plan, struct action *action)
 {
 	struct slot *slot = action->node->old;
@@ -296,11 +306,8 @@ static void claim_slot(struct undo_plan *plan, struct action *action)
 		action->node->is_gone = false;
 		action->node->slot = slot;
 	} else if (r == 0) {
-		const struct change *by = other && other->by ? other->by
-					  : occupant         ? occupant->made
-							     : nullptr;
 		action_refuse(action, other ? CONFLICT_CHANGED : CONFLICT_IN_THE_WAY,
-			      by ? by : slot->directory->filled);
+			      filler_of(slot));
 	} else if (taken_from(slot)) {
 		action_refuse(action, CONFLICT_CHANGED, taken_from(slot)->foreign);
 	}

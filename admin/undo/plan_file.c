@@ -9,6 +9,7 @@
 #include "admin/undo/plan_internal.h"
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/invariant.h"
 #include "fs/update/links.h"
 #include "tree/acl.h"
 
@@ -321,6 +322,7 @@ void plan_file(struct undo_plan *plan, struct action *action, const struct stat 
 	const struct change *changes =
 		plan_first_of_inode(plan, removal ? removal->inode : node->inode);
 
+	invariant(removal || !(node->is_gone || was_remade));
 	if (node->is_gone && (S_ISDIR(node->mode) || change_is_of_record(removal)))
 		take_value(action, removal, JOURNAL_MODE | JOURNAL_OWNER | JOURNAL_MTIME);
 	for (size_t i = 0; i < ARRAY_SIZE(flags); i++) {

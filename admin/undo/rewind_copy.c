@@ -20,6 +20,7 @@
 #include "admin/undo/plan_internal.h"
 #include "admin/undo/rewind.h"
 #include "base/fd.h"
+#include "base/invariant.h"
 #include "base/os/dir_iter.h"
 
 struct copying {
@@ -235,6 +236,7 @@ static int copy_source(struct copying *self, struct source *source)
 {
 	struct trace_node *node = &self->plan->trace.top;
 
+	invariant(node != nullptr);
 	for (const char *rest = path; node && *rest; rest += *rest == '/') {
 		const size_t length = strcspn(rest, "/");
 		const struct slot *slot = trace_slot(&self->plan->trace, node,
@@ -300,6 +302,7 @@ static int copy_source(struct copying *self, struct source *source)
 	const struct subject *subject = self->revert->subject;
 	char dest[SUBJECT_SHOWN_SIZE], name[SUBJECT_SHOWN_SIZE];
 
+	invariant(stage->fd >= 0);
 	self->stage = stage->fd;
 	int r = stage_reset(stage);
 	if (r == 0)

@@ -15,6 +15,7 @@
 #include "admin/undo/rewind.h"
 #include "admin/undo/summary.h"
 #include "base/array.h"
+#include "base/invariant.h"
 
 static uint64_t number_of(const struct change *change)
 {
@@ -314,6 +315,7 @@ static void mistakes_done(struct mistakes *mistakes)
 	while (r >= 0 && found->count <= at && found->next > 0) {
 		struct mistake mistake = {.last = self->changes.items[--found->next]};
 		struct command_line *command = mistake.last->step->command;
+		invariant(command != nullptr);
 		if (found->count == 0 && command != undo && step_undoes(mistake.last->step) &&
 		    is_in_directory(self, mistake.last->path)) {
 			undo = command;

@@ -177,11 +177,12 @@ static void print_undo(const struct settings *settings)
 
 	if (undo->stamp && strcmp(undo->value, "yes") != 0)
 		return;
-	(void)printf("  undo       `protofs undo` takes a command back, from a journal that lasts %s.\n"
-		     "             Five-minute snapshots thin out to hours and days, and last %s.\n"
-		     "             Both give way when space is short%s.\n",
-		     property_ms(PROPERTY_UNDO_KEEP, keep) < 86400000 ? keep : "1d", keep,
-		     settings->cloud ? ", and both are uploaded" : "");
+	(void)printf(
+		"  undo       `protofs undo` takes a command back, from a journal that lasts %s.\n"
+		"             Five-minute snapshots thin out to hours and days, and last %s.\n"
+		"             Both give way when space is short%s.\n",
+		property_ms(PROPERTY_UNDO_KEEP, keep) < 86400000 ? keep : "1d", keep,
+		settings->cloud ? ", and both are uploaded" : "");
 }
 
 static void print_places(const struct mount *mount)

@@ -247,7 +247,7 @@ static void tell_ways_out(const struct undo *undo)
 	if (has_conflict(undo, CONFLICT_OPEN))
 		(void)fputs("Stop the program that has the file open, or add --force.\n",
 			    undo->out);
-	if (has_conflict(undo, CONFLICT_NOT_KEPT))
+	if (undo->plan.first && has_conflict(undo, CONFLICT_NOT_KEPT))
 		(void)fprintf(
 			undo->out,
 			"A snapshot may have an older version: protofs revert PATH --at '%s' --to COPY\n",
@@ -407,7 +407,7 @@ static bool is_harmless(const struct undo *undo)
 	}
 	show_plan(undo->out, &undo->plan, PART_CHANGES, whole);
 	show_plan(undo->out, &undo->plan, PART_SPARED, whole);
-	if (undo->proposal.command)
+	if (undo->proposal.command && undo->plan.first)
 		tell_earlier_parts(undo);
 	if (counts->conflicts + counts->returns + counts->changes + counts->removals == 0) {
 		(void)fprintf(undo->out, "Nothing to undo%s.\n",

@@ -218,12 +218,16 @@ static bool passes(const struct victim_filter *filter, const struct victim *vict
 	       (filter->before_ns == 0 || victim->time_ns < filter->before_ns);
 }
 
+static unsigned bit_width(uint64_t value)
+{
+	return value ? 64 - (unsigned)__builtin_clzll(value) : 0;
+}
+
 static unsigned rank_of(const struct ranking *ranking, const struct victim *victim)
 {
 	const int64_t age_s = (ranking->now_ns - victim->time_ns) / SECOND_NS;
 
-	return __builtin_stdc_bit_width(size_of(victim)) +
-	       __builtin_stdc_bit_width(age_s > 0 ? (uint64_t)age_s : 0);
+	return bit_width(size_of(victim)) + bit_width(age_s > 0 ? (uint64_t)age_s : 0);
 }
 
 static enum victim_choice add_to_rank(void *arg, const struct victim *victim)

@@ -144,13 +144,14 @@ static struct stepping stepping(void)
 
 /* Adds all of ENTRY at PLACE to TXN, or nothing. */
 [[nodiscard]] static int append(struct transaction *txn, const struct stepping *at,
-				const struct place *place, struct journal_entry *entry)
+				const struct place *place, const struct journal_entry *entry)
 {
 	const size_t size = txn->items.size, count = txn->count;
+	struct journal_entry placed = *entry;
 
-	entry->path = place_path(place);
-	entry->audience = entry->kind == JOURNAL_XATTR ? JOURNAL_NOBODY : place->audience;
-	const int r = append_in_step(txn, at, entry);
+	placed.path = place_path(place);
+	placed.audience = entry->kind == JOURNAL_XATTR ? JOURNAL_NOBODY : place->audience;
+	const int r = append_in_step(txn, at, &placed);
 	if (r < 0) {
 		txn->items.size = size;
 		txn->count = count;
@@ -294,23 +295,23 @@ int journal_note_moved(struct transaction *txn, enum journal_kind kind,
 /* ---- Attributes ------------------------------------------------------------------------------ */
 
 [[nodiscard]] static int append_attribute(struct transaction *txn, const struct stepping *at,
-					  struct inode inode, struct journal_entry *entry)
+					  struct inode inode, struct journal_entry entry)
 {
 	struct item_copy target;
 	struct place place;
 
-	int r = place_of_inode(&author.tree->journal->places, txn->log->index, entry->inode, &inode,
+	int r = place_of_inode(&author.tree->journal->places, txn->log->index, entry.inode, &inode,
 			       &place);
-	if (r >= 0 && entry->kind == JOURNAL_ATTRIBUTES && is_record(inode.parent, &inode))
-		r = add_target(txn, entry, &target);
-	if (r >= 0 &&
-	    place_path(&place).size + entry->data.size > PLACE_PATH_MAX + TREE_NAME_MAX / 2) {
-		entry->data.size = strnlen((const char *)entry->data.data, TREE_NAME_MAX / 2);
-		entry->flags |= JOURNAL_LOST;
+	if (r >= 0 && entry.kind == JOURNAL_ATTRIBUTES && is_record(inode.parent, &inode))
+		r = add_target(txn, &entry, &target);
+	if (r >= 0 && entry.data.data &&
+	    place_path(&place).size + entry.data.size > PLACE_PATH_MAX + TREE_NAME_MAX / 2) {
+		entry.data.size = strnlen((const char *)entry.data.data, TREE_NAME_MAX / 2);
+		entry.flags |= JOURNAL_LOST;
 	}
 	if (r >= 0)
-		r = append(txn, at, &place, entry);
-	steps_note_changed(at, entry->inode);
+		r = append(txn, at, &place, &entry);
+	steps_note_changed(at, entry.inode);
 	return only_fetch(r);
 }
 
@@ -335,7 +336,7 @@ int journal_note_attributes(struct transaction *txn, uint64_t number, const stru
 		entry.flags |= JOURNAL_MTIME;
 	return entry.flags == 0 || steps_has_made(&at, number)
 		       ? 0
-		       : append_attribute(txn, &at, *before, &entry);
+		       : append_attribute(txn, &at, *before, entry);
 }
 
 int journal_note_xattr(struct transaction *txn, uint64_t number, const struct inode *before,
@@ -352,12 +353,12 @@ int journal_note_xattr(struct transaction *txn, uint64_t number, const struct in
 		return 0;
 	entry.flags = old ? JOURNAL_EXISTED : 0;
 	entry.data = buf_slice(&data);
-	return append_attribute(txn, &at, *before, &entry);
+	return append_attribute(txn, &at, *before, entry);
 }
 
 /* ---- Contents -------------------------------------------------------------------------------- */
 
-[[nodiscard]] static int log_write(const struct stepping *at, struct journal_entry *entry,
+[[nodiscard]] static int log_write(const struct stepping *at, const struct journal_entry *entry,
 				   bool releases)
 {
 	struct transaction txn;
