@@ -52,7 +52,7 @@ struct node {
 
 struct victim {
 	uint64_t entry, inode;
-	uint64_t now, logged; /* hashes of its contents */
+	uint64_t hash; /* of its contents */
 };
 
 struct model {
@@ -283,7 +283,7 @@ static int note_victim(void *arg, const struct tree_change *change)
 		invariant(model->victim_count < ARRAY_SIZE(model->victims));
 		model->victims[model->victim_count++] =
 			(struct victim){entry.cursor.number, entry.copy ? entry.copy : entry.inode,
-					content_hash(&node->now), content_hash(&node->logged)};
+					content_hash(&node->now)};
 	}
 	return 0;
 }
@@ -298,7 +298,19 @@ static void note_victims(struct model *model)
 				    model) == 0);
 }
 
-/* Whether TREE has the victim of each of its entries. A crash may lose the writes that were not logged. */
+/* Call it after an operation that may have taken a name of NODE, and so has first written it back. */
+static void note_writeback(struct model *model, int node)
+{
+	struct tree_attr attr;
+
+	if (!model->journals || node < DIRECTORIES ||
+	    tree_attr(model->tree, model->nodes[node].inode, &attr) < 0 || !attr.settled)
+		return;
+	log_node(&model->nodes[node]);
+	note_state(model);
+}
+
+/* Whether TREE has the victim of each of its entries. */
 static bool has_victims(const struct model *model, struct tree *tree)
 {
 	static uint8_t bytes[SIZE_MAX_ + 1];
@@ -308,8 +320,7 @@ static bool has_victims(const struct model *model, struct tree *tree)
 	for (const struct victim *victim = model->victims;
 	     victim < model->victims + model->victim_count && victim->entry <= newest; victim++)
 		if (tree_read(tree, victim->inode, bytes, sizeof(bytes), 0, &content.size) < 0 ||
-		    (content_hash(&content) != victim->now &&
-		     (tree == model->tree || content_hash(&content) != victim->logged)))
+		    content_hash(&content) != victim->hash)
 			return false;
 	return true;
 }
@@ -647,6 +658,7 @@ static void op_remove(struct model *model)
 	if (!is_directory(model, node)) {
 		CHECK(model, tree_rmdir(model->tree, parent, name_of(name)) == -ENOTDIR);
 		CHECK(model, tree_unlink(model->tree, parent, name_of(name)) == 0);
+		note_writeback(model, node);
 		note_victims(model);
 		drop_node(model, node);
 		model->names[directory][name] = -1;
@@ -740,6 +752,8 @@ static void op_rename(struct model *model)
 			    model->nodes[to_directory].inode, name_of(to_name),
 			    exchange ? RENAME_EXCHANGE : 0);
 	CHECK(model, r == (outcome == 1 ? 0 : outcome));
+	if (!exchange)
+		note_writeback(model, to);
 	note_victims(model);
 	if (from >= DIRECTORIES)
 		log_node(&model->nodes[from]);

@@ -69,7 +69,7 @@ static int entries_after(struct tree_cursor cursor)
 
 /* ---- Crashes --------------------------------------------------------------------------------- */
 
-/* The same on what a power cut now would leave. Returns whether that has the loss. */
+/* Returns whether "file" would have lost its ones after a power cut now. If so, VICTIM must have them. */
 static bool check_after_cut(uint64_t seed, uint64_t victim, size_t size)
 {
 	struct tree *const running = tree;
@@ -121,8 +121,8 @@ START_TEST(a_victim_has_the_writes_that_were_not_logged)
 {
 	const uint64_t victim = new_victim((enum loss)_i, 300000);
 
-	remount();
-	ck_assert(holds(victim, 300000, 1));
+	OK(tree_sync(tree, TREE_TOP, nullptr, nullptr));
+	ck_assert(check_after_cut(0, victim, 300000));
 }
 END_TEST
 
