@@ -74,10 +74,11 @@ static bool continues(const struct step *before, const struct step *step)
 	struct kinship kin;
 
 	if (before->machine != step->machine || before->member != step->member ||
-	    before->is_routine != step->is_routine || step_undoes(before) != step_undoes(step))
+	    before->uid != step->uid || before->is_routine != step->is_routine ||
+	    step_undoes(before) != step_undoes(step))
 		return false;
 	if (before->count == 0 || step->count == 0)
-		return before->count == step->count && before->uid == step->uid && !has_paused;
+		return before->count == step->count && !has_paused;
 	if (!commands_find_kin(before->chain, before->count, step->chain, step->count, &kin))
 		return false;
 	const struct author_process *shared = &before->chain[kin.first];
@@ -86,8 +87,9 @@ static bool continues(const struct step *before, const struct step *step)
 	if (step_undoes(step))
 		return kin.first == 0 && kin.second == 0;
 	if (old->group != new->group)
-		return is_next_of_line(shared, old, new) &&
-		       (input == INPUT_NONE || (input == INPUT_UNKNOWN && !has_paused));
+		return is_next_of_line(shared, old, new) && input != INPUT_AWAITED &&
+		       (!has_paused ||
+			(input == INPUT_NONE && shared->flags & AUTHOR_HAS_TERMINAL));
 	if (old->group != shared->group) /* a pipeline */
 		return true;
 	const bool is_typed = author_leads_terminal(shared) && input == INPUT_AWAITED;

@@ -2,7 +2,7 @@
  * Groups steps into the commands that users have given. The kernel does not report where a command ends,
  * so this is a guess. Nothing that is stored depends on it, and `undo` shows it before it destroys anything.
  *
- * Two steps are one command if the nearest process that they share has not waited for input in between,
+ * Two steps of one user are one command if the nearest process that they share has not waited for input in between,
  * that is, has not both read and written. Within one process group, a short pause joins them anyway.
  */
 #ifndef PROTOFS_ADMIN_UNDO_COMMANDS_H

@@ -156,6 +156,8 @@ static bool is_same_process(const struct step *a, const struct step *b)
 	    (is_ours && kin.first == 0))
 		return 0;
 	const struct author_process *process = &step->chain[is_ours ? kin.first - 1 : 0];
+	if (author_leads_terminal(process)) /* another terminal's shell outlives its commands */
+		return 0;
 	const int r = changes_process_lives(search->plan->changes, process, search->err);
 	search->proposal->running = r > 0 ? process : nullptr;
 	return r < 0 ? r : 0;

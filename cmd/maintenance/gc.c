@@ -65,6 +65,9 @@ static void print_text(const struct collect_options *options, const struct colle
 
 	(void)printf("files     %s %s by copying %s; %s live\n", text_size(result->freed_bytes, a),
 		     freed, text_size(result->copied_bytes, b), text_size(result->live_bytes, c));
+	if (options->all && result->postponed_bytes == 0)
+		(void)printf("journal   %s, so `protofs undo` reaches no earlier change\n",
+			     options->dry_run ? "would be emptied" : "emptied");
 	if (result->download_bytes > 0)
 		(void)printf("download  up to %s from the bucket\n",
 			     text_size(result->download_bytes, a));

@@ -139,6 +139,15 @@ static bool is_named(const struct subject *subject, const char *path)
 	return 0;
 }
 
+/* A lock or a swap file that has come and gone is noise. Hidden paths are sorted last. */
+static bool is_worth_a_line(const struct listing *listing, const struct summary *summary)
+{
+	return summary->count > 0 &&
+	       (listing->args->all || summary->items->verb != VERB_TEMPORARY ||
+		!summary_is_hidden(summary->items->path) ||
+		is_named(listing->subject, summary->items->path));
+}
+
 [[nodiscard]] static int add_line(struct listing *listing, const struct command_line *command)
 {
 	const struct subject *subject = *listing->subject->paths[0].path ? listing->subject
@@ -147,7 +156,7 @@ static bool is_named(const struct subject *subject, const char *path)
 
 	int r = summary_make(command, subject, &line.summary);
 	if (r == 0)
-		r = line.summary.count == 0 ? 1 : fold(listing, &line);
+		r = is_worth_a_line(listing, &line.summary) ? fold(listing, &line) : 1;
 	listing->is_cut = r == 0 && listing->count == listing->args->limit;
 	if (r == 0 && !listing->is_cut && (r = ARRAY_APPEND(listing, lines, line)) == 0)
 		return 0;

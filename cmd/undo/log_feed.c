@@ -9,6 +9,7 @@
 #include "cmd/undo/log_feed.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/undo/files.h"
@@ -67,8 +68,8 @@ static void print_change(const struct reader *reader, const struct change *chang
 	char when[SHOWN_TEXT_SIZE], who[SHOWN_TEXT_SIZE], program[SHOWN_TEXT_SIZE];
 
 	if (!reader->json) {
-		(void)printf("%s  %s  %s  %s ", show_when(change->time_ns, when),
-			     show_who(change->step, who),
+		(void)printf("%" PRIu64 "  %s  %s  %s  %s ", change->step->number,
+			     show_when(change->time_ns, when), show_who(change->step, who),
 			     show_programs(change->step, false, program), words[change->kind]);
 		show_path(stdout, reader->subject, change->path, S_ISDIR(change->mode));
 		(void)putchar('\n');

@@ -22,29 +22,43 @@ struct counting {
 	size_t *count;
 };
 
-static bool count_own(const void *arg, const char *, uid_t user)
+static bool is_own(const void *, const char *, uid_t user)
 {
-	*((const struct counting *)arg)->count += user == geteuid();
 	return user == geteuid();
+}
+
+static bool count_own(const void *arg, const char *path, uid_t user)
+{
+	*((const struct counting *)arg)->count += is_own(nullptr, path, user);
+	return false;
+}
+
+/* -ENOENT: the caller has no mount, or several. */
+[[nodiscard]] static int find_only_mount(struct mountinfo *ret)
+{
+	size_t count = 0;
+	const struct counting counting = {&count};
+
+	const int r = mountinfo_find(
+		0, &(struct mountinfo_query){.accepts = count_own, .arg = &counting}, ret);
+	return count == 1 ? mountinfo_find(0, &(struct mountinfo_query){.accepts = is_own}, ret)
+			  : r;
 }
 
 [[nodiscard]] static int open_top(struct subject *subject, struct reterr *err)
 {
 	CLEANUP(subject_close) struct subject here = {.settings = &(struct settings){}};
-	size_t count = 0;
-	const struct mountinfo_query own = {.accepts = count_own,
-					    .arg = &(struct counting){&count}};
 
 	int r = subject_open(&here, ".", err);
 	settings_done(here.settings);
-	if (r == -EXDEV && !here.mount.mountpoint &&
-	    (mountinfo_find(0, &own, &here.mount) < 0 || count != 1))
-		return reterr_set(
-			err, r,
-			"the working directory is not in a protofs mount: name a path in one");
-	if (!here.mount.mountpoint ||
-	    (r == -EXDEV && count == 0)) /* any other error is about a view */
+	if (r == -EXDEV && !here.mount.mountpoint) {
+		if (find_only_mount(&here.mount) < 0)
+			return reterr_set(
+				err, r,
+				"the working directory is not in a protofs mount: name a path in one");
+	} else if (!here.mount.mountpoint || r == -EXDEV) { /* any other error is about a view */
 		return r;
+	}
 	*err = (struct reterr){};
 	return subject_open(subject, here.mount.mountpoint, err);
 }

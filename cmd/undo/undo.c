@@ -34,7 +34,7 @@ struct undo {
 	struct undo_counts counts;
 	struct buf steps; /* the selection, as text */
 	FILE *out;        /* of the dialogue */
-	bool has_asked, has_begun;
+	bool has_asked, is_declined, has_begun;
 	struct reterr err;
 };
 
@@ -239,6 +239,17 @@ static bool has_conflict(const struct undo *undo, enum conflict conflict)
 	return false;
 }
 
+static void tell_rest(const struct undo *undo)
+{
+	if (undo->counts.returns + undo->counts.changes == 0)
+		return;
+	(void)fprintf(
+		undo->out,
+		"The rest has no conflict. `protofs undo %s PATH...` takes only those paths:\n",
+		(const char *)undo->steps.data);
+	show_plan(undo->out, &undo->plan, PART_CHANGES, undo->args.dry_run);
+}
+
 static void tell_ways_out(const struct undo *undo)
 {
 	const char *steps = (const char *)undo->steps.data;
@@ -306,7 +317,7 @@ static bool is_harmless(const struct undo *undo)
 	       !undo->proposal.doubt;
 }
 
-[[nodiscard]] static int refuse_script(struct undo *undo)
+[[nodiscard]] static int refuse_unasked(struct undo *undo, const char *why)
 {
 	char options[64];
 
@@ -316,8 +327,14 @@ static bool is_harmless(const struct undo *undo)
 	show_plan(undo->out, &undo->plan, PART_REMOVALS, false);
 	(void)fputs("To do this: ", undo->out);
 	tell_command(undo, (const char *)undo->steps.data, options);
-	return reterr_set(&undo->err, -ECANCELED,
-			  "it needs a yes, and has no terminal to ask in. Nothing was changed");
+	return reterr_set(&undo->err, -ECANCELED, "%s. Nothing was changed", why);
+}
+
+[[nodiscard]] static int decline(struct undo *undo)
+{
+	undo->is_declined = true;
+	(void)fputs("Nothing was changed.\n", undo->out);
+	return -ECANCELED;
 }
 
 /* Sets ARGS.REMOVE. -ECANCELED: nothing is to be changed. */
@@ -327,30 +344,33 @@ static bool is_harmless(const struct undo *undo)
 	const bool has_changes = counts->returns + counts->changes + counts->conflicts > 0;
 	struct undo_args *args = &undo->args;
 
+	if (undo->proposal.doubt)
+		(void)fprintf(undo->out, "This may not be the command that you mean: %s.\n",
+			      undo->proposal.doubt);
+	if (args->yes && undo->proposal.doubt)
+		return refuse_unasked(undo, "--yes does not cover a guess, so name the steps");
+	if (args->yes && !has_changes && !args->remove)
+		return refuse_unasked(undo,
+				      "the steps have only made files, and --remove is not given");
 	if (args->yes || is_harmless(undo) ||
 	    (!has_changes && args->remove && !undo->proposal.doubt)) {
 		show_plan(undo->out, &undo->plan, PART_REMOVALS, false);
 		return 0;
 	}
-	if (undo->proposal.doubt)
-		(void)fprintf(undo->out, "This may not be the command that you mean: %s.\n",
-			      undo->proposal.doubt);
 	if (!print_can_ask())
-		return refuse_script(undo);
+		return refuse_unasked(undo, "it needs a yes, and has no terminal to ask in");
 	undo->has_asked = true;
 	if (args->remove)
 		show_plan(undo->out, &undo->plan, PART_REMOVALS, false);
 	if ((has_changes || args->remove) &&
 	    !print_ask(counts->changes > 0 ? "Undo this? You can take the undo back."
 					   : "Undo this?"))
-		return reterr_set(&undo->err, -ECANCELED, "nothing was changed");
+		return decline(undo);
 	if (counts->removals == 0 || args->remove)
 		return 0;
 	show_plan(undo->out, &undo->plan, PART_REMOVALS, false);
 	args->remove = print_ask("Remove these new files? They may be the only copies.");
-	return has_changes || args->remove
-		       ? 0
-		       : reterr_set(&undo->err, -ECANCELED, "nothing was changed");
+	return has_changes || args->remove ? 0 : decline(undo);
 }
 
 /* ---- The command ----------------------------------------------------------------------------- */
@@ -401,6 +421,7 @@ static bool is_harmless(const struct undo *undo)
 	}
 	show_plan(undo->out, &undo->plan, PART_CONFLICTS, whole);
 	if (counts->conflicts > 0 && !args->keep_newer) {
+		tell_rest(undo);
 		tell_ways_out(undo);
 		return reterr_set(&undo->err, -EEXIST, "nothing was changed, because of %s",
 				  counts->conflicts == 1 ? "that conflict" : "those conflicts");
@@ -443,7 +464,7 @@ static int undo_main(int argc, char **argv)
 	if (r > 0)
 		tell_redo(&undo);
 	(void)fflush(stdout);
-	if (r < 0)
+	if (r < 0 && !undo.is_declined)
 		log_error("cannot undo: %s%s", undo.err.code ? undo.err.text : strerror(-r),
 			  undo.has_begun
 				  ? ". Some files may have changed; to finish, repeat the command"

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from lib import check, check_in, let_time_pass, need, read, wait_for
+from lib import PROTOFS, check, check_eq, check_in, let_time_pass, need, read, run, wait_for
 from terminal import terminal
-from undo_lib import FILES, GIT, check_state, mounted, state
+from undo_lib import FILES, GIT, check_state, command, log, mounted, state
 
 AGENT = """python3 -c "import subprocess, sys; [subprocess.run(['bash', '-c', c], check=True, %s) for c in sys.argv[1:]]" """
 
@@ -110,3 +110,45 @@ def test_files_that_change_during_the_question_stay():
         other.type("echo theirs >>notes")
         check_in("changed while it was asking", shell.type("y", ok=1).out, "the refusal")
         check(read(mnt / "notes") == b"oops\ntheirs\n", "the later work is gone")
+
+
+def test_yes_covers_neither_a_guess_nor_new_files():
+    with prepared("echo bad >notes") as (mnt, shell, before):
+        shell.type("rm -r src")
+        shell.type("protofs undo --yes")
+        check_in("To do this: protofs undo", shell.type("protofs undo --yes", ok=1).out, "the second undo")
+        shell.type("touch new")
+        check_in("--yes --remove", shell.type("protofs undo --yes", ok=1).out, "the undo of a new file")
+        shell.type("rm new")
+        check_state(mnt, before, "the files")
+
+
+def test_the_idle_shell_of_another_terminal_is_no_running_command():
+    with prepared() as (mnt, shell, before), terminal(mnt) as other:
+        shell.type("echo bad >notes")
+        other.type("protofs undo", ["y"])
+        check_state(mnt, before, "the files")
+
+
+def test_a_conflict_shows_what_could_be_undone():
+    with prepared() as (mnt, shell, before):
+        shell.type("sed -i s/good/bad/ src/1.c src/2.c")
+        shell.type("cp notes src/1.c")
+        steps = log(mnt)[1]["steps"]
+        check_in("src/2.c", shell.type(f"protofs undo {steps}", ok=8).out, "the refusal")
+
+
+def test_outside_of_two_mounts_none_is_guessed():
+    with mounted() as first, mounted() as second:
+        for mnt in first, second:
+            command(mnt, "echo 1 >f; rm f")
+        for name in "log", "undo":
+            check_in("name a path in one", run([PROTOFS, name], cwd="/", ok=1).err, name)
+
+
+@pytest.mark.root("for another user")
+def test_a_script_has_a_line_for_each_user():
+    with mounted("allow_other") as mnt:
+        os.chmod(mnt, 0o777)
+        command(mnt, "setpriv --reuid 65534 --clear-groups touch theirs; rm theirs")
+        check_eq([(line["uid"], line["changes"][0]["change"]) for line in log(mnt)][:2], [(0, "deleted"), (65534, "added")], "the lines")
