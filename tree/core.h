@@ -132,6 +132,9 @@ constexpr char XATTR_CAPABILITY[] =
 [[nodiscard]] int xattr_probe(struct tree_index *index, uint64_t inode, const char *name);
 [[nodiscard]] int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
 			    const char *name, struct slice value);
+/* Gives the inode NUMBER the access ACL of FROM, if that has one. */
+[[nodiscard]] int acl_copy(struct transaction *txn, uint64_t from, uint64_t number,
+			   struct inode *inode);
 /* Succeeds also if the attribute does not exist. */
 [[nodiscard]] int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode,
 			     const char *name);

@@ -195,6 +195,18 @@ int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, con
 	return txn_put(txn, key_of(ITEM_XATTR, number, attribute.hash), item, size);
 }
 
+int acl_copy(struct transaction *txn, uint64_t from, uint64_t number, struct inode *inode)
+{
+	CLEANUP(buf_done) struct buf acl = {.max = TREE_XATTR_MAX};
+	const struct attribute attribute = find(txn->log->index, from, ACL_ACCESS, &acl);
+
+	if (!attribute.found || attribute.result < 0)
+		return attribute.result;
+	const int r = attribute.in_pages ? pages_read(txn->log->index, from, attribute.hash, &acl)
+					 : 0;
+	return r < 0 ? r : xattr_put(txn, number, inode, ACL_ACCESS, buf_slice(&acl));
+}
+
 /* An access ACL also sets the mode, and is not stored if the mode expresses all of it. */
 [[nodiscard]] static int set(struct transaction *txn, uint64_t number, struct inode *inode,
 			     const char *name, struct slice value, int flags)

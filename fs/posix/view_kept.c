@@ -1,7 +1,8 @@
 /*
  * .protofs/kept/, through which `protofs undo` and `protofs history` reach the victims of the journal. It
- * cannot be listed. The name N leads to the inode or the copy of entry N, if the caller may see that entry.
- * A rename out of it gives that inode a name, under the kernel's checks of the destination.
+ * cannot be listed. The name N leads to the inode or the copy of entry N, if the caller may see that entry, and
+ * could have reached the file in its last place. A rename out of it gives that inode a name, under the
+ * kernel's checks of the destination.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -14,10 +15,6 @@
 
 enum purpose { TO_READ, TO_TAKE };
 
-/*
- * The author and the owner could have kept a link to the inode. Any other user finds only a deleted one,
- * since a file with a name may have moved to a closed directory.
- */
 [[nodiscard]] static int find(struct fs_request *request, const char *name, enum purpose purpose,
 			      struct tree_attr *ret)
 {
@@ -42,9 +39,12 @@ enum purpose { TO_READ, TO_TAKE };
 		return r == -ESTALE ? -ENOENT : r;
 	if (S_ISDIR(ret->mode) && ret->links > 0)
 		return -ENOENT;
-	return journal_concerns(&reader, &entry) || (purpose == TO_READ && ret->links == 0)
-		       ? 0
-		       : -EACCES;
+	if (purpose == TO_TAKE && !journal_concerns(&reader, &entry))
+		return -EACCES;
+	r = tree_journal_may_reach(tree, &reader, &entry, ret);
+	if (r == 0 || r == -ESTALE)
+		return -EACCES;
+	return r < 0 ? r : 0;
 }
 
 static int kept_lookup(struct fs_request *request, const char *name, struct entry *ret)

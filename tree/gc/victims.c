@@ -1,4 +1,7 @@
-/* Keeps, copies and deletes victims; see victims.h. A VICTIM item is {s64 time in ns, u8 1 for a record}. */
+/*
+ * Keeps, copies and deletes victims; see victims.h. A VICTIM item is {s64 time in ns, u8 1 for a record,
+ * u64 the entry of its removal}.
+ */
 #include "tree/gc/victims.h"
 
 #include <errno.h>
@@ -6,16 +9,30 @@
 #include <protofs/clock.h>
 
 #include "base/clock.h"
+#include "tree/core.h"
 
-constexpr int VALUE_SIZE = 9;
+constexpr int REMOVAL_OFFSET = 9;
+constexpr int VALUE_SIZE = REMOVAL_OFFSET + sizeof(uint64_t);
 constexpr int BATCH_MAX = 512; /* victims or extent maps in one transaction */
 
-int victim_put(struct transaction *txn, uint64_t inode, bool is_record)
+int victim_put(struct transaction *txn, uint64_t inode, bool is_record, uint64_t removal)
 {
 	uint8_t value[VALUE_SIZE] = {[8] = is_record};
 
 	store_le64(value, (uint64_t)index_now_ns(txn->log->index));
+	store_le64(value + REMOVAL_OFFSET, removal);
 	return txn_put(txn, victim_key(inode), value, sizeof(value));
+}
+
+int victim_removal(struct tree_index *index, uint64_t inode, uint64_t *ret)
+{
+	struct item_copy item;
+
+	const int r = index_get(index, victim_key(inode), &item);
+	if (r == 0)
+		*ret = item.value.size >= VALUE_SIZE ? load_le64(item.value.data + REMOVAL_OFFSET)
+						     : 0;
+	return r;
 }
 
 int victim_shelve(struct transaction *txn, uint64_t number, struct inode *inode)
@@ -75,8 +92,10 @@ static bool copy_map(void *arg, const struct item *item)
 		copying->copy.links = 0;
 		copying->copy.flags = INODE_SHELVED;
 		copying->copy.stored = map_stored(&copying->copy.map);
-		r = victim_put(txn, copying->to, false);
+		r = victim_put(txn, copying->to, false, 0);
 	}
+	if (r == 0 && begins) /* the mode alone may admit users whom the ACL denies */
+		r = acl_copy(txn, copying->from, copying->to, &copying->copy);
 	copying->chunk = copying->count = 0;
 	if (r == 0 && copying->copy.size > CHUNK_SIZE)
 		r = index_each(txn->log->index, key_of(ITEM_MAP, copying->from, first), copy_map,
@@ -112,7 +131,7 @@ struct batch {
 static bool add_to_batch(void *arg, const struct item *item)
 {
 	struct batch *batch = arg;
-	const bool is_valid = item->value.size >= VALUE_SIZE;
+	const bool is_valid = item->value.size >= REMOVAL_OFFSET;
 
 	batch->of[batch->count++] =
 		(struct victim){.inode = key_rest(item->key),

@@ -26,10 +26,14 @@ static inline struct key victim_key(uint64_t inode)
 	return key_of(ITEM_VICTIM, 0, inode);
 }
 
-[[nodiscard]] int victim_put(struct transaction *txn, uint64_t inode, bool is_record);
+/* REMOVAL is the number of the entry in which INODE loses its last name, or 0 for a copy. */
+[[nodiscard]] int victim_put(struct transaction *txn, uint64_t inode, bool is_record,
+			     uint64_t removal);
+/* Gets that number. -ENOENT: INODE is no victim. */
+[[nodiscard]] int victim_removal(struct tree_index *index, uint64_t inode, uint64_t *ret);
 /* Marks and puts INODE, which nobody has open any more. The caller deletes any ORPHAN item. */
 [[nodiscard]] int victim_shelve(struct transaction *txn, uint64_t number, struct inode *inode);
-/* Requires file.lock. Makes a victim that shares the contents of FILE. RET is unchanged after an error. */
+/* Requires file.lock. Makes a victim with the contents and the ACL of FILE. RET is unchanged after an error. */
 [[nodiscard]] int victim_copy(struct file_table *files, struct file *file, uint64_t *ret);
 
 enum victim_choice { VICTIM_STAYS, VICTIM_GOES, VICTIMS_END };

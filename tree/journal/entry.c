@@ -1,26 +1,59 @@
 /* Encodes and decodes the entries of the journal; see entry.h. */
 #include "tree/journal/entry.h"
 
+#include <string.h>
+#include <sys/stat.h>
+
 #include "base/leb128.h"
 
 enum number { FLAGS, STEP, DISTANCE, UID, AUDIENCE, MODE, OWNER, GROUP, NUMBERS };
 
 constexpr int PAST_SIZE = 3 * sizeof(uint64_t);
 
+bool journal_is_owner(const struct journal_reader *reader, uint32_t owner)
+{
+	return reader->has_stored_ids && reader->uid != UINT32_MAX && reader->uid == owner;
+}
+
+bool journal_is_member(const struct journal_reader *reader, uint32_t group)
+{
+	for (size_t i = 0; reader->has_stored_ids && i < reader->group_count; i++)
+		if (reader->groups[i] == group)
+			return true;
+	return false;
+}
+
+static bool is_author(const struct journal_reader *reader, const struct journal_entry *entry)
+{
+	return reader->uid != UINT32_MAX && reader->uid == entry->uid;
+}
+
 bool journal_concerns(const struct journal_reader *reader, const struct journal_entry *entry)
 {
-	return reader->sees_all || (reader->uid != UINT32_MAX &&
-				    (reader->uid == entry->uid ||
-				     (reader->has_stored_ids && reader->uid == entry->owner)));
+	return reader->sees_all || is_author(reader, entry) ||
+	       journal_is_owner(reader, entry->owner);
+}
+
+/* Only an administrator reads trusted.*. A user who may write to a file can replace a value unread. */
+static bool may_read_xattr(const struct journal_reader *reader, const struct journal_entry *entry)
+{
+	static const char trusted[] = "trusted.";
+	const uint32_t write_only = (entry->mode & (S_IWGRP | S_IWOTH)) << 1 & ~entry->mode;
+
+	if (entry->data.size >= strlen(trusted) &&
+	    memcmp(entry->data.data, trusted, strlen(trusted)) == 0)
+		return is_author(reader, entry);
+	return journal_is_owner(reader, entry->owner) ||
+	       (is_author(reader, entry) && (write_only == 0 || !(entry->flags & JOURNAL_EXISTED)));
 }
 
 bool journal_may_see(const struct journal_reader *reader, const struct journal_entry *entry)
 {
-	bool may = entry->audience == JOURNAL_EVERYBODY || journal_concerns(reader, entry);
-
-	for (size_t i = 0; !may && reader->has_stored_ids && i < reader->group_count; i++)
-		may = entry->audience == JOURNAL_GROUPS + reader->groups[i];
-	return may;
+	if (entry->kind == JOURNAL_XATTR)
+		return reader->sees_all || may_read_xattr(reader, entry);
+	return entry->audience == JOURNAL_EVERYBODY || journal_concerns(reader, entry) ||
+	       (entry->audience >= JOURNAL_GROUPS &&
+		journal_is_member(reader, (uint32_t)(entry->audience - JOURNAL_GROUPS)));
 }
 
 static bool has_past(enum journal_kind kind)

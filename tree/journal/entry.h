@@ -67,9 +67,11 @@ struct journal_reader {
 	uint32_t groups[JOURNAL_GROUPS_MAX];
 };
 
+bool journal_is_owner(const struct journal_reader *reader, uint32_t owner);
+bool journal_is_member(const struct journal_reader *reader, uint32_t group);
 /* Whether READER has made the change, owns its file, or sees all. */
 bool journal_concerns(const struct journal_reader *reader, const struct journal_entry *entry);
-/* Whether that holds, or READER could have listed the path at the time. */
+/* Whether that holds, or READER could have listed the path at the time. An old value must have been readable. */
 bool journal_may_see(const struct journal_reader *reader, const struct journal_entry *entry);
 
 /* Appends what follows the path. -EFBIG, -ENOMEM. */

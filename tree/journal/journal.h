@@ -17,6 +17,8 @@
 
 #include "tree/journal/entry.h"
 
+struct tree_attr;
+
 /* ---- Writing (note.c) ------------------------------------------------------------------------ */
 
 /* The journal starts with the first change that has an author. */
@@ -43,6 +45,14 @@ struct journal_state {
 /* RET points into VALUE, which receives the stored bytes. -ENOENT: there is no such entry. */
 [[nodiscard]] int tree_journal_get(struct tree *tree, uint64_t number, struct buf *value,
 				   struct journal_entry *ret);
+
+/*
+ * Whether READER, who may see ENTRY, may reach the inode or copy of that entry as it is now, which FILE
+ * describes. Returns 1, 0 or an error. The mode and the ACL of the file itself are left to the kernel.
+ */
+[[nodiscard]] int tree_journal_may_reach(struct tree *tree, const struct journal_reader *reader,
+					 const struct journal_entry *entry,
+					 const struct tree_attr *file);
 
 /* ---- Expiry (expire.c) ----------------------------------------------------------------------- */
 

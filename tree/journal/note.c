@@ -272,6 +272,8 @@ void journal_prepare_removal(uint64_t directory, const char *name)
 
 int journal_note_removed(struct transaction *txn, const struct journal_name *name)
 {
+	struct feed_head head;
+
 	if (!is_recorded(name->directory, name->inode))
 		return 0;
 	const struct stepping at = stepping();
@@ -279,7 +281,10 @@ int journal_note_removed(struct transaction *txn, const struct journal_name *nam
 	int r = flags < 0 ? flags : append_name(txn, &at, name, JOURNAL_REMOVED, (uint32_t)flags);
 	if (r < 0 || !(flags & JOURNAL_KEPT))
 		return only_fetch(r);
-	r = victim_put(txn, name->number, is_record(name->directory, name->inode));
+	r = feed_head_in(txn, FEED_JOURNAL, &head);
+	if (r == 0)
+		r = victim_put(txn, name->number, is_record(name->directory, name->inode),
+			       head.newest.number);
 	return r < 0 ? only_fetch(r) : 1;
 }
 

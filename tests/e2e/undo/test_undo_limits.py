@@ -1,0 +1,109 @@
+"""The limits of the journal: what other users cannot read, paths that are too long, and the quota."""
+import contextlib
+import os
+import struct
+
+import pytest
+
+from lib import PROTOFS, Store, check_eq, read, run
+from undo_lib import command
+
+A, B = (["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"] for user in (2001, 2002))
+READ_KEPT = """
+import contextlib, os
+for number in range(1000):
+    path = f".protofs/kept/{number}"
+    for read in open, lambda path: [os.readlink(path)], lambda path: [os.getxattr(path, "user.a").decode()]:
+        with contextlib.suppress(OSError):
+            print(*read(path))
+"""
+as_root = pytest.mark.root("to act as two users")
+
+
+@contextlib.contextmanager
+def shared():
+    with Store() as store, store.mount("allow_other", "private_views=no") as mnt:
+        os.chmod(store.base, 0o755)
+        os.chmod(mnt, 0o777)
+        command(mnt, "mkdir -m 755 home; mkdir -m 700 closed; mkdir -m 777 open", A)
+        yield mnt
+
+
+def kept_for(mnt, user):
+    return set(run([*user, "/usr/bin/python3", "-c", READ_KEPT], cwd=mnt).out.split())
+
+
+def protofs_as(user, mnt, *args, ok=0):
+    with open(PROTOFS, "rb") as program:  # the user may be unable to reach its directory
+        return run([*user, f"/proc/self/fd/{program.fileno()}", *args], cwd=mnt, ok=ok, pass_fds=[program.fileno()])
+
+
+def set_xattr(path, value, name="user.a"):
+    return f"""/usr/bin/python3 -c 'import os; os.setxattr("{path}", "{name}", b"{value}")'"""
+
+
+PUBLIC = (A, "echo public >home/f; echo public >open/f; chmod 666 open/f")
+HIDE = (A, "mv open/f closed; echo SECRET >closed/f")
+LEAKS = {
+    "closed-in": [(A, "chmod 700 home"), (A, "echo SECRET >home/f"), (A, "rm home/f")],
+    "moved": [HIDE, (A, "rm closed/f")],
+    "replaced": [HIDE, (A, "echo new >closed/tmp; mv closed/tmp closed/f")],
+    "linked": [(A, "ln home/f closed/f; rm home/f"), (A, "echo SECRET >closed/f"), (A, "rm closed/f")],
+    "returned": [(A, "rm open/f"), (A, "undo"), HIDE, (A, "rm closed/f")],
+    "returned-copy": [(A, "echo second >home/f"),
+                      (A, "for n in $(seq 1000); do f=.protofs/kept/$n; if grep -qs public $f && [ $(stat -c %h $f) = 0 ]; then "
+                          "mv $f closed/f; break; fi; done; test -f closed/f"), (A, "echo SECRET >>closed/f"), (A, "rm closed/f")],
+    "once-written": [(B, "echo more >>open/f"), HIDE],
+    "once-written-and-deleted": [(B, "echo more >>open/f"), HIDE, (A, "rm closed/f")],
+    "once-unlinked": [(A, "ln open/f closed/f"), (B, "rm open/f"), (A, "echo SECRET >closed/f")],
+    "written-after-deletion": [(A, "exec 3>>home/f; rm home/f; echo SECRET >&3")],
+    "attribute": [(A, "chmod 700 home"), (A, set_xattr("home/f", "SECRET")), (A, "rm home/f")],
+    "directory": [(A, "mkdir home/d"), (A, "mv home/d closed"), (A, set_xattr("closed/d", "SECRET")), (A, "rmdir closed/d")],
+}
+
+
+@as_root
+@pytest.mark.parametrize("name", LEAKS)
+def test_an_old_entry_does_not_unlock_later_contents(name):
+    with shared() as mnt:
+        for user, script in PUBLIC, *LEAKS[name]:
+            if script == "undo":
+                protofs_as(user, mnt, "undo", "--yes")
+            else:
+                command(mnt, script, user)
+        check_eq(["SECRET" in kept_for(mnt, user) for user in (A, B)], [True, False], "whether the owner and the other user read it")
+
+
+@as_root
+def test_the_copy_of_an_overwritten_file_keeps_its_acl():
+    entries = (0x01, 6, 0), (0x02, 0, 2002), (0x04, 4, 0), (0x10, 4, 0), (0x20, 4, 0)  # u::rw,u:2002:-,g::r,m::r,o::r
+    with shared() as mnt:
+        command(mnt, "echo SECRET >home/f; echo public >home/g", A)
+        os.setxattr(mnt / "home/f", "system.posix_acl_access", struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *e) for e in entries))
+        command(mnt, "echo new >home/f; echo new >home/g", A)
+        check_eq(kept_for(mnt, B), {"public"}, "what the denied user reads")
+        protofs_as(A, mnt, "undo", "--yes")
+        check_eq(read(mnt / "home/f"), b"SECRET\n", "the file after its owner's undo")
+
+
+@as_root
+def test_an_entry_shows_no_attribute_that_was_unreadable():
+    with shared() as mnt:
+        command(mnt, f"touch open/blind open/trusted open/plain; chmod 622 open/blind; chmod 666 open/plain; "
+                     f"{set_xattr('open/blind', 'SECRET')}; {set_xattr('open/plain', 'public')}", A)
+        command(mnt, f"{set_xattr('open/blind', 'new')}; {set_xattr('open/plain', 'new')}", B)
+        command(mnt, set_xattr("open/trusted", "SECRET", "trusted.a"))
+        for user, want in (A, {"open/blind", "open/plain"}), (B, {"open/plain"}):
+            lines = protofs_as(user, mnt, "log", "--all").out.splitlines()
+            seen = {name for name in ("open/blind", "open/trusted", "open/plain") for line in lines if name in line and "attrib" in line}
+            check_eq(seen, want, f"the changed attributes in {lines}")
+
+
+@as_root
+@pytest.mark.parametrize("mistake", ["rm open/f", "rm open/f open/link", "echo bad >open/link", "echo bad >>open/link"])
+def test_a_user_undoes_a_change_of_another_users_file(mistake):
+    with shared() as mnt:
+        command(mnt, "echo good >open/f; chmod 666 open/f; ln open/f open/link", A)
+        command(mnt, mistake, B)
+        protofs_as(B, mnt, "undo", "--yes")
+        check_eq([read(mnt / "open" / name) for name in ("f", "link")], [b"good\n"] * 2, "both names")
