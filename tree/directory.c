@@ -34,6 +34,15 @@ int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct 
 
 /* ---- Removing ------------------------------------------------------------------------------- */
 
+static void prepare_removal(struct tree *tree, uint64_t directory, const char *name)
+{
+	struct dir_entry entry;
+
+	if (journal_has_author() && files_dirty(tree->files) > 0 &&
+	    dirent_find(tree->index, nullptr, directory, name, &entry) == 0 && S_ISREG(entry.mode))
+		journal_prepare_removal(entry.inode);
+}
+
 int drop_link(struct tree *tree, struct transaction *txn, uint64_t number, uint64_t directory,
 	      const char *name)
 {
@@ -95,7 +104,7 @@ static int remove_once(struct tree *tree, uint64_t directory, const char *name, 
 	struct transaction txn;
 
 	if (!S_ISDIR(mode))
-		journal_prepare_removal(directory, name);
+		prepare_removal(tree, directory, name);
 	const int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
@@ -487,7 +496,7 @@ struct side {
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT))
 		return -EINVAL;
 	if (!(flags & (RENAME_NOREPLACE | RENAME_EXCHANGE)))
-		journal_prepare_removal(to_parent, to_name);
+		prepare_removal(tree, to_parent, to_name);
 	/*
 	 * Log the contents first, so that a crash leaves the old or the new file complete. Files do
 	 * not know their directories, so a directory needs all of them.

@@ -258,16 +258,12 @@ static bool note_any(void *arg, const struct item *)
 	return steps_is_temporary(at, name->number) ? JOURNAL_LOST : JOURNAL_KEPT;
 }
 
-void journal_prepare_removal(uint64_t directory, const char *name)
+void journal_prepare_removal(uint64_t number)
 {
-	struct dir_entry entry;
-
-	if (!author.tree || files_dirty(author.tree->files) == 0 ||
-	    dirent_find(author.tree->index, nullptr, directory, name, &entry) < 0)
-		return;
 	const struct stepping at = stepping();
-	if (S_ISREG(entry.mode) && steps_will_keep(&at, entry.inode))
-		(void)writeback_inode(author.tree->files, entry.inode); /* the flusher reports it */
+
+	if (steps_will_keep(&at, number))
+		(void)writeback_inode(author.tree->files, number); /* the flusher reports it */
 }
 
 int journal_note_removed(struct transaction *txn, const struct journal_name *name)

@@ -22,8 +22,8 @@ void tree_journal_free(struct tree_journal *journal); /* accepts nullptr */
 /* The inode is new unless IS_LINK. The transaction already has the target of a link. */
 [[nodiscard]] int journal_note_added(struct transaction *txn, const struct journal_name *name,
 				     bool is_link);
-/* Before the transaction that may remove NAME: logs the contents, so that a crash leaves the victim whole. */
-void journal_prepare_removal(uint64_t directory, const char *name);
+/* Requires an author, and precedes a removal. Logs the contents, so that a crash leaves the victim whole. */
+void journal_prepare_removal(uint64_t number);
 /* Before the link is dropped. Returns 1 if the inode has become a victim, and so must stay. */
 [[nodiscard]] int journal_note_removed(struct transaction *txn, const struct journal_name *name);
 /* KIND is JOURNAL_MOVED_FROM or JOURNAL_MOVED_TO. */
