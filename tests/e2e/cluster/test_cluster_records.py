@@ -208,7 +208,7 @@ def test_revert_and_branch_on_a_follower(pair):
     leader, follower = pair
     os.mkdir(follower / "project")
     write(follower / "project/file", b"precious")
-    subprocess.run(["rm", follower / "project/file"], check=True)  # other cases have used up this program's rescues
+    subprocess.run(["rm", follower / "project/file"], check=True)
     protofs("revert", follower / "project/file")
     write(follower / f"{RECORDS}/kept", b"precious")
     subprocess.run(["dd", f"of={follower / RECORDS}/kept", "status=none"], input=b"overwritten", check=True)

@@ -587,7 +587,7 @@ def test_postponed_changes_leave_a_slot_for_the_buffers_that_they_send():
         check_eq((read(others[0] / "log"), any(map(os.path.exists, paths))), (b"buffered", False), "the files")
 
 
-def test_the_leader_rescues_what_an_update_destroys():
+def test_the_leader_keeps_what_an_update_destroys():
     with cluster_of(count=1) as cluster:
         member = cluster.leader()
         write(member / "file", b"precious")
