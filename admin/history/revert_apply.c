@@ -226,7 +226,8 @@ static const char *stage_key(const struct job *job, char ret[static STAGE_KEY_SI
 		r = revert_copy(job->revert, &job->stage, &job->files, job->stop);
 	if (r == 0 && *job->records.name)
 		r = revert_copy(job->revert, &job->stage, &job->records, job->stop);
-	return revert_space_explain(job->revert, r);
+	return r < 0 ? revert_space_explain(job->revert, r)
+		     : revert_space_check_rewrites(job->revert);
 }
 
 /* ---- Step 2 ---------------------------------------------------------------------------------- */

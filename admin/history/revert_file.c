@@ -7,9 +7,11 @@
 #include <unistd.h>
 
 #include "admin/branch/copy_tree.h"
+#include "admin/branch/demand.h"
 #include "admin/branch/mount_path.h"
 #include "admin/export/attributes.h"
 #include "admin/history/revert_internal.h"
+#include "admin/history/room.h"
 #include "admin/history/xattrs.h"
 #include "base/clock.h"
 #include "base/fd.h"
@@ -118,18 +120,37 @@ int revert_set_attributes(const struct revert *revert, int fd, const struct reve
 	return fd_take(&fd);
 }
 
+bool revert_keeps_contents(const struct revert_change *change)
+{
+	const struct inventory_entry *now = change->kept, *then = change->then;
+
+	return now->attr.size == then->attr.size && then->fingerprint.contents &&
+	       now->fingerprint.contents == then->fingerprint.contents;
+}
+
+[[nodiscard]] static int empty_if_room(const struct revert *revert, int fd,
+				       const struct revert_place *staged)
+{
+	struct stat present, old;
+
+	if (fstat(fd, &present) < 0 ||
+	    fstatat(staged->directory, staged->name, &old, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
+	const int r = room_check_file(revert->subject, &present, demand_bytes_of(&old));
+	return r == 0 && ftruncate(fd, 0) < 0 ? -errno : r;
+}
+
 /* This is not atomic. If the command is killed, the file differs from its past, and a repeat repairs it. */
 int revert_rewrite(const struct revert *revert, const struct revert_change *change,
 		   const struct revert_place *place, const struct revert_place *staged)
 {
 	const struct inventory_entry *now = change->kept, *then = change->then;
-	const bool has_contents = now->attr.size == then->attr.size && then->fingerprint.contents &&
-				  now->fingerprint.contents == then->fingerprint.contents;
+	const bool has_contents = revert_keeps_contents(change);
 
 	CLEANUP(fd_close) int fd = open_leased(place, &now->attr);
 	int r = fd < 0 ? fd : revert_narrow(fd, change);
-	if (r == 0 && !has_contents && ftruncate(fd, 0) < 0)
-		r = -errno;
+	if (r == 0 && !has_contents)
+		r = empty_if_room(revert, fd, staged);
 	if (r == 0 && !has_contents && then->attr.size > 0) {
 		CLEANUP(fd_close)
 		int from = openat(staged->directory, staged->name, O_RDONLY | O_CLOEXEC);

@@ -110,6 +110,8 @@ void revert_place_done(struct revert_place *place);
 [[nodiscard]] int revert_rewrite(const struct revert *revert, const struct revert_change *change,
 				 const struct revert_place *place,
 				 const struct revert_place *staged);
+/* Whether the file that CHANGE rewrites has its old contents already. */
+bool revert_keeps_contents(const struct revert_change *change);
 
 /* ---- revert_records.c ------------------------------------------------------------------------ */
 

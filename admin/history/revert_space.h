@@ -9,6 +9,8 @@
 
 /* -ENOSPC unless the metadata of all changes fits into the open DIRECTORY. Sets no error text. */
 [[nodiscard]] int revert_space_check(const struct revert *revert, int directory);
+/* Call it once the copies are staged. Files that are rewritten in place need their space a second time. */
+[[nodiscard]] int revert_space_check_rewrites(const struct revert *revert);
 /* For a failure R before the first change: if it is for lack of space, says what to do. Returns R. */
 [[nodiscard]] int revert_space_explain(const struct revert *revert, int r);
 

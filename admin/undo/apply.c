@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "admin/export/entry.h"
+#include "admin/history/room.h"
 #include "admin/history/xattrs.h"
 #include "admin/undo/apply_records.h"
 #include "admin/undo/plan_internal.h"
@@ -246,12 +247,17 @@ static int open_directory(struct applying *self, struct action *action)
 
 	if (fstatat(place->at, place->name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return -errno;
+	int r = action->contents.copy ? room_check_file(plan->subject, &st,
+							undo_copy_bytes(plan, &action->contents))
+				      : 0;
+	if (r < 0)
+		return r;
 	const bool sets_mode = geteuid() != 0 && st.st_uid == geteuid() &&
 			       (!(st.st_mode & S_IWUSR) || st.st_mode & (S_ISUID | S_ISGID));
 	if (sets_mode &&
 	    fchmodat(place->at, place->name, st.st_mode | S_IWUSR, AT_SYMLINK_NOFOLLOW) < 0)
 		return -errno;
-	const int r = write_contents(plan, action, place);
+	r = write_contents(plan, action, place);
 	return sets_mode && fchmodat(place->at, place->name, st.st_mode, AT_SYMLINK_NOFOLLOW) < 0
 		       ? -errno
 		       : r;

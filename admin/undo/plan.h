@@ -5,6 +5,7 @@
  *   plan.c         an action for each node, checked against the present
  *   plan_file.c    the same for contents and attributes
  *   plan_group.c   limits the plan to paths, and keeps companions together
+ *   apply_check.c  whether the mount can take the changes
  *   apply.c        makes the changes; beside.c copies what conflicts
  *
  * Invariants:
@@ -116,6 +117,8 @@ struct undo_counts undo_plan_count(const struct undo_plan *plan);
 
 /* ---- Acting --------------------------------------------------------------------------------- */
 
+/* Call it before the next two. Writes nothing. -EDQUOT or -ENOSPC: the old contents do not fit. */
+[[nodiscard]] int undo_check(struct undo_plan *plan, struct reterr *err);
 /*
  * Makes the changes of all actions without a conflict, durably. New files go only with REMOVES. After an
  * error, some may be made.

@@ -54,6 +54,11 @@ void plan_spread_conflicts(struct undo_plan *plan);
 /* The slot of the binary file to which the one in SLOT belongs, which may be itself. Or nullptr. */
 struct slot *plan_main_file(struct undo_plan *plan, const struct slot *slot);
 
+/* ---- apply_check.c --------------------------------------------------------------------------- */
+
+/* What VERSION, which has a copy, takes of the quota when it returns. */
+uint64_t undo_copy_bytes(const struct undo_plan *plan, const struct version_of *version);
+
 /* ---- apply.c --------------------------------------------------------------------------------- */
 
 [[nodiscard]] int undo_sync(const struct undo_plan *plan, struct reterr *err);

@@ -319,6 +319,9 @@ int rewind_apply(struct rewind *self, const atomic_int *stop)
 		return rewind_copy(self, stop);
 	if (self->plan.count == 0)
 		return 0;
+	const int r = undo_check(&self->plan, revert->err);
+	if (r < 0)
+		return r;
 	/* The journal keeps what is replaced, but only for a day. */
 	if (counts.changes + counts.removals > 0 && !revert->options.discard)
 		(void)revert_save(revert, &(struct reterr){});

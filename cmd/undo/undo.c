@@ -380,8 +380,10 @@ static bool is_harmless(const struct undo *undo)
 	struct undo_plan *plan = &undo->plan;
 
 	(void)signal(SIGPIPE, SIG_IGN); /* a closed output must not end it half-way */
-	undo->has_begun = true;
-	int r = undo->args.keep_newer ? undo_keep_beside(plan, &undo->err) : 0;
+	int r = undo_check(plan, &undo->err);
+	undo->has_begun = r == 0;
+	if (r == 0 && undo->args.keep_newer)
+		r = undo_keep_beside(plan, &undo->err);
 	if (r == 0)
 		r = undo_apply(plan, undo->args.remove, &undo->err);
 	if (r < 0)

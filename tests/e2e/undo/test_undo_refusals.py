@@ -1,0 +1,55 @@
+"""`protofs undo` and `protofs revert` refuse before they change anything, and name each cause once."""
+import os
+
+import pytest
+
+from file_bucket import small_filesystem
+from lib import MIB, Store, check_eq, protofs, random_bytes, read, refused, temporary_dir, write
+from undo_lib import check_state, command, last_steps, state
+
+
+@pytest.mark.parametrize("verb", ["undo", "revert"])
+def test_old_contents_beyond_the_quota_change_nothing(verb):
+    with Store("--quota=10M") as store, store.mount() as mnt:
+        command(mnt, "head -c 7M /dev/urandom >q; touch z")
+        before = state(mnt)
+        command(mnt, "echo oops >q; rm z")
+        args = [last_steps(mnt)] if verb == "undo" else ["q", "z"]
+        command(mnt, "head -c 7M /dev/urandom >c")
+        present = state(mnt)
+        refused(verb, *args, "-y", says=["need 4", "MiB more than the quota", "nothing was changed", "quota=SIZE"], cwd=mnt)
+        check_state(mnt, present, "the files after the refusal")
+        os.unlink(mnt / "c")
+        protofs(verb, *args, "-y", cwd=mnt)
+        check_state(mnt, before, "the files once there is room")
+
+
+def test_the_write_that_has_filled_the_quota_is_undone():
+    with Store("--quota=10M") as store, store.mount() as mnt:
+        command(mnt, "head -c 2M /dev/urandom >q")
+        before = state(mnt)
+        command(mnt, "dd if=/dev/urandom of=q bs=4k || true")
+        protofs("undo", last_steps(mnt), "-y", cwd=mnt)
+        check_state(mnt, before, "the files")
+
+
+def test_a_hard_link_is_not_emptied_for_a_snapshot_that_does_not_fit():
+    with Store("--quota=10M") as store, store.mount() as mnt:
+        command(mnt, "head -c 7M /dev/urandom >q; ln q other; mkdir .protofs/snap/s; echo oops >q")
+        present = state(mnt)
+        refused("revert", "q", "--snapshot", "s", says=["more than the quota", "nothing was changed"], cwd=mnt)
+        check_state(mnt, present, "the files after the refusal")
+
+
+def test_a_full_disk_changes_nothing():
+    with temporary_dir() as disk, small_filesystem(disk, 64 * MIB), Store(at=f"{disk}/store") as store, store.mount() as mnt:
+        old = random_bytes(MIB // 2)
+        write(mnt / "q", old, sync=True)
+        command(mnt, "echo oops >q; sync q")
+        steps = last_steps(mnt)
+        command(disk, "cat /dev/zero >filler || true")
+        refused("undo", steps, "-y", says=["disk is full, so nothing was changed"], cwd=mnt)
+        check_eq(read(mnt / "q"), b"oops\n", "the file after the refusal")
+        os.unlink(f"{disk}/filler")
+        protofs("undo", steps, "-y", cwd=mnt)
+        check_eq(read(mnt / "q"), old, "the file once there is room")
