@@ -1,11 +1,13 @@
 """`protofs undo` and `protofs revert` refuse before they change anything, and name each cause once."""
+import fcntl
 import os
 
 import pytest
 
+from cluster_lib import Cluster
 from file_bucket import small_filesystem
-from lib import MIB, Store, check_eq, protofs, random_bytes, read, refused, temporary_dir, write
-from undo_lib import check_state, command, last_steps, state
+from lib import MIB, Store, check_eq, check_in, protofs, random_bytes, read, refused, temporary_dir, write
+from undo_lib import CONFLICT, check_state, command, last_steps, state
 
 
 @pytest.mark.parametrize("verb", ["undo", "revert"])
@@ -53,3 +55,13 @@ def test_a_full_disk_changes_nothing():
         os.unlink(f"{disk}/filler")
         protofs("undo", steps, "-y", cwd=mnt)
         check_eq(read(mnt / "q"), old, "the file once there is room")
+
+
+def test_a_writer_on_another_member_is_seen_by_its_lock():
+    with Cluster(3, "writers=any") as cluster:
+        first, second = cluster.followers()
+        command(first, "echo good >a")
+        with open(first / "a", "ab") as writer:
+            fcntl.flock(writer, fcntl.LOCK_EX)
+            command(second, "echo oops >a")
+            check_in("open for writing", refused("undo", last_steps(second), "-y", code=CONFLICT, cwd=second).out, "the conflict")
