@@ -15,19 +15,66 @@
 
 #define SUFFIX ".before-"
 
-/* The suffix follows the first LENGTH bytes of the name, so that a journal still finds its database. */
+/* The suffix follows the first LENGTH bytes of NAME, so that a journal still finds its database. */
+static const char *name_beside(const struct undo_plan *plan, const char *name, size_t length,
+			       char ret[static PATH_MAX])
+{
+	(void)snprintf(ret, PATH_MAX, "%.*s" SUFFIX "%" PRIu64 "%s", (int)length, name,
+		       plan->first->step->number, name + length);
+	return ret;
+}
+
+/* If the directory of SLOT is gone, the first missing name on its path gets the suffix. */
 static const char *path_beside(const struct undo_plan *plan, const struct slot *slot, size_t length,
 			       char ret[static PATH_MAX])
 {
-	char path[PATH_MAX];
+	char path[PATH_MAX], head[PATH_MAX], name[PATH_MAX];
+	const struct slot *first = slot;
 
-	if (slot->directory->is_gone || !trace_path(slot, TRACE_NOW, path))
+	if (!trace_path(slot, TRACE_NOW, path))
 		return nullptr;
-	const size_t cut = strlen(path) - strlen(slot->name) + length;
-	return snprintf(ret, PATH_MAX, "%.*s" SUFFIX "%" PRIu64 "%s", (int)cut, path,
-			plan->first->step->number, path + cut) < PATH_MAX
+	while (first->directory->is_gone)
+		first = first->directory->slot;
+	if (!trace_path(first, TRACE_NOW, head))
+		return nullptr;
+	const size_t end = strlen(head), whole = strlen(first->name);
+	(void)name_beside(plan, first->name, first == slot ? length : whole, name);
+	return snprintf(ret, PATH_MAX, "%.*s%s%s", (int)(end - whole), head, name, path + end) <
+			       PATH_MAX
 		       ? ret
 		       : nullptr;
+}
+
+/* Makes the directories of BESIDE that stand for missing ones of SLOT. Only their old owners may enter. */
+[[nodiscard]] static int make_directories(struct undo_plan *plan, const struct slot *slot,
+					  const char *beside)
+{
+	char path[PATH_MAX];
+	const char *name;
+	size_t missing = 0;
+
+	for (const struct slot *above = slot; above->directory->is_gone;
+	     above = above->directory->slot)
+		missing++;
+	for (; missing > 0; missing--) {
+		const struct change *removal = nullptr;
+		const struct slot *above = slot;
+		(void)snprintf(path, sizeof(path), "%s", beside);
+		for (size_t i = 0; i < missing; i++, above = above->directory->slot) {
+			removal = above->directory->removal;
+			path[inventory_parent_length(path)] = '\0';
+		}
+		const int at = undo_files_at(&plan->files, path, &name);
+		if (at < 0)
+			return at;
+		const int r = mkdirat(at, name, S_IRWXU) < 0 ? -errno : 0;
+		if (r < 0 && r != -EEXIST)
+			return r;
+		if (r == 0 && removal && geteuid() == 0 &&
+		    fchownat(at, name, removal->owner, removal->group, AT_SYMLINK_NOFOLLOW) < 0)
+			return -errno;
+	}
+	return 0;
 }
 
 [[nodiscard]] static int note_copy(struct undo_plan *plan, const char *path)
@@ -89,7 +136,8 @@ static const char *path_beside(const struct undo_plan *plan, const struct slot *
 			  : undo_files_open_path(&plan->files, path, O_RDONLY);
 	if (own < 0 || fstat(own, &st) < 0 || !S_ISREG(st.st_mode))
 		return -ENOENT;
-	return copy_version(plan, own, node ? node->inode : st.st_ino, beside);
+	const int r = make_directories(plan, slot, beside);
+	return r < 0 ? r : copy_version(plan, own, node ? node->inode : st.st_ino, beside);
 }
 
 [[nodiscard]] static int copy_companions(struct undo_plan *plan, const struct slot *main)
@@ -98,6 +146,8 @@ static const char *path_beside(const struct undo_plan *plan, const struct slot *
 	char path[PATH_MAX];
 	const char *name;
 
+	if (main->directory->is_gone) /* then each has a conflict of its own */
+		return 0;
 	const int at = trace_path(main, TRACE_NOW, path) ? undo_files_at(&plan->files, path, &name)
 							 : -ENOENT;
 	int r = at < 0 ? at : dir_iter_open(at, ".", &iter);
@@ -119,8 +169,10 @@ static const char *path_beside(const struct undo_plan *plan, const struct slot *
 	char path[PATH_MAX];
 
 	int r = path_beside(plan, slot, strlen(slot->name), path)
-			? undo_records_add(&records, action, path)
+			? make_directories(plan, slot, path)
 			: -ENOENT;
+	if (r == 0)
+		r = undo_records_add(&records, action, path);
 	if (r == 0)
 		r = undo_records_flush(&records);
 	return r < 0 ? r : note_copy(plan, path);

@@ -475,7 +475,7 @@ struct undo_counts undo_plan_count(const struct undo_plan *plan)
 			action->conflict, action->attributes};
 		counts.hash = hash64_of(facts, sizeof(facts));
 		if (action->conflict)
-			counts.conflicts++;
+			counts.conflicts += !action->is_implied;
 		else if (action->is_equal)
 			continue;
 		else if (action->name == NAME_GOES)

@@ -105,10 +105,10 @@ void undo_plan_done(struct undo_plan *plan);
 [[nodiscard]] int undo_plan_make(struct undo_plan *plan, struct reterr *err);
 
 struct undo_counts {
-	size_t conflicts;
-	size_t returns;  /* names that come back or move back, and replace nothing */
-	size_t changes;  /* present files that are replaced, or get other contents or attributes */
-	size_t removals; /* NAME_GOES */
+	size_t conflicts; /* without those that only follow from another */
+	size_t returns;   /* names that come back or move back, and replace nothing */
+	size_t changes;   /* present files that are replaced, or get other contents or attributes */
+	size_t removals;  /* NAME_GOES */
 	size_t spared;
 	uint64_t hash; /* of all actions */
 };

@@ -183,7 +183,7 @@ static bool inherit_conflict(struct action *action, const struct action *from)
 	if (!action || !from || action->conflict || !from->conflict)
 		return false;
 	action_refuse(action, from->conflict, from->by);
-	action->is_implied = true;
+	action->is_implied = from->is_wanted; /* otherwise no other line names the conflict */
 	return true;
 }
 
@@ -191,6 +191,9 @@ void plan_spread_conflicts(struct undo_plan *plan)
 {
 	struct action *needed[2];
 
+	/* A directory that returns only for the sake of its contents can have a conflict of its own. */
+	for (size_t i = 0; i < plan->count; i++)
+		plan->actions[i]->is_implied &= !plan->actions[i]->conflict;
 	remove_companions(plan);
 	check_companions(plan);
 	for (bool has_spread = true; has_spread;) {

@@ -1,5 +1,6 @@
 """`protofs undo` and `protofs revert` refuse before they change anything, and name each cause once."""
 import fcntl
+import json
 import os
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from cluster_lib import Cluster
 from file_bucket import small_filesystem
 from lib import MIB, Store, check_eq, check_in, protofs, random_bytes, read, refused, temporary_dir, write
-from undo_lib import CONFLICT, check_state, command, last_steps, state
+from undo_lib import CONFLICT, check_state, command, last_steps, mounted, state
 
 
 @pytest.mark.parametrize("verb", ["undo", "revert"])
@@ -65,3 +66,27 @@ def test_a_writer_on_another_member_is_seen_by_its_lock():
             fcntl.flock(writer, fcntl.LOCK_EX)
             command(second, "echo oops >a")
             check_in("open for writing", refused("undo", last_steps(second), "-y", code=CONFLICT, cwd=second).out, "the conflict")
+
+
+def conflicts(mnt, steps):
+    """The lines of the conflicts, without their steps."""
+    said = refused("undo", steps, "-y", code=CONFLICT, cwd=mnt).out
+    return [line.removeprefix("  conflict    ").split(", in ")[0] for line in said.splitlines() if line.startswith("  conflict")]
+
+
+def keep_newer(mnt, steps):
+    return json.loads(protofs("undo", steps, "-y", "--keep-newer", "--json", cwd=mnt).out)
+
+
+@pytest.mark.parametrize("mistake", ["rm d/e/f", "rm -r d"])
+@pytest.mark.parametrize("later", ["touch d", "ln -s elsewhere d"])
+def test_a_parent_that_is_no_directory_any_more_is_named(mistake, later):
+    with mounted() as mnt:
+        command(mnt, "mkdir -p d/e elsewhere/e; echo 1 >d/e/f")
+        command(mnt, mistake)
+        steps = last_steps(mnt)
+        command(mnt, f"rm -rf d; {later}")
+        check_eq(conflicts(mnt, steps), ["d/: another file has its name now"], "the conflicts")
+        for _ in "the first run", "a repeat":
+            check_eq(keep_newer(mnt, steps)["copies"], [{"path": f"d.before-{steps}/e/f"}], "the copies")
+        check_eq((read(mnt / f"d.before-{steps}/e/f"), os.listdir(mnt / "elsewhere/e")), (b"1\n", []), "the files")
