@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "admin/history/revert_internal.h"
+#include "admin/history/room.h"
 #include "admin/history/use.h"
 #include "admin/target/mount.h"
 #include "base/clock.h"
@@ -207,17 +208,9 @@ static void check_permissions(struct check *check, const struct revert_change *c
 
 int revert_check_writable(const struct revert *revert)
 {
-	const struct subject *subject = revert->subject;
-	CLEANUP(json_free) yajl_val stats = nullptr;
-
-	/* With writers=any, a follower's store is read-only too, but the leader makes its changes. */
-	if (revert->options.to || revert->changes.count == 0 ||
-	    views_shares_locks(subject->mount.mountpoint) ||
-	    views_read_stats(target_mount_of(subject->target)->top, &stats) < 0 ||
-	    !json_is_true(stats, "read_only"))
-		return 0;
-	return reterr_set(revert->err, -EROFS, "the mount is read-only: %s",
-			  json_get_text(stats, "read_only_reason"));
+	return revert->options.to || revert->changes.count == 0
+		       ? 0
+		       : room_check_writable(revert->subject, revert->err);
 }
 
 /* ---- The files that return ------------------------------------------------------------------- */

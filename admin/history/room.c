@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/statvfs.h>
 
 #include "admin/branch/demand.h"
 #include "admin/target/mount.h"
@@ -65,4 +66,20 @@ int room_check_file(const struct subject *subject, const struct stat *present, u
 
 	room_add(&room, demand_bytes_of(present), old_bytes);
 	return room_check(&room, subject, &(struct reterr){});
+}
+
+int room_check_writable(const struct subject *subject, struct reterr *err)
+{
+	CLEANUP(json_free) yajl_val stats = nullptr;
+	struct statvfs st;
+
+	/* With writers=any, a follower's store is read-only too, but the leader makes its changes. */
+	if (!views_shares_locks(subject->mount.mountpoint) &&
+	    views_read_stats(target_mount_of(subject->target)->top, &stats) == 0 &&
+	    json_is_true(stats, "read_only"))
+		return reterr_set(err, -EROFS, "the mount is read-only: %s",
+				  json_get_text(stats, "read_only_reason"));
+	return statvfs(subject->mount.mountpoint, &st) == 0 && st.f_flag & ST_RDONLY
+		       ? reterr_set(err, -EROFS, "the mount is read-only: it has the option ro")
+		       : 0;
 }

@@ -1,6 +1,6 @@
 /*
- * Whether files have room for their old contents. A file that is rewritten in place is emptied first,
- * so the caller must know that before it begins.
+ * Whether a mount can take old contents. A file that is rewritten in place is emptied first, so the
+ * caller must know that before it begins.
  */
 #ifndef PROTOFS_ADMIN_HISTORY_ROOM_H
 #define PROTOFS_ADMIN_HISTORY_ROOM_H
@@ -24,5 +24,7 @@ void room_add(struct room *room, uint64_t present_bytes, uint64_t old_bytes);
 /* The same for one file, just before it is emptied, since other writers take space too. */
 [[nodiscard]] int room_check_file(const struct subject *subject, const struct stat *present,
 				  uint64_t old_bytes);
+/* -EROFS, with the cause. */
+[[nodiscard]] int room_check_writable(const struct subject *subject, struct reterr *err);
 
 #endif

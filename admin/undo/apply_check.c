@@ -92,5 +92,7 @@ static int64_t growth_by_name(struct undo_plan *plan, const struct action *actio
 
 int undo_check(struct undo_plan *plan, struct reterr *err)
 {
-	return check_room(plan, err);
+	const int r = room_check_writable(plan->subject, err);
+
+	return r < 0 ? r : check_room(plan, err);
 }

@@ -11,16 +11,35 @@
 #include "admin/undo/plan_internal.h"
 #include "base/array.h"
 #include "base/fd.h"
+#include "base/hash.h"
 #include "base/os/dir_iter.h"
 
 #define SUFFIX ".before-"
 
-/* The suffix follows the first LENGTH bytes of NAME, so that a journal still finds its database. */
+constexpr size_t TAIL_MAX = 16; /* of what a companion adds to a name, such as "-journal" */
+
+/*
+ * The suffix follows the first LENGTH bytes of NAME, so that a journal still finds its database. If those are
+ * too many, they are cut alike for all companions, and a hash keeps them apart from similar names.
+ */
 static const char *name_beside(const struct undo_plan *plan, const char *name, size_t length,
 			       char ret[static PATH_MAX])
 {
-	(void)snprintf(ret, PATH_MAX, "%.*s" SUFFIX "%" PRIu64 "%s", (int)length, name,
-		       plan->first->step->number, name + length);
+	char suffix[32], hash[16] = "";
+
+	(void)snprintf(suffix, sizeof(suffix), SUFFIX "%" PRIu64, plan->first->step->number);
+	const size_t room = NAME_MAX - strlen(suffix);
+	if (strlen(name) > room && strlen(name + length) > TAIL_MAX)
+		length = strlen(name);
+	size_t kept = length;
+	if (length > room - TAIL_MAX) {
+		(void)snprintf(hash, sizeof(hash), "~%08" PRIx32,
+			       (uint32_t)hash64_of(name, length));
+		kept = room - TAIL_MAX - strlen(hash);
+		while (kept > 0 && ((uint8_t)name[kept] & 0xc0) == 0x80) /* within a character */
+			kept--;
+	}
+	(void)snprintf(ret, PATH_MAX, "%.*s%s%s%s", (int)kept, name, hash, suffix, name + length);
 	return ret;
 }
 

@@ -117,7 +117,7 @@ struct undo_counts undo_plan_count(const struct undo_plan *plan);
 
 /* ---- Acting --------------------------------------------------------------------------------- */
 
-/* Call it before the next two. Writes nothing. -EDQUOT or -ENOSPC: the old contents do not fit. */
+/* Call it before the next two. Writes nothing. -EROFS, or -EDQUOT or -ENOSPC for the old contents. */
 [[nodiscard]] int undo_check(struct undo_plan *plan, struct reterr *err);
 /*
  * Makes the changes of all actions without a conflict, durably. New files go only with REMOVES. After an

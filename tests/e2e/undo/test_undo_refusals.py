@@ -7,7 +7,7 @@ import pytest
 
 from cluster_lib import Cluster
 from file_bucket import small_filesystem
-from lib import MIB, Store, check_eq, check_in, protofs, random_bytes, read, refused, temporary_dir, write
+from lib import MIB, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, temporary_dir, write
 from undo_lib import CONFLICT, check_state, command, last_steps, mounted, state
 
 
@@ -90,3 +90,29 @@ def test_a_parent_that_is_no_directory_any_more_is_named(mistake, later):
         for _ in "the first run", "a repeat":
             check_eq(keep_newer(mnt, steps)["copies"], [{"path": f"d.before-{steps}/e/f"}], "the copies")
         check_eq((read(mnt / f"d.before-{steps}/e/f"), os.listdir(mnt / "elsewhere/e")), (b"1\n", []), "the files")
+
+
+def test_the_copies_of_long_names_are_shortened_and_stay_apart():
+    names = ["\u20ac" * 84 + "abc", "\u20ac" * 84 + "abd", "x" + "\u20ac" * 84 + "ab"]
+    with mounted() as mnt:
+        command(mnt, "; ".join(f"echo {number} >{name}" for number, name in enumerate(names)))
+        command(mnt, "echo oops | tee *[bcd]")
+        steps = last_steps(mnt)
+        command(mnt, "echo later | tee -a *[bcd]")
+        copies = [copy["path"] for copy in keep_newer(mnt, steps)["copies"]]
+        check_eq(sorted(read(mnt / copy) for copy in copies), [b"0\n", b"1\n", b"2\n"], "the old versions")
+        check(all(name.isprintable() for name in os.listdir(mnt)), "a character is cut")
+
+
+@pytest.mark.parametrize("option", ["follow", "ro"])
+def test_a_read_only_mount_is_refused(option):
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store, Store(init=False) as second:
+        with store.mount() as mnt:
+            command(mnt, "echo good >a")
+            command(mnt, "echo oops >a")
+            steps = last_steps(mnt)
+            protofs("flush", mnt)
+        protofs("clone", f"file://{base}/bucket", second)
+        with second.mount(option) as replica:
+            said = refused("undo", steps, "-y", says=["the mount is read-only: "], cwd=replica).err
+            check("may have changed" not in said, said)
