@@ -305,6 +305,8 @@ static void claim_slot(struct undo_plan *plan, struct action *action)
 			.node = action->node, .path = action->path, .old_path = action->old_path};
 		action->node->is_gone = false;
 		action->node->slot = slot;
+	} else if (r == 0 && slot->saved && !other) {
+		action_refuse(action, CONFLICT_CHANGED, slot->saved);
 	} else if (r == 0) {
 		action_refuse(action, other ? CONFLICT_CHANGED : CONFLICT_IN_THE_WAY,
 			      filler_of(slot));

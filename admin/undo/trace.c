@@ -203,6 +203,7 @@ static struct trace_node *find_returning(struct trace *trace, const struct slot 
 			     bool is_selected)
 {
 	displace(slot, change);
+	slot->saved = nullptr;
 	struct trace_node *node = find_returning(trace, slot, change);
 	if (node) {
 		if (is_selected && !node->selected) { /* without the selection it stays gone */
@@ -229,6 +230,11 @@ static void arrive(struct trace *trace, struct slot *slot, const struct change *
 
 	trace->moving[at] = nullptr;
 	displace(slot, change);
+	const struct trace_node *last = slot->ghosts[slot->ghosts[1] != nullptr];
+	const bool replaces = last && last->removal && last->removal->step == change->step;
+	slot->saved = replaces && !is_selected && !S_ISDIR(change->mode) && !S_ISDIR(last->mode)
+			      ? change
+			      : nullptr;
 	if (!node)
 		return;
 	enter(node, slot);

@@ -19,6 +19,8 @@ struct slot {
 	struct hash_link link;
 	struct trace_node *node;      /* or nullptr */
 	struct trace_node *ghosts[2]; /* the first and the last one that have left it */
+	const struct change
+		*saved; /* the last rename into it, if that replaced a file and is not selected */
 
 	/* For plan.c: */
 	struct trace_node *claimant; /* returns to it */

@@ -8,9 +8,8 @@ constexpr int LINES_MAX = 40; /* of one deed */
 constexpr int HIDDEN_LINES_MAX = 5;
 
 enum deed {
+	MOVE_BACK, /* first, since it can free a name */
 	BRING_BACK,
-	MOVE_BACK,
-	REPLACE,
 	RESTORE,
 	ATTRIBUTES,
 	REMOVE_TOO,
@@ -24,9 +23,8 @@ static const struct {
 	const char *text, *json;
 	enum plan_part part;
 } deeds[DEEDS] = {
-	[BRING_BACK] = {"bring back", "bring_back", PART_CHANGES},
 	[MOVE_BACK] = {"move back", "move_back", PART_CHANGES},
-	[REPLACE] = {"replace", "replace", PART_CHANGES},
+	[BRING_BACK] = {"bring back", "bring_back", PART_CHANGES},
 	[RESTORE] = {"restore", "restore", PART_CHANGES},
 	[ATTRIBUTES] = {"reset", "reset", PART_CHANGES},
 	[REMOVE_TOO] = {"remove", "remove", PART_CHANGES},
@@ -34,6 +32,14 @@ static const struct {
 	[KEEP] = {"keep", "keep", PART_SPARED},
 	[CONFLICT] = {"conflict", "conflict", PART_CONFLICTS},
 };
+
+/* Whether the old file that would return to SLOT has a line as a conflict. */
+static bool is_named_as_conflict(const struct slot *slot)
+{
+	const struct action *old = slot && slot->claimant ? slot->claimant->action : nullptr;
+
+	return old && old->is_wanted && old->conflict && !old->is_implied;
+}
 
 /* Returns DEEDS if the line of another action says it all. */
 static enum deed deed_of(const struct action *action)
@@ -44,13 +50,13 @@ static enum deed deed_of(const struct action *action)
 		return DEEDS;
 	switch (action->name) {
 	case NAME_RETURNS:
-		return action->replaces ? REPLACE : BRING_BACK;
+		return action->replaces ? RESTORE : BRING_BACK;
 	case NAME_MOVES:
 		return MOVE_BACK;
 	case NAME_GOES:
 		return REMOVE;
 	case NAME_SPARED:
-		return KEEP;
+		return is_named_as_conflict(action->node->slot) ? DEEDS : KEEP;
 	case NAME_REPLACED:
 		return action->is_companion ? REMOVE_TOO : DEEDS;
 	case NAME_STAYS:
@@ -104,11 +110,10 @@ static void show_action(FILE *out, const struct undo_plan *plan, const struct ac
 	if (deed == CONFLICT || deed == KEEP)
 		(void)fprintf(out, ": %s%s%s", reason_of(action), action->by ? ", in " : "",
 			      action->by ? show_change(action->by, by) : "");
-	else if (deed == REPLACE)
-		(void)fputs(" by its old version", out);
+	else if (deed == RESTORE)
+		(void)fputs(" to its old contents", out);
 	else if (action->restores_contents && deed != BRING_BACK)
-		(void)fputs(deed == RESTORE ? " to its old contents" : ", with its old contents",
-			    out);
+		(void)fputs(", with its old contents", out);
 	if (action->name == NAME_STAYS || action->name == NAME_MOVES)
 		show_attributes(out, deed == CONFLICT ? &(struct action){} : action);
 	(void)fputc('\n', out);
@@ -172,7 +177,8 @@ static void show_action_as_json(struct json_writer *w, const struct undo_plan *p
 	char shown[SUBJECT_SHOWN_SIZE];
 
 	json_open(w, JSON_MAP);
-	json_name_string(w, "action", deeds[deed].json);
+	json_name_string(w, "action",
+			 deed == RESTORE && action->replaces ? "replace" : deeds[deed].json);
 	print_json_name(w, "path",
 			undo_show(plan->subject,
 				  deed == REMOVE || deed == KEEP ? action->path : action->old_path,

@@ -116,3 +116,26 @@ def test_a_read_only_mount_is_refused(option):
         with second.mount(option) as replica:
             said = refused("undo", steps, "-y", says=["the mount is read-only: "], cwd=replica).err
             check("may have changed" not in said, said)
+
+
+@pytest.mark.parametrize("later", ["echo later >>a", "sed -i s/o/a/ a", "sed -i s/o/a/ a; sed -i s/o/a/ a"])
+def test_a_file_that_was_saved_again_is_listed_once_as_changed(later):
+    with mounted() as mnt:
+        command(mnt, "echo good >a")
+        command(mnt, "sed -i s/good/oops/ a")
+        steps = last_steps(mnt)
+        command(mnt, later)
+        check_eq(conflicts(mnt, steps), ["a: it has changed since"], "the conflicts")
+        done = protofs("undo", steps, "-y", "--keep-newer", "--json", cwd=mnt)
+        check_eq((json.loads(done.out)["changes"], "  keep " in done.err), ([], False), "the other lines")
+
+
+def test_the_plan_has_moves_first_and_one_wording_for_old_contents():
+    with mounted() as mnt:
+        command(mnt, "echo good | tee a b README.md >notes.txt")
+        command(mnt, "mv notes.txt README.md; sed -i s/good/oops/ a; echo oops >b")
+        done = protofs("undo", last_steps(mnt), "--dry-run", "--json", cwd=mnt)
+        check_eq(done.err.splitlines()[-4:], ["  move back   README.md to notes.txt", "  bring back  README.md",
+                                              "  restore     a to its old contents", "  restore     b to its old contents"], "the plan")
+        actions = {change["path"]: change["action"] for change in json.loads(done.out)["changes"]}
+        check_eq((actions["a"], actions["b"]), ("replace", "restore"), "the actions in JSON")

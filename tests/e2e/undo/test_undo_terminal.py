@@ -34,7 +34,7 @@ def test_anything_else_needs_a_yes_and_new_files_their_own():
     with prepared() as (mnt, shell, before):
         shell.type("sed -i s/good/bad/ src/1.c; cp notes new")
         spoiled = state(mnt)
-        check_in("replace     src/1.c", shell.type("protofs undo", ["n"], ok=1).out, "the plan")
+        check_in("restore     src/1.c", shell.type("protofs undo", ["n"], ok=1).out, "the plan")
         check_state(mnt, spoiled, "the files after a no")
         check_in("remove      new", shell.type("protofs undo", ["y", "n"]).out, "the second question")
         check(read(mnt / "src/1.c") == b"good 1\n" and os.path.exists(mnt / "new"), "only the first question had a yes")
