@@ -333,6 +333,31 @@ const char *subject_show_at(const struct subject_path *of, const char *path, con
 	return ret;
 }
 
+/* Spells PATH from the directory that it shares with OF. nullptr if the user's spelling of OF lacks that. */
+static const char *show_near(const struct subject_path *of, const char *path,
+			     char ret[static SUBJECT_SHOWN_SIZE])
+{
+	char above[PATH_MAX], shown[PATH_MAX];
+
+	(void)snprintf(above, sizeof(above), "%s", of->path);
+	(void)snprintf(shown, sizeof(shown), "%s", of->shown);
+	while (*above && !inventory_is_within(path, above)) {
+		const size_t length = inventory_parent_length(above);
+		for (size_t end = strlen(shown); end > 0 && shown[end - 1] == '/'; end--)
+			shown[end - 1] = '\0';
+		char *slash = strrchr(shown, '/'), *name = slash ? slash + 1 : shown;
+		if (strcmp(name, above + length + (length > 0)) != 0)
+			return nullptr;
+		*name = above[length] = '\0';
+	}
+	const struct subject_path common = {.path = above};
+	if (*shown)
+		return subject_show_at(&common, path, shown, ret);
+	const char *rest = rest_of(&common, path);
+	(void)snprintf(ret, SUBJECT_SHOWN_SIZE, "%s", *rest ? rest : ".");
+	return ret;
+}
+
 const char *subject_show(const struct subject *subject, const char *path,
 			 char ret[static SUBJECT_SHOWN_SIZE])
 {
@@ -340,6 +365,9 @@ const char *subject_show(const struct subject *subject, const char *path,
 
 	if (of)
 		return subject_show_at(of, path, of->shown, ret);
+	for (size_t i = 0; i < subject->count; i++)
+		if (show_near(&subject->paths[i], path, ret))
+			return ret;
 	return subject_show_at(&(struct subject_path){.path = (char[]){""}}, path,
 			       subject->mount.mountpoint, ret);
 }

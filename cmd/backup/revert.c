@@ -126,11 +126,24 @@ static void print_json(const struct revert *revert)
 	json_line_end(&w);
 }
 
-static void print_undo(FILE *out, const struct revert *revert)
+static void print_revert_command(FILE *out, const struct revert_args *args, const char *snapshot)
+{
+	(void)fputs("to undo this: protofs revert", out);
+	for (size_t i = 0; i < args->path_count; i++) {
+		(void)fputs(*args->paths[i] == '-' ? " ./" : " ", out);
+		print_shell_word(out, args->paths[i]);
+	}
+	for (size_t i = 0; i < args->excluded.count; i++) {
+		(void)fputs(" --exclude ", out);
+		print_shell_word(out, args->excluded.patterns[i]);
+	}
+	(void)fprintf(out, "%s --snapshot %s\n", args->no_records ? " --no-records" : "", snapshot);
+}
+
+static void print_undo(FILE *out, const struct revert *revert, const struct revert_args *args)
 {
 	if (revert->saved == REVERT_IN_SNAPSHOT)
-		(void)fprintf(out, "to undo this, revert it with --snapshot %s\n",
-			      revert->saved_as);
+		print_revert_command(out, args, revert->saved_as);
 	else if (revert->saved == REVERT_BESIDE)
 		(void)fprintf(out, "replaced and removed files are kept with the suffix .%s\n",
 			      revert->saved_as);
@@ -150,15 +163,17 @@ static void print_hints(const struct revert *revert, bool dry_run)
 			    stderr);
 }
 
-static void print_text(const struct revert *revert, bool dry_run)
+static void print_text(const struct revert *revert, const struct revert_args *args)
 {
+	const bool dry_run = args->dry_run;
+
 	print_changes(nullptr, revert);
 	(void)printf("%s the state of ", revert->changes.count == 0 ? "unchanged since"
 					 : dry_run                  ? "would bring back"
 								    : "brought back");
 	versions_print_state(nullptr, &revert->past);
 	(void)putchar('\n');
-	print_undo(stdout, revert);
+	print_undo(stdout, revert, args);
 	print_hints(revert, dry_run);
 }
 
@@ -173,7 +188,7 @@ static void print_failure(const struct revert *revert, const struct revert_args 
 			  args->path_count - 1, revert->err->text);
 	if (revert->has_begun)
 		(void)fputs("some files may have changed; to finish, repeat the command\n", stderr);
-	print_undo(stderr, revert);
+	print_undo(stderr, revert, args);
 }
 
 /* ---- The command ----------------------------------------------------------------------------- */
@@ -384,7 +399,7 @@ static int revert_main(int argc, char **argv)
 	else if (args.json)
 		print_json(&revert);
 	else
-		print_text(&revert, args.dry_run);
+		print_text(&revert, &args);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 

@@ -158,7 +158,7 @@ def test_a_binary_file_returns_with_its_companion_or_not_at_all(mnt, journal, mi
     at, before = f"--at={now()}", contents()
     shell(mistake, cwd=top)
     after = contents()
-    refused("revert", named, at, cwd=top, says=[f"/{other}' has", "name it too", "--exclude"] if named in before else ["did not exist"])
+    refused("revert", named, at, cwd=top, says=[f"'{other}' has", "name it too", "--exclude"] if named in before else ["did not exist"])
     assert contents() == after
     assert len(revert(named, other, at, cwd=top)["changes"]) == 2 and contents() == before
     assert revert(named, other, at, cwd=top)["changes"] == []

@@ -55,7 +55,7 @@ def test_the_second_save_of_one_editor_is_undone_alone(mnt, save):
 
 def test_a_file_that_was_moved_over_another_returns_too(mnt):
     command(mnt, "echo a >a; echo b >b; mv a b")
-    assert unasked(mnt, "b") == [f"+ {mnt}/a", "M b"] and texts(mnt, "a", "b") == ["a", "b"]
+    assert unasked(mnt, "b") == ["+ a", "M b"] and texts(mnt, "a", "b") == ["a", "b"]
 
 
 def test_a_moved_file_returns_with_its_later_work(mnt):
@@ -70,7 +70,7 @@ def test_a_file_that_is_not_named_is_destroyed_only_after_a_question(mnt, mistak
     command(mnt, "echo a >a; head -c9 /dev/zero >b")
     command(mnt, mistake)
     before = describe(mnt)
-    refused("revert", "b", cwd=mnt, says=[f"/{other}'", "--yes"])
+    refused("revert", "b", cwd=mnt, says=[f"'{other}'", "--yes"])
     assert describe(mnt) == before
 
 
@@ -204,7 +204,7 @@ def test_a_missing_path_returns_with_its_parents(mnt, path, separate):
     for script in scripts if separate else [";".join(scripts)]:
         command(mnt, script)
     wanted = [f"+ {path}{rest}" for rest in ("/", "/a", "/sub/", "/sub/f")]
-    assert unasked(mnt, path) == ([f"+ {mnt}/d/", f"+ {mnt}/d/sub/", "+ d/sub/f"] if path == "d/sub/f" else wanted)
+    assert unasked(mnt, path) == (["+ d/", "+ d/sub/", "+ d/sub/f"] if path == "d/sub/f" else wanted)
     assert texts(mnt, path.removesuffix("/sub/f") + "/sub/f") == ["1"]
 
 

@@ -8,6 +8,7 @@ import pytest
 from cluster_lib import Cluster
 from file_bucket import small_filesystem
 from lib import MIB, Store, check, check_eq, check_in, protofs, random_bytes, read, refused, temporary_dir, write
+from revert_lib import revert
 from undo_lib import CONFLICT, check_state, command, last_steps, mounted, state
 
 
@@ -139,3 +140,20 @@ def test_the_plan_has_moves_first_and_one_wording_for_old_contents():
                                               "  restore     a to its old contents", "  restore     b to its old contents"], "the plan")
         actions = {change["path"]: change["action"] for change in json.loads(done.out)["changes"]}
         check_eq((actions["a"], actions["b"]), ("replace", "restore"), "the actions in JSON")
+
+
+@pytest.mark.parametrize("where, prefix", [("", "site/"), ("site", ""), ("site/sub", "../")])
+def test_revert_spells_an_unnamed_path_like_the_named_one(where, prefix):
+    with mounted() as mnt:
+        command(mnt, "mkdir -p site/sub; echo 1 >site/b")
+        command(mnt, "mv site/b site/bb")
+        check_eq(revert(mnt / where, f"{prefix}b"), [f"+ {prefix}b", f"- {prefix}bb"], "the changes")
+
+
+def test_revert_prints_a_command_that_takes_it_back():
+    with mounted() as mnt:
+        command(mnt, "echo good >\"it's\"")
+        command(mnt, "echo oops >\"it's\"")
+        line = protofs("revert", "it's", cwd=mnt).out.split("to undo this: protofs ")[1]
+        command(mnt, f'"$PROTOFS" {line}')
+        check_eq(read(mnt / "it's"), b"oops\n", "the file")
