@@ -70,6 +70,10 @@ void undo_plan_done(struct undo_plan *plan)
 	const int at = undo_files_at(&plan->files, node->action->path, &name);
 	int r = at < 0 ? at : dir_iter_open(at, name, &iter);
 	while (dir_iter_next(&iter, &r)) {
+		if (strlen(node->action->path) + 1 + strlen(iter.name) >= PATH_MAX) {
+			action_refuse(node->action, CONFLICT_NOT_KEPT, nullptr);
+			continue;
+		}
 		struct slot *slot = trace_slot(&plan->trace, node, slice_of_text(iter.name));
 		if (!slot)
 			return -ENOMEM;
@@ -175,8 +179,16 @@ static bool lives_elsewhere(const struct trace_node *node)
 	       (node_is_new(node) || !node->selected);
 }
 
+/* The selection has changed something below this directory, at a path that is too long for the journal. */
+static bool has_lost_changes(const struct trace_node *node)
+{
+	return S_ISDIR(node->mode) && node->is_written;
+}
+
 static bool needs_action(const struct undo_plan *plan, const struct trace_node *node)
 {
+	if (has_lost_changes(node))
+		return true;
 	if (node->is_scratch && node->is_gone &&
 	    (plan->options.skips_scratch || !node->removal->is_selected))
 		return false;
@@ -194,6 +206,8 @@ static bool needs_action(const struct undo_plan *plan, const struct trace_node *
 	if (r < 0)
 		return r;
 	struct action *action = node->action;
+	if (has_lost_changes(node))
+		action_refuse(action, CONFLICT_NOT_KEPT, nullptr);
 	if (lives_elsewhere(node) && is_kept(plan, node->removal, &st) && st.st_nlink > 0) {
 		action->is_nameless = true;
 	} else if (node->is_gone && node_is_new(node)) {

@@ -12,7 +12,10 @@
 #include "base/buf.h"
 #include "tree/records/feed.h"
 
-/* The attributes of an entry are those from before the change, except in ADDED. */
+/*
+ * The attributes of an entry are those from before the change, except in ADDED. WRITTEN with a directory has
+ * JOURNAL_LOST, and stands for any change below it whose path is too long for an entry.
+ */
 enum journal_kind : uint8_t {
 	JOURNAL_STEP, /* precedes the other entries of its step. DATA is the author */
 	JOURNAL_ADDED, /* it stands for all that its step writes to that file, or makes in that directory */

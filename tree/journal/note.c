@@ -176,6 +176,22 @@ static struct journal_entry entry_of(enum journal_kind kind, uint64_t number,
 				      .mtime_ns = inode->mtime_ns};
 }
 
+/* Stands in for the entry of a change whose PLACE is too long. */
+[[nodiscard]] static int append_too_deep(struct transaction *txn, const struct stepping *at,
+					 struct place *place)
+{
+	struct inode directory;
+	uint64_t number;
+
+	const int r = place_shorten(&author.tree->journal->places, txn->log->index, place, &number,
+				    &directory);
+	if (r < 0)
+		return r;
+	struct journal_entry entry = entry_of(JOURNAL_WRITTEN, number, &directory);
+	entry.flags = JOURNAL_LOST;
+	return append(txn, at, place, &entry);
+}
+
 /* Among the records, a regular file is a draft. */
 static bool is_recorded(uint64_t directory, const struct inode *inode)
 {
@@ -201,6 +217,7 @@ static bool is_record(uint64_t directory, const struct inode *inode)
 
 /* ---- Names ----------------------------------------------------------------------------------- */
 
+/* -ENAMETOOLONG: a directory has got the entry instead. */
 [[nodiscard]] static int append_name(struct transaction *txn, const struct stepping *at,
 				     const struct journal_name *name, enum journal_kind kind,
 				     uint32_t flags)
@@ -216,6 +233,8 @@ static bool is_record(uint64_t directory, const struct inode *inode)
 		r = add_target(txn, &entry, &target);
 	if (r == 0)
 		r = append(txn, at, &place, &entry);
+	else if (r == -ENAMETOOLONG && append_too_deep(txn, at, &place) == FETCH_NEEDED)
+		r = FETCH_NEEDED;
 	steps_note_changed(at, name->number);
 	return r;
 }
@@ -312,6 +331,8 @@ int journal_note_moved(struct transaction *txn, enum journal_kind kind,
 	}
 	if (r >= 0)
 		r = append(txn, at, &place, &entry);
+	else if (r == -ENAMETOOLONG)
+		r = append_too_deep(txn, at, &place);
 	steps_note_changed(at, entry.inode);
 	return only_fetch(r);
 }
@@ -374,6 +395,8 @@ int journal_note_xattr(struct transaction *txn, uint64_t number, const struct in
 	if (r == 0)
 		r = place_of_inode(&author.tree->journal->places, author.tree->index, entry->inode,
 				   &logged, &place);
+	if (r == -ENAMETOOLONG)
+		return txn_end(&txn, append_too_deep(&txn, at, &place));
 	if (r > 0)
 		r = txn_put_inode(&txn, entry->inode, &logged);
 	return txn_end(&txn, r < 0 ? r : append(&txn, at, &place, entry));

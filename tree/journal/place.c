@@ -119,6 +119,7 @@ int place_of_name(struct places *places, struct tree_index *index, uint64_t dire
 		  const char *name, struct place *ret)
 {
 	ret->audience = JOURNAL_EVERYBODY;
+	ret->directory = directory;
 	ret->begin = sizeof(ret->text);
 	int r = prepend(ret, slice_of_text(name));
 	const size_t end = ret->begin;
@@ -145,4 +146,59 @@ int place_of_inode(struct places *places, struct tree_index *index, uint64_t num
 	const struct inode before = {.parent = inode->parent, .flags = inode->flags};
 	inode_set_hint(inode, link.directory, link.slot);
 	return inode->parent != before.parent || inode->flags != before.flags;
+}
+
+/* ---- Paths that are too long ----------------------------------------------------------------- */
+
+[[nodiscard]] static int read_directory(struct tree_index *index, uint64_t number,
+					struct inode *ret_inode, struct found_link *ret_link)
+{
+	const int r = index_inode(index, number, ret_inode);
+
+	return r < 0 ? r : links_find_one(index, number, ret_inode, ret_link);
+}
+
+/* Counts a slash after each name. */
+[[nodiscard]] static int measure(struct tree_index *index, uint64_t directory, size_t *ret)
+{
+	struct found_link link;
+	struct inode inode;
+	size_t length = 0;
+
+	for (; !tree_is_root(directory); directory = inode.parent) {
+		const int r = read_directory(index, directory, &inode, &link);
+		if (r < 0)
+			return r;
+		length += strlen(link.name) + 1;
+	}
+	*ret = length + (directory == TREE_TOP ? 0 : sizeof(TREE_RECORDS_PATH));
+	return 0;
+}
+
+int place_shorten(struct places *places, struct tree_index *index, struct place *place,
+		  uint64_t *ret_number, struct inode *ret_inode)
+{
+	uint64_t number = place->directory;
+	struct found_link link;
+	size_t length = 0;
+
+	place->audience = JOURNAL_EVERYBODY;
+	int r = measure(index, number, &length);
+	if (r < 0)
+		return r;
+	for (;; number = ret_inode->parent) {
+		r = read_directory(index, number, ret_inode, &link);
+		if (r == 0)
+			r = narrow_by(place, index, number, ret_inode);
+		if (r < 0)
+			return r;
+		if (length <= PLACE_PATH_MAX + 1)
+			break;
+		length -= strlen(link.name) + 1;
+	}
+	const uint64_t audience = place->audience;
+	r = place_of_name(places, index, link.directory, link.name, place);
+	narrow(place, audience);
+	*ret_number = number;
+	return r;
 }

@@ -8,8 +8,9 @@ constexpr int PLACE_PATH_MAX = 3840; /* leaves room for the rest of an entry */
 constexpr int PLACES_CACHED = 256;
 
 struct place {
-	uint64_t audience; /* as in entry.h */
-	size_t begin;      /* the path is the end of TEXT, from here on */
+	uint64_t audience;  /* as in entry.h */
+	uint64_t directory; /* that has the name; also set after -ENAMETOOLONG */
+	size_t begin;       /* the path is the end of TEXT, from here on */
 	char text[PLACE_PATH_MAX];
 };
 
@@ -32,6 +33,12 @@ void places_forget(struct places *places);
 /* Corrects the hint of INODE (lsm/inode.h) if that was wrong, and then returns 1. */
 [[nodiscard]] int place_of_inode(struct places *places, struct tree_index *index, uint64_t number,
 				 struct inode *inode, struct place *ret);
+/*
+ * After -ENAMETOOLONG: replaces PLACE by that of the deepest directory above it whose path fits, and
+ * returns that directory. The audience remains that of the whole path.
+ */
+[[nodiscard]] int place_shorten(struct places *places, struct tree_index *index,
+				struct place *place, uint64_t *ret_number, struct inode *ret_inode);
 
 static inline struct slice place_path(const struct place *place)
 {

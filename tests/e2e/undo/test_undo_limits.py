@@ -1,12 +1,13 @@
 """The limits of the journal: what other users cannot read, paths that are too long, and the quota."""
 import contextlib
+import json
 import os
 import struct
 
 import pytest
 
-from lib import PROTOFS, Store, check_eq, read, run
-from undo_lib import command
+from lib import PROTOFS, Store, check_eq, check_in, protofs, read, run
+from undo_lib import CONFLICT, command, log, mounted
 
 A, B = (["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"] for user in (2001, 2002))
 READ_KEPT = """
@@ -107,3 +108,28 @@ def test_a_user_undoes_a_change_of_another_users_file(mistake):
         command(mnt, mistake, B)
         protofs_as(B, mnt, "undo", "--yes")
         check_eq([read(mnt / "open" / name) for name in ("f", "link")], [b"good\n"] * 2, "both names")
+
+
+NAME = "d" * 200
+FITTING = "/".join([NAME] * 19)
+DESCEND = f"top=$PWD; for i in $(seq 25); do mkdir -p {NAME}; cd {NAME}; done; "
+
+
+@pytest.mark.parametrize("mistake", ["rm f", "echo bad >f", "chmod 600 f", "mv f $top", "mv $top/shallow .", "touch new",
+                                     f"cd $top; rm -r {NAME}"], ids=lambda mistake: mistake[:16])
+def test_a_change_at_a_path_that_is_too_long_is_not_missed(mistake):
+    with mounted() as mnt:
+        command(mnt, f"echo good >shallow; {DESCEND} echo deep >f")
+        cursor = json.loads(protofs("log", "--json", "--after=now", cwd=mnt).out.splitlines()[-1])["cursor"]
+        command(mnt, DESCEND + mistake)
+        lines = [json.loads(line) for line in protofs("log", "--json", "--after", cursor, cwd=mnt).out.splitlines()]
+        check_in(("changed", FITTING, True), [(line.get("change"), line.get("path"), line.get("directory")) for line in lines], "the feed")
+        check_eq(len(log(mnt)), 2, "the commands of the log")
+        check_in("is not kept", protofs("undo", "--yes", "--remove", cwd=mnt, ok=CONFLICT).out, "the plan")
+        protofs("undo", "--yes", "--keep-newer", cwd=mnt, ok=1)
+
+
+def test_a_new_tree_that_is_too_deep_is_a_conflict():
+    with mounted() as mnt:
+        command(mnt, f"/usr/bin/python3 -c 'import os\nfor _ in range(25): os.mkdir(\"{NAME}\"); os.chdir(\"{NAME}\")'")
+        check_in("is not kept", protofs("undo", "--yes", "--remove", cwd=mnt, ok=CONFLICT).out, "the plan")
