@@ -278,11 +278,29 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 	return r < 0 ? r : txn_delete(txn, victim_key(number));
 }
 
+/* What the quota must grant if the shelved INODE takes NAME. A file that it replaces makes room. */
+[[nodiscard]] static int growth_of_return(struct transaction *txn, const struct inode *inode,
+					  uint64_t directory, const char *name, uint64_t *ret)
+{
+	struct dir_entry entry;
+	struct inode replaced = {};
+
+	int r = dirent_find(txn->log->index, txn, directory, name, &entry);
+	if (r == 0)
+		r = txn_inode(txn, entry.inode, &replaced);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	*ret = size_minus(inode_allocated(inode->stored),
+			  replaced.links == 1 ? inode_allocated(replaced.stored) : 0);
+	return 0;
+}
+
 [[nodiscard]] static int link_once(struct tree *tree, uint64_t number, uint64_t directory,
 				   const char *name, bool replaces)
 {
 	struct transaction txn;
 	struct inode parent, inode;
+	uint64_t growth = 0;
 
 	int r = writeback_inode(tree->files, number);
 	if (r == 0)
@@ -294,6 +312,8 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 		r = -EPERM;
 	if (r == 0 && inode.links >= LINKS_MAX)
 		r = -EMLINK;
+	if (r == 0 && inode.flags & INODE_SHELVED)
+		r = growth_of_return(&txn, &inode, directory, name, &growth);
 	if (r == 0 && inode.links == 0)
 		r = end_orphan(&txn, number, &inode);
 	if (r == 0)
@@ -313,19 +333,22 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
 	txn.completes = true;
-	return txn_end(&txn, r);
+	return quota_end_txn(tree->gc, &txn, growth, r);
 }
 
 [[nodiscard]] static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
 				  const char *name, bool replaces)
 {
 	struct fetches fetches;
+	bool retried = false;
 	int r;
 
-	fetches_begin(&fetches);
-	do
-		r = link_once(tree, number, directory, name, replaces);
-	while (fetches_retry(&fetches, &r));
+	do {
+		fetches_begin(&fetches);
+		do
+			r = link_once(tree, number, directory, name, replaces);
+		while (fetches_retry(&fetches, &r));
+	} while (quota_retry(tree->gc, &retried, &r));
 	return r;
 }
 

@@ -21,9 +21,10 @@ static void advise_by_status(const struct subject *subject, char ret[static TIME
 		return;
 	const uint64_t deleted_s = json_get_uint(status, "undo_deleted_seconds");
 	if (deleted_s > 0)
-		(void)snprintf(ret, TIMELINE_ADVICE_SIZE,
-			       "; undo snapshots were deleted to free disk space, last at %s",
-			       time_spec_format(deleted_s * SECOND_NS, 0, time));
+		(void)snprintf(
+			ret, TIMELINE_ADVICE_SIZE,
+			"; earlier versions were deleted for lack of room on the disk or under the quota, last at %s",
+			time_spec_format(deleted_s * SECOND_NS, 0, time));
 }
 
 /* Returns nullptr unless the user may have meant other files. */

@@ -368,9 +368,12 @@ static const struct pass {
 		struct action *action = plan->actions[pass->ascends ? plan->count - 1 - i : i];
 		const int r = action->conflict ? 0 : pass->run(self, action);
 		if (r < 0)
-			return reterr_set(err, r, "'%.300s': %s",
-					  undo_show(plan->subject, action->old_path, shown),
-					  strerror(-r));
+			return reterr_set(
+				err, r, "'%.300s': %s",
+				undo_show(plan->subject, action->old_path, shown),
+				r == -EDQUOT
+					? "it would exceed the quota: delete files, or raise the quota with `protofs config set MNT quota=SIZE`"
+					: strerror(-r));
 		if (pass->run == take_slot)
 			progress_at(i + 1);
 	}

@@ -38,7 +38,7 @@ def run_load(args: argparse.Namespace, sockets: str, mnt: str, clock: WallClock 
                 held = max(held, stats(mnt)["snapshot_bytes"])
                 if clock:
                     clock.set(int((time.monotonic() - began) * (args.speedup - 1)))
-    errors = [line for line in errors_text(mnt).splitlines() if "undo snapshots were deleted" not in line]
+    errors = [line for line in errors_text(mnt).splitlines() if "earlier versions of files were deleted" not in line]
     check_eq((load.returncode, errors), (0, []), "the result of pgbench, and the mount's errors")
     rate = float(re.findall(r"tps = ([\d.]+)", report)[0])
     print(f"{rate:.0f} commits a second; snapshots held up to {held // MIB} MiB, and {stats(mnt)['snapshots']} remain")

@@ -10,7 +10,8 @@
  *  2. The journal fails no call, waits for no free space, and adds no flush. What it does not keep, it
  *     marks with JOURNAL_LOST.
  *  3. Entries expire oldest first, so no gap can hide a later change. Victims give way one by one.
- *  4. A victim counts neither against the quota nor as a file, and no snapshot holds it.
+ *  4. A victim counts neither against the quota nor as a file, and no snapshot holds it. Its return
+ *     needs room under the quota.
  */
 #ifndef PROTOFS_TREE_JOURNAL_JOURNAL_H
 #define PROTOFS_TREE_JOURNAL_JOURNAL_H

@@ -6,8 +6,8 @@ import struct
 
 import pytest
 
-from lib import PROTOFS, Store, check_eq, check_in, protofs, read, run
-from undo_lib import CONFLICT, command, log, mounted
+from lib import MIB, PROTOFS, Store, check, check_eq, check_in, protofs, random_bytes, read, run, wait_for, wait_released, write
+from undo_lib import CONFLICT, command, last_steps, log, mounted
 
 A, B = (["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"] for user in (2001, 2002))
 READ_KEPT = """
@@ -133,3 +133,41 @@ def test_a_new_tree_that_is_too_deep_is_a_conflict():
     with mounted() as mnt:
         command(mnt, f"/usr/bin/python3 -c 'import os\nfor _ in range(25): os.mkdir(\"{NAME}\"); os.chdir(\"{NAME}\")'")
         check_in("is not kept", protofs("undo", "--yes", "--remove", cwd=mnt, ok=CONFLICT).out, "the plan")
+
+
+@pytest.mark.parametrize("how", ["undo", "revert"])
+def test_a_file_returns_only_within_the_quota(how):
+    data = random_bytes(2 * MIB)  # within the share of the victims
+    with Store("--quota=10M") as store, store.mount() as mnt:
+        write(mnt / "file", data)
+        command(mnt, "rm file")
+        args = [how, last_steps(mnt) if how == "undo" else "file"]
+        wait_released(mnt)
+        write(mnt / "filler", bytes([1]) * 9 * MIB)
+        check_in("quota=SIZE", protofs(*args, cwd=mnt, ok=1).err, "the refusal")
+        check(not os.path.exists(mnt / "file"), "the file has returned")
+        protofs("config", "set", mnt, "quota=12M")
+        protofs(*args, cwd=mnt)
+        check_eq(read(mnt / "file"), data, "the file")
+
+
+def test_a_replaced_file_makes_room_for_the_one_that_returns():
+    old = random_bytes(2 * MIB)
+    with Store("--quota=10M") as store, store.mount() as mnt:
+        write(mnt / "file", old)
+        command(mnt, "head -c2M /dev/urandom >new; mv new file")
+        steps = last_steps(mnt)
+        wait_released(mnt)
+        write(mnt / "filler", random_bytes(7 * MIB))
+        protofs("undo", steps, "--yes", cwd=mnt)
+        check_eq(read(mnt / "file"), old, "the file")
+
+
+def test_revert_names_the_quota_when_victims_have_given_way():
+    with Store("--quota=10M") as store, store.mount() as mnt:
+        def has_given_way():
+            command(mnt, "head -c7M /dev/urandom >file; sync file; rm file")
+            wait_released(mnt)
+            return "were deleted" in protofs("status", mnt).out
+        wait_for(has_given_way, "victims give way")
+        check_in("under the quota", protofs("revert", mnt / "other", ok=1).err, "the advice")
