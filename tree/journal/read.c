@@ -64,7 +64,7 @@ int tree_journal_get(struct tree *tree, uint64_t number, struct buf *value,
 [[nodiscard]] static int may_look_up(struct tree_index *index, const struct journal_reader *reader,
 				     uint64_t number)
 {
-	struct found_link link;
+	struct found_link link = {};
 	struct inode inode;
 
 	int r = index_inode(index, number, &inode);

@@ -107,7 +107,7 @@ def test_a_user_undoes_a_change_of_another_users_file(mistake):
         command(mnt, "echo good >open/f; chmod 666 open/f; ln open/f open/link", A)
         command(mnt, mistake, B)
         protofs_as(B, mnt, "undo", "--yes")
-        check_eq([read(mnt / "open" / name) for name in ("f", "link")], [b"good\n"] * 2, "both names")
+        check_eq([read(mnt / f"open/{name}") for name in ("f", "link")], [b"good\n"] * 2, "both names")
 
 
 NAME = "d" * 200
