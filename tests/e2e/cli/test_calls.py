@@ -93,7 +93,8 @@ def results(way):
 
 
 def test_every_row_answers_alike_mounted_and_unmounted():
-    assert sorted(ROWS) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
+    only_mounted = ["journal", "caller"]  # log and undo take paths in a mount
+    assert sorted([*ROWS, *only_mounted]) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
     unmounted, mounted = map(results, ("unmounted", "mounted"))
     assert mounted == unmounted
     assert mounted["snapshot-list"] == [("one", MIB), ("two", 0), ("three", 0)]
