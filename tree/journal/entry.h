@@ -41,6 +41,9 @@ constexpr uint64_t JOURNAL_NOBODY = 0;
 constexpr uint64_t JOURNAL_EVERYBODY = 1;
 constexpr uint64_t JOURNAL_GROUPS = 2; /* is added to its id */
 
+/* In place of an entry's uid: it is not shown to its author for that alone. The step has the real one. */
+constexpr uint32_t JOURNAL_WITHHELD = UINT32_MAX;
+
 struct journal_entry {
 	struct tree_cursor cursor; /* the state after it */
 	int64_t time_ns;

@@ -7,6 +7,7 @@
 
 #include "base/model/format.h"
 #include "engine/format.h"
+#include "tree/acl.h"
 #include "tree/gc/victims.h"
 #include "tree/journal/place.h"
 #include "tree/journal/steps.h"
@@ -101,7 +102,6 @@ static struct stepping stepping(void)
 	CLEANUP(buf_done) struct buf rest = {.max = ITEM_VALUE_MAX};
 
 	entry->cursor.number = feed_next_number(txn, head);
-	entry->uid = author.id.uid;
 	const int r = journal_entry_append(entry, &rest);
 	const struct tree_change change = {.flags = entry->kind,
 					   .inode = entry->inode,
@@ -129,6 +129,7 @@ static struct stepping stepping(void)
 		step->entry = feed_next_number(txn, &head);
 		r = append_one(txn, &head,
 			       &(struct journal_entry){.kind = JOURNAL_STEP,
+						       .uid = author.id.uid,
 						       .step = step->number,
 						       .step_entry = step->entry,
 						       .data = author.bytes});
@@ -168,6 +169,7 @@ static struct journal_entry entry_of(enum journal_kind kind, uint64_t number,
 				     const struct inode *inode)
 {
 	return (struct journal_entry){.kind = kind,
+				      .uid = author.id.uid,
 				      .inode = number,
 				      .mode = inode->mode,
 				      .owner = inode->uid,
@@ -314,6 +316,15 @@ int journal_note_moved(struct transaction *txn, enum journal_kind kind,
 
 /* ---- Attributes ------------------------------------------------------------------------------ */
 
+/* The kernel does not say which link the author has used, so PLACE may be one that is closed to them. */
+static struct journal_entry at_any_link(struct journal_entry entry, const struct inode *inode,
+					const struct place *place)
+{
+	if (!S_ISDIR(inode->mode) && inode->links > 1 && place->audience != JOURNAL_EVERYBODY)
+		entry.uid = JOURNAL_WITHHELD;
+	return entry;
+}
+
 [[nodiscard]] static int append_attribute(struct transaction *txn, const struct stepping *at,
 					  struct inode inode, struct journal_entry entry)
 {
@@ -329,10 +340,12 @@ int journal_note_moved(struct transaction *txn, enum journal_kind kind,
 		entry.data.size = strnlen((const char *)entry.data.data, TREE_NAME_MAX / 2);
 		entry.flags |= JOURNAL_LOST;
 	}
-	if (r >= 0)
+	if (r >= 0) {
+		entry = at_any_link(entry, &inode, &place);
 		r = append(txn, at, &place, &entry);
-	else if (r == -ENAMETOOLONG)
+	} else if (r == -ENAMETOOLONG) {
 		r = append_too_deep(txn, at, &place);
+	}
 	steps_note_changed(at, entry.inode);
 	return only_fetch(r);
 }
@@ -373,6 +386,11 @@ int journal_note_xattr(struct transaction *txn, uint64_t number, const struct in
 	if (steps_has_made(&at, number) || buf_append(&data, name, strlen(name) + 1) < 0 ||
 	    (old && buf_append(&data, old->data, old->size) < 0))
 		return 0;
+	/* An ACL can let the author write what they may not read. */
+	const int acl = old ? xattr_probe(txn->log->index, number, ACL_ACCESS) : -ENODATA;
+	if (acl == FETCH_NEEDED)
+		return acl;
+	entry.uid = acl == -ENODATA ? entry.uid : JOURNAL_WITHHELD;
 	entry.flags = old ? JOURNAL_EXISTED : 0;
 	entry.data = buf_slice(&data);
 	return append_attribute(txn, &at, *before, entry);
@@ -399,7 +417,10 @@ int journal_note_xattr(struct transaction *txn, uint64_t number, const struct in
 		return txn_end(&txn, append_too_deep(&txn, at, &place));
 	if (r > 0)
 		r = txn_put_inode(&txn, entry->inode, &logged);
-	return txn_end(&txn, r < 0 ? r : append(&txn, at, &place, entry));
+	if (r < 0)
+		return txn_end(&txn, r);
+	const struct journal_entry written = at_any_link(*entry, &logged, &place);
+	return txn_end(&txn, append(&txn, at, &place, &written));
 }
 
 int journal_note_write(struct file *file, const struct inode *inode, enum journal_write kind,

@@ -39,6 +39,10 @@ def protofs_as(user, mnt, *args, ok=0):
         return run([*user, f"/proc/self/fd/{program.fileno()}", *args], cwd=mnt, ok=ok, pass_fds=[program.fileno()])
 
 
+def set_acl(path, entries):
+    os.setxattr(path, "system.posix_acl_access", struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *e) for e in entries))
+
+
 def set_xattr(path, value, name="user.a"):
     return f"""/usr/bin/python3 -c 'import os; os.setxattr("{path}", "{name}", b"{value}")'"""
 
@@ -80,11 +84,30 @@ def test_the_copy_of_an_overwritten_file_keeps_its_acl():
     entries = (0x01, 6, 0), (0x02, 0, 2002), (0x04, 4, 0), (0x10, 4, 0), (0x20, 4, 0)  # u::rw,u:2002:-,g::r,m::r,o::r
     with shared() as mnt:
         command(mnt, "echo SECRET >home/f; echo public >home/g", A)
-        os.setxattr(mnt / "home/f", "system.posix_acl_access", struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *e) for e in entries))
+        set_acl(mnt / "home/f", entries)
         command(mnt, "echo new >home/f; echo new >home/g", A)
         check_eq(kept_for(mnt, B), {"public"}, "what the denied user reads")
         protofs_as(A, mnt, "undo", "--yes")
         check_eq(read(mnt / "home/f"), b"SECRET\n", "the file after its owner's undo")
+
+
+@as_root
+def test_a_write_does_not_show_a_private_link():
+    with shared() as mnt:
+        command(mnt, "echo 1 >open/f; chmod 666 open/f; ln open/f closed/SECRET", A)
+        command(mnt, "echo 2 >open/f", B)
+        check("SECRET" not in protofs_as(B, mnt, "log", "--all").out, "the private name is in the log")
+        check_eq(log(mnt)[0]["uid"], 2002, "the author, for root")
+
+
+@as_root
+def test_an_acl_that_only_allows_writing_shows_no_old_attribute():
+    entries = (0x01, 6, 0), (0x02, 2, 2002), (0x04, 6, 0), (0x10, 6, 0), (0x20, 0, 0)  # u::rw,u:2002:w,g::rw,m::rw,o::-
+    with shared() as mnt:
+        command(mnt, f"touch open/f; {set_xattr('open/f', 'SECRET')}", A)
+        set_acl(mnt / "open/f", entries)
+        command(mnt, set_xattr("open/f", "new"), B)
+        check("attributes" not in protofs_as(B, mnt, "log", "--all").out, "the entry with the old value is shown")
 
 
 @as_root
