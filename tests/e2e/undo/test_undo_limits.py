@@ -107,7 +107,8 @@ def test_an_acl_that_only_allows_writing_shows_no_old_attribute():
         command(mnt, f"touch open/f; {set_xattr('open/f', 'SECRET')}", A)
         set_acl(mnt / "open/f", entries)
         command(mnt, set_xattr("open/f", "new"), B)
-        check("attributes" not in protofs_as(B, mnt, "log", "--all").out, "the entry with the old value is shown")
+        authors = [json.loads(line)["uid"] for line in protofs_as(B, mnt, "log", "--all", "--json").out.splitlines()]
+        check(2002 not in authors and log(mnt)[0]["uid"] == 2002, "the entry with the old value is shown to its author")
 
 
 @as_root
