@@ -6,6 +6,7 @@
 
 #include "base/lock.h"
 #include "tree/gc/collector.h"
+#include "tree/log/xattr_item.h"
 
 constexpr int AGING_HOURS = 24;
 
@@ -128,16 +129,6 @@ struct inode inode_new(const struct transaction *txn, const struct tree_new *wan
 /* xattr.c. A function that is passed INODE updates it, and the caller puts it. */
 constexpr char XATTR_CAPABILITY[] =
 	"security.capability"; /* removed together with the set-id bits */
-/* Returns 0 if the attribute exists, and -ENODATA if not. */
-[[nodiscard]] int xattr_probe(struct tree_index *index, uint64_t inode, const char *name);
-[[nodiscard]] int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
-			    const char *name, struct slice value);
-/* Gives the inode NUMBER the access ACL of FROM, if that has one. */
-[[nodiscard]] int acl_copy(struct transaction *txn, uint64_t from, uint64_t number,
-			   struct inode *inode);
-/* Succeeds also if the attribute does not exist. */
-[[nodiscard]] int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode,
-			     const char *name);
 /* After a chmod: copies the new permission bits into the access ACL. */
 [[nodiscard]] int acl_follow_mode(struct transaction *txn, uint64_t number, struct inode *inode);
 /* Applies the default ACL of PARENT to a new inode, or UMASK if there is none. */

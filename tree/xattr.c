@@ -1,211 +1,16 @@
-/*
- * Extended attributes. Each is an item keyed by the hash of its name, with linear probing.
- *
- * A short value is inline: {u8 name length, name, value}. A longer one is stored like file data,
- * under the extent map of chunk CHUNKS_OF_XATTRS | hash; the item is {u8 0, u8 name length, name}.
- */
+/* Sets, gets and lists extended attributes, and applies ACLs. tree/log/xattr_item.c stores them. */
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 
-#include "base/hash.h"
-#include "base/invariant.h"
 #include "base/model/errors.h"
 #include "tree/acl.h"
 #include "tree/journal/note.h"
 
-constexpr int INLINE_MAX = 1024;  /* the largest inline value */
 constexpr int READ_TRIES_MAX = 8; /* garbage collection may relocate a value during a read */
 
-/* ---- Items ---------------------------------------------------------------------------------- */
-
-/* A decoded item. The name of a malformed one is empty. */
-struct stored {
-	struct slice name, value;
-	bool in_pages;
-};
-
-static struct stored stored_of(struct slice item)
-{
-	struct stored stored = {.in_pages = item.size > 0 && item.data[0] == 0};
-	size_t header = stored.in_pages ? 2 : 1;
-
-	if (item.size < header || item.size - header < item.data[header - 1])
-		return (struct stored){};
-	stored.name = (struct slice){.data = item.data + header, .size = item.data[header - 1]};
-	stored.value = (struct slice){.data = stored.name.data + stored.name.size,
-				      .size = item.size - header - stored.name.size};
-	return stored;
-}
-
-struct attribute {
-	const char *name;
-	size_t size; /* of the name */
-	bool found, in_pages;
-	uint64_t hash;
-	struct buf *value; /* may be nullptr */
-	int result;
-};
-
-static bool match(void *arg, const struct item *item)
-{
-	struct attribute *attribute = arg;
-	struct stored stored = stored_of(item->value);
-
-	if (stored.name.size == 0) {
-		attribute->result = -EBADMSG;
-		return false;
-	}
-	if (stored.name.size != attribute->size ||
-	    memcmp(stored.name.data, attribute->name, attribute->size) != 0)
-		return true;
-	attribute->found = true;
-	attribute->in_pages = stored.in_pages;
-	attribute->hash = key_rest(item->key);
-	if (attribute->value)
-		attribute->result =
-			buf_append(attribute->value, stored.value.data, stored.value.size);
-	return false;
-}
-
-static struct attribute find(struct tree_index *index, uint64_t inode, const char *name,
-			     struct buf *value)
-{
-	struct attribute attribute = {.name = name, .size = strlen(name), .value = value};
-	int r = index_each(index, key_of(ITEM_XATTR, inode, 0), match, &attribute);
-	if (r < 0)
-		attribute.result = r;
-	return attribute;
-}
-
-int xattr_probe(struct tree_index *index, uint64_t inode, const char *name)
-{
-	const struct attribute attribute = find(index, inode, name, nullptr);
-	return attribute.found || attribute.result < 0 ? attribute.result : -ENODATA;
-}
-
-/* ---- Values in pages ------------------------------------------------------------------------ */
-
-static struct key pages_key(uint64_t inode, uint64_t hash)
-{
-	return key_of(ITEM_MAP, inode, CHUNKS_OF_XATTRS | hash);
-}
-
-/* -ENOENT: the value has no extent map. */
-[[nodiscard]] static int pages_map(struct tree_index *index, struct key key, struct extent_map *ret)
-{
-	struct item_copy item;
-	int r = index_get(index, key, &item);
-	return r < 0 ? r : map_parse(item.value, ret);
-}
-
-/* -ENOENT: the value was changed or relocated, and the caller must retry. */
-[[nodiscard]] static int pages_read(struct tree_index *index, uint64_t inode, uint64_t hash,
-				    struct buf *ret)
-{
-	struct extent_map map;
-	size_t size = ret->size;
-
-	int r = pages_map(index, pages_key(inode, hash), &map);
-	if (r == 0)
-		r = buf_reserve(ret, (size_t)map_stored(&map));
-	for (unsigned i = 0; r == 0 && i < map.count; i++) {
-		const struct extent *extent = &map.extents[i];
-		r = segment_read_pointer(index, extent->pointer, ret->data + size,
-					 (size_t)extent_stored(extent));
-		size += (size_t)extent_stored(extent);
-	}
-	if (r == 0)
-		ret->size = size;
-	return r;
-}
-
-[[nodiscard]] static int pages_drop(struct transaction *txn, uint64_t number, struct inode *inode,
-				    uint64_t hash)
-{
-	struct extent_map map;
-	int r = pages_map(txn->log->index, pages_key(number, hash), &map);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	inode->stored -= map_stored(&map);
-	return txn_delete(txn, pages_key(number, hash));
-}
-
-/* Embeds the value in the transaction. */
-[[nodiscard]] static int pages_put(struct transaction *txn, uint64_t number, struct inode *inode,
-				   uint64_t hash, struct slice value)
-{
-	size_t pages = (value.size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
-	struct extent_map map = {.count = 1};
-
-	map.extents[0] = (struct extent){
-		.pages = (uint8_t)pages,
-		.missing = (uint16_t)(pages * PAGE_SIZE_ - value.size),
-	};
-	int r = txn_embed(txn, value.data, value.size, &map.extents[0].pointer);
-	return r < 0 ? r : txn_put_map(txn, number, inode, CHUNKS_OF_XATTRS | hash, 0, &map);
-}
-
 /* ---- Setting and removing -------------------------------------------------------------------- */
-
-int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode, const char *name)
-{
-	struct attribute attribute = find(txn->log->index, number, name, nullptr);
-	if (!attribute.found)
-		return attribute.result;
-	int r = attribute.in_pages ? pages_drop(txn, number, inode, attribute.hash) : 0;
-	return r < 0 ? r : txn_delete(txn, key_of(ITEM_XATTR, number, attribute.hash));
-}
-
-int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, const char *name,
-	      struct slice value)
-{
-	uint8_t item[2 + TREE_NAME_MAX + INLINE_MAX];
-	struct attribute attribute = find(txn->log->index, number, name, nullptr);
-	struct item_copy existing;
-	size_t size = 0;
-	int r = attribute.result;
-
-	if (r < 0)
-		return r;
-	invariant(attribute.size <= TREE_NAME_MAX && value.size <= TREE_XATTR_MAX);
-	if (!attribute.found) {
-		attribute.hash = hash64_of(name, attribute.size) & (CHUNKS_OF_XATTRS - 1);
-		while ((r = txn_get(txn, key_of(ITEM_XATTR, number, attribute.hash), &existing)) ==
-		       0)
-			attribute.hash++;
-		r = r == -ENOENT ? 0 : r;
-	}
-	if (attribute.in_pages)
-		r = pages_drop(txn, number, inode, attribute.hash);
-	if (r == 0 && value.size > INLINE_MAX)
-		r = pages_put(txn, number, inode, attribute.hash, value);
-	if (r < 0)
-		return r;
-	if (value.size > INLINE_MAX)
-		item[size++] = 0;
-	item[size++] = (uint8_t)attribute.size;
-	memcpy(item + size, name, attribute.size);
-	size += attribute.size;
-	if (value.size > 0 && value.size <= INLINE_MAX) {
-		memcpy(item + size, value.data, value.size);
-		size += value.size;
-	}
-	return txn_put(txn, key_of(ITEM_XATTR, number, attribute.hash), item, size);
-}
-
-int acl_copy(struct transaction *txn, uint64_t from, uint64_t number, struct inode *inode)
-{
-	CLEANUP(buf_done) struct buf acl = {.max = TREE_XATTR_MAX};
-	const struct attribute attribute = find(txn->log->index, from, ACL_ACCESS, &acl);
-
-	if (!attribute.found || attribute.result < 0)
-		return attribute.result;
-	const int r = attribute.in_pages ? pages_read(txn->log->index, from, attribute.hash, &acl)
-					 : 0;
-	return r < 0 ? r : xattr_put(txn, number, inode, ACL_ACCESS, buf_slice(&acl));
-}
 
 /* An access ACL also sets the mode, and is not stored if the mode expresses all of it. */
 [[nodiscard]] static int set(struct transaction *txn, uint64_t number, struct inode *inode,
@@ -231,8 +36,9 @@ int acl_copy(struct transaction *txn, uint64_t from, uint64_t number, struct ino
 	int r = 0;
 
 	if (journal_has_author()) {
-		struct attribute old = find(tree->index, number, name, &value);
-		r = old.in_pages ? pages_read(tree->index, number, old.hash, &value) : old.result;
+		struct xattr_found old = xattr_find(tree->index, number, name, &value);
+		r = old.in_pages ? xattr_read_pages(tree->index, number, old.hash, &value)
+				 : old.result;
 		const struct slice bytes = buf_slice(&value);
 		if (r == 0)
 			r = journal_note_xattr(txn, number, inode, name,
@@ -357,7 +163,7 @@ static int set_space(struct tree *tree, const char *name, struct slice value, bo
 	struct fetches fetches;
 	int r;
 
-	if (value.size > INLINE_MAX)
+	if (value.size > XATTR_INLINE_MAX)
 		return -E2BIG;
 	fetches_begin(&fetches);
 	do
@@ -382,10 +188,10 @@ int tree_defer_space_xattr(struct tree *tree, const char *name, struct slice val
 [[nodiscard]] static int get(struct tree_index *index, uint64_t inode, const char *name,
 			     struct buf *ret)
 {
-	struct attribute attribute = find(index, inode, name, ret);
+	struct xattr_found attribute = xattr_find(index, inode, name, ret);
 	if (!attribute.found)
 		return attribute.result < 0 ? attribute.result : -ENODATA;
-	return attribute.in_pages ? pages_read(index, inode, attribute.hash, ret)
+	return attribute.in_pages ? xattr_read_pages(index, inode, attribute.hash, ret)
 				  : attribute.result;
 }
 
@@ -439,7 +245,7 @@ struct names {
 static bool list_name(void *arg, const struct item *item)
 {
 	struct names *names = arg;
-	struct slice name = stored_of(item->value).name;
+	struct slice name = xattr_item_of(item->value).name;
 	names->result = name.size ? buf_append(names->out, name.data, name.size) : -EBADMSG;
 	if (names->result == 0)
 		names->result = buf_append(names->out, "", 1);

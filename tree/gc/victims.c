@@ -9,7 +9,7 @@
 #include <protofs/clock.h>
 
 #include "base/clock.h"
-#include "tree/core.h"
+#include "tree/log/xattr_item.h"
 
 constexpr int REMOVAL_OFFSET = 9;
 constexpr int VALUE_SIZE = REMOVAL_OFFSET + sizeof(uint64_t);
