@@ -77,9 +77,14 @@ def undelete(world: World, kind: str, source: str) -> None:
     flags = ["--local"] * (source == "snapshot")
     found = [version for version in ask(world, "history", path, *flags) if not version["deleted"]]
     check_eq([version["size"] for version in reversed(found)], list(map(len, versions)), f"the versions of {path}")
-    for when, data in ([], versions[1]), (["--at", found[1]["time"]], versions[0]), ([], versions[1]):
-        temporary.append(ask(world, "revert", path, *when, *flags)["saved"])
+
+    def revert(data: bytes, *options: str) -> None:
+        temporary.append(ask(world, "revert", path, *options)["saved"])
         check_eq(lib.read(f"{owner.mnt}/{path}"), data, f"{path} after a revert")
+
+    revert(versions[1], *flags)
+    revert(versions[0], "--at", found[1]["time"], *flags)
+    revert(versions[1], "--snapshot", temporary[-1])
     if "no_undo" not in world.traits:  # then the undeletion has taken a snapshot too, which saves no version
         temporary += [one for one in os.listdir(f"{views_of(owner.mnt)}/snap") if one.startswith("before-revert-") and one not in temporary]
     delete_snapshots(world, *temporary)
