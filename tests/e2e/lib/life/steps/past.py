@@ -61,7 +61,8 @@ def roll_back_records(world: World) -> None:
 @step(3, "file record", {"snapshot": "", "bucket": "-short_retention"})
 def undelete(world: World, kind: str, source: str) -> None:
     """Two versions outlast their deletion and a collection. The second revert is undone."""
-    owner, name, temporary = world.owner, f"{world.new_name(SECRET)}.json", []
+    owner, name = world.owner, f"{world.new_name(SECRET)}.json"
+    temporary: list[str] = []
     path = name if kind == "file" else f"atoms/in/{name}"
     versions = [json.dumps({"name": SECRET * count, "link": None}).encode() for count in (1, 2)]
     for data in versions:
