@@ -18,7 +18,8 @@ REFUSE = ["put PATH atom", "put PATH --lines atom", "ls PATH", "ls PATH cloud", 
           "backup PATH out", "clone PATH out", "export PATH --to out", "export PATH --at 1s --to out", "restore PATH out --at 1s",
           "probe PATH --size 0", "cluster status PATH"]
 # These have reasons of their own.
-FAIL = ["umount PATH", "cache pin PATH", "cache evict PATH", "branch PATH MNT/new", "restore PATH out", "destroy PATH", "init PATH",
+FAIL = ["log PATH", "undo PATH",
+        "umount PATH", "cache pin PATH", "cache evict PATH", "branch PATH MNT/new", "restore PATH out", "destroy PATH", "init PATH",
         "create PATH", "mount PATH empty", "bench PATH", "fsck PATH --repair", "cluster create PATH --listen 127.0.0.1:0"]
 ELSEWHERE = {"history", "revert", "nfs", "run", "version"}  # see test_going_back.py, test_nfs.py and test_cluster_run.py
 

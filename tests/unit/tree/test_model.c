@@ -303,7 +303,7 @@ static void note_writeback(struct model *model, int node)
 {
 	struct tree_attr attr;
 
-	if (!model->journals || node < DIRECTORIES ||
+	if (!model->journals || node < DIRECTORIES || node >= NODES ||
 	    tree_attr(model->tree, model->nodes[node].inode, &attr) < 0 || !attr.settled)
 		return;
 	log_node(&model->nodes[node]);
