@@ -74,7 +74,7 @@ def test_a_file_that_is_not_named_is_destroyed_only_after_a_question(mnt, mistak
     assert describe(mnt) == before
 
 
-@pytest.mark.parametrize("writer", ["sleep 1.2; echo bad", "echo bad; sleep 1.2; echo worse"])
+@pytest.mark.parametrize("writer", ["sleep 1.2; echo bad", "echo bad; sleep 1.2; echo worse"])  # sleeps: a slow writer
 def test_a_slow_writer_leaves_no_partial_version(mnt, writer):
     command(mnt, "echo good >f")
     command(mnt, f"({writer}) >f")

@@ -22,7 +22,8 @@ def prepared(*setup):
 
 @pytest.mark.parametrize("mistake", [
     pytest.param("rm -r src", marks=pytest.mark.short), "rm notes && mv src x", "find . -name '*.h' | xargs -n1 rm",
-    "for f in src/*.c; do sleep .3; mv $f $f.txt; done", "sh -c 'rm notes; sleep 1.5; rm -r src'", "cd src; rm -r ../src"])
+    "for f in src/*.c; do sleep .3; mv $f $f.txt; done", "sh -c 'rm notes; sleep 1.5; rm -r src'",  # sleeps: slow mistakes
+    "cd src; rm -r ../src"])
 def test_names_return_at_once(mistake):
     with prepared() as (mnt, shell, before):
         shell.type(mistake)
@@ -59,7 +60,7 @@ def test_a_file_that_was_made_on_the_same_line_returns():
 
 def test_a_command_that_still_runs_is_refused():
     with prepared() as (mnt, shell, _):
-        shell.type("sh -c 'rm notes; sleep 600; true' &")
+        shell.type("sh -c 'rm notes; sleep 1000; true' &")
         wait_for(lambda: not os.path.exists(mnt / "notes"), "the deletion")
         check_in("still runs", shell.type("protofs undo", ok=1).out, "the refusal")
         shell.type("kill %1; wait")
@@ -68,9 +69,9 @@ def test_a_command_that_still_runs_is_refused():
 def test_a_server_a_history_and_a_prompt_hide_no_mistake():
     need("git")
     prompt = "HISTFILE=$PWD/.history; PROMPT_COMMAND='history -a; git status >/dev/null'"
-    with prepared(GIT, prompt, "(while sleep .2; do date >beat; done) &") as (mnt, shell, _):
+    with prepared(GIT, prompt, "(while sleep .2; do date >beat; done) &") as (mnt, shell, _):  # sleeps: a heartbeat
         shell.type("rm -r src")
-        shell.type("sleep 1.5; ls")
+        shell.type("sleep 1.5; ls")  # sleeps: the heartbeat goes on after the mistake
         shell.type("protofs undo")
         check(os.path.exists(mnt / "src/lib/1.h"), "the directory has not returned")
         shell.type("kill %1; wait")
