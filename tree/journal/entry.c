@@ -98,7 +98,7 @@ int journal_entry_parse(const struct tree_change *change, struct journal_entry *
 		return -EBADMSG;
 	*ret = (struct journal_entry){.cursor = change->cursor,
 				      .time_ns = change->time_ns,
-				      .kind = change->flags,
+				      .kind = (enum journal_kind)change->flags,
 				      .flags = (uint32_t)numbers[FLAGS],
 				      .step = numbers[STEP],
 				      .step_entry = change->cursor.number - numbers[DISTANCE],

@@ -1,4 +1,5 @@
 """The names in atoms/in are stored, replicated and uploaded."""
+import contextlib
 import ctypes
 import errno
 import json
@@ -206,7 +207,8 @@ def test_a_full_disk_keeps_the_acknowledged_names():
                     want[str(i)] = bytes(60_000)
 
             check_errno(errno.ENOSPC, "more than fits", fill)
-            os.unlink(mnt / f"atoms/by-name/{len(want)}")
+            with contextlib.suppress(FileNotFoundError):  # a failed write discards the record, and a failed fsync may not
+                os.unlink(mnt / f"atoms/by-name/{len(want)}")
             os.unlink(mnt / f"atoms/by-name/{want.popitem()[0]}")
             run(["mount", "-o", "remount,size=256M", top])
             check_lasting(mnt, want)

@@ -222,6 +222,7 @@ class Model:
             raise OSError(errno.ESTALE, "the record has changed")
         data = self.stored(name) + file.unpublished if file.kind is Kind.APPEND else file.data()
         if not data and not is_current and file.kind is Kind.REPLACE:
+            file.changed = False
             return
         self._store(name, data)
         if is_current or file.kind is not Kind.APPEND:
