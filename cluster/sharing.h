@@ -15,7 +15,14 @@
 void cluster_use_read_leases(struct cluster *cluster, bool enabled);
 /* Whether the store has every acknowledged change. Also true if leases are not in use. */
 bool cluster_has_read_lease(struct cluster *cluster);
-/* Waits for that. -ETIMEDOUT; -EINTR: CALLER is gone; -ECANCELED: the barrier was stopped; -EIO: this member was removed. */
+/* Until when changes wait for this member. 0 if leases are not in use. */
+uint64_t cluster_read_lease_end(struct cluster *cluster);
+/*
+ * Follower: calls PREPARE, without locks, before it tells the leader what it has. With nullptr, it stops
+ * that, and waits for the calls in progress.
+ */
+void cluster_prepare_acks(struct cluster *cluster, void (*prepare)(void *arg), void *arg);
+/* Waits for a lease. -ETIMEDOUT; -EINTR: CALLER is gone; -ECANCELED: the barrier was stopped; -EIO: this member was removed. */
 [[nodiscard]] int cluster_await_read_lease(struct cluster *cluster,
 					   const struct remote_caller *caller, uint64_t wait_ms);
 /* Counts the messages that have changed a follower's store. Each counts before it is acknowledged. */

@@ -289,6 +289,16 @@ static uint64_t arrivals(void *arg)
 	return cluster_arrivals(((struct self *)arg)->cluster);
 }
 
+static uint64_t lease_end(void *arg)
+{
+	return cluster_read_lease_end(((struct self *)arg)->cluster);
+}
+
+static void prepare_acks(void *arg, void (*prepare)(void *mount), void *mount)
+{
+	cluster_prepare_acks(((struct self *)arg)->cluster, prepare, mount);
+}
+
 static bool is_silent(void *arg, uint32_t node)
 {
 	return cluster_is_silent(((struct self *)arg)->cluster, node);
@@ -453,6 +463,8 @@ static struct fs_sharing sharing_of(struct self *self)
 		.has_lease = has_lease,
 		.await_lease = await_lease,
 		.arrivals = arrivals,
+		.lease_end = lease_end,
+		.prepare_acks = prepare_acks,
 		.is_silent = is_silent,
 		.ask_for_holds = ask_for_holds,
 		.report_holds = report_holds,

@@ -9,6 +9,7 @@
 #include "fs/core/core.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/core/reply/open_table.h"
+#include "fs/fuse/process.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/shared/lock_table.h"
 #include "fs/shared/locks.h"
@@ -167,11 +168,32 @@ int database_guard_write(struct fs_request *request, uint64_t handle, const char
 		"start it through `protofs run`, or mount every member with -o fence_programs");
 }
 
+/* Whether the caller may be a PostgreSQL that takes a running server's file NAME for a leftover. */
+static bool may_be_starting(struct fs_request *request, const char *name)
+{
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+	const uint64_t directory = request->id == NODE_TOP ? TREE_TOP
+							   : node_tree_inode(request->id);
+	struct tree_attr attr;
+	char head[32];
+	size_t size = 0;
+	pid_t process;
+
+	if (request_process(request, &process) == 0 && !process_is_named(process, "postgres") &&
+	    !process_is_named(process, "postmaster"))
+		return false;
+	request_block_unrepeatable(request);
+	return tree_lookup(tree, directory, name, &attr) == 0 && S_ISREG(attr.mode) &&
+	       (tree_read(tree, attr.inode, head, sizeof(head), 0, &size) < 0 ||
+		names_server(head, size));
+}
+
 int database_guard_remove(struct fs_request *request, const char *name)
 {
-	if (!is_pid_file(request, name) || request->fs->options.role != FS_ROLE_FOLLOWER)
+	if (!is_pid_file(request, name) || request->fs->options.role != FS_ROLE_FOLLOWER ||
+	    !may_be_starting(request, name))
 		return 0;
 	return reterr_set(&request->err, -EPERM,
-			  "PostgreSQL may be running on the leader, so only that member can "
-			  "remove postmaster.pid. Start it through `protofs run`");
+			  "PostgreSQL may be running on the leader, so no server here can "
+			  "remove its postmaster.pid. Start it through `protofs run`");
 }

@@ -24,7 +24,7 @@ void database_guard_note_lock(struct fs_request *request, const struct file_lock
 /* -EPERM: likewise with writers=leader, for DATA at the start of the file with the kernel's HANDLE. */
 [[nodiscard]] int database_guard_write(struct fs_request *request, uint64_t handle,
 				       const char *data, size_t size);
-/* -EPERM: NAME may be the pid file of a PostgreSQL on the leader, so it must stay. */
+/* -EPERM: a starting PostgreSQL may be removing NAME, the pid file of a server on the leader. */
 [[nodiscard]] int database_guard_remove(struct fs_request *request, const char *name);
 
 #endif

@@ -19,6 +19,7 @@
 #include "fs/core/reply/reply.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/grants.h"
 #include "fs/space/space.h"
 #include "tree/acl.h"
 #include "tree/tree.h"
@@ -30,6 +31,7 @@ static void dispatch_forget_one(struct fs *fs, uint64_t id, uint64_t count)
 {
 	if (node_kind(id) == NODE_TREE)
 		view_tree_forget(fs, id);
+	grants_forget(fs, id);
 	if (node_kind(id) != NODE_ALLOCATED || id < NODE_FIXED_MAX)
 		return;
 	struct node *node = node_get_for_kernel(fs->nodes, id);
@@ -63,6 +65,10 @@ static void dispatch_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_inf
 	/* A read beyond the new end of the file sends no other request. */
 	if (r == 0 && info)
 		r = followed_check_read(&request, handle, 0, false);
+	if (r == 0)
+		r = grants_await_gate(&request, id);
+	if (r == 0)
+		grants_give(&request, nullptr, &entry);
 	if (r < 0)
 		reply_error(&request, r);
 	else

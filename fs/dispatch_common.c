@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <sys/mount.h>
 
+#include "base/clock.h"
 #include "engine/engine.h"
 #include "fs/atoms/views.h"
 #include "fs/core/caller.h"
@@ -36,7 +37,10 @@ const struct view *dispatch_begin_any(struct fs_request *request, fuse_req_t req
 	atomic_init(&request->wait.signalled, false);
 	request->wait.has_grace = false;
 	request->reply_lost = request->uncommitted = request->writeback = request->datasync = false;
+	request->is_split = request->is_cached = false;
 	request->progress = (struct request_progress){};
+	request->began_ms = fs->grants ? clock_now_ms() : 0;
+	request->replayed = fs->replayed;
 	request_observe_waits(request);
 
 	if (!request->node && node_kind(id) == NODE_ALLOCATED)

@@ -1,6 +1,7 @@
 /* Requests about directories and names in them. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -20,6 +21,8 @@
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "fs/shared/bucket_sync.h"
+#include "fs/shared/directory_locks.h"
+#include "fs/shared/grants.h"
 #include "fs/shared/moves.h"
 #include "tree/hidden.h"
 
@@ -104,6 +107,18 @@ static int lookup_by_handle(struct fs_request *request, const char *name, struct
 	return r == -ENOENT ? -ESTALE : r;
 }
 
+/* The gate of a directory may wait for a lock that this lookup holds. */
+static int show_found(struct fs_request *request, const char *name, struct entry *entry)
+{
+	int r = S_ISREG(entry->attr.st_mode) ? grants_await_gate(request, entry->id) : 0;
+
+	if (r == 0)
+		r = moves_look_up(request, name, entry);
+	if (r == 0)
+		grants_give(request, name, entry);
+	return r;
+}
+
 static int lookup_by_name(struct fs_request *request, const struct view *view, const char *name,
 			  struct entry *ret)
 {
@@ -111,7 +126,7 @@ static int lookup_by_name(struct fs_request *request, const struct view *view, c
 	const int r = view->lookup(request, key_in(request->id, name, key), ret);
 
 	if (r != -ENOENT && (r < 0 || ret->id != 0))
-		return r < 0 ? r : moves_look_up(request, name, ret);
+		return r < 0 ? r : show_found(request, name, ret);
 	const int found = gitignore_lookup(request, name, ret);
 	return found == 0 ? r : found < 0 ? found : 0;
 }
@@ -192,7 +207,7 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 	if (caching)
 		readdir_cache_begin(request.fs->readdir_cache, &read);
 
-	struct listing listing = {.req = req, .fs = request.fs, .plus = plus};
+	struct listing listing = {.req = req, .fs = request.fs, .request = &request, .plus = plus};
 	listing.size = size < FS_SCRATCH_SIZE ? size : FS_SCRATCH_SIZE;
 	listing.data = workers_scratch(listing.size);
 	uint64_t self = 0, parent = 0;
@@ -314,6 +329,8 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	if (r == 0)
 		r = database_guard_create(&request, name, info->flags);
 	if (r == 0)
+		r = directory_locks_admit(&request, true);
+	if (r == 0)
 		r = view->create(&request, unnamed ? nullptr : key_in(parent, name, key),
 				 masked(&request, view, mode), info->flags, &entry, &opened);
 	if (r < 0) {
@@ -327,7 +344,8 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	r = dispatch_commit(&request, parent, r);
 	if (r < 0)
 		reply_error(&request, r);
-	if (r < 0 || !reply_create(&request, &entry, &opened, info->flags))
+	if (r < 0 ||
+	    !reply_create(&request, unnamed ? nullptr : name, &entry, &opened, info->flags))
 		dispatch_close(&request, entry.id, node, opened.handle, info->flags);
 	if (node)
 		node_unref(fs->nodes, node, 1);
@@ -336,9 +354,11 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 
 /* Replies with R to a request that creates NAME in PARENT. */
 static void reply_made(struct fs_request *request, int r, uint64_t parent, const char *name,
-		       const struct entry *entry)
+		       struct entry *entry)
 {
 	r = dispatch_commit(request, parent, r);
+	if (r == 0)
+		grants_give(request, name, entry);
 	if (r < 0)
 		reply_error(request, r);
 	else
@@ -524,16 +544,14 @@ void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, f
 	const char *old = key_in(from_parent, from, keys[0]), *new = key_in(to_parent, to, keys[1]);
 	moves_forget(&request, from);
 	int r = change_begin(&request, view, view->rename || view->move, "renaming");
-	if (r == 0)
-		r = database_guard_remove(&request, from);
-	if (r == 0)
-		r = database_guard_remove(&request, to);
 	if (r == 0 && view->move)
 		r = view->move(&request, old, to_parent, new, flags);
 	else if (r == 0)
 		r = node_top(from_parent) == node_top(to_parent)
 			    ? view->rename(&request, old, new, flags)
 			    : refuse_move(&request, view, old, to_parent, to);
+	if (r == 0)
+		grants_rename(&request, from, to_parent, to, flags & RENAME_EXCHANGE);
 	reply_error(&request, dispatch_commit(&request, from_parent, r));
 	dispatch_refresh_name(&request, from_parent, from);
 	dispatch_refresh_name(&request, to_parent, to);
@@ -550,5 +568,8 @@ void dispatch_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char 
 	int r = change_begin(&request, view, view->link != nullptr, "hard links");
 	if (r == 0)
 		r = view->link(&request, id, name, &entry);
+	if (grants_cover(request.fs,
+			 id)) /* the kernel takes this reply even after an invalidation */
+		entry.attr_timeout = FS_NEVER;
 	reply_made(&request, r, parent, name, &entry);
 }

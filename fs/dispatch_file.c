@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "fs/atoms/record.h"
 #include "fs/core/cluster/flock.h"
@@ -14,6 +15,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/shared/bucket_sync.h"
 #include "fs/shared/buffers.h"
+#include "fs/shared/directory_locks.h"
 #include "fs/shared/locks.h"
 #include "fs/shared/moves.h"
 
@@ -28,6 +30,8 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	int r = moves_open(&request);
 	if (r == 0 && open_changes(info->flags))
 		r = dispatch_may_change(&request, view);
+	if (r == 0 && open_changes(info->flags))
+		r = directory_locks_admit(&request, false);
 	if (r == 0 && view->open)
 		r = view->open(&request, info->flags, &opened);
 	if (r < 0) {
@@ -126,7 +130,11 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
+	const size_t page_size = (size_t)getpagesize(), in_page = (size_t)offset % page_size;
 	request.writeback = info->writepage;
+	request.is_cached = !info->writepage && info->lock_owner == 0;
+	/* A write that begins within a page that is not cached comes in two parts. */
+	request.is_split = request.is_cached && in_page > 0 && in_page + size == page_size;
 	/* Like a buffer, a mapped page is still sent after a return to writers=leader. */
 	const bool was_accepted = info->writepage && fs_follows(request.fs) &&
 				  !fs_is_shared(request.fs) && fs_sends_updates(request.fs, id);
@@ -165,6 +173,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	struct fs_request request;
 	const struct view *view;
 	struct fs *fs = fuse_req_userdata(req);
+	const uint64_t handle = info->fh;
 
 	followed_flush(fs, id, info->lock_owner);
 	if (open_table_flushes_only_locks(fs, info->fh)) {
@@ -181,7 +190,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 	int r = view->flush ? view->flush(&request, info->fh) : 0;
 	if (r == 0 && commits && fs_sends_updates(fs, id))
 		r = buffers_close(&request, info->fh);
-	if (r != -ECANCELED && fs->locks && locks_close(&request, info->lock_owner) < 0)
+	if (r != -ECANCELED && fs->locks && locks_close(&request, info->lock_owner, handle) < 0)
 		r = r < 0 ? r : -ECANCELED;
 	/* The close of a record has stored its name in atoms/in. */
 	const uint64_t changed = view == &view_draft ? NODE_ATOMS_IN : id;

@@ -140,6 +140,8 @@ static int set_flock(struct fs_request *request, struct file_lock wanted, bool w
 		wanted.pid = (uint32_t)process;
 	if (!request->fs->locks && wanted.mode != LOCK_MODE_EXCLUSIVE)
 		return set_lock(request, &wanted, waits);
+	if (waits && request->fs->locks && !locks_has_owner(request, &wanted))
+		return set_lock(request, &wanted, true);
 	if (waits && request->fs->locks)
 		request_wait(request);
 	int r = set_lock(request, &wanted, false);

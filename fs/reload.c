@@ -9,6 +9,7 @@
 #include "fs/copy/copy.h"
 #include "fs/core/core.h"
 #include "fs/posix/view_tree.h"
+#include "fs/shared/role/invalidator.h"
 #include "fs/space/space.h"
 #include "tree/tree.h"
 
@@ -27,6 +28,7 @@ static bool reload_tree(struct fs *fs)
 	}
 	view_tree_reconcile(fs, tree);
 	copy_resume(fs, tree);
+	invalidator_watch(fs, tree);
 	atomic_store(&fs->states[FS_MODULE_TREE], tree);
 	/* Makes the next root wait until this tree's auxiliary files are durable. */
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);

@@ -19,6 +19,7 @@
 #include "fs/core/notifier.h"
 #include "fs/fuse/connection.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/shared/role/writers.h"
 #include "process/fusermount.h"
 #include "process/killed.h"
 
@@ -27,8 +28,10 @@ constexpr size_t FSCONFIG_STRING_MAX = 255;
 
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
+	constexpr unsigned MINOR_OF_LINUX_6_6 = 39;
 	struct fs *fs = userdata;
 
+	fs->direct_writes_drop_pages = conn->proto_minor >= MINOR_OF_LINUX_6_6;
 	atomic_store(&fs->initialized, true);
 	/* libfuse ends the session unless this equals the mount option. */
 	conn->max_read = fs->options.read_size_max;
@@ -357,6 +360,7 @@ void session_end(struct fs *fs)
 	if (!fs->session)
 		return;
 	programs_trip(&fs->programs);
+	writers_end_session(fs);
 	/* The kernel holds an invalidation for a postponed request, which nothing will serve now. */
 	while (!notifier_await_idle(fs->notifier))
 		session_abort(fs);

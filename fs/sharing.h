@@ -16,6 +16,9 @@ struct fs_sharing {
 	bool (*has_lease)(void *arg);
 	int (*await_lease)(void *arg, const struct remote_caller *caller, uint64_t wait_ms);
 	uint64_t (*arrivals)(void *arg);
+	/* As cluster_read_lease_end and cluster_prepare_acks. */
+	uint64_t (*lease_end)(void *arg);
+	void (*prepare_acks)(void *arg, void (*prepare)(void *mount), void *mount);
 	bool (*is_silent)(void *arg, uint32_t node); /* as cluster_is_silent */
 	/* As cluster_ask_for_holds, cluster_report_holds and cluster_omit_held. */
 	uint64_t (*ask_for_holds)(void *arg);

@@ -74,6 +74,8 @@ void locks_status_load(struct tree *tree, struct locks_status *ret)
 
 	if (lock->kind == LOCK_KIND_MAPPING)
 		return buf_append_text(out, "mapping token of");
+	if (lock->pid == LOCK_PID_KEPT)
+		return buf_append_text(out, "frequent locks on");
 	if (lock->kind == LOCK_KIND_NAME)
 		return buf_printf(out, "%s flock on a record in", mode);
 	if (lock->kind == LOCK_KIND_FLOCK)
@@ -86,12 +88,17 @@ void locks_status_load(struct tree *tree, struct locks_status *ret)
 		       : buf_printf(out, "%s lock from byte %" PRIu64 " of", mode, lock->first);
 }
 
+static uint32_t process_of(const struct file_lock *lock)
+{
+	return lock->pid == LOCK_PID_KEPT ? 0 : lock->pid;
+}
+
 [[nodiscard]] static int text_lock(const struct shown_lock *shown, const char *label,
 				   struct buf *out)
 {
 	int r = buf_printf(out, "%-10s member %" PRIu32, label, shown->node);
 
-	if (r == 0 && shown->lock.pid != 0)
+	if (r == 0 && process_of(&shown->lock) != 0)
 		r = buf_printf(out, ", process %" PRIu32, shown->lock.pid);
 	if (r == 0)
 		r = buf_append_text(out, ": ");
@@ -121,7 +128,7 @@ static void json_lock(const struct shown_lock *shown, struct json_writer *w)
 {
 	json_open(w, JSON_MAP);
 	json_name_uint(w, "node", shown->node);
-	json_name_uint(w, "pid", shown->lock.pid);
+	json_name_uint(w, "pid", process_of(&shown->lock));
 	json_name_string(w, "kind", lock_kind_names[shown->lock.kind]);
 	json_name_bool(w, "exclusive", shown->lock.mode == LOCK_MODE_EXCLUSIVE);
 	json_name_uint(w, "start", shown->lock.first);

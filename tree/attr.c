@@ -70,6 +70,16 @@ int tree_parent(struct tree *tree, uint64_t directory, uint64_t *ret)
 	return r;
 }
 
+int tree_last_directory(struct tree *tree, uint64_t number, uint64_t *ret)
+{
+	struct inode inode;
+
+	const int r = index_inode(tree->index, number, &inode);
+	if (r == 0)
+		*ret = inode.parent;
+	return r;
+}
+
 /* Clears the set-id bits as Linux does after an unprivileged modification. */
 static uint32_t without_setid(uint32_t mode)
 {

@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "tree/core.h"
+#include "tree/watch.h"
 
 constexpr int NAME_HEADER_SIZE = 9;
 constexpr int HASH_BITS = 55;
@@ -19,6 +20,11 @@ static uint64_t hash_of_name(const struct tree_index *index, const char *name, s
 	store_le64(keyed, atomic_load(&index->seed));
 	memcpy(keyed + sizeof(uint64_t), name, size);
 	return hash64_of(keyed, sizeof(uint64_t) + size) & (((uint64_t)1 << HASH_BITS) - 1);
+}
+
+uint64_t tree_name_key(struct tree *tree, const char *name)
+{
+	return hash_of_name(tree->index, name, strnlen(name, TREE_NAME_MAX));
 }
 
 static int get(struct tree_index *index, struct transaction *txn, struct key key,

@@ -57,7 +57,7 @@ int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64
 	return files_read(tree->files, inode, data, size, offset, ret);
 }
 
-int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size)
+int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset)
 {
 	struct fetches fetches;
 	struct inode attr;
@@ -72,7 +72,8 @@ int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size)
 	waiting_rdlock(&file->lock);
 	int r = file_inode(tree->files, file, &attr);
 	if (r == 0)
-		r = attr.size < size ? -ENODATA : file_read(tree->files, file, data, size, 0);
+		r = attr.size < offset + size ? -ENODATA
+					      : file_read(tree->files, file, data, size, offset);
 	rwlock_unlock(&file->lock);
 	fetches_end_prefetch();
 	(void)fetches_retry(&fetches, &ended);

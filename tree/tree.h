@@ -152,6 +152,8 @@ struct tree_adopted {
 			      struct tree_attr *ret);
 /* The top directory is its own parent. */
 [[nodiscard]] int tree_parent(struct tree *tree, uint64_t directory, uint64_t *ret);
+/* The directory in which INODE has last got a name, or 0 if that was before format 9. */
+[[nodiscard]] int tree_last_directory(struct tree *tree, uint64_t inode, uint64_t *ret);
 /* -ESTALE: the inode no longer exists. */
 [[nodiscard]] int tree_attr(struct tree *tree, uint64_t inode, struct tree_attr *ret);
 
@@ -219,8 +221,9 @@ void tree_accessed(struct tree *tree, uint64_t inode);
 [[nodiscard]] int tree_hold(struct tree *tree, uint64_t inode);
 void tree_release(struct tree *tree, uint64_t inode);
 
-/* Reads the first SIZE bytes of an open file. Fails if it has fewer, or they are not on this disk. */
-[[nodiscard]] int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size);
+/* Reads SIZE bytes of an open file. Fails if it has fewer, or they are not on this disk. */
+[[nodiscard]] int tree_peek(struct tree *tree, uint64_t inode, void *data, size_t size,
+			    uint64_t offset);
 /* The count is short only at the end of the file. */
 [[nodiscard]] int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size,
 			    uint64_t offset, size_t *ret);

@@ -66,6 +66,21 @@ static int flush(struct peer_server *a, uint64_t barrier)
 	return r;
 }
 
+/* Under LOCK, which is released meanwhile. */
+static void prepare_ack(struct cluster *cluster)
+{
+	const struct acks acks = cluster->acks;
+
+	if (!acks.prepare)
+		return;
+	cluster->acks.running++;
+	mutex_unlock(&cluster->lock);
+	acks.prepare(acks.arg);
+	mutex_lock(&cluster->lock);
+	if (--cluster->acks.running == 0 && !cluster->acks.prepare)
+		(void)pthread_cond_broadcast(&cluster->idle);
+}
+
 /* Group commit: barriers that arrive during a flush share the next one. */
 static void *flush_all(void *arg)
 {
@@ -80,6 +95,7 @@ static void *flush_all(void *arg)
 			wait_until(&a->wake, lock, UINT64_MAX);
 			continue;
 		}
+		prepare_ack(a->cluster);
 		mutex_unlock(lock);
 		r = flush(a, barrier);
 		mutex_lock(lock);
@@ -172,6 +188,11 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 
 	if (message->type == MESSAGE_READ)
 		return peer_read_serve(cluster, a->link, message, err);
+	if (message->type == MESSAGE_LEAD) { /* its answer counts as an acknowledgement */
+		mutex_lock(&cluster->lock);
+		prepare_ack(cluster);
+		mutex_unlock(&cluster->lock);
+	}
 	if (stores) {
 		atomic_store(&a->began_ms, clock_now_ms());
 		mutex_lock(&cluster->sink_lock);

@@ -166,6 +166,13 @@ struct updates {
 	bool are_sent; /* by this member's mount */
 };
 
+/* See cluster_prepare_acks(). */
+struct acks {
+	void (*prepare)(void *arg);
+	void *arg;
+	unsigned running;
+};
+
 struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader repair_reader, cache_reader;
@@ -195,6 +202,7 @@ struct cluster {
 	struct roster roster;
 	struct holds holds;
 	struct updates updates;
+	struct acks acks;
 	struct machine_table machines;
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */

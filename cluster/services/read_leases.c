@@ -40,6 +40,29 @@ bool cluster_has_read_lease(struct cluster *cluster)
 	return has;
 }
 
+uint64_t cluster_read_lease_end(struct cluster *cluster)
+{
+	const uint64_t known_ms = atomic_load(&cluster->read_until_ms);
+
+	if (known_ms >= clock_now_ms() + READ_LEASE_MS - 2 * (uint64_t)CORE_PING_MS)
+		return known_ms;
+	mutex_lock(&cluster->lock);
+	const bool has = may_read(cluster) && cluster->core.reads.enabled;
+	const uint64_t until_ms = has ? cluster->core.reads.until_ms : 0;
+	mutex_unlock(&cluster->lock);
+	return until_ms;
+}
+
+void cluster_prepare_acks(struct cluster *cluster, void (*prepare)(void *arg), void *arg)
+{
+	mutex_lock(&cluster->lock);
+	cluster->acks.prepare = prepare;
+	cluster->acks.arg = arg;
+	while (!prepare && cluster->acks.running > 0)
+		wait_until(&cluster->idle, &cluster->lock, UINT64_MAX);
+	mutex_unlock(&cluster->lock);
+}
+
 int cluster_await_read_lease(struct cluster *cluster, const struct remote_caller *caller,
 			     uint64_t wait_ms)
 {

@@ -253,7 +253,9 @@ static void update_gap(struct gap *gap, uint64_t start, uint64_t end, int error)
 				     nullptr);
 	}
 	request->id = record_file_id(request->fs, write->inode);
-	r = update_submit_write(request, draft_of(request)->writer, flags & O_APPEND, write);
+	/* The leader publishes what was appended even if this mount dies, so that is not buffered. */
+	r = update_submit_write(request, draft_of(request)->writer,
+				flags & O_APPEND ? O_APPEND | O_DIRECT : 0, write);
 	request->id = id;
 	return r;
 }

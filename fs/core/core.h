@@ -33,6 +33,8 @@ struct client;
 struct incomplete;
 struct moves;
 struct cached_pages;
+struct grants;
+struct overwrites;
 struct notifier;
 struct error_ring;
 struct flock_table;
@@ -56,11 +58,12 @@ struct fs {
 	const struct call_host *call_host;
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
-	struct periodic *follower;   /* nullptr unless fs_follows() */
-	struct orphans *orphans;     /* nullptr outside of clusters */
-	struct periodic *sender;     /* of BUFFERS */
-	bool serves_updates;         /* see update_server.h */
-	atomic_bool has_own_changes; /* it has accepted some that are no updates */
+	struct periodic *follower;     /* nullptr unless fs_follows() */
+	struct orphans *orphans;       /* nullptr outside of clusters */
+	struct periodic *sender;       /* of BUFFERS */
+	struct overwrites *overwrites; /* nullptr unless it leads, and has a CLIENT */
+	bool serves_updates;           /* see update_server.h */
+	atomic_bool has_own_changes;   /* it has accepted some that are no updates */
 	struct follow_grace grace;
 	atomic_bool is_replay_stuck; /* the last replay of that thread has met corruption */
 	_Atomic(uint64_t) replayed;  /* fs_sharing.arrivals before a request's replay (refresh.c) */
@@ -104,6 +107,7 @@ struct fs {
 	struct buffers *buffers;           /* likewise */
 	struct moves *moves;               /* likewise */
 	struct cached_pages *cached_pages; /* likewise */
+	struct grants *grants;             /* likewise */
 	struct incomplete *incomplete;     /* likewise */
 	struct bucket_sync *bucket_sync;   /* likewise */
 	struct meter meter;
@@ -122,7 +126,9 @@ struct fs {
 	bool mounted; /* used only by the thread that calls fs_mount, fs_run and fs_unmount */
 	bool aborted; /* likewise; session_abort() has ended the connection */
 	atomic_bool initialized; /* libfuse has processed an INIT */
-	dev_t device;            /* of the mount, from fs_mount on; 0: unknown */
+	/* From Linux 6.6 on, a write with direct_io drops the pages that other descriptors have cached. */
+	atomic_bool direct_writes_drop_pages;
+	dev_t device; /* of the mount, from fs_mount on; 0: unknown */
 };
 
 extern const struct module *const fs_modules[FS_MODULES];

@@ -56,6 +56,20 @@ void notifier_free(struct notifier *notifier)
 	free(notifier);
 }
 
+/*
+ * A reply cannot raise the size, since the kernel ignores the attributes of each request that an
+ * invalidation has overtaken. Storing the last byte does. A write may have replaced that byte meanwhile.
+ */
+static void raise_size(struct fs *fs, const struct invalidation *what)
+{
+	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(1);
+	char last = what->last;
+
+	bytes.buf[0].mem = &last;
+	(void)fuse_lowlevel_notify_store(fs->session, what->id, (off_t)what->end - 1, &bytes, 0);
+	(void)fuse_lowlevel_notify_inval_inode(fs->session, what->id, (off_t)what->end - 1, 1);
+}
+
 /* ENOENT means that the kernel has nothing cached. Other errors occur only at unmount. */
 void notifier_send_directly(struct fs *fs, const struct invalidation *what)
 {
@@ -65,6 +79,8 @@ void notifier_send_directly(struct fs *fs, const struct invalidation *what)
 	else
 		(void)fuse_lowlevel_notify_inval_inode(fs->session, what->id, (off_t)what->offset,
 						       (off_t)what->size);
+	if (what->end > 0)
+		raise_size(fs, what);
 }
 
 static void *run_job(void *arg)

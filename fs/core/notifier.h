@@ -18,6 +18,8 @@ struct invalidation {
 	uint64_t id;
 	const char *name;
 	uint64_t offset, size;
+	uint64_t end; /* unless it is 0, the kernel's size then rises to this */
+	char last;    /* the byte before END */
 };
 
 [[nodiscard]] int notifier_new(struct notifier **ret);

@@ -57,6 +57,8 @@ struct fs_request {
 	pid_t pid; /* a thread's id: see request_process() */
 	mode_t umask;
 	bool writeback; /* a write of pages that a program has changed through a mapping */
+	bool is_split;  /* a write of which the kernel may send a second part */
+	bool is_cached; /* a write that has passed through the page cache */
 	bool datasync;  /* an fdatasync(2) of a directory */
 	/*
 	 * The cause of an error, for .ctl/errors. Set it with reterr_set() if the errno is not
@@ -70,6 +72,8 @@ struct fs_request {
 	bool reply_lost;  /* the caller got EINTR, so the kernel does not know the result */
 	bool uncommitted; /* the change took effect, but the caller got the error of its commit */
 	struct request_progress progress;
+	uint64_t began_ms,
+		replayed; /* the time and fs.replayed at its start, for shared/grants.h */
 };
 
 /*
@@ -132,6 +136,7 @@ struct entry {
 	struct stat attr;      /* begin with attr_file() or attr_directory() */
 	struct timespec birth; /* zero if unknown */
 	uint32_t generation; /* in the tree and its snapshots: distinguishes files that have had the same id */
+	bool is_granted; /* the timeouts come from shared/grants.h */
 };
 
 /* How the kernel treats an open file or directory. Zeroed by the core. */

@@ -37,7 +37,7 @@ static bool is_visible(pid_t tid)
 /* Reads /proc/TID/NAME as a string. -ESRCH. */
 static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 {
-	char path[64];
+	char path[PATH_MAX];
 	if (!is_visible(tid))
 		return -ESRCH;
 	snprintf(path, sizeof(path), "/proc/%d/%s", (int)tid, name);
@@ -239,8 +239,16 @@ static bool refers_to(int directory, const char *name, dev_t device, uint64_t id
 	       node_id_at(directory, name, &found) == 0 && found == id;
 }
 
+static bool holds_flock(pid_t tid, const char *descriptor)
+{
+	char name[sizeof("fdinfo/") + NAME_MAX], text[STATUS_SIZE];
+
+	snprintf(name, sizeof(name), "fdinfo/%s", descriptor);
+	return proc_read(tid, name, text) == 0 && strstr(text, "FLOCK  ADVISORY  WRITE");
+}
+
 /* The entries come in the order of their numbers, after the two dots. */
-bool process_has_open(pid_t tid, dev_t device, uint64_t id)
+static bool has_descriptor(pid_t tid, dev_t device, uint64_t id, bool with_flock)
 {
 	constexpr int DESCRIPTORS = 64;
 	constexpr int ENTRY_SIZE = 24;
@@ -254,11 +262,22 @@ bool process_has_open(pid_t tid, dev_t device, uint64_t id)
 	const ssize_t size = directory < 0 ? 0 : getdents64(directory, entries, sizeof(entries));
 	for (ssize_t at = 0; at < size;) {
 		const struct dirent64 *entry = (const void *)(entries + at);
-		if (entry->d_type == DT_LNK && refers_to(directory, entry->d_name, device, id))
+		if (entry->d_type == DT_LNK && refers_to(directory, entry->d_name, device, id) &&
+		    (!with_flock || holds_flock(tid, entry->d_name)))
 			return true;
 		at += entry->d_reclen;
 	}
 	return false;
+}
+
+bool process_has_open(pid_t tid, dev_t device, uint64_t id)
+{
+	return has_descriptor(tid, device, id, false);
+}
+
+bool process_has_flock(pid_t tid, dev_t device, uint64_t id)
+{
+	return has_descriptor(tid, device, id, true);
 }
 
 int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id)

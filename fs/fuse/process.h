@@ -44,6 +44,8 @@ bool process_lives(pid_t process);
  * seen. Sends no request.
  */
 bool process_has_open(pid_t tid, dev_t device, uint64_t id);
+/* Likewise, for one that holds an exclusive flock(2). */
+bool process_has_flock(pid_t tid, dev_t device, uint64_t id);
 
 /*
  * The device and FUSE node id (otherwise 0) of the working directory of TID. Sends no request.

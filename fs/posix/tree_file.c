@@ -46,7 +46,7 @@ int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 	return r < 0 ? r : tree_node_open_shared(request, request->id, flags, ret);
 }
 
-/* The page cache would split an append into pages, and keep those at the wrong offset. */
+/* A file that cannot be mapped needs no page cache, in which an append may lie at the wrong offset. */
 int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags, struct opened *opened)
 {
 	const bool writes = open_changes(flags);
@@ -57,7 +57,8 @@ int tree_node_open_shared(struct fs_request *request, uint64_t id, int flags, st
 		opened->ticket = cached_pages_ticket(request->fs->cached_pages, id,
 						     tree_version(tree_of(request), inode_of(id)));
 	opened->keep_cache = false;
-	opened->direct_io = writes && (flags & O_APPEND || (flags & O_ACCMODE) == O_WRONLY);
+	opened->direct_io = (flags & O_ACCMODE) == O_WRONLY &&
+			    (flags & O_APPEND || request->fs->direct_writes_drop_pages);
 	opened->flushless = !writes;
 	const int r =
 		writes ? buffers_add_writer(request->fs->buffers, inode_of(id), &opened->handle)

@@ -26,12 +26,17 @@
 #include "fs/fuse/authors.h"
 #include "fs/fuse/worker_pool.h"
 #include "fs/shared/client.h"
+#include "fs/shared/grants.h"
 #include "fs/shared/incomplete.h"
 #include "fs/shared/spare_buf.h"
 
 constexpr int BUFFERS_MAX = 32;
 constexpr int WRITE_SIZE_MAX = UPDATE_DATA_MAX / 2; /* a longer write would gain nothing */
 constexpr int POLL_MS = 100;                        /* for a killed caller */
+
+/* The two parts of a split append stay in one buffer, if the second comes within this time, and has this size. */
+constexpr int SPLIT_WAIT_MS = 250;
+constexpr size_t SPLIT_SIZE_MAX = 1000 << 10;
 
 /* A write beyond it is sent at once, so that its own call gets EFBIG. */
 constexpr uint64_t OFFSET_MAX = (uint64_t)1 << 61;
@@ -45,8 +50,10 @@ struct buffer {
 	struct buf data;
 	struct author_text author;
 	uint64_t since_ms;
-	int error;        /* of its last reply */
-	uint64_t carrier; /* a postponed request whose UPDATE_SET went with it, or 0 */
+	uint64_t split_ms; /* until then, the rest of its last append may come; or 0 */
+	pid_t splitter;    /* from that thread */
+	int error;         /* of its last reply */
+	uint64_t carrier;  /* a postponed request whose UPDATE_SET went with it, or 0 */
 };
 
 struct writer {
@@ -204,12 +211,24 @@ static int send_buffer(struct fs *fs, struct fs_request *request, struct buffer 
 	const int r = client_send(fs, &buffer->update, &why);
 	if (r < 0 && r != -ECANCELED)
 		note_loss(fs, buffer, r, why.code ? why.text : strerror(-r));
+	/* The kernel has cached an append at the end that it knew. */
+	if (r < 0 || buffer->update.kind == UPDATE_APPEND)
+		grants_doubt_pages(fs, buffer->update.inode, r == 0);
 	mutex_lock(&buffers->lock);
 	buffer->error = r;
 	if (r < 0 && r != -ECANCELED)
 		fail_writers(buffers, buffer->update.inode, r);
 	set_state(buffers, buffer, r == -ECANCELED ? BUFFER_PENDING : BUFFER_FREE);
 	return r == -ECANCELED ? r : 0;
+}
+
+static bool must_wait(const struct fs_request *request, const struct buffer *buffer)
+{
+	const bool is_splitter = request && request->pid != 0 && request->pid == buffer->splitter;
+
+	return buffer->state == BUFFER_SENDING ||
+	       (buffer->state == BUFFER_FILLING && !is_splitter &&
+		clock_now_ms() < buffer->split_ms);
 }
 
 static int await_sender(struct buffers *buffers, struct fs_request *request,
@@ -222,7 +241,7 @@ static int await_sender(struct buffers *buffers, struct fs_request *request,
 		request_block_unrepeatable(request);
 		mutex_lock(&buffers->lock);
 	}
-	if (buffer->state == BUFFER_SENDING)
+	if (must_wait(request, buffer))
 		(void)cond_timedwait(&buffers->sent, &buffers->lock, &until);
 	return request && request_interrupted(request) ? -EINTR : 0;
 }
@@ -234,8 +253,8 @@ static int drain(struct fs *fs, struct fs_request *request, struct buffer *buffe
 	int r = 0;
 
 	while (r == 0 && buffer && buffer->serial == serial && has_data(buffer))
-		r = buffer->state == BUFFER_SENDING ? await_sender(fs->buffers, request, buffer)
-						    : send_buffer(fs, request, buffer);
+		r = must_wait(request, buffer) ? await_sender(fs->buffers, request, buffer)
+					       : send_buffer(fs, request, buffer);
 	return r;
 }
 
@@ -297,12 +316,15 @@ static bool has_same_author(const struct buffer *buffer, const struct update *up
 	       first.process == second.process;
 }
 
-static bool extends(const struct buffer *buffer, const struct update *write)
+/* Whether WRITE can join BUFFER, and leave SPARE bytes free. */
+static bool extends(const struct buffer *buffer, const struct update *write, size_t spare)
 {
 	return buffer->state == BUFFER_FILLING && has_same_author(buffer, write) &&
+	       write->kind == buffer->update.kind &&
 	       write->write_flags == buffer->update.write_flags &&
-	       write->offset == buffer->update.offset + buffer->data.size &&
-	       write->data.size <= UPDATE_DATA_MAX - buffer->data.size;
+	       (write->kind == UPDATE_APPEND ||
+		write->offset == buffer->update.offset + buffer->data.size) &&
+	       write->data.size + spare <= UPDATE_DATA_MAX - buffer->data.size;
 }
 
 /* A carrier that never returns only makes its buffer the last choice. */
@@ -352,7 +374,7 @@ static struct buffer *load_carrier(struct buffers *buffers, uint64_t unique,
 			return buffer;
 	struct buffer *buffer = find(buffers, set->inode);
 	if (!buffer || buffer->state != BUFFER_FILLING || set->flags & TREE_SET_SIZE ||
-	    !has_same_author(buffer, set))
+	    buffer->update.kind == UPDATE_APPEND || !has_same_author(buffer, set))
 		return nullptr;
 	buffer->update.kind = UPDATE_SET;
 	buffer->update.flags = set->flags;
@@ -377,11 +399,25 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 	struct buffer *buffer = find(buffers, write->inode);
 	const struct writer *found = writer_of(buffers, writer);
 	const bool has_news = found && found->error != 0 && !found->is_told;
-	if (buffer && !has_news && extends(buffer, write) &&
-	    buf_append(&buffer->data, write->data.data, write->data.size) == 0)
-		return unlock_with(request, 0);
-	const int r = flush_for_write(request, writer);
-	return unlock_with(request, r < 0 ? r : begin(request->fs, write));
+	const bool is_split = request->is_split && write->kind == UPDATE_APPEND;
+	int r = 0;
+	if (buffer &&
+	    buffer->split_ms != 0) { /* the kernel sends no other write between two parts */
+		buffer->split_ms = 0;
+		(void)pthread_cond_broadcast(&buffers->sent);
+	}
+	if (!buffer || has_news || !extends(buffer, write, is_split ? SPLIT_SIZE_MAX : 0) ||
+	    buf_append(&buffer->data, write->data.data, write->data.size) < 0) {
+		r = flush_for_write(request, writer);
+		if (r == 0)
+			r = begin(request->fs, write);
+	}
+	if (r == 0 && is_split) {
+		buffer = find(buffers, write->inode);
+		buffer->split_ms = clock_now_ms() + SPLIT_WAIT_MS;
+		buffer->splitter = request->pid;
+	}
+	return unlock_with(request, r);
 }
 
 int buffers_bypass(struct fs_request *request, uint64_t writer)

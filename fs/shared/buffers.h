@@ -1,5 +1,5 @@
 /*
- * With writers=any, collects the consecutive writes to a file, so that they become one update
+ * With writers=any, collects the consecutive writes or appends to a file, so that they become one update
  * (client.h). A buffer is sent when its file is read, synced or closed, when it is full, and within
  * a second. Buffers last as long as the mount, and keep their bytes until the leader has replied.
  *
@@ -29,7 +29,7 @@ void buffers_free(struct buffers *buffers); /* accepts nullptr */
 [[nodiscard]] int buffers_add_writer(struct buffers *buffers, uint64_t inode, uint64_t *ret);
 void buffers_remove_writer(struct buffers *buffers, uint64_t writer); /* accepts 0 */
 
-/* Copies the UPDATE_WRITE, or returns BUFFERS_BYPASSED once all earlier writes to its file are sent. */
+/* Copies the write or append, or returns BUFFERS_BYPASSED once all earlier ones to its file are sent. */
 [[nodiscard]] int buffers_write(struct fs_request *request, uint64_t writer,
 				const struct update *write);
 /* The same for a write that must not be buffered. */

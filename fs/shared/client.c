@@ -64,7 +64,9 @@ struct client {
 	atomic_bool is_stopped;
 	bool resumes;
 	_Atomic(uint64_t) updates;
-	struct buf spare; /* for an encoded update */
+	atomic_uint exchanges;     /* under way */
+	atomic_bool has_abandoned; /* a slot is ABANDONED or FENCING */
+	struct buf spare;          /* for an encoded update */
 };
 
 /* One call of the client. */
@@ -182,7 +184,9 @@ static int exchange(struct sending *self, const struct update *update, uint64_t 
 	struct buf bytes = spare_buf_take(&client->spare, UPDATE_SIZE_MAX);
 
 	mutex_unlock(&client->lock);
+	client->exchanges++;
 	const int r = send_until_answered(self, update, &bytes, ret);
+	client->exchanges--;
 	mutex_lock(&client->lock);
 	spare_buf_put(&client->spare, &bytes);
 	return r;
@@ -222,11 +226,23 @@ static int ensure_registration(struct sending *self)
 	return r;
 }
 
+/* Returns UPDATE_SLOTS if there is none. */
+static uint32_t find_slot(const struct client *client, enum slot_state state)
+{
+	uint32_t slot = 0;
+
+	while (slot < UPDATE_SLOTS && client->slots[slot].state != state)
+		slot++;
+	return slot;
+}
+
 static void set_state(struct client *client, uint32_t slot, enum slot_state state)
 {
 	mutex_assert_held(&client->lock);
 	client->slots[slot].state = state;
 	client->slots[slot].request = nullptr;
+	client->has_abandoned = find_slot(client, SLOT_ABANDONED) < UPDATE_SLOTS ||
+				find_slot(client, SLOT_FENCING) < UPDATE_SLOTS;
 	(void)pthread_cond_broadcast(&client->changed);
 }
 
@@ -246,16 +262,6 @@ static int fence(struct sending *self, uint32_t slot)
 	const bool failed = is_unanswered(r) || r == -ENOMEM;
 	set_state(client, slot, failed ? SLOT_ABANDONED : SLOT_FREE);
 	return failed ? r : 0;
-}
-
-/* Returns UPDATE_SLOTS if there is none. */
-static uint32_t find_slot(const struct client *client, enum slot_state state)
-{
-	uint32_t slot = 0;
-
-	while (slot < UPDATE_SLOTS && client->slots[slot].state != state)
-		slot++;
-	return slot;
 }
 
 /* The kernel goes on as soon as a caller is killed, before its worker abandons the update. */
@@ -508,6 +514,16 @@ uint64_t client_registration(struct client *client)
 	const uint64_t registration = client->registration;
 	mutex_unlock(&client->lock);
 	return registration;
+}
+
+bool client_is_busy(const struct client *client)
+{
+	return client->exchanges > 0;
+}
+
+bool client_has_abandoned(const struct client *client)
+{
+	return client->has_abandoned;
 }
 
 uint64_t client_count_updates(const struct client *client)

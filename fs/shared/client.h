@@ -49,6 +49,9 @@ bool client_has_parked(struct client *client);
 uint64_t client_registration(struct client *client);
 /* Since the mount began. One that is resent in the same role counts once. Takes no lock. */
 uint64_t client_count_updates(const struct client *client);
+/* Whether an update awaits its reply; and whether one may take effect that nobody waits for. No lock. */
+bool client_is_busy(const struct client *client);
+bool client_has_abandoned(const struct client *client);
 
 /* ---- Roles ----------------------------------------------------------------------------------- */
 

@@ -6,7 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/attr.h"
+#include "base/clock.h"
 #include "base/cond.h"
+#include "base/thread/periodic.h"
 #include "fs/core/node/node.h"
 
 int lock_table_new(struct lock_table **ret)
@@ -47,7 +50,17 @@ void lock_table_stop(struct lock_table *table, bool stopped)
 	mutex_lock(&table->lock);
 	table->stopped = stopped;
 	pthread_cond_broadcast(&table->changed);
+	for (struct locked_file *file = nullptr; (file = lock_table_next(table, file));) {
+		struct lock_waiter *waiter;
+		TAILQ_FOREACH(waiter, &file->waiters, link)
+		pthread_cond_signal(&waiter->turn);
+	}
 	mutex_unlock(&table->lock);
+}
+
+atomic_uint *lock_table_directory_opens(struct lock_table *table, uint64_t id)
+{
+	return &table->directory_opens[node_tree_inode(id) % ARRAY_SIZE(table->directory_opens)];
 }
 
 /* ---- Files ----------------------------------------------------------------------------------- */
@@ -84,6 +97,7 @@ struct locked_file *lock_table_add(struct lock_table *table, uint64_t id)
 	if (!file && (file = malloc(sizeof(*file)))) {
 		*file = (struct locked_file){
 			.key = key_of(id), .inode = lock_table_inode(id), .users = 1};
+		TAILQ_INIT(&file->waiters);
 		hash_table_insert(&table->files, &file->link, &file->key, sizeof(file->key));
 	}
 	return file;
@@ -91,7 +105,7 @@ struct locked_file *lock_table_add(struct lock_table *table, uint64_t id)
 
 void lock_table_put(struct lock_table *table, struct locked_file *file)
 {
-	if (--file->users == 0 && file->locks.count == 0 && !file->is_stale)
+	if (--file->users == 0 && file->locks.count == 0 && !file->is_stale && !file->keeps)
 		remove_file(table, file);
 	pthread_cond_broadcast(&table->changed);
 }
@@ -100,6 +114,28 @@ struct locked_file *lock_table_next(struct lock_table *table, const struct locke
 {
 	return HASH_ENTRY(hash_table_next(&table->files, file ? &file->link : nullptr),
 			  struct locked_file, link);
+}
+
+void lock_table_note(struct lock_table *table, const struct tree_touch *touch)
+{
+	mutex_lock(&table->lock);
+	struct locked_file *file = lock_table_find(table, node_of_tree(touch->inode));
+	if (file && touch->kind == TOUCH_QUESTION && touch->key == table->signal) {
+		file->asked_ms = clock_now_ms();
+		file->is_asked = true;
+		file->is_stale |= file->keeps;
+		file->keeps = false;
+		periodic_wake(table->keeper);
+	}
+	if (file && touch->kind == TOUCH_ANSWER && touch->key != table->signal) {
+		file->answers++;
+		file->answerer = (uint32_t)touch->key;
+	}
+	if (file) {
+		file->touches++;
+		lock_table_put(table, file);
+	}
+	mutex_unlock(&table->lock);
 }
 
 /* ---- Lost locks ------------------------------------------------------------------------------ */

@@ -9,6 +9,7 @@
 
 #include "base/hash_table.h"
 #include "fs/core/core.h"
+#include "fs/shared/grants.h"
 #include "tree/tree.h"
 
 struct lookup {
@@ -111,8 +112,12 @@ int moves_look_up(const struct fs_request *request, const char *name, struct ent
 	struct lookup now = {.directory = directory_of(request), .id = entry->id};
 	memcpy(now.name, name, length);
 
+	const bool has_moved = grants_has_moved(request, entry->id);
 	mutex_lock(&fs->moves->lock);
 	struct lookup *last = last_of(request, entry->id);
+	/* The kernel may have taken the old name from its cache. No file has the empty name. */
+	if (has_moved && node_tree_inode(last->id) != node_tree_inode(now.id))
+		*last = (struct lookup){.directory = now.directory, .id = now.id};
 	const struct lookup before = *last;
 	const bool is_same_file = node_tree_inode(before.id) == node_tree_inode(now.id);
 	/* The kernel repeats a lookup whose reply contradicts its cache. */

@@ -67,6 +67,11 @@ int refresh_replay(struct fs_request *request)
 	return replay(request->fs, request, &request->err);
 }
 
+int refresh_replay_alone(struct fs *fs)
+{
+	return replay(fs, nullptr, nullptr);
+}
+
 int refresh_tree(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);

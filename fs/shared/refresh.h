@@ -9,6 +9,7 @@ bool refresh_has_lease(const struct fs *fs);
 uint64_t refresh_arrivals(const struct fs *fs);
 /* Replays all that has arrived. Both functions block REQUEST if they must. */
 [[nodiscard]] int refresh_replay(struct fs_request *request);
+[[nodiscard]] int refresh_replay_alone(struct fs *fs); /* outside of a request */
 /* Waits for a read lease first. -EINTR; -ECANCELED: the role is ending. */
 [[nodiscard]] int refresh_tree(struct fs_request *request);
 /* Only the wait, for a REQUEST that is already blocked. */

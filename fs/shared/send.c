@@ -9,7 +9,9 @@
 #include "fs/shared/bucket_sync.h"
 #include "fs/shared/buffers.h"
 #include "fs/shared/client.h"
+#include "fs/shared/grants.h"
 #include "fs/shared/incomplete.h"
+#include "fs/shared/locks.h"
 
 static_assert((int)FS_SCRATCH_SIZE <= (int)UPDATE_DATA_MAX, "a write is one update");
 
@@ -84,18 +86,33 @@ int send_update(struct fs_request *request, const struct update *update, struct 
 	return shown ? tree_attr(tree_of(request), shown, &ret->attr) : 0;
 }
 
+static int send_page(struct fs_request *request, const struct update *write)
+{
+	struct update sent = *write;
+
+	sent.other = grants_position_of(request->fs, write->inode);
+	const int r = locks_check_mapper(request);
+	return r < 0 ? r : send_update(request, &sent, &(struct update_result){});
+}
+
+/* The kernel follows a synchronous write that has passed its cache with an fsync. */
 int send_write(struct fs_request *request, uint64_t handle, int flags, const struct update *write)
 {
 	struct update sent = *write;
 
 	if (request->writeback)
-		return send_update(request, write, &(struct update_result){});
+		return send_page(request, write);
 	sent.kind = flags & O_APPEND ? UPDATE_APPEND : UPDATE_WRITE;
-	const bool syncs = fs_writes_synchronously(request->fs, flags);
-	int r = flags & (O_APPEND | O_DIRECT) || syncs ? buffers_bypass(request, handle)
-						       : buffers_write(request, handle, &sent);
-	if (r != BUFFERS_BYPASSED)
-		return r;
-	r = client_update(request, &sent, nullptr);
+	const bool syncs = fs_writes_synchronously(request->fs, flags) &&
+			   !(request->is_cached && flags & O_APPEND);
+	int r = flags & O_DIRECT || syncs ? buffers_bypass(request, handle)
+					  : buffers_write(request, handle, &sent);
+	if (r == BUFFERS_BYPASSED) {
+		r = client_update(request, &sent, nullptr);
+		if (flags & O_APPEND)
+			grants_doubt_pages(request->fs, sent.inode, true);
+	}
+	if (!request->is_cached && !request->fs->direct_writes_drop_pages)
+		grants_doubt_pages(request->fs, sent.inode, false);
 	return r == 0 && syncs ? bucket_sync_wait(request) : r;
 }

@@ -29,7 +29,7 @@ LAYERS = """
     cloud/usage cloud/(upload(/plan|/exec)?|verify) cloud
     cluster/link.h cluster/consensus cluster/coordinator cluster/transport cluster/format cluster/(cluster|offers|sharing).h
     cluster/runtime cluster/services cluster/peers cluster cluster/admin
-    tree/(tree|hidden|acl|records/feed|update/update).h tree/lsm tree/index tree/log
+    tree/(tree|hidden|acl|watch|records/feed|update/update).h tree/lsm tree/index tree/log
     tree/files tree/gc tree(/records|/snapshot|/update|/journal)? tree/check
     codec status process process/run
     fs/pack fs/collect fs/(fs|sharing).h fs/scrub fs/call fs/fuse fs/core/node fs/core fs/shared fs/core/cluster fs/core/files fs/core/reply

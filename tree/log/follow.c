@@ -108,7 +108,10 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 			r = chain_replay(fresh, &chain, from, err);
 		bool whole = r == 0 && fresh->seq >= complete_from(&chain);
 		if (whole && (diverged || fresh->seq >= log->seq)) {
+			const bool differs = diverged || fresh->seq != log->seq;
 			log_swap(log, fresh);
+			if (differs)
+				log_tell_replaced(log);
 			atomic_store(&log->whole, true);
 			r = 1;
 		}
@@ -127,6 +130,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	if (r == 0) {
 		atomic_store(&log->whole, false);
 		log_swap(log, blank);
+		log_tell_replaced(log);
 	}
 	log_free(blank);
 	return r < 0 ? r : 1;

@@ -9,6 +9,7 @@
 #include "tree/index/index.h"
 #include "tree/log/candidates.h"
 #include "tree/log/feed.h"
+#include "tree/watch.h"
 
 /* How much of the log was readable when the tree was opened. */
 enum tree_state {
@@ -42,6 +43,7 @@ struct tree_log {
 	/* For tree_version(). Each counts after the index has changed. Objects share the slots. */
 	atomic_uint swaps, changes[LOG_CHANGE_SLOTS];
 	struct feed feed;
+	_Atomic(const struct tree_watcher *) watcher;
 
 	struct mutex follow_lock;   /* serializes log_follow() */
 	struct rwlock apply_lock;   /* shared by a follower's file reads; exclusive for replay */
@@ -277,5 +279,12 @@ static inline struct tree_segment *log_segment_of(struct tree_log *log, uint64_t
 	return previous && previous->number == number ? previous
 						      : segment_by_number(log->index, number);
 }
+
+/* ---- watch.c --------------------------------------------------------------------------------- */
+
+/* As index_insert(), and tells the watcher. */
+[[nodiscard]] int log_insert(struct tree_log *log, struct slice items, size_t count, uint64_t seq);
+/* After a log_swap() that has changed what the tree shows. */
+void log_tell_replaced(struct tree_log *log);
 
 #endif

@@ -46,6 +46,8 @@ bool receipt_encode(const struct transaction *txn, struct key *ret_key,
 
 void receipt_note_logged(const struct transaction *txn)
 {
+	if (pending)
+		pending->position = txn->seq;
 	if (pending && txn->progress != 0)
 		pending->progress = txn->progress;
 	if (pending && txn->completes) {

@@ -24,6 +24,7 @@ struct receipt {
 	uint32_t slot;
 	uint64_t result;   /* if 0, an inode that the transaction creates replaces it */
 	uint64_t progress; /* of the last interim receipt, or 0 */
+	uint64_t position; /* of the last transaction that has had it, or 0 */
 	bool is_logged;    /* the final one is */
 };
 

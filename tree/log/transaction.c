@@ -125,9 +125,7 @@ int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t se
 					 item.value.size - INODE_HEADER_SIZE, seq,
 					 pointer_make(segment, offset));
 	}
-	const int r = index_insert(log->index, buf_slice(items), count, seq);
-	for (rest = buf_slice(items); rest.size > 0 && item_take(&rest, &item) == 0;)
-		log->changes[item.key.object % LOG_CHANGE_SLOTS]++;
+	const int r = log_insert(log, buf_slice(items), count, seq);
 	if (changes_feed)
 		feed_wake(&log->feed);
 	return r;

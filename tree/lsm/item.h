@@ -57,6 +57,12 @@ constexpr int ITEM_TYPE_SHIFT = 56;
 constexpr int ITEM_VALUE_MAX = 4096; /* for a symlink target; other values are shorter */
 constexpr int ITEM_HEADER_SIZE = 18;
 
+/* A tombstone of LOCKS whose key has one of these flags, and the low bits of a node, is a signal. */
+constexpr uint64_t SIGNAL_QUESTION = (uint64_t)1 << 55;
+constexpr uint64_t SIGNAL_ANSWER = (uint64_t)1 << 54;
+constexpr int SIGNAL_NODE_SHIFT = 46;
+constexpr uint32_t SIGNAL_NODE_MASK = 0xff;
+
 constexpr uint64_t ITEM_REST_MAX = ((uint64_t)1 << ITEM_TYPE_SHIFT) - 1;
 
 struct key {

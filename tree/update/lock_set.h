@@ -40,6 +40,9 @@ struct file_lock {
 	enum lock_mode mode;
 };
 
+/* The PID of a lock on a whole file that a mount keeps between the locks of its processes. */
+constexpr uint32_t LOCK_PID_KEPT = UINT32_MAX;
+
 /* Oldest first. A zeroed set is empty. */
 struct lock_set {
 	struct file_lock *locks;

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/model/errors.h"
+#include "engine/format.h"
 #include "tree/update/registration.h"
 
 static_assert((TREE_LOCKS_MAX * LOCK_ENCODED_SIZE) <= ITEM_VALUE_MAX, "one item per file");
@@ -53,12 +54,51 @@ int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret)
 	return r < 0 ? r : txn_put(txn, locks_key(inode), value.data, value.size);
 }
 
+/* ---- Questions and answers ------------------------------------------------------------------- */
+
+bool tree_locks_can_ask(struct tree *tree)
+{
+	constexpr uint32_t FIRST_FORMAT = 9;
+
+	return engine_format_number(tree->engine) >= FIRST_FORMAT;
+}
+
+uint32_t tree_locks_signal_of(uint32_t node)
+{
+	return node & SIGNAL_NODE_MASK;
+}
+
+[[nodiscard]] static int put_signal(struct transaction *txn, uint64_t kind, uint64_t registration,
+				    uint64_t inode)
+{
+	const uint64_t node = tree_locks_signal_of(registration_node(registration));
+
+	return txn_delete(txn, locks_key(kind | node << SIGNAL_NODE_SHIFT | inode));
+}
+
+/* Returns -EINPROGRESS, or -EAGAIN if there is no question. */
+[[nodiscard]] static int ask(struct tree *tree, const struct update *update,
+			     const struct file_lock *held)
+{
+	struct transaction txn;
+
+	if (held->pid != LOCK_PID_KEPT &&
+	    (!(update->flags & TREE_LOCKS_ASK) || !tree_locks_can_ask(tree)))
+		return -EAGAIN;
+	int r = txn_begin(tree->log, &txn);
+	if (r < 0)
+		return r;
+	txn.releases = true;
+	r = txn_end(&txn, put_signal(&txn, SIGNAL_QUESTION, held->owner, update->inode));
+	return r < 0 ? r : -EINPROGRESS;
+}
+
 /* ---- Updating -------------------------------------------------------------------------------- */
 
-/* After -EAGAIN, RET_HOLDER is the registration that is in the way. */
+/* After -EAGAIN, RET_HELD is the lock that is in the way. */
 [[nodiscard]] static int replace(struct tree *tree, struct transaction *txn,
 				 const struct update *update, const struct lock_set *wanted,
-				 uint64_t *ret_holder)
+				 struct file_lock *ret_held)
 {
 	CLEANUP(lock_set_done) struct lock_set held = {};
 
@@ -68,7 +108,7 @@ int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret)
 	for (size_t i = 0; i < wanted->count; i++) {
 		const struct file_lock *conflict = lock_set_conflict(&held, &wanted->locks[i]);
 		if (conflict) {
-			*ret_holder = conflict->owner;
+			*ret_held = *conflict;
 			return -EAGAIN;
 		}
 	}
@@ -86,16 +126,18 @@ int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret)
 		return -ENOLCK;
 	txn->releases = lock_set_covers_all(&own, wanted);
 	r = lock_set_append_all(&held, wanted);
+	if (r == 0 && update->flags & TREE_LOCKS_ANSWER)
+		r = put_signal(txn, SIGNAL_ANSWER, update->registration, update->inode);
 	return r < 0 ? r : put_locks(txn, update->inode, &held);
 }
 
 [[nodiscard]] static int replace_once(struct tree *tree, const struct update *update,
-				      const struct lock_set *wanted, uint64_t *ret_holder)
+				      const struct lock_set *wanted, struct file_lock *ret_held)
 {
 	struct transaction txn;
 
 	const int r = txn_begin(tree->log, &txn);
-	return r < 0 ? r : txn_end(&txn, replace(tree, &txn, update, wanted, ret_holder));
+	return r < 0 ? r : txn_end(&txn, replace(tree, &txn, update, wanted, ret_held));
 }
 
 /* -EAGAIN: the holder is not silent after all. */
@@ -115,11 +157,14 @@ int tree_locks_of(struct tree *tree, uint64_t inode, struct lock_set *ret)
 					  const struct lock_set *wanted)
 {
 	for (;;) {
-		uint64_t holder = 0;
-		int r = replace_once(tree, update, wanted, &holder);
-		if (holder == 0 || !sender->is_silent ||
-		    !sender->is_silent(sender->arg, registration_node(holder)))
+		struct file_lock held = {};
+		int r = replace_once(tree, update, wanted, &held);
+		const uint64_t holder = held.owner;
+		if (holder == 0)
 			return r;
+		if (!sender->is_silent ||
+		    !sender->is_silent(sender->arg, registration_node(holder)))
+			return ask(tree, update, &held);
 		r = expel(tree, holder);
 		if (r < 0)
 			return r;

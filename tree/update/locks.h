@@ -18,10 +18,20 @@ constexpr int TREE_LOCKS_MAX = 128; /* on one file */
 
 /* The FLAGS of UPDATE_LOCKS. */
 constexpr int TREE_LOCKS_TEST = 1; /* only looks for a conflict */
+constexpr int TREE_LOCKS_ASK =
+	2; /* the holder of a conflicting lock may just have closed its file */
+constexpr int TREE_LOCKS_ANSWER = 4; /* these locks are the answer to all questions so far */
+
+/* Whether all members answer questions, so that a mount may keep a lock. */
+bool tree_locks_can_ask(struct tree *tree);
+/* What a watcher gets as the member of a question or answer. */
+uint32_t tree_locks_signal_of(uint32_t node);
 
 /*
  * Implements UPDATE_LOCKS. If a lock of a silent member is in the way, first ends that member's
  * registration. A release succeeds on a full disk. -EAGAIN: a conflict; -ENOLCK: too many locks.
+ * -EINPROGRESS: a conflict, about which the holder has got a *question*. That happens for a kept lock, and
+ * with TREE_LOCKS_ASK. Questions and answers are tombstones, which only a watcher sees (tree/watch.h).
  */
 [[nodiscard]] int tree_locks_update(struct tree *tree, const struct update_sender *sender,
 				    const struct update *update);

@@ -9,6 +9,7 @@
 #include "tree/update/apply.h"
 #include "tree/update/locks.h"
 #include "tree/update/registration.h"
+#include "tree/watch.h"
 
 bool update_is_idempotent(enum update_kind kind)
 {
@@ -24,6 +25,11 @@ int tree_replicate(struct tree *tree, struct remote_keeper *majority,
 uint64_t tree_version(const struct tree *tree, uint64_t inode)
 {
 	return (uint64_t)tree->log->swaps << 32 | tree->log->changes[inode % LOG_CHANGE_SLOTS];
+}
+
+void tree_watch(struct tree *tree, const struct tree_watcher *watcher)
+{
+	tree->log->watcher = watcher;
 }
 
 /* Adopted transactions wait for the next ordinary one, so no follower can reach them yet. */

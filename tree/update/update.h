@@ -34,7 +34,7 @@ enum update_kind : uint64_t {
 	UPDATE_RMDIR,  /* NAME in INODE */
 	UPDATE_RENAME, /* NAME in INODE to OTHER_NAME in OTHER; FLAGS of renameat2(2) */
 	UPDATE_SET,    /* ATTR of INODE; FLAGS are enum tree_set. For DATA, see below */
-	UPDATE_WRITE,  /* DATA at OFFSET of INODE; WRITE_FLAGS */
+	UPDATE_WRITE,  /* DATA at OFFSET of INODE; WRITE_FLAGS; OTHER: see overwrites.h */
 	UPDATE_APPEND, /* likewise at its end */
 	UPDATE_ALLOCATE, /* SIZE bytes at OFFSET of INODE; FLAGS of fallocate(2) */
 	UPDATE_COPY,     /* SIZE bytes at OTHER_OFFSET of OTHER in SNAPSHOT, written likewise */

@@ -285,33 +285,25 @@ int followed_check_read(struct fs_request *request, uint64_t handle, uint64_t ow
 	return is_refused ? followed_refuse_broken(request, -EIO) : r;
 }
 
-/*
- * Drops the pages of node ID, and raises the kernel's size to the present one. A reply cannot do that, since
- * the kernel ignores the attributes of each request that an invalidation has overtaken. Storing the last
- * byte does. Without that, reads still ask for the size.
- */
+/* Drops the pages of node ID, and raises the kernel's size to the present one. Without that, reads still ask for it. */
 static int send_state(struct fs_request *request, uint64_t id, uint64_t *ret_size)
 {
 	struct fs *fs = request->fs;
-	struct fuse_bufvec last = FUSE_BUFVEC_INIT(1);
+	struct invalidation what = {.id = id};
 	struct tree_attr attr;
 	size_t count = 0;
-	char byte;
 
 	int r = read_state(fs, id, &attr);
 	if (r < 0)
 		return r;
-	const bool has_last = attr.size > 0 &&
-			      tree_read(fs_state(fs, FS_MODULE_TREE), attr.inode, &byte, 1,
-					attr.size - 1, &count) == 0 &&
-			      count == 1 && !followed_is_broken(fs, id);
-	if (!workers_notify(fs->workers))
-		return -ECANCELED;
-	notifier_send_directly(fs, &(struct invalidation){.id = id});
-	last.buf[0].mem = &byte;
-	if (has_last) /* it fails as an invalidation does */
-		(void)fuse_lowlevel_notify_store(fs->session, id, (off_t)attr.size - 1, &last, 0);
-	workers_notified(fs->workers);
+	if (attr.size > 0 &&
+	    tree_read(fs_state(fs, FS_MODULE_TREE), attr.inode, &what.last, 1, attr.size - 1,
+		      &count) == 0 &&
+	    count == 1 && !followed_is_broken(fs, id))
+		what.end = attr.size;
+	r = notifier_send(fs, &what, nullptr);
+	if (r < 0)
+		return r;
 	*ret_size = attr.size;
 	return 0;
 }

@@ -62,7 +62,7 @@ bool database_is_journal(struct tree *tree, uint64_t inode)
 	constexpr int HEADER_SIZE = 28;
 	uint8_t head[HEADER_SIZE] = {};
 
-	if (tree_peek(tree, inode, head, sizeof(head)) < 0)
+	if (tree_peek(tree, inode, head, sizeof(head), 0) < 0)
 		return false;
 	/* With synchronous=FULL, the first two fields are zero until the first sync. */
 	return (memcmp(head, unsynced, MAGIC_SIZE) == 0 ||

@@ -3,6 +3,7 @@
 
 #include "fs/core/node/inode_number.h"
 #include "fs/core/reply/reply.h"
+#include "fs/shared/grants.h"
 
 static bool listing_put(struct listing *listing, const char *name, const struct entry *entry,
 			uint64_t next)
@@ -12,7 +13,13 @@ static bool listing_put(struct listing *listing, const char *name, const struct 
 	size_t needed;
 
 	if (listing->plus) {
-		struct fuse_entry_param param = entry_param(listing->fs, entry);
+		struct entry shown = *entry;
+		if (fuse_add_direntry_plus(listing->req, nullptr, 0, name, nullptr, 0) > available)
+			return false;
+		if (grants_has_stale_pages(listing->fs, shown.id)) /* its lookup passes the gate */
+			shown.id = 0;
+		grants_give(listing->request, name, &shown);
+		struct fuse_entry_param param = entry_param(listing->fs, &shown);
 		needed = fuse_add_direntry_plus(listing->req, to, available, name, &param,
 						(off_t)next);
 	} else {

@@ -13,6 +13,7 @@ constexpr int LISTING_DOTS = 2;
 struct listing {
 	fuse_req_t req;
 	struct fs *fs;
+	const struct fs_request *request;
 	char *data;
 	size_t size; /* capacity of DATA */
 	size_t used;

@@ -11,6 +11,8 @@
 #include "fs/core/node/name_key.h"
 #include "fs/core/reply/database_file.h"
 #include "fs/shared/cached_pages.h"
+#include "fs/shared/grants.h"
+#include "fs/shared/lock_table.h"
 #include "fs/shared/locks.h"
 
 /* Changes only between roles. */
@@ -61,7 +63,7 @@ int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket, uint6
 	*file = (struct open_file){.id = id, .handle = *handle, .ticket = ticket, .flags = flags};
 	int r = flags & O_DIRECTORY ? 0 : revoked_open(&fs->revoked, id, &file->open_id);
 	if (r == 0 && !(flags & O_DIRECTORY))
-		r = followed_open(fs, id);
+		r = fs->grants ? grants_open(fs, id) : followed_open(fs, id);
 	if (r < 0) {
 		revoked_close(&fs->revoked, file->open_id);
 		free(file);
@@ -69,6 +71,8 @@ int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t ticket, uint6
 	}
 	if (fs->cached_pages && open_changes(flags))
 		cached_pages_add_writer(fs->cached_pages, id);
+	if (fs->locks && flags & O_DIRECTORY)
+		(*lock_table_directory_opens(fs->locks, id))++;
 	handle_list_add(fs->opens, &file->link);
 	*handle = (uintptr_t)file;
 	return 0;
@@ -143,8 +147,12 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 		locks_forget_handle(fs, file->id, *handle);
 	if (fs->cached_pages && open_changes(file->flags))
 		cached_pages_remove_writer(fs->cached_pages, file->id);
-	if (!(file->flags & O_DIRECTORY))
+	if (fs->locks && file->flags & O_DIRECTORY)
+		(*lock_table_directory_opens(fs->locks, file->id))--;
+	if (!(file->flags & O_DIRECTORY)) {
 		followed_close(fs, file->id, *handle);
+		grants_close(fs, file->id);
+	}
 	*handle = file->handle;
 	revoked_close(&fs->revoked, file->open_id);
 	handle_list_drop(fs->opens, &file->link);

@@ -15,6 +15,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/shared/cached_pages.h"
 #include "fs/shared/client.h"
+#include "fs/shared/grants.h"
 #include "fs/shared/locks.h"
 #include "status/health.h"
 #include "tree/tree.h"
@@ -172,11 +173,14 @@ static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
 }
 
 /*
- * The kernel sees changes by other members only when its caches expire, and a leader can be deposed
- * at any time.
+ * Without a grant, the kernel sees changes by other members only when its caches expire. A leader can be
+ * deposed at any time.
  */
-static double timeout_of(const struct fs *fs, double timeout)
+static double timeout_of(const struct fs *fs, uint64_t id, const struct entry *entry,
+			 double timeout)
 {
+	if (entry->is_granted || grants_cover(fs, id))
+		return entry->is_granted ? timeout : FS_NEVER;
 	const double most = fs_only_reads(fs) || fs_is_shared(fs) ? FS_BRIEFLY
 								  : FS_MEMBER_CACHE_MS / 1000.0;
 
@@ -201,7 +205,7 @@ static bool must_revalidate(const struct fs *fs, const struct entry *entry)
 	/* The holder of a shared lock must find a journal that has just appeared. */
 	if (entry->id == 0 && fs_follows(fs))
 		return true;
-	if (!fs->options.cluster)
+	if (!fs->options.cluster || entry->is_granted)
 		return false;
 	/* An auxiliary file can be renamed to a name that other members replace. */
 	if (node_is_auxiliary(entry->id) && !S_ISLNK(entry->attr.st_mode))
@@ -216,9 +220,10 @@ struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *ent
 		.ino = entry->id,
 		.generation = generation_of(fs, entry),
 		.attr = attr_shown(fs, entry),
-		.attr_timeout = timeout_of(fs, entry->attr_timeout),
-		.entry_timeout = must_revalidate(fs, entry) ? FS_NEVER
-							    : timeout_of(fs, entry->entry_timeout),
+		.attr_timeout = timeout_of(fs, entry->id, entry, entry->attr_timeout),
+		.entry_timeout = must_revalidate(fs, entry)
+					 ? FS_NEVER
+					 : timeout_of(fs, entry->id, entry, entry->entry_timeout),
 	};
 }
 
@@ -253,7 +258,7 @@ bool reply_entry(struct fs_request *request, const struct entry *entry)
 
 void reply_attr(struct fs_request *request, const struct entry *entry)
 {
-	const double timeout = timeout_of(request->fs, entry->attr_timeout);
+	const double timeout = timeout_of(request->fs, request->id, entry, entry->attr_timeout);
 	const struct stat attr = attr_shown(request->fs, entry);
 
 	if (protocol_is_statx(workers_request())) {
@@ -267,6 +272,7 @@ void reply_attr(struct fs_request *request, const struct entry *entry)
 /*
  * With writers=any, the kernel must report each close, which releases POSIX locks. It does not report
  * mmap(2), so a file that could be mapped for writing gets the mapping token, or else direct_io.
+ * A standby keeps the page cache: it will wait for the lock of the token's holder, and then map the file.
  */
 static int prepare_for_locks(struct fs_request *request, uint64_t id, int flags,
 			     struct protocol_open *file)
@@ -279,7 +285,8 @@ static int prepare_for_locks(struct fs_request *request, uint64_t id, int flags,
 		(void)open_table_remove(request->fs, &file->handle);
 		return r;
 	}
-	file->direct_io = r < 0;
+	const bool is_standby = r == -EAGAIN && locks_is_taken(request->fs, id);
+	file->direct_io = r < 0 && !is_standby;
 	request->err.code = 0;
 	return 0;
 }
@@ -315,6 +322,9 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 	int r = open_table_add(request->fs, id, flags, opened->ticket, &ret->handle);
 	if (r == 0 && request->fs->locks)
 		r = prepare_for_locks(request, id, flags, ret);
+	/* The open has taken effect, so it cannot fail. */
+	if (r == 0 && !(flags & O_DIRECTORY) && grants_await_gate(request, id) < 0)
+		ret->keep_cache = false;
 	if (r == 0 && request->fs->followed && ret->flushless && close_ends_locks(id, flags)) {
 		open_table_flush_only_locks(ret->handle);
 		ret->flushless = false;
@@ -341,13 +351,15 @@ bool reply_open(struct fs_request *request, const struct opened *opened, int fla
 	return false;
 }
 
-bool reply_create(struct fs_request *request, const struct entry *entry,
+bool reply_create(struct fs_request *request, const char *name, struct entry *entry,
 		  const struct opened *opened, int flags)
 {
 	struct protocol_open info;
 
 	if (!open_finish(request, entry->id, opened, flags, &info))
 		return false;
+	if (name)
+		grants_give(request, name, entry);
 	struct fuse_entry_param param = entry_param(request->fs, entry);
 	struct node *node = entry_ref(request, entry);
 	if (entry_arrived(request, node, protocol_reply_create(request->req, &param, &info)))

@@ -23,7 +23,8 @@ void reply_explain(struct fs_request *request, int result, struct reterr *ret);
 bool reply_entry(struct fs_request *request, const struct entry *entry);
 void reply_attr(struct fs_request *request, const struct entry *entry);
 bool reply_open(struct fs_request *request, const struct opened *opened, int flags);
-bool reply_create(struct fs_request *request, const struct entry *entry,
+/* NAME is nullptr if the file has none. */
+bool reply_create(struct fs_request *request, const char *name, struct entry *entry,
 		  const struct opened *opened, int flags);
 bool reply_data(struct fs_request *request, const void *data, size_t size);
 void reply_written(struct fs_request *request, size_t size);

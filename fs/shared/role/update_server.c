@@ -7,8 +7,9 @@
 #include "base/model/errors.h"
 #include "engine/engine.h"
 #include "fs/core/core.h"
+#include "fs/shared/role/invalidator.h"
+#include "fs/shared/role/overwrites.h"
 #include "fs/sharing.h"
-#include "fs/update/submit.h"
 #include "tree/hidden.h"
 #include "tree/update/locks.h"
 
@@ -58,7 +59,7 @@ static int apply(void *arg, struct update_run *run, struct reterr *err)
 {
 	const struct admission *admission = arg;
 
-	return update_apply(admission->fs, run, admission->caller, err);
+	return overwrites_apply(admission->fs, run, admission->caller, err);
 }
 
 /*
@@ -90,6 +91,7 @@ static int serve(void *arg, const struct update_request *request,
 	const uint64_t position = tree_position(tree);
 	int committed =
 		tree_replicate(tree, fs_sharing_of(cluster)->majority, caller, &uncommitted);
+	invalidator_settle(fs);
 	if (committed == 0 && r == 0 && update.kind == UPDATE_SYNC)
 		committed = engine_sync_for(fs->engine, caller, &uncommitted);
 	if (committed < 0) {
@@ -116,15 +118,20 @@ static void end_registrations(struct fs *fs)
 	fs_report(fs, &event);
 }
 
-void update_server_start(struct fs *fs)
+int update_server_start(struct fs *fs)
 {
 	const struct fs_cluster *cluster = fs->options.cluster;
 
-	fs->serves_updates = fs->options.role == FS_ROLE_LEADER;
-	if (fs->serves_updates && !fs->client)
+	if (fs->options.role != FS_ROLE_LEADER)
+		return 0;
+	const int r = fs->client ? overwrites_new(&fs->overwrites) : 0;
+	if (r < 0)
+		return r;
+	if (!fs->client)
 		end_registrations(fs);
-	if (fs->serves_updates)
-		fs_sharing_of(cluster)->serve_updates(cluster->arg, serve, fs);
+	fs->serves_updates = true;
+	fs_sharing_of(cluster)->serve_updates(cluster->arg, serve, fs);
+	return 0;
 }
 
 void update_server_stop(struct fs *fs)
@@ -134,4 +141,6 @@ void update_server_stop(struct fs *fs)
 	if (fs->serves_updates)
 		fs_sharing_of(cluster)->serve_updates(cluster->arg, nullptr, nullptr);
 	fs->serves_updates = false;
+	overwrites_free(fs->overwrites);
+	fs->overwrites = nullptr;
 }

@@ -5,7 +5,7 @@
 struct fs;
 
 /* For a cluster member, after the views of a role have started. Does nothing on a follower. */
-void update_server_start(struct fs *fs);
+[[nodiscard]] int update_server_start(struct fs *fs);
 /* Waits for the updates in progress. Idempotent. */
 void update_server_stop(struct fs *fs);
 

@@ -10,9 +10,11 @@
 #include "fs/shared/buffers.h"
 #include "fs/shared/cached_pages.h"
 #include "fs/shared/client.h"
+#include "fs/shared/grant_table.h"
 #include "fs/shared/incomplete.h"
 #include "fs/shared/lock_table.h"
 #include "fs/shared/moves.h"
+#include "fs/shared/role/invalidator.h"
 #include "fs/shared/role/lock_keeper.h"
 #include "fs/shared/role/update_server.h"
 #include "fs/sharing.h"
@@ -28,7 +30,6 @@ static uint64_t send_in_background(void *arg)
 	(void)buffers_send(fs, BUFFER_AGE_MS); /* the next role continues */
 	incomplete_prune(fs);
 	client_end_given_up(fs);
-	lock_keeper_run(fs);
 	draft_end_strays(fs);
 	return SEND_EVERY_MS;
 }
@@ -57,9 +58,15 @@ int writers_begin_role(struct fs *fs, bool is_first)
 			r = incomplete_new(&fs->incomplete);
 		if (r == 0)
 			r = bucket_sync_new(&fs->bucket_sync);
+		if (r == 0)
+			r = grant_table_new(fs, &fs->grants);
 	}
+	if (r == 0 && fs->client)
+		r = lock_keeper_start(fs, status.node);
 	if (r == 0)
-		update_server_start(fs);
+		r = invalidator_start(fs, status.node);
+	if (r == 0)
+		r = update_server_start(fs);
 	if (r == 0 && fs->client)
 		r = periodic_start("buffers", send_in_background, fs, 0, &fs->sender);
 	return r;
@@ -87,6 +94,7 @@ void writers_drain(void *arg)
 	if (resumes(fs))
 		return;
 	/* No later role serves the requests that an invalidation waits for. */
+	invalidator_stop(fs);
 	notifier_stop(fs->notifier, true);
 	(void)notifier_await_idle(fs->notifier);
 }
@@ -104,16 +112,27 @@ void writers_stop(struct fs *fs)
 	if (fs->client)
 		client_stop(fs->client, resumes(fs));
 	lock_table_stop(fs->locks, true);
+	invalidator_stop(fs);
 	notifier_stop(fs->notifier, true); /* after the client, which can then postpone */
+}
+
+void writers_end_session(struct fs *fs)
+{
+	if (!fs->sender)
+		return;
+	writers_stop(fs);
+	invalidator_join(fs);
 }
 
 void writers_end_role(struct fs *fs)
 {
 	const bool was_sending = fs->sender != nullptr;
 
-	if (was_sending)
+	if (fs->locks && fs->locks->keeper)
 		writers_stop(fs); /* in case the role has served no request */
 	update_server_stop(fs);
+	invalidator_join(fs);
+	lock_keeper_stop(fs);
 	periodic_stop(&fs->sender);
 	if (was_sending && !resumes(fs))
 		buffers_discard(fs);
@@ -132,6 +151,7 @@ void writers_free(struct fs *fs)
 {
 	if (fs->buffers)
 		buffers_discard(fs);
+	grant_table_free(fs->grants);
 	bucket_sync_free(fs->bucket_sync);
 	incomplete_free(fs->incomplete);
 	cached_pages_free(fs->cached_pages);

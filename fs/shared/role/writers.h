@@ -15,6 +15,8 @@ void writers_repeated(void *fs, uint64_t unique);
 /* Cancels the waits of the role. Call it before those of the cluster are cancelled. */
 void writers_stop(struct fs *fs);
 /* After the last request of a role. Idempotent. */
+/* Before the session is destroyed: no thread of the role uses it afterwards. */
+void writers_end_session(struct fs *fs);
 void writers_end_role(struct fs *fs);
 /* Before the next role begins. Returns whether open files may go on writing. */
 bool writers_resume(struct fs *fs);

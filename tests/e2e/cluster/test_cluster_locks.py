@@ -552,9 +552,11 @@ def test_postgresql_starts_only_under_protofs_run():
         with Supervisor(leader.mount.path, "--", *server(leader)) as supervisor:
             supervisor.wait_says("ready to accept connections")
             pid_file = follower / "pg/postmaster.pid"
-            check_errno(errno.EPERM, "removing the pid file on another member", os.unlink, pid_file)
-            check_errno(errno.EPERM, "renaming it", os.rename, pid_file, follower / "pg/old")
-            check_errno(errno.EPERM, "replacing it", os.rename, follower / "pg/PG_VERSION", pid_file)
+            # On one machine, a real server would find the other one's process, and not get as far.
+            said = run([shutil.copy(shutil.which("rm"), f"{local}/postgres"), pid_file], ok=1).err
+            check_in("Operation not permitted", said, "a server that removes the pid file on another member")
+            os.rename(shutil.copy(pid_file, follower / "copy"), follower / "postmaster.pid")
+            os.unlink(follower / "postmaster.pid")
             supervisor.terminate()
 
 

@@ -498,7 +498,7 @@ static void begin(uint64_t seed)
 	world.log = make_file("log");
 	world.counter = make_file("counter");
 	OK(client_new(&leader->fs.client));
-	update_server_start(&leader->fs);
+	OK(update_server_start(&leader->fs));
 }
 
 static void end(void)
