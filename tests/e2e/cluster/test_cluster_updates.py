@@ -39,6 +39,11 @@ def error_of(call, *arguments):
     return None
 
 
+def unbuffered(path, flags):
+    """An opener whose writes are sent at once."""
+    return os.open(path, flags | os.O_DSYNC)
+
+
 def updates_of(member):
     return member.state()["updates"]
 
@@ -243,7 +248,7 @@ def test_each_change_runs_once_when_the_leader_dies():
 def test_no_reply_precedes_its_commit():
     with cluster_of("quota=1M", count=2, patient=True) as cluster, ThreadPoolExecutor(2) as pool:
         leader, follower = cluster.members
-        with open(leader / "first", "ab", buffering=0) as first, open(leader / "second", "ab", buffering=0) as second:
+        with open(leader / "first", "ab", 0, opener=unbuffered) as first, open(leader / "second", "ab", 0, opener=unbuffered) as second:
             with frozen(follower):
                 before = updates_of(leader)
                 fits = pool.submit(error_of, first.write, bytes([1]) * (600 << 10))
@@ -280,6 +285,8 @@ def test_what_a_workload_sends():
         check(40 <= cost(untar) < 50, "a small file takes two updates, unless its write has waited for half a second")
         check_eq(cost(lambda: [read(follower / f"d/{n}") for n in range(20)]), 0, "the updates of reads")
         check_eq(cost(commit), 20, "those of appends with fsync")
+        with open(follower / "lines", "ab", buffering=0) as log:
+            check(cost(lambda: [log.write(b"line\n") for _ in range(1000)]) < 100, "appends without one share their updates")
         with open(follower / "journal", "wb", buffering=0) as journal:
             def lock_between_writes():
                 for byte in range(20):
@@ -334,7 +341,7 @@ def test_open_files_end_with_a_leadership_that_has_run_a_command():
 def test_a_killed_caller_leaves_no_change_behind_a_later_one():
     with cluster_of(count=2, patient=True) as cluster:
         leader, follower = cluster.members
-        files = [os.open(follower / f"file-{n}", os.O_CREAT | os.O_WRONLY | os.O_APPEND) for n in range(10)]
+        files = [os.open(follower / f"file-{n}", os.O_CREAT | os.O_WRONLY | os.O_APPEND | os.O_DSYNC) for n in range(10)]
         with frozen(leader):
             for file in files:  # more than there are slots
                 with subprocess.Popen(["sh", "-c", "echo killed"], stdout=file) as writer:
@@ -397,7 +404,7 @@ def test_a_removed_member_fails_instead_of_waiting():
     with cluster_of(FAST_ELECTIONS) as cluster:
         removed = cluster.followers()[0]
         node = wait_for(removed.state, "the member's state")["node"]
-        file = os.open(removed / "file", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        file = os.open(removed / "file", os.O_CREAT | os.O_WRONLY | os.O_APPEND | os.O_DSYNC)
         wait_for(lambda: protofs("cluster", "remove", cluster.leader(), node, ok=None).code == 0 or
                  "was removed" in read_text(removed / ".ctl/errors"), "the member is removed")
         wait_for(lambda: error_of(os.stat, removed / "file") == "EIO", "its reads fail")
@@ -506,7 +513,7 @@ def test_a_failover_only_pauses_a_sync_and_a_snapshot(is_mapped):
         old, others = cluster.leader(), cluster.followers()
         write(old / "file", bytes(4096))
         top, snapshots = (os.open(old / name, os.O_RDONLY) for name in ("", ".protofs/snap"))
-        log = stack.enter_context(open(old / "log", "ab", buffering=0))
+        log = stack.enter_context(open(old / "log", "ab", 0, opener=unbuffered))
         if is_mapped:
             file = stack.enter_context(open(old / "file", "r+b"))
             stack.enter_context(mmap.mmap(file.fileno(), 4096))[:5] = b"dirty"
