@@ -222,7 +222,7 @@ def test_a_waiter_gets_the_lock_or_a_signal(lent):
             signal.signal(signal.SIGALRM, previous)
 
 
-def test_a_lock_drops_the_cached_pages(lent):
+def test_a_lock_brings_what_its_last_holder_wrote(lent):
     with lent(2, "writers=any") as cluster:
         leader, follower = cluster.members
         write(leader / "file", b"0")
