@@ -60,7 +60,7 @@ def updates_of(member):
 
 def a_closed_file_is_read_whole_beside_slow_lookers(one, other):
     write(one / "log", b"")
-    looking = "import os, sys, time\nos.nice(12)\nwhile True: os.stat(sys.argv[1]); time.sleep(.001)"
+    looking = "import os, sys, time\nos.nice(12)\nwhile True: os.stat(sys.argv[1]); time.sleep(.001)"  # sleeps: paces the looks
     with python(looking, other / "log"), python(looking, other / "log"):
         for count in range(1, 100):
             write(one / "log", b"line\n", os.O_WRONLY | os.O_APPEND)

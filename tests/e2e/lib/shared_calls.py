@@ -23,7 +23,7 @@ while True:
     for path in sys.argv[1:]:
         with contextlib.suppress(OSError):
             os.stat(path)
-    time.sleep(.005)"""
+    time.sleep(.005)  # sleeps: paces the looks"""
 
 
 @dataclass(eq=False)
