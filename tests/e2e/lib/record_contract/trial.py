@@ -346,9 +346,20 @@ class Trial:
             if other is not mount:
                 sync_of(other)  # a change of role may have published some of its appends
         self.model.publish_appends(picture(self.rig.records(member)), files if crash else ())
+        claimed = [path for path, file in self.model.growing().items() if file in files]
         self.model.discard(files)
         self._compare(member)
         self._converge()
+        for path in claimed if self.rig.cluster else ():
+            wait_for(functools.partial(self._is_free, self.rig.records(member) / path), "the discarded draft gives up its name")
+
+    @staticmethod
+    def _is_free(path: Path) -> bool:
+        with contextlib.suppress(FileExistsError):
+            path.mkdir()
+            path.rmdir()
+            return True
+        return False
 
     def do_promote(self) -> None:
         if not self.rig.cluster:
