@@ -425,6 +425,17 @@ int draft_unlocks(struct fs_request *request)
 	return request->node && request->node->view == &view_draft ? publish_now(request) : 0;
 }
 
+/* A lookup publishes what was appended, unknown to the draft. */
+static bool is_unchanged(struct fs_request *request, const struct tree_draft *item)
+{
+	struct entry file = {};
+
+	return !draft_of(request)->has_changed || draft_of(request)->is_pristine ||
+	       (item->kind == DRAFT_APPENDS &&
+		record_file_getattr(request, item->inode, &file) == 0 &&
+		(uint64_t)file.attr.st_size == item->published);
+}
+
 int draft_locked(struct fs_request *request)
 {
 	struct tree_draft item = {};
@@ -432,7 +443,7 @@ int draft_locked(struct fs_request *request)
 	if (!request->node || request->node->view != &view_draft)
 		return 0;
 	int r = lock(request, &item);
-	if (r == 0 && (!draft_of(request)->has_changed || draft_of(request)->is_pristine))
+	if (r == 0 && is_unchanged(request, &item))
 		r = draft_step_refresh(request, &item);
 	fs_invalidate_attr(request->fs, request->id);
 	return unlock(draft_of(request), r);

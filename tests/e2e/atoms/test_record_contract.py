@@ -63,6 +63,7 @@ RULES = {
     "locking": "open p0 0 a RDWR; open p1 0 a RDWR; lock p0 0 EX; write p0 0 3; fsync p0 0; lock p1 0 EX; write p0 0 20; unlock p0 0; "
                "lock p1 0 EX; write p1 0 2; close p1 0",
     "outdated_emptying": "open p0 0 a WRONLY|TRUNC; truncate p1 a 1; fsync p0 0; look; lock p0 0 EX; write p0 0 5; close p0 0",
+    "locking_after_appends": "open p0 0 a RDWR|APPEND; write p0 0 5; look; truncate p1 a 1; lock p0 0 SH; read p0 0; close p0 0",
     "stopping": "open p0 0 a WRONLY|APPEND; write p0 0 5; open p1 0 b WRONLY|CREAT; write p1 0 3; stop; "
                 "open p0 0 a WRONLY|APPEND; write p0 0 5; sync; write p0 0 4; open p1 0 a WRONLY|TRUNC; write p1 0 3; crash",
     "quota": "open p0 0 a WRONLY|TRUNC; shortage p0 0 quota 9000 0; open p0 0 a WRONLY|TRUNC; shortage p0 0 quota 5 300000",
