@@ -61,6 +61,7 @@ struct writer {
 	uint64_t inode, handle;
 	int error;    /* of a buffer that was lost since its last fsync */
 	bool is_told; /* a write has returned that */
+	bool is_split; /* its next write may be a second part, whose error the kernel turns into a short count */
 };
 
 struct buffers {
@@ -303,8 +304,16 @@ static int flush_for_write(struct fs_request *request, uint64_t handle)
 
 	if (r < 0 || !writer || writer->is_told)
 		return r;
-	writer->is_told = true;
+	writer->is_told = !writer->is_split;
 	return writer->error;
+}
+
+static void note_write(const struct fs_request *request, uint64_t handle, int r)
+{
+	struct writer *writer = writer_of(request->fs->buffers, handle);
+
+	if (writer && r != -ECANCELED)
+		writer->is_split = r >= 0 && request->is_split;
 }
 
 static bool has_same_author(const struct buffer *buffer, const struct update *update)
@@ -412,6 +421,7 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 		if (r == 0)
 			r = begin(request->fs, write);
 	}
+	note_write(request, writer, r);
 	if (r == 0 && is_split) {
 		buffer = find(buffers, write->inode);
 		buffer->split_ms = clock_now_ms() + SPLIT_WAIT_MS;
@@ -424,6 +434,7 @@ int buffers_bypass(struct fs_request *request, uint64_t writer)
 {
 	mutex_lock(&request->fs->buffers->lock);
 	const int r = flush_for_write(request, writer);
+	note_write(request, writer, r);
 	return unlock_with(request, r < 0 ? r : BUFFERS_BYPASSED);
 }
 

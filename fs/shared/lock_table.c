@@ -52,8 +52,8 @@ void lock_table_stop(struct lock_table *table, bool stopped)
 	pthread_cond_broadcast(&table->changed);
 	for (struct locked_file *file = nullptr; (file = lock_table_next(table, file));) {
 		struct lock_waiter *waiter;
-		TAILQ_FOREACH(waiter, &file->waiters, link)
-		pthread_cond_signal(&waiter->turn);
+		TAILQ_FOREACH (waiter, &file->waiters, link)
+			pthread_cond_signal(&waiter->turn);
 	}
 	mutex_unlock(&table->lock);
 }

@@ -449,9 +449,9 @@ static struct lock_waiter *first_like(const struct locked_file *file,
 {
 	struct lock_waiter *waiter;
 
-	TAILQ_FOREACH(waiter, &file->waiters, link)
-	if (is_like(waiter->wanted, wanted))
-		break;
+	TAILQ_FOREACH (waiter, &file->waiters, link)
+		if (is_like(waiter->wanted, wanted))
+			break;
 	return waiter;
 }
 
@@ -493,12 +493,16 @@ static int acquire_now(struct fs_request *request, struct locked_file *file,
 	for (;;) {
 		const unsigned answers = file->answers;
 		int r = attempt_once(request, file, wanted, asks ? TREE_LOCKS_ASK : 0, &is_local);
-		if (r != -EINPROGRESS)
+		const bool may_end = r == -EAGAIN && is_local && asks && is_closing(file) &&
+				     lock_set_conflict(&file->locks, wanted)->handle ==
+					     file->closed_handle;
+		if (r != -EINPROGRESS && !may_end)
 			return r;
 		until_ms = until_ms ? until_ms : clock_now_ms() + ANSWER_MS;
-		r = clock_now_ms() < until_ms
-			    ? watch_replica(request, file, wanted, &answers, until_ms)
-			    : -EAGAIN;
+		if (clock_now_ms() >= until_ms)
+			return -EAGAIN;
+		r = may_end ? await_change(request->fs->locks, request, POLL_MS)
+			    : watch_replica(request, file, wanted, &answers, until_ms);
 		if (r < 0)
 			return r;
 	}

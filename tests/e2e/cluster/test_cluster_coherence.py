@@ -154,7 +154,7 @@ def what_another_member_has_closed_can_be_locked_and_mapped(one, other):
     """A holder has half a second to notice its last close, which a busy machine may exceed."""
     write(one / "db", bytes(PAGE))
     failures = []
-    for member in (one, other) * 40:
+    for member in (one, other, other) * 30:
         with opened(member / "db", os.O_RDWR) as fd:
             try:
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
