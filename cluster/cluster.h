@@ -17,6 +17,7 @@
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 
+#include "base/model/majority_room.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "cluster/consensus/config.h"
@@ -96,6 +97,8 @@ uint64_t cluster_barrier_isolated_ms(struct remote_keeper *barrier);
  */
 [[nodiscard]] int cluster_admit_change(struct cluster *cluster, const struct remote_caller *caller,
 				       struct reterr *err);
+/* How much more a majority can store, as a majority_room_fn. Unlimited on a follower. */
+void cluster_room(struct cluster *cluster, bool waits, struct majority_room *ret);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 [[nodiscard]] int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				       struct reterr *err);

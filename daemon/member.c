@@ -240,6 +240,11 @@ static bool is_shared(void *arg)
 	return properties_is_shared(((struct self *)arg)->store.properties);
 }
 
+static void room(void *arg, bool waits, struct majority_room *ret)
+{
+	cluster_room(((struct self *)arg)->cluster, waits, ret);
+}
+
 static int admit_change(void *arg, const struct remote_caller *caller, struct reterr *err)
 {
 	struct self *self = arg;
@@ -455,6 +460,7 @@ static struct fs_sharing sharing_of(struct self *self)
 			    .visible_root = visible_root,
 			    .await_root = await_root,
 			    .admit_change = admit_change,
+			    .room = room,
 			    .followed = followed,
 			    .stop = stop_waiting,
 			    .arg = self},

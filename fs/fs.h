@@ -17,6 +17,7 @@
 
 #include "base/model/bucket_check.h"
 #include "base/model/layout.h"
+#include "base/model/majority_room.h"
 #include "base/reterr.h"
 
 struct buf;
@@ -99,6 +100,7 @@ struct fs_cluster {
 	void (*await_root)(void *arg);
 	/* As cluster_admit_change. */
 	int (*admit_change)(void *arg, const struct remote_caller *caller, struct reterr *err);
+	majority_room_fn *room; /* as cluster_room */
 	/* A follower has replayed into TREE. Called by one thread; may block. */
 	void (*followed)(void *arg, struct tree *tree);
 	/* Cancels current and future waits for a quorum or for the leader. */

@@ -186,7 +186,8 @@ static void check_store(const struct status_report *report, struct health *healt
 	if (stats->disk_max_stops)
 		add(health, HEALTH_DISK_MAX, "");
 	if (report->disk_full)
-		add(health, HEALTH_DISK_FULL, advice);
+		add(health, HEALTH_DISK_FULL,
+		    report->members_full.code ? report->members_full.text : advice);
 	else if (!evicts && status_days_left(stats, &report->growth, &days) && days < 2)
 		add(health, HEALTH_DISK_FILLING, advice);
 }

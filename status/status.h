@@ -47,18 +47,19 @@ struct status_report {
 	enum status_role role;
 	struct engine_stats stats;
 	struct status_growth growth;
-	uint32_t format;         /* base/model/format.h */
-	bool disk_full;          /* writes or commits fail with ENOSPC */
-	bool disk_max_auto;      /* eviction keeps the disk from filling up */
-	bool fenced;             /* a program of an earlier role or daemon still exists */
-	bool read_from_peers;    /* other members had to supply data that is corrupt here */
-	bool metadata_remote;    /* a writer has some metadata only in the cloud */
-	bool pins_incomplete;    /* some pinned files may need the bucket */
-	bool metadata_large;     /* it takes more than its share of disk_max */
-	bool store_missing;      /* the directory of a mounted store is gone */
-	bool settings_missing;   /* it has no bucket because its cloud.conf is gone */
-	bool writes_lost;        /* the bucket replaced lost bytes, and no peer has later ones */
-	bool restore_incomplete; /* `restore` has lost data, which is not acknowledged */
+	uint32_t format;            /* base/model/format.h */
+	bool disk_full;             /* writes or commits fail with ENOSPC */
+	bool disk_max_auto;         /* eviction keeps the disk from filling up */
+	bool fenced;                /* a program of an earlier role or daemon still exists */
+	bool read_from_peers;       /* other members had to supply data that is corrupt here */
+	bool metadata_remote;       /* a writer has some metadata only in the cloud */
+	bool pins_incomplete;       /* some pinned files may need the bucket */
+	bool metadata_large;        /* it takes more than its share of disk_max */
+	bool store_missing;         /* the directory of a mounted store is gone */
+	bool settings_missing;      /* it has no bucket because its cloud.conf is gone */
+	bool writes_lost;           /* the bucket replaced lost bytes, and no peer has later ones */
+	bool restore_incomplete;    /* `restore` has lost data, which is not acknowledged */
+	struct reterr members_full; /* the followers that cause DISK_FULL; code 0: none */
 	struct reterr copy_incomplete; /* what a copy into .protofs/data lacks; code 0: nothing */
 	struct reterr metadata_error;  /* why the file metadata is not loaded; code 0: it is */
 	struct reterr run_failing;     /* a command of `protofs run`; code 0: none */

@@ -60,6 +60,11 @@ bool tree_is_full(struct tree *tree)
 	return free_space_for(tree->gc, USE_GROWTH) < FULL_SIZE - (int64_t)reclaimable;
 }
 
+void tree_explain_full(struct tree *tree, struct reterr *ret)
+{
+	(void)majority_explain(tree->gc, USE_GROWTH, FULL_SIZE, ret);
+}
+
 int tree_usage(struct tree *tree, struct tree_usage *ret)
 {
 	return tree->log->state == TREE_UNREACHABLE ? -EREMOTE : usage_get(tree->gc, ret);
@@ -324,6 +329,8 @@ static void gc_if_due(struct flusher *flusher)
 			     engine_check_writable(gc->engine, nullptr) == 0 &&
 			     !free_space_is_exhausted(gc);
 
+	if (flusher->tree->options.room) /* another program may be filling a follower's disk */
+		(void)free_space_for(gc, USE_GROWTH);
 	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
 		return;
 	int r = compact ? checkpoint_purge(gc) : checkpoint_run(gc, false);

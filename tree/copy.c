@@ -246,7 +246,7 @@ static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t 
 int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64_t from_offset,
 		   uint64_t to, uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret)
 {
-	bool retried = false;
+	enum quota_remedy tried = QUOTA_UNTRIED;
 	struct copy copy = {.tree = tree,
 			    .source = source,
 			    .from_offset = from_offset,
@@ -266,7 +266,7 @@ int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64
 	if (r == 0) {
 		do
 			r = lock_and_share(&copy, &inode, ret);
-		while (quota_retry(tree->gc, &retried, &r));
+		while (quota_retry(tree->gc, &tried, &r));
 		if (r == 0 && *ret > 0)
 			r = drop_privileges(tree, copy.to,
 					    flags & TREE_KEEP_SETID ? 0 : inode.mode);

@@ -340,7 +340,7 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 				  const char *name, bool replaces)
 {
 	struct fetches fetches;
-	bool retried = false;
+	enum quota_remedy tried = QUOTA_UNTRIED;
 	int r;
 
 	do {
@@ -348,7 +348,7 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 		do
 			r = link_once(tree, number, directory, name, replaces);
 		while (fetches_retry(&fetches, &r));
-	} while (quota_retry(tree->gc, &retried, &r));
+	} while (quota_retry(tree->gc, &tried, &r));
 	return r;
 }
 

@@ -250,7 +250,7 @@ bool tree_write_waits(const struct tree *tree, size_t size, uint64_t offset)
 int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
 	       unsigned flags)
 {
-	bool retried = false;
+	enum quota_remedy tried = QUOTA_UNTRIED;
 	int r;
 
 	/* Shows writeback_idle_bulk() that the file is open. */
@@ -259,7 +259,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 		bulk->bulk_edges++;
 	do
 		r = write_once(tree, number, data, size, offset, flags);
-	while (quota_retry(tree->gc, &retried, &r));
+	while (quota_retry(tree->gc, &tried, &r));
 	if (bulk)
 		bulk->bulk_edges++;
 	file_put(tree->files, bulk);

@@ -9,6 +9,11 @@ void tree_keep_orphans(struct tree *tree, bool keeps)
 	atomic_store(&tree->keeps_orphans, keeps);
 }
 
+void tree_note_orphan_round(struct tree *tree, uint64_t number)
+{
+	atomic_store(&tree->gc->orphan_rounds.number, number);
+}
+
 struct listing {
 	struct tree *tree;
 	enum orphan_kind kind;

@@ -136,6 +136,8 @@ static void begin_as_leader(struct tree *tree)
 		return 0;
 	}
 	promises_recount(tree->gc, false);
+	if (tree->options.room)
+		quota_attach(tree->gc); /* which also admits atoms */
 	if (r < 0 || tree->options.no_flusher)
 		return r;
 	return flusher_start(tree, &tree->flusher);

@@ -19,6 +19,7 @@
 #include <sys/types.h>
 
 #include "base/buf.h"
+#include "base/model/majority_room.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
@@ -70,6 +71,7 @@ struct tree_options {
 	uint32_t former_leader;
 	/* Optional: tells a follower without metadata whether its tree is really empty. */
 	enum tree_replica (*replica)(void *arg);
+	majority_room_fn *room; /* optional: the followers may have less room than this disk */
 	/* Replay even what points to missing data, for tree_missing_ranges(). Write nothing. */
 	bool assume_data;
 	const struct clock *clock; /* for snapshots; nullptr: the system's */
@@ -268,6 +270,8 @@ struct tree_extents {
 bool tree_make_waits(const struct tree *tree);
 /* Whether a write of 1 MiB would fail for lack of space. Collects no garbage. */
 bool tree_is_full(struct tree *tree);
+/* If the followers of a leader lack that space, RET names them. Otherwise it stays as it is. */
+void tree_explain_full(struct tree *tree, struct reterr *ret);
 
 /* Writes that have been acknowledged but are not in the log yet. */
 struct tree_dirty {
@@ -497,6 +501,11 @@ enum tree_xattr {
 
 /* If KEEPS, each last unlink leaves an orphan, which only tree_free_orphan() deletes. */
 void tree_keep_orphans(struct tree *tree, bool keeps);
+/*
+ * NUMBER grows whenever a round of those deletions has ended. Unless it is 0, as at first, a write that
+ * lacks space waits for such a round.
+ */
+void tree_note_orphan_round(struct tree *tree, uint64_t number);
 
 enum orphan_kind { ORPHANS_OPEN, ORPHANS_CLOSED }; /* as tree_hold() has counted on this tree */
 /* Lists at most MAX orphans of KIND, in ascending order. */

@@ -92,7 +92,7 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 {
 	size_t name_size = strlen(name);
 	struct fetches fetches;
-	bool retried = false;
+	enum quota_remedy tried = QUOTA_UNTRIED;
 
 	if (name_size > TREE_NAME_MAX || name_size == 0)
 		return -ERANGE;
@@ -106,7 +106,7 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 		do
 			r = set_once(tree, number, name, value, size, flags);
 		while (fetches_retry(&fetches, &r));
-	} while (quota_retry(tree->gc, &retried, &r));
+	} while (quota_retry(tree->gc, &tried, &r));
 	return r;
 }
 

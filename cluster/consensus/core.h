@@ -107,6 +107,13 @@ struct peer_lease {
 	uint64_t probe_barrier, probe_ms;    /* an earlier barrier, and when it was outstanding */
 };
 
+/* How far a follower had come at one of its reports of free space; see room.h. */
+struct room_mark {
+	uint64_t serial; /* of that report, among those of all peers; 0: there was none */
+	uint64_t grown;  /* it had stored this much of core.grown */
+	uint32_t point;  /* and had made the removals up to this point */
+};
+
 struct peer {
 	uint32_t node; /* 0: this slot is free */
 	enum peer_phase phase;
@@ -129,6 +136,8 @@ struct peer {
 	uint64_t config_number;      /* as of its inventory */
 	bool full;                   /* its disk */
 	uint64_t space;              /* free bytes on it, as last reported */
+	struct room_mark reported;   /* what SPACE covers */
+	struct room_mark stored;     /* what the next report will cover */
 	struct commit_record commit; /* as of its inventory */
 	struct message_root_digest
 		roots[MESSAGE_ROOT_DIGESTS_MAX]; /* its latest roots, newest first */
@@ -262,6 +271,8 @@ struct core {
 	uint64_t serial_flushed; /* followers learn no higher one, so it never forgets what they know */
 	uint64_t yield_due_ms;    /* when it yields because of its full disk; 0: it need not */
 	uint64_t quorum_due_ms;   /* when it resigns for lack of a quorum; 0: it has one */
+	uint64_t room_due_ms;     /* until then, it expects the first reports of free space */
+	uint64_t room_reports;    /* counts those reports */
 	bool point_due;           /* a removal is not yet recorded by a point */
 	uint32_t point_committed; /* newest point that a majority has */
 	uint64_t root_committed;  /* newest root committed at earlier points */
@@ -284,6 +295,7 @@ struct core {
 	uint32_t scanned_count; /* SEGMENT_COUNT after the last scan */
 	uint32_t removed_count; /* entries that scans have found removed */
 	uint64_t local_bytes;   /* the sum of the local lengths */
+	uint64_t grown;         /* the sum of all their increases */
 	struct hash_table by_uuid;
 	uint32_t scan;
 
@@ -465,6 +477,8 @@ uint64_t core_deferral_ms(const struct core *core);
 void core_note_progress(struct core *core);
 /* PEER has just replied as a follower of this member. */
 void core_peer_follows(struct core *core, struct peer *peer);
+/* PEER has reported SPACE free bytes; see room.h. */
+void core_take_space(struct core *core, struct peer *peer, uint64_t space);
 /* Resets the replication progress of PEER. */
 void core_reset_peer(struct core *core, struct peer *peer);
 /* Resets PEER and requests its inventory again: the recovery from any replication error. */

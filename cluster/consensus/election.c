@@ -243,6 +243,7 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 	peer->version = version;
 	peer->commit = (struct commit_record){};
 	peer->space = CORE_SPACE_UNKNOWN;
+	peer->reported = peer->stored = (struct room_mark){};
 	peer->phase = PEER_NEW;
 	peer->heard_ms = now_ms;
 	peer->probe_ms = 0;
@@ -446,7 +447,7 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 		return 0;
 	case MESSAGE_SPACE:
 		core_peer_follows(core, peer);
-		peer->space = message->number;
+		core_take_space(core, peer, message->number);
 		return 0;
 	case MESSAGE_ASK_LEASE: /* the handler passes it to read_lease.c */
 		return 0;

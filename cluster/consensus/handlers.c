@@ -257,8 +257,11 @@ static int handle_in_sync(struct handler *handler, struct segment_sink *sink,
 	return r;
 }
 
-static int handle_commit(struct handler *handler, const struct message *message, struct reterr *err)
+static int handle_commit(struct handler *handler, struct segment_sink *sink,
+			 const struct message *message, struct reterr *err)
 {
+	const bool measures = message->flags & MESSAGE_HEARTBEAT && sink && sink->ops->room;
+	const uint64_t room = measures ? sink->ops->room(sink) : 0;
 	struct commit_record record;
 	struct message request;
 
@@ -269,7 +272,7 @@ static int handle_commit(struct handler *handler, const struct message *message,
 	if (core_is_led_by(handler->core, handler->connection))
 		core_accept_commit(handler->core, &record);
 	const struct message space = {.type = MESSAGE_SPACE,
-				      .number = handler->core->space,
+				      .number = measures ? room : handler->core->space,
 				      .time_ms = promise_give(handler->core, handler->connection)};
 	const bool asks = read_lease_request(handler->core, &request);
 	unlock(handler);
@@ -339,7 +342,7 @@ int handler_request(struct handler *handler, struct segment_source *source,
 	if (message->type == MESSAGE_PING || message->type == MESSAGE_DIVERGED)
 		return send_head(handler, &answer, err);
 	if (message->type == MESSAGE_COMMIT)
-		return handle_commit(handler, message, err);
+		return handle_commit(handler, sink, message, err);
 	if (message->type == MESSAGE_LEASE)
 		return handle_lease(handler, message);
 	if (diverged && message->type != MESSAGE_GET && message->type != MESSAGE_GET_ROOTS)

@@ -3,6 +3,7 @@
  * keep its followers from voting, so it must stop them if it cannot serve. No safety rule depends
  * on these timers.
  */
+#include "base/compare.h"
 #include "cluster/consensus/coordination.h"
 #include "cluster/consensus/core.h"
 
@@ -42,6 +43,32 @@ void core_set_needs_room(struct core *core, bool needs_room)
 		core_resign(core, CORE_NEEDS_ROOM);
 	else if (needs_room && core->phase != CORE_FOLLOWER)
 		core_step_down(core);
+}
+
+/* The bytes that PEER has yet to store. Its round also sends segments that were removed since. */
+static uint64_t owed_to(const struct core *core, const struct peer *peer)
+{
+	uint64_t size = core_behind(core, peer) + peer->inflight_bytes;
+
+	for (uint32_t i = 0; peer->pinned.pin && i < core->segment_count; i++) {
+		const struct segment_progress *at = &core->segments[i].at[peer - core->peers];
+		if (core->segments[i].local == 0)
+			size += size_minus(at->pinned, at->sent);
+	}
+	return size;
+}
+
+/* Before the first report, the inventory has shown what PEER has. */
+void core_take_space(struct core *core, struct peer *peer, uint64_t space)
+{
+	if (peer->phase == PEER_REPLICATING) {
+		const struct room_mark now = {.serial = ++core->room_reports,
+					      .grown = size_minus(core->grown, owed_to(core, peer)),
+					      .point = config_number_point(peer->config_acked)};
+		peer->reported = peer->stored.serial != 0 ? peer->stored : now;
+		peer->stored = now;
+	}
+	peer->space = space;
 }
 
 bool core_peer_is_stuck(const struct peer *peer)

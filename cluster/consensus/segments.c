@@ -47,6 +47,7 @@ void core_set_local(struct core *core, struct segment *segment, uint64_t length)
 		core->peers[i].held -= min_u64(segment->at[i].match, segment->local);
 		core->peers[i].held += min_u64(segment->at[i].match, length);
 	}
+	core->grown += size_minus(length, segment->local);
 	core->local_bytes = core->local_bytes - segment->local + length;
 	segment->local = length;
 }
@@ -131,8 +132,12 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 
 void core_forget_segments(struct core *core)
 {
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		core->peers[i].held = 0;
+	for (struct peer *peer = core->peers; peer < core->peers + MEMBERS_MAX; peer++) {
+		peer->held = 0;
+		/* Its reports of free space cover an unknown part of the next table. */
+		peer->reported = peer->stored = (struct room_mark){};
+	}
+	core->room_due_ms = core->now_ms + core->election_ms;
 	core->local_bytes = 0;
 	core->segment_count = core->scanned_count = core->removed_count = 0;
 	core->cursor = 0;

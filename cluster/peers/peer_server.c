@@ -196,12 +196,13 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	if (stores) {
 		atomic_store(&a->began_ms, clock_now_ms());
 		mutex_lock(&cluster->sink_lock);
-		cluster_pin_store(cluster, &store);
 	}
+	if (stores || message->flags & MESSAGE_HEARTBEAT) /* which measures the free space */
+		cluster_pin_store(cluster, &store);
 	int r = handler_request(&handler, store.source, store.sink, message, clock_now_ms(),
 				&barrier, err);
+	cluster_unpin_store(cluster, &store);
 	if (stores) {
-		cluster_unpin_store(cluster, &store);
 		mutex_unlock(&cluster->sink_lock);
 		atomic_store(&a->began_ms, 0);
 	}

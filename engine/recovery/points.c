@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "base/array.h"
+#include "base/compare.h"
 #include "base/cond.h"
 #include "engine/core.h"
 #include "engine/follow.h"
@@ -106,10 +107,19 @@ bool points_retire(struct engine_segment *segment)
 	return pinned;
 }
 
+static uint64_t local_size(struct engine_segment *segment)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(segment_engine(segment), segment, &info);
+	return info.physical;
+}
+
 /* Under points.lock, which it drops: deletes the retired segments that no point contains. */
 static void purge_unpinned(struct engine *e)
 {
 	struct engine_segment *unpinned = nullptr, *segment;
+	uint64_t size = 0;
 
 	mutex_assert_held(&e->points.lock);
 	for (struct engine_segment **link = &e->points.retired; (segment = *link);) {
@@ -120,12 +130,17 @@ static void purge_unpinned(struct engine *e)
 		*link = segment->retired_next;
 		segment->retired_next = unpinned;
 		unpinned = segment;
+		size += local_size(segment);
 	}
 	if (unpinned) {
 		e->points.purging++;
+		e->points.unpurged += size;
 		points_unlock(e);
 		while ((segment = unpinned)) {
 			unpinned = segment->retired_next;
+			const uint64_t part = unpinned ? min_u64(size, local_size(segment)) : size;
+			size -= part;
+			e->points.unpurged -= part;
 			segment_purge(segment);
 		}
 		points_lock(e);
@@ -191,19 +206,10 @@ void points_await_close(struct engine *e, struct part *part)
 	points_unlock(e);
 }
 
-static uint64_t local_size(struct engine_segment *segment)
-{
-	struct engine_segment_info info;
-
-	engine_segment_info(segment_engine(segment), segment, &info);
-	return info.physical;
-}
-
 uint64_t engine_pinned_size(struct engine *e)
 {
-	uint64_t size = 0;
-
 	points_lock(e);
+	uint64_t size = e->points.unpurged;
 	for (struct engine_segment *s = e->points.retired; s; s = s->retired_next)
 		size += local_size(s);
 	points_unlock(e);

@@ -19,6 +19,7 @@ struct points {
 	uint64_t taken;                 /* since the open */
 	atomic_ullong frees;            /* purges and closed parts so far; read without the lock */
 	unsigned purging;               /* threads that are deleting segments */
+	atomic_ullong unpurged;         /* the bytes of the segments that they have yet to begin */
 	unsigned closing;               /* parts of deleted segments that are still in use */
 };
 

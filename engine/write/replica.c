@@ -76,13 +76,32 @@ static int begin_copy(struct engine *e, const struct engine_copied *copied,
 	return 0;
 }
 
+/*
+ * On a full disk, metadata may take half of the reserve, so that the leader can still commit deletions
+ * and the checkpoint that frees their space. The other half stays for this member's own removals.
+ */
+static int append_or_borrow(struct engine_segment *segment, const uint8_t *data, size_t size)
+{
+	struct engine *e = segment_engine(segment);
+
+	int r = segment_append_owned(segment, data, size);
+	if (r != -ENOSPC ||
+	    (segment->class != ENGINE_CLASS_TREE_LOG && segment->class != ENGINE_CLASS_TREE_RUN) ||
+	    atomic_load(&e->reserve.size) < atomic_load(&e->reserve.wanted) / 2 + size ||
+	    !reserve_release(e))
+		return r;
+	r = segment_append_owned(segment, data, size);
+	reserve_restore(e);
+	return r;
+}
+
 static int append_all(struct engine_segment *segment, const uint8_t *data, size_t size)
 {
 	int r = 0;
 
 	while (r == 0 && size > 0) {
 		size_t piece = size < APPEND_PIECE_MAX ? size : APPEND_PIECE_MAX;
-		r = segment_append_owned(segment, data, piece);
+		r = append_or_borrow(segment, data, piece);
 		data += piece;
 		size -= piece;
 	}

@@ -90,6 +90,8 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.has_cloud = options->cloud != nullptr,
 		.has_members = options->cluster != nullptr,
 	};
+	if (ret->disk_full)
+		tree_explain_full(tree, &ret->members_full);
 	run_table_problems(fs_supervisors(fs), clock_now_ms(), &ret->run_failing,
 			   &ret->run_missing);
 	programs_export(&fs->programs, &ret->export);

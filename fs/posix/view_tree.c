@@ -83,19 +83,27 @@ static enum tree_replica replica_state(void *arg)
 	return status.lagging ? TREE_REPLICA_BEHIND : TREE_REPLICA_IN_SYNC;
 }
 
+static void room_of_majority(void *arg, bool waits, struct majority_room *ret)
+{
+	const struct fs_cluster *cluster = ((struct fs *)arg)->options.cluster;
+
+	cluster->room(cluster->arg, waits, ret);
+}
+
 int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 {
-	const struct tree_options options = {.uid = fs->uid,
-					     .gid = fs->gid,
-					     .follows = fs_follows(fs),
-					     .member = fs->options.cluster || fs_follows(fs),
-					     .keeps_orphans = fs_is_shared(fs),
-					     .only_copy = !fs->options.cluster &&
-							  !fs->options.cloud,
-					     .term = term_of(fs->options.cluster),
-					     .replica = replica_state,
-					     .report = report,
-					     .arg = fs};
+	const struct tree_options options = {
+		.uid = fs->uid,
+		.gid = fs->gid,
+		.follows = fs_follows(fs),
+		.member = fs->options.cluster || fs_follows(fs),
+		.keeps_orphans = fs_is_shared(fs),
+		.only_copy = !fs->options.cluster && !fs->options.cloud,
+		.term = term_of(fs->options.cluster),
+		.replica = replica_state,
+		.room = fs->options.cluster ? room_of_majority : nullptr,
+		.report = report,
+		.arg = fs};
 	return tree_open(fs->engine, &options, err, ret);
 }
 

@@ -59,6 +59,9 @@ struct segment_sink_ops {
 	/* Durably records RANGES as lost, before APPEND or ADOPT brings what stands in for them. */
 	int (*lose)(struct segment_sink *sink, const struct segment_ranges *ranges,
 		    struct reterr *err);
+
+	/* Optional, for any thread. How much more the disk can take now; UINT64_MAX if that is unknown. */
+	uint64_t (*room)(struct segment_sink *sink);
 };
 
 /* Implementations put this first in their own struct. */

@@ -649,6 +649,16 @@ static int sink_lose(struct segment_sink *sink, const struct segment_ranges *ran
 	return engine_damage_lose(engine_behind(sink), ranges, err);
 }
 
+/* An append breaks the pins of removed segments if it must. A release in between counts once. */
+static uint64_t sink_room(struct segment_sink *sink)
+{
+	struct engine *e = engine_behind(sink);
+	uint64_t total;
+	const uint64_t available = engine_disk_unreserved(e, &total);
+
+	return total == 0 ? UINT64_MAX : available + engine_pinned_size(e);
+}
+
 static const struct segment_sink_ops sink_ops = {
 	.append = sink_append,
 	.commit = sink_commit,
@@ -657,6 +667,7 @@ static const struct segment_sink_ops sink_ops = {
 	.root_cut = sink_root_cut,
 	.root_prune = sink_root_prune,
 	.lose = sink_lose,
+	.room = sink_room,
 };
 
 void store_segments_init(struct store_segments *ret, struct engine *engine)

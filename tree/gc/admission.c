@@ -1,7 +1,8 @@
 /*
  * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
  * checked first. If space is short, one writer collects garbage while the others wait. If that is
- * not enough, it deletes victims and undo snapshots (tree/snapshot/undo.h).
+ * not enough, it waits until removed files are deleted, and then deletes victims and undo snapshots
+ * (tree/snapshot/undo.h).
  */
 #include <errno.h>
 
@@ -147,7 +148,7 @@ static bool undo_yield(struct collector *gc, uint64_t size, unsigned round)
 	const uint64_t wanted = max_u64(size, stored / 16) << min_u64(2 * (round - 1), 6);
 	uint64_t total;
 
-	if (size > engine_disk_available(gc->engine, &total) + census_others(gc) + stored -
+	if (size > log_disk_available(gc->log, &total) + census_others(gc) + stored -
 			   (census.live - census.only_snapshots) + FULL_SIZE)
 		return false;
 	if (victims_give_way(gc, LARGE, wanted) <= 0 && !drop_snapshots(gc, round) &&
@@ -188,9 +189,25 @@ static bool is_granted(struct collector *gc, enum space_use use, uint64_t size)
 
 enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
 
+/* Takes over gc.lock. */
+[[nodiscard]] static int collect_as_writer(struct collector *gc, enum space_use use, uint64_t size,
+					   enum undo_policy undo)
+{
+	atomic_store(&gc->writer_collects, true);
+	int r = make_space(gc, use, max_u64(size, 1));
+	/* Each round costs a collection, so later ones delete more. */
+	for (unsigned count = 1; r == -ENOSPC && undo == UNDO_YIELDS && undo_yield(gc, size, count);
+	     count++)
+		r = make_space(gc, use, max_u64(size, 1));
+	atomic_store(&gc->writer_collects, false);
+	mutex_unlock(&gc->lock);
+	return r;
+}
+
 [[nodiscard]] static int admit_as(struct collector *gc, enum space_use use, uint64_t size,
 				  enum undo_policy undo)
 {
+	bool awaits_orphans = atomic_load(&gc->orphan_rounds.number) != 0;
 	uint64_t total;
 
 	/* Poll, because a running collection frees space long before it releases the lock. */
@@ -200,7 +217,11 @@ enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
 		(void)engine_disk_available(gc->engine, &total);
 		if (total == 0) /* the disk has failed, and no collection can help */
 			return -ENOSPC;
-		if (engine_cache_shrink(gc->engine, size) || engine_await_disk(gc->engine)) {
+		const bool is_pending = atomic_load(&gc->majority_is_pending);
+		if (is_pending)
+			(void)majority_await(gc);
+		if (is_pending || engine_cache_shrink(gc->engine, size) ||
+		    engine_await_disk(gc->engine)) {
 			if (waiting_is_abandoned())
 				return -EINTR;
 			continue;
@@ -209,15 +230,13 @@ enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
 			clock_sleep_ms(POLL_MS);
 			continue;
 		}
-		atomic_store(&gc->writer_collects, true);
-		int r = make_space(gc, use, max_u64(size, 1));
-		/* Each round costs a collection, so later ones delete more. */
-		for (unsigned count = 1;
-		     r == -ENOSPC && undo == UNDO_YIELDS && undo_yield(gc, size, count); count++)
-			r = make_space(gc, use, max_u64(size, 1));
-		atomic_store(&gc->writer_collects, false);
-		mutex_unlock(&gc->lock);
-		return r;
+		const int r = collect_as_writer(gc, use, size, awaits_orphans ? UNDO_STAYS : undo);
+		if (r != -ENOSPC || !awaits_orphans)
+			return r;
+		(void)orphan_rounds_await(gc);
+		if (waiting_is_abandoned())
+			return -EINTR;
+		awaits_orphans = false;
 	}
 	return 0;
 }
@@ -225,6 +244,16 @@ enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
 [[nodiscard]] static int admit(struct collector *gc, enum space_use use, uint64_t size)
 {
 	return admit_as(gc, use, size, UNDO_YIELDS);
+}
+
+/* Returns R. The caller gets only an errno, and sees free space on its own disk. */
+static int report_refusal(struct collector *gc, uint64_t size, int r)
+{
+	struct reterr event = {};
+
+	if (r == -ENOSPC && majority_explain(gc, USE_GROWTH, size, &event))
+		report_event(gc->log, &event);
+	return r;
 }
 
 /* Stalls a caller that creates items faster than checkpoints write them. */
@@ -237,7 +266,9 @@ enum undo_policy { UNDO_STAYS, UNDO_YIELDS };
 int free_space_take(struct collector *gc, uint64_t size)
 {
 	int r = limit_memtable(gc);
-	return r < 0 || free_space_debit(gc, size) ? r : admit(gc, USE_GROWTH, size);
+	return r < 0 || free_space_debit(gc, size)
+		       ? r
+		       : report_refusal(gc, size, admit(gc, USE_GROWTH, size));
 }
 
 void undo_admit_atoms(struct collector *gc, uint64_t size)
@@ -249,6 +280,27 @@ void undo_admit_atoms(struct collector *gc, uint64_t size)
 	(void)admit(gc, USE_GROWTH, size);
 }
 
+/* Atoms may take the headroom, so that a small record whose draft was admitted can be closed. */
+int free_space_take_atoms(struct collector *gc, uint64_t size)
+{
+	if (!gc->log->options->room) {
+		undo_admit_atoms(gc, size);
+		return 0;
+	}
+	if (free_space_debit(gc, size) || is_granted(gc, USE_GROWTH, size))
+		return 0;
+	if (free_space_fits_majority(gc, USE_GROWTH, size) &&
+	    !atomic_load(&gc->majority_is_pending)) {
+		undo_admit_atoms(gc, size);
+		return 0;
+	}
+	waiting_begin();
+	const int r = admit(gc, USE_OVERWRITE, size);
+	return r == 0 || free_space_fits_majority(gc, USE_OVERWRITE, size)
+		       ? 0
+		       : report_refusal(gc, size, r);
+}
+
 int free_space_check_margin(struct collector *gc, uint64_t size)
 {
 	constexpr int MARGIN_SHARE = 16;
@@ -258,7 +310,7 @@ int free_space_check_margin(struct collector *gc, uint64_t size)
 	/* Such a disk is nearly full by design, and eviction makes room as the job proceeds. */
 	if (engine_evicts(gc->engine))
 		return admit_as(gc, USE_GROWTH, FULL_SIZE, UNDO_STAYS);
-	(void)engine_disk_available(gc->engine, &total);
+	(void)log_disk_available(gc->log, &total);
 	if (size > total)
 		return -ENOSPC;
 	const uint64_t margin = min_u64(total / MARGIN_SHARE, MARGIN_MAX);
@@ -294,7 +346,7 @@ int free_space_take_write(struct collector *gc, uint64_t inode, const struct ran
 		dropped = atomic_load(&gc->undo_dropped);
 		r = admit_write(gc, inode, range);
 	} while (r == -ENOSPC && dropped != atomic_load(&gc->undo_dropped));
-	return r;
+	return report_refusal(gc, range->size, r);
 }
 
 int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range,
@@ -302,19 +354,19 @@ int free_space_promise(struct collector *gc, uint64_t inode, const struct range 
 {
 	constexpr int TRIES_MAX = 4; /* other writers may take the space first */
 	uint64_t total, size = 0;
-	bool retried = false;
+	enum quota_remedy tried = QUOTA_UNTRIED;
 
 	(void)engine_disk_available(gc->engine, &total);
 	int r = writeback_inode(gc->files, inode);
 	for (int tries = 0; r == 0; tries++) {
 		do
 			r = promise_make(gc, inode, range, mode, &size);
-		while (quota_retry(gc, &retried, &r));
+		while (quota_retry(gc, &tried, &r));
 		if (engine_evicts(gc->engine)) /* it needs no more space than a write */
 			size = 1;
 		if (r != -ENOSPC || size > total || tries == TRIES_MAX)
 			break;
 		r = admit(gc, USE_GROWTH, size);
 	}
-	return r;
+	return report_refusal(gc, size, r);
 }

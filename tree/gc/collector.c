@@ -71,11 +71,14 @@ void gc_free(struct collector *gc)
 /* ---- Goals ----------------------------------------------------------------------------------- */
 
 /*
- * Frees retired segments: breaks a pin, or waits a while for the uploader. Returns whether to check
- * the free space again, which another program may also have changed.
+ * Frees retired segments: waits until the followers have removed theirs, breaks a pin, or waits a
+ * while for the uploader. Returns whether to check the free space again, which another program may also
+ * have changed.
  */
 static bool reclaim_pinned(struct collector *gc)
 {
+	if (majority_await(gc))
+		return true;
 	const int r = engine_pins_reclaim(gc->engine, PIN_WAIT_MS);
 
 	return r == 1 || (r == -EAGAIN && !atomic_load(&gc->stopping));

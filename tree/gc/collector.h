@@ -54,6 +54,15 @@ struct quota {
 	struct engine_quota appends; /* zero until the engine has it */
 };
 
+/* What quota_retry() has tried since the first refusal. */
+enum quota_remedy { QUOTA_UNTRIED, QUOTA_RECOUNTED, QUOTA_AWAITED };
+
+/* See orphan_rounds.c. */
+struct orphan_rounds {
+	atomic_ullong number;                  /* see tree_note_orphan_round() */
+	atomic_ullong futile, futile_until_ms; /* a hash of the orphans that outlasted a wait */
+};
+
 enum quota_mode { QUOTA_ENFORCE, QUOTA_FORCE /* count the bytes, but never refuse them */ };
 
 struct collector {
@@ -85,6 +94,10 @@ struct collector {
 	uint64_t room_credit;         /* the same for room_take(); under ROOM_LOCK */
 	_Atomic(uint64_t) room_taken; /* by writes in progress */
 	atomic_bool writer_collects;  /* the holder of LOCK is a writer that lacks space */
+
+	atomic_ullong majority_room; /* the last struct majority_room that majority_limit() got */
+	atomic_bool majority_is_pending;
+	struct orphan_rounds orphan_rounds;
 
 	struct mutex promise_lock; /* serializes promises_recount() */
 	struct quota quota;
@@ -169,6 +182,8 @@ struct goal {
 [[nodiscard]] int undo_drop(struct collector *gc, uint64_t number);
 /* No lock held: makes room for atoms if undo snapshots may take it. The append itself may yet fail. */
 void undo_admit_atoms(struct collector *gc, uint64_t size);
+/* The same, but a leader refuses atoms for which no majority has room. -ENOSPC. */
+[[nodiscard]] int free_space_take_atoms(struct collector *gc, uint64_t size);
 /* No lock held, at disk_max: deletes some undo snapshots and collects. False if there are none. */
 bool undo_yield_room(struct collector *gc);
 
@@ -370,8 +385,8 @@ void quota_release(struct collector *gc, uint64_t size);
 /* txn_end() for a transaction that allocates GROWTH bytes. -EDQUOT as above. */
 [[nodiscard]] int quota_end_txn(struct collector *gc, struct transaction *txn, uint64_t growth,
 				int r);
-/* Whether to repeat the attempt that returned *RESULT. *RETRIED starts as false. */
-[[nodiscard]] bool quota_retry(struct collector *gc, bool *retried, int *result);
+/* Whether to repeat the attempt that returned *RESULT. *TRIED starts as QUOTA_UNTRIED. */
+[[nodiscard]] bool quota_retry(struct collector *gc, enum quota_remedy *tried, int *result);
 
 /* free_space.c. None of these waits or collects. A negative amount is a shortage. */
 int64_t free_space_for(struct collector *gc, enum space_use use);
@@ -382,6 +397,8 @@ int64_t free_space_for(struct collector *gc, enum space_use use);
 bool free_space_debit(struct collector *gc, uint64_t size);
 bool free_space_is_exhausted(struct collector *gc);
 bool free_space_fits_checkpoint(struct collector *gc);
+/* Whether USE could take SIZE bytes if only the followers' disks counted. */
+bool free_space_fits_majority(struct collector *gc, enum space_use use, uint64_t size);
 /* The space that would be unused without GARBAGE, on the disk and under disk_max. 0 if unknown. */
 uint64_t free_space_without(struct collector *gc, uint64_t garbage);
 /* What the collector may copy: in a normal step, for a single victim, and with the reserve file. */
@@ -391,6 +408,16 @@ struct budget {
 struct budget free_space_budget(struct collector *gc);
 /* Has the engine allocate enough for a compaction and one victim. */
 void free_space_size_reserve(struct collector *gc);
+
+/* majority.c. Returns AVAILABLE, a free space of this disk, less the shortfall. Also reduces *TOTAL. */
+uint64_t majority_limit(struct collector *gc, uint64_t available, uint64_t *total);
+/* If the followers were the limit then, waits for their next reports. Returns whether they have gained. */
+bool majority_await(struct collector *gc);
+/* Unless free_space_fits_majority(), names the full members in RET, and returns true. */
+bool majority_explain(struct collector *gc, enum space_use use, uint64_t size, struct reterr *ret);
+
+/* orphan_rounds.c. No lock held: waits until removed files are deleted. False if that needs no round. */
+bool orphan_rounds_await(struct collector *gc);
 
 /* room.c. No lock held: waits until disk_max admits a write of SIZE bytes. -ENOSPC, -EINTR. */
 [[nodiscard]] int room_take(struct collector *gc, uint64_t size);

@@ -71,14 +71,29 @@ static uint64_t floor_of(struct collector *gc, enum space_use use, uint64_t tota
 static int64_t spare_for(struct collector *gc, enum space_use use)
 {
 	uint64_t total;
-	const uint64_t available = engine_disk_unreserved(gc->engine, &total);
+	const uint64_t own = engine_disk_unreserved(gc->engine, &total);
+	const uint64_t available = majority_limit(gc, own, &total);
 	const uint64_t floor = floor_of(gc, use, scale_of(gc, total, available));
 
 	if (use == USE_GROWTH)
 		engine_limit_leave(gc->engine, floor);
 	/* Overwrites and the collector may borrow from free_min, as they do from the headroom. */
 	const uint64_t others = use == USE_GROWTH ? engine_free_min_unevicted(gc->engine) : 0;
-	return (int64_t)min_u64(size_minus(available, others), INT64_MAX) - (int64_t)floor;
+	const uint64_t usable = min_u64(size_minus(own, others), available);
+	const int64_t spare = (int64_t)min_u64(usable, INT64_MAX) - (int64_t)floor;
+	if (available < own && spare < atomic_load(&gc->credit))
+		atomic_store(&gc->credit, 0);
+	return spare;
+}
+
+bool free_space_fits_majority(struct collector *gc, enum space_use use, uint64_t size)
+{
+	uint64_t total;
+	const uint64_t own = engine_disk_unreserved(gc->engine, &total);
+	const uint64_t available = majority_limit(gc, own, &total);
+
+	return size <= size_minus(atomic_load(&gc->majority_room),
+				  floor_of(gc, use, scale_of(gc, total, available)));
 }
 
 /*
@@ -133,7 +148,7 @@ bool free_space_debit(struct collector *gc, uint64_t size)
 int free_space_check(struct collector *gc, enum space_use use, uint64_t size)
 {
 	const int64_t spare = free_space_for(gc, use);
-	const bool fits = spare >= (int64_t)size;
+	const bool fits = spare >= (int64_t)size && !atomic_load(&gc->majority_is_pending);
 	const uint64_t more = fits && use == USE_GROWTH ? ((uint64_t)spare - size) / 2 : 0;
 
 	atomic_store(&gc->credit, (int64_t)min_u64(more, CREDIT_MAX));
@@ -163,23 +178,28 @@ struct budget free_space_budget(struct collector *gc)
 	struct engine_stats stats;
 
 	engine_stats(gc->engine, &stats);
-	const uint64_t total = scale_of(gc, stats.disk_total, stats.disk_available);
+	const uint64_t available = majority_limit(gc, stats.disk_available, &stats.disk_total);
+	const uint64_t total = scale_of(gc, stats.disk_total, available);
 	const uint64_t segment = data_segment_max(total);
 	const uint64_t compaction = compaction_size(gc);
 	const uint64_t usable =
-		size_minus(stats.disk_available, files_size(gc->files) + compaction + segment / 4);
+		size_minus(available, files_size(gc->files) + compaction + segment / 4);
 	/* Leave half to the writers, and copy enough to outweigh the compaction. */
 	const uint64_t wanted =
 		min_u64(max_u64(usable / 2, victims_size(gc, total)),
 			max_u64(STEP_SEGMENTS * segment, STEP_COMPACTIONS * compaction));
 	/* Under disk_max, eviction makes space while a victim is being copied. */
-	const bool evicts = stats.disk_max && size_minus(stats.disk_max, stats.disk_used) < usable;
+	const bool evicts = stats.disk_max &&
+			    size_minus(stats.disk_max, stats.disk_used) < usable &&
+			    available == stats.disk_available;
+	/* Followers keep their reserve files for metadata. */
+	const uint64_t utmost =
+		min_u64(engine_disk_with_reserve(gc->engine), atomic_load(&gc->majority_room));
 
 	return (struct budget){
 		.step = min_u64(usable, wanted),
 		.single = evicts ? UINT64_MAX : usable,
-		.reserve = size_minus(engine_disk_with_reserve(gc->engine),
-				      compaction + OVERHEAD_SIZE),
+		.reserve = size_minus(utmost, compaction + OVERHEAD_SIZE),
 	};
 }
 

@@ -7,7 +7,8 @@
  *   quota.atoms_*       the segments of atoms
  *
  * Bytes only move down this list, and enter a counter before they leave the previous one. Read in
- * this order, the sum is an upper bound. quota_retry() recounts before a refusal becomes final.
+ * this order, the sum is an upper bound. Before a refusal becomes final, quota_retry() recounts, and
+ * waits until removed files are deleted.
  *
  * Until the collector thread has counted a large tree of an earlier version, a generous estimate
  * admits writes. Only a write that it would refuse waits for the count.
@@ -139,26 +140,36 @@ static void set_provisional(struct collector *gc)
 	return waiting_is_abandoned() ? -EINTR : 0;
 }
 
-bool quota_retry(struct collector *gc, bool *retried, int *result)
+bool quota_retry(struct collector *gc, enum quota_remedy *tried, int *result)
 {
 	if (*result != -EDQUOT)
 		return false;
+	if (*tried == QUOTA_AWAITED || (*tried == QUOTA_RECOUNTED && !orphan_rounds_await(gc))) {
+		*result = refuse(gc);
+		return false;
+	}
 	const bool exactly = !is_estimated(gc) || atomic_load(&gc->quota.counted);
-	*result = *retried ? refuse(gc) : recount(gc, exactly);
-	*retried |= exactly;
+	*result = recount(gc, exactly);
+	if (*tried == QUOTA_RECOUNTED)
+		*tried = QUOTA_AWAITED;
+	else if (exactly)
+		*tried = QUOTA_RECOUNTED;
 	return *result == 0;
 }
 
 static int begin_append(void *arg, uint64_t size)
 {
-	bool retried = false;
+	enum quota_remedy tried = QUOTA_UNTRIED;
 	int r;
 
 	do
 		r = quota_take(arg, size, QUOTA_ENFORCE);
-	while (quota_retry(arg, &retried, &r));
-	if (r == 0)
-		undo_admit_atoms(arg, size);
+	while (quota_retry(arg, &tried, &r));
+	if (r < 0)
+		return r;
+	r = free_space_take_atoms(arg, size);
+	if (r < 0)
+		quota_release(arg, size);
 	return r;
 }
 
@@ -222,10 +233,16 @@ int quota_get(struct collector *gc, struct tree_quota *ret)
 	return 0;
 }
 
-int quota_check(struct collector *gc, uint64_t size)
+static bool exceeds_replayed(struct collector *gc, uint64_t size)
 {
 	struct tree_quota quota;
-	bool retried = false;
+
+	return quota_get(gc, &quota) == 0 && size > size_minus(quota.limit, quota.used);
+}
+
+int quota_check(struct collector *gc, uint64_t size)
+{
+	enum quota_remedy tried = QUOTA_UNTRIED;
 	int r;
 
 	/* A guess must refuse nothing. The leader checks each write again. */
@@ -233,13 +250,14 @@ int quota_check(struct collector *gc, uint64_t size)
 	    estimate_metadata(gc->index).runs >= gc->large_size)
 		return 0;
 	if (gc->log->read_only)
-		return quota_get(gc, &quota) == 0 && size > size_minus(quota.limit, quota.used)
+		return exceeds_replayed(gc, size) &&
+				       (!orphan_rounds_await(gc) || exceeds_replayed(gc, size))
 			       ? refuse(gc)
 			       : 0;
 	do {
 		mutex_lock(&gc->quota.lock);
 		r = fits(gc, size) ? 0 : -EDQUOT;
 		mutex_unlock(&gc->quota.lock);
-	} while (quota_retry(gc, &retried, &r));
+	} while (quota_retry(gc, &tried, &r));
 	return r;
 }

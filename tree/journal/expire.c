@@ -40,7 +40,7 @@ int tree_journal_expire(struct tree *tree, uint64_t keep_ms)
 	if (start_ms < feed->journal_expire_at_ms)
 		return 0;
 	const int64_t now_ns = MIN(tree_aging_now_ns(tree), tree_wall_ns(tree));
-	(void)engine_disk_available(tree->engine, &disk);
+	(void)log_disk_available(tree->log, &disk);
 	struct feed_trim trim = {
 		.feed = FEED_JOURNAL,
 		.last = UINT64_MAX,

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/compare.h"
 #include "base/thread/waiting.h"
 #include "engine/barrier.h"
 #include "engine/prepare.h"
@@ -89,6 +90,20 @@ uint64_t data_segment_max(uint64_t disk_total)
 	return 2 * size < LEAST ? LEAST : 2 * size < USUAL ? 2 * size : USUAL;
 }
 
+uint64_t disk_shorten(uint64_t total, uint64_t shortfall)
+{
+	return total > shortfall ? total - shortfall : total > 0;
+}
+
+uint64_t log_disk_available(const struct tree_log *log, uint64_t *ret_total)
+{
+	const uint64_t available = engine_disk_available(log->engine, ret_total);
+	const uint64_t shortfall = min_u64(atomic_load(&log->shortfall), available);
+
+	*ret_total = disk_shorten(*ret_total, shortfall);
+	return available - shortfall;
+}
+
 uint64_t disk_scale(uint64_t total, uint64_t available)
 {
 	constexpr int LEAST = 1 << 30;
@@ -102,7 +117,7 @@ uint64_t disk_scale(uint64_t total, uint64_t available)
 uint64_t log_segment_max(const struct tree_log *log)
 {
 	uint64_t total;
-	const uint64_t available = engine_disk_available(log->engine, &total);
+	const uint64_t available = log_disk_available(log, &total);
 
 	return data_segment_max(disk_scale(total, available));
 }

@@ -34,6 +34,7 @@ struct tree_log {
 	/* This store has written a log. Until then a restore may be running, so the tree is idle. */
 	atomic_bool owned;
 	atomic_ullong replay_size; /* bytes that the next mount would replay */
+	atomic_ullong shortfall;   /* by how much a majority has less room; see gc/majority.c */
 	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
 	/* The totals of the inodes below ALLOCATED_END. All change under LOCK, or by replay. */
 	atomic_ullong files, allocated, allocated_end;
@@ -150,6 +151,10 @@ void report_event(struct tree_log *log, const struct reterr *event);
 /* If R is an error, reports "WHAT: cause. THEN". */
 void report_failure(struct tree_log *log, int r, const char *what, const char *then);
 uint64_t log_last_seq(struct tree_log *log);
+/* The size of a disk of TOTAL bytes without a SHORTFALL. Only a failed disk has the size 0. */
+uint64_t disk_shorten(uint64_t total, uint64_t shortfall);
+/* As engine_disk_available(), without log.shortfall. */
+uint64_t log_disk_available(const struct tree_log *log, uint64_t *ret_total);
 /* The size that a disk counts as. A large one that is nearly full counts as a smaller one. */
 uint64_t disk_scale(uint64_t total, uint64_t available);
 /* The size limit of data and log segments: on a disk of this size, and on the store's. */

@@ -79,7 +79,7 @@ static uint64_t share_of(struct tree *tree, uint64_t freeable, uint64_t needed)
 {
 	uint64_t total;
 	const uint64_t unused =
-		engine_disk_available(tree->engine, &total) + engine_cache_borrowed(tree->engine);
+		log_disk_available(tree->log, &total) + engine_cache_borrowed(tree->engine);
 	const uint64_t quota = atomic_load(&tree->gc->quota.limit);
 	const uint64_t share = engine_evicts(tree->engine) ? max_u64(total / SHARE, needed)
 							   : (unused + freeable) / SHARE;
@@ -90,7 +90,7 @@ static uint64_t share_of(struct tree *tree, uint64_t freeable, uint64_t needed)
 static bool has_room(struct tree *tree)
 {
 	uint64_t total;
-	const uint64_t available = engine_disk_available(tree->engine, &total);
+	const uint64_t available = log_disk_available(tree->log, &total);
 
 	return available >= total / SHORT_SHARE || engine_evicts(tree->engine);
 }

@@ -32,6 +32,7 @@ struct orphans {
 	size_t count;
 	uint64_t round;    /* that is in progress, as far as this member knows; 0: none */
 	uint64_t reported; /* a follower's last round */
+	uint64_t ended;    /* counts the rounds that have ended or failed, and the idle checks */
 	bool has_kept;     /* the leader may have orphans from before writers=leader */
 };
 
@@ -55,6 +56,13 @@ static int list(struct orphans *self, enum orphan_kind kind)
 	return tree_list_orphans(tree_in(self), kind, ORPHANS_MAX, self->inodes, &self->count);
 }
 
+/* Writes that lack space wait for the rounds, as long as there are any. */
+static void note_rounds(struct orphans *self, bool has_ended)
+{
+	self->ended += has_ended;
+	tree_note_orphan_round(tree_in(self), fs_is_shared(self->fs) ? self->ended + 1 : 0);
+}
+
 /* The end of a role, and a store that has turned read-only, are reported elsewhere. */
 static void report_failure(const struct orphans *self, int r, const char *what)
 {
@@ -76,6 +84,7 @@ static uint64_t follow(void *arg)
 	const struct remote_caller caller = {.gone = is_stopping, .arg = self};
 	uint64_t round = self->round == self->reported ? 0 : self->round;
 
+	note_rounds(self, false); /* a follower does not learn of their ends */
 	if (!fs_is_shared(self->fs) || !fs_sharing_of(cluster)->has_lease(cluster->arg))
 		return GAP_MS;
 	self->count = 0;
@@ -155,6 +164,7 @@ static uint64_t lead(void *arg)
 		r = free_unshared(self);
 	}
 	report_failure(self, r, "removed files cannot be deleted");
+	note_rounds(self, self->round == 0);
 	return self->round != 0 ? POLL_MS : GAP_MS;
 }
 
@@ -168,6 +178,7 @@ int orphans_start(struct fs *fs, struct orphans **ret)
 		return -ENOMEM;
 	self->fs = fs;
 	self->has_kept = true;
+	note_rounds(self, false);
 	const int r = periodic_start("orphans", fs_follows(fs) ? follow : lead, self, GAP_MS,
 				     &self->worker);
 	if (r < 0) {
@@ -186,6 +197,7 @@ void orphans_stop(struct orphans **orphans)
 		return;
 	atomic_store(&self->stops, true);
 	periodic_stop(&self->worker);
+	tree_note_orphan_round(tree_in(self), 0);
 	free(self->inodes);
 	free(self);
 	*orphans = nullptr;

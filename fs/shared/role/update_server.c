@@ -88,6 +88,8 @@ static int serve(void *arg, const struct update_request *request,
 		r = tree_update(tree, &sender, &update, &ret->result, &ret->error);
 	if (r == -EROFS && ret->error.code == 0)
 		(void)engine_check_writable(fs->engine, &ret->error);
+	if (r == -ENOSPC && ret->error.code == 0)
+		tree_explain_full(tree, &ret->error);
 	const uint64_t position = tree_position(tree);
 	int committed =
 		tree_replicate(tree, fs_sharing_of(cluster)->majority, caller, &uncommitted);
