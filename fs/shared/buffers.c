@@ -61,7 +61,6 @@ struct writer {
 	uint64_t inode, handle;
 	int error;    /* of a buffer that was lost since its last fsync */
 	bool is_told; /* a write has returned that */
-	bool is_split; /* its next write may be a second part, whose error the kernel turns into a short count */
 };
 
 struct buffers {
@@ -304,16 +303,8 @@ static int flush_for_write(struct fs_request *request, uint64_t handle)
 
 	if (r < 0 || !writer || writer->is_told)
 		return r;
-	writer->is_told = !writer->is_split;
+	writer->is_told = true;
 	return writer->error;
-}
-
-static void note_write(const struct fs_request *request, uint64_t handle, int r)
-{
-	struct writer *writer = writer_of(request->fs->buffers, handle);
-
-	if (writer && r != -ECANCELED)
-		writer->is_split = r >= 0 && request->is_split;
 }
 
 static bool has_same_author(const struct buffer *buffer, const struct update *update)
@@ -407,7 +398,8 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 	mutex_lock(&buffers->lock);
 	struct buffer *buffer = find(buffers, write->inode);
 	const struct writer *found = writer_of(buffers, writer);
-	const bool has_news = found && found->error != 0 && !found->is_told;
+	/* The kernel turns the error of a write's second part into a short count, so the next must get its own. */
+	const bool has_failed = found && found->error != 0;
 	const bool is_split = request->is_split && write->kind == UPDATE_APPEND;
 	int r = 0;
 	if (buffer &&
@@ -415,13 +407,12 @@ int buffers_write(struct fs_request *request, uint64_t writer, const struct upda
 		buffer->split_ms = 0;
 		(void)pthread_cond_broadcast(&buffers->sent);
 	}
-	if (!buffer || has_news || !extends(buffer, write, is_split ? SPLIT_SIZE_MAX : 0) ||
+	if (!buffer || has_failed || !extends(buffer, write, is_split ? SPLIT_SIZE_MAX : 0) ||
 	    buf_append(&buffer->data, write->data.data, write->data.size) < 0) {
 		r = flush_for_write(request, writer);
 		if (r == 0)
-			r = begin(request->fs, write);
+			r = has_failed ? BUFFERS_BYPASSED : begin(request->fs, write);
 	}
-	note_write(request, writer, r);
 	if (r == 0 && is_split) {
 		buffer = find(buffers, write->inode);
 		buffer->split_ms = clock_now_ms() + SPLIT_WAIT_MS;
@@ -434,7 +425,6 @@ int buffers_bypass(struct fs_request *request, uint64_t writer)
 {
 	mutex_lock(&request->fs->buffers->lock);
 	const int r = flush_for_write(request, writer);
-	note_write(request, writer, r);
 	return unlock_with(request, r < 0 ? r : BUFFERS_BYPASSED);
 }
 

@@ -37,7 +37,7 @@ def writer_of(cluster, writers):
     return cluster.members[1 if writers == "any" else 0]
 
 
-def fill(path, piece=b"x" * (MIB // 4)):
+def fill(path, piece=b"x" * MIB):
     """Appends without a sync until that is refused, and returns the size."""
     def append_more_than_fits():
         for _ in range(128 * MIB // len(piece)):
