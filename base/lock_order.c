@@ -11,6 +11,7 @@ static const struct lock_rule rules[] = {
 
 	/* daemon and admin */
 	{"daemon.member", .hold = LOCK_MAY_REQUEST},
+	{"daemon.member.bucket", .hold = LOCK_MAY_FLUSH},
 	{"daemon.timeline", .hold = LOCK_HOT},
 	{"admin.restore_view", .hold = LOCK_MAY_FLUSH},
 

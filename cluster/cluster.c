@@ -22,9 +22,20 @@ const struct secret *cluster_secret(const struct cluster *cluster)
 struct slice cluster_settings(struct cluster *cluster)
 {
 	mutex_lock(&cluster->lock);
-	const bool is_shared = cluster->core.reads.enabled;
+	const struct slice settings = cluster->core.reads.enabled ? cluster->options.shared_settings
+								  : cluster->options.settings;
 	mutex_unlock(&cluster->lock);
-	return is_shared ? cluster->options.shared_settings : cluster->options.settings;
+	return settings;
+}
+
+void cluster_set_bucket(struct cluster *cluster, const char *cloud, struct slice settings,
+			struct slice shared_settings)
+{
+	mutex_lock(&cluster->lock);
+	cluster->options.cloud = cloud;
+	cluster->options.settings = settings;
+	cluster->options.shared_settings = shared_settings;
+	mutex_unlock(&cluster->lock);
 }
 
 static int save_state(void *arg, const struct member_state *state)

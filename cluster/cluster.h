@@ -32,6 +32,14 @@ enum cluster_role {
 	CLUSTER_LEADER,   /* elected, and holds all acknowledged data */
 };
 
+/* The steps that add a bucket (admin/bucket.h). The values pass between members. */
+enum cluster_bucket_step : uint32_t {
+	CLUSTER_BUCKET_CHECK,
+	CLUSTER_BUCKET_SAVE,
+	CLUSTER_BUCKET_USE, /* -EINPROGRESS until the store is reopened */
+	CLUSTER_BUCKET_STEPS,
+};
+
 struct cluster_options {
 	const char *cloud;    /* its URL, which the members compare; borrowed. nullptr: none */
 	const char *store;    /* its directory; borrowed */
@@ -59,6 +67,9 @@ struct cluster_options {
 	int (*approve_force)(void *arg, uint64_t *term, bool elected, struct reterr *err);
 	/* Answers a member that is stopping (admin/departure.h). No lock is held; may be nullptr. */
 	void (*departure)(void *arg, struct departure_answer *ret);
+	/* Takes STEP for the bucket in SETTINGS, which are opaque. No lock is held; may block, or be nullptr. */
+	int (*add_bucket)(void *arg, struct cluster *cluster, enum cluster_bucket_step step,
+			  struct slice settings, struct reterr *err);
 	void *arg;
 };
 
@@ -71,6 +82,9 @@ void cluster_close(struct cluster *cluster);
 enum cluster_role cluster_role(struct cluster *cluster);
 /* Returns cluster_options.settings, or shared_settings. */
 struct slice cluster_settings(struct cluster *cluster);
+/* For a member that has had no bucket: replaces these three of its options. All stay borrowed. */
+void cluster_set_bucket(struct cluster *cluster, const char *cloud, struct slice settings,
+			struct slice shared_settings);
 /* Returns cluster_options.secret. */
 const struct secret *cluster_secret(const struct cluster *cluster);
 
@@ -130,6 +144,15 @@ void cluster_serve(struct cluster *cluster, struct request_server *server);
 				  const struct remote_caller *caller, uint64_t *ret_seq,
 				  struct reterr *err);
 
+/* Leader: passes calls to SERVER, which is copied. With nullptr, it stops that, and waits for those in progress. */
+void cluster_serve_calls(struct cluster *cluster, const struct call_server *server);
+/*
+ * Follower: has the leader run CALL, for as long as that takes, and sets its results. If CALLER leaves,
+ * the leader cancels it. Fails as cluster_forward(), with -EROFS also if the leader is of the previous release.
+ */
+[[nodiscard]] int cluster_call(struct cluster *cluster, struct forwarded_call *call,
+			       const struct remote_caller *caller, struct reterr *err);
+
 /*
  * Takes the root lock; the newest root is then available locally. One caller at a time. The lock
  * can be lost silently, and is granted while there is no leader, so publish by compare-and-swap.
@@ -180,12 +203,15 @@ struct cluster_status {
 	bool etcd;        /* it is the coordinator; not sent, as NO_FAILOVER */
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */
+	struct leader_upload upload;        /* only in a status that the leader has sent */
 	uint64_t config_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];
 };
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret);
+/* Asks the mount that serves calls, if there is one. */
+void cluster_get_upload(struct cluster *cluster, struct leader_upload *ret);
 /* Leader: sets cluster_status.fenced, durably. The followers copy it within seconds. */
 void cluster_set_fenced(struct cluster *cluster, const char *reason);
 /* Takes note of the STATUS that another member has reported. */

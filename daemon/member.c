@@ -15,10 +15,12 @@
 #include "base/thread/periodic.h"
 #include "cloud/cloud.h"
 #include "cluster/admin/membership.h"
+#include "cluster/admin/monitor.h"
 #include "cluster/admin/peer_registry.h"
 #include "cluster/cluster.h"
 #include "cluster/sharing.h"
 #include "daemon/cluster/leader_cloud.h"
+#include "daemon/cluster/new_bucket.h"
 #include "daemon/cluster/placement.h"
 #include "daemon/state/lifecycle.h"
 #include "daemon/state/notify.h"
@@ -43,8 +45,7 @@
 constexpr int ROLE_WAIT_MS = 5000; /* for a leader, before mounting without one */
 constexpr int POLL_MS = 10;
 constexpr int FORMAT_POLL_MS = 200;
-constexpr int TICK_MS = 20; /* by which the kernel's timeouts can be late */
-constexpr int SETTINGS_SIZE_MAX = 16 << 10;
+constexpr int TICK_MS = 20;          /* by which the kernel's timeouts can be late */
 constexpr int DISK_FAILURES_MAX = 3; /* then a leader exits */
 
 struct self {
@@ -57,6 +58,7 @@ struct self {
 	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
 	struct leader_cloud cloud;
+	struct new_bucket bucket;
 	struct member_stop stop;
 	struct placement placement;
 	struct dropped dropped;
@@ -110,6 +112,7 @@ static void show_leader_view(const struct self *self, struct members_status *ret
 
 	if (!cluster_leader_view(self->cluster, &view))
 		return;
+	ret->upload = view.upload;
 	for (unsigned i = 0; i < ret->count; i++)
 		for (unsigned j = 0; j < view.count; j++) {
 			struct member_status *member = &ret->members[i];
@@ -182,6 +185,23 @@ static int lock(void *arg, bool wait, const struct remote_caller *caller)
 static void unlock(void *arg)
 {
 	cluster_unlock(((struct self *)arg)->cluster);
+}
+
+/* The caller's next `status` shows the upload as the call has left it. */
+static int call(void *arg, struct forwarded_call *forwarded, const struct remote_caller *caller,
+		struct reterr *err)
+{
+	const struct self *self = arg;
+	const int r = cluster_call(self->cluster, forwarded, caller, err);
+
+	if (r == 0 && self->store.cloud)
+		monitor_refresh(self->cluster, &self->identity);
+	return r;
+}
+
+static void serve_calls(void *arg, const struct call_server *server)
+{
+	cluster_serve_calls(((struct self *)arg)->cluster, server);
 }
 
 static int commit_point(void *arg, const struct remote_caller *caller, struct reterr *err)
@@ -454,6 +474,8 @@ static struct fs_sharing sharing_of(struct self *self)
 			    .ask = ask,
 			    .lock = lock,
 			    .unlock = unlock,
+			    .call = call,
+			    .serve_calls = serve_calls,
 			    .commit_point = commit_point,
 			    .confirm = confirm,
 			    .yield = yield,
@@ -661,7 +683,12 @@ static int run_role(void *arg)
 	options.others = cluster_peer_reader(self->cluster);
 	options.report = report;
 	options.report_arg = self;
-	int r = store_open_with_cloud(&self->store, STORE_CLOUD_LOOK, &options, &err);
+	int r = new_bucket_apply(&self->bucket);
+	const bool has_new_bucket = r > 0;
+	if (r >= 0)
+		r = store_open_with_cloud(&self->store, STORE_CLOUD_LOOK, &options, &err);
+	if (r == 0 && has_new_bucket) /* the operator has just named it, so it may be empty */
+		store_cloud_allow_refill(self->store.cloud);
 	if (r == 0)
 		r = check_intact(self->store.engine, &err);
 	if (r == 0 && self->store.cloud)
@@ -715,16 +742,6 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	return r;
 }
 
-/* Serializes the cloud settings and the key that joining members inherit, and further LINES. */
-static int print_settings(const struct settings *settings, const char *lines, struct buf *ret,
-			  struct reterr *err)
-{
-	int r = settings->cloud ? settings_print_shared(settings, ret) : 0;
-	if (r == 0)
-		r = buf_append(ret, lines, strlen(lines));
-	return r < 0 ? r : bucket_format_share(&settings->format, ret, err);
-}
-
 /* Creates a file:// remote only if no member can have used it; otherwise it may be unmounted. */
 static int create_remote(const struct self *self, bool in_cloud, struct reterr *err)
 {
@@ -750,6 +767,12 @@ static void answer_departure(void *arg, struct departure_answer *ret)
 	member_stop_answer(&((struct self *)arg)->stop, ret);
 }
 
+static int add_bucket(void *arg, struct cluster *cluster, enum cluster_bucket_step step,
+		      struct slice settings, struct reterr *err)
+{
+	return new_bucket_step(&((struct self *)arg)->bucket, cluster, step, settings, err);
+}
+
 /* Peers that have yet to join are normal at first, so only the health shows them. */
 static void warn_of_options(const struct self *self)
 {
@@ -762,12 +785,11 @@ static void warn_of_options(const struct self *self)
 		log_warning("%s", why.text);
 }
 
-static int open_cluster(struct self *self, struct buf *settings, struct buf *shared_settings,
-			struct reterr *err)
+static int open_cluster(struct self *self, struct inherited_settings *inherited, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
 	const struct bucket_format *format = &serve->options->settings.format;
-	struct store_description description;
+	struct store_description description = {};
 
 	int r = identity_read(serve->store, &self->identity, err);
 	if (r == 0)
@@ -775,11 +797,15 @@ static int open_cluster(struct self *self, struct buf *settings, struct buf *sha
 	if (r == 0) /* before it can vote */
 		r = membership_check_store(&self->identity, &description.uuid, err);
 	if (r == 0)
-		r = print_settings(&serve->options->settings, "", settings, err);
-	if (r ==
-	    0) /* a new member must know its mode before it mounts, and so before it has the tree */
-		r = print_settings(&serve->options->settings, "writers=any\n", shared_settings,
-				   err);
+		r = inherited_settings_print(&serve->options->settings, inherited, err);
+	self->bucket = (struct new_bucket){
+		.store = serve->store,
+		.mountpoint = serve->mountpoint,
+		.cluster = &self->identity.cluster,
+		.has_uploaded = description.in_cloud,
+		.lock = MUTEX_INITIALIZER("daemon.member.bucket"),
+		.state = serve->options->settings.cloud ? NEW_BUCKET_USED : NEW_BUCKET_NONE,
+		.settings = &serve->options->settings};
 	const struct cluster_options options = {
 		.store = serve->store,
 		.cloud = serve->options->settings.cloud,
@@ -788,8 +814,8 @@ static int open_cluster(struct self *self, struct buf *settings, struct buf *sha
 				  : (struct slice){},
 		.election_ms = serve->options->election_ms,
 		.evicts = settings_disk_size(&serve->options->settings) > 0,
-		.settings = buf_slice(settings),
-		.shared_settings = buf_slice(shared_settings),
+		.settings = buf_slice(&inherited->plain),
+		.shared_settings = buf_slice(&inherited->shared),
 		.secret = serve->secret,
 		.role_changed = notify_reopen,
 		.replicated = notify_replicated,
@@ -798,6 +824,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct buf *sha
 		.format = description.format,
 		.approve_force = approve_force,
 		.departure = answer_departure,
+		.add_bucket = add_bucket,
 		.arg = self,
 	};
 	if (r == 0)
@@ -818,8 +845,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct buf *sha
 
 int member_run(struct serve *serve)
 {
-	CLEANUP(buf_done) struct buf settings = {.max = SETTINGS_SIZE_MAX};
-	CLEANUP(buf_done) struct buf shared_settings = {.max = SETTINGS_SIZE_MAX};
+	CLEANUP(inherited_settings_done) struct inherited_settings inherited = {};
 	struct self self = {.serve = serve,
 			    .stop = {.identity = &self.identity,
 				     .upload = &serve->upload,
@@ -832,7 +858,7 @@ int member_run(struct serve *serve)
 	int r = serve_open(serve, take_store, &self.store, &err);
 	if (r == 0) {
 		notify_queue_reports();
-		r = open_cluster(&self, &settings, &shared_settings, &err);
+		r = open_cluster(&self, &inherited, &err);
 		if (r < 0)
 			store_abandon(&self.store);
 	}
@@ -861,6 +887,7 @@ int member_run(struct serve *serve)
 	notify_set_fs(nullptr);
 	cluster_close(self.cluster);
 	peer_registry_close(self.registry);
+	new_bucket_done(&self.bucket);
 	if (code == EXIT_CODE_DONE)
 		lock_owner_closed(serve->store, &self.backlog);
 	(void)store_end(&self.store, 0, nullptr); /* the disk and its lock: the engine is closed */

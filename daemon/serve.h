@@ -30,7 +30,7 @@ struct serve {
 	atomic_bool hides;                 /* HIDDEN is set; other threads may then read it */
 	char reserved[HIDDEN_TEXT_LENGTH]; /* those whose names the layout reserves, or "" */
 	atomic_bool has_set_aside;         /* set_aside_find() has been true */
-	const struct options *options;
+	struct options *options;           /* only new_bucket_apply() changes them */
 	bool is_created; /* by this command, so files in the mountpoint are older than the store */
 	enum layout layout;                   /* if IS_CREATED */
 	const struct secret *secret;          /* with which blank peers can join, or nullptr */

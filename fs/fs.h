@@ -21,8 +21,10 @@
 #include "base/reterr.h"
 
 struct buf;
+struct call_server;
 struct cloud_status;
 struct engine;
+struct forwarded_call;
 struct fs;
 struct hash;
 struct members_status;
@@ -91,6 +93,10 @@ struct fs_cluster {
 		   uint64_t *ret_seq, struct reterr *err);
 	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
 	void (*unlock)(void *arg);
+	/* As cluster_call and cluster_serve_calls. Both are nullptr if calls are not forwarded. */
+	int (*call)(void *arg, struct forwarded_call *call, const struct remote_caller *caller,
+		    struct reterr *err);
+	void (*serve_calls)(void *arg, const struct call_server *server);
 	/* As cluster_commit_point; returns at once with durability=local. */
 	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
 	uint64_t (*confirm)(void *arg); /* as cluster_confirm */
@@ -120,7 +126,7 @@ struct fs_schedule {
 	bool collect_atoms;
 };
 
-/* The settings that are stored in the tree. Thread-safe; all but the last four may block. */
+/* The settings that are stored in the tree. Thread-safe; only the first three may block. */
 struct fs_properties {
 	/* Applies those of TREE. If WRITES, also stores those that it lacks. -EIO it is unreachable. */
 	int (*reconcile)(void *arg, struct tree *tree, bool writes, struct reterr *err);
@@ -128,6 +134,8 @@ struct fs_properties {
 	int (*describe)(void *arg, struct tree *tree, struct buf *out, struct reterr *err);
 	/* Stores and applies the lines "NAME=VALUE". 0: the caller syncs TREE; 1: no need. -EINVAL. */
 	int (*change)(void *arg, struct tree *tree, const char *text, struct reterr *err);
+	/* Whether CHANGE would apply such TEXT only to this machine. */
+	bool (*is_of_machine)(const char *text);
 	/* Appends a line "NAME=VALUE" for each of those that a file copy carries. */
 	int (*print_copied)(void *arg, struct buf *out);
 	struct fs_schedule (*schedule)(void *arg);

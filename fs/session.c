@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "base/os/memory.h"
+#include "fs/call_server.h"
 #include "fs/core/core.h"
 #include "fs/core/mount_flags.h"
 #include "fs/core/notifier.h"
@@ -323,7 +324,9 @@ int fs_run(struct fs *fs, struct reterr *err)
 		.background_max = fs->options.cloud ? WORKERS_THREADS_MAX / 2 : 256,
 		.congestion_threshold = (uint16_t)scale_to_memory(fs, 192),
 	};
+	call_server_start(fs);
 	int r = workers_run(fs->workers, &connection);
+	call_server_stop(fs);
 	if (r < 0)
 		return reterr_set(err, r, "the connection to the kernel failed: %s", strerror(-r));
 	return 0;

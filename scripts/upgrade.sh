@@ -11,6 +11,6 @@ main() {
 	PROTOFS=$root/build/dev/bin/protofs PROTOFS_PREVIOUS=$other/build/dev/bin/protofs \
 		/usr/bin/python3 -B -m pytest tests/e2e/cli/test_older_daemon.py \
 		tests/e2e/recovery/test_format.py tests/e2e/cluster/test_cluster_writers.py \
-		tests/e2e/atoms/test_record_directories.py || exit
+		tests/e2e/cluster/test_cluster_operate.py tests/e2e/atoms/test_record_directories.py || exit
 	PROTOFS=$root/build/dev/bin/protofs PROTOFS_OTHER=$other/build/dev/bin/protofs exec python3 -B tests/torture/upgrade.py
 }

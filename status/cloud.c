@@ -51,9 +51,15 @@ static const char *state_text(const struct cloud_status *status)
 	return status->state < CLOUD_STATES ? state_texts[status->state] : "?";
 }
 
-static const char *cloud_state_name(enum cloud_state state)
+const char *cloud_state_name(enum cloud_state state)
 {
 	return state < CLOUD_STATES ? state_names[state] : "?";
+}
+
+bool cloud_state_is_stalled(enum cloud_state state)
+{
+	return state == CLOUD_WAITING || state == CLOUD_PAUSED || state == CLOUD_FENCED ||
+	       state == CLOUD_FAILED;
 }
 
 bool cloud_status_only_reads(const struct cloud_status *status)
@@ -416,9 +422,8 @@ static int json_requests(const struct cloud_status *status, struct json_writer *
 	return json_close(w, JSON_MAP);
 }
 
-static int json_error(const struct cloud_status *status, struct json_writer *w)
+int cloud_error_as_json(const struct reterr *error, struct json_writer *w)
 {
-	const struct reterr *error = cloud_status_error(status);
 	const char *name = error ? strerrorname_np(-error->code) : nullptr;
 
 	json_key(w, "error");
@@ -451,7 +456,7 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 	metrics_as_json(numbers, NUMBERS, w);
 	usage_as_json(&status->usage, w);
 	json_requests(status, w);
-	json_error(status, w);
+	cloud_error_as_json(cloud_status_error(status), w);
 	return json_close(w, JSON_MAP);
 }
 

@@ -14,6 +14,7 @@ struct json_writer;
 
 constexpr int CLOUD_URL_SIZE = 256;
 
+/* The values pass between members. */
 enum cloud_state {
 	CLOUD_IDLE,      /* everything is uploaded */
 	CLOUD_BUSY,      /* uploading */
@@ -78,6 +79,11 @@ struct cloud_status {
  */
 void cloud_status_detect_outage(struct cloud_status *status, uint64_t now_ms);
 
+/* As in JSON. */
+const char *cloud_state_name(enum cloud_state state);
+/* Whether the upload makes no progress in that state. */
+bool cloud_state_is_stalled(enum cloud_state state);
+
 /* Whether it is the cloud of a mount that uploads nothing. */
 bool cloud_status_only_reads(const struct cloud_status *status);
 
@@ -91,6 +97,8 @@ const struct reterr *cloud_status_error(const struct cloud_status *status);
 /* Writes the member "cloud" of the open map; null if STATUS is nullptr. */
 [[nodiscard]] int cloud_status_as_json(const struct cloud_status *status, struct json_writer *w);
 [[nodiscard]] int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out);
+/* Writes the member "error" of the open map; null if ERROR is nullptr. */
+int cloud_error_as_json(const struct reterr *error, struct json_writer *w);
 /* The line in .ctl/errors for the current error, if there is one. */
 [[nodiscard]] int cloud_status_as_error(const struct cloud_status *status, struct buf *out);
 

@@ -196,8 +196,7 @@ static void check_cloud(const struct status_report *report, struct health *healt
 {
 	const struct cloud_status *cloud = &report->cloud;
 	const struct reterr *error = cloud_status_error(cloud);
-	const bool stalled = cloud->state == CLOUD_WAITING || cloud->state == CLOUD_PAUSED ||
-			     cloud->state == CLOUD_FENCED || cloud->state == CLOUD_FAILED;
+	const bool stalled = cloud_state_is_stalled(cloud->state);
 	const char *cause = error ? error->text : "";
 
 	if (cloud->corrupt.code)
@@ -229,6 +228,18 @@ static bool goes_on_alone(const struct members_status *cluster)
 	return cluster->etcd && cluster->count > 1 && voters == 1;
 }
 
+/* A follower can still serve, so what its leader reports only degrades it. */
+static void check_leader_view(const struct members_status *cluster, struct health *health)
+{
+	const struct leader_upload *upload = &cluster->upload;
+
+	for (unsigned i = 0; i < cluster->count; i++)
+		if (cluster->members[i].relayed && !cluster->members[i].connected)
+			add(health, HEALTH_MEMBER_UNREACHABLE, cluster->members[i].address);
+	if (upload->is_known && (cloud_state_is_stalled(upload->state) || upload->error.code))
+		add(health, HEALTH_CLOUD_ERROR, upload->error.text);
+}
+
 static void check_cluster(const struct status_report *report, struct health *health)
 {
 	const struct members_status *cluster = &report->members;
@@ -250,8 +261,10 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		add(health, HEALTH_CLUSTER_MISMATCH, cluster->mismatch.text);
 	if (cluster->no_failover[0])
 		add(health, HEALTH_NO_FAILOVER, cluster->no_failover);
-	if (!cluster->is_leader)
-		return; /* only the leader is connected to every member */
+	if (!cluster->is_leader) {
+		check_leader_view(cluster, health);
+		return;
+	}
 	if (!cluster->majority)
 		add(health, HEALTH_NO_QUORUM, "");
 	if (goes_on_alone(cluster))

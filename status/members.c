@@ -7,6 +7,7 @@
 
 #include "base/text/json_writer.h"
 #include "base/text/text_size.h"
+#include "status/cloud.h"
 #include "status/metric.h"
 
 const struct member_status *members_leader(const struct members_status *status)
@@ -81,6 +82,15 @@ bool members_is_learner(const struct members_status *status)
 	return buf_printf(out, "%s behind", text_size(member->behind, size));
 }
 
+[[nodiscard]] static int text_upload(const struct leader_upload *upload, struct buf *out)
+{
+	char size[TEXT_SIZE_LENGTH];
+
+	return buf_printf(out, "leader     upload %s, behind by %s and %.1f s\n",
+			  cloud_state_name(upload->state), text_size(upload->bytes_behind, size),
+			  (double)upload->ms_behind / 1000);
+}
+
 int members_status_as_text(const struct members_status *status, struct buf *out)
 {
 	int r = text_role(status, out);
@@ -101,6 +111,8 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 		if (r == 0)
 			r = buf_append_text(out, "\n");
 	}
+	if (r == 0 && status->upload.is_known)
+		r = text_upload(&status->upload, out);
 	if (r == 0 && status->etcd)
 		r = buf_printf(out, "etcd       %s%s\n",
 			       status->no_failover[0] ? "NO FAILOVER: "
@@ -129,6 +141,21 @@ static int json_member(const struct members_status *status, const struct member_
 	return json_close(w, JSON_MAP);
 }
 
+/* Its members have the names that they have in the leader's "cloud". */
+static int json_upload(const struct leader_upload *upload, struct json_writer *w)
+{
+	json_key(w, "upload");
+	if (!upload->is_known)
+		return json_text(w, "null");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "state", cloud_state_name(upload->state));
+	json_name_uint(w, "bytes_behind", upload->bytes_behind);
+	json_name_double(w, "seconds_behind", (double)upload->ms_behind / 1000, 3);
+	json_name_double(w, "retry_seconds", (double)upload->retry_ms / 1000, 3);
+	cloud_error_as_json(upload->error.code ? &upload->error : nullptr, w);
+	return json_close(w, JSON_MAP);
+}
+
 int members_status_as_json(const struct members_status *status, struct json_writer *w)
 {
 	json_key(w, "cluster");
@@ -144,6 +171,7 @@ int members_status_as_json(const struct members_status *status, struct json_writ
 	json_name_string(w, "coordinator", status->etcd ? "etcd" : "embedded");
 	json_name_bool(w, "fence_programs", status->fences);
 	json_name_uint(w, "updates", status->updates);
+	json_upload(&status->upload, w);
 	json_key(w, "members");
 	json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; i < status->count; i++)

@@ -4,6 +4,8 @@
 
 #include <stdint.h>
 
+#include <protofs/request.h>
+
 #include "base/buf.h"
 #include "base/reterr.h"
 
@@ -43,6 +45,7 @@ struct members_status {
 	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	char fenced[RETERR_TEXT_SIZE];      /* why the cluster has lost its bucket, or empty */
 	struct reterr mismatch;             /* with the options of `cluster start`, or code 0 */
+	struct leader_upload upload;        /* on a follower, as of a few seconds ago */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/fd.h"
+#include "base/io.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -25,6 +26,7 @@ struct flush {
 	int fd;           /* .ctl/flush */
 	atomic_bool done; /* the write has returned */
 	int result;       /* what it returned; valid once `done` */
+	struct buf cause; /* .ctl/last-error after a failure; likewise */
 	bool warned;      /* of a stalled upload */
 	bool started;     /* progress is shown */
 	uint64_t start_ms;
@@ -41,6 +43,8 @@ static void *run_flush(void *arg)
 	if (n > 0)
 		n = write(flush->fd, "last", strlen("last"));
 	flush->result = n > 0 ? 0 : -errno;
+	if (n <= 0) /* only this thread can read it */
+		(void)io_read_file(flush->top, ".ctl/last-error", &flush->cause);
 	atomic_store(&flush->done, true);
 	return nullptr;
 }
@@ -51,6 +55,11 @@ static yajl_val read_stats(int top)
 	yajl_val stats;
 
 	return top < 0 || views_read_stats(top, &stats) < 0 ? nullptr : stats;
+}
+
+static bool is_follower(yajl_val stats)
+{
+	return json_has_text(json_get(stats, "cluster"), "role", "follower");
 }
 
 static bool awaits_retry(yajl_val cloud)
@@ -69,7 +78,8 @@ bool flush_is_stalled(yajl_val cloud)
 static void show(struct flush *flush)
 {
 	CLEANUP(json_free) yajl_val stats = read_stats(flush->top);
-	yajl_val cloud = json_get(stats, "cloud");
+	yajl_val cloud = is_follower(stats) ? json_get(json_get(stats, "cluster"), "upload")
+					    : json_get(stats, "cloud");
 	const char *state = json_get_text(cloud, "state");
 	const char *why = json_get_text(json_get(cloud, "error"), "text");
 
@@ -93,13 +103,27 @@ static void show(struct flush *flush)
 	}
 }
 
-/* Logs the cause of a failed flush, as stats.json reports it. */
-static void log_failure(const struct flush *flush)
+/* The text of the line "ERRNO TEXT" in CAUSE, or "". */
+static const char *text_of(struct buf *cause)
+{
+	if (cause->size == 0)
+		return "";
+	cause->data[cause->size - 1] = '\0';
+	const char *blank = strchr((const char *)cause->data, ' ');
+	return blank ? blank + 1 : "";
+}
+
+/* Logs the cause of a failed flush, as stats.json reports it. That of a follower is its leader's. */
+static void log_failure(struct flush *flush)
 {
 	CLEANUP(json_free) yajl_val stats = read_stats(flush->top);
 	const char *why = json_get_text(json_get(json_get(stats, "cloud"), "error"), "text");
 	const char *reason = json_get_text(stats, "read_only_reason");
 
+	if (is_follower(stats)) {
+		why = text_of(&flush->cause);
+		reason = strerror(-flush->result);
+	}
 	if (!*why)
 		why = *reason                   ? reason
 		      : flush->result == -EROFS ? "the mount is read-only and uploads nothing"
@@ -127,12 +151,16 @@ static int flush_opened(struct flush *flush)
 		log_failure(flush);
 	else
 		log_info("all of '%s' is in its bucket", flush->mountpoint);
+	buf_done(&flush->cause);
 	return flush->result < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
 int flush_mount(const char *mountpoint, enum flush_mode mode)
 {
-	struct flush flush = {.mountpoint = mountpoint, .mode = mode, .start_ms = clock_now_ms()};
+	struct flush flush = {.mountpoint = mountpoint,
+			      .mode = mode,
+			      .cause.max = 2 * RETERR_TEXT_SIZE,
+			      .start_ms = clock_now_ms()};
 	CLEANUP(fd_close) int top = views_open(mountpoint, nullptr);
 	CLEANUP(fd_close) int fd = top < 0 ? -1 : openat(top, ".ctl/flush", O_WRONLY | O_CLOEXEC);
 	int r = top < 0 ? top : fd < 0 ? -errno : 0;
@@ -145,8 +173,8 @@ int flush_mount(const char *mountpoint, enum flush_mode mode)
 		log_error(
 			"cannot flush '%s': %s", mountpoint,
 			r == -EROFS
-				? "this mount uploads nothing. For a replica, run this on the bucket's owner; in a cluster, "
-				  "run this on the leader"
+				? "this mount uploads nothing. For a replica, run this on the bucket's owner; in a cluster "
+				  "of an older version, run this on the leader"
 				: strerror(-r));
 		return EXIT_CODE_FAILED;
 	}

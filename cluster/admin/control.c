@@ -31,6 +31,8 @@ static int serve_status(struct service *service, struct reterr *err)
 {
 	struct cluster_status status;
 	cluster_status(service->cluster, &status);
+	if (service->request->node == CONTROL_WITH_UPLOAD)
+		cluster_get_upload(service->cluster, &status.upload);
 	int r = control_write_status(&status, service->answer);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }

@@ -9,7 +9,8 @@
  *            bytes certificate, the configuration (consensus/config.c), optional bytes settings
  *   status   u8 role, u8 majority, u32 leader, u64 term, the configuration with term 0;
  *            per member u8 connected, u8 in_sync, u64 behind, u64 heard_ms;
- *            u32 protocol, text program, text fenced; per member u32 delay_ms; u8 writers, u8 format.
+ *            u32 protocol, text program, text fenced; per member u32 delay_ms; u8 writers, u8 format;
+ *            optional upload: u8 state, u64 bytes_behind, u64 ms_behind, u64 retry_ms, u32 errno, text.
  *            The previous release ends the status early
  */
 #include "cluster/admin/control_message.h"
@@ -24,6 +25,8 @@ constexpr int REQUEST_FIXED = 40;
 constexpr int JOINED_FIXED = 28;
 constexpr int STATUS_FIXED = 14;
 constexpr int STATUS_MEMBER = 18;
+constexpr int UPLOAD_FIXED = 29;
+constexpr int ERRNO_MAX = 4095;
 
 /* ---- Parts ------------------------------------------------------------------------------------ */
 
@@ -127,7 +130,6 @@ int control_write_failure(const struct control_failure *failure, struct buf *out
 
 int control_read_failure(struct slice payload, struct control_failure *ret)
 {
-	constexpr int ERRNO_MAX = 4095;
 	struct control_failure failure = {};
 	struct slice fixed;
 
@@ -205,6 +207,36 @@ static int take_version(struct slice *in, struct cluster_version *ret)
 	return take_text(in, ret->program, sizeof(ret->program));
 }
 
+static int add_upload(struct buf *out, const struct leader_upload *upload)
+{
+	uint8_t fixed[UPLOAD_FIXED] = {upload->state};
+
+	store_le64(fixed + 1, upload->bytes_behind);
+	store_le64(fixed + 9, upload->ms_behind);
+	store_le64(fixed + 17, upload->retry_ms);
+	store_le32(fixed + 25, (uint32_t)-upload->error.code);
+	int r = buf_append(out, fixed, sizeof(fixed));
+	return r < 0 ? r : add_text(out, upload->error.text);
+}
+
+/* Leaves RET alone unless IN begins with a valid upload. */
+static void take_upload(struct slice in, struct leader_upload *ret)
+{
+	struct reterr error = {};
+	struct slice fixed;
+
+	if (slice_take(&in, UPLOAD_FIXED, &fixed) < 0 || load_le32(fixed.data + 25) > ERRNO_MAX ||
+	    take_text(&in, error.text, sizeof(error.text)) < 0)
+		return;
+	error.code = -(int)load_le32(fixed.data + 25);
+	*ret = (struct leader_upload){.is_known = true,
+				      .state = fixed.data[0],
+				      .bytes_behind = load_le64(fixed.data + 1),
+				      .ms_behind = load_le64(fixed.data + 9),
+				      .retry_ms = load_le64(fixed.data + 17),
+				      .error = error};
+}
+
 int control_write_status(const struct cluster_status *status, struct buf *out)
 {
 	struct cluster_config config = {.number = status->config_number, .count = status->count};
@@ -239,7 +271,9 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 	}
 	extra[0] = (uint8_t)status->writers;
 	extra[1] = (uint8_t)status->format;
-	return r < 0 ? r : buf_append(out, extra, 2);
+	if (r == 0)
+		r = buf_append(out, extra, 2);
+	return r < 0 || !status->upload.is_known ? r : add_upload(out, &status->upload);
 }
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
@@ -277,6 +311,8 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 	if (r == 0 && payload.size > 0 && payload.data[0] <= CLUSTER_WRITERS_PENDING)
 		status.writers = (enum cluster_writers)payload.data[0];
 	status.format = r == 0 && payload.size > 1 ? payload.data[1] : FORMAT_PREVIOUS;
+	if (r == 0 && slice_take(&payload, 2, &extra) == 0)
+		take_upload(payload, &status.upload);
 	*ret = status;
 	return 0;
 }

@@ -42,7 +42,11 @@ enum control_type : uint8_t {
 	CONTROL_REPLACE,         /* ADD, after removing the member that had the address */
 	CONTROL_DEPARTURE = 100, /* returns departure_answer */
 	CONTROL_REHOST,          /* its payload is a machine table */
+	CONTROL_BUCKET,          /* see bucket.h; NODE is the step, and the payload the settings */
 };
+
+/* As the node of a STATUS. Without it, the reply never waits for the store. */
+constexpr uint32_t CONTROL_WITH_UPLOAD = 1;
 
 struct control_request {
 	enum control_type type;               /* in the frame's header */

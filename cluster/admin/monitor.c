@@ -32,18 +32,50 @@ struct monitor {
 };
 
 /* Failures are left to the consensus connections, which report them. */
-static void ask(struct monitor *monitor, const struct member *member)
+static void fetch_status(struct cluster *cluster, const struct identity *identity,
+			 const struct member *member, const struct control_request *request)
 {
 	CLEANUP(buf_done) struct buf answer = {};
-	struct control_request request = {.type = CONTROL_STATUS};
 	struct cluster_status status;
+
+	int r = control_ask(identity, member, request, ANSWER_MS, &answer, nullptr);
+	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
+		cluster_heard_status(cluster, &status);
+}
+
+void monitor_refresh(struct cluster *cluster, const struct identity *identity)
+{
+	struct cluster_status status;
+
+	cluster_status(cluster, &status);
+	for (unsigned i = 0; i < status.count; i++)
+		if (status.members[i].member.node == status.leader)
+			fetch_status(cluster, identity, &status.members[i].member,
+				     &(struct control_request){.type = CONTROL_STATUS,
+							       .node = CONTROL_WITH_UPLOAD});
+}
+
+static void ask(struct monitor *monitor, const struct member *member)
+{
+	struct control_request request = {.type = CONTROL_STATUS, .node = CONTROL_WITH_UPLOAD};
 
 	(void)snprintf(request.address, sizeof(request.address), "%s", monitor->identity->address);
 	request.payload = (struct slice){.data = (const uint8_t *)monitor->offer,
 					 .size = strlen(monitor->offer)};
-	int r = control_ask(monitor->identity, member, &request, ANSWER_MS, &answer, nullptr);
-	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
-		cluster_heard_status(monitor->cluster, &status);
+	fetch_status(monitor->cluster, monitor->identity, member, &request);
+}
+
+/* Whether the leader has last reported something that degrades this member's health. */
+static bool knows_of_trouble(struct cluster *cluster)
+{
+	struct cluster_status view;
+
+	if (!cluster_leader_view(cluster, &view))
+		return false;
+	for (unsigned i = 0; i < view.count; i++)
+		if (!view.members[i].connected)
+			return true;
+	return view.upload.error.code != 0;
 }
 
 static void ask_others(struct monitor *monitor, const struct cluster_status *status)
@@ -53,7 +85,8 @@ static void ask_others(struct monitor *monitor, const struct cluster_status *sta
 
 	cluster_get_offer(monitor->cluster, self, offer);
 	const bool is_routine = status->leader != 0 && status->term == monitor->asked_term &&
-				strcmp(offer, monitor->offer) == 0;
+				strcmp(offer, monitor->offer) == 0 &&
+				!knows_of_trouble(monitor->cluster);
 	if (status->leader == self ||
 	    clock_now_ms() < monitor->asked_ms + (is_routine ? ASK_LEADER_MS : ASK_ALL_MS))
 		return;

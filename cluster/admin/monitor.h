@@ -20,6 +20,9 @@ struct monitor;
 void monitor_stop(struct monitor *monitor);
 void monitor_free(struct monitor *monitor);
 
+/* Follower: fetches the leader's view now. Waits for a few seconds at most. */
+void monitor_refresh(struct cluster *cluster, const struct identity *identity);
+
 /* Takes the address and offer that the monitor of PEER has put into the status request PAYLOAD. */
 void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload);
 

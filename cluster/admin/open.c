@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "cluster/admin/bucket.h"
 #include "cluster/admin/control_message.h"
 #include "cluster/admin/departure.h"
 #include "cluster/admin/monitor.h"
@@ -48,6 +49,10 @@ static bool net_serve(void *arg, struct cluster *cluster, struct link *link, uin
 		return true;
 	if (type == CONTROL_DEPARTURE) {
 		departure_serve(cluster, link, payload);
+		return true;
+	}
+	if (type == CONTROL_BUCKET) {
+		bucket_serve(cluster, link, payload);
 		return true;
 	}
 	if (type == CONTROL_REHOST) {

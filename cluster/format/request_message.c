@@ -1,4 +1,10 @@
-/* The codec of forwarded requests and repair reads. A position is a segment UUID and a u64. */
+/*
+ * The codec of forwarded requests and repair reads. A position is a segment UUID and a u64.
+ *
+ *   CALL      128 u64 parameters, 32 bytes name with trailing NULs, the input
+ *   PROGRESS  u64 phase, u64 done, u64 total
+ *   RESULT    128 u64 parameters, u64 errno, u64 ran, u64 position, the error's text
+ */
 #include "cluster/format/request_message.h"
 
 #include <errno.h>
@@ -11,6 +17,10 @@ constexpr int REQUEST_BASE = 8 + POSITION_SIZE;
 constexpr int REQUEST_FIXED = REQUEST_BASE + 8 + POSITION_SIZE;
 constexpr int ANSWER_FIXED = 24;
 constexpr int FETCH_FIXED = POSITION_SIZE + 8;
+constexpr int PARAMS_SIZE = 8 * FORWARDED_PARAMS;
+constexpr int CALL_FIXED = PARAMS_SIZE + sizeof((struct forwarded_call){}.name);
+constexpr int PROGRESS_SIZE = 24;
+constexpr int RESULT_FIXED = PARAMS_SIZE + 24;
 constexpr int ERRNO_MAX = 511;
 
 static int send_two(struct link *link, uint8_t type, struct slice fixed, struct slice rest,
@@ -115,5 +125,100 @@ int fetch_read(struct slice payload, struct message *ret)
 	*ret = (struct message){.type = FRAME_FETCH,
 				.segment = {.uuid = position.segment, .length = position.length},
 				.number = size};
+	return 0;
+}
+
+/* ---- Calls ----------------------------------------------------------------------------------- */
+
+static void store_params(uint8_t *to, const struct forwarded_call *call)
+{
+	for (size_t i = 0; i < FORWARDED_PARAMS; i++)
+		store_le64(to + 8 * i, call->params[i]);
+}
+
+static void load_params(const uint8_t *from, struct forwarded_call *ret)
+{
+	for (size_t i = 0; i < FORWARDED_PARAMS; i++)
+		ret->params[i] = load_le64(from + 8 * i);
+}
+
+/* RET has room for TEXT and a NUL. */
+static void load_text(struct slice text, char *ret)
+{
+	if (text.size > 0)
+		memcpy(ret, text.data, text.size);
+	ret[text.size] = '\0';
+}
+
+int call_send(struct link *link, const struct forwarded_call *call)
+{
+	uint8_t fixed[CALL_FIXED];
+
+	store_params(fixed, call);
+	memcpy(fixed + PARAMS_SIZE, call->name, sizeof(call->name));
+	return send_two(link, FRAME_CALL, (struct slice){fixed, sizeof(fixed)},
+			(struct slice){(const uint8_t *)call->input, strlen(call->input)}, nullptr);
+}
+
+int call_read(struct slice payload, struct forwarded_call *ret)
+{
+	struct slice fixed;
+
+	if (slice_take(&payload, CALL_FIXED, &fixed) < 0 || fixed.data[CALL_FIXED - 1] != '\0' ||
+	    payload.size >= sizeof(ret->input))
+		return -EBADMSG;
+	load_params(fixed.data, ret);
+	memcpy(ret->name, fixed.data + PARAMS_SIZE, sizeof(ret->name));
+	load_text(payload, ret->input);
+	return 0;
+}
+
+int call_send_progress(struct link *link, const struct forwarded_progress *progress)
+{
+	uint8_t fixed[PROGRESS_SIZE];
+
+	store_le64(fixed, progress->phase);
+	store_le64(fixed + 8, progress->done);
+	store_le64(fixed + 16, progress->total);
+	return send_two(link, FRAME_PROGRESS, (struct slice){fixed, sizeof(fixed)},
+			(struct slice){}, nullptr);
+}
+
+int call_read_progress(struct slice payload, struct forwarded_progress *ret)
+{
+	struct slice fixed;
+
+	if (slice_take(&payload, PROGRESS_SIZE, &fixed) < 0)
+		return -EBADMSG;
+	*ret = (struct forwarded_progress){load_le64(fixed.data), load_le64(fixed.data + 8),
+					   load_le64(fixed.data + 16)};
+	return 0;
+}
+
+int call_send_result(struct link *link, const struct forwarded_call *call)
+{
+	const char *text = call->error.code ? call->error.text : "";
+	uint8_t fixed[RESULT_FIXED];
+
+	store_params(fixed, call);
+	store_le64(fixed + PARAMS_SIZE, (uint64_t)-call->error.code);
+	store_le64(fixed + PARAMS_SIZE + 8, call->ran);
+	store_le64(fixed + PARAMS_SIZE + 16, call->position);
+	return send_two(link, FRAME_RESULT, (struct slice){fixed, sizeof(fixed)},
+			(struct slice){(const uint8_t *)text, strlen(text)}, nullptr);
+}
+
+int call_read_result(struct slice payload, struct forwarded_call *ret)
+{
+	struct slice fixed;
+
+	if (slice_take(&payload, RESULT_FIXED, &fixed) < 0 ||
+	    load_le64(fixed.data + PARAMS_SIZE) > ERRNO_MAX || payload.size >= RETERR_TEXT_SIZE)
+		return -EBADMSG;
+	load_params(fixed.data, ret);
+	ret->error = (struct reterr){.code = -(int)load_le64(fixed.data + PARAMS_SIZE)};
+	ret->ran = load_le64(fixed.data + PARAMS_SIZE + 8) != 0;
+	ret->position = load_le64(fixed.data + PARAMS_SIZE + 16);
+	load_text(payload, ret->error.text);
 	return 0;
 }

@@ -1,4 +1,4 @@
-/* Encoding of forwarded requests and repair reads; see docs/internals/replication.md. */
+/* Encoding of forwarded requests and calls, and of repair reads; see docs/internals/replication.md. */
 #ifndef PROTOFS_CLUSTER_FORMAT_REQUEST_MESSAGE_H
 #define PROTOFS_CLUSTER_FORMAT_REQUEST_MESSAGE_H
 
@@ -9,6 +9,8 @@
 
 /* Types of frames, above those of control.h. */
 enum { FRAME_REQUEST = 96, FRAME_ANSWER, FRAME_FETCH, FRAME_FETCHED };
+/* A connection carries one CALL, then PROGRESS at least once, and the RESULT. */
+enum { FRAME_CALL = 112, FRAME_PROGRESS, FRAME_RESULT };
 
 constexpr int PEER_READ_MAX = 1 << 20;
 
@@ -24,10 +26,17 @@ struct answer {
 [[nodiscard]] int answer_send(struct link *link, const struct answer *answer, struct reterr *err);
 /* As in MESSAGE_READ, NUMBER is the size and SEGMENT's length is the offset. */
 [[nodiscard]] int fetch_send(struct link *link, const struct message *fetch, struct reterr *err);
+[[nodiscard]] int call_send(struct link *link, const struct forwarded_call *call);
+[[nodiscard]] int call_send_progress(struct link *link, const struct forwarded_progress *progress);
+[[nodiscard]] int call_send_result(struct link *link, const struct forwarded_call *call);
 
 /* 0 or -EBADMSG. The data of a request is borrowed from PAYLOAD. */
 [[nodiscard]] int request_read(uint8_t type, struct slice payload, struct request *ret);
 [[nodiscard]] int answer_read(uint8_t type, struct slice payload, struct answer *ret);
 [[nodiscard]] int fetch_read(struct slice payload, struct message *ret);
+/* These set only the fields that their frame has. */
+[[nodiscard]] int call_read(struct slice payload, struct forwarded_call *ret);
+[[nodiscard]] int call_read_progress(struct slice payload, struct forwarded_progress *ret);
+[[nodiscard]] int call_read_result(struct slice payload, struct forwarded_call *ret);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * Forwards a follower's writes to the leader. Each request occupies a pooled connection, and
  * returns once its result is replicated locally. The root lock has a dedicated connection, whose
- * loss releases the lock.
+ * loss releases the lock. So has each call, which may take hours, and is cancelled by that loss.
  */
 #include "cluster/peers/peers.h"
 
@@ -65,6 +65,13 @@ static int check_still(const struct forwarding *a)
 	return r == 0 && (core->state.term != a->term || core->leader != a->leader.node)
 		       ? leader_lost(a)
 		       : r;
+}
+
+static int leader_unreachable(const struct forwarding *a)
+{
+	return reterr_set(a->err, -EROFS,
+			  "this member cannot reach the leader of its cluster, member %u at %s",
+			  a->leader.node, a->leader.address);
 }
 
 static int find_leader(struct forwarding *a, uint64_t until_ms)
@@ -231,10 +238,7 @@ int cluster_forward(struct cluster *cluster, const struct request *request,
 		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	mutex_unlock(&cluster->lock);
 	if (r == -ERR_NOT_LEADER)
-		return reterr_set(
-			err, -EROFS,
-			"this member cannot reach the leader of its cluster, member %u at %s",
-			a.leader.node, a.leader.address);
+		return leader_unreachable(&a);
 	*ret_seq = answer.published;
 	if (r == 0 && answer.result.text[0] != '\0')
 		return reterr_set(err, answer.result.code, "%s", answer.result.text);
@@ -360,4 +364,78 @@ uint64_t cluster_confirm(struct cluster *cluster)
 	const uint64_t term = r == 0 && shared ? core->state.term : 0;
 	mutex_unlock(&cluster->lock);
 	return term;
+}
+
+/* ---- Calls ----------------------------------------------------------------------------------- */
+
+/* Without LOCK. -ERR_NOT_LEADER: the leader has not confirmed that it began the call. */
+static int await_result(const struct forwarding *a, struct link *link, struct forwarded_call *call)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = sizeof(*call)};
+	struct forwarded_progress progress;
+	uint64_t heard_ms = clock_now_ms();
+	bool has_begun = false;
+	uint8_t type;
+
+	for (;;) {
+		int r = link->ops->receive(link, POLL_MS, &type, &bytes, nullptr);
+		if (r == 0 && type == FRAME_RESULT &&
+		    call_read_result(buf_slice(&bytes), call) == 0 &&
+		    call->error.code != -ERR_NOT_LEADER && call->error.code != -ECANCELED)
+			return 0;
+		if (r == 0 && type == FRAME_PROGRESS &&
+		    call_read_progress(buf_slice(&bytes), &progress) == 0) {
+			has_begun = true;
+			heard_ms = clock_now_ms();
+			(void)call->report(call->arg, &progress);
+		} else if (r != -ETIMEDOUT || clock_now_ms() >= heard_ms + LINK_SILENCE_MS) {
+			return has_begun || r == -ETIMEDOUT ? leader_lost(a) : -ERR_NOT_LEADER;
+		}
+		mutex_lock(&a->cluster->lock);
+		r = check_still(a);
+		mutex_unlock(&a->cluster->lock);
+		if (r < 0)
+			return r;
+	}
+}
+
+/* Under LOCK, which is released during I/O. A leader of the previous release only closes the connection. */
+static int call_once(struct forwarding *a, struct forwarded_call *call, uint64_t until_ms)
+{
+	struct cluster *cluster = a->cluster;
+	const struct cluster_status *view = &cluster->roster.view;
+	struct link *link;
+
+	int r = find_leader(a, until_ms);
+	if (r < 0)
+		return r;
+	if (view->count > 0 && view->term == a->term && view->version.protocol < MESSAGE_VERSION)
+		return reterr_set(
+			a->err, -EROFS,
+			"the leader, member %u at %s, has an older version of protofs, which takes no commands from other members: run this one there, or upgrade it",
+			a->leader.node, a->leader.address);
+	mutex_unlock(&cluster->lock);
+	r = -ERR_NOT_LEADER;
+	if (cluster->net.dial(cluster->net.arg, &a->leader, &link, nullptr) == 0) {
+		if (call_send(link, call) == 0)
+			r = await_result(a, link, call);
+		link->ops->free(link);
+	}
+	mutex_lock(&cluster->lock);
+	return r;
+}
+
+/* All calls are idempotent, so a lost confirmation does no harm. */
+int cluster_call(struct cluster *cluster, struct forwarded_call *call,
+		 const struct remote_caller *caller, struct reterr *err)
+{
+	struct forwarding a = {.cluster = cluster, .caller = caller, .err = err};
+	const uint64_t until_ms = clock_now_ms() + LEADER_WAIT_MS;
+	int r;
+
+	mutex_lock(&cluster->lock);
+	while ((r = call_once(&a, call, until_ms)) == -ERR_NOT_LEADER && clock_now_ms() < until_ms)
+		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
+	mutex_unlock(&cluster->lock);
+	return r == -ERR_NOT_LEADER ? leader_unreachable(&a) : r;
 }

@@ -1,4 +1,4 @@
-/* Executes the requests that followers forward. */
+/* Executes the requests and the calls that followers forward. */
 #include "cluster/peers/peers.h"
 
 #include <errno.h>
@@ -132,4 +132,85 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 	mutex_lock(&cluster->lock);
 	root_lock_release(cluster, &locker);
 	mutex_unlock(&cluster->lock);
+}
+
+/* ---- Calls ----------------------------------------------------------------------------------- */
+
+void cluster_serve_calls(struct cluster *cluster, const struct call_server *server)
+{
+	mutex_lock(&cluster->lock);
+	cluster->calls.server = server ? *server : (struct call_server){};
+	while (!server && cluster->calls.running > 0)
+		wait_until(&cluster->idle, &cluster->lock, UINT64_MAX);
+	mutex_unlock(&cluster->lock);
+}
+
+/* False if no mount serves calls. Otherwise RET stays valid until leave_server(). */
+static bool enter_server(struct cluster *cluster, struct call_server *ret)
+{
+	mutex_lock(&cluster->lock);
+	*ret = cluster->calls.server;
+	cluster->calls.running += ret->serve != nullptr;
+	mutex_unlock(&cluster->lock);
+	return ret->serve != nullptr;
+}
+
+static void leave_server(struct cluster *cluster)
+{
+	mutex_lock(&cluster->lock);
+	if (--cluster->calls.running == 0)
+		(void)pthread_cond_broadcast(&cluster->idle);
+	mutex_unlock(&cluster->lock);
+}
+
+void cluster_get_upload(struct cluster *cluster, struct leader_upload *ret)
+{
+	struct call_server server;
+
+	*ret = (struct leader_upload){};
+	if (!enter_server(cluster, &server))
+		return;
+	server.upload(server.arg, ret);
+	leave_server(cluster);
+}
+
+/* The follower sends nothing after its call, so the link is readable only once it is closed. */
+static bool send_progress(void *arg, const struct forwarded_progress *progress)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = 0};
+	struct link *link = arg;
+	uint8_t type;
+
+	return link->ops->receive(link, 0, &type, &bytes, nullptr) == -ETIMEDOUT &&
+	       call_send_progress(link, progress) == 0;
+}
+
+static int run_call(struct cluster *cluster, struct link *link, struct forwarded_call *call)
+{
+	struct call_server server;
+
+	mutex_lock(&cluster->lock);
+	int r = check_forwarder(cluster, link->peer, &call->error);
+	mutex_unlock(&cluster->lock);
+	if (r < 0)
+		return r;
+	if (!enter_server(cluster, &server))
+		return -ERR_NOT_LEADER;
+	/* The first report tells the follower that the call may take effect. */
+	r = send_progress(link, &(struct forwarded_progress){}) ? server.serve(server.arg, call)
+								: -EPIPE;
+	leave_server(cluster);
+	return r;
+}
+
+void serve_call(struct cluster *cluster, struct link *link, struct slice payload)
+{
+	struct forwarded_call call = {.report = send_progress, .arg = link};
+
+	if (atomic_fetch_add(&cluster->forwarders, 1) < FORWARDERS_MAX &&
+	    call_read(payload, &call) == 0) {
+		call.error.code = run_call(cluster, link, &call);
+		(void)call_send_result(link, &call); /* the follower notices a lost reply */
+	}
+	atomic_fetch_sub(&cluster->forwarders, 1);
 }

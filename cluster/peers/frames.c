@@ -38,9 +38,11 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
  * The tail of HELLO: the hash of the cloud URL, if there is one. If the bucket is encrypted, the
  * key ID follows, and the hash of no URL is zeros.
  */
-static struct slice cloud_of(const struct cluster *cluster, struct hash *hash)
+static struct slice cloud_of(struct cluster *cluster, struct hash *hash)
 {
+	mutex_lock(&cluster->lock);
 	const char *url = cluster->options.cloud;
+	mutex_unlock(&cluster->lock);
 
 	if (url)
 		*hash = hash_of(url, strlen(url));
@@ -72,7 +74,7 @@ static uint64_t oldest_version(const struct cluster *cluster)
 							       : MESSAGE_VERSION_PREVIOUS;
 }
 
-static int send_hello(const struct cluster *cluster, struct link *link, struct reterr *err)
+static int send_hello(struct cluster *cluster, struct link *link, struct reterr *err)
 {
 	const struct message hello = {.type = MESSAGE_HELLO,
 				      .from = oldest_version(cluster),

@@ -247,6 +247,10 @@ static int greet(struct peer_server *a, struct buf *bytes, struct reterr *err)
 		serve_requests(a->cluster, a->link, bytes);
 		return -EPIPE;
 	}
+	if (type == FRAME_CALL && a->link->peer != 0) {
+		serve_call(a->cluster, a->link, payload);
+		return -EPIPE;
+	}
 	if (type == FRAME_FETCH && a->link->peer != 0) {
 		/* After a failure, the client tries another peer. */
 		if (fetch_read(payload, &first) == 0)

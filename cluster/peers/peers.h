@@ -38,6 +38,8 @@ void forward_close(struct cluster *cluster);
 
 /* Answers the request in BYTES, which was the first frame on LINK, and those that follow it. */
 void serve_requests(struct cluster *cluster, struct link *link, struct buf *bytes);
+/* Runs the call in PAYLOAD, the only frame that LINK brings. */
+void serve_call(struct cluster *cluster, struct link *link, struct slice payload);
 
 /* peer_read.c: implements cluster_peer_reader() and cluster_peer_cache(), and answers their requests. */
 

@@ -173,11 +173,17 @@ struct acks {
 	unsigned running;
 };
 
+/* See cluster_serve_calls(). */
+struct calls {
+	struct call_server server; /* zeroed if there is none */
+	unsigned running;
+};
+
 struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader repair_reader, cache_reader;
-	struct cluster_options options;
-	_Atomic uint32_t format; /* see cluster_format() */
+	struct cluster_options options; /* those of cluster_set_bucket() under LOCK */
+	_Atomic uint32_t format;        /* see cluster_format() */
 	struct identity identity;
 	struct net net;
 
@@ -192,7 +198,7 @@ struct cluster {
 	enum cluster_role attached_role;
 	uint32_t promoted;       /* requested transfer target, or 0 */
 	unsigned users;          /* of the store */
-	pthread_cond_t idle;     /* USERS or updates.running has dropped to 0 */
+	pthread_cond_t idle;     /* USERS, or RUNNING of updates or calls, has dropped to 0 */
 	pthread_cond_t progress; /* a peer has replied, or the leader or a lease has changed */
 	struct waiter *waiters;
 	struct spent_point *spent;
@@ -203,6 +209,7 @@ struct cluster {
 	struct holds holds;
 	struct updates updates;
 	struct acks acks;
+	struct calls calls;
 	struct machine_table machines;
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */

@@ -55,6 +55,20 @@ static void print_health(yajl_val status)
 			     json_get_uint(status, "errors"));
 }
 
+static void print_leader_upload(yajl_val upload)
+{
+	const uint64_t behind = json_get_uint(upload, "bytes_behind");
+
+	if (!json_get(upload, "state"))
+		(void)printf("unknown: the leader has not reported it");
+	else if (behind > 0)
+		(void)printf("%s to upload, on the leader", SIZE(behind));
+	else if (json_has_text(upload, "state", "idle"))
+		(void)printf("everything is uploaded, by the leader");
+	else
+		(void)printf("not complete (%s), on the leader", json_get_text(upload, "state"));
+}
+
 void status_summary_print_upload(yajl_val status)
 {
 	yajl_val cloud = json_get(status, "cloud");
@@ -63,6 +77,8 @@ void status_summary_print_upload(yajl_val status)
 
 	if (!knows(status, "cloud"))
 		(void)printf("none: there is no bucket");
+	else if (json_has_text(json_get(status, "cluster"), "role", "follower"))
+		print_leader_upload(json_get(json_get(status, "cluster"), "upload"));
 	else if (json_is_true(status, "clone") || json_has_text(cloud, "state", "reading") ||
 		 json_has_text(cloud, "state", "following"))
 		(void)printf("none: it only reads its bucket");

@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/mount.h>
 
 #include "base/buf.h"
 #include "base/text/json_writer.h"
+#include "cluster/admin/bucket.h"
 #include "cmd/common/args.h"
 #include "cmd/common/print.h"
 #include "cmd/common/settings_args.h"
@@ -28,6 +30,7 @@ struct config {
 	uint32_t wait_ms;
 	struct args_action action;
 	struct settings changes;
+	const char *store; /* of a member that adds a bucket */
 };
 
 /* ---- get ------------------------------------------------------------------------------------- */
@@ -226,6 +229,39 @@ static void warn_of_defaults(const struct property_set *changes)
 				    property_default(id));
 }
 
+/* Each member opens the bucket itself, so the environment of this command has no part in it. */
+static int add_bucket(void *arg, struct reterr *err)
+{
+	const struct config *config = arg;
+	const struct settings *changes = &config->changes;
+	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
+	struct identity identity;
+
+	for (const struct option_row *row = option_table; row->name; row++)
+		if (changes->given[row - option_table] && !(row->traits & TRAIT_CONNECTS))
+			return reterr_set(
+				err, -EINVAL,
+				"%s is not needed to reach the bucket: set it in a separate command",
+				row->name);
+	int r = identity_read(config->store, &identity, err);
+	if (r == 0)
+		r = settings_print(changes, &text);
+	if (r == 0)
+		r = bucket_add(&identity, buf_slice(&text), err);
+	if (r == 0)
+		log_info("all members have the bucket. `protofs flush` waits for the upload");
+	return r;
+}
+
+/* Whether a daemon serves the mount AT as a member of a cluster. With `ro`, it stays outside. */
+static bool is_of_member(const struct location *at)
+{
+	struct store_description found;
+
+	return !(at->mount.flags & MS_RDONLY) &&
+	       store_describe_at(at->store, &found, nullptr) == 0 && found.role == STORE_MEMBER;
+}
+
 static int run_set(struct config *config, struct reterr *err)
 {
 	const struct option_row *local = settings_first_given(&config->changes, SCOPE_MACHINE);
@@ -233,6 +269,10 @@ static int run_set(struct config *config, struct reterr *err)
 
 	int r = local ? locate(config->action.where, &at, err) : 0;
 	const bool mounted = at.mount.mountpoint != nullptr;
+	if (r == 0 && mounted && config->changes.cloud && is_of_member(&at)) {
+		config->store = at.store;
+		return child_call(add_bucket, config, config->wait_ms / 1000, err);
+	}
 	if (r == 0)
 		r = settings_check_changes(&config->changes, mounted, err);
 	if (r < 0)
@@ -311,7 +351,9 @@ const struct command command_config = {
 	       "apply at once, and are stored with it. Those of this machine, such as endpoint, are "
 	       "saved in cloud.conf, and `protofs init --help-all` describes them; of these, only upload, the two bandwidths and the size of disk_max change on a "
 	       "mount. `none` or an empty VALUE restores "
-	       "the default, or turns undo off.",
+	       "the default, or turns undo off.\n\n"
+	       "In a cluster, run it on any member. There, cloud=URL adds a bucket to all members, "
+	       "together with settings such as endpoint and credentials.",
 	.examples = {"config get /srv/data",
 		     "config set /srv/data snapshot_interval=1h snapshot_keep=7d"},
 	.options = config_options,

@@ -61,7 +61,8 @@ const struct command command_flush = {
 	.usage = "WHERE",
 	.doc = "Wait until everything written so far is in the bucket.\v"
 	       "A mount keeps uploading if "
-	       "the command is interrupted. An unmounted store is uploaded by the command itself.",
+	       "the command is interrupted. An unmounted store is uploaded by the command itself. "
+	       "In a cluster, run it on any member.",
 	.examples = {"flush /srv/data"},
 	.parser = parse_flush,
 	.run = flush_main,

@@ -216,8 +216,8 @@ static int check_cluster_writers(const struct mount *mount, struct reterr *err)
 		return 0;
 	return reterr_set(
 		err, -EINVAL,
-		"the cluster has writers=leader, which no follower can change. Mount it without "
-		"that option, or first run `protofs config set MNT writers=any` on the leader");
+		"the cluster has writers=leader, which a follower's option does not change. Mount it without "
+		"that option, or first run `protofs config set MNT writers=any` on a mounted member");
 }
 
 static int resolve_settings(struct mount *mount, struct reterr *err)

@@ -411,7 +411,7 @@ store holds the bucket. If it is interrupted, repeat it. The option has no effec
 Waits until everything written to the mount is in the bucket. That includes what the bucket has lost, as found by the audit that
 each mount runs at its start and daily. It does not wait for the audit of a bucket with more than 8,192 objects.
 If the store is not mounted, the command uploads its backlog itself. During an outage it waits until it is interrupted.
-A stalled upload is retried at once, so a new login takes effect.
+A stalled upload is retried at once, so a new login takes effect. A follower waits for the upload of its leader.
 
 ## warm
 
@@ -488,11 +488,15 @@ Long options cannot be abbreviated.
 *get* prints the properties, encryption, compression and this machine's bucket settings. The source of each is *option*, *filesystem*,
 *cloud.conf*, *fixed* or *default*. With *--json*, each has a _value_, which may be empty if it is unset, a _source_ and a _default_.
 
-*set* changes properties at once, on the owner or the leader. An empty _VALUE_ restores the default. Returns when the change is durable and
+*set* changes properties at once, on the owner or any member of a cluster. An empty _VALUE_ restores the default. Returns when the change is durable and
 uploaded. After _TIME_ (default 5min) it fails, but does not take the change back.
 On an unmounted store, *set* also changes the other settings of *THE BUCKET*, in _cloud.conf_. One command cannot change both kinds.
 On a writable mount, it can change *upload*, *bandwidth*, *download_bandwidth*, and *disk_max* from one size to another.
 It refuses *none* and *off* if they would shorten a retention.
+
+On a mounted member, *set cloud=*_URL_ adds a bucket to the whole cluster. It also takes the settings that are needed to reach the bucket, such as *endpoint*
+and *credentials*. All members must be mounted, and each must be able to write to the bucket, which must be unused. They save the settings
+and reopen their stores, which affects open files as a failover does. Repeat the command if it was interrupted. *flush* waits for the upload.
 
 # SNAPSHOTS
 
@@ -596,7 +600,7 @@ Drops all roots but the newest _N_, or those younger than _AGE_. The newest alwa
 
 ## gc [--all] [-a|--atoms [--compact] [-f|--force]] [-n|--dry-run] [--claim]
 
-Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate,
+Frees the space of deleted and overwritten files now. *--dry-run* only prints an estimate,
 which includes the most that would be downloaded from the bucket.
 In a restored store, the collection is postponed until a file has been changed.
 
@@ -917,6 +921,7 @@ Repeat an interrupted command. Takes the options of *THE BUCKET*, and *--key-fil
 
 The members of a cluster replicate one store, and *fsync* waits for a majority. All members read files and write atoms and roots;
 only the leader changes files. Mounts survive a failover, but files that were open for writing must be reopened.
+A follower has its leader run *config set*, *gc*, *prune* and *flush*, and returns the leader's result.
 
 ## cluster start --peers HOST:PORT,...|--etcd URLS --secret-file FILE
 

@@ -6,6 +6,8 @@
  *                               +-- an ioctl (wire.h) ---+               |
  *    mkdir snap/NAME, .ctl/gc, attributes, ... ----------+-- request_call()
  *
+ * A follower's request_call() forwards the rows with CALL_IF_LEADER to that of the leader.
+ *
  * docs/internals/recipes.md says how to add one.
  */
 #ifndef PROTOFS_FS_CALL_CALL_H
@@ -32,6 +34,7 @@ enum call_id {
 	CALL_PRUNE,           /* call_prune */
 	CALL_CONFIG_GET,      /* output: as fs_properties.describe */
 	CALL_CONFIG_SET,      /* input: as fs_properties.change */
+	CALL_CONTROL,         /* input: the name of a file of .ctl/, a blank, and its command */
 	CALL_FEATURES,        /* call_features */
 	CALL_SCRUB_STEP,      /* struct scrub_step, which also receives the step's error */
 	CALL_SCRUB_BUCKET,    /* call_bucket; progress and findings. -ENOTTY there is no bucket */
@@ -153,6 +156,7 @@ struct call_host {
 
 	/* The rest is nullptr in a command. */
 	bool (*is_cancelled)(const struct call_site *site);
+	int (*control)(const struct call_site *site, const char *input); /* as CALL_CONTROL */
 	/* Applies UPDATE or has the leader apply it, commits it, and updates the kernel's caches. */
 	int (*submit)(const struct call_site *site, const struct update *update);
 	void (*commit)(const struct call_site *site); /* makes buffered writes durable, if it can */
@@ -192,7 +196,11 @@ enum call_permission {
 	CALL_BY_OWNER,    /* or root; in every role, also on a read-only mount */
 	CALL_IF_WRITABLE, /* the mount is not read-only; it may be a follower */
 	CALL_IF_WRITER,   /* the store accepts changes, or writers=any sends them to the leader */
-	CALL_IF_LEADER,   /* the store accepts changes */
+	/*
+	 * The store accepts changes, or its leader does. The function must be idempotent, and have no
+	 * output or findings. Its parameters are all uint64_t, and its input is short.
+	 */
+	CALL_IF_LEADER,
 };
 
 enum call_interrupt {

@@ -216,6 +216,11 @@ static int config_set(const struct call_site *site, struct call *call)
 	return site->host->configured(site, r, before, call->err);
 }
 
+static int control(const struct call_site *site, struct call *call)
+{
+	return site->host->control ? site->host->control(site, call->input) : -ENOTSUP;
+}
+
 static int features(const struct call_site *site, struct call *call)
 {
 	const struct fs_properties *properties = site->properties;
@@ -315,6 +320,7 @@ static const struct call_row rows[CALLS] = {
 	[CALL_PRUNE] = {"prune", CALL_IF_LEADER, CALL_CANCELLABLE, sizeof(struct call_prune), prune},
 	[CALL_CONFIG_GET] = {"config-get", CALL_BY_OWNER, CALL_REPEATABLE, 0, config_get},
 	[CALL_CONFIG_SET] = {"config-set", CALL_IF_LEADER, CALL_CANCELLABLE, 0, config_set},
+	[CALL_CONTROL] = {"control", CALL_IF_LEADER, CALL_CANCELLABLE, 0, control},
 	[CALL_FEATURES] = {"features", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_features), features},
 	[CALL_SCRUB_STEP] = {"scrub-step", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct scrub_step), scrub_one_step},
 	[CALL_SCRUB_BUCKET] = {"scrub-bucket", CALL_BY_OWNER, CALL_REPEATABLE, sizeof(struct call_bucket), scrub_bucket},

@@ -7,5 +7,7 @@
 
 /* Blocks as the row says, and sets CALL's error to that of REQUEST. The caller has checked the permission. */
 [[nodiscard]] int request_call(struct fs_request *request, struct call *call);
+/* Whether this is a follower, whose request_call() has the leader run the rows with CALL_IF_LEADER. */
+bool request_forwards_calls(const struct fs_request *request);
 
 #endif

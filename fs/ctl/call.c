@@ -90,9 +90,7 @@ static void spill(void *arg)
 	long_text_spill(&((struct exchange *)arg)->output);
 }
 
-/* -ENOSYS: the command is newer, and uses an operation or an argument that this version lacks. */
-[[nodiscard]] static int find_row(const char *name, const uint8_t params[static CALL_PARAMS_MAX],
-				  enum call_id *ret)
+int ctl_call_find(const char *name, const uint8_t params[static CALL_PARAMS_MAX], enum call_id *ret)
 {
 	*ret = call_find(name);
 	if (*ret == CALLS)
@@ -115,10 +113,12 @@ static void spill(void *arg)
 			    .arg = exchange};
 	struct reterr cause = {};
 
-	int r = find_row(frame->name, frame->params, &call.id);
+	int r = ctl_call_find(frame->name, frame->params, &call.id);
 	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITABLE && !exchange->writable)
 		r = -EBADF;
-	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITER)
+	/* The leader makes this check for a call that is forwarded. */
+	if (r == 0 && call_row(call.id)->permission >= CALL_IF_WRITER &&
+	    !(call_row(call.id)->permission == CALL_IF_LEADER && request_forwards_calls(request)))
 		r = may_change(request, call_row(call.id)->permission);
 	if (r == 0)
 		r = buf_append(&exchange->input, "", 1);
@@ -225,7 +225,7 @@ void ctl_call_query(struct fs_request *request, struct call_query *query)
 
 	query->name[sizeof(query->name) - 1] = '\0';
 	memcpy(&segment, query->params, sizeof(segment));
-	int r = find_row(query->name, query->params, &call.id);
+	int r = ctl_call_find(query->name, query->params, &call.id);
 	if (r == 0 && !has_opened(request, call_row(call.id)->permission, &segment))
 		r = -EBADF;
 	if (r == 0)

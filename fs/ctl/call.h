@@ -25,4 +25,8 @@ extern const struct view view_ctl_call;
 /* Serves QUERY, which becomes the reply. Its result is -EBADF unless the node is the one that its row names. */
 void ctl_call_query(struct fs_request *request, struct call_query *query);
 
+/* -ENOSYS: the caller is newer, and uses an operation or an argument that this version lacks. */
+[[nodiscard]] int ctl_call_find(const char *name, const uint8_t params[static CALL_PARAMS_MAX],
+				enum call_id *ret);
+
 #endif

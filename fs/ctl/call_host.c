@@ -89,6 +89,11 @@ static bool is_cancelled(const struct call_site *site)
 	return ctl_call_is_cancelled(site->arg);
 }
 
+static int control(const struct call_site *site, const char *input)
+{
+	return ctl_run_forwarded(site->arg, input);
+}
+
 /* Adds to the tree what programs have written to buffers and mappings. */
 static int write_back(struct fs_request *request)
 {
@@ -160,6 +165,7 @@ const struct call_host ctl_call_host = {
 	.configured = configured,
 	.record_scrub = record_scrub,
 	.is_cancelled = is_cancelled,
+	.control = control,
 	.submit = submit,
 	.commit = commit,
 	.root_range = root_range,

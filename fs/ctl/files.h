@@ -12,11 +12,15 @@ struct fs;
 
 /* view_ctl.c: makes all writes durable. */
 [[nodiscard]] int ctl_sync_all(struct fs_request *request);
+/* view_ctl.c: as CALL_CONTROL. */
+[[nodiscard]] int ctl_run_forwarded(struct fs_request *request, const char *input);
 
 /* report.c: collects the status report of a mount from its tree, engine, uploader and cluster. */
 
 /* Fills all of RET but the growth rate and the scrub. Never waits for the network. Any thread. */
 void ctl_report(struct fs *fs, struct status_report *ret);
+/* The part of it that a leader tells its followers. */
+void ctl_report_upload(struct fs *fs, struct leader_upload *ret);
 
 /* data_loss.c serves .ctl/allow-data-loss: decisions that a mount leaves to its operator, because they can lose data. */
 

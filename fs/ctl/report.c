@@ -117,3 +117,26 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	if (fs->locks && !tree_may_wait_for_cloud(tree))
 		(void)locks_check_lost(fs, &ret->lost_locks);
 }
+
+void ctl_report_upload(struct fs *fs, struct leader_upload *ret)
+{
+	const struct fs_cloud *cloud = fs_options(fs)->cloud;
+	struct cloud_status status;
+	struct engine_stats stats;
+	struct tree_dirty dirty;
+
+	*ret = (struct leader_upload){};
+	if (!cloud)
+		return;
+	tree_dirty(fs_state(fs, FS_MODULE_TREE), &dirty);
+	engine_stats(fs_engine(fs), &stats);
+	cloud->status(cloud->arg, &status);
+	add_buffered(&status, stats.bytes_pending + dirty.bytes, &dirty);
+	const struct reterr *error = cloud_status_error(&status);
+	*ret = (struct leader_upload){.is_known = !cloud_status_only_reads(&status),
+				      .state = (uint8_t)status.state,
+				      .bytes_behind = status.bytes_behind,
+				      .ms_behind = status.ms_behind,
+				      .retry_ms = status.retry_ms,
+				      .error = error ? *error : (struct reterr){}};
+}

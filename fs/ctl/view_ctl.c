@@ -18,10 +18,12 @@
  *    allow-data-loss   see files.h; also named accept
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
+ * A follower forwards those of gc, flush, prune, config and attach-bucket to its leader.
  * Most control files read as empty, so that a recursive copy of the mount succeeds.
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -46,6 +48,7 @@
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/view_roots.h"
+#include "fs/shared/buffers.h"
 #include "status/cloud.h"
 #include "status/health.h"
 #include "status/status.h"
@@ -224,6 +227,15 @@ static int do_seal(struct fs_request *request, const char *text)
 				      : -EINVAL;
 }
 
+/* For the files that have no operation of their own. */
+static int forward(struct fs_request *request, const char *file, const char *text)
+{
+	char input[FS_PROPERTIES_TEXT_MAX];
+
+	(void)snprintf(input, sizeof(input), "%s %.100s", file, text);
+	return request_call(request, &(struct call){CALL_CONTROL, .input = input});
+}
+
 /* Unlike allow-data-loss, this never abandons data that only a previous bucket has. */
 static int do_attach_bucket(struct fs_request *request, const char *text)
 {
@@ -232,6 +244,8 @@ static int do_attach_bucket(struct fs_request *request, const char *text)
 
 	if (strcmp(text, "1") != 0)
 		return -EINVAL;
+	if (request_forwards_calls(request))
+		return forward(request, "attach-bucket", text);
 	engine_stats(request->engine, &stats);
 	if (stats.bytes_remote > 0)
 		return reterr_set(
@@ -254,12 +268,25 @@ static int do_collect(struct fs_request *request, const char *text)
 		     : 0;
 }
 
+/* The leader goes on after the unmount of a follower, and so needs no checkpoint. */
+static int forward_flush(struct fs_request *request, const char *text)
+{
+	if (strcmp(text, "checkpoint") == 0)
+		return 0;
+	int r = request->fs->client ? mappings_write_back(request->fs) : 0;
+	if (r == 0)
+		r = buffers_send(request->fs, 0);
+	return r < 0 ? r : forward(request, "flush", text);
+}
+
 static int do_flush(struct fs_request *request, const char *text)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	const struct remote_caller caller = request_caller(request);
 	struct uuid uuid;
 
+	if (request_forwards_calls(request))
+		return forward_flush(request, text);
 	if (cloud && uuid_parse_typed(text, &uuid) == 0)
 		return cloud->note_gaps(cloud->arg, &uuid, &request->err);
 	if (cloud && strcmp(text, "audit") == 0)
@@ -299,6 +326,7 @@ struct ctl_file {
 	const char *takes;   /* the valid commands, for the error message */
 	bool of_cloud;       /* exists only if the store has a cloud */
 	bool stores_nothing; /* as in struct view */
+	bool is_forwarded;   /* on a follower, COMMAND makes a call of the leader */
 };
 
 static const struct view view_ctl_roots, view_ctl_run;
@@ -317,24 +345,37 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "accept", .command = data_loss_allow, .takes = LOSS_COMMANDS},
 	{.name = "prune",
 	 .command = root_prune,
+	 .is_forwarded = true,
 	 .takes = "the number of the oldest root to keep, or keep N"},
 	{.name = "upload", .make = make_upload, .of_cloud = true},
-	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true},
+	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true, .is_forwarded = true},
 	{.name = "sweep", .command = do_collect, .takes = "1"},
 	{.name = "allow-data-loss",
 	 .make = data_loss_list,
 	 .command = data_loss_allow,
 	 .takes = LOSS_COMMANDS},
-	{.name = "gc", .make = make_gc, .command = ctl_gc_command, .takes = COLLECT_COMMANDS},
+	{.name = "gc",
+	 .make = make_gc,
+	 .command = ctl_gc_command,
+	 .takes = COLLECT_COMMANDS,
+	 .is_forwarded = true},
 	{.name = "run", .view = &view_ctl_run},
 	{.name = "counters", .make = make_counters},
-	{.name = "config", .make = make_config, .command = do_config, .takes = "NAME=VALUE"},
+	{.name = "config",
+	 .make = make_config,
+	 .command = do_config,
+	 .takes = "NAME=VALUE",
+	 .is_forwarded = true},
 	{.name = "supervisors",
 	 .stores_nothing = true,
 	 .make = ctl_run_show_clock,
 	 .command = ctl_run_hear,
 	 .takes = "the reports of `protofs run`"},
-	{.name = "attach-bucket", .command = do_attach_bucket, .takes = "1", .of_cloud = true},
+	{.name = "attach-bucket",
+	 .command = do_attach_bucket,
+	 .takes = "1",
+	 .of_cloud = true,
+	 .is_forwarded = true},
 	{.name = "scrub",
 	 .stores_nothing = true,
 	 .command = ctl_scrub_command,
@@ -410,6 +451,23 @@ int fs_ctl_text(struct fs *fs, const char *name, struct buf *out)
 	return -ENOENT;
 }
 
+int ctl_run_forwarded(struct fs_request *request, const char *input)
+{
+	for (const struct ctl_file *file = ctl_files; file < ctl_files + ARRAY_SIZE(ctl_files);
+	     file++) {
+		const size_t length = strlen(file->name);
+		if (!file->is_forwarded || strncmp(input, file->name, length) != 0 ||
+		    input[length] != ' ')
+			continue;
+		return exists(request->fs, file)
+			       ? file->command(request, input + length + 1)
+			       : reterr_set(
+					 &request->err, -ENXIO,
+					 "the leader has no bucket: `protofs config set MNT cloud=URL` gives all members one");
+	}
+	return -ENOSYS;
+}
+
 constexpr int COMMAND_SIZE = FS_PROPERTIES_TEXT_MAX;
 
 static bool is_space(char c)
@@ -458,7 +516,9 @@ static int file_write(struct fs_request *request, uint64_t, int, const void *dat
 
 static bool file_stores_nothing(const struct fs_request *request)
 {
-	return file_of(request)->stores_nothing;
+	const struct ctl_file *file = file_of(request);
+
+	return file->stores_nothing || (file->is_forwarded && request_forwards_calls(request));
 }
 
 static const struct view view_ctl_file = {

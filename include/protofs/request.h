@@ -71,4 +71,43 @@ struct update_reply {
 typedef int update_serve_fn(void *arg, const struct update_request *request,
 			    const struct remote_caller *caller, struct update_reply *ret);
 
+/* ---- Calls: the operations that only the leader's mount can run (fs/call/call.h) ------------- */
+
+constexpr int FORWARDED_PARAMS = 128;
+
+struct forwarded_progress {
+	uint64_t phase, done, total;
+};
+
+struct forwarded_call {
+	char name[32];
+	char input[2048];
+	uint64_t params[FORWARDED_PARAMS]; /* also receives the results */
+
+	/* Results. */
+	struct reterr error; /* its text may be empty */
+	bool ran;            /* an error is the operation's, and no refusal of the mount */
+	uint64_t position;   /* the committed transaction that has its changes, or 0 */
+
+	/* Not sent. On the leader, it returns false once the follower has stopped waiting. */
+	bool (*report)(void *arg, const struct forwarded_progress *progress);
+	void *arg;
+};
+
+/* What followers show of their leader's upload. */
+struct leader_upload {
+	bool is_known; /* false without a bucket, and for a leader of the previous release */
+	uint8_t state; /* enum cloud_state */
+	uint64_t bytes_behind, ms_behind, retry_ms;
+	struct reterr error; /* code 0: none */
+};
+
+/* The leader's mount. Both functions are thread-safe. */
+struct call_server {
+	/* Blocks, and meanwhile calls CALL's report at least once a second. Returns the call's error. */
+	int (*serve)(void *arg, struct forwarded_call *call);
+	void (*upload)(void *arg, struct leader_upload *ret);
+	void *arg;
+};
+
 #endif

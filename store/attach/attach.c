@@ -134,6 +134,26 @@ int store_attach_new(const struct settings *settings, enum attach_intent intent,
 	return r < 0 ? r : (int)decision.verdict;
 }
 
+int store_attach_check_unused(const struct settings *settings, const struct uuid *cluster,
+			      struct reterr *err)
+{
+	const struct attach_store none = {.role = ATTACH_NO_STORE,
+					  .encrypts = settings->format.encrypted};
+	struct attach_bucket bucket;
+	struct reterr denial = {};
+
+	(void)survey(settings, &none, false, &bucket, &denial);
+	const struct reterr *why = bucket.content == ATTACH_UNREADABLE ? &bucket.detail : &denial;
+	if (why->code)
+		return reterr_set(err, why->code, "the bucket cannot be used: %s",
+				  store_why(why, why->code));
+	if (bucket.content == ATTACH_NOTHING ||
+	    (bucket.content == ATTACH_FILESYSTEM && uuid_equal(&bucket.newest.cluster, cluster)))
+		return 0;
+	return reterr_set(err, -EEXIST,
+			  "the bucket holds another filesystem: choose an empty prefix");
+}
+
 int store_attach_refuse_server(struct reterr *err)
 {
 	return reterr_set(err, -ENOTSUP,

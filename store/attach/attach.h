@@ -16,6 +16,13 @@ struct store_description;
 [[nodiscard]] int store_attach_new(const struct settings *settings, enum attach_intent intent,
 				   bool encrypts, struct reterr *err);
 
+/*
+ * For a member of CLUSTER that is to get a bucket. Writes nothing. -EEXIST the bucket has the objects of
+ * another filesystem; otherwise the reason why it cannot be read or written.
+ */
+[[nodiscard]] int store_attach_check_unused(const struct settings *settings,
+					    const struct uuid *cluster, struct reterr *err);
+
 /* Logs a warning if the URL lies in the prefix of a filesystem, as if it named a subdirectory. */
 void store_attach_warn_of_outer(const struct settings *settings);
 /* For a new filesystem: the same, and also if its prefix has objects of another program. */

@@ -604,6 +604,14 @@ static int change(void *arg, struct tree *tree, const char *text, struct reterr 
 	return r;
 }
 
+static bool is_of_machine(const char *text)
+{
+	CLEANUP(settings_done) struct settings given = {};
+
+	return parse_changes(text, &given, &(struct reterr){}) == 0 &&
+	       settings_first_given(&given, SCOPE_MACHINE);
+}
+
 static int describe(void *arg, struct tree *tree, struct buf *out, struct reterr *err)
 {
 	struct properties *p = arg;
@@ -693,6 +701,7 @@ int properties_new(const char *store, bool is_member, const struct settings *set
 	p->fs = (struct fs_properties){.reconcile = reconcile,
 				       .describe = describe,
 				       .change = change,
+				       .is_of_machine = is_of_machine,
 				       .print_copied = print_copied,
 				       .schedule = schedule,
 				       .layout = current_layout,

@@ -27,6 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct cluster_status status;
 	struct request asked;
 	struct answer answer;
+	struct forwarded_call call;
 	struct message fetch;
 
 	if (size == 0)
@@ -36,6 +37,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			  asked.data.data + asked.data.size == data + size);
 	if (answer_read(FRAME_ANSWER, in, &answer) == 0)
 		invariant(answer.result.code <= 0 && strlen(answer.result.text) < size);
+	if (call_read(in, &call) == 0)
+		invariant(strlen(call.name) < sizeof(call.name) &&
+			  strlen(call.input) < sizeof(call.input));
+	if (call_read_result(in, &call) == 0)
+		invariant(call.error.code <= 0 && strlen(call.error.text) < RETERR_TEXT_SIZE);
 	if (fetch_read(in, &fetch) == 0)
 		invariant(fetch.number > 0 && fetch.number <= PEER_READ_MAX);
 	in.data++;

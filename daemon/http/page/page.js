@@ -41,7 +41,8 @@ const CLOUD_TROUBLES = {
   failed: "the upload has failed",
 };
 
-function cloudTile({cloud, cluster, health}, live) {
+function cloudTile({cloud: own, cluster, health}, live) {
+  const cloud = cluster?.upload ?? own;  // a follower shows its leader's
   const label = cloud?.state === "following" ? "Replica lag" : "Upload";
 
   if (!cloud)
@@ -54,7 +55,7 @@ function cloudTile({cloud, cluster, health}, live) {
   if (cloud.state === "following")
     return [label, behind, `at manifest ${cloud.manifest}`, tone];
   if (cloud.state === "reading")
-    return [label, "Not known here", cluster ? "the leader uploads" : "this mount is read-only", tone];
+    return [label, "Not known here", cluster ? "the leader has not reported it" : "this mount is read-only", tone];
   if (cloud.state in CLOUD_TROUBLES)
     return [label, seconds ? behind : capital(cloud.state), CLOUD_TROUBLES[cloud.state], "degraded"];
   if (cloud.state === "idle")

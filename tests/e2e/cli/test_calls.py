@@ -93,7 +93,7 @@ def results(way):
 
 
 def test_every_row_answers_alike_mounted_and_unmounted():
-    only_mounted = ["journal", "caller"]  # log and undo take paths in a mount
+    only_mounted = ["journal", "caller", "control"]  # log and undo take paths in a mount, and only that has .ctl/
     assert sorted([*ROWS, *only_mounted]) == sorted(re.findall(r'\[CALL_\w+\] = \{"([^"]+)"', read_text(f"{CHECKOUT}/fs/call/table.c")))
     unmounted, mounted = map(results, ("unmounted", "mounted"))
     assert mounted == unmounted
@@ -125,15 +125,20 @@ def test_the_kernel_forgets_a_deleted_snapshot():
         assert not os.path.exists(mnt / "snap/s")
 
 
-def check_only_reads(where, says):
+def check_only_reads(where, says, forwards=False):
     assert "kept" in protofs("snapshot", "list", where).out
     protofs("snapshot", "delete", where, "--dry-run", "kept")
     protofs("config", "get", where)
     assert json.loads(protofs("ls", where, "--json").out)
     assert protofs("root", "log", where).out == ""
     protofs("scrub", where)
-    for change in ["snapshot", "create", where], ["snapshot", "delete", where, "kept"], ["gc", where], ["config", "set", where, "undo=yes"]:
+    for change in ["snapshot", "create", where], ["snapshot", "delete", where, "kept"]:
         refused(*change, says=[says])
+    for change in ["gc", where], ["config", "set", where, "undo=yes"]:
+        if forwards:
+            protofs(*change)
+        else:
+            refused(*change, says=[says])
 
 
 @pytest.mark.short
@@ -152,12 +157,12 @@ def test_a_read_only_mount_and_a_replica_only_answer():
                 check_only_reads(replica, "read-only")
 
 
-def test_a_follower_only_answers():
+def test_a_follower_answers_or_forwards():
     with Cluster() as cluster:
         follower = cluster.followers()[0]
         protofs("snapshot", "create", cluster.leader(), "kept")
         wait_for(lambda: os.listdir(follower / "snap"), "the snapshot on the follower")
-        check_only_reads(follower, "is the leader")
+        check_only_reads(follower, "is the leader", forwards=True)
 
 
 @pytest.mark.root("for a PID namespace, and to become another user")

@@ -312,8 +312,8 @@ def test_settings_survive_a_failover():
     with faulty("--bucket-keep", "2d") as (server, store), Cluster(3, QUICK, first_at=store.dir, env=store.env) as cluster:
         leader = cluster.leader()
         follower = next(member for member in cluster.members if member is not leader)
-        refused("config", "set", follower, "sse=", says=["leader"])
-        refused("config", "set", leader, "durability=local", code=2, says=["quorum"])
+        for member in leader, follower:
+            refused("config", "set", member, "durability=local", code=2, says=["quorum"])
         refused("config", "set", follower, "bandwidth=1G", code=2, says=["unmount"])
         change(leader, bandwidth="1G")
         change(leader, **ALL)

@@ -164,8 +164,8 @@ def test_members_follow_the_leaders_collection():
         dead, live = history(follower)
         prune(leader)
         wait_for(lambda: stats(follower)["roots_first"] == stats(leader)["roots_first"] > 1, "the follower prunes")
-        refused("gc", follower, "--atoms", says=["leader"])
-        refused("gc", leader, "--atoms", says=["--force"])
+        for member in leader, follower:
+            refused("gc", member, "--atoms", says=["--force"])
         check_eq(gc(leader, "--atoms", "--force")["removed_segments"], len(dead), "removed segments")
         wait_for(lambda: segments(follower) == live, "the removal on the follower")
         leader.kill9()

@@ -243,7 +243,7 @@ def test_a_cloud_is_added_to_a_cluster():
         save(cluster.leader(), files, "with it")
         wait_for(lambda: ".ctl/attach-bucket" in upload_text(cluster.leader()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
-        write(cluster.leader() / ".ctl/attach-bucket", b"1", flags=os.O_WRONLY)
+        write(cluster.followers()[0] / ".ctl/attach-bucket", b"1", flags=os.O_WRONLY)
         wait_for(state_is(cluster.leader(), "idle"), "the upload")
         flush(cluster.leader())
         with store.clone() as other, other.mount() as mnt:
@@ -310,9 +310,8 @@ def test_an_unmounted_leader_reports_what_the_cloud_lacks():
 
 def test_what_a_member_with_a_cloud_cannot_do():
     with faulty() as (_, store):
-        with cluster_of(store, count=2) as cluster:
-            follower, = cluster.followers()
-            refused("umount", follower, "--flush", says=["run this on the leader"])
+        with cluster_of(store, count=1) as cluster:
+            flush(cluster.leader())
         with temporary_dir() as mnt:
             refused("mount", store, mnt, "-o", "durability=local", code=2, says=["durability=quorum"], env=store.env)
         protofs("fsck", store, env=store.env)

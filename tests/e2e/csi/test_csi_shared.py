@@ -73,7 +73,8 @@ def test_pods_of_all_nodes_share_files_and_locks(rig):
             fcntl.flock(wanted, fcntl.LOCK_EX | fcntl.LOCK_NB)
     pod_on(rig.nodes[1], volume, group="3000").waits("has the group 2000")
     assert os.listdir(pod_on(rig.nodes[1], rig.volume()).publish().dir) == []
-    assert pods[1].health() == {} and pods[1].stats()["usage"][0]["total"] > 0
+    wait_for(lambda: pods[1].health() == {}, "the member to hear that all have joined")
+    assert pods[1].stats()["usage"][0]["total"] > 0
     assert [each["rpc"]["type"] for each in rig.nodes[1].call("NodeGetCapabilities")["capabilities"]] == [2, 5, 6, 7]
     assert rig.nodes[1].call("NodeGetVolumeHealth", volume_id=volume.url)["volume_health"]["health_statuses"] == []
     rig.nodes[1].refuses("NodeGetVolumeHealth", "NOT_FOUND", volume_id="missing", volume_publish_path=str(pods[1].dir))

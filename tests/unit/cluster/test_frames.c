@@ -6,7 +6,8 @@
 
 #include "cluster/peers/peers.h"
 
-static struct cluster cluster = {.identity.cluster = {{1}}};
+static struct cluster cluster = {.identity.cluster = {{1}},
+				 .lock = MUTEX_INITIALIZER("cluster.core")};
 static unsigned sent;
 
 static int count_frame(struct link *, uint8_t type, const struct iovec *, int, struct reterr *)
