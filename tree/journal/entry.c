@@ -94,7 +94,7 @@ int journal_entry_parse(const struct tree_change *change, struct journal_entry *
 		if (leb128_take(&rest, &numbers[i]) < 0)
 			return -EBADMSG;
 	if (change->flags >= JOURNAL_KINDS || numbers[DISTANCE] > change->cursor.number ||
-	    (has_past(change->flags) && slice_take(&rest, PAST_SIZE, &past) < 0))
+	    (has_past((enum journal_kind)change->flags) && slice_take(&rest, PAST_SIZE, &past) < 0))
 		return -EBADMSG;
 	*ret = (struct journal_entry){.cursor = change->cursor,
 				      .time_ns = change->time_ns,
