@@ -179,8 +179,9 @@ endforeach()
 # --- tests/e2e ---
 # The suites that keep several threads of a daemon busy at once.
 set(threads bucket_audit checksum_tables client cloud_back cloud_file_eviction cloud_file_outages cloud_removal cloud_waits cluster
-	cluster_cloud cluster_hand_over cluster_operate cluster_roles cluster_run cold collector compact concurrent csi_node csi_server
-	download gc http listings mappings quota replicas scrub snapshots space_stress stop_upload upload_window workers)
+	cluster_cloud cluster_coherence cluster_hand_over cluster_operate cluster_roles cluster_run cold collector compact concurrent
+	csi_node csi_server download gc http listings mappings quota replicas scrub snapshots space_stress stop_upload upload_window
+	workers)
 # Suites that keep a real S3 server busy run one at a time. That chain takes longest, so it has priority.
 set(servers bench cloud_s3 cold s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
