@@ -47,10 +47,10 @@ static bool count_own(const void *arg, const char *path, uid_t user)
 
 [[nodiscard]] static int open_top(struct subject *subject, struct reterr *err)
 {
-	CLEANUP(subject_close) struct subject here = {.settings = &(struct settings){}};
+	CLEANUP(settings_done) struct settings settings = {};
+	CLEANUP(subject_close) struct subject here = {.settings = &settings};
 
 	int r = subject_open(&here, ".", err);
-	settings_done(here.settings);
 	if (r == -EXDEV && !here.mount.mountpoint) {
 		if (find_only_mount(&here.mount) < 0)
 			return reterr_set(

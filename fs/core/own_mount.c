@@ -52,7 +52,7 @@ static void *run(void *arg)
 	(void)sem_post(call->started);
 	const int r = call_at_top(call);
 	free(call);
-	return (void *)(intptr_t)r;
+	return (void *)(uintptr_t)-r;
 }
 
 int own_mount_call(const struct fs *fs, own_mount_fn *fn, const char *path, uint64_t value,
@@ -79,8 +79,8 @@ int own_mount_call(const struct fs *fs, own_mount_fn *fn, const char *path, uint
 		return r;
 	}
 	const struct timespec until = cond_deadline(WAIT_MS);
-	if (pthread_clockjoin_np(thread, &result, CLOCK_MONOTONIC, &until) == 0)
-		return (int)(intptr_t)result;
-	(void)pthread_detach(thread);
-	return -ETIMEDOUT;
+	const bool has_ended = pthread_clockjoin_np(thread, &result, CLOCK_MONOTONIC, &until) == 0;
+	if (!has_ended)
+		(void)pthread_detach(thread);
+	return has_ended ? -(int)(uintptr_t)result : -ETIMEDOUT;
 }

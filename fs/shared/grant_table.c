@@ -324,12 +324,12 @@ void grant_table_revoke_all(struct grants *grants)
 	struct granted_node *node;
 
 	grants->all_changed_ms = clock_now_ms();
-	TAILQ_FOREACH (name, &grants->new_names, queue) {
+	for (name = TAILQ_FIRST(&grants->new_names); name; name = TAILQ_NEXT(name, queue)) {
 		node = grant_table_find(grants, name->place.directory);
 		if (node)
 			node->shut_ms = max_u64(node->shut_ms, name->until_ms);
 	}
-	TAILQ_FOREACH (node, &grants->by_age, by_age) {
+	for (node = TAILQ_FIRST(&grants->by_age); node; node = TAILQ_NEXT(node, by_age)) {
 		revoke_attr(grants, node);
 		grant_table_revoke_pages(grants, node, grants->position);
 	}

@@ -51,8 +51,8 @@ void lock_table_stop(struct lock_table *table, bool stopped)
 	table->stopped = stopped;
 	pthread_cond_broadcast(&table->changed);
 	for (struct locked_file *file = nullptr; (file = lock_table_next(table, file));) {
-		struct lock_waiter *waiter;
-		TAILQ_FOREACH (waiter, &file->waiters, link)
+		for (struct lock_waiter *waiter = TAILQ_FIRST(&file->waiters); waiter;
+		     waiter = TAILQ_NEXT(waiter, link))
 			pthread_cond_signal(&waiter->turn);
 	}
 	mutex_unlock(&table->lock);

@@ -447,11 +447,10 @@ static bool has_owner(const struct locked_file *file, const struct file_lock *lo
 static struct lock_waiter *first_like(const struct locked_file *file,
 				      const struct file_lock *wanted)
 {
-	struct lock_waiter *waiter;
+	struct lock_waiter *waiter = TAILQ_FIRST(&file->waiters);
 
-	TAILQ_FOREACH (waiter, &file->waiters, link)
-		if (is_like(waiter->wanted, wanted))
-			break;
+	while (waiter && !is_like(waiter->wanted, wanted))
+		waiter = TAILQ_NEXT(waiter, link);
 	return waiter;
 }
 
