@@ -4,7 +4,7 @@
 
 #include "fs/core/view.h"
 
-/* TOP is the mountpoint, opened with O_PATH. Returns 0 or -errno. */
+/* TOP is the mountpoint, opened with O_PATH. Returns 0 or -errno, and leaves its descriptors open. */
 typedef int own_mount_fn(int top, const char *path, uint64_t value);
 
 /*

@@ -14,7 +14,6 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
-#include "base/fd.h"
 #include "base/thread/periodic.h"
 #include "fs/core/node/inode_number.h"
 #include "fs/core/notifier.h"
@@ -90,7 +89,7 @@ static int walk(int top, const char *path, uint64_t inode_number)
 	struct statx found;
 
 	for (;; clock_sleep_ms(1)) {
-		CLEANUP(fd_close) int fd = (int)syscall(SYS_openat2, top, path, &how, sizeof(how));
+		const int fd = (int)syscall(SYS_openat2, top, path, &how, sizeof(how));
 		if (fd >= 0 && statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &found) == 0)
 			return found.stx_ino == inode_number ? 0 : -ENOENT;
 		if (errno != ESTALE || clock_now_ms() >= until_ms)
