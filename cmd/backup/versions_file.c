@@ -298,6 +298,10 @@ static bool is_next_in(const struct versions_file *file, const struct versions_r
 				      version->made->time_ns > state->time_ns;
 		if (!is_newer && is_next_in(file, ret)) {
 			ret->version = &file->past.items[file->next++];
+			/* The time that is shown must not be rounded up beyond the version's end. */
+			if (version->ended &&
+			    (state->next_ns == 0 || version->ended->time_ns < state->next_ns))
+				ret->state.next_ns = version->ended->time_ns;
 			break;
 		}
 		if (version->ended && version->ended->time_ns < state->time_ns)

@@ -52,6 +52,8 @@ def test_an_open_keeps_the_pages_only_of_an_unchanged_file(lent):
             for data in b"a", b"b", b"c":
                 write(writer / "file", data, os.O_WRONLY | os.O_CREAT)
                 os.utime(writer / "file", ns=(1, 2))  # so the kernel notices no change
+                if data == b"c":
+                    let_time_pass(2, "an open drops the pages of a file that has just changed, whatever its version")
                 check_eq(read(reader / "file"), data, "the file")
                 wait_for(lambda: read(reader / "file") and is_cached(reader / "file"), "an open keeps the page")
 

@@ -49,6 +49,16 @@ def test_each_listed_time_selects_its_version(mnt, name):
             assert texts(mnt, name) == [text]
 
 
+def test_the_time_of_a_snapshot_precedes_a_change_within_its_millisecond(mnt):
+    """Only a fast disk takes a snapshot in less than that."""
+    for name in (f"f{number}" for number in range(40)):
+        command(mnt, f"echo 1 >{name}; mkdir .protofs/snap/s; echo 2 >{name}; echo 3 >{name}")
+        time, = re.findall(r"(\d{4}-\S+ [\d:.]+) +snapshot s\b", at_terminal("history", mnt / name))
+        protofs("revert", name, "--at", time, cwd=mnt)
+        assert texts(mnt, name) == ["1"]
+        os.rmdir(mnt / ".protofs/snap/s")
+
+
 def test_a_time_of_modification_selects_its_version(mnt):
     for day in "123":
         command(mnt, f"echo {day} >new; touch -d '2020-01-0{day} 12:00:00.5Z' new; mv new f")
