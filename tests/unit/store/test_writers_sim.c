@@ -503,6 +503,7 @@ static void begin(uint64_t seed)
 
 static void end(void)
 {
+	update_server_stop(&leader->fs);
 	for (uint32_t node = 1; node <= LEADER; node++) {
 		pooled_link_close(&world.members[node].cluster.pool[0]);
 		mutex_done(&world.members[node].cluster.lock);
