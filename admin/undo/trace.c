@@ -278,7 +278,11 @@ int trace_add(struct trace *trace, const struct change *change, bool is_selected
 	}
 	node->is_tangled |= is_selected && node->foreign;
 	leave(node);
-	node->removal = change;
+	/* A directory returns as the selection has found it, not as one that has had its name since. */
+	const bool removes_directory = kind == JOURNAL_REMOVED && S_ISDIR(node->mode);
+	if (removes_directory && is_selected && !node->taken)
+		node->taken = change;
+	node->removal = removes_directory && node->taken ? node->taken : change;
 	if (kind == JOURNAL_MOVED_FROM)
 		trace->moving[trace->moving[0] != nullptr] = node;
 	else

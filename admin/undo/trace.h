@@ -52,6 +52,7 @@ struct trace_node {
 	const struct change *filled;
 	bool is_filled_by_selection;
 	const struct change *former; /* the removal of a directory that was made again, or nullptr */
+	const struct change *taken;  /* the selection's first removal of a directory, or nullptr */
 	bool is_touched;             /* the selection has changed its contents or attributes */
 
 	bool is_scratch; /* as in struct change */

@@ -161,6 +161,20 @@ def judge(top, before, alone, done):
     return "undone"
 
 
+def test_a_directory_does_not_return_with_the_attributes_of_its_successor():
+    with Store() as store, store.mount() as mnt:
+        tester = Tester(mnt)
+        os.mkdir(mnt / "d", 0o700)
+        os.setxattr(mnt / "d", "user.x", b"old")
+        cursor = json.loads(tester.protofs("log", "--after", "now", "--json").out.splitlines()[-1])["cursor"]
+        with subprocess.Popen([sys.executable, "-c", "import os; os.rename('d', 'e'); os.rmdir('e')"], cwd=mnt) as mistake:
+            pass
+        os.mkdir(mnt / "e", 0o755)
+        os.rmdir(mnt / "e")
+        tester.protofs("undo", steps_by_pid(tester, cursor)[mistake.pid], "--yes")
+        check_eq((os.stat(mnt / "d").st_mode & 0o777, os.getxattr(mnt / "d", "user.x")), (0o700, b"old"), "the directory")
+
+
 @pytest.mark.parametrize("is_killed", [False, True], ids=["whole", "killed"])
 def test_undoing_one_of_two_programs(is_killed):
     rng, outcomes = random.Random(SEED + is_killed), collections.Counter()
