@@ -335,6 +335,7 @@ class Model:
         if first and source != target and (self.top / target).is_file():
             require(first.member == member and not first.refused and target not in self.growing())
             self.publish(first)
+            first.changed |= first.kind is not Kind.APPEND  # its own close publishes it again, and the last close wins
         os.rename(self.top / source, self.top / target)
         if source != target:
             self._forget(target)
